@@ -6,6 +6,7 @@
 //! one batch for each shard and peer.
 
 use crate::{
+    TombstoneCount,
     config::{CoordinatorConfig, RetryBudget},
     error::CoordinatorError,
     events::Operation,
@@ -284,7 +285,12 @@ impl Coordinators {
 
     /// As `write`.
     pub fn read_rows(&self, read: ReadRows) {
-        let message = submitted::ReadRows { at: self.clock.mono(), read };
+        self.read_rows_counting(read, TombstoneCount::default());
+    }
+
+    /// As `read_rows`. The count has the tombstones that the read has passed by the time of its answer.
+    pub fn read_rows_counting(&self, read: ReadRows, tombstones: TombstoneCount) {
+        let message = submitted::ReadRows { at: self.clock.mono(), read, tombstones };
         if let Err(refused) = self.handle_of(&message.read.key).try_tell(message) {
             refused.message.read.reply.send(Err(refusal(refused.error)));
         }
@@ -301,7 +307,12 @@ impl Coordinators {
 
     /// As `scan`.
     pub fn scan_rows(&self, scan: ScanRows) {
-        let message = submitted::ScanRows { at: self.clock.mono(), scan };
+        self.scan_rows_counting(scan, TombstoneCount::default());
+    }
+
+    /// As `read_rows_counting`, for a scan.
+    pub fn scan_rows_counting(&self, scan: ScanRows, tombstones: TombstoneCount) {
+        let message = submitted::ScanRows { at: self.clock.mono(), scan, tombstones };
         let handle = match &message.scan.from {
             ScanPosition::From(_) => self.handle_at(message.at),
             ScanPosition::After(key) | ScanPosition::Within { key, .. } => self.handle_of(key),
@@ -526,9 +537,13 @@ impl Handler<submitted::Read> for CoordinatorActor {
 impl Handler<submitted::ReadRows> for CoordinatorActor {
     type Result = ();
 
-    fn handle(&mut self, submitted::ReadRows { mut read, at }: submitted::ReadRows, ctx: &mut Self::Context) {
+    fn handle(
+        &mut self,
+        submitted::ReadRows { mut read, tombstones, at }: submitted::ReadRows,
+        ctx: &mut Self::Context,
+    ) {
         read.reply = self.usage.watch(read.table.id, Access::Read, Some(read.key.as_bytes()), at, read.reply);
-        self.step(Event::ReadRows { read, submitted: at }, ctx);
+        self.step(Event::ReadRows { read, tombstones, submitted: at }, ctx);
     }
 }
 
@@ -553,9 +568,13 @@ impl Handler<submitted::SearchRows> for CoordinatorActor {
 impl Handler<submitted::ScanRows> for CoordinatorActor {
     type Result = ();
 
-    fn handle(&mut self, submitted::ScanRows { mut scan, at }: submitted::ScanRows, ctx: &mut Self::Context) {
+    fn handle(
+        &mut self,
+        submitted::ScanRows { mut scan, tombstones, at }: submitted::ScanRows,
+        ctx: &mut Self::Context,
+    ) {
         scan.reply = self.usage.watch(scan.table.id, Access::Read, None, at, scan.reply);
-        self.step(Event::ScanRows { scan, submitted: at }, ctx);
+        self.step(Event::ScanRows { scan, tombstones, submitted: at }, ctx);
     }
 }
 

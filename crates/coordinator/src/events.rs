@@ -118,6 +118,7 @@ pub enum Event {
     },
     ReadRows {
         read: ReadRows,
+        tombstones: crate::TombstoneCount,
         submitted: Mono,
     },
     Scan {
@@ -126,6 +127,7 @@ pub enum Event {
     },
     ScanRows {
         scan: ScanRows,
+        tombstones: crate::TombstoneCount,
         submitted: Mono,
     },
     SearchRows {

@@ -436,7 +436,7 @@ impl Coordinator {
             deadline: self.now.after(DEADLINE),
             reply: Reply::ignored(),
         };
-        self.begin(|now| Event::ScanRows { scan, submitted: now })
+        self.begin(|now| Event::ScanRows { tombstones: Default::default(), scan, submitted: now })
     }
 
     pub fn advance(&mut self, span: Duration) {

@@ -41,6 +41,7 @@ mod speed;
 mod standing_still;
 mod submitted;
 mod table_usage;
+mod tombstones;
 mod turn;
 #[cfg(test)]
 mod two_tries;
@@ -63,4 +64,5 @@ pub use report::{ReplicaOutcome, ReplicaReport};
 pub use row_change::{CellChange, RowAction, RowChange};
 pub use rows::Gathered;
 pub use siblings::{ForeignKey, ShownSibling, ShownSiblings, context_of_register, shown_siblings};
+pub use tombstones::TombstoneCount;
 pub use write::{Stamper, Stamping, above_truncates, check_rows, check_sizes, check_truncate};

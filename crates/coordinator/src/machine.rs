@@ -155,9 +155,13 @@ impl Machine {
         match event {
             Event::Write { write, submitted } => self.begin_write(view, write, submitted, effects),
             Event::Read { read, submitted } => self.begin_read(view, read, submitted, effects),
-            Event::ReadRows { read, submitted } => self.begin_read_rows(view, read, submitted, effects),
+            Event::ReadRows { read, tombstones, submitted } => {
+                self.begin_read_rows(view, read, tombstones, submitted, effects)
+            }
             Event::Scan { scan, submitted } => self.begin_scan(view, scan, submitted, effects),
-            Event::ScanRows { scan, submitted } => self.begin_scan_rows(view, scan, submitted, effects),
+            Event::ScanRows { scan, tombstones, submitted } => {
+                self.begin_scan_rows(view, scan, tombstones, submitted, effects)
+            }
             Event::SearchRows { search, submitted } => self.begin_search(view, search, submitted, effects),
             Event::Replied { tag, answer } => match self.take(tag.request) {
                 None => effects.push(Effect::Late),
@@ -254,7 +258,14 @@ impl Machine {
         }
     }
 
-    fn begin_read_rows(&mut self, view: &View<'_>, read: ReadRows, submitted: Mono, effects: &mut Vec<Effect>) {
+    fn begin_read_rows(
+        &mut self,
+        view: &View<'_>,
+        read: ReadRows,
+        tombstones: crate::TombstoneCount,
+        submitted: Mono,
+        effects: &mut Vec<Effect>,
+    ) {
         let times = Times::new(view.now, submitted, read.deadline);
         match self.overload(times) {
             Some(overload) => {
@@ -263,7 +274,7 @@ impl Machine {
             }
             None => {
                 let request = self.next_request();
-                self.turn(view, request, effects, |turn| RowsReading::begin(turn, read, times));
+                self.turn(view, request, effects, |turn| RowsReading::begin(turn, read, tombstones, times));
             }
         }
     }
@@ -282,7 +293,14 @@ impl Machine {
         }
     }
 
-    fn begin_scan_rows(&mut self, view: &View<'_>, scan: ScanRows, submitted: Mono, effects: &mut Vec<Effect>) {
+    fn begin_scan_rows(
+        &mut self,
+        view: &View<'_>,
+        scan: ScanRows,
+        tombstones: crate::TombstoneCount,
+        submitted: Mono,
+        effects: &mut Vec<Effect>,
+    ) {
         let times = Times::new(view.now, submitted, scan.deadline);
         match self.scan_overload(times) {
             Some(overload) => {
@@ -291,7 +309,7 @@ impl Machine {
             }
             None => {
                 let request = self.next_request();
-                self.turn(view, request, effects, |turn| Scanning::begin_rows(turn, scan, times));
+                self.turn(view, request, effects, |turn| Scanning::begin_rows(turn, scan, tombstones, times));
             }
         }
     }

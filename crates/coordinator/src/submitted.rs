@@ -22,6 +22,7 @@ pub struct Read {
 #[rtype(result = "()")]
 pub struct ReadRows {
     pub read: messages::ReadRows,
+    pub tombstones: crate::TombstoneCount,
     pub at: Mono,
 }
 
@@ -36,6 +37,7 @@ pub struct Scan {
 #[rtype(result = "()")]
 pub struct ScanRows {
     pub scan: messages::ScanRows,
+    pub tombstones: crate::TombstoneCount,
     pub at: Mono,
 }
 

@@ -45,7 +45,13 @@ impl Condition {
             columns => Type::tuple(columns.iter().map(|column| column.ty.clone())).map_err(refused)?,
         };
         let name = if let [column] = columns { Arc::clone(&column.name) } else { shown(names).into() };
-        let label = Label::Column(&name);
+        let joined = || columns.iter().map(|column| &*column.name).collect::<Vec<_>>().join(",");
+        let of_marker: Arc<str> = match (columns, relation.operator, &right.kind) {
+            ([_], ..) => Arc::clone(&name),
+            (_, Operator::In, TermKind::Marker(_)) => joined().into(),
+            _ => format!("({})", joined()).into(),
+        };
+        let label = Label::Column(&of_marker);
         let is_list = relation.operator == Operator::In && !matches!(right.kind, TermKind::Tuple(_));
         let terms = match &right.kind {
             TermKind::Tuple(terms) if relation.operator == Operator::In => terms
@@ -68,6 +74,18 @@ impl Condition {
     /// Whether each request gives exactly one value.
     pub fn is_single(&self) -> bool {
         self.terms.len() == 1 && !self.is_list
+    }
+
+    pub fn is_repeatable(&self) -> bool {
+        self.terms.iter().all(Term::is_repeatable)
+    }
+
+    /// Replaces each term by its present value.
+    pub fn fix(&mut self, context: Context) -> Result<(), Refusal> {
+        for term in &mut self.terms {
+            *term = Term::constant(term.ty.clone(), term.evaluate(context)?);
+        }
+        Ok(())
     }
 
     /// The value of a condition on one column that `is_single`.
@@ -154,6 +172,14 @@ fn name_markers(preparer: &mut Preparer, columns: &[Column], relation: &Relation
     for tuple in tuples {
         let TermKind::Tuple(parts) = &tuple.kind else { continue };
         for (part, column) in parts.iter().zip(columns) {
+            let is_of_column = |ty: &syntax::Type| ty.to_string() == column.ty.to_string();
+            let part = if let TermKind::TypeHint(hint) = &part.kind
+                && is_of_column(&hint.ty)
+            {
+                &hint.term
+            } else {
+                part
+            };
             if let TermKind::Marker(marker) = &part.kind {
                 preparer.markers.define(marker, || Arc::clone(&column.name), &column.ty);
             }
@@ -228,7 +254,7 @@ pub(crate) fn check_bytes(found: usize) -> Result<(), Refusal> {
     }
 }
 
-/// The left side of a relation, as errors and the marker of a tuple name it.
+/// The left side of a relation, as errors name it.
 pub(crate) fn shown(names: &[Name]) -> String {
     match names {
         [name] => name.to_string(),

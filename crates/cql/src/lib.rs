@@ -22,6 +22,7 @@ pub mod service;
 pub mod slices;
 pub mod system;
 pub mod term;
+mod timeout;
 
 pub use kula_cql_protocol::{client, protocol, syntax};
 pub use kula_kv::cells;

@@ -11,6 +11,9 @@ pub const LIST_CHANGES_MAX: usize = 128;
 /// Bytes from which a batch over several partitions gets a warning: Cassandra's `batch_size_warn_threshold`.
 pub const BATCH_WARNING_BYTES: usize = 5 << 10;
 
+/// Partitions of an unlogged batch without a warning: Cassandra's `unlogged_batch_across_partitions_warn_threshold`.
+pub const UNLOGGED_PARTITIONS_WARNED_ABOVE: usize = 10;
+
 /// Lifetime of a value in seconds: 20 years, as in Cassandra, whose clients may rely on the error.
 pub const TTL_SECONDS_MAX: i32 = 20 * 365 * 24 * 60 * 60;
 
@@ -59,6 +62,9 @@ pub const NEAREST_ROWS_MAX: usize = 1_000;
 
 /// Rows that a page reads for each one that it returns, from which the client gets a warning.
 pub const READ_PER_ROW_WARNED: usize = 100;
+
+/// Tombstones that one page may pass without a warning: Cassandra's `tombstone_warn_threshold`.
+pub const TOMBSTONES_WARNED_ABOVE: usize = 1_000;
 
 /// Elements of one collection in JSON. Each takes memory beside its text while the value is read.
 pub const JSON_ELEMENTS_MAX: usize = 1 << 20;

@@ -15,7 +15,7 @@ const YEAR_2010_TICKS: i128 = 1_262_304_000 * 10_000_000;
 /// Each UUID that is made differs from all others, of this request and of any other one; but see `replacing_timeuuid`.
 #[derive(Clone, Debug)]
 pub struct Moment {
-    /// The cluster's time.
+    /// The cluster's time. It is never a client's, because ids are made from it.
     pub now: Timestamp,
     pub partitioner: Partitioner,
     /// 128 random bits.
@@ -25,36 +25,16 @@ pub struct Moment {
     requested: Option<Timestamp>,
     /// Number of the ids that were made from `requested`.
     repeatable_made: Cell<u32>,
-    /// The timestamp of a conditional write, which orders its list elements in place of the clock.
-    decided: Option<Timestamp>,
 }
 
 impl Moment {
     pub fn new(now: Timestamp, random: u128, partitioner: Partitioner) -> Moment {
-        Moment {
-            now,
-            partitioner,
-            random,
-            made: Cell::new(0),
-            requested: None,
-            repeatable_made: Cell::new(0),
-            decided: None,
-        }
+        Moment { now, partitioner, random, made: Cell::new(0), requested: None, repeatable_made: Cell::new(0) }
     }
 
     /// The same for a request to which a driver has given this date.
     pub fn requested_at(self, requested: Option<Timestamp>) -> Moment {
         Moment { requested, ..self }
-    }
-
-    /// The same for a conditional write that gets this timestamp.
-    pub fn decided_at(&self, timestamp: Timestamp) -> Moment {
-        Moment { decided: Some(timestamp), ..self.clone() }
-    }
-
-    /// The id of an element at the end of a list.
-    pub(crate) fn appended_timeuuid(&self) -> Uuid {
-        self.decided.map_or_else(|| self.timeuuid(), |decided| numbered(i128::from(decided.micros()) * 10, self.next()))
     }
 
     /// Milliseconds since 1970.
@@ -66,6 +46,11 @@ impl Moment {
         let made = self.made.get();
         self.made.set(made.wrapping_add(1));
         made
+    }
+
+    /// The distance of a new list element from a stored end of its list. It grows with each call, and is partly random.
+    pub(crate) fn list_step(&self) -> u128 {
+        (u128::from(self.next()) + 1) << 16 | self.random >> 112
     }
 
     /// A UUID of version 4.
@@ -85,9 +70,6 @@ impl Moment {
     /// are less, as are later ones within a request. Elements that are put in front of a list have such ids, as in
     /// Cassandra.
     pub(crate) fn mirrored_timeuuid(&self) -> Uuid {
-        if let Some(decided) = self.decided {
-            return numbered(2 * YEAR_2010_TICKS - i128::from(decided.micros()) * 10, !self.next());
-        }
         self.timeuuid_at(2 * YEAR_2010_TICKS - i128::from(self.now.micros()) * 10 - i128::from(self.next()))
     }
 
@@ -95,7 +77,7 @@ impl Moment {
     /// stay in front of those appended since. The ids lie between those of prepended and of appended elements.
     pub(crate) fn replacing_timeuuid(&self) -> Uuid {
         // A request that has made a random id differs from its retry anyway, and its elements must keep their order.
-        let Some(requested) = self.requested.filter(|_| self.made.get() == 0) else { return self.appended_timeuuid() };
+        let Some(requested) = self.requested.filter(|_| self.made.get() == 0) else { return self.timeuuid() };
         let number = self.repeatable_made.replace(self.repeatable_made.get().wrapping_add(1));
         let [first, rest @ ..] = requested.micros().to_be_bytes();
         let [b, c, d, e, f, g, h] = rest;
@@ -108,13 +90,6 @@ impl Moment {
         // A random node has the bit of a group address set (RFC 9562, section 6.10).
         timeuuid(ticks, [a & 0x3F | 0x80, b, c | 1, d, e, f, g, h])
     }
-}
-
-/// Ids of one time that sort by their number. The next decision may be a microsecond later, so the time has no room for
-/// the number. Each byte takes 7 bits, because timeuuids compare their last bytes as signed.
-fn numbered(ticks: i128, number: u32) -> Uuid {
-    let [a, b, c, d, e] = [28, 21, 14, 7, 0].map(|shift| (number >> shift).to_le_bytes()[0] & 0x7F);
-    timeuuid(ticks, [0x80, 0, 1, a, b, c, d, e])
 }
 
 /// The UUID of version 1 with this time, in ticks since 1970, and these last 8 bytes.

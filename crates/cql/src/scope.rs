@@ -18,10 +18,20 @@ pub struct Scope<'a> {
 
 impl<'a> Scope<'a> {
     pub fn table(&self, name: &QualifiedName) -> Result<&'a Arc<Table>, Refusal> {
-        let keyspace = self.keyspace_of(name)?;
-        let table = keyspace.tables.get(&*name.name.text);
-        let known = keyspace.tables.keys().map(String::as_str);
-        table.ok_or_else(|| Refusal::at(name.name.at, Reason::unknown("table", &name.name.text, known)))
+        let found = self.keyspace_of(name).and_then(|keyspace| {
+            let known = keyspace.tables.keys().map(String::as_str);
+            let unknown = || Refusal::at(name.name.at, Reason::unknown("table", &name.name.text, known));
+            keyspace.tables.get(&*name.name.text).ok_or_else(unknown)
+        });
+        found.map_err(|unknown| self.elsewhere(name).unwrap_or(unknown))
+    }
+
+    /// The refusal of a system table that only Cassandra has.
+    fn elsewhere(&self, QualifiedName { keyspace, name }: &QualifiedName) -> Option<Refusal> {
+        let keyspace = keyspace.as_ref().map(|keyspace| &*keyspace.text).or(self.keyspace)?;
+        let command = crate::system::elsewhere(keyspace, &name.text)?;
+        let problem = format!("Kula has no table {keyspace}.{name}; use `{command}`");
+        Some(Refusal::at(name.at, Reason::Typed { problem, code: &kula_operator::codes::STATEMENT_FEATURE }))
     }
 
     /// The keyspace that a name states, or the one in use.

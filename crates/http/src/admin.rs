@@ -50,7 +50,7 @@ pub async fn usage(front: &Front, request: &Request<'_>) -> Result<HttpResponse,
     }
     let may_read =
         |keyspace: &str, table: &str| request.need(Permission::Select, Resource::Table { keyspace, table }).is_ok();
-    Ok(answer::json(&front.operator.usage(table.as_deref(), may_read).await?))
+    Ok(answer::json(&front.operator.usage_report(table.as_deref(), may_read).await?))
 }
 
 pub fn ring(front: &Front, query: &str) -> Result<HttpResponse, Problem> {

@@ -118,6 +118,17 @@ impl Partition {
         self.extent().highest
     }
 
+    /// The number of tombstones. That of a whole collection is left out, because each assignment of one writes it.
+    pub fn tombstones(&self) -> usize {
+        let of_row = |row: &crate::Row| {
+            usize::from(row.floor.is_some()) + row.cells.iter().filter(|(_, cell)| cell.floor.is_some()).count()
+        };
+        let of_decoded = || self.rows.values().map(of_row).sum();
+        let of_rows = self.rows.encoded().map_or_else(of_decoded, crate::EncodedRows::tombstones);
+        let of_ranges = self.ranges.iter().filter(|(_, floor)| floor.is_some()).count();
+        usize::from(self.floor.is_some()) + of_ranges + self.statics.as_deref().map_or(0, of_row) + of_rows
+    }
+
     /// Whether a cell has dots, live or only seen.
     pub fn has_dots(&self) -> bool {
         self.extent().dots

@@ -7,7 +7,7 @@ use crate::{
     machine::rows::{is_skipped, part},
 };
 use kula_actor::{ActorRef, MailboxError, Reply};
-use kula_coordinator::{CoordinatorError, Gathered, RowSelection, RowsAnswer};
+use kula_coordinator::{CoordinatorError, Gathered, RowSelection, RowsAnswer, TombstoneCount};
 use kula_lattice::Slice;
 use kula_replica::Replicas;
 use kula_ring::RingHandle;
@@ -43,11 +43,26 @@ impl Paxos {
         serial: Serial,
         deadline: Mono,
     ) -> Result<(RowsAnswer, Vec<Phase>), CoordinatorError> {
+        self.read_rows_counting(table, key, selection, serial, deadline, &TombstoneCount::default()).await
+    }
+
+    /// As `read_rows`, which adds the tombstones that it passes to a count.
+    pub async fn read_rows_counting(
+        &self,
+        table: &Arc<Table>,
+        key: PartitionKey,
+        selection: RowSelection,
+        serial: Serial,
+        deadline: Mono,
+        tombstones: &TombstoneCount,
+    ) -> Result<(RowsAnswer, Vec<Phase>), CoordinatorError> {
         let (mut rows_max, is_reverse) = (selection.rows_max.clamp(1, limits::ROWS_MAX), selection.is_reverse);
         // Twice the page's size, because replicas end before the row that would fill it.
         let mut bytes_max = selection.bytes_max.max(1).saturating_mul(2);
         loop {
-            let mut gathered = Gathered::new(selection.clone());
+            // A read that starts again passes the same tombstones.
+            let passed = TombstoneCount::counting();
+            let mut gathered = Gathered::new(selection.clone()).counting(passed.clone());
             let mut slices: Vec<Slice> = gathered.rest().take(limits::RANGES_MAX).cloned().collect();
             if slices.is_empty() {
                 slices.push(Slice::void());
@@ -81,6 +96,7 @@ impl Paxos {
                 bytes_max = bytes_max.saturating_mul(32).min(limits::ROWS_BYTES_MAX);
                 continue;
             }
+            tombstones.add(passed.get());
             let Report { phases, replicas, acked, rf, timing, .. } = report;
             let (next, partition, visible_at) = (gathered.resume(), gathered.into_found(), before.visible_at);
             return Ok((

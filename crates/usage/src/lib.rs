@@ -10,7 +10,7 @@ mod timings;
 mod window;
 
 pub use hot_keys::{HotKey, HotKeys};
-pub use statements::StatementMeter;
+pub use statements::{MostTombstones, StatementMeter};
 pub use tables::{Access, ReadCosts, Requests, TableMeter, TableMeters, Tables};
 pub use timings::Timings;
 pub use window::Recent;

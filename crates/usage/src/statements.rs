@@ -1,16 +1,20 @@
 //! The meter of CQL statements, by their text without values.
 
 use crate::{Recent, Timings, limits, window::Windowed};
-use kula_types::Mono;
+use kula_types::{Mono, TableId};
 use std::{
     collections::BTreeMap,
     sync::{Arc, OnceLock},
     time::Duration,
 };
 
+/// The most tombstones that one page of a statement has passed, by its table and text.
+pub type MostTombstones = BTreeMap<(TableId, Arc<str>), u64>;
+
 #[derive(Default)]
 pub struct StatementMeter {
     by_text: Windowed<BTreeMap<Arc<str>, Timings>>,
+    tombstones: Windowed<MostTombstones>,
     slow_from: OnceLock<Option<Duration>>,
 }
 
@@ -37,9 +41,33 @@ impl StatementMeter {
         is_slow.then_some(text)
     }
 
+    /// Notes a page that has passed many tombstones. These are rare, so none is left to sampling.
+    pub fn record_tombstones(&self, table: TableId, text: Arc<str>, tombstones: u64, now: Mono) {
+        self.tombstones.record(now, |all| {
+            keep_most(all, (table, text), tombstones);
+            if all.len() > limits::STATEMENTS_MAX
+                && let Some(fewest) = all.iter().min_by_key(|(_, count)| **count).map(|(key, _)| key.clone())
+            {
+                all.remove(&fewest);
+            }
+        });
+    }
+
+    pub fn recent_tombstones(&self, now: Mono) -> MostTombstones {
+        let add = |sum: &mut MostTombstones, earlier: &MostTombstones| {
+            earlier.iter().for_each(|(key, count)| keep_most(sum, key.clone(), *count));
+        };
+        self.tombstones.recent(now, add).summary
+    }
+
     pub fn recent(&self, now: Mono) -> Recent<BTreeMap<Arc<str>, Timings>> {
         self.by_text.recent(now, |sum, earlier| {
             earlier.iter().for_each(|(text, timings)| sum.entry(text.clone()).or_default().add(timings));
         })
     }
+}
+
+fn keep_most(all: &mut MostTombstones, key: (TableId, Arc<str>), tombstones: u64) {
+    let most = all.entry(key).or_default();
+    *most = tombstones.max(*most);
 }

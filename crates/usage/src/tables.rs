@@ -24,6 +24,8 @@ pub struct TableMeter {
     reads: Windowed<Requests>,
     writes: Windowed<Requests>,
     costs: Windowed<ReadCosts>,
+    /// The histogram of tombstones in a page, in which each stands for a microsecond.
+    tombstones: Windowed<Timings>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -104,6 +106,7 @@ impl TableMeter {
     }
 
     pub fn read(&self, sstables: u64, tombstones: u64, weight: u64, now: Mono) {
+        self.tombstones.record(now, |it| it.record(Duration::from_micros(tombstones), weight));
         self.costs.record(now, |it| {
             it.add(&ReadCosts { pages: weight, sstables: sstables * weight, tombstones: tombstones * weight })
         });
@@ -124,6 +127,11 @@ impl TableMeter {
 
     pub fn recent_costs(&self, now: Mono) -> ReadCosts {
         self.costs.recent(now, ReadCosts::add).summary
+    }
+
+    /// The histogram of tombstones in a page, in which each stands for a microsecond.
+    pub fn recent_tombstones(&self, now: Mono) -> Timings {
+        self.tombstones.recent(now, Timings::add).summary
     }
 
     fn requests(&self, access: Access) -> &Windowed<Requests> {

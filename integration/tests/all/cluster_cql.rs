@@ -228,7 +228,7 @@ fn drivers_hear_of_changes_and_errors_say_whether_to_try_again() {
         kind(at(Consistency::All, insert)),
         ErrorKind::Unavailable { consistency: Consistency::All, required: 3, alive: 2 }
     );
-    assert_eq!(kind(at(Consistency::Serial, "SELECT * FROM shop.t")), ErrorKind::Invalid);
+    assert_eq!(kind(at(Consistency::Serial, "DELETE FROM shop.t WHERE k = 9")), ErrorKind::Invalid);
     assert_eq!(kind(cql.query("SELEC 1")), ErrorKind::Syntax);
     cql.query(insert).unwrap();
     cql.query("UPDATE shop.t SET l[0] = 7 WHERE k = 1 AND c = 1").unwrap();

@@ -91,7 +91,7 @@ fn statements_get_cassandras_rows_and_bad_ones_change_nothing() {
     assert_eq!(answer(&cql, "INSERT INTO a.t (k, c) VALUES (1, 1) IF NOT EXISTS"), "true");
     cql.options.consistency = Consistency::Serial;
     assert_eq!(answer(&cql, "SELECT c, s, v FROM a.t WHERE k = 1"), "1 null null");
-    assert_eq!(cql.query("SELECT * FROM a.t").unwrap_err().kind(), Some(&ErrorKind::Invalid));
+    assert_eq!(answer(&cql, "SELECT c, s, v FROM a.t"), "1 null null");
 }
 
 #[test]

@@ -35,6 +35,11 @@ fn changes_and_selectors_give_the_values_of_cassandra() {
         ("UPDATE kv.t SET ip = '::ffff:10.0.0.1'", "inet_as_blob(ip)", "0x0a000001"),
         ("UPDATE kv.t SET ip = '[::1]'", "ip", "::1"),
         ("UPDATE kv.t SET n = (bigint) 7", "varint_as_blob(n)", "0x07"),
+        ("UPDATE kv.t SET big = abs(-86400000)", "to_date(big)", "1970-01-02"),
+        ("UPDATE kv.t SET at = to_timestamp('1970-01-02')", "cast(at AS bigint)", "86400000"),
+        ("UPDATE kv.t SET m = {1: 1, 2: 2, 3: 3}", "collection_count(ttl(m[2..]))", "2"),
+        ("UPDATE kv.t SET m = {1: 5}", "m[from_json('1')]", "5"),
+        ("UPDATE kv.t SET b = 'a', v = 2", "(map<text, int>) {b: v}", "{'a': 2}"),
         ("UPDATE kv.t -- a comment\rSET m = {1.5: 1, 4.5: 2}", "m[1...3.]", "{1.5: 1}"),
     ] {
         cql.query("UPDATE kv.t SET l = [10, 20, 30] WHERE k = 1").unwrap();
@@ -73,7 +78,7 @@ fn doubtful_statements_get_a_warning_or_a_refusal() {
     }
     assert_eq!(
         warnings("ALTER TABLE kv.t WITH compaction = {'class': 'LeveledCompactionStrategy', 'sstable_size_in_mb': 9}"),
-        ""
+        "option compaction has no effect in its entries sstable_size_in_mb"
     );
     let update = |key: u8| format!("UPDATE kv.t SET b = '{}' WHERE k = {key};", "x".repeat(4_000));
     let batch = |second| warnings(&format!("BEGIN BATCH {} {} APPLY BATCH", update(1), update(second)));

@@ -1,6 +1,6 @@
 //! The rows that a read has found so far, and the slices that are left. Pure.
 
-use crate::{limits, messages::RowSelection};
+use crate::{TombstoneCount, limits, messages::RowSelection};
 use kula_fault::{Mutant, planted};
 use kula_lattice::{Join, Partition, Row, Slice, SliceLimit, SortedMap};
 use kula_types::{ClusteringKey, Timestamp};
@@ -17,6 +17,7 @@ pub struct Gathered {
     found: Partition,
     /// Number of pages read.
     pages: u32,
+    tombstones: TombstoneCount,
 }
 
 impl Gathered {
@@ -45,7 +46,14 @@ impl Gathered {
         }
         let bytes_left = bytes_max.clamp(1, limits::ROWS_ANSWER_BYTES_MAX);
         let found = Partition::default();
-        Gathered { rest, is_reverse, has_statics, rows_left: rows_max.max(1), bytes_left, found, pages: 0 }
+        let tombstones = TombstoneCount::default();
+        Gathered { rest, is_reverse, has_statics, rows_left: rows_max.max(1), bytes_left, found, pages: 0, tombstones }
+    }
+
+    /// The same, which adds the tombstones of its pages to a count. An expired row counts as one.
+    #[must_use]
+    pub fn counting(self, tombstones: TombstoneCount) -> Self {
+        Gathered { tombstones, ..self }
     }
 
     /// The slice to read next, and how much of it at once. None once everything was read. `has_one_row` is true for a
@@ -66,13 +74,14 @@ impl Gathered {
     pub fn add(&mut self, page: Partition, covers: &Slice, now: Timestamp) {
         self.pages += 1;
         let Some(slice) = self.rest.pop_front() else { return };
-        let stored = page.rows.len();
+        let (stored, tombstones) = (page.rows.len(), self.tombstones.of(&page));
         let mut page = page.visible(now);
         // The static cells of a later page may be those of another write, and the two would mix.
         if self.pages == 1 && self.has_statics {
             self.found.statics = page.statics.take();
         }
         let deleted = stored - page.rows.len();
+        self.tombstones.add(tombstones.max(deleted));
         let (count, last) = self.take(&page.rows);
         if count == 0 && !page.rows.is_empty() {
             // The rows of earlier pages leave no room for the first of these.

@@ -10,9 +10,10 @@ mod gathered;
 mod model;
 
 use crate::{
+    TombstoneCount,
     error::CoordinatorError,
     events::{Effect, Times},
-    messages::{ReadRows, RowSelection, RowsAnswer},
+    messages::{ReadRows, RowsAnswer},
     plan::{Plan, check_read},
     read::{Found, Purpose, Reading, RowsOptions, RowsPage},
     report::ReplicaReport,
@@ -43,7 +44,7 @@ struct Served {
 }
 
 impl RowsReading {
-    pub fn begin(turn: &mut Turn<'_, '_>, read: ReadRows, times: Times) -> Option<Pending> {
+    pub fn begin(turn: &mut Turn<'_, '_>, read: ReadRows, tombstones: TombstoneCount, times: Times) -> Option<Pending> {
         let ReadRows { table, key, selection, consistency, deadline: _, reply } = read;
         let then: Continuation = Box::new(move |turn, answer, _| {
             turn.effects.push(Effect::AnswerRows { timing: times.timing(turn.view.now), reply, answer });
@@ -53,7 +54,7 @@ impl RowsReading {
             Ok(plan) => {
                 let options =
                     RowsOptions { visible_at: turn.view.wall, read_repair: plan.read_repair, is_of_scan: false };
-                RowsReading::ask_for(turn, plan, selection, times, options, then)
+                RowsReading::ask_for(turn, plan, Gathered::new(selection).counting(tombstones), times, options, then)
             }
             Err(error) => then(turn, Err(error), 0),
         }
@@ -63,12 +64,11 @@ impl RowsReading {
     pub fn ask_for(
         turn: &mut Turn<'_, '_>,
         plan: Plan,
-        selection: RowSelection,
+        gathered: Gathered,
         times: Times,
         options: RowsOptions,
         then: Continuation,
     ) -> Option<Pending> {
-        let gathered = Gathered::new(selection);
         RowsReading { times, options, gathered, served: Served::default(), then }.ask(turn, plan)
     }
 

@@ -101,7 +101,7 @@ impl World {
         let submitted = self.coordinator.now;
         let take =
             |effect| if let Effect::AnswerRows { answer, .. } = effect { Ok(answer) } else { Err(Box::new(effect)) };
-        self.serve(Event::ReadRows { read, submitted }, take)
+        self.serve(Event::ReadRows { tombstones: Default::default(), read, submitted }, take)
     }
 
     /// As `page`, but over all partitions.
@@ -122,7 +122,7 @@ impl World {
         let take = |effect| {
             if let Effect::AnswerScanRows { answer, .. } = effect { Ok(answer) } else { Err(Box::new(effect)) }
         };
-        self.serve(Event::ScanRows { scan, submitted }, take)
+        self.serve(Event::ScanRows { tombstones: Default::default(), scan, submitted }, take)
     }
 
     /// Delivers messages until `take` finds the answer.
@@ -256,7 +256,11 @@ fn one_row_and_the_static_cells_alone_take_one_answer_and_a_digest() {
             deadline: Mono::from_millis(9_000),
             reply: Reply::ignored(),
         };
-        let effects = world.coordinator.step(Event::ReadRows { read, submitted: Mono::default() });
+        let effects = world.coordinator.step(Event::ReadRows {
+            tombstones: Default::default(),
+            read,
+            submitted: Mono::default(),
+        });
         let wanted = effects.iter().filter_map(|effect| match effect {
             Effect::Send { op: Op::Read { wanted, .. }, .. } => Some(format!("{wanted:?}")),
             _ => None,

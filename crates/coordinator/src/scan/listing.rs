@@ -2,6 +2,7 @@
 
 use super::candidates::Candidates;
 use crate::{
+    TombstoneCount,
     error::CoordinatorError,
     events::{Effect, Times},
     limits,
@@ -45,6 +46,7 @@ pub(super) struct Rows {
     pub entries: Vec<ScanEntry>,
     /// The position within the last partition, if the page ends before that partition does.
     pub within: Option<ScanPosition>,
+    pub tombstones: TombstoneCount,
 }
 
 /// The result of offering a partition to the page.
@@ -191,19 +193,20 @@ impl Rows {
     }
 
     /// The rows of one partition that may be added.
-    pub fn selection(&self) -> RowSelection {
-        RowSelection {
+    pub fn gathering(&self, from: Option<Bound<ClusteringKey>>) -> Gathered {
+        let selection = RowSelection {
             slices: vec![Slice::all()],
             is_reverse: false,
-            from: None,
+            from,
             rows_max: self.rows_left.min(self.rows_of_partition_max),
             bytes_max: self.bytes_left,
             has_statics: self.has_statics,
-        }
+        };
+        Gathered::new(selection).counting(self.tombstones.clone())
     }
 
     fn take(&mut self, id: &DecoratedKey, partition: Partition, now: Timestamp) -> OfferOutcome {
-        let mut gathered = Gathered::new(self.selection());
+        let mut gathered = self.gathering(None);
         gathered.add(partition, &Slice::all(), now);
         let next = gathered.resume();
         self.add(id.clone(), gathered.into_found(), next);

@@ -20,7 +20,7 @@ use crate::{
     events::{Effect, HintAnswer, ReplicaAnswer, Tag, Times, View},
     level::LevelRule,
     limits,
-    messages::{RowSelection, RowsAnswer, Scan, ScanPosition, ScanRows, SearchRows},
+    messages::{RowsAnswer, Scan, ScanPosition, ScanRows, SearchRows},
     plan::{Plan, check_read, passes},
     read::{EntryRead, Found, Purpose, Reading, RowsOptions},
     report::{ReplicaOutcome, ReplicaReport},
@@ -101,7 +101,12 @@ impl Scanning {
         Scanning::begin_at(turn, listing, ScanRange { table, from, through: Token::MAX }, consistency, times)
     }
 
-    pub fn begin_rows(turn: &mut Turn<'_, '_>, scan: ScanRows, times: Times) -> Option<Pending> {
+    pub fn begin_rows(
+        turn: &mut Turn<'_, '_>,
+        scan: ScanRows,
+        tombstones: crate::TombstoneCount,
+        times: Times,
+    ) -> Option<Pending> {
         let ScanRows { table, from, through, rows_max, rows_of_partition_max, bytes_max, has_statics, .. } = scan;
         let listing = Listing::Rows(Rows {
             reply: scan.reply,
@@ -111,6 +116,7 @@ impl Scanning {
             has_statics,
             entries: Vec::new(),
             within: None,
+            tombstones,
         });
         Scanning::begin_at(turn, listing, ScanRange { table, from, through }, scan.consistency, times)
     }
@@ -309,14 +315,14 @@ impl Scanning {
                 self.fail(turn, error)
             }
             Listing::Rows(rows) => {
-                let selection = RowSelection { from, ..rows.selection() };
+                let gathered = rows.gathering(from);
                 let id = DecoratedKey::new(plan.token, plan.key.clone());
                 let options = RowsOptions { visible_at, read_repair, is_of_scan: true };
                 let then = Box::new(move |turn: &mut Turn<'_, '_>, read, attempt| match read {
                     Ok(answer) => Box::new(Scanning { attempt, ..*self }).rows_apart(turn, id, answer),
                     Err(error) => self.fail(turn, error),
                 });
-                RowsReading::ask_for(turn, plan, selection, times, options, then)
+                RowsReading::ask_for(turn, plan, gathered, times, options, then)
             }
         }
     }

@@ -58,6 +58,8 @@ impl Default for Config {
 #[derive(Clone, Debug)]
 pub struct Options {
     pub consistency: Consistency,
+    /// The level at which conditions are decided; `None` leaves it to the node.
+    pub serial_consistency: Option<Consistency>,
     /// Rows of a page; `None` asks for all rows at once.
     pub page_rows: Option<u32>,
     /// [`QueryAnswer::paging_state`] of the page before; `None` for the first page.
@@ -74,6 +76,7 @@ impl Default for Options {
             page_rows: Some(limits::PAGE_ROWS),
             paging_state: None,
             timestamp_micros: None,
+            serial_consistency: None,
             is_traced: false,
         }
     }
@@ -81,7 +84,11 @@ impl Default for Options {
 
 impl Options {
     fn of_request(&self) -> RequestOptions {
-        RequestOptions { timestamp_micros: self.timestamp_micros, ..RequestOptions::new(self.consistency) }
+        RequestOptions {
+            timestamp_micros: self.timestamp_micros,
+            serial_consistency: self.serial_consistency,
+            ..RequestOptions::new(self.consistency)
+        }
     }
 
     fn parameters(&self, values: Values) -> QueryParameters {

@@ -49,3 +49,7 @@ pub const ACCEPTS_PER_POLL: usize = 16;
 pub const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
 const _: () = assert!(crate::protocol::limits::REQUEST_BYTES_MAX <= REQUEST_BYTES_PER_CLIENT);
+
+/// Options of a STARTUP that are kept for `system_views.clients`, and the characters of each. Drivers send fewer than ten.
+pub const OPTIONS_KEPT_MAX: usize = 16;
+pub const OPTION_CHARS_MAX: usize = 128;

@@ -144,7 +144,9 @@ impl Machine {
                 }
             },
         };
-        self.session.driver = [option("DRIVER_NAME"), option("DRIVER_VERSION")].join(" ").trim().to_owned();
+        let kept = |text: &str| text.chars().take(super::limits::OPTION_CHARS_MAX).collect();
+        let options = options.iter().take(super::limits::OPTIONS_KEPT_MAX);
+        self.session.options = options.map(|(name, value)| (kept(name), kept(value))).collect();
         self.state = State::Ready;
         Reaction::Start(Framing::agreed(version, compression))
     }

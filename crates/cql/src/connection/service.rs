@@ -6,6 +6,7 @@ use bytes::Bytes;
 use kula_actor::Reply;
 use kula_tls::ClientCertificate;
 use std::{
+    collections::BTreeMap,
     net::{IpAddr, SocketAddr},
     sync::Arc,
 };
@@ -55,13 +56,13 @@ pub struct Session {
     pub version: Version,
     /// The keyspace of the last `USE` that was answered.
     pub keyspace: Option<Arc<str>>,
-    /// Name and version of the driver, as it says.
-    pub driver: String,
+    /// The options of STARTUP, such as the driver's name, within `limits::OPTIONS_KEPT_MAX`.
+    pub options: BTreeMap<String, String>,
 }
 
 impl Session {
     /// Before the first message. An error that comes earlier travels in the latest version.
     pub(super) fn new(client: SocketAddr) -> Self {
-        Session { client, certificate: None, version: Version::V5, keyspace: None, driver: String::new() }
+        Session { client, certificate: None, version: Version::V5, keyspace: None, options: BTreeMap::new() }
     }
 }

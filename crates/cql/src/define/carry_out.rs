@@ -59,7 +59,7 @@ impl Plan {
     ) -> Result<Outcome, ErrorMessage> {
         let outcome = match self.resolve_agreed(operator, arbiter).await? {
             Ok(Some(Resolved { command, warnings })) => {
-                let answer = operator.change_schema(command, limits::SCHEMA_CHANGE_TIMEOUT).await;
+                let answer = operator.change_schema(command, self.timeout).await;
                 self.outcome(answer, warnings, &operator.catalog())
             }
             Ok(None) => Ok(Outcome::default()),
@@ -150,6 +150,11 @@ impl Plan {
             Action::Truncate(_) | Action::DropIndex(_, None) => return None,
         };
         Some(SchemaChange { kind, keyspace: self.keyspace.to_string(), target })
+    }
+
+    /// Whether the statement drops an index that is not there, so that it needs no permission.
+    pub fn is_void(&self) -> bool {
+        self.is_conditional && matches!(self.action, Action::DropIndex(_, None))
     }
 
     /// The permission that the statement needs on `resource`.

@@ -5,6 +5,7 @@
 
 mod carry_out;
 mod events;
+mod idle_options;
 mod indexes;
 mod option_warnings;
 mod options;
@@ -45,6 +46,8 @@ pub struct Plan {
     /// `IF EXISTS` or `IF NOT EXISTS` stands before the name of the keyspace, table, type or index.
     is_conditional: bool,
     option_warnings: Vec<String>,
+    /// The wait for the other nodes.
+    timeout: std::time::Duration,
 }
 
 /// The answer to a statement that was carried out.

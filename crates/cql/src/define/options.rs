@@ -1,6 +1,6 @@
 //! The options behind `WITH`: their forms, and the values that those of a table take.
 
-use super::{excerpt, storage_options};
+use super::{excerpt, idle_options::OF_SCYLLA, storage_options};
 use crate::{
     refusal::{Reason, Refusal},
     syntax::{OptionValue, TableOption},
@@ -67,7 +67,11 @@ impl<'a> Given<'a> {
     }
 
     pub fn boolean(self) -> Result<bool, Reason> {
-        self.parsed("true or false")
+        match self.text()?.to_ascii_lowercase().as_str() {
+            "1" | "yes" => Ok(true),
+            "0" | "no" => Ok(false),
+            _ => self.parsed("true or false"),
+        }
     }
 
     fn integer(self, range: RangeInclusive<i64>) -> Result<String, Reason> {
@@ -103,7 +107,7 @@ impl<'a> Given<'a> {
 /// The options of a table, and the id if one is asked for.
 pub fn table_options(given: &[TableOption]) -> Result<(TableOptions, Option<Uuid>), Refusal> {
     let names = CQL_OPTIONS.iter().map(|option| option.name);
-    let known: Vec<_> = names.chain(["comment", "default_time_to_live", "id", "timestamps"]).collect();
+    let known: Vec<_> = names.chain(["comment", "default_time_to_live", "id", "timestamps"]).chain(OF_SCYLLA).collect();
     let (mut options, mut id, mut window) = (TableOptions::default(), None, None);
     each_option(given, &known, |option| {
         if option.name == "id" {
@@ -111,6 +115,8 @@ pub fn table_options(given: &[TableOption]) -> Result<(TableOptions, Option<Uuid
             return Ok(());
         }
         let literal = match option.name {
+            "paxos_grace_seconds" => return option.integer(0..=i32::MAX.into()).map(drop),
+            "tablets" | "tombstone_gc" => return option.entries().map(drop),
             "extensions" => extensions(option, &mut options, &mut window)?,
             _ => literal(option, &mut options)?,
         };

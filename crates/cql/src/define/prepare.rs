@@ -4,9 +4,12 @@ use super::{
     Action, Alteration, Declared, NewTable, Plan, impossible, options::table_options, replication::KeyspaceOptions,
 };
 use crate::{
+    limits::SCHEMA_CHANGE_TIMEOUT,
+    markers::Markers,
     refusal::{Reason, Refusal},
     scope::Scope,
     syntax::{self, ColumnDefinition, CreateTable, QualifiedName, Statement, TableChange, TypeName},
+    timeout::{self, Timeout},
 };
 use kula_operator::SYSTEM_KEYSPACES;
 use kula_schema::{ColumnKind, limits::COLUMNS_MAX};
@@ -22,7 +25,8 @@ pub fn prepare(statement: &Statement, scope: Scope) -> Option<Result<Plan, Refus
             keyspace: keyspace_of(name, scope)?,
             action: action()?,
             is_conditional,
-            option_warnings: option_warnings(statement),
+            option_warnings: option_warnings(statement, scope),
+            timeout: SCHEMA_CHANGE_TIMEOUT,
         })
     };
     let of_keyspace = |name: &syntax::Name, is_conditional, action: &dyn Fn() -> Result<Action, Refusal>| {
@@ -30,7 +34,8 @@ pub fn prepare(statement: &Statement, scope: Scope) -> Option<Result<Plan, Refus
             keyspace: user_keyspace(name)?,
             action: action()?,
             is_conditional,
-            option_warnings: option_warnings(statement),
+            option_warnings: option_warnings(statement, scope),
+            timeout: SCHEMA_CHANGE_TIMEOUT,
         })
     };
     Some(match statement {
@@ -51,7 +56,8 @@ pub fn prepare(statement: &Statement, scope: Scope) -> Option<Result<Plan, Refus
         Statement::DropTable(drop) => {
             within(&drop.name, drop.if_exists, &|| parsed(&drop.name.name).map(Action::DropTable))
         }
-        Statement::Truncate(table) => within(table, false, &|| parsed(&table.name).map(Action::Truncate)),
+        Statement::Truncate(table, timeout) => within(table, false, &|| parsed(&table.name).map(Action::Truncate))
+            .and_then(|plan| plan.within(timeout.as_ref())),
         Statement::CreateType(create) => within(&create.name, create.if_not_exists, &|| {
             let fields = create.fields.iter().map(|field| declared(&field.name, &field.ty));
             Ok(Action::CreateType(parsed(&create.name.name)?, fields.collect::<Result<_, _>>()?))
@@ -79,12 +85,36 @@ pub fn prepare(statement: &Statement, scope: Scope) -> Option<Result<Plan, Refus
     })
 }
 
-fn option_warnings(statement: &Statement) -> Vec<String> {
-    super::option_warnings::warnings(match statement {
-        Statement::CreateTable(create) => &create.options,
-        Statement::AlterTable(alter) if let TableChange::Options(options) = &alter.change => options,
-        _ => &[],
-    })
+impl Plan {
+    /// The plan with the wait that `USING TIMEOUT` asks for.
+    fn within(mut self, clause: Option<&syntax::Term>) -> Result<Plan, Refusal> {
+        let mut markers = Markers::default();
+        let clause = timeout::prepare(clause, &mut markers)?;
+        if !markers.is_empty() {
+            return Err(Reason::rule("the timeout of TRUNCATE", "is a constant").into());
+        }
+        if let Some(timeout) = Timeout::shortest(clause.as_slice(), &[])? {
+            self.timeout = timeout.granted();
+            self.option_warnings.extend(timeout.warning());
+        }
+        Ok(self)
+    }
+}
+
+fn option_warnings(statement: &Statement, scope: Scope) -> Vec<String> {
+    let (options, has_counters): (&[_], _) = match statement {
+        Statement::CreateTable(create) => {
+            (&create.options, create.columns.iter().any(|column| column.ty.to_string() == "counter"))
+        }
+        Statement::AlterTable(alter) if let TableChange::Options(options) = &alter.change => {
+            (options, scope.table(&alter.name).is_ok_and(|table| table.columns.iter().any(|it| it.ty.is_counter())))
+        }
+        Statement::CreateKeyspace(create) => (&create.options, false),
+        Statement::AlterKeyspace(alter) => (&alter.options, false),
+        Statement::CreateIndex(create) => (&create.options, false),
+        _ => (&[], false),
+    };
+    [super::option_warnings::warnings(options), super::idle_options::warnings(options, has_counters)].concat()
 }
 
 pub(super) fn not_there(name: &syntax::Name, feature: &'static str) -> Refusal {
@@ -114,7 +144,20 @@ fn user_keyspace(name: &syntax::Name) -> Result<Name, Refusal> {
 pub(super) fn declared(name: &syntax::Name, ty: &syntax::Type) -> Result<Declared, Refusal> {
     match &ty.name {
         TypeName::Class(..) => Err(not_there(name, "types that are named by a Java class")),
-        TypeName::Name(_) => Ok(Declared { name: parsed(name)?, ty: ty.to_string() }),
+        TypeName::Name(_) => Ok(Declared { name: parsed(name)?, ty: without_frozen_vectors(ty).to_string() }),
+    }
+}
+
+/// A vector is always frozen, and Cassandra lets a statement say so.
+fn without_frozen_vectors<'a>(ty: &syntax::Type<'a>) -> syntax::Type<'a> {
+    let is_frozen = matches!(&ty.name, TypeName::Name(QualifiedName { keyspace: None, name }) if name.text == "frozen");
+    match &ty.parameters[..] {
+        [vector] if is_frozen && vector.dimension.is_some() && ty.dimension.is_none() => without_frozen_vectors(vector),
+        parts => syntax::Type {
+            name: ty.name.clone(),
+            parameters: parts.iter().map(without_frozen_vectors).collect(),
+            dimension: ty.dimension,
+        },
     }
 }
 

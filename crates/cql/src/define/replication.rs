@@ -43,9 +43,10 @@ fn wrong(problem: impl ToString) -> Reason {
 impl KeyspaceOptions {
     pub fn of(given: &[TableOption]) -> Result<KeyspaceOptions, Refusal> {
         let mut options = KeyspaceOptions::default();
-        each_option(given, &["replication", "durable_writes"], |option| {
+        each_option(given, &["replication", "durable_writes", "tablets"], |option| {
             match option.name {
                 "replication" => options.class = Some(Class::of(option.entries()?)?),
+                "tablets" => drop(option.entries()?),
                 _ => options.durable_writes = Some(option.boolean()?),
             }
             Ok(())

@@ -154,12 +154,18 @@ impl Plan {
         Ok(match alteration {
             Alteration::Options(options) => Some(TableChange::Options(options.clone())),
             Alteration::Add { if_not_exists, columns } => {
-                let new = columns.iter().filter(|(column, _)| !(*if_not_exists && has(&column.name)));
+                let mut named = std::collections::BTreeSet::new();
+                let new = columns
+                    .iter()
+                    .filter(|(column, _)| !*if_not_exists || (!has(&column.name) && named.insert(&column.name)));
                 let new = new.map(|(column, kind)| Ok((self.column(schema, column)?, *kind)));
                 unless_empty(new.collect::<Result<_, Reason>>()?).map(TableChange::AddColumns)
             }
             Alteration::Drop { if_exists, columns, at } => {
-                unless_empty(try_filter(columns, |name| is_present(name, *if_exists))?).map(|names| match at {
+                let (mut names, mut named) =
+                    (try_filter(columns, |name| is_present(name, *if_exists))?, std::collections::BTreeSet::new());
+                names.retain(|name| named.insert(name.clone()));
+                unless_empty(names).map(|names| match at {
                     Some(at) => TableChange::DropColumnsAt(names, *at),
                     None => TableChange::DropColumns(names),
                 })

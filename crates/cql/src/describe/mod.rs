@@ -50,6 +50,8 @@ enum Subject {
     One(Kind, String),
     /// A keyspace of this name, or else a table.
     Any(String),
+    /// `DESCRIBE keyspace.name`.
+    TableOrIndex(String),
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -93,7 +95,8 @@ pub fn prepare(describe: &Describe, scope: Scope) -> Result<Plan, Refusal> {
         Described::Functions => Subject::Names(Kind::Absent("function")),
         Described::Aggregates => Subject::Names(Kind::Absent("aggregate")),
         Described::Any(QualifiedName { keyspace: None, name }) => Subject::Any(name.text.to_string()),
-        Described::Table(name) | Described::Any(name) => one(Kind::Table, name)?,
+        Described::Any(name) => one(Kind::Table, name).map(|_| Subject::TableOrIndex(name.name.text.to_string()))?,
+        Described::Table(name) => one(Kind::Table, name)?,
         Described::Type(name) => one(Kind::Type, name)?,
         Described::Index(name) => one(Kind::Index, name)?,
         Described::MaterializedView(name) => one(Kind::Absent("materialized view"), name)?,
@@ -152,6 +155,10 @@ impl Plan {
         let everything = || keyspace_names(view).into_iter().flat_map(|name| elements(view, name).unwrap_or_default());
         let in_keyspace =
             || self.keyspace.as_deref().map_or_else(|| Ok(everything().collect()), |name| elements(view, name));
+        let table_or_index = |name: &str| {
+            find(in_keyspace()?, Kind::Table, name)
+                .or_else(|error| find(in_keyspace()?, Kind::Index, name).map_err(|_| error))
+        };
         let found: Vec<Element> = match &self.subject {
             Subject::Cluster => return Ok(vec![self.cluster(view)?]),
             Subject::Names(kind) => {
@@ -168,9 +175,9 @@ impl Plan {
                 in_keyspace()?.into_iter().filter(wanted).collect()
             }
             Subject::One(kind, name) => find(in_keyspace()?, *kind, name)?,
+            Subject::TableOrIndex(name) => table_or_index(name)?,
             Subject::Any(name) => match elements(view, name) {
-                Err(_) if self.keyspace.is_some() => find(in_keyspace()?, Kind::Table, name)
-                    .or_else(|error| find(in_keyspace()?, Kind::Index, name).map_err(|_| error))?,
+                Err(_) if self.keyspace.is_some() => table_or_index(name)?,
                 keyspace => keyspace?,
             },
         };

@@ -54,7 +54,7 @@ fn all_forms() {
     assert_eq!(rows("DESCRIBE shop"), rows("DESCRIBE SCHEMA"));
     assert_eq!(rows("DESCRIBE KEYSPACE"), rows("DESCRIBE SCHEMA"));
     assert_eq!(rows("DESCRIBE orders"), rows("DESCRIBE TABLE shop.orders"));
-    assert_eq!(rows("DESCRIBE FULL SCHEMA").len(), 5 + 4 + crate::system::system_tables().len());
+    assert_eq!(rows("DESCRIBE FULL SCHEMA").len(), 5 + 6 + crate::system::system_tables().len());
 }
 
 /// A cluster that has carried out the statements which describe the schema of this one.

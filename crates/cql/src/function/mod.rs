@@ -159,7 +159,9 @@ impl Function {
             (Type::Native(from), Type::Native(to)) => match (from, to) {
                 (Blob | Duration, _) | (Text, Ascii) => false,
                 (_, Text | Ascii) => true,
-                (Timeuuid, Timestamp | Date) | (Timestamp, Date) | (Date, Timestamp) => true,
+                (Timeuuid, Timestamp | Date)
+                | (Timestamp, Date | Native::Bigint | Native::Varint)
+                | (Date, Timestamp) => true,
                 (Time, _) | (_, Native::Counter) => false,
                 (from, to) => number::is_number(*from) && number::is_number(*to),
             },
@@ -197,6 +199,9 @@ fn cast(from: &Argument, to: &Type) -> Result<Option<Vec<u8>>, Reason> {
             Ok(Some(text()?.parse::<kula_values::Decimal>().map_err(|_| no_number)?.to_bytes()))
         }
         Type::Native(Native::Timestamp | Native::Date) => time::convert(from, to),
+        _ if *from.ty == Native::Timestamp.into() => {
+            cast(&Argument { ty: &Native::Bigint.into(), value: from.value.clone() }, to)
+        }
         _ => Number::read(from).map(|number| number.write(to, "cast")).transpose(),
     }
 }

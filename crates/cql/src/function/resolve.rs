@@ -154,6 +154,7 @@ fn of_one(name: &str, argument: Option<&Type>, wanted: Option<&Type>) -> Option<
         "mintimeuuid" => return Some(Signature::new(Function::MinTimeuuid, [Timestamp.into()], Timeuuid)),
         "maxtimeuuid" => return Some(Signature::new(Function::MaxTimeuuid, [Timestamp.into()], Timeuuid)),
         "todate" => return Some(time(&[Timeuuid, Timestamp], Date)),
+        "totimestamp" if native == Some(Native::Text) => return Some(time(&[Date], Timestamp)),
         "totimestamp" => return Some(time(&[Timeuuid, Date], Timestamp)),
         "tounixtimestamp" => return Some(time(&[Timeuuid, Timestamp, Date], Bigint)),
         "abs" => return number(Function::Absolute),

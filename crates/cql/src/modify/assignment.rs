@@ -1,11 +1,13 @@
 //! A statement's assignment to a column, and the changes of cells that it makes.
 
+use super::list_ends::{place_before, place_behind};
 use crate::{
     cells::{Element, elements, field_path, key_path},
     definitions::{Column, ColumnLocation},
+    function::{Argument, Function, is_number},
     markers::Datum,
     refusal::{Reason, Refusal},
-    syntax::{Change, Name, Target, Term as TermTree},
+    syntax::{ArithmeticOperator, Change, Name, Target, Term as TermTree},
     term::{Context, Label, Preparer, Term},
 };
 use bytes::Bytes;
@@ -32,6 +34,8 @@ enum Operation {
     Delete,
     /// An amount that is added to a counter, or subtracted from it.
     Count { amount: Term, is_negated: bool },
+    /// A number or a text that is combined with the stored one, which only a condition reads. Null stays null.
+    Combine(ArithmeticOperator, Term),
     /// Elements of a collection, at the end of a list.
     Add(Term),
     /// Elements at the beginning of a list.
@@ -72,7 +76,12 @@ impl Assignment {
     }
 
     /// An assignment of an `UPDATE`.
-    pub fn of_change(preparer: &mut Preparer, column: &Column, change: &Change) -> Result<Assignment, Refusal> {
+    pub fn of_change(
+        preparer: &mut Preparer,
+        column: &Column,
+        change: &Change,
+        has_condition: bool,
+    ) -> Result<Assignment, Refusal> {
         let label = Label::Column(&column.name);
         let operation = match (change, &column.ty) {
             (Change::Add(amount) | Change::Subtract(amount), ty) if ty.is_counter() => {
@@ -85,6 +94,21 @@ impl Assignment {
                 );
             }
             (Change::Set(value), ty) => Operation::Set(preparer.term(value, &label, ty)?),
+            (Change::Add(value) | Change::Subtract(value), ty @ Type::Native(native))
+                if is_number(*native)
+                    || (matches!(native, Native::Text | Native::Ascii) && matches!(change, Change::Add(_))) =>
+            {
+                if !has_condition {
+                    let rule = "is no counter, so it is added to only under a condition, such as IF EXISTS";
+                    return Err(Refusal::at(value.at, Reason::rule(&*column.name, rule)));
+                }
+                let operator = if matches!(change, Change::Add(_)) {
+                    ArithmeticOperator::Add
+                } else {
+                    ArithmeticOperator::Subtract
+                };
+                Operation::Combine(operator, preparer.term(value, &label, ty)?)
+            }
             (Change::Add(value), ty @ (Type::List(_) | Type::Set(_) | Type::Map(..))) => {
                 Operation::Add(preparer.term(value, &label, ty)?)
             }
@@ -135,22 +159,27 @@ impl Assignment {
         Assignment::new(column, operation)
     }
 
-    /// Whether the list must be read before it can be changed.
+    /// Whether elements are put at either end of a list.
+    pub fn extends_list(&self) -> bool {
+        matches!((&self.operation, &self.ty), (Operation::Add(_) | Operation::Prepend(_), Type::List(_)))
+    }
+
+    /// Whether the column must be read before it can be changed. A single value is a list of one.
     pub fn needs_list(&self) -> bool {
         match &self.operation {
-            Operation::SetElement { at: At::Index(_), .. } => true,
+            Operation::SetElement { at: At::Index(_), .. } | Operation::Combine(..) => true,
             Operation::Remove(_) | Operation::DeleteElement(_) => matches!(self.ty, Type::List(_)),
             Operation::Set(_) | Operation::Delete | Operation::Add(_) | Operation::Prepend(_) => false,
             Operation::SetElement { .. } | Operation::Count { .. } => false,
         }
     }
 
-    /// Appends the changes of cells. `list` has the elements of the column if they are needed.
+    /// Appends the changes of cells. `list` has the elements of the column if they were read.
     pub fn changes(&self, context: Context, list: &[Element], out: &mut Vec<CellChange>) -> Result<(), Refusal> {
         let refused = |error| Refusal::from(Reason::Value { name: self.name.to_string(), error });
         let term = match &self.operation {
             Operation::Set(term) | Operation::Add(term) | Operation::Prepend(term) | Operation::Remove(term) => term,
-            Operation::Count { amount, .. } => amount,
+            Operation::Count { amount, .. } | Operation::Combine(_, amount) => amount,
             Operation::SetElement { at, value } => {
                 let value = match value.evaluate(context)? {
                     Datum::Unset => return Ok(()),
@@ -186,15 +215,28 @@ impl Assignment {
                 );
                 Ok(())
             }
+            (Operation::Combine(operator, _), operand) => {
+                let operand =
+                    operand.ok_or_else(|| Reason::rule(format!("the amount for {}", self.name), "cannot be null"))?;
+                if let Some(stored) = list.first() {
+                    let arguments = [stored.value.clone(), operand].map(|value| Argument { ty: &self.ty, value });
+                    let sum = Function::Arithmetic(*operator).call(&arguments, &self.ty, context.moment)?;
+                    out.extend(sum.map(|sum| self.cell(Bytes::new(), Some(sum))));
+                }
+                Ok(())
+            }
             // Nothing is added or removed.
             (Operation::Add(_) | Operation::Prepend(_) | Operation::Remove(_), None)
             | (Operation::Delete | Operation::SetElement { .. } | Operation::DeleteElement(_), _) => Ok(()),
             (Operation::Add(_), Some(value)) => {
-                self.put(elements(&self.ty, &value, || context.moment.appended_timeuuid()).map_err(refused)?, out);
+                let mut added = elements(&self.ty, &value, || context.moment.timeuuid()).map_err(refused)?;
+                place_behind(&mut added, list, context.moment);
+                self.put(added, out);
                 Ok(())
             }
             (Operation::Prepend(_), Some(value)) => {
-                let falling = elements(&self.ty, &value, || context.moment.mirrored_timeuuid()).map_err(refused)?;
+                let mut falling = elements(&self.ty, &value, || context.moment.mirrored_timeuuid()).map_err(refused)?;
+                place_before(&mut falling, list, context.moment);
                 let rising = falling.iter().rev().map(|element| element.path.clone());
                 out.extend(rising.zip(&falling).map(|(path, element)| self.cell(path, Some(element.value.clone()))));
                 Ok(())

@@ -88,6 +88,24 @@ impl Keys {
         !self.partition.iter().chain(&self.clustering).all(Condition::is_single)
     }
 
+    /// Whether each evaluation for one request gives the same keys.
+    pub fn is_repeatable(&self) -> bool {
+        let bounds = [&self.from, &self.to].into_iter().filter_map(|bound| match bound {
+            Bound::Included(condition) | Bound::Excluded(condition) => Some(&**condition),
+            Bound::Unbounded => None,
+        });
+        self.partition.iter().chain(&self.clustering).chain(bounds).all(Condition::is_repeatable)
+    }
+
+    /// Replaces each term by its present value.
+    pub fn fix(&mut self, context: Context) -> Result<(), Refusal> {
+        let bounds = [&mut self.from, &mut self.to].into_iter().filter_map(|bound| match bound {
+            Bound::Included(condition) | Bound::Excluded(condition) => Some(&mut **condition),
+            Bound::Unbounded => None,
+        });
+        self.partition.iter_mut().chain(&mut self.clustering).chain(bounds).try_for_each(|it| it.fix(context))
+    }
+
     /// The markers that are the columns of the partition key; empty if it is not made of markers alone.
     pub fn markers(&self) -> Vec<u16> {
         key_markers(&self.partition)

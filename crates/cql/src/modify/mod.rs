@@ -12,6 +12,7 @@ mod changed_list;
 mod comparison;
 mod indexed;
 mod keys;
+mod list_ends;
 mod merging;
 mod plan;
 mod prepare;

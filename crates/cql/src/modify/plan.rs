@@ -30,6 +30,8 @@ pub struct Plan {
     /// The date that a batch gives to all its statements.
     pub(super) timestamp: Option<Box<Term>>,
     pub(super) steps: Vec<Step>,
+    /// The durations of `USING TIMEOUT`, of the batch and of its statements.
+    pub timeouts: Vec<Term>,
 }
 
 /// An `INSERT`, `UPDATE` or `DELETE`.
@@ -106,11 +108,29 @@ impl Plan {
 
     /// The lists to read before `writes`. Nearly always there are none.
     pub fn lists(&self, context: Context) -> Result<Vec<ListOf>, Refusal> {
+        self.lists_where(context, Assignment::needs_list)
+    }
+
+    /// The same plan with the present values of its keys, if a function such as `uuid()` would give others next time.
+    pub(super) fn with_fixed_keys(&self, context: Context) -> Result<Option<Plan>, Refusal> {
+        if self.steps.iter().all(|step| step.keys.is_repeatable()) {
+            return Ok(None);
+        }
+        let mut fixed = self.clone();
+        fixed.steps.iter_mut().try_for_each(|step| step.keys.fix(context))?;
+        Ok(Some(fixed))
+    }
+
+    pub(super) fn lists_where(
+        &self,
+        context: Context,
+        is_read: fn(&Assignment) -> bool,
+    ) -> Result<Vec<ListOf>, Refusal> {
         let mut lists = Vec::new();
-        for step in self.steps.iter().filter(|step| step.assignments().iter().any(Assignment::needs_list)) {
+        for step in self.steps.iter().filter(|step| step.assignments().iter().any(is_read)) {
             for key in step.keys.partition_keys(context)? {
                 let rows = step.rows(context)?;
-                for assignment in step.assignments().iter().filter(|assignment| assignment.needs_list()) {
+                for assignment in step.assignments().iter().filter(|assignment| is_read(assignment)) {
                     let list = |row: Option<&ClusteringKey>| step.list(&key, row, assignment);
                     match assignment.is_static {
                         true => lists.push(list(None)),
@@ -278,7 +298,12 @@ impl Step {
         }
         for assignment in assignments() {
             let (list, first) = (changed.get_mut(&assignment.column), cells.len());
-            assignment.changes(context, list.as_ref().map_or(&[], |list| &list.elements), &mut cells)?;
+            // New elements go beyond the list as it was read, so that those of all statements of a batch keep their order.
+            let elements = match assignment.extends_list() && !lists.is_empty() {
+                true => lists.get(&self.list(key, row, assignment)),
+                false => list.as_ref().map(|list| &list.elements),
+            };
+            assignment.changes(context, elements.map_or(&[], Vec::as_slice), &mut cells)?;
             if let Some(list) = list {
                 list.apply(&cells[first..]);
             }

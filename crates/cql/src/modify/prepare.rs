@@ -17,6 +17,7 @@ use crate::{
     scope::Scope,
     syntax::{self, Batch, Delete, Insert, InsertValues, Modification, Name, Target, Update, Using},
     term::{Label, NoInputs, Preparer, Term},
+    timeout,
 };
 use kula_schema::TableKind;
 use kula_values::Native;
@@ -24,9 +25,9 @@ use std::sync::Arc;
 
 /// Makes the plan of an `INSERT`, `UPDATE` or `DELETE`.
 pub fn prepare(modification: &Modification, scope: Scope) -> Result<Plan, Refusal> {
-    let mut markers = Markers::default();
-    let step = step(modification, scope, &mut markers, false)?;
-    Ok(Plan { markers, batch: None, timestamp: None, steps: vec![step] })
+    let (mut markers, mut timeouts) = (Markers::default(), Vec::new());
+    let step = step(modification, scope, &mut markers, &mut timeouts, false)?;
+    Ok(Plan { markers, batch: None, timestamp: None, steps: vec![step], timeouts })
 }
 
 /// Makes the plan of a `BATCH`.
@@ -44,10 +45,11 @@ pub fn prepare_batch(batch: &Batch, scope: Scope) -> Result<Plan, Refusal> {
         }
         _ => None,
     };
+    let mut timeouts = Vec::from_iter(timeout::prepare(batch.using.timeout.as_ref(), &mut markers)?);
     let is_dated = timestamp.is_some();
-    let steps = batch.statements.iter().map(|statement| step(statement, scope, &mut markers, is_dated));
+    let steps = batch.statements.iter().map(|statement| step(statement, scope, &mut markers, &mut timeouts, is_dated));
     let steps = steps.collect::<Result<_, _>>()?;
-    Ok(Plan { markers, batch: Some(batch.kind), timestamp, steps })
+    Ok(Plan { markers, batch: Some(batch.kind), timestamp, steps, timeouts })
 }
 
 /// The clauses that all writing statements have.
@@ -62,6 +64,7 @@ fn step(
     modification: &Modification,
     scope: Scope,
     markers: &mut Markers,
+    timeouts: &mut Vec<Term>,
     is_dated_by_batch: bool,
 ) -> Result<Step, Refusal> {
     let name = modification.table();
@@ -91,6 +94,7 @@ fn step(
         None => None,
     };
     let ttl = using.ttl.as_ref().map(|ttl| preparer.boxed(ttl, "[ttl]", Native::Int)).transpose()?;
+    timeouts.extend(timeout::prepare(using.timeout.as_ref(), markers)?);
     if markers.table.is_none() {
         markers.table = Some(Arc::clone(table));
         markers.partition_key = keys.markers();
@@ -250,7 +254,7 @@ fn update<'t>(preparer: &mut Preparer, update: &'t Update<'t>) -> Result<Clauses
                 return Err(Refusal::at(column.at, Reason::TooMany { what: "the + and - on one list", max, found }));
             }
         }
-        let assignment = Assignment::of_change(preparer, definition, change);
+        let assignment = Assignment::of_change(preparer, definition, change, guard.is_some());
         assignments.push(assignment.map_err(|refusal| refusal.or_at(column.at))?);
     }
     let keys = Keys::of_relations(preparer, &update.relations)?;

@@ -36,6 +36,8 @@ pub struct Transaction {
     table: Arc<Table>,
     pub stored: Arc<kula_schema::Table>,
     pub key: PartitionKey,
+    /// For each plan whose keys a function such as `uuid()` makes, the plan with the keys that it has made.
+    fixed: Vec<Option<Plan>>,
     /// The rows that the statements name.
     slices: Vec<Slice>,
     /// By row; `None` is the static one.
@@ -51,11 +53,14 @@ pub struct Transaction {
 impl Transaction {
     /// `plans` has at least one statement.
     pub fn new(plans: &[(&Plan, Context)], is_batch: bool) -> Result<Transaction, Refusal> {
-        let (first, context) = (&plans[0].0.steps[0], plans[0].1);
+        let fixed =
+            plans.iter().map(|(plan, context)| plan.with_fixed_keys(*context)).collect::<Result<Vec<_>, _>>()?;
+        let (first, context) = (&fixed[0].as_ref().unwrap_or(plans[0].0).steps[0], plans[0].1);
         let mut transaction = Transaction {
             table: first.table.clone(),
             stored: first.stored.clone(),
             key: only(first.keys.partition_keys(context)?)?,
+            fixed: Vec::new(),
             slices: Vec::new(),
             guards: BTreeMap::new(),
             compared: Vec::new(),
@@ -63,10 +68,10 @@ impl Transaction {
             reads_regulars: false,
             is_batch,
         };
-        for (plan, context) in plans {
-            plan.steps.iter().try_for_each(|step| transaction.add(step, *context))?;
+        for ((plan, context), fixed) in plans.iter().zip(&fixed) {
+            fixed.as_ref().unwrap_or(plan).steps.iter().try_for_each(|step| transaction.add(step, *context))?;
         }
-        Ok(transaction)
+        Ok(Transaction { fixed, ..transaction })
     }
 
     fn add(&mut self, step: &Step, context: Context) -> Result<(), Refusal> {
@@ -166,9 +171,9 @@ impl Transaction {
             }
         }
         let mut writes = Writes::default();
-        for (plan, context) in plans {
-            let mut lists = Lists::default();
-            for list in plan.lists(*context)? {
+        for ((plan, context), fixed) in plans.iter().zip(&self.fixed) {
+            let (plan, mut lists) = (fixed.as_ref().unwrap_or(plan), Lists::default());
+            for list in plan.lists_where(*context, |it| it.needs_list() || it.extends_list())? {
                 let cells = cells_of(row_at(before, list.row.as_ref()), list.column);
                 lists.insert(
                     list,

@@ -111,7 +111,7 @@ impl<R: Reader> Execution<'_, R> {
                 Some(Place::Partition(_)) => self.read_partitions(&places, from, page).await?,
                 _ => self.read_candidates(&places, next.as_ref(), page).await?,
             };
-            page.note_stopped_read(true);
+            page.budget.note_stopped_read(true);
             match stop.or(next) {
                 Some(next) if !page.is_over() => from = next,
                 next => return Ok(next),
@@ -191,7 +191,7 @@ impl<R: Reader> Execution<'_, R> {
     ) -> Next<R> {
         let mut ended: Option<PartitionKey> = None;
         while !places.is_empty() {
-            let batch = places.split_off(..page.reads_at_once().min(places.len())).unwrap_or_default();
+            let batch = places.split_off(..page.budget.reads_at_once().min(places.len())).unwrap_or_default();
             for piece in self.read_places(batch.iter().filter(|place| place.key() != ended.as_ref()), page).await? {
                 if ended.as_ref() == Some(&piece.key) {
                     continue;

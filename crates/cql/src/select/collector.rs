@@ -1,33 +1,23 @@
-//! One page while it is filled: which rows of the pieces that were read are shown, and when the page ends. Pure.
+//! One page while it is filled: leads each row of the pieces that were read through the sieve, its group and the sink,
+//! and counts it in the budget. Pure.
 
 use super::{
+    budget::Budget,
     execute::{Page, PageRequest},
-    filter::{BoundFilter, Filter},
     groups::Group,
     inputs::Cells,
     plan::{Grouping, Order, Plan},
     position::Position,
     projection::EncodedRow,
-    restrictions::is_within,
     rows::{Content, Piece},
+    sieve::Sieve,
     sink::Sink,
 };
-use crate::{
-    limits::{
-        CONTINUED_READS_MAX, FILTERED_READ_ROWS_MIN, NEAREST_ROWS_MAX, PAGE_BYTES, READ_BYTES_MAX, READ_ROWS_MAX,
-        READS_AT_ONCE, REJECTED_ROWS_MAX,
-    },
-    markers::Datum,
-    protocol::RowsWriter,
-    refusal::{Reason, Refusal},
-    term::{Context, Term},
-};
-use bytes::Bytes;
+use crate::{protocol::RowsWriter, refusal::Refusal, term::Context};
 use kula_coordinator::ScanPosition;
-use kula_index::{Probe, Score};
+use kula_index::Score;
 use kula_lattice::{Slice, codec::ShownCells};
 use kula_types::{ClusteringKey, PartitionKey};
-use kula_values::key::ClusteringValues;
 use std::ops::Bound;
 
 /// Most room that a piece reserves in the page; a statement may show little of its rows.
@@ -35,42 +25,17 @@ const RESERVED_BYTES_MAX: usize = 16 << 10;
 
 pub(super) struct Collector<'a> {
     plan: &'a Plan,
-    /// The request's context for evaluating terms, without inputs.
-    context: Context<'a>,
-    /// The inputs from the current row.
-    inputs: Vec<Option<Bytes>>,
-    key_values: ClusteringValues,
-    partition_filters: Vec<BoundFilter<'a>>,
-    row_filters: Vec<BoundFilter<'a>>,
-    /// The slices, if the reads do not keep to them, as those of a scan.
-    slices: Option<&'a [Slice]>,
-    /// The vector of `ANN OF`.
-    probe: Option<Probe>,
+    sieve: Sieve<'a>,
     group: Option<Group>,
     /// Whether a row has begun a group that belongs to the next page. Only then is a page of groups known to be complete.
     has_left_group: bool,
+    /// The partition of the last group.
+    last_grouped: Option<PartitionKey>,
     sink: Sink,
     page: RowsWriter,
-    limits: Limits,
-    /// Rows that have passed, in this page and those before. With `GROUP BY` this and the limits count groups.
-    rows: usize,
+    pub budget: Budget,
     /// The partition of which more may follow.
     open: Option<OpenPartition>,
-    /// Whether a row was read that has only cells of dropped columns. The reads count such rows, and the page does not.
-    has_met_dropped: bool,
-    passed_rows: usize,
-    rejected_rows: usize,
-    /// Rows that were read beyond the limit of their partition.
-    skipped_rows: usize,
-    continued_reads: usize,
-}
-
-/// Numbers of rows that pass; `usize::MAX` where there is no limit.
-struct Limits {
-    of_result: usize,
-    of_partition: usize,
-    /// Value of `Collector::rows` at which this page is full. None if the page must hold the whole result.
-    end_of_page: Option<usize>,
 }
 
 /// The fate of a row.
@@ -102,81 +67,31 @@ impl<'a> Collector<'a> {
         has_several_keys: bool,
     ) -> Result<Collector<'a>, Refusal> {
         let context = Context { bound: request.bound, inputs: &[], moment: request.moment };
-        let of_result = limit(plan.limit.as_deref(), "LIMIT", context)?;
-        let of_partition = limit(plan.per_partition_limit.as_deref(), "PER PARTITION LIMIT", context)?;
-        let of_partition = if plan.is_distinct { 1 } else { of_partition };
-        let page_size = request.page_size.filter(|size| *size > 0).map(|size| size as usize);
         let rows = before.map_or(0, |before| before.rows as usize);
-        let whole = |of_partition| Limits { of_result: usize::MAX, of_partition, end_of_page: None };
-        let (sink, limits) = match (&plan.grouping, &plan.order) {
-            (Grouping::All, _) => (Sink::Direct, whole(of_partition)),
-            (_, Order::Nearest(_)) if of_result > NEAREST_ROWS_MAX => {
-                return Err(
-                    Reason::TooMany { what: "the LIMIT of ANN OF", max: NEAREST_ROWS_MAX, found: of_result }.into()
-                );
-            }
-            (_, Order::Nearest(_)) => (Sink::sorted(of_result), whole(usize::MAX)),
-            (_, Order::Merged { .. }) if has_several_keys && page_size.is_some_and(|size| size < of_result) => {
-                return Err(unpageable());
-            }
-            (_, Order::Merged { .. }) if has_several_keys => {
-                (Sink::sorted(of_result), whole(of_partition.min(of_result)))
-            }
-            (_, Order::Stored { .. } | Order::Merged { .. }) => {
-                let end_of_page = page_size.map(|size| rows.saturating_add(size));
-                (Sink::Direct, Limits { of_result, of_partition, end_of_page })
-            }
-        };
+        let (budget, sink) = Budget::new(plan, context, request.page_size, rows, has_several_keys)?;
         let open = before.and_then(|before| match &before.next {
             ScanPosition::Within { key, .. } => {
                 Some(OpenPartition { key: key.clone(), rows: before.rows_of_partition as usize })
             }
             ScanPosition::From(_) | ScanPosition::After(_) => None,
         });
-        let bind = |filters: &'a [Filter]| filters.iter().map(|filter| filter.bind(context)).collect::<Result<_, _>>();
-        Ok(Collector {
-            plan,
-            context,
-            inputs: vec![None; plan.inputs.count()],
-            key_values: ClusteringValues::default(),
-            partition_filters: bind(&plan.restrictions.partition_filters)?,
-            row_filters: bind(&plan.restrictions.row_filters)?,
-            slices: None,
-            probe: if let Order::Nearest(ranking) = &plan.order { Some(ranking.bind(context)?.1) } else { None },
-            group: None,
-            has_left_group: false,
-            sink,
-            page: RowsWriter::new(request.metadata),
-            limits,
-            rows,
-            open,
-            has_met_dropped: false,
-            passed_rows: 0,
-            rejected_rows: 0,
-            skipped_rows: 0,
-            continued_reads: 0,
-        })
+        let (sieve, page) = (Sieve::new(plan, context)?, RowsWriter::new(request.metadata));
+        Ok(Collector { plan, sieve, group: None, has_left_group: false, last_grouped: None, sink, page, budget, open })
     }
 
     /// Rejects the rows outside these slices from now on.
     pub fn keep_to(&mut self, slices: &'a [Slice]) {
-        self.slices = self.plan.restrictions.has_slices().then_some(slices);
+        self.sieve.keep_to(slices);
     }
 
+    /// Whether a row of a partition that passes may not count towards the limits.
     fn rejects_rows(&self) -> bool {
-        // A scan must know before its first read that rows may not count towards a partition's limit.
-        let has_dropped = self.has_met_dropped || self.plan.table.has_dropped_columns();
-        self.slices.is_some() || !self.row_filters.is_empty() || has_dropped || self.counts_groups()
+        self.sieve.rejects_rows() || self.counts_groups()
     }
 
     /// Whether a row that passes may not count, because it belongs to the group of the row before.
     fn counts_groups(&self) -> bool {
         matches!(self.plan.grouping, Grouping::By(_)) && !self.plan.is_distinct
-    }
-
-    /// Single rows to read at the same time: those that are missing, or more once many were rejected.
-    pub fn reads_at_once(&self) -> usize {
-        self.rows_missing().max(self.rejected_rows).clamp(1, READS_AT_ONCE)
     }
 
     /// The `LIMIT` of rows that are sorted.
@@ -196,29 +111,19 @@ impl<'a> Collector<'a> {
         self.sink = Sink::sorted(self.sorted_rows_max());
     }
 
-    /// Rows that the page still has room for.
-    pub fn rows_missing(&self) -> usize {
-        self.limits.of_result.min(self.limits.end_of_page.unwrap_or(usize::MAX)).saturating_sub(self.rows)
-    }
-
-    /// Rows to ask for in the next read: those that are missing, or more if filters may reject some.
+    /// Rows to ask for in the next read.
     pub fn rows_wanted(&self) -> usize {
-        let at_least = match self.rejects_rows() || !self.partition_filters.is_empty() {
-            true => FILTERED_READ_ROWS_MIN << self.continued_reads.min(16),
-            false => 1,
-        };
-        self.rows_missing().max(at_least).min(READ_ROWS_MAX)
+        self.budget.rows_wanted(self.rejects_rows() || !self.plan.restrictions.partition_filters.is_empty())
     }
 
     /// Rows of one partition after which its others cannot be needed.
     pub fn rows_of_partition_wanted(&self) -> usize {
-        if self.rejects_rows() { usize::MAX } else { self.limits.of_partition }
+        if self.rejects_rows() { usize::MAX } else { self.budget.of_partition }
     }
 
-    /// Bytes to ask for in the next read, so that a page that is nearly full reads little in vain.
+    /// Bytes to ask for in the next read.
     pub fn bytes_wanted(&self) -> usize {
-        let room = self.limits.end_of_page.map_or(usize::MAX, |_| PAGE_BYTES.saturating_sub(self.page.bytes()));
-        room.clamp(READ_BYTES_MAX / 16, READ_BYTES_MAX)
+        self.budget.bytes_wanted(self.page.bytes())
     }
 
     /// Approximate memory of the rows so far.
@@ -228,34 +133,26 @@ impl<'a> Collector<'a> {
 
     /// Whether the page has room for no more rows.
     pub fn is_full(&self) -> bool {
-        if self.group.is_some() { self.has_left_group } else { self.has_no_room() }
-    }
-
-    fn has_no_room(&self) -> bool {
-        self.rows_missing() == 0 || (self.limits.end_of_page.is_some() && self.page.bytes() >= PAGE_BYTES)
+        if self.group.is_some() { self.has_left_group } else { self.budget.has_no_room(self.page.bytes()) }
     }
 
     /// Whether the page ends here: it is full, or has taken long enough.
     pub fn is_over(&self) -> bool {
-        self.is_full() || (self.group.is_none() && self.is_long())
-    }
-
-    fn is_long(&self) -> bool {
-        let is_long =
-            self.rejected_rows + self.skipped_rows >= REJECTED_ROWS_MAX || self.continued_reads >= CONTINUED_READS_MAX;
-        is_long && self.limits.end_of_page.is_some()
-    }
-
-    /// Notes a read that stopped before its end. One that found nothing has spent its whole deadline on deleted rows, and
-    /// the client has waited as long, so the page is over.
-    pub fn note_stopped_read(&mut self, has_found_rows: bool) {
-        self.continued_reads =
-            self.continued_reads.saturating_add(if has_found_rows { 1 } else { CONTINUED_READS_MAX });
+        self.is_full() || (self.group.is_none() && self.budget.is_long())
     }
 
     /// Takes the rows of a piece until the page is full. Returns where the partition goes on; None if it has no more to show.
     /// The page must not be full yet.
     pub fn take(&mut self, piece: &Piece) -> Result<Option<Bound<ClusteringKey>>, Refusal> {
+        let rows_before = self.budget.rows;
+        let rest = self.take_content(piece)?;
+        if self.budget.rows > rows_before && matches!(self.plan.grouping, Grouping::By(_)) {
+            self.last_grouped = Some(piece.key.clone());
+        }
+        Ok(rest)
+    }
+
+    fn take_content(&mut self, piece: &Piece) -> Result<Option<Bound<ClusteringKey>>, Refusal> {
         let visible_at = piece.visible_at;
         match &piece.content {
             Content::Stored(partition) => {
@@ -283,7 +180,8 @@ impl<'a> Collector<'a> {
 
     /// As `take`, for the one row that an index has named, which may not exist.
     pub fn take_candidate(&mut self, piece: &Piece) -> Result<Option<Bound<ClusteringKey>>, Refusal> {
-        self.rejected_rows += usize::from(matches!(&piece.content, Content::Stored(found) if found.rows.is_empty()));
+        self.budget.rejected_rows +=
+            usize::from(matches!(&piece.content, Content::Stored(found) if found.rows.is_empty()));
         self.take(piece)
     }
 
@@ -295,11 +193,10 @@ impl<'a> Collector<'a> {
     ) -> Result<Option<Bound<ClusteringKey>>, Refusal> {
         let plan = self.plan;
         let mut passed = self.open.take().filter(|open| open.key == piece.key).map_or(0, |open| open.rows);
-        let static_cells = statics.unwrap_or(Cells::Absent);
-        plan.inputs.take_partition(&plan.table, &piece.key, static_cells, self.context, &mut self.inputs)?;
-        let rows_max = if self.counts_groups() { usize::MAX } else { self.limits.of_partition };
-        if passed >= rows_max || !self.partition_filters.iter().all(|filter| filter.passes(&self.inputs)) {
-            self.rejected_rows += rows.len().max(1);
+        let passes = self.sieve.open(&piece.key, statics.unwrap_or(Cells::Absent))?;
+        let rows_max = if self.counts_groups() { usize::MAX } else { self.budget.of_partition };
+        if passed >= rows_max || !passes {
+            self.budget.rejected_rows += rows.len().max(1);
             return Ok(None);
         }
         let mut rest = piece.rest.clone();
@@ -307,7 +204,7 @@ impl<'a> Collector<'a> {
             let offer = self.offer(Some(key), cells, passed)?;
             passed += usize::from(offer == Offer::Counted);
             if passed >= rows_max || offer == Offer::PastPartition {
-                self.skipped_rows += rows.len();
+                self.budget.skipped_rows += rows.len();
                 return Ok(None);
             }
             if offer == Offer::PastPage {
@@ -331,14 +228,10 @@ impl<'a> Collector<'a> {
 
     /// `passed` is the count of the row's partition so far.
     fn offer(&mut self, key: Option<&[u8]>, cells: Cells, passed: usize) -> Result<Offer, Refusal> {
-        let exists = key.is_none() || cells.exist_in(&self.plan.table);
-        self.has_met_dropped |= !exists;
-        let is_in_slices =
-            || self.slices.zip(key).is_none_or(|(slices, key)| is_within(slices, &ClusteringKey::copy_from(key)));
-        let offer = if exists && is_in_slices() { self.show(key, cells, passed)? } else { Offer::Rejected };
-        self.rows += usize::from(offer == Offer::Counted);
-        self.passed_rows += usize::from(matches!(offer, Offer::Counted | Offer::Joined));
-        self.rejected_rows += usize::from(offer == Offer::Rejected);
+        let offer = if self.sieve.admits(key, cells) { self.show(key, cells, passed)? } else { Offer::Rejected };
+        self.budget.rows += usize::from(offer == Offer::Counted);
+        self.budget.passed_rows += usize::from(matches!(offer, Offer::Counted | Offer::Joined));
+        self.budget.rejected_rows += usize::from(offer == Offer::Rejected);
         Ok(offer)
     }
 
@@ -346,51 +239,47 @@ impl<'a> Collector<'a> {
     fn show(&mut self, key: Option<&[u8]>, cells: Cells, passed: usize) -> Result<Offer, Refusal> {
         let plan = self.plan;
         if let (Some(projection), Grouping::None, Sink::Direct, []) =
-            (&plan.projection, &plan.grouping, &self.sink, &self.row_filters[..])
+            (&plan.projection, &plan.grouping, &self.sink, &plan.restrictions.row_filters[..])
             && let (Some(key), Cells::Encoded { row, visible_at, .. }) = (key, cells)
         {
-            let row = EncodedRow { inputs: &self.inputs, key, cells: ShownCells::open(row, visible_at) };
-            return projection.write(&plan.table, row, &mut self.key_values, &mut self.page).map(|()| Offer::Counted);
+            let row = EncodedRow { inputs: &self.sieve.inputs, key, cells: ShownCells::open(row, visible_at) };
+            return projection
+                .write(&plan.table, row, &mut self.sieve.key_values, &mut self.page)
+                .map(|()| Offer::Counted);
         }
-        plan.inputs.take_row(&plan.table, key, &mut self.key_values, cells, self.context, &mut self.inputs)?;
-        if !self.row_filters.iter().all(|filter| filter.passes(&self.inputs)) {
+        if !self.sieve.take(key, cells)? {
             return Ok(Offer::Rejected);
-        }
-        if let (Some(probe), Order::Nearest(ranking)) = (&self.probe, &plan.order) {
-            let score = self.inputs[ranking.input].as_ref().and_then(|vector| probe.score_of_value(vector));
-            let Some(score) = score else { return Ok(Offer::Rejected) };
-            self.inputs[ranking.score.position] = Some(Bytes::copy_from_slice(&score.to_bytes()));
         }
         if !matches!(plan.grouping, Grouping::None) {
             return self.add_to_group(passed);
         }
-        self.sink.add(plan, Context { inputs: &self.inputs, ..self.context }, &mut self.page)?;
+        self.sink.add(plan, self.sieve.row(), &mut self.page)?;
         Ok(Offer::Counted)
     }
 
     /// A page ends only before the first row of a group, so its position needs no state of aggregates.
     fn add_to_group(&mut self, passed: usize) -> Result<Offer, Refusal> {
         let plan = self.plan;
-        let key = Group::key(plan, Context { inputs: &self.inputs, ..self.context })?;
+        let key = Group::key(plan, self.sieve.row())?;
         let is_new = !self.group.as_ref().is_some_and(|group| group.has_key(&key));
         if is_new {
-            if passed >= self.limits.of_partition {
+            if passed >= self.budget.of_partition {
                 return Ok(Offer::PastPartition);
             }
-            if self.group.is_some() && (self.has_no_room() || self.is_long()) {
+            if self.group.is_some() && (self.budget.has_no_room(self.page.bytes()) || self.budget.is_long()) {
                 self.has_left_group = true;
                 return Ok(Offer::PastPage);
             }
             self.end_group()?;
         }
-        let group = self.group.get_or_insert_with(|| Group::new(plan, key, self.inputs.clone()));
-        group.add(plan, Context { inputs: &self.inputs, ..self.context })?;
+        let group = self.group.get_or_insert_with(|| Group::new(plan, key, self.sieve.inputs.clone()));
+        group.add(plan, self.sieve.row())?;
         Ok(if is_new || !self.counts_groups() { Offer::Counted } else { Offer::Joined })
     }
 
     fn end_group(&mut self) -> Result<(), Refusal> {
         let Some(inputs) = self.group.take().map(|group| group.finish(self.plan)).transpose()? else { return Ok(()) };
-        self.sink.add(self.plan, Context { inputs: &inputs, ..self.context }, &mut self.page)
+        self.sink.add(self.plan, Context { inputs: &inputs, ..self.sieve.row() }, &mut self.page)
     }
 
     /// `next` is where the rows begin that were not looked at, if there may be any.
@@ -399,35 +288,21 @@ impl<'a> Collector<'a> {
             self.group = Some(Group::new(self.plan, Vec::new(), vec![None; self.plan.inputs.count()]));
         }
         self.end_group()?;
-        self.sink.finish(self.plan, self.context, &mut self.page)?;
+        self.sink.finish(self.plan, self.sieve.row(), &mut self.page)?;
+        // As in Cassandra a full page of groups has a position, even if the reads have reached the end.
+        let next = next.or(self.last_grouped.filter(|_| self.budget.rows_missing() == 0).map(ScanPosition::After));
         let count = |rows: usize| u32::try_from(rows).unwrap_or(u32::MAX);
         let position = |next: ScanPosition| {
             let is_within =
                 |open: &OpenPartition| matches!(&next, ScanPosition::Within { key, .. } if *key == open.key);
             let rows_of_partition = self.open.filter(is_within).map_or(0, |open| count(open.rows));
-            Position { rows: count(self.rows), rows_of_partition, next }.encode()
+            Position { rows: count(self.budget.rows), rows_of_partition, next }.encode()
         };
         Ok(Page {
             rows: self.page,
-            next: next.filter(|_| self.rows < self.limits.of_result).map(position),
-            read_rows: self.passed_rows + self.rejected_rows,
-            passed_rows: self.passed_rows,
+            next: next.filter(|_| !self.budget.is_spent()).map(position),
+            read_rows: self.budget.passed_rows + self.budget.rejected_rows,
+            passed_rows: self.budget.passed_rows,
         })
     }
-}
-
-/// `usize::MAX` if the statement has no such limit, or its marker is unset.
-fn limit(term: Option<&Term>, name: &'static str, context: Context) -> Result<usize, Refusal> {
-    let rows = match term.map(|term| term.evaluate(context)).transpose()? {
-        None | Some(Datum::Unset) => return Ok(usize::MAX),
-        Some(Datum::Null) => None,
-        Some(Datum::Value(value)) => value[..].try_into().ok().map(i32::from_be_bytes),
-    };
-    let rows = rows.and_then(|rows| usize::try_from(rows).ok()).filter(|rows| *rows > 0);
-    rows.ok_or_else(|| Reason::rule(name, "is a number of rows, at least 1").into())
-}
-
-fn unpageable() -> Refusal {
-    let rule = "cannot be paged; add a LIMIT that fits one page, turn paging off, or sort in the client";
-    Reason::rule("ORDER BY over several partitions", rule).into()
 }

@@ -9,12 +9,11 @@ use super::{
 };
 use crate::{
     condition::check_count,
-    definitions::Source,
-    limits::{READ_PER_ROW_WARNED, READS_AT_ONCE},
+    limits::READS_AT_ONCE,
     markers::Datum,
     moment::Moment,
     protocol::{RowsMetadata, RowsWriter},
-    refusal::{Reason, Refusal},
+    refusal::Refusal,
     term::Context,
 };
 use futures::future::try_join_all;
@@ -43,18 +42,6 @@ pub struct Page {
     /// Rows that were read for this page, and those of them that met the conditions.
     pub(super) read_rows: usize,
     pub(super) passed_rows: usize,
-}
-
-impl Page {
-    /// The warning for a page that has read far more than it needed.
-    pub fn warning(&self, plan: &Plan) -> Option<String> {
-        let (read, passed, table) = (self.read_rows, self.passed_rows, &plan.table);
-        let is_wasteful = read >= READ_PER_ROW_WARNED * passed.max(1) && !matches!(table.source, Source::Virtual);
-        is_wasteful.then(|| {
-            let (keyspace, name, path) = (&table.keyspace, &table.name, plan.access_path());
-            format!("this page read {read} rows of {keyspace}.{name} to return {passed} ({path}); a selective key or index reads fewer")
-        })
-    }
 }
 
 /// Errors of reading a page. The same page may be asked for again.
@@ -96,13 +83,6 @@ impl Plan {
             false => Partitions::Named(self.restrictions.keys(&self.table, context)?),
         };
         let key_count = if let Partitions::Named(keys) = &partitions { keys.len() } else { 1 };
-        if reader.is_serial()
-            && (key_count > 1 || self.restrictions.is_scan())
-            && !matches!(self.table.source, Source::Virtual)
-        {
-            let rule = "read one partition at a time; name its key, or read at QUORUM";
-            return Err(Refusal::from(Reason::rule("SERIAL and LOCAL_SERIAL", rule)).into());
-        }
         check_count(key_count.saturating_mul(slices.len()))?;
         let mut page = Collector::new(self, request, before.as_ref(), key_count > 1)?;
         let execution =
@@ -183,7 +163,7 @@ impl<'a, R: Reader> Execution<'a, R> {
                 has_statics: plan.has_statics,
             };
             let at_once =
-                if has_one_row_each { READS_AT_ONCE.min(keys.len() - at).min(page.rows_missing()) } else { 1 };
+                if has_one_row_each { READS_AT_ONCE.min(keys.len() - at).min(page.budget.rows_missing()) } else { 1 };
             if within.is_none() && ahead.len() == 0 && at_once > 1 {
                 let reads = keys[at..][..at_once].iter().map(|key| rows.read(key, selection(None)));
                 ahead = try_join_all(reads).await?.into_iter();
@@ -194,7 +174,7 @@ impl<'a, R: Reader> Execution<'a, R> {
             };
             within = page.take(&piece)?;
             match &within {
-                Some(_) => page.note_stopped_read(has_rows(&piece)),
+                Some(_) => page.budget.note_stopped_read(has_rows(&piece)),
                 None => at += 1,
             }
             if page.is_full() || (page.is_over() && at < keys.len()) {
@@ -228,7 +208,7 @@ impl<'a, R: Reader> Execution<'a, R> {
                 has_statics: plan.has_statics,
             };
             let scanned = rows.scan(scan).await?;
-            page.note_stopped_read(!scanned.pieces.is_empty());
+            page.budget.note_stopped_read(!scanned.pieces.is_empty());
             match take_scanned(scanned, page)? {
                 Some(next) if !page.is_over() => from = next,
                 next => return Ok(next),

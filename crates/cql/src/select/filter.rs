@@ -22,7 +22,7 @@ use std::{cmp::Ordering, ops::Bound, sync::Arc};
 #[derive(Clone, Debug)]
 pub(super) struct Filter {
     /// The first column, for errors.
-    name: Arc<str>,
+    pub name: Arc<str>,
     /// Position among the inputs, and type, of each column.
     columns: Vec<(usize, Type)>,
     test: Test,

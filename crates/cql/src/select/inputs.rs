@@ -58,6 +58,8 @@ pub(super) enum Part {
     Whole,
     /// The cell of a set's element, or of a map's key.
     Element(Box<Term>),
+    /// The cells of a set or a map between two keys, both included.
+    Slice(Box<[Option<Term>; 2]>),
     /// The cell of a user type's field, by its position.
     Field(usize),
 }
@@ -387,6 +389,28 @@ impl Stamp {
                     Type::User(user) => list(column, (0..user.fields.len()).map(of_field)),
                     _ => list(column, cells.iter().map(of)),
                 };
+            }
+            (Part::Slice(bounds), _) => {
+                let path = |bound: &Option<Term>| match bound
+                    .as_ref()
+                    .map(|it| Ok::<_, Refusal>((it, it.evaluate(context)?)))
+                    .transpose()?
+                {
+                    Some((term, Datum::Value(key))) => {
+                        Ok(Some(cells::key_path(&term.ty, &key).map_err(|error| damaged(column, error))?))
+                    }
+                    _ => Ok::<_, Refusal>(None),
+                };
+                let (from, to) = (path(&bounds[0])?, path(&bounds[1])?);
+                let is_within = |cell: &VisibleCell| {
+                    from.iter().all(|from| *from <= cell.path) && to.iter().all(|to| cell.path <= *to)
+                };
+                return self.of_cells(
+                    column,
+                    &Part::Whole,
+                    Vec::from_iter(cells.filter(is_within)).into_iter(),
+                    (now, context),
+                );
             }
             (Part::Field(position), _) => cells::field_path(*position),
             (Part::Element(key), _) => match key.evaluate(context)? {

@@ -8,17 +8,23 @@
 //! |---|---|---|
 //! | prepared | `selectors`, `names`, `inputs` | what a row shows, and what is taken from a stored row for it |
 //! | | `relations`, `restrictions` | which conditions choose partitions and slices, and which are filters |
+//! | | `index_rules` | what Cassandra refuses beside an index, and when it needs `ALLOW FILTERING` |
 //! | | `access`, `ordering`, `groups` | the other steps of the `plan`: which indexes are searched, the order, the groups |
 //! | each page | `execute`, `by_index`, `nearest`, `rows` | which reads are made, of which kind of table |
-//! | each row | `collector`, `filter`, `projection`, `groups`, `aggregate`, `sink` | whether the row is shown, and when the page ends |
+//! | | `budget`, `warnings` | how much is read, when the page ends, and what the client is told about it |
+//! | each row | `collector` | the way of a row through the steps below |
+//! | | `sieve`, `filter` | whether the row passes |
+//! | | `groups`, `aggregate`, `sink`, `projection` | its group, its place in the order, and its bytes |
 
 mod access;
 mod aggregate;
+mod budget;
 mod by_index;
 mod collector;
 mod execute;
 mod filter;
 mod groups;
+mod index_rules;
 mod inputs;
 mod names;
 mod nearest;
@@ -32,10 +38,12 @@ mod relations;
 mod restrictions;
 mod rows;
 mod selectors;
+mod sieve;
 mod sink;
 #[cfg(test)]
 mod tests;
 mod typed;
+mod warnings;
 
 pub use execute::{Page, PageRequest, SelectError};
 pub use plan::Plan;

@@ -2,7 +2,7 @@
 
 use crate::{
     definitions::Table,
-    syntax::{ConstantKind, Selector, Term, TermKind},
+    syntax::{Selector, Term, TermKind},
 };
 use kula_values::Type;
 
@@ -16,15 +16,21 @@ pub(super) fn column_name(selector: &Selector, table: &Table, ty: &Type) -> Stri
         (Some(alias), _) => alias.text.to_string(),
         // A cast to the column's own type is left out.
         (None, TermKind::Cast(cast)) if has_type(&cast.term) => name(&cast.term),
+        (None, TermKind::TypeHint(hint))
+            if let Type::User(user) = ty
+                && !hint.ty.to_string().contains('.') =>
+        {
+            format!("({}.{}){}", table.keyspace, user.name, name(&hint.term))
+        }
         (None, _) => name(&selector.term),
     }
 }
 
-/// Whether the term is `count(1)`, which is another way to write `count(*)`.
-fn is_count_of_one(term: &Term) -> bool {
+/// Whether the term is `count` of a constant, which is another way to write `count(*)`.
+fn is_count_of_constant(term: &Term) -> bool {
     let TermKind::Call(call) = &term.kind else { return false };
-    let [Term { kind: TermKind::Constant(one), .. }] = &call.arguments[..] else { return false };
-    call.function.name.text == "count" && one.kind == ConstantKind::Integer && one.text == "1"
+    let [Term { kind: TermKind::Constant(_), .. }] = &call.arguments[..] else { return false };
+    call.function.name.text == "count"
 }
 
 fn names(terms: &[Term]) -> String {
@@ -35,7 +41,8 @@ fn name(term: &Term) -> String {
     match &term.kind {
         TermKind::Column(column) => column.text.to_string(),
         TermKind::CountRows => "count".into(),
-        TermKind::Call(_) if is_count_of_one(term) => "count".into(),
+        TermKind::Call(call) if matches!(&*call.function.name.text, "count_rows" | "countrows") => "count".into(),
+        TermKind::Call(_) if is_count_of_constant(term) => "count".into(),
         TermKind::Call(call) => match &*call.function.name.text {
             function @ ("writetime" | "maxwritetime" | "ttl") => format!("{function}({})", names(&call.arguments)),
             function => format!("system.{}({})", function, names(&call.arguments)),

@@ -82,3 +82,16 @@ pub(super) fn sort_columns(
     };
     order_by.iter().map(sort_column).collect()
 }
+
+/// As in Cassandra, a column that is named twice keeps its first place and its last direction.
+pub(super) fn without_repeats<'a>(order_by: &[syntax::Ordering<'a>]) -> Vec<syntax::Ordering<'a>> {
+    let (mut all, mut places) = (Vec::<syntax::Ordering>::new(), kula_types::Map::default());
+    for ordering in order_by {
+        let place = *places.entry(&ordering.column.text).or_insert(all.len());
+        match all.get_mut(place) {
+            Some(first) => first.descending = ordering.descending,
+            None => all.push(ordering.clone()),
+        }
+    }
+    all
+}

@@ -29,6 +29,9 @@ pub struct Plan {
     pub(super) order: Order,
     pub(super) per_partition_limit: Option<Box<Term>>,
     pub(super) limit: Option<Box<Term>>,
+    /// The duration of `USING TIMEOUT`.
+    pub timeout: Option<Box<Term>>,
+    pub(super) bypasses_cache: bool,
     pub(super) selection: Selection,
     pub(super) inputs: RowInputs,
     pub(super) projection: Option<Projection>,

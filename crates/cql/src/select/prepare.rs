@@ -1,9 +1,9 @@
 //! Checks a `SELECT` against its table.
 
 use super::{
-    access, groups,
+    access, groups, index_rules,
     inputs::RowInputs,
-    ordering::{is_reverse, ranking, sort_columns},
+    ordering::{is_reverse, ranking, sort_columns, without_repeats},
     plan::{Grouping, Order, Plan},
     projection::Projection,
     relations::{Relations, Restriction},
@@ -56,24 +56,26 @@ fn plan(select: &Select, scope: Scope, table: &Arc<Table>) -> Result<Plan, Refus
         return Err(Refusal::at(limit.at, reason));
     }
     check_statics_alone(table, &shown, &relations.restrictions)?;
-    let is_reverse = ranking.is_none() && is_reverse(table, &select.order_by, &relations.restrictions)?;
+    let order_by = without_repeats(&select.order_by);
+    let is_reverse = ranking.is_none() && is_reverse(table, &order_by, &relations.restrictions)?;
     let for_indexes = (!table.indexes.is_empty()).then(|| relations.restrictions.clone());
-    let mut restrictions = Restrictions::new(table, relations, &mut inputs);
-    let access = match for_indexes {
-        Some(conditions) => access::choose(select, table, &conditions, &mut restrictions, &mut inputs)?,
-        None => access::without_index(&restrictions),
-    };
-    check_reach(select, table, &restrictions)?;
+    let restrictions = Restrictions::new(table, relations, &mut inputs);
+    let is_freed =
+        for_indexes.as_ref().map_or(Ok(false), |all| index_rules::check(select, table, all, &restrictions))?;
+    check_reach(select, table, &restrictions, is_freed)?;
+    let is_ordered = ranking.is_none() && !select.order_by.is_empty();
+    let access = access::choose(table, &for_indexes.unwrap_or_default(), &restrictions, is_ordered, &mut inputs);
     if select.distinct {
         check_distinct(table, &shown, &restrictions)?;
     }
     let order = match ranking {
         Some(ranking) => Order::Nearest(ranking),
         None if restrictions.has_key_list() && !select.order_by.is_empty() && !matches!(grouping, Grouping::All) => {
-            Order::Merged { is_reverse, by: sort_columns(table, &select.order_by, is_reverse, &mut inputs)? }
+            Order::Merged { is_reverse, by: sort_columns(table, &order_by, is_reverse, &mut inputs)? }
         }
         None => Order::Stored { is_reverse },
     };
+    let timeout = crate::timeout::prepare(select.timeout.as_ref(), &mut markers)?.map(Box::new);
     markers.table = Some(Arc::clone(table));
     markers.partition_key = restrictions.markers();
     Ok(Plan {
@@ -91,17 +93,19 @@ fn plan(select: &Select, scope: Scope, table: &Arc<Table>) -> Result<Plan, Refus
         order,
         per_partition_limit,
         limit,
+        timeout,
+        bypasses_cache: select.bypass_cache,
     })
 }
 
-/// Refuses a statement that reads more than it says.
-fn check_reach(select: &Select, table: &Table, restrictions: &Restrictions) -> Result<(), Refusal> {
+/// Refuses a statement that reads more than it says. `is_freed`: indexes serve its filters.
+fn check_reach(select: &Select, table: &Table, restrictions: &Restrictions, is_freed: bool) -> Result<(), Refusal> {
     if let Some(first) = select.order_by.first().filter(|first| restrictions.is_scan() && first.nearest_to.is_none()) {
         let reason = Reason::rule("ORDER BY", "needs = or IN on each column of the partition key");
         return Err(Refusal::at(first.column.at, reason));
     }
     // All rows of a virtual table are computed anyway.
-    let is_allowed = select.allow_filtering || matches!(table.source, Source::Virtual);
+    let is_allowed = is_freed || select.allow_filtering || matches!(table.source, Source::Virtual);
     let Some(Filtering { column, at }) = restrictions.filtering.filter(|_| !is_allowed) else { return Ok(()) };
     let what = format!("the condition on {}", table.columns[column].name);
     let rule = "can be tested only on rows that were read, which may be many more than are shown; to run the statement \

@@ -3,7 +3,7 @@
 //! Conditions choose what is read as far as the order of keys allows: partitions by `=` or `IN` on their whole key, slices
 //! by `=` or `IN` on the first clustering columns and bounds on the next. All others are filters. The rules for
 //! `ALLOW FILTERING` are Cassandra's: it is needed for any filter, and for slices without a partition key, unless
-//! `access` finds indexes for them.
+//! `index_rules` finds indexes for them.
 
 use super::{
     filter::{Filter, compare_all},
@@ -109,6 +109,12 @@ impl Restrictions {
 
     pub fn bounds_tokens(&self) -> bool {
         !matches!((&self.tokens.from, &self.tokens.to), (Bound::Unbounded, Bound::Unbounded))
+    }
+
+    /// Whether no condition is about the partition key or its token.
+    pub fn is_whole_table(&self, table: &Table) -> bool {
+        let is_of_key = |filter: &Filter| table.column(&filter.name).is_some_and(|it| it.location.is_key());
+        self.is_scan() && !self.bounds_tokens() && !self.partition_filters.iter().any(is_of_key)
     }
 
     /// Whether the whole primary key is given, so that an index would find nothing new.

@@ -100,6 +100,9 @@ impl Inputs for Finder<'_> {
                     _ => Err(Refusal::at(term.at, Reason::rule(format!("{name}(..)"), "takes one argument"))),
                 };
                 match (name, Kind::named(name)) {
+                    ("count_rows" | "countrows", _) if call.arguments.is_empty() => {
+                        self.aggregate(Kind::Count, None, markers)
+                    }
                     (_, Some(kind)) => self.aggregate(kind, Some((name, argument()?)), markers),
                     ("writetime", _) => self.stamp(Stamp::WriteTime, argument()?, markers),
                     ("maxwritetime", _) => self.stamp(Stamp::LatestWriteTime, argument()?, markers),
@@ -138,7 +141,17 @@ impl Finder<'_> {
         let (mut argument, mut ty) = (None, Native::Bigint.into());
         if let Some((name, term)) = call {
             self.is_within_aggregate = true;
-            let term = self.term(term, &Label::Argument(name, 0), markers)?;
+            let label = Label::Argument(name, 0);
+            let term = match (kind, &term.kind) {
+                (Kind::Count, TermKind::Null | TermKind::Marker(_)) => {
+                    Preparer { scope: self.scope, table: self.table, markers, inputs: &mut NoInputs }.term(
+                        term,
+                        &label,
+                        &Type::BLOB,
+                    )?
+                }
+                _ => self.term(term, &label, markers)?,
+            };
             self.is_within_aggregate = false;
             let refused =
                 || Reason::rule(format!("{name}({})", term.ty), "does not exist: the function takes other types");
@@ -157,6 +170,7 @@ impl Finder<'_> {
         let whole = match &of.kind {
             TermKind::Element(element) => &element.of,
             TermKind::Field(field) => &field.of,
+            TermKind::Slice(slice) => &slice.of,
             _ => of,
         };
         let TermKind::Column(name) = &whole.kind else { return Err(no_cell().into()) };
@@ -171,6 +185,16 @@ impl Finder<'_> {
                 let mut preparer = Preparer { scope: self.scope, table: self.table, markers, inputs: &mut NoInputs };
                 Part::Element(preparer.term(&element.key, &Label::Key(&Label::Column(&column.name)), key)?.into())
             }
+            (TermKind::Slice(slice), Type::Set(key) | Type::Map(key, _)) => {
+                let mut preparer = Preparer { scope: self.scope, table: self.table, markers, inputs: &mut NoInputs };
+                let mut bound = |bound: &Option<syntax::Term>| {
+                    bound
+                        .as_ref()
+                        .map(|it| preparer.term(it, &Label::Key(&Label::Column(&column.name)), key))
+                        .transpose()
+                };
+                Part::Slice(Box::new([bound(&slice.from)?, bound(&slice.to)?]))
+            }
             (TermKind::Field(field), Type::User(user)) => {
                 let known = user.fields.iter().map(|field| field.name.as_str());
                 let unknown = || Refusal::at(field.name.at, Reason::unknown("field", &field.name.text, known));
@@ -179,7 +203,8 @@ impl Finder<'_> {
             _ => return Err(no_cell().into()),
         };
         let mut ty = Type::from(if stamp == Stamp::Ttl { Native::Int } else { Native::Bigint });
-        if matches!(part, Part::Whole) && column.ty.is_multi_cell() && stamp != Stamp::LatestWriteTime {
+        if matches!(part, Part::Whole | Part::Slice(_)) && column.ty.is_multi_cell() && stamp != Stamp::LatestWriteTime
+        {
             ty = Type::list(ty).map_err(Reason::from)?;
         }
         Ok(Term::input(self.inputs.stamp(self.table, position, stamp, part), ty))

@@ -70,7 +70,7 @@ struct Published {
 pub fn spawn(spawn: Spawn, registry: &Registry) -> Result<(ActorRef<ClusterActor>, Vec<ChildSpec>), EntropyError> {
     let Spawn { parts, listener, port, tls, bounds, threads } = spawn;
     let (thread, log) = (threads[0].clone(), parts.log.clone());
-    let shared = Arc::new(Shared::new(parts, registry)?);
+    let shared = Arc::new(Shared::new(parts, tls.is_some(), registry)?);
     let service = Arc::new(StatementService(shared.clone()));
     let (server, workers) =
         connection::spawn(connection::Spawn { listener, tls, bounds, service, threads, log }, registry);

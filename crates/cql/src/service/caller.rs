@@ -4,6 +4,7 @@ use super::{failure, shared::Shared, statement::Plan};
 use crate::{
     definitions::{Source, Table},
     protocol::{Consistency, ErrorKind, ErrorMessage, Operation, ReplicaCount, StatementId, WriteKind},
+    system::{AUTH, VIEWS},
 };
 use kula_access::{Access, AccessError, Credentials, Permission, Permit, Principal, Resource};
 use kula_operator::{Code, CommandDone};
@@ -52,6 +53,13 @@ impl Caller {
         };
         match plan {
             Plan::Select(plan) => match plan.table.source {
+                Source::Virtual if &*plan.table.keyspace == AUTH => {
+                    self.principal.decide(Permission::Describe, Resource::AllRoles)
+                }
+                // Applications wait for an index by `sai_column_indexes`.
+                Source::Virtual if &*plan.table.keyspace == VIEWS && &*plan.table.name != "sai_column_indexes" => {
+                    self.principal.decide(Permission::Monitor, Resource::Everything)
+                }
                 // Drivers read the nodes and the schema from these tables when they connect.
                 Source::Virtual => Ok(()),
                 _ => on_table(Permission::Select, &plan.table),
@@ -64,9 +72,10 @@ impl Caller {
                     .filter(|_| plan.is_conditional())
                     .map_or(Ok(()), |table| on_table(Permission::Select, table))
             }
+            Plan::Define(plan) if plan.is_void() => Ok(()),
             Plan::Define(plan) => self.principal.decide(plan.permission(), plan.resource().borrowed()),
-            // `kula_access` decides about roles. The other two show no more than the virtual tables do.
-            Plan::Roles(_) | Plan::Describe(_) | Plan::Use(_) => Ok(()),
+            // `kula_access` decides about roles. The others show no more than the virtual tables do.
+            Plan::Roles(_) | Plan::Describe(_) | Plan::Use(_) | Plan::Nothing => Ok(()),
         }
     }
 }

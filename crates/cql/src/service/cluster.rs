@@ -1,12 +1,7 @@
 //! Requests to the coordinators on behalf of one statement, each with the statement's level and a deadline of its own.
 
 use super::{
-    conditional::serial_of,
-    connection::Connection,
-    failure::{self, Failure},
-    limits,
-    page_memory::PageMemory,
-    trace::Trace,
+    conditional::serial_of, connection::Connection, failure::Failure, limits, page_memory::PageMemory, trace::Trace,
 };
 use crate::{
     batch_log::{self, Durability},
@@ -14,15 +9,14 @@ use crate::{
     modify::{MergingWrite, PartitionWrite},
     protocol::{self, ErrorMessage},
     select::{Reader, RowScan, RowSearch},
-    system::{SystemRow, system_table},
+    system::SystemRow,
 };
 use kula_actor::Reply;
 use kula_coordinator::{
     Change, ClientDate, CoordinatorError, Coordinators, Read, ReadAnswer, ReadRows, RowSelection, RowsAnswer, Scan,
-    ScanAnswer, ScanRows, ScanRowsAnswer, SearchAnswer, SearchRows, Write,
+    ScanAnswer, ScanRows, ScanRowsAnswer, SearchAnswer, SearchRows, TombstoneCount, Write,
 };
 use kula_crdt::{Options, Target};
-use kula_operator::codes;
 use kula_schema::Table;
 use kula_types::{Consistency, Mono, PartitionKey, Timestamp};
 use std::{sync::Arc, time::Duration};
@@ -41,6 +35,10 @@ pub struct Cluster<'a> {
     pub trace: Option<&'a Trace>,
     /// The memory of the page; None unless a page of a `SELECT` is read.
     pub page_memory: Option<&'a PageMemory<'a>>,
+    /// The tombstones that the page's reads pass; None unless a page of a `SELECT` is read.
+    pub tombstones: Option<&'a TombstoneCount>,
+    /// The end of `USING TIMEOUT`, which is the deadline of all requests of the statement.
+    pub until: Option<Mono>,
 }
 
 type CoordinatorReply<T> = Reply<Result<T, CoordinatorError>>;
@@ -49,11 +47,36 @@ impl<'a> Cluster<'a> {
     /// For requests that the node makes for itself.
     pub fn internal(connection: &'a Connection, consistency: protocol::Consistency) -> Cluster<'a> {
         let level = consistency.level().unwrap_or(Consistency::Quorum);
-        Cluster { connection, consistency, level, date: None, now: None, trace: None, page_memory: None }
+        Cluster {
+            connection,
+            consistency,
+            level,
+            date: None,
+            now: None,
+            trace: None,
+            page_memory: None,
+            tombstones: None,
+            until: None,
+        }
     }
 
     pub fn coordinators(&self) -> &'a Coordinators {
         &self.connection.shared.parts.coordinators
+    }
+
+    /// The deadline of a request that begins now. `timeout` is the node's.
+    pub(super) fn deadline(&self, timeout: Duration) -> Mono {
+        self.until.unwrap_or_else(|| self.coordinators().clock().mono().after(timeout))
+    }
+
+    pub(super) fn tombstones(&self) -> TombstoneCount {
+        self.tombstones.cloned().unwrap_or_default()
+    }
+
+    /// Refuses a further read once `USING TIMEOUT` has run out.
+    pub(super) fn check_time(&self) -> Result<(), Failure> {
+        let is_late = self.until.is_some_and(|until| self.coordinators().clock().mono() >= until);
+        if is_late { Err(Failure::OutOfTime) } else { Ok(()) }
     }
 
     /// The driver's timestamp, unless the table ignores it.
@@ -106,7 +129,7 @@ impl<'a> Cluster<'a> {
             Cluster { date: None, ..*self }.write_at(deletes, self.level).await?;
         }
         let _turn = self.connection.turns.acquire().await;
-        let deadline = self.coordinators().clock().mono().after(self.coordinators().config().write_timeout);
+        let deadline = self.deadline(self.coordinators().config().write_timeout);
         let (table, options) = (target.table.clone(), Options { level: self.level, deadline });
         let answer = self.connection.shared.parts.crdts.apply(target, operation, None, None, options).await;
         let answer = answer.map_err(|error| Failure::from(if has_deletes { error.after_a_write() } else { error }));
@@ -125,7 +148,7 @@ impl<'a> Cluster<'a> {
         // The semaphore is never closed.
         let _turn = self.connection.turns.acquire().await;
         let (reply, answer) = Reply::pair();
-        send(self.coordinators().clock().mono().after(timeout), reply);
+        send(self.deadline(timeout), reply);
         Ok(answer.await.map_err(|_| Failure::Lost)??)
     }
 
@@ -134,6 +157,7 @@ impl<'a> Cluster<'a> {
         if self.connection.is_closed.get() {
             return Err(Failure::ClientGone);
         }
+        self.check_time()?;
         self.ask(self.coordinators().config().read_timeout, send).await
     }
 
@@ -142,7 +166,8 @@ impl<'a> Cluster<'a> {
     }
 
     async fn turn_among(&self, turns: &'a Semaphore) -> Result<SemaphorePermit<'a>, ErrorMessage> {
-        let turn = tokio::time::timeout(self.coordinators().config().read_timeout, turns.acquire());
+        let wait = self.deadline(self.coordinators().config().read_timeout).since(self.coordinators().clock().mono());
+        let turn = tokio::time::timeout(wait, turns.acquire());
         turn.await.ok().and_then(Result::ok).ok_or_else(|| self.failed(&Failure::TooManyScans))
     }
 
@@ -211,7 +236,7 @@ impl Reader for Cluster<'_> {
         } else {
             let send = |deadline, reply| {
                 let read = ReadRows { table: table.clone(), key, selection, consistency: self.level, deadline, reply };
-                self.coordinators().read_rows(read);
+                self.coordinators().read_rows_counting(read, self.tombstones());
             };
             self.read(send).await
         };
@@ -228,7 +253,7 @@ impl Reader for Cluster<'_> {
     async fn scan_rows(&self, table: &Arc<Table>, scan: RowScan) -> Result<ScanRowsAnswer, ErrorMessage> {
         let RowScan { from, through, rows_max, rows_of_partition_max, bytes_max, has_statics } = scan;
         let send = |deadline, reply| {
-            self.coordinators().scan_rows(ScanRows {
+            let scan = ScanRows {
                 table: table.clone(),
                 from,
                 through,
@@ -239,7 +264,8 @@ impl Reader for Cluster<'_> {
                 consistency: self.level,
                 deadline,
                 reply,
-            });
+            };
+            self.coordinators().scan_rows_counting(scan, self.tombstones());
         };
         let _turn = self.turn_to_scan().await?;
         let answer = self.read(send).await;
@@ -262,7 +288,7 @@ impl Reader for Cluster<'_> {
     /// Waits for an index that is nearly built, as long as a read may take.
     async fn search_rows(&self, table: &Arc<Table>, search: RowSearch) -> Result<Option<SearchAnswer>, ErrorMessage> {
         let (clock, mut pause) = (self.coordinators().clock(), limits::INDEX_PAUSE_MIN);
-        let until = clock.mono().after(self.coordinators().config().read_timeout);
+        let until = self.deadline(self.coordinators().config().read_timeout);
         loop {
             let send = |deadline, reply| {
                 let (RowSearch { search, after, through, count_max }, consistency) = (search.clone(), self.level);
@@ -354,16 +380,6 @@ impl Reader for Cluster<'_> {
         table: &definitions::Table,
         first_key: Option<&[u8]>,
     ) -> Result<Vec<SystemRow>, ErrorMessage> {
-        let Some(table) = system_table(&table.keyspace, &table.name) else { return Ok(Vec::new()) };
-        if matches!(table.name, "size_estimates" | "table_estimates" | "IndexInfo") {
-            let sizes = self.connection.shared.parts.operator.table_sizes().await;
-            let sizes = sizes.map_err(|error| failure::error(protocol::ErrorKind::Overloaded, &error, error.code()))?;
-            return Ok(self.connection.shared.with_view(|view| match table.name {
-                "IndexInfo" => view.built_indexes(&sizes),
-                _ => view.estimates(table, first_key, &sizes),
-            }));
-        }
-        let rows = self.connection.shared.with_view(|view| view.rows(table));
-        rows.map_err(|not_ready| failure::not_serving(not_ready, &codes::NOT_READY))
+        super::virtual_tables::rows(&self.connection.shared, self.connection.role.get(), table, first_key).await
     }
 }

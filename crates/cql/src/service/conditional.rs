@@ -118,11 +118,8 @@ impl Request {
     }
 
     fn changes(&self, state: &State, moment: &Moment) -> Result<Option<Vec<RowChange>>, Refusal> {
-        let mut changes = self.transaction.changes(
-            &plans(&self.statements, &moment.decided_at(state.timestamp)),
-            &self.view(state),
-            state.timestamp,
-        )?;
+        let mut changes =
+            self.transaction.changes(&plans(&self.statements, &moment.clone()), &self.view(state), state.timestamp)?;
         if let Some(now) = self.now {
             super::write::count_lifetimes_from(now, state.visible_at, changes.iter_mut().flatten());
         }
@@ -155,9 +152,11 @@ impl Cluster<'_> {
         serial: Serial,
     ) -> Result<RowsAnswer, Failure> {
         let _turn = self.connection.turns.acquire().await;
-        let deadline = self.coordinators().clock().mono().after(self.coordinators().config().read_timeout);
+        self.check_time()?;
+        let (paxos, deadline) =
+            (&self.connection.shared.parts.paxos, self.deadline(self.coordinators().config().read_timeout));
         let (answer, phases) =
-            self.connection.shared.parts.paxos.read_rows(table, key, selection, serial, deadline).await?;
+            paxos.read_rows_counting(table, key, selection, serial, deadline, &self.tombstones()).await?;
         self.trace.inspect(|trace| trace.note_phases(&phases));
         Ok(answer)
     }

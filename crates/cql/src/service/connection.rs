@@ -2,6 +2,7 @@
 
 use super::{
     caller::{self, Origin},
+    clients::Client,
     limits,
     prepared::PreparedStatement,
     request::Request,
@@ -32,6 +33,8 @@ pub struct Connection {
     pub turns: Semaphore,
     /// The role as it was at the login.
     pub role: OnceCell<Arc<Principal>>,
+    /// The connection's entry in `system_views.clients`, from STARTUP on.
+    pub client: OnceCell<Arc<Client>>,
     /// Set when the client has gone: long reads end, writes go on.
     pub is_closed: Cell<bool>,
     /// Time from which the client may be warned of its clock again.
@@ -61,6 +64,7 @@ impl Service for StatementService {
 impl RequestHandler for Handler {
     fn answer(&mut self, request: StatementRequest, session: &Session, reply: Reply<Response>) {
         let StatementRequest { is_traced, operation } = request;
+        self.0.client.get().inspect(|client| client.count_request());
         let request = Request::new(self.0.clone(), session, is_traced);
         // The task ends by its deadlines, or with the worker's thread. A panic drops `reply`, which tells the client.
         // The future has several KiB. Without the box, the runtime copies it many times between its start and its end.
@@ -69,9 +73,10 @@ impl RequestHandler for Handler {
 
     /// A certificate that names no role may serve the transport alone, so its client is asked for a password too.
     fn needs_password(&mut self, session: &Session) -> bool {
+        self.0.client.get_or_init(|| self.0.shared.clients.add(session));
         let Some(access) = &self.0.shared.parts.access else { return false };
         let role = session.certificate.as_ref().and_then(|certificate| access.find(&certificate.name));
-        role.map(|role| self.0.role.set(role)).is_none()
+        role.map(|role| self.0.set_role(role)).is_none()
     }
 
     fn has_lost_login(&self) -> bool {
@@ -85,7 +90,7 @@ impl RequestHandler for Handler {
             let Some(access) = &connection.shared.parts.access else { return };
             match caller::log_in(access, &token, address).await {
                 Ok(role) => {
-                    connection.role.get_or_init(|| role);
+                    connection.set_role(role);
                     reply.send(Message::AuthSuccess.into());
                 }
                 Err(error) => {
@@ -105,6 +110,7 @@ impl RequestHandler for Handler {
 impl Drop for Handler {
     fn drop(&mut self) {
         self.0.is_closed.set(true);
+        self.0.client.get().inspect(|client| self.0.shared.clients.remove(client));
     }
 }
 
@@ -115,9 +121,17 @@ impl Connection {
             shared,
             turns,
             role: OnceCell::new(),
+            client: OnceCell::new(),
             clock_warning_at: Cell::default(),
             is_closed: Cell::new(false),
             reprepared: RefCell::default(),
+        }
+    }
+
+    fn set_role(&self, role: Arc<Principal>) {
+        let name = self.role.get_or_init(|| role).name();
+        if let Some(client) = self.client.get() {
+            client.role.get_or_init(|| name.as_str().into());
         }
     }
 

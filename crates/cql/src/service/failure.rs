@@ -32,6 +32,8 @@ pub enum Failure {
         "the pages that this node is reading take all memory there is for them; ask for smaller pages, or again later"
     )]
     TooManyLargePages,
+    #[error("the time of USING TIMEOUT has run out")]
+    OutOfTime,
     #[error("the client has gone")]
     ClientGone,
 }
@@ -63,14 +65,14 @@ impl Failure {
             Failure::Coordinator(error) => error.applied() == Applied::Unknown,
             Failure::Typed(error) => error.applied() == Applied::Unknown,
             Failure::Lost => true,
-            Failure::TooManyScans | Failure::TooManyLargePages | Failure::ClientGone => false,
+            Failure::TooManyScans | Failure::TooManyLargePages | Failure::OutOfTime | Failure::ClientGone => false,
         }
     }
 
     pub fn of_read(&self, consistency: Consistency) -> ErrorMessage {
         let replicas = self.replicas(consistency);
         let kind = match self {
-            Failure::Coordinator(CoordinatorError::Timeout { .. }) | Failure::Lost => {
+            Failure::Coordinator(CoordinatorError::Timeout { .. }) | Failure::Lost | Failure::OutOfTime => {
                 ErrorKind::ReadTimeout { replicas, has_data: replicas.received > 0 }
             }
             Failure::Coordinator(CoordinatorError::Damaged { .. } | CoordinatorError::IndexBuilding { .. }) => {
@@ -160,6 +162,7 @@ impl Failure {
         let code = match self {
             Failure::Coordinator(error) => codes::of_coordinator(error),
             Failure::Typed(error) => codes::of_crdt(error),
+            Failure::OutOfTime => &codes::TIMEOUT,
             Failure::Lost | Failure::ClientGone => &codes::ANSWER_LOST,
             Failure::TooManyScans | Failure::TooManyLargePages => &codes::OVERLOADED,
         };

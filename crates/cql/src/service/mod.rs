@@ -8,6 +8,7 @@ mod actor;
 mod arbiter;
 mod caller;
 mod client_clock;
+mod clients;
 mod cluster;
 mod conditional;
 mod connection;
@@ -26,6 +27,7 @@ mod stored;
 mod timing;
 mod topology;
 mod trace;
+mod virtual_tables;
 mod write;
 
 pub use actor::{ClusterActor, Spawn, spawn};

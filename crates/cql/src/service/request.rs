@@ -13,7 +13,7 @@ use super::{
     prepared::PreparedStatement,
     shared::Shared,
     statement::{BoundStatement, Plan, Statement, StatementId},
-    timing::Timed,
+    timing::{self, Timed},
     trace::Trace,
     write,
 };
@@ -23,7 +23,7 @@ use crate::{
     definitions::Source,
     describe,
     markers::Datum,
-    modify::{self, PartitionWrite},
+    modify,
     moment::Moment,
     protocol::{
         self, Batch, BatchKind, ErrorKind, ErrorMessage, Message, Operation, QueryParameters, QueryResult,
@@ -33,10 +33,12 @@ use crate::{
     roles,
     select::{self, PageRequest, SelectError},
     syntax,
+    timeout::Timeout,
 };
 use bytes::Bytes;
 use bytestring::ByteString;
 use kula_access::{AccessError, Permission};
+use kula_coordinator::TombstoneCount;
 use kula_operator::codes;
 use kula_types::Timestamp;
 use std::{cell::RefCell, net::SocketAddr, rc::Rc, sync::Arc};
@@ -94,7 +96,7 @@ impl Request {
         }
         response.warnings = self.warnings.take();
         if let Some(trace) = &self.trace {
-            match Box::pin(trace.store(&self.connection, self.moment(None))).await {
+            match Box::pin(trace.store(&self.connection, self.moment())).await {
                 Ok(id) => response.tracing_id = Some(id),
                 Err(error) => response.warnings.push(format!("the trace could not be stored: {}", error.text)),
             }
@@ -187,7 +189,8 @@ impl Request {
         match &statement.plan {
             Plan::Select(plan) => self.select(statement, plan, columns, parameters).await,
             Plan::Modify(plan) => {
-                let cluster = self.cluster_for_write(&parameters.options)?;
+                let bound = bind(statement, &parameters.values)?;
+                let cluster = self.within(self.cluster_for_write(&parameters.options)?, statement.timeout(&bound)?);
                 let kind = match plan.batch {
                     None => WriteKind::Simple,
                     Some(syntax::BatchKind::Logged) => WriteKind::Batch,
@@ -195,14 +198,12 @@ impl Request {
                     Some(syntax::BatchKind::Counter) => WriteKind::Counter,
                 };
                 if plan.is_conditional() {
-                    let bound = vec![BoundStatement {
-                        statement: statement.clone(),
-                        bound: bind(statement, &parameters.values)?,
-                    }];
-                    let (serial, moment) = (parameters.options.serial_consistency, self.moment(cluster.now));
+                    let bound = vec![BoundStatement { statement: statement.clone(), bound }];
+                    let (serial, moment) = (parameters.options.serial_consistency, self.moment());
                     return Box::pin(conditional::carry_out(cluster, bound, kind, serial, moment)).await;
                 }
-                let writes = self.writes(statement, plan, &parameters.values, cluster).await?;
+                let moment = self.moment_of_write(cluster, plan.reads_lists());
+                let writes = write::changes(cluster, statement, plan, &bound, &moment).await?;
                 self.warnings.borrow_mut().extend(client_clock::watch(cluster, self.client.ip(), &writes));
                 self.warnings.borrow_mut().extend(write::size_warning(&writes, kind));
                 write::carry_out(cluster, writes, kind).await.map(|()| QueryResult::Void)
@@ -210,7 +211,11 @@ impl Request {
             Plan::Define(plan) => Box::pin(self.define(plan)).await,
             Plan::Roles(plan) => Box::pin(self.roles(plan, columns)).await.map_err(|error| caller::refused(&error)),
             Plan::Describe(plan) => self.describe(statement, plan, columns, parameters),
-            Plan::Use(keyspace) => Ok(QueryResult::KeyspaceSet(keyspace.clone())),
+            Plan::Use(keyspace) => {
+                self.connection.client.get().inspect(|client| client.use_keyspace(keyspace));
+                Ok(QueryResult::KeyspaceSet(keyspace.clone()))
+            }
+            Plan::Nothing => Ok(QueryResult::Void),
         }
     }
 
@@ -235,7 +240,7 @@ impl Request {
             access.check_creation(principal).await.map_err(|error| caller::refused(&error))?;
         }
         let cluster = Cluster::internal(&self.connection, protocol::Consistency::Quorum);
-        let arbiter = ClusterArbiter { cluster, moment: self.moment(None) };
+        let arbiter = ClusterArbiter { cluster, moment: self.moment() };
         let outcome = plan.carry_out_with(&self.shared().parts.operator, &arbiter, report).await?;
         if let (Some(Caller { access, principal, .. }), Some(resource)) = (&self.caller, outcome.created())
             && let Err(error) = access.created(principal, resource, self.client.ip()).await
@@ -284,14 +289,15 @@ impl Request {
         parameters: &QueryParameters,
     ) -> Result<QueryResult, ErrorMessage> {
         let memory = PageMemory::new(&self.shared().open_pages_bytes, self.shared().buffer_bytes);
-        let cluster = Cluster { page_memory: Some(&memory), ..self.cluster(&parameters.options)? };
-        let bound = bind(statement, &parameters.values)?;
+        let (bound, tombstones) = (bind(statement, &parameters.values)?, TombstoneCount::counting());
+        let cluster = self.within(self.cluster(&parameters.options)?, statement.timeout(&bound)?);
+        let cluster = Cluster { page_memory: Some(&memory), tombstones: Some(&tombstones), ..cluster };
         let table = match &plan.table.source {
             Source::Rows(table) | Source::Bucket(table) | Source::Typed(table) => Some(table.identity()),
             Source::Virtual => None,
         };
         let query = Query { statement, bound: &bound, table };
-        let (position, moment) = (self.position(&query, parameters)?, self.moment(cluster.now));
+        let (position, moment) = (self.position(&query, parameters)?, self.moment());
         let request =
             PageRequest { bound: &bound, moment: &moment, page_size: parameters.page_size, position, metadata };
         if let Some(trace) = &self.trace {
@@ -301,7 +307,16 @@ impl Request {
             SelectError::Refused(refusal) => statement.refused(&refusal),
             SelectError::Read(error) => error,
         })?;
-        self.warnings.borrow_mut().extend(page.warning(plan));
+        self.warnings.borrow_mut().extend(page.warnings(plan, tombstones.get()));
+        if tombstones.get() > crate::limits::TOMBSTONES_WARNED_ABOVE
+            && let Source::Rows(table) | Source::Typed(table) = &plan.table.source
+        {
+            let (meter, now) = (
+                &self.shared().parts.operator.parts().registry.usage().statements,
+                cluster.coordinators().clock().mono(),
+            );
+            meter.record_tombstones(table.id, timing::shown(statement), tombstones.get() as u64, now);
+        }
         Ok(self.finish(page.rows, &query, page.next.as_deref()))
     }
 
@@ -328,7 +343,8 @@ impl Request {
         let mut page = RowsWriter::new(metadata);
         let shown = rows.iter().skip(first as usize).take(count as usize);
         shown.flat_map(|row| &row.0).for_each(|value| page.push(value.as_deref()));
-        let end = Some(first.saturating_add(count)).filter(|end| (*end as usize) < rows.len());
+        // As in Cassandra a full page has a position, even if no row follows.
+        let end = Some(first.saturating_add(count)).filter(|end| count > 0 && (*end as usize) <= rows.len());
         let next = end.map(|end| [&digest[..], &end.to_be_bytes()].concat());
         Ok(self.finish(page, &query, next.as_deref()))
     }
@@ -344,15 +360,11 @@ impl Request {
         QueryResult::Rows(rows.finish(state))
     }
 
-    async fn writes(
-        &self,
-        statement: &Statement,
-        plan: &modify::Plan,
-        values: &Values,
-        cluster: Cluster<'_>,
-    ) -> Result<Vec<PartitionWrite>, ErrorMessage> {
-        let moment = self.moment_of_write(cluster, plan.reads_lists());
-        write::changes(cluster, statement, plan, &bind(statement, values)?, &moment).await
+    /// The cluster with the deadline of `USING TIMEOUT`, if there is one.
+    fn within<'a>(&self, cluster: Cluster<'a>, timeout: Option<Timeout>) -> Cluster<'a> {
+        let Some(timeout) = timeout else { return cluster };
+        self.warnings.borrow_mut().extend(timeout.warning());
+        Cluster { until: Some(cluster.coordinators().clock().mono().after(timeout.granted())), ..cluster }
     }
 
     /// A batch whose statements come one by one. All are checked before the first is written.
@@ -367,7 +379,7 @@ impl Request {
             trace.begin(&format!("a batch of {} statements", statements.len()), options.consistency);
         }
         let cluster = self.cluster_for_write(&options)?;
-        let mut steps = Vec::with_capacity(statements.len());
+        let (mut steps, mut timeout) = (Vec::with_capacity(statements.len()), None);
         for protocol::BatchStatement { statement, values } in statements {
             let statement = match statement {
                 protocol::StatementId::Text(text) => Arc::new(self.statement(text, options.keyspace.as_ref())?),
@@ -377,13 +389,15 @@ impl Request {
                 return Err(refused(Reason::rule("a batch", "holds INSERT, UPDATE and DELETE, and nothing else")));
             }
             self.authorize(&statement.plan)?;
-            steps.push(BoundStatement { bound: bind(&statement, &values)?, statement });
+            let bound = bind(&statement, &values)?;
+            timeout = timeout.into_iter().chain(statement.timeout(&bound)?).min();
+            steps.push(BoundStatement { bound, statement });
         }
+        let cluster = self.within(cluster, timeout);
         let _timed = steps.first().and_then(|first| Timed::begin(self.shared(), first.statement.clone(), true));
         let plans = || steps.iter().filter_map(|step| Some((step, step.statement.modification()?)));
         if plans().any(|(_, plan)| plan.is_conditional()) {
-            return conditional::carry_out(cluster, steps, kind, options.serial_consistency, self.moment(cluster.now))
-                .await;
+            return conditional::carry_out(cluster, steps, kind, options.serial_consistency, self.moment()).await;
         }
         // One moment, so that elements which the statements append to a list keep their order.
         let moment = self.moment_of_write(cluster, plans().any(|(_, plan)| plan.reads_lists()));
@@ -420,18 +434,19 @@ impl Request {
             now: options.now_seconds.map(|seconds| date(i64::from(seconds) * 1_000_000)).transpose()?,
             trace: self.trace.as_deref(),
             page_memory: None,
+            tombstones: None,
+            until: None,
         })
     }
 
     /// A request that sets an element by position cannot be retried anyway, and that element must stay before new ones.
     fn moment_of_write(&self, cluster: Cluster<'_>, reads_lists: bool) -> Moment {
-        self.moment(cluster.now).requested_at(cluster.date.filter(|_| !reads_lists))
+        self.moment().requested_at(cluster.date.filter(|_| !reads_lists))
     }
 
-    fn moment(&self, now: Option<Timestamp>) -> Moment {
+    fn moment(&self) -> Moment {
         let coordinators = &self.shared().parts.coordinators;
-        let now = now.unwrap_or_else(|| coordinators.clock().wall());
-        Moment::new(now, self.shared().random(), coordinators.ring().peek().partitioner)
+        Moment::new(coordinators.clock().wall(), self.shared().random(), coordinators.ring().peek().partitioner)
     }
 }
 

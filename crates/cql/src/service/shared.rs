@@ -1,6 +1,7 @@
 //! State that all connections of a node share. Locks are held briefly, and never across an await.
 
 use super::{
+    clients::Clients,
     failure, limits,
     metrics::Metrics,
     names::Names,
@@ -52,6 +53,7 @@ pub struct Parts {
 pub struct Shared {
     pub parts: Parts,
     pub metrics: Metrics,
+    pub clients: Clients,
     /// Addresses of the members, as far as they are known. Published by `ClusterActor`.
     pub addresses: Snapshot<BTreeMap<NodeId, NodeAddress>>,
     pub scans: Semaphore,
@@ -77,12 +79,13 @@ pub struct Shared {
 }
 
 impl Shared {
-    pub fn new(parts: Parts, registry: &Registry) -> Result<Shared, EntropyError> {
+    pub fn new(parts: Parts, is_encrypted: bool, registry: &Registry) -> Result<Shared, EntropyError> {
         let (mut process, mut seed) = ([0; 16], [0; 32]);
         parts.entropy.fill(&mut process)?;
         parts.entropy.fill(&mut seed)?;
         Ok(Shared {
             metrics: Metrics::new(registry),
+            clients: Clients::new(is_encrypted, parts.access.is_some()),
             addresses: Snapshot::new(Arc::default()),
             scans: Semaphore::new(limits::SCANS_AT_ONCE),
             searches: Semaphore::new(limits::SEARCHES_AT_ONCE),
@@ -173,7 +176,6 @@ impl Shared {
             schema: &names.schema,
             addresses: &addresses,
             schema_versions: &schema_versions,
-            has_roles: self.parts.access.is_some(),
         })
     }
 }

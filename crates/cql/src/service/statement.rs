@@ -13,6 +13,7 @@ use crate::{
     scope::Scope,
     select,
     syntax::{self, Parsed},
+    timeout::Timeout,
 };
 use bytes::{Bytes, BytesMut};
 use bytestring::ByteString;
@@ -47,6 +48,8 @@ pub enum Plan {
     Describe(describe::Plan),
     Roles(roles::Plan),
     Use(String),
+    /// `IF EXISTS` with a kind of object that Kula lacks.
+    Nothing,
 }
 
 /// A statement with the values of one request.
@@ -95,7 +98,7 @@ impl Statement {
         match &self.plan {
             Plan::Select(plan) => &plan.markers,
             Plan::Modify(plan) => &plan.markers,
-            Plan::Define(_) | Plan::Describe(_) | Plan::Roles(_) | Plan::Use(_) => &NONE,
+            Plan::Define(_) | Plan::Describe(_) | Plan::Roles(_) | Plan::Use(_) | Plan::Nothing => &NONE,
         }
     }
 
@@ -105,9 +108,11 @@ impl Statement {
             Plan::Select(plan) => RowsMetadata::new(plan.columns.clone()),
             Plan::Describe(plan) => RowsMetadata::new(plan.columns.clone()),
             Plan::Roles(roles::Plan::List(listing)) => listing.columns(),
-            Plan::Modify(_) | Plan::Define(_) | Plan::Roles(roles::Plan::Change { .. }) | Plan::Use(_) => {
-                RowsMetadata::default()
-            }
+            Plan::Modify(_)
+            | Plan::Define(_)
+            | Plan::Roles(roles::Plan::Change { .. })
+            | Plan::Use(_)
+            | Plan::Nothing => RowsMetadata::default(),
         }
     }
 
@@ -137,6 +142,16 @@ impl Statement {
         }
     }
 
+    /// The shortest `USING TIMEOUT` of the statement with these values.
+    pub fn timeout(&self, bound: &[Datum]) -> Result<Option<Timeout>, ErrorMessage> {
+        let clauses = match &self.plan {
+            Plan::Select(plan) => plan.timeout.as_deref().map_or(&[][..], std::slice::from_ref),
+            Plan::Modify(plan) => &plan.timeouts,
+            Plan::Define(_) | Plan::Describe(_) | Plan::Roles(_) | Plan::Use(_) | Plan::Nothing => &[],
+        };
+        Timeout::shortest(clauses, bound).map_err(|refusal| self.refused(&refusal))
+    }
+
     pub fn refused(&self, refusal: &Refusal) -> ErrorMessage {
         failure::of_refusal(refusal, &self.text)
     }
@@ -156,6 +171,7 @@ fn plan(parsed: &Parsed, scope: Scope) -> Result<Plan, Refusal> {
             return Err(Refusal::at(name.at, unknown));
         }
         syntax::Statement::Role(statement) => Plan::Roles(roles::prepare(&statement.command, scope.keyspace)?),
+        syntax::Statement::Unsupported(unsupported) if unsupported.if_exists => Plan::Nothing,
         syntax::Statement::Unsupported(unsupported) => {
             return Err(Reason::NotThere { feature: unsupported.feature.name() }.into());
         }

@@ -30,19 +30,24 @@ impl<'a, S: Deref<Target = Statement>> Timed<'a, S> {
         let is_timed = match &statement.plan {
             Plan::Select(plan) => !matches!(plan.table.source, Source::Virtual),
             Plan::Modify(_) => true,
-            Plan::Define(_) | Plan::Describe(_) | Plan::Roles(_) | Plan::Use(_) => false,
+            Plan::Define(_) | Plan::Describe(_) | Plan::Roles(_) | Plan::Use(_) | Plan::Nothing => false,
         };
         is_timed.then(|| Timed { shared, statement, is_batch, began: shared.parts.coordinators.clock().mono() })
     }
 
     fn text(&self) -> Arc<str> {
-        let Statement { text, keyspace, shown, .. } = &*self.statement;
-        let after = |start: &str| {
-            let keyspace = keyspace.as_ref().map(|keyspace| format!("USE {keyspace}; ")).unwrap_or_default();
-            format!("{keyspace}{start}{}", without_values(text)).into()
-        };
-        if self.is_batch { after("BATCH beginning with ") } else { shown.get_or_init(|| after("")).clone() }
+        if self.is_batch { shown_after(&self.statement, "BATCH beginning with ") } else { shown(&self.statement) }
     }
+}
+
+/// The text under which a statement is measured.
+pub fn shown(statement: &Statement) -> Arc<str> {
+    statement.shown.get_or_init(|| shown_after(statement, "")).clone()
+}
+
+fn shown_after(Statement { text, keyspace, .. }: &Statement, start: &str) -> Arc<str> {
+    let keyspace = keyspace.as_ref().map(|keyspace| format!("USE {keyspace}; ")).unwrap_or_default();
+    format!("{keyspace}{start}{}", without_values(text)).into()
 }
 
 impl<S: Deref<Target = Statement>> Drop for Timed<'_, S> {

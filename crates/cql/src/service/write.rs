@@ -110,6 +110,12 @@ pub fn size_warning(writes: &[PartitionWrite], kind: WriteKind) -> Option<String
     if kind == WriteKind::Simple || writes.len() < 2 {
         return None;
     }
+    if kind != WriteKind::Batch && writes.len() > crate::limits::UNLOGGED_PARTITIONS_WARNED_ABOVE {
+        return Some(format!(
+            "the unlogged batch has {} partitions; single statements spread better over the nodes",
+            writes.len()
+        ));
+    }
     let bytes: usize = writes.iter().map(PartitionWrite::bytes).sum();
     (bytes > BATCH_WARNING_BYTES).then(|| {
         format!(

@@ -6,6 +6,9 @@ use std::sync::LazyLock;
 /// The keyspace of traces. Its tables are empty until the first trace creates them in the schema.
 pub const TRACES: &str = "system_traces";
 
+pub const AUTH: &str = "system_auth";
+pub const VIEWS: &str = "system_views";
+
 /// A table whose rows are computed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct SystemTable {
@@ -48,8 +51,12 @@ macro_rules! table_options {
     };
 }
 
-const DEFINITIONS: [Definition; 21] = [
+const OF_TABLE: &str = "keyspace_name text; table_name text";
+const LATENCIES: &str = "count bigint; max_ms double; p50th_ms double; p99th_ms double; per_second double";
+
+const DEFINITIONS: [Definition; 36] = [
     ("system.IndexInfo", "table_name text", "index_name text", "value blob"),
+    ("system.built_views", "keyspace_name text", "view_name text", "status_replicated boolean"),
     (
         "system.local",
         "key text",
@@ -86,10 +93,32 @@ const DEFINITIONS: [Definition; 21] = [
         "mean_partition_size bigint; partitions_count bigint",
     ),
     (
+        "system.view_builds_in_progress",
+        "keyspace_name text",
+        "view_name text; start_token text; end_token text",
+        "keys_built bigint; last_token text",
+    ),
+    ("system_auth.resource_role_permissons_index", "resource text", "role text", ""),
+    ("system_auth.role_members", "role text", "member text", ""),
+    ("system_auth.role_permissions", "role text", "resource text", "permissions set<text>"),
+    (
+        "system_auth.roles",
+        "role text",
+        "",
+        "can_login boolean; is_superuser boolean; member_of set<text>; salted_hash text",
+    ),
+    (
         "system_schema.aggregates",
         "keyspace_name text",
         "aggregate_name text; argument_types frozen<list<text>>",
         "final_func text; initcond text; return_type text; state_func text; state_type text",
+    ),
+    (
+        "system_schema.column_masks",
+        "keyspace_name text",
+        "table_name text; column_name text",
+        "function_argument_nulls frozen<list<boolean>>; function_argument_types frozen<list<text>>; \
+         function_argument_values frozen<list<text>>; function_keyspace text; function_name text",
     ),
     (
         "system_schema.columns",
@@ -158,6 +187,26 @@ const DEFINITIONS: [Definition; 21] = [
         "client inet; command text; coordinator inet; coordinator_port int; duration int; \
          parameters map<text, text>; request text; started_at timestamp",
     ),
+    (
+        "system_views.clients",
+        "address inet",
+        "port int",
+        "client_options frozen<map<text, text>>; connection_stage text; driver_name text; driver_version text; \
+         hostname text; keyspace_name text; protocol_version int; request_count bigint; ssl_cipher_suite text; \
+         ssl_enabled boolean; ssl_protocol text; username text",
+    ),
+    ("system_views.coordinator_read_latency", OF_TABLE, "", LATENCIES),
+    ("system_views.coordinator_write_latency", OF_TABLE, "", LATENCIES),
+    ("system_views.disk_usage", OF_TABLE, "", "mebibytes bigint"),
+    ("system_views.max_partition_size", OF_TABLE, "", "mebibytes bigint"),
+    (
+        "system_views.sai_column_indexes",
+        "keyspace_name text",
+        "index_name text",
+        "analyzer text; column_name text; is_building boolean; is_queryable boolean; is_string boolean; table_name text",
+    ),
+    ("system_views.settings", "name text", "", "value text"),
+    ("system_views.tombstones_per_read", OF_TABLE, "", "count bigint; max double; p50th double; p99th double"),
     (
         "system_virtual_schema.columns",
         "keyspace_name text",

@@ -1,16 +1,17 @@
 //! The system tables that ask storage: `size_estimates` and `table_estimates`, by which Spark and others split their work,
-//! and `IndexInfo`.
+//! and the states of indexes.
 //!
 //! Tokens spread partitions evenly, so each range that a node has gets an equal share of the node's total.
 
 use super::{
-    definitions::SystemTable,
+    definitions::{SystemTable, VIEWS},
     row::{RowBuilder, SystemRow},
     view::ClusterView,
 };
 use kula_operator::TableSize;
 use kula_placement::KeyspaceSettings;
 use kula_types::{NodeId, TableId, Token};
+use kula_values::{Native, Type};
 use std::collections::BTreeMap;
 
 /// A range that this node has.
@@ -70,6 +71,31 @@ impl ClusterView<'_> {
                             .finish()
                     };
                     rows.extend(size.is_some_and(|size| size.left_bytes == 0).then(row));
+                }
+            }
+        }
+        rows
+    }
+
+    /// The rows of `system_views.sai_column_indexes`.
+    pub fn sai_indexes(&self, sizes: &BTreeMap<TableId, TableSize>) -> Vec<SystemRow> {
+        let mut rows = Vec::new();
+        for (keyspace, _) in self.schema.keyspaces() {
+            for (name, stored) in self.schema.tables_of(keyspace) {
+                let table = crate::definitions::Table::stored(keyspace, name, stored);
+                for of in table.indexes.iter().filter(|of| of.is_sai) {
+                    let size = sizes.get(&stored.id).and_then(|size| size.indexes.get(&of.index.id));
+                    let is_built = size.is_some_and(|size| size.left_bytes == 0);
+                    let is_string = matches!(of.index.ty, Type::Native(Native::Ascii | Native::Text));
+                    let row = RowBuilder::new(VIEWS, "sai_column_indexes")
+                        .text("keyspace_name", keyspace)
+                        .text("index_name", &of.name)
+                        .text("table_name", name)
+                        .text("column_name", &table.columns[of.column].name)
+                        .boolean("is_building", !is_built)
+                        .boolean("is_queryable", is_built)
+                        .boolean("is_string", is_string);
+                    rows.push(row.finish());
                 }
             }
         }

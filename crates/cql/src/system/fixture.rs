@@ -44,7 +44,7 @@ pub fn cluster(nodes: Vec<RingNode>, partitions: u32) -> Cluster {
 impl Cluster {
     pub fn view(&self) -> ClusterView<'_> {
         let Cluster { ring, schema, addresses, schema_versions } = self;
-        ClusterView { me: id(1), ring, schema, addresses, schema_versions, has_roles: false }
+        ClusterView { me: id(1), ring, schema, addresses, schema_versions }
     }
 }
 

@@ -32,6 +32,25 @@ impl RowBuilder {
     }
 
     #[must_use]
+    pub fn optional_text(self, column: &str, value: Option<impl AsRef<str>>) -> Self {
+        match value {
+            Some(value) => self.text(column, value.as_ref()),
+            None => self,
+        }
+    }
+
+    /// A `bigint` that is never negative.
+    #[must_use]
+    pub fn count(self, column: &str, value: u64) -> Self {
+        self.bytes(column, &i64::try_from(value).unwrap_or(i64::MAX).to_be_bytes())
+    }
+
+    #[must_use]
+    pub fn double(self, column: &str, value: f64) -> Self {
+        self.bytes(column, &value.to_be_bytes())
+    }
+
+    #[must_use]
     pub fn boolean(self, column: &str, value: bool) -> Self {
         self.bytes(column, &[value.into()])
     }

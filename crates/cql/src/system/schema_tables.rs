@@ -170,10 +170,8 @@ fn column_row(schema: &str, keyspace: &str, table: &str, name: &str, column: &Sh
         .finish()
 }
 
-/// With roles there is an empty `system_auth` too, without which cqlsh prints no answer to `LIST`.
-pub(super) fn virtual_keyspaces(has_roles: bool) -> Vec<SystemRow> {
-    let mut names = system_tables().iter().map(|table| table.keyspace).collect::<BTreeSet<_>>();
-    names.extend(has_roles.then_some("system_auth"));
+pub(super) fn virtual_keyspaces() -> Vec<SystemRow> {
+    let names = system_tables().iter().map(|table| table.keyspace).collect::<BTreeSet<_>>();
     let row = |name| RowBuilder::new(VIRTUAL_SCHEMA, "keyspaces").text("keyspace_name", name).finish();
     names.into_iter().map(row).collect()
 }
@@ -266,7 +264,7 @@ mod tests {
         let cluster = cluster(vec![node(1, 1)], 4);
         let count = |name| cluster.view().rows(system_table("system_virtual_schema", name).unwrap()).unwrap().len();
         let columns = system_tables().iter().map(|table| table.columns.len()).sum();
-        assert_eq!([count("keyspaces"), count("tables"), count("columns")], [4, system_tables().len(), columns]);
+        assert_eq!([count("keyspaces"), count("tables"), count("columns")], [6, system_tables().len(), columns]);
         assert_eq!(cluster.schema, Schema::default(), "nothing of them is stored");
     }
 }

@@ -26,8 +26,6 @@ pub struct ClusterView<'a> {
     pub addresses: &'a BTreeMap<NodeId, NodeAddress>,
     /// Equal on all nodes that have the same schema. Drivers wait for that after each change.
     pub schema_versions: &'a BTreeMap<NodeId, Uuid>,
-    /// Whether clients log in.
-    pub has_roles: bool,
 }
 
 /// The node cannot describe its cluster yet. An answer with gaps would do harm.

@@ -68,7 +68,7 @@ pub(crate) fn takes(wanted: &Type, given: &Type) -> bool {
     }
 }
 
-/// As `takes`, with the pairs of a number and a point in time that have the same bytes. Functions do not take those.
+/// As `takes`, with the pairs of a number and a point in time that have the same bytes.
 pub(super) fn is_assignable(wanted: &Type, given: &Type) -> bool {
     use Native::{Bigint, Date, Int, Timestamp, Varint};
     let (Type::Native(to), Type::Native(from)) = (wanted, given) else { return takes(wanted, given) };

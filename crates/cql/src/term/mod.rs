@@ -101,6 +101,16 @@ impl Term {
         if let Node::Constant(value) = &self.node { Some(value) } else { None }
     }
 
+    /// Whether each evaluation in one context gives the same value.
+    pub fn is_repeatable(&self) -> bool {
+        match &self.node {
+            Node::Call(Function::Now | Function::Uuid, _) => false,
+            Node::Call(_, parts) | Node::Compound(parts) => parts.iter().all(Term::is_repeatable),
+            Node::JsonRow(members) => members.iter().all(|(_, term)| term.is_repeatable()),
+            Node::Constant(_) | Node::Marker(_) | Node::Input(_) | Node::OfDocument(_) => true,
+        }
+    }
+
     pub fn evaluate(&self, context: Context) -> Result<Datum, Refusal> {
         match &self.node {
             Node::Constant(value) => Ok(value.clone()),

@@ -114,7 +114,7 @@ impl Preparer<'_> {
             return match &term.kind {
                 TermKind::Marker(_) => Err(untyped(term, "?")),
                 TermKind::Null => Err(untyped(term, "null")),
-                _ => self.typed(term, None),
+                _ => self.typed(term, label, None),
             };
         };
         let prepared = match &term.kind {
@@ -127,7 +127,7 @@ impl Preparer<'_> {
                 let parts = self.parts(term, label, &ty)?;
                 Term { ty, node: Node::Compound(parts) }
             }
-            _ => fitting(self.typed(term, wanted)?, wanted, term)?,
+            _ => fitting(self.typed(term, label, wanted)?, wanted, term)?,
         };
         folded(prepared).map_err(|refusal| refusal.or_at(term.at))
     }
@@ -150,6 +150,17 @@ impl Preparer<'_> {
                 let mut parts = Vec::with_capacity(2 * entries.len());
                 for entry in entries {
                     parts.push(self.element(&entry.key, &Label::Key(label), key)?);
+                    parts.push(self.element(&entry.value, &value, value_type)?);
+                }
+                Ok(parts)
+            }
+            // In a selection `{a: b}` is a map too, whose keys are columns.
+            (TermKind::UserType(entries), Type::Map(key, value_type)) => {
+                let mut parts = Vec::with_capacity(2 * entries.len());
+                for entry in entries {
+                    let column = syntax::Term { at: entry.name.at, kind: TermKind::Column(entry.name.clone()) };
+                    let found = self.inputs.find(&column, self.markers)?;
+                    parts.push(fitting(found.ok_or_else(|| mismatch(term, ty, described(term)))?, Some(key), &column)?);
                     parts.push(self.element(&entry.value, &value, value_type)?);
                 }
                 Ok(parts)
@@ -186,12 +197,12 @@ impl Preparer<'_> {
     }
 
     /// A term with a type of its own. `wanted` decides only between functions that differ in nothing else.
-    fn typed(&mut self, term: &syntax::Term, wanted: Option<&Type>) -> Result<Term, Refusal> {
+    fn typed(&mut self, term: &syntax::Term, label: &Label, wanted: Option<&Type>) -> Result<Term, Refusal> {
         let at = term.at;
         match &term.kind {
             TermKind::TypeHint(hint) => {
                 let ty = self.scope.ty(&hint.ty, at)?;
-                let hinted = self.term(&hint.term, &Label::Name("value"), &ty)?;
+                let hinted = self.term(&hint.term, label, &ty)?;
                 match (&hint.term.kind, wanted) {
                     // The bytes of a wider integer would be another partition key than the same number without a hint.
                     (TermKind::Constant(constant), Some(varint @ Type::Native(Native::Varint)))
@@ -234,7 +245,7 @@ impl Preparer<'_> {
                     }
                     _ => return Err(mismatch(&element.of, "a collection", of.ty)),
                 };
-                let key = self.term(&element.key, &Label::of_key(&named(&element.of), &of.ty), &key)?;
+                let key = self.key(&element.key, &Label::of_key(&named(&element.of), &of.ty), &key)?;
                 Ok(Term { ty, node: Node::Call(Function::Element, vec![of, key]) })
             }
             TermKind::Slice(slice) => self.slice(slice),
@@ -257,9 +268,14 @@ impl Preparer<'_> {
     /// A list, set or tuple that takes its type from its parts, such as `(a, b)` of two columns.
     fn compound(&mut self, term: &syntax::Term, parts: &[syntax::Term]) -> Result<Term, Refusal> {
         let (label, is_tuple) = (Label::Name("value"), matches!(term.kind, TermKind::Tuple(_)));
-        let mut terms = vec![self.untyped(&parts[0], &label)?];
-        let first = terms[0].ty.clone().freeze();
-        for part in &parts[1..] {
+        let leading = parts.iter().find(|part| !matches!(part.kind, TermKind::Marker(_))).unwrap_or(&parts[0]);
+        let leader = self.untyped(leading, &label)?;
+        let (first, mut terms) = (leader.ty.clone().freeze(), Vec::with_capacity(parts.len()));
+        for part in parts {
+            if std::ptr::eq(part, leading) {
+                terms.push(leader.clone());
+                continue;
+            }
             terms.push(if is_tuple { self.untyped(part, &label)? } else { self.element(part, &label, &first)? });
         }
         let ty = match term.kind {
@@ -270,6 +286,12 @@ impl Preparer<'_> {
         Ok(Term { ty: ty.map_err(|error| Refusal::at(term.at, error))?, node: Node::Compound(terms) })
     }
 
+    /// The key of an element or the bound of a slice. It is a value even in a selection, so `fromJson` may stand there.
+    fn key(&mut self, term: &syntax::Term, label: &Label, ty: &Type) -> Result<Term, Refusal> {
+        Preparer { scope: self.scope, table: self.table, markers: self.markers, inputs: &mut NoInputs }
+            .term(term, label, ty)
+    }
+
     fn slice(&mut self, slice: &syntax::Slice) -> Result<Term, Refusal> {
         let of = self.untyped(&slice.of, &Label::Name("value"))?;
         let (Type::Set(key) | Type::Map(key, _)) = of.ty.thawed().clone() else {
@@ -277,7 +299,7 @@ impl Preparer<'_> {
         };
         let (ty, mut arguments) = (of.ty.clone(), vec![of]);
         for bound in slice.from.iter().chain(&slice.to) {
-            arguments.push(self.term(bound, &Label::of_key(&named(&slice.of), &ty), &key)?);
+            arguments.push(self.key(bound, &Label::of_key(&named(&slice.of), &ty), &key)?);
         }
         Ok(Term { ty, node: Node::Call(Function::Slice { has_from: slice.from.is_some() }, arguments) })
     }
@@ -296,6 +318,16 @@ impl Preparer<'_> {
         if name.starts_with("similarity") {
             drafts.iter_mut().for_each(Draft::take_list_as_vector);
         }
+        // The result of these functions has the type of their argument, so a constant takes the type that is needed.
+        if let ("abs" | "exp" | "log" | "log10" | "round", [draft], Some(Type::Native(native))) =
+            (name, &mut drafts[..], wanted)
+            && function::is_number(*native)
+        {
+            let fitted = draft.beside(wanted);
+            if let Draft::Open { natural, .. } = draft {
+                *natural = fitted;
+            }
+        }
         let types: Vec<Option<&Type>> = drafts.iter().map(Draft::ty).collect();
         let Signature { function, arguments, returns } =
             function::resolve(name, &types, self.table, wanted).map_err(|reason| Refusal::at(at, reason))?;
@@ -313,6 +345,9 @@ impl Preparer<'_> {
         let natural = natural(term);
         match &term.kind {
             TermKind::Marker(_) | TermKind::Null => Ok(Draft::Open { term, natural: None }),
+            TermKind::Call(call) if matches!(&*call.function.name.text, "fromjson" | "from_json") => {
+                Ok(Draft::Open { term, natural: None })
+            }
             TermKind::Tuple(parts) if parts.len() == 1 => self.draft(&parts[0], label),
             TermKind::List(parts) | TermKind::Set(parts) if parts.is_empty() => Ok(Draft::Open { term, natural }),
             TermKind::Map(_) | TermKind::UserType(_) => Ok(Draft::Open { term, natural }),
@@ -325,6 +360,12 @@ impl Preparer<'_> {
         match draft {
             Draft::Open { term, .. } => self.term(term, label, ty),
             Draft::Typed(term) if takes(ty, &term.ty) => Ok(term),
+            // A `bigint` has the bytes of a timestamp with as many milliseconds.
+            Draft::Typed(term)
+                if matches!((ty, &term.ty), (Type::Native(Native::Timestamp), Type::Native(Native::Bigint))) =>
+            {
+                Ok(Term { ty: ty.clone(), ..term })
+            }
             Draft::Typed(term) => {
                 let (expected, found) = (ty.to_string(), term.ty.to_string());
                 Err(Refusal::at(at, Reason::Mismatch { what: label.to_string(), expected, found }))

@@ -2,14 +2,17 @@
 
 use super::top::sample::rounded;
 use crate::print;
-use kula_operator::usage::{KeyView, RequestsView, StatementView, TableUsageView, UsageView};
+use kula_operator::usage::{
+    KeyView, RequestsView, StatementView, TableUsageView, TombstonesView, UsageReport, UsageView,
+};
 use kula_types::span::micros_text;
 
 /// Statements of each list that are printed.
 const STATEMENTS_MAX: usize = 5;
 
-pub fn page(usage: &UsageView, is_detailed: bool) -> String {
+pub fn page(UsageReport { usage, most_tombstones, .. }: &UsageReport, is_detailed: bool) -> String {
     let mut parts = if is_detailed { usage.tables.iter().map(details).collect() } else { overview(usage) };
+    parts.extend((!most_tombstones.is_empty()).then(|| tombstones(most_tombstones)));
     parts.extend(
         (!usage.silent.is_empty())
             .then(|| format!("the figures lack {}, which gave no answer", usage.silent.join(", "))),
@@ -47,6 +50,15 @@ fn statements(title: &str, list: &[StatementView]) -> String {
     format!("{title}:{}", lines.collect::<String>())
 }
 
+fn tombstones(list: &[TombstonesView]) -> String {
+    let line =
+        |it: &TombstonesView| format!("\n  {}\n    {} tombstones in one page", it.text, print::count(it.tombstones));
+    format!(
+        "statements that pass the most tombstones:{}",
+        list.iter().take(STATEMENTS_MAX).map(line).collect::<String>()
+    )
+}
+
 fn details(it: &TableUsageView) -> String {
     let (stored, bytes) = (&it.stored, print::bytes);
     let mut lines = vec![
@@ -54,7 +66,11 @@ fn details(it: &TableUsageView) -> String {
         ("writes", requests(&it.writes)),
         (
             "each read",
-            format!("{} SSTables, {} tombstones", number(it.sstables_per_read), number(it.tombstones_per_read)),
+            format!(
+                "{} SSTables, {} tombstones in a replica's page",
+                number(it.sstables_per_read),
+                number(it.tombstones_per_read)
+            ),
         ),
         (
             "all replicas",

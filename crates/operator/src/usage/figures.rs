@@ -25,6 +25,8 @@ pub(super) struct TableFigures {
     /// Requests a second, and bytes, by the text of a key.
     pub hot: BTreeMap<String, f64>,
     pub large: BTreeMap<String, u64>,
+    /// The most tombstones in one page, by the text of a statement.
+    pub tombstones: BTreeMap<String, u64>,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -49,6 +51,9 @@ impl Figures {
             own.submitted += theirs.submitted;
             own.footprint.add(&theirs.footprint);
             theirs.hot.into_iter().for_each(|(key, rate)| *own.hot.entry(key).or_default() += rate);
+            for (text, count) in theirs.tombstones {
+                own.tombstones.entry(text).and_modify(|it| *it = count.max(*it)).or_insert(count);
+            }
             // Each replica reports the same partition.
             theirs.large.into_iter().for_each(|(key, bytes)| {
                 _ = own.large.entry(key).and_modify(|it| *it = bytes.max(*it)).or_insert(bytes)

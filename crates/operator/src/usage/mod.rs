@@ -4,7 +4,9 @@ mod figures;
 mod metrics;
 mod view;
 
-pub use view::{KeyView, RequestsView, StatementView, TableUsageView, UsageView};
+pub use view::{
+    KeyView, LocalTable, RequestsView, StatementView, TableUsageView, TombstonesView, UsageReport, UsageView,
+};
 
 use crate::{
     Operator, OperatorError,
@@ -39,6 +41,15 @@ impl Operator {
         table: Option<&str>,
         may_read: impl Fn(&str, &str) -> bool,
     ) -> Result<UsageView, OperatorError> {
+        self.usage_report(table, may_read).await.map(|report| report.usage)
+    }
+
+    /// As `usage`, with the statements that pass many tombstones.
+    pub async fn usage_report(
+        &self,
+        table: Option<&str>,
+        may_read: impl Fn(&str, &str) -> bool,
+    ) -> Result<UsageReport, OperatorError> {
         let ask = AskUsage { table: table.map(|name| self.table_id(name)).transpose()? };
         let (mut sum, others) = join(self.own_usage(ask), self.ask_members(&ask, limits::USAGE_TIMEOUT)).await;
         let mut silent = Vec::new();
@@ -48,7 +59,31 @@ impl Operator {
                 None => silent.push(self.name_of(node)),
             }
         }
-        Ok(UsageView::of(sum, silent, may_read))
+        Ok(UsageReport::of(sum, silent, may_read))
+    }
+
+    /// This node's figures of every table, without keys.
+    pub async fn local_tables(&self) -> Vec<LocalTable> {
+        let (footprints, parts, none) = (self.footprints().await, self.parts(), TableFootprint::default());
+        let (schema, now) = (parts.schema.load(), parts.clock.mono());
+        let mut tables = Vec::new();
+        for (keyspace, _) in schema.keyspaces() {
+            for (name, table) in schema.tables_of(keyspace) {
+                let meter = parts.registry.usage().tables.get(table.id).unwrap_or_default();
+                let figures = of_table(table, &meter, footprints.get(&table.id).unwrap_or(&none), now);
+                let tombstones = meter.recent_tombstones(now);
+                tables.push(LocalTable {
+                    keyspace: keyspace.into(),
+                    name: name.into(),
+                    usage: TableUsageView::of(name, &figures, false),
+                    read_count: figures.reads.all,
+                    write_count: figures.writes.all,
+                    pages: tombstones.count(),
+                    tombstones: [50, 99, 100].map(|percent| tombstones.percentile_us(percent).unwrap_or(0)),
+                });
+            }
+        }
+        tables
     }
 
     /// As `metrics`, with those of tables.
@@ -60,12 +95,14 @@ impl Operator {
     pub(crate) async fn own_usage(&self, ask: AskUsage) -> Figures {
         let (footprints, parts) = (self.footprints().await, self.parts());
         let (schema, now, usage) = (parts.schema.load(), parts.clock.mono(), parts.registry.usage());
-        let mut figures = Figures::default();
+        let (mut figures, tombstones) = (Figures::default(), usage.statements.recent_tombstones(now));
         for table in schema.tables().filter(|table| ask.table.is_none_or(|id| id == table.id)) {
             let (meter, held) = (usage.tables.get(table.id), footprints.get(&table.id));
             if meter.is_some() || held.is_some() || ask.table.is_some() {
-                let of_table =
+                let mut of_table =
                     of_table(table, &meter.unwrap_or_default(), held.unwrap_or(&TableFootprint::default()), now);
+                let statements = tombstones.iter().filter(|((id, _), _)| *id == table.id);
+                of_table.tombstones.extend(statements.map(|((_, text), count)| (text.to_string(), *count)));
                 figures.tables.insert(format!("{}.{}", table.keyspace, table.name), of_table);
             }
         }
@@ -136,5 +173,6 @@ fn of_table(table: &Table, meter: &TableMeter, held: &TableFootprint, now: Mono)
         footprint: held.footprint,
         hot,
         large: large.collect(),
+        tombstones: BTreeMap::new(),
     }
 }

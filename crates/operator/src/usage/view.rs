@@ -59,6 +59,58 @@ pub struct StatementView {
     pub executions: RequestsView,
 }
 
+/// A `UsageView` with the parts that its released fields have no room for.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct UsageReport {
+    #[serde(flatten)]
+    pub usage: UsageView,
+    /// The statements that were warned of their tombstones, the one with the most first.
+    pub most_tombstones: Vec<TombstonesView>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct TombstonesView {
+    pub table: String,
+    pub text: String,
+    /// The most that one page of the statement has passed.
+    pub tombstones: u64,
+}
+
+/// One table as this node alone sees it.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct LocalTable {
+    pub keyspace: String,
+    pub name: String,
+    pub usage: TableUsageView,
+    /// Requests since the start of the process.
+    pub read_count: u64,
+    pub write_count: u64,
+    /// Recent pages that this node has read as a replica, and the median, 99th percentile and maximum of their tombstones.
+    pub pages: u64,
+    pub tombstones: [u64; 3],
+}
+
+impl UsageReport {
+    pub(super) fn of(figures: Figures, silent: Vec<String>, may_read: impl Fn(&str, &str) -> bool) -> UsageReport {
+        let mut most_tombstones = Vec::new();
+        for (table, of_table) in &figures.tables {
+            let view = |(text, count): (&String, &u64)| TombstonesView {
+                table: table.clone(),
+                text: text.clone(),
+                tombstones: *count,
+            };
+            most_tombstones.extend(of_table.tombstones.iter().map(view));
+        }
+        most_tombstones.sort_by_key(|it| Reverse(it.tombstones));
+        most_tombstones.truncate(USAGE_STATEMENTS_MAX);
+        UsageReport { usage: UsageView::of(figures, silent, may_read), most_tombstones }
+    }
+}
+
 impl UsageView {
     pub(super) fn of(figures: Figures, silent: Vec<String>, may_read: impl Fn(&str, &str) -> bool) -> UsageView {
         let shows_keys = |name: &str| name.split_once('.').is_some_and(|(keyspace, table)| may_read(keyspace, table));
@@ -84,7 +136,7 @@ impl UsageView {
 }
 
 impl TableUsageView {
-    fn of(name: &str, figures: &TableFigures, shows_keys: bool) -> TableUsageView {
+    pub(super) fn of(name: &str, figures: &TableFigures, shows_keys: bool) -> TableUsageView {
         let (key, all) = (|text: &String| shows_keys.then(|| text.clone()), figures.submitted);
         let shares =
             figures.hot.iter().map(|(text, rate)| KeyView { key: key(text), amount: 100.0 * rate / all.max(*rate) });

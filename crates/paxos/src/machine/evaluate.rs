@@ -2,6 +2,7 @@
 
 use super::{
     batch::Member,
+    contested,
     round::Round,
     rows::{self, Joined},
     rules,
@@ -10,7 +11,7 @@ use crate::{
     State, Update, limits,
     mutant::{Mutant, planted},
 };
-use kula_coordinator::{CoordinatorError, Stamper, Stamping, above_truncates};
+use kula_coordinator::{Change, CoordinatorError, RowAction, RowChange, Stamper, Stamping, above_truncates};
 use kula_lattice::{Join, Mutation, Partition, Row, Slice};
 use kula_types::{Overload, Timestamp, limits::ROW_BYTES_MAX};
 use kula_wire::{Blob, verbs::paxos::Proposal};
@@ -75,10 +76,16 @@ impl Evaluation<'_> {
         })
     }
 
-    /// The highest timestamp in these slices, if it can reach `wall`. A future one must not spread to other members' rows.
-    fn highest_in(&self, covers: &[Slice], wall: Timestamp) -> Option<Timestamp> {
-        self.partition.highest_timestamp().filter(|highest| *highest >= wall)?;
-        covers.iter().filter_map(|slice| rows::part(&self.partition, slice).clip(slice).highest_timestamp()).max()
+    /// The highest timestamp that a change must exceed, unless that is below `wall` anyway.
+    fn contested(&self, change: &Change, has_unread_rows: bool, wall: Timestamp) -> Option<Timestamp> {
+        let is_wide = |it: &RowChange| matches!(it.action, RowAction::DeleteRange { .. } | RowAction::DeletePartition);
+        let mut highest = self.partition.highest_timestamp().filter(|highest| *highest >= wall);
+        let Change::Rows(changes) = change else { return highest };
+        if highest.is_some() {
+            highest = changes.iter().filter_map(|it| contested::highest(&self.partition, &it.action)).max();
+        }
+        // A wide tombstone must also cover the rows of earlier decisions that were not read.
+        highest.max(self.timestamp.filter(|_| has_unread_rows && changes.iter().any(is_wide)))
     }
 
     fn apply(&mut self, member: &Member, covers: Vec<Slice>) -> Verdict {
@@ -87,22 +94,25 @@ impl Evaluation<'_> {
         if member.request.deadline <= rounds.host.now() {
             return Err(rounds.report.unknown());
         }
-        // A range tombstone must also cover the rows of earlier decisions that were not read.
         let has_unread_rows = member.request.rows.iter().zip(&covers).any(|(rows, covers)| rows.slice != *covers);
         let wall = rounds.host.wall();
-        let mut highest = self.highest_in(&covers, wall).max(self.timestamp.filter(|_| has_unread_rows));
+        let evaluate = |state: &State| member.request.condition.as_ref().and_then(|it| (it.evaluate)(state));
+        let timestamp = above_truncates(wall, [&**table]);
+        let mut before = State { partition: self.partition.clone(), covers, visible_at: wall, timestamp };
+        let mut update = evaluate(&before);
+        let mut highest = update.as_ref().and_then(|it| self.contested(&it.change, has_unread_rows, wall));
         if planted(Mutant::TimestampOfClock) {
             highest = None;
         }
-        let timestamp = above_truncates(highest.map_or(wall, |highest| wall.max(highest.next())), [&**table]);
-        let before = State { partition: self.partition.clone(), covers, visible_at: wall, timestamp };
-        let Some(Update { change, ttl }) = member.request.condition.as_ref().and_then(|it| (it.evaluate)(&before))
-        else {
-            return Ok((before, None));
-        };
-        if highest >= Some(timestamp) {
-            return Err(CoordinatorError::NoHigherTimestamp);
+        if let Some(highest) = highest.filter(|highest| *highest >= timestamp) {
+            before.timestamp = highest.next();
+            if highest >= before.timestamp {
+                return Err(CoordinatorError::NoHigherTimestamp);
+            }
+            // The tombstones of a change may have timestamps that follow from the decision's.
+            update = evaluate(&before);
         }
+        let (Some(Update { change, ttl }), timestamp) = (update, before.timestamp) else { return Ok((before, None)) };
         let at = Stamping { ring, table, key: &rounds.subject.key, stored: &self.partition, timestamp, wall };
         let mutation = self.stamper.mutation(at, change, ttl)?;
         let delta = mutation.delta.clone();

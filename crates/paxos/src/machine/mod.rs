@@ -11,6 +11,7 @@
 pub mod acceptor;
 mod batch;
 mod budget;
+mod contested;
 pub mod electorate;
 mod evaluate;
 pub mod form;

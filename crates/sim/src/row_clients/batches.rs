@@ -162,6 +162,7 @@ impl RowClients {
         let reply = self.reply(request.number, move |answer| CoordinatorAnswer::Log(machine, answer));
         self.batches.searches += 1;
         request.hand_over(world, None, |submitted, deadline| Event::ScanRows {
+            tombstones: Default::default(),
             scan: ScanRows {
                 table,
                 from: ScanPosition::From(*tokens.start()),

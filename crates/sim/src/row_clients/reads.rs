@@ -185,6 +185,7 @@ impl RowClients {
             .insert(number, OperationState::new(world, request, client, selection.clone(), vec![key.clone()]));
         let reply = self.reply(number, CoordinatorAnswer::Page);
         request.hand_over(world, Some(&key.1.clone()), |submitted, deadline| Event::ReadRows {
+            tombstones: Default::default(),
             read: ReadRows { table, key: key.1, selection, consistency, deadline, reply },
             submitted,
         });
@@ -298,6 +299,7 @@ impl RowClients {
         let reply = self.reply(number, CoordinatorAnswer::Scan);
         let ScanSelection { from, through, rows_max, rows_of_partition_max, bytes_max, has_statics } = selection;
         request.hand_over(world, None, |submitted, deadline| Event::ScanRows {
+            tombstones: Default::default(),
             scan: ScanRows {
                 table,
                 from,

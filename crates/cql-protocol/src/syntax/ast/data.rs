@@ -15,6 +15,10 @@ pub struct Select<'a> {
     pub per_partition_limit: Option<Term<'a>>,
     pub limit: Option<Term<'a>>,
     pub allow_filtering: bool,
+    /// ScyllaDB's `BYPASS CACHE`.
+    pub bypass_cache: bool,
+    /// As in `Using`.
+    pub timeout: Option<Term<'a>>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -88,6 +92,8 @@ pub struct Using<'a> {
     pub timestamp: Option<Term<'a>>,
     /// Seconds. None in a `DELETE`.
     pub ttl: Option<Term<'a>>,
+    /// ScyllaDB's `TIMEOUT`: a duration.
+    pub timeout: Option<Term<'a>>,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]

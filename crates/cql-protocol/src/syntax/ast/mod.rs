@@ -68,7 +68,8 @@ pub enum Statement<'a> {
     Select(Select<'a>),
     Modification(Modification<'a>),
     Batch(Batch<'a>),
-    Truncate(QualifiedName<'a>),
+    /// The table, and the duration of `USING TIMEOUT`.
+    Truncate(QualifiedName<'a>, Option<Term<'a>>),
     Use(Name<'a>),
     CreateKeyspace(CreateKeyspace<'a>),
     AlterKeyspace(AlterKeyspace<'a>),
@@ -91,6 +92,8 @@ pub enum Statement<'a> {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Unsupported<'a> {
     pub feature: Feature,
+    /// `IF EXISTS` leaves nothing to do, because no such object can exist.
+    pub if_exists: bool,
     /// The statement as it was written, without the final `;`.
     pub text: Text<'a>,
 }

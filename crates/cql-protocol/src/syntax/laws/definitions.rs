@@ -137,7 +137,7 @@ pub(super) fn definition() -> BoxedStrategy<Statement<'static>> {
         }),
         1 => drop().prop_map(Statement::DropTable),
         1 => prop_oneof![drop().prop_map(Statement::DropType), drop().prop_map(Statement::DropIndex)],
-        1 => qualified_name().prop_map(Statement::Truncate),
+        1 => (qualified_name(), super::timeout()).prop_map(|(table, timeout)| Statement::Truncate(table, timeout)),
         1 => name().prop_map(Statement::Use),
     ]
     .boxed()

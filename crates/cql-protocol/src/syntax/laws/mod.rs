@@ -191,11 +191,11 @@ fn select_statement() -> BoxedStrategy<Statement<'static>> {
         nearest_to,
         descending,
     });
-    let head = (any::<[bool; 3]>(), vec(selector, 0..4), qualified_name(), vec(relation(), 0..3));
+    let head = ((any::<[bool; 4]>(), timeout()), vec(selector, 0..4), qualified_name(), vec(relation(), 0..3));
     let tail = (vec(selected(), 0..3), vec(ordering, 0..3), option::of(number()), option::of(number()));
     (head, tail)
         .prop_map(|((flags, selectors, table, relations), (group_by, order_by, per_partition_limit, limit))| {
-            let [json, distinct, allow_filtering] = flags;
+            let ([json, distinct, allow_filtering, bypass_cache], timeout) = flags;
             Statement::Select(Select {
                 json,
                 distinct,
@@ -207,13 +207,24 @@ fn select_statement() -> BoxedStrategy<Statement<'static>> {
                 per_partition_limit,
                 limit,
                 allow_filtering,
+                bypass_cache,
+                timeout,
             })
         })
         .boxed()
 }
 
 fn using() -> impl Strategy<Value = Using<'static>> {
-    (option::of(number()), option::of(number())).prop_map(|(timestamp, ttl)| Using { timestamp, ttl })
+    (option::of(number()), option::of(number()), timeout()).prop_map(|(timestamp, ttl, timeout)| Using {
+        timestamp,
+        ttl,
+        timeout,
+    })
+}
+
+fn timeout() -> impl Strategy<Value = Option<Term<'static>>> {
+    let duration = TermKind::Constant(Constant { kind: ConstantKind::Duration, text: "500ms".into() });
+    option::of(Just(Term { at: Offset(0), kind: duration }))
 }
 
 fn target() -> impl Strategy<Value = Target<'static>> {
@@ -269,7 +280,7 @@ fn modification() -> BoxedStrategy<Modification<'static>> {
         |(targets, table, timestamp, (relations, condition))| Delete {
             targets,
             table,
-            using: Using { timestamp, ttl: None },
+            using: Using { timestamp, ..Using::default() },
             relations,
             condition,
         },

@@ -41,6 +41,10 @@ impl<'a> Parser<'a> {
             false => None,
         };
         let allow_filtering = self.eat_keywords(&[Keyword::Allow, Keyword::Filtering])?;
+        let bypass_cache = self.eat_word("BYPASS");
+        if bypass_cache {
+            self.expect_word("CACHE")?;
+        }
         Ok(Select {
             json,
             distinct,
@@ -52,7 +56,27 @@ impl<'a> Parser<'a> {
             per_partition_limit,
             limit,
             allow_filtering,
+            bypass_cache,
+            timeout: self.using_timeout()?,
         })
+    }
+
+    /// `USING TIMEOUT`, in a statement whose `USING` takes nothing else.
+    pub(super) fn using_timeout(&mut self) -> Parse<Option<Term<'a>>> {
+        if !self.is_keyword(Keyword::Using) {
+            return Ok(None);
+        }
+        self.advance();
+        self.expect_word("TIMEOUT")?;
+        self.timeout().map(Some)
+    }
+
+    fn timeout(&mut self) -> Parse<Term<'a>> {
+        match self.current.kind {
+            TokenKind::Constant(crate::syntax::ConstantKind::Duration) => self.single_token(),
+            TokenKind::Symbol(Symbol::Question | Symbol::Colon) => self.factor(Columns::None),
+            _ => self.expected(Expected::Thing("a duration such as 500ms")),
+        }
     }
 
     /// `JSON` or `DISTINCT`, which are columns if no selector can begin behind them. So `json - 1` is -1 as JSON, as in
@@ -231,7 +255,7 @@ impl<'a> Parser<'a> {
                 InsertValues::Columns { columns, values }
             }
         };
-        Ok(Insert { table, values, if_not_exists: self.if_not_exists()?, using: self.using()? })
+        Ok(Insert { table, values, if_not_exists: self.if_not_exists()?, using: self.using(true)? })
     }
 
     fn json(&mut self) -> Parse<InsertValues<'a>> {
@@ -249,16 +273,22 @@ impl<'a> Parser<'a> {
         Ok(InsertValues::Json { document, default_unset })
     }
 
-    fn using(&mut self) -> Parse<Using<'a>> {
+    /// As in Cassandra, the last of two timestamps or TTLs counts.
+    fn using(&mut self, takes_ttl: bool) -> Parse<Using<'a>> {
         let mut using = Using::default();
         if !self.eat_keyword(Keyword::Using) {
             return Ok(using);
         }
+        // A marker that is replaced would have no place in the statement.
+        let is_free =
+            |given: &Option<Term>| given.as_ref().is_none_or(|it| takes_ttl && !matches!(it.kind, TermKind::Marker(_)));
         loop {
-            if using.timestamp.is_none() && self.eat_keyword(Keyword::Timestamp) {
+            if is_free(&using.timestamp) && self.eat_keyword(Keyword::Timestamp) {
                 using.timestamp = Some(self.number_or_marker("microseconds since 1970")?);
-            } else if using.ttl.is_none() && self.eat_keyword(Keyword::Ttl) {
+            } else if takes_ttl && is_free(&using.ttl) && self.eat_keyword(Keyword::Ttl) {
                 using.ttl = Some(self.number_or_marker("a number of seconds")?);
+            } else if using.timeout.is_none() && self.eat_word("TIMEOUT") {
+                using.timeout = Some(self.timeout()?);
             } else {
                 return self.error();
             }
@@ -270,7 +300,7 @@ impl<'a> Parser<'a> {
 
     fn update(&mut self) -> Parse<Update<'a>> {
         let table = self.qualified_name("a table")?;
-        let using = self.using()?;
+        let using = self.using(true)?;
         self.expect_keyword(Keyword::Set)?;
         let assignments = self.list(Self::assignment)?;
         let relations = self.required_where()?;
@@ -354,7 +384,12 @@ impl<'a> Parser<'a> {
                 Target::Element(column, key) => Left::Element(column, key),
                 Target::Field(column, field) => Left::Field(column, field),
             };
-            parser.compared(left)
+            let is_comparison = match parser.current.kind {
+                TokenKind::Keyword(Keyword::Contains) => matches!(left, Left::Column(_)),
+                TokenKind::Keyword(keyword) => keyword == Keyword::In,
+                _ => true,
+            };
+            if is_comparison { parser.compared(left) } else { parser.expected(Expected::Thing("a comparison or IN")) }
         })?)))
     }
 
@@ -380,11 +415,7 @@ impl<'a> Parser<'a> {
             }
         };
         let table = self.qualified_name("a table")?;
-        let timestamp = match self.eat_keywords(&[Keyword::Using, Keyword::Timestamp])? {
-            true => Some(self.number_or_marker("microseconds since 1970")?),
-            false => None,
-        };
-        let using = Using { timestamp, ttl: None };
+        let using = self.using(false)?;
         let relations = self.required_where()?;
         Ok(Delete { targets, table, using, relations, condition: self.condition()? })
     }
@@ -399,7 +430,7 @@ impl<'a> Parser<'a> {
             BatchKind::Logged
         };
         self.expect_keyword(Keyword::Batch)?;
-        let using = self.using()?;
+        let using = self.using(true)?;
         let mut statements = Vec::new();
         while !self.eat_keywords(&[Keyword::Apply, Keyword::Batch])? {
             statements.push(self.modification()?);

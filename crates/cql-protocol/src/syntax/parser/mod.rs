@@ -189,6 +189,20 @@ impl<'a> Parser<'a> {
         if self.eat_keyword(keyword) { Ok(()) } else { self.error() }
     }
 
+    /// Takes a word that is no keyword of Cassandra, so that it stays a name everywhere else.
+    fn eat_word(&mut self, word: &'static str) -> bool {
+        let is_there = self.current.kind == TokenKind::Name
+            && self.text[self.current.start..self.current.end].eq_ignore_ascii_case(word);
+        if is_there {
+            self.advance();
+        }
+        is_there
+    }
+
+    fn expect_word(&mut self, word: &'static str) -> Parse<()> {
+        if self.eat_word(word) { Ok(()) } else { self.expected(Expected::Thing(word)) }
+    }
+
     /// Keywords that stand one behind the other. Once the first is there, the others must be.
     #[inline]
     fn eat_keywords(&mut self, keywords: &[Keyword]) -> Parse<bool> {

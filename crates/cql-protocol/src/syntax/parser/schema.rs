@@ -249,7 +249,7 @@ impl<'a> Parser<'a> {
         self.expect(Symbol::LeftParenthesis)?;
         let mut fields = vec![self.field_definition()?];
         while self.eat(Symbol::Comma) {
-            if !self.is(Symbol::RightParenthesis) {
+            if !self.is(Symbol::RightParenthesis) && !self.is(Symbol::Comma) {
                 fields.push(self.field_definition()?);
             }
         }

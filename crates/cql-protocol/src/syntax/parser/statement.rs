@@ -39,7 +39,7 @@ impl<'a> Parser<'a> {
             Keyword::Truncate => {
                 self.advance();
                 self.eat_table();
-                Statement::Truncate(self.qualified_name("a table")?)
+                Statement::Truncate(self.qualified_name("a table")?, self.using_timeout()?)
             }
             Keyword::Create => self.create()?,
             Keyword::Alter => self.alter()?,
@@ -109,9 +109,9 @@ impl<'a> Parser<'a> {
 
     fn unsupported(&mut self) -> Parse<Statement<'a>> {
         let start = self.current.start;
-        let feature = self.feature()?;
+        let (feature, if_exists) = self.feature()?;
         let text = Cow::Borrowed(&self.text[start..self.previous_end]);
-        Ok(Statement::Unsupported(Unsupported { feature, text }))
+        Ok(Statement::Unsupported(Unsupported { feature, if_exists, text }))
     }
 
     pub(super) fn if_exists(&mut self) -> Parse<bool> {

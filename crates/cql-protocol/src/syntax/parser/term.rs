@@ -207,7 +207,8 @@ impl<'a> Parser<'a> {
             return self.call(QualifiedName { keyspace: None, name }, columns);
         }
         if is_name(self.current.kind) && self.is_qualified_call() {
-            let function = self.qualified_name("a function")?;
+            let [keyspace, _, name] = [self.advance(), self.advance(), self.advance()];
+            let function = QualifiedName { keyspace: Some(self.name_of(keyspace)), name: self.name_of(name) };
             return self.call(function, columns);
         }
         match columns {
@@ -222,7 +223,9 @@ impl<'a> Parser<'a> {
             return false;
         }
         let mut ahead = self.lexer.clone();
-        is_name(ahead.next().kind) && ahead.next().kind == TokenKind::Symbol(Symbol::LeftParenthesis)
+        let name = ahead.next().kind;
+        (is_name(name) || name == TokenKind::Keyword(Keyword::Token))
+            && ahead.next().kind == TokenKind::Symbol(Symbol::LeftParenthesis)
     }
 
     fn call(&mut self, function: QualifiedName<'a>, columns: Columns) -> Parse<TermKind<'a>> {

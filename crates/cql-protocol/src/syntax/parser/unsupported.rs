@@ -9,10 +9,10 @@ use crate::syntax::{
 };
 
 impl Parser<'_> {
-    /// A whole statement, from its first word.
-    pub(super) fn feature(&mut self) -> Parse<Feature> {
+    /// A whole statement, from its first word, and whether it has `IF EXISTS`.
+    pub(super) fn feature(&mut self) -> Parse<(Feature, bool)> {
         if self.eat_keyword(Keyword::Create) {
-            return self.create_feature();
+            return Ok((self.create_feature()?, false));
         }
         if self.eat_keyword(Keyword::Alter) {
             return self.alter_feature();
@@ -25,7 +25,7 @@ impl Parser<'_> {
         self.role()?;
         self.expect_keywords(&[Keyword::To, Keyword::Role])?;
         self.role()?;
-        Ok(Feature::Identities)
+        Ok((Feature::Identities, false))
     }
 
     fn create_feature(&mut self) -> Parse<Feature> {
@@ -142,55 +142,54 @@ impl Parser<'_> {
         Ok(())
     }
 
-    fn alter_feature(&mut self) -> Parse<Feature> {
+    fn alter_feature(&mut self) -> Parse<(Feature, bool)> {
         self.note(Expected::Keyword(Keyword::Keyspace));
         self.note(Expected::Keyword(Keyword::Table));
         self.note(Expected::Keyword(Keyword::Type));
         if self.eat_keywords(&[Keyword::Materialized, Keyword::View])? {
-            self.if_exists()?;
-            self.qualified_name("a view")?;
+            let named = self.named_object("a view", Feature::MaterializedViews)?;
             self.options()?;
-            return Ok(Feature::MaterializedViews);
+            return Ok(named);
         }
         self.note(Expected::Keyword(Keyword::User));
         self.expected(Expected::Keyword(Keyword::Role))
     }
 
-    fn drop_feature(&mut self) -> Parse<Feature> {
+    fn drop_feature(&mut self) -> Parse<(Feature, bool)> {
         self.note(Expected::Keyword(Keyword::Keyspace));
         self.note(Expected::Keyword(Keyword::Table));
         self.note(Expected::Keyword(Keyword::Type));
         self.note(Expected::Keyword(Keyword::Index));
         if self.eat_keywords(&[Keyword::Materialized, Keyword::View])? {
-            return self.drop_named("a view", Feature::MaterializedViews);
+            return self.named_object("a view", Feature::MaterializedViews);
         }
         let is_function = self.eat_keyword(Keyword::Function);
         if is_function || self.eat_keyword(Keyword::Aggregate) {
             let feature = if is_function { Feature::Functions } else { Feature::Aggregates };
-            self.drop_named("a function or aggregate", feature)?;
+            let named = self.named_object("a function or aggregate", feature)?;
             if self.is(Symbol::LeftParenthesis) {
                 self.signature()?;
             }
-            return Ok(feature);
+            return Ok(named);
         }
         if self.eat_keyword(Keyword::Trigger) {
-            self.if_exists()?;
+            let if_exists = self.if_exists()?;
             self.name("a trigger")?;
             self.expect_keyword(Keyword::On)?;
             self.qualified_name("a table")?;
-            return Ok(Feature::Triggers);
+            return Ok((Feature::Triggers, if_exists));
         }
         self.note(Expected::Keyword(Keyword::Role));
         self.note(Expected::Keyword(Keyword::User));
         self.expect_keyword(Keyword::Identity)?;
-        self.if_exists()?;
+        let if_exists = self.if_exists()?;
         self.role()?;
-        Ok(Feature::Identities)
+        Ok((Feature::Identities, if_exists))
     }
 
-    fn drop_named(&mut self, what: &'static str, feature: Feature) -> Parse<Feature> {
-        self.if_exists()?;
+    fn named_object(&mut self, what: &'static str, feature: Feature) -> Parse<(Feature, bool)> {
+        let if_exists = self.if_exists()?;
         self.qualified_name(what)?;
-        Ok(feature)
+        Ok((feature, if_exists))
     }
 }

@@ -20,7 +20,8 @@ impl Display for Select<'_> {
         clause(f, "ORDER BY", &self.order_by, ", ")?;
         clause(f, "PER PARTITION LIMIT", self.per_partition_limit.as_slice(), "")?;
         clause(f, "LIMIT", self.limit.as_slice(), "")?;
-        If(self.allow_filtering, " ALLOW FILTERING").fmt(f)
+        write!(f, "{}{}", If(self.allow_filtering, " ALLOW FILTERING"), If(self.bypass_cache, " BYPASS CACHE"))?;
+        clause(f, "USING TIMEOUT", self.timeout.as_slice(), "")
     }
 }
 
@@ -100,9 +101,9 @@ impl Display for Insert<'_> {
 /// With a blank in front, unless there is nothing.
 impl Display for Using<'_> {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let Using { timestamp, ttl } = self;
-        clause(f, "USING TIMESTAMP", timestamp.as_slice(), "")?;
-        clause(f, if timestamp.is_some() { "AND TTL" } else { "USING TTL" }, ttl.as_slice(), "")
+        let parts = [("TIMESTAMP", &self.timestamp), ("TTL", &self.ttl), ("TIMEOUT", &self.timeout)];
+        let given = parts.into_iter().filter_map(|(name, term)| Some(format!("{name} {}", term.as_ref()?)));
+        clause(f, "USING", &Vec::from_iter(given), " AND ")
     }
 }
 

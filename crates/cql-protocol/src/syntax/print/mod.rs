@@ -38,7 +38,10 @@ impl Display for Statement<'_> {
             Statement::Select(select) => select.fmt(f),
             Statement::Modification(modification) => modification.fmt(f),
             Statement::Batch(batch) => batch.fmt(f),
-            Statement::Truncate(table) => write!(f, "TRUNCATE TABLE {table}"),
+            Statement::Truncate(table, timeout) => {
+                write!(f, "TRUNCATE TABLE {table}")?;
+                clause(f, "USING TIMEOUT", timeout.as_slice(), "")
+            }
             Statement::Use(keyspace) => write!(f, "USE {keyspace}"),
             Statement::CreateKeyspace(create) => create.fmt(f),
             Statement::AlterKeyspace(alter) => alter.fmt(f),

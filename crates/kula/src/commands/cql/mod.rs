@@ -26,22 +26,23 @@ use std::{
     fs::File,
     io::{self, BufRead, BufReader, IsTerminal, Read},
     net::Ipv6Addr,
+    path::{Path, PathBuf},
 };
 use terminal::{Terminal, Typed};
 
 /// The port at which nodes serve CQL unless `listen.cql` says otherwise.
 pub const PORT: u16 = 9042;
 
+/// Files that `SOURCE` may have open within each other. A file that names itself ends here.
+const SOURCE_DEPTH_MAX: usize = 16;
+
 pub fn run(wanted: &Cql, global: &Global) -> Result<Verdict, Failure> {
     let address = address(wanted.address.as_deref(), &Client::new(global)?.at)?;
-    let run_all = |input: &mut dyn BufRead, name| run_script(Session::open(&address, global, name)?, input, name);
+    let run_all =
+        |input: &mut dyn BufRead, name| run_script(&mut Session::open(&address, global)?, input, name, 0).map(drop);
     match (&wanted.execute, &wanted.file) {
         (Some(text), _) => run_all(&mut text.as_bytes(), None),
-        (None, Some(path)) if path.as_os_str() != "-" => {
-            let name = path.display().to_string();
-            let file = File::options().read(true).open(path).with_context(|| format!("cannot read {name}"))?;
-            run_script(Session::open(&address, global, Some(&name))?, &mut BufReader::new(file), Some(&name))
-        }
+        (None, Some(path)) if path.as_os_str() != "-" => run_all(&mut open(path)?, Some(&path.display().to_string())),
         (None, None) if io::stdin().is_terminal() => converse(&address, global),
         (None, _) => run_all(&mut io::stdin().lock(), Some("standard input")),
     }?;
@@ -63,8 +64,30 @@ pub(super) fn address(given: Option<&str>, at: &str) -> Result<String, Failure> 
     address.ok_or_else(|| Failure::Usage(format!("a node is named as in 127.0.0.1 or db1:{PORT}, not {given:?}")))
 }
 
+fn open(path: &Path) -> Result<BufReader<File>, Failure> {
+    Ok(BufReader::new(
+        File::options().read(true).open(path).with_context(|| format!("cannot read {}", path.display()))?,
+    ))
+}
+
+/// Runs the file that `SOURCE` has named within `depth` others. As in cqlsh, its path starts at the working directory.
+fn run_source(session: &mut Session<'_>, name: &str, depth: usize) -> Result<Flow, Failure> {
+    if depth >= SOURCE_DEPTH_MAX {
+        return Err(Failure::Usage(format!(
+            "SOURCE of {name} is within {SOURCE_DEPTH_MAX} others; does a file name itself?"
+        )));
+    }
+    let in_home = name.strip_prefix("~/").and_then(|rest| Some(std::env::home_dir()?.join(rest)));
+    run_script(session, &mut open(&in_home.unwrap_or_else(|| PathBuf::from(name)))?, Some(name), depth + 1)
+}
+
 /// Runs each statement as soon as it is read, up to the first that fails.
-fn run_script(mut session: Session<'_>, input: &mut dyn BufRead, name: Option<&str>) -> Result<(), Failure> {
+fn run_script(
+    session: &mut Session<'_>,
+    input: &mut dyn BufRead,
+    name: Option<&str>,
+    depth: usize,
+) -> Result<Flow, Failure> {
     let (mut script, mut line, mut number) = (Script::default(), String::new(), 0);
     let mut input: Box<dyn BufRead> = Box::new(input);
     if let Some(name) = name {
@@ -77,19 +100,24 @@ fn run_script(mut session: Session<'_>, input: &mut dyn BufRead, name: Option<&s
         let is_over =
             read.with_context(|| format!("cannot read line {number} of {}", name.unwrap_or("the statements")))? == 0;
         for statement in if is_over { script.finish() } else { script.push(&line)? } {
-            if session.run(&statement, None)? == Flow::Exit {
-                return Ok(());
+            session.source = name.map(str::to_owned);
+            let flow = match session.run(&statement, None)? {
+                Flow::Source(path) => run_source(session, &path, depth)?,
+                flow => flow,
+            };
+            if flow == Flow::Exit {
+                return Ok(flow);
             }
         }
         if is_over {
-            return Ok(());
+            return Ok(Flow::Next);
         }
     }
 }
 
 /// The shell: runs what a person types, and goes on after errors.
 fn converse(address: &str, global: &Global) -> Result<(), Failure> {
-    let mut session = Session::open(address, global, None)?;
+    let mut session = Session::open(address, global)?;
     let (mut terminal, mut script) = (Terminal::open()?, Script::default());
     session.greet();
     let tell = |failure| print::failure(&failure, &Invocation { global, command: None, name: "cql" });
@@ -104,9 +132,14 @@ fn converse(address: &str, global: &Global) -> Result<(), Failure> {
         };
         for statement in statements.map_err(tell).unwrap_or_default() {
             terminal.remember(&statement.text);
-            match session.run(&statement, Some(&mut terminal)).map_err(tell) {
+            session.source = None;
+            let flow = match session.run(&statement, Some(&mut terminal)) {
+                Ok(Flow::Source(path)) => run_source(&mut session, &path, 0),
+                flow => flow,
+            };
+            match flow.map_err(tell) {
                 Ok(Flow::Exit) => return Ok(()),
-                Ok(Flow::Next) => {}
+                Ok(Flow::Next | Flow::Source(_)) => {}
                 Err(()) => break,
             }
         }

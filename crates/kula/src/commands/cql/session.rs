@@ -29,9 +29,11 @@ const TRACE_LOOKS_MAX: u32 = 20;
 const TRACE_PAUSE: Duration = Duration::from_millis(50);
 
 /// Whether further statements are run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Flow {
     Next,
+    /// The statements of this file come first.
+    Source(String),
     Exit,
 }
 
@@ -40,7 +42,7 @@ pub struct Session<'a> {
     global: &'a Global,
     credentials: Credentials,
     /// The name of the file that the statements come from.
-    source: Option<&'a str>,
+    pub source: Option<String>,
     /// Shared with the completion of names.
     pub cql: Rc<Blocking>,
     settings: Settings,
@@ -49,10 +51,10 @@ pub struct Session<'a> {
 }
 
 impl<'a> Session<'a> {
-    pub fn open(address: &'a str, global: &'a Global, source: Option<&'a str>) -> Result<Self, Failure> {
+    pub fn open(address: &'a str, global: &'a Global) -> Result<Self, Failure> {
         let credentials = global.credentials()?;
         let cql = Rc::new(connect(address, global, &credentials).map_err(|error| CqlFailure::new(&error))?);
-        Ok(Session { address, global, credentials, source, cql, settings: Settings::default(), keyspace: None })
+        Ok(Session { address, global, credentials, source: None, cql, settings: Settings::default(), keyspace: None })
     }
 
     /// Begins the conversation with a person.
@@ -72,14 +74,41 @@ impl<'a> Session<'a> {
     pub fn run(&mut self, statement: &Statement, terminal: Option<&mut Terminal>) -> Result<Flow, Failure> {
         if !setting::is_command(&statement.text) {
             let ran = self.reconnect().and_then(|()| self.pages(&statement.text, terminal));
-            ran.map_err(|error| CqlFailure::of(&error, statement, self.source))?;
+            ran.map_err(|error| CqlFailure::of(&error, statement, self.source.as_deref()))?;
             return Ok(Flow::Next);
         }
-        match self.settings.obey(&statement.text)? {
-            CommandEffect::Say(text) => self.say(&text),
+        let shown = match self.settings.obey(&statement.text)? {
+            CommandEffect::Say(text) => Ok(text),
+            CommandEffect::Source(path) => return Ok(Flow::Source(path)),
             CommandEffect::Exit => return Ok(Flow::Exit),
-        }
+            CommandEffect::ShowVersion => self.local("release_version, cql_version").map(|versions| {
+                format!(
+                    "kula {}; the node answers as Cassandra {}",
+                    env!("CARGO_PKG_VERSION"),
+                    versions.join(" with CQL ")
+                )
+            }),
+            CommandEffect::ShowHost => self
+                .local("cluster_name")
+                .map(|name| format!("connected to {}, cluster {}", self.address, name.concat())),
+            CommandEffect::ShowTrace(id) => match self.reconnect().and_then(|()| self.trace(&id)).transpose() {
+                Some(trace) => trace,
+                None => return Err(Failure::Usage(format!("there is no trace {id}"))),
+            },
+        };
+        self.say(&shown.map_err(|error| CqlFailure::new(&error))?);
         Ok(Flow::Next)
+    }
+
+    /// Columns of `system.local`, ready to be printed.
+    fn local(&mut self, columns: &str) -> Result<Vec<String>, ClientError> {
+        self.reconnect()?;
+        Ok(self
+            .rows(&format!("SELECT {columns} FROM system.local"))?
+            .concat()
+            .iter()
+            .map(|text| escaped(text))
+            .collect())
     }
 
     /// Connects again if the node has closed the connection since the last statement.
@@ -104,9 +133,15 @@ impl<'a> Session<'a> {
     }
 
     fn pages(&mut self, text: &str, mut terminal: Option<&mut Terminal>) -> Result<(), ClientError> {
-        let Settings { consistency, page_rows, expand, is_traced } = self.settings;
-        let mut options =
-            Options { consistency, page_rows: page_rows.or(Some(PAGE_ROWS)), is_traced, ..Options::default() };
+        let Settings { consistency, serial_consistency, page_rows, expand, is_traced } = self.settings;
+        let serial_consistency = Some(serial_consistency);
+        let mut options = Options {
+            consistency,
+            serial_consistency,
+            page_rows: page_rows.or(Some(PAGE_ROWS)),
+            is_traced,
+            ..Options::default()
+        };
         let mut printer = Printer::new(expand, print::width());
         loop {
             let Some(answer) = self.query(text, &options, terminal.is_some())? else {

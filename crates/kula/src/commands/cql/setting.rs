@@ -10,9 +10,13 @@ pub const HELP: &str = "\
 Statements of CQL end with ; and may take several lines. DESCRIBE KEYSPACES; shows what there is.
 
 CONSISTENCY [LEVEL]     the level of all statements, at first QUORUM
+SERIAL CONSISTENCY [L]  the level of conditions: SERIAL or LOCAL_SERIAL
 PAGING [ON|OFF|ROWS]    rows of a page; OFF shows all pages without asking
 EXPAND [AUTO|ON|OFF]    each value on a line of its own; AUTO: if rows are wider than the terminal
 TRACING [ON|OFF]        show how each statement went
+SOURCE 'FILE'           run the statements of a file
+SHOW VERSION|HOST       the node's versions, or its cluster and address
+SHOW SESSION ID         a trace
 HELP, EXIT              Ctrl-D ends the shell too
 
 Tab completes keywords and names, Up and Ctrl-R find earlier statements, Ctrl-C drops what was typed.
@@ -20,7 +24,19 @@ Tab completes keywords and names, Up and Ctrl-R find earlier statements, Ctrl-C 
 More: docs/cql.md";
 
 /// First words of the shell's commands.
-pub const COMMANDS: [&str; 7] = ["CONSISTENCY", "EXIT", "EXPAND", "HELP", "PAGING", "QUIT", "TRACING"];
+pub const COMMANDS: [&str; 10] =
+    ["CONSISTENCY", "EXIT", "EXPAND", "HELP", "PAGING", "QUIT", "SERIAL", "SHOW", "SOURCE", "TRACING"];
+
+/// The commands that only cqlsh has, each with what takes its place.
+const OF_CQLSH: [(&str, &str); 7] = [
+    ("CAPTURE", "redirect the output of kula cql -f FILE"),
+    ("CLEAR", "press Ctrl-L"),
+    ("CLS", "press Ctrl-L"),
+    ("COPY", "kula export and kula import take any table"),
+    ("ELAPSED", "TRACING ON shows the time of each statement"),
+    ("HISTORY", "Up and Ctrl-R find earlier statements"),
+    ("LOGIN", "start kula cql with --user"),
+];
 
 /// Levels by their names. The serial ones are for reads.
 pub const LEVELS: [(&str, Consistency); 11] = [
@@ -36,6 +52,8 @@ pub const LEVELS: [(&str, Consistency); 11] = [
     ("SERIAL", Consistency::Serial),
     ("LOCAL_SERIAL", Consistency::LocalSerial),
 ];
+const SERIAL_LEVELS: [(&str, Consistency); 2] =
+    [("SERIAL", Consistency::Serial), ("LOCAL_SERIAL", Consistency::LocalSerial)];
 const SWITCHES: [(&str, bool); 2] = [("ON", true), ("OFF", false)];
 const LAYOUTS: [(&str, Expand); 3] = [("AUTO", Expand::Auto), ("ON", Expand::On), ("OFF", Expand::Off)];
 
@@ -54,6 +72,7 @@ pub enum Expand {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Settings {
     pub consistency: Consistency,
+    pub serial_consistency: Consistency,
     /// Rows of a page; `None` if all pages are shown without a question.
     pub page_rows: Option<u32>,
     pub expand: Expand,
@@ -64,18 +83,31 @@ pub struct Settings {
 #[derive(Debug, PartialEq, Eq)]
 pub enum CommandEffect {
     Say(String),
+    /// The statements of this file are run.
+    Source(String),
+    ShowVersion,
+    ShowHost,
+    ShowTrace(String),
     Exit,
 }
 
 /// Whether a statement is for the shell and not for a node.
 pub fn is_command(text: &str) -> bool {
     let first = tokens(text).next().map(|token| &text[token.start..token.end]);
-    first.is_some_and(|first| COMMANDS.iter().chain(&["COPY"]).any(|word| word.eq_ignore_ascii_case(first)))
+    first.is_some_and(|first| {
+        COMMANDS.into_iter().chain(OF_CQLSH.map(|(word, _)| word)).any(|word| word.eq_ignore_ascii_case(first))
+    })
 }
 
 impl Default for Settings {
     fn default() -> Self {
-        Settings { consistency: Consistency::Quorum, page_rows: None, expand: Expand::Auto, is_traced: false }
+        Settings {
+            consistency: Consistency::Quorum,
+            serial_consistency: Consistency::Serial,
+            page_rows: None,
+            expand: Expand::Auto,
+            is_traced: false,
+        }
     }
 }
 
@@ -92,7 +124,18 @@ impl Settings {
             "PAGING" => self.page(&argument)?,
             "EXIT" | "QUIT" => return Ok(CommandEffect::Exit),
             "HELP" => return Ok(CommandEffect::Say(HELP.into())),
-            _ => return Err(Failure::Usage("COPY is cqlsh's; kula export and kula import take any table".into())),
+            "SERIAL" => {
+                let (command, level) = ("SERIAL CONSISTENCY", argument.strip_prefix("CONSISTENCY"));
+                let level = level.ok_or_else(|| Failure::Usage(format!("the command is {command} [LEVEL]")))?;
+                let level = choose(command, level.trim(), &SERIAL_LEVELS, &mut self.serial_consistency)?;
+                return Ok(CommandEffect::Say(format!("serial consistency is {level}")));
+            }
+            "SHOW" => return show(&argument),
+            "SOURCE" => return source(text),
+            other => {
+                let instead = OF_CQLSH.iter().find(|(word, _)| *word == other).map_or("", |(_, instead)| instead);
+                return Err(Failure::Usage(format!("{other} is cqlsh's; {instead}")));
+            }
         };
         Ok(CommandEffect::Say(format!("{} is {value}", command.to_ascii_lowercase())))
     }
@@ -107,6 +150,26 @@ impl Settings {
         };
         Ok(self.page_rows.map_or("OFF".into(), |rows| rows.to_string()))
     }
+}
+
+fn show(argument: &str) -> Result<CommandEffect, Failure> {
+    let is_id = |id: &str| kula_values::from_text(&kula_values::Native::Uuid.into(), id).is_ok();
+    match argument.split_once(' ').unwrap_or((argument, "")) {
+        ("VERSION", "") => Ok(CommandEffect::ShowVersion),
+        ("HOST", "") => Ok(CommandEffect::ShowHost),
+        ("SESSION", id) if is_id(id) => Ok(CommandEffect::ShowTrace(id.to_ascii_lowercase())),
+        _ => Err(Failure::Usage(format!("SHOW takes VERSION, HOST or SESSION with a trace's id, not {argument:?}"))),
+    }
+}
+
+fn source(text: &str) -> Result<CommandEffect, Failure> {
+    let words = Vec::from_iter(tokens(text).filter(|token| token.kind != TokenKind::Comment));
+    let path = match words[..] {
+        [_, path] => text[path.start..path.end].strip_prefix('\'').and_then(|rest| rest.strip_suffix('\'')),
+        _ => None,
+    };
+    let path = path.ok_or_else(|| Failure::Usage("SOURCE takes the name of a file in single quotes".into()))?;
+    Ok(CommandEffect::Source(path.replace("''", "'")))
 }
 
 /// Sets `setting` to the choice that `argument` names, unless that is empty. Returns the name of the setting's value.
@@ -135,6 +198,7 @@ mod tests {
         let mut obey = |text: &str| match settings.obey(text) {
             Ok(CommandEffect::Say(said)) => said,
             Ok(CommandEffect::Exit) => "exit".into(),
+            Ok(other) => format!("{other:?}"),
             Err(failure) => failure.to_string(),
         };
         assert_eq!(obey("consistency"), "consistency is QUORUM");
@@ -144,7 +208,7 @@ mod tests {
         assert_eq!(obey("PAGING 0"), "PAGING takes ON, OFF or a number of rows, not \"0\"");
         assert_eq!([obey("tracing on"), obey("quit")], ["tracing is ON", "exit"]);
         let consistency = Consistency::LocalOne;
-        assert_eq!(settings, Settings { consistency, page_rows: Some(7), expand: Expand::Auto, is_traced: true });
+        assert_eq!(settings, Settings { consistency, page_rows: Some(7), is_traced: true, ..Settings::default() });
         assert!(is_command("exit") && !is_command("exits") && !is_command("SELECT help FROM t"));
     }
 }

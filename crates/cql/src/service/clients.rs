@@ -1,0 +1,88 @@
+//! The connections that have started, for `system_views.clients`.
+
+use crate::{
+    connection::Session,
+    system::{RowBuilder, SystemRow, VIEWS},
+};
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc, Mutex, OnceLock, PoisonError,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+};
+
+pub struct Clients {
+    is_encrypted: bool,
+    needs_login: bool,
+    /// By their numbers. Bounded by the connections that the node admits.
+    open: Mutex<BTreeMap<u64, Arc<Client>>>,
+    opened: AtomicU64,
+}
+
+/// The facts about one connection that other connections may read.
+pub struct Client {
+    number: u64,
+    /// The session as it was at STARTUP.
+    session: Session,
+    pub role: OnceLock<String>,
+    keyspace: Mutex<Option<String>>,
+    requests: AtomicU64,
+}
+
+impl Clients {
+    pub fn new(is_encrypted: bool, needs_login: bool) -> Clients {
+        Clients { is_encrypted, needs_login, open: Mutex::default(), opened: AtomicU64::new(0) }
+    }
+
+    pub fn add(&self, session: &Session) -> Arc<Client> {
+        let client = Arc::new(Client {
+            number: self.opened.fetch_add(1, Relaxed),
+            session: session.clone(),
+            role: OnceLock::new(),
+            keyspace: Mutex::default(),
+            requests: AtomicU64::new(0),
+        });
+        self.open.lock().unwrap_or_else(PoisonError::into_inner).insert(client.number, client.clone());
+        client
+    }
+
+    pub fn remove(&self, client: &Client) {
+        self.open.lock().unwrap_or_else(PoisonError::into_inner).remove(&client.number);
+    }
+
+    pub fn rows(&self) -> Vec<SystemRow> {
+        let open = Vec::from_iter(self.open.lock().unwrap_or_else(PoisonError::into_inner).values().cloned());
+        open.iter().map(|client| self.row(client)).collect()
+    }
+
+    fn row(&self, Client { session, role, keyspace, requests, .. }: &Client) -> SystemRow {
+        let (address, option) = (session.client.ip().to_canonical(), |name: &str| session.options.get(name));
+        let is_ready = role.get().is_some() || !self.needs_login;
+        RowBuilder::new(VIEWS, "clients")
+            .inet("address", address)
+            .int("port", session.client.port().into())
+            .texts("client_options", session.options.iter().flat_map(|(name, value)| [name, value]))
+            .text("connection_stage", if is_ready { "ready" } else { "authenticating" })
+            .optional_text("driver_name", option("DRIVER_NAME"))
+            .optional_text("driver_version", option("DRIVER_VERSION"))
+            .text("hostname", &address.to_string())
+            .optional_text("keyspace_name", keyspace.lock().unwrap_or_else(PoisonError::into_inner).as_ref())
+            .int("protocol_version", session.version.number().into())
+            .count("request_count", requests.load(Relaxed))
+            .boolean("ssl_enabled", self.is_encrypted)
+            .optional_text("username", role.get().map(String::as_str).or((!self.needs_login).then_some("anonymous")))
+            .finish()
+    }
+}
+
+impl Client {
+    pub fn count_request(&self) {
+        // Only the connection's own thread writes, so no locked instruction is needed.
+        self.requests.store(self.requests.load(Relaxed) + 1, Relaxed);
+    }
+
+    pub fn use_keyspace(&self, name: &str) {
+        *self.keyspace.lock().unwrap_or_else(PoisonError::into_inner) = Some(name.into());
+    }
+}

@@ -1,0 +1,46 @@
+//! Gathers what the rows of a system table are computed from, and passes it to `crate::system`.
+
+use super::{caller, failure, shared::Shared};
+use crate::{
+    definitions::Table,
+    protocol::{ErrorKind, ErrorMessage},
+    system::{self, AUTH, SystemRow, VIEWS, system_table},
+};
+use kula_access::Principal;
+use kula_operator::codes;
+use std::sync::Arc;
+
+/// As `Reader::virtual_rows`. `role` is the connection's, whose permission is checked already.
+pub async fn rows(
+    shared: &Shared,
+    role: Option<&Arc<Principal>>,
+    table: &Table,
+    first_key: Option<&[u8]>,
+) -> Result<Vec<SystemRow>, ErrorMessage> {
+    let Some(table) = system_table(&table.keyspace, &table.name) else { return Ok(Vec::new()) };
+    let operator = &shared.parts.operator;
+    Ok(match (table.keyspace, table.name) {
+        (_, "size_estimates" | "table_estimates" | "IndexInfo" | "sai_column_indexes") => {
+            let sizes = operator.table_sizes().await;
+            let sizes = sizes.map_err(|error| failure::error(ErrorKind::Overloaded, &error, error.code()))?;
+            shared.with_view(|view| match table.name {
+                "IndexInfo" => view.built_indexes(&sizes),
+                "sai_column_indexes" => view.sai_indexes(&sizes),
+                _ => view.estimates(table, first_key, &sizes),
+            })
+        }
+        (VIEWS, "clients") => shared.clients.rows(),
+        (VIEWS, "settings") => system::settings(operator.config()),
+        (VIEWS, _) => system::table_figures(table, &operator.local_tables().await),
+        (AUTH, _) => {
+            let (Some(access), Some(role)) = (&shared.parts.access, role) else { return Ok(Vec::new()) };
+            let rights = access.rights();
+            let roles = rights.current(role).and_then(|role| rights.list(role));
+            system::of_roles(table, &roles.map_err(|error| caller::refused(&error))?)
+        }
+        _ => {
+            let rows = shared.with_view(|view| view.rows(table));
+            rows.map_err(|not_ready| failure::not_serving(not_ready, &codes::NOT_READY))?
+        }
+    })
+}
