@@ -202,7 +202,9 @@ impl Privilege {
         let Some(id) = roles.id_of(&resource, schema) else { return Err(AccessError::Unknown { resource }) };
         let grants = &mut find(roles, role)?.grants;
         for permission in permissions {
-            set(grants.entry(Grant { resource: resource.clone(), id, permission }).or_default());
+            let present = Grant { resource: resource.clone(), id, permission };
+            grants.iter_mut().filter(|(earlier, _)| earlier.precedes(&present, schema)).for_each(|(_, flag)| set(flag));
+            set(grants.entry(present).or_default());
         }
         Ok(())
     }

@@ -95,8 +95,8 @@ fn inherited<'a>(name: &'a str, direct: &'a Map<&str, Arc<Grants>>) -> Vec<Arc<G
 impl Grants {
     fn of(name: &RoleName, role: &Role, roles: &Roles, schema: &Schema) -> Grants {
         let (mut member_of, mut permissions) = (Vec::new(), Vec::<(Resource, Permissions)>::new());
-        for (Grant { resource, id, permission }, flag) in &role.grants {
-            if !flag.is_set() || roles.id_of(resource, schema) != Some(*id) {
+        for grant @ Grant { resource, permission, .. } in role.grants.keys() {
+            if !roles.id_of(resource, schema).is_some_and(|id| role.holds(grant, id, schema)) {
                 continue;
             }
             match (permission, resource, permissions.last_mut()) {

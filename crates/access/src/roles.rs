@@ -92,6 +92,37 @@ impl Roles {
     }
 }
 
+impl Role {
+    /// Whether a grant is in force. `id` is that of its object now.
+    ///
+    /// `TRUNCATE` gives a table a new id. What was granted or revoked under the present one decides. Otherwise the grant
+    /// must be set under all earlier ids that know it, so that a revocation is never forgotten.
+    pub(crate) fn holds(&self, grant: &Grant, id: u128, schema: &Schema) -> bool {
+        if grant.id == id {
+            return self.grants.get(grant).is_some_and(Flag::is_set);
+        }
+        let present = Grant { id, ..grant.clone() };
+        let (first, last) = (Grant { id: 0, permission: None, ..grant.clone() }, &grant.resource);
+        let of_resource = self.grants.range(first..).take_while(|(other, _)| other.resource == *last);
+        let mut earlier = of_resource.filter(|(other, _)| other.precedes(&present, schema));
+        grant.precedes(&present, schema)
+            && !self.grants.contains_key(&present)
+            && earlier.all(|(_, flag)| flag.is_set())
+    }
+}
+
+impl Grant {
+    /// Whether this is the same grant as `present`, from before a `TRUNCATE` of its table.
+    pub(crate) fn precedes(&self, present: &Grant, schema: &Schema) -> bool {
+        let id_now =
+            || schema.current(kula_types::TableId(self.id.to_be_bytes())).map(|table| u128::from_be_bytes(table.id.0));
+        matches!(self.resource, Resource::Table { .. })
+            && (&self.resource, self.permission) == (&present.resource, present.permission)
+            && self.id != present.id
+            && id_now() == Some(present.id)
+    }
+}
+
 impl Flag {
     pub fn is_set(&self) -> bool {
         self.was_granted && self.revocations.values().all(|revocation| revocation.is_lifted)

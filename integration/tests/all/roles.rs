@@ -151,6 +151,15 @@ fn every_statement_needs_its_permission_when_it_runs() {
     let ann = cql(&cluster, Some(("ann", &password("ann"))), Version::V5).unwrap();
     let keyspaces = ann.rows("SELECT keyspace_name FROM system_virtual_schema.keyspaces").unwrap().concat();
     assert!(keyspaces.contains(&"system_auth".into()), "cqlsh looks for it before it prints a LIST");
+    refused(ann.query("SELECT * FROM system_auth.roles"), ErrorKind::Unauthorized, "DESCRIBE");
+    refused(ann.query("SELECT * FROM system_views.clients"), ErrorKind::Unauthorized, "MONITOR");
+    let shown = operator.rows("SELECT can_login, salted_hash FROM system_auth.roles WHERE role = 'ann'");
+    assert_eq!(shown.unwrap(), [["true", "null"]]);
+    let (grant, revoke) = ("GRANT SELECT ON shop.b TO ann", "REVOKE SELECT ON shop.b FROM ann");
+    for (change, may_read) in [(grant, true), (revoke, false), (grant, true), (revoke, false)] {
+        all(&[change, "TRUNCATE shop.b"]);
+        assert_eq!(ann.query("SELECT * FROM shop.b").is_ok(), may_read, "TRUNCATE after {change}");
+    }
     for (statement, need) in [
         ("SELECT * FROM shop.a", "SELECT ON table shop.a"),
         ("SELECT * FROM system_traces.sessions", "SELECT ON table system_traces.sessions"),
