@@ -7,6 +7,7 @@ from collections.abc import Callable
 from typing import Any
 
 from statements import SLICES
+from values import NUMBERS
 
 # `statements.Table` and its columns, which have no annotations.
 Table = Any
@@ -29,9 +30,19 @@ def write(table: Table, has_condition: bool = True) -> str:
     if text.startswith("INSERT"):
         head, keyword, options = text.partition(" USING ")
         return f"{head} IF NOT EXISTS{keyword}{options}"
+    if text.startswith("UPDATE"):
+        text = with_additions(table, text)
     if table.chance(0.25):
         return f"{text} IF EXISTS"
     return f"{text} IF " + " AND ".join(comparison(table) for _ in range(table.random.choice([1, 1, 1, 2, 3])))
+
+
+def with_additions(table: Table, text: str) -> str:
+    """Turns some assignments of numbers and texts into additions, which only a condition allows."""
+    for column in table.statics + table.regulars:
+        if column.type.name in (*NUMBERS, "text", "ascii") and table.chance(0.4):
+            text = re.sub(rf"(SET|,) {column.name} = ", rf"\1 {column.name} += ", text, count=1)
+    return text
 
 
 def batch(table: Table) -> str:

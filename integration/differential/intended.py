@@ -6,6 +6,7 @@ from dataclasses import replace
 from decimal import Decimal
 from math import isclose, isnan
 
+from listed import line_of
 from protocol import OVERFULL, UNSET, elements, sized
 
 SERVER_ERROR, FUNCTION_FAILURE, INVALID = 0x0000, 0x1400, 0x2200
@@ -18,7 +19,7 @@ EPOCH_DAY = 2**31
 def intended(statement, kula, cassandra):
     """The name of the intended difference between two answers; None if there is none."""
     if kula.error != cassandra.error:
-        return of_errors(statement, kula, cassandra)
+        return line_of(statement, kula, cassandra) or of_errors(statement, kula, cassandra)
     # One answer may have several differences, so each rule takes away its own and leaves the rest.
     for name, rule in RULES.items():
         kula, cassandra = rule(statement, kula, cassandra)
@@ -52,7 +53,7 @@ def timeuuids(_, kula, cassandra):
 
 def tuples(statement, kula, cassandra):
     is_about_schema = re.search("DESCRIBE|system_schema", statement.text)
-    if is_about_schema and "tuple<" in str(kula.rows) and thawed(kula) == thawed(cassandra):
+    if is_about_schema and re.search("tuple<|vector<frozen", str(kula.rows)) and thawed(kula) == thawed(cassandra):
         kula = replace(kula, rows=cassandra.rows)
     return kula, cassandra
 
@@ -196,7 +197,7 @@ def of_errors(statement, kula, cassandra):
         return "a conditional batch deletes cells of single rows only"
     if kula.error is None and "IN on the" in cassandra.message and statement.text.startswith("BEGIN"):
         return "an IN that names one row stands in a conditional batch"
-    if kula.error is None and kula.warnings and statement.text.startswith("CREATE TABLE"):
+    if kula.error is None and "Cassandra refuses it" in "".join(kula.warnings):
         return "a wrong option without effect gets a warning"
     if kula.error is None and "] = ?" in statement.text and UNSET in statement.values:
         if re.search("[Ll]ist index|element on a list|map key", cassandra.message):
@@ -294,7 +295,77 @@ def slice_beside_element(statement, kula, cassandra):
     return kula, cassandra
 
 
+def own_warnings(_, kula, cassandra):
+    if kula.warnings and all(re.search("has no effect|rows of .* to return", text) for text in kula.warnings):
+        kula = replace(kula, has_warning=cassandra.has_warning)
+    if cassandra.warnings and all(re.search("was (not|already) granted|experimental|^Top-K queries", text) for text in cassandra.warnings):
+        cassandra = replace(cassandra, has_warning=kula.has_warning)
+    return kula, cassandra
+
+
+def last_page(_, kula, cassandra):
+    return kula, replace(cassandra, ends_full=cassandra.ends_full and kula.ends_full)
+
+
+def unchanged_schema(statement, kula, cassandra):
+    if re.match("ALTER (KEYSPACE|TABLE) .* WITH ", statement.text) and not cassandra.change:
+        kula = replace(kula, kind=cassandra.kind, change=[])
+    return kula, cassandra
+
+
+def listings(statement, kula, cassandra):
+    if statement.text.startswith("LIST") and not kula.rows and not cassandra.columns:
+        return cassandra, cassandra
+    if statement.text.startswith("LIST") and cassandra.rows:
+        cassandra = replace(cassandra, rows=[row for row in cassandra.rows if b"MASK" not in row[-1]])
+    return kula, cassandra
+
+
+def replication_class(statement, kula, cassandra):
+    if statement.text.startswith("DESC"):
+        rows = [[value and value.replace(b"org.apache.cassandra.locator.", b"") for value in row] for row in kula.rows]
+        kula = replace(kula, rows=rows) if rows == cassandra.rows else kula
+    return kula, cassandra
+
+
+def computed_columns(statement, kula, cassandra):
+    """Names and types of selected terms that have a cast, a marker or a literal of text, and unset ones."""
+    if re.match(r"SELECT (\w+, )?.*(CAST\(\(|\[.*(\?|:named|\(int\)|\+|\()|'|\(null|\(\?).* FROM (t\d+|crossed|f) WHERE k = \d", statement.text):
+        kinds = [[type.replace("0x1", "0xd") for _, type in answer.columns] for answer in (kula, cassandra)]
+        kula = replace(kula, columns=cassandra.columns) if kinds[0] == kinds[1] else kula
+    if re.match(r"SELECT \w, \(.*\) \? FROM", statement.text) and statement.values == [UNSET]:
+        cassandra = replace(cassandra, rows=[[row[0], row[1] or None] for row in cassandra.rows])
+    return kula, cassandra
+
+
+def argument_markers(statement, kula, cassandra):
+    if len(kula.markers) == len(cassandra.markers):
+        pairs = zip(kula.markers, cassandra.markers)
+        is_inner = re.compile(r"arg\d\(system\.(cast_as|_)").match
+        kula = replace(kula, markers=[theirs if is_inner(theirs[0]) else ours for ours, theirs in pairs])
+    return kula, cassandra
+
+
+def has_other_logarithm(name, type, *values):
+    return type == DECIMAL and re.match(r"system\.(exp|log)", name) and isclose(*map(decimal_of, values), rel_tol=1e-12)
+
+
+def missed_by_index(statement, kula, cassandra):
+    if re.search("FROM sai WHERE .*c CONTAINS", statement.text) and not cassandra.rows:
+        kula = replace(kula, rows=[])
+    return kula, cassandra
+
+
 RULES = {
+    "warnings that only one of the two has": own_warnings,
+    "a full page has a paging state": last_page,
+    "an ALTER that changes nothing": unchanged_schema,
+    "LIST without rows, or with permissions for masks": listings,
+    "the class of a replication strategy has its package": replication_class,
+    "the name or text type of a computed column": computed_columns,
+    "a marker in a cast or beside an operator": argument_markers,
+    "exp and log of a decimal": of_values(has_other_logarithm),
+    "Cassandra's SAI misses rows that filtering finds": missed_by_index,
     "a slice of a map keeps its values beside an element": slice_beside_element,
     "routing of statements without a single partition": routing,
     "quotes in the name of a column": of_names(has_doubled_quotes),

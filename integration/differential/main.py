@@ -11,9 +11,11 @@ from pathlib import Path
 from random import Random
 
 import forms
+import scripts
 from indexes import await_build
 from intended import OUTCOME_UNKNOWN, intended
-from protocol import Connection, elements, list_of
+from listed import undocumented
+from protocol import Connection, Server, elements, list_of
 from statements import TTL_STEP_SECONDS, Statement, Table
 from topics import TOPICS, topic_of
 from values import NATIVES, NUMBERS, USER_TYPE
@@ -53,7 +55,7 @@ def report(kula, cassandra):
         parts = {f.name: [shown(getattr(a, f.name)) for a in (kula, cassandra)] for f in fields(kula) if f.compare}
     different = [(part, a[:1500], b[:1500]) for part, (a, b) in parts.items() if a != b]
     lines = [f"  {part} of Kula:      {a}\n  {part} of Cassandra: {b}" for part, a, b in different]
-    return "\n".join(lines)
+    return "\n".join(lines + [f"  warning: {text[:300]}" for text in (kula.warnings + cassandra.warnings)[:2]])
 
 
 def run_table(addresses, seed, transcripts):
@@ -79,14 +81,13 @@ def run_table(addresses, seed, transcripts):
             return tally + Counter(["tables left because Cassandra failed to build an index"])
         if topic.has_twin and statement.text.startswith(("INSERT", "UPDATE", "DELETE", "BEGIN")):
             servers[1].run(topic.for_twin(statement.text), statement.values, statement.timestamp)
-        details = f"{shown(statement.values)} at {statement.timestamp}, pages of {statement.page_rows}"
-        transcript.append(f"{statement.text}; -- {details}")
+        transcript.append(str(statement))
         if kula == cassandra:
             tally["same" if kula.error is None else "refused by both"] += 1
             continue
         reason = intended(statement, kula, cassandra)
         if not reason and topic.has_twin and statement.text.startswith("SELECT") and kula.error is cassandra.error is None:
-            filtered = replace(cassandra, rows=topic.rows_of_twin(servers[1], statement))
+            filtered = replace(cassandra, rows=topic.rows_of_twin(servers[1], statement), ends_full=kula.ends_full)
             if filtered.rows is not None and (kula == filtered or intended(statement, kula, filtered)):
                 reason = "a query by index answers what filtering answers"
         tally[f"intended: {reason}" if reason else "DIFFERENT"] += 1
@@ -100,24 +101,41 @@ def run_table(addresses, seed, transcripts):
     return tally
 
 
-def run_forms(addresses, topics):
-    """Runs the families of `forms` and the trials of the topics. Returns a count of outcomes."""
+def run_forms(addresses, families):
+    """Runs the families of `forms`, the trials of topics, and scripts. Returns a count of outcomes."""
     samples = {name: "7" if name in NUMBERS else values[-1][0] for name, values in NATIVES.items()}
-    tally, servers = Counter(), [Connection(address) for address in addresses]
-    for server in servers:
-        demand(server, "USE differential", forms.definition(samples))
-    trials = [forms.trials(samples) if name == "plain" else TOPICS[name].trials() for name in topics]
-    for trial in chain(*trials):
-        for text in trial:
-            kula, cassandra = (server.run(text) for server in servers)
-            await_build(servers[1], text)
+
+    def run_family(name):
+        renew_keyspace(addresses)
+        if name == "plain":
+            return run_trials(addresses, chain([(forms.definition(samples),)], forms.trials(samples)))
+        return run_trials(addresses, TOPICS[name].trials() if name in TOPICS else scripts.trials(name))
+
+    return sum(map(run_family, families), Counter())
+
+
+def run_trials(addresses, trials):
+    def connect(login=None):
+        servers = [Connection(replace(address, login=login) if login else address) for address in addresses]
+        for server in servers:
+            demand(server, "USE differential")
+        return servers
+
+    tally, servers = Counter(), connect()
+    for trial in trials:
+        for statement in (Statement(step) if isinstance(step, str) else step for step in trial):
+            if statement.text.startswith("LOGIN"):
+                servers = connect(statement.text.removeprefix("LOGIN").strip())
+                continue
+            kula, cassandra = (round_ttls(server.run(**vars(statement))) for server in servers)
+            await_build(servers[1], statement.text)
             if kula == cassandra:
                 tally["same" if kula.error is None else "refused by both"] += 1
-            elif reason := intended(Statement(text, [], 0, None), kula, cassandra):
+            elif reason := intended(statement, kula, cassandra):
                 tally[f"intended: {reason}"] += 1
             else:
                 tally["DIFFERENT"] += 1
-                print(f"{'; '.join(trial)}\n{report(kula, cassandra)}\n")
+                print(f"{' ;; '.join(map(str, trial))}\n  at {statement}\n{report(kula, cassandra)}\n", flush=True)
             if kula.error is not None or cassandra.error is not None:
                 break
     return tally
@@ -143,17 +161,25 @@ def main():
     parser.add_argument("--seed", type=int, required=True)
     parser.add_argument("--statements", type=int, required=True)
     parser.add_argument("--transcripts", type=Path, required=True)
-    parser.add_argument("--only", nargs="+", choices=TOPICS, default=list(TOPICS), help="topics, with their seeds")
+    parser.add_argument("--only", nargs="+", choices=[*TOPICS, *scripts.NAMES], help="topics with their seeds, and scripts")
+    parser.add_argument("--certs", metavar="FOLDER", help="of a Kula with roles")
+    parser.add_argument("--login", metavar="ROLE:PASSWORD", help="of a superuser of Cassandra")
     parser.add_argument("--no-forms", action="store_true", help="leave out the fixed forms")
     arguments = parser.parse_args()
+    if undocumented():
+        sys.exit(f"listed.py forgives what no page lists: {undocumented()}")
     arguments.transcripts.mkdir(parents=True, exist_ok=True)
-    addresses = arguments.kula, arguments.beside
-    renew_keyspace(addresses)
+    addresses = Server(arguments.kula, certs=arguments.certs), Server(arguments.beside, arguments.login)
+    if not arguments.only:
+        arguments.only = [*TOPICS, *scripts.NAMES]
+        if not (arguments.certs and arguments.login):
+            arguments.only.remove("roles")
+            print("scripts/roles.cql is left out: it needs --certs and --login")
     of_forms = Counter() if arguments.no_forms else run_forms(addresses, arguments.only)
     tally, next_seed = Counter(), arguments.seed
     with ThreadPoolExecutor(TABLES_AT_ONCE) as pool:
         # Some tables end early, so further seeds make up for their statements.
-        while tally.total() < arguments.statements:
+        while tally.total() < arguments.statements and TOPICS.keys() & arguments.only:
             missing = ceil((arguments.statements - tally.total()) / STATEMENTS_PER_TABLE)
             wanted = (seed for seed in counting(next_seed) if topic_of(seed) in arguments.only)
             seeds = list(islice(wanted, min(missing, TABLES_PER_KEYSPACE)))

@@ -1,13 +1,19 @@
 """A client of protocols 3 and 4 that leaves values as bytes, so that no driver's conversion hides a difference."""
 
+import re
 import socket
+import ssl
 import struct
 from dataclasses import dataclass, field
+from itertools import zip_longest
 
 ERROR, STARTUP, QUERY, PREPARE, EXECUTE = 0x00, 0x01, 0x07, 0x09, 0x0A
-QUORUM = 4
+AUTHENTICATE, BATCH, AUTH_RESPONSE = 0x03, 0x0D, 0x0F
+LEVELS = "ANY ONE TWO THREE QUORUM ALL LOCAL_QUORUM EACH_QUORUM SERIAL LOCAL_SERIAL LOCAL_ONE".split()
+BATCH_KINDS = "logged", "unlogged", "counter"
 UNPREPARED = 0x2500
 OVERFULL = 0xFFFF  # no code of the protocol: a page with more rows than were asked for
+OTHER_ID = 0xFFFE  # nor is this: a statement was prepared again and got another id, at which drivers give it up
 ROWS, PREPARED, SCHEMA_CHANGE = 2, 4, 5
 UNSET = "unset"
 PAGES_MAX = 10_000
@@ -21,12 +27,22 @@ class Answer:
     error: int | None = None
     message: str = field(default="", compare=False)
     warnings: list = field(default_factory=list, compare=False)
+    has_warning: bool = False
     kind: int | None = None
     change: list = field(default_factory=list)
     markers: list = field(default_factory=list)
     key_markers: list = field(default_factory=list)
     columns: list = field(default_factory=list)
     rows: list = field(default_factory=list)
+    pages: list = field(default_factory=list, compare=False)  # the number of rows in each
+    ends_full: bool = False  # the last page is full, and yet has no paging state
+
+
+@dataclass(frozen=True)
+class Server:
+    address: str
+    login: str | None = None  # ROLE:PASSWORD
+    certs: str | None = None  # the folder of `kula cert init`; without a login, its client certificate logs in
 
 
 class Reader:
@@ -104,49 +120,77 @@ class Refused(Exception):
 
 
 class Connection:
-    def __init__(self, address, version=4):
-        self.version = version
-        host, port = address.rsplit(":", 1)
+    def __init__(self, server, version=4):
+        self.version, self.kept = version, {}
+        host, port = server.address.rsplit(":", 1)
         self.socket = socket.create_connection((host, int(port)), timeout=120)
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if server.certs:
+            context = ssl.create_default_context(cafile=f"{server.certs}/ca.crt")
+            if not server.login:
+                context.load_cert_chain(f"{server.certs}/client.crt", f"{server.certs}/client.key")
+            self.socket = context.wrap_socket(self.socket, server_hostname=host)
         self.input = self.socket.makefile("rb")
         self.request(STARTUP, b"\0\1\0\x0bCQL_VERSION\0\0053.4.7")
+        if self.opcode == AUTHENTICATE:
+            self.request(AUTH_RESPONSE, sized(b"\0" + (server.login or ":").replace(":", "\0", 1).encode()))
 
     def request(self, opcode, body):
         self.socket.sendall(struct.pack(">BBhBi", self.version, 0, 0, opcode, len(body)) + body)
         header = self.input.read(9)
         if len(header) < 9:
             raise ConnectionError(f"{self.socket.getpeername()} closed the connection")
-        version, flags, _, opcode, length = struct.unpack(">BBhBi", header)
+        version, flags, _, self.opcode, length = struct.unpack(">BBhBi", header)
         assert version == 0x80 | self.version, f"an answer of version {version:#x} in protocol {self.version}"
         reader = Reader(self.input.read(length))
         self.warnings = [reader.string() for _ in range(reader.short() if flags & 8 else 0)]
-        if opcode == ERROR:
+        if self.opcode == ERROR:
             raise Refused(reader.int(), reader.string())
         return reader
 
-    def run(self, text, values=(), timestamp=None, page_rows=None):
-        """Runs a statement to its last page. A statement with values is prepared first."""
-        answer = Answer()
+    def run(self, text, values=(), timestamp=None, page_rows=None, level="QUORUM", serial=None, way=None, names=()):
+        """Runs a statement to its last page. `way` is one of `statements.WAYS`; without it, values mean `prepared`."""
+        answer, options = Answer(), (timestamp, page_rows, level, serial)
+        values = [short_text(name) * bool(name) + sized(value) for name, value in zip_longest(names, values, fillvalue="")]
+        way = way or ("prepared" if values else "simple")
         try:
-            if values:
-                self.execute(answer, text, values, timestamp, page_rows)
+            if way == "simple":
+                self.pages(answer, QUERY, sized(text.encode()), values, bool(names), *options)
+            elif way in BATCH_KINDS:
+                self.batch(answer, text, way, values, *options)
             else:
-                self.pages(answer, QUERY, sized(text.encode()), values, timestamp, page_rows)
-            answer.warnings = self.warnings
+                self.execute(answer, text, way == "kept", values, bool(names), *options)
+            answer.has_warning = bool(answer.warnings)
             return answer
         except Refused as refusal:
             return Answer(*refusal.args)
 
-    def execute(self, answer, text, *parameters):
+    def execute(self, answer, text, is_kept, *parameters):
+        """A kept statement is prepared again only if the server asks for it, as by a driver."""
+        known = self.kept.get(text) if is_kept else None
         # A full cache in Cassandra may evict a statement as soon as it is prepared.
         for attempt in range(1, PREPARE_ATTEMPTS + 1):
-            answer.rows = []
+            answer.rows, answer.pages = [], []
             try:
-                return self.pages(answer, EXECUTE, self.prepare(answer, text), *parameters)
+                id = known if known and attempt == 1 else self.prepare(Answer() if is_kept else answer, text)
+                if is_kept and self.kept.setdefault(text, id) != id:
+                    raise Refused(OTHER_ID, "the statement has another id now")
+                return self.pages(answer, EXECUTE, id, *parameters)
             except Refused as refusal:
                 if refusal.args[0] != UNPREPARED or attempt == PREPARE_ATTEMPTS:
                     raise
+
+    def batch(self, answer, text, kind, values, timestamp, _, level, serial):
+        """A BATCH message with the statements that `; ` separates. Those with markers are prepared."""
+        body, texts = b"", text.split("; ") if text else []
+        for one in texts:
+            count = len(re.findall(r"\?|(?<![\w'\"]):\w", one))
+            own, values = values[:count], values[count:]
+            body += b"\1" + self.prepare(Answer(), one) if own else b"\0" + sized(one.encode())
+            body += struct.pack(">H", len(own)) + b"".join(own)
+        flags, options = request_options(serial, timestamp)
+        head = struct.pack(">BH", BATCH_KINDS.index(kind), len(texts))
+        self.result(answer, self.request(BATCH, head + body + struct.pack(">HB", LEVELS.index(level), flags) + options))
 
     def prepare(self, answer, text):
         reader = self.request(PREPARE, sized(text.encode()))
@@ -157,33 +201,47 @@ class Connection:
         answer.markers = reader.columns(flags, count)
         return struct.pack(">H", len(id)) + id
 
-    def pages(self, answer, opcode, statement, values, timestamp, page_rows):
+    def pages(self, answer, opcode, statement, values, has_names, timestamp, page_rows, level, serial):
         state = None
         for _ in range(PAGES_MAX):
-            flags, body = 0, b""
+            (flags, options), body = request_options(serial, timestamp), b""
             if values:
-                flags, body = 1, struct.pack(">H", len(values)) + b"".join(map(sized, values))
+                flags, body = flags | 1 | 0x40 * has_names, struct.pack(">H", len(values)) + b"".join(values)
             if page_rows:
                 flags, body = flags | 4, body + struct.pack(">i", page_rows)
             if state:
                 flags, body = flags | 8, body + sized(state)
-            if timestamp:
-                flags, body = flags | 0x20, body + struct.pack(">q", timestamp)
-            reader = self.request(opcode, statement + struct.pack(">HB", QUORUM, flags) + body)
-            answer.kind = reader.int()
-            if answer.kind == SCHEMA_CHANGE:
-                answer.change = [reader.string(), reader.string(), reader.string()]
-                answer.change += [reader.string()] if answer.change[1] != "KEYSPACE" else []
-            if answer.kind != ROWS:
-                return
-            flags, count = reader.int(), reader.int()
-            state = reader.value() if flags & 2 else None
-            answer.columns = reader.columns(flags, count)
-            rows = [[reader.value() for _ in range(count)] for _ in range(reader.int())]
-            is_paged = page_rows and answer.columns[0][0] != "[applied]"
-            if is_paged and len(rows) > page_rows:
-                raise Refused(OVERFULL, f"{len(rows)} rows in a page of {page_rows}")
-            answer.rows += rows
+            head = statement + struct.pack(">HB", LEVELS.index(level), flags)
+            state = self.result(answer, self.request(opcode, head + body + options))
+            if page_rows and answer.pages and answer.pages[-1] > page_rows and answer.columns[0][0] != "[applied]":
+                raise Refused(OVERFULL, f"{answer.pages[-1]} rows in a page of {page_rows}")
             if not state:
+                answer.ends_full = answer.pages[-1:] == [page_rows]
                 return
         raise AssertionError("the pages do not end")
+
+    def result(self, answer, reader):
+        """Adds a result to the answer. Returns its paging state."""
+        answer.warnings += self.warnings
+        answer.kind = reader.int()
+        if answer.kind == SCHEMA_CHANGE:
+            answer.change = [reader.string(), reader.string(), reader.string()]
+            answer.change += [reader.string()] if answer.change[1] != "KEYSPACE" else []
+        if answer.kind != ROWS:
+            return None
+        flags, count = reader.int(), reader.int()
+        state = reader.value() if flags & 2 else None
+        answer.columns = reader.columns(flags, count)
+        answer.pages.append(reader.int())
+        answer.rows += [[reader.value() for _ in range(count)] for _ in range(answer.pages[-1])]
+        return state
+
+
+def short_text(text):
+    return struct.pack(">H", len(text.encode())) + text.encode()
+
+
+def request_options(serial, timestamp):
+    """The flags and the bytes with which each kind of request ends."""
+    body = (struct.pack(">H", LEVELS.index(serial)) if serial else b"") + (struct.pack(">q", timestamp) if timestamp else b"")
+    return 0x10 * bool(serial) | 0x20 * bool(timestamp), body

@@ -1,14 +1,16 @@
 """A random table and random statements about it. Most are correct; some break a rule, to compare the refusals."""
 
 import time
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
-from protocol import UNSET, sized
+from protocol import BATCH_KINDS, UNSET, sized
 from values import BIGINT, COLLECTIONS, FIELDS, INT, NATIVES, NULL, NUMBERS, Type, Value, random_type
 
 SLICES = "<", "<=", ">", ">="
 TTL_STEP_SECONDS = 100_000
 IN_SHARE = 0.12
+# A query with its values, a prepared statement, one whose id is kept as by a driver, or a BATCH message of a kind.
+WAYS = "simple", "prepared", "kept", *BATCH_KINDS
 
 
 @dataclass
@@ -23,9 +25,19 @@ class Column:
 @dataclass
 class Statement:
     text: str
-    values: list
-    timestamp: int
-    page_rows: int | None
+    values: list = field(default_factory=list)
+    timestamp: int | None = None
+    page_rows: int | None = None
+    level: str = "QUORUM"
+    serial: str | None = None
+    way: str | None = None
+    names: tuple = ()  # of the values, if they are sent by name
+
+    def __str__(self):
+        values = [f"0x{value.hex()}" if isinstance(value, bytes) else str(value or "null") for value in self.values]
+        given = {name: value for name, value in list(vars(self).items())[2:] if value and value != "QUORUM"}
+        details = values + [f"{name}={','.join(value) if name == 'names' else value}" for name, value in given.items()]
+        return self.text + clause(" ~ ", " ", details)
 
 
 def number(type, value):

@@ -10,8 +10,8 @@ from typing import Any
 Table = Any
 Column = Any
 Kind = Any
-# Statements of which each is sent only if both servers have taken the one before.
-Trial = tuple[str, ...]
+# Statements of which each is sent only if both servers have taken the one before: texts, or `statements.Statement`s.
+Trial = tuple[Any, ...]
 
 
 class Topic:

@@ -5,9 +5,11 @@ from __future__ import annotations
 from typing import Any
 
 import conditions
+from crossed import Crossed
 from groups import Groups
 from indexes import Indexes
 from json_forms import Json
+from terms import Terms
 from topic import Topic
 from user_types import UserTypes
 from vectors import Vectors
@@ -31,8 +33,10 @@ TOPICS: dict[str, type[Topic]] = {
     "types": UserTypes,
     "vectors": Vectors,
     "protocol3": Protocol3,
+    "terms": Terms,
+    "crossed": Crossed,
 }
-EVEN_SEEDS = "conditions", "plain"
+EVEN_SEEDS = "conditions", "plain", "conditions", "terms", "crossed", "terms", "conditions", "plain"
 ODD_SEEDS = "indexes", "json", "groups", "indexes", "types", "vectors", "indexes", "protocol3"
 
 
