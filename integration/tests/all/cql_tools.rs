@@ -1,4 +1,4 @@
-//! What tools and the users of other stores expect: warnings, system tables, ScyllaDB's spellings and cqlsh's commands.
+//! Warnings, system tables, ScyllaDB's spellings and cqlsh's commands, which tools and the users of other stores expect.
 
 use crate::{
     columns::cql,

@@ -208,7 +208,16 @@ mod tests {
         assert_eq!(obey("PAGING 0"), "PAGING takes ON, OFF or a number of rows, not \"0\"");
         assert_eq!([obey("tracing on"), obey("quit")], ["tracing is ON", "exit"]);
         let consistency = Consistency::LocalOne;
-        assert_eq!(settings, Settings { consistency, page_rows: Some(7), is_traced: true, ..Settings::default() });
+        assert_eq!(
+            settings,
+            Settings {
+                consistency,
+                serial_consistency: Consistency::Serial,
+                page_rows: Some(7),
+                expand: Expand::Auto,
+                is_traced: true
+            }
+        );
         assert!(is_command("exit") && !is_command("exits") && !is_command("SELECT help FROM t"));
     }
 }
