@@ -42,7 +42,8 @@ fn keys_kill_cut_heal_and_add_and_no_write_is_lost() {
     };
     wait_for("n1 to lack a quorum", HANG, || read("quorum").status >= 500);
     wait_for("n1 to serve alone", HANG, || read("one").status == 200);
-    person.sees(&["HINTS AT"]);
+    // The table's heading is not drawn again if it still stands there from the hints for n2.
+    person.widens().sees(&["HINTS AT"]);
     person.types("ha").sees(&["adding n4"]);
     person.sees(&["4 of 4 nodes serve", "keys back: 0 lost"]);
     assert_eq!(n1.get("/v1/ring").json()["nodes"].as_array().unwrap().len(), 4);

@@ -1,7 +1,10 @@
 //! A person who runs a program at a pseudo-terminal.
 
 use crate::harness::HANG;
-use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
+use rustix::{
+    pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt},
+    termios::{Winsize, tcsetwinsize},
+};
 use std::{
     fs::File,
     io::{Read, Write},
@@ -57,6 +60,13 @@ impl Person {
             passed.extend(self.unread.drain(..self.unread.find(text).unwrap() + text.len()));
         }
         passed
+    }
+
+    /// Widens the terminal, so that the program draws all of its screen again, and not only the lines that change.
+    pub fn widens(&mut self) -> &mut Self {
+        let size = Winsize { ws_row: 24, ws_col: 100, ws_xpixel: 0, ws_ypixel: 0 };
+        tcsetwinsize(&self.keys, size).unwrap();
+        self
     }
 
     /// Closes the terminal, at the program's next output.

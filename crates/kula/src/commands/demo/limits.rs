@@ -26,6 +26,8 @@ pub const AVOID_FOR: Duration = Duration::from_secs(2);
 pub const BACKLOG_MAX: usize = 4;
 /// Deadline of the requests that prepare the table, and of reading all keys back.
 pub const BULK_MAX: Duration = Duration::from_secs(30);
+/// Pause before all keys are read back again after a failure.
+pub const CHECK_AGAIN_AFTER: Duration = Duration::from_millis(500);
 /// Deadline of reading all keys back at the end, when a person waits for the prompt.
 pub const LAST_CHECK_MAX: Duration = Duration::from_secs(3);
 /// Connections through one port of a relay; further ones wait to be accepted.

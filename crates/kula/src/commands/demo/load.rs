@@ -5,8 +5,8 @@
 use super::{
     ledger::{Ledger, Totals},
     limits::{
-        ATTEMPTS_MAX, AVOID_FOR, BACKLOG_MAX, BULK_MAX, IN_FLIGHT_MAX, IN_FLIGHT_MIN, KEYS_AT_START, KEYS_MAX,
-        REQUEST_MAX, SEND_EVERY, SLOW_AFTER,
+        ATTEMPTS_MAX, AVOID_FOR, BACKLOG_MAX, BULK_MAX, CHECK_AGAIN_AFTER, IN_FLIGHT_MAX, IN_FLIGHT_MIN, KEYS_AT_START,
+        KEYS_MAX, REQUEST_MAX, SEND_EVERY, SLOW_AFTER,
     },
     runtime,
 };
@@ -57,6 +57,15 @@ fn write_in(read: &Read) -> Option<usize> {
     serde_json::from_slice::<Value>(&read.values.first()?.bytes).ok()?["number"].as_u64()?.try_into().ok()
 }
 
+/// The write that each key shows.
+async fn read_all(table: &Table) -> Result<BTreeMap<Vec<u8>, Option<usize>>, ClientError> {
+    let (mut scan, mut found) = (table.scan(), BTreeMap::new());
+    while let Some(page) = scan.next_page().await? {
+        found.extend(page.into_iter().map(|entry| (entry.key.to_vec(), write_in(&entry.read))));
+    }
+    Ok(found)
+}
+
 impl Load {
     fn lock(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
@@ -99,14 +108,19 @@ impl Load {
     /// Reads all keys through the node at `url` and checks them. Returns the number of keys with an acknowledged write.
     pub fn check_all(&self, url: &str, deadline: Duration) -> anyhow::Result<usize> {
         let expected = self.lock().ledger.expected();
-        let (mut scan, mut found) = (table_at(url, deadline)?.scan(), BTreeMap::new());
+        let (table, began) = (table_at(url, deadline)?, now());
         let reading = async {
-            while let Some(page) = scan.next_page().await? {
-                found.extend(page.into_iter().map(|entry| (entry.key, write_in(&entry.read))));
+            loop {
+                match read_all(&table).await {
+                    // On a busy machine the nodes may suspect each other for a moment after a fault or a join.
+                    Err(_) if began.elapsed() + CHECK_AGAIN_AFTER < deadline => {
+                        tokio::time::sleep(CHECK_AGAIN_AFTER).await
+                    }
+                    outcome => return outcome,
+                }
             }
-            Ok::<_, ClientError>(())
         };
-        runtime()?.block_on(async { tokio::time::timeout(deadline, reading).await })??;
+        let found = runtime()?.block_on(async { tokio::time::timeout(deadline, reading).await })??;
         let ledger = &mut self.lock().ledger;
         expected.iter().for_each(|&write| ledger.check(write, found.get(key_of(write).as_bytes()).copied().flatten()));
         Ok(expected.len())
