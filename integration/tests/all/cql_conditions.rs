@@ -43,6 +43,26 @@ fn a_conditional_write_rises_only_above_what_it_replaces_and_lists_keep_every_el
 }
 
 #[test]
+fn a_range_that_was_read_whole_takes_no_timestamp_from_other_rows() {
+    let sandbox = Sandbox::new("cql_condition_ranges");
+    let node = Node::start(&sandbox, &[]);
+    let cql = cql(&node);
+    cql.query("CREATE TABLE kv.t (k int, c int, z int static, v int, PRIMARY KEY (k, c))").unwrap();
+    // A condition on a static column reads only the partition's first rows.
+    let rows = Vec::from_iter((10..300).map(|c| c.to_string())).join(", ");
+    cql.query(&format!("UPDATE kv.t SET v = 1 WHERE k = 1 AND c IN ({rows})")).unwrap();
+    cql.query(&format!("UPDATE kv.t {NANOSECONDS} SET v = 1 WHERE k = 1 AND c = 299")).unwrap();
+    for text in [
+        "UPDATE kv.t SET v = 2 WHERE k = 1 AND c = 299 IF v = 1",
+        "BEGIN BATCH UPDATE kv.t SET z = 1 WHERE k = 1 IF z = null; DELETE FROM kv.t WHERE k = 1 AND c > 5 AND c < 12 APPLY BATCH",
+    ] {
+        assert_eq!(cql.rows(text).unwrap(), [["true"]], "{text}");
+    }
+    cql.query("UPDATE kv.t SET z = 2, v = 2 WHERE k = 1 AND c = 7").unwrap();
+    assert_eq!(cql.rows("SELECT c, z, v FROM kv.t WHERE k = 1 AND c < 12").unwrap(), [["7", "2", "2"]]);
+}
+
+#[test]
 fn a_condition_goes_with_generated_keys_and_additions() {
     let sandbox = Sandbox::new("cql_condition_terms");
     let node = Node::start(&sandbox, &[]);

@@ -195,9 +195,14 @@ impl AccessActor {
         change.apply(&mut roles, ChangeContext { me, now, schema: &schema, by, hash })?;
         let next = State::of(roles);
         let entries = |roles: &Roles| roles.iter().map(|(_, _, role)| role.grants.len()).sum::<usize>();
+        let granted =
+            |roles: &Roles| roles.iter().flat_map(|(_, _, role)| role.grants.values()).filter(|it| it.is_set()).count();
+        let (before, after) = (&self.state.roles, &next.roles);
         let bytes_max = match change {
             // Revocations of what was never granted must leave room for those that take something away.
-            Change::Revoke { .. } if entries(&next.roles) > entries(&self.state.roles) => limits::ADDED_BYTES_MAX,
+            Change::Revoke { .. } if entries(after) > entries(before) && granted(after) == granted(before) => {
+                limits::ADDED_BYTES_MAX
+            }
             Change::Create { .. } | Change::Grant { .. } | Change::Created { .. } => limits::ADDED_BYTES_MAX,
             Change::Alter { .. } | Change::Revoke { .. } | Change::Drop { .. } => 2 * limits::ADDED_BYTES_MAX,
         };

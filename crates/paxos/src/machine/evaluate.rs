@@ -77,15 +77,25 @@ impl Evaluation<'_> {
     }
 
     /// The highest timestamp that a change must exceed, unless that is below `wall` anyway.
-    fn contested(&self, change: &Change, has_unread_rows: bool, wall: Timestamp) -> Option<Timestamp> {
-        let is_wide = |it: &RowChange| matches!(it.action, RowAction::DeleteRange { .. } | RowAction::DeletePartition);
+    fn contested(
+        &self,
+        change: &Change,
+        covers: &[Slice],
+        has_unread_rows: bool,
+        wall: Timestamp,
+    ) -> Option<Timestamp> {
+        let was_read = |range: &Slice| range.is_void() || covers.iter().any(|read| range.common(read) == *range);
+        let deletes_unread_rows = |it: &RowChange| match &it.action {
+            RowAction::DeleteRange { range } => !was_read(range),
+            action => matches!(action, RowAction::DeletePartition) && !was_read(&Slice::all()),
+        };
         let mut highest = self.partition.highest_timestamp().filter(|highest| *highest >= wall);
         let Change::Rows(changes) = change else { return highest };
         if highest.is_some() {
             highest = changes.iter().filter_map(|it| contested::highest(&self.partition, &it.action)).max();
         }
         // A wide tombstone must also cover the rows of earlier decisions that were not read.
-        highest.max(self.timestamp.filter(|_| has_unread_rows && changes.iter().any(is_wide)))
+        highest.max(self.timestamp.filter(|_| has_unread_rows && changes.iter().any(deletes_unread_rows)))
     }
 
     fn apply(&mut self, member: &Member, covers: Vec<Slice>) -> Verdict {
@@ -100,7 +110,8 @@ impl Evaluation<'_> {
         let timestamp = above_truncates(wall, [&**table]);
         let mut before = State { partition: self.partition.clone(), covers, visible_at: wall, timestamp };
         let mut update = evaluate(&before);
-        let mut highest = update.as_ref().and_then(|it| self.contested(&it.change, has_unread_rows, wall));
+        let mut highest =
+            update.as_ref().and_then(|it| self.contested(&it.change, &before.covers, has_unread_rows, wall));
         if planted(Mutant::TimestampOfClock) {
             highest = None;
         }
