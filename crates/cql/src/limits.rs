@@ -77,3 +77,6 @@ pub const LOOKUPS_MAX: usize = 8;
 
 /// Bytes of one JSON text that a function writes; or of the texts and values that a function or the `INSERT JSON`s of a request read.
 pub const JSON_BYTES_MAX: usize = 64 << 20;
+
+/// Operators in a row, and operators and functions within each other. A term is evaluated by recursion, on a thread's stack.
+pub const TERM_DEPTH_MAX: usize = 256;

@@ -29,6 +29,9 @@ pub enum Reason {
     NotThere { feature: &'static str },
     #[error("{what} {rule}")]
     Rule { what: String, rule: &'static str },
+    /// A rule that Cassandra's grammar has, and that Kula checks after parsing.
+    #[error("{what} {rule}")]
+    Form { what: String, rule: &'static str },
     #[error("{what} has type {found}, and {expected} is needed")]
     Mismatch { what: String, expected: String, found: String },
     #[error("the type of {what} cannot be told from where it stands; write it as (type) {what}")]
@@ -43,6 +46,9 @@ pub enum Reason {
     Unbound { name: String },
     #[error("{operation}: {problem}")]
     Arithmetic { operation: &'static str, problem: &'static str },
+    /// An operator has no result for its operands, whatever the type of the result.
+    #[error("{operation}: {problem}")]
+    Undefined { operation: &'static str, problem: &'static str },
     #[error("{what} would be {found}; at most {max} are allowed")]
     TooMany { what: &'static str, max: usize, found: usize },
     /// A function has failed on its argument.
@@ -92,13 +98,16 @@ impl Refusal {
             Reason::Exists { keyspace, table } => {
                 ErrorKind::AlreadyExists { keyspace: keyspace.clone(), table: table.clone() }
             }
-            Reason::OptionForm { .. } | Reason::SetTwice { .. } => ErrorKind::Syntax,
+            Reason::Form { .. } | Reason::OptionForm { .. } | Reason::SetTwice { .. } => ErrorKind::Syntax,
             Reason::OptionValue { .. } => ErrorKind::Configuration,
             Reason::Function { name, .. } => ErrorKind::Function {
                 keyspace: "system".into(),
                 name: (*name).into(),
                 argument_types: vec!["text".into()],
             },
+            Reason::Undefined { operation, .. } => {
+                ErrorKind::Function { keyspace: "system".into(), name: (*operation).into(), argument_types: Vec::new() }
+            }
             Reason::SystemKeyspace { .. } => ErrorKind::Unauthorized,
             _ => ErrorKind::Invalid,
         }
@@ -110,13 +119,14 @@ impl Refusal {
                 &codes::STATEMENT_NAME
             }
             Reason::NotThere { .. } => &codes::STATEMENT_FEATURE,
-            Reason::Rule { .. } | Reason::SetTwice { .. } => &codes::STATEMENT_RULE,
+            Reason::Rule { .. } | Reason::Form { .. } | Reason::SetTwice { .. } => &codes::STATEMENT_RULE,
             Reason::Mismatch { .. } | Reason::Untyped { .. } | Reason::Value { .. } | Reason::Type(_) => {
                 &codes::STATEMENT_VALUE
             }
             Reason::MarkerCount { .. }
             | Reason::Unbound { .. }
             | Reason::Arithmetic { .. }
+            | Reason::Undefined { .. }
             | Reason::Function { .. } => &codes::STATEMENT_VALUE,
             Reason::TooMany { .. } => &codes::STATEMENT_TOO_LARGE,
             Reason::Typed { code, .. } => code,
@@ -152,5 +162,10 @@ impl Reason {
     /// Something that breaks a rule: "column a" "stands twice".
     pub fn rule(what: impl Into<String>, rule: &'static str) -> Reason {
         Reason::Rule { what: what.into(), rule }
+    }
+
+    /// As `rule`, for a fault that drivers know as a syntax error.
+    pub fn form(what: impl Into<String>, rule: &'static str) -> Reason {
+        Reason::Form { what: what.into(), rule }
     }
 }

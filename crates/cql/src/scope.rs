@@ -3,7 +3,7 @@
 use crate::{
     definitions::{Definitions, Keyspace, Table},
     refusal::{Reason, Refusal},
-    syntax::{self, Name, Offset, QualifiedName},
+    syntax::{self, Name, Offset, QualifiedName, TypeName},
 };
 use kula_values::{Type, UserType};
 use std::sync::Arc;
@@ -50,7 +50,7 @@ impl<'a> Scope<'a> {
 
     /// The type that a statement writes. `at` is where it stands.
     pub fn ty(&self, ty: &syntax::Type, at: Offset) -> Result<Type, Refusal> {
-        Type::parse(&ty.to_string(), &|keyspace, name| self.user_type(keyspace, name))
+        Type::parse(&without_frozen_vectors(ty).to_string(), &|keyspace, name| self.user_type(keyspace, name))
             .map_err(|error| Refusal::at(at, error))
     }
 
@@ -64,5 +64,18 @@ impl Table {
     pub fn find(&self, name: &Name) -> Result<usize, Refusal> {
         let known = self.columns.iter().map(|column| &*column.name);
         self.position(&name.text).ok_or_else(|| Refusal::at(name.at, Reason::unknown("column", &name.text, known)))
+    }
+}
+
+/// A vector is always frozen, and Cassandra lets a statement say so.
+pub(crate) fn without_frozen_vectors<'a>(ty: &syntax::Type<'a>) -> syntax::Type<'a> {
+    let is_frozen = matches!(&ty.name, TypeName::Name(QualifiedName { keyspace: None, name }) if name.text == "frozen");
+    match &ty.parameters[..] {
+        [vector] if is_frozen && vector.dimension.is_some() && ty.dimension.is_none() => without_frozen_vectors(vector),
+        parts => syntax::Type {
+            name: ty.name.clone(),
+            parameters: parts.iter().map(without_frozen_vectors).collect(),
+            dimension: ty.dimension,
+        },
     }
 }

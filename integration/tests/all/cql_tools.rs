@@ -1,10 +1,16 @@
 //! Warnings, system tables, ScyllaDB's spellings and cqlsh's commands, which tools and the users of other stores expect.
 
 use crate::{
+    cluster::{Cluster, Sandboxes},
     columns::cql,
     harness::{Node, Sandbox},
 };
-use kula_cql::{client::Options, protocol::Consistency};
+use kula_cql::{
+    client::{ClientError, Options},
+    protocol::Consistency,
+};
+use rustix::process::Signal;
+use std::time::{Duration, Instant};
 
 #[test]
 fn costly_reads_and_options_without_effect_warn() {
@@ -19,6 +25,9 @@ fn costly_reads_and_options_without_effect_warn() {
         ("SELECT * FROM kv.t", "1200 tombstones"),
         ("SELECT * FROM kv.t WHERE k = 1 AND c < 500", ""),
         ("SELECT count(*) FROM kv.t WHERE k IN (2, 3)", "several partitions"),
+        ("CREATE TABLE kv.u (a int, b int, PRIMARY KEY ((a, b)))", ""),
+        ("SELECT count(*) FROM kv.u WHERE a IN (2, 3) ALLOW FILTERING", "several partitions"),
+        ("SELECT count(*) FROM kv.u WHERE a = 2 ALLOW FILTERING", ""),
         ("SELECT count_rows() FROM kv.t WHERE k = 2", ""),
         ("SELECT * FROM kv.t WHERE k = 2 BYPASS CACHE USING TIMEOUT 20s", "BYPASS CACHE has no effect"),
         ("UPDATE kv.t USING TTL 5 AND TIMEOUT 2h SET v = 1 WHERE k = 2 AND c = 1", "limit of 60 s"),
@@ -37,6 +46,65 @@ fn costly_reads_and_options_without_effect_warn() {
         }
     }
     assert!(cql.query("SELECT * FROM kv.t USING TIMEOUT 0s").unwrap_err().to_string().contains("from 1ms"));
+}
+
+#[test]
+fn a_statement_waits_for_its_own_timeout_and_then_times_out() {
+    let sandboxes = Sandboxes::new("cql_using_timeout", 3);
+    let settings = ["--set", "coordinator.read_timeout=300ms", "--set", "gossip.interval=10s"];
+    let cluster = Cluster::start_with(&sandboxes, &settings);
+    let cql = cql(cluster.node(1));
+    let options = Options { consistency: Consistency::All, ..Options::default() };
+    cluster.node(3).signal(Signal::STOP);
+    let (text, began) = ("SELECT * FROM kv.default WHERE key = 0x61 USING TIMEOUT 900ms", Instant::now());
+    let error = cql.run(async |client| client.query(text, &options).await).unwrap_err().to_string();
+    assert!(error.contains("K0302") && began.elapsed() >= Duration::from_millis(900), "{error}");
+}
+
+#[test]
+fn a_fault_has_the_error_code_of_cassandra() {
+    let sandbox = Sandbox::new("cql_error_codes");
+    let node = Node::start(&sandbox, &[]);
+    let cql = cql(&node);
+    cql.query("CREATE TABLE kv.t (k int, c int, d date, m map<int, int>, PRIMARY KEY (k, c))").unwrap();
+    cql.query("INSERT INTO kv.t (k, c, d) VALUES (1, 0, '2026-01-01')").unwrap();
+    for (text, code) in [
+        ("SELECT k / c FROM kv.t", 0x1400),
+        ("SELECT d + 1h FROM kv.t", 0x1400),
+        ("SELECT ttl(1) FROM kv.t", 0x2000),
+        ("SELECT cast(k AS list<int>) FROM kv.t", 0x2000),
+        ("SELECT * FROM kv.t WHERE token(k) IN (1)", 0x2000),
+        ("SELECT * FROM kv.t WHERE k = 1 AND m[1] IN (1)", 0x2000),
+        ("SELECT ttl(k) FROM kv.t", 0x2200),
+        ("SELECT * FROM kv.t WHERE token(k) != 1", 0x2200),
+    ] {
+        let Err(ClientError::Node(error)) = cql.query(text) else { panic!("{text}") };
+        assert_eq!(error.kind.code(), code, "{text}");
+    }
+}
+
+#[test]
+fn a_term_of_any_length_is_computed_or_refused_and_the_node_goes_on() {
+    let sandbox = Sandbox::new("cql_long_terms");
+    let node = Node::start(&sandbox, &[]);
+    let cql = cql(&node);
+    cql.query("CREATE TABLE kv.t (k int PRIMARY KEY, t text)").unwrap();
+    cql.query(&format!("INSERT INTO kv.t (k, t) VALUES (1, '{}')", "x".repeat(1 << 20))).unwrap();
+    let select = |term: String| cql.rows(&format!("SELECT {term} AS it FROM kv.t")).map_err(|error| error.to_string());
+    let chain = |first: &str, link: &str, count| format!("{first}{}", link.repeat(count));
+    assert_eq!(select(chain("k", " + k", 256)).unwrap(), [["257"]]);
+    let nested = |wrap: fn(String) -> String| (0..20).fold("k".into(), |term: String, _| wrap(chain(&term, "+k", 200)));
+    for term in [
+        chain("k", " + k", 257),
+        chain("k", "*k", 100_000),
+        chain("1", "+1", 100_000),
+        chain("t", " + t", 200),
+        nested(|term| format!("({term})")),
+        nested(|term| format!("abs({term})")),
+        nested(|term| format!("collection_max([{term}])")),
+    ] {
+        assert!(select(term.clone()).unwrap_err().contains("K1205"), "{term:.40}");
+    }
 }
 
 #[test]

@@ -153,6 +153,11 @@ fn every_statement_needs_its_permission_when_it_runs() {
     assert!(keyspaces.contains(&"system_auth".into()), "cqlsh looks for it before it prints a LIST");
     refused(ann.query("SELECT * FROM system_auth.roles"), ErrorKind::Unauthorized, "DESCRIBE");
     refused(ann.query("SELECT * FROM system_views.clients"), ErrorKind::Unauthorized, "MONITOR");
+    let idle = "GRANT SELECT ON system.size_estimates TO ann";
+    assert!(operator.query(idle).unwrap().warnings.concat().contains("every role may read"));
+    refused(ann.query(idle), ErrorKind::Unauthorized, "AUTHORIZE");
+    refused(operator.query("GRANT SELECT ON KEYSPACE system TO nobody"), ErrorKind::Invalid, "nobody");
+    all(&["ALTER ROLE ann WITH ACCESS TO ALL DATACENTERS", "ALTER ROLE IF EXISTS nobody WITH ACCESS FROM ALL CIDRS"]);
     let shown = operator.rows("SELECT can_login, salted_hash FROM system_auth.roles WHERE role = 'ann'");
     assert_eq!(shown.unwrap(), [["true", "null"]]);
     let (grant, revoke) = ("GRANT SELECT ON shop.b TO ann", "REVOKE SELECT ON shop.b FROM ann");

@@ -257,6 +257,7 @@ impl From<OperatorError> for Failure {
             OperatorError::Conflict { why, next } | OperatorError::PlanConflict { why, next } => {
                 format!("{why}; {next}")
             }
+            OperatorError::TimedOut => format!("{error}; whether the statement takes effect is unknown"),
             _ => error.to_string(),
         };
         Failure { kind, text, code: error.code() }

@@ -24,7 +24,7 @@ pub use kula_operator::Catalog;
 pub(crate) use option_warnings::{problems, refused_entries};
 pub(crate) use options::{EXTENSION_TIMESTAMPS, EXTENSION_WINDOW};
 pub use prepare::prepare;
-pub(crate) use replication::shown_replication;
+pub(crate) use replication::{described_replication, shown_replication};
 pub(crate) use storage_options::{compression, map_entries, portable_compaction, shown_option};
 
 use crate::{

@@ -7,7 +7,7 @@ use crate::{
     limits::SCHEMA_CHANGE_TIMEOUT,
     markers::Markers,
     refusal::{Reason, Refusal},
-    scope::Scope,
+    scope::{Scope, without_frozen_vectors},
     syntax::{self, ColumnDefinition, CreateTable, QualifiedName, Statement, TableChange, TypeName},
     timeout::{self, Timeout},
 };
@@ -145,19 +145,6 @@ pub(super) fn declared(name: &syntax::Name, ty: &syntax::Type) -> Result<Declare
     match &ty.name {
         TypeName::Class(..) => Err(not_there(name, "types that are named by a Java class")),
         TypeName::Name(_) => Ok(Declared { name: parsed(name)?, ty: without_frozen_vectors(ty).to_string() }),
-    }
-}
-
-/// A vector is always frozen, and Cassandra lets a statement say so.
-fn without_frozen_vectors<'a>(ty: &syntax::Type<'a>) -> syntax::Type<'a> {
-    let is_frozen = matches!(&ty.name, TypeName::Name(QualifiedName { keyspace: None, name }) if name.text == "frozen");
-    match &ty.parameters[..] {
-        [vector] if is_frozen && vector.dimension.is_some() && ty.dimension.is_none() => without_frozen_vectors(vector),
-        parts => syntax::Type {
-            name: ty.name.clone(),
-            parameters: parts.iter().map(without_frozen_vectors).collect(),
-            dimension: ty.dimension,
-        },
     }
 }
 

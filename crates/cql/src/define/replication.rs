@@ -143,16 +143,23 @@ fn wanted(settings: &KeyspaceSettings) -> Replication {
     settings.next.clone().unwrap_or_else(|| settings.replication())
 }
 
-/// The option `replication` of a keyspace, as Cassandra shows it.
+/// The option `replication` of a keyspace, as `system_schema` shows it.
 pub fn shown_replication(settings: &KeyspaceSettings, ring: &Ring) -> Entries {
+    let mut entries = described_replication(settings, ring);
+    entries.entry("class".into()).and_modify(|class| class.insert_str(0, PACKAGE));
+    entries
+}
+
+/// The same as `DESCRIBE` shows it, where the class has no package.
+pub fn described_replication(settings: &KeyspaceSettings, ring: &Ring) -> Entries {
     let Replication { rf, rf_by_dc, strategy } = wanted(settings);
     if strategy == Strategy::Simple {
-        return Entries::from([("class".into(), format!("{PACKAGE}{SIMPLE}")), (FACTOR.into(), rf.to_string())]);
+        return Entries::from([("class".into(), SIMPLE.into()), (FACTOR.into(), rf.to_string())]);
     }
     let mut entries: Entries = match rf_by_dc.is_empty() {
         true => datacentres(ring).into_iter().map(|dc| (dc.to_owned(), rf.to_string())).collect(),
         false => rf_by_dc.into_iter().map(|(dc, rf)| (dc, rf.to_string())).collect(),
     };
-    entries.insert("class".into(), format!("{PACKAGE}{NETWORK_TOPOLOGY}"));
+    entries.insert("class".into(), NETWORK_TOPOLOGY.into());
     entries
 }

@@ -3,8 +3,8 @@
 use super::{KeyspaceText, Kind, TableText, TypeText};
 use crate::{
     define::{
-        EXTENSION_TIMESTAMPS, EXTENSION_WINDOW, compression, map_entries, portable_compaction, problems,
-        refused_entries, shown_option, shown_replication,
+        EXTENSION_TIMESTAMPS, EXTENSION_WINDOW, compression, described_replication, map_entries, portable_compaction,
+        problems, refused_entries, shown_option,
     },
     definitions::{self, ColumnLocation},
     syntax::{
@@ -77,7 +77,7 @@ impl Element<'_> {
         let keyspace = |options| CreateKeyspace { name: name(self.keyspace), if_not_exists: false, options };
         let text = match self.definition {
             Definition::Keyspace(settings) => {
-                let replication = option("replication", map(shown_replication(settings, ring)));
+                let replication = option("replication", map(described_replication(settings, ring)));
                 let durable_writes =
                     option("durable_writes", constant(ConstantKind::Boolean, !settings.waives_durability));
                 KeyspaceText(&keyspace(vec![replication, durable_writes])).to_string()
@@ -227,11 +227,15 @@ fn written(ty: &Type) -> syntax::Type<'_> {
         Type::Vector(element, _) => ("vector", vec![element]),
         Type::Frozen(inner) => ("frozen", vec![inner]),
     };
-    syntax::Type {
+    let named = |word, parameters, dimension| syntax::Type {
         name: TypeName::Name(QualifiedName { keyspace: None, name: name(word) }),
-        parameters: parameters.into_iter().map(written).collect(),
-        dimension: if let Type::Vector(_, dimension) = ty { Some((*dimension).into()) } else { None },
-    }
+        parameters,
+        dimension,
+    };
+    let dimension = if let Type::Vector(_, dimension) = ty { Some((*dimension).into()) } else { None };
+    let plain = named(word, parameters.into_iter().map(written).collect(), dimension);
+    // A tuple is always frozen, and Cassandra says so.
+    if matches!(ty, Type::Tuple(_)) { named("frozen", vec![plain], None) } else { plain }
 }
 
 /// The options as Cassandra 5 takes them. One that it refuses has no effect in Kula, and is printed as its default.

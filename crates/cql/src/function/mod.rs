@@ -4,6 +4,7 @@
 
 mod collection;
 pub(crate) mod json;
+mod logarithm;
 mod number;
 mod resolve;
 mod similarity;
@@ -90,6 +91,8 @@ impl Function {
         let Some(first) = arguments.first() else { return self.without_arguments(returns, moment) };
         let value = match self {
             Function::Now | Function::Uuid | Function::CurrentTime => return self.without_arguments(returns, moment),
+            // No row has the empty key, and programs begin a scan at its token.
+            Function::Token if arguments.len() == 1 && first.value.is_empty() => Some(i64::MIN.to_be_bytes().to_vec()),
             Function::Token => {
                 let values: Vec<&Bytes> = arguments.iter().map(|argument| &argument.value).collect();
                 let key = partition_key(&values).map_err(|error| Reason::Value { name: "token".into(), error })?;

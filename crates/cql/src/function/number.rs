@@ -2,8 +2,9 @@
 //!
 //! Integers and decimals are exact. A result that its type cannot hold is refused and never wraps around.
 
-use super::{Argument, Function};
+use super::{Argument, Function, logarithm};
 use crate::{refusal::Reason, syntax::ArithmeticOperator};
+use kula_types::limits::VALUE_BYTES_MAX;
 use kula_values::{Decimal, Native, Type, check, limits::NUMBER_BYTES_MAX};
 use num_bigint::BigInt;
 
@@ -132,7 +133,10 @@ impl Number {
 
     pub(crate) fn compute(&self, operator: ArithmeticOperator, other: &Number, ty: &Type) -> Result<Number, Reason> {
         use ArithmeticOperator::{Add, Divide, Multiply, Remainder, Subtract};
-        let error = |problem| Reason::Arithmetic { operation: name(operator), problem };
+        let error = |problem| match problem {
+            TOO_LONG => Reason::Arithmetic { operation: name(operator), problem },
+            _ => Reason::Undefined { operation: name(operator), problem },
+        };
         match ty.thawed() {
             Type::Native(Native::Double | Native::Float) => {
                 let (a, b) = (self.float(), other.float());
@@ -240,6 +244,10 @@ pub(super) fn arithmetic(
     returns: &Type,
 ) -> Result<Option<Vec<u8>>, Reason> {
     if matches!(returns, Type::Native(Native::Ascii | Native::Text)) {
+        let found = left.value.len() + right.value.len();
+        if found > VALUE_BYTES_MAX {
+            return Err(Reason::TooMany { what: "bytes of a value", max: VALUE_BYTES_MAX, found });
+        }
         return Ok(Some([&left.value[..], &right.value[..]].concat()));
     }
     match (Number::read(left), Number::read(right)) {
@@ -264,6 +272,12 @@ pub(super) fn of_one(function: Function, argument: &Argument, returns: &Type) ->
             Number::Decimal(Decimal { unscaled: -unscaled, scale: *scale })
         }
         Function::Absolute | Function::Negate => zero.compute(ArithmeticOperator::Subtract, &number, returns)?,
+        Function::Exponential | Function::Logarithm | Function::Logarithm10
+            if let (Some(decimal), Type::Native(Native::Decimal | Native::Varint)) = (number.decimal(), returns) =>
+        {
+            let no_result = Reason::Arithmetic { operation: "a function", problem: "the result is no number" };
+            Number::Decimal(logarithm::of(function, &decimal).ok_or(no_result)?)
+        }
         Function::Exponential => Number::Float(number.float().exp()),
         Function::Logarithm => Number::Float(number.float().ln()),
         Function::Logarithm10 => Number::Float(number.float().log10()),

@@ -87,10 +87,10 @@ pub fn resolve(
 }
 
 fn refusal(name: &str, plain: &str, arguments: &[Option<&Type>]) -> Reason {
+    const ONLY_SELECTED: &str = "stands only among what a SELECT shows";
     match plain {
-        "writetime" | "maxwritetime" | "ttl" | "count" | "min" | "max" | "sum" | "avg" => {
-            return Reason::rule(format!("{name}(..)"), "stands only among what a SELECT shows");
-        }
+        "writetime" | "maxwritetime" | "ttl" => return Reason::form(format!("{name}(..)"), ONLY_SELECTED),
+        "count" | "min" | "max" | "sum" | "avg" => return Reason::rule(format!("{name}(..)"), ONLY_SELECTED),
         _ if plain.starts_with("mask") => return Reason::NotThere { feature: "functions that mask values" },
 
         _ => {}

@@ -61,7 +61,10 @@ pub(super) fn shift(start: &Argument, duration: &Argument, is_back: bool) -> Res
     let error = |error| Reason::Value { name: "a duration".into(), error };
     let Duration { months, days, nanos } = Duration::from_bytes(&duration.value).map_err(error)?;
     if nanos != 0 && matches!(start.ty, Type::Native(Native::Date)) {
-        return Err(Reason::rule("a duration that is added to a date", "has months and days alone"));
+        return Err(Reason::Undefined {
+            operation: "a date and a duration",
+            problem: "the duration must have only months and days",
+        });
     }
     let Some(millis) = epoch_millis(start) else { return Ok(None) };
     let sign = if is_back { -1 } else { 1 };

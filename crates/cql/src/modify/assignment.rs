@@ -339,5 +339,11 @@ pub(super) fn position(user: &kula_values::UserType, field: &Name) -> Result<usi
 }
 
 fn no_parts(column: &Column, ty: &Type) -> Reason {
-    Reason::rule(format!("{} of type {ty}", column.name), "has no parts that can be changed in this way; set it whole")
+    let rule = match ty {
+        Type::Native(native) if is_number(*native) || matches!(native, Native::Text | Native::Ascii) => {
+            "is set whole, or under a condition added to as in SET n = n + 1"
+        }
+        _ => "has no parts that can be changed in this way; set it whole",
+    };
+    Reason::rule(format!("{} of type {ty}", column.name), rule)
 }

@@ -173,12 +173,15 @@ impl Transaction {
         let mut writes = Writes::default();
         for ((plan, context), fixed) in plans.iter().zip(&self.fixed) {
             let (plan, mut lists) = (fixed.as_ref().unwrap_or(plan), Lists::default());
-            for list in plan.lists_where(*context, |it| it.needs_list() || it.extends_list())? {
+            let element = |(path, value): (&Bytes, &Bytes)| Element { path: path.clone(), value: value.clone() };
+            // New elements need only the ends of a list.
+            for list in plan.lists_where(*context, |it| it.extends_list())? {
+                let mut cells = cells_of(row_at(before, list.row.as_ref()), list.column);
+                lists.insert(list, [cells.next(), cells.next_back()].into_iter().flatten().map(element).collect());
+            }
+            for list in plan.lists(*context)? {
                 let cells = cells_of(row_at(before, list.row.as_ref()), list.column);
-                lists.insert(
-                    list,
-                    cells.map(|(path, value)| Element { path: path.clone(), value: value.clone() }).collect(),
-                );
+                lists.insert(list, cells.map(element).collect());
             }
             writes.add(plan.writes(*context, &lists)?)?;
         }
@@ -302,7 +305,7 @@ fn row_at<'a>(view: &'a PartitionView, at: Option<&ClusteringKey>) -> Option<&'a
 }
 
 /// The path and value of each visible cell of a column.
-fn cells_of(row: Option<&RowView>, column: ColumnId) -> impl Iterator<Item = (&Bytes, &Bytes)> {
+fn cells_of(row: Option<&RowView>, column: ColumnId) -> impl DoubleEndedIterator<Item = (&Bytes, &Bytes)> {
     let cells = row.into_iter().flat_map(|row| &row.cells).filter(move |(id, _)| id.column == column);
     cells.filter_map(|(id, cell)| Some((&id.path, cell.lww.as_ref()?.body.bytes()?)))
 }

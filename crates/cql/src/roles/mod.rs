@@ -1,11 +1,13 @@
 //! Statements about roles and permissions (`docs/roles.md`). Pure: `prepare` turns a tree into a change for
 //! `kula_access`, or into a `Listing` of what that crate shows. No refusal quotes a value, which may be a password.
 
+mod idle;
 mod listing;
 mod prepare;
 #[cfg(test)]
 mod tests;
 
+pub use idle::Idle;
 pub use listing::Listing;
 pub use prepare::prepare;
 
@@ -19,6 +21,7 @@ pub enum Plan {
         is_conditional: bool,
     },
     List(Listing),
+    Idle(Idle),
 }
 
 /// Whether a condition turns this error into success.

@@ -1,6 +1,6 @@
 //! From the tree of a statement about roles to its plan: all checks that need neither roles nor schema.
 
-use super::{Listing, Plan};
+use super::{Idle, Listing, Plan};
 use crate::{
     refusal::{Reason, Refusal},
     syntax::{self, ConstantKind, Keyword, Name, OptionEntry, OptionValue, RoleCommand, RoleOption, TableOption},
@@ -11,6 +11,13 @@ use kula_access::{
 
 /// `keyspace` is the one in use.
 pub fn prepare(command: &RoleCommand, keyspace: Option<&str>) -> Result<Plan, Refusal> {
+    let plan = plan(command, keyspace)?;
+    let Plan::Change { change, is_conditional } = &plan else { return Ok(plan) };
+    let has_options = matches!(command, RoleCommand::Alter { options, .. } if !options.is_empty());
+    Ok(Idle::of(change, *is_conditional, has_options)?.map_or(plan, Plan::Idle))
+}
+
+fn plan(command: &RoleCommand, keyspace: Option<&str>) -> Result<Plan, Refusal> {
     let change = |change, is_conditional| Plan::Change { change, is_conditional };
     Ok(match command {
         RoleCommand::Create { role, if_not_exists, options } => {

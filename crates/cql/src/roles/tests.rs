@@ -13,6 +13,7 @@ fn planned(text: &str) -> String {
     match prepare(&statement.command, Some("shop")) {
         Ok(Plan::Change { change, is_conditional }) => format!("{change}{}", if is_conditional { " if" } else { "" }),
         Ok(Plan::List(listing)) => format!("{listing:?}"),
+        Ok(Plan::Idle(idle)) => format!("idle: {}", idle.command),
         Err(refusal) => refusal.message(text),
     }
 }
@@ -28,6 +29,12 @@ fn a_statement_becomes_the_change_that_it_says() {
         ("CREATE ROLE staff WITH ACCESS TO ALL DATACENTERS", "CREATE ROLE staff"),
         ("ALTER USER ann SUPERUSER", "ALTER ROLE ann superuser=true"),
         ("ALTER ROLE ann WITH OPTIONS = {'in_flight': 8}", "ALTER ROLE ann in_flight=8"),
+        ("ALTER ROLE ann WITH ACCESS FROM ALL CIDRS", "idle: ALTER ROLE ann"),
+        ("ALTER ROLE ann", "ALTER ROLE ann"),
+        ("GRANT SELECT ON system.size_estimates TO ann", "idle: GRANT SELECT ON table system.size_estimates TO ann"),
+        ("REVOKE SELECT ON KEYSPACE system_schema FROM ann", "idle: REVOKE SELECT ON keyspace system_schema FROM ann"),
+        ("GRANT SELECT ON KEYSPACE system_traces TO ann", "GRANT SELECT ON keyspace system_traces TO ann"),
+        ("GRANT SELECT ON system.nothing TO ann", "GRANT SELECT ON table system.nothing TO ann"),
         ("DROP USER IF EXISTS ann", "DROP ROLE ann if"),
         ("GRANT staff TO ann", "GRANT staff TO ann"),
         ("GRANT MODIFY, SELECT ON orders TO ann", "GRANT SELECT,MODIFY ON table shop.orders TO ann"),
@@ -36,6 +43,12 @@ fn a_statement_becomes_the_change_that_it_says() {
     ] {
         assert_eq!(planned(text), change);
     }
+}
+
+#[test]
+fn a_grant_on_a_guarded_system_table_names_the_permission_that_opens_it() {
+    assert!(planned("GRANT SELECT ON KEYSPACE system_auth TO ann").contains("DESCRIBE on ALL ROLES"));
+    assert!(planned("REVOKE SELECT ON system_views.clients FROM ann").contains("MONITOR"));
 }
 
 // Promise: P21

@@ -46,7 +46,12 @@ pub(super) struct Accumulator {
 struct FloatSum {
     sum: f64,
     error: f64,
+    /// The sum of the values divided by `SHRINK`. It gives the average of values whose sum is too large for a `double`.
+    shrunk: f64,
 }
+
+/// 2 to the power of 64: more than the number of rows, and an exact divisor.
+const SHRINK: f64 = 18_446_744_073_709_551_616.0;
 
 impl Kind {
     pub fn named(name: &str) -> Option<Kind> {
@@ -105,12 +110,17 @@ impl Aggregate {
             (Kind::Min | Kind::Max, _) => return Ok(total.extreme),
             (Kind::Sum | Kind::Average, Some(argument)) => &argument.ty,
         };
+        let has_overflow = self.kind == Kind::Average && !total.floats.sum.is_finite();
         let mut result = match total.count {
             0 => Number::Integer(BigInt::ZERO),
+            _ if has_overflow => Number::Float(total.floats.shrunk),
             _ => total.sum.unwrap_or(Number::Float(total.floats.sum)),
         };
         if self.kind == Kind::Average && total.count > 0 {
             result = result.compute(ArithmeticOperator::Divide, &Number::Integer(total.count.into()), ty)?;
+        }
+        if has_overflow {
+            result = result.compute(ArithmeticOperator::Multiply, &Number::Float(SHRINK), ty)?;
         }
         if matches!(result, Number::Decimal(_)) {
             // Cassandra's aggregates start from a zero, so their scale is never negative.
@@ -128,5 +138,6 @@ impl FloatSum {
         // The difference of two infinities is no number, and would spoil an infinite sum.
         self.error = if sum.is_finite() { (sum - self.sum) - corrected } else { 0.0 };
         self.sum = sum;
+        self.shrunk += float / SHRINK;
     }
 }

@@ -60,6 +60,11 @@ impl Filter {
         Filter { name, columns: columns.collect(), test, analyzer }
     }
 
+    /// Whether the condition is an `IN` that may name several values.
+    pub fn is_list(&self) -> bool {
+        matches!(&self.test, Test::OneOf(condition) if !condition.is_single())
+    }
+
     pub fn bind(&self, context: Context) -> Result<BoundFilter<'_>, Refusal> {
         let (mut test, analyzer) = (self.bound_test(context)?, self.analyzer);
         let analyze = |value: &mut Bytes| *value = analyzer.apply(value).into_owned().into();

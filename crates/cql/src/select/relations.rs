@@ -53,6 +53,7 @@ pub(super) struct Relations {
 /// Relations of one statement. Each is compared with all others, and tested for each row.
 const RELATIONS_MAX: usize = 1_000;
 
+const ONLY_BOUNDS: &str = "takes only =, <, <=, > and >=";
 const MORE_THAN_ONE: &str = "has conditions that exclude or repeat each other";
 
 impl Relations {
@@ -121,8 +122,18 @@ impl Restriction {
 fn test(preparer: &mut Preparer, columns: &[Column], names: &[Name], relation: &Relation) -> Result<Test, Refusal> {
     let fault = |rule| Err(Reason::rule(shown(names), rule).into());
     let is_of_element = matches!(relation.left, Left::Element(..));
+    let is_comparison = !matches!(
+        relation.operator,
+        Operator::Like | Operator::Matches | Operator::IsNotNull | Operator::Contains | Operator::ContainsKey
+    );
     let bound = match relation.operator {
-        Operator::Like if matches!(relation.left, Left::Column(_)) && has_text_index(preparer.table, &columns[0]) => {
+        _ if !is_comparison && !matches!(relation.left, Left::Column(_)) => {
+            return Err(Reason::form(shown(names), "can only be compared here, as by = or <").into());
+        }
+        Operator::In if is_of_element => {
+            return Err(Reason::form(format!("{}[..]", shown(names)), "takes no IN").into());
+        }
+        Operator::Like if has_text_index(preparer.table, &columns[0]) => {
             return Ok(Test::Like(
                 preparer.term(&relation.right, &Label::Column(&columns[0].name), &columns[0].ty)?.into(),
             ));
@@ -189,7 +200,8 @@ impl Tokens {
             Operator::GreaterOrEqual => (Bound::Included(term()?), Bound::Unbounded),
             Operator::Less => (Bound::Unbounded, Bound::Excluded(term()?)),
             Operator::LessOrEqual => (Bound::Unbounded, Bound::Included(term()?)),
-            _ => return fault("takes only =, <, <=, > and >="),
+            Operator::NotEqual => return fault(ONLY_BOUNDS),
+            _ => return Err(Reason::form("token(..)", ONLY_BOUNDS).into()),
         };
         for (known, bound) in [(&mut self.from, from), (&mut self.to, to)] {
             match (&known, bound) {

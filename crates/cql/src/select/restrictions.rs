@@ -107,14 +107,23 @@ impl Restrictions {
         !self.partition.iter().all(Condition::is_single)
     }
 
+    /// Whether a scan has `IN` on a part of the partition key.
+    pub fn filters_by_key_list(&self, table: &Table) -> bool {
+        self.key_filters(table).any(Filter::is_list)
+    }
+
+    /// The filters on columns of the partition key.
+    fn key_filters(&self, table: &Table) -> impl Iterator<Item = &Filter> {
+        self.partition_filters.iter().filter(|filter| table.column(&filter.name).is_some_and(|it| it.location.is_key()))
+    }
+
     pub fn bounds_tokens(&self) -> bool {
         !matches!((&self.tokens.from, &self.tokens.to), (Bound::Unbounded, Bound::Unbounded))
     }
 
     /// Whether no condition is about the partition key or its token.
     pub fn is_whole_table(&self, table: &Table) -> bool {
-        let is_of_key = |filter: &Filter| table.column(&filter.name).is_some_and(|it| it.location.is_key());
-        self.is_scan() && !self.bounds_tokens() && !self.partition_filters.iter().any(is_of_key)
+        self.is_scan() && !self.bounds_tokens() && self.key_filters(table).next().is_none()
     }
 
     /// Whether the whole primary key is given, so that an index would find nothing new.

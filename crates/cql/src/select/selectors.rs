@@ -3,7 +3,7 @@
 use super::{
     aggregate::{Aggregate, Kind},
     inputs::{Part, RowInputs, Stamp},
-    names::column_name,
+    names::{column_name, is_count_rows},
 };
 use crate::{
     definitions::Table,
@@ -12,7 +12,7 @@ use crate::{
     refusal::{Reason, Refusal},
     scope::Scope,
     syntax::{self, Selector, TermKind},
-    term::{Inputs, Label, NoInputs, Preparer, Term},
+    term::{Inputs, Label, Preparer, Term},
 };
 use kula_values::{Native, Type};
 
@@ -58,7 +58,7 @@ pub(super) fn selection(
             TermKind::Column(name) => finder.column(table.find(name)?),
             _ => finder.term(&selector.term, &Label::Name("[selection]"), markers)?,
         };
-        show(column_name(selector, table, &term.ty), term);
+        show(column_name(selector, table), term);
     }
 
     Ok((Selection { terms, aggregates: finder.aggregates }, columns))
@@ -97,12 +97,12 @@ impl Inputs for Finder<'_> {
                 let name = &*call.function.name.text;
                 let argument = || match &call.arguments[..] {
                     [argument] => Ok(argument),
-                    _ => Err(Refusal::at(term.at, Reason::rule(format!("{name}(..)"), "takes one argument"))),
+                    _ if Kind::named(name).is_some() => Err(Reason::rule(format!("{name}(..)"), "takes one argument")),
+                    _ => Err(Reason::form(format!("{name}(..)"), "takes one argument")),
                 };
+                let argument = || argument().map_err(|reason| Refusal::at(term.at, reason));
                 match (name, Kind::named(name)) {
-                    ("count_rows" | "countrows", _) if call.arguments.is_empty() => {
-                        self.aggregate(Kind::Count, None, markers)
-                    }
+                    _ if is_count_rows(call) => self.aggregate(Kind::Count, None, markers),
                     (_, Some(kind)) => self.aggregate(kind, Some((name, argument()?)), markers),
                     ("writetime", _) => self.stamp(Stamp::WriteTime, argument()?, markers),
                     ("maxwritetime", _) => self.stamp(Stamp::LatestWriteTime, argument()?, markers),
@@ -117,11 +117,19 @@ impl Inputs for Finder<'_> {
         };
         found.map(Some).map_err(|refusal| refusal.or_at(term.at))
     }
+
+    fn marker_name(&self) -> Option<&'static str> {
+        Some("[selection]")
+    }
 }
 
 impl Finder<'_> {
     fn term(&mut self, term: &syntax::Term, label: &Label, markers: &mut Markers) -> Result<Term, Refusal> {
-        Preparer { scope: self.scope, table: self.table, markers, inputs: self }.untyped(term, label)
+        self.preparer(markers).untyped(term, label)
+    }
+
+    fn preparer<'a>(&'a mut self, markers: &'a mut Markers) -> Preparer<'a> {
+        Preparer { scope: self.scope, table: self.table, markers, inputs: self }
     }
 
     fn column(&mut self, position: usize) -> Term {
@@ -144,11 +152,7 @@ impl Finder<'_> {
             let label = Label::Argument(name, 0);
             let term = match (kind, &term.kind) {
                 (Kind::Count, TermKind::Null | TermKind::Marker(_)) => {
-                    Preparer { scope: self.scope, table: self.table, markers, inputs: &mut NoInputs }.term(
-                        term,
-                        &label,
-                        &Type::BLOB,
-                    )?
+                    self.preparer(markers).term(term, &label, &Type::BLOB)?
                 }
                 _ => self.term(term, &label, markers)?,
             };
@@ -165,15 +169,14 @@ impl Finder<'_> {
 
     /// The date or the lifetime of a column, or of one of its elements or fields.
     fn stamp(&mut self, stamp: Stamp, of: &syntax::Term, markers: &mut Markers) -> Result<Term, Refusal> {
-        let no_cell =
-            || Reason::rule(of.to_string(), "is no cell: only columns, elements and fields have a date and a TTL");
+        const NO_CELL: &str = "is no cell: only columns, elements and fields have a date and a TTL";
         let whole = match &of.kind {
             TermKind::Element(element) => &element.of,
             TermKind::Field(field) => &field.of,
             TermKind::Slice(slice) => &slice.of,
             _ => of,
         };
-        let TermKind::Column(name) = &whole.kind else { return Err(no_cell().into()) };
+        let TermKind::Column(name) = &whole.kind else { return Err(Reason::form(of.to_string(), NO_CELL).into()) };
         let position = self.table.find(name)?;
         let column = &self.table.columns[position];
         if column.location.is_key() {
@@ -181,16 +184,15 @@ impl Finder<'_> {
         }
         let part = match (&of.kind, &column.ty) {
             (TermKind::Column(_), _) => Part::Whole,
-            (TermKind::Element(element), Type::Set(key) | Type::Map(key, _)) => {
-                let mut preparer = Preparer { scope: self.scope, table: self.table, markers, inputs: &mut NoInputs };
-                Part::Element(preparer.term(&element.key, &Label::Key(&Label::Column(&column.name)), key)?.into())
-            }
+            (TermKind::Element(element), Type::Set(key) | Type::Map(key, _)) => Part::Element(
+                self.preparer(markers).key(&element.key, &Label::Key(&Label::Column(&column.name)), key)?.into(),
+            ),
             (TermKind::Slice(slice), Type::Set(key) | Type::Map(key, _)) => {
-                let mut preparer = Preparer { scope: self.scope, table: self.table, markers, inputs: &mut NoInputs };
+                let mut preparer = self.preparer(markers);
                 let mut bound = |bound: &Option<syntax::Term>| {
                     bound
                         .as_ref()
-                        .map(|it| preparer.term(it, &Label::Key(&Label::Column(&column.name)), key))
+                        .map(|it| preparer.key(it, &Label::Key(&Label::Column(&column.name)), key))
                         .transpose()
                 };
                 Part::Slice(Box::new([bound(&slice.from)?, bound(&slice.to)?]))
@@ -200,7 +202,7 @@ impl Finder<'_> {
                 let unknown = || Refusal::at(field.name.at, Reason::unknown("field", &field.name.text, known));
                 Part::Field(user.position(&field.name.text).ok_or_else(unknown)?)
             }
-            _ => return Err(no_cell().into()),
+            _ => return Err(Reason::rule(of.to_string(), NO_CELL).into()),
         };
         let mut ty = Type::from(if stamp == Stamp::Ttl { Native::Int } else { Native::Bigint });
         if matches!(part, Part::Whole | Part::Slice(_)) && column.ty.is_multi_cell() && stamp != Stamp::LatestWriteTime

@@ -30,7 +30,7 @@ impl Page {
         if !matches!(plan.grouping, Grouping::None) {
             if plan.restrictions.is_whole_table(table) {
                 warnings.push(format!("this aggregate has no partition key, so it reads all of {keyspace}.{name}"));
-            } else if plan.restrictions.has_key_list() {
+            } else if plan.restrictions.has_key_list() || plan.restrictions.filters_by_key_list(table) {
                 warnings.push(format!("this aggregate reads several partitions of {keyspace}.{name}, which IN names"));
             }
         }

@@ -263,6 +263,12 @@ impl Request {
                 let rows = listing.rows(&access.rights(), principal, columns).map(QueryResult::Rows);
                 return rows.inspect_err(|error| self.origin().report(Some(error.code()), || "LIST".into()));
             }
+            roles::Plan::Idle(idle) => {
+                let warning = idle.check(principal, &access.rights());
+                let report = |error: &AccessError| self.origin().report(Some(error.code()), || idle.command.clone());
+                self.warnings.borrow_mut().push(warning.inspect_err(report)?);
+                return Ok(QueryResult::Void);
+            }
             roles::Plan::Change { change, is_conditional } => (change, *is_conditional),
         };
         let outcome = match change.check_connection(self.connection.role.get().unwrap_or(principal), principal) {

@@ -110,7 +110,7 @@ impl Statement {
             Plan::Roles(roles::Plan::List(listing)) => listing.columns(),
             Plan::Modify(_)
             | Plan::Define(_)
-            | Plan::Roles(roles::Plan::Change { .. })
+            | Plan::Roles(roles::Plan::Change { .. } | roles::Plan::Idle(_))
             | Plan::Use(_)
             | Plan::Nothing => RowsMetadata::default(),
         }

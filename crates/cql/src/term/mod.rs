@@ -111,6 +111,15 @@ impl Term {
         }
     }
 
+    /// Levels of calls and compound values.
+    fn depth(&self) -> usize {
+        match &self.node {
+            Node::Call(_, parts) | Node::Compound(parts) => 1 + parts.iter().map(Term::depth).max().unwrap_or(0),
+            Node::JsonRow(members) => 1 + members.iter().map(|(_, term)| term.depth()).max().unwrap_or(0),
+            Node::Constant(_) | Node::Marker(_) | Node::Input(_) | Node::OfDocument(_) => 0,
+        }
+    }
+
     pub fn evaluate(&self, context: Context) -> Result<Datum, Refusal> {
         match &self.node {
             Node::Constant(value) => Ok(value.clone()),

@@ -10,6 +10,7 @@ use super::{
 use crate::{
     definitions::Table,
     function::{self, Function, Signature},
+    limits::TERM_DEPTH_MAX,
     markers::{Datum, Markers},
     moment::Moment,
     refusal::{Reason, Refusal},
@@ -27,6 +28,11 @@ pub trait Inputs {
     /// The input that a term stands for as a whole, such as a column, `writetime(a)` or `count(*)`. None if the term is to
     /// be taken apart. Markers within the term are noted in `markers`.
     fn find(&mut self, term: &syntax::Term, markers: &mut Markers) -> Result<Option<Term>, Refusal>;
+
+    /// The name that all markers without one have here, in place of that of their target.
+    fn marker_name(&self) -> Option<&'static str> {
+        None
+    }
 }
 
 /// The inputs of a statement whose terms cannot contain columns.
@@ -62,14 +68,6 @@ impl Draft<'_> {
         }
     }
 
-    /// Lets a list in brackets be a vector of floats.
-    fn take_list_as_vector(&mut self) {
-        if let Draft::Open { term: syntax::Term { kind: TermKind::List(elements), .. }, natural } = self {
-            *natural =
-                u16::try_from(elements.len()).ok().and_then(|count| Type::vector(Native::Float.into(), count).ok());
-        }
-    }
-
     /// The type as one side of an operator whose other side has the type `other`. None for a marker.
     fn beside(&self, other: Option<&Type>) -> Option<Type> {
         match (self, other) {
@@ -89,7 +87,7 @@ impl Preparer<'_> {
         match &term.kind {
             TermKind::Constant(constant) => constant_term(constant, ty, label, term.at),
             TermKind::Marker(marker) => {
-                self.markers.define(marker, || label.text(), ty);
+                self.markers.define(marker, || self.inputs.marker_name().map_or_else(|| label.text(), Arc::from), ty);
                 Ok(Term::marker(marker.index, ty.clone()))
             }
             _ => self.prepare(term, label, Some(ty)),
@@ -216,6 +214,9 @@ impl Preparer<'_> {
             TermKind::Cast(cast) => {
                 let ty = self.scope.ty(&cast.ty, at)?;
                 let of = self.untyped(&cast.term, &Label::Argument("cast", 0))?;
+                if !matches!(ty, Type::Native(_)) && ty.thawed() != of.ty.thawed() {
+                    return Err(Refusal::at(at, Reason::form("CAST", "gives only native types, such as int or text")));
+                }
                 let function = Function::cast(&of.ty, &ty).map_err(|reason| Refusal::at(at, reason))?;
                 Ok(Term { ty, node: Node::Call(function, vec![of]) })
             }
@@ -253,6 +254,7 @@ impl Preparer<'_> {
             TermKind::List(parts) | TermKind::Set(parts) | TermKind::Tuple(parts) if !parts.is_empty() => {
                 self.compound(term, parts)
             }
+            TermKind::Map(entries) if let [first, rest @ ..] = &entries[..] => self.map(term, first, rest),
             TermKind::Column(_) | TermKind::CountRows => {
                 Err(Refusal::at(at, Reason::rule(term.to_string(), "cannot stand here")))
             }
@@ -286,8 +288,22 @@ impl Preparer<'_> {
         Ok(Term { ty: ty.map_err(|error| Refusal::at(term.at, error))?, node: Node::Compound(terms) })
     }
 
+    /// A map that takes its type from its first entry.
+    fn map(&mut self, term: &syntax::Term, first: &syntax::Entry, rest: &[syntax::Entry]) -> Result<Term, Refusal> {
+        let label = Label::Name("value");
+        let mut parts = vec![self.untyped(&first.key, &label)?, self.untyped(&first.value, &label)?];
+        let (key, value) = (parts[0].ty.clone().freeze(), parts[1].ty.clone().freeze());
+        for entry in rest {
+            parts.extend([self.element(&entry.key, &label, &key)?, self.element(&entry.value, &label, &value)?]);
+        }
+        Ok(Term {
+            ty: Type::map(key, value).map_err(|error| Refusal::at(term.at, error))?,
+            node: Node::Compound(parts),
+        })
+    }
+
     /// The key of an element or the bound of a slice. It is a value even in a selection, so `fromJson` may stand there.
-    fn key(&mut self, term: &syntax::Term, label: &Label, ty: &Type) -> Result<Term, Refusal> {
+    pub fn key(&mut self, term: &syntax::Term, label: &Label, ty: &Type) -> Result<Term, Refusal> {
         Preparer { scope: self.scope, table: self.table, markers: self.markers, inputs: &mut NoInputs }
             .term(term, label, ty)
     }
@@ -313,11 +329,8 @@ impl Preparer<'_> {
             .arguments
             .iter()
             .enumerate()
-            .map(|(position, argument)| self.draft(argument, &Label::Argument(name, position)))
+            .map(|(position, argument)| self.argument(name, argument, &Label::Argument(name, position)))
             .collect::<Result<Vec<_>, _>>()?;
-        if name.starts_with("similarity") {
-            drafts.iter_mut().for_each(Draft::take_list_as_vector);
-        }
         // The result of these functions has the type of their argument, so a constant takes the type that is needed.
         if let ("abs" | "exp" | "log" | "log10" | "round", [draft], Some(Type::Native(native))) =
             (name, &mut drafts[..], wanted)
@@ -336,6 +349,28 @@ impl Preparer<'_> {
             terms.push(self.finish(draft, &Label::Argument(name, position), ty, at)?);
         }
         Ok(Term { ty: returns, node: Node::Call(function, terms) })
+    }
+
+    fn argument<'t>(
+        &mut self,
+        function: &str,
+        term: &'t syntax::Term<'t>,
+        label: &Label,
+    ) -> Result<Draft<'t>, Refusal> {
+        match &term.kind {
+            TermKind::List(elements) if function.starts_with("similarity") => {
+                let count = u16::try_from(elements.len()).ok();
+                Ok(Draft::Open {
+                    term,
+                    natural: count.and_then(|count| Type::vector(Native::Float.into(), count).ok()),
+                })
+            }
+            // Only `token` knows the type of a map that it takes.
+            TermKind::Map(_) if function != "token" && natural(term).is_none() => {
+                self.untyped(term, label).map(Draft::Typed)
+            }
+            _ => self.draft(term, label),
+        }
     }
 
     fn draft<'t>(&mut self, term: &'t syntax::Term<'t>, label: &Label) -> Result<Draft<'t>, Refusal> {
@@ -375,6 +410,13 @@ impl Preparer<'_> {
 
     /// From left to right. Constants take the type of the other side if they can, markers always.
     fn arithmetic(&mut self, sum: &Arithmetic, at: Offset, wanted: Option<&Type>) -> Result<Term, Refusal> {
+        let check_depth = |found| match found > TERM_DEPTH_MAX {
+            true => {
+                Err(Refusal::at(at, Reason::TooMany { what: "the operators of a term", max: TERM_DEPTH_MAX, found }))
+            }
+            false => Ok(()),
+        };
+        check_depth(sum.rest.len())?;
         let label = Label::Name("value");
         let mut left = self.draft(&sum.first, &label)?;
         for operand in &sum.rest {
@@ -390,7 +432,7 @@ impl Preparer<'_> {
             left = Draft::Typed(folded(term).map_err(|refusal| refusal.or_at(at))?);
         }
         match left {
-            Draft::Typed(term) => Ok(term),
+            Draft::Typed(term) => check_depth(term.depth()).map(|()| term),
             Draft::Open { term, .. } => self.untyped(term, &label),
         }
     }
@@ -436,6 +478,12 @@ fn is_literal(term: &syntax::Term) -> bool {
 
 fn constant_term(constant: &Constant, ty: &Type, label: &Label, at: Offset) -> Result<Term, Refusal> {
     match ty.thawed() {
+        // The time is that of each execution. Cassandra keeps the time at which the statement was prepared.
+        Type::Native(Native::Timestamp)
+            if constant.kind == ConstantKind::String && constant.text.eq_ignore_ascii_case("now") =>
+        {
+            Ok(Term { ty: ty.clone(), node: Node::Call(Function::CurrentTime, Vec::new()) })
+        }
         // A time may be written as its nanoseconds since midnight.
         Type::Native(Native::Time)
             if constant.kind == ConstantKind::Integer

@@ -83,6 +83,7 @@ fn over_cql() -> Vec<Limit> {
         ("`LIMIT` with `ANN OF`", count(cql::NEAREST_ROWS_MAX)),
         ("Elements of an array or object of JSON", count(cql::JSON_ELEMENTS_MAX)),
         ("JSON that a function writes, or a request reads together with its values", bytes(cql::JSON_BYTES_MAX)),
+        ("Operators in a row in one term", count(cql::TERM_DEPTH_MAX)),
         ("TTL in seconds", count(cql::TTL_SECONDS_MAX)),
         ("Size at which a page ends early", bytes(cql::PAGE_BYTES)),
         ("Rows that a filter rejects before a page ends early", count(cql::REJECTED_ROWS_MAX)),

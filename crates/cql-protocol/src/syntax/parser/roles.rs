@@ -87,7 +87,14 @@ impl<'a> Parser<'a> {
         if !self.eat_keyword(Keyword::With) {
             return Ok(Vec::new());
         }
-        Ok(self.conjunction(Self::role_option)?.into_iter().flatten().collect())
+        let at = self.at();
+        let mut options: Vec<_> = self.conjunction(Self::role_option)?.into_iter().flatten().collect();
+        // Empty `OPTIONS` ask for nothing either. They tell this statement from an `ALTER` without any option.
+        if options.is_empty() {
+            let (name, value) = (Name { text: "options".into(), at }, OptionValue::Map(Vec::new(), at));
+            options.push(RoleOption::Named(TableOption { name, value }));
+        }
+        Ok(options)
     }
 
     fn user_options(&mut self) -> Parse<Vec<RoleOption<'a>>> {

@@ -1,0 +1,74 @@
+//! Valid statements that ask for what every role has already. They are checked like a change, and change nothing.
+
+use crate::{
+    refusal::{Reason, Refusal},
+    system::{AUTH, TRACES, VIEWS, system_tables},
+};
+use kula_access::{AccessError, Change, Permission, Principal, Privilege, Resource, Rights, RoleName, RoleOptions};
+
+#[derive(Clone, Debug)]
+pub struct Idle {
+    /// The text for the audit.
+    pub command: String,
+    role: RoleName,
+    /// The permission that the statement needs on `resource`.
+    permission: Permission,
+    resource: Resource,
+    is_conditional: bool,
+    warning: String,
+}
+
+impl Idle {
+    /// Returns None if the change has an effect. `has_options` says whether an `ALTER` names any option.
+    pub(super) fn of(change: &Change, is_conditional: bool, has_options: bool) -> Result<Option<Idle>, Refusal> {
+        let (role, permission, resource, warning) = match change {
+            Change::Alter { role, options } if has_options && *options == RoleOptions::default() => {
+                let warning = "this statement has no effect: every role has access from everywhere, and a limit is removed by giving it as 0";
+                (role, Permission::Alter, Resource::Role(role.to_string()), warning.into())
+            }
+            Change::Grant { privilege: Privilege::Permissions { on, .. }, role }
+            | Change::Revoke { privilege: Privilege::Permissions { on, .. }, role } => {
+                let refused = |rule| Err(Reason::rule(on.to_string(), rule).into());
+                match system_keyspace(on) {
+                    None => return Ok(None),
+                    // The permissions that open these two keyspaces give more than the statement asks for.
+                    Some(AUTH) => return refused("takes no grants; a role reads it with DESCRIBE on ALL ROLES"),
+                    Some(VIEWS) => return refused("takes no grants; a role reads it with the permission MONITOR"),
+                    Some(_) => {}
+                }
+                let warning = format!("this statement has no effect: every role may read {on}, and none may change it");
+                (role, Permission::Authorize, on.clone(), warning)
+            }
+            _ => return Ok(None),
+        };
+        Ok(Some(Idle {
+            command: change.to_string(),
+            role: role.clone(),
+            permission,
+            resource,
+            is_conditional,
+            warning,
+        }))
+    }
+
+    /// Returns the warning for the client, or the refusal that a change would have met.
+    pub fn check(&self, by: &Principal, rights: &Rights) -> Result<String, AccessError> {
+        by.decide(self.permission, self.resource.borrowed())?;
+        match rights.get(self.role.as_str()) {
+            None if !self.is_conditional => {
+                Err(AccessError::Unknown { resource: Resource::Role(self.role.to_string()) })
+            }
+            _ => Ok(self.warning.clone()),
+        }
+    }
+}
+
+/// The keyspace of a resource whose rows are computed. Traces are stored, and take grants as other tables do.
+fn system_keyspace(resource: &Resource) -> Option<&'static str> {
+    let is_named = |table: &&crate::system::SystemTable| match resource.borrowed() {
+        Resource::Keyspace(keyspace) => table.keyspace == keyspace,
+        Resource::Table { keyspace, table: name } => table.keyspace == keyspace && table.name == name,
+        _ => false,
+    };
+    system_tables().iter().find(is_named).map(|table| table.keyspace).filter(|keyspace| *keyspace != TRACES)
+}
