@@ -12,6 +12,8 @@ from values import NUMBERS
 # `statements.Table` and its columns, which have no annotations.
 Table = Any
 Column = Any
+# Types for which Cassandra finds only equal bytes equal, whatever their length.
+EQUAL_BY_BYTES = "ascii", "text", "blob", "inet", "date", "time", "timestamp", "smallint", "int", "bigint"
 
 
 def statement(table: Table) -> str:
@@ -25,7 +27,7 @@ def read(table: Table) -> str:
 
 def write(table: Table, has_condition: bool = True) -> str:
     text = str(table.write(has_timestamp=table.chance(0.05)))
-    if not has_condition:
+    if not has_condition and not needs_row(table, text.replace("] = ", "")):
         return text
     if text.startswith("INSERT"):
         head, keyword, options = text.partition(" USING ")
@@ -34,7 +36,17 @@ def write(table: Table, has_condition: bool = True) -> str:
         text = with_additions(table, text)
     if table.chance(0.25):
         return f"{text} IF EXISTS"
-    return f"{text} IF " + " AND ".join(comparison(table) for _ in range(table.random.choice([1, 1, 1, 2, 3])))
+    comparisons = [comparison(table, table.regulars if needs_row(table, text) else None)]
+    comparisons += [comparison(table) for _ in range(table.random.choice([0, 0, 0, 1, 2]))]
+    return f"{text} IF {' AND '.join(comparisons)}"
+
+
+def needs_row(table: Table, text: str) -> bool:
+    """Whether a write depends on its row's values. Cassandra reads them only if that row has a condition."""
+    changes = {"list": r"{0} -=|{0} = {0} - |{0}\[[^]]*\]( = |,| FROM)"}
+    changes |= dict.fromkeys((*NUMBERS, "text", "ascii"), r"{0} \+=")
+    patterns = (changes[it.type.name].format(it.name) for it in table.regulars if it.type.name in changes)
+    return any(re.search(pattern, text) for pattern in patterns)
 
 
 def with_additions(table: Table, text: str) -> str:
@@ -58,16 +70,18 @@ def batch(table: Table) -> str:
     return f"BEGIN BATCH {'; '.join(writes)} APPLY BATCH"
 
 
-def comparison(table: Table) -> str:
-    column: Column = table.random.choice(table.columns if table.chance(0.02) else table.statics + table.regulars)
+def comparison(table: Table, columns: list[Column] | None = None) -> str:
+    column = table.random.choice(columns or (table.columns if table.chance(0.02) else table.statics + table.regulars))
     left, kind, usual = column.name, column.type, column.usual
     if kind.name in ("list", "map", "user") and table.chance(0.4):
         (left, kind), usual = table.element(column), ()
     elif kind.name in ("list", "set", "map") and table.chance(0.3):
         is_key = table.chance(0.4 if kind.name == "map" else 0.03)
         return f"{left} CONTAINS {'KEY ' * is_key}{table.term(kind.parts[0 if is_key else -1])}"
-    # Cassandra orders the values of a map by the type of its keys.
+    # Cassandra compares the values of a map by the type of its keys.
     is_misordered = column.type.name == "map" and kind not in (column.type, column.type.parts[0])
+    if is_misordered and column.type.parts[0].name not in EQUAL_BY_BYTES:
+        return f"{left} {table.random.choice(['=', '!='])} null"
     operator = table.random.choice(["=", "=", "!=", "!=", "IN", "IN", *(() if is_misordered else SLICES)])
     if operator != "IN":
         return f"{left} {operator} {table.term(kind, usual, 0.02 if operator in SLICES else 0.3)}"

@@ -106,9 +106,11 @@ def filtering(table: str, using: str) -> Iterator[Trial]:
 
 
 def ranges() -> Iterator[Trial]:
-    yield (f"CREATE TABLE ranged (k int PRIMARY KEY, {', '.join(f'r_{name} {name}' for name in NATIVES)})",)
+    tables, columns = ("ranged", "ranged_twin"), ", ".join(f"r_{name} {name}" for name in NATIVES)
+    yield tuple(f"CREATE TABLE {table} (k int PRIMARY KEY, {columns})" for table in tables)
     for name, values in NATIVES.items():
-        yield tuple(f"UPDATE ranged SET r_{name} = {value[0]} WHERE k = {key}" for key, value in enumerate(values))
+        for table in tables:
+            yield tuple(f"UPDATE {table} SET r_{name} = {it[0]} WHERE k = {key}" for key, it in enumerate(values))
         yield (f"CREATE INDEX ON ranged (r_{name}){SAI}",)
         for operator in "=", ">", "<=":
             yield tuple(f"SELECT k FROM ranged WHERE r_{name} {operator} {literal}" for literal, _ in values)

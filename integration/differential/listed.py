@@ -1,111 +1,238 @@
-"""Differences in whether or how a statement is refused. Each names the words of its line in the documents."""
+"""Differences in whether or how a statement is refused. Each rule quotes its line in `docs/cql.md`."""
 
 from __future__ import annotations
 
 import re
-from dataclasses import dataclass
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-SYNTAX, UNAUTHORIZED, INVALID, CONFIG = 0x2000, 0x2100, 0x2200, 0x2300
-UNAVAILABLE, OVERLOADED, READ_FAILURE, FUNCTION_FAILURE, OTHER_ID = 0x1000, 0x1001, 0x1300, 0x1400, 0xFFFE
-PAGES = "cql.md", "roles.md", "mechanism/cql.md"
+from protocol import OTHER_ID, OVERFULL, UNSET
+
+SERVER_ERROR, PROTOCOL_ERROR, UNAVAILABLE, OVERLOADED, READ_FAILURE, FUNCTION = 0, 0xA, 0x1000, 0x1001, 0x1300, 0x1400
+SYNTAX, UNAUTHORIZED, INVALID, CONFIG, EXISTS = 0x2000, 0x2100, 0x2200, 0x2300, 0x2400
+WRITE_TIMEOUT, WRITE_FAILURE = OUTCOME_UNKNOWN = 0x1100, 0x1500
+Codes = tuple[Any, ...]
 
 
 @dataclass(frozen=True)
 class Listed:
     line: str
-    # The error codes of Kula and of Cassandra; None stands for success.
-    codes: tuple[int | None, int | None]
-    # The pattern for the message of Kula if it refuses, and otherwise for that of Cassandra.
-    message: str
-    statement: str = ""
+    # The error codes that each side may have; None stands for success.
+    kula: Codes
+    cassandra: Codes
+    # Patterns for the message of Kula, for that of Cassandra, and for the statement's text.
+    ours: str = ""
+    theirs: str = ""
+    text: str = ""
+    # A further condition on the statement and the two answers.
+    holds: Callable[[Any, Any, Any], Any] | None = None
+
+    def fits(self, statement: Any, kula: Any, cassandra: Any) -> bool:
+        searches = (self.ours, kula.message), (self.theirs, cassandra.message), (self.text, statement.text)
+        if kula.error not in self.kula or cassandra.error not in self.cassandra:
+            return False
+        is_alike = all(re.search(pattern, text) for pattern, text in searches)
+        return is_alike and (not self.holds or bool(self.holds(statement, kula, cassandra)))
 
 
-def taken(line: str, code: int, message: str, statement: str = "") -> Listed:
-    return Listed(line, (None, code), message, statement)
+def taken(line: str, code: int, theirs: str, text: str = "", holds: Any = None) -> Listed:
+    """Only Kula accepts the statement."""
+    return Listed(line, (None,), (code,), "", theirs, text, holds)
 
 
-def refused(line: str, message: str, statement: str = "") -> Listed:
-    return Listed(line, (INVALID, None), message, statement)
+def refused(line: str, ours: str, text: str = "", holds: Any = None) -> Listed:
+    """Only Kula refuses the statement."""
+    return Listed(line, (INVALID,), (None,), ours, "", text, holds)
 
+
+def names_nothing(statement: Any, *_: Any) -> bool:
+    return "IN ()" in statement.text or "IN ?" in statement.text and bytes(4) in statement.values
+
+
+def has_no_rows(_statement: Any, _kula: Any, cassandra: Any) -> bool:
+    return not cassandra.rows
+
+
+def is_not_applied(_statement: Any, _kula: Any, cassandra: Any) -> bool:
+    return bool(cassandra.rows) and cassandra.rows[0][0] == b"\0"
+
+
+def has_unset(statement: Any, *_: Any) -> bool:
+    return UNSET in statement.values
+
+
+def warns_of_refusal(_statement: Any, kula: Any, _cassandra: Any) -> bool:
+    return "Cassandra refuses it" in "".join(kula.warnings)
+
+
+def has_null(statement: Any, before: str) -> bool:
+    """Whether a term that follows this pattern has a null or an unset value."""
+    for match in re.finditer(before + r"(.*?)(?= (AND|ORDER|PER|LIMIT|GROUP|ALLOW|IF|APPLY) |;|$)", statement.text):
+        first = statement.text.count("?", 0, match.start())
+        values = statement.values[first : first + match[1].count("?")]
+        if re.search(r"\bnull\b", match[1]) or None in values or UNSET in values:
+            return True
+    return False
+
+
+def has_null_in_list(statement: Any, *_: Any) -> bool:
+    return has_null(statement, r" IN \(")
+
+
+def has_null_bound(statement: Any, *_: Any) -> bool:
+    # A marker for a tuple has its nulls within.
+    has_null_part = any(isinstance(value, bytes) and b"\xff" * 4 in value for value in statement.values)
+    return has_null(statement, " [<>]=? ") or has_null_part and bool(re.search(r"\) [<>]=? \?", statement.text))
+
+
+ANY_ANSWER = None, INVALID, SYNTAX, CONFIG, FUNCTION
+NOT_REFUSED = None, *OUTCOME_UNKNOWN
+EXCEPTION = "fails with an exception"
+BYTES = "a number in place of a date, time, blob, tuple or address"
+MALFORMED = "bytes that are no value of their type"
+NULL_PART = "a null or unset element of a collection"
+NULL_BOUND = "null as a bound or in a filter's `IN`"
+NO_ROW = "a statement that names no row"
+ORDERED_IN = "paged `ORDER BY` with `IN` on the partition key"
+SYSTEM = "a change of a system keyspace"
+MISSING = "These features are refused with K1204"
+
+REFUSED = [
+    refused(MISSING, "(COMPACT STORAGE|Java class|mask.*|MBeans|KEYSPACE,) are not in Kula yet"),
+    refused("numeric overflow", "the result does not fit its type"),
+    refused("NaN or an infinity as an integer", "the result is no number"),
+    refused(BYTES, r"has type (int|bigint), and (date|time|time(stamp|uuid)|frozen<tuple.*|blob) is|floor.int, "),
+    refused(BYTES, "type (int|bigint) cannot be cast", r"(?i)cast\(\w+ AS (date|time|timestamp)\)"),
+    refused(BYTES, "type (date|timestamp) has no negative|(int|bigint) and duration are not types"),
+    refused(BYTES, "is no value of type (date|time)|no value of type time", r"a_(date|time) = (- 1|-0) "),
+    refused(BYTES, "has type text, and frozen<tuple|(date|text) and d.* not ty"),
+    Listed(BYTES, (INVALID, FUNCTION), (None,), r'"\d+(\.\d+)?" is no value of type inet'),
+    refused(MALFORMED, "a blob: .* type (decimal|duration)"),
+    Listed(MALFORMED, (INVALID,), NOT_REFUSED, "has type blob, and tinyint is needed"),
+    refused(MALFORMED, "has type (text|vector with)", r"^SELECT (\(vec.*)?[\[{]v"),
+    refused(NULL_PART, "has no null within|the type of null", r"^SELECT (\w+\()?[\[{(]|fl = "),
+    refused(NULL_PART, "a part of a value cannot be unset"),
+    refused("a tuple with fewer values than its columns", "are parts of the key and cannot be null", r"\(a, b\)"),
+    refused(NULL_BOUND, "cannot be (null|unset)", holds=has_null_bound),
+    Listed(NULL_BOUND, (INVALID,), OUTCOME_UNKNOWN, "of the key and cannot be null", holds=has_null_bound),
+    refused(NULL_BOUND, "cannot be null", "FILTERING", has_null_in_list),
+    refused("null as an amount", "the amount for .* cannot be null"),
+    refused("a null that cannot be compared", "is compared with (null|an unset)", "", is_not_applied),
+    refused("a null that cannot be compared", "needs a key or an index that", "", is_not_applied),
+    refused("`DELETE` of a cell without its whole key", "cells belong to single rows", r"^BEGIN.* DELETE [sva]\d.* IF"),
+    refused("a position in a list that its statement has shortened", "no element at", r"= (\w+) - .*, \1\["),
+    refused("`min` and `max` of durations", r"(min|max)\(.*duration.*\) does not exist"),
+    refused("a duration or a counter within", "cannot stand within a (set|vector)|vector<duration, 2> have no order"),
+    refused("a write at `SERIAL`", "are no consistency of a write"),
+    Listed("a condition whose level cannot be met", (UNAVAILABLE,), (None,), holds=is_not_applied),
+    Listed("`SimpleStrategy` without a replication factor", (CONFIG,), (None,), "SimpleStrategy takes"),
+    refused("`IF NOT EXISTS` with a wrong index", "an index is on one column", "IF NOT EXISTS al_w"),
+    Listed("`IF NOT EXISTS` with a wrong index", (CONFIG,), (None,), "no custom index", "", "IF NOT EXISTS al_w"),
+    refused(SYSTEM, "can only be read", "^UPDATE system_schema"),
+    Listed(SYSTEM, (UNAUTHORIZED,), (None, INVALID, SYNTAX), "belongs to the system"),
+    refused("a grant on `system_auth` or `system_views`", "takes no grants"),
+    refused(NO_ROW, "cannot be (null|unset)|needs = or IN|key is not empty", holds=names_nothing),
+    refused(NO_ROW, "the key: a partition key is not empty", "^SELECT.* >=? .* <=? ", has_no_rows),
+    refused(ORDERED_IN, "cannot be paged", holds=has_no_rows),
+    Listed("applications must prepare their statements again", (OTHER_ID,), (None,), "other types"),
+]
 
 UNTYPED = "a term whose type Cassandra cannot infer"
-FORMS = "forms that Cassandra's grammar lacks"
-DROPPED = "A dropped column can be added again with any type"
-CODES = "a fault of form that Kula finds after parsing"
-DEFINITIONS = "a wrong definition"
-BYTES = "a number in place of a date, time or tuple"
-MISSING = "These features are refused with K1204"
-GRANTS = "A permission that does not apply to its resource"
-LISTED = [
+HINT = "a hint of another type with the same bytes"
+DESCENDING = "`CONTAINS`, `cast` and collection functions on a descending column"
+LEVEL = "a level that Cassandra does not support for a statement"
+ACCEPTED = [
     taken(UNTYPED, INVALID, "Cannot infer type|Ambiguous (call|'.' op)|none of its type signatures.*cast_as_"),
-    taken(UNTYPED, INVALID, r"cannot be passed as argument 0 of function system.count|cannot be cast to varchar"),
-    taken(UNTYPED, INVALID, r"Cannot assign value \(|cannot assign result of function system.map_|Invalid tuple lit"),
-    taken(FORMS, INVALID, "not supported inside collection literals|Value for a map (addition|substraction) has"),
-    taken(FORMS, INVALID, "Element selection is only allowed on sets and maps|Unknown function 'a_b_s'"),
-    taken(FORMS, SYNTAX, "", r"(--|//) a$|SELECT v -1|^CREATE (SCHEMA|TYPE \w+ \((?!.*,))|\(c, d\) (>=|IN) "),
-    taken(FORMS, SYNTAX, "Multiple definition for property|Unknown property '(dclocal_)?read_repair_chance"),
-    taken(FORMS, INVALID, "Invalid operation .* for non ", r"(-=|= \w+ - ).* IF "),
-    taken(FORMS, INVALID, "Cannot specify options for a non-CUSTOM", "OPTIONS = {}$"),
-    taken(FORMS, FUNCTION_FAILURE, "must have a millisecond precision"),
+    taken(UNTYPED, INVALID, "cannot be passed as argument 0 of function system.count|cannot be cast to varchar"),
+    taken(UNTYPED, INVALID, "cannot assign result of function system.map_"),
+    taken(UNTYPED, INVALID, "Invalid tuple lit", r"[=<>] \(|IN \(\(|VALUES .*[ (]\("),
+    taken(HINT, INVALID, r"Cannot assign value \("),
+    taken(HINT, INVALID, "Invalid .* constant", r"a_(blob|bigint|varint) = \([a-z]"),
+    taken("a marker within a collection literal", INVALID, "not supported inside collection literals"),
+    taken("a marker within a collection literal", INVALID, r"Value for a map \w+ has to be .* was: '.*(\?|\(set<)"),
+    taken("`l[0]` in a selection", INVALID, "Element selection is only allowed on sets and maps"),
+    taken("`m[null]`", INVALID, "^Invalid (null|unset) value for (element|slice) selection"),
+    taken("`SET c[?] = ?` with an unset", INVALID, "[Ll]ist index|element on a list|map key", r"\] = ", has_unset),
     taken("an unset marker in a selection", INVALID, "Invalid unset value for argument in call to function max"),
-    taken(DROPPED, INVALID, "previously dropped|Cannot drop non-frozen column"),
-    taken("renames in one statement", INVALID, "Undefined column name|already exists", "^ALTER TABLE .* RENAME "),
-    taken("except for counters", INVALID, "Cannot set default_time_to_live on a table with counters"),
-    taken("an empty counter batch", INVALID, "custom timestamp for counter BATCH", r"\d APPLY BATCH$"),
-    taken("a level that Cassandra does not support", INVALID, "ANY|EACH_QUORUM not compatible"),
-    taken("a level that Cassandra does not support", UNAVAILABLE, "", "FROM system.local"),
-    taken("a filter beside an index", READ_FAILURE, "", "FROM legacy .* ALLOW FILTERING"),
-    taken("a page of groups", 0xFFFF, "", "DISTINCT .* GROUP BY"),
-    taken("A password may be changed at any rate", OVERLOADED, "can only be changed every"),
-    taken("Granting or revoking a second time", INVALID, "is (not )?a member of"),
-    taken("`LIST` gives no rows", INVALID, "doesn't exist", "^LIST "),
-    taken("a level that Cassandra does not support", INVALID, "may only be requested for one partition at a time"),
-    taken(FORMS, INVALID, "Unknown function 'countrows'|cannot be frozen; remove frozen", "countRows|^DROP .* IF EX"),
-    refused("null as an amount", "the amount for .* cannot be null"),
-    refused("a change of a system keyspace", "can only be read", "^UPDATE system_schema"),
-    Listed("`SimpleStrategy` without a replication factor", (CONFIG, None), "SimpleStrategy takes"),
-    *(Listed(DEFINITIONS, (CONFIG, it), "no custom index .legacy_local_table") for it in (INVALID, None)),
-    refused(MISSING, "(COMPACT STORAGE|Java class|mask.*|MBeans|KEYSPACE,) are not in Kula yet"),
-    refused(BYTES, "has type (int|bigint), and (date|time|time(stamp|uuid)|frozen<tuple.*|blob) is|floor.int, "),
-    refused(BYTES, "type (int|bigint) cannot be cast|type (date|timestamp) has no negative|(date|text) and d.* not ty"),
-    refused(BYTES, "a blob: .* type (decimal|duration)"),
-    refused("a collection with a null or with two types", "has no null within|the type of null", "^SELECT .|fl = "),
-    refused("a collection with a null or with two types", "has type (text|vector with)", r"^SELECT (\(vec.*)?[\[{]v"),
-    refused("an unset field or element", "a part of a value cannot be unset"),
-    refused("a tuple with fewer values than its columns", "are parts of the key and cannot be null", r"\(a, b\)"),
-    refused("null as a bound or in a filter's `IN`", "cannot be null or unset", r"IN \(\(int\) null"),
-    refused("a duration or a counter within", "cannot stand within a (set|vector)|vector<duration, 2> have no order"),
-    refused("`IF NOT EXISTS` with a wrong index", "an index is on one column", "IF NOT EXISTS al_w"),
-    refused("a write at `SERIAL`", "are no consistency of a write"),
-    refused("`ACCESS FROM CIDRS`", "names nothing to alter", "ACCESS (FROM|TO) ALL"),
-    refused("System tables take no grants", "there is no table system", "^REVOKE "),
-    Listed("a condition whose level cannot be met", (UNAVAILABLE, None), "", " IF v = 2"),
-    Listed("a change of a system keyspace", (UNAUTHORIZED, None), "belongs to the system", "^TRUNCATE"),
-    *(Listed("a change of a system keyspace", (UNAUTHORIZED, it), "belongs to the system") for it in (INVALID, SYNTAX)),
-    Listed("applications must prepare their statements again", (OTHER_ID, None), ""),
-    Listed(CODES, (INVALID, SYNTAX), "is no cell|takes one argument|stands only among|cannot be cast", "ttl|time|cast"),
-    Listed(CODES, (INVALID, SYNTAX), "", r"(token\([\w, ]+\)|\(a, b\)|\(c, d\)|m\[1\]) (IN|CONTAINS|LIKE|IS|>?=) "),
-    Listed(CODES, (INVALID, SYNTAX), "is no type of CQL|is a type of CQL|can be frozen|by a Java class"),
-    Listed(DEFINITIONS, (SYNTAX, INVALID), "no second primary key|found `-`", "^CREATE "),
-    Listed(DEFINITIONS, (CONFIG, INVALID), "a keyspace needs one"),
-    Listed(DEFINITIONS, (INVALID, CONFIG), "a name in quotes is made of|is a counter, and the others are not"),
-    Listed(DEFINITIONS, (0x2400, SYNTAX), "", "^CREATE SCHEMA"),
-    Listed(GRANTS, (INVALID, SYNTAX), "does not apply to|are not in Kula yet", "^(GRANT|REVOKE|CREATE ROLE) "),
+    taken("`v - 3` under a condition", INVALID, "Invalid operation .* for non ", r"(-=|= \w+ - ).* IF "),
+    taken("`v -1`", SYNTAX, "", "SELECT v -1"),
+    taken("a comment at the very end", SYNTAX, "", "(--|//) a$"),
+    taken("a function or hint in place of a tuple", SYNTAX, "", r"\(c, d\) (>=|IN) "),
+    taken("a function's name with other underscores", INVALID, "Unknown function '(a_b_s|countrows)'"),
+    taken("a timestamp plus nanoseconds", FUNCTION, "must have a millisecond precision"),
+    taken("`1e400`", SYNTAX, "NumberFormatException", "1e400"),
+    taken("a `time` without seconds", INVALID, "", r"a_time = '\d+:\d+' "),
+    Listed("a small integer as a timestamp", (None,), (INVALID, FUNCTION), "", "timestamp value, but got a Int"),
+    taken(DESCENDING, INVALID, r"(argument|non-(collection|map) column) c\d"),
+    taken(DESCENDING, INVALID, "system.cast_as|be cast to blob", r"cast\(c\d"),
+    taken("`LIKE 'prefix%'`", INVALID, "LIKE restriction", r"LIKE '[^%']+%'"),
+    taken("a filter by bounds of several columns", INVALID, "Multi-column slice restrictions cannot be used"),
+    taken("a filter beside an index on a part of the key", READ_FAILURE, "", "FROM legacy .* ALLOW FILTERING"),
+    taken(ORDERED_IN, INVALID, "Cannot page queries with both ORDER BY"),
+    taken(ORDERED_IN, INVALID, "DISTINCT", " IN .* ORDER BY"),
+    taken(NO_ROW, INVALID, "(null|unset) value", holds=names_nothing),
+    taken("`IN` that names one row", INVALID, "IN on the", "^BEGIN.* IF "),
+    taken("`SET l[0] = 1` in a row without a condition", INVALID, "on a list which is null", "^BEGIN.* IF "),
+    taken("an empty counter batch with a timestamp", INVALID, "custom timestamp for counter BATCH", r"\d APPLY BATCH$"),
+    taken("a batch above 50 KiB", INVALID, "Batch too large"),
+    taken(LEVEL, INVALID, "ANY|EACH_QUORUM not compatible|may only be requested for one partition at a time"),
+    taken(LEVEL, UNAVAILABLE, "", "FROM system.local"),
+    taken("a request's keyspace that does not exist", INVALID, "Keyspace 'nowhere'", "", lambda it, *_: it.keyspace),
+    taken("a page of groups", OVERFULL, "", "(DISTINCT| IN) .* GROUP BY"),
+    Listed("`CREATE SCHEMA`", (None, EXISTS), (SYNTAX,), text="^CREATE SCHEMA"),
+    taken("a reserved name for a type", SYNTAX, "", r"^CREATE TYPE \w+ \((?!.*,)"),
+    taken("a repeated key in an option", SYNTAX, "Multiple definition for property"),
+    taken("`read_repair_chance`", SYNTAX, "Unknown property '(dclocal_)?read_repair_chance"),
+    taken("empty `OPTIONS`", INVALID, "Cannot specify options for a non-CUSTOM", "OPTIONS = {}$"),
+    taken("an SAI on a column with any name", INVALID, "contains non-alphanumeric", "^CREATE INDEX"),
+    taken("`frozen` in a dropped function's signature", INVALID, "cannot be frozen; remove frozen", "^DROP .* IF EX"),
+    taken("A dropped column can be added again", INVALID, "previously dropped|Cannot drop non-frozen column"),
+    taken("renames that reuse a name", INVALID, "Undefined column name|already exists", "^ALTER TABLE .* RENAME "),
+    taken("the default TTL, except for counters", INVALID, "Cannot set default_time_to_live on a table with counters"),
+    Listed("gets a warning where Cassandra refuses it", (None,), (CONFIG, SYNTAX, INVALID), holds=warns_of_refusal),
+    taken("a password that is changed twice", OVERLOADED, "can only be changed every"),
+    taken("`ACCESS TO ALL DATACENTERS`", INVALID, "not supported by AllowAllNetworkAuthorizer", "TO ALL DATA"),
+    taken("a role that is granted or revoked twice", INVALID, "is (not )?a member of"),
+    taken("`LIST` on a resource that does not exist", INVALID, "doesn't exist", "^LIST "),
 ]
+
+FORM = "a wrong type, a tuple of columns beside a single value"
+DEFINITION = "a wrong definition"
+SEVERAL_FAULTS = "a statement with several faults"
+OTHER_CODES = [
+    Listed(EXCEPTION, ANY_ANSWER, (SERVER_ERROR,)),
+    # Cassandra fails on groups that end within a range tombstone, and rejects some of its own states of protocol 3.
+    Listed(EXCEPTION, (None,), (READ_FAILURE,), text=" GROUP BY "),
+    Listed(EXCEPTION, (INVALID,), (READ_FAILURE,), "does not fit its type", "", " GROUP BY "),
+    Listed(EXCEPTION, (None,), (PROTOCOL_ERROR,), "", "paging state"),
+    Listed(EXCEPTION, (INVALID,), (SYNTAX,), "", "NumberFormatException", "1e400"),
+    Listed(EXCEPTION, (INVALID,), (READ_FAILURE,), "the vector after ANN OF"),
+    Listed(FORM, (INVALID,), (SYNTAX,), "", "no viable alternative", r"\((a, b|c, d)\) (IN \(|>?= )[^(]"),
+    Listed(FORM, (INVALID,), (SYNTAX,), "", "no viable alternative", r"\(c, d\) (IN \(|>= )\(tuple"),
+    Listed(FORM, (INVALID,), (SYNTAX,), "is no type of CQL|is a type of CQL|can be frozen|by a Java class"),
+    Listed(DEFINITION, (SYNTAX,), (INVALID,), "no second primary key|found `-`", "", "^CREATE "),
+    Listed(DEFINITION, (CONFIG,), (INVALID,), 'a keyspace needs one|not "LocalStrategy"|no custom index .legacy_local'),
+    Listed(DEFINITION, (INVALID,), (CONFIG,), "a name in quotes is made of|is a counter, and the others are not"),
+    Listed("a permission that does not apply", (INVALID,), (SYNTAX,), "does not apply to|are not in Kula yet", "",
+           "^(GRANT|REVOKE|CREATE ROLE) "),
+    Listed("`fromJson` of a wrong `duration`", (FUNCTION,), (INVALID,), "", "to a duration"),
+    Listed(SEVERAL_FAULTS, (INVALID,), (SYNTAX,), "", "Multiple incompatible setting"),
+]
+LISTED = REFUSED + ACCEPTED + OTHER_CODES
 
 
 def line_of(statement: Any, kula: Any, cassandra: Any) -> str | None:
-    message = cassandra.message if kula.error is None else kula.message
-    for listed in LISTED:
-        is_alike = listed.codes == (kula.error, cassandra.error) and re.search(listed.message, message)
-        if is_alike and re.search(listed.statement, statement.text):
-            return listed.line
+    if line := next((listed.line for listed in LISTED if listed.fits(statement, kula, cassandra)), None):
+        return line
+    # The one that accepts a listed statement may then meet a division by zero in its rows.
+    if {kula.error, cassandra.error} == {FUNCTION, INVALID}:
+        answers = [replace(it, error=None) if it.error == FUNCTION else it for it in (kula, cassandra)]
+        return SEVERAL_FAULTS if line_of(statement, *answers) else None
     return None
 
 
-def undocumented() -> set[str]:
-    docs = Path(__file__).parents[2] / "docs"
-    text = "".join((docs / page).read_text(encoding="utf-8") for page in PAGES)
-    return {listed.line for listed in LISTED if listed.line not in text}
+def undocumented(lines: Iterable[str]) -> set[str]:
+    text = (Path(__file__).parents[2] / "docs" / "cql.md").read_text(encoding="utf-8")
+    return {line for line in lines if line not in text}

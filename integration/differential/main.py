@@ -1,6 +1,7 @@
 """Sends the same random statements to Kula and to Cassandra and compares the answers. See README.md."""
 
 import argparse
+import logging
 import sys
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
@@ -13,8 +14,8 @@ from random import Random
 import forms
 import scripts
 from indexes import await_build
-from intended import OUTCOME_UNKNOWN, intended
-from listed import undocumented
+from intended import BY_INDEX, LINES, intended
+from listed import OUTCOME_UNKNOWN, undocumented
 from protocol import Connection, Server, elements, list_of
 from statements import TTL_STEP_SECONDS, Statement, Table
 from topics import TOPICS, topic_of
@@ -25,6 +26,8 @@ TABLES_AT_ONCE = 8
 # Tables are dropped together, since Cassandra flushes all memtables at each DROP. More of them would overfill
 # its cache of prepared statements.
 TABLES_PER_KEYSPACE = 32
+# Tables of the fixed forms that have an SAI, each with its copy without indexes.
+TWINS = {"sai": "plain", "ranged": "ranged_twin"}
 KEYSPACE = "CREATE KEYSPACE differential WITH replication = {'class': 'SimpleStrategy', 'replication_factor': %d}"
 
 
@@ -58,6 +61,11 @@ def report(kula, cassandra):
     return "\n".join(lines + [f"  warning: {text[:300]}" for text in (kula.warnings + cassandra.warnings)[:2]])
 
 
+def note_forgiven(reason, statement, kula, cassandra):
+    """The log lets a reader check that a rule forgives no more than its line says."""
+    logging.info("%s\n  %s\n%s\n", reason, statement, report(kula, cassandra))
+
+
 def run_table(addresses, seed, transcripts):
     """Runs the statements of one seed, until the tables of the two servers may differ. Returns a count of outcomes."""
     table = Table(Random(seed), f"t{seed}")
@@ -89,9 +97,11 @@ def run_table(addresses, seed, transcripts):
         if not reason and topic.has_twin and statement.text.startswith("SELECT") and kula.error is cassandra.error is None:
             filtered = replace(cassandra, rows=topic.rows_of_twin(servers[1], statement), ends_full=kula.ends_full)
             if filtered.rows is not None and (kula == filtered or intended(statement, kula, filtered)):
-                reason = "a query by index answers what filtering answers"
+                reason = BY_INDEX
         tally[f"intended: {reason}" if reason else "DIFFERENT"] += 1
-        if not reason:
+        if reason:
+            note_forgiven(reason, statement, kula, cassandra)
+        else:
             print(f"seed {seed}: {definition}\n  {transcript[-1]}\n{report(kula, cassandra)}\n\n", end="", flush=True)
             (transcripts / f"{seed}.cql").write_text("\n".join(transcript) + "\n", encoding="utf-8")
         is_read = statement.text.startswith(("SELECT", "DESCRIBE"))
@@ -114,9 +124,19 @@ def run_forms(addresses, families):
     return sum(map(run_family, families), Counter())
 
 
+def as_by_filtering(server, statement, kula, cassandra):
+    """The line that forgives Cassandra's index, if filtering the table's twin on `server` gives Kula's rows."""
+    for table, twin in TWINS.items():
+        if f" FROM {table} WHERE " in statement.text and kula.error is cassandra.error is None:
+            text = statement.text.replace(f" {table} ", f" {twin} ").removesuffix(" ALLOW FILTERING")
+            filtered = server.run(f"{text} ALLOW FILTERING")
+            return BY_INDEX if filtered.error is None and kula == replace(cassandra, rows=filtered.rows) else None
+    return None
+
+
 def run_trials(addresses, trials):
-    def connect(login=None):
-        servers = [Connection(replace(address, login=login) if login else address) for address in addresses]
+    def connect(login=None, protocol=4):
+        servers = [Connection(replace(address, login=login) if login else address, protocol) for address in addresses]
         for server in servers:
             demand(server, "USE differential")
         return servers
@@ -127,12 +147,16 @@ def run_trials(addresses, trials):
             if statement.text.startswith("LOGIN"):
                 servers = connect(statement.text.removeprefix("LOGIN").strip())
                 continue
+            if statement.text.startswith("PROTOCOL"):
+                servers = connect(protocol=int(statement.text.split()[1]))
+                continue
             kula, cassandra = (round_ttls(server.run(**vars(statement))) for server in servers)
             await_build(servers[1], statement.text)
             if kula == cassandra:
                 tally["same" if kula.error is None else "refused by both"] += 1
-            elif reason := intended(statement, kula, cassandra):
+            elif reason := intended(statement, kula, cassandra) or as_by_filtering(servers[1], statement, kula, cassandra):
                 tally[f"intended: {reason}"] += 1
+                note_forgiven(reason, statement, kula, cassandra)
             else:
                 tally["DIFFERENT"] += 1
                 print(f"{' ;; '.join(map(str, trial))}\n  at {statement}\n{report(kula, cassandra)}\n", flush=True)
@@ -166,9 +190,11 @@ def main():
     parser.add_argument("--login", metavar="ROLE:PASSWORD", help="of a superuser of Cassandra")
     parser.add_argument("--no-forms", action="store_true", help="leave out the fixed forms")
     arguments = parser.parse_args()
-    if undocumented():
-        sys.exit(f"listed.py forgives what no page lists: {undocumented()}")
+    if missing := undocumented(LINES):
+        sys.exit(f"rules forgive what docs/cql.md does not list: {missing}")
     arguments.transcripts.mkdir(parents=True, exist_ok=True)
+    log = arguments.transcripts / "intended.txt"
+    logging.basicConfig(filename=log, filemode="w", encoding="utf-8", level=logging.INFO, format="%(message)s")
     addresses = Server(arguments.kula, certs=arguments.certs), Server(arguments.beside, arguments.login)
     if not arguments.only:
         arguments.only = [*TOPICS, *scripts.NAMES]

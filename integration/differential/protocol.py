@@ -1,11 +1,13 @@
-"""A client of protocols 3 and 4 that leaves values as bytes, so that no driver's conversion hides a difference."""
+"""A client of protocols 3 to 5 that leaves values as bytes, so that no driver's conversion hides a difference."""
 
 import re
 import socket
 import ssl
 import struct
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import zip_longest
+
+from segments import Segments
 
 ERROR, STARTUP, QUERY, PREPARE, EXECUTE = 0x00, 0x01, 0x07, 0x09, 0x0A
 AUTHENTICATE, BATCH, AUTH_RESPONSE = 0x03, 0x0D, 0x0F
@@ -45,6 +47,33 @@ class Server:
     certs: str | None = None  # the folder of `kula cert init`; without a login, its client certificate logs in
 
 
+@dataclass
+class Prepared:
+    id: bytes
+    columns_id: bytes  # empty before protocol 5
+    columns: list = field(default_factory=list)
+    markers: list = field(default_factory=list)  # their native types
+
+
+@dataclass(frozen=True)
+class Options:
+    version: int
+    level: str
+    serial: str | None
+    timestamp: int | None
+    keyspace: str | None
+    page_rows: int | None
+    has_names: bool
+
+    def encoded(self, flags, body):
+        """The end of a request. `flags` and `body` are those of its values and its page."""
+        flags |= 0x10 * bool(self.serial) | 0x20 * bool(self.timestamp) | 0x80 * bool(self.keyspace)
+        body += struct.pack(">H", LEVELS.index(self.serial)) if self.serial else b""
+        body += struct.pack(">q", self.timestamp) if self.timestamp else b""
+        body += short_text(self.keyspace) if self.keyspace else b""
+        return struct.pack(">Hi" if self.version == 5 else ">HB", LEVELS.index(self.level), flags) + body
+
+
 class Reader:
     def __init__(self, body):
         self.body, self.at = body, 0
@@ -61,6 +90,11 @@ class Reader:
 
     def string(self):
         return self.take(self.short()).decode()
+
+    def id(self):
+        """An id together with its length, as requests repeat it."""
+        length = self.take(2)
+        return length + self.take(int.from_bytes(length, "big"))
 
     def value(self):
         length = self.int()
@@ -130,13 +164,16 @@ class Connection:
             if not server.login:
                 context.load_cert_chain(f"{server.certs}/client.crt", f"{server.certs}/client.key")
             self.socket = context.wrap_socket(self.socket, server_hostname=host)
-        self.input = self.socket.makefile("rb")
+        self.input, self.send = self.socket.makefile("rb"), self.socket.sendall
         self.request(STARTUP, b"\0\1\0\x0bCQL_VERSION\0\0053.4.7")
+        if version == 5:
+            self.input = Segments(self.input, self.send)
+            self.send = self.input.send
         if self.opcode == AUTHENTICATE:
             self.request(AUTH_RESPONSE, sized(b"\0" + (server.login or ":").replace(":", "\0", 1).encode()))
 
     def request(self, opcode, body):
-        self.socket.sendall(struct.pack(">BBhBi", self.version, 0, 0, opcode, len(body)) + body)
+        self.send(struct.pack(">BBhBi", self.version, 0, 0, opcode, len(body)) + body)
         header = self.input.read(9)
         if len(header) < 9:
             raise ConnectionError(f"{self.socket.getpeername()} closed the connection")
@@ -148,71 +185,79 @@ class Connection:
             raise Refused(reader.int(), reader.string())
         return reader
 
-    def run(self, text, values=(), timestamp=None, page_rows=None, level="QUORUM", serial=None, way=None, names=()):
+    def run(self, text, values=(), timestamp=None, page_rows=None, level="QUORUM", serial=None, way=None, names=(), keyspace=None, shape=None):
         """Runs a statement to its last page. `way` is one of `statements.WAYS`; without it, values mean `prepared`."""
-        answer, options = Answer(), (timestamp, page_rows, level, serial)
+        answer, options = Answer(), Options(self.version, level, serial, timestamp, keyspace, page_rows, bool(names))
         values = [short_text(name) * bool(name) + sized(value) for name, value in zip_longest(names, values, fillvalue="")]
         way = way or ("prepared" if values else "simple")
         try:
             if way == "simple":
-                self.pages(answer, QUERY, sized(text.encode()), values, bool(names), *options)
+                self.pages(answer, QUERY, sized(text.encode()), values, options)
             elif way in BATCH_KINDS:
-                self.batch(answer, text, way, values, *options)
+                self.batch(answer, text, way, values, options)
             else:
-                self.execute(answer, text, way == "kept", values, bool(names), *options)
+                self.execute(answer, text, way == "kept", values, options)
             answer.has_warning = bool(answer.warnings)
-            return answer
+            return replace(answer, rows=[]) if shape else answer
         except Refused as refusal:
             return Answer(*refusal.args)
 
-    def execute(self, answer, text, is_kept, *parameters):
+    def execute(self, answer, text, is_kept, values, options):
         """A kept statement is prepared again only if the server asks for it, as by a driver."""
-        known = self.kept.get(text) if is_kept else None
+        key = text, options.keyspace
+        prepared = self.kept.get(key) if is_kept else None
         # A full cache in Cassandra may evict a statement as soon as it is prepared.
         for attempt in range(1, PREPARE_ATTEMPTS + 1):
             answer.rows, answer.pages = [], []
             try:
-                id = known if known and attempt == 1 else self.prepare(Answer() if is_kept else answer, text)
-                if is_kept and self.kept.setdefault(text, id) != id:
-                    raise Refused(OTHER_ID, "the statement has another id now")
-                return self.pages(answer, EXECUTE, id, *parameters)
+                if not prepared or attempt > 1:
+                    prepared = self.prepare(Answer() if is_kept else answer, text, options.keyspace)
+                if is_kept and self.kept.setdefault(key, prepared).id != prepared.id:
+                    types = "the same" if self.kept[key].markers == prepared.markers else "other"
+                    raise Refused(OTHER_ID, f"the statement has another id now, and its markers have {types} types")
+                return self.pages(answer, EXECUTE, prepared, values, replace(options, keyspace=None))
             except Refused as refusal:
                 if refusal.args[0] != UNPREPARED or attempt == PREPARE_ATTEMPTS:
                     raise
 
-    def batch(self, answer, text, kind, values, timestamp, _, level, serial):
+    def batch(self, answer, text, kind, values, options):
         """A BATCH message with the statements that `; ` separates. Those with markers are prepared."""
         body, texts = b"", text.split("; ") if text else []
         for one in texts:
             count = len(re.findall(r"\?|(?<![\w'\"]):\w", one))
             own, values = values[:count], values[count:]
-            body += b"\1" + self.prepare(Answer(), one) if own else b"\0" + sized(one.encode())
+            body += b"\1" + self.prepare(Answer(), one, options.keyspace).id if own else b"\0" + sized(one.encode())
             body += struct.pack(">H", len(own)) + b"".join(own)
-        flags, options = request_options(serial, timestamp)
         head = struct.pack(">BH", BATCH_KINDS.index(kind), len(texts))
-        self.result(answer, self.request(BATCH, head + body + struct.pack(">HB", LEVELS.index(level), flags) + options))
+        self.result(answer, self.request(BATCH, head + body + options.encoded(0, b"")))
 
-    def prepare(self, answer, text):
-        reader = self.request(PREPARE, sized(text.encode()))
+    def prepare(self, answer, text, keyspace):
+        flags = struct.pack(">i", bool(keyspace)) + (short_text(keyspace) if keyspace else b"")
+        reader = self.request(PREPARE, sized(text.encode()) + flags * (self.version == 5))
         assert reader.int() == PREPARED
-        id = reader.take(reader.short())
+        prepared = Prepared(reader.id(), reader.id() if self.version == 5 else b"")
         flags, count = reader.int(), reader.int()
         answer.key_markers = [reader.short() for _ in range(reader.int() if self.version > 3 else 0)]
         answer.markers = reader.columns(flags, count)
-        return struct.pack(">H", len(id)) + id
+        prepared.markers = [type for _, type in answer.markers if type.startswith("0x")]
+        prepared.columns = reader.columns(reader.int(), reader.int())
+        return prepared
 
-    def pages(self, answer, opcode, statement, values, has_names, timestamp, page_rows, level, serial):
-        state = None
+    def pages(self, answer, opcode, statement, values, options):
+        """`statement` is a text with its length, or `Prepared`."""
+        state, page_rows = None, options.page_rows
+        # A driver of protocol 5 relies on its own copy of the columns until the server sends others.
+        known = statement if opcode == EXECUTE and self.version == 5 else None
         for _ in range(PAGES_MAX):
-            (flags, options), body = request_options(serial, timestamp), b""
+            flags, body = 2 * bool(known and known.columns), b""
             if values:
-                flags, body = flags | 1 | 0x40 * has_names, struct.pack(">H", len(values)) + b"".join(values)
+                flags, body = flags | 1 | 0x40 * options.has_names, struct.pack(">H", len(values)) + b"".join(values)
             if page_rows:
                 flags, body = flags | 4, body + struct.pack(">i", page_rows)
             if state:
                 flags, body = flags | 8, body + sized(state)
-            head = statement + struct.pack(">HB", LEVELS.index(level), flags)
-            state = self.result(answer, self.request(opcode, head + body + options))
+            head = statement.id + statement.columns_id if opcode == EXECUTE else statement
+            state = self.result(answer, self.request(opcode, head + options.encoded(flags, body)), known)
             if page_rows and answer.pages and answer.pages[-1] > page_rows and answer.columns[0][0] != "[applied]":
                 raise Refused(OVERFULL, f"{answer.pages[-1]} rows in a page of {page_rows}")
             if not state:
@@ -220,7 +265,7 @@ class Connection:
                 return
         raise AssertionError("the pages do not end")
 
-    def result(self, answer, reader):
+    def result(self, answer, reader, known=None):
         """Adds a result to the answer. Returns its paging state."""
         answer.warnings += self.warnings
         answer.kind = reader.int()
@@ -231,7 +276,10 @@ class Connection:
             return None
         flags, count = reader.int(), reader.int()
         state = reader.value() if flags & 2 else None
-        answer.columns = reader.columns(flags, count)
+        columns_id = reader.id() if flags & 8 else None
+        answer.columns = known.columns if flags & 4 else reader.columns(flags, count)
+        if columns_id:
+            known.columns_id, known.columns = columns_id, answer.columns
         answer.pages.append(reader.int())
         answer.rows += [[reader.value() for _ in range(count)] for _ in range(answer.pages[-1])]
         return state
@@ -239,9 +287,3 @@ class Connection:
 
 def short_text(text):
     return struct.pack(">H", len(text.encode())) + text.encode()
-
-
-def request_options(serial, timestamp):
-    """The flags and the bytes with which each kind of request ends."""
-    body = (struct.pack(">H", LEVELS.index(serial)) if serial else b"") + (struct.pack(">q", timestamp) if timestamp else b"")
-    return 0x10 * bool(serial) | 0x20 * bool(timestamp), body

@@ -24,10 +24,13 @@ def counts(element: Element) -> tuple[int, int]:
     return reached, reached + missed
 
 
-def left_out() -> re.Pattern[str]:
+def left_out(are_methods: bool) -> re.Pattern[str]:
+    """The pattern for the classes in `unreached.txt`, or for its methods."""
     lines = (Path(__file__).parent / "unreached.txt").read_text(encoding="utf-8").splitlines()
-    names = [name for line in lines if not line.startswith("#") for name in line.split()]
-    return re.compile("|".join(re.escape(name).replace(r"\*", ".*") + r"(\$.*|#.*)?" for name in names))
+    words = (word for line in lines if not line.startswith("#") for word in line.split())
+    names = [word for word in words if ("#" in word) == are_methods]
+    rest = "" if are_methods else r"[$#].*"
+    return re.compile("|".join(re.escape(name).replace(r"\*", ".*") + rest for name in names))
 
 
 def is_rule(owner: str, method: Element) -> bool:
@@ -54,7 +57,8 @@ def main() -> None:
         for owner in parse(arguments.report).iter("class")
         for method in owner.iter("method")
     ]
-    excluded = left_out()
+    classes_left_out, methods_left_out = left_out(are_methods=False), left_out(are_methods=True)
+    with_all_methods: dict[str, tuple[int, int]] = {}
     rules: dict[str, tuple[int, int]] = {}
     functions: dict[str, tuple[int, int]] = {}
     lines: dict[str, dict[str, tuple[int, int]]] = {"cql3": {}, "db/marshal": {}, "db/filter": {}}
@@ -63,16 +67,20 @@ def main() -> None:
         place = f"{name.removeprefix('cql3/')}:{method.get('line')}"
         if is_rule(owner, method):
             rules[place] = min(reached, 1), 1
-        if excluded.fullmatch(name.removeprefix("cql3/")):
-            rules.pop(place, None)
+        if classes_left_out.fullmatch(name.removeprefix("cql3/")) or re.match("cql3/Cql_?(Parser|Lexer)", owner):
             continue
+        if owner.startswith("cql3/"):
+            with_all_methods[place] = reached, all
+            if methods_left_out.fullmatch(name.removeprefix("cql3/")):
+                continue
         if owner.startswith("cql3/functions/") and method.attrib["name"] in EVALUATIONS:
             functions[place] = min(reached, 1), 1
         for package, parts in lines.items():
-            if owner.startswith(package) and not re.match("cql3/Cql_?(Parser|Lexer)", owner):
+            if owner.startswith(package):
                 parts[place] = reached, all
     shares = [share("rules of the grammar", rules, True), share("native functions", functions, True)]
     of_lines = [share(f"lines of {name.replace('/', '.')}", parts, arguments.missed) for name, parts in lines.items()]
+    share("lines of cql3, with the methods that are left out", with_all_methods, False)
     if min(shares) < 100 or of_lines[0] < LINES_PERCENT_MIN:
         sys.exit(f"the run must reach every rule, every function and {LINES_PERCENT_MIN} % of the lines of cql3")
 

@@ -32,6 +32,8 @@ class Statement:
     serial: str | None = None
     way: str | None = None
     names: tuple = ()  # of the values, if they are sent by name
+    keyspace: str | None = None  # in place of the connection's, in protocol 5
+    shape: str | None = None  # set if the rows describe the server, so that only their columns are compared
 
     def __str__(self):
         values = [f"0x{value.hex()}" if isinstance(value, bytes) else str(value or "null") for value in self.values]

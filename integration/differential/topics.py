@@ -24,6 +24,10 @@ class Protocol3(Topic):
     protocol = 3
 
 
+class Protocol5(Terms):
+    protocol = 5
+
+
 TOPICS: dict[str, type[Topic]] = {
     "plain": Topic,
     "conditions": Conditions,
@@ -33,10 +37,11 @@ TOPICS: dict[str, type[Topic]] = {
     "types": UserTypes,
     "vectors": Vectors,
     "protocol3": Protocol3,
+    "protocol5": Protocol5,
     "terms": Terms,
     "crossed": Crossed,
 }
-EVEN_SEEDS = "conditions", "plain", "conditions", "terms", "crossed", "terms", "conditions", "plain"
+EVEN_SEEDS = "conditions", "plain", "conditions", "terms", "crossed", "terms", "conditions", "protocol5"
 ODD_SEEDS = "indexes", "json", "groups", "indexes", "types", "vectors", "indexes", "protocol3"
 
 

@@ -28,3 +28,13 @@ SELECT «a_int|a_decimal|a_double|a_varint» «/|%» «0|0.0» FROM f WHERE k = 
 -- A function in the place of a value takes the column's type into account.
 UPDATE f SET «a_int|a_bigint|a_double|a_decimal|a_text|a_timestamp|a_date|a_timeuuid|a_uuid|a_blob|l|s» = «abs(-1)|abs(-1.5)|round(1.5)|1 + 1|1 + 1.5|1 / 2|-(1)|'a' + 'b'|to_timestamp('2024-03-05')|to_date('2024-03-05')|to_unix_timestamp('2024-03-05')|min_timeuuid(0)|max_timeuuid('2024-03-05')|to_date(min_timeuuid(0))|'2024-03-05' + 1d|token(1)|int_as_blob(1)|collection_max([1, 2])|collection_count({1})|map_keys({'a': 1})|map_values({'a': 1})|to_json(1)|to_json((int) 1)|max(1)|count(1)|CAST(1 AS text)|CAST(1.5 AS int)|CAST('a' AS int)|nothing()|ttl(1)» WHERE k = 3 AND c = § ;; SELECT «1» FROM f WHERE k = 3 AND c = §
 UPDATE f SET «a_int|a_double|a_timestamp|a_text» = «abs(?)|? + ?|-?|? * 2|to_timestamp(?)|collection_max(?)|to_json(?)|CAST(? AS int)» WHERE k = 4 AND c = 1 ~ way=prepared
+-- Logarithms of numbers with many digits, and averages that meet an infinity.
+CREATE TABLE digits (k int PRIMARY KEY, d decimal, v varint, x double, y float)
+UPDATE digits SET d = «0|1|-1|2|10|100|0.001|1.000|-2.5|123.456|1e-40|70|1.2345678901234567890123456789012345678901» WHERE k = § ;; SELECT «exp|log|log10»(d) FROM digits WHERE k = §
+UPDATE digits SET v = «0|1|-1|10|60|999|1000|123456789012345678901234567890» WHERE k = § ;; SELECT «log|log10»(v) FROM digits WHERE k = §
+UPDATE digits SET v = «0|1|-1|10|60» WHERE k = § ;; SELECT exp(v) FROM digits WHERE k = §
+UPDATE digits SET x = «Infinity|1e308|1», y = «Infinity|3e38» WHERE k IN (§, -§) ;; SELECT sum(x), avg(x), sum(y), avg(y) FROM digits WHERE k IN (§, -§)
+SELECT floor(a_timestamp, «1mo1d|1y2h|2mo1d1ms», '2020-01-31') FROM f WHERE k = 1
+-- Parts of compound selectors, and compound selectors as arguments.
+SELECT «((pair) {x: a_int, y: a_text}).x|((map<int, text>) {a_int: a_text})[4]|((set<int>) {a_int})[1..]|to_json((pair) {x: a_int})|to_json({a_int: a_text})|to_json([a_int, c])|to_json((a_int, a_text))|collection_max([a_int, c])|collection_count({a_int, c})|map_keys({a_int: a_text})|similarity_cosine(w, [a_float, a_float])|(frozen<vector<int, 1>>) [c]|m[1], m[0..2]|{c: a_text, c: a_ascii}|[a_int, a_int + 1]|{a_text: a_int}|{'it''s': 1}|s['it''s']|s['a''b'..]» FROM f WHERE k = 1«| AND c = 1»
+UPDATE f SET «a_int|a_text» = «collection_count|collection_max|to_json»(«{1: (1, 'a')}|[(1, 2)]|{(int) 1: (int) 2}|[(int) 1]|{(int) 1}|((int) 1, (int) 2)|[[1], [2]]|[1, 2.5]») WHERE k = 5 AND c = § ;; SELECT «1» FROM f WHERE k = 5 AND c = §

@@ -1,5 +1,8 @@
 -- A statement that a driver has prepared, after each change of the schema.
 TABLE = CREATE TABLE p§ (k int PRIMARY KEY, v int, w int, u frozen<t§>)
 CHANGES = ALTER TABLE p§ ADD a int|ALTER TABLE p§ DROP v|ALTER TABLE p§ DROP w|ALTER TABLE p§ RENAME k TO j|ALTER TABLE p§ WITH comment = 'a'|ALTER TYPE t§ ADD y int|ALTER TYPE t§ RENAME x TO z|CREATE INDEX ON p§ (v)|TRUNCATE p§|DROP TABLE p§|DROP TABLE p§ ;; $TABLE|ALTER TABLE p§ DROP v ;; ALTER TABLE p§ ADD v int|DROP TABLE p§ ;; CREATE TABLE p§ (k int PRIMARY KEY, v float, u frozen<t§>)
-CREATE TYPE t§ (x int) ;; $TABLE ;; INSERT INTO p§ (k, v, u) VALUES (1, 1, {x: 1}) ;; «SELECT * FROM p§ WHERE k = ?|SELECT v, u.x FROM p§ WHERE k = ?|INSERT INTO p§ (k, v) VALUES (2, ?)|UPDATE p§ SET u = {x: ?} WHERE k = 1 IF v = 2» ~ 1 way=kept ;; «$CHANGES» ;; «1» ~ 1 way=kept ;; SELECT * FROM p§
+PROTOCOL «4|5» ;; CREATE TYPE t§ (x int) ;; $TABLE ;; INSERT INTO p§ (k, v, u) VALUES (1, 1, {x: 1}) ;; «SELECT * FROM p§ WHERE k = ?|SELECT v, u.x FROM p§ WHERE k = ?|INSERT INTO p§ (k, v) VALUES (2, ?)|UPDATE p§ SET u = {x: ?} WHERE k = 1 IF v = 2» ~ 1 way=kept ;; «$CHANGES» ;; «2» ~ 1 way=kept ;; SELECT * FROM p§
 «CREATE TABLE IF NOT EXISTS again (k int PRIMARY KEY)|TRUNCATE again|ALTER TABLE again WITH comment = 'a'|DESCRIBE TABLE again|USE differential|DROP TABLE IF EXISTS again|DROP FUNCTION IF EXISTS again» ~ way=kept ;; «1» ~ way=kept
+-- In protocol 5 a request may name its keyspace.
+PROTOCOL 5 ;; CREATE TABLE IF NOT EXISTS local (key text PRIMARY KEY) ;; «SELECT key FROM local|SELECT key FROM local WHERE key = 'local'|SELECT key FROM differential.local|SELECT * FROM nothing» ~ keyspace=«differential|system|nowhere» way=«simple|prepared|kept»
+USE system ;; «INSERT INTO local (key) VALUES ('§')|CREATE TABLE made§ (k int PRIMARY KEY)|DESCRIBE TABLE local» ~ keyspace=differential way=«simple|prepared|logged» ;; SELECT * FROM differential.local

@@ -23,3 +23,15 @@ CREATE TABLE graves (k int, c int, v int, PRIMARY KEY (k, c))
 DIGITS = 0|1|2|3|4|5|6|7|8|9
 DELETE FROM graves WHERE k = 1 AND c IN (1«$DIGITS|10|11»«$DIGITS»0, 1«1»«2»1, 1«1»«2»2, 1«1»«2»3, 1«1»«2»4, 1«1»«2»5, 1«1»«2»6, 1«1»«2»7, 1«1»«2»8, 1«1»«2»9)
 SELECT * FROM graves «|WHERE k = 1|WHERE k = 1 LIMIT 1|WHERE k = 1 AND c < 1500|WHERE k = 1 ORDER BY c DESC|WHERE k = 2»
+-- The warning names the query, with a key of each kind of type.
+TEN = (0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10)
+CREATE TABLE g§ (k frozen<map<int, text>>, a int, b int, c int, PRIMARY KEY (k, a, b, c)) ;; DELETE FROM g§ WHERE k = {1: 'a', 2: 'b'} AND a IN $TEN AND b IN $TEN AND c IN $TEN ;; SELECT * FROM g§ WHERE k = {1: 'a', 2: 'b'}
+CREATE TABLE g§ (k tuple<frozen<set<int>>, frozen<list<int>>, int, text>, a int, b int, c int, PRIMARY KEY (k, a, b, c)) ;; DELETE FROM g§ WHERE k = ({1, 2}, [1, 2], null) AND a IN $TEN AND b IN $TEN AND c IN $TEN ;; SELECT * FROM g§ WHERE k = ({1, 2}, [1, 2], null)
+CREATE TABLE g§ (k frozen<pair>, a int, b int, c int, PRIMARY KEY (k, a, b, c)) ;; DELETE FROM g§ WHERE k = {x: 1} AND a IN $TEN AND b IN $TEN AND c IN $TEN ;; SELECT * FROM g§ WHERE k = {x: 1}
+CREATE TABLE g§ (k vector<int, 2>, a int, b int, c int, PRIMARY KEY (k, a, b, c)) ;; DELETE FROM g§ WHERE k = [1, 2] AND a IN $TEN AND b IN $TEN AND c IN $TEN ;; SELECT * FROM g§ WHERE k = [1, 2]
+-- The empty key has the lowest token, from which some programs begin a scan.
+CREATE TABLE named (k text PRIMARY KEY, b blob) ;; INSERT INTO named (k, b) VALUES ('a', 0x) ;; INSERT INTO named (k) VALUES ('b')
+SELECT k FROM named WHERE token(k) «>|>=|<|<=|=» «token('')|token(?) ~ 0x»
+SELECT token(«''|blob_as_text(b)») FROM named
+-- Two indexes beside each other, relations of several columns, tokens and orders.
+SELECT * FROM «legacy|sai» WHERE «v = 1 AND z = 1|v = 1 AND m CONTAINS 1|(b) = (1)|(a, b) = (1, 1)|a = 1 AND b = 1|token(p, q) > 0 AND q = 1|token(p, q) > 0 AND p = 1 AND q = 1 AND v = 1|p IN (1, 2) AND q = 1 AND v = 1|(a, b) IN ((1, 1)) AND v = 1»«| ALLOW FILTERING| ORDER BY a DESC»

@@ -19,6 +19,7 @@ GRANT ALL PERMISSIONS ON «t|ROLE d_staff» TO d_text ;; LIST ALL PERMISSIONS OF
 «GRANT SELECT ON t TO d_nobody|REVOKE SELECT ON t FROM d_nobody|REVOKE SELECT ON t FROM d_text|GRANT SELECT ON t TO d_staff|GRANT SELECT ON t TO d_staff|GRANT MODIFY ON KEYSPACE differential TO d_app|GRANT NOTHING ON t TO d_app|REVOKE SELECT ON system.local FROM d_app»
 LIST «ALL|SELECT|MODIFY PERMISSION|SELECT, MODIFY»«| ON t| ON KEYSPACE differential| ON nothing» OF «d_app|d_staff|d_nobody»«| NORECURSIVE»
 LIST ROLES OF d_nobody
+GRANT SELECT ON «system.size_estimates|KEYSPACE system|KEYSPACE system_schema|KEYSPACE system_auth|system_views.clients|system.nothing» TO «"D_Quoted"|d_nobody» ;; REVOKE SELECT ON «1» FROM «2»
 «ADD IDENTITY 'a' TO ROLE d_nobody|ADD IDENTITY IF NOT EXISTS 'a' TO ROLE d_nobody|DROP IDENTITY 'a'|DROP IDENTITY IF EXISTS 'a'»
 SELECT role, can_login, is_superuser, member_of FROM system_auth.roles WHERE role IN ('d_app', 'd_staff')
 SELECT * FROM system_auth.«role_members|role_permissions» WHERE role = «'d_app'|'d_staff'»

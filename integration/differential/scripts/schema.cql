@@ -3,8 +3,7 @@ SIMPLE = {'class': 'SimpleStrategy', 'replication_factor': 1}
 DROP KEYSPACE IF EXISTS differential_other
 CREATE KEYSPACE differential_other WITH «replication = $SIMPLE|replication = $SIMPLE AND durable_writes = true|durable_writes = false AND replication = $SIMPLE|durable_writes = true|replication = $SIMPLE AND replication = $SIMPLE|replication = $SIMPLE AND durable_writes = true AND durable_writes = true|replication = $SIMPLE AND durable_writes = 'x'|replication = $SIMPLE AND durable_writes = 'yes'|replication = $SIMPLE AND durable_writes = 1|replication = $SIMPLE AND durable_writes = {}|replication = $SIMPLE AND nothing = 1|replication = 1|replication = {}|replication = {'class': 'x'}|replication = {'class': 'LocalStrategy'}|replication = {'class': 'SimpleStrategy', 'replication_factor': 'x'}|replication = {'class': 'SimpleStrategy', 'replication_factor': -1}|replication = {'class': 'SimpleStrategy', 'replication_factor': '1'}|replication = {'class': 'SimpleStrategy', 'replication_factor': 1, 'x': 1}|replication = {'class': 'NetworkTopologyStrategy', 'nowhere': 1}|replication = {'class': null}|replication = {null: 1}|replication = {'class': ['a']}|replication = {'class': ?}» ;; DESCRIBE KEYSPACE differential_other ;; DROP KEYSPACE differential_other
 DROP KEYSPACE IF EXISTS differential_other
-CREATE KEYSPACE differential_other WITH replication = {'class': 'SimpleStrategy'}
-DROP KEYSPACE IF EXISTS differential_other
+CREATE KEYSPACE IF NOT EXISTS differential_bare WITH replication = {'class': 'SimpleStrategy'}
 CREATE «KEYSPACE|SCHEMA» «IF NOT EXISTS |»differential_other WITH replication = $SIMPLE
 CREATE KEYSPACE «"a-b"|""|system|system_schema|a.b|a23456789012345678901234567890123456789012345678901234567890123456789012345678901234567890123456789012345678901234567890123456789012345678901234567890123456789012345678901234567890123456789012345678901234567890123456789012345678901234567890» WITH replication = $SIMPLE
 ALTER KEYSPACE «IF EXISTS |»«differential_other|nowhere|system» WITH «durable_writes = true|replication = $SIMPLE|replication = $SIMPLE AND replication = $SIMPLE|nothing = 1|replication = {'replication_factor': 1}»
@@ -50,11 +49,12 @@ ALTER TYPE ty «ALTER a TYPE int|DROP a|WITH comment = 'a'»
 DROP TYPE «IF EXISTS |»«nothing|nowhere.ty|ty|outer_type|"Ty"»
 CREATE «INDEX|CUSTOM INDEX» «IF NOT EXISTS |»«al_w |»ON «al (w)|al ()|al (v, w)|al (nothing)|nothing (v)|nowhere.al (v)|counted (n)|system.local (rack)|al (u)|al (keys(v))|al (full(l))»
 CREATE INDEX i§ ON al (v) «WITH OPTIONS = {}|WITH OPTIONS = {'a': 'b'}|WITH nothing = 1|USING 'sai' WITH OPTIONS = {} AND OPTIONS = {}|USING 'sai' WITH OPTIONS = {'target': 'v'}|USING 'sai' WITH OPTIONS = {'class_name': 'a'}|USING 'sai' WITH OPTIONS = 1|USING 'nothing'|USING sai» ;; DROP INDEX i§
+CREATE TABLE x§ (k int, c frozen<list<int>>, d duration, e tuple<duration>, f frozen<list<duration>>, g frozen<set<int>>, s set<int>, m map<int, int>, u frozen<pair>, "a-b" int, PRIMARY KEY (k, c)) ;; CREATE INDEX ON x§ («k|c|full(c)|d|e|full(f)|g|values(g)|keys(s)|entries(s)|full(m)|u|"a-b"»)«| USING 'sai'» ;; DESCRIBE TABLE x§
 DROP INDEX «IF EXISTS |»«nothing|nowhere.i|al|differential.al_w»
 CREATE TABLE differential_other.shown (k int, c int, v frozen<other>, PRIMARY KEY (k, c)) ;; CREATE INDEX shown_v ON differential_other.shown (v)
-«DESCRIBE|DESC» «KEYSPACE differential_other|ONLY KEYSPACE differential_other|differential_other|differential_other.shown|differential_other.shown_v|TABLE differential_other.shown|COLUMNFAMILY differential_other.t|INDEX differential_other.shown_v|TYPE differential_other.other|FUNCTIONS|AGGREGATES|ONLY KEYSPACE»
+«DESCRIBE|DESC» «KEYSPACE differential_other|ONLY KEYSPACE differential_other|differential_other|differential_other.shown|differential_other.shown_v|TABLE differential_other.shown|COLUMNFAMILY differential_other.t|INDEX differential_other.shown_v|TYPE differential_other.other|FUNCTIONS|AGGREGATES»
 DESCRIBE «KEYSPACE|TABLE|INDEX|TYPE|MATERIALIZED VIEW|FUNCTION|AGGREGATE|» «nothing|nowhere.nothing»
 DESCRIBE «|TABLE|TABLE al_c|INDEX al|MATERIALIZED VIEW al|ONLY|FULL|TYPE pair WITH INTERNALS|TABLE al WITH»
-USE differential_other ;; DESCRIBE «TABLES|TYPES|KEYSPACE|shown|shown_v» ~ page_rows=«1|2|100»
+USE differential_other ;; DESCRIBE «TABLES|TYPES|KEYSPACE|ONLY KEYSPACE|shown|shown_v» ~ page_rows=«1|2|100»
 USE differential
 DROP KEYSPACE differential_other

@@ -30,3 +30,14 @@ INSERT INTO s JSON «?|:row»«| DEFAULT UNSET| IF NOT EXISTS» ~ «'{"k":§,"c"
 CREATE TABLE bytes (k int PRIMARY KEY, l list<int>, s set<int>, m map<int, int>, fl frozen<list<int>>, fs frozen<set<int>>, fm frozen<map<int, int>>, u pair, fu frozen<pair>, e tuple<int, text>, w vector<int, 2>, wt vector<text, 2>)
 UPDATE bytes SET «l|s|m|fl|fs|fm|u|fu|e|w|wt» = ? WHERE k = § ~ «0x00000000|0x00000001|0xffffffff|0x00000001ffffffff|0x000000010000000400000001|0x00000001000000040000000100|0x000000010000000101|0x0000000200000004000000020000000400000001|0x0000000100000004000000020000000400000001|0x0000000400000001|0x00000004000000010000000161|0x0000000400000001000000016100000000|0x01610162» ;; SELECT * FROM bytes WHERE k = §
 UPDATE bytes SET «l|s|m|fl|fs|fm|u|fu|e|w|wt» = «[]|{}|[null]|{null}|{1: null}|{null: 1}|[1, 'a']|{1, 'a'}|{1: 'a'}|{'a': 1}|{x: 'a'}|{z: 1}|{x: 1, x: 2}|{y: null}|(1)|(1, 2)|(1, 'a', 3)|(null, null)|['a', 'b']|['a', null]|[1, 2, 3]|[[1]]|{2, 1, 2}|1» WHERE k = § ;; SELECT * FROM bytes WHERE k = §
+-- Batches of counters over two tables, and large batches.
+CREATE TABLE o (k int PRIMARY KEY, n counter) ;; BEGIN COUNTER BATCH UPDATE o SET n += 1 WHERE k = 1; UPDATE n SET n += 1 WHERE k = 1 AND c = 1; UPDATE o SET n += 2 WHERE k = 1 APPLY BATCH ;; SELECT * FROM o
+LONG = 0123456789012345678901234567890123456789012345678901234567890123456789012345678901234567890123456789
+LONG = $LONG$LONG$LONG$LONG$LONG$LONG$LONG$LONG$LONG$LONG
+LONG = $LONG$LONG$LONG
+BEGIN «|UNLOGGED »BATCH UPDATE s SET note = '$LONG' WHERE k = 1 AND c = 1; UPDATE s SET note = '«|$LONG|$LONG$LONG$LONG$LONG$LONG$LONG$LONG$LONG$LONG$LONG$LONG$LONG$LONG$LONG$LONG$LONG$LONG$LONG»' WHERE k = «1|2» AND c = 2 APPLY BATCH
+-- Conditions on parts of frozen and missing values.
+INSERT INTO bytes (k, m, fm, fs, fl, fu, u) VALUES (-1, {1: 1, 2: 2}, {1: 1}, {1}, [1], {x: 1}, {x: 1})
+UPDATE bytes SET e = null WHERE k = «-1|-2» IF «fu.x = 1|fu.y = null|fu.x > 0|u.x IN (1, null)|fm[1] = 1|fm[2] = null|fl[0] = 1|fl[3] = null|m = {1: 1}|m < {1: 1, 2: 3}|m > {1: 1, 2: 2, 3: 3}|m != {0: 1}|m = {}|m != {}|m > {}|fm CONTAINS 1|fm CONTAINS KEY 2|fs CONTAINS 1|fl CONTAINS 2|s CONTAINS 1|s = {}|l != []»
+-- The text 'now' is the present time.
+UPDATE s SET at = «'now'|'NOW'|(timestamp) 'now'|to_timestamp(min_timeuuid('now'))» WHERE k = § AND c = 1 ;; SELECT c FROM s WHERE k = § AND at > '2026-01-01' AND at < «'2100-01-01'|'2026-01-02'» ALLOW FILTERING
