@@ -7,7 +7,7 @@ from decimal import Decimal
 from math import isclose, isnan
 
 from listed import LISTED, line_of
-from protocol import UNSET, elements, sized
+from protocol import UNSET, elements
 
 DECIMAL, DOUBLE, FLOAT, VARINT, TIMEUUID, DATE = "0x6", "0x7", "0x8", "0xe", "0xf", "0x11"
 EPOCH_DAY = 2**31
@@ -161,14 +161,17 @@ def has_other_digits(name, type, *values):
 
 
 def slice_beside_element(statement, kula, cassandra):
-    def without_values(value):
-        parts = list(elements((2 * int.from_bytes(value[:4], "big")).to_bytes(4, "big") + value[4:]))
-        return value[:4] + b"".join(sized(key) + sized(b"") for key in parts[::2])
+    def parts(value):
+        return elements((2 * int.from_bytes(value[:4], "big")).to_bytes(4, "big") + value[4:])
+
+    def lacks_values(ours, theirs):
+        pairs = enumerate(zip(parts(ours), parts(theirs)))
+        return ours[:4] == theirs[:4] and all(a == b or at % 2 and not b for at, (a, b) in pairs)
 
     for index, (name, type) in enumerate(kula.columns):
         if ".." in name and type.startswith("map") and statement.text.count(name.partition("[")[0] + "[") > 1:
             for ours, theirs in zip(kula.rows, cassandra.rows):
-                if ours[index] and theirs[index] == without_values(ours[index]):
+                if ours[index] and theirs[index] and lacks_values(ours[index], theirs[index]):
                     theirs[index] = ours[index]
     return kula, cassandra
 
@@ -176,7 +179,7 @@ def slice_beside_element(statement, kula, cassandra):
 def own_warnings(_, kula, cassandra):
     if kula.warnings and all(re.search("has no effect|rows of .* to return", text) for text in kula.warnings):
         kula = replace(kula, has_warning=cassandra.has_warning)
-    if cassandra.warnings and all(re.search("was (not|already) granted|experimental|^Top-K queries|^`USE <keyspace>` with prepared", text) for text in cassandra.warnings):
+    if cassandra.warnings and all(re.search("was (not|already) granted|experimental|^Top-K queries|^`USE <keyspace>` with prepared|gc_grace_seconds of 0", text) for text in cassandra.warnings):
         cassandra = replace(cassandra, has_warning=kula.has_warning)
     return kula, cassandra
 
@@ -202,7 +205,7 @@ def listings(statement, kula, cassandra):
 def argument_markers(statement, kula, cassandra):
     if len(kula.markers) == len(cassandra.markers):
         pairs = zip(kula.markers, cassandra.markers)
-        is_inner = re.compile(r"arg\d\(system\.(cast_as|_)").match
+        is_inner = re.compile(r"arg\d\(system\.(cast_as|_)|key\(\w+\.\w+\)").match
         kula = replace(kula, markers=[theirs if is_inner(theirs[0]) else ours for ours, theirs in pairs])
     return kula, cassandra
 

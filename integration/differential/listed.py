@@ -125,6 +125,8 @@ REFUSED = [
     refused("a position in a list that its statement has shortened", "no element at", r"= (\w+) - .*, \1\["),
     refused("`min` and `max` of durations", r"(min|max)\(.*duration.*\) does not exist"),
     refused("a duration or a counter within", "cannot stand within a (set|vector)|vector<duration, 2> have no order"),
+    Listed("a part of a slice", (SYNTAX,), (None,), "is no cell", "", r"\.\.\]\[\d\]\)"),
+    refused("only static columns within braces", "only static columns are shown", r"\{\w: z\}"),
     refused("a write at `SERIAL`", "are no consistency of a write"),
     Listed("a condition whose level cannot be met", (UNAVAILABLE,), (None,), holds=is_not_applied),
     Listed("`SimpleStrategy` without a replication factor", (CONFIG,), (None,), "SimpleStrategy takes"),

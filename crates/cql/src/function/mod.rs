@@ -71,6 +71,8 @@ pub enum Function {
     /// The only function that makes a value of null.
     ToJson,
     FromJson,
+    /// The first argument, unless the second is null.
+    IfPresent,
 }
 
 /// An argument that is not null.
@@ -98,6 +100,7 @@ impl Function {
                 let key = partition_key(&values).map_err(|error| Reason::Value { name: "token".into(), error })?;
                 Some(moment.partitioner.token(&key).0.to_be_bytes().to_vec())
             }
+            Function::IfPresent => return Ok(Some(first.value.clone())),
             Function::Reinterpret => {
                 let checked = normal(returns, &first.value);
                 let error = |error| Reason::Value { name: "a blob".into(), error };

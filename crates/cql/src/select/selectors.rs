@@ -167,15 +167,24 @@ impl Finder<'_> {
         Ok(Term::input(position, ty))
     }
 
+    /// Whether the term is one cell, or a part of one.
+    fn is_within_cell(&self, term: &syntax::Term) -> bool {
+        match &term.kind {
+            TermKind::Column(name) => self.table.column(&name.text).is_some_and(|it| !it.ty.is_multi_cell()),
+            TermKind::Slice(slice) => self.is_within_cell(&slice.of),
+            _ => whole_of(term).is_some(),
+        }
+    }
+
     /// The date or the lifetime of a column, or of one of its elements or fields.
     fn stamp(&mut self, stamp: Stamp, of: &syntax::Term, markers: &mut Markers) -> Result<Term, Refusal> {
         const NO_CELL: &str = "is no cell: only columns, elements and fields have a date and a TTL";
-        let whole = match &of.kind {
-            TermKind::Element(element) => &element.of,
-            TermKind::Field(field) => &field.of,
-            TermKind::Slice(slice) => &slice.of,
-            _ => of,
-        };
+        let whole = whole_of(of).unwrap_or(of);
+        // A part of a frozen value has the timestamp and the TTL of the cell in which it stands.
+        if whole_of(of).is_some() && self.is_within_cell(whole) {
+            let value = self.term(of, &Label::Name("[selection]"), markers)?;
+            return Ok(self.stamp(stamp, whole, markers)?.if_present(value));
+        }
         let TermKind::Column(name) = &whole.kind else { return Err(Reason::form(of.to_string(), NO_CELL).into()) };
         let position = self.table.find(name)?;
         let column = &self.table.columns[position];
@@ -210,5 +219,15 @@ impl Finder<'_> {
             ty = Type::list(ty).map_err(Reason::from)?;
         }
         Ok(Term::input(self.inputs.stamp(self.table, position, stamp, part), ty))
+    }
+}
+
+/// The value of which the term selects an element, a field or a slice.
+fn whole_of<'t>(term: &'t syntax::Term<'t>) -> Option<&'t syntax::Term<'t>> {
+    match &term.kind {
+        TermKind::Element(element) => Some(&element.of),
+        TermKind::Field(field) => Some(&field.of),
+        TermKind::Slice(slice) => Some(&slice.of),
+        _ => None,
     }
 }

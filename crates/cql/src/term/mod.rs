@@ -86,6 +86,11 @@ impl Term {
         Term { ty, node: Node::Constant(value) }
     }
 
+    /// This term, or null where `other` is null.
+    pub(crate) fn if_present(self, other: Term) -> Term {
+        Term { ty: self.ty.clone(), node: Node::Call(Function::IfPresent, vec![self, other]) }
+    }
+
     /// The number of the marker that this term is.
     pub fn marker_number(&self) -> Option<u16> {
         if let Node::Marker(number) = self.node { Some(number) } else { None }
