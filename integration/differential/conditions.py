@@ -6,6 +6,7 @@ import re
 from collections.abc import Callable
 from typing import Any
 
+from protocol import UNSET
 from statements import SLICES
 from values import NUMBERS
 
@@ -27,7 +28,7 @@ def read(table: Table) -> str:
 
 def write(table: Table, has_condition: bool = True) -> str:
     text = str(table.write(has_timestamp=table.chance(0.05)))
-    if not has_condition and not needs_row(table, text.replace("] = ", "")):
+    if not has_condition and not depends_on(table.statics + table.regulars, text.replace("] = ", "")):
         return text
     if text.startswith("INSERT"):
         head, keyword, options = text.partition(" USING ")
@@ -36,22 +37,23 @@ def write(table: Table, has_condition: bool = True) -> str:
         text = with_additions(table, text)
     if table.chance(0.25):
         return f"{text} IF EXISTS"
-    comparisons = [comparison(table, table.regulars if needs_row(table, text) else None)]
+    comparisons = [comparison(table, table.regulars if depends_on(table.regulars, text) else None)]
     comparisons += [comparison(table) for _ in range(table.random.choice([0, 0, 0, 1, 2]))]
     return f"{text} IF {' AND '.join(comparisons)}"
 
 
-def needs_row(table: Table, text: str) -> bool:
-    """Whether a write depends on its row's values. Cassandra reads them only if that row has a condition."""
+def depends_on(columns: list[Column], text: str) -> bool:
+    """Whether a write needs a stored value. Cassandra reads that only if the statement has a condition on its row."""
     changes = {"list": r"{0} -=|{0} = {0} - |{0}\[[^]]*\]( = |,| FROM)"}
     changes |= dict.fromkeys((*NUMBERS, "text", "ascii"), r"{0} \+=")
-    patterns = (changes[it.type.name].format(it.name) for it in table.regulars if it.type.name in changes)
+    patterns = (changes[it.type.name].format(it.name) for it in columns if it.type.name in changes)
     return any(re.search(pattern, text) for pattern in patterns)
 
 
 def with_additions(table: Table, text: str) -> str:
     """Turns some assignments of numbers and texts into additions, which only a condition allows."""
-    for column in table.statics + table.regulars:
+    # Cassandra adds an unset text as an empty one, and so gives the cell the statement's TTL.
+    for column in () if UNSET in table.values else table.statics + table.regulars:
         if column.type.name in (*NUMBERS, "text", "ascii") and table.chance(0.4):
             text = re.sub(rf"(SET|,) {column.name} = ", rf"\1 {column.name} += ", text, count=1)
     return text
