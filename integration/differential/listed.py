@@ -208,7 +208,6 @@ OTHER_CODES = [
     Listed(EXCEPTION, ANY_ANSWER, (SERVER_ERROR,)),
     # Cassandra fails on groups that end within a range tombstone, and rejects some of its own states of protocol 3.
     Listed(EXCEPTION, (None,), (READ_FAILURE,), text=" GROUP BY "),
-    Listed(EXCEPTION, (INVALID,), (READ_FAILURE,), "does not fit its type", "", " GROUP BY "),
     Listed(EXCEPTION, (None,), (PROTOCOL_ERROR,), "", "paging state"),
     Listed(EXCEPTION, (INVALID,), (SYNTAX,), "", "NumberFormatException", "1e400"),
     Listed(EXCEPTION, (INVALID,), (READ_FAILURE,), "the vector after ANN OF"),
@@ -229,11 +228,12 @@ LISTED = REFUSED + ACCEPTED + OTHER_CODES
 def line_of(statement: Any, kula: Any, cassandra: Any) -> str | None:
     if line := next((listed.line for listed in LISTED if listed.fits(statement, kula, cassandra)), None):
         return line
-    # The one that accepts a listed statement may then meet a division by zero in its rows.
-    if {kula.error, cassandra.error} == {FUNCTION, INVALID}:
-        answers = [replace(it, error=None) if it.error == FUNCTION else it for it in (kula, cassandra)]
-        return SEVERAL_FAULTS if line_of(statement, *answers) else None
-    return None
+    if None in (kula.error, cassandra.error):
+        return None
+    # Each of two errors may be a listed one, or a division by zero in a statement that the other refuses as listed.
+    of_kula = kula.error == FUNCTION or line_of(statement, kula, replace(cassandra, error=None))
+    of_cassandra = cassandra.error == FUNCTION or line_of(statement, replace(kula, error=None), cassandra)
+    return SEVERAL_FAULTS if of_kula and of_cassandra else None
 
 
 def undocumented(lines: Iterable[str]) -> set[str]:
