@@ -206,8 +206,9 @@ DEFINITION = "a wrong definition"
 SEVERAL_FAULTS = "a statement with several faults"
 OTHER_CODES = [
     Listed(EXCEPTION, ANY_ANSWER, (SERVER_ERROR,)),
-    # Cassandra fails on groups that end within a range tombstone, and rejects some of its own states of protocol 3.
-    Listed(EXCEPTION, (None,), (READ_FAILURE,), text=" GROUP BY "),
+    # The one replica has an exception, as at a group that ends in a range tombstone, or NaN in an indexed vector.
+    Listed(EXCEPTION, (None,), (READ_FAILURE, WRITE_FAILURE), "", "1 failures: UNKNOWN"),
+    # Cassandra rejects some of its own paging states of protocol 3.
     Listed(EXCEPTION, (None,), (PROTOCOL_ERROR,), "", "paging state"),
     Listed(EXCEPTION, (INVALID,), (SYNTAX,), "", "NumberFormatException", "1e400"),
     Listed(EXCEPTION, (INVALID,), (READ_FAILURE,), "the vector after ANN OF"),
