@@ -230,6 +230,10 @@ def has_computed_key(_, cassandra):
     return re.search(r'\[.*system\.("_|cast_as)', cassandra)
 
 
+def has_tuple_hint(kula, cassandra):
+    return "frozen<tuple<" in kula and re.sub("frozen<|>", "", kula) == re.sub("frozen<|>", "", cassandra)
+
+
 def unset_selectors(statement, kula, cassandra):
     if re.match(r"SELECT \w, \(.*\) \? FROM", statement.text) and statement.values == [UNSET]:
         cassandra = replace(cassandra, rows=[[row[0], row[1] or None] for row in cassandra.rows])
@@ -259,6 +263,7 @@ RULES = {
     "`LIST` without a match": listings,
     "a selected text of ASCII letters": ascii_literals,
     "the name of an element whose key is computed": of_names(has_computed_key),
+    "a hint of a tuple in a column's name": of_names(has_tuple_hint),
     "an unset marker in a selection": unset_selectors,
     "a marker in a cast or beside an operator": argument_markers,
     "trailing zeros": of_values(has_other_zeros),
