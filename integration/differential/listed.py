@@ -173,6 +173,7 @@ ACCEPTED = [
     taken("`LIKE 'prefix%'`", INVALID, "LIKE restriction", r"LIKE '[^%']+%'"),
     taken("a filter by bounds of several columns", INVALID, "Multi-column slice restrictions cannot be used"),
     taken("a filter beside an index on a part of the key", READ_FAILURE, "", "FROM legacy .* ALLOW FILTERING"),
+    taken("`ORDER BY` beside a range of an indexed", INVALID, "ORDER BY with 2ndary", r" [<>]=? .* ALLOW FILTERING"),
     taken(ORDERED_IN, INVALID, "Cannot page queries with both ORDER BY"),
     taken(ORDERED_IN, INVALID, "DISTINCT", " IN .* ORDER BY"),
     taken(NO_ROW, INVALID, "(null|unset) value", holds=names_nothing),
