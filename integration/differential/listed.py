@@ -222,6 +222,8 @@ OTHER_CODES = [
     Listed("a permission that does not apply", (INVALID,), (SYNTAX,), "does not apply to|are not in Kula yet", "",
            "^(GRANT|REVOKE|CREATE ROLE) "),
     Listed("`fromJson` of a wrong `duration`", (FUNCTION,), (INVALID,), "", "to a duration"),
+    # Kula checks the level of a driver's batch before it parses the statements.
+    Listed(SEVERAL_FAULTS, (INVALID,), (SYNTAX, FUNCTION), "are no consistency of a write"),
     Listed(SEVERAL_FAULTS, (INVALID,), (SYNTAX,), "", "Multiple incompatible setting"),
 ]
 LISTED = REFUSED + ACCEPTED + OTHER_CODES
