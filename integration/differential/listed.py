@@ -209,6 +209,7 @@ OTHER_CODES = [
     Listed(EXCEPTION, ANY_ANSWER, (SERVER_ERROR,)),
     # The one replica has an exception, as at a group that ends in a range tombstone, or NaN in an indexed vector.
     Listed(EXCEPTION, (None,), (READ_FAILURE, WRITE_FAILURE), "", "1 failures: UNKNOWN"),
+    Listed(EXCEPTION, (INVALID,), (READ_FAILURE,), "takes no time before its start", "1 failures: UNKNOWN", "GROUP BY"),
     # Cassandra rejects some of its own paging states of protocol 3.
     Listed(EXCEPTION, (None,), (PROTOCOL_ERROR,), "", "paging state"),
     Listed(EXCEPTION, (INVALID,), (SYNTAX,), "", "NumberFormatException", "1e400"),
