@@ -8,6 +8,7 @@ import json
 import os
 import random
 import socket
+import ssl
 import statistics
 import struct
 import subprocess
@@ -53,9 +54,11 @@ def row_count(answer: bytes) -> int:
 class Server:
     """A connection in protocol 4, and the process that serves it. A driver would be slower than the servers."""
 
-    def __init__(self, host: str, pid: int) -> None:
-        self.socket, self.pid = socket.create_connection((host, 9042), timeout=120), pid
+    def __init__(self, host: str, pid: int, source: str = "", tls: ssl.SSLContext | None = None) -> None:
+        self.socket, self.pid = socket.create_connection((host, 9042), 120, (source, 0)), pid
         self.socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+        if tls:
+            self.socket = tls.wrap_socket(self.socket, server_hostname=host)
         self.input = self.socket.makefile("rb")
         self.ask(STARTUP, b"\0\1\0\x0bCQL_VERSION\0\x053.4.7")
 

@@ -14,7 +14,7 @@ spec:
     - {name: https, port: 7080}
     - {name: cql, port: 9042}
 ---
-# The address for clients, which leads to ready nodes only.
+# The address for clients, which leads only to nodes that can serve.
 apiVersion: v1
 kind: Service
 metadata:
@@ -99,8 +99,9 @@ spec:
             - {name: peer, containerPort: 7000}
             - {name: https, containerPort: 7080}
             - {name: cql, containerPort: 9042}
+          # A node that is cut off from its peers leaves the service kula-clients.
           readinessProbe:
-            httpGet: {scheme: HTTPS, port: https, path: /healthz/ready}
+            httpGet: {scheme: HTTPS, port: https, path: /healthz/serving}
             periodSeconds: 2
           # The port answers while a long log is replayed, so no startup probe is needed.
           livenessProbe:

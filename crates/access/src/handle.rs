@@ -108,13 +108,13 @@ impl Access {
     }
 
     /// Nothing can be revoked from `operator`, which therefore needs no lease and can mend a cluster without a majority.
-    fn check_lease(&self) -> Result<(), AccessError> {
+    pub fn check_lease(&self) -> Result<(), AccessError> {
         if self.0.clock.mono() < **self.0.published.lease.peek() { Ok(()) } else { Err(AccessError::Stale) }
     }
 
-    /// Counts a request against the limits of its role.
-    pub fn admit(&self, principal: &Principal) -> Result<Permit, AccessError> {
-        principal.admit(self.0.clock.mono())
+    /// Admits a request of any front end, and counts it and the bytes that are known of it against the limits of its role.
+    pub fn admit(&self, principal: &Principal, bytes: impl FnOnce() -> usize) -> Result<Permit, AccessError> {
+        principal.admit(self.0.clock.mono()).inspect(|permit| self.charge(permit, bytes))
     }
 
     /// Counts bytes of a request or of its answer against the limits of its role.

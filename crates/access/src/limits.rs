@@ -39,6 +39,9 @@ pub const LOGIN_WAIT_MAX: Duration = Duration::from_secs(4);
 /// Pause after a wrong password, before the same address may try the same role again.
 pub const WRONG_PASSWORD_PAUSE: Duration = Duration::from_millis(100);
 
+/// The thread rests this many times as long as the check of a wrong password took, which leaves its core to requests.
+pub const REST_PER_WRONG_CHECK: u32 = 2;
+
 /// Refusals that become audit lines within `REFUSALS_WINDOW`. Further ones are counted, and reported in one line.
 pub const REFUSALS_SHOWN_MAX: u32 = 20;
 pub const REFUSALS_WINDOW: Duration = Duration::from_secs(10);

@@ -1,15 +1,14 @@
 //! The limits of a role at one node (promise P25).
 //!
-//! Each rate is a time at which the role's past use will be paid off (the generic cell rate algorithm). A request is
-//! admitted while that time is less than `limits::BURST` ahead. The size of an answer is known only afterwards, so it
+//! A request is admitted while the role's debt is below `limits::BURST`. The size of an answer is known only afterwards, so it
 //! becomes a debt that delays later requests.
 
 use crate::{AccessError, Principal, limits::BURST};
+use kula_resources::RateLimiter;
 use kula_types::Mono;
 use std::{
     str::FromStr,
     sync::{Arc, Mutex, MutexGuard, PoisonError},
-    time::Duration,
 };
 
 /// The numbers are positions in the stored form.
@@ -28,8 +27,8 @@ pub(crate) struct Usage(Mutex<Used>);
 struct Used {
     /// The limits under which the debts were made. A debt ends with its limit.
     limits: [u64; Limit::ALL.len()],
-    requests_paid: Mono,
-    bytes_paid: Mono,
+    requests: RateLimiter,
+    bytes: RateLimiter,
     in_flight: u64,
 }
 
@@ -79,8 +78,8 @@ impl Principal {
         for limit in Limit::ALL {
             let max = self.limits[limit as usize];
             let is_reached = match limit {
-                Limit::RequestsPerSecond => used.requests_paid.since(now) >= BURST,
-                Limit::BytesPerSecond => used.bytes_paid.since(now) >= BURST,
+                Limit::RequestsPerSecond => used.requests.debt(now) >= BURST,
+                Limit::BytesPerSecond => used.bytes.debt(now) >= BURST,
                 Limit::InFlight => max > 0 && used.in_flight >= max,
             };
             if is_reached {
@@ -88,7 +87,7 @@ impl Principal {
             }
         }
         used.in_flight += 1;
-        used.requests_paid = paid(used.requests_paid, now, 1, self.limits[Limit::RequestsPerSecond as usize]);
+        used.requests.charge(now, 1, self.limits[Limit::RequestsPerSecond as usize]);
         Ok(Permit(Some(self.usage.clone())))
     }
 }
@@ -103,7 +102,8 @@ impl Permit {
     pub fn charge(&self, bytes: u64, now: Mono) {
         if let Some(usage) = &self.0 {
             let mut used = usage.lock();
-            used.bytes_paid = paid(used.bytes_paid, now, bytes, used.limits[Limit::BytesPerSecond as usize]);
+            let per_second = used.limits[Limit::BytesPerSecond as usize];
+            used.bytes.charge(now, bytes, per_second);
         }
     }
 }
@@ -114,13 +114,4 @@ impl Drop for Permit {
             usage.lock().in_flight -= 1;
         }
     }
-}
-
-/// The time at which `amount` more is paid off.
-fn paid(before: Mono, now: Mono, amount: u64, per_second: u64) -> Mono {
-    if per_second == 0 {
-        return before;
-    }
-    let nanos = (u128::from(amount) * 1_000_000_000).div_ceil(per_second.into());
-    before.max(now).after(Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX)))
 }

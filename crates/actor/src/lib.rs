@@ -6,7 +6,6 @@
 
 mod actor_ref;
 mod backlog;
-mod budget;
 mod child;
 mod config;
 mod context;
@@ -37,7 +36,6 @@ mod thread;
 pub use actix::Message;
 pub use actor_ref::{ActorRef, Ask, MailboxError, Refused};
 pub use backlog::{Backlog, BacklogPage};
-pub use budget::Budget;
 pub use child::{ChildSpec, Escalation, OnPanic, child, child_once, child_passing};
 pub use config::{ActorConfig, Intensity, MailboxCapError, MailboxConfig};
 pub use context::KulaContext;

@@ -1,5 +1,6 @@
 //! The rates of a node's background work, which an operator may change while the node runs.
 
+use kula_resources::RateLimiter;
 use kula_types::Mono;
 use std::{
     sync::{
@@ -24,7 +25,7 @@ pub struct Rates {
 pub struct Rate {
     /// The rate; 0 for no bound.
     bytes_per_second: AtomicU64,
-    paid_until: Mutex<Mono>,
+    limiter: Mutex<RateLimiter>,
 }
 
 impl Rate {
@@ -44,9 +45,9 @@ impl Rate {
     /// Counts work that was done. Returns the time for which its thread must wait.
     pub fn spend(&self, now: Mono, bytes: u64) -> Duration {
         let Some(rate) = self.get() else { return Duration::ZERO };
-        let mut paid_until = self.paid_until.lock().unwrap_or_else(PoisonError::into_inner);
-        *paid_until = (*paid_until).max(now).after(Duration::from_micros(bytes.saturating_mul(1_000_000) / rate));
-        paid_until.since(now).saturating_sub(BURST)
+        let mut limiter = self.limiter.lock().unwrap_or_else(PoisonError::into_inner);
+        limiter.charge(now, bytes, rate);
+        limiter.wait(now, BURST)
     }
 }
 

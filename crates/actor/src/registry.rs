@@ -10,6 +10,7 @@ use crate::{
     report::ActorReport,
     stats::{Counts, Stats},
 };
+use kula_resources::{AccountReport, Memory, Pacer};
 use prometheus_client::metrics::{counter::Counter, gauge::Gauge, histogram::Histogram};
 use std::{
     collections::BTreeMap,
@@ -29,7 +30,8 @@ struct Shared {
     metrics: Mutex<Metrics>,
     usage: Arc<kula_usage::Usage>,
     rates: Arc<crate::Rates>,
-    buffer_bytes: OnceLock<usize>,
+    memory: OnceLock<Memory>,
+    pacer: Pacer,
 }
 
 /// A meter with the marks that rates are taken from.
@@ -56,7 +58,8 @@ impl Registry {
                 metrics: Mutex::default(),
                 usage: Arc::default(),
                 rates: Arc::default(),
-                buffer_bytes: OnceLock::new(),
+                memory: OnceLock::new(),
+                pacer: Pacer::default(),
             }),
         }
     }
@@ -71,14 +74,29 @@ impl Registry {
         &self.shared.rates
     }
 
-    /// Sets `buffer_bytes`, before the actors are created. Only the first call counts.
-    pub fn set_buffer_bytes(&self, bytes: usize) {
-        self.shared.buffer_bytes.get_or_init(|| bytes);
+    /// The pacer of the node's background work.
+    pub fn pacer(&self) -> &Pacer {
+        &self.shared.pacer
     }
 
-    /// The size for each of the node's `Budget`s. Without one that is set, they have only their fixed limits.
+    /// Sets the node's memory accounts. It has no effect once `memory` was called.
+    pub fn set_memory(&self, memory: Memory) {
+        self.shared.memory.get_or_init(|| memory);
+    }
+
+    /// The node's memory accounts. Without any that were set, they have only their fixed limits.
+    pub fn memory(&self) -> &Memory {
+        self.shared.memory.get_or_init(Memory::default)
+    }
+
+    /// As `set_memory`, with so many bytes for the large messages of each account.
+    pub fn set_buffer_bytes(&self, bytes: usize) {
+        self.set_memory(Memory::with_each(bytes));
+    }
+
+    /// The bytes of large messages that one account may hold.
     pub fn buffer_bytes(&self) -> usize {
-        self.shared.buffer_bytes.get().copied().unwrap_or(usize::MAX)
+        self.memory().cql_requests.large_max()
     }
 
     /// A report on every actor since the last mark, or since the one before if the last is too young. Ordered by path.
@@ -129,9 +147,20 @@ impl Registry {
 
     /// Everything, as OpenMetrics text; serve it as `METRICS_CONTENT_TYPE`.
     pub fn render_metrics(&self) -> String {
+        self.shared.memory.get().into_iter().flat_map(Memory::report).for_each(|account| self.show_account(&account));
         let now = Instant::now();
         let actors = self.actors().values().map(|metered| (metered.stats.counts(), metered.report(now))).collect();
         self.metrics().render(actors)
+    }
+
+    fn show_account(&self, account: &AccountReport) {
+        let labels = [("account", &*account.name)];
+        let set = |name, help, bytes| self.gauge(name, help, &labels).set(i64::try_from(bytes).unwrap_or(i64::MAX));
+        set("kula_memory_held_bytes", "Memory that an account holds", account.held);
+        set("kula_memory_guaranteed_bytes", "Memory that an account has without borrowing", account.guaranteed);
+        set("kula_memory_max_bytes", "Memory that an account may hold with what it borrows", account.bytes_max);
+        let refused = self.counter("kula_memory_refused", "Messages for which an account had no room", &labels);
+        refused.inner().fetch_max(account.refusals, std::sync::atomic::Ordering::Relaxed);
     }
 
     /// Adds a meter, replacing one with the same path.

@@ -3,7 +3,7 @@
 //! A job blocks on the disk and on the store, so it has a thread of its own. It is cancelled when this actor ends.
 
 use crate::{
-    AnyOrder, BackupError, Backups, JobKind,
+    AnyOrder, BackupError, Backups,
     background::unblocked,
     dropped::{self, Kept, Serve},
     job::{self, Done, Pacer},
@@ -15,16 +15,11 @@ use actix::prelude::{Actor, ActorFutureExt, AsyncContext, Handler, WrapFuture};
 use futures::lock::Mutex;
 use kula_access::RoleStore;
 use kula_actor::{
-    ActorThread, ChildSpec, KulaContext, Latencies, MailboxConfig, Message, OnPanic, Reply, Subscriber, child,
-    supervised,
+    ActorThread, ChildSpec, KulaContext, MailboxConfig, Message, OnPanic, Reply, Subscriber, child, supervised,
 };
 use kula_clock::{Clock, Entropy};
 use kula_operator::{Operator, Steer, TaskOutcome};
 use kula_storage::StorageConfig;
-use kula_streaming::{
-    foreground::{LatencyWatch, sum},
-    limits::TICK,
-};
 use kula_transport::{Inbound, InboundBatch};
 use kula_wire::{
     Blob, Service,
@@ -33,7 +28,6 @@ use kula_wire::{
             AskBackupState, AskBackupStrain, AskDropped, AskJobReport, AskTableRestore, BackupState, Busy, KeepDropped,
             ReadDropped, StartBackupJob,
         },
-        streaming::Foreground,
         tasks::TaskId,
     },
 };
@@ -45,8 +39,6 @@ pub struct Spawn {
     pub operator: Operator,
     pub roles: RoleStore,
     pub entropy: Arc<dyn Entropy>,
-    /// The latencies of this node's clients.
-    pub latencies: Latencies,
     /// The thread of the actor, which reads a small file.
     pub thread: ActorThread,
     /// The thread that starts those of a job, which get its priority.
@@ -69,16 +61,10 @@ pub(crate) struct BackupActor {
     latest: Option<TaskId>,
     /// The JSON of its report, once it is done.
     report: Option<Blob>,
-    watch: LatencyWatch,
-    /// The requests of this node's clients in the last tick.
-    foreground: Foreground,
-    /// Whether another member, which is still sending, has asked for `foreground` since the last tick.
-    is_asked: bool,
 }
 
 struct Running {
     task: TaskId,
-    kind: JobKind,
     pacer: Pacer,
 }
 
@@ -124,9 +110,6 @@ pub fn spawn(parts: Spawn) -> (Backups, [ChildSpec; 2]) {
         job_lock: Arc::clone(&job_lock),
         latest: None,
         report: None,
-        watch: LatencyWatch::new(parts.latencies.counts()),
-        foreground: Foreground::default(),
-        is_asked: false,
     };
     let mailbox = MailboxConfig { cap: limits::MAILBOX };
     let (actor, spec) = child(&operator.parts().registry, "backup", mailbox, OnPanic::Restart, thread, factory);
@@ -144,8 +127,9 @@ impl BackupActor {
             return Err(Busy(running.task));
         }
         self.reserved.change(Hold { task, is_held: false }, self.parts.operator.clock().mono())?;
-        let (parts, pacer) = (self.parts.clone(), Pacer::new(self.parts.operator.clock().clone()));
-        (self.latest, self.running) = (Some(task), Some(Running { task, kind, pacer: pacer.clone() }));
+        let (parts, pacer) =
+            (self.parts.clone(), Pacer::new(self.parts.operator.clock().clone(), self.pacer().clone()));
+        (self.latest, self.running) = (Some(task), Some(Running { task, pacer: pacer.clone() }));
         self.report = None;
         let tracked = parts.operator.track_task(task, kind.of_task(), pacer.control.clone());
         let backup = order.backup().map(|(_, name)| name.to_string()).unwrap_or_default();
@@ -197,17 +181,8 @@ impl BackupActor {
         }
     }
 
-    /// Runs also without a job, because the latency before a backup is the measure for the latency during it.
-    fn tick(&mut self, ctx: &mut KulaContext<Self>) {
-        ctx.run_later(TICK, Self::tick);
-        let has_backup = std::mem::take(&mut self.is_asked) || self.running.is_some();
-        self.foreground = self.watch.tick(self.parts.latencies.counts(), has_backup);
-        let Some(Running { kind: JobKind::Backup, pacer, .. }) = &self.running else { return };
-        let (operator, pacer, own) = (self.parts.operator.clone(), pacer.clone(), self.foreground);
-        let adjusted = async move {
-            pacer.adjust(operator.ask_members(&AskBackupStrain, TICK).await.into_values().flatten().fold(own, sum));
-        };
-        ctx.spawn(adjusted.into_actor(self));
+    fn pacer(&self) -> &kula_resources::Pacer {
+        self.parts.operator.parts().registry.pacer()
     }
 
     /// Frees the disk space of a backup that a kill interrupted, and nobody has continued.
@@ -247,7 +222,6 @@ impl Actor for BackupActor {
     type Context = KulaContext<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
-        ctx.run_later(TICK, Self::tick);
         ctx.run_later(limits::SNAPSHOT_KEPT, Self::remove_stale_snapshot);
     }
 }
@@ -292,8 +266,9 @@ impl Handler<InboundBatch> for BackupActor {
     fn handle(&mut self, InboundBatch { frames }: InboundBatch, ctx: &mut Self::Context) {
         for inbound in frames {
             if inbound.read::<AskBackupStrain>().is_ok() {
-                self.is_asked = true;
-                inbound.reply_of::<AskBackupStrain>().send(self.foreground);
+                // Only nodes of an earlier release ask here.
+                self.pacer().asked(self.parts.operator.clock().mono());
+                inbound.reply_of::<AskBackupStrain>().send(self.pacer().foreground());
             } else if inbound.read::<AskBackupState>().is_ok() {
                 self.answer_state(inbound.reply_of::<AskBackupState>(), ctx);
             } else if let Ok(AskJobReport { task }) = inbound.read() {

@@ -30,6 +30,7 @@ use kula_clock::{Clock, Entropy, Hlc};
 use kula_fault::{Site, buggify};
 use kula_gossip::{Gossip, GossipEvent};
 use kula_handoff::{Handoff, HandoffError, Kept, StoreHint};
+use kula_lattice::Columns;
 use kula_replica::{OutcomeReply, Replicas, Request};
 use kula_ring::{RingActor, RingHandle};
 use kula_schema::Table;
@@ -50,6 +51,8 @@ pub struct CoordinatorActor {
     effects: Vec<Effect>,
     /// By replica: the batch of the current mailbox poll.
     batches: Vec<Vec<Request>>,
+    /// The same for reads of some columns.
+    column_reads: Vec<Vec<(Request, Columns)>>,
     to_peers: Map<NodeId, Vec<(Token, Request)>>,
     to_handoff: Vec<StoreHint>,
     /// The only timer, and the time at which it fires.
@@ -142,8 +145,7 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> (Coordinators, Vec<ChildSpec>
     let Spawn { me, ring, schema, hlc, clock, entropy, replicas, peers, handoff, gossip, ring_actor, .. } = spawn;
     let Spawn { threads, mailbox, config, latencies, log, .. } = spawn;
     assert!(!threads.is_empty(), "a node has a coordinator");
-    let bounds =
-        config.memory.map(|bytes| crate::machine::Bounds::within(bytes / threads.len() as u64)).unwrap_or_default();
+    let bounds = crate::machine::Bounds::within(&registry.memory().coordinator, threads.len());
     let siblings = Siblings::default();
     let metrics = Metrics::new(registry, latencies.clone(), "coordinator/0");
     let each = |(index, thread): (usize, ActorThread)| {
@@ -173,10 +175,12 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> (Coordinators, Vec<ChildSpec>
                 draw(&*parts.entropy),
             )
             .with_retry_budget(parts.retry_budget)
+            .within(&meters.memory().coordinator)
             .with_bounds(bounds),
+            column_reads: (0..parts.replicas.count()).map(|_| Vec::new()).collect(),
             batches: (0..parts.replicas.count()).map(|_| Vec::new()).collect(),
             parts: parts.clone(),
-            inbox: Arc::new(Inbox::new(Arc::clone(&name), bounds.in_flight_bytes)),
+            inbox: Arc::new(Inbox::new(meters.memory().coordinator_answers.clone())),
             spare_answers: Vec::new(),
             effects: Vec::new(),
             to_peers: Map::default(),
@@ -290,7 +294,12 @@ impl Coordinators {
 
     /// As `read_rows`. The count has the tombstones that the read has passed by the time of its answer.
     pub fn read_rows_counting(&self, read: ReadRows, tombstones: TombstoneCount) {
-        let message = submitted::ReadRows { at: self.clock.mono(), read, tombstones };
+        self.read_columns(read, None, tombstones);
+    }
+
+    /// As `read_rows_counting`, for a reader that needs only these columns. Large rows of the answer lack the others.
+    pub fn read_columns(&self, read: ReadRows, columns: Option<Columns>, tombstones: TombstoneCount) {
+        let message = submitted::ReadRows { at: self.clock.mono(), read, columns, tombstones };
         if let Err(refused) = self.handle_of(&message.read.key).try_tell(message) {
             refused.message.read.reply.send(Err(refusal(refused.error)));
         }
@@ -387,9 +396,12 @@ impl CoordinatorActor {
     fn run(&mut self, effect: Effect, ctx: &mut KulaContext<Self>) {
         self.parts.metrics.count(&effect, self.parts.me);
         match effect {
-            Effect::Send { to, token, tag, fence, deadline, op } => {
-                let reply = self.reply(tag, ctx);
-                self.queue(to, token, Request { from: None, fence, deadline, op, reply });
+            Effect::Send { to, token, tag, fence, deadline, op, columns } => {
+                let request = Request { from: None, fence, deadline, op, reply: self.reply(tag, ctx) };
+                match columns {
+                    None => self.queue(to, token, request),
+                    Some(columns) => self.queue_with_columns(to, token, request, columns),
+                }
             }
             Effect::StoreHint { request, target, token, mutation } => {
                 let reply = self.hint_reply(request, target, ctx);
@@ -457,6 +469,17 @@ impl CoordinatorActor {
         }
     }
 
+    fn queue_with_columns(&mut self, to: NodeId, token: Token, read: Request, columns: Columns) {
+        if to != self.parts.me {
+            return self.parts.peers.send_with_columns(to, token, read, &columns);
+        }
+        let index = self.parts.replicas.index_of(token);
+        self.column_reads[index].push((read, columns));
+        if self.column_reads[index].len() >= kula_replica::limits::BATCH_REQUESTS_MAX {
+            self.parts.replicas.read_columns(index, mem::take(&mut self.column_reads[index]));
+        }
+    }
+
     fn send(&mut self, index: usize) {
         let requests = mem::take(&mut self.batches[index]);
         self.parts.replicas.send_or_refuse(index, requests);
@@ -483,6 +506,9 @@ impl CoordinatorActor {
         for index in 0..self.batches.len() {
             if !self.batches[index].is_empty() {
                 self.send(index);
+            }
+            if !self.column_reads[index].is_empty() {
+                self.parts.replicas.read_columns(index, mem::take(&mut self.column_reads[index]));
             }
         }
         self.parts.peers.send_all(&mut self.to_peers);
@@ -539,11 +565,11 @@ impl Handler<submitted::ReadRows> for CoordinatorActor {
 
     fn handle(
         &mut self,
-        submitted::ReadRows { mut read, tombstones, at }: submitted::ReadRows,
+        submitted::ReadRows { mut read, columns, tombstones, at }: submitted::ReadRows,
         ctx: &mut Self::Context,
     ) {
         read.reply = self.usage.watch(read.table.id, Access::Read, Some(read.key.as_bytes()), at, read.reply);
-        self.step(Event::ReadRows { read, tombstones, submitted: at }, ctx);
+        self.step(Event::ReadRows { read, columns, tombstones, submitted: at }, ctx);
     }
 }
 

@@ -62,11 +62,7 @@ impl ReplicaAnswer {
             ReplicaAnswer::Served(Outcome::Page(page)) => page.partition.heap_bytes(),
             ReplicaAnswer::Served(_) | ReplicaAnswer::Refused(_) | ReplicaAnswer::Lost => 0,
         };
-        if bytes > kula_replica::limits::UNCOUNTED_ANSWER_BYTES {
-            bytes.min(crate::limits::READ_COUNTED_BYTES_MAX)
-        } else {
-            0
-        }
+        if bytes > kula_replica::limits::UNCOUNTED_ANSWER_BYTES { bytes } else { 0 }
     }
 }
 
@@ -118,6 +114,8 @@ pub enum Event {
     },
     ReadRows {
         read: ReadRows,
+        /// The columns that the reader needs; None for all.
+        columns: Option<kula_lattice::Columns>,
         tombstones: crate::TombstoneCount,
         submitted: Mono,
     },
@@ -178,6 +176,8 @@ pub enum Effect {
         fence: Fence,
         deadline: Mono,
         op: Op,
+        /// The columns to which a read may narrow large rows. A replica that sends them whole is right too.
+        columns: Option<kula_lattice::Columns>,
     },
     AnswerWrite {
         operation: Operation,

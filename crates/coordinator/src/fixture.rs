@@ -249,6 +249,8 @@ impl Shown {
 /// A replica as simple as can be.
 #[derive(Default)]
 pub(crate) struct Double {
+    /// The columns to which reads narrow large rows.
+    pub columns: Option<kula_lattice::Columns>,
     pub partitions: BTreeMap<(TableId, PartitionKey), Partition>,
     /// The writes that it keeps as a fallback, by owner.
     pub guests: BTreeMap<NodeId, BTreeMap<(TableId, PartitionKey), Partition>>,
@@ -298,6 +300,7 @@ impl Double {
                 for held in places.into_iter().filter_map(|held| held.get(&(*table, key.clone()))) {
                     partition.join(held.clone().clip(slice));
                 }
+                self.columns.iter().for_each(|columns| partition.narrow(columns));
                 let room = self.bodies_max.unwrap_or(BODIES_BYTES_MAX);
                 Ok(match wanted {
                     Wanted::Data => {

@@ -4,41 +4,39 @@
 //! sends, but the size of a read is unknown until it is answered. So the answers that find no room become refusals.
 
 use crate::{limits, machine::Event};
-use kula_types::Overload;
+use kula_resources::{Account, Grant};
 use std::{
     mem,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Mutex, MutexGuard, PoisonError},
 };
 
 pub(crate) struct Inbox {
     waiting: Mutex<Waiting>,
-    bytes_max: usize,
-    /// The coordinator's path, for refusals.
-    path: Arc<str>,
+    memory: Account,
 }
 
 #[derive(Default)]
 struct Waiting {
     answers: Vec<Event>,
-    /// Bytes of the data in `answers`, and in those that the coordinator is still working through.
-    bytes: usize,
+    /// The memory of the data in `answers`, after that of the answers which the coordinator is still working through.
+    grants: Vec<Grant>,
 }
 
 impl Inbox {
-    pub fn new(path: Arc<str>, bytes_max: usize) -> Self {
-        Inbox { waiting: Mutex::default(), bytes_max, path }
+    pub fn new(memory: Account) -> Self {
+        Inbox { waiting: Mutex::default(), memory }
     }
 
     /// Adds an answer. True if the inbox was empty, so that its coordinator must be told.
     pub fn put(&self, mut event: Event) -> bool {
-        let bytes = if let Event::Replied { answer, .. } = &event { answer.counted_bytes() } else { 0 };
-        let mut waiting = self.waiting();
-        match &mut event {
-            Event::Replied { answer, .. } if bytes > 0 && waiting.bytes >= self.bytes_max => {
-                *answer = Overload::bytes(&self.path, waiting.bytes, self.bytes_max).into();
-            }
-            _ => waiting.bytes += bytes,
+        let mut grant = None;
+        if let Event::Replied { answer, .. } = &mut event
+            && let bytes @ 1.. = answer.counted_bytes()
+        {
+            grant = self.memory.take(bytes).map_err(|full| *answer = full.into()).ok();
         }
+        let mut waiting = self.waiting();
+        waiting.grants.extend(grant);
         waiting.answers.push(event);
         waiting.answers.len() == 1
     }
@@ -47,12 +45,12 @@ impl Inbox {
     pub fn drain(&self, spare: &mut Vec<Event>, handle: impl FnMut(Event)) {
         let mut waiting = self.waiting();
         mem::swap(&mut waiting.answers, spare);
-        let bytes = waiting.bytes;
+        let counted = waiting.grants.len();
         drop(waiting);
         spare.drain(..).for_each(handle);
         spare.shrink_to(limits::SPARE_ANSWERS_MAX);
-        if bytes > 0 {
-            self.waiting().bytes -= bytes;
+        if counted > 0 {
+            self.waiting().grants.drain(..counted);
         }
     }
 
@@ -78,7 +76,7 @@ mod tests {
 
     #[test]
     fn large_answers_past_the_bound_become_refusals_until_those_before_them_are_handled() {
-        let inbox = Inbox::new("coordinator/0".into(), 1 << 20);
+        let inbox = Inbox::new(Account::separate("coordinator/answers", 1 << 20));
         let refused = |meanwhile: &dyn Fn()| {
             let mut refused = Vec::new();
             inbox.drain(&mut Vec::new(), |event| {
@@ -88,7 +86,7 @@ mod tests {
             });
             refused
         };
-        assert_eq!([600_000, 600_000, 600_000, 100].map(|bytes| inbox.put(data(bytes))), [true, false, false, false]);
+        assert_eq!([500_000, 500_000, 500_000, 100].map(|bytes| inbox.put(data(bytes))), [true, false, false, false]);
         assert_eq!(refused(&|| ()), [false, false, true, false]);
         inbox.put(data(9 << 20));
         assert_eq!(refused(&|| assert!(inbox.put(data(600_000)))), [false]);

@@ -12,6 +12,7 @@ mod events;
 #[cfg(test)]
 mod fixture;
 mod forward;
+mod holdings;
 mod inbox;
 mod level;
 pub mod limits;

@@ -5,13 +5,6 @@ use std::time::Duration;
 /// Open client requests of a coordinator. Further ones are answered `Overloaded`, and nothing is sent. At 100,000
 /// requests a second, 8,192 open requests mean that the replicas have already stalled for 80 ms.
 pub const IN_FLIGHT_MAX: usize = 8_192;
-/// Bytes of open writes, and of data that open reads have received, of a coordinator. Bounds the memory that stalled
-/// replicas can take; further requests are refused.
-pub const IN_FLIGHT_BYTES_MAX: usize = 128 << 20;
-/// Fewest bytes for the open and the answered requests of a coordinator: one large read must leave room for others.
-pub const MEMORY_MIN: usize = 25 << 20;
-/// Most that one read counts towards those bytes, so that a very large row does not shut all other requests out.
-pub const READ_COUNTED_BYTES_MAX: usize = IN_FLIGHT_BYTES_MAX / 8;
 /// Slots of the table with the last sequence minted for a key. A dot's interval stays whole as long as fewer keys than
 /// slots are written at a time; with more keys, chains of intervals grow.
 pub const REMEMBERED_KEYS: usize = 1 << 16;
@@ -113,5 +106,3 @@ pub const SIBLING_WARNING_EVERY: Duration = Duration::from_secs(10);
 const _: () = assert!(REMEMBERED_KEYS.is_power_of_two());
 const _: () = assert!(HEDGE_MIN.as_nanos() < HEDGE_FIRST.as_nanos() && HEDGE_FIRST.as_nanos() < HEDGE_MAX.as_nanos());
 const _: () = assert!(kula_types::limits::MUTATION_BYTES_MAX <= STRAGGLERS_BYTES_MAX);
-// The largest mutation always fits an idle coordinator.
-const _: () = assert!(kula_types::limits::MUTATION_BYTES_MAX <= IN_FLIGHT_BYTES_MAX);

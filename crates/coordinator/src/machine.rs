@@ -9,6 +9,7 @@ pub use crate::events::{Effect, Event, HintAnswer, ReplicaAnswer, Tag, View};
 use crate::{
     config::RetryBudget,
     events::{Operation, Times},
+    holdings::Holdings,
     limits,
     messages::{Read, ReadRows, Scan, ScanRows, SearchRows, Write},
     mint::Minter,
@@ -21,6 +22,10 @@ use crate::{
 use kula_actor::Reply;
 use kula_clock::Hlc;
 use kula_fault::{Site, buggify};
+use kula_resources::{
+    Account, Size,
+    limits::{SMALL_BYTES, UNCOUNTED_BYTES},
+};
 use kula_types::{Actor, Load, Map, Mono, NodeId, Overload, Token};
 use std::{collections::BTreeSet, mem, sync::Arc};
 
@@ -32,10 +37,10 @@ pub struct Machine {
     requests: Map<u64, Pending>,
     /// Time at which each request must be woken. Invariant: one entry for each open request.
     wakes: BTreeSet<(Mono, u64)>,
-    /// Bytes of the requests that are not answered yet: encoded writes, and data that reads have received.
-    bytes: usize,
+    /// Bytes of all open requests: encoded writes, and data that reads have received.
+    memory: Holdings,
     /// Answered writes that some owner has not acknowledged, and answered reads that still repair, oldest first. They
-    /// have bounds of their own, so that an owner that hangs takes no room from new requests.
+    /// have bounds of their own, so that an owner that hangs leaves most of the account to new requests.
     stragglers: BTreeSet<u64>,
     stragglers_bytes: usize,
     /// Number of open scans.
@@ -57,7 +62,6 @@ struct Barrier {
 #[derive(Clone, Copy, Debug)]
 pub struct Bounds {
     pub in_flight: usize,
-    pub in_flight_bytes: usize,
     pub stragglers: usize,
     pub stragglers_bytes: usize,
 }
@@ -66,7 +70,6 @@ impl Default for Bounds {
     fn default() -> Self {
         Bounds {
             in_flight: limits::IN_FLIGHT_MAX,
-            in_flight_bytes: limits::IN_FLIGHT_BYTES_MAX,
             stragglers: limits::STRAGGLERS_MAX,
             stragglers_bytes: limits::STRAGGLERS_BYTES_MAX,
         }
@@ -74,11 +77,10 @@ impl Default for Bounds {
 }
 
 impl Bounds {
-    /// The bounds of a coordinator whose requests may hold so many bytes. A single request may always exceed them.
-    pub fn within(bytes: u64) -> Bounds {
-        let bytes = usize::try_from(bytes).unwrap_or(usize::MAX).max(limits::MEMORY_MIN);
-        let in_flight_bytes = (bytes / 5 * 4).min(limits::IN_FLIGHT_BYTES_MAX);
-        Bounds { in_flight_bytes, stragglers_bytes: (bytes / 5).min(limits::STRAGGLERS_BYTES_MAX), ..Bounds::default() }
+    /// The bounds of one of `count` coordinators that share an account. Answered writes may take a quarter of it.
+    pub fn within(account: &Account, count: usize) -> Bounds {
+        let stragglers_bytes = (account.bytes_max() / 4 / count).min(limits::STRAGGLERS_BYTES_MAX);
+        Bounds { stragglers_bytes, ..Bounds::default() }
     }
 }
 
@@ -103,7 +105,7 @@ impl Machine {
             next_request: first_request,
             requests: Map::default(),
             wakes: BTreeSet::new(),
-            bytes: 0,
+            memory: Holdings::new(&kula_resources::Memory::default().coordinator),
             stragglers: BTreeSet::new(),
             stragglers_bytes: 0,
             scans: 0,
@@ -117,6 +119,12 @@ impl Machine {
 
     pub fn with_retry_budget(self, budget: RetryBudget) -> Self {
         Machine { speeds: Speeds::new(budget), ..self }
+    }
+
+    /// The machine of a node with this account. It must have no open request.
+    pub fn within(self, account: &Account) -> Self {
+        assert!(self.requests.is_empty());
+        Machine { memory: Holdings::new(account), ..self }
     }
 
     pub fn with_bounds(mut self, bounds: Bounds) -> Self {
@@ -155,8 +163,8 @@ impl Machine {
         match event {
             Event::Write { write, submitted } => self.begin_write(view, write, submitted, effects),
             Event::Read { read, submitted } => self.begin_read(view, read, submitted, effects),
-            Event::ReadRows { read, tombstones, submitted } => {
-                self.begin_read_rows(view, read, tombstones, submitted, effects)
+            Event::ReadRows { read, tombstones, columns, submitted } => {
+                self.begin_read_rows(view, read, tombstones, columns, submitted, effects)
             }
             Event::Scan { scan, submitted } => self.begin_scan(view, scan, submitted, effects),
             Event::ScanRows { scan, tombstones, submitted } => {
@@ -166,7 +174,7 @@ impl Machine {
             Event::Replied { tag, answer } => match self.take(tag.request) {
                 None => effects.push(Effect::Late),
                 Some(pending) => {
-                    let answer = self.unless_full(answer);
+                    let answer = self.unless_full(answer, pending.bytes());
                     self.turn(view, tag.request, effects, |turn| pending.replied(turn, tag, answer));
                 }
             },
@@ -193,6 +201,7 @@ impl Machine {
             effects.push(Effect::CrowdedOut);
             self.crowd_out(view, oldest, effects);
         }
+        self.memory.publish();
         self.look_at_barrier(effects);
     }
 
@@ -229,7 +238,7 @@ impl Machine {
     fn begin_write(&mut self, view: &View<'_>, write: Write, submitted: Mono, effects: &mut Vec<Effect>) {
         let times = Times::new(view.now, submitted, write.deadline);
         let leaving = view.ring.has_handed_over(view.me).then_some(crate::CoordinatorError::Stopping);
-        match leaving.or_else(|| self.overload(times).map(Into::into)) {
+        match leaving.or_else(|| self.write_overload(&write, times).map(Into::into)) {
             Some(refusal) => {
                 let operation = Operation::of(&write.change);
                 effects.push(Effect::refuse_write(operation, view.now, times, write.reply, refusal));
@@ -263,6 +272,7 @@ impl Machine {
         view: &View<'_>,
         read: ReadRows,
         tombstones: crate::TombstoneCount,
+        columns: Option<kula_lattice::Columns>,
         submitted: Mono,
         effects: &mut Vec<Effect>,
     ) {
@@ -274,7 +284,7 @@ impl Machine {
             }
             None => {
                 let request = self.next_request();
-                self.turn(view, request, effects, |turn| RowsReading::begin(turn, read, tombstones, times));
+                self.turn(view, request, effects, |turn| RowsReading::begin(turn, read, tombstones, columns, times));
             }
         }
     }
@@ -348,24 +358,13 @@ impl Machine {
     ) {
         let (hlc, minter, speeds) = (&*self.hlc, &mut self.minter, &mut self.speeds);
         let (sibling_log_at, pull_ring_at) = (&mut self.sibling_log_at, &mut self.pull_ring_at);
-        let pending = act(&mut Turn {
-            view,
-            path: &self.path,
-            hlc,
-            minter,
-            speeds,
-            request,
-            effects,
-            sibling_log_at,
-            pull_ring_at,
-        });
+        let pending = act(&mut Turn { view, hlc, minter, speeds, request, effects, sibling_log_at, pull_ring_at });
         if let Some(pending) = pending {
             if pending.is_answered() {
                 self.stragglers.insert(request);
                 self.stragglers_bytes += pending.bytes();
-            } else {
-                self.bytes += pending.bytes();
             }
+            self.memory.add(pending.bytes());
             self.scans += usize::from(pending.is_of_scan());
             self.wakes.insert((pending.wake_at(), request));
             self.requests.insert(request, pending);
@@ -379,9 +378,8 @@ impl Machine {
         self.scans -= usize::from(pending.is_of_scan());
         if self.stragglers.remove(&request) {
             self.stragglers_bytes -= pending.bytes();
-        } else {
-            self.bytes -= pending.bytes();
         }
+        self.memory.remove(pending.bytes());
         Some(pending)
     }
 
@@ -390,12 +388,23 @@ impl Machine {
         mem::replace(&mut self.next_request, next)
     }
 
-    /// Turns a large answer into a refusal while the other requests hold all bytes. Their sizes were unknown when they began.
-    fn unless_full(&self, answer: ReplicaAnswer) -> ReplicaAnswer {
-        if self.bytes >= self.bounds.in_flight_bytes && answer.counted_bytes() > 0 {
-            return Overload::bytes(&self.path, self.bytes, self.bounds.in_flight_bytes).into();
+    /// Turns an answer into a refusal if other requests leave no room for it. Its size was unknown when its request began,
+    /// which holds `own_bytes` so far.
+    fn unless_full(&self, answer: ReplicaAnswer, own_bytes: usize) -> ReplicaAnswer {
+        let bytes = answer.counted_bytes();
+        let own_large_bytes = if Size::of(own_bytes) == Size::Large { own_bytes } else { 0 };
+        match (bytes > 0).then(|| self.memory.account().check(Size::of(own_bytes + bytes), bytes, own_large_bytes)) {
+            Some(Err(full)) => full.into(),
+            Some(Ok(())) | None => answer,
         }
-        answer
+    }
+
+    /// As `overload`, for a write. Its size is looked at only while the account is short of room.
+    fn write_overload(&self, write: &Write, times: Times) -> Option<Overload> {
+        let account = self.memory.account();
+        let lacks_room = |(size, above)| !account.has_room(size, above + 1) && write.change.value_bytes() > above;
+        let is_refused = || [(Size::Large, SMALL_BYTES), (Size::Small, UNCOUNTED_BYTES)].into_iter().any(lacks_room);
+        self.overload(times).or_else(|| is_refused().then(|| account.refuse()))
     }
 
     /// As `overload`, for a scan.
@@ -413,10 +422,7 @@ impl Machine {
         if times.deadline <= times.started {
             return Some(Overload { what: Arc::clone(&self.path), load: Load::Late });
         }
-        if self.bytes >= self.bounds.in_flight_bytes {
-            return Some(Overload::bytes(&self.path, self.bytes, self.bounds.in_flight_bytes));
-        }
-        None
+        self.memory.account().check(Size::Small, 1, 0).err()
     }
 }
 
@@ -460,7 +466,8 @@ mod tests {
         let (_, effects) = coordinator.write(put("default", "c", "v"));
         assert_eq!(effects.len(), 3);
 
-        coordinator.machine = coordinator.machine.with_bounds(Bounds { in_flight_bytes: 100, ..Bounds::default() });
+        let mut coordinator = Coordinator::new(1, 1, 0, ring(1, 3, 3, ReadRepair::Blocking));
+        coordinator.machine = coordinator.machine.within(&Account::separate("coordinator", 75));
         coordinator.write(put("default", "d", &"x".repeat(100)));
         let (_, effects) = coordinator.write(put("default", "e", "v"));
         assert!(matches!(refusals(&effects)[..], [Load::Bytes { held: 100.., max: 100 }]));
@@ -469,7 +476,7 @@ mod tests {
     #[test]
     fn what_owners_sent_to_reads_under_way_is_in_hand_too() {
         let mut coordinator = Coordinator::new(1, 1, 0, ring(1, 3, 3, ReadRepair::Blocking));
-        coordinator.machine = coordinator.machine.with_bounds(Bounds { in_flight_bytes: 1_000, ..Bounds::default() });
+        coordinator.machine = coordinator.machine.within(&Account::separate("coordinator", 750));
         let mut owner = Double::default();
         let (_, written) = coordinator.write(put("default", "k", &"x".repeat(900)));
         written.iter().for_each(|sent| drop(serve(&mut owner, sent)));
@@ -496,7 +503,8 @@ mod tests {
         written.iter().for_each(|sent| drop(serve(&mut owner, sent)));
         coordinator.advance(limits::DEADLINE_MAX);
         coordinator.wake();
-        coordinator.machine = coordinator.machine.with_bounds(Bounds { in_flight_bytes: 250_000, ..Bounds::default() });
+        let account = Account::separate("coordinator", 350_000);
+        coordinator.machine = coordinator.machine.within(&account);
         let asked: Vec<_> = (0..20).map(|_| coordinator.read(get("default", "k")).1).collect();
         let mut effects = Vec::new();
         for sends in asked {
@@ -504,7 +512,11 @@ mod tests {
             effects.extend(coordinator.step(Event::Replied { tag, answer }));
         }
         assert_eq!((effects.len(), refusals(&effects).len()), (17, 17), "no other owner is asked in vain");
-        assert!((250_000..350_000).contains(&coordinator.machine.bytes), "{}", coordinator.machine.bytes);
+        assert!((300_000..350_000).contains(&account.held()), "{account:?}");
+        let refused =
+            [100_000, 100].map(|bytes| refusals(&coordinator.write(put("default", "w", &"x".repeat(bytes))).1).len());
+        assert_eq!(refused, [1, 0], "large requests are refused before small ones");
+        assert_eq!(coordinator.read(get("default", "small")).1.len(), 2);
     }
 
     /// An owner's answer to one send.

@@ -43,6 +43,27 @@ pub enum Change {
     Delta(Box<Delta>),
 }
 
+impl Change {
+    /// Bytes of the values, which are nearly all of a large change.
+    pub(crate) fn value_bytes(&self) -> usize {
+        use crate::{CellChange, RowAction};
+        let of_cell =
+            |cell: &CellChange| if let CellChange::Put { id, value } = cell { id.path.len() + value.len() } else { 0 };
+        let of_row = |row: &RowChange| match &row.action {
+            RowAction::Insert { cells, .. } | RowAction::Update { cells, .. } | RowAction::UpdateStatics { cells } => {
+                cells.iter().map(of_cell).sum()
+            }
+            RowAction::DeleteRow { .. } | RowAction::DeleteRange { .. } | RowAction::DeletePartition => 0,
+        };
+        match self {
+            Change::Rows(rows) => rows.iter().map(of_row).sum(),
+            Change::PutSibling { body } => body.len(),
+            Change::DeleteSiblings => 0,
+            Change::Delta(delta) => delta.partition.heap_bytes(),
+        }
+    }
+}
+
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Delta {
     pub partition: Partition,

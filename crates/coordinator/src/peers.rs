@@ -13,6 +13,10 @@ pub trait PeerSender: Send + Sync + 'static {
     fn send_all(&self, requests: &mut Map<NodeId, Vec<(Token, Request)>>) {
         requests.drain().for_each(|(node, requests)| self.send(node, requests));
     }
+    /// Sends a read whose large rows may be narrowed to some columns.
+    fn send_with_columns(&self, node: NodeId, token: Token, read: Request, _columns: &kula_lattice::Columns) {
+        self.send(node, vec![(token, read)]);
+    }
     /// Gossip suspects this node, so requests that it was to pass on need another way.
     fn suspected(&self, _node: NodeId) {}
 }

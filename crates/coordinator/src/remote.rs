@@ -124,6 +124,13 @@ impl PeerSender for RemoteReplicas {
         forwarded.into_iter().for_each(|group| self.forward(group));
     }
 
+    fn send_with_columns(&self, node: NodeId, token: Token, read: Request, columns: &kula_lattice::Columns) {
+        let name = self.membership.peek().name_of(node).into();
+        if let Some(outbound) = verbs::outbound_with_columns(read, Some(columns), token, name, self.clock.mono()) {
+            self.peers.send(node, outbound);
+        }
+    }
+
     fn suspected(&self, node: NodeId) {
         let requests = self.awaited().take_through(node);
         requests.into_iter().for_each(|addressed| self.conclude(Some(addressed), Delivery::Unknown));

@@ -209,7 +209,7 @@ impl Script {
     fn effects(&mut self, effects: Vec<Effect>) {
         for effect in effects {
             let line = match effect {
-                Effect::Send { to, tag, fence, deadline: _, token: _, op } => {
+                Effect::Send { to, tag, fence, deadline: _, token: _, op, columns: _ } => {
                     let name = &self.names[&tag.request];
                     let line = format!("{name} → {} {}", self.name_of(to), show_op(&op));
                     let line =

@@ -22,6 +22,7 @@ pub struct Read {
 #[rtype(result = "()")]
 pub struct ReadRows {
     pub read: messages::ReadRows,
+    pub columns: Option<kula_lattice::Columns>,
     pub tombstones: crate::TombstoneCount,
     pub at: Mono,
 }

@@ -53,8 +53,6 @@ pub(crate) type Pending = Box<dyn Request>;
 /// The parts of the coordinator that a request uses in one step, and the effects of the step.
 pub(crate) struct Turn<'a, 'v> {
     pub view: &'a View<'v>,
-    /// The coordinator's path, which names its own refusals.
-    pub path: &'a str,
     pub hlc: &'a Hlc,
     pub minter: &'a mut Minter,
     pub speeds: &'a mut Speeds,
@@ -69,11 +67,23 @@ pub(crate) struct Turn<'a, 'v> {
 impl Turn<'_, '_> {
     /// Sends one request to one owner.
     pub fn send(&mut self, plan: &mut Plan, owner: usize, deadline: Mono, op: Op) {
+        self.send_with_columns(plan, owner, deadline, op, None);
+    }
+
+    /// As `send`, for a read whose large rows may be narrowed.
+    pub fn send_with_columns(
+        &mut self,
+        plan: &mut Plan,
+        owner: usize,
+        deadline: Mono,
+        op: Op,
+        columns: Option<kula_lattice::Columns>,
+    ) {
         let (fence, token) = (plan.fence(), plan.token);
         let asked = &mut plan.owners[owner];
         asked.ask(self.view.now);
         let tag = Tag { request: self.request, owner, attempt: asked.attempt };
-        self.effects.push(Effect::Send { to: asked.node, token, tag, fence, deadline, op });
+        self.effects.push(Effect::Send { to: asked.node, token, tag, fence, deadline, op, columns });
     }
 
     /// Handles a refusal because of another ring. If the owner's ring is newer, it is requested from that owner, once

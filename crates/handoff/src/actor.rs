@@ -64,9 +64,9 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> Result<(Handoff, Vec<ChildSpe
     for (target, log) in store.targets_mut() {
         log.take_findings().iter().for_each(|finding| event_log.found(target, finding));
     }
-    let (queue, counts) = (Arc::new(Queue::default()), Snapshot::new(Arc::default()));
+    let (queue, counts) = (Arc::new(Queue::new(registry.memory().hints.clone())), Snapshot::new(Arc::default()));
     let guests = Snapshot::new(Arc::default());
-    let dispatcher = Dispatcher::new(store, Window::default(), config.rate);
+    let dispatcher = Dispatcher::new(store, Window::default(), config.rate).paced_by(registry.pacer().clone());
     let mut actor = HandoffActor {
         service: HintService::new(dispatcher, spread(peers.me().node)),
         counts: counts.clone(),
@@ -169,11 +169,10 @@ impl HandoffActor {
         self.arm(ctx);
     }
 
-    fn answer(&mut self, began: Mono, Committed { answers, bytes }: Committed) {
+    fn answer(&mut self, began: Mono, Committed { answers, .. }: Committed) {
         if answers.is_empty() {
             return;
         }
-        self.queue.taken(bytes);
         let now = self.clock.mono();
         let mut kept = BTreeMap::<NodeId, u64>::new();
         let mut refused = BTreeMap::<NodeId, (u64, &HandoffError)>::new();
@@ -231,7 +230,6 @@ impl HandoffActor {
             FirstStep::PassOn { hints, own } => (hints, own),
         };
         if !hints.is_empty() {
-            self.queue.add(&hints);
             drop(ctx.actor_ref().tell_forced(StoreBatch { hints }));
         }
         if let (Some(own), Some(subscriber)) = (own, &self.own) {

@@ -29,6 +29,7 @@ pub struct Dispatcher {
     first_ticket: Ticket,
     window: Window,
     rate: u64,
+    pacer: kula_resources::Pacer,
 }
 
 /// Work for the actor.
@@ -70,7 +71,21 @@ pub type Kept = Vec<Result<(), HandoffError>>;
 
 impl Dispatcher {
     pub fn new(store: HintStore, window: Window, rate: u64) -> Self {
-        Dispatcher { store, deliveries: BTreeMap::new(), requeues: Vec::new(), first_ticket: Ticket(0), window, rate }
+        Dispatcher {
+            store,
+            deliveries: BTreeMap::new(),
+            requeues: Vec::new(),
+            first_ticket: Ticket(0),
+            window,
+            rate,
+            pacer: Default::default(),
+        }
+    }
+
+    /// The dispatcher of a node whose pacer may slow deliveries down.
+    #[must_use]
+    pub fn paced_by(self, pacer: kula_resources::Pacer) -> Self {
+        Dispatcher { pacer, ..self }
     }
 
     /// Resumes delivery of the hints that were on disk at the start.
@@ -139,7 +154,7 @@ impl Dispatcher {
         let mut events = VecDeque::from([event]);
         let mut effects = Vec::new();
         while let Some(event) = events.pop_front() {
-            let new = || Delivery::new(self.window, self.rate, now).with_first_ticket(self.first_ticket);
+            let new = || Delivery::new(self.window, self.rate, self.pacer.clone()).with_first_ticket(self.first_ticket);
             let delivery = self.deliveries.entry(target).or_insert_with(new);
             delivery.step(now, event, &mut effects);
             for effect in mem::take(&mut effects) {

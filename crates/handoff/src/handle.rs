@@ -9,14 +9,11 @@ use crate::{
     route::OwnHint,
 };
 use kula_actor::{ActorRef, Reply, Snapshot, Subscriber};
-use kula_types::{NodeId, Overload};
+use kula_types::NodeId;
 use std::{
     collections::BTreeMap,
     fmt,
-    sync::{
-        Arc, Mutex, PoisonError,
-        atomic::{AtomicUsize, Ordering},
-    },
+    sync::{Arc, Mutex, PoisonError},
 };
 
 /// Sends hints to the hand-off actor. Cheap to clone, usable from any thread.
@@ -28,10 +25,9 @@ pub struct Handoff {
     guests: Snapshot<GuestEpochs>,
 }
 
-/// State shared by the handle and the actor: bytes that wait for the actor, and counts of refused hints.
-#[derive(Default)]
+/// State shared by the handle and the actor: the memory of hints that wait for their sync, and counts of refused hints.
 pub(crate) struct Queue {
-    bytes: AtomicUsize,
+    memory: kula_resources::Account,
     /// Refused hints by target since the last `take_shed`.
     shed: Mutex<BTreeMap<NodeId, u64>>,
 }
@@ -55,25 +51,21 @@ impl Handoff {
     /// call.
     pub fn store(&self, hints: Vec<StoreHint>) {
         let Some((handle, queue)) = &self.actor else { return refuse(hints, &HandoffError::Closed) };
-        if hints.is_empty() {
-            return;
-        }
-        let bytes = hints.iter().map(|hint| hint.mutation.len()).sum();
-        let waiting = queue.bytes.fetch_add(bytes, Ordering::AcqRel);
-        let cap = limits::QUEUE_BYTES_MAX;
-        // An empty queue accepts a batch of any size. Otherwise the largest mutation might never fit.
-        let refused = if waiting > 0 && waiting.saturating_add(bytes) > cap {
-            Some((hints, HandoffError::Overloaded(Overload::bytes(handle.path(), waiting, cap))))
-        } else {
-            handle
-                .try_tell(StoreBatch { hints })
-                .err()
-                .map(|back| (back.message.hints, HandoffError::from(&back.error)))
-        };
-        if let Some((hints, error)) = refused {
-            queue.taken(bytes);
+        let shed = |hints: Vec<StoreHint>, error: HandoffError| {
             queue.shed(&hints);
             refuse(hints, &error);
+        };
+        let mut counted = Vec::with_capacity(hints.len());
+        for hint in hints {
+            match queue.memory.take(hint.mutation.len()) {
+                Ok(grant) => counted.push(StoreHint { mutation: grant.attach(hint.mutation), ..hint }),
+                Err(full) => shed(vec![hint], HandoffError::Overloaded(full)),
+            }
+        }
+        if !counted.is_empty()
+            && let Err(back) = handle.try_tell(StoreBatch { hints: counted })
+        {
+            shed(back.message.hints, HandoffError::from(&back.error));
         }
     }
 
@@ -115,14 +107,8 @@ impl Handoff {
 }
 
 impl Queue {
-    /// Notes that these hints wait for the actor.
-    pub fn add(&self, hints: &[StoreHint]) {
-        self.bytes.fetch_add(hints.iter().map(|hint| hint.mutation.len()).sum(), Ordering::AcqRel);
-    }
-
-    /// Notes that these bytes no longer wait.
-    pub fn taken(&self, bytes: usize) {
-        self.bytes.fetch_sub(bytes, Ordering::AcqRel);
+    pub fn new(memory: kula_resources::Account) -> Self {
+        Queue { memory, shed: Mutex::default() }
     }
 
     fn shed(&self, hints: &[StoreHint]) {

@@ -21,7 +21,6 @@ mod metrics;
 mod model;
 mod not_kept;
 pub mod outcome;
-mod pace;
 pub mod record;
 pub mod request;
 pub mod route;

@@ -15,8 +15,6 @@ pub const TARGETS_MAX: usize = 256;
 
 /// Messages that may wait for the actor. A coordinator sends many hints in one message.
 pub const MAILBOX: usize = 1_024;
-/// Bytes of mutations that may wait for the actor. They are in memory until their sync.
-pub const QUEUE_BYTES_MAX: usize = 64 << 20;
 /// Bytes of one batch, which is synced once. A larger one would only add latency.
 pub const BATCH_BYTES_MAX: usize = 4 << 20;
 
@@ -42,8 +40,8 @@ pub const IN_FLIGHT_NEAR: usize = 128;
 pub const IN_FLIGHT_ROUND_TRIP: Duration = Duration::from_micros(2_500);
 /// Bytes in flight to one target, or one hint if that is larger.
 pub const IN_FLIGHT_BYTES_MAX: usize = 8 << 20;
-/// The largest burst is what the rate allows in one eighth of a second, so that coarse timers do not lower the rate.
-pub const BURSTS_PER_SECOND: u64 = 8;
+/// Time of `hints.rate` that may be used at once, so that coarse timers do not lower the rate.
+pub const BURST: Duration = Duration::from_millis(125);
 
 /// Longest time until a target's answer to one hint, in addition to the transfer at `DELIVER_RATE_MIN`.
 pub const DELIVER_WITHIN: Duration = Duration::from_secs(5);

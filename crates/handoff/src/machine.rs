@@ -9,13 +9,13 @@
 
 use crate::{
     limits,
-    pace::Bucket,
     record::Hint,
     step::{DeliveryEvent, Effect, Event, Outcome, Progress, Ticket},
     target_log::{Chunk, after},
 };
 use kula_disk::log::Position;
 use kula_fault::{Mutant, Site, buggify, planted};
+use kula_resources::{Pacer, RateLimiter, Work};
 use kula_types::{Mono, Timestamp};
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -44,7 +44,7 @@ impl Default for Window {
 
 pub struct Delivery {
     window: Window,
-    bucket: Bucket,
+    rate: DeliveryRate,
     is_reachable: bool,
     /// Hints appended to the log since the run began. The next run delivers them.
     appended: u64,
@@ -114,11 +114,32 @@ struct DeliveryTotals {
     is_backoff_logged: bool,
 }
 
+/// The two bounds on the rate of one target's hints: `hints.rate`, and the node's pacer.
+struct DeliveryRate {
+    bytes_per_second: u64,
+    limiter: RateLimiter,
+    pacer: Pacer,
+}
+
+impl DeliveryRate {
+    /// A hint needs room for its first byte.
+    fn wait(&self, now: Mono) -> Duration {
+        let mut with_next = self.limiter;
+        with_next.charge(now, 1, self.bytes_per_second);
+        with_next.wait(now, limits::BURST).max(self.pacer.wait(Work::Hints, now))
+    }
+
+    fn charge(&mut self, now: Mono, bytes: u64) {
+        self.limiter.charge(now, bytes, self.bytes_per_second);
+        self.pacer.spend(Work::Hints, now, bytes);
+    }
+}
+
 impl Delivery {
-    pub fn new(window: Window, rate: u64, now: Mono) -> Self {
+    pub fn new(window: Window, rate: u64, pacer: Pacer) -> Self {
         Delivery {
             window,
-            bucket: Bucket::new(rate, now),
+            rate: DeliveryRate { bytes_per_second: rate, limiter: RateLimiter::default(), pacer },
             is_reachable: false,
             appended: 0,
             requeued: 0,
@@ -182,7 +203,7 @@ impl Delivery {
             Some(run) => {
                 let retries = run.retries.first().map(|(at, _)| *at);
                 let wants = run.unsent < self.next_ticket || retries.is_some_and(|at| at <= now);
-                let throttled = (wants && !self.bucket.is_open(now)).then(|| self.bucket.opens_at());
+                let throttled = wants.then(|| now.after(self.rate.wait(now))).filter(|opens| *opens > now);
                 [retries.filter(|at| *at > now), throttled].into_iter().flatten().min()
             }
         }
@@ -317,7 +338,7 @@ impl Delivery {
             };
             let Some(slot) = run.slot(ticket) else { unreachable!("what waits has a slot") };
             let fits = self.in_flight == 0 || self.in_flight_bytes + slot.bytes <= self.window.in_flight_bytes;
-            if !fits || !self.bucket.is_open(now) {
+            if !fits || !self.rate.wait(now).is_zero() {
                 return;
             }
             let bytes = slot.bytes;
@@ -329,7 +350,7 @@ impl Delivery {
                 Some(retries) => drop(run.retries.remove(&retries)),
                 None => run.unsent += 1,
             }
-            self.bucket.take(bytes);
+            self.rate.charge(now, bytes as u64);
             self.timed.get_or_insert((ticket, now));
             self.in_flight += 1;
             self.in_flight_bytes += bytes;

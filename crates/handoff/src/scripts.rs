@@ -79,7 +79,7 @@ fn shown(effect: &Effect) -> String {
 
 fn run(script: &str) -> String {
     let mut now = Mono::default();
-    let mut delivery = Delivery::new(WINDOW, RATE, now);
+    let mut delivery = Delivery::new(WINDOW, RATE, Default::default());
     let mut out = String::new();
     for line in script.lines() {
         writeln!(out, "{line}").unwrap();

@@ -1,15 +1,11 @@
 //! Reads request bodies, with bounds on their size (before they take memory) and on their pace.
 
-use crate::{
-    limits,
-    problem::Problem,
-    refusal::Refusal,
-    share::{BodyMemory, Share},
-};
+use crate::{limits, problem::Problem, refusal::Refusal, share::Share};
 use actix_web::web::Payload;
 use bytes::{Bytes, BytesMut};
 use futures::{FutureExt, StreamExt};
 use kula_clock::Clock;
+use kula_resources::Grant;
 use std::time::Duration;
 
 /// The largest body that is accepted, and the refusal for a larger one.
@@ -21,13 +17,13 @@ pub struct SizeLimit {
 
 /// Reads the whole body. `announced` is its `Content-Length`. Without one, the body is refused as soon as it exceeds
 /// the limit. A large body first waits for its memory, which the caller keeps as long as it has the bytes.
-pub async fn read<'a>(
+pub async fn read(
     payload: &mut Payload,
     announced: Option<u64>,
     limit: SizeLimit,
-    share: &'a Share,
+    share: &Share,
     clock: &dyn Clock,
-) -> Result<(Bytes, Option<BodyMemory<'a>>), Problem> {
+) -> Result<(Bytes, Option<Grant>), Problem> {
     let too_large = || (limit.past)(limit.bytes_max).into();
     if announced.is_some_and(|announced| announced > limit.bytes_max as u64) {
         return Err(too_large());
@@ -41,7 +37,7 @@ pub async fn read<'a>(
     loop {
         if memory.is_none() && announced.unwrap_or(received) > limits::SMALL_WRITE_BYTES {
             // The box keeps the timers out of the state of every request.
-            memory = Some(Box::pin(share.body(announced.unwrap_or(limit.bytes_max), clock)).await?);
+            memory = Some(Box::pin(share.body(announced.unwrap_or(limit.bytes_max))).await?);
             // The wait is not the client's fault.
             started = clock.mono();
         }
@@ -66,7 +62,7 @@ pub async fn read<'a>(
         gathered.extend_from_slice(&std::mem::take(&mut whole));
         gathered.extend_from_slice(&chunk);
     }
-    memory.iter_mut().for_each(|memory| memory.shrink_to(received));
+    memory.iter_mut().for_each(|memory| memory.set(received));
     Ok((if gathered.is_empty() { whole } else { gathered.freeze() }, memory))
 }
 
@@ -105,12 +101,11 @@ fn is_too_slow(received: usize, spent: Duration) -> bool {
 mod tests {
     use super::*;
     use actix_web::{FromRequest, test::TestRequest};
-    use kula_actor::Budget;
     use kula_clock::SystemClock;
 
     #[actix_rt::test]
     async fn large_bodies_of_all_clients_wait_for_the_memory_of_the_node_also_without_a_length() {
-        let (clock, bodies) = (SystemClock::new(), Budget::new(1 << 20));
+        let (clock, bodies) = (SystemClock::new(), crate::share::port_memory(1 << 20));
         let limit = SizeLimit { bytes_max: 1 << 20, past: |max| Refusal::ValueTooLarge { max } };
         let send = async |share, bytes: usize, is_announced: bool| {
             let (request, mut payload) = TestRequest::default().set_payload(vec![7; bytes]).to_http_parts();
@@ -125,7 +120,7 @@ mod tests {
         }
         drop(first);
         let (body, _memory) = send(&other, 600_000, false).await;
-        assert_eq!((body.len(), bodies.held()), (600_000, 600_000));
+        assert_eq!((body.len(), bodies.requests.held()), (600_000, 600_000));
     }
 
     // Promise: P24

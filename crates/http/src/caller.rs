@@ -42,7 +42,8 @@ impl Caller {
             (None, None) => Err(AccessError::LoginNeeded),
         };
         let principal = principal.map_err(|error| refused_login(error, need))?;
-        let permit = access.admit(&principal)?;
+        // The body is charged when it has been read.
+        let permit = access.admit(&principal, || 0)?;
         Ok(Caller { access: access.clone(), principal, address, command: OnceCell::new(), permit })
     }
 

@@ -8,12 +8,12 @@ pub use crate::{
     endpoint::{Endpoint, report},
     front::Front,
     head::{content_type, idempotency_key, timeout, timestamp, ttl},
-    outgoing::Reservation,
     problem::{Applied, Problem},
     refusal::Refusal,
     route::bounded as bounded_key,
     translate::overloaded,
 };
+pub use kula_resources::Grant;
 use std::sync::Arc;
 
 /// The state of a server that is connected to its node.

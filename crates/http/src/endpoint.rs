@@ -11,7 +11,7 @@ use crate::{
     head::Head,
     history, limits, log,
     origin::HostNames,
-    outgoing::ResponseBudget,
+    outgoing,
     permission::Need,
     problem::{Applied, KULA_CONTEXT, Problem},
     refusal::Refusal,
@@ -51,7 +51,7 @@ const LIVE: &str = "live\n";
 pub struct Endpoint {
     front: OnceLock<Arc<Front>>,
     hosts: HostNames,
-    pub budget: ResponseBudget,
+    pub(crate) serving_level: kula_types::Consistency,
     traces: Arc<Traces>,
     clock: Arc<dyn Clock>,
     opened: Mono,
@@ -77,7 +77,7 @@ impl Endpoint {
         Endpoint {
             front: OnceLock::new(),
             hosts,
-            budget: ResponseBudget::new(),
+            serving_level: kula_types::Consistency::LocalQuorum,
             traces,
             clock,
             opened,
@@ -105,7 +105,7 @@ impl Endpoint {
     ) -> Result<HttpResponse, Problem> {
         let route = Route::of(request.method(), request.uri().path());
         // A load balancer's probe may use any host name, because it learns nothing about the data.
-        let is_probe = matches!(route, Ok(Route::Live | Route::Ready));
+        let is_probe = matches!(route, Ok(Route::Live | Route::Ready | Route::Serving));
         // Other roles can take all ordinary slots, and the operator must still get through.
         let is_operator = request.conn_data::<ClientCertificate>().is_some_and(|it| *it.name == *RoleName::OPERATOR);
         let is_spared = is_probe || is_operator || matches!(route, Ok(Route::Status));
@@ -127,6 +127,9 @@ impl Endpoint {
                     if !is_spared {
                         has_slot?;
                     }
+                }
+                if matches!(route, Route::Serving) {
+                    front.check_serving(self.serving_level)?;
                 }
                 let query = request.uri().query().unwrap_or("");
                 let creates = *method == Method::PUT || matches!(route, Route::Tables { .. } | Route::Batch { .. });
@@ -235,7 +238,7 @@ pub async fn serve(request: HttpRequest, mut payload: Payload, endpoint: Data<En
     };
     // The only write with a large response is a batch, some of whose items may be applied.
     let applied = if request.method().is_safe() { Applied::No } else { Applied::Unknown };
-    let response = match response.map(|response| endpoint.budget.within(response, held.share())) {
+    let response = match response.map(|response| outgoing::within(response, held.share())) {
         Ok(Ok(response)) => Ok(response),
         Ok(Err(full)) => Err(translate::overloaded(&full, applied)),
         Err(problem) => Err(problem),
@@ -369,6 +372,7 @@ async fn dispatch(front: &Front, route: Route<'_>, request: Request<'_>) -> Resu
             front.open()?;
             Ok(answer::text("ready\n"))
         }
+        Route::Serving => Ok(answer::text("serving\n")),
         Route::Metrics => Ok(admin::metrics(front).await),
         Route::Usage => admin::usage(front, &request).await,
         Route::OpenApi => Ok(admin::openapi()),

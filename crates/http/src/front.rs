@@ -66,6 +66,16 @@ impl Front {
         &**self.operator.clock()
     }
 
+    /// Refuses a balancer's probe unless the node is ready, trusts its roles, and reaches enough members for `level`.
+    pub(crate) fn check_serving(&self, level: kula_types::Consistency) -> Result<(), Refusal> {
+        self.open()?;
+        let stale = || self.access.as_ref()?.check_lease().err().map(|error| error.to_string());
+        self.operator
+            .lacks_members_for(level)
+            .or_else(stale)
+            .map_or(Ok(()), |sentence| Err(Refusal::NotServing { sentence }))
+    }
+
     /// Refuses a request for data unless the node is ready.
     pub fn open(&self) -> Result<(), Refusal> {
         let stage = self.operator.readiness().stage();

@@ -17,7 +17,6 @@ mod caller;
 pub mod common;
 mod conditional;
 mod connection_slots;
-mod connections;
 mod dashboard;
 mod data;
 mod endpoint;

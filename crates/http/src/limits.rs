@@ -28,10 +28,6 @@ pub const ANSWER_GAP_MAX: Duration = Duration::from_secs(10);
 /// Bytes of a response that the HTTP library copies at a time. A response within one piece needs no permit: all
 /// connections together hold at most 64 MiB of those.
 pub const ANSWER_PIECE_BYTES: usize = 64 << 10;
-/// The part of `ANSWERS_BYTES_MAX` that one client may use.
-pub const ANSWERS_BYTES_PER_CLIENT: u32 = ANSWERS_BYTES_MAX / 2;
-/// Bytes of all larger responses under way: 32 of the largest values, or two of the largest batches.
-pub const ANSWERS_BYTES_MAX: u32 = 256 << 20;
 /// Open streams of `/v1/events`: one for each operations page and each `kula log follow`.
 pub const EVENT_STREAMS_MAX: usize = 64;
 /// Open taps. They are fewer, because each may format thousands of messages a second on a request thread.
@@ -78,11 +74,8 @@ pub const BULK_PER_CLIENT: usize = 2;
 /// Bytes of one client's large writes under way; further ones wait. Other clients' writes wait behind them for the
 /// disk, 0.1 s at 100 MB/s.
 pub const WRITE_BYTES_PER_CLIENT: u32 = 8 << 20;
-/// Bytes of one client's large values that are being received or written. Further ones are not read yet. Without this
-/// bound the connections of one client could take 2 GiB.
-pub const UPLOAD_BYTES_PER_CLIENT: usize = 64 << 20;
 /// Largest write that counts as small.
-pub const SMALL_WRITE_BYTES: usize = 64 << 10;
+pub const SMALL_WRITE_BYTES: usize = kula_resources::limits::SMALL_BYTES;
 /// Bytes of values in the response of one batch. Further items get status 413, and the client can get them alone.
 pub const BATCH_ANSWER_BYTES_MAX: usize = 64 << 20;
 /// Time after a request's deadline in which the front end still waits for the coordinator's own answer, which knows
@@ -98,6 +91,5 @@ pub const STOP_TIME_MAX: Duration = Duration::from_secs(10);
 
 const _: () = assert!(kula_types::limits::HTTP_KEY_BYTES_MAX * 3 < HEAD_BYTES_MAX);
 const _: () = assert!(kula_types::limits::VALUE_BYTES_MAX < BATCH_BYTES_MAX);
-const _: () = assert!(kula_types::limits::VALUE_BYTES_MAX <= UPLOAD_BYTES_PER_CLIENT);
 const _: () = assert!(BULK_PER_CLIENT * 4 <= kula_coordinator::limits::SCANS_MAX);
-const _: () = assert!(BATCH_ANSWER_BYTES_MAX / 3 * 4 < ANSWERS_BYTES_PER_CLIENT as usize);
+const _: () = assert!(BATCH_ANSWER_BYTES_MAX / 3 * 4 < kula_resources::limits::ANSWER_BYTES_MAX / 2);

@@ -63,6 +63,9 @@ pub enum Refusal {
     /// The other members refuse this node because of its data directory; the sentence says which, and why.
     #[error("{sentence}")]
     RefusedByCluster { sentence: String },
+    /// The node is ready, and would fail its clients' requests; the sentence says why.
+    #[error("{sentence}")]
+    NotServing { sentence: String },
     #[error("the node is shutting down")]
     Stopping,
     #[error("this client's address has {max} connections already, as many as one may have")]

@@ -6,7 +6,7 @@ use crate::{
     head::Head,
     permission::Need,
     problem::Problem,
-    share::{BodyMemory, Share},
+    share::Share,
 };
 use actix_web::{http::Method, web::Payload};
 use bytes::Bytes;
@@ -33,7 +33,7 @@ impl<'a> Request<'a> {
         &mut self,
         limit: SizeLimit,
         clock: &dyn Clock,
-    ) -> Result<(Bytes, Option<BodyMemory<'a>>), Problem> {
+    ) -> Result<(Bytes, Option<kula_resources::Grant>), Problem> {
         let (body, memory) = body::read(self.payload, self.head.content_length, limit, self.share, clock).await?;
         if let Some(caller) = self.caller {
             caller.charge(body.len());

@@ -116,6 +116,7 @@ pub enum Route<'a> {
     Events,
     Live,
     Ready,
+    Serving,
     Metrics,
     OpenApi,
     Dashboard,
@@ -173,6 +174,7 @@ impl Route<'_> {
             | Route::Events
             | Route::Live
             | Route::Ready
+            | Route::Serving
             | Route::Metrics
             | Route::OpenApi
             | Route::Dashboard
@@ -291,6 +293,7 @@ fn path_of(path: &str) -> Option<Route<'_>> {
         "/v1/events" => Route::Events,
         "/healthz/live" => Route::Live,
         "/healthz/ready" => Route::Ready,
+        "/healthz/serving" => Route::Serving,
         "/metrics" => Route::Metrics,
         "/openapi.json" => Route::OpenApi,
         "/" => Route::Dashboard,

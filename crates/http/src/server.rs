@@ -4,10 +4,8 @@ use crate::{
     HostNames, HttpError, NodeHandles,
     common::Common,
     connection_slots::{AdmittedStream, ConnectionSlots},
-    connections::Bounds,
     endpoint::{self, Endpoint},
     limits,
-    outgoing::ResponseBudget,
     tls::{self, Secured},
     turns::OneByOne,
 };
@@ -17,6 +15,7 @@ use actix_web::{App, dev::AppConfig, rt::net::TcpStream, web};
 use kula_actor::ActorThread;
 use kula_clock::Clock;
 use kula_net::Socket;
+use kula_resources::{Bounds, Memory};
 use kula_tls::{ClientCertificate, NodeTls};
 use std::{
     io,
@@ -46,6 +45,8 @@ pub struct HttpConfig {
     pub has_logins: bool,
     /// Time after which a client that reads nothing of its response is cut; `limits::ANSWER_GAP_MAX` in production.
     pub answer_gap: Duration,
+    /// The level for which `/healthz/serving` wants enough members within reach.
+    pub serving_level: kula_types::Consistency,
     /// The names under which clients reach the node.
     pub hosts: HostNames,
     /// With it, the port speaks only HTTPS.
@@ -108,13 +109,13 @@ impl Acceptor {
 /// Opens the port and serves on `config.threads`. Until `HttpServer::admit` is called, every request for data is answered
 /// that the node is starting.
 pub fn open(config: &HttpConfig, clock: Arc<dyn Clock>, log: slog::Logger) -> Result<HttpServer, HttpError> {
-    open_within(config, usize::MAX, clock, log)
+    open_within(config, &Memory::default(), clock, log)
 }
 
-/// As `open`, with at most `buffer_bytes` for all large request bodies, and as many for all large responses.
+/// As `open`, where large bodies and responses count in a node's memory.
 pub fn open_within(
     config: &HttpConfig,
-    buffer_bytes: usize,
+    memory: &Memory,
     clock: Arc<dyn Clock>,
     log: slog::Logger,
 ) -> Result<HttpServer, HttpError> {
@@ -122,7 +123,7 @@ pub fn open_within(
     let listener = listen(config.address).map_err(refused)?;
     let address = listener.local_addr().map_err(refused)?;
     let mut endpoint = Endpoint::new(config.hosts.clone(), clock, log.clone());
-    endpoint.budget = ResponseBudget::of(buffer_bytes);
+    endpoint.serving_level = config.serving_level;
     let endpoint = web::Data::new(endpoint);
     let bounds = Bounds {
         all: config.connections.max(1),
@@ -132,7 +133,7 @@ pub fn open_within(
     };
     // More than the connections with a slot, so that the server never stops accepting: a refused client must learn why.
     let places = bounds.all + bounds.reserve + config.threads.len() * limits::CONNECTIONS_ARRIVING;
-    let slots = ConnectionSlots::within(bounds, buffer_bytes);
+    let slots = ConnectionSlots::new(bounds, memory);
     let (tls, answer_gap) = (config.tls.clone(), config.answer_gap);
     let acceptor = Acceptor { slots: slots.clone(), endpoint: endpoint.clone(), tls, answer_gap, log: log.clone() };
     let stopping = endpoint.stopping.clone();

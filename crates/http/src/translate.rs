@@ -86,6 +86,9 @@ impl From<Refusal> for Problem {
             Refusal::Starting | Refusal::Replaying { .. } => {
                 about(&codes::NOT_READY, "wait until /healthz/ready answers 200").retry()
             }
+            Refusal::NotServing { .. } => {
+                about(&codes::NOT_SERVING, "send requests to another node; kula status: whom this node reaches").retry()
+            }
             Refusal::Waiting { .. } => about(
                 &codes::WAITING_FOR_RING,
                 "kula status: whom this node sees; start the others with the same cluster name and the same seeds",

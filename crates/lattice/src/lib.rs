@@ -7,6 +7,7 @@
 
 mod cell;
 pub mod codec;
+mod columns;
 mod compact;
 pub mod context;
 mod digest;
@@ -38,6 +39,7 @@ mod weight;
 
 pub use cell::{Cell, CellId, NewSibling};
 pub use codec::DecodeError;
+pub use columns::Columns;
 pub use context::{Context, ContextError, ContextKey};
 pub use digest::{Digest, RowDigest, RowDigests};
 pub use dots::{Dots, Live, OpId};

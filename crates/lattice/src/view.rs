@@ -97,7 +97,7 @@ impl Partition {
 
 impl Row {
     /// Whether a row in normal form, in which no floor hides anything, exists at the time `now`.
-    fn exists(&self, now: Timestamp) -> bool {
+    pub(crate) fn exists(&self, now: Timestamp) -> bool {
         if planted(Mutant::ExpiredRowExists) && self.marker.is_some() {
             return true;
         }

@@ -68,7 +68,7 @@ pub struct Base {
     pub threads: crate::Threads,
     /// The thread for gossip and other actors that only exchange messages.
     pub talking: ActorThread,
-    /// The thread for actors that sync small files: ring, schema, identity.
+    /// The thread for actors that sync small files: ring and schema.
     pub syncing: ActorThread,
     /// Actors that start first, in this order.
     inner: Vec<ChildSpec>,
@@ -398,7 +398,8 @@ pub fn data_with(
         flush: base.threads.start(c"flush"),
         compaction: base.threads.start_in_background(c"compaction"),
         readers: (0..pools.read).map(|_| base.threads.start(c"disk-reads")).collect(),
-        identity: base.syncing.clone(),
+        // The lease of timestamps must be renewed within a second, however long a change of the schema takes.
+        identity: base.threads.start(c"identity"),
     };
     let more = MoreThreads {
         flush: (1..pools.flush).map(|_| base.threads.start(c"flush")).collect(),
@@ -472,10 +473,17 @@ pub fn streaming(
         replicas: data.replicas.clone(),
         handoff,
         registry: base.registry.clone(),
-        latencies: base.latencies.clone(),
         drain_requests: base.drain_requests.clone(),
         log: base.log_of("streaming"),
     };
+    let pacing = crate::pacing::Parts {
+        registry: base.registry.clone(),
+        latencies: base.latencies.clone(),
+        clock: base.clock.clone(),
+        ring: control.ring.clone(),
+        peers: peers.clone(),
+    };
+    base.add_outer([crate::pacing::spawn(pacing, base.talking.clone())]);
     let (actor, transfer, child) = kula_streaming::spawn(spawn, base.syncing.clone(), &base.registry)?;
     let subscribed = control.ring_actor.tell(kula_ring::Subscribe(Subscriber::from(&actor)));
     assert!(subscribed.is_ok(), "a ring that does not run yet takes a message");
@@ -504,7 +512,6 @@ pub fn repair(base: &mut Base, peers: &Peers, control: &Control, data: &Data, pa
         drain_requests: Arc::new(move |reply| coordinators.drain(reply)),
         is_restoring: kula_backup::is_restoring,
         registry: base.registry.clone(),
-        latencies: base.latencies.clone(),
         log: base.log_of("repair"),
     };
     let (repair, child) = kula_repair::spawn(spawn, base.threads.start_in_background(c"repair"), &base.registry);
@@ -615,9 +622,7 @@ pub fn access(
     let AccessParts { config, roles, operator } = parts;
     let serves_when_cut_off = config.serve_when_cut_off;
     let spawn = kula_access::Spawn {
-        config: config
-            .roles
-            .then(|| AccessConfig { serves_when_cut_off, thread: base.threads.start_in_background(c"passwords") }),
+        config: config.roles.then(|| AccessConfig { serves_when_cut_off, thread: base.threads.start(c"passwords") }),
         roles,
         disk: base.disk.clone(),
         clock: base.clock.clone(),
@@ -652,7 +657,6 @@ pub fn backup_with(
         operator,
         roles,
         entropy: base.entropy.clone(),
-        latencies: base.latencies.clone(),
         thread: base.syncing.clone(),
         job_thread: base.threads.start_in_background(c"backup"),
         snapshot_thread: base.threads.start(c"snapshots"),

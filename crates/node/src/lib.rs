@@ -16,6 +16,7 @@ pub mod layers;
 mod log_filter;
 mod logging;
 mod membership;
+mod pacing;
 mod port;
 mod signals;
 mod start;
@@ -96,13 +97,19 @@ async fn until_stopped(
         connections_per_client: loaded.http_connections_per_client(),
         has_logins: config.auth.roles,
         answer_gap: kula_http::limits::ANSWER_GAP_MAX,
+        serving_level: config.listen.serving_level.0,
         hosts: hosts::names(config),
         tls: options.tls.clone(),
     };
-    let server = kula_http::open_within(&http, config.buffer_bytes(), world.clock.clone(), actor_log(log, "http"))?;
+    let memory = loaded.memory();
+    let server = kula_http::open_within(&http, &memory, world.clock.clone(), actor_log(log, "http"))?;
     Port::Cql.check(config, &*world.net).await?;
-    let options =
-        StartOptions { cql_connections: connections.cql, replay: server.replay_progress(), ..options.clone() };
+    let options = StartOptions {
+        cql_connections: connections.cql,
+        replay: server.replay_progress(),
+        memory: Some(memory),
+        ..options.clone()
+    };
     let assembled = assemble(loaded, &options, world, log).await?;
     let common = server.admit(NodeHandles {
         keys: assembled.keys.clone(),

@@ -20,6 +20,8 @@ use std::{
 
 /// Interval of the metrics, and of the signs of life for systemd's watchdog.
 const EVERY: Duration = Duration::from_secs(1);
+/// Readings of the resident memory in each interval. Overload can fill a small node within a second.
+const MEMORY_READINGS: u32 = 5;
 /// Open files are counted one by one, so only once in this many intervals.
 const FILES_ONE_IN: u64 = 10;
 
@@ -79,7 +81,7 @@ impl Vitals {
                 set(&free, space.free_bytes);
                 set(&total, space.total_bytes);
             }
-            resident_bytes().into_iter().for_each(|bytes| set(&memory, bytes));
+            resident_bytes("VmRSS:").into_iter().for_each(|bytes| set(&memory, bytes));
             if interval.is_multiple_of(FILES_ONE_IN)
                 && let Some(left) = self.disk.files_left()
             {
@@ -89,7 +91,12 @@ impl Vitals {
                 self.manager.notify(&self.status(is_serving));
             }
             interval += 1;
-            tokio::time::sleep(EVERY).await;
+            for _ in 0..MEMORY_READINGS {
+                // Pages of the binary are left out, because the kernel drops them before it ends a process.
+                let anonymous = resident_bytes("RssAnon:").and_then(|bytes| usize::try_from(bytes).ok());
+                self.registry.memory().set_resident(anonymous.unwrap_or(0));
+                tokio::time::sleep(EVERY / MEMORY_READINGS).await;
+            }
         }
     }
 
@@ -108,9 +115,9 @@ fn set(gauge: &Gauge, value: u64) {
 }
 
 #[allow(clippy::disallowed_methods, reason = "the kernel's account of the process, not a file of the database")]
-fn resident_bytes() -> Option<u64> {
+fn resident_bytes(field: &str) -> Option<u64> {
     // Asking for the size of a page would end the process under Valgrind.
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
-    let kibibytes: u64 = status.split_once("VmRSS:")?.1.split_whitespace().next()?.parse().ok()?;
+    let kibibytes: u64 = status.split_once(field)?.1.split_whitespace().next()?.parse().ok()?;
     Some(kibibytes << 10)
 }

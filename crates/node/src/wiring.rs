@@ -6,11 +6,12 @@
 //!       ├─ gossip · membership            membership tells transport and gossip who belongs
 //!       ├─ certificates                   under TLS: loads new files, a thread
 //!       ├─ ring · catalog                 on one thread: they sync small files
-//!       ├─ storage/identity               beside ring and catalog: it syncs a small file
+//!       ├─ storage/identity               a thread: it syncs the lease of timestamps
 //!       ├─ storage/commitlog · flush · compaction · reader/0..n      a thread each: they block
 //!       ├─ storage/shard/0..n · replica/0..n      one of each on each request thread
 //!       ├─ handoff                        a thread: it syncs hints
 //!       ├─ streaming                      beside ring and catalog: data on its way to new owners
+//!       ├─ pacer                          beside gossip: adjusts the rates of background work
 //!       ├─ repair                         a thread of low priority: it hashes data
 //!       ├─ operator · tasks               other nodes' questions for the status; operators' long jobs
 //!       ├─ access · access/passwords      roles, beside ring and catalog; with roles on, a thread that hashes passwords
@@ -75,6 +76,8 @@ pub struct StartOptions {
     pub replay: kula_storage::Progress,
     /// The build that the first log line and the status report.
     pub build: kula_operator::Build,
+    /// The accounts that the HTTP port uses already; None for new ones.
+    pub memory: Option<kula_resources::Memory>,
 }
 
 /// A node whose actors are created and not started yet.
@@ -113,6 +116,7 @@ pub async fn assemble(
     let mut storage = directory::open_storage(config, options, &world)?;
     let identity = storage.identity();
     let mut base = Base::new(world, Some(storage.hlc.last()), log);
+    base.registry.set_memory(options.memory.clone().unwrap_or_else(|| loaded.memory()));
     base.tls.clone_from(&options.tls);
     base.registry.usage().statements.set_slow_from(config.log.slow_statement);
     let port = PeerPort::open(config, &*base.net, log).await?;
@@ -120,7 +124,6 @@ pub async fn assemble(
     let files = directory::open_state_files(&base, config, me, &mut storage, options.accept_loss)?;
     let has_new_stripes = files.control.ring.is_none() && storage.engine.sharding.is_striped();
     set_rates(base.registry.rates(), config);
-    base.registry.set_buffer_bytes(config.buffer_bytes());
     let observed = ObserverConfig { mailbox_every: config.log.mailbox_every };
     base.add([Observer::child(&base.registry, observed, log.clone()).1]);
 

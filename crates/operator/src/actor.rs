@@ -15,7 +15,8 @@ use kula_wire::{
     verbs::{
         seal::{AskRounds, Rounds},
         status::{
-            AskFindings, AskIncomplete, AskNewest, AskPlainBytes, AskUsage, AskView, IncompleteRanges, Newest, NodeView,
+            AskFindings, AskIncomplete, AskNewest, AskOverdue, AskPlainBytes, AskUsage, AskView, IncompleteRanges,
+            Newest, NodeView,
         },
         tasks::{AskSnapshots, AskTasks, RemoveSnapshot, StartTask, SteerTask},
     },
@@ -81,6 +82,9 @@ impl OperatorActor {
         } else if inbound.read::<AskFindings>().is_ok() {
             let (operator, reply) = (self.operator.clone(), inbound.reply_of::<AskFindings>());
             ctx.spawn(async move { reply.send(operator.own_findings().await) }.into_actor(self));
+        } else if inbound.read::<AskOverdue>().is_ok() {
+            let (operator, reply) = (self.operator.clone(), inbound.reply_of::<AskOverdue>());
+            ctx.spawn(async move { reply.send(operator.own_overdue().await) }.into_actor(self));
         } else if let Ok(ask) = inbound.read::<AskUsage>() {
             let (operator, reply) = (self.operator.clone(), inbound.reply_of::<AskUsage>());
             let answered = async move {

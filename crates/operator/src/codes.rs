@@ -102,6 +102,8 @@ codes! {
     TIME_UNKNOWN = "K0215", None, "time-unknown", "The cluster's time is not known";
     DATACENTRE_CUT = "K0216", None, "datacentre-cut", "A data centre is cut off";
     CLIENT_CLOCK_OFF = "K0217", None, "client-clock-off", "A client's timestamps are off the cluster's time";
+    NOT_SERVING = "K0218", Some(503), "not-serving", "The node cannot serve its clients";
+    REPAIR_OVERDUE = "K0219", None, "repair-overdue", "Repair is overdue";
     // Availability.
     UNAVAILABLE = "K0301", Some(503), "unavailable", "Too few replicas";
     TIMEOUT = "K0302", Some(504), "timeout", "The deadline passed";

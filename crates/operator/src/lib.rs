@@ -20,10 +20,12 @@ mod fixture;
 pub mod limits;
 mod newcomers;
 mod operator;
-pub mod plan;
+pub mod overdue;
+mod plan;
 mod readiness;
 pub mod samples;
 mod schema_changes;
+mod serving;
 mod status;
 mod stored;
 #[cfg(test)]

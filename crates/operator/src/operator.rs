@@ -172,8 +172,13 @@ impl Operator {
         let ring = parts.ring.load();
         let membership = parts.gossip.membership().load();
         let views = join(parts.view(limits::PART_TIMEOUT), self.ask_all(&ring, &membership));
-        let ((mine, others), tasks, incomplete, findings) =
-            join4(views, self.unfinished_tasks(), self.incomplete_ranges(), self.findings()).await;
+        let ((mine, others), tasks, incomplete, (findings, overdue)) = join4(
+            views,
+            self.unfinished_tasks(),
+            self.incomplete_ranges(),
+            join(self.findings(), self.overdue_warning()),
+        )
+        .await;
         let schema = parts.schema.load();
         let twins = schema.twins().map(|(keyspace, table)| {
             format!("table {keyspace}.{table} lost its name to one made later; it keeps its data under this name")
@@ -198,6 +203,7 @@ impl Operator {
             warnings: [
                 crate::certificates::warnings(&membership, now),
                 crate::client_clocks::warnings(&membership, parts.clock.wall()),
+                Vec::from_iter(overdue),
             ]
             .concat(),
             auto_snapshot_bytes: crate::findings::auto_snapshot_bytes(&ring, &membership),

@@ -5,8 +5,6 @@ use std::time::Duration;
 
 /// Requests that a proposer holds, and messages that an acceptor holds. It is also the bound of their mailboxes.
 pub const HELD_MAX: usize = 16_384;
-/// Bytes of their values: four of the largest mutations.
-pub const HELD_BYTES_MAX: usize = 4 * MUTATION_BYTES_MAX;
 /// Requests that wait for one partition at one proposer, so that a hot key leaves room for the others.
 pub const WAITING_MAX: usize = 4_096;
 

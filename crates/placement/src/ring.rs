@@ -173,6 +173,11 @@ impl Ring {
         self.format >= 5
     }
 
+    /// Whether all members know the request for some columns of a row.
+    pub fn narrows_reads(&self) -> bool {
+        self.format >= 5
+    }
+
     /// Checks the facts and builds the lookup tables.
     pub fn new(facts: RingFacts) -> Result<Ring, RingValueError> {
         let partitions = Partitions::new(facts.partitions)?;

@@ -8,8 +8,8 @@ use crate::{
 };
 use actix::prelude::{Actor, AsyncContext, Handler};
 use kula_actor::{
-    ActorRef, ActorThread, ChildSpec, KulaContext, Latencies, MailboxConfig, Message, OnPanic, Registry, Reply,
-    Snapshot, Subscriber, child, supervised,
+    ActorRef, ActorThread, ChildSpec, KulaContext, MailboxConfig, Message, OnPanic, Registry, Reply, Snapshot,
+    Subscriber, child, supervised,
 };
 use kula_catalog::{CatalogActor, SchemaHandle};
 use kula_clock::{Clock, Entropy};
@@ -18,7 +18,7 @@ use kula_handoff::{Handoff, HintCounts};
 use kula_replica::Replicas;
 use kula_ring::{RingChanged, RingHandle};
 use kula_storage::{StorageHandles, engine::Incomplete};
-use kula_streaming::{CleanUpExactly, StreamingActor, foreground::LatencyWatch};
+use kula_streaming::{CleanUpExactly, StreamingActor};
 use kula_transport::{InboundBatch, LinkState, Peers};
 use kula_types::{NodeId, span::millis};
 use kula_wire::{
@@ -51,8 +51,6 @@ pub struct Spawn {
     pub drain_requests: Arc<dyn Fn(Reply<bool>) + Send + Sync>,
     /// Answers `Effect::IsRestoring`. Backups are a layer above this crate.
     pub is_restoring: fn(&dyn Disk) -> bool,
-    /// The latencies of this node's clients.
-    pub latencies: Latencies,
     pub registry: Registry,
     pub log: Logger,
 }
@@ -76,7 +74,8 @@ pub struct RepairActor {
     /// By peer: the failure that was logged last, so that each is logged once.
     failures: BTreeMap<NodeId, CompareError>,
     rounds: Snapshot<Rounds>,
-    latency_watch: LatencyWatch,
+    /// Time since which rounds of the seal could begin; None while they cannot.
+    may_seal_since: Option<kula_types::Mono>,
     metrics: Metrics,
 }
 
@@ -100,7 +99,7 @@ pub fn spawn(parts: Spawn, thread: ActorThread, registry: &Registry) -> (Repair,
         hints: parts.handoff.counts(),
         failures: BTreeMap::new(),
         rounds: rounds.clone(),
-        latency_watch: LatencyWatch::new(parts.latencies.counts()),
+        may_seal_since: None,
         metrics: Metrics::new(&parts.registry),
         parts: parts.clone(),
     });
@@ -133,7 +132,10 @@ impl RepairActor {
                 now,
             };
             // Past the mailbox's bound: the machine wakes once until it is polled again. Fails only while the node stops.
-            Machine::new(init, move || drop(handle.tell_forced(Woken))).resuming(start.unwrap_or_default())
+            let mut machine =
+                Machine::new(init, move || drop(handle.tell_forced(Woken))).resuming(start.unwrap_or_default());
+            machine.pace_by(parts.registry.pacer().clone());
+            machine
         });
         machine.set_budget(parts.registry.rates().repair.get().unwrap_or(parts.config.budget));
         let linked_since = |node| match parts.peers.link_state(node)? {
@@ -250,17 +252,15 @@ impl RepairActor {
     fn tick(&mut self, ctx: &mut KulaContext<Self>) {
         self.run(Event::Tick, ctx);
         let sealed = seal::last_sealed(&self.parts.schema.peek());
-        let age_us = sealed.map_or(0, |sealed| self.parts.clock.wall().micros() - sealed.date.micros());
-        self.metrics.seal_age.set(age_us / 1_000_000);
-        ctx.run_later(self.parts.clock.mono().until_tick(limits::TICK), Self::tick);
-    }
-
-    /// Runs also between comparisons, because the latency before one is the measure for the latency during it.
-    fn watch_clients(&mut self, ctx: &mut KulaContext<Self>) {
-        let is_comparing = self.machine.as_ref().is_some_and(Machine::is_comparing);
-        let foreground = self.latency_watch.tick(self.parts.latencies.counts(), is_comparing);
-        self.run(Event::Foreground(foreground), ctx);
-        ctx.run_later(self.parts.clock.mono().until_tick(kula_streaming::limits::TICK), Self::watch_clients);
+        let (now, ring) = (self.parts.clock.mono(), self.parts.ring.load());
+        let has_tables = self.parts.schema.peek().tables().next().is_some();
+        let may_seal = self.parts.config.seal_every.is_some() && ring.format >= limits::SEAL_FORMAT_MIN && has_tables;
+        self.may_seal_since = may_seal.then(|| self.may_seal_since.unwrap_or(now));
+        // A cluster whose first round never ends must not look as if it had just sealed.
+        let unsealed_s = self.may_seal_since.map_or(0, |since| now.since(since).as_secs().cast_signed());
+        let age_s = sealed.map(|sealed| (self.parts.clock.wall().micros() - sealed.date.micros()) / 1_000_000);
+        self.metrics.seal_age.set(age_s.unwrap_or(unsealed_s));
+        ctx.run_later(now.until_tick(limits::TICK), Self::tick);
     }
 }
 
@@ -269,7 +269,6 @@ impl Actor for RepairActor {
 
     fn started(&mut self, ctx: &mut Self::Context) {
         self.tick(ctx);
-        self.watch_clients(ctx);
     }
 }
 
@@ -345,5 +344,28 @@ impl Handler<EndRound> for RepairActor {
         self.machine.iter_mut().for_each(Machine::end_round);
         self.run(Event::Woken, ctx);
         reply.send(());
+    }
+}
+
+/// Asks for the members with which this node's repair is overdue.
+#[derive(Message)]
+#[rtype(result = "()")]
+#[non_exhaustive]
+pub struct GetOverdue {
+    reply: Reply<kula_wire::verbs::status::Overdue>,
+}
+
+impl GetOverdue {
+    pub fn new(reply: Reply<kula_wire::verbs::status::Overdue>) -> Self {
+        GetOverdue { reply }
+    }
+}
+
+impl Handler<GetOverdue> for RepairActor {
+    type Result = ();
+
+    fn handle(&mut self, GetOverdue { reply }: GetOverdue, _: &mut Self::Context) {
+        let members = self.machine.iter().flat_map(Machine::overdue).map(|(peer, age)| (peer, millis(age))).collect();
+        reply.send(kula_wire::verbs::status::Overdue { members });
     }
 }

@@ -23,9 +23,8 @@ mod seal;
 mod serve;
 #[cfg(test)]
 mod tests;
-mod throttle;
 
-pub use actor::{Repair, RepairActor, Spawn, spawn};
+pub use actor::{GetOverdue, Repair, RepairActor, Spawn, spawn};
 pub use config::{ConfigError, RepairConfig};
 pub use messages::{
     CompareError, EndRound, Heal, HealError, Healed, MarkIncomplete, RepairEnd, RunRepair, SteerRepair, Totals,

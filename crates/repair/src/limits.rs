@@ -92,6 +92,10 @@ pub const STEP_DIFFERENCES: usize = 128;
 /// Fetched differences in a row in which only the peer was behind, after which rows are pushed without a fetch. Where each
 /// side is behind equally often, one step in 256 guesses so.
 pub const PUSH_FIRST_AFTER: u32 = 8;
+/// Steps in a row that one partition gets before it is set aside: some seconds of work, for up to 128 MiB.
+pub const TURN_STEPS: u32 = if cfg!(test) { 4 } else { 32 };
+/// Intervals without a complete comparison with a member after which the status says so.
+pub const OVERDUE_INTERVALS: u32 = 3;
 /// Sizes of the chunks of a wide partition: large ones find the region that differs, small ones its rows.
 pub const CHUNK_BYTES_LARGE: u32 = 256 << 10;
 pub const CHUNK_BYTES_SMALL: u32 = 4 << 10;
@@ -108,13 +112,9 @@ pub const FEW_DIFFERENCES: usize = 16;
 pub const SECOND_LOOK_AFTER: Duration = Duration::from_millis(20);
 /// Time for which reads may use budget that was left unused before.
 pub const BURST: Duration = Duration::from_millis(20);
-/// Bytes that are read for the CPU time that storing one takes, with its log, flush and merges: an estimate. The throttle thus
+/// Bytes that are read for the CPU time that storing one takes, with its log, flush and merges: an estimate. The pacer thus
 /// leaves reads 4 MiB a second at least.
 pub const READS_PER_STORE: u64 = 8;
-/// Least work that waits for the throttle. A timer takes a millisecond, which is far more than a single row is worth.
-pub const THROTTLE_STEP_BYTES: u64 = 16 << 10;
-/// Time without work after which the throttle begins at its lowest rate again. Longer than the gaps within a pass.
-pub const THROTTLE_KEPT_FOR: Duration = Duration::from_secs(2);
 /// Longest time that a member waits within one step of a round. Well below `ASK_TIMEOUT`, so that it can say what it waits for.
 pub const SEAL_STEP_MAX: Duration = Duration::from_secs(30);
 /// Longest wait before a member that was not ready is asked for a step again.

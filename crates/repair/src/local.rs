@@ -27,7 +27,7 @@ pub struct Local<'a> {
     pub node: &'a Node,
     pub scope: Scope,
     pub incomplete: IncompleteReads,
-    /// Whether reads and stores wait for the throttle. Answers have deadlines, and incomplete ranges are urgent.
+    /// Whether reads and stores wait for the pacer. Answers have deadlines, and incomplete ranges are urgent.
     pub yields: bool,
     /// Whether reads include the purged tombstones that are still on disk.
     pub is_unpurged: bool,
@@ -134,13 +134,16 @@ impl Local<'_> {
         Local { is_unpurged: takes_late_writes && self.node.ring().has_epochs(), sealed: None, ..self }
     }
 
-    /// Waits until the throttle admits the work of storing so many bytes.
+    /// Waits until the pacer admits the work of storing so many bytes.
     pub async fn yield_to_clients(&self, bytes: u64) {
         if !self.yields {
             return;
         }
         loop {
-            let Err(wait) = self.node.throttle.borrow_mut().admit(self.node.now.get(), bytes) else { return };
+            let Err(wait) = self.node.pacer.borrow().admit(kula_resources::Work::Repair, self.node.now.get(), bytes)
+            else {
+                return;
+            };
             self.node.sleep(wait).await;
         }
     }

@@ -35,7 +35,6 @@ use kula_wire::{
         repair::{AskVersions, CatchUp, FetchRows, HashRanges, HashRows, ListKeys, Push, Refused, Unsealed, Versions},
         seal::{Blocker, DoStep},
         status::IncompleteRanges,
-        streaming::Foreground,
     },
 };
 use std::{
@@ -70,8 +69,6 @@ pub enum Event {
     Tick,
     /// The answer to a call of `wake`.
     Woken,
-    /// The requests of this node's clients in the last tick of streaming. Without this event nothing is throttled.
-    Foreground(Foreground),
     Inbound(Inbound),
     Run(RunRepair),
     Steer(Steer),
@@ -232,9 +229,23 @@ impl Machine {
         self.node.schema_state.get()
     }
 
-    /// Whether comparisons that this node leads may have slowed its clients down lately.
-    pub fn is_comparing(&self) -> bool {
-        self.node.throttle.borrow().is_in_use(self.node.now.get())
+    /// Lets the comparisons that this node leads yield to clients.
+    pub fn pace_by(&mut self, pacer: kula_resources::Pacer) {
+        self.node.pacer.replace(pacer);
+    }
+
+    /// The members with which some data has not been compared for `limits::OVERDUE_INTERVALS`, each with that time.
+    pub fn overdue(&self) -> Vec<(NodeId, Duration)> {
+        let (ring, schema) = (self.node.ring(), self.node.schema());
+        let mut overdue = self.schedule.overdue(self.node.now.get());
+        overdue.retain(|(peer, _)| {
+            // The tables of a keyspace have the same owners.
+            let mut seen = std::collections::BTreeSet::new();
+            let mut tables =
+                schema.tables().filter(|it| pass::has_anti_entropy(&ring, it) && seen.insert(&it.keyspace));
+            tables.any(|table| !crate::owners::shared(&ring, table, self.node.me, *peer).is_empty())
+        });
+        overdue
     }
 
     pub fn step(&mut self, view: View<'_>, event: Event, effects: &mut Vec<Effect>) {
@@ -252,7 +263,6 @@ impl Machine {
         match event {
             Event::Tick => self.tick(view),
             Event::Woken => {}
-            Event::Foreground(foreground) => self.node.throttle.borrow_mut().adjust(view.now, foreground),
             Event::Founded if self.schema_state() == SchemaState::New => {
                 self.node.schema_state.set(SchemaState::Confirmed)
             }
@@ -304,6 +314,10 @@ impl Machine {
         self.schedule.set_peers(now, &peers.iter().copied().filter(|peer| self.node.me < *peer).collect::<Vec<_>>());
         let links: BTreeMap<_, _> =
             peers.iter().filter_map(|peer| Some((*peer, (view.linked_since)(*peer)?))).collect();
+        self.schedule.set_absent_leaders(
+            now,
+            peers.iter().copied().filter(|peer| *peer < self.node.me && !links.contains_key(peer)),
+        );
         let before = self.node.links.replace(links.clone());
         if before != links {
             self.schedule.hurry(now);
@@ -361,8 +375,9 @@ impl Machine {
     }
 
     fn begin_passes(&mut self, now: Mono) {
-        while let Some(DuePass { peer, pass }) = self.schedule.next(now, |peer| self.node.reaches(peer)) {
-            let mut pass = pass.unwrap_or_else(|| Pass::new(peer, pass::background_tables(&self.node)));
+        while let Some(DuePass { peer, pass, aside }) = self.schedule.next(now, |peer| self.node.reaches(peer)) {
+            let mut pass =
+                pass.unwrap_or_else(|| Pass::in_background(peer, pass::background_tables(&self.node), aside));
             self.spawn(async move |node| {
                 let outcome = pass.run(node, None).await;
                 Ended::Pass { pass, outcome }

@@ -5,7 +5,6 @@ use crate::{
     effect::{Effect, Note},
     limits,
     seal::{self, Comparison, progress::Progress},
-    throttle::RepairThrottle,
 };
 use bytes::Bytes;
 use futures::future::join_all;
@@ -14,6 +13,7 @@ use kula_catalog::{AdvanceSeals, CatalogError};
 use kula_lattice::{Mutation, Partition};
 use kula_placement::Ring;
 use kula_replica::{Origin, Outcome, SchemaState};
+use kula_resources::{Pacer, RateLimiter};
 use kula_schema::{Schema, Table};
 use kula_storage::{
     RepairRequest,
@@ -67,12 +67,14 @@ pub struct Node {
     pub unsealed_read_bytes: Cell<u64>,
     pub other_read_bytes: Cell<u64>,
     pub comparison: RefCell<Comparison>,
+    /// The interrupted passes of a round. Unlike the stored progress, they know their positions inside large partitions.
+    pub put_off: RefCell<Vec<(kula_types::Horizon, crate::pass::Pass)>>,
     pub effects: RefCell<Vec<Effect>>,
-    pub throttle: RefCell<RepairThrottle>,
+    pub pacer: RefCell<Pacer>,
     /// End of `limits::SINGLE_READS_FOR`.
     pub single_reads_until: Cell<Mono>,
-    /// Time until which the budget for reads is used up.
-    spent_until: Cell<Mono>,
+    /// The use of `budget`.
+    limiter: RefCell<RateLimiter>,
     /// By node that stores rows, this one included: how fast it takes them.
     paces: RefCell<BTreeMap<NodeId, Pace>>,
     /// Source of the ids of mutations, and the number of the last one.
@@ -125,10 +127,11 @@ impl Node {
             unsealed_read_bytes: Cell::new(0),
             other_read_bytes: Cell::new(0),
             comparison: RefCell::default(),
+            put_off: RefCell::default(),
             effects: RefCell::default(),
-            throttle: RefCell::default(),
+            pacer: RefCell::default(),
             single_reads_until: Cell::new(now),
-            spent_until: Cell::new(now),
+            limiter: RefCell::default(),
             paces: RefCell::default(),
             ids: RefCell::new(MutationIds::new(actor)),
         }
@@ -197,11 +200,10 @@ impl Node {
     /// Counts bytes that were read, and waits as long as `repair.budget` demands.
     pub async fn spend(&self, bytes: usize) {
         let now = self.now.get();
-        let cost = Duration::from_micros((bytes as u64).saturating_mul(1_000_000) / self.budget.get().max(1));
-        let until = self.spent_until.get().max(now).after(cost);
-        self.spent_until.set(until);
-        if until.since(now) > limits::BURST {
-            self.sleep(until.since(now) - limits::BURST / 2).await;
+        self.limiter.borrow_mut().charge(now, bytes as u64, self.budget.get().max(1));
+        let debt = self.limiter.borrow().debt(now);
+        if debt > limits::BURST {
+            self.sleep(debt - limits::BURST / 2).await;
         }
     }
 

@@ -3,7 +3,7 @@
 use crate::{
     CompareError, RepairEnd, Totals,
     effect::Note,
-    exchange::{Direction, Exchange, Lanes},
+    exchange::{Direction, Exchange, Lanes, Unfinished, single},
     limits,
     node::Node,
     owners,
@@ -21,12 +21,18 @@ use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
 };
 
+/// Partitions whose comparison has begun and is not finished, in the order of their next turns.
+pub type Aside = VecDeque<(TableId, Unfinished)>;
+
 #[derive(Debug)]
 pub struct Pass {
     pub peer: NodeId,
     /// The tables that are not finished, and the tokens that are left of the first one.
     tables: VecDeque<TableId>,
     left: TokenSet,
+    aside: Aside,
+    /// Whether the pass leaves `aside` to the next one after an interval, so that all other partitions are repaired as often as ever.
+    is_in_background: bool,
     /// The first reason for which a range was left out.
     pub skipped: Option<CompareError>,
     pub totals: Totals,
@@ -61,7 +67,17 @@ pub fn has_anti_entropy(ring: &Ring, table: &Table) -> bool {
 
 impl Pass {
     pub fn new(peer: NodeId, tables: Vec<TableId>) -> Pass {
-        Pass { peer, tables: tables.into(), left: TokenSpan::ALL.into(), skipped: None, totals: Totals::default() }
+        let (tables, left, totals) = (tables.into(), TokenSpan::ALL.into(), Totals::default());
+        Pass { peer, tables, left, aside: Aside::new(), is_in_background: false, skipped: None, totals }
+    }
+
+    /// A pass of the schedule, which goes on with the partitions that the one before has left.
+    pub fn in_background(peer: NodeId, tables: Vec<TableId>, aside: Aside) -> Pass {
+        Pass { aside, is_in_background: true, ..Pass::new(peer, tables) }
+    }
+
+    pub fn take_aside(&mut self) -> Aside {
+        std::mem::take(&mut self.aside)
     }
 
     /// The pass that compares what is `left` of a round's tables.
@@ -75,7 +91,9 @@ impl Pass {
         self.rest_with(&self.left)
     }
 
+    /// A round finishes one table before it begins the next, so all partitions that are set aside belong to the first.
     fn rest_with(&self, tokens: &TokenSet) -> PassLeft {
+        let tokens = tokens.union(&self.aside.iter().map(|(_, it)| single(it.key.token)).collect());
         let tokens = tokens.spans().iter().map(|span| (span.first, span.last)).collect();
         PassLeft { peer: self.peer, tables: self.tables.len(), tokens }
     }
@@ -119,18 +137,11 @@ impl Pass {
             let mut shown_bytes = 0;
             // A table that was dropped meanwhile needs no comparison.
             while let Some(table) = node.schema().table(id).cloned().filter(|_| !self.left.is_empty()) {
-                let (scope, unknown) = (node.scope(&table), node.unknown(id));
+                let scope = node.scope(&table);
                 let shared = shared_by_keyspace.entry((scope.ring_version, table.keyspace.clone()));
                 let shared = shared.or_insert_with(|| owners::shared(&node.ring(), &table, node.me, self.peer));
-                let shared = shared.intersection(&self.left);
-                if !shared.intersection(&unknown).is_empty() {
-                    self.skipped.get_or_insert(CompareError::Unknown);
-                }
-                let mut exchange = Exchange::new(node, self.peer, scope, Direction::Both, &shared.without(&unknown));
-                if round.is_some_and(|round| !round.whole_tables.contains(&id)) && node.ring().has_epochs() {
-                    exchange = exchange.of_unsealed();
-                }
-                let mut exchange = Lanes::new(exchange);
+                let tokens = self.readable(node, id, &shared.intersection(&self.left));
+                let mut exchange = Lanes::new(self.exchange(node, &table, round, &tokens));
                 let keep = |lanes: &Lanes<'_>| {
                     let is_due = |round: &&InRound| node.now.get().since(round.kept_at.get()) >= limits::PROGRESS_EVERY;
                     if let Some(round) = round.filter(is_due).filter(|_| self.skipped.or(lanes.failure).is_none()) {
@@ -139,18 +150,84 @@ impl Pass {
                     }
                 };
                 let ended = drive(node, &mut exchange, control, &mut shown_bytes, keep).await;
-                (self.left, self.skipped) = (exchange.left(), self.skipped.or(exchange.failure));
-                *totals += exchange.totals;
+                self.take_results(id, &mut exchange, totals);
+                self.left = exchange.left();
                 // After a change of this node's ring or table, the rest is compared under the new one.
                 if ended != Err(CompareError::OtherScope) || node.has_scope(scope) {
                     ended?;
                 }
             }
+            if round.is_some() {
+                self.compare_aside(node, control, round, totals).await?;
+            }
             control.into_iter().for_each(|control| control.progress.advance(control.table_bytes - shown_bytes));
             self.tables.pop_front();
             self.left = TokenSpan::ALL.into();
         }
+        self.compare_aside(node, control, round, totals).await
+    }
+
+    /// Gives the partitions that were set aside one turn after another.
+    async fn compare_aside(
+        &mut self,
+        node: &Node,
+        control: Option<&Control<'_>>,
+        round: Option<&InRound<'_>>,
+        totals: &mut Totals,
+    ) -> Result<(), CompareError> {
+        let until = self.is_in_background.then(|| node.now.get().after(node.config.interval));
+        while let Some((id, unfinished)) = self.aside.pop_front_if(|_| until.is_none_or(|until| node.now.get() < until))
+        {
+            let Some(table) = node.schema().table(id).cloned() else { continue };
+            let (scope, token) = (node.scope(&table), single(unfinished.key.token).into());
+            let shared = owners::shared(&node.ring(), &table, node.me, self.peer).intersection(&token);
+            if self.readable(node, id, &shared).is_empty() {
+                continue;
+            }
+            let mut exchange =
+                Lanes::new(self.exchange(node, &table, round, &TokenSet::default()).resuming(unfinished));
+            // The table's share of the progress is shown already.
+            let mut shown_bytes = control.map_or(0, |control| control.table_bytes);
+            let ended = drive(node, &mut exchange, control, &mut shown_bytes, |_| ()).await;
+            self.take_results(id, &mut exchange, totals);
+            if ended != Err(CompareError::OtherScope) || node.has_scope(scope) {
+                ended?;
+            }
+        }
         Ok(())
+    }
+
+    /// The tokens without those that are incomplete or damaged here, which count as left out.
+    fn readable(&mut self, node: &Node, table: TableId, tokens: &TokenSet) -> TokenSet {
+        let unknown = node.unknown(table);
+        if !tokens.intersection(&unknown).is_empty() {
+            self.skipped.get_or_insert(CompareError::Unknown);
+        }
+        tokens.without(&unknown)
+    }
+
+    fn exchange<'a>(
+        &self,
+        node: &'a Node,
+        table: &Table,
+        round: Option<&InRound<'_>>,
+        tokens: &TokenSet,
+    ) -> Exchange<'a> {
+        let exchange = Exchange::new(node, self.peer, node.scope(table), Direction::Both, tokens).in_turns();
+        let is_unsealed =
+            round.is_some_and(|round| !round.whole_tables.contains(&table.id)) && node.ring().has_epochs();
+        if is_unsealed { exchange.of_unsealed() } else { exchange }
+    }
+
+    fn take_results(&mut self, table: TableId, exchange: &mut Lanes<'_>, totals: &mut Totals) {
+        for unfinished in exchange.take_unfinished() {
+            // A partition that the pass before has left goes on where it was, and does not begin anew.
+            if !self.aside.iter().any(|(id, known)| (*id, &known.key) == (table, &unfinished.key)) {
+                self.aside.push_back((table, unfinished));
+            }
+        }
+        self.skipped = self.skipped.or(exchange.failure);
+        *totals += exchange.totals;
     }
 }
 

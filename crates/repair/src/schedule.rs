@@ -3,13 +3,18 @@
 //! The owner with the lower id leads a pair, once in `repair.interval`. When any link of a node changes, it compares
 //! soon with all its peers: the node at the other end may have missed writes, or died as the coordinator of some.
 
-use crate::{CompareError, limits, pass::Pass};
+use crate::{
+    CompareError, limits,
+    pass::{Aside, Pass},
+};
 use kula_types::{Mono, NodeId};
 use std::{collections::BTreeMap, time::Duration};
 
 pub struct Schedule {
     interval: Duration,
     pairs: BTreeMap<NodeId, Pair>,
+    /// The peers that lead a pair with this node and are out of reach, each with the time since when.
+    absent_leaders: BTreeMap<NodeId, Mono>,
 }
 
 struct Pair {
@@ -19,6 +24,10 @@ struct Pair {
     is_running: bool,
     /// A pass that was put off, and the time at which it goes on.
     put_off: Option<(Pass, Mono)>,
+    /// The large partitions that the last pass has left to the next one.
+    aside: Aside,
+    /// End of the last pass that left nothing out, or the time at which the pair became known.
+    completed: Mono,
 }
 
 /// A peer whose turn has come.
@@ -26,11 +35,12 @@ pub struct DuePass {
     pub peer: NodeId,
     /// The pass to go on with; None for a new one.
     pub pass: Option<Pass>,
+    pub aside: Aside,
 }
 
 impl Schedule {
     pub fn new(interval: Duration) -> Schedule {
-        Schedule { interval, pairs: BTreeMap::new() }
+        Schedule { interval, pairs: BTreeMap::new(), absent_leaders: BTreeMap::new() }
     }
 
     pub fn soon(&self) -> Duration {
@@ -46,8 +56,27 @@ impl Schedule {
         let due = now.after(self.soon());
         self.pairs.retain(|peer, _| peers.contains(peer));
         for peer in peers {
-            self.pairs.entry(*peer).or_insert(Pair { due, began: None, is_running: false, put_off: None });
+            self.pairs.entry(*peer).or_insert(Pair {
+                due,
+                began: None,
+                is_running: false,
+                put_off: None,
+                aside: Aside::new(),
+                completed: now,
+            });
         }
+    }
+
+    pub fn set_absent_leaders(&mut self, now: Mono, absent: impl Iterator<Item = NodeId>) {
+        self.absent_leaders =
+            absent.map(|peer| (peer, self.absent_leaders.get(&peer).copied().unwrap_or(now))).collect();
+    }
+
+    /// The peers with which no pass was complete for `limits::OVERDUE_INTERVALS`, each with the time since the last.
+    pub fn overdue(&self, now: Mono) -> Vec<(NodeId, Duration)> {
+        let led = self.pairs.iter().map(|(peer, pair)| (peer, &pair.completed));
+        let ages = led.chain(&self.absent_leaders).map(|(peer, since)| (*peer, now.since(*since)));
+        ages.filter(|(_, age)| *age > self.interval.saturating_mul(limits::OVERDUE_INTERVALS)).collect()
     }
 
     /// Makes all pairs due soon.
@@ -71,7 +100,7 @@ impl Schedule {
         if pass.is_none() {
             (pair.began, pair.due) = (Some(now), now.after(self.interval));
         }
-        Some(DuePass { peer: *peer, pass })
+        Some(DuePass { peer: *peer, pass, aside: std::mem::take(&mut pair.aside) })
     }
 
     /// Keeps a pair from being compared before its peer's hints had time to arrive.
@@ -83,12 +112,16 @@ impl Schedule {
         }
     }
 
-    pub fn ended(&mut self, now: Mono, pass: Pass, outcome: Result<(), CompareError>) {
+    pub fn ended(&mut self, now: Mono, mut pass: Pass, outcome: Result<(), CompareError>) {
         let (soon, gap) = (now.after(self.soon()), self.gap());
         let Some(pair) = self.pairs.get_mut(&pass.peer) else { return };
         pair.is_running = false;
+        if outcome.is_ok() {
+            pair.aside = pass.take_aside();
+        }
         match outcome {
             Ok(()) if pass.skipped.is_some() => pair.due = pair.due.min(now.after(gap)),
+            Ok(()) if pair.aside.is_empty() => pair.completed = now,
             // A peer that misbehaves gets no turn before its time.
             Ok(()) | Err(CompareError::Invalid | CompareError::Endless) => {}
             Err(_) => pair.put_off = Some((pass, soon)),

@@ -20,8 +20,8 @@ pub const PULL_EVERY: Duration = Duration::from_millis(20);
 /// Bytes of values in one answer or one repair: the largest value and its surroundings. The other half of a frame is
 /// for siblings without their bodies, about 40 bytes each.
 pub const BODIES_BYTES_MAX: usize = VALUE_BYTES_MAX + (64 << 10);
-/// Answers up to this size count in no budget of bytes. Their number is bounded by that of the open requests.
-pub const UNCOUNTED_ANSWER_BYTES: usize = 4 << 10;
+/// Answers up to this size count in no account. Their number is bounded by that of the open requests.
+pub const UNCOUNTED_ANSWER_BYTES: usize = kula_resources::limits::UNCOUNTED_BYTES;
 
 const _: () = assert!(2 * BODIES_BYTES_MAX <= MUTATION_BYTES_MAX + (128 << 10));
 const _: () = assert!(kula_actor::limits::HANDLED_PER_POLL as usize <= BATCH_REQUESTS_MAX);

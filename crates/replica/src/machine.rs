@@ -18,7 +18,7 @@ use bytes::Bytes;
 use kula_actor::Reply;
 use kula_fault::{Mutant, Site, buggify, planted};
 use kula_handoff::GuestEpochs;
-use kula_lattice::{Mutation, SliceLimit, SlicePage, idempotency};
+use kula_lattice::{Columns, Mutation, SliceLimit, SlicePage, idempotency};
 use kula_placement::Ring;
 use kula_schema::Schema;
 use kula_storage::{ApplyOp, ReadOp, StorageError};
@@ -45,6 +45,7 @@ pub struct Effects {
     /// Tables of guests that can be dropped, because their owners have all of them.
     pub drop: Vec<TableId>,
     pub read: Vec<ReadOp>,
+    pub read_columns: Vec<(ReadOp, Columns)>,
     pub ranges: Vec<RangeOp>,
     pub searches: Vec<SearchOp>,
     pub refused: Vec<(OutcomeReply, ReplicaError)>,
@@ -98,26 +99,39 @@ impl Machine {
         let count = |is_one: fn(&Op) -> bool| batch.requests.iter().filter(|request| is_one(&request.op)).count();
         effects.apply.reserve(count(|op| matches!(op, Op::Apply { .. })));
         effects.read.reserve(count(|op| matches!(op, Op::Read { .. })));
-        for (index, request) in batch.requests.into_iter().enumerate() {
-            let Request { from, fence, deadline, op, reply } = request;
-            let checked = match index {
-                0..limits::BATCH_REQUESTS_MAX if !buggify(Site::ReplicaOverloaded) => {
-                    check_fence(view.ring, fence, &op).and_then(|()| check_deadline(view, deadline))
-                }
-                _ => {
-                    let full = Overload::count(&self.path, index, limits::BATCH_REQUESTS_MAX);
-                    Err(ReplicaError::Overloaded(full))
-                }
-            };
-            if let Err((reply, refusal)) = match checked {
-                Ok(()) => self.serve(view, op, reply, effects),
-                Err(refusal) => Err((reply, refusal)),
-            } {
-                if let Some(from) = from {
-                    self.learn(view.now, from, &refusal, effects);
-                }
-                effects.refused.push((reply, refusal));
+        batch.requests.into_iter().enumerate().for_each(|(index, request)| self.take(view, index, request, effects));
+    }
+
+    /// As `step`, for reads of some columns.
+    pub fn step_columns(&mut self, view: View<'_>, requests: Vec<(Request, Columns)>, effects: &mut Effects) {
+        effects.drop.append(&mut self.epochs.ended(view.guests, view.schema));
+        for (index, (request, columns)) in requests.into_iter().enumerate() {
+            let whole = effects.read.len();
+            self.take(view, index, request, effects);
+            effects.read_columns.extend(effects.read.drain(whole..).map(|op| (op, columns.clone())));
+        }
+    }
+
+    /// Checks the request at this index of its batch, and serves or refuses it.
+    fn take(&mut self, view: View<'_>, index: usize, request: Request, effects: &mut Effects) {
+        let Request { from, fence, deadline, op, reply } = request;
+        let checked = match index {
+            0..limits::BATCH_REQUESTS_MAX if !buggify(Site::ReplicaOverloaded) => {
+                check_fence(view.ring, fence, &op).and_then(|()| check_deadline(view, deadline))
             }
+            _ => {
+                let full = Overload::count(&self.path, index, limits::BATCH_REQUESTS_MAX);
+                Err(ReplicaError::Overloaded(full))
+            }
+        };
+        if let Err((reply, refusal)) = match checked {
+            Ok(()) => self.serve(view, op, deadline, reply, effects),
+            Err(refusal) => Err((reply, refusal)),
+        } {
+            if let Some(from) = from {
+                self.learn(view.now, from, &refusal, effects);
+            }
+            effects.refused.push((reply, refusal));
         }
     }
 
@@ -139,6 +153,7 @@ impl Machine {
         &self,
         view: View<'_>,
         op: Op,
+        deadline: Mono,
         reply: OutcomeReply,
         effects: &mut Effects,
     ) -> Result<(), (OutcomeReply, ReplicaError)> {
@@ -218,7 +233,7 @@ impl Machine {
             Op::Search(search) => {
                 let (search, span) = *search;
                 match self.check_readable(view.schema, span.table) {
-                    Ok(()) => effects.searches.push(SearchOp { search, span, reply }),
+                    Ok(()) => effects.searches.push(SearchOp { search, span, deadline, reply }),
                     Err(refusal) => return Err((reply, refusal)),
                 }
                 Ok(())

@@ -39,6 +39,13 @@ impl ReplicaBatch {
     }
 }
 
+/// Reads whose large rows are narrowed to some columns. The columns travel beside a `Request`, which cannot gain a field.
+#[derive(Debug, kula_actor::Message)]
+#[rtype(result = "()")]
+pub(crate) struct ColumnBatch {
+    pub requests: Vec<(Request, kula_lattice::Columns)>,
+}
+
 /// Answered once every write that this replica accepted before is in the shard's tables, or refused.
 #[derive(Debug, kula_actor::Message)]
 #[rtype(result = "()")]

@@ -49,7 +49,7 @@ impl Metrics {
 
     pub fn count(&self, effects: &Effects) {
         self.applies.inc_by(effects.apply.len() as u64);
-        self.reads.inc_by(effects.read.len() as u64);
+        self.reads.inc_by((effects.read.len() + effects.read_columns.len()) as u64);
         self.ranges.inc_by(effects.ranges.len() as u64);
         for (_, refusal) in &effects.refused {
             self.refused[reason(refusal)].inc();

@@ -19,6 +19,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 pub struct SearchOp {
     pub(crate) search: Search,
     pub(crate) span: SearchSpan,
+    pub(crate) deadline: kula_types::Mono,
     pub(crate) reply: OutcomeReply,
 }
 
@@ -30,9 +31,12 @@ struct Gathering {
 }
 
 pub(crate) fn begin(storage: &StorageHandles, op: SearchOp) {
+    let deadline = op.deadline;
     let ask = |shard: u16, question: SearchIndex| {
-        if let Err(back) = storage.shards[usize::from(shard)].try_tell(question) {
-            back.message.reply.send(Err((&back.error).into()));
+        if let Err(back) =
+            storage.shards[usize::from(shard)].try_tell(kula_storage::SearchUntil::new(question, deadline))
+        {
+            back.message.search.reply.send(Err((&back.error).into()));
         }
     };
     begin_over(storage.sharding(), ask, op);
@@ -42,7 +46,7 @@ pub(crate) fn begin(storage: &StorageHandles, op: SearchOp) {
 pub fn begin_over(
     sharding: Sharding,
     mut ask: impl FnMut(u16, SearchIndex),
-    SearchOp { search, span, reply }: SearchOp,
+    SearchOp { search, span, reply, deadline: _ }: SearchOp,
 ) {
     let shards = sharding.shards_of(span.after.token, span.through);
     if shards.is_empty() {

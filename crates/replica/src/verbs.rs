@@ -8,7 +8,7 @@ use bytes::Bytes;
 use kula_actor::{Lost, Reply};
 use kula_index::{IndexId, Search};
 use kula_lattice::{
-    Basis, Digest, Partition, Slice, SliceLimit, SlicePage,
+    Basis, Columns, Digest, Partition, Slice, SliceLimit, SlicePage,
     codec::{Input, decode_partition, encode_partition},
 };
 use kula_storage::engine::SearchSpan;
@@ -31,11 +31,22 @@ struct Encoded {
 /// the reason. If a sent request is lost, it is answered as refused only if the peer certainly did nothing. Otherwise
 /// its reply is dropped, which means *unknown*.
 pub fn outbound(request: Request, token: Token, peer: Arc<str>, now: Mono) -> Option<Outbound<BodyReply>> {
+    outbound_with_columns(request, None, token, peer, now)
+}
+
+/// As `outbound`, for a read whose large rows may be narrowed.
+pub fn outbound_with_columns(
+    request: Request,
+    columns: Option<&Columns>,
+    token: Token,
+    peer: Arc<str>,
+    now: Mono,
+) -> Option<Outbound<BodyReply>> {
     let Request { from: _, fence, deadline, op, reply } = request;
     let refused = if deadline <= now {
         ReplicaError::Expired
     } else {
-        match encode_op(fence, token, &op, now) {
+        match encode_op(fence, token, &op, columns, now) {
             Ok(Encoded { verb, lane, body }) => {
                 let (deadline, reply) = (Some(deadline), Some(outcome_reply(peer, reply)));
                 return Some(Outbound { lane, verb, body, deadline, trace: 0, reply });
@@ -65,7 +76,13 @@ fn outcome_reply(peer: Arc<str>, reply: OutcomeReply) -> BodyReply {
 }
 
 /// The verb for another node's replica, for `op` of a key with this token.
-fn encode_op(fence: Fence, token: Token, op: &Op, now: Mono) -> Result<Encoded, MessageError> {
+fn encode_op(
+    fence: Fence,
+    token: Token,
+    op: &Op,
+    columns: Option<&Columns>,
+    now: Mono,
+) -> Result<Encoded, MessageError> {
     match op {
         Op::Apply { mutation, origin } => {
             let (fence, mutation) = (fence.into(), mutation.clone().into());
@@ -89,7 +106,14 @@ fn encode_op(fence: Fence, token: Token, op: &Op, now: Mono) -> Result<Encoded, 
                 answer: wanted_sent(wanted),
                 now: *now,
             };
-            if *of_guests { encoded(&verbs::ReadGuests { read }) } else { encoded(&read) }
+            match columns {
+                _ if *of_guests => encoded(&verbs::ReadGuests { read }),
+                Some(columns) => {
+                    let whole_bytes_max = wide(columns.whole_bytes_max());
+                    encoded(&verbs::ReadColumns { read, columns: columns.ids().to_vec(), whole_bytes_max })
+                }
+                None => encoded(&read),
+            }
         }
         Op::Search(search) => encoded(&search_sent(fence, &search.0, &search.1)),
         Op::ReadRange { table, after, through, partitions_max, bytes_max } => encoded(&verbs::ReadRange {
@@ -172,6 +196,16 @@ pub fn receive(inbound: Inbound, now: Mono) -> Result<(Token, Request), ReplicaE
     };
     refuse(inbound, error.clone());
     Err(error)
+}
+
+/// As `receive`, which also knows reads of some columns.
+pub fn receive_with_columns(inbound: Inbound, now: Mono) -> Result<(Token, Request, Option<Columns>), ReplicaError> {
+    let is_wanted = inbound.verb == verbs::ReadColumns::CODE && inbound.deadline > now;
+    let Some(Ok(verbs::ReadColumns { read, columns, whole_bytes_max })) = is_wanted.then(|| inbound.read()) else {
+        return receive(inbound, now).map(|(token, request)| (token, request, None));
+    };
+    let (token, columns) = (read.token, Columns::above(columns, narrow(whole_bytes_max)));
+    Ok((token, request::<verbs::ReadColumns>(inbound, read.fence, read_of(read, false)), Some(columns)))
 }
 
 /// The request with its token; or the message back if it cannot be read.
@@ -265,6 +299,7 @@ fn refuse(inbound: Inbound, error: ReplicaError) {
         verbs::ApplyWatched::CODE => inbound.reply_of::<verbs::ApplyWatched>().send(answer_of(Err(error))),
         verbs::KeepGuest::CODE => inbound.reply_of::<verbs::KeepGuest>().send(answer_of(Err(error))),
         verbs::Read::CODE => inbound.reply_of::<verbs::Read>().send(answer_of(Err(error))),
+        verbs::ReadColumns::CODE => inbound.reply_of::<verbs::ReadColumns>().send(answer_of(Err(error))),
         verbs::ReadGuests::CODE => inbound.reply_of::<verbs::ReadGuests>().send(answer_of(Err(error))),
         verbs::ReadRange::CODE => inbound.reply_of::<verbs::ReadRange>().send(answer_of(Err(error))),
         verbs::SearchIndex::CODE => inbound.reply_of::<verbs::SearchIndex>().send(answer_of(Err(error))),
@@ -527,7 +562,7 @@ mod tests {
         for op in ops {
             let (fence, token) = (Fence { ring_version: 6, since: 1 }, Token(-5));
             let now = Mono::from_millis(100);
-            let frame = inbound(encode_op(fence, token, &op, now).unwrap(), Reply::ignored());
+            let frame = inbound(encode_op(fence, token, &op, None, now).unwrap(), Reply::ignored());
             let (named, request) = request_of(frame, now).unwrap();
             assert_eq!((named, request.fence, shown(&request.op)), (token, fence, shown(&op)));
             assert!(request.from.is_some() && request.deadline == Mono::from_millis(7));

@@ -10,7 +10,7 @@ use crate::{
 };
 use bytes::{Bytes, BytesMut};
 use futures::stream::{FuturesUnordered, StreamExt};
-use kula_http::common::{Applied, Reservation, overloaded};
+use kula_http::common::{Applied, Grant, overloaded};
 use kula_net::Socket;
 use kula_wire::{
     FrameDecoder, FrameError, Kind, Verb, decode,
@@ -62,7 +62,7 @@ struct Output {
     bytes: BytesMut,
     /// Whether `bytes` or the buffer of TLS hold anything.
     is_pending: bool,
-    reservations: Vec<Reservation>,
+    reservations: Vec<Grant>,
     /// The length that `bytes` has if the socket has taken nothing since the last check.
     bytes_if_stalled: usize,
     stalled_for: Duration,
@@ -98,6 +98,8 @@ pub async fn serve(caller: &Caller<'_>, mut frames: Frames) -> End {
                     serving_bytes += received.body_bytes;
                     serving.push(request::serve(caller, received));
                 }
+                // Requests that still wait for their turn are not begun for a client that has gone.
+                Err(End::Closed) => return End::Closed,
                 Err(end) => ending = Some(end),
             },
             () = &mut stopping, if ending.is_none() => ending = Some(End::Stopping),
@@ -171,7 +173,7 @@ impl Output {
     fn push(&mut self, caller: &Caller<'_>, Finished { id, mut body, has_values, .. }: Finished) {
         let before = self.bytes.len();
         if has_values && before + body.len() > limits::OUTPUT_BYTES {
-            match caller.shared.config.http.endpoint.budget.reserve(body.len(), caller.slot.share()) {
+            match caller.slot.share().answer(body.len()) {
                 Ok(reservation) => self.reservations.push(reservation),
                 Err(full) => {
                     body = request::body_of(&Answer::Problem(caller.report(&overloaded(&full, Applied::No), "get")))

@@ -63,9 +63,8 @@ async fn authorized(
     let (front, Received { message: request, deadline_ms, body_bytes, .. }) = (caller.front(), received);
     let Some(access) = &front.access else { return carry_out(caller, request, deadline_ms).await };
     let principal = caller.resume(access)?;
-    let permit = access.admit(&principal)?;
+    let permit = access.admit(&principal, || body_bytes)?;
     principal.decide(permission, Resource::Table { keyspace: &request.keyspace, table: &request.table })?;
-    access.charge(&permit, || body_bytes);
     let served = carry_out(caller, request, deadline_ms).await?;
     access.charge(&permit, || value_bytes(&served));
     Ok(served)

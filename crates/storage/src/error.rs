@@ -120,6 +120,7 @@ impl StorageError {
     pub(crate) fn of_sstable(shard: u16, table: TableId, error: SstableError) -> StorageError {
         match error {
             SstableError::Disk(error) if !error.is_unreadable() => StorageError::from(error),
+            SstableError::NoMemory(overload) => StorageError::Overloaded(overload),
             SstableError::TooNew { .. } => StorageError::Newer { what: error.to_string().into() },
             error => StorageError::Damaged { shard, table, file: error.damaged_file(), what: error.to_string().into() },
         }

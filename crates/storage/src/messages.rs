@@ -109,6 +109,34 @@ impl Read {
     }
 }
 
+/// As `Read`, for one request that needs all pages at once. They count as one message in `storage/reads`.
+#[derive(Debug, kula_actor::Message)]
+#[rtype(result = "()")]
+#[non_exhaustive]
+pub struct ReadTogether {
+    pub read: Read,
+}
+
+impl ReadTogether {
+    pub fn new(read: Read) -> Self {
+        ReadTogether { read }
+    }
+}
+
+/// As `Read`, where large rows are narrowed to some columns.
+#[derive(Debug, kula_actor::Message)]
+#[rtype(result = "()")]
+#[non_exhaustive]
+pub struct ReadColumns {
+    pub ops: Vec<(ReadOp, kula_lattice::Columns)>,
+}
+
+impl ReadColumns {
+    pub fn new(ops: Vec<(ReadOp, kula_lattice::Columns)>) -> Self {
+        ReadColumns { ops }
+    }
+}
+
 #[derive(Debug)]
 pub struct ReadOp {
     pub table: TableId,
@@ -478,6 +506,21 @@ pub struct SearchIndex {
     pub search: Search,
     pub span: SearchSpan,
     pub reply: Reply<Result<RangePage, StorageError>>,
+}
+
+/// As `SearchIndex`, for a search that stops at its deadline.
+#[derive(kula_actor::Message, Debug)]
+#[rtype(result = "()")]
+#[non_exhaustive]
+pub struct SearchUntil {
+    pub search: SearchIndex,
+    pub deadline: kula_types::Mono,
+}
+
+impl SearchUntil {
+    pub fn new(search: SearchIndex, deadline: kula_types::Mono) -> Self {
+        SearchUntil { search, deadline }
+    }
 }
 
 /// Asks for the sizes of the tables that have data or indexes in a shard.

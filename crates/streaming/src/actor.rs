@@ -7,7 +7,6 @@ use crate::{
     bulk::{self, MutationIds},
     clean_up::Flushed,
     conductor::MemberView,
-    foreground::LatencyWatch,
     inbound::event_of,
     intake::{self, Ticket},
     leftovers::Probe,
@@ -18,8 +17,8 @@ use crate::{
 };
 use actix::prelude::{Actor, AsyncContext, Handler};
 use kula_actor::{
-    ActorRef, ActorThread, ChildSpec, KulaContext, Latencies, Lost, MailboxConfig, Message, OnPanic, Registry, Reply,
-    Snapshot, Subscriber, child, supervised,
+    ActorRef, ActorThread, ChildSpec, KulaContext, Lost, MailboxConfig, Message, OnPanic, Registry, Reply, Snapshot,
+    Subscriber, child, supervised,
 };
 use kula_catalog::SchemaHandle;
 use kula_clock::{Clock, Entropy};
@@ -34,7 +33,7 @@ use kula_transport::{InboundBatch, LinkState, Peers, TransportError};
 use kula_types::{Mono, NodeId, Token, span::millis};
 use kula_wire::{
     Service, Verb,
-    verbs::streaming::{AskForeground, AskProgress, FetchFromPart, FetchWithin, Fetched, Foreground, Progress},
+    verbs::streaming::{AskForeground, AskProgress, FetchFromPart, FetchWithin, Fetched, Progress},
 };
 use slog::Logger;
 use std::{
@@ -79,8 +78,6 @@ pub struct Spawn {
     pub handoff: Handoff,
     pub drain_requests: DrainRequests,
     pub registry: Registry,
-    /// The latencies of this node's clients.
-    pub latencies: Latencies,
     pub log: Logger,
 }
 
@@ -89,8 +86,6 @@ pub struct StreamingActor {
     machine: Machine,
     membership: Snapshot<Membership>,
     hints: Snapshot<HintCounts>,
-    latency_watch: LatencyWatch,
-    foreground: Foreground,
     view: TransferHandle,
     start: Option<TransferStart>,
     /// Time of the next log line about the progress.
@@ -133,14 +128,13 @@ impl StreamingActor {
     fn new(parts: Spawn, view: TransferHandle) -> StreamingActor {
         let arrived = Arrived::load(&*parts.disk).unwrap_or_default();
         let metrics = Metrics::new(&parts.registry);
-        let machine = Machine::new(parts.me, parts.storage.sharding(), parts.ring.load(), arrived);
+        let mut machine = Machine::new(parts.me, parts.storage.sharding(), parts.ring.load(), arrived);
+        machine.pace_by(parts.registry.pacer().clone());
         // Without entropy the ids may repeat those of an earlier actor. These ids are in no chain, so a repetition
         // would show in logs only.
         let actor = kula_types::Actor::of(parts.me, parts.entropy.draw().unwrap_or_default());
         let (membership, hints) = (parts.gossip.membership(), parts.handoff.counts());
         StreamingActor {
-            latency_watch: LatencyWatch::new(parts.latencies.counts()),
-            foreground: Foreground::default(),
             parts,
             machine,
             membership,
@@ -164,7 +158,7 @@ impl StreamingActor {
             schema_state,
             ring_version: self.parts.ring.peek().version,
             hints: &hints,
-            foreground: self.foreground,
+            foreground: self.parts.registry.pacer().foreground(),
             reaches: &|node| matches!(peers.link_state(node), Some(LinkState::Up { .. })),
             is_down: &|node| membership.get(node).is_some_and(PeerView::is_away),
         };
@@ -271,13 +265,6 @@ impl StreamingActor {
                 let deadline = self.parts.clock.mono().after(limits::PROGRESS_TIMEOUT);
                 self.parts.peers.ask(node, &AskProgress, deadline, reply);
             }
-            Effect::AskForeground { node } => {
-                let reply = back(ctx, |answer: Result<Result<Foreground, TransportError>, Lost>| {
-                    Event::Foreground(answer.ok().and_then(Result::ok))
-                });
-                let deadline = self.parts.clock.mono().after(limits::PROGRESS_TIMEOUT);
-                self.parts.peers.ask(node, &AskForeground, deadline, reply);
-            }
             Effect::DrainRequests { begun } => self.drain_requests(begun, ctx),
             Effect::PullRing { from } => drop(self.parts.ring_actor.tell(Pull { from })),
             Effect::Commit { change } => {
@@ -355,7 +342,6 @@ impl StreamingActor {
     }
 
     fn tick(&mut self, ctx: &mut KulaContext<Self>) {
-        self.foreground = self.latency_watch.tick(self.parts.latencies.counts(), self.start.is_some());
         self.run(Event::Tick, ctx);
         self.log_progress();
         ctx.run_later(self.parts.clock.mono().until_tick(limits::TICK), Self::tick);
@@ -419,6 +405,9 @@ impl Handler<InboundBatch> for StreamingActor {
     type Result = ();
 
     fn handle(&mut self, InboundBatch { frames }: InboundBatch, ctx: &mut Self::Context) {
+        if frames.iter().any(|frame| frame.verb == AskForeground::CODE) {
+            self.parts.registry.pacer().asked(self.parts.clock.mono());
+        }
         frames.into_iter().filter_map(event_of).for_each(|event| self.run(event, ctx));
     }
 }

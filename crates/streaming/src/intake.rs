@@ -10,13 +10,13 @@ use crate::{
     limits,
     pace::Pace,
     source::Within,
-    throttle::Throttle,
 };
 use kula_fault::{Mutant, planted};
 use kula_lattice::codec::{Input, decode_partition};
 use kula_placement::{Arrival, Ring};
+use kula_resources::{Pacer, RateLimiter, Work};
 use kula_types::{Mono, NodeId};
-use kula_wire::verbs::streaming::{Cursor, Fetch, Fetched, FetchedRow, Foreground};
+use kula_wire::verbs::streaming::{Cursor, Fetch, Fetched, FetchedRow};
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     ops::RangeInclusive,
@@ -48,8 +48,6 @@ pub enum Event {
     Stored {
         is_durable: bool,
     },
-    /// The clients' requests of all members in the last tick.
-    Foreground(Foreground),
     Tick,
 }
 
@@ -86,9 +84,10 @@ pub struct Intake {
     /// Bytes that were applied since the last store.
     unsaved_bytes: u64,
     pace: Pace,
-    throttle: Throttle,
+    pacer: Pacer,
     /// `streaming.rate`; None for no bound.
     rate_max: Option<u64>,
+    limiter: RateLimiter,
     /// Earliest time at which the next page may be stored; None if no page waits for the pace.
     next_page: Option<Mono>,
     copies: BTreeMap<u32, Copying>,
@@ -154,7 +153,8 @@ impl Intake {
             stored: Mono::default(),
             unsaved_bytes: 0,
             pace: Pace::new(),
-            throttle: Throttle::new(),
+            pacer: Pacer::default(),
+            limiter: RateLimiter::default(),
             rate_max: None,
             next_page: None,
             copies,
@@ -168,7 +168,23 @@ impl Intake {
     }
 
     pub fn set_rate(&mut self, bytes_per_second: Option<u64>) {
-        self.rate_max = bytes_per_second;
+        if self.rate_max != bytes_per_second {
+            (self.rate_max, self.limiter) = (bytes_per_second, RateLimiter::default());
+        }
+    }
+
+    pub fn pace_by(&mut self, pacer: Pacer) {
+        self.pacer = pacer;
+    }
+
+    /// Partitions that may be fetched at the same time. Once clients have suffered, they are as many as the rate stores pages in a
+    /// tick: more would only make the sources read them in one burst.
+    fn fetches_max(&self) -> usize {
+        let Some(rate) = self.pacer.rate(Work::Streaming).filter(|_| self.pacer.has_yielded(Work::Streaming)) else {
+            return limits::FETCHES_MAX;
+        };
+        let bytes = usize::try_from(rate * kula_types::span::millis(limits::TICK) / 1_000).unwrap_or(usize::MAX);
+        (bytes / limits::PAGE_BYTES).clamp(1, limits::FETCHES_MAX)
     }
 
     pub fn ring(&self) -> &Arc<Ring> {
@@ -203,7 +219,7 @@ impl Intake {
 
     /// The reason why this node waits, as text for operators; empty if it does not wait.
     pub fn cause(&self) -> &str {
-        if self.cause.is_empty() && self.is_fetching() && self.throttle.is_yielding() {
+        if self.cause.is_empty() && self.is_fetching() && self.pacer.is_yielding() {
             return YIELDS;
         }
         &self.cause
@@ -219,7 +235,6 @@ impl Intake {
         match event {
             Event::Ring(ring) if ring.version > self.ring.version => self.take_ring(ring),
             Event::Ring(_) | Event::Tick => {}
-            Event::Foreground(foreground) => self.throttle.adjust(foreground),
             Event::Fetched { ticket, answer } => self.fetched(now, ticket, answer, reaches, effects),
             Event::Applied { ticket, is_durable } => self.applied(now, ticket, is_durable, reaches),
             Event::Stored { is_durable } => {
@@ -260,7 +275,7 @@ impl Intake {
     fn take_ring(&mut self, ring: Arc<Ring>) {
         let begun = |ring: &Ring| ring.transfer.as_ref().map(|transfer| transfer.begun);
         if begun(&self.ring) != begun(&ring) {
-            (self.bytes, self.completed, self.throttle) = (0, 0, Throttle::new());
+            (self.bytes, self.completed) = (0, 0);
         }
         self.ring = ring;
         self.wanted.clear();
@@ -282,6 +297,7 @@ impl Intake {
         if due.is_empty() {
             self.cause.clear();
         }
+        let fetches_max = self.fetches_max();
         for partition in due {
             // Partitions whose source is unreachable do not count towards the limit of concurrent fetches.
             let is_active = |copying: &&Copying| copying.parts.front().is_none_or(|part| reaches(part.source));
@@ -291,9 +307,9 @@ impl Intake {
             let is_distant = |copying: &Copying| {
                 copying.parts.front().is_none_or(|part| self.ring.are_distant(part.source, self.me))
             };
-            let is_throttled = self.throttle.fetches() < limits::FETCHES_MAX;
+            let is_throttled = fetches_max < limits::FETCHES_MAX;
             let factor = if !is_throttled && active().all(is_distant) { limits::DISTANT_FETCHES_FACTOR } else { 1 };
-            if active().count() >= factor * limits::FETCHES_MAX || moving.count() >= factor * self.throttle.fetches() {
+            if active().count() >= factor * limits::FETCHES_MAX || moving.count() >= factor * fetches_max {
                 break;
             }
             if self.copies.contains_key(&partition) {
@@ -328,14 +344,12 @@ impl Intake {
             }
             if let Some((rows, _)) = page {
                 let bytes = bytes_of(rows);
-                match self
-                    .pace
-                    .begins(now, busy, bytes)
-                    .map(|begins| begins.max(self.throttle.opens_within(self.rate_max)))
-                {
+                let paid = now.after(self.limiter.debt(now).max(self.pacer.wait(Work::Streaming, now)));
+                match self.pace.begins(now, busy, bytes).map(|begins| begins.max(paid)) {
                     Some(begins) if begins <= now => {
                         busy += bytes;
-                        self.throttle.begun(now, bytes as u64);
+                        self.limiter.charge(now, bytes as u64, self.rate_max.unwrap_or(0));
+                        self.pacer.spend(Work::Streaming, now, bytes as u64);
                     }
                     // This page goes on when another page ends, or when the pace allows it.
                     later => {
@@ -632,7 +646,9 @@ mod tests {
     #[test]
     fn a_throttled_node_fetches_one_partition_and_passes_it_if_it_is_stuck() {
         let mut intake = Intake::new(node(4).id, Arc::new(joining(3, 4)), Arrived::default());
-        let effects = step(&mut intake, 1_000, Event::Foreground(Foreground { requests: 100, slow: 50 }));
+        intake.pacer.spend(Work::Streaming, Mono::default(), 1);
+        intake.pacer.tick(Mono::default(), kula_wire::verbs::streaming::Foreground { requests: 100, slow: 50 });
+        let effects = step(&mut intake, 1_000, Event::Tick);
         let [Effect::Fetch { ticket, fetch: stuck, .. }] = &effects[..] else { panic!("{effects:?}") };
         let effects = step(&mut intake, 1_000, Event::Fetched { ticket: *ticket, answer: Some(Fetched::NotYet) });
         assert!(matches!(&effects[..], [Effect::Fetch { fetch, .. }] if fetch != stuck), "{effects:?}");
@@ -670,7 +686,7 @@ mod tests {
     /// number of pages that were sent. Returns that number.
     fn fetch_pages(intake: &mut Intake, disk: &SimDisk, pages: u64, is_killed: impl Fn(u64) -> bool) -> u64 {
         let (table, content) = (kula_types::TableId([7; 16]), Blob(vec![0; 1 << 20].into()));
-        let (mut events, mut sent) = (VecDeque::from([Event::Foreground(Foreground::default())]), 0);
+        let (mut events, mut sent) = (VecDeque::from([Event::Tick]), 0);
         let mut now = 0;
         while let Some(event) = events.pop_front().filter(|_| !is_killed(sent)) {
             now += 1;

@@ -12,7 +12,6 @@ pub mod clean_up;
 pub mod conductor;
 #[cfg(test)]
 mod fixture;
-pub mod foreground;
 mod inbound;
 pub mod intake;
 pub mod leftovers;
@@ -27,7 +26,6 @@ mod restraint;
 pub mod source;
 #[cfg(test)]
 mod stories;
-mod throttle;
 
 pub use actor::{
     CleanUpExactly, DrainRequests, Spawn, StreamingActor, TransferHandle, TransferStart, TransferView, spawn,
@@ -36,4 +34,3 @@ pub use apply::{own_request, requests};
 pub use bulk::MutationIds;
 pub use inbound::event_of;
 pub use pace::Pace;
-pub use throttle::Throttle;

@@ -27,15 +27,6 @@ pub const PAUSE_MIN: Duration = Duration::from_millis(2);
 pub const PAUSE_MAX: Duration = Duration::from_millis(200);
 /// Interval over which the shortest time of a page is remembered. A value is kept for one to two intervals.
 pub const SHORTEST_OVER: Duration = Duration::from_secs(20);
-/// Bytes a second that a node stores however much clients suffer: a gigabyte takes half an hour.
-pub const RATE_MIN: u64 = 512 << 10;
-/// Rate from which on only `Pace` limits a transfer.
-pub const RATE_MAX: u64 = 1 << 30;
-/// Time over which the clients' 99th percentile is taken, and the fewest requests that have one.
-pub const BASELINE_SECONDS: u32 = 4;
-pub const BASELINE_REQUESTS_MIN: u64 = 100;
-/// Slow requests in one tick that are not taken for chance.
-pub const SLOW_REQUESTS_MIN: u64 = 3;
 /// Interval at which arrivals are made durable. Each store costs syncs.
 pub const STORE_EVERY: Duration = Duration::from_millis(200);
 /// Bytes that are applied between two checkpoints. After a crash these are fetched again, and the pages under way.

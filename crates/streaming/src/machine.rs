@@ -5,7 +5,6 @@ use crate::{
     arrived::Arrived,
     clean_up::{CleanUp, Flushed},
     conductor::{self, MemberView, MovingOwners},
-    foreground::sum,
     intake::{self, Intake, Ticket},
     leftovers::{Leftovers, Probe},
     limits,
@@ -71,8 +70,6 @@ pub enum Event {
     AskedForeground {
         reply: Reply<Foreground>,
     },
-    /// The answer to `Effect::AskForeground`; None if there was none.
-    Foreground(Option<Foreground>),
     /// The answer to `Effect::Read`.
     Read {
         page: PageId,
@@ -136,9 +133,6 @@ pub enum Effect {
     AskProgress {
         node: NodeId,
     },
-    AskForeground {
-        node: NodeId,
-    },
     /// Wait until this node's open requests have ended, and `View::hints` counts the hints that they made. `begun` names
     /// the transfer.
     DrainRequests {
@@ -173,8 +167,6 @@ pub struct Machine {
     /// Computed from the ring in force.
     moving_owners: MovingOwners,
     members: BTreeMap<NodeId, MemberView>,
-    /// Sum of the other members' answers to `Effect::AskForeground` since the last tick; None without any.
-    foreground: Option<Foreground>,
     /// Time of the last change of the ring.
     changed: Mono,
     /// Time when the transfer began, or a partition last went back to its old owners.
@@ -207,7 +199,6 @@ impl Machine {
             leftovers: Leftovers::new(me, sharding, &ring),
             intake: Intake::new(me, ring, arrived),
             members: BTreeMap::new(),
-            foreground: None,
             changed: Mono::default(),
             set_back: Mono::default(),
             restraint: Restraint::default(),
@@ -268,7 +259,6 @@ impl Machine {
             }
             Event::AskedProgress { reply } => reply.send(self.progress(view)),
             Event::AskedForeground { reply } => reply.send(view.foreground),
-            Event::Foreground(answer) => self.foreground = self.foreground.into_iter().chain(answer).reduce(sum),
             Event::Read { page, outcome } => self.read(page, outcome, effects),
             Event::Settled { version, is_settled } => {
                 self.settling = None;
@@ -311,8 +301,7 @@ impl Machine {
     }
 
     fn tick(&mut self, view: View<'_>, effects: &mut Vec<Effect>) {
-        let foreground = self.foreground.take().map(|others| sum(others, view.foreground));
-        self.intake(view, foreground.map_or(intake::Event::Tick, intake::Event::Foreground), effects);
+        self.intake(view, intake::Event::Tick, effects);
         let ring = Arc::clone(self.intake.ring());
         let Some(transfer) = &ring.transfer else {
             // After a start and after a transfer, other work comes first. Another transfer may follow at once.
@@ -332,7 +321,6 @@ impl Machine {
             self.members.entry(node).or_default().is_down = ring.is_lost(node) || (view.is_down)(node);
             if node != self.me && !ring.is_lost(node) {
                 effects.push(Effect::AskProgress { node });
-                effects.extend(self.intake.is_fetching().then_some(Effect::AskForeground { node }));
             }
         }
         self.conduct(view, effects);
@@ -376,6 +364,10 @@ impl Machine {
     }
 
     /// Bounds the bytes a second that this node stores of a transfer; None for no bound.
+    pub fn pace_by(&mut self, pacer: kula_resources::Pacer) {
+        self.intake.pace_by(pacer);
+    }
+
     pub fn set_rate(&mut self, bytes_per_second: Option<u64>) {
         self.intake.set_rate(bytes_per_second);
     }

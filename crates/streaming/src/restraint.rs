@@ -1,8 +1,9 @@
-//! Spaces out the steps of a transfer that the throttle cannot slow, while clients suffer. Pure.
+//! Spaces out the steps of a transfer that the pacer cannot slow, while clients suffer. Pure.
 //!
 //! Each ring change costs every member three synced files, and each clean-up begins with a flush.
 
-use crate::{foreground::is_strained, limits};
+use crate::limits;
+use kula_resources::is_strained;
 use kula_ring::RingChange;
 use kula_types::Mono;
 use kula_wire::verbs::streaming::Foreground;

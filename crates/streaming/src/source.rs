@@ -208,7 +208,7 @@ mod tests {
     fn assert_moves(stored: &Partition) {
         let mut intake = Intake::new(node(4).id, Arc::new(joining(3, 4)), Arrived::default());
         let (mut key, mut arrived) = (None, Partition::default());
-        let mut events = VecDeque::from([Event::Foreground(Default::default())]);
+        let mut events = VecDeque::from([Event::Tick]);
         for seconds in 1..200 {
             let (event, mut effects) = (events.pop_front().unwrap_or(Event::Tick), Vec::new());
             intake.step(Mono::from_millis(1_000 * seconds), event, &|_| true, &mut effects);

@@ -3,7 +3,7 @@
 //!
 //! Each lane is bounded in frames and in bytes; an empty lane takes a frame of any size. Pure.
 
-use crate::limits::{BULK_ONE_IN, LANE_BYTES_MAX, LANE_FRAMES_MAX};
+use crate::limits::{BULK_ONE_IN, LANE_BYTES_MAX, LANE_FRAMES_MAX, SMALL_REQUEST_BYTES};
 use kula_types::Load;
 use kula_wire::Lane;
 use std::collections::VecDeque;
@@ -12,6 +12,8 @@ pub(crate) struct Lanes<T> {
     queues: [VecDeque<(usize, T)>; 3],
     bytes: [usize; 3],
     requests_since_bulk: u32,
+    /// Bytes of a lane from which it takes only small frames.
+    large_bytes_max: usize,
 }
 
 /// A full lane returns the item.
@@ -35,7 +37,16 @@ fn index_of(lane: Lane) -> usize {
 
 impl<T> Lanes<T> {
     pub fn new() -> Self {
-        Lanes { queues: [VecDeque::new(), VecDeque::new(), VecDeque::new()], bytes: [0; 3], requests_since_bulk: 0 }
+        Lanes {
+            queues: [VecDeque::new(), VecDeque::new(), VecDeque::new()],
+            bytes: [0; 3],
+            requests_since_bulk: 0,
+            large_bytes_max: usize::MAX,
+        }
+    }
+
+    pub fn within(large_bytes_max: usize) -> Self {
+        Lanes { large_bytes_max, ..Lanes::new() }
     }
 
     pub fn push(&mut self, lane: Lane, bytes: usize, item: T) -> Result<(), Full<T>> {
@@ -44,8 +55,9 @@ impl<T> Lanes<T> {
         if depth >= LANE_FRAMES_MAX[at] {
             return Err(Full { item, load: Load::Count { waiting: depth, max: LANE_FRAMES_MAX[at] } });
         }
-        if depth > 0 && self.bytes[at] + bytes > LANE_BYTES_MAX[at] {
-            return Err(Full { item, load: Load::Bytes { held: self.bytes[at], max: LANE_BYTES_MAX[at] } });
+        let max = LANE_BYTES_MAX[at].min(if bytes > SMALL_REQUEST_BYTES { self.large_bytes_max } else { usize::MAX });
+        if depth > 0 && self.bytes[at] + bytes > max {
+            return Err(Full { item, load: Load::Bytes { held: self.bytes[at], max } });
         }
         self.push_forced(lane, bytes, item);
         Ok(())
@@ -87,13 +99,23 @@ impl<T> Lanes<T> {
 
     /// Removes all items, in no particular order.
     pub fn drain(&mut self) -> impl Iterator<Item = T> {
-        std::mem::replace(self, Lanes::new()).queues.into_iter().flatten().map(|(_, item)| item)
+        std::mem::replace(self, Lanes::within(self.large_bytes_max)).queues.into_iter().flatten().map(|(_, item)| item)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn the_lanes_of_a_small_node_refuse_large_frames_early_and_still_take_small_ones() {
+        let mut lanes = Lanes::within(1 << 20);
+        for _ in 0..2 {
+            let taken =
+                [600_000, 600_000, 400_000, 60_000, 4_000].map(|bytes| lanes.push(Lane::Request, bytes, ()).is_ok());
+            assert_eq!((taken, lanes.drain().count()), ([true, false, true, false, true], 3));
+        }
+    }
 
     #[test]
     fn urgent_overtakes_a_bulk_flood_and_bulk_is_not_starved_by_requests() {

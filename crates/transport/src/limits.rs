@@ -55,6 +55,8 @@ pub const LARGE_ANSWERS_BYTES_MAX: usize = 256 << 20;
 pub const LANE_FRAMES_MAX: [usize; 3] = [1_024, 8_192, 8_192];
 /// Bytes that may wait in the lanes. An empty lane takes a frame of any size.
 pub const LANE_BYTES_MAX: [usize; 3] = [8 << 20, 64 << 20, 32 << 20];
+/// Bytes of frames above `SMALL_REQUEST_BYTES` that a lane takes however little memory its node has: two of the largest values, with their keys.
+pub const LANE_LARGE_BYTES_MIN: usize = 17 << 20;
 /// Number of request frames after which one bulk frame is sent, so that requests cannot starve bulk transfers.
 pub const BULK_ONE_IN: u32 = 8;
 /// Bytes that are taken out of the lanes before the socket accepts them. An urgent frame waits for at most these bytes

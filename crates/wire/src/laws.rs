@@ -116,6 +116,7 @@ proptest! {
         drop(decode::<Forwarded>(&body));
         drop(decode::<Read>(&body));
         drop(decode::<ReadGuests>(&body));
+        drop(decode::<crate::verbs::replica::ReadColumns>(&body));
         drop(decode::<KeepGuest>(&body));
         drop(decode::<ReadRange>(&body));
 drop(decode::<SearchIndex>(&body));
@@ -280,6 +281,12 @@ fn the_bytes_of_protocol_version_1() {
     let owner = NodeId(uuid::Uuid::from_bytes([1; 16]));
     let (from, to) = (Bound::Unbounded, Bound::Unbounded);
     let read = Read { fence, table, token: Token(7), key: blob(b"k"), from, to, answer: Wanted::Digest, now };
+    let columns = vec![kula_types::ColumnId(7), kula_types::ColumnId(u64::MAX)];
+    golden(
+        &mut out,
+        "read_columns",
+        &crate::verbs::replica::ReadColumns { read: read.clone(), columns, whole_bytes_max: 16_384 },
+    );
     golden(&mut out, "read_guests", &ReadGuests { read });
     golden(&mut out, "keep_guest", &KeepGuest { fence, owner, token: Token(-7), mutation: blob(b"mu") });
     let page = SlicePage { partition: blob(b"pa"), from: Bound::Excluded(blob(b"a")), to: Bound::Unbounded };
@@ -407,6 +414,11 @@ fn node_view() -> NodeView {
 fn the_bytes_of_a_view() {
     let mut out = String::new();
     golden(&mut out, "ask_view", &AskView);
+    golden(
+        &mut out,
+        "overdue",
+        &status::Overdue { members: vec![(NodeId(uuid::Uuid::from_bytes([1; 16])), 1_800_000)] },
+    );
     golden(&mut out, "ask_newest", &status::AskNewest { table: kula_types::TableId([7; 16]) });
     golden(&mut out, "newest", &status::Newest { timestamp: kula_types::Timestamp::from_micros(5).ok() });
     for stage in [status::Stage::Starting, status::Stage::Ready, status::Stage::Stopping] {

@@ -95,3 +95,64 @@ fn a_full_row_refuses_more_stays_readable_and_gives_its_room_back() {
         load.is_some_and(|bytes| bytes < 10_000) && !names_the_row(cluster.node(1))
     });
 }
+
+/// The bytes that the accounts of messages hold, and the messages that they have refused.
+fn accounts(node: &Client) -> [u64; 2] {
+    let metrics = node.get("/metrics").text();
+    ["kula_memory_held_bytes{", "kula_memory_refused_total{"].map(|name| {
+        let of_messages =
+            |line: &&str| !["storage/memtables", "storage/cache", "pool"].iter().any(|it| line.contains(it));
+        let lines = metrics.lines().filter(|line| line.starts_with(name)).filter(of_messages);
+        lines.map(|line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()).sum()
+    })
+}
+
+// Promise: P24
+#[test]
+fn readers_of_a_small_column_leave_the_rest_of_a_large_row_where_it_is() {
+    let sandboxes = Sandboxes::new("large_row_columns", 3);
+    let arguments = [&ROOMY[2..], &["--set", "node.memory=512MiB", "--set", "storage.memtable_heap=64MiB"]].concat();
+    let cluster = Cluster::start_with(&sandboxes, &arguments);
+    cluster.node(1).make_table("a", "other", "lww");
+    let mut cql = sandboxes.cql(1, Config::default());
+    cql.options.consistency = Consistency::All;
+    cql.query(TABLE).unwrap();
+    cql.query("UPDATE a.t SET name = 'small' WHERE k = 0").unwrap();
+    let flush = || (1..=3).for_each(|node| drop(run_task(cluster.node(node), "flush")));
+    for element in 0..6 {
+        let statement = cql.prepare(&format!("UPDATE a.t SET m[{element}] = ? WHERE k = 7")).unwrap();
+        cql.execute(&statement, &[&format!("0x{}", "07".repeat(4 << 20))]).unwrap();
+    }
+    // Only the column that is not asked for makes the row exist.
+    let name = "SELECT name FROM a.t WHERE k = 7";
+    assert_eq!(cql.rows(name).unwrap(), [["null"]]);
+    flush();
+    assert_eq!(cql.rows(name).unwrap(), [["null"]]);
+    cql.query("UPDATE a.t SET name = 'large' WHERE k = 7").unwrap();
+    assert_eq!(cql.rows(name).unwrap(), [["large"]]);
+
+    // Returns the refusals of the large reads. The small reads beside them all succeed.
+    let crowd = |statement: &str, value: &str| -> Vec<String> {
+        let read = |reader: usize| {
+            let cql = sandboxes.cql(1 + reader % 3, Config::default());
+            let large = cql.rows(statement).map(|rows| assert_eq!(rows, [[value]]));
+            assert_eq!(cql.rows("SELECT name FROM a.t WHERE k = 0").unwrap(), [["small"]]);
+            large.err().map(|error| error.to_string())
+        };
+        std::thread::scope(|scope| {
+            let readers: Vec<_> = (0..16).map(|reader| scope.spawn(move || read(reader))).collect();
+            readers.into_iter().filter_map(|reader| reader.join().unwrap()).collect()
+        })
+    };
+    assert_eq!(crowd(name, "large"), [""; 0]);
+    assert_eq!(cluster.clients().iter().map(|node| accounts(node)[1]).sum::<u64>(), 0);
+    let refusals = crowd("SELECT collection_count(m) FROM a.t WHERE k = 7", "6");
+    let names_an_account =
+        |text: &String| ["storage/reads", "/answers", "coordinator"].iter().any(|it| text.contains(it));
+    assert!(refusals.iter().all(names_an_account), "{refusals:?}");
+    wait_for("idle accounts", HANG, || cluster.clients().iter().all(|node| accounts(node)[0] == 0));
+
+    cql.query("DELETE name, m FROM a.t WHERE k = 7").unwrap();
+    assert_eq!(cql.rows(name).unwrap().len(), 0);
+    cluster.assert_calm();
+}

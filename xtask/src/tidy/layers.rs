@@ -20,6 +20,7 @@ pub const CRATES: &[&str] = &[
     "tls",
     "cql-protocol",
     "usage",
+    "resources",
     "actor",
     "transport",
     "storage",

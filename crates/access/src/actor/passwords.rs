@@ -1,12 +1,15 @@
 //! Password checks, off the threads of requests and within bounds (promise P25).
 //!
-//! One actor, `access/passwords`, computes all hashes, so a flood of wrong passwords takes one thread of low priority and
-//! the memory of one hash. Client addresses take turns at it. A login that was verified is remembered, and costs one
+//! One actor, `access/passwords`, computes all hashes, and rests after each wrong password. So a flood of wrong passwords takes
+//! a third of one thread and the memory of one hash, while a crowd with right ones gets in at the thread's full speed. Client
+//! addresses take turns at it. A check begins only while its login still waits.
+//!
+//! A login that was verified is remembered, also if its client has given up meanwhile, and costs one
 //! keyed BLAKE3 hash from then on. That holds only for the address that it came from: otherwise a stranger could try
 //! passwords at that speed, and take each answer that does not come at once for a wrong one.
 
 use crate::{AccessError, Password, PasswordHash, limits};
-use actix::prelude::{Actor, Handler};
+use actix::prelude::{Actor, AsyncContext, Handler};
 use kula_actor::{
     ActorRef, ActorThread, ChildSpec, KulaContext, MailboxConfig, Message, OnPanic, Registry, Reply, child, supervised,
 };
@@ -26,10 +29,29 @@ pub(crate) struct Passwords {
     /// Key of `fingerprint`, drawn for this process.
     key: [u8; 32],
     /// Fingerprints of address, stored hash and password. A new password has a new hash, which ends the old entries.
-    verified: RwLock<Set<[u8; 32]>>,
+    verified: Arc<Verified>,
     /// First come, first served. The waiters are bounded by the connections of the front ends.
     login_queues: Vec<Mutex<()>>,
     address_queues: Vec<Arc<Mutex<()>>>,
+    /// The turn at the thread. Logins wait here and not in the mailbox, so one that gives up leaves the line.
+    thread: Arc<Mutex<()>>,
+}
+
+#[derive(Default)]
+struct Verified(RwLock<Set<[u8; 32]>>);
+
+impl Verified {
+    fn contains(&self, fingerprint: &[u8; 32]) -> bool {
+        self.0.read().unwrap_or_else(PoisonError::into_inner).contains(fingerprint)
+    }
+
+    fn insert(&self, fingerprint: [u8; 32]) {
+        let mut verified = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        if verified.len() >= limits::VERIFIED_MAX {
+            verified.clear();
+        }
+        verified.insert(fingerprint);
+    }
 }
 
 pub(crate) struct PasswordsActor;
@@ -38,8 +60,9 @@ pub(crate) struct PasswordsActor;
 #[derive(Message)]
 #[rtype(result = "()")]
 struct Compute {
-    work: Box<dyn FnOnce() + Send>,
-    turn: OwnedMutexGuard<()>,
+    /// Returns whether the work was of use, as the check of a right password is.
+    work: Box<dyn FnOnce() -> bool + Send>,
+    turns: [OwnedMutexGuard<()>; 2],
 }
 
 pub(crate) fn spawn(
@@ -49,12 +72,21 @@ pub(crate) fn spawn(
 ) -> Result<(Passwords, ChildSpec), EntropyError> {
     let mut key = [0; 32];
     entropy.fill(&mut key)?;
-    // Far more than the queues let in, so that a flood of logins does not count as a full mailbox.
-    let mailbox = MailboxConfig { cap: 4 * limits::ADDRESS_QUEUES };
-    let (actor, spec) = child(registry, PATH, mailbox, OnPanic::Restart, thread, || PasswordsActor);
+    let (actor, spec) = child(registry, PATH, MailboxConfig::default(), OnPanic::Restart, thread, || PasswordsActor);
     let login_queues = (0..limits::LOGIN_QUEUES).map(|_| Mutex::default()).collect();
     let address_queues = (0..limits::ADDRESS_QUEUES).map(|_| Arc::default()).collect();
-    Ok((Passwords { actor, entropy, key, verified: RwLock::default(), login_queues, address_queues }, spec))
+    Ok((
+        Passwords {
+            actor,
+            entropy,
+            key,
+            verified: Arc::default(),
+            login_queues,
+            address_queues,
+            thread: Arc::default(),
+        },
+        spec,
+    ))
 }
 
 fn overloaded() -> AccessError {
@@ -71,7 +103,7 @@ impl Passwords {
         password: &[u8],
     ) -> Result<bool, AccessError> {
         let fingerprint = self.fingerprint(client, &[&hash.salt, &hash.hash, password]);
-        let is_known = || self.verified.read().unwrap_or_else(PoisonError::into_inner).contains(&fingerprint);
+        let is_known = || self.verified.contains(&fingerprint);
         if is_known() {
             return Ok(true);
         }
@@ -82,11 +114,14 @@ impl Passwords {
             if is_known() {
                 return Ok(true);
             }
-            let hash = hash.clone();
-            let is_right = self.compute(client, move || hash.matches(&password)).await?;
-            if is_right {
-                self.remember(fingerprint);
-            } else {
+            let (hash, verified) = (hash.clone(), self.verified.clone());
+            let check = move || {
+                // The check of an earlier login, which has given up, may have ended since.
+                let is_right = verified.contains(&fingerprint) || hash.matches(&password);
+                is_right.then(|| verified.insert(fingerprint))
+            };
+            let is_right = self.compute(client, check).await?.is_some();
+            if !is_right {
                 tokio::time::sleep(limits::WRONG_PASSWORD_PAUSE).await;
             }
             Ok(is_right)
@@ -109,20 +144,18 @@ impl Passwords {
     async fn compute<T: Send + 'static>(
         &self,
         client: IpAddr,
-        work: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<T, AccessError> {
-        let turn = self.queue(&self.address_queues, client, "").clone().lock_owned().await;
-        let (reply, answer) = Reply::pair();
-        self.actor.tell(Compute { work: Box::new(move || reply.send(work())), turn })?;
+        work: impl FnOnce() -> Option<T> + Send + 'static,
+    ) -> Result<Option<T>, AccessError> {
+        let of_address = self.queue(&self.address_queues, client, "").clone().lock_owned().await;
+        let (turns, (reply, answer)) = ([of_address, self.thread.clone().lock_owned().await], Reply::pair());
+        let work = move || {
+            let result = work();
+            let is_of_use = result.is_some();
+            reply.send(result);
+            is_of_use
+        };
+        self.actor.tell(Compute { work: Box::new(work), turns })?;
         answer.await.map_err(|_| overloaded())
-    }
-
-    fn remember(&self, fingerprint: [u8; 32]) {
-        let mut verified = self.verified.write().unwrap_or_else(PoisonError::into_inner);
-        if verified.len() >= limits::VERIFIED_MAX {
-            verified.clear();
-        }
-        verified.insert(fingerprint);
     }
 
     /// The key is secret, so no client can choose with whom it shares a queue.
@@ -155,8 +188,10 @@ supervised!(PasswordsActor);
 impl Handler<Compute> for PasswordsActor {
     type Result = ();
 
-    fn handle(&mut self, Compute { work, turn }: Compute, _: &mut Self::Context) {
-        work();
-        drop(turn);
+    fn handle(&mut self, Compute { work, turns }: Compute, ctx: &mut Self::Context) {
+        let began = tokio::time::Instant::now();
+        if !work() {
+            ctx.run_later(limits::REST_PER_WRONG_CHECK * began.elapsed(), |_, _| drop(turns));
+        }
     }
 }

@@ -3,29 +3,20 @@
 use crate::{BackupError, limits};
 use kula_clock::Clock;
 use kula_operator::TaskControl;
-use kula_streaming::Throttle;
-use kula_wire::verbs::streaming::Foreground;
-use std::{
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
-    thread::sleep,
-};
+use kula_resources::Work;
+use std::{sync::Arc, thread::sleep};
 
 /// Clones share their state. The waits block.
 #[derive(Clone)]
 pub struct Pacer {
     pub control: TaskControl,
     clock: Arc<dyn Clock>,
-    throttle: Arc<Mutex<Throttle>>,
+    of_node: kula_resources::Pacer,
 }
 
 impl Pacer {
-    pub fn new(clock: Arc<dyn Clock>) -> Pacer {
-        Pacer { control: TaskControl::default(), clock, throttle: Arc::default() }
-    }
-
-    /// Adjusts the rate to the requests of all members in the last tick.
-    pub fn adjust(&self, foreground: Foreground) {
-        self.throttle().adjust(foreground);
+    pub fn new(clock: Arc<dyn Clock>, of_node: kula_resources::Pacer) -> Pacer {
+        Pacer { control: TaskControl::default(), clock, of_node }
     }
 
     /// Waits while the task is paused; fails once it is cancelled.
@@ -43,13 +34,8 @@ impl Pacer {
     pub fn admit(&self, bytes: u64) -> Result<(), BackupError> {
         loop {
             self.proceed()?;
-            let (now, is_yielding) = (self.clock.mono(), self.throttle().is_yielding());
-            self.control.progress.wait_for(is_yielding.then_some("yields to the requests of clients"));
-            let wait = self.throttle().opens_at().since(now);
-            if wait.is_zero() {
-                self.throttle().begun(now, bytes);
-                return Ok(());
-            }
+            self.control.progress.wait_for(self.of_node.is_yielding().then_some("yields to the requests of clients"));
+            let Err(wait) = self.of_node.admit(Work::Backup, self.clock.mono(), bytes) else { return Ok(()) };
             sleep(wait.min(limits::POLL));
         }
     }
@@ -60,9 +46,5 @@ impl Pacer {
         sleep(limits::POLL);
         self.control.progress.wait_for(None);
         self.proceed()
-    }
-
-    fn throttle(&self) -> MutexGuard<'_, Throttle> {
-        self.throttle.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

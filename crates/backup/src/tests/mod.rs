@@ -29,7 +29,7 @@ use kula_storage::engine::sstable::{Compression, FORMAT_VERSION, FileId, Sstable
 use kula_types::{
     Actor, ClusterId, ClusteringKey, ColumnId, DecoratedKey, Dot, Key, NodeId, PartitionKey, Timestamp, Token,
 };
-use kula_wire::verbs::{streaming::Foreground, tasks::TaskId};
+use kula_wire::verbs::tasks::TaskId;
 use std::{sync::Arc, time::Duration};
 use uuid::Uuid;
 
@@ -110,8 +110,7 @@ fn write(disk: &SimDisk, file: u8, partition: &Partition) -> SstableMeta {
 }
 
 fn send(repository: &Repository, disk: &SimDisk, meta: &SstableMeta) -> Result<Option<Content>, BackupError> {
-    let pacer = Pacer::new(Arc::new(ManualClock::at(at(1))));
-    pacer.adjust(Foreground::default());
+    let pacer = Pacer::new(Arc::new(ManualClock::at(at(1))), Default::default());
     let mut sender = Sender::new(repository, Arc::new(Reuse::new(repository, Turn::default())?), &pacer);
     let content = sender.send(disk, "", meta)?;
     sender.finish().map(|_| content)

@@ -5,6 +5,7 @@
 //! read answers only when R owners hold what it shows, so quorum reads are monotonic (P3). If an owner is slow, another
 //! is asked as well (a hedge), and any R answers are enough.
 
+mod narrowed;
 mod parts;
 mod purpose;
 mod repair;
@@ -26,7 +27,7 @@ use kula_placement::ReadRepair;
 use kula_replica::{Op, Origin, Outcome, ReplicaError, Wanted};
 use kula_schema::TableKind;
 use kula_types::{Dot, Mono, NodeId, Seal, Timestamp};
-pub(crate) use purpose::{Continuation, EntryRead, Found, Purpose, RowsOptions, RowsPage};
+pub(crate) use purpose::{Continuation, EntryRead, Found, Narrowing, Purpose, RowsOptions, RowsPage};
 use std::time::Duration;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -342,6 +343,9 @@ impl Reading {
             self.plan.owners.iter_mut().for_each(Owner::forget);
             return self.finish(turn);
         }
+        if self.purpose.narrowing().is_some() && held.iter().any(|(_, partition)| partition.is_narrowed()) {
+            return self.read_whole(turn);
+        }
         held.iter().for_each(|(_, partition)| self.joined.join(partition.clone()));
         self.joined = std::mem::take(&mut self.joined).normal(None);
         if matches!(self.purpose, Purpose::Answer { .. } | Purpose::Rows { .. }) {
@@ -429,7 +433,9 @@ impl Reading {
         };
         let (key, now) = (self.plan.key.clone(), self.visible_at);
         let of_guests = self.plan.owners[owner].stands_for.is_some();
-        turn.send(&mut self.plan, owner, self.times.deadline, Op::Read { of_guests, table, key, slice, wanted, now });
+        let columns = self.purpose.narrowing().filter(|_| !self.plan.has_fallbacks()).map(|it| it.columns.clone());
+        let read = Op::Read { of_guests, table, key, slice, wanted, now };
+        turn.send_with_columns(&mut self.plan, owner, self.times.deadline, read, columns);
     }
 
     /// The next node in order that can be asked, and whose answer would help.
@@ -583,6 +589,9 @@ impl Reading {
         if let Purpose::FindRecord { .. } | Purpose::Highest { .. } = self.purpose {
             return self.finish_unseen(turn);
         }
+        if !self.drop_traces() {
+            return self.read_whole(turn);
+        }
         if self.is_unknown() {
             let (need, alive, replicas) = (self.plan.need, self.plan.served(), self.plan.reports(turn.view));
             return self.fail(turn, CoordinatorError::Unavailable { need, alive, replicas });
@@ -721,7 +730,7 @@ impl Request for Reading {
     }
 
     fn bytes(&self) -> usize {
-        self.bytes.min(limits::READ_COUNTED_BYTES_MAX)
+        self.bytes
     }
 
     fn is_of_scan(&self) -> bool {
@@ -778,7 +787,9 @@ impl Request for Reading {
                 ReplicaAnswer::Served(Outcome::Data(Partition::default()))
             }
             // This coordinator had no room for the data, and would have none for that of another owner.
-            ReplicaAnswer::Refused(ReplicaError::Overloaded(overload)) if *overload.what == *turn.path => {
+            ReplicaAnswer::Refused(ReplicaError::Overloaded(overload))
+                if overload.what.split('/').next() == Some("coordinator") =>
+            {
                 return self.fail(turn, overload.into());
             }
             answer => answer,

@@ -45,6 +45,16 @@ pub(crate) struct RowsPage {
     pub limit: SliceLimit,
     /// Bytes of the rows that earlier pages brought.
     pub held_bytes: usize,
+    /// None if rows are read whole.
+    pub narrowing: Option<Narrowing>,
+}
+
+/// The part of large rows that a read needs.
+#[derive(Clone, Debug)]
+pub(crate) struct Narrowing {
+    pub columns: kula_lattice::Columns,
+    /// Whether it matters to the reader that the static row exists.
+    pub has_statics: bool,
 }
 
 /// The options that all pages of a read of rows share.
@@ -91,6 +101,10 @@ impl Purpose {
             Purpose::Rows { page, .. } => page.slice.clone(),
             Purpose::Answer { .. } | Purpose::Context(_) | Purpose::Entry { .. } | Purpose::Rest => Slice::all(),
         }
+    }
+
+    pub(super) fn narrowing(&self) -> Option<&Narrowing> {
+        if let Purpose::Rows { page, .. } = self { page.narrowing.as_ref() } else { None }
     }
 
     pub(super) fn limit(&self) -> SliceLimit {

@@ -15,7 +15,7 @@ use crate::{
     events::{Effect, Times},
     messages::{ReadRows, RowsAnswer},
     plan::{Plan, check_read},
-    read::{Found, Purpose, Reading, RowsOptions, RowsPage},
+    read::{Found, Narrowing, Purpose, Reading, RowsOptions, RowsPage},
     report::ReplicaReport,
     turn::{Pending, Turn},
 };
@@ -25,6 +25,7 @@ pub(crate) struct RowsReading {
     times: Times,
     options: RowsOptions,
     gathered: Gathered,
+    narrowing: Option<Narrowing>,
     /// The owners' answers to the last page that was read.
     served: Served,
     then: Continuation,
@@ -44,7 +45,13 @@ struct Served {
 }
 
 impl RowsReading {
-    pub fn begin(turn: &mut Turn<'_, '_>, read: ReadRows, tombstones: TombstoneCount, times: Times) -> Option<Pending> {
+    pub fn begin(
+        turn: &mut Turn<'_, '_>,
+        read: ReadRows,
+        tombstones: TombstoneCount,
+        columns: Option<kula_lattice::Columns>,
+        times: Times,
+    ) -> Option<Pending> {
         let ReadRows { table, key, selection, consistency, deadline: _, reply } = read;
         let then: Continuation = Box::new(move |turn, answer, _| {
             turn.effects.push(Effect::AnswerRows { timing: times.timing(turn.view.now), reply, answer });
@@ -54,7 +61,11 @@ impl RowsReading {
             Ok(plan) => {
                 let options =
                     RowsOptions { visible_at: turn.view.wall, read_repair: plan.read_repair, is_of_scan: false };
-                RowsReading::ask_for(turn, plan, Gathered::new(selection).counting(tombstones), times, options, then)
+                // The rows of counters and other entries are folded after a read, so they stay whole.
+                let columns = columns.filter(|_| turn.view.ring.narrows_reads() && !plan.table.has_entries());
+                let narrowing = columns.map(|columns| Narrowing { columns, has_statics: selection.has_statics });
+                let gathered = Gathered::new(selection).counting(tombstones);
+                RowsReading { times, options, gathered, narrowing, served: Served::default(), then }.ask(turn, plan)
             }
             Err(error) => then(turn, Err(error), 0),
         }
@@ -69,7 +80,7 @@ impl RowsReading {
         options: RowsOptions,
         then: Continuation,
     ) -> Option<Pending> {
-        RowsReading { times, options, gathered, served: Served::default(), then }.ask(turn, plan)
+        RowsReading { times, options, gathered, narrowing: None, served: Served::default(), then }.ask(turn, plan)
     }
 
     /// Asks for the next page, or answers if there is none.
@@ -77,7 +88,13 @@ impl RowsReading {
         let Some((slice, limit)) = self.gathered.next(plan.table.has_one_row()) else {
             return self.answer(turn);
         };
-        let page = RowsPage { options: self.options, slice, limit, held_bytes: self.gathered.bytes() };
+        let page = RowsPage {
+            options: self.options,
+            slice,
+            limit,
+            held_bytes: self.gathered.bytes(),
+            narrowing: self.narrowing.clone(),
+        };
         let times = self.times;
         let then = Box::new(move |turn: &mut Turn<'_, '_>, read| match read {
             Ok(found) => self.add(turn, found),
@@ -112,7 +129,7 @@ impl RowsReading {
     }
 
     fn answer(self, turn: &mut Turn<'_, '_>) -> Option<Pending> {
-        let RowsReading { times, options, gathered, served, then } = self;
+        let RowsReading { times, options, gathered, served, then, .. } = self;
         let (next, timing) = (gathered.resume(), times.timing(turn.view.now));
         let Served { acked, rf, has_guests, attempt, replicas } = served;
         let (partition, visible_at) = (gathered.into_found(), options.visible_at);

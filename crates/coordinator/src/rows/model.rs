@@ -11,7 +11,7 @@ use crate::{
 };
 use bytes::Bytes;
 use kula_actor::Reply;
-use kula_lattice::{CellId, Join, Mutation, Partition, Slice};
+use kula_lattice::{CellId, Columns, Join, Mutation, Partition, Slice};
 use kula_placement::ReadRepair;
 use kula_replica::{Op, ReplicaError};
 use kula_types::{ClusteringKey, ColumnId, Consistency, Mono, PartitionKey, Timestamp, Token};
@@ -48,13 +48,15 @@ struct World {
     coordinator: Coordinator,
     replicas: Vec<Double>,
     rolls: u64,
+    /// The columns that reads of one partition ask for.
+    columns: Option<Columns>,
 }
 
 impl World {
     fn new(repair: ReadRepair, seed: u64) -> Self {
         let replicas = (0..3).map(|_| Double::default()).collect();
         let coordinator = |actor| Coordinator::new(1, actor, 0, ring(1, 3, 3, repair));
-        World { writer: coordinator(1), coordinator: coordinator(2), replicas, rolls: seed }
+        World { writer: coordinator(1), coordinator: coordinator(2), replicas, rolls: seed, columns: None }
     }
 
     fn roll(&mut self, below: usize) -> usize {
@@ -101,7 +103,8 @@ impl World {
         let submitted = self.coordinator.now;
         let take =
             |effect| if let Effect::AnswerRows { answer, .. } = effect { Ok(answer) } else { Err(Box::new(effect)) };
-        self.serve(Event::ReadRows { tombstones: Default::default(), read, submitted }, take)
+        let columns = self.columns.clone();
+        self.serve(Event::ReadRows { columns, tombstones: Default::default(), read, submitted }, take)
     }
 
     /// As `page`, but over all partitions.
@@ -135,8 +138,8 @@ impl World {
                     Ok(answer) => return answer,
                     Err(other) => other,
                 };
-                if let Effect::Send { to, tag, fence, op, .. } = *other {
-                    network.push(Sent { to, tag, fence, op });
+                if let Effect::Send { to, tag, fence, op, columns, .. } = *other {
+                    network.push((Sent { to, tag, fence, op }, columns));
                 }
             }
             if network.is_empty() {
@@ -145,11 +148,13 @@ impl World {
                 continue;
             }
             let pick = self.roll(network.len());
-            let Sent { to, tag, fence, op } = network.swap_remove(pick);
+            let (Sent { to, tag, fence, op }, columns) = network.swap_remove(pick);
             let is_trouble = troubles == 0 && self.roll(8) == 0;
             troubles += usize::from(is_trouble);
             let index = (0..3).find(|index| node(index + 1) == to).unwrap();
             self.replicas[index].page_max = Some(1 + self.roll(6));
+            // A replica may send whole rows, as one of an earlier release does.
+            self.replicas[index].columns = columns.filter(|_| self.roll(8) > 0);
             let answer = match is_trouble {
                 true if self.roll(2) == 0 => ReplicaAnswer::Lost,
                 true => ReplicaAnswer::Refused(ReplicaError::Damaged),
@@ -240,6 +245,66 @@ proptest! {
     }
 }
 
+/// A change of one of few rows, in one of three columns or in a collection, with a value of either side of the size that is narrowed.
+fn change_of_a_column() -> impl Strategy<Value = RowChange> {
+    let id = || {
+        let element = (0u8..3).prop_map(|path| CellId { column: ColumnId(4), path: Bytes::from(vec![path]) });
+        prop_oneof![3 => (1u64..4).prop_map(|column| CellId::simple(ColumnId(column))), 1 => element]
+    };
+    let put = (id(), any::<u8>(), prop_oneof![Just(1), Just(20)]);
+    let cell = prop_oneof![
+        6 => put.prop_map(|(id, byte, length)| CellChange::Put { id, value: Bytes::from(vec![byte; length]) }),
+        2 => id().prop_map(|id| CellChange::Delete { id }),
+        1 => Just(CellChange::DeleteElements { column: ColumnId(4) }),
+    ];
+    let action = (0u8..12, (0u8..3).prop_map(at), cell).prop_map(|(kind, clustering, cell)| match kind {
+        0 => RowAction::DeleteRow { clustering },
+        1 => RowAction::Insert { clustering, cells: vec![cell] },
+        2..5 => RowAction::UpdateStatics { cells: vec![cell] },
+        _ => RowAction::Update { clustering, cells: vec![cell] },
+    });
+    let ttl = prop::option::weighted(0.1, Just(Duration::from_millis(1)));
+    (action, ttl).prop_map(|(action, ttl)| RowChange { ttl, ..RowChange::new(action) })
+}
+
+proptest! {
+    // Promise: P3, P5
+    #[test]
+    fn a_read_of_some_columns_shows_what_the_whole_read_shows_of_them(
+        changes in prop::collection::vec(change_of_a_column(), 0..24),
+        ids in prop::collection::vec((1u64..5).prop_map(ColumnId), 0..3),
+        is_one_row in any::<bool>(),
+        repair in prop::sample::select(vec![ReadRepair::Blocking, ReadRepair::Background, ReadRepair::Off]),
+        seed in any::<u64>(),
+    ) {
+        let mut world = World::new(repair, seed);
+        changes.into_iter().for_each(|change| world.write("k", vec![change]));
+        let (columns, truth) = (Columns::above(ids, 10), world.truth("k"));
+        let slice = if is_one_row { Slice::row(at(1)) } else { Slice::all() };
+        let selection = RowSelection {
+            slices: vec![slice.clone()], is_reverse: false, from: None, rows_max: 9, bytes_max: 1 << 20, has_statics: true,
+        };
+        let seen = |partition: &Partition, now| {
+            let view = partition.view(now, None);
+            let is_alone = view.rows.is_empty() && !view.statics.cells.is_empty();
+            let needed = |row: kula_lattice::RowView| {
+                row.cells.into_iter().filter(|(id, _)| columns.contains(id.column)).collect::<Vec<_>>()
+            };
+            (is_alone, needed(view.statics), view.rows.into_iter().map(|(key, row)| (key, needed(row))).collect::<Vec<_>>())
+        };
+        world.columns = Some(columns.clone());
+        // The later reads meet replicas that the earlier ones have repaired, and that therefore agree.
+        for _ in 0..4 {
+            let page = world.page(selection.clone()).unwrap();
+            prop_assert!(!page.partition.is_narrowed() && page.next.is_none());
+            prop_assert_eq!(seen(&page.partition, page.visible_at), seen(&truth.clone().clip(&slice), page.visible_at));
+        }
+        let mut held = world.replicas.iter().flat_map(|replica| replica.partitions.values());
+        prop_assert!(!held.any(Partition::is_narrowed), "a repair has stored a narrowed row");
+        prop_assert_eq!(world.truth("k").normal(None), truth.normal(None));
+    }
+}
+
 /// One row is read like a key with one value: data from one owner, a digest from the next.
 #[test]
 fn one_row_and_the_static_cells_alone_take_one_answer_and_a_digest() {
@@ -257,6 +322,7 @@ fn one_row_and_the_static_cells_alone_take_one_answer_and_a_digest() {
             reply: Reply::ignored(),
         };
         let effects = world.coordinator.step(Event::ReadRows {
+            columns: None,
             tombstones: Default::default(),
             read,
             submitted: Mono::default(),

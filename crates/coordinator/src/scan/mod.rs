@@ -437,6 +437,7 @@ impl Scanning {
         // A hedge may be sent before the scan is planned anew under a newer ring.
         let since = turn.view.ring.all_owned_since(run.after.token, run.through).min(self.ring_version);
         turn.effects.push(Effect::Send {
+            columns: None,
             to: run.parts[spare].node,
             token: run.after.token,
             tag: Tag { request: turn.request, owner: question, attempt: 0 },

@@ -114,14 +114,21 @@ impl WorkerActor {
 
     fn serve(&mut self, socket: Socket, from: String) {
         let number = self.workers.next_connection.fetch_add(1, Relaxed);
-        let Some((accepted, registration)) = self.shared.admit(number, socket, &from) else { return };
+        let (accepted, cut, registration) = self.shared.admit(number, socket, &from);
         let shared = self.shared.clone();
         self.connections.spawn_local(async move {
-            // The state of a handshake is large, and an idle connection must not keep room for it.
-            let secured = Box::pin(tls::secure(shared.tls.as_ref(), accepted)).await;
-            let why = match secured {
-                Ok(accepted) => ConnectionTask::new(accepted).await,
-                Err(why) => why,
+            let serve = async {
+                // The state of a handshake is large, and an idle connection must not keep room for it.
+                let secured = Box::pin(tls::secure(shared.tls.as_ref(), accepted)).await;
+                match secured {
+                    Ok(accepted) => ConnectionTask::new(accepted).await,
+                    Err(why) => why,
+                }
+            };
+            let why = tokio::select! {
+                biased;
+                () = cut => super::disconnect::Disconnect::Crowded,
+                why = serve => why,
             };
             shared.ended(&from, &why);
             drop(registration);

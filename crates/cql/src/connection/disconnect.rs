@@ -14,6 +14,8 @@ pub enum Disconnect {
     #[error(transparent)]
     Handshake(#[from] HandshakeError),
     #[error("there were too many")]
+    Crowded,
+    #[error("its start was refused")]
     Refused,
     #[error("the client did not start within the time for it")]
     StartupLate,
@@ -37,7 +39,7 @@ impl Disconnect {
             Disconnect::Broken(_) => "broken",
             Disconnect::Garbage(_) => "garbage",
             Disconnect::Handshake(_) => "handshake",
-            Disconnect::Refused => "refused",
+            Disconnect::Crowded | Disconnect::Refused => "refused",
             Disconnect::StartupLate => "startup_late",
             Disconnect::MessageLate => "message_late",
             Disconnect::Deaf => "deaf",
@@ -55,7 +57,8 @@ impl Disconnect {
             Disconnect::Handshake(error) => matches!(error, HandshakeError::Failed(_)),
             // Drivers try versions that only others speak.
             Disconnect::Garbage(error) => matches!(error, FramingError::Version { .. }),
-            Disconnect::Refused
+            Disconnect::Crowded
+            | Disconnect::Refused
             | Disconnect::StartupLate
             | Disconnect::MessageLate
             | Disconnect::Deaf

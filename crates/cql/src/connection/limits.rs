@@ -4,7 +4,7 @@ use std::time::Duration;
 
 /// Open connections of all workers together. Drivers keep some to every node, and an idle one costs a few KiB.
 pub const CONNECTIONS_MAX: usize = 8_192;
-/// Connections past the bounds that get an error message. Further ones are closed at once.
+/// Connections past the bounds, which get an error message or may log in. A further one cuts one of them.
 pub const REFUSING_MAX: usize = 64;
 /// Requests of one connection without an answer: as many as there are numbers for streams.
 pub const STREAMS_MAX: usize = 1 << 15;
@@ -24,16 +24,8 @@ pub const IDLE_TIME_MAX: Duration = Duration::from_secs(3_600);
 pub const PARTING_TIME_MAX: Duration = Duration::from_secs(1);
 /// Time for which a stop waits for the answers to open requests.
 pub const STOP_TIME_MAX: Duration = Duration::from_secs(10);
-/// Messages up to this size are not counted in any memory. Their number is bounded by the mailboxes that they wait in.
-pub const UNCOUNTED_BYTES: usize = 4 << 10;
-/// Messages up to this size count only in the node's buffers, of which a client may take half.
-pub const SMALL_BYTES: usize = 64 << 10;
-/// Bytes of one client's large requests that are received or served. Further ones are not read yet.
-pub const REQUEST_BYTES_PER_CLIENT: usize = 64 << 20;
-/// Bytes of all large answers that wait for their clients. Further ones become an error.
-pub const ANSWER_BYTES_MAX: usize = 256 << 20;
-/// The part of `ANSWER_BYTES_MAX` that one client may use.
-pub const ANSWER_BYTES_PER_CLIENT: usize = ANSWER_BYTES_MAX / 2;
+/// Messages up to this size are read without a wait for memory.
+pub const SMALL_BYTES: usize = kula_resources::limits::SMALL_BYTES;
 /// Encoded bytes that wait for the socket. Past them nothing more is encoded, and nothing more is read.
 pub const OUTPUT_BYTES: usize = 256 << 10;
 /// Bytes of one read.
@@ -48,7 +40,7 @@ pub const ACCEPTS_PER_POLL: usize = 16;
 /// Pause after a failed accept, for example for lack of file descriptors.
 pub const ACCEPT_PAUSE: Duration = Duration::from_millis(100);
 
-const _: () = assert!(crate::protocol::limits::REQUEST_BYTES_MAX <= REQUEST_BYTES_PER_CLIENT);
+const _: () = assert!(crate::protocol::limits::REQUEST_BYTES_MAX <= kula_resources::limits::SENDER_BYTES_MAX);
 
 /// Options of a STARTUP that are kept for `system_views.clients`, and the characters of each. Drivers send fewer than ten.
 pub const OPTIONS_KEPT_MAX: usize = 16;

@@ -40,8 +40,6 @@ enum State {
         is_checking: bool,
     },
     Ready,
-    /// There are too many connections. The first message is answered with this text.
-    Refusing(String),
 }
 
 pub struct Machine {
@@ -52,9 +50,8 @@ pub struct Machine {
 }
 
 impl Machine {
-    /// `refusal` says why the connection is refused, if it is.
-    pub fn new(session: Session, refusal: Option<String>) -> Self {
-        Machine { state: refusal.map_or(State::New, State::Refusing), session, startup_messages: 0 }
+    pub fn new(session: Session) -> Self {
+        Machine { state: State::New, session, startup_messages: 0 }
     }
 
     pub fn session(&self) -> &Session {
@@ -90,9 +87,6 @@ impl Machine {
     }
 
     fn react(&mut self, decoded: Decoded, version: Version) -> Reaction {
-        if let State::Refusing(why) = &self.state {
-            return Reaction::Part(Response::error(ErrorKind::Overloaded, why.as_str()));
-        }
         self.startup_messages += u32::from(!self.is_ready());
         if self.startup_messages > STARTUP_MESSAGES_MAX {
             let text = format!("a connection starts and logs in within {STARTUP_MESSAGES_MAX} messages");
@@ -205,7 +199,7 @@ mod tests {
     // Promise: P21
     #[test]
     fn nothing_is_served_before_a_login_is_accepted_and_one_token_is_checked_at_a_time() {
-        let mut machine = Machine::new(Session::new("10.0.0.1:1".parse().unwrap()), None);
+        let mut machine = Machine::new(Session::new("10.0.0.1:1".parse().unwrap()));
         let is_served = |machine: &mut Machine| {
             let operation = Operation::Prepare { text: "USE a".into(), keyspace: None };
             let statement = hear(machine, Request::Statement(StatementRequest { is_traced: false, operation }));
@@ -232,7 +226,7 @@ mod tests {
 
     #[test]
     fn a_client_that_never_starts_gets_few_answers() {
-        let mut machine = Machine::new(Session::new("10.0.0.1:1".parse().unwrap()), None);
+        let mut machine = Machine::new(Session::new("10.0.0.1:1".parse().unwrap()));
         for _ in 0..STARTUP_MESSAGES_MAX {
             assert!(matches!(hear(&mut machine, Request::Options), Reaction::Respond(_)));
         }

@@ -2,7 +2,7 @@
 //! in the order in which they come.
 //!
 //! `machine` decides what a message means for the connection; `task` moves bytes; `outbox` takes answers and events
-//! from any thread; `slots` and `share` bound what one client takes. Everything a client can make grow has a bound in
+//! from any thread; `share` bounds what one client takes. Everything a client can make grow has a bound in
 //! `limits`, and only the client that exceeds a bound is refused or cut off.
 
 mod actor;
@@ -14,10 +14,8 @@ mod server;
 mod service;
 mod share;
 mod shared;
-mod slots;
 mod task;
 mod tls;
 
-pub use server::{CqlServer, Spawn, spawn};
+pub use server::{Bounds, CqlServer, Spawn, spawn};
 pub use service::{RequestHandler, Service, Session};
-pub use slots::Bounds;

@@ -1,9 +1,6 @@
 //! Answers and events on their way from any thread to the task of a connection, in the order in which they came.
 
-use super::{
-    limits::EVENTS_WAITING_MAX,
-    share::{Permit, Share},
-};
+use super::{limits::EVENTS_WAITING_MAX, share::Share};
 use crate::protocol::{ErrorKind, Event, EventKinds, Message, QueryResult, Response};
 use futures::task::AtomicWaker;
 use kula_actor::Lost;
@@ -45,7 +42,7 @@ pub struct Outgoing {
     pub stream: Option<i16>,
     pub response: Response,
     /// Held until the response is sent.
-    pub permit: Option<Permit>,
+    pub permit: Option<kula_resources::Grant>,
 }
 
 impl Outbox {
@@ -60,10 +57,11 @@ impl Outbox {
 
     pub fn answer(&self, stream: i16, answer: Result<Response, Lost>) {
         let mut response = answer.unwrap_or_else(|lost| Response::error(ErrorKind::Server, lost.to_string()));
-        let permit = self.share.take_for_answer(bytes(&response)).unwrap_or_else(|_| {
-            let text =
-                "the answers that you have not read yet take all memory there is for them; ask for smaller pages";
-            response = Response::error(ErrorKind::Overloaded, text);
+        let permit = self.share.take_for_answer(bytes(&response)).unwrap_or_else(|full| {
+            let text = format!(
+                "answers that are not read yet take all memory there is for them; ask for smaller pages: {full}"
+            );
+            response = crate::coded::error(ErrorKind::Overloaded, text, &kula_operator::codes::OVERLOADED).into();
             None
         });
         self.queue().waiting.push_back(Outgoing { stream: Some(stream), response, permit });

@@ -4,15 +4,24 @@ use super::{
     actor::{WorkerActor, Workers},
     limits,
     service::Service,
+    share::Share,
     shared::Shared,
-    slots::{Bounds, Slots},
 };
 use crate::protocol::Event;
 use kula_actor::{ActorThread, ChildSpec, MailboxConfig, OnPanic, Registry, child};
 use kula_net::Listener;
+use kula_resources::{ClientMemory, Slots};
 use kula_tls::NodeTls;
 use slog::Logger;
 use std::{sync::Arc, time::Duration};
+
+/// Most connections at once.
+#[derive(Clone, Copy, Debug)]
+pub struct Bounds {
+    pub all: usize,
+    /// Connections from one address. Unlimited (None) behind a proxy, which brings many clients from one address.
+    pub per_client: Option<usize>,
+}
 
 /// The parts of a node that its CQL port needs.
 pub struct Spawn {
@@ -38,7 +47,12 @@ pub struct CqlServer {
 pub fn spawn(spawn: Spawn, registry: &Registry) -> (CqlServer, Vec<ChildSpec>) {
     let Spawn { listener, tls, bounds, service, threads, log } = spawn;
     assert!(!threads.is_empty(), "connections run somewhere");
-    let slots = Slots::new(bounds).with_buffers(registry.buffer_bytes());
+    let (Bounds { all, per_client }, memory) = (bounds, registry.memory());
+    let bounds =
+        kula_resources::Bounds { all, per_client, reserve: limits::REFUSING_MAX, has_logins: service.has_logins() };
+    let of_all = ClientMemory { requests: memory.cql_requests.clone(), answers: memory.cql_answers.clone() };
+    let slots =
+        Slots::new(bounds, move || Share(per_client.map_or_else(|| of_all.clone(), |_| of_all.share("cql/client"))));
     let shared = Arc::new(Shared::new(listener, tls, service, slots, registry.clone(), log));
     let workers = Arc::new(Workers::default());
     let worker = |(number, thread): (usize, ActorThread)| {

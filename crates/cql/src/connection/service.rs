@@ -22,6 +22,11 @@ pub trait Service: Send + Sync + 'static {
         STREAMS_MAX
     }
 
+    /// Whether clients log in. One that does may then take the slot of a connection that has not.
+    fn has_logins(&self) -> bool {
+        false
+    }
+
     /// Takes note of a handshake that failed for a certificate, with the error's code.
     fn certificate_refused(&self, _code: &'static str, _client: IpAddr) {}
 }

@@ -1,15 +1,10 @@
 //! State that the workers and `CqlServer` share. Locks are held briefly, and never across an await or another lock.
 
-use super::{
-    disconnect::Disconnect,
-    outbox::Outbox,
-    service::Service,
-    slots::{Slot, Slots},
-    task::Accepted,
-};
+use super::{disconnect::Disconnect, outbox::Outbox, service::Service, share::Share, task::Accepted};
 use crate::protocol::Event;
 use kula_actor::{Gauge, LineBudget, Registry};
 use kula_net::{Listener, Socket};
+use kula_resources::{Cut, Slots};
 use kula_tls::NodeTls;
 use kula_types::{Map, Mono};
 use slog::{Logger, debug, info, warn};
@@ -31,7 +26,7 @@ pub struct Shared {
     pub log: Logger,
     service: Arc<dyn Service>,
     registry: Registry,
-    slots: Mutex<Slots>,
+    slots: Arc<Slots<Share>>,
     /// Outboxes of the open connections, by their numbers.
     open: Mutex<Map<u64, Arc<Outbox>>>,
     open_count: Gauge,
@@ -42,10 +37,9 @@ pub struct Shared {
     opened: Instant,
 }
 
-/// The registration of one connection, which holds its slot until it is dropped.
+/// The registration of one connection, which lasts until it is dropped.
 pub struct Registration {
     number: u64,
-    slot: Slot,
     shared: Arc<Shared>,
 }
 
@@ -54,7 +48,7 @@ impl Shared {
         port: Box<dyn Listener>,
         tls: Option<NodeTls>,
         service: Arc<dyn Service>,
-        slots: Slots,
+        slots: Arc<Slots<Share>>,
         registry: Registry,
         log: Logger,
     ) -> Self {
@@ -64,7 +58,7 @@ impl Shared {
             tls,
             log,
             service,
-            slots: Mutex::new(slots),
+            slots,
             open: Mutex::default(),
             open_count: registry.gauge("kula_cql_connections", "Open connections of CQL clients", &[]),
             registry,
@@ -75,36 +69,26 @@ impl Shared {
         }
     }
 
-    /// Registers a new connection; `None` if it must be closed at once.
-    pub fn admit(self: &Arc<Self>, number: u64, socket: Socket, from: &str) -> Option<(Accepted, Registration)> {
+    /// Registers a new connection.
+    pub fn admit(self: &Arc<Self>, number: u64, socket: Socket, from: &str) -> (Accepted, Cut, Registration) {
         // A socket without an address has been closed by its client already.
         let client = from.parse().unwrap_or(SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)));
-        let entry = lock(&self.slots).enter(client.ip());
-        if entry.as_ref().is_none_or(|entry| entry.refusal.is_some()) {
-            let help = "Connections of CQL clients that were refused because there were too many";
-            self.registry.counter("kula_cql_refused", help, &[]).inc();
-        }
-        let entry = entry?;
-        let outbox = Arc::new(Outbox::new(entry.share.clone()));
+        let (slot, cut) = self.slots.enter(client.ip());
+        let outbox = Arc::new(Outbox::new(slot.share().clone()));
         lock(&self.open).insert(number, outbox.clone());
         self.open_count.inc();
         if self.is_stopping() {
             outbox.stop();
         }
-        let refusal = entry.refusal.map(|refusal| refusal.to_string());
-        let accepted = Accepted {
-            socket,
-            client,
-            certificate: None,
-            refusal,
-            share: entry.share,
-            outbox,
-            service: self.service.clone(),
-        };
-        Some((accepted, Registration { number, slot: entry.slot, shared: self.clone() }))
+        let accepted = Accepted { socket, client, certificate: None, slot, outbox, service: self.service.clone() };
+        (accepted, cut, Registration { number, shared: self.clone() })
     }
 
     pub fn ended(&self, from: &str, why: &Disconnect) {
+        if *why == Disconnect::Crowded {
+            let help = "Connections of CQL clients that were refused because there were too many";
+            self.registry.counter("kula_cql_refused", help, &[]).inc();
+        }
         let help = "Connections of CQL clients that ended, by reason";
         self.registry.counter("kula_cql_cuts", help, &[("why", why.word())]).inc();
         if why.is_ordinary() || !lock(&self.cuts_logged).admits(Mono(self.opened.elapsed())) {
@@ -142,7 +126,6 @@ impl Shared {
 
 impl Drop for Registration {
     fn drop(&mut self) {
-        lock(&self.shared.slots).leave(self.slot);
         let mut open = lock(&self.shared.open);
         open.remove(&self.number);
         self.shared.open_count.dec();

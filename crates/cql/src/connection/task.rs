@@ -9,7 +9,7 @@ use super::{
     machine::{Machine, Reaction},
     outbox::{Outbox, OutboxState, Outgoing},
     service::{RequestHandler, Service, Session},
-    share::{Permit, Share},
+    share::Share,
 };
 use crate::protocol::{
     Decoded, EnvelopeDecoder, EnvelopeEncoder, ErrorKind, Message, Response, StatementRequest,
@@ -19,6 +19,7 @@ use bytes::{Buf, BytesMut};
 use futures::future::{BoxFuture, MaybeDone};
 use kula_actor::Reply;
 use kula_net::Socket;
+use kula_resources::{Full, Grant, Slot};
 use kula_tls::ClientCertificate;
 use std::{
     collections::VecDeque,
@@ -43,8 +44,8 @@ pub struct ConnectionTask {
     /// Whether `output` and the encoder have grown for large answers.
     has_large_buffers: bool,
     /// Memory of the answers in `output`, and of those in `encoder`.
-    sending: Vec<Permit>,
-    encoded: Vec<Permit>,
+    sending: Vec<Grant>,
+    encoded: Vec<Grant>,
     machine: Machine,
     service: Arc<dyn Service>,
     /// Made at STARTUP.
@@ -52,7 +53,7 @@ pub struct ConnectionTask {
     outbox: Arc<Outbox>,
     /// Taken from the outbox, and not encoded yet.
     answers: VecDeque<Outgoing>,
-    share: Arc<Share>,
+    slot: Slot<Share>,
     /// Requests without an answer.
     serving: usize,
     upload: Upload,
@@ -68,7 +69,7 @@ pub struct ConnectionTask {
 }
 
 /// Memory for a large request that is being received.
-type Upload = MaybeDone<BoxFuture<'static, Permit>>;
+type Upload = MaybeDone<BoxFuture<'static, Grant>>;
 
 /// The starts of the connection's timeouts.
 struct Times {
@@ -86,16 +87,14 @@ pub struct Accepted {
     pub socket: Socket,
     pub client: SocketAddr,
     pub certificate: Option<ClientCertificate>,
-    /// The reason for refusing the connection; None if it is accepted.
-    pub refusal: Option<String>,
-    pub share: Arc<Share>,
+    pub slot: Slot<Share>,
     pub outbox: Arc<Outbox>,
     pub service: Arc<dyn Service>,
 }
 
 impl ConnectionTask {
     pub fn new(accepted: Accepted) -> Self {
-        let Accepted { socket, client, certificate, refusal, share, outbox, service } = accepted;
+        let Accepted { socket, client, certificate, slot, outbox, service } = accepted;
         let now = Instant::now();
         ConnectionTask {
             socket,
@@ -106,13 +105,13 @@ impl ConnectionTask {
             has_large_buffers: false,
             sending: Vec::new(),
             encoded: Vec::new(),
-            machine: Machine::new(Session { certificate, ..Session::new(client) }, refusal),
+            machine: Machine::new(Session { certificate, ..Session::new(client) }),
             service,
             handler: None,
             outbox,
             answers: VecDeque::new(),
             upload: MaybeDone::Gone,
-            share,
+            slot,
             serving: 0,
             parting: None,
             is_short: false,
@@ -126,7 +125,7 @@ impl ConnectionTask {
     fn drive(&mut self, cx: &mut Context<'_>) -> Result<(), Disconnect> {
         // Registered before the outbox is looked into, so that nothing is missed.
         self.outbox.register(cx.waker());
-        self.is_short = self.share.is_short();
+        self.is_short = self.slot.share().is_short();
         if !self.may_read() {
             self.times.forgive_wait();
         }
@@ -153,6 +152,10 @@ impl ConnectionTask {
         for _ in 0..limits::READS_PER_POLL {
             if self.parting.is_none() {
                 self.take_messages();
+            }
+            // A connection that does not poll its wait for memory would hold up the line of all clients.
+            if !self.may_read() && matches!(self.upload, MaybeDone::Future(_)) {
+                self.upload = MaybeDone::Gone;
             }
             if !self.may_read() || !self.has_memory(cx) {
                 return Ok(());
@@ -184,7 +187,7 @@ impl ConnectionTask {
             return true;
         }
         if matches!(self.upload, MaybeDone::Gone) {
-            self.upload = MaybeDone::Future(Box::pin(self.share.wait_for_request(bytes)));
+            self.upload = MaybeDone::Future(Box::pin(self.slot.share().wait_for_request(bytes)));
         }
         let has_memory = Pin::new(&mut self.upload).poll(cx).is_ready();
         if !has_memory {
@@ -219,12 +222,16 @@ impl ConnectionTask {
         }
     }
 
-    fn hear(&mut self, decoded: Decoded, permit: Option<Permit>) {
+    fn hear(&mut self, decoded: Decoded, permit: Option<Grant>) {
         let bytes = match &decoded {
             Decoded::Envelope(envelope) => envelope.body.len(),
             Decoded::Unreadable { .. } => 0,
         };
         let (stream, reaction) = self.machine.hear(decoded);
+        // At a node with roles a login may still get a slot.
+        if let Some(full) = self.slot.admit(false).err().filter(|_| !self.service.has_logins()) {
+            return self.refuse(stream, full);
+        }
         match reaction {
             // Statements are refused by the handler. Heartbeats would keep the connection's slot for ever.
             Reaction::Respond(_) | Reaction::Register(_) if self.has_lost_login() => {
@@ -235,6 +242,9 @@ impl ConnectionTask {
             Reaction::Respond(response) => self.respond(stream, &response),
             Reaction::Start(framing) => {
                 let needs_password = self.handler.insert(self.service.open()).needs_password(self.machine.session());
+                if let Some(Err(full)) = (!needs_password).then(|| self.slot.log_in()) {
+                    return self.refuse(stream, full);
+                }
                 let answer = if needs_password { self.machine.ask_for_password() } else { Message::Ready };
                 self.respond(stream, &answer.into());
                 // This answer still travels as everything before it.
@@ -262,27 +272,38 @@ impl ConnectionTask {
         }
     }
 
+    /// Tells a client for which there is no slot why, and ends its connection.
+    fn refuse(&mut self, stream: i16, full: Full) {
+        let text = match full {
+            Full::Client { max } => format!(
+                "your address has {max} connections to this node, and may not have more; close some, or raise listen.connections_per_client"
+            ),
+            Full::All { max } => format!("this node has {max} connections, and takes no more; connect to another node"),
+        };
+        let code = &kula_operator::codes::TOO_MANY_CONNECTIONS;
+        self.respond(stream, &crate::coded::error(ErrorKind::Overloaded, text, code).into());
+        self.part(Disconnect::Crowded);
+    }
+
     fn has_lost_login(&self) -> bool {
         self.handler.as_ref().is_some_and(|handler| handler.has_lost_login())
     }
 
-    fn serve(&mut self, stream: i16, request: StatementRequest, bytes: usize, permit: Option<Permit>) {
-        // A large request that was compressed has grown. One that came in a single segment has no permit.
-        let is_large = permit.is_some() || bytes > 2 * limits::SMALL_BYTES;
-        let Ok(more) = (if is_large {
-            self.share.take_for_request(bytes, permit.as_ref())
-        } else {
-            self.share.take_buffer(bytes)
-        }) else {
-            let text = "your requests that are not answered yet take all memory there is for them";
-            return self.respond(stream, &Response::error(ErrorKind::Overloaded, text));
+    fn serve(&mut self, stream: i16, request: StatementRequest, bytes: usize, permit: Option<Grant>) {
+        let memory = match self.slot.share().take_for_request(bytes, permit) {
+            Ok(memory) => memory,
+            Err(full) => {
+                let text = format!("requests that are not answered yet take all memory there is for them: {full}");
+                let error = crate::coded::error(ErrorKind::Overloaded, text, &kula_operator::codes::OVERLOADED);
+                return self.respond(stream, &error.into());
+            }
         };
-        self.is_short |= more.is_some() && self.share.is_short();
+        self.is_short |= memory.is_some() && self.slot.share().is_short();
         let Some(handler) = &mut self.handler else { unreachable!("statements are served after STARTUP") };
         self.serving += 1;
         let outbox = self.outbox.clone();
         let reply = Reply::new(move |answer| {
-            drop((permit, more));
+            drop(memory);
             outbox.answer(stream, answer);
         });
         handler.answer(request, self.machine.session(), reply);
@@ -358,6 +379,10 @@ impl ConnectionTask {
                 return Err(Disconnect::LoginLost);
             }
             self.serving -= usize::from(stream.is_some());
+            if let Some(Err(full)) = matches!(response.message, Message::AuthSuccess).then(|| self.slot.log_in()) {
+                self.refuse(stream.unwrap_or_default(), full);
+                break;
+            }
             self.machine.answered(&response);
             self.respond(stream.unwrap_or_default(), &response);
             self.encoded.extend(permit);

@@ -147,6 +147,16 @@ impl RowInputs {
         self.of_partition.iter().chain(&self.of_row).map(|input| input.column)
     }
 
+    /// The ids of the columns that are used, beside the key. None if the table has no other.
+    pub fn stored_columns(&self, table: &Table) -> Option<kula_lattice::Columns> {
+        let id_of = |column: &Column| match column.location {
+            ColumnLocation::Regular(id) | ColumnLocation::Static(id) => Some(id),
+            ColumnLocation::PartitionKey(_) | ColumnLocation::Clustering(_) | ColumnLocation::ContentType => None,
+        };
+        let used = kula_lattice::Columns::new(self.columns().filter_map(|at| id_of(&table.columns[at])).collect());
+        table.columns.iter().filter_map(id_of).any(|id| !used.contains(id)).then_some(used)
+    }
+
     /// For each input, the column whose value it is.
     pub fn columns_by_position(&self) -> Vec<Option<usize>> {
         let mut columns = vec![None; self.count];

@@ -35,6 +35,8 @@ pub struct Plan {
     pub(super) selection: Selection,
     pub(super) inputs: RowInputs,
     pub(super) projection: Option<Projection>,
+    /// The stored columns that the inputs come from; None if those are all.
+    pub(super) needed: Option<kula_lattice::Columns>,
     /// Whether static cells are read: to be shown or tested, or because a partition that has nothing else is a row.
     pub(super) has_statics: bool,
 }

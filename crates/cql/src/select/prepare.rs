@@ -84,6 +84,7 @@ fn plan(select: &Select, scope: Scope, table: &Arc<Table>) -> Result<Plan, Refus
         columns: columns.into(),
         has_statics: has_static_column && (inputs.has_statics(table) || !restrictions.restricts_rows()),
         projection: Projection::of(table, &selection, &inputs),
+        needed: inputs.stored_columns(table),
         selection,
         inputs,
         restrictions,

@@ -49,6 +49,17 @@ pub trait Reader {
         selection: RowSelection,
     ) -> impl Future<Output = Result<RowsAnswer, Self::Error>>;
 
+    /// As `read_rows`, where the rows may lack all but these columns. None stands for all.
+    fn read_columns(
+        &self,
+        table: &Arc<Table>,
+        key: PartitionKey,
+        selection: RowSelection,
+        _columns: Option<&kula_lattice::Columns>,
+    ) -> impl Future<Output = Result<RowsAnswer, Self::Error>> {
+        self.read_rows(table, key, selection)
+    }
+
     fn scan_rows(&self, table: &Arc<Table>, scan: RowScan)
     -> impl Future<Output = Result<ScanRowsAnswer, Self::Error>>;
 

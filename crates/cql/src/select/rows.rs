@@ -58,6 +58,7 @@ pub(super) struct Scanned {
 pub(super) struct Rows<'a, R> {
     reader: &'a R,
     origin: Origin<'a>,
+    needed: Option<&'a kula_lattice::Columns>,
     partitioner: Partitioner,
 }
 
@@ -86,7 +87,7 @@ impl<'a, R: Reader> Rows<'a, R> {
                 Origin::Computed(Computed::new(plan, rows, context)?)
             }
         };
-        Ok(Rows { reader, origin, partitioner: context.moment.partitioner })
+        Ok(Rows { reader, origin, needed: plan.needed.as_ref(), partitioner: context.moment.partitioner })
     }
 
     /// See `Reader::hold`.
@@ -99,7 +100,11 @@ impl<'a, R: Reader> Rows<'a, R> {
         let key = key.clone();
         match &self.origin {
             Origin::Stored(table) => {
-                let answer = self.reader.read_rows(table, key.clone(), selection).await.map_err(SelectError::Read)?;
+                let answer = self
+                    .reader
+                    .read_columns(table, key.clone(), selection, self.needed)
+                    .await
+                    .map_err(SelectError::Read)?;
                 let content = Content::Stored(answer.partition);
                 Ok(Piece { key, content, visible_at: answer.visible_at, rest: answer.next })
             }

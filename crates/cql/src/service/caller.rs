@@ -30,9 +30,7 @@ impl Caller {
     /// `logged_in` is the connection's role.
     pub fn admit(access: &Access, logged_in: Option<&Principal>, operation: &Operation) -> Result<Caller, AccessError> {
         let principal = access.resume(logged_in.ok_or(AccessError::LoginNeeded)?)?;
-        let caller = Caller { access: access.clone(), permit: access.admit(&principal)?, principal };
-        caller.charge(|| request_bytes(operation));
-        Ok(caller)
+        Ok(Caller { access: access.clone(), permit: access.admit(&principal, || request_bytes(operation))?, principal })
     }
 
     /// Counts bytes of the request or of its answer.

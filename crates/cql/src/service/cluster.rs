@@ -1,8 +1,6 @@
 //! Requests to the coordinators on behalf of one statement, each with the statement's level and a deadline of its own.
 
-use super::{
-    conditional::serial_of, connection::Connection, failure::Failure, limits, page_memory::PageMemory, trace::Trace,
-};
+use super::{conditional::serial_of, connection::Connection, failure::Failure, limits, trace::Trace};
 use crate::{
     batch_log::{self, Durability},
     definitions,
@@ -19,7 +17,7 @@ use kula_coordinator::{
 use kula_crdt::{Options, Target};
 use kula_schema::Table;
 use kula_types::{Consistency, Mono, PartitionKey, Timestamp};
-use std::{sync::Arc, time::Duration};
+use std::{cell::RefCell, sync::Arc, time::Duration};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 #[derive(Clone, Copy)]
@@ -34,7 +32,7 @@ pub struct Cluster<'a> {
     pub now: Option<Timestamp>,
     pub trace: Option<&'a Trace>,
     /// The memory of the page; None unless a page of a `SELECT` is read.
-    pub page_memory: Option<&'a PageMemory<'a>>,
+    pub page_memory: Option<&'a RefCell<Option<kula_resources::Grant>>>,
     /// The tombstones that the page's reads pass; None unless a page of a `SELECT` is read.
     pub tombstones: Option<&'a TombstoneCount>,
     /// The end of `USING TIMEOUT`, which is the deadline of all requests of the statement.
@@ -147,6 +145,14 @@ impl<'a> Cluster<'a> {
     ) -> Result<T, Failure> {
         // The semaphore is never closed.
         let _turn = self.connection.turns.acquire().await;
+        self.send(timeout, send).await
+    }
+
+    async fn send<T: Send + 'static>(
+        &self,
+        timeout: Duration,
+        send: impl FnOnce(Mono, CoordinatorReply<T>),
+    ) -> Result<T, Failure> {
         let (reply, answer) = Reply::pair();
         send(self.deadline(timeout), reply);
         Ok(answer.await.map_err(|_| Failure::Lost)??)
@@ -154,11 +160,13 @@ impl<'a> Cluster<'a> {
 
     /// As `ask`, unless nobody waits for the rows any more.
     async fn read<T: Send + 'static>(&self, send: impl FnOnce(Mono, CoordinatorReply<T>)) -> Result<T, Failure> {
+        // The client may leave while its read waits for a turn.
+        let _turn = self.connection.turns.acquire().await;
         if self.connection.is_closed.get() {
             return Err(Failure::ClientGone);
         }
         self.check_time()?;
-        self.ask(self.coordinators().config().read_timeout, send).await
+        self.send(self.coordinators().config().read_timeout, send).await
     }
 
     async fn turn_to_scan(&self) -> Result<SemaphorePermit<'a>, ErrorMessage> {
@@ -217,10 +225,14 @@ impl Reader for Cluster<'_> {
     }
 
     fn hold(&self, bytes: usize) -> Result<(), ErrorMessage> {
-        match self.page_memory {
-            Some(memory) if !memory.grow_to(bytes) => Err(self.failed(&Failure::TooManyLargePages)),
-            Some(_) | None => Ok(()),
-        }
+        let Some(memory) = self.page_memory.filter(|_| bytes > kula_resources::limits::UNCOUNTED_BYTES) else {
+            return Ok(());
+        };
+        let mut memory = memory.borrow_mut();
+        let grant = memory.get_or_insert_with(|| self.connection.shared.pages.empty_grant(kula_resources::Size::Small));
+        let more = bytes.saturating_sub(grant.bytes());
+        let grown = if more == 0 { Ok(()) } else { grant.grow(more) };
+        grown.map_err(|full| self.failed(&Failure::TooManyLargePages(full)))
     }
 
     async fn read_rows(
@@ -229,6 +241,16 @@ impl Reader for Cluster<'_> {
         key: PartitionKey,
         selection: RowSelection,
     ) -> Result<RowsAnswer, ErrorMessage> {
+        self.read_columns(table, key, selection, None).await
+    }
+
+    async fn read_columns(
+        &self,
+        table: &Arc<Table>,
+        key: PartitionKey,
+        selection: RowSelection,
+        columns: Option<&kula_lattice::Columns>,
+    ) -> Result<RowsAnswer, ErrorMessage> {
         let counters = table.has_entries().then(|| Target { table: table.clone(), key: key.clone() });
         // Counters take no conditions, so there is nothing for a serial read to settle.
         let answer = if let Some(serial) = serial_of(self.consistency).filter(|_| counters.is_none()) {
@@ -236,7 +258,7 @@ impl Reader for Cluster<'_> {
         } else {
             let send = |deadline, reply| {
                 let read = ReadRows { table: table.clone(), key, selection, consistency: self.level, deadline, reply };
-                self.coordinators().read_rows_counting(read, self.tombstones());
+                self.coordinators().read_columns(read, columns.cloned(), self.tombstones());
             };
             self.read(send).await
         };

@@ -54,6 +54,10 @@ impl Service for StatementService {
         limits::REQUESTS_PER_CONNECTION
     }
 
+    fn has_logins(&self) -> bool {
+        self.0.parts.access.is_some()
+    }
+
     fn certificate_refused(&self, code: &'static str, client: std::net::IpAddr) {
         if let Some(access) = &self.0.parts.access {
             access.report_refused_certificate(code, client, || format!("{:032x}", self.0.random()));

@@ -29,9 +29,9 @@ pub enum Failure {
     #[error("this node reads so many pages of scans that this one waited too long for its turn")]
     TooManyScans,
     #[error(
-        "the pages that this node is reading take all memory there is for them; ask for smaller pages, or again later"
+        "the pages that this node is reading take all memory there is for them; ask for smaller pages, or again later: {0}"
     )]
-    TooManyLargePages,
+    TooManyLargePages(kula_types::Overload),
     #[error("the time of USING TIMEOUT has run out")]
     OutOfTime,
     #[error("the client has gone")]
@@ -65,7 +65,7 @@ impl Failure {
             Failure::Coordinator(error) => error.applied() == Applied::Unknown,
             Failure::Typed(error) => error.applied() == Applied::Unknown,
             Failure::Lost => true,
-            Failure::TooManyScans | Failure::TooManyLargePages | Failure::OutOfTime | Failure::ClientGone => false,
+            Failure::TooManyScans | Failure::TooManyLargePages(_) | Failure::OutOfTime | Failure::ClientGone => false,
         }
     }
 
@@ -164,7 +164,7 @@ impl Failure {
             Failure::Typed(error) => codes::of_crdt(error),
             Failure::OutOfTime => &codes::TIMEOUT,
             Failure::Lost | Failure::ClientGone => &codes::ANSWER_LOST,
-            Failure::TooManyScans | Failure::TooManyLargePages => &codes::OVERLOADED,
+            Failure::TooManyScans | Failure::TooManyLargePages(_) => &codes::OVERLOADED,
         };
         error(kind, format_args!("{self}{outcome}"), code)
     }

@@ -8,8 +8,6 @@ pub const REQUESTS_PER_CONNECTION: usize = 256;
 /// Pages of scans that this node's CQL clients read at once. `COPY TO` asks for hundreds of ranges at once; they wait for
 /// their turn, and leave some of a coordinator's scans to HTTP.
 pub const SCANS_AT_ONCE: usize = kula_coordinator::limits::SCANS_MAX - 2;
-/// Bytes of all pages that wait for further reads: four of the largest results. A page that grows past it is *overloaded*.
-pub const OPEN_PAGES_BYTES_MAX: usize = 4 * crate::limits::RESULT_BYTES_MAX;
 /// Memory of prepared statements. Past it, those that were not used lately are dropped, and drivers prepare them again.
 pub const PREPARED_BYTES_MAX: usize = 64 << 20;
 /// Estimated memory of a plan for each byte of its text, and beyond that.

@@ -17,7 +17,6 @@ pub mod limits;
 mod lookups;
 mod metrics;
 mod names;
-mod page_memory;
 mod paging;
 mod prepared;
 mod request;

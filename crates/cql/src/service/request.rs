@@ -8,7 +8,6 @@ use super::{
     conditional::{self, serial_of},
     connection::Connection,
     failure, limits,
-    page_memory::PageMemory,
     paging::{ForeignState, Query},
     prepared::PreparedStatement,
     shared::Shared,
@@ -294,7 +293,7 @@ impl Request {
         metadata: RowsMetadata,
         parameters: &QueryParameters,
     ) -> Result<QueryResult, ErrorMessage> {
-        let memory = PageMemory::new(&self.shared().open_pages_bytes, self.shared().buffer_bytes);
+        let memory = RefCell::new(None);
         let (bound, tombstones) = (bind(statement, &parameters.values)?, TombstoneCount::counting());
         let cluster = self.within(self.cluster(&parameters.options)?, statement.timeout(&bound)?);
         let cluster = Cluster { page_memory: Some(&memory), tombstones: Some(&tombstones), ..cluster };

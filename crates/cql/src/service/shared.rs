@@ -27,7 +27,7 @@ use std::{
     collections::BTreeMap,
     sync::{
         Arc, Mutex, PoisonError, RwLock,
-        atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
+        atomic::{AtomicU64, Ordering::Relaxed},
     },
 };
 use tokio::sync::Semaphore;
@@ -58,10 +58,8 @@ pub struct Shared {
     pub addresses: Snapshot<BTreeMap<NodeId, NodeAddress>>,
     pub scans: Semaphore,
     pub searches: Semaphore,
-    /// The total of all `PageMemory`s.
-    pub open_pages_bytes: AtomicUsize,
-    /// As `Registry::buffer_bytes`.
-    pub buffer_bytes: usize,
+    /// The memory of all pages that `SELECT`s are still reading rows for.
+    pub pages: kula_resources::Account,
     pub slots: Mutex<Slots>,
     /// The bound on lines about slow statements, which come in floods.
     pub slow_lines: Mutex<kula_actor::LineBudget>,
@@ -89,8 +87,7 @@ impl Shared {
             addresses: Snapshot::new(Arc::default()),
             scans: Semaphore::new(limits::SCANS_AT_ONCE),
             searches: Semaphore::new(limits::SEARCHES_AT_ONCE),
-            open_pages_bytes: AtomicUsize::new(0),
-            buffer_bytes: registry.buffer_bytes(),
+            pages: registry.memory().cql_pages.clone(),
             slots: Mutex::new(Slots::new(u128::from_le_bytes(process))),
             client_clocks: Mutex::default(),
             slow_lines: Mutex::default(),

@@ -41,7 +41,7 @@ fn answers_that_nobody_reads_take_a_bounded_part_of_the_memory() {
         Box::pin(async move {
             let mut client = house.connect(Version::V5, None).await;
             let page_bytes = 16 << 20;
-            let pages = limits::ANSWER_BYTES_MAX / page_bytes + 3;
+            let pages = kula_resources::limits::ANSWER_BYTES_MAX / page_bytes + 3;
             for stream in 0..i16::try_from(pages).unwrap() {
                 client.send(stream, &query("hold")).await.unwrap();
             }

@@ -141,7 +141,6 @@ fn cluster() -> Vec<Limit> {
         ("Overlapping SSTables before writes are slowed for compaction", count(storage::OVERLAP_SLOWS)),
         ("Overlapping SSTables before writes are refused", count(storage::OVERLAP_REFUSES)),
         ("Requests in flight at each of a node's coordinators", count(coordinator::IN_FLIGHT_MAX)),
-        ("Total size of those requests", bytes(coordinator::IN_FLIGHT_BYTES_MAX)),
         ("Scans in flight at each of a node's coordinators", count(coordinator::SCANS_MAX)),
     ]
 }

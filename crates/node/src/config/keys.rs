@@ -73,7 +73,7 @@ pub const KEYS: &[Key] = &[
     number(
         "node.memory",
         "",
-        "Bytes of memory, from 256 MiB, by which the node sizes its memtables, cache, Bloom filters and buffers for requests; those of the machine or cgroup.",
+        "Bytes of memory, from 256 MiB, that the node divides among memtables, cache, Bloom filters and the accounts of requests; those of the machine or cgroup.",
     ),
     text(
         "listen.address",
@@ -112,6 +112,11 @@ pub const KEYS: &[Key] = &[
         "listen.connections_per_client",
         "256",
         "Connections that one client's address may hold, of HTTP and of CQL each; 0 sets no bound, for a proxy that brings many clients.",
+    ),
+    text(
+        "listen.serving_level",
+        "local_quorum",
+        "/healthz/serving fails while this node reaches too few members for this consistency level; with one, it ignores the members.",
     ),
     list(
         "join.seeds",
@@ -202,7 +207,7 @@ pub const KEYS: &[Key] = &[
     number(
         "coordinator.memory",
         "",
-        "Bytes that open requests may hold; an eighth of node.memory, and 25 to 160 MiB for each thread.",
+        "Bytes that are set aside for open requests. Without it they borrow up to an eighth of node.memory, and at most 160 MiB for each thread.",
     ),
     text(
         "coordinator.retry_budget",

@@ -2,12 +2,11 @@
 
 use super::{ConfigError, Loaded};
 
+use kula_resources::{Memory, MemoryPlan};
 use std::path::{Path, PathBuf};
 
-/// Memtables, the cache and requests get an eighth each. Buffers and the page cache have the rest.
+/// Memtables, the cache and requests get an eighth each. The other accounts and the process have the rest.
 const SHARE: u64 = 8;
-/// Each budget for the messages of clients and peers gets a sixteenth of the memory beyond `BASE`, and room for the largest value.
-const BUFFERS_SHARE: u64 = 2 * SHARE;
 /// Bloom filters may grow to a quarter. They count towards the cache until they fill most of it.
 const FILTERS_SHARE: u64 = 4;
 /// Largest share of the memtables. The commit log has them flushed before they are much larger.
@@ -16,18 +15,13 @@ const MEMTABLES_MAX: u64 = 2 << 30;
 const BYTES_PER_READER: u64 = 64 << 20;
 /// Memory for each default HTTP connection. The library buffers up to an eighth of that while a body waits.
 const BYTES_PER_CONNECTION: u64 = 2 << 20;
+/// Least memory of the open requests, whatever `coordinator.memory` says: one large read must leave room for others.
+const COORDINATOR_BYTES_MIN: u64 = 25 << 20;
+/// Most that the open requests of one thread borrow. More would mean that the replicas have stalled.
+const COORDINATOR_BYTES_PER_THREAD: u64 = 160 << 20;
 /// Memory of an idle process, and room for a few requests.
 const BASE: u64 = 192 << 20;
 const MEMORY_MIN: u64 = 256 << 20;
-
-impl super::Config {
-    /// Bytes for each budget of messages.
-    pub(crate) fn buffer_bytes(&self) -> usize {
-        let share =
-            self.node.memory.and_then(|memory| usize::try_from(memory.saturating_sub(BASE) / BUFFERS_SHARE).ok());
-        share.unwrap_or(usize::MAX).max(kula_types::limits::VALUE_BYTES_MAX)
-    }
-}
 
 impl Loaded {
     /// The configuration on a machine with this much memory. Sizes and pools that the user has set stay.
@@ -35,12 +29,30 @@ impl Loaded {
         let memory = *self.config.node.memory.get_or_insert(machine_bytes.max(MEMORY_MIN));
         (self.config.storage.memtable_heap, self.config.storage.cache) = self.shares(memory);
         self.config.storage.filters.get_or_insert(memory / FILTERS_SHARE);
-        self.config.coordinator.memory.get_or_insert(memory / SHARE);
+        let of_threads = COORDINATOR_BYTES_PER_THREAD * self.config.coordinators() as u64;
+        self.config.coordinator.memory.get_or_insert((memory / SHARE).min(of_threads));
         crate::descriptors::fit_pools(&mut self.config);
         let readers_max = usize::try_from(memory / BYTES_PER_READER).unwrap_or(usize::MAX);
         let readers = self.config.storage.pools(self.config.node.threads, 1).read;
         self.config.storage.read_threads.get_or_insert(readers.min(readers_max));
         self
+    }
+
+    /// The accounts of a node with this configuration. They have only their fixed limits unless it is `fitted`.
+    pub(crate) fn memory(&self) -> Memory {
+        self.memory_plan().as_ref().map_or_else(Memory::default, Memory::new)
+    }
+
+    fn memory_plan(&self) -> Option<MemoryPlan> {
+        let (storage, bytes) = (&self.config.storage, |bytes: u64| usize::try_from(bytes).unwrap_or(usize::MAX));
+        // Blocks keep a quarter of the cache however large the filters grow.
+        let cache = storage.cache.max(storage.filters?.saturating_add(storage.cache / 4));
+        Some(MemoryPlan {
+            total: bytes(self.config.node.memory?),
+            storage: bytes(storage.memtable_heap.saturating_add(cache)),
+            coordinator: bytes(self.config.coordinator.memory?.max(COORDINATOR_BYTES_MIN)),
+            is_coordinator_set: self.origins.contains_key("coordinator.memory"),
+        })
     }
 
     /// Most HTTP connections without a setting. Only a stated `node.memory` lowers them, so that an upgrade refuses no client.
@@ -117,15 +129,17 @@ pub fn memory_bytes() -> u64 {
 /// The files with the limits of the groups in `/proc/self/cgroup` and of their ancestors, in version 1 or 2.
 fn limit_files(groups: &str) -> impl Iterator<Item = PathBuf> {
     let places = groups.lines().filter_map(|line| match line.split_once(':')?.1.split_once(":/")? {
-        ("", own) => Some(("/sys/fs/cgroup", own, "memory.max")),
+        // Above `memory.high`, which systemd's `MemoryHigh=` sets, the kernel throttles the process.
+        ("", own) => Some(("/sys/fs/cgroup", own, &["memory.max", "memory.high"][..])),
         (controllers, own) => controllers.split(',').any(|it| it == "memory").then_some((
             "/sys/fs/cgroup/memory",
             own,
-            "memory.limit_in_bytes",
+            &["memory.limit_in_bytes"][..],
         )),
     });
-    places.flat_map(|(root, own, file)| {
-        Path::new(own).ancestors().map(move |group| Path::new(root).join(group).join(file))
+    places.flat_map(|(root, own, files)| {
+        let groups = Path::new(own).ancestors().map(move |group| Path::new(root).join(group));
+        groups.flat_map(move |group| files.iter().map(move |file| group.join(file)))
     })
 }
 
@@ -136,8 +150,37 @@ mod tests {
     #[test]
     fn the_limits_of_both_versions_of_control_groups_are_read() {
         let files = super::limit_files("5:cpu:/x\n4:memory:/pod\n0::/\n").map(|file| file.display().to_string());
-        let expected = ["memory/pod/memory.limit_in_bytes", "memory/memory.limit_in_bytes", "memory.max"];
+        let expected =
+            ["memory/pod/memory.limit_in_bytes", "memory/memory.limit_in_bytes", "memory.max", "memory.high"];
         assert_eq!(Vec::from_iter(files), expected.map(|file| format!("/sys/fs/cgroup/{file}")));
+    }
+
+    // Promise: P9
+    #[test]
+    fn full_accounts_fit_the_memory_from_256_mib_up_and_for_1_to_64_shards() {
+        let sizes = (256..1_024).step_by(31).chain((10..21).map(|power| 1_usize << power));
+        for (mib, shards) in sizes.flat_map(|mib| [1, 2, 7, 16, 64].map(|shards| (mib, shards))) {
+            let flags = ["node.threads", "storage.shards"].map(|key| (key.to_string(), shards.to_string())).into();
+            let loaded = load(&Layers { flags, ..Layers::default() }).unwrap().fitted((mib as u64) << 20);
+            let (accounts, plan) = (loaded.memory().report(), loaded.memory_plan().unwrap());
+            let most =
+                |it: &kula_resources::AccountReport| if &*it.name == "pool" { it.bytes_max } else { it.guaranteed };
+            let messages: usize = accounts.iter().map(most).sum();
+            let all = plan.storage + kula_resources::limits::PROCESS_BYTES + 2 * messages;
+            assert!(all <= mib << 20 && messages >= 27 << 20, "{mib} MiB, {shards} shards: {all}, {messages}");
+        }
+    }
+
+    #[test]
+    fn the_memory_that_is_set_for_coordinators_is_theirs_alone() {
+        let flags =
+            [("node.memory", "1GiB"), ("coordinator.memory", "400MiB")].map(|(a, b)| (a.into(), b.into())).into();
+        let memory = load(&Layers { flags, ..Layers::default() }).unwrap().fitted(1 << 30).memory();
+        assert_eq!([memory.coordinator.guaranteed(), memory.coordinator.bytes_max()], [400 << 20; 2]);
+        assert!(memory.cql_answers.large_max() < 20 << 20);
+        let flags = [("coordinator.memory".into(), "0".into())].into();
+        let memory = load(&Layers { flags, ..Layers::default() }).unwrap().fitted(1 << 30).memory();
+        assert_eq!(memory.coordinator.bytes_max(), 25 << 20);
     }
 
     fn mebibytes(flags: &[(&str, &str)], machine_mib: u64) -> Result<[u64; 2], String> {

@@ -79,6 +79,26 @@ pub struct ListenSection {
     pub cql_connections: Option<usize>,
     /// Most connections from one address; 0 for no bound.
     pub connections_per_client: usize,
+    pub serving_level: ServingLevel,
+}
+
+/// The level for which `/healthz/serving` wants enough members within reach.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+#[serde(into = "String", try_from = "String")]
+pub struct ServingLevel(pub kula_types::Consistency);
+
+impl From<ServingLevel> for String {
+    fn from(level: ServingLevel) -> String {
+        level.0.to_string()
+    }
+}
+
+impl TryFrom<String> for ServingLevel {
+    type Error = kula_types::ConsistencyError;
+
+    fn try_from(text: String) -> Result<Self, Self::Error> {
+        text.parse().map(ServingLevel)
+    }
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -239,6 +259,7 @@ impl Default for ListenSection {
             http_connections: None,
             cql_connections: None,
             connections_per_client: kula_http::limits::CONNECTIONS_PER_CLIENT_DEFAULT,
+            serving_level: ServingLevel(kula_types::Consistency::LocalQuorum),
         }
     }
 }

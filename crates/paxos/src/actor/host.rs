@@ -76,6 +76,10 @@ impl NodeHost {
 }
 
 impl Host for NodeHost {
+    fn memory(&self) -> kula_resources::Memory {
+        self.shared.parts.registry.memory().clone()
+    }
+
     fn me(&self) -> NodeId {
         self.parts().peers.me().node
     }
@@ -202,8 +206,8 @@ impl Host for NodeHost {
             (ReadOp { table, key: key.clone(), slice, limit, reply }, page)
         };
         let (ops, pending): (Vec<_>, Vec<_>) = slices.into_iter().map(op).unzip();
-        if let Err(refused) = self.shard(key.token).try_tell(Read { ops }) {
-            refused.message.refuse(&refused.error);
+        if let Err(refused) = self.shard(key.token).try_tell(kula_storage::ReadTogether::new(Read { ops })) {
+            refused.message.read.refuse(&refused.error);
         }
         Box::pin(async move {
             let mut pages = Vec::with_capacity(pending.len());

@@ -68,7 +68,7 @@ struct Task<'a> {
 
 impl Acceptor {
     pub fn new(host: Rc<dyn Host>) -> Rc<Acceptor> {
-        Rc::new(Acceptor { host, queues: RefCell::default(), budget: Rc::default() })
+        Rc::new(Acceptor { budget: Budget::new(&host.memory().acceptors), host, queues: RefCell::default() })
     }
 
     pub fn receive(self: &Rc<Self>, message: Message) {

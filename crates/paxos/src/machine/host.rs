@@ -15,6 +15,9 @@ pub type Later<T> = LocalBoxFuture<'static, T>;
 
 pub trait Host {
     fn me(&self) -> NodeId;
+    fn memory(&self) -> kula_resources::Memory {
+        kula_resources::Memory::default()
+    }
     fn now(&self) -> Mono;
     fn wall(&self) -> Timestamp;
     fn random(&self) -> u64;

@@ -36,7 +36,7 @@ impl Proposer {
             id: host.random(),
             stamper: stamper(&*host).into(),
             queues: RefCell::default(),
-            budget: Rc::default(),
+            budget: Budget::new(&host.memory().proposers),
             host,
         })
     }
@@ -159,7 +159,7 @@ impl Proposer {
             request.rows.iter().any(|rows| rows.rows_max > limits::BATCH_RANGES_MAX && !rows.slice.is_row())
         };
         let fits = |(request, share): &&(Decide, Share)| {
-            (ranges, bytes) = (ranges + request.rows.len(), bytes + share.bytes);
+            (ranges, bytes) = (ranges + request.rows.len(), bytes + share.memory.bytes());
             let is_alike =
                 request.serial == first.serial && (request.table.has_one_row() || is_wide(request) == is_wide(first));
             is_alike && ranges <= limits::BATCH_RANGES_MAX && bytes <= limits::BATCH_BYTES_MAX

@@ -2,7 +2,7 @@
 //!
 //! An exchange begins in one lane, and lanes are split off while it has work for them. So equal tables cost no further request.
 
-use super::{Direction, Exchange};
+use super::{Direction, Exchange, Unfinished, single};
 use crate::{CompareError, Totals, leaves, limits, local::Keys};
 use futures::{FutureExt, StreamExt, future::LocalBoxFuture, stream::FuturesUnordered};
 use kula_storage::engine::{TokenSet, sstable::TokenSpan};
@@ -27,6 +27,7 @@ pub struct Lanes<'a> {
     /// The tokens that each running step had left when it began, by its number.
     left_of_running: BTreeMap<u64, TokenSet>,
     steps: u64,
+    aside: Vec<Unfinished>,
     /// As in `Exchange`, for all steps that have ended.
     pub skipped: TokenSet,
     pub failure: Option<CompareError>,
@@ -43,6 +44,7 @@ impl<'a> Lanes<'a> {
             running: FuturesUnordered::new(),
             left_of_running: BTreeMap::new(),
             steps: 0,
+            aside: Vec::new(),
             skipped: TokenSet::default(),
             failure: None,
             totals: Totals::default(),
@@ -56,7 +58,16 @@ impl<'a> Lanes<'a> {
     /// The tokens that are neither compared nor skipped yet.
     pub fn left(&self) -> TokenSet {
         let all = self.idle.iter().map(Exchange::left).chain(self.left_of_running.values().cloned());
-        all.flat_map(|tokens| tokens.spans().to_vec()).collect()
+        all.flat_map(|tokens| tokens.spans().to_vec()).chain(self.aside.iter().map(|it| single(it.key.token))).collect()
+    }
+
+    /// Takes the partitions that were set aside or are under way, which `left` then leaves out. No step may be running.
+    pub fn take_unfinished(&mut self) -> Vec<Unfinished> {
+        for exchange in &mut self.idle {
+            exchange.set_all_aside();
+            self.aside.extend(exchange.turns.iter_mut().flat_map(|turns| turns.aside.drain(..)));
+        }
+        std::mem::take(&mut self.aside)
     }
 
     /// Begins a step in idle lanes, and waits until one of all has ended.
@@ -96,6 +107,7 @@ impl<'a> Lanes<'a> {
         let is_strained = exchange.waits > 0 || exchange.local.node.now.get().since(began) > limits::LANE_STEP_MAX;
         self.window = (if is_strained { self.window / 2 } else { self.window + 1 }).clamp(1, self.lanes_max);
         self.totals += std::mem::take(&mut exchange.totals);
+        self.aside.extend(exchange.turns.iter_mut().flat_map(|turns| turns.aside.drain(..)));
         if let Some(failure) = exchange.failure.take() {
             self.skipped = self.skipped.union(&std::mem::take(&mut exchange.skipped));
             self.failure.get_or_insert(failure);
@@ -130,6 +142,7 @@ impl<'a> Exchange<'a> {
             return None;
         }
         other.credit = self.credit.clone();
+        other.turns = self.turns.as_ref().map(|_| Default::default());
         other.unreadable_credit = self.unreadable_credit.clone();
         (other.peer_behind_count, other.listings_max) = (self.peer_behind_count, self.listings_max);
         other.roots_max = self.roots_max;

@@ -8,12 +8,14 @@
 //! A peer that has proved to be behind gets rows straight from the listing, without a fetch of its old ones. Such a push is a
 //! join, so a wrong guess costs only bytes: the keys are listed again, and those that still differ are fetched.
 
+mod aside;
 mod direction;
 mod lanes;
 mod queue;
 mod ranges;
 mod rows;
 
+pub use aside::Unfinished;
 pub use direction::Direction;
 pub use lanes::Lanes;
 
@@ -40,6 +42,8 @@ pub struct Exchange<'a> {
     listings: VecDeque<Keys>,
     chunks: VecDeque<Chunked>,
     transfers: VecDeque<Rows>,
+    /// None if each partition is compared to its end at once.
+    turns: Option<aside::Turns>,
     /// Ranges in the next request. Falls to one after a failure, which finds the range that causes it.
     batch: usize,
     /// Most roots in the next request: twice as many as the last answer covered. An answer that needs reading covers few.
@@ -98,6 +102,7 @@ impl<'a> Exchange<'a> {
             listings: VecDeque::new(),
             chunks: VecDeque::new(),
             transfers: VecDeque::new(),
+            turns: None,
             batch: limits::RANGES_MAX,
             roots_max: limits::RANGES_MAX,
             // The first differences are fetched, and show which side is behind.
@@ -147,6 +152,7 @@ impl<'a> Exchange<'a> {
             return Err(CompareError::OtherScope);
         }
         self.credit.set(self.credit.get().checked_sub(1).ok_or(CompareError::Endless)?);
+        let partition = self.partition_of(stage);
         let stepped = match stage {
             Stage::Roots => self.compare_ranges(true).await,
             Stage::Children => self.compare_ranges(false).await,
@@ -158,6 +164,7 @@ impl<'a> Exchange<'a> {
             Ok(()) => {
                 self.batch = (2 * self.batch).min(limits::RANGES_MAX);
                 self.has_stepped = true;
+                self.count_step(partition);
                 (self.failures, self.waits, self.has_just_skipped) = (0, 0, false);
             }
             Err(failure @ (CompareError::Busy | CompareError::OtherScope)) => {
@@ -271,6 +278,6 @@ impl<'a> Exchange<'a> {
     }
 }
 
-const fn single(token: Token) -> TokenSpan {
+pub const fn single(token: Token) -> TokenSpan {
     TokenSpan { first: token, last: token }
 }

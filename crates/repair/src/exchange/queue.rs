@@ -7,6 +7,7 @@ use std::collections::VecDeque;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// Rows that are compared in chunks of this size.
+#[derive(Debug)]
 pub(super) struct Chunked {
     pub rows: Rows,
     pub chunk_bytes: u32,

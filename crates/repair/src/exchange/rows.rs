@@ -31,22 +31,34 @@ impl Exchange<'_> {
         let (rows, chunk_bytes) = (rows.clone(), *chunk_bytes);
         let theirs =
             self.ask_about_data(HashRows { scope: self.local.scope, rows: range_of(&rows), chunk_bytes }).await?.chunks;
-        let ends = ends_of(&theirs, &rows)?;
-        let rest = ends.last().cloned().flatten();
-        let (mut mine, mut at, mut read_rows) = (vec![0_u128; ends.len()], 0, 0);
+        let mut ends = ends_of(&theirs, &rows)?;
+        let mut rest = ends.last().cloned().flatten();
+        let (mut mine, mut at, mut read_rows) = (vec![Some(0_u128); ends.len()], 0, 0);
+        let (mut read_bytes, mut last, mut cut) = (0, rows.from.clone(), None);
         let add = |row: RowDigest| {
             at += ends[at..].iter().take_while(|end| end.as_ref().is_some_and(|end| *end <= row.position)).count();
-            mine[at] = mine[at].wrapping_add(row.digest.0);
-            read_rows += 1;
+            // One chunk of a peer that lacks most rows may span the whole partition.
+            if read_bytes > 2 * limits::READ_BYTES_MAX && row.position > last {
+                cut = Some(row.position);
+                return ControlFlow::Break(());
+            }
+            mine[at] = mine[at].map(|sum| sum.wrapping_add(row.digest.0));
+            (read_rows, read_bytes, last) = (read_rows + 1, read_bytes + row.bytes, row.position);
             ControlFlow::Continue(())
         };
         self.local.walk_rows(Rows { to: rest.clone().or(rows.to.clone()), ..rows.clone() }, add).await?;
+        if cut.is_some() {
+            // The part of a chunk before the cut has no hash of the peer, and so counts as different.
+            ends.truncate(at);
+            ends.extend((ends.last() != Some(&cut)).then(|| cut.clone()));
+            (mine[at], rest) = (None, cut);
+        }
 
         let (mut differing, mut from) = (Vec::<Rows>::new(), rows.from.clone());
         for ((end, theirs), mine) in ends.into_iter().zip(&theirs).zip(mine) {
             let chunk = Rows { key: rows.key.clone(), from: from.clone(), to: end.clone().or(rows.to.clone()) };
             match differing.last_mut() {
-                _ if theirs.hash == mine => {}
+                _ if Some(theirs.hash) == mine => {}
                 Some(before) if before.to.as_ref() == Some(&from) => before.to = chunk.to,
                 Some(_) | None => differing.push(chunk),
             }

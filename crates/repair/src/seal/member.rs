@@ -233,14 +233,20 @@ impl Comparison {
         let whole_tables = &tables_without_epochs(node).await;
         let in_round = InRound { whole_tables, keep: &keep, kept_at: Cell::new(node.now.get()) };
         let mut failed = None;
+        let mut put_off = node.put_off.take();
         for rest in left {
-            let mut pass = Pass::resumed(&rest, &round.tables);
+            let is_same = |(horizon, pass): &mut (Horizon, Pass)| *horizon == round.horizon && pass.rest() == rest;
+            let kept = put_off.extract_if(.., is_same).next();
+            let mut pass = kept.map_or_else(|| Pass::resumed(&rest, &round.tables), |(_, pass)| pass);
             let outcome = pass.run_in(node, &in_round).await;
             // After a skipped range the pass begins again where it was last kept.
             if pass.skipped.is_none() {
                 note_rest(node, pass.rest());
             }
             failed = failed.or((outcome.is_err() || pass.skipped.is_some()).then_some(rest.peer));
+            if outcome.is_err() && pass.skipped.is_none() {
+                node.put_off.borrow_mut().push((round.horizon, pass));
+            }
         }
         node.comparison.replace(match failed {
             Some(peer) => Comparison::Failed { peer, again_at: node.now.get().after(limits::HEAL_RETRY) },

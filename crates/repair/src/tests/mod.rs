@@ -3,10 +3,11 @@
 mod cluster;
 mod healing;
 mod large;
+mod large_partitions;
 mod lies;
 mod rounds;
 
-use crate::{CompareError, machine::Event};
+use crate::CompareError;
 use cluster::{Cluster, at, id, position, put};
 use kula_handoff::TargetHints;
 use kula_lattice::{Cell, CellId, Join, Partition, RangeFloors, Row};
@@ -140,7 +141,9 @@ fn a_comparison_slows_down_while_clients_suffer_and_still_ends() {
     let took = |foreground| {
         let mut cluster = Cluster::new(2, 2);
         fill(&mut cluster, &[0], 2_000);
-        cluster.step(0, Event::Foreground(foreground));
+        let pacer = kula_resources::Pacer::default();
+        pacer.tick(cluster.now, foreground);
+        cluster.members[0].machine.pace_by(pacer);
         assert_eq!(cluster.repair(0).totals.differences, 2_000);
         cluster.now.0
     };

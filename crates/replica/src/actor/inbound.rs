@@ -13,13 +13,15 @@ use crate::{
 };
 use actix::prelude::{Actor, Handler};
 use bytes::Bytes;
-use kula_actor::{Budget, KulaContext, Lost, Reply, supervised};
+use kula_actor::{KulaContext, Lost, Reply, supervised};
 use kula_clock::Clock;
+use kula_lattice::Columns;
+use kula_resources::Account;
 use kula_transport::{Inbound, InboundBatch, Peers};
 use kula_types::{Map, Mono, NodeId};
 use kula_wire::{
     Verb, encode,
-    verbs::replica::{Forward, Read, ReadGuests},
+    verbs::replica::{Forward, Read, ReadColumns, ReadGuests},
 };
 use std::{mem, sync::Arc};
 
@@ -28,19 +30,21 @@ pub(crate) struct InboundActor {
     peers: Peers,
     forwarder: Forwarder,
     /// Bytes of the data that waits to be sent, to all peers together.
-    answers: Budget,
+    answers: Account,
     /// The half of `answers` that each peer may take, so that one which stalls leaves room for the others.
-    of_peers: Map<NodeId, Budget>,
+    of_peers: Map<NodeId, Account>,
     clock: Arc<dyn Clock>,
     /// Requests decoded from the current batch of frames, by shard.
     batches: Vec<Vec<Request>>,
+    column_reads: Vec<Vec<(Request, Columns)>>,
     metrics: Metrics,
 }
 
 impl InboundActor {
-    pub fn new(replicas: Replicas, peers: Peers, answers: Budget, clock: Arc<dyn Clock>, metrics: Metrics) -> Self {
+    pub fn new(replicas: Replicas, peers: Peers, answers: Account, clock: Arc<dyn Clock>, metrics: Metrics) -> Self {
         let batches = (0..replicas.count()).map(|_| Vec::new()).collect();
         InboundActor {
+            column_reads: (0..replicas.count()).map(|_| Vec::new()).collect(),
             replicas,
             peers,
             forwarder: Forwarder::default(),
@@ -65,37 +69,19 @@ impl InboundActor {
     }
 }
 
-/// The reply to a read, whose data holds a part of both budgets until the socket has taken it. Without room it is refused.
-fn within([of_peer, of_all]: [Budget; 2], reply: Reply<Bytes>) -> Reply<Bytes> {
+/// The reply to a read, whose data holds its memory until the socket has taken it. Without room it is refused.
+fn within(of_peer: Account, reply: Reply<Bytes>) -> Reply<Bytes> {
     Reply::new(move |answer: Result<Bytes, Lost>| {
         // On `Lost` the peer's reply is dropped, which reports the same.
         let Ok(body) = answer else { return };
         if body.len() <= limits::UNCOUNTED_ANSWER_BYTES {
             return reply.send(body);
         }
-        // One huge answer must not wait until the peer has no other.
-        let bytes = body.len().min(of_peer.bytes_max() / 2);
-        let full = match (of_peer.take(bytes), of_all.take(bytes)) {
-            (Some(own), Some(all)) => return reply.send(Bytes::from_owner(Counted { body, _permit: [own, all] })),
-            (None, _) => of_peer,
-            (_, None) => of_all,
-        };
-        let refusal = verbs::answer_of(Err(ReplicaError::Overloaded(full.overload("replica/answers"))));
-        if let Ok(body) = encode(&refusal) {
+        let body = of_peer.take(body.len()).map(|grant| grant.attach(body));
+        if let Ok(body) = body.or_else(|full| encode(&verbs::answer_of(Err(ReplicaError::Overloaded(full))))) {
             reply.send(body);
         }
     })
-}
-
-struct Counted<P> {
-    body: Bytes,
-    _permit: P,
-}
-
-impl<P> AsRef<[u8]> for Counted<P> {
-    fn as_ref(&self) -> &[u8] {
-        &self.body
-    }
 }
 
 impl Actor for InboundActor {
@@ -114,13 +100,15 @@ impl Handler<InboundBatch> for InboundActor {
                 self.forward(inbound, now);
                 continue;
             }
-            if [Read::CODE, ReadGuests::CODE].contains(&inbound.verb) {
-                let of_peer =
-                    self.of_peers.entry(inbound.from).or_insert_with(|| Budget::new(self.answers.bytes_max() / 2));
-                inbound.reply = within([of_peer.clone(), self.answers.clone()], inbound.reply);
+            if [Read::CODE, ReadGuests::CODE, ReadColumns::CODE].contains(&inbound.verb) {
+                let share = || self.answers.share(self.answers.name(), usize::MAX);
+                inbound.reply = within(self.of_peers.entry(inbound.from).or_insert_with(share).clone(), inbound.reply);
             }
-            match verbs::receive(inbound, now) {
-                Ok((token, request)) => self.batches[self.replicas.index_of(token)].push(request),
+            match verbs::receive_with_columns(inbound, now) {
+                Ok((token, request, None)) => self.batches[self.replicas.index_of(token)].push(request),
+                Ok((token, request, Some(columns))) => {
+                    self.column_reads[self.replicas.index_of(token)].push((request, columns));
+                }
                 Err(ReplicaError::Expired) => drop(self.metrics.inbound_expired.inc()),
                 Err(_) => drop(self.metrics.inbound_malformed.inc()),
             }
@@ -128,6 +116,9 @@ impl Handler<InboundBatch> for InboundActor {
         for index in 0..self.batches.len() {
             if !self.batches[index].is_empty() {
                 self.replicas.send_or_refuse(index, mem::take(&mut self.batches[index]));
+            }
+            if !self.column_reads[index].is_empty() {
+                self.replicas.read_columns(index, mem::take(&mut self.column_reads[index]));
             }
         }
     }
@@ -141,23 +132,26 @@ mod tests {
 
     #[test]
     fn data_for_peers_is_refused_by_name_while_earlier_answers_fill_the_budget() {
-        let (all, peers) = (Budget::new(200_000), [(); 3].map(|()| Budget::new(100_000)));
+        let all = Account::separate("replica/answers", 2_000_000);
+        let peers = [(); 3].map(|()| all.share(all.name(), usize::MAX));
         let answer = |peer: usize, bytes: usize| {
             let (sender, sent) = mpsc::channel();
             let reply = Reply::new(move |body| sender.send(body).unwrap());
-            within([peers[peer].clone(), all.clone()], reply).send(vec![7; bytes].into());
+            within(peers[peer].clone(), reply).send(vec![7; bytes].into());
             sent.recv().unwrap().unwrap()
         };
         let is_refused = |peer| {
-            let answer = kula_wire::decode::<ReplicaResult>(&answer(peer, 40_000));
+            let answer = kula_wire::decode::<ReplicaResult>(&answer(peer, 400_000));
             matches!(answer, Ok(Err(Refused::Overloaded { path, .. })) if path == "replica/answers")
         };
-        let sizes = [40_000, 9_000_000, 100];
+        let sizes = [400_000, 500_000, 100];
         let stalled = sizes.map(|bytes| answer(0, bytes));
         assert_eq!([0, 1].map(is_refused), [true, false]);
         let unsent = sizes.map(|bytes| answer(1, bytes));
         assert!(is_refused(2) && [&stalled, &unsent].iter().all(|it| it.each_ref().map(Bytes::len) == sizes));
         drop(unsent);
         assert!(!is_refused(2));
+        drop(stalled);
+        assert_eq!(answer(0, 9_000_000).len(), 9_000_000, "an answer beyond the bound goes alone");
     }
 }

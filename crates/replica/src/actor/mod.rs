@@ -9,7 +9,7 @@ mod inbound;
 use crate::{
     GuestWrite, Request, SchemaCommands, SchemaState, limits,
     machine::{Effects, Machine, ShardOf, View},
-    messages::{ReplicaBatch, Settle},
+    messages::{ColumnBatch, ReplicaBatch, Settle},
     metrics::Metrics,
     range, search,
     votes::{NoVotes, Votes},
@@ -133,7 +133,7 @@ pub fn spawn_with(spawn: Spawn, more_inbound: Vec<ActorThread>, registry: &Regis
     };
 
     let (mailbox, mut subscribers) = (MailboxConfig { cap: limits::INBOUND_MAILBOX }, Vec::new());
-    let answers = kula_actor::Budget::new(registry.buffer_bytes());
+    let answers = registry.memory().replica_answers.clone();
     for (number, thread) in [inbound].into_iter().chain(more_inbound).enumerate() {
         let path = if number == 0 { "replica/inbound".to_owned() } else { format!("replica/inbound/{number}") };
         let (replicas, peers, clock, metrics) = (replicas.clone(), peers.clone(), Arc::clone(&clock), metrics.clone());
@@ -235,15 +235,32 @@ impl Replicas {
             ReplicaBatch { requests }.refuse(&error);
         }
     }
+
+    /// As `send_or_refuse`, for reads whose large rows are narrowed to some columns.
+    pub fn read_columns(&self, index: usize, requests: Vec<(Request, kula_lattice::Columns)>) {
+        if let Err(back) = self.handles[index].try_tell(ColumnBatch { requests }) {
+            let requests = back.message.requests.into_iter().map(|(request, _)| request).collect();
+            ReplicaBatch { requests }.refuse(&back.error);
+        }
+    }
 }
 
 impl ReplicaActor {
+    fn step(&mut self, ctx: &mut KulaContext<Self>, step: impl FnOnce(&mut Machine, View<'_>, &mut Effects)) {
+        let schema_state = **self.schema_state.peek();
+        let (ring, schema, guests) = (self.ring.peek(), self.schema.peek(), self.guests.peek());
+        let view = View { now: self.clock.mono(), ring: &ring, schema: &schema, schema_state, guests: &guests };
+        step(&mut self.machine, view, &mut self.effects);
+        ctx.after_drain(Self::flush);
+    }
+
     /// Sends the gathered effects once the mailbox is empty: one message of each kind to the shard.
     fn flush(&mut self, _: &mut KulaContext<Self>) {
         self.metrics.count(&self.effects);
         self.effects.answer();
-        let Effects { apply, guests, drop: dropped, read, ranges, searches, pull_ring, pull_schema, .. } =
-            mem::take(&mut self.effects);
+        let Effects {
+            apply, guests, drop: dropped, read, read_columns, ranges, searches, pull_ring, pull_schema, ..
+        } = mem::take(&mut self.effects);
         // A busy actor may refuse the message. The next request that reveals the gap sends it again.
         if let Some(from) = pull_ring {
             drop(self.ring_actor.tell(kula_ring::Pull { from }));
@@ -267,6 +284,11 @@ impl ReplicaActor {
             && let Err(back) = self.shard.try_tell(Read { ops: read })
         {
             back.message.refuse(&back.error);
+        }
+        if !read_columns.is_empty()
+            && let Err(back) = self.shard.try_tell(kula_storage::ReadColumns::new(read_columns))
+        {
+            Read { ops: back.message.ops.into_iter().map(|(op, _)| op).collect() }.refuse(&back.error);
         }
         ranges.into_iter().for_each(|op| range::begin(&self.storage, op));
         searches.into_iter().for_each(|op| search::begin(&self.storage, op));
@@ -314,10 +336,14 @@ impl Handler<ReplicaBatch> for ReplicaActor {
     type Result = ();
 
     fn handle(&mut self, batch: ReplicaBatch, ctx: &mut Self::Context) {
-        let schema_state = **self.schema_state.peek();
-        let (ring, schema, guests) = (self.ring.peek(), self.schema.peek(), self.guests.peek());
-        let view = View { now: self.clock.mono(), ring: &ring, schema: &schema, schema_state, guests: &guests };
-        self.machine.step(view, batch, &mut self.effects);
-        ctx.after_drain(Self::flush);
+        self.step(ctx, |machine, view, effects| machine.step(view, batch, effects));
+    }
+}
+
+impl Handler<ColumnBatch> for ReplicaActor {
+    type Result = ();
+
+    fn handle(&mut self, ColumnBatch { requests }: ColumnBatch, ctx: &mut Self::Context) {
+        self.step(ctx, |machine, view, effects| machine.step_columns(view, requests, effects));
     }
 }

@@ -44,7 +44,7 @@ impl Process {
 
     fn coordinate(&mut self, index: usize, effect: Effect, step: &mut Step) {
         match effect {
-            Effect::Send { to, token, tag, fence, deadline, op } => {
+            Effect::Send { to, token, tag, fence, deadline, op, columns: _ } => {
                 step.outs.push(Out::Observation(seen(index, tag, &op)));
                 let reply = self.reply(index, tag);
                 let request = Request { from: None, fence, deadline, op, reply };

@@ -19,7 +19,7 @@ use kula_transport::{Inbound, LinkState, Outbound, TransportError};
 use kula_types::{Actor, NodeId};
 use kula_wire::{
     Verb, decode, encode,
-    verbs::streaming::{AskForeground, AskProgress, FetchFromPart, FetchWithin, Foreground},
+    verbs::streaming::{AskProgress, FetchFromPart, FetchWithin, Foreground},
 };
 use std::{sync::Arc, time::Duration};
 
@@ -139,11 +139,6 @@ impl Process {
                 self.ask(node, &AskProgress, limits::PROGRESS_TIMEOUT, step, move |progress| {
                     post.message(Event::Reported { node, progress });
                 })
-            }
-            Effect::AskForeground { node } => {
-                self.ask(node, &AskForeground, limits::PROGRESS_TIMEOUT, step, move |answer| {
-                    post.message(Event::Foreground(answer))
-                });
             }
             Effect::DrainRequests { begun } => {
                 let reply =

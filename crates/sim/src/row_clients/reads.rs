@@ -185,6 +185,7 @@ impl RowClients {
             .insert(number, OperationState::new(world, request, client, selection.clone(), vec![key.clone()]));
         let reply = self.reply(number, CoordinatorAnswer::Page);
         request.hand_over(world, Some(&key.1.clone()), |submitted, deadline| Event::ReadRows {
+            columns: None,
             tombstones: Default::default(),
             read: ReadRows { table, key: key.1, selection, consistency, deadline, reply },
             submitted,

@@ -352,6 +352,7 @@ impl RowClients {
                 self.typed.reads.insert(number, slot);
                 let reply = self.reply(number, CoordinatorAnswer::Page);
                 request.hand_over(world, Some(&key.clone()), |submitted, deadline| Event::ReadRows {
+                    columns: None,
                     tombstones: Default::default(),
                     read: ReadRows { table, key, selection, consistency, deadline, reply },
                     submitted,

@@ -106,6 +106,7 @@ pub fn spawn_with(
     let OpenedStorage { identity, sync, engine, hlc, ages, replay, mended: _ } = opened;
     let Engine { disk, sharding, shards, commit_log, .. } = engine;
     assert_eq!(threads.shards.len(), shards.len(), "a thread for each shard");
+    shards.iter().take(1).for_each(|shard| shard.count_in(registry.memory()));
     let mailbox = |cap| MailboxConfig { cap };
     let logger = |actor: &str| log.new(slog::o!("actor" => actor.to_owned()));
     slog::info!(logger("storage/commitlog"), "commit log replayed"; "event" => "replayed", "records" => replay.records,
@@ -134,9 +135,9 @@ pub fn spawn_with(
     let is_stopping = Arc::new(AtomicBool::new(false));
     let worker = |path: &str, thread| {
         let (disk, clock, is_stopping) = (disk.clone(), clock.clone(), is_stopping.clone());
-        let rates = registry.rates().clone();
+        let (rates, pacer) = (registry.rates().clone(), registry.pacer().clone());
         child_once(registry, path, mailbox(limits::WORKER_MAILBOX), thread, move || {
-            WorkerActor::new(disk, clock, is_stopping, rates)
+            WorkerActor::new(disk, clock, is_stopping, rates, pacer)
         })
     };
     let pool = |path: &str, first, others: Vec<ActorThread>| -> (Vec<_>, Vec<_>) {
@@ -168,6 +169,7 @@ pub fn spawn_with(
         readers,
         losses,
         usage: registry.usage().clone(),
+        pacer: registry.pacer().clone(),
         disk,
         is_stopping,
     };

@@ -9,6 +9,7 @@ use super::{
     read_costs::{watch_range, watch_read},
     worker::{Free, JobEnded, ReadEnded, RunJob, RunRead},
 };
+use crate::engine::sstable::BlockTerms;
 use crate::{
     Apply, CleanUp, Drain, DropColumns, DropTables, FindSstables, Flush, GetFootprints, GetLarge, GetNewest,
     GetTableSizes, Read, ReadRange, RepairRequest, RunCommand, SearchIndex, SetIndexes, SetTables, Settle,
@@ -46,6 +47,8 @@ pub struct ShardActor {
     metrics: ShardMetrics,
     meters: TableMeters,
     is_disk_tight: bool,
+    /// Whether the pacer counts this shard among those whose compaction is behind.
+    is_behind: bool,
     logger: Logger,
 }
 
@@ -63,6 +66,7 @@ pub(super) struct Actors {
     pub readers: Vec<Reader>,
     pub losses: Losses,
     pub usage: Arc<Usage>,
+    pub pacer: kula_resources::Pacer,
     /// Takes the hash trees when the node stops.
     pub disk: Arc<dyn Disk>,
     /// Makes the running merge stop.
@@ -173,6 +177,7 @@ impl ShardActor {
             machine,
             meters,
             is_disk_tight: false,
+            is_behind: false,
             clock,
             actors,
             draining: None,
@@ -190,6 +195,10 @@ impl ShardActor {
     ) -> T {
         let mut effects = Vec::new();
         let answer = event(&mut self.machine, &mut effects);
+        if self.machine.is_behind() != self.is_behind {
+            self.is_behind = !self.is_behind;
+            self.actors.pacer.set_behind(self.is_behind);
+        }
         effects.into_iter().for_each(|effect| self.run(effect, ctx));
         answer
     }
@@ -244,6 +253,19 @@ impl ShardActor {
         }
     }
 
+    fn read(&mut self, ops: impl Iterator<Item = (crate::ReadOp, BlockTerms)>, ctx: &mut KulaContext<Self>) {
+        let now = self.clock.mono();
+        for (op, terms) in ops {
+            self.metrics.read();
+            let op = watch_read(&mut self.meters, self.machine.shard(), op, now);
+            match self.machine.read_on(op, terms) {
+                Ok(None) => {}
+                Ok(Some(read)) => self.read_elsewhere(read, ctx),
+                Err(error) => self.say_damage(&error),
+            }
+        }
+    }
+
     fn append(&mut self, encoded: Vec<Bytes>) {
         let append = Append { shard: self.machine.shard().index(), encoded };
         if let Err(error) = self.actors.log.tell(append) {
@@ -266,7 +288,12 @@ impl ShardActor {
     fn read_elsewhere(&mut self, read: WaitingRead, ctx: &KulaContext<Self>) {
         let unfinished = |reader: &&Reader| reader.unfinished.load(Ordering::Relaxed);
         let is_linear = matches!(&read, WaitingRead::Range { read: PageRead::Index(search), .. } if search.is_linear());
-        let readers = self.actors.readers.iter().rev().take(if is_linear {
+        // A scan cannot know the size of its rows beforehand, so those that may meet a large one take turns at one thread.
+        let may_be_large = matches!(&read, WaitingRead::Range { read, .. }
+            if read.table().is_some_and(|table| self.machine.has_large_rows(table)));
+        let readers = self.actors.readers.iter().rev().take(if may_be_large {
+            1
+        } else if is_linear {
             limits::VECTOR_READERS.max(self.actors.readers.len() / limits::LINEAR_READERS_SHARE)
         } else {
             usize::MAX
@@ -386,16 +413,24 @@ impl Handler<Read> for ShardActor {
     type Result = ();
 
     fn handle(&mut self, Read { ops }: Read, ctx: &mut Self::Context) {
-        let now = self.clock.mono();
-        for op in ops {
-            self.metrics.read();
-            let op = watch_read(&mut self.meters, self.machine.shard(), op, now);
-            match self.machine.read(op) {
-                Ok(None) => {}
-                Ok(Some(read)) => self.read_elsewhere(read, ctx),
-                Err(error) => self.say_damage(&error),
-            }
-        }
+        self.read(ops.into_iter().map(|op| (op, BlockTerms::counted(None))), ctx);
+    }
+}
+
+impl Handler<crate::ReadTogether> for ShardActor {
+    type Result = ();
+
+    fn handle(&mut self, together: crate::ReadTogether, ctx: &mut Self::Context) {
+        let terms = if together.read.ops.len() > 1 { BlockTerms::shared() } else { BlockTerms::counted(None) };
+        self.read(together.read.ops.into_iter().map(|op| (op, terms.clone())), ctx);
+    }
+}
+
+impl Handler<crate::ReadColumns> for ShardActor {
+    type Result = ();
+
+    fn handle(&mut self, read: crate::ReadColumns, ctx: &mut Self::Context) {
+        self.read(read.ops.into_iter().map(|(op, columns)| (op, BlockTerms::counted(Some(columns)))), ctx);
     }
 }
 
@@ -507,6 +542,19 @@ impl Handler<SearchIndex> for ShardActor {
         if let Some(read) = self.machine.search(search) {
             self.read_elsewhere(read, ctx);
         }
+    }
+}
+
+impl Handler<crate::SearchUntil> for ShardActor {
+    type Result = ();
+
+    fn handle(&mut self, crate::SearchUntil { search, deadline }: crate::SearchUntil, ctx: &mut Self::Context) {
+        let Some(mut read) = self.machine.search(search) else { return };
+        if let WaitingRead::Range { read: PageRead::Index(search), .. } = &mut read {
+            let clock = self.clock.clone();
+            search.is_late = Box::new(move || clock.mono() >= deadline);
+        }
+        self.read_elsewhere(read, ctx);
     }
 }
 

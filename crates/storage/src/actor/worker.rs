@@ -11,6 +11,7 @@ use actix::{Actor, Handler, Message};
 use kula_actor::{ActorRef, KulaContext, Rates};
 use kula_clock::Clock;
 use kula_disk::Disk;
+use kula_resources::{Pacer, Work};
 use std::{
     ops::ControlFlow,
     sync::{
@@ -26,6 +27,7 @@ pub struct WorkerActor {
     /// Set when the node stops. A running merge then ends and deletes its unfinished piece.
     is_stopping: Arc<AtomicBool>,
     rates: Arc<Rates>,
+    pacer: Pacer,
 }
 
 /// Runs a job. Answered by `JobEnded`.
@@ -85,18 +87,20 @@ impl WorkerActor {
         clock: Arc<dyn Clock>,
         is_stopping: Arc<AtomicBool>,
         rates: Arc<Rates>,
+        pacer: Pacer,
     ) -> Self {
-        WorkerActor { disk, clock, is_stopping, rates }
+        WorkerActor { disk, clock, is_stopping, rates, pacer }
     }
 
-    /// Waits until the rate of compaction has paid for these bytes, or the node stops.
+    /// Waits until `storage.compaction_rate` and the pacer allow these bytes, or the node stops.
     #[allow(clippy::disallowed_methods, reason = "a worker has its own thread, which may block")]
-    fn keep_rate(&self, bytes: u64) {
+    fn keep_rate(&self, work: Work, bytes: u64) {
         let mut left = self.rates.compaction.spend(self.clock.mono(), bytes);
-        while !left.is_zero() && !self.is_stopping.load(Ordering::Relaxed) {
-            let sleep = left.min(limits::COMPACTION_SLEEP_MAX);
+        while !self.is_stopping.load(Ordering::Relaxed) {
+            let wait = if left.is_zero() { self.pacer.admit(work, self.clock.mono(), bytes).err() } else { Some(left) };
+            let Some(sleep) = wait.map(|wait| wait.min(limits::COMPACTION_SLEEP_MAX)) else { return };
             std::thread::sleep(sleep);
-            left -= sleep;
+            left = left.saturating_sub(sleep);
         }
     }
 }
@@ -112,11 +116,11 @@ impl Handler<RunJob> for WorkerActor {
 
     fn handle(&mut self, RunJob { mut job, shard }: RunJob, _ctx: &mut Self::Context) {
         let mut courtesy = Courtesy::default();
-        let (is_merge, mut unpaid_bytes) = (matches!(job, Job::Merge(_)), 0);
+        let (work, mut unpaid_bytes) = (job.work(), 0);
         let mut pace = |bytes: usize| {
             unpaid_bytes += bytes as u64;
-            if is_merge && unpaid_bytes >= limits::COMPACTION_RATE_STEP_BYTES {
-                self.keep_rate(std::mem::take(&mut unpaid_bytes));
+            if let Some(work) = work.filter(|_| unpaid_bytes >= limits::COMPACTION_RATE_STEP_BYTES) {
+                self.keep_rate(work, std::mem::take(&mut unpaid_bytes));
             }
             let now = self.clock.mono();
             if courtesy.is_due(now) {

@@ -81,6 +81,12 @@ impl Job {
         matches!(self, Job::Merge(_) | Job::Scrub(_) | Job::Survey(_) | Job::Index(_))
     }
 
+    /// The kind of work under which the pacer serves this job; None if it runs at full speed.
+    pub fn work(&self) -> Option<kula_resources::Work> {
+        let Job::Merge(merge) = self else { return None };
+        Some(if merge.is_clean_up() { kula_resources::Work::CleanUp } else { kula_resources::Work::Compaction })
+    }
+
     /// Runs the job. During a flush or a merge, `pace` is called with the number of bytes read; it may sleep, or end a merge.
     pub fn run(&mut self, disk: &dyn Disk, pace: &mut dyn FnMut(usize) -> ControlFlow<()>) -> Result<Done, JobError> {
         match self {

@@ -6,7 +6,7 @@ use super::{
     scan::{PageBudget, Scan, ScanOptions},
     secondary::IndexRead,
     settings::ReadPurge,
-    sstable::{Contents, Sstable, SstableError},
+    sstable::{BlockTerms, Contents, Sstable, SstableError},
 };
 use crate::{RangePage, StorageError};
 use kula_fault::{Mutant, planted};
@@ -18,6 +18,7 @@ use std::{
 };
 
 /// Result of a read as far as it is possible without waiting for the device.
+#[allow(clippy::large_enum_variant, reason = "a box would cost every read an allocation")]
 pub enum ReadStep {
     Done(SlicePage),
     Waits(SliceRead),
@@ -34,6 +35,7 @@ pub struct SliceRead {
     pub(super) sstables: Vec<Arc<Sstable>>,
     /// Purge of the answer; None if the table has no seal, or if the read lacks some of the SSTables.
     pub(crate) purge: Option<ReadPurge>,
+    pub(super) terms: BlockTerms,
 }
 
 /// A read of a page of a table's partitions, after one key and up to a token.
@@ -68,6 +70,15 @@ pub enum PageRead {
 }
 
 impl PageRead {
+    /// The table of a read of partitions; None for a search.
+    pub(crate) fn table(&self) -> Option<TableId> {
+        match self {
+            PageRead::Whole(read) => Some(read.table),
+            PageRead::Part(part) => Some(part.read.table),
+            PageRead::Index(_) => None,
+        }
+    }
+
     /// Reads the page. May wait for the device.
     pub fn run(self) -> Result<RangePage, StorageError> {
         match self {
@@ -102,9 +113,9 @@ impl SliceRead {
 
     /// Finishes the read. May wait for the device.
     pub fn run(mut self) -> Result<SlicePage, StorageError> {
-        join_sstables(&mut self.found, &self.sstables, &self.key, self.limit, true)
+        join_sstables(&mut self.found, &self.sstables, &self.key, self.limit, true, &self.terms)
             .map_err(|error| StorageError::of_sstable(self.shard, self.table, error))?;
-        Ok(finish_page(self.found, self.limit, self.purge))
+        Ok(finish_page(self.found, self.limit, self.purge, &self.terms))
     }
 }
 
@@ -166,9 +177,17 @@ fn leave_out_sealed(sstables: &mut Vec<Arc<Sstable>>, sealed: Horizon, lowest_in
 
 /// The answer to a read that has joined all sources of `found.covers`. The purge comes first, so that purged rows take no
 /// room in the page.
-pub(super) fn finish_page(mut found: SlicePage, limit: SliceLimit, purge: Option<ReadPurge>) -> SlicePage {
+pub(super) fn finish_page(
+    mut found: SlicePage,
+    limit: SliceLimit,
+    purge: Option<ReadPurge>,
+    terms: &BlockTerms,
+) -> SlicePage {
     if let Some(purge) = purge {
         purge.apply(&mut found.partition);
+    }
+    if let Some(columns) = &terms.columns {
+        found.partition.narrow(columns);
     }
     found.trim(limit);
     found
@@ -185,12 +204,13 @@ pub(super) fn join_sstables<'a>(
     key: &DecoratedKey,
     limit: SliceLimit,
     may_wait: bool,
+    terms: &BlockTerms,
 ) -> Result<&'a [Arc<Sstable>], SstableError> {
     let mut is_newest_next = true;
     while let Some((sstable, others)) = next_sstable(sstables, is_newest_next) {
         if sstable.may_contain(key) && !is_covered(&found.partition, sstable) && !is_superseded(found, sstable) {
             let rest = undeleted(found, sstable);
-            match sstable.page(key, rest.as_ref().unwrap_or(&found.covers), limit, may_wait) {
+            match sstable.page_on(key, rest.as_ref().unwrap_or(&found.covers), limit, may_wait, terms) {
                 Ok(Some(mut page)) => {
                     if rest.as_ref().is_some_and(|rest| rest.from == page.covers.from) {
                         page.covers.from = found.covers.from.clone();

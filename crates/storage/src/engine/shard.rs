@@ -10,6 +10,7 @@ mod footprint;
 mod indexes;
 mod outranking;
 mod purge;
+mod reads;
 mod repair;
 mod survey;
 mod unsealed;
@@ -23,32 +24,30 @@ use super::{
     edit::{EditJob, Edited},
     flush::{FlushJob, Flushed},
     hash_tree::HashTrees,
-    incomplete::{Incomplete, IncompleteReads},
+    incomplete::Incomplete,
     layout,
     link::LinkJob,
     loss::{self, LossSearch, LossStep},
     manifest::Manifest,
     memtable::Memtable,
     owned::OwnedTokens,
-    pool::{MemtablePool, PoolShare},
-    reading::{PartRead, RangeRead, ReadStep, SliceRead, finish_page, join_sstables},
-    scan::{PageBudget, Scan, ScanOptions},
+    reading::SliceRead,
     scrub::{BlockId, ScrubJob},
     settings::{Seals, SettingsByTable},
     siblings::{self, Siblings},
-    sstable::{BlockCache, FileId, Format, Sstable, SstableMeta, TokenSpan},
+    sstable::{BlockCache, BlockTerms, FileId, Format, Sstable, SstableMeta},
     tables::{ShardStart, ShardTables, TableFinding},
 };
-use crate::{RangePage, ShardStatistics, SnapshotId, StorageError, limits};
+use crate::{ShardStatistics, SnapshotId, StorageError, limits};
 use kula_disk::log::{Loss, Position};
 use kula_fault::{Mutant, Site, buggify, planted};
 use kula_lattice::{Basis, Join, Mutation, Partition, Slice, SliceLimit, SlicePage, idempotency};
-use kula_types::{ClusteringKey, DecoratedKey, Mono, Overload, TableId, TableSettings, Timestamp, Token};
+use kula_resources::{Account, Grant, Memory, Size};
+use kula_types::{DecoratedKey, Mono, Overload, TableId, TableSettings, Timestamp, Token};
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
     mem,
-    ops::Bound,
     sync::Arc,
 };
 
@@ -67,7 +66,8 @@ pub struct ShardBudget {
 #[derive(Clone, Copy)]
 pub struct Shared<'a> {
     pub cache: &'a Arc<BlockCache>,
-    pub pool: &'a Arc<MemtablePool>,
+    /// The account of all memtables.
+    pub pool: &'a Account,
     pub merge_space: &'a Arc<MergeSpace>,
 }
 
@@ -91,7 +91,7 @@ pub struct Shard {
     siblings_max: Siblings,
     cache: Arc<BlockCache>,
     /// Memory of the memtables and of the writes that wait for the log, as the other shards see it.
-    memory: PoolShare,
+    memory: Grant,
     /// Disk space that merges take beside their inputs, as the other shards see it.
     merge_space: MergeSpaceShare,
     /// Size at which the active memtable is flushed even if there is memory left: a small disk needs small SSTables.
@@ -146,7 +146,7 @@ impl Shard {
             overlap: 0,
             siblings_max: Siblings::default(),
             cache: Arc::clone(shared.cache),
-            memory: shared.pool.share(),
+            memory: shared.pool.empty_grant(Size::Small),
             merge_space: MergeSpaceShare::new(shared.merge_space),
             flush_at_most: usize::MAX,
             manifest,
@@ -185,112 +185,16 @@ impl Shard {
         self.memory.set(self.heap_bytes().saturating_add(pending_bytes));
     }
 
-    /// Reads a slice of a partition from the memtables and SSTables.
-    pub fn read(&self, table: TableId, key: &DecoratedKey, slice: &Slice) -> Result<Partition, StorageError> {
-        Ok(self.read_page(table, key, slice, SliceLimit::NONE)?.partition)
+    /// Memory use of all shards if this one used `bytes`.
+    fn memtable_bytes_with(&self, bytes: usize) -> usize {
+        self.memory.account().held().saturating_sub(self.memory.bytes()).saturating_add(bytes)
     }
 
-    /// Reads one page of a slice from the memtables and SSTables.
-    pub fn read_page(
-        &self,
-        table: TableId,
-        key: &DecoratedKey,
-        slice: &Slice,
-        limit: SliceLimit,
-    ) -> Result<SlicePage, StorageError> {
-        self.begin_read(table, key, slice, limit)?.finish()
-    }
-
-    /// Like `read_page`, but hands back the rest of the read if a block must be fetched from the device.
-    pub fn begin_read(
-        &self,
-        table: TableId,
-        key: &DecoratedKey,
-        slice: &Slice,
-        limit: SliceLimit,
-    ) -> Result<ReadStep, StorageError> {
-        if let Some(unknown) = self.first_unknown(table, TokenSpan { first: key.token, last: key.token }) {
-            return Err(unknown.error);
-        }
-        let mut found = self.in_memory(table, key, slice, limit);
-        let sstables = join_sstables(&mut found, self.sstables(table), key, limit, false)
-            .map_err(|error| StorageError::of_sstable(self.index, table, error))?;
-        let purge = self.settings.read_purge(table);
-        if sstables.is_empty() {
-            return Ok(ReadStep::Done(finish_page(found, limit, purge)));
-        }
-        let (sstables, key) = (sstables.to_vec(), key.clone());
-        Ok(ReadStep::Waits(SliceRead { shard: self.index, table, key, limit, found, sstables, purge }))
-    }
-
-    /// Damaged ranges that contain the token.
-    fn damaged_at(&self, table: TableId, token: Token) -> impl Iterator<Item = &DamagedRange> {
-        self.manifest.damaged.iter().filter(move |range| range.table == table && range.tokens.contains(token))
-    }
-
-    /// Reads a page of whole partitions: those after the key `after`, up to the token `through` or to a wide partition.
-    pub fn read_range(
-        &self,
-        table: TableId,
-        after: DecoratedKey,
-        through: Token,
-        budget: PageBudget,
-    ) -> Result<RangePage, StorageError> {
-        self.begin_read_range(table, after, through, budget, IncompleteReads::Refused)?.run()
-    }
-
-    /// The part of `read_range` that needs no disk: the memtables are read, and the SSTables are left to
-    /// `RangeRead::run`.
-    pub fn begin_read_range(
-        &self,
-        table: TableId,
-        after: DecoratedKey,
-        through: Token,
-        budget: PageBudget,
-        incomplete: IncompleteReads,
-    ) -> Result<RangeRead, StorageError> {
-        let unknown = self.first_unknown(table, TokenSpan { first: after.token, last: through });
-        let (through, damage) = match unknown.filter(|_| incomplete == IncompleteReads::Refused) {
-            Some(unknown) if unknown.tokens.first <= after.token => return Err(unknown.error),
-            Some(unknown) => (Token(unknown.tokens.first.0 - 1), Some(unknown.error)),
-            None => (through, None),
-        };
-        let from = Bound::Excluded(after.clone());
-        let wide_bytes = self.wide_bytes();
-        let options = ScanOptions { wide_bytes, ..ScanOptions::default() };
-        let mut scan = Scan::new(options, self.index, table, from.clone(), through, std::iter::empty());
-        scan.add_memtables(self.memtables(), table, &from, self.settings.floor(table));
-        let memory = scan.page(budget)?;
-        let tokens = TokenSpan { first: after.token, last: through };
-        let is_within =
-            |sstable: &&Arc<Sstable>| sstable.meta().tokens().overlaps(tokens) && !self.is_truncated(sstable);
-        let sstables = self.sstables(table).iter().filter(is_within).cloned().collect();
-        let purge = self.settings.read_purge(table);
-        Ok(RangeRead { shard: self.index, table, after, through, damage, budget, wide_bytes, memory, sstables, purge })
-    }
-
-    /// Begins to read the part of a wide partition that starts at the position `from`.
-    pub fn begin_read_part(
-        &self,
-        table: TableId,
-        key: DecoratedKey,
-        from: ClusteringKey,
-        incomplete: IncompleteReads,
-    ) -> Result<PartRead, StorageError> {
-        let slice = Slice { from: Bound::Included(from), to: Bound::Unbounded };
-        let limit = SliceLimit { rows: limits::SLICE_ROWS_MAX, bytes: self.wide_bytes(), is_reverse: false };
-        let unknown = self.first_unknown(table, TokenSpan { first: key.token, last: key.token });
-        if let Some(unknown) = unknown.filter(|_| matches!(incomplete, IncompleteReads::Refused)) {
-            return Err(unknown.error);
-        }
-        // Even cached SSTables are left to a reader: decoding a part from each of many would hold up the shard's thread.
-        let (found, sstables) = (self.in_memory(table, &key, &slice, limit), self.sstables(table).to_vec());
-        let purge = self.settings.read_purge(table);
-        Ok(PartRead { slice, read: SliceRead { shard: self.index, table, key, limit, found, sstables, purge } })
-    }
-
-    fn wide_bytes(&self) -> usize {
-        limits::WIDE_BYTES.min(self.budget.heap_max / 4)
+    /// Makes the memtables and the cache, which all shards share, parts of a node's memory.
+    pub(crate) fn count_in(&self, memory: &Memory) {
+        let memtables = self.memory.account().clone();
+        memory.show("storage/memtables", memtables.bytes_max(), move || memtables.held());
+        self.cache.count_in(memory);
     }
 
     /// Live SSTables of a table of the schema, newest first.
@@ -386,7 +290,16 @@ impl Shard {
         if sstables.is_empty() {
             return LossStep::Done(loss::finding(&found.partition, write, basis));
         }
-        let read = SliceRead { shard: self.index, table: write.table, key, limit, found, sstables, purge: None };
+        let read = SliceRead {
+            shard: self.index,
+            table: write.table,
+            key,
+            limit,
+            found,
+            sstables,
+            purge: None,
+            terms: BlockTerms::default(),
+        };
         LossStep::Waits(Box::new(LossSearch { read, write: write.clone(), basis }))
     }
 
@@ -407,8 +320,8 @@ impl Shard {
         let full = if pending_bytes > limits::LOG_PENDING_BYTES_MAX {
             Some(Overload::bytes(path, pending_bytes, limits::LOG_PENDING_BYTES_MAX))
         } else if self.is_full(pending_bytes) {
-            let bytes = self.memory.sum_with(self.heap_bytes().saturating_add(pending_bytes));
-            Some(Overload::bytes(path, bytes, self.memory.bytes_max()))
+            let bytes = self.memtable_bytes_with(self.heap_bytes().saturating_add(pending_bytes));
+            Some(Overload::bytes(path, bytes, self.memory.account().bytes_max()))
         } else {
             None
         };
@@ -439,7 +352,7 @@ impl Shard {
         // While other shards leave memory unused, a busy shard lets its memtable grow: fewer and larger SSTables.
         let is_due = active_bytes >= self.flush_at_most
             || (active_bytes >= flush_at
-                && (active_bytes >= heap_max / 2 || self.memory.sum_with(self.heap_bytes()) >= flush_all_at));
+                && (active_bytes >= heap_max / 2 || self.memtable_bytes_with(self.heap_bytes()) >= flush_all_at));
         self.may_freeze() && (is_due || (!self.active.is_empty() && buggify(Site::FlushEarly)))
     }
 
@@ -469,7 +382,7 @@ impl Shard {
     /// Whether `bytes` more would exceed this shard's memory bound or that of all shards.
     pub fn is_full(&self, bytes: usize) -> bool {
         let bytes = self.heap_bytes().saturating_add(bytes);
-        bytes > self.budget.heap_max || self.memory.sum_with(bytes) > self.memory.bytes_max()
+        bytes > self.budget.heap_max || self.memtable_bytes_with(bytes) > self.memory.account().bytes_max()
     }
 
     /// Memory of the active and the frozen memtable, with their indexes.

@@ -10,7 +10,6 @@ use super::{
     flush::{FlushError, FlushJob, Flushed},
     incomplete::Incomplete,
     layout,
-    pool::MemtablePool,
     replay_meter::ReplayMeter,
     shard::{Shard, ShardBudget, Shared},
     sharding::Sharding,
@@ -83,7 +82,7 @@ impl Engine {
             flush_all_at: fraction(bytes(config.memtable_heap), config.memtable_cleanup_threshold),
             heap_max: bytes(config.memtable_heap).min(row_max),
         };
-        let pool = MemtablePool::new(bytes(config.memtable_heap));
+        let pool = kula_resources::Account::pool("storage/memtables", bytes(config.memtable_heap));
         let merge_space = Arc::default();
         let cache = BlockCache::new(bytes(config.cache)).with_filters_up_to(config.filters.map_or(usize::MAX, bytes));
         let cache = Arc::new(cache);

@@ -10,7 +10,7 @@ use std::{sync::Arc, time::Duration};
 impl ShardMachine {
     pub fn set_indexes(&mut self, indexes: Arc<IndexesByTable>, effects: &mut Vec<Effect>) {
         self.shard.set_indexes(indexes);
-        self.shard.count_memory(self.pending_bytes);
+        self.shard.count_memory(self.writes.pending_bytes);
         self.begin_indexing(effects);
     }
 
@@ -26,16 +26,16 @@ impl ShardMachine {
 
     /// Begins the next build, unless one is running. It changes no manifest, so it runs beside flushes and merges.
     pub fn begin_indexing(&mut self, effects: &mut Vec<Effect>) {
-        if !(self.is_indexing || self.is_stopping || self.merges_end)
+        if !(self.jobs.is_indexing || self.is_stopping || self.jobs.merges_end)
             && let Some(job) = self.shard.next_index_job()
         {
-            self.is_indexing = true;
+            self.jobs.is_indexing = true;
             effects.push(Effect::Run { job: Job::Index(job), after: Duration::ZERO });
         }
     }
 
     pub(super) fn indexed(&mut self, indexed: Indexed, effects: &mut Vec<Effect>) {
-        self.is_indexing = false;
+        self.jobs.is_indexing = false;
         match self.shard.install_indexed(indexed) {
             Ok(()) | Err(StorageError::ShuttingDown) => {}
             Err(error) => {

@@ -1,36 +1,33 @@
 //! Bounds how often a shard reads SSTables to find lost writes.
 
 use crate::limits::{LOSS_BLIND_CHECKS_BURST, LOSS_BLIND_CHECKS_PER_SECOND, LOSS_READS_BURST, LOSS_READS_PER_SECOND};
+use kula_resources::RateLimiter;
 use kula_types::{Mono, TableId};
 use std::{collections::BTreeMap, time::Duration};
 
-const INTERVAL: Duration = Duration::from_micros(1_000_000 / LOSS_READS_PER_SECOND as u64);
-
-/// A token bucket in the form of one time (the generic cell rate algorithm).
 #[derive(Debug)]
 pub(super) struct LossBudget {
-    interval: Duration,
+    per_second: u32,
     burst: u32,
-    /// Time at which the bucket is full again.
-    full_at: Mono,
+    limiter: RateLimiter,
 }
 
 impl Default for LossBudget {
     fn default() -> Self {
-        LossBudget { interval: INTERVAL, burst: LOSS_READS_BURST, full_at: Mono::default() }
+        LossBudget { per_second: LOSS_READS_PER_SECOND, burst: LOSS_READS_BURST, limiter: RateLimiter::default() }
     }
 }
 
 impl LossBudget {
     fn has_some(&self, now: Mono) -> bool {
-        self.full_at.since(now) + self.interval <= self.interval * self.burst
+        self.limiter.wait(now, Duration::from_secs(1) * (self.burst - 1) / self.per_second).is_zero()
     }
 
     /// Whether another search may read SSTables now.
     pub fn take(&mut self, now: Mono) -> bool {
         let is_allowed = self.has_some(now);
         if is_allowed {
-            self.full_at = self.full_at.max(now).after(self.interval);
+            self.limiter.charge(now, 1, self.per_second.into());
         }
         is_allowed
     }
@@ -54,14 +51,14 @@ impl BlindChecks {
 
     /// Charges a check that met an older version.
     pub fn charge(&mut self, table: TableId, now: Mono) {
-        let interval = Duration::from_secs(1) / LOSS_BLIND_CHECKS_PER_SECOND;
-        let full = LossBudget { interval, burst: LOSS_BLIND_CHECKS_BURST, full_at: now };
+        let (per_second, burst) = (LOSS_BLIND_CHECKS_PER_SECOND, LOSS_BLIND_CHECKS_BURST);
+        let full = LossBudget { per_second, burst, limiter: RateLimiter::default() };
         self.budgets.entry(table).or_insert(full).take(now);
     }
 
     /// The unchecked writes since the last call.
     pub fn report(&mut self, now: Mono) -> u64 {
-        self.budgets.retain(|_, budget| budget.full_at > now);
+        self.budgets.retain(|_, budget| !budget.limiter.debt(now).is_zero());
         std::mem::take(&mut self.unchecked)
     }
 }

@@ -110,7 +110,7 @@ impl ShardMachine {
         scrubber.postponed.retain(|_, until| now < *until);
         scrubber.replicated = replicated;
         let statistics = self.shard.statistics();
-        let is_editing = matches!(self.merge, MergeState::Written { .. } | MergeState::Editing { .. });
+        let is_editing = matches!(self.jobs.merge, MergeState::Written { .. } | MergeState::Editing { .. });
         let of_sstables = self.shard.live().iter().filter(|meta| self.is_damaged(meta.file)).map(|meta| meta.table);
         Inspected {
             damaged_tables: self.shard.damaged_ranges().iter().map(|range| range.table).chain(of_sstables).collect(),
@@ -127,12 +127,12 @@ impl ShardMachine {
     pub(super) fn is_damaged(&self, file: FileId) -> bool {
         self.misread.contains(&file)
             || matches!(self.damaged.get(&file), Some(StorageError::Damaged { .. }))
-            || self.known_damage.iter().any(|block| block.file == file)
+            || self.jobs.known_damage.iter().any(|block| block.file == file)
     }
 
     fn next_to_isolate(&self) -> Option<&SstableMeta> {
         let Scrubber { replicated, postponed, .. } = &self.scrubber;
-        if self.misread.is_empty() && self.damaged.is_empty() && self.known_damage.is_empty() {
+        if self.misread.is_empty() && self.damaged.is_empty() && self.jobs.known_damage.is_empty() {
             return None;
         }
         // The new SSTable needs as much room as the old one, which stays until its blocks are restored.
@@ -155,7 +155,7 @@ impl ShardMachine {
             return Some(Step::Edit(Piece { damage, ..Piece::of_nothing(self.shard.index()) }));
         }
         // An operator's command reports what it finds, so the SSTables stay as they are until it is over.
-        if self.command.as_ref().is_some_and(|command| command.is_scrubbing()) {
+        if self.jobs.command.as_ref().is_some_and(|command| command.is_scrubbing()) {
             return None;
         }
         let file = self.next_to_verify()?;
@@ -169,7 +169,7 @@ impl ShardMachine {
     pub(super) fn verified(&mut self, job: &Job, outcome: Result<Done, JobError>, effects: &mut Vec<Effect>) {
         let Job::Scrub(ScrubJob { meta, .. }) = job else { unreachable!("only scrubs verify") };
         let file = meta.file;
-        (self.scrubber.is_running, self.merge) = (false, MergeState::Idle);
+        (self.scrubber.is_running, self.jobs.merge) = (false, MergeState::Idle);
         let room = limits::MANIFEST_DAMAGED_MAX - self.shard.damaged_ranges().len();
         match outcome {
             Ok(Done::Scrubbed(Scrubbed::Whole)) => self.forget_damage(file),
@@ -183,7 +183,7 @@ impl ShardMachine {
                     ),
                 };
                 effects.push(Effect::Scrubbed { found });
-                self.merge = MergeState::Written { piece, merge: None };
+                self.jobs.merge = MergeState::Written { piece, merge: None };
                 return;
             }
             Ok(Done::Scrubbed(Scrubbed::Anew { lost: blocks, .. } | Scrubbed::Damaged { blocks })) => {
@@ -194,14 +194,14 @@ impl ShardMachine {
             Err(JobError::Failed(why)) => effects.push(Effect::Fence { why }),
             Ok(_) | Err(_) => self.postpone(file, limits::FLUSH_RETRY_MAX),
         }
-        if let Some(command) = &mut self.command {
+        if let Some(command) = &mut self.jobs.command {
             command.took_other(None, true);
         }
     }
 
     fn forget_damage(&mut self, file: FileId) {
         self.misread.remove(&file);
-        self.known_damage.retain(|block| block.file != file);
+        self.jobs.known_damage.retain(|block| block.file != file);
         // A merge that meets the damage again, on a disk that fails only at times, must not begin a loop.
         if self.damaged.remove(&file).is_some() {
             self.postpone(file, limits::FLUSH_RETRY_MAX);

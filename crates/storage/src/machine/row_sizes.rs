@@ -90,6 +90,14 @@ impl ShardMachine {
         sum
     }
 
+    /// Whether the table's SSTables may hold a row that a status would name.
+    pub fn has_large_rows(&self, table: TableId) -> bool {
+        let is_large = |(item, bytes): (&Item, &u64)| {
+            item.table == table && matches!(item.scope, Scope::Row(_)) && *bytes >= limits::LARGE_ROW_BYTES
+        };
+        self.row_sizes.on_disk.iter().any(is_large)
+    }
+
     /// The footprint of each table, with its large partitions. A large row shows the least size of its partition.
     pub fn footprints(&self) -> BTreeMap<TableId, TableFootprint> {
         let (mut all, mut sum) = (self.shard.footprints(self.merges.level_bytes), self.row_sizes.on_disk.clone());

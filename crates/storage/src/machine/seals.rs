@@ -76,7 +76,7 @@ impl ShardMachine {
         let seals = self.shard.seals();
         if seals != self.seals.known {
             self.seals.known = seals;
-            self.seals.wait = Some(Wait::Log { appends: self.pending.len() });
+            self.seals.wait = Some(Wait::Log { appends: self.writes.open_appends() });
         }
     }
 

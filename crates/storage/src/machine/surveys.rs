@@ -46,10 +46,10 @@ impl ShardMachine {
         self.row_sizes.tick(now, lowest_clock);
         self.shard.tick_indexes();
         self.begin_indexing(effects);
-        if let unchecked @ 1.. = self.blind_checks.report(now) {
+        if let unchecked @ 1.. = self.writes.blind_checks.report(now) {
             effects.push(Effect::Checked { checked: crate::WritesChecked { findings: Vec::new(), unchecked } });
         }
-        if self.is_stopping || self.merges_end || self.surveys.running_since.is_some() {
+        if self.is_stopping || self.jobs.merges_end || self.surveys.running_since.is_some() {
             return;
         }
         let live: BTreeMap<FileId, Circumstances> = self.shard.surveyable(lowest_clock).collect();
@@ -74,10 +74,10 @@ impl ShardMachine {
     }
 
     fn flush_if_quiet(&mut self, now: Mono, effects: &mut Vec<Effect>) {
-        match self.surveys.unflushed.filter(|(flushes, _)| *flushes == self.flushes_begun) {
+        match self.surveys.unflushed.filter(|(flushes, _)| *flushes == self.jobs.flushes_begun) {
             Some((_, since)) if now.since(since) >= limits::QUIET_FLUSH_AFTER => self.begin_flush(effects),
             Some(_) => {}
-            None => self.surveys.unflushed = (!self.shard.is_active_empty()).then_some((self.flushes_begun, now)),
+            None => self.surveys.unflushed = (!self.shard.is_active_empty()).then_some((self.jobs.flushes_begun, now)),
         }
     }
 

@@ -83,7 +83,8 @@ pub(crate) fn spec(
     let (address, own) = (address.to_owned(), Arc::clone(shared));
     let mailbox = MailboxConfig { cap: limits::MAILBOX_LINK };
     child(&shared.registry, &path, mailbox, OnPanic::Restart, thread, move || LinkActor {
-        machine: Machine::new(Arc::clone(&name), Arc::clone(&peer), own.backoff.clone(), own.clock.mono()),
+        machine: Machine::new(Arc::clone(&name), Arc::clone(&peer), own.backoff.clone(), own.clock.mono())
+            .within(&own.registry.memory().peer_requests),
         address: address.clone(),
         origin: None,
         expected,

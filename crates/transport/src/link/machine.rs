@@ -127,6 +127,11 @@ impl<W> Machine<W> {
         }
     }
 
+    /// The link of a node with this account for its peers' requests. It queues no more than a peer of that size takes at once.
+    pub fn within(self, account: &kula_resources::Account) -> Self {
+        Machine { lanes: Lanes::within((account.large_max() / 2).max(limits::LANE_LARGE_BYTES_MIN)), ..self }
+    }
+
     pub fn step(&mut self, now: Mono, event: Event<W>, effects: &mut Vec<Effect<W>>) {
         match event {
             Event::Tick => self.tick(now, effects),

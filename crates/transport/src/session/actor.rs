@@ -64,7 +64,7 @@ pub(crate) fn spec(shared: &Arc<Shared>, slot: Slot, socket: Socket, from: Strin
     let (_, spec) = child_passing(&shared.registry, &path, mailbox, thread, move || {
         let (socket, certified) = layered(&own, socket, &from);
         SessionActor {
-            machine: Machine::new(&name, own.clock.mono()).with_buffers(own.registry.buffer_bytes()),
+            machine: Machine::new(&name, own.clock.mono()).within(&own.registry.memory().peer_requests),
             socket: FramedSocket::new(socket),
             certified,
             shared: own,

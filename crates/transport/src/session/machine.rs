@@ -7,7 +7,8 @@
 use crate::{error::Disconnect, lanes::Lanes, limits, parts::LargeAnswers};
 use bytes::Bytes;
 use kula_fault::{Site, buggify};
-use kula_types::{Map, Mono};
+use kula_resources::{Account, Grant};
+use kula_types::{Load, Map, Mono, Overload};
 use kula_wire::{
     Frame, Kind, Lane, PROTOCOL_WITH_PARTS, Service, Verb, decode, encode,
     verbs::link::{Fault, Hello, Ping, Refusal, Welcome},
@@ -42,6 +43,7 @@ struct Serving {
     lane: Lane,
     verb: u16,
     bytes: usize,
+    _memory: Option<Grant>,
 }
 
 pub struct Machine {
@@ -52,8 +54,8 @@ pub struct Machine {
     large: Option<LargeAnswers>,
     serving: Map<u64, Serving>,
     serving_bytes: usize,
-    /// Bytes in service from which only small and urgent requests are taken.
-    large_bytes_max: usize,
+    /// This peer's share of the memory for requests that are neither small nor urgent.
+    memory: Account,
     path: String,
 }
 
@@ -61,12 +63,13 @@ impl Machine {
     pub fn new(path: &str, now: Mono) -> Self {
         let state = State::Handshaking { until: now.after(limits::HANDSHAKE_TIMEOUT) };
         let (lanes, serving, path) = (Lanes::new(), Map::default(), path.to_owned());
-        Machine { state, heard: now, lanes, large: None, serving, serving_bytes: 0, large_bytes_max: usize::MAX, path }
+        let memory = Account::separate(&path, limits::SERVING_BYTES_MAX);
+        Machine { state, heard: now, lanes, large: None, serving, serving_bytes: 0, memory, path }
     }
 
-    /// The session of a node with this `Registry::buffer_bytes`, of which one peer's large requests may take half.
-    pub fn with_buffers(self, bytes: usize) -> Self {
-        Machine { large_bytes_max: bytes / 2, ..self }
+    /// The session of a node with this account for the requests of all peers.
+    pub fn within(self, of_all: &Account) -> Self {
+        Machine { memory: of_all.share(of_all.name(), limits::SERVING_BYTES_MAX), ..self }
     }
 
     pub fn hear(&mut self, now: Mono, frame: Frame) -> Result<FrameAction, Disconnect> {
@@ -107,16 +110,16 @@ impl Machine {
                 Ok(FrameAction::Pinged { body })
             }
             (Kind::Request, Some(service)) if service != Service::Link => {
-                if let Some((depth, cap)) =
-                    self.is_full(lane != Lane::Urgent && frame.body.len() > limits::SMALL_REQUEST_BYTES)
-                {
-                    let (path, depth, cap) = (self.path.clone(), count(depth), count(cap));
-                    self.push_fault(request, lane, verb, &Fault::Overloaded { path, depth, cap });
-                    return Ok(FrameAction::Done);
-                }
                 let bytes = frame.body.len();
+                let _memory = match self.admit(lane, bytes) {
+                    Ok(memory) => memory,
+                    Err(fault) => {
+                        self.push_fault(request, lane, verb, &fault);
+                        return Ok(FrameAction::Done);
+                    }
+                };
                 self.serving_bytes += bytes;
-                if request == 0 || self.serving.insert(request, Serving { lane, verb, bytes }).is_some() {
+                if request == 0 || self.serving.insert(request, Serving { lane, verb, bytes, _memory }).is_some() {
                     return Err(Disconnect::Garbage(format!("request id {request} is 0 or already in use")));
                 }
                 Ok(FrameAction::Inbound { service, frame })
@@ -136,7 +139,7 @@ impl Machine {
 
     /// Answers a request that is being served. Does nothing if it was answered already.
     pub fn respond(&mut self, request: u64, answer: Result<Bytes, Fault>) {
-        let Some(Serving { lane, verb, bytes }) = self.serving.remove(&request) else { return };
+        let Some(Serving { lane, verb, bytes, .. }) = self.serving.remove(&request) else { return };
         self.serving_bytes -= bytes;
         match answer {
             Ok(body) => {
@@ -193,11 +196,23 @@ impl Machine {
         }
     }
 
+    /// The memory of a request, or its refusal. A peer's request never waits, so no two nodes can wait for each other.
+    fn admit(&self, lane: Lane, bytes: usize) -> Result<Option<Grant>, Fault> {
+        let refusal =
+            |path: &str, (depth, cap)| Fault::Overloaded { path: path.into(), depth: count(depth), cap: count(cap) };
+        if let Some(full) = self.is_full() {
+            return Err(refusal(&self.path, full));
+        }
+        let is_counted = lane != Lane::Urgent && bytes > limits::SMALL_REQUEST_BYTES;
+        is_counted.then(|| self.memory.take(bytes)).transpose().map_err(|Overload { what, load }| {
+            refusal(&what, if let Load::Bytes { held, max } = load { (held, max) } else { (0, 0) })
+        })
+    }
+
     /// Depth and bound of what is full, if this peer has too many requests or bytes being served.
-    fn is_full(&self, is_large: bool) -> Option<(usize, usize)> {
+    fn is_full(&self) -> Option<(usize, usize)> {
         let requests = (self.serving.len(), limits::SERVING_MAX);
-        let bytes_max = if is_large { self.large_bytes_max } else { usize::MAX };
-        let bytes = (self.serving_bytes, bytes_max.min(limits::SERVING_BYTES_MAX));
+        let bytes = (self.serving_bytes, limits::SERVING_BYTES_MAX);
         if buggify(Site::SessionFull) {
             return Some(requests);
         }
@@ -259,7 +274,7 @@ mod tests {
 
     #[test]
     fn a_small_node_takes_fewer_large_requests_and_still_all_small_ones() {
-        let mut machine = up().with_buffers(8 << 20);
+        let mut machine = up().within(&Account::separate("transport/requests", 8 << 20));
         let mut is_taken = |request: u64, bytes: usize| {
             let asked = Frame { body: vec![0; bytes].into(), ..frame(Kind::Request, 0x0501, request) };
             matches!(machine.hear(Mono::default(), asked), Ok(FrameAction::Inbound { .. }))

@@ -5,7 +5,7 @@ use crate::{
     blob::Blob,
     verb::{Lane, Verb},
 };
-use kula_types::{Actor, Dot, NodeId, SealVersion, TableId, Timestamp, Token};
+use kula_types::{Actor, ColumnId, Dot, NodeId, SealVersion, TableId, Timestamp, Token};
 use serde::{Deserialize, Serialize};
 use std::ops::Bound;
 
@@ -105,6 +105,16 @@ pub struct Read {
     pub answer: Wanted,
     /// The coordinator's time, by which values expire.
     pub now: Timestamp,
+}
+
+/// A `Read` whose answer lacks the other columns of large rows (`kula_lattice::Columns`). From cluster format 5 on.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReadColumns {
+    pub read: Read,
+    #[serde(deserialize_with = "crate::list::grown")]
+    pub columns: Vec<ColumnId>,
+    /// Size up to which a row is sent whole. The sender names it, so that all replicas narrow the same rows.
+    pub whole_bytes_max: u64,
 }
 
 /// Keeps a mutation for an owner that is away, where `ReadGuests` finds it.
@@ -315,6 +325,13 @@ impl Verb for Forward {
 impl Verb for SearchIndex {
     const CODE: u16 = 0x0508;
     const NAME: &'static str = "search_index";
+    const LANE: Lane = Lane::Request;
+    type Answer = ReplicaResult;
+}
+
+impl Verb for ReadColumns {
+    const CODE: u16 = 0x0509;
+    const NAME: &'static str = "read_columns";
     const LANE: Lane = Lane::Request;
     type Answer = ReplicaResult;
 }

@@ -240,3 +240,21 @@ impl Verb for AskFindings {
     const LANE: Lane = Lane::Request;
     type Answer = Findings;
 }
+
+/// Asks for the members with which the receiver's repair is overdue. A node of an earlier release does not know this verb.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AskOverdue;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Overdue {
+    /// Each member with the milliseconds since all data was last compared with it.
+    #[serde(deserialize_with = "crate::list::grown")]
+    pub members: Vec<(kula_types::NodeId, u64)>,
+}
+
+impl Verb for AskOverdue {
+    const CODE: u16 = 0x070d;
+    const NAME: &'static str = "ask_overdue";
+    const LANE: Lane = Lane::Request;
+    type Answer = Overdue;
+}

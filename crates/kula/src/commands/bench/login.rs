@@ -56,7 +56,7 @@ async fn nanoseconds(access: &Access, credentials: Credentials<'_>) -> anyhow::R
     let began = now();
     for _ in 0..REQUESTS {
         let role = access.log_in(black_box(credentials), CLIENT).await?;
-        let _permit = access.admit(&role)?;
+        let _permit = access.admit(&role, || 0)?;
         role.decide(Permission::Select, black_box(Resource::Table { keyspace: "kv", table: "default" }))?;
     }
     Ok(began.elapsed().as_secs_f64() * 1e9 / count(REQUESTS))

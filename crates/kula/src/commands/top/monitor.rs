@@ -7,7 +7,7 @@ use super::{
         FIRST_READINGS_EVERY, HISTORY_SECONDS, MAILBOXES_MAX, NODES_MAX, SAMPLE_EVERY, STALE_AFTER, USAGE_EVERY,
         USAGE_TABLES_MAX,
     },
-    sample::{Counters, FORMAT, Mailbox, Node, Sample},
+    sample::{Account, Counters, FORMAT, Mailbox, Node, Sample},
     terminal::background,
 };
 use crate::client::{Client, Failure};
@@ -52,6 +52,7 @@ struct NodeReading {
     has_failed: bool,
     per_second: Option<Counters>,
     mailboxes: Vec<Mailbox>,
+    accounts: Vec<Account>,
 }
 
 #[derive(Deserialize)]
@@ -129,6 +130,7 @@ impl Monitor {
                 reading.per_second.iter().for_each(|counters| total.add(counters));
                 node.requests = reading.per_second.as_ref().map(Counters::rates);
                 node.mailboxes.clone_from(&reading.mailboxes);
+                node.accounts.clone_from(&reading.accounts);
             }
         }
         let (time, history) = (kula_tls::date(kula_tls::now()), readings.history.clone());
@@ -214,6 +216,7 @@ impl Monitor {
                 has_failed: false,
                 per_second: None,
                 mailboxes: Vec::new(),
+                accounts: Vec::new(),
             };
             readings.nodes.insert(name.into(), node);
         }
@@ -244,10 +247,11 @@ impl Monitor {
             let mut readings = self.lock();
             let is_first = earlier.is_none() && (figures.is_some() || readings.history.is_empty());
             if let Some(node) = readings.nodes.get_mut(name) {
-                let (counters, mailboxes) = figures.map(|figures| (figures.counters, figures.mailboxes)).unzip();
+                let (counters, lists) = figures.map(|it| (it.counters, (it.mailboxes, it.accounts))).unzip();
                 node.per_second =
                     counters.as_ref().zip(earlier).and_then(|(now, then)| now.per_second(&then, node.at.elapsed()));
-                (node.at, node.has_failed, node.mailboxes) = (now(), counters.is_none(), mailboxes.unwrap_or_default());
+                (node.at, node.has_failed) = (now(), counters.is_none());
+                (node.mailboxes, node.accounts) = lists.unwrap_or_default();
                 earlier = counters;
             }
             drop(readings);
@@ -259,6 +263,7 @@ impl Monitor {
 struct Figures {
     counters: Counters,
     mailboxes: Vec<Mailbox>,
+    accounts: Vec<Account>,
 }
 
 /// A node's figures; None if there is no answer, or if another node than `name` answers.
@@ -267,7 +272,8 @@ fn figures_of(client: &Client, name: &str) -> Option<Figures> {
     mailboxes.sort_by(|one, other| other.depth.cmp(&one.depth).then(other.busy.total_cmp(&one.busy)));
     mailboxes.truncate(MAILBOXES_MAX);
     let metrics = client.expect("GET", "/metrics", &[], b"").ok()?;
-    Some(Figures { counters: Counters::parse(&String::from_utf8_lossy(&metrics.body)), mailboxes })
+    let metrics = String::from_utf8_lossy(&metrics.body);
+    Some(Figures { counters: Counters::parse(&metrics), mailboxes, accounts: Account::parse(&metrics) })
 }
 
 fn get<T: DeserializeOwned>(client: &Client, path: &str) -> Result<T, Failure> {

@@ -33,7 +33,7 @@ pub fn screen(title: &str, sample: &Sample, view: &View, footer: Vec<Line>, size
 /// The page for a pipe or a file, with every node, hint and task.
 pub fn page(sample: &Sample, columns: usize) -> Vec<Line> {
     let mut lines = header("kula top", sample, columns);
-    let heights = [usize::MAX, usize::MAX, usize::MAX, PRINTED_MAILBOX_LINES, usize::MAX, usize::MAX];
+    let heights = [usize::MAX, usize::MAX, usize::MAX, PRINTED_MAILBOX_LINES, usize::MAX, usize::MAX, usize::MAX];
     for (table, height) in
         tables(sample, View::default().orders, "").iter().zip(heights).filter(|(table, _)| table.is_shown())
     {

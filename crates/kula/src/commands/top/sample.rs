@@ -45,6 +45,19 @@ pub struct Node {
     pub is_silent: bool,
     pub requests: Option<Rates>,
     pub mailboxes: Vec<Mailbox>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub accounts: Vec<Account>,
+}
+
+/// A memory account that holds something or has refused something.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Account {
+    pub name: String,
+    pub held_bytes: u64,
+    pub max_bytes: u64,
+    /// Messages refused since the node's start.
+    pub refused: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -89,6 +102,27 @@ impl Sample {
             "degraded" => Verdict::Degraded,
             _ => Verdict::Unavailable,
         }
+    }
+}
+
+impl Account {
+    /// Reads the text of `/metrics`.
+    pub fn parse(metrics: &str) -> Vec<Account> {
+        let mut accounts = BTreeMap::<&str, Account>::new();
+        for line in metrics.lines() {
+            let Some((figure, rest)) = line.split_once("{account=\"") else { continue };
+            let Some((name, Ok(value))) = rest.split_once("\"} ").map(|(name, value)| (name, value.parse())) else {
+                continue;
+            };
+            let account = accounts.entry(name).or_insert_with(|| Account { name: name.into(), ..Account::default() });
+            match figure {
+                "kula_memory_held_bytes" => account.held_bytes = value,
+                "kula_memory_max_bytes" => account.max_bytes = value,
+                "kula_memory_refused_total" => account.refused = value,
+                _ => {}
+            }
+        }
+        accounts.into_values().filter(|account| account.held_bytes > 0 || account.refused > 0).collect()
     }
 }
 

@@ -1,7 +1,7 @@
 //! The tables of a sample: their cells, order and lines. Pure.
 
 use super::{
-    sample::{Hints, Mailbox, Node, Sample, rounded},
+    sample::{Account, Hints, Mailbox, Node, Sample, rounded},
     text::{Line, Style, cut},
     view::Order,
 };
@@ -22,12 +22,14 @@ pub enum Column {
 }
 use Column::{Number, Text};
 
-pub const TABLES: usize = 6;
+pub const TABLES: usize = 7;
 /// Index of the table of mailboxes.
 pub const MAILBOXES: usize = 3;
-/// The number of tables whose rows come from the nodes. The others are left out while they are empty.
+/// Index of the table of memory accounts.
+const ACCOUNTS: usize = 6;
+/// The number of tables that are always shown. The others are left out while they are empty.
 pub const OF_NODES: usize = 4;
-/// The columns of nodes, hints, tasks, mailboxes, the schema's tables, and statements.
+/// The columns of nodes, hints, tasks, mailboxes, the schema's tables, statements, and memory accounts.
 #[rustfmt::skip]
 pub const COLUMNS: [&[Column]; TABLES] = [
     &[Text("NODE", 6), Text("STATE", 12), Number("GET/S", 6), Number("PUT/S", 7), Number("ERR/S", 7), Number("P50", 8),
@@ -39,8 +41,10 @@ pub const COLUMNS: [&[Column]; TABLES] = [
     &[Text("TABLE", 16), Number("GET/S", 7), Number("P99", 8), Number("PUT/S", 7), Number("P99", 8), Number("DISK", 9),
         Number("TOMB/GET", 9), Number("HOT", 5), Number("LARGEST", 9)],
     &[Text("STATEMENT", 20), Number("RUNS/S", 8), Number("P99", 8), Number("LONGEST", 9), Number("MS/S", 8)],
+    &[Text("MEMORY", 25), Text("NODE", 7), Number("HELD", 10), Number("MAX", 10), Number("FULL", 7), Number("REFUSED", 10)],
 ];
-const WHEN_EMPTY: [&str; TABLES] = ["no nodes", "no hints", "no tasks", "no mailboxes", "no tables", "no statements"];
+const WHEN_EMPTY: [&str; TABLES] =
+    ["no nodes", "no hints", "no tasks", "no mailboxes", "no tables", "no statements", "no accounts"];
 
 struct Cell {
     text: String,
@@ -119,6 +123,17 @@ fn mailbox_row(node: &Node, mailbox: &Mailbox) -> Vec<Cell> {
     ]
 }
 
+fn account_row(node: &Node, account: &Account) -> Vec<Cell> {
+    vec![
+        text(&account.name),
+        text(&node.name),
+        number(Some(account.held_bytes), print::bytes),
+        number(Some(account.max_bytes), print::bytes),
+        number(account.held_bytes.saturating_mul(100).checked_div(account.max_bytes), |percent| format!("{percent}%")),
+        trouble(Some(account.refused), Style::Bad),
+    ]
+}
+
 /// The rows that one node adds to each table.
 fn rows_of(node: &Node) -> [Vec<Vec<Cell>>; OF_NODES] {
     let hints = |hints: &Hints| vec![text(&node.name), text(&hints.target), number(Some(hints.count), print::count)];
@@ -166,6 +181,7 @@ pub fn tables(sample: &Sample, orders: [Order; TABLES], filter: &str) -> [Table;
         for (table, rows) in tables.iter_mut().zip(rows_of(node)) {
             table.rows.extend(rows.into_iter().filter(is_wanted));
         }
+        tables[ACCOUNTS].rows.extend(node.accounts.iter().map(|account| account_row(node, account)).filter(is_wanted));
     }
     if let Some(usage) = &sample.usage {
         let rows: [Vec<_>; 2] =

@@ -3,7 +3,7 @@
 use super::{
     recording::Replay,
     render,
-    sample::{Counters, Rates, Sample},
+    sample::{Account, Counters, Rates, Sample},
     text::{Line, Size},
     view::View,
 };
@@ -113,4 +113,19 @@ fn a_replay_moves_both_ways_ends_before_a_torn_line_and_refuses_other_files() {
 fn requests_that_coordinators_shed_are_errors() {
     let metrics = "kula_mailbox_shed_total{path=\"coordinator/0\"} 3\nkula_mailbox_shed_total{path=\"gossip\"} 5\n";
     assert_eq!(Counters::parse(metrics).rates(), Rates { errors_s: 3, ..Rates::default() });
+}
+
+#[test]
+fn accounts_that_hold_or_refuse_are_named() {
+    let registry = kula_actor::Registry::new();
+    registry.set_buffer_bytes(3 << 20);
+    let reads = &registry.memory().reads;
+    let _held = reads.take(2 << 20).unwrap();
+    assert!(reads.take(2 << 20).is_err());
+    let mut sample = sample(1);
+    sample.nodes[0].accounts = Account::parse(&registry.render_metrics());
+    let page = shown(&render::page(&sample, 80));
+    let row = page.lines().find(|line| line.contains("storage/reads")).unwrap().split_whitespace().collect::<Vec<_>>();
+    assert_eq!(row, ["storage/reads", "n1", "2.0", "MiB", "4.0", "MiB", "50%", "1"]);
+    assert!(!page.contains("cql/pages"), "{page}");
 }

@@ -8,7 +8,7 @@ use kula_http::limits::CONNECTIONS_RESERVE;
 use std::{thread::sleep, time::Duration};
 
 const KEY: &str = "/kv/kv/default/a";
-const SPARED: [&str; 3] = ["/healthz/live", "/healthz/ready", "/v1/status"];
+const SPARED: [&str; 4] = ["/healthz/live", "/healthz/ready", "/healthz/serving", "/v1/status"];
 
 fn ask(node: &Node, path: &str) -> HttpResponse {
     Client::to(node.address).ask("GET", path, &[], b"")
@@ -33,7 +33,7 @@ fn past_its_connections_a_client_is_told_so_while_others_and_health_are_served()
     assert_eq!(refused.problem(), "503 K0311");
     assert_eq!((refused.header("Retry-After"), refused.header("Connection")), (Some("1"), Some("close")));
     assert_eq!(refused.json()["connections_max"], CONNECTIONS_PER_CLIENT);
-    assert_eq!(SPARED.map(|path| ask(&node, path).status), [200; 3]);
+    assert_eq!(SPARED.map(|path| ask(&node, path).status), [200; 4]);
     assert_eq!(held[0].ask("GET", KEY, &[], b"").problem(), "404 K0404", "those that it has still serve it");
     let mut other = Client::from([127, 0, 0, 2], node.address);
     assert_eq!(other.ask("GET", KEY, &[], b"").problem(), "404 K0404");
@@ -51,6 +51,6 @@ fn however_many_silent_connections_there_are_health_is_answered() {
     let node = Node::start();
     let _held = hold_all(&node);
     let mut crowd: Vec<Client> = (0..3 * CONNECTIONS_RESERVE).map(|_| Client::to(node.address)).collect();
-    assert_eq!(SPARED.map(|path| ask(&node, path).status), [200; 3]);
+    assert_eq!(SPARED.map(|path| ask(&node, path).status), [200; 4]);
     assert!(crowd.remove(0).drain().is_empty(), "the oldest made room");
 }

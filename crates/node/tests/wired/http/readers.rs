@@ -1,7 +1,7 @@
 //! Clients that ask for much and read nothing: others are still served, and the silent ones are cut.
 
 use crate::http::{client::Client, stack::Node};
-use kula_http::limits::{ANSWERS_BYTES_MAX, ANSWERS_BYTES_PER_CLIENT};
+use kula_resources::limits::ANSWER_BYTES_MAX;
 use std::time::{Duration, Instant};
 
 const PATH: &str = "/kv/kv/default/large";
@@ -30,11 +30,11 @@ fn clients_that_never_read_are_cut_and_until_then_others_are_told_to_wait() {
         full.json()["mailbox"].clone()
     };
     let (first, second) = ([127, 0, 0, 2], [127, 0, 0, 3]);
-    let of_a_client = ANSWERS_BYTES_PER_CLIENT as usize / VALUE_BYTES;
+    let of_a_client = ANSWER_BYTES_MAX / 2 / VALUE_BYTES;
     let mut held: Vec<Client> = (0..of_a_client).map(|_| silent(&node, first)).collect();
     assert_eq!(refusing(&mut Client::from(first, node.address)), "http/client");
     assert_eq!(client.ask("GET", PATH, &[], b"").status, 200, "others have room");
-    held.extend((of_a_client..ANSWERS_BYTES_MAX as usize / VALUE_BYTES).map(|_| silent(&node, second)));
+    held.extend((of_a_client..ANSWER_BYTES_MAX / VALUE_BYTES).map(|_| silent(&node, second)));
     assert_eq!(refusing(&mut client), "http/answers");
     assert_eq!(client.ask("GET", small, &[], b"").text(), "milk", "a small answer needs no room");
     drop(held);
@@ -43,7 +43,7 @@ fn clients_that_never_read_are_cut_and_until_then_others_are_told_to_wait() {
     let node = Node::with_answer_gap(Duration::from_secs(3));
     let mut client = Client::to(node.address);
     assert_eq!(client.ask("PUT", PATH, &[], &vec![7; VALUE_BYTES]).status, 204);
-    let held: Vec<Client> = (0..ANSWERS_BYTES_MAX as usize / VALUE_BYTES)
+    let held: Vec<Client> = (0..ANSWER_BYTES_MAX / VALUE_BYTES)
         .map(|index| silent(&node, if index < of_a_client { first } else { second }))
         .collect();
     let started = Instant::now();

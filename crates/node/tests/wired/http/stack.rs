@@ -260,6 +260,7 @@ async fn wire(disk: Arc<dyn Disk>, wiring: Wiring) -> Wired {
         connections_per_client: CONNECTIONS_PER_CLIENT,
         has_logins: has_roles,
         answer_gap: answer_gap.unwrap_or(Duration::from_secs(600)),
+        serving_level: kula_types::Consistency::LocalQuorum,
         hosts,
         tls: None,
     };

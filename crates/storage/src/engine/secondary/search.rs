@@ -33,6 +33,8 @@ pub struct IndexRead {
     full_runs: Vec<Arc<Run>>,
     /// Each has the index.
     sstables: Vec<Arc<Sstable>>,
+    /// Tells whether the request's deadline has passed, after which nobody waits for the search.
+    pub(crate) is_late: Box<dyn Fn() -> bool + Send>,
 }
 
 enum Goal {
@@ -67,7 +69,7 @@ impl IndexRead {
             }
         };
         let full_runs = in_memory().flat_map(|it| &it.full).cloned().collect();
-        IndexRead { shard, index: index.id, span, goal, in_open_runs, full_runs, sstables }
+        IndexRead { shard, index: index.id, span, goal, in_open_runs, full_runs, sstables, is_late: Box::new(|| false) }
     }
 
     /// Whether `begin` has done all the work.
@@ -82,12 +84,20 @@ impl IndexRead {
 
     /// The candidates as a page of partitions without contents. May wait for the device.
     pub fn run(self) -> Result<RangePage, StorageError> {
+        self.check_time()?;
         let (keys, has_more) = match &self.goal {
             Goal::Terms(ranges) => self.first(ranges)?,
             Goal::Vectors(probe) => (self.nearest(probe)?, false),
         };
+        // A search for vectors that stopped early has only some of the best.
+        self.check_time()?;
         let resume = keys.last().filter(|_| has_more).cloned();
         Ok(RangePage { rows: keys.into_iter().map(|key| (key, Partition::default())).collect(), resume, rest: None })
+    }
+
+    fn check_time(&self) -> Result<(), StorageError> {
+        let late = || kula_types::Overload { what: "storage/reader".into(), load: kula_types::Load::Late };
+        if (self.is_late)() { Err(StorageError::Overloaded(late())) } else { Ok(()) }
     }
 
     fn sources(&self) -> impl Iterator<Item = Source<'_>> {
@@ -141,8 +151,9 @@ impl IndexRead {
         let mut best = Vec::new();
         for source in self.sources() {
             let entries = source.entries_between(*tokens.start(), *tokens.end());
-            let own = entries
-                .and_then(|entries| vectors::best(source.file, source.segments, &entries, probe, self.span.count_max));
+            let own = entries.and_then(|entries| {
+                vectors::best(source.file, source.segments, &entries, probe, self.span.count_max, &self.is_late)
+            });
             best.extend(
                 own.map_err(|error| self.failed(source, error))?
                     .into_iter()

@@ -42,10 +42,11 @@ pub(super) fn best(
     entries: &Range<u32>,
     probe: &Probe,
     count_max: usize,
+    is_late: &dyn Fn() -> bool,
 ) -> Result<Vec<(Score, u32)>, IndexError> {
     let (mut best, mut buffer) = (BinaryHeap::new(), Vec::new());
     let segments = segments.iter().filter(|it| it.entries.start < entries.end && entries.start < it.entries.end);
-    for (_, at) in segments.flat_map(|segment| &segment.blocks) {
+    for (_, at) in segments.flat_map(|segment| &segment.blocks).take_while(|_| !is_late()) {
         let block = file.read(*at, &mut buffer)?;
         let (numbers, vectors) = block.split_at(block.len() / (4 + probe.bytes()) * 4);
         for (number, vector) in numbers.as_chunks().0.iter().zip(vectors.chunks_exact(probe.bytes())) {

@@ -7,10 +7,11 @@
 use super::name::{Component, FileId};
 use bytes::Bytes;
 use kula_fault::{Site, buggify};
+use kula_resources::{Account, Memory};
 use kula_types::Map;
 use std::collections::BTreeSet;
 use std::sync::{
-    Arc, Mutex, MutexGuard, PoisonError,
+    Arc, Mutex, MutexGuard, OnceLock, PoisonError,
     atomic::{AtomicUsize, Ordering},
 };
 
@@ -50,6 +51,8 @@ pub struct BlockCache {
     /// Bound for those bytes. Further tables go without their filters.
     pinned_bytes_max: usize,
     closed: Mutex<Closed>,
+    /// The account of large blocks that reads are using. It is empty until the node's actors are made.
+    reads: OnceLock<Account>,
     /// Each block belongs to one stripe, by its file and place.
     stripes: Vec<Mutex<Slots>>,
 }
@@ -104,13 +107,26 @@ impl BlockCache {
         let stripes = (bytes_max / STRIPE_BYTES).clamp(1, STRIPES_MAX);
         let stripes = (0..stripes).map(|_| Mutex::default()).collect();
         let (pinned_bytes, closed) = (AtomicUsize::new(0), Mutex::default());
-        BlockCache { bytes_max, pinned_bytes, pinned_bytes_max: usize::MAX, closed, stripes }
+        BlockCache { bytes_max, pinned_bytes, pinned_bytes_max: usize::MAX, closed, reads: OnceLock::new(), stripes }
     }
 
     /// Bounds the memory of the open tables' filters.
     #[must_use]
     pub fn with_filters_up_to(self, pinned_bytes_max: usize) -> Self {
         BlockCache { pinned_bytes_max, ..self }
+    }
+
+    /// Makes the cache a part of a node's memory.
+    pub fn count_in(self: &Arc<Self>, memory: &Memory) {
+        self.reads.get_or_init(|| memory.reads.clone());
+        let (cache, blocks_min) = (Arc::downgrade(self), self.bytes_max / BLOCKS_SHARE_MIN);
+        let held =
+            move || cache.upgrade().map_or(0, |it| it.statistics().bytes + it.pinned_bytes.load(Ordering::Relaxed));
+        memory.show("storage/cache", self.bytes_max.max(self.pinned_bytes_max.saturating_add(blocks_min)), held);
+    }
+
+    pub(super) fn reads(&self) -> Option<&Account> {
+        self.reads.get()
     }
 
     pub(super) fn has_room_for_filter(&self, bytes: usize) -> bool {

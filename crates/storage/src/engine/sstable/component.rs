@@ -2,7 +2,7 @@
 
 use super::{
     error::{DamageKind, SstableError, TokenSpan},
-    frame::{Extent, FILE_HEADER_BYTES, FileHeader, Runs, Seed, open_run},
+    frame::{Extent, FILE_HEADER_BYTES, FileHeader, Runs, Seed, open_one, open_run},
     index::IndexBlock,
     limits::{READ_AHEAD_BYTES_MAX, READ_AHEAD_BYTES_MIN, READ_BYTES},
     name::{Component, FileId},
@@ -148,8 +148,26 @@ impl ComponentReader {
         self.open_run(extent.offset, stored).map_err(|why| self.damaged(extent.offset, tokens, why))
     }
 
-    /// As `read`, for blocks that are read one after another: a read of the disk fetches several of them.
-    pub fn read_next(&self, extent: Extent, tokens: TokenSpan, ahead: &mut ReadAhead) -> Result<Bytes, SstableError> {
+    /// As `read`, for a block of these frames. It holds one stored frame at a time.
+    pub fn read_frames(&self, frames: &[Extent], plain_bytes: usize, tokens: TokenSpan) -> Result<Bytes, SstableError> {
+        let open = |at: usize| {
+            let stored = Bytes::from(self.raw(frames[at], tokens)?);
+            let plain = open_one(&self.seed, frames[at].offset, &stored, at + 1 == frames.len());
+            plain.map_err(|why| self.damaged(frames[0].offset, tokens, why))
+        };
+        let first = open(0)?;
+        if frames.len() == 1 {
+            return Ok(first);
+        }
+        let mut plain = Vec::with_capacity(plain_bytes);
+        plain.extend_from_slice(&first);
+        drop(first);
+        (1..frames.len()).try_for_each(|at| open(at).map(|part| plain.extend_from_slice(&part)))?;
+        Ok(plain.into())
+    }
+
+    /// As `stored`, for blocks that are read one after another: a read of the disk fetches several of them.
+    pub fn stored_next(&self, extent: Extent, tokens: TokenSpan, ahead: &mut ReadAhead) -> Result<Bytes, SstableError> {
         if ahead.stored_of(extent).is_none() {
             let wanted = Extent { bytes: extent.bytes.max(ahead.next_bytes), ..extent };
             let wanted = Extent { bytes: wanted.bytes.min(self.bytes.saturating_sub(extent.offset)), ..extent };
@@ -158,24 +176,29 @@ impl ComponentReader {
                 Err(_) => {
                     // The damage may lie behind the block. Blocks before it are read alone, for a disk may try for seconds.
                     ahead.next_bytes = 0;
-                    return self.read(extent, tokens);
+                    return self.stored(extent, tokens, true);
                 }
             }
         }
-        let stored =
-            ahead.stored_of(extent).ok_or_else(|| self.damaged(extent.offset, tokens, DamageKind::Truncated))?;
-        self.open_run(extent.offset, stored).map_err(|why| self.damaged(extent.offset, tokens, why))
+        ahead.stored_of(extent).ok_or_else(|| self.damaged(extent.offset, tokens, DamageKind::Truncated))
     }
 
-    /// As `read`. Fails with `WouldWait` rather than wait for the device.
-    pub fn read_cached(&self, extent: Extent, tokens: TokenSpan) -> Result<Bytes, SstableError> {
+    /// The frames of a run as they are on disk. Unless it `may_wait`, fails with `WouldWait` rather than wait for the device.
+    pub fn stored(&self, extent: Extent, tokens: TokenSpan, may_wait: bool) -> Result<Bytes, SstableError> {
+        if may_wait {
+            return self.raw(extent, tokens).map(Bytes::from);
+        }
         let mut stored = self.buffer_for(extent, tokens)?;
         match self.file.read_cached_at(&mut stored, extent.offset)? {
-            Some(read) if read == stored.len() => {}
-            Some(_) => return Err(self.damaged(extent.offset, tokens, DamageKind::Truncated)),
-            None => return Err(SstableError::WouldWait),
+            Some(read) if read == stored.len() => Ok(stored.into()),
+            Some(_) => Err(self.damaged(extent.offset, tokens, DamageKind::Truncated)),
+            None => Err(SstableError::WouldWait),
         }
-        self.open_run(extent.offset, stored.into()).map_err(|why| self.damaged(extent.offset, tokens, why))
+    }
+
+    /// Unpacks the result of `stored`.
+    pub fn unpack(&self, extent: Extent, tokens: TokenSpan, stored: Bytes) -> Result<Bytes, SstableError> {
+        self.open_run(extent.offset, stored).map_err(|why| self.damaged(extent.offset, tokens, why))
     }
 
     pub fn read_index(&self, extent: Extent, tokens: TokenSpan) -> Result<IndexBlock, SstableError> {

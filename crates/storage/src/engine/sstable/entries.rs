@@ -73,7 +73,11 @@ impl Sstable {
     /// The block with this `EntryBlock::stored`.
     pub(in crate::engine) fn entry_block(&self, stored: Range<u64>) -> Result<EntryBlock<'_>, SstableError> {
         let extent = Extent { offset: stored.start, bytes: stored.end - stored.start };
-        Ok(EntryBlock { table: self, extent, bytes: self.data_block(extent, self.meta.tokens(), true)? })
+        Ok(EntryBlock {
+            table: self,
+            extent,
+            bytes: self.data_block(extent, self.meta.tokens(), true, &super::BlockTerms::default())?,
+        })
     }
 
     /// The offset of the first block that may have an entry at or after a place.

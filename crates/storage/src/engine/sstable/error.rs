@@ -28,6 +28,9 @@ pub enum SstableError {
     /// The device has to be read, and the caller does not wait for it. Read again where it may take time.
     #[error("a block has to be read from the device")]
     WouldWait,
+    /// The node has no memory for a large block now. Nothing is damaged.
+    #[error(transparent)]
+    NoMemory(kula_types::Overload),
     /// The disk failed. After a failed write or sync the table does not exist, and its files must be deleted.
     #[error(transparent)]
     Disk(#[from] DiskError),
@@ -80,7 +83,10 @@ impl SstableError {
         match self {
             SstableError::Damaged { .. } => true,
             SstableError::Disk(error) => error.is_unreadable(),
-            SstableError::TooNew { .. } | SstableError::EntryTooLarge { .. } | SstableError::WouldWait => false,
+            SstableError::TooNew { .. }
+            | SstableError::EntryTooLarge { .. }
+            | SstableError::WouldWait
+            | SstableError::NoMemory(_) => false,
         }
     }
 
@@ -105,7 +111,8 @@ impl SstableError {
             SstableError::Disk(_)
             | SstableError::TooNew { .. }
             | SstableError::EntryTooLarge { .. }
-            | SstableError::WouldWait => None,
+            | SstableError::WouldWait
+            | SstableError::NoMemory(_) => None,
         }
     }
 }

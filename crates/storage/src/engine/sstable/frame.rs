@@ -239,6 +239,22 @@ fn open_frame(seed: &Seed, offset: u64, stored: &[u8], at: usize) -> Result<Fram
     Ok(Frame { codec, body: at + FRAME_HEADER_BYTES, end, plain_bytes: plain, more: flags & FLAG_MORE != 0 })
 }
 
+/// Unpacks one frame of a run, which was read from `offset`.
+pub(super) fn open_one(seed: &Seed, offset: u64, stored: &Bytes, is_last: bool) -> Result<Bytes, DamageKind> {
+    let frame = open_frame(seed, offset, stored, 0)?;
+    match (frame.more, is_last) {
+        (true, true) => Err(DamageKind::Truncated),
+        (false, false) => Err(DamageKind::LeftOver),
+        (true, false) | (false, true) => frame.plain(stored),
+    }
+}
+
+/// The stored and the plain bytes of a frame's body, as its header claims before any check.
+pub(super) fn claimed_bytes(header: &[u8]) -> Option<(usize, usize)> {
+    let length = |at: usize| usize::try_from(u32::from_le_bytes(*header.get(at..)?.first_chunk()?)).ok();
+    length(4).zip(length(8))
+}
+
 /// Whether `stored` begins with a whole frame that belongs to `offset`.
 pub(super) fn is_frame(seed: &Seed, offset: u64, stored: &[u8]) -> bool {
     open_frame(seed, offset, stored, 0).is_ok()

@@ -64,6 +64,9 @@ pub const WRITE_BUFFER_BYTES: usize = 256 << 10;
 pub const SYNC_BYTES: u64 = 4 << 20;
 /// Largest encoded row or partition header. With its keys it fits the 32-bit lengths of a block.
 pub const ENTRY_BYTES_MAX: usize = 1 << 30;
+/// Unpacked size above which a block counts in the node's memory, and is never read on a request thread. A smaller one
+/// takes less than a millisecond, and each thread reads one at a time.
+pub const LARGE_BLOCK_BYTES: usize = 1 << 20;
 
 const _: () = assert!(kula_types::limits::MUTATION_BYTES_MAX <= FRAME_PLAIN_BYTES_MAX);
 const _: () = assert!(BLOCK_BYTES_DEFAULT >= BLOCK_BYTES_MIN && BLOCK_BYTES_DEFAULT <= BLOCK_BYTES_MAX);

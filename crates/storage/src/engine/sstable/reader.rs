@@ -16,6 +16,7 @@ use super::{
     filter::Filter,
     frame::{Extent, FILE_HEADER_BYTES},
     index::IndexBlock,
+    large::{BlockTerms, unpacks_large},
     limits::{BLOCK_BYTES_ZSTD, STATISTICS_BYTES_MAX},
     name::Component,
     one_file::ComponentFiles,
@@ -212,6 +213,18 @@ impl Sstable {
         limit: SliceLimit,
         may_wait: bool,
     ) -> Result<Option<SlicePage>, SstableError> {
+        self.page_on(key, slice, limit, may_wait, &BlockTerms::default())
+    }
+
+    /// As `page`, on the terms of a client's read.
+    pub fn page_on(
+        &self,
+        key: &DecoratedKey,
+        slice: &Slice,
+        limit: SliceLimit,
+        may_wait: bool,
+        terms: &BlockTerms,
+    ) -> Result<Option<SlicePage>, SstableError> {
         if !self.may_contain(key) {
             return Ok(None);
         }
@@ -219,7 +232,7 @@ impl Sstable {
         let mut position = Vec::with_capacity(key_bytes.len() + 10);
         put_partition(&mut position, token, key_bytes);
         let mut walk = Walk::seek(self, &position, may_wait)?;
-        let mut block = walk.block()?;
+        let mut block = walk.block(terms)?;
         let segment = Block::parse(&block).and_then(|block| block.find(token, key_bytes));
         let Some(segment) = segment.map_err(|why| walk.damaged(why))? else { return Ok(None) };
         if !segment.start {
@@ -230,7 +243,7 @@ impl Sstable {
         if limit.is_reverse && segment.continues {
             let end = slice_end(&position, slice);
             let last = Walk::seek_below(self, &end, may_wait)?;
-            return self.page_backward(last, key, &position, slice, limit, partition).map(Some);
+            return self.page_backward((last, terms), key, &position, slice, limit, partition).map(Some);
         }
         let (end, mut covers) = (slice_end(&position, slice), slice.clone());
         // The next block may have more of the slice.
@@ -243,7 +256,7 @@ impl Sstable {
             // The slice begins in a later block than the header: skip the blocks between them.
             if walk.below().is_some_and(|below| below <= start.as_slice()) {
                 walk = Walk::seek(self, &start, may_wait)?;
-                block = walk.block()?;
+                block = walk.block(terms)?;
                 more = take_continued(&block, key, slice, &mut partition.ranges, &mut rows)
                     .map_err(|why| walk.damaged(why))?;
             }
@@ -266,7 +279,7 @@ impl Sstable {
                 }
             }
             walk.advance_within_partition()?;
-            block = walk.block()?;
+            block = walk.block(terms)?;
             more = take_continued(&block, key, slice, &mut partition.ranges, &mut rows)
                 .map_err(|why| walk.damaged(why))?;
         }
@@ -279,7 +292,7 @@ impl Sstable {
     /// the range deletes of its first block, and `position` is that of the header.
     fn page_backward(
         &self,
-        mut walk: Walk<'_>,
+        (mut walk, terms): (Walk<'_>, &BlockTerms),
         key: &DecoratedKey,
         position: &[u8],
         slice: &Slice,
@@ -292,7 +305,7 @@ impl Sstable {
         let mut blocks: Vec<RowsBuilder> = Vec::new();
         let mut size = PageSize::default();
         loop {
-            let block = walk.block()?;
+            let block = walk.block(terms)?;
             let damaged = |why| walk.damaged(why);
             let segment = Block::parse(&block).and_then(|block| block.find(key.token, key.key.as_bytes()));
             let segment = segment.map_err(damaged)?.ok_or_else(|| damaged(DamageKind::Order))?;
@@ -504,8 +517,27 @@ impl Sstable {
     }
 
     /// Unless it `may_wait`, fails with `WouldWait` if the block has to be read from the device.
-    pub(super) fn data_block(&self, extent: Extent, tokens: TokenSpan, may_wait: bool) -> Result<Bytes, SstableError> {
-        self.cached(&self.data, extent, tokens, may_wait)
+    /// A large block is refused in the same way, because it would hold up a request thread.
+    pub(super) fn data_block(
+        &self,
+        extent: Extent,
+        tokens: TokenSpan,
+        may_wait: bool,
+        terms: &BlockTerms,
+    ) -> Result<Bytes, SstableError> {
+        if let Some(block) = self.cached_block(extent) {
+            return Ok(block);
+        }
+        if extent.bytes <= super::limits::LARGE_BLOCK_BYTES as u64 {
+            let stored = self.data.stored(extent, tokens, may_wait)?;
+            if !unpacks_large(&stored) {
+                return self.data.unpack(extent, tokens, stored).inspect(|block| self.cache_block(extent, block));
+            }
+        }
+        if !may_wait {
+            return self.cached_narrowed(extent, terms).ok_or(SstableError::WouldWait);
+        }
+        self.large_block(extent, tokens, terms, true)
     }
 
     /// As `data_block`.
@@ -531,7 +563,7 @@ impl Sstable {
         tokens: TokenSpan,
         may_wait: bool,
     ) -> Result<Bytes, SstableError> {
-        let read = || if may_wait { from.read(extent, tokens) } else { from.read_cached(extent, tokens) };
+        let read = || from.unpack(extent, tokens, from.stored(extent, tokens, may_wait)?);
         let Some(share) = &self.cache else { return read() };
         let key = (self.meta.file, from.component, extent.offset);
         if let Some(block) = share.cache.get(&key) {

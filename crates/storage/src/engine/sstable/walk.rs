@@ -6,6 +6,7 @@ use super::{
     error::{DamageKind, SstableError, TokenSpan},
     frame::{Extent, FILE_HEADER_BYTES},
     index::{IndexBlock, IndexCursor},
+    large::{BlockTerms, unpacks_large},
     position::highest_token_below,
     reader::Sstable,
     statistics::SstableMeta,
@@ -89,8 +90,8 @@ impl<'a> Walk<'a> {
         if self.advance()? { Ok(()) } else { Err(self.damaged(DamageKind::Truncated)) }
     }
 
-    pub fn block(&self) -> Result<Bytes, SstableError> {
-        self.table.data_block(self.bottom.extent(), self.tokens(), self.may_wait)
+    pub fn block(&self, terms: &BlockTerms) -> Result<Bytes, SstableError> {
+        self.table.data_block(self.bottom.extent(), self.tokens(), self.may_wait, terms)
     }
 
     /// As `block`, for a scan, which goes on to the blocks behind it.
@@ -99,7 +100,12 @@ impl<'a> Walk<'a> {
         if let Some(block) = self.table.cached_block(extent) {
             return Ok(block);
         }
-        let block = self.table.data.read_next(extent, self.tokens(), ahead)?;
+        let is_short = extent.bytes <= super::limits::LARGE_BLOCK_BYTES as u64;
+        let stored = is_short.then(|| self.table.data.stored_next(extent, self.tokens(), ahead)).transpose()?;
+        let Some(stored) = stored.filter(|stored| !unpacks_large(stored)) else {
+            return self.table.large_block(extent, self.tokens(), &BlockTerms::default(), caching == Caching::Fills);
+        };
+        let block = self.table.data.unpack(extent, self.tokens(), stored)?;
         if caching == Caching::Leaves {
             return Ok(block);
         }

@@ -3,7 +3,7 @@
 //! A connection past a bound goes to the *reserve*, where only health and status are answered and every other request
 //! learns why it is refused. When the reserve is full, a new connection replaces one of the client that has most there.
 //! So a client that asks at once gets an answer, however many connections others open. At a node with roles, a client
-//! that logs in takes the slot of a connection that has not. Pure: `connection_slots` cuts and counts.
+//! that logs in takes the slot of a connection that has not. Pure: `Slots` cuts and counts.
 
 use kula_types::Map;
 use std::{cmp::Reverse, collections::BTreeMap, net::IpAddr};

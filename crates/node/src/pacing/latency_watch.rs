@@ -1,11 +1,15 @@
 //! Counts the clients' requests of this node that have become slow. Pure.
 //!
-//! A request is slow if it takes over a quarter longer than the 99th percentile before the transfer. Without any effect of
-//! the transfer fewer than 1 % are.
+//! A request is slow if it takes over a quarter longer than the 99th percentile before the background work began, which the
+//! code calls a transfer. Without any effect of that work fewer than 1 % are.
 
-use crate::limits;
 use kula_actor::HistogramCounts;
+use kula_resources::{has_p99_risen, limits, sum};
 use kula_wire::verbs::streaming::Foreground;
+
+/// Time over which the clients' 99th percentile is taken, and the fewest requests that have one.
+const BASELINE_SECONDS: u32 = 4;
+const BASELINE_REQUESTS_MIN: u64 = 100;
 
 pub struct LatencyWatch {
     /// The histogram at the last tick.
@@ -30,20 +34,6 @@ struct Window {
 
 const TICKS_A_SECOND: u32 = 4;
 const _: () = assert!(limits::TICK.as_millis() * TICKS_A_SECOND as u128 == 1_000);
-
-/// Whether clients suffer: over 2 % of the requests are slow, and more than chance explains.
-pub(crate) fn is_strained(Foreground { requests, slow }: Foreground) -> bool {
-    slow >= limits::SLOW_REQUESTS_MIN && slow > requests / 50
-}
-
-/// Whether over 1 % of the requests are slow, and not just one. `is_strained` implies it.
-pub(crate) fn has_p99_risen(Foreground { requests, slow }: Foreground) -> bool {
-    slow > (requests / 100).max(1)
-}
-
-pub fn sum(one: Foreground, other: Foreground) -> Foreground {
-    Foreground { requests: one.requests.saturating_add(other.requests), slow: one.slow.saturating_add(other.slow) }
-}
 
 impl Window {
     fn new(first: HistogramCounts) -> Window {
@@ -70,7 +60,7 @@ impl LatencyWatch {
         let recent = counts.since(&self.last);
         let foreground = Foreground { requests: recent.total(), slow: self.limit_ns.map_or(0, |ns| recent.above(ns)) };
         self.window.add(foreground, has_transfer);
-        if self.window.ticks >= limits::BASELINE_SECONDS * TICKS_A_SECOND {
+        if self.window.ticks >= BASELINE_SECONDS * TICKS_A_SECOND {
             let window = std::mem::replace(&mut self.window, Window::new(counts.clone()));
             self.renew_limit(&window, &counts.since(&window.first));
         }
@@ -79,7 +69,7 @@ impl LatencyWatch {
     }
 
     fn renew_limit(&mut self, window: &Window, within: &HistogramCounts) {
-        if within.total() < limits::BASELINE_REQUESTS_MIN {
+        if within.total() < BASELINE_REQUESTS_MIN {
             return;
         }
         // The 99th percentile is the upper edge of its bucket, and `above` begins with the next bucket. Each of the two
@@ -102,6 +92,7 @@ impl LatencyWatch {
 mod tests {
     use super::*;
     use kula_actor::Latencies;
+    use kula_resources::is_strained;
     use std::time::Duration;
 
     #[test]

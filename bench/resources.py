@@ -1,0 +1,230 @@
+#!/usr/bin/env python3
+"""Measures whether nodes stay within their means: mixed overload, a large row, a crowd of logins (bench/README.md)."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import os
+import ssl
+import subprocess
+import tempfile
+import threading
+import time
+from collections import Counter
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
+from functools import partial
+from pathlib import Path
+
+from indexes import EXECUTE, QUORUM, Refused, Server, listed, number, sized
+from nodes import PORTS, Node, wait_for
+from scale import cluster
+
+AUTH_RESPONSE = 0x0F
+ELEMENT_BYTES = 4_096
+READERS = 16
+CROWD = 400
+SMALL_ROW = "SELECT name FROM kula_load.wide WHERE k = 0"
+# Protocol, operation and options of the loads that run at once.
+OVERLOADS = [
+    ("cql", "mixed --keys 20000 --connections 120 --pipeline 64"),
+    ("cql", "mixed --keys 100 --first-key 50000 --value-bytes 1000000 --connections 60 --pipeline 2"),
+    ("cql", "conditional --keys 20000 --connections 60 --pipeline 16"),
+    ("http", "mixed --keys 1000 --value-bytes 60000 --connections 300"),
+    ("binary", "mixed --keys 1000 --value-bytes 60000 --connections 120 --pipeline 16"),
+]
+
+
+@contextmanager
+def repeated(works: dict[str, list[Callable[[], object]]], pause: float = 0) -> Iterator[Counter[str]]:
+    """Repeats each work on a thread of its own until the block ends, and counts the outcomes."""
+    counts: Counter[str] = Counter()
+    over, lock = threading.Event(), threading.Lock()
+
+    def repeat(name: str, work: Callable[[], object]) -> None:
+        while not over.wait(pause):
+            try:
+                work()
+                outcome = name
+            except (Refused, OSError, subprocess.CalledProcessError) as error:
+                outcome = f"{name} failed: {''.join(it for it in str(error)[:70] if not it.isdigit())[:50]}"
+                time.sleep(0.01)
+            with lock:
+                counts[outcome] += 1
+
+    with ThreadPoolExecutor(sum(map(len, works.values()))) as pool:
+        runs = [pool.submit(repeat, name, work) for name, each in works.items() for work in each]
+        try:
+            yield counts
+        finally:
+            over.set()
+    for run in runs:
+        run.result()
+
+
+def show(counts: Counter[str]) -> None:
+    for name, count in sorted(counts.items()):
+        print(f"  {count:>8} {name}", flush=True)
+
+
+def with_large_row(nodes: list[Node], mebibytes: int) -> None:
+    server = nodes[0].cql()
+    server.query("CREATE TABLE kula_load.wide (k int PRIMARY KEY, name text, m map<int, blob>)")
+    for key in [0, 1]:
+        server.query(f"INSERT INTO kula_load.wide (k, name) VALUES ({key}, 'row {key}')")
+    update = server.prepare("UPDATE kula_load.wide SET m[?] = ? WHERE k = 1") + QUORUM + b"\1"
+    elements = range((mebibytes << 20) // ELEMENT_BYTES)
+    for _ in server.answers(EXECUTE, (update + listed([number(it), os.urandom(ELEMENT_BYTES)]) for it in elements)):
+        pass
+    nodes[0].task("flush")
+
+
+def readers(nodes: list[Node], text: str) -> list[Callable[[], object]]:
+    return [partial(nodes[n % len(nodes)].cql().query, text) for n in range(READERS)]
+
+
+def polite(nodes: list[Node]) -> list[Callable[[], object]]:
+    """One client with an address of its own, and so with its own share of each port."""
+    return [partial(Server(node.host, node.pid, source="127.95.0.1").query, SMALL_ROW) for node in nodes]
+
+
+def loopback_bytes() -> int:
+    return int(Path("/proc/net/dev").read_text().partition("lo:")[2].split()[0])
+
+
+def held_by_messages(node: Node) -> int:
+    """The pool is left out, because it also holds what the process exceeds its expected size by."""
+    others = tuple(f'kula_memory_held_bytes{{account="{it}"' for it in ["storage/memtables", "storage/cache", "pool"])
+    lines = [it for it in node.get("/metrics").splitlines() if it.startswith("kula_memory_held_bytes")]
+    return sum(int(it.split()[-1]) for it in lines if not it.startswith(others))
+
+
+def row(options: argparse.Namespace) -> None:
+    with ExitStack() as stack:
+        nodes = cluster(stack, options, 3, "node.memory=1GiB")
+        with_large_row(nodes, 100)
+        servers = [node.cql() for node in nodes]
+        for server in servers:
+            server.settle()
+        print("peak of the writes:", [round(server.peak_mebibytes()) for server in servers], "MiB")
+        for column, count in [("name", 1), ("name", READERS), ("collection_count(m)", READERS)]:
+            large = readers(nodes, f"SELECT {column} FROM kula_load.wide WHERE k = 1")[:count]
+            cpu, sent = sum(server.cpu() for server in servers), loopback_bytes()
+            with repeated({"small": polite(nodes)}, pause=0.1) as small, repeated({"large": large}) as counts:
+                time.sleep(options.seconds or 20)
+            cpu, sent = sum(server.cpu() for server in servers) - cpu, loopback_bytes() - sent
+            peaks, served = [round(server.peak_mebibytes()) for server in servers], max(counts["large"], 1)
+            print(f"{count} readers of {column}: {peaks} MiB; {cpu / served * 1e3:.2f} ms, {sent // served} B a read")
+            show(counts + small)
+
+
+def overload(options: argparse.Namespace) -> None:
+    with ExitStack() as stack:
+        nodes = cluster(stack, options, 3, "node.memory=512MiB")
+        store, first = stack.enter_context(tempfile.TemporaryDirectory()), nodes[0]
+        os.environ["KULA_BACKUP_PASSPHRASE"] = "of a benchmark"
+        for protocol, words in OVERLOADS[:2] + OVERLOADS[3:4]:
+            first.load("create", protocol)
+            first.load(
+                f"load {words.split(' ', 1)[1].partition(' --connections')[0]} --connections 4 --span 5m", protocol
+            )
+        with_large_row(nodes, 32)
+        served: Counter[str] = Counter()
+
+        def load(protocol: str, words: str) -> None:
+            addresses = ",".join(f"{node.host}:{PORTS[protocol]}" for node in nodes)
+            run = [options.binary, "bench", "load", protocol, *words.split(), "--nodes", addresses, "--span", "20s"]
+            result = json.loads(subprocess.run(run, check=True, capture_output=True).stdout)
+            name = f"{protocol} {words.partition(' --connections')[0]}"
+            served.update({f"{name}: served": result["operations"], f"{name}: refused": result["errors"]})
+
+        def repair() -> None:
+            first.task("repair")
+
+        works: dict[str, list[Callable[[], object]]] = {
+            "turns of load": [partial(load, *each) for each in OVERLOADS],
+            "large row": readers(nodes, "SELECT collection_count(m) FROM kula_load.wide WHERE k = 1"),
+            "repair": [repair],
+            "backup": [partial(first.command, "backup", "create", "--to", f"file://{store}")],
+        }
+        status: list[Callable[[], object]] = [partial(node.get, "/v1/status") for node in nodes]
+        servers = [node.cql() for node in nodes]
+        with repeated(works) as counts, repeated({"polite": polite(nodes), "status": status}, pause=0.1) as small:
+            time.sleep(options.seconds or 300)
+        print("peak:", [round(server.peak_mebibytes()) for server in servers], "MiB")
+        show(counts + small + served)
+        wait_for("idle accounts", lambda: all(held_by_messages(node) == 0 for node in nodes), seconds=120, every=1)
+        print("the accounts are idle again")
+
+
+def logins(options: argparse.Namespace) -> None:
+    prefix = options.address.rpartition(".")[0]
+    host, password = f"{prefix}.1", "of a benchmark"
+    with tempfile.TemporaryDirectory() as directory, ExitStack() as stack:
+
+        def kula(words: str) -> str:
+            at = (
+                [] if words.startswith("cluster") else ["--at", f"https://{host}:7080", "--certs", "kula-cluster/certs"]
+            )
+            run = [options.binary, *at, *words.split()]
+            return subprocess.run(run, cwd=directory, input=password, check=True, capture_output=True, text=True).stdout
+
+        stack.callback(kula, "cluster down")
+        kula(f"cluster up 1 --secure --base {prefix}.0")
+        kula("role create app --password")
+        tls = ssl.create_default_context(cafile=f"{directory}/kula-cluster/certs/ca.crt")
+        tls.verify_flags &= ~ssl.VERIFY_X509_STRICT
+
+        def log_in(source: str, end: float) -> Server | None:
+            while time.monotonic() < end:
+                try:
+                    server = Server(host, 0, source, tls)
+                    server.ask(AUTH_RESPONSE, sized(f"\0app\0{password}".encode()))
+                    return server
+                except (Refused, OSError):
+                    time.sleep(1)
+            return None
+
+        def seconds_of(clients: int, at_once: int, network: int) -> tuple[int, float]:
+            began, sources = time.monotonic(), [f"127.{network}.{n // 200}.{n % 200 + 1}" for n in range(clients)]
+            with ThreadPoolExecutor(at_once) as pool:
+                done = list(pool.map(partial(log_in, end=began + (options.seconds or 120)), sources))
+            return sum(server is not None for server in done), time.monotonic() - began
+
+        def flood(server: Server) -> None:
+            select = sized(b"SELECT * FROM system.local") + QUORUM + b"\0"
+            for _ in server.answers(0x07, [select] * 1_000):
+                pass
+
+        idle = seconds_of(20, 1, 96)[1] / 20
+        kula("cluster kill n1")
+        kula("cluster start n1")
+        busy = [log_in("127.95.0.1", time.monotonic() + 60) for _ in range(4)]
+        with repeated({"thousands of requests": [partial(flood, server) for server in busy if server]}) as counts:
+            alone = seconds_of(20, 1, 96)[1] / 20
+            count, took = seconds_of(CROWD, CROWD, 97)
+        print(f"one login alone: {idle * 1e3:.0f} ms at an idle node, {alone * 1e3:.0f} ms beside the load")
+        print(f"{count} of {CROWD} in after {took:.1f} s, {took / CROWD / alone:.2f} times as long as one by one")
+        show(counts)
+
+
+def main() -> None:
+    parts = {part.__name__: part for part in [overload, row, logins]}
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("binary", type=os.path.realpath)
+    parser.add_argument("part", choices=parts)
+    parser.add_argument("--address", default="127.94.0.1", help="on loopback; nodes take the first ones of its /24")
+    parser.add_argument("--seconds", type=int, help="length of the load, or of the wait for the logins")
+    options = parser.parse_args()
+    if not options.address.startswith("127."):
+        parser.error(f"{options.address} is no loopback address")
+    try:
+        parts[options.part](options)
+    except Refused as refusal:
+        raise SystemExit(f"refused: {refusal}") from None
+
+
+if __name__ == "__main__":
+    main()

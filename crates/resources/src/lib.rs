@@ -1,0 +1,12 @@
+//! The resources that a node's parts share: memory, client connections, and the time that clients leave for background work.
+
+mod connections;
+pub mod limits;
+mod memory;
+mod pacer;
+mod rate;
+
+pub use connections::{Bounds, Cut, Full, Slot, Slots};
+pub use memory::{Account, AccountReport, Accounts, ClientMemory, Grant, Memory, MemoryPlan, Size};
+pub use pacer::{Pacer, Work, has_p99_risen, is_strained, sum};
+pub use rate::RateLimiter;

@@ -1,0 +1,33 @@
+//! Bounds of memory and of background work, each with its reason.
+
+use std::time::Duration;
+
+/// Largest message that counts in no account. The number of such messages is bounded by the mailboxes that they wait in.
+pub const UNCOUNTED_BYTES: usize = 4 << 10;
+/// Largest message that counts as small. Larger ones are refused first.
+pub const SMALL_BYTES: usize = 64 << 10;
+/// Memory of the process before it serves anything: its code, its threads, and the buffers of flushes and of its logs.
+pub const PROCESS_BYTES: usize = 96 << 20;
+/// Least memory for all messages together. It applies only where settings give nearly all of `node.memory` to storage.
+pub const MESSAGE_BYTES_MIN: usize = 24 << 20;
+/// Large answers that wait for the clients of one port: 32 of the largest values.
+pub const ANSWER_BYTES_MAX: usize = 256 << 20;
+/// Large requests of one client or one peer that are in memory. More would only wait for the disk.
+pub const SENDER_BYTES_MAX: usize = 64 << 20;
+/// Pages that CQL queries are still reading rows for: four of the largest results.
+pub const PAGE_BYTES_MAX: usize = 256 << 20;
+/// Hints that wait for their sync.
+pub const HINT_BYTES_MAX: usize = 64 << 20;
+
+/// Interval at which the pacer adjusts its rates to the clients' latency.
+pub const TICK: Duration = Duration::from_millis(250);
+/// Slow requests in one tick that are not taken for chance.
+pub const SLOW_REQUESTS_MIN: u64 = 3;
+/// Rate, in bytes a second, from which work is not paced at all.
+pub const RATE_MAX: u64 = 1 << 30;
+/// Debt up to which work goes on without a wait. A timer takes a millisecond, which is more than a single row is worth.
+pub const BURST: Duration = Duration::from_millis(8);
+/// Time after its last step for which work counts as running. The span is longer than the gaps within a repair.
+pub const RUNNING_FOR: Duration = Duration::from_secs(2);
+/// Time without work after which its rate falls back to its floor. The span outlasts the pause between two waves of a transfer.
+pub const RATE_KEPT_FOR: Duration = Duration::from_secs(10);

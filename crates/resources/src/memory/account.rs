@@ -1,0 +1,291 @@
+//! An account of memory, and the grants that messages hold of it (`docs/sizing.md`).
+//!
+//! Accounts form a tree. What an account holds beyond its guaranteed part is borrowed from its parent. Small and large
+//! messages are counted apart, and large ones may fill only three quarters of any account, so they are refused first.
+//! The last eighth is for messages up to `UNCOUNTED_BYTES`, which only the coordinator and Paxos count.
+//!
+//! No message is too large: an account that holds no large one takes one of any size, whatever other accounts hold. So does
+//! an account that is at most half full, if the message alone is more than half of it. Only clients'
+//! requests wait for memory, and they hold none while they wait, so no wait can be part of a cycle.
+
+use crate::limits::{SMALL_BYTES, UNCOUNTED_BYTES};
+use bytes::Bytes;
+use kula_types::Overload;
+use std::{
+    fmt,
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicIsize, AtomicU64, Ordering::Relaxed},
+    },
+};
+use tokio::sync::Notify;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Size {
+    Small = 0,
+    Large = 1,
+}
+
+/// Clones are the same account.
+#[derive(Clone)]
+pub struct Account(Arc<Node>);
+
+struct Node {
+    name: Arc<str>,
+    /// None for the pool, which is the root.
+    parent: Option<Account>,
+    /// By `Size`: bytes that are not borrowed.
+    guaranteed: [usize; 2],
+    large_max: usize,
+    bytes_max: usize,
+    /// By `Size`. A parent's count is below zero for a moment if a release overtakes the charge before it.
+    held: [AtomicIsize; 2],
+    refusals: AtomicU64,
+    /// The line of those who wait for this account.
+    line: tokio::sync::Mutex<()>,
+    tree: Arc<Tree>,
+}
+
+#[derive(Default)]
+struct Tree {
+    /// Held from the check of a large message to its charge. Small ones take no lock, so each thread may pass a limit by one.
+    deciding: Mutex<()>,
+    freed: Notify,
+}
+
+/// Memory of one message, which is returned on drop.
+pub struct Grant {
+    account: Account,
+    size: Size,
+    bytes: usize,
+}
+
+impl Size {
+    pub const fn of(bytes: usize) -> Size {
+        if bytes > SMALL_BYTES { Size::Large } else { Size::Small }
+    }
+}
+
+impl Account {
+    /// The root of a tree. It also serves as a bound of its own for a user that sets its grants itself.
+    pub fn pool(name: &str, bytes: usize) -> Account {
+        Account::new(name.into(), None, [0; 2], [bytes - bytes / 4, bytes])
+    }
+
+    /// An account outside a node's tree, whose large messages may hold `large_max`.
+    pub fn separate(name: &str, large_max: usize) -> Account {
+        Account::pool("pool", usize::MAX).child(name.into(), [0; 2], large_max)
+    }
+
+    pub(super) fn child(&self, name: Arc<str>, guaranteed: [usize; 2], large_max: usize) -> Account {
+        Account::new(name, Some(self.clone()), guaranteed, [large_max, large_max.saturating_add(large_max / 3)])
+    }
+
+    fn new(
+        name: Arc<str>,
+        parent: Option<Account>,
+        guaranteed: [usize; 2],
+        [large_max, bytes_max]: [usize; 2],
+    ) -> Self {
+        let tree = parent.as_ref().map_or_else(Arc::default, |parent| parent.0.tree.clone());
+        let (held, refusals, line) = Default::default();
+        Account(Arc::new(Node { name, parent, guaranteed, large_max, bytes_max, held, refusals, line, tree }))
+    }
+
+    /// The part of this account that one client or one peer may use: half of it, and for large messages at most `large_max`.
+    pub fn share(&self, name: &Arc<str>, large_max: usize) -> Account {
+        self.child(name.clone(), [0; 2], large_max.min(self.0.large_max / 2))
+    }
+
+    pub fn name(&self) -> &Arc<str> {
+        &self.0.name
+    }
+
+    pub fn guaranteed(&self) -> usize {
+        self.0.guaranteed.iter().sum()
+    }
+
+    pub fn bytes_max(&self) -> usize {
+        self.0.bytes_max
+    }
+
+    /// The part of `bytes_max` that large messages may fill.
+    pub fn large_max(&self) -> usize {
+        self.0.large_max
+    }
+
+    pub fn held(&self) -> usize {
+        self.held_by(Size::Small) + self.held_by(Size::Large)
+    }
+
+    pub fn held_by(&self, size: Size) -> usize {
+        usize::try_from(self.0.held[size as usize].load(Relaxed)).unwrap_or(0)
+    }
+
+    /// Messages that this account or one of its shares has refused.
+    pub fn refusals(&self) -> u64 {
+        self.0.refusals.load(Relaxed)
+    }
+
+    /// Takes the memory of a message, or refuses it at once.
+    pub fn take(&self, bytes: usize) -> Result<Grant, Overload> {
+        let mut grant = self.empty_grant(Size::of(bytes));
+        grant.grow(bytes).map(|()| grant)
+    }
+
+    /// Waits for the memory of a large request, after those who waited before. The caller must hold no other grant.
+    pub async fn wait(self, bytes: usize) -> Grant {
+        let (mut grant, _own_turn) = (self.empty_grant(Size::Large), self.0.line.lock().await);
+        let mut shared_turn = None;
+        loop {
+            let freed = self.0.tree.freed.notified();
+            // A client whose own share is full must not hold up the line of all clients.
+            let has_own_room = self.is_alone(Size::Large, bytes, 0) || self.fits(Size::Large, bytes, false);
+            match self.0.parent.as_ref().filter(|_| !self.is_top() && shared_turn.is_none()) {
+                Some(shared) if has_own_room => shared_turn = Some(shared.0.line.lock().await),
+                None if grant.try_grow(bytes).is_ok() => return grant,
+                Some(_) | None => freed.await,
+            }
+        }
+    }
+
+    /// A grant of no bytes, for a holder that counts several messages of one size together.
+    pub fn empty_grant(&self, size: Size) -> Grant {
+        Grant { account: self.clone(), size, bytes: 0 }
+    }
+
+    /// Whether a message would be taken now. The answer costs no lock.
+    pub fn has_room(&self, size: Size, bytes: usize) -> bool {
+        self.full_account(size, bytes, 0).is_none()
+    }
+
+    /// Refuses what `has_room` denies. `own_bytes` of the large ones that this account holds belong to the same request.
+    pub fn check(&self, size: Size, bytes: usize, own_bytes: usize) -> Result<(), Overload> {
+        self.full_account(size, bytes, own_bytes).map_or(Ok(()), |full| Err(full.refuse()))
+    }
+
+    /// Counts a refusal, and describes it.
+    pub fn refuse(&self) -> Overload {
+        let counted = self.0.parent.as_ref().filter(|_| !self.is_top()).unwrap_or(self);
+        counted.0.refusals.fetch_add(1, Relaxed);
+        let max = if self.held() > self.0.large_max { self.0.bytes_max } else { self.0.large_max };
+        Overload::bytes(&self.0.name, self.held(), max)
+    }
+
+    /// Whether this account borrows from the pool, unlike the share of a client.
+    fn is_top(&self) -> bool {
+        self.0.parent.as_ref().is_none_or(|parent| parent.0.parent.is_none())
+    }
+
+    /// Whether a message may go past this account's limits. `own_bytes` of it are held already.
+    fn is_alone(&self, size: Size, bytes: usize, own_bytes: usize) -> bool {
+        let (others, half) = (self.held_by(size).saturating_sub(own_bytes), self.0.large_max / 2);
+        size == Size::Large && (others == 0 || (others <= half && own_bytes.saturating_add(bytes) > half))
+    }
+
+    /// Whether this account's own limits have room. A large message that went past them alone takes none from small ones.
+    fn fits(&self, size: Size, bytes: usize, is_tiny: bool) -> bool {
+        let max = self.0.bytes_max - if is_tiny { 0 } else { self.0.bytes_max / 8 };
+        let (small, large) = (self.held_by(Size::Small), self.held_by(Size::Large));
+        (size == Size::Small || large.saturating_add(bytes) <= self.0.large_max)
+            && small.saturating_add(large.min(self.0.large_max)).saturating_add(bytes) <= max
+    }
+
+    /// The account that has no room for a message. An empty pool is reported as the account that wanted to borrow.
+    fn full_account(&self, size: Size, bytes: usize, own_bytes: usize) -> Option<&Account> {
+        let borrowed = self.held_by(size).saturating_add(bytes).saturating_sub(self.0.guaranteed[size as usize]);
+        let is_alone = self.is_alone(size, bytes, own_bytes);
+        let is_tiny = own_bytes.saturating_add(bytes) <= UNCOUNTED_BYTES;
+        match &self.0.parent {
+            _ if borrowed == 0 || (is_alone && self.is_top()) => None,
+            _ if !is_alone && !self.fits(size, bytes, is_tiny) => Some(self),
+            Some(pool) if self.is_top() => (!pool.fits(size, borrowed.min(bytes), is_tiny)).then_some(self),
+            parent => parent.as_ref()?.full_account(size, bytes, own_bytes),
+        }
+    }
+
+    /// The differences of what is borrowed add up to the right sum in any order, so no lock is needed.
+    fn add(&self, size: Size, bytes: isize) {
+        let before = self.0.held[size as usize].fetch_add(bytes, Relaxed);
+        let borrowed = |held: isize| held.saturating_sub_unsigned(self.0.guaranteed[size as usize]).max(0);
+        let change = borrowed(before + bytes) - borrowed(before);
+        if let Some(parent) = self.0.parent.as_ref().filter(|_| change != 0) {
+            parent.add(size, change);
+        }
+    }
+}
+
+impl Grant {
+    pub fn account(&self) -> &Account {
+        &self.account
+    }
+
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Takes further bytes, or refuses them and keeps what it has. The account's only large message always gets them.
+    pub fn grow(&mut self, bytes: usize) -> Result<(), Overload> {
+        if self.size == Size::Small && Size::of(self.bytes + bytes) == Size::Large {
+            *self = self.account.take(self.bytes + bytes)?;
+            return Ok(());
+        }
+        self.try_grow(bytes).map_err(|full| full.refuse())
+    }
+
+    fn try_grow(&mut self, bytes: usize) -> Result<(), Account> {
+        let Grant { account, size, bytes: own_bytes } = self;
+        let _deciding =
+            (*size == Size::Large).then(|| account.0.tree.deciding.lock().unwrap_or_else(PoisonError::into_inner));
+        if let Some(full) = account.full_account(*size, bytes, *own_bytes) {
+            return Err(full.clone());
+        }
+        account.add(*size, bytes.cast_signed());
+        *own_bytes += bytes;
+        Ok(())
+    }
+
+    /// Sets the bytes without a check: for memory that is given back, or that is in use already.
+    pub fn set(&mut self, bytes: usize) {
+        let change = bytes.cast_signed() - std::mem::replace(&mut self.bytes, bytes).cast_signed();
+        if change != 0 {
+            self.account.add(self.size, change);
+        }
+        // A request waits only while its account holds a large message, so the end of such a message wakes it in any case.
+        if change < 0 && self.size == Size::Large {
+            self.account.0.tree.freed.notify_waiters();
+        }
+    }
+
+    /// The same bytes, which hold this grant until their last slice is dropped.
+    pub fn attach(self, bytes: Bytes) -> Bytes {
+        struct Counted {
+            bytes: Bytes,
+            _grant: Grant,
+        }
+        impl AsRef<[u8]> for Counted {
+            fn as_ref(&self) -> &[u8] {
+                &self.bytes
+            }
+        }
+        Bytes::from_owner(Counted { bytes, _grant: self })
+    }
+}
+
+impl Drop for Grant {
+    fn drop(&mut self) {
+        self.set(0);
+    }
+}
+
+impl fmt::Debug for Account {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} with {} bytes", self.0.name, self.held())
+    }
+}
+
+impl fmt::Debug for Grant {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} bytes of {}", self.bytes, self.account.0.name)
+    }
+}

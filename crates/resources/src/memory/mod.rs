@@ -1,0 +1,228 @@
+//! The memory of a node: how `node.memory` is divided, and the accounts that come of it (`docs/sizing.md`).
+
+mod account;
+#[cfg(test)]
+mod tests;
+
+pub use account::{Account, Grant, Size};
+
+use crate::limits::{
+    ANSWER_BYTES_MAX, HINT_BYTES_MAX, MESSAGE_BYTES_MIN, PAGE_BYTES_MAX, PROCESS_BYTES, SENDER_BYTES_MAX,
+};
+use std::{
+    fmt,
+    ops::Deref,
+    sync::{Arc, Mutex, MutexGuard, PoisonError},
+};
+
+/// Part (1/80) of the memory for messages that each account is guaranteed for small ones, and again for large ones. All
+/// guarantees together are a third of that memory.
+const GUARANTEED_SHARE: usize = 80;
+
+/// The settings from which the sizes of the accounts follow, in bytes.
+#[derive(Clone, Copy, Debug)]
+pub struct MemoryPlan {
+    pub total: usize,
+    /// Memtables, cache and Bloom filters at their largest. Storage never borrows, so no flush depends on another account.
+    pub storage: usize,
+    /// Bound of the requests that the node coordinates.
+    pub coordinator: usize,
+    /// Whether the operator has set that bound, which is then guaranteed.
+    pub is_coordinator_set: bool,
+}
+
+/// The accounts of one node. Clones share them.
+#[derive(Clone)]
+pub struct Memory(Arc<Accounts>);
+
+/// Each stage on the way of a request has an account of its own, so that requests at one stage cannot keep those before
+/// them from ending.
+pub struct Accounts {
+    pub cql_requests: Account,
+    pub cql_pages: Account,
+    pub cql_answers: Account,
+    pub http_bodies: Account,
+    /// Answers of HTTP and of the binary protocol.
+    pub http_answers: Account,
+    pub coordinator: Account,
+    /// Replicas' answers that their coordinator has not looked at yet.
+    pub coordinator_answers: Account,
+    pub proposers: Account,
+    pub acceptors: Account,
+    pub peer_requests: Account,
+    pub replica_answers: Account,
+    /// Large blocks of SSTables that are in use.
+    pub reads: Account,
+    pub hints: Account,
+    pool: Account,
+    of_storage: Mutex<Vec<Shown>>,
+    /// Resident memory from which the pool lends less to large messages, and the part of the pool that is withheld for that.
+    resident_max: usize,
+    withheld: Mutex<Grant>,
+}
+
+/// A part of storage, which keeps to its size by itself.
+struct Shown {
+    name: Arc<str>,
+    bytes_max: usize,
+    held: Box<dyn Fn() -> usize + Send>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AccountReport {
+    pub name: Arc<str>,
+    pub held: usize,
+    pub guaranteed: usize,
+    pub bytes_max: usize,
+    pub refusals: u64,
+}
+
+/// The memory of one client at one port, for all its connections.
+#[derive(Clone, Debug)]
+pub struct ClientMemory {
+    pub requests: Account,
+    pub answers: Account,
+}
+
+impl MemoryPlan {
+    /// Bytes that the accounts divide: half of what storage and the process leave. The other half is for the copies of
+    /// messages, for connections and background jobs, and for freed memory that the allocator keeps.
+    pub fn message_bytes(&self) -> usize {
+        let set = if self.is_coordinator_set { self.coordinator } else { 0 };
+        let left = [self.storage, PROCESS_BYTES, set].into_iter().fold(self.total, usize::saturating_sub);
+        (left / 2).max(MESSAGE_BYTES_MIN)
+    }
+}
+
+impl Memory {
+    pub fn new(plan: &MemoryPlan) -> Memory {
+        let guaranteed = plan.message_bytes() / GUARANTEED_SHARE;
+        let pool_bytes = plan.message_bytes() / 3 * 2;
+        let (small, large) = (plan.coordinator / 4, plan.coordinator - plan.coordinator / 4);
+        let mut accounts = Accounts::new(pool_bytes, guaranteed, pool_bytes / 2, large);
+        accounts.resident_max = plan.total.saturating_sub(plan.message_bytes() / 4 * 7);
+        if plan.is_coordinator_set {
+            accounts.coordinator = accounts.pool.child("coordinator".into(), [small, large], large);
+        }
+        Memory(Arc::new(accounts))
+    }
+
+    /// Accounts without a common bound, each of which holds at most `large_max` of large messages.
+    pub fn with_each(large_max: usize) -> Memory {
+        Memory(Arc::new(Accounts::new(usize::MAX, 0, large_max, usize::MAX)))
+    }
+
+    /// Takes the size of the process from the kernel. The accounts cannot see copies, background jobs or what the allocator
+    /// keeps, so the pool lends a byte less to large messages for each byte above `resident_max`.
+    pub fn set_resident(&self, bytes: usize) {
+        let excess = bytes.saturating_sub(self.resident_max).min(self.pool.large_max());
+        self.withheld.lock().unwrap_or_else(PoisonError::into_inner).set(excess);
+    }
+
+    /// Adds a part of storage to the reports.
+    pub fn show(&self, name: &str, bytes_max: usize, held: impl Fn() -> usize + Send + 'static) {
+        self.of_storage().push(Shown { name: name.into(), bytes_max, held: Box::new(held) });
+    }
+
+    /// The state of all accounts, of the pool, and of the parts of storage.
+    pub fn report(&self) -> Vec<AccountReport> {
+        let of_account = |account: &Account| AccountReport {
+            name: account.name().clone(),
+            held: account.held(),
+            guaranteed: account.guaranteed(),
+            bytes_max: account.bytes_max(),
+            refusals: account.refusals(),
+        };
+        let of_shown = |Shown { name, bytes_max, held }: &Shown| AccountReport {
+            name: name.clone(),
+            held: held(),
+            guaranteed: *bytes_max,
+            bytes_max: *bytes_max,
+            refusals: 0,
+        };
+        let accounts = self.all().into_iter().chain([&self.pool]);
+        accounts.map(of_account).chain(self.of_storage().iter().map(of_shown)).collect()
+    }
+
+    fn of_storage(&self) -> MutexGuard<'_, Vec<Shown>> {
+        self.of_storage.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Accounts {
+    fn new(pool_bytes: usize, guaranteed: usize, borrowed_max: usize, coordinator_max: usize) -> Accounts {
+        let pool = Account::pool("pool", pool_bytes);
+        let account = |name: &str, large_max: usize| {
+            pool.child(name.into(), [guaranteed.min(large_max); 2], large_max.min(guaranteed + borrowed_max))
+        };
+        Accounts {
+            cql_requests: account("cql/requests", usize::MAX),
+            cql_pages: account("cql/pages", PAGE_BYTES_MAX),
+            cql_answers: account("cql/answers", ANSWER_BYTES_MAX),
+            http_bodies: account("http/bodies", usize::MAX),
+            http_answers: account("http/answers", ANSWER_BYTES_MAX),
+            coordinator: account("coordinator", coordinator_max),
+            coordinator_answers: account("coordinator/answers", coordinator_max),
+            proposers: account("paxos/proposer", usize::MAX),
+            acceptors: account("paxos/acceptor", usize::MAX),
+            peer_requests: account("transport/requests", usize::MAX),
+            replica_answers: account("replica/answers", usize::MAX),
+            reads: account("storage/reads", usize::MAX),
+            hints: account("handoff", HINT_BYTES_MAX),
+            resident_max: usize::MAX,
+            withheld: Mutex::new(pool.empty_grant(Size::Large)),
+            pool,
+            of_storage: Mutex::default(),
+        }
+    }
+
+    fn all(&self) -> [&Account; 13] {
+        [
+            &self.cql_requests,
+            &self.cql_pages,
+            &self.cql_answers,
+            &self.http_bodies,
+            &self.http_answers,
+            &self.coordinator,
+            &self.coordinator_answers,
+            &self.proposers,
+            &self.acceptors,
+            &self.peer_requests,
+            &self.replica_answers,
+            &self.reads,
+            &self.hints,
+        ]
+    }
+}
+
+/// The memory of a part that runs outside a node, as in a test.
+impl Default for Memory {
+    fn default() -> Memory {
+        Memory::with_each(usize::MAX)
+    }
+}
+
+impl Deref for Memory {
+    type Target = Accounts;
+
+    fn deref(&self) -> &Accounts {
+        &self.0
+    }
+}
+
+impl fmt::Debug for Memory {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_list().entries(self.all()).finish()
+    }
+}
+
+impl ClientMemory {
+    /// One client's share of a port's memory, which refusals call `name`.
+    pub fn share(&self, name: &str) -> ClientMemory {
+        let name = name.into();
+        ClientMemory {
+            requests: self.requests.share(&name, SENDER_BYTES_MAX),
+            answers: self.answers.share(&name, usize::MAX),
+        }
+    }
+}
