@@ -49,7 +49,7 @@ def repeated(works: dict[str, list[Callable[[], object]]], pause: float = 0) -> 
                 work()
                 outcome = name
             except (Refused, OSError, subprocess.CalledProcessError) as error:
-                outcome = f"{name} failed: {''.join(it for it in str(error)[:70] if not it.isdigit())[:50]}"
+                outcome = f"{name} failed: {''.join(it for it in str(error)[:70] if it.isprintable() and not it.isdigit())[:50]}"
                 time.sleep(0.01)
             with lock:
                 counts[outcome] += 1
@@ -95,8 +95,7 @@ def loopback_bytes() -> int:
 
 
 def held_by_messages(node: Node) -> int:
-    """The pool is left out, because it also holds what the process exceeds its expected size by."""
-    others = tuple(f'kula_memory_held_bytes{{account="{it}"' for it in ["storage/memtables", "storage/cache", "pool"])
+    others = tuple(f'kula_memory_held_bytes{{account="{it}' for it in ["storage/mem", "storage/cache", "process"])
     lines = [it for it in node.get("/metrics").splitlines() if it.startswith("kula_memory_held_bytes")]
     return sum(int(it.split()[-1]) for it in lines if not it.startswith(others))
 

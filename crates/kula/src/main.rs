@@ -9,6 +9,7 @@
 #[macro_use]
 mod streams;
 
+mod allocator;
 mod cli;
 mod client;
 mod cluster;
@@ -29,10 +30,8 @@ use client::Failure;
 use next::Invocation;
 use std::process::ExitCode;
 
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
-
 fn main() -> ExitCode {
+    kula_node::on_short_memory(allocator::return_memory_at_once);
     let parsed = command().try_get_matches().and_then(|matches| {
         let name = name_of(&matches);
         let mut arguments = cli::Arguments::from_arg_matches(&matches)?;

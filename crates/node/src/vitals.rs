@@ -25,6 +25,14 @@ const MEMORY_READINGS: u32 = 5;
 /// Open files are counted one by one, so only once in this many intervals.
 const FILES_ONE_IN: u64 = 10;
 
+static ON_SHORT_MEMORY: std::sync::OnceLock<fn(bool)> = std::sync::OnceLock::new();
+
+/// Names the function that is told, several times a second, whether the process holds over half of `node.memory`. It is
+/// for the binary, which alone knows its allocator. Only the first call counts.
+pub fn on_short_memory(tell: fn(bool)) {
+    ON_SHORT_MEMORY.get_or_init(|| tell);
+}
+
 pub struct Vitals {
     pub registry: Registry,
     pub disk: Arc<dyn Disk>,
@@ -94,7 +102,9 @@ impl Vitals {
             for _ in 0..MEMORY_READINGS {
                 // Pages of the binary are left out, because the kernel drops them before it ends a process.
                 let anonymous = resident_bytes("RssAnon:").and_then(|bytes| usize::try_from(bytes).ok());
-                self.registry.memory().set_resident(anonymous.unwrap_or(0));
+                let (memory, bytes) = (self.registry.memory(), anonymous.unwrap_or(0));
+                memory.set_resident(bytes);
+                ON_SHORT_MEMORY.get().inspect(|tell| tell(bytes > memory.total() / 2));
                 tokio::time::sleep(EVERY / MEMORY_READINGS).await;
             }
         }

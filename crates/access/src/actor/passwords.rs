@@ -195,3 +195,37 @@ impl Handler<Compute> for PasswordsActor {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use kula_actor::{Backoff, Intensity, Strategy, Supervisor};
+    use std::time::Duration;
+    use tokio::{task::LocalSet, time::timeout};
+
+    // Promise: P25
+    #[test]
+    fn of_a_crowd_that_gives_up_only_the_first_is_checked_and_that_check_is_kept() {
+        let entropy = Arc::new(kula_clock::SeededEntropy::new(1));
+        let hash = PasswordHash::new(&Password::new(b"right").unwrap(), [1; 16]).unwrap();
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
+        LocalSet::new().block_on(&runtime, async {
+            let (passwords, spec) = spawn(entropy, ActorThread::Local, &Registry::new()).unwrap();
+            let log = slog::Logger::root(slog::Discard, slog::o!());
+            let mut root = Supervisor::new("node", Strategy::OneForOne, Intensity::default(), Backoff::default(), log);
+            root.add(spec);
+            let log_in = |client| Box::pin(passwords.verify([10, 0, 0, client].into(), "ann", &hash, b"right"));
+            let is_in_at_once = |client| {
+                let (mut login, mut cx) = (log_in(client), std::task::Context::from_waker(std::task::Waker::noop()));
+                login.as_mut().poll(&mut cx).is_ready()
+            };
+            let story = async {
+                assert!(!(1..=20).any(is_in_at_once));
+                tokio::time::sleep(Duration::from_secs(1)).await;
+                assert_eq!([1, 2, 3].map(is_in_at_once), [true, false, false]);
+                assert!(timeout(Duration::from_secs(1), log_in(3)).await.unwrap().unwrap());
+            };
+            root.run(story).await.unwrap();
+        });
+    }
+}

@@ -190,9 +190,13 @@ impl<R: Reader> Execution<'_, R> {
         page: &mut Collector<'_>,
     ) -> Next<R> {
         let mut ended: Option<PartitionKey> = None;
-        while !places.is_empty() {
-            let batch = places.split_off(..page.budget.reads_at_once().min(places.len())).unwrap_or_default();
-            for piece in self.read_places(batch.iter().filter(|place| place.key() != ended.as_ref()), page).await? {
+        let mut rows = Vec::new();
+        while !places.is_empty() || !rows.is_empty() {
+            if rows.is_empty() {
+                let batch = places.split_off(..page.budget.reads_at_once().min(places.len())).unwrap_or_default();
+                rows = self.rows_among(batch.iter().filter(|place| place.key() != ended.as_ref()));
+            }
+            for piece in self.read_first(&mut rows, page).await? {
                 if ended.as_ref() == Some(&piece.key) {
                     continue;
                 }
@@ -211,16 +215,25 @@ impl<R: Reader> Execution<'_, R> {
             .map(ScanPosition::After))
     }
 
-    /// Reads rows at the same time, but none outside the slices.
-    pub async fn read_places(
+    /// The rows among these places that lie within the slices.
+    pub fn rows_among<'p>(
         &self,
-        places: impl Iterator<Item = &Place>,
+        places: impl Iterator<Item = &'p Place>,
+    ) -> Vec<(&'p PartitionKey, &'p ClusteringKey)> {
+        let rows = places.filter_map(|place| if let Place::Row(key, row) = place { Some((key, row)) } else { None });
+        rows.filter(|(_, row)| is_within(self.slices, row)).collect()
+    }
+
+    /// Reads the first of these rows, if possible all at the same time, and removes them from the list.
+    pub async fn read_first(
+        &self,
+        rows: &mut Vec<(&PartitionKey, &ClusteringKey)>,
         page: &Collector<'_>,
     ) -> Result<Vec<Piece>, SelectError<R::Error>> {
         self.rows.hold(page.memory_bytes())?;
-        let rows = places.filter_map(|place| if let Place::Row(key, row) = place { Some((key, row)) } else { None });
-        try_join_all(rows.filter(|(_, row)| is_within(self.slices, row)).map(|(key, row)| self.read_row(key, row)))
-            .await
+        let pieces = self.rows.read_some(rows.iter().map(|(key, row)| self.read_row(key, row))).await?;
+        rows.drain(..pieces.len());
+        Ok(pieces)
     }
 
     async fn read_row(&self, key: &PartitionKey, row: &ClusteringKey) -> Result<Piece, SelectError<R::Error>> {

@@ -16,7 +16,6 @@ use crate::{
     refusal::Refusal,
     term::Context,
 };
-use futures::future::try_join_all;
 use kula_coordinator::{RowSelection, ScanPosition};
 use kula_lattice::Slice;
 use kula_types::{PartitionKey, Token};
@@ -166,7 +165,7 @@ impl<'a, R: Reader> Execution<'a, R> {
                 if has_one_row_each { READS_AT_ONCE.min(keys.len() - at).min(page.budget.rows_missing()) } else { 1 };
             if within.is_none() && ahead.len() == 0 && at_once > 1 {
                 let reads = keys[at..][..at_once].iter().map(|key| rows.read(key, selection(None)));
-                ahead = try_join_all(reads).await?.into_iter();
+                ahead = Box::pin(rows.read_some(reads)).await?.into_iter();
             }
             let piece = match if within.is_none() { ahead.next() } else { None } {
                 Some(piece) => piece,

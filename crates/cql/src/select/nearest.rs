@@ -72,8 +72,12 @@ impl<R: Reader> Execution<'_, R> {
                 let at_once = if read.is_empty() { page.sorted_rows_max() } else { usize::MAX };
                 let batch = rest.split_off(..at_once.min(READS_AT_ONCE).min(rest.len())).unwrap_or_default();
                 let places = batch.iter().filter(|(_, key)| read.insert(key.clone())).map(|(_, key)| place_of(key));
-                for piece in self.read_places(places.collect::<Result<Vec<_>, _>>()?.iter(), page).await? {
-                    page.take_candidate(&piece)?;
+                let places = places.collect::<Result<Vec<_>, _>>()?;
+                let mut rows = self.rows_among(places.iter());
+                while !rows.is_empty() {
+                    for piece in self.read_first(&mut rows, page).await? {
+                        page.take_candidate(&piece)?;
+                    }
                 }
             }
             if ranked.len() < count_max || page.last_score() >= ranked.last().map(|(score, _)| *score) {

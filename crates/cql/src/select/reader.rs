@@ -42,6 +42,12 @@ pub trait Reader {
         Ok(())
     }
 
+    /// Whether reads that were sent together may have failed only because of each other's memory. If so, it returns once
+    /// the replicas have had time to finish them.
+    fn has_crowded_itself(&self, _error: &Self::Error) -> impl Future<Output = bool> {
+        std::future::ready(false)
+    }
+
     fn read_rows(
         &self,
         table: &Arc<Table>,

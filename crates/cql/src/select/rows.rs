@@ -22,6 +22,7 @@ use kula_schema::Table;
 use kula_types::{ClusteringKey, DecoratedKey, PartitionKey, Timestamp, Token};
 use kula_values::key::{clustering_key, partition_key};
 use std::{
+    cell::Cell,
     collections::BTreeMap,
     ops::{Bound, RangeBounds},
     sync::Arc,
@@ -60,6 +61,8 @@ pub(super) struct Rows<'a, R> {
     origin: Origin<'a>,
     needed: Option<&'a kula_lattice::Columns>,
     partitioner: Partitioner,
+    /// Whether reads go one by one, because their rows did not fit the memory together.
+    is_one_by_one: Cell<bool>,
 }
 
 enum Origin<'a> {
@@ -87,12 +90,34 @@ impl<'a, R: Reader> Rows<'a, R> {
                 Origin::Computed(Computed::new(plan, rows, context)?)
             }
         };
-        Ok(Rows { reader, origin, needed: plan.needed.as_ref(), partitioner: context.moment.partitioner })
+        Ok(Rows {
+            reader,
+            origin,
+            needed: plan.needed.as_ref(),
+            partitioner: context.moment.partitioner,
+            is_one_by_one: Cell::new(false),
+        })
     }
 
     /// See `Reader::hold`.
     pub fn hold(&self, bytes: usize) -> Result<(), SelectError<R::Error>> {
         self.reader.hold(bytes).map_err(SelectError::Read)
+    }
+
+    /// The results of all these reads, or only that of the first if the nodes lack the memory for all at once.
+    pub async fn read_some(
+        &self,
+        mut reads: impl Iterator<Item: Future<Output = Result<Piece, SelectError<R::Error>>>> + Clone,
+    ) -> Result<Vec<Piece>, SelectError<R::Error>> {
+        if !self.is_one_by_one.get() && reads.size_hint().0 > 1 {
+            match futures::future::try_join_all(reads.clone()).await {
+                Err(SelectError::Read(error)) if self.reader.has_crowded_itself(&error).await => {
+                    self.is_one_by_one.set(true);
+                }
+                outcome => return outcome,
+            }
+        }
+        futures::future::try_join_all(reads.next()).await
     }
 
     /// Rows of one partition. A virtual table gives all that follow `selection.from`, whatever their number.

@@ -244,6 +244,14 @@ impl Reader for Cluster<'_> {
         self.read_columns(table, key, selection, None).await
     }
 
+    async fn has_crowded_itself(&self, error: &ErrorMessage) -> bool {
+        let is_overloaded = error.kind == crate::protocol::ErrorKind::Overloaded;
+        if is_overloaded {
+            tokio::time::sleep(limits::PAUSE_AFTER_CROWDED_READS).await;
+        }
+        is_overloaded
+    }
+
     async fn read_columns(
         &self,
         table: &Arc<Table>,

@@ -1,6 +1,6 @@
 //! Clients that take more than their part, and others beside them.
 
-use crate::house::{error, house, query, roomy, row};
+use crate::house::{error, house, house_within, query, roomy, row};
 use kula_cql::{
     connection::{Bounds, limits},
     protocol::{Compression, EnvelopeEncoder, ErrorKind, Request, Version},
@@ -160,6 +160,30 @@ fn a_panic_ends_its_connection_alone() {
             for other in &mut others {
                 assert_eq!(other.query("echo hello").await, row(b"hello"));
             }
+        })
+    });
+}
+
+// Promise: P24
+#[test]
+fn a_client_that_stops_reading_while_it_waits_for_memory_holds_up_no_other() {
+    house_within(1 << 20, roomy(), |house| {
+        Box::pin(async move {
+            let large = |verb: &str, bytes| format!("{verb} {}", "x".repeat(bytes));
+            let [mut first, mut slow, mut other] =
+                [house.dial("10.0.0.1").await, house.dial("10.0.0.2").await, house.dial("10.0.0.3").await];
+            for client in [&mut first, &mut slow, &mut other] {
+                client.start(None).await;
+            }
+            first.send(0, &query(&large("hold", 800_000))).await.unwrap();
+            slow.send(0, &query("hold")).await.unwrap();
+            assert!(timeout(Duration::from_secs(1), slow.send(1, &query(&large("hold", 400_000)))).await.is_err());
+            let mut held = std::mem::take(&mut *house.service.held.lock().unwrap());
+            held.pop().unwrap().send(row(&vec![7; 400_000]).into());
+            sleep(Duration::from_millis(100)).await;
+            held.pop().unwrap().send(row(b"done").into());
+            let answer = timeout(Duration::from_secs(1), other.query(&large("echo", 100_000))).await;
+            assert_eq!(answer.unwrap(), row(&[b'x'; 100_000]));
         })
     });
 }

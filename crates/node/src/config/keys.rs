@@ -116,7 +116,7 @@ pub const KEYS: &[Key] = &[
     text(
         "listen.serving_level",
         "local_quorum",
-        "/healthz/serving fails while this node reaches too few members for this consistency level; with one, it ignores the members.",
+        "/healthz/serving fails while this node reaches too few members for this consistency level, or to trust its roles.",
     ),
     list(
         "join.seeds",

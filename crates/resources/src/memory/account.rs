@@ -15,7 +15,7 @@ use std::{
     fmt,
     sync::{
         Arc, Mutex, PoisonError,
-        atomic::{AtomicIsize, AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicIsize, AtomicU64, AtomicUsize, Ordering::Relaxed},
     },
 };
 use tokio::sync::Notify;
@@ -41,6 +41,8 @@ struct Node {
     /// By `Size`. A parent's count is below zero for a moment if a release overtakes the charge before it.
     held: [AtomicIsize; 2],
     refusals: AtomicU64,
+    /// Largest message that the process has room for now.
+    message_max: AtomicUsize,
     /// The line of those who wait for this account.
     line: tokio::sync::Mutex<()>,
     tree: Arc<Tree>,
@@ -88,13 +90,29 @@ impl Account {
         [large_max, bytes_max]: [usize; 2],
     ) -> Self {
         let tree = parent.as_ref().map_or_else(Arc::default, |parent| parent.0.tree.clone());
-        let (held, refusals, line) = Default::default();
-        Account(Arc::new(Node { name, parent, guaranteed, large_max, bytes_max, held, refusals, line, tree }))
+        let ((held, refusals, line), message_max) = (Default::default(), usize::MAX.into());
+        Account(Arc::new(Node {
+            name,
+            parent,
+            guaranteed,
+            large_max,
+            bytes_max,
+            held,
+            refusals,
+            message_max,
+            line,
+            tree,
+        }))
     }
 
     /// The part of this account that one client or one peer may use: half of it, and for large messages at most `large_max`.
     pub fn share(&self, name: &Arc<str>, large_max: usize) -> Account {
         self.child(name.clone(), [0; 2], large_max.min(self.0.large_max / 2))
+    }
+
+    /// Refuses larger messages even if they come alone. Nobody may `wait` for such an account, because this wakes no one.
+    pub(super) fn limit_messages(&self, bytes_max: usize) {
+        self.0.message_max.store(bytes_max, Relaxed);
     }
 
     pub fn name(&self) -> &Arc<str> {
@@ -197,6 +215,7 @@ impl Account {
         let is_alone = self.is_alone(size, bytes, own_bytes);
         let is_tiny = own_bytes.saturating_add(bytes) <= UNCOUNTED_BYTES;
         match &self.0.parent {
+            _ if borrowed > 0 && own_bytes.saturating_add(bytes) > self.0.message_max.load(Relaxed) => Some(self),
             _ if borrowed == 0 || (is_alone && self.is_top()) => None,
             _ if !is_alone && !self.fits(size, bytes, is_tiny) => Some(self),
             Some(pool) if self.is_top() => (!pool.fits(size, borrowed.min(bytes), is_tiny)).then_some(self),

@@ -19,6 +19,9 @@ use std::{
 /// guarantees together are a third of that memory.
 const GUARANTEED_SHARE: usize = 80;
 
+/// Times that a row is in memory during a read: as a block, decoded, encoded for a peer, and as another replica's answer.
+const COPIES_OF_A_ROW: usize = 4;
+
 /// The settings from which the sizes of the accounts follow, in bytes.
 #[derive(Clone, Copy, Debug)]
 pub struct MemoryPlan {
@@ -56,6 +59,7 @@ pub struct Accounts {
     pub hints: Account,
     pool: Account,
     of_storage: Mutex<Vec<Shown>>,
+    total: usize,
     /// Resident memory from which the pool lends less to large messages, and the part of the pool that is withheld for that.
     resident_max: usize,
     withheld: Mutex<Grant>,
@@ -100,6 +104,7 @@ impl Memory {
         let pool_bytes = plan.message_bytes() / 3 * 2;
         let (small, large) = (plan.coordinator / 4, plan.coordinator - plan.coordinator / 4);
         let mut accounts = Accounts::new(pool_bytes, guaranteed, pool_bytes / 2, large);
+        accounts.total = plan.total;
         accounts.resident_max = plan.total.saturating_sub(plan.message_bytes() / 4 * 7);
         if plan.is_coordinator_set {
             accounts.coordinator = accounts.pool.child("coordinator".into(), [small, large], large);
@@ -116,7 +121,19 @@ impl Memory {
     /// keeps, so the pool lends a byte less to large messages for each byte above `resident_max`.
     pub fn set_resident(&self, bytes: usize) {
         let excess = bytes.saturating_sub(self.resident_max).min(self.pool.large_max());
-        self.withheld.lock().unwrap_or_else(PoisonError::into_inner).set(excess);
+        self.withheld().set(excess);
+        // A node without other work reads any row, so that memory which the allocator keeps makes none unreadable.
+        let is_busy = self.pool.held_by(Size::Small) > 0;
+        self.reads.limit_messages(if is_busy {
+            self.total.saturating_sub(bytes) / COPIES_OF_A_ROW
+        } else {
+            usize::MAX
+        });
+    }
+
+    /// The value of `node.memory`.
+    pub fn total(&self) -> usize {
+        self.total
     }
 
     /// Adds a part of storage to the reports.
@@ -140,8 +157,20 @@ impl Memory {
             bytes_max: *bytes_max,
             refusals: 0,
         };
-        let accounts = self.all().into_iter().chain([&self.pool]);
-        accounts.map(of_account).chain(self.of_storage().iter().map(of_shown)).collect()
+        let (pool, held) = (of_account(&self.pool), self.withheld().bytes());
+        let excess = AccountReport {
+            name: "process/excess".into(),
+            held,
+            guaranteed: 0,
+            bytes_max: self.pool.large_max(),
+            refusals: 0,
+        };
+        let of_pool = [AccountReport { held: pool.held.saturating_sub(held), ..pool }, excess];
+        self.all().into_iter().map(of_account).chain(of_pool).chain(self.of_storage().iter().map(of_shown)).collect()
+    }
+
+    fn withheld(&self) -> MutexGuard<'_, Grant> {
+        self.withheld.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn of_storage(&self) -> MutexGuard<'_, Vec<Shown>> {
@@ -169,6 +198,7 @@ impl Accounts {
             replica_answers: account("replica/answers", usize::MAX),
             reads: account("storage/reads", usize::MAX),
             hints: account("handoff", HINT_BYTES_MAX),
+            total: usize::MAX,
             resident_max: usize::MAX,
             withheld: Mutex::new(pool.empty_grant(Size::Large)),
             pool,

@@ -55,6 +55,14 @@ fn a_process_that_nears_its_memory_lends_nothing_to_large_messages_until_it_has_
         fill(&memory.reads, MIB).len()
     });
     assert_eq!(taken, [36, 21, 1, 1, 36]);
+    let reads_a_large_row = |resident: usize| {
+        memory.set_resident(resident * MIB);
+        memory.reads.take(32 * MIB).is_ok()
+    };
+    let busy = fill(&memory.coordinator, SMALL_BYTES);
+    assert_eq!([380, 390].map(reads_a_large_row), [true, false]);
+    drop(busy);
+    assert!(reads_a_large_row(5_000), "an idle node reads any row");
 }
 
 #[test]

@@ -100,6 +100,9 @@ impl Indexed {
             let mut resume = Some(Place::Token.at(Token::MIN));
             while let Some(after) = resume {
                 let span = SearchSpan { table: TABLE, after, through: Token::MAX, count_max };
+                let mut late = machine.shard().begin_search(search.clone(), span.clone())?;
+                late.is_late = Box::new(|| true);
+                assert!(matches!(late.run(), Err(StorageError::Overloaded(_))), "a search goes on past its deadline");
                 let page = machine.shard().begin_search(search.clone(), span)?.run()?;
                 assert!(page.rows.len() <= count_max && page.rows.is_sorted_by_key(|(key, _)| key));
                 assert!(page.rows.into_iter().all(|(key, _)| found.insert(key)), "a candidate comes twice");

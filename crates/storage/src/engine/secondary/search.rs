@@ -34,7 +34,7 @@ pub struct IndexRead {
     /// Each has the index.
     sstables: Vec<Arc<Sstable>>,
     /// Tells whether the request's deadline has passed, after which nobody waits for the search.
-    pub(crate) is_late: Box<dyn Fn() -> bool + Send>,
+    pub is_late: Box<dyn Fn() -> bool + Send>,
 }
 
 enum Goal {
