@@ -101,7 +101,7 @@ fn accounts(node: &Client) -> [u64; 2] {
     let metrics = node.get("/metrics").text();
     ["kula_memory_held_bytes{", "kula_memory_refused_total{"].map(|name| {
         let of_messages =
-            |line: &&str| !["storage/memtables", "storage/cache", "pool"].iter().any(|it| line.contains(it));
+            |line: &&str| !["storage/memtables", "storage/cache", "process/excess"].iter().any(|it| line.contains(it));
         let lines = metrics.lines().filter(|line| line.starts_with(name)).filter(of_messages);
         lines.map(|line| line.rsplit(' ').next().unwrap().parse::<u64>().unwrap()).sum()
     })
@@ -155,4 +155,32 @@ fn readers_of_a_small_column_leave_the_rest_of_a_large_row_where_it_is() {
     cql.query("DELETE name, m FROM a.t WHERE k = 7").unwrap();
     assert_eq!(cql.rows(name).unwrap().len(), 0);
     cluster.assert_calm();
+}
+
+// Promise: P24
+#[test]
+fn a_query_whose_rows_do_not_fit_the_memory_together_reads_them_one_by_one() {
+    let sandboxes = Sandboxes::new("large_rows_together", 1);
+    let arguments = [
+        &ROOMY[2..],
+        &["--set", "node.memory=256MiB", "--set", "storage.memtable_heap=32MiB", "--set", "storage.cache=32MiB"],
+    ]
+    .concat();
+    let cluster = Cluster::start_with(&sandboxes, &arguments);
+    cluster.node(1).make_table("a", "other", "lww");
+    let cql = sandboxes.cql(1, Config::default());
+    cql.query("CREATE TABLE a.t (k int, c int, tag int, v blob, PRIMARY KEY (k, c))").unwrap();
+    cql.query("CREATE INDEX ON a.t (tag)").unwrap();
+    let (insert, value) =
+        (cql.prepare("INSERT INTO a.t (k, c, tag, v) VALUES (?, ?, 7, ?)").unwrap(), "07".repeat(6 << 20));
+    for row in [["1", "0"], ["2", "0"], ["1", "5"]] {
+        cql.execute(&insert, &[row[0], row[1], &format!("0x{value}")]).unwrap();
+        run_task(cluster.node(1), "flush");
+    }
+    assert_eq!(cql.rows("SELECT count(v) FROM a.t WHERE k IN (1, 2) AND c = 0").unwrap(), [["2"]]);
+    assert_eq!(cql.rows("SELECT count(v) FROM a.t WHERE tag = 7").unwrap(), [["3"]]);
+    assert_eq!(cql.rows("SELECT count(v) FROM a.t WHERE k = 1").unwrap(), [["2"]]);
+    let both = "BEGIN BATCH UPDATE a.t SET tag = 8 WHERE k = 1 AND c = 0 IF tag = 7; \
+                UPDATE a.t SET tag = 8 WHERE k = 1 AND c = 5 IF tag = 7; APPLY BATCH";
+    assert!(cql.rows(both).unwrap()[0][0].eq_ignore_ascii_case("true"));
 }

@@ -54,7 +54,7 @@ pub struct Accounts {
     pub acceptors: Account,
     pub peer_requests: Account,
     pub replica_answers: Account,
-    /// Large blocks of SSTables that are in use.
+    /// Large blocks of SSTables that reads are working on.
     pub reads: Account,
     pub hints: Account,
     pool: Account,

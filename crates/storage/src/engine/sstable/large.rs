@@ -1,4 +1,5 @@
-//! Blocks that hold one large row. Those of clients' reads count in `storage/reads` while any slice of them is in use.
+//! Blocks that hold one large row. Those of clients' reads count in `storage/reads` until the read has its page.
+//! The next stage counts the page. A grant that went with it would let the rows that a query holds keep out its next ones.
 //!
 //! A read that needs only some columns gets a copy of the block without the others. That copy is cached, so only the first
 //! such read pays for the size of the row.
@@ -17,7 +18,7 @@ use kula_resources::{Account, Grant, Size};
 use std::{
     cell::OnceCell,
     ops::Range,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{Arc, Mutex, PoisonError},
 };
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -34,13 +35,6 @@ pub struct BlockTerms {
 
 type SharedGrant = Arc<Mutex<Option<Grant>>>;
 
-/// A block's part of the grant of its read.
-struct Counted {
-    block: Bytes,
-    bytes: usize,
-    grant: SharedGrant,
-}
-
 impl BlockTerms {
     /// The terms of a client's read, which fails if the account has no room.
     pub fn counted(columns: Option<Columns>) -> Self {
@@ -52,29 +46,9 @@ impl BlockTerms {
         BlockTerms { grant: SharedGrant::default().into(), ..BlockTerms::counted(None) }
     }
 
-    fn take(&self, account: &Account, bytes: usize) -> Result<Counted, SstableError> {
-        let shared = self.grant.get_or_init(SharedGrant::default);
-        let grown = lock(shared).get_or_insert_with(|| account.empty_grant(Size::Large)).grow(bytes);
-        grown.map(|()| Counted { block: Bytes::new(), bytes, grant: shared.clone() }).map_err(SstableError::NoMemory)
-    }
-}
-
-fn lock(grant: &SharedGrant) -> MutexGuard<'_, Option<Grant>> {
-    grant.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-impl AsRef<[u8]> for Counted {
-    fn as_ref(&self) -> &[u8] {
-        &self.block
-    }
-}
-
-impl Drop for Counted {
-    fn drop(&mut self) {
-        self.block = Bytes::new();
-        if let Some(grant) = &mut *lock(&self.grant) {
-            grant.set(grant.bytes() - self.bytes);
-        }
+    fn take(&self, account: &Account, bytes: usize) -> Result<(), SstableError> {
+        let mut grant = self.grant.get_or_init(SharedGrant::default).lock().unwrap_or_else(PoisonError::into_inner);
+        grant.get_or_insert_with(|| account.empty_grant(Size::Large)).grow(bytes).map_err(SstableError::NoMemory)
     }
 }
 
@@ -98,7 +72,7 @@ impl Sstable {
         // A block whose headers make no sense is damaged, and the ordinary way says how.
         let Some((frames, plain_bytes)) = self.frames(extent, tokens)? else { return self.data.read(extent, tokens) };
         let account = self.cache.as_ref().filter(|_| terms.is_counted).and_then(|share| share.cache.reads());
-        let counted = account.map(|account| terms.take(account, plain_bytes)).transpose()?;
+        account.map_or(Ok(()), |account| terms.take(account, plain_bytes))?;
         let block = self.data.read_frames(&frames, plain_bytes, tokens)?;
         if let Some(columns) = &terms.columns {
             let name = narrowed_name(extent, columns);
@@ -112,9 +86,7 @@ impl Sstable {
         if is_kept {
             self.cache_block(extent, &block);
         }
-        let Some(mut counted) = counted else { return Ok(block) };
-        counted.block = block;
-        Ok(Bytes::from_owner(counted))
+        Ok(block)
     }
 
     /// The narrowed copy of a block, if the cache has it. No block of `Statistics.db` is ever cached, so its keys are free.
