@@ -110,7 +110,8 @@ impl<'a, R: Reader> Rows<'a, R> {
         mut reads: impl Iterator<Item: Future<Output = Result<Piece, SelectError<R::Error>>>> + Clone,
     ) -> Result<Vec<Piece>, SelectError<R::Error>> {
         if !self.is_one_by_one.get() && reads.size_hint().0 > 1 {
-            match futures::future::try_join_all(reads.clone()).await {
+            // All reads are awaited, because one that is still under way would keep out the first of the single ones.
+            match futures::future::join_all(reads.clone()).await.into_iter().collect() {
                 Err(SelectError::Read(error)) if self.reader.has_crowded_itself(&error).await => {
                     self.is_one_by_one.set(true);
                 }
