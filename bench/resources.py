@@ -49,7 +49,8 @@ def repeated(works: dict[str, list[Callable[[], object]]], pause: float = 0) -> 
                 work()
                 outcome = name
             except (Refused, OSError, subprocess.CalledProcessError) as error:
-                outcome = f"{name} failed: {''.join(it for it in str(error)[:70] if it.isprintable() and not it.isdigit())[:50]}"
+                kind = "".join(it for it in str(error)[:70] if it.isprintable() and not it.isdigit())
+                outcome = f"{name} failed: {kind[:50]}"
                 time.sleep(0.01)
             with lock:
                 counts[outcome] += 1
