@@ -404,7 +404,8 @@ impl Machine {
         let account = self.memory.account();
         let lacks_room = |(size, above)| !account.has_room(size, above + 1) && write.change.value_bytes() > above;
         let is_refused = || [(Size::Large, SMALL_BYTES), (Size::Small, UNCOUNTED_BYTES)].into_iter().any(lacks_room);
-        self.overload(times).or_else(|| is_refused().then(|| account.refuse()))
+        let is_full = || !account.has_room(Size::Small, 1) || is_refused();
+        self.overload(times).or_else(|| is_full().then(|| account.refuse()))
     }
 
     /// As `overload`, for a scan.
@@ -413,8 +414,8 @@ impl Machine {
         self.overload(times).or_else(|| is_full.then(|| Overload::count(&self.path, self.scans, limits::SCANS_MAX)))
     }
 
-    /// The reason to refuse a new request: too many or too large requests are open, or its deadline passed in the
-    /// mailbox.
+    /// The reason to refuse a new request: too many requests are open, small ones alone fill the account, or its deadline
+    /// passed in the mailbox. An empty pool stops no read, because a read holds nothing before its answers are checked.
     fn overload(&self, times: Times) -> Option<Overload> {
         if self.in_flight() >= self.bounds.in_flight || buggify(Site::CoordinatorOverloaded) {
             return Some(Overload::count(&self.path, self.in_flight(), self.bounds.in_flight));
@@ -422,7 +423,8 @@ impl Machine {
         if times.deadline <= times.started {
             return Some(Overload { what: Arc::clone(&self.path), load: Load::Late });
         }
-        self.memory.account().check(Size::Small, 1, 0).err()
+        let account = self.memory.account();
+        (account.held_by(Size::Small) >= account.bytes_max()).then(|| account.refuse())
     }
 }
 
@@ -434,6 +436,7 @@ mod tests {
         fixture::{Coordinator, Double, answered, get, put, ring},
     };
     use kula_placement::ReadRepair;
+    use kula_resources::{Memory, MemoryPlan};
 
     fn refusals(effects: &[Effect]) -> Vec<Load> {
         let overloaded = |error: &CoordinatorError| match error {
@@ -517,6 +520,24 @@ mod tests {
             [100_000, 100].map(|bytes| refusals(&coordinator.write(put("default", "w", &"x".repeat(bytes))).1).len());
         assert_eq!(refused, [1, 0], "large requests are refused before small ones");
         assert_eq!(coordinator.read(get("default", "small")).1.len(), 2);
+    }
+
+    #[test]
+    fn a_small_read_is_served_while_other_messages_have_emptied_the_pool() {
+        let plan =
+            MemoryPlan { total: 512 << 20, storage: 192 << 20, coordinator: 64 << 20, is_coordinator_set: false };
+        let memory = Memory::new(&plan);
+        let mut coordinator = Coordinator::new(1, 1, 0, ring(1, 3, 3, ReadRepair::Blocking));
+        coordinator.machine = coordinator.machine.within(&memory.coordinator);
+        let _held: Vec<_> = std::iter::from_fn(|| memory.coordinator.take(60_000).ok()).collect();
+        memory.set_resident(plan.total);
+        assert_eq!(refusals(&coordinator.write(put("default", "k", "v")).1).len(), 1, "the pool is empty");
+        let (_, asked) = coordinator.read(get("default", "k"));
+        assert_eq!((asked.len(), refusals(&asked)), (2, vec![]));
+
+        let mut rest = memory.coordinator.empty_grant(Size::Small);
+        rest.set(memory.coordinator.bytes_max());
+        assert_eq!(refusals(&coordinator.read(get("default", "k")).1).len(), 1, "reads have a bound too");
     }
 
     /// An owner's answer to one send.
