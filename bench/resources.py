@@ -20,7 +20,7 @@ from pathlib import Path
 
 from indexes import EXECUTE, QUORUM, Refused, Server, listed, number, sized
 from nodes import PORTS, Node, wait_for
-from scale import cluster
+from scale import cluster, run_part
 
 AUTH_RESPONSE = 0x0F
 ELEMENT_BYTES = 4_096
@@ -151,10 +151,12 @@ def overload(options: argparse.Namespace) -> None:
         }
         status: list[Callable[[], object]] = [partial(node.get, "/v1/status") for node in nodes]
         servers = [node.cql() for node in nodes]
-        with repeated(works) as counts, repeated({"polite": polite(nodes), "status": status}, pause=0.1) as small:
-            time.sleep(options.seconds or 300)
+        with repeated(works) as counts:
+            with repeated({"polite": polite(nodes), "status": status}, pause=0.1) as small:
+                time.sleep(options.seconds or 300)
+            show(small)
         print("peak:", [round(server.peak_mebibytes()) for server in servers], "MiB")
-        show(counts + small + served)
+        show(counts + served)
         wait_for("idle accounts", lambda: all(held_by_messages(node) == 0 for node in nodes), seconds=120, every=1)
         print("the accounts are idle again")
 
@@ -217,13 +219,7 @@ def main() -> None:
     parser.add_argument("part", choices=parts)
     parser.add_argument("--address", default="127.94.0.1", help="on loopback; nodes take the first ones of its /24")
     parser.add_argument("--seconds", type=int, help="length of the load, or of the wait for the logins")
-    options = parser.parse_args()
-    if not options.address.startswith("127."):
-        parser.error(f"{options.address} is no loopback address")
-    try:
-        parts[options.part](options)
-    except Refused as refusal:
-        raise SystemExit(f"refused: {refusal}") from None
+    run_part(parser, parts)
 
 
 if __name__ == "__main__":

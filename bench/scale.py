@@ -8,7 +8,7 @@ import itertools
 import os
 import random
 import time
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from subprocess import CalledProcessError
 
@@ -179,6 +179,16 @@ def seal(options: argparse.Namespace) -> None:
             )
 
 
+def run_part(parser: argparse.ArgumentParser, parts: dict[str, Callable[[argparse.Namespace], None]]) -> None:
+    options = parser.parse_args()
+    if not options.address.startswith("127."):
+        parser.error(f"{options.address} is no loopback address")
+    try:
+        parts[options.part](options)
+    except Refused as refusal:
+        raise SystemExit(f"refused: {refusal}") from None
+
+
 def main() -> None:
     parts = {part.__name__: part for part in [flush, tables, memory, sizes, seal]}
     parser = argparse.ArgumentParser(description=__doc__)
@@ -192,13 +202,7 @@ def main() -> None:
     parser.add_argument("--memory", nargs="+", default=["512MiB", "8GiB"], help="node.memory of the part memory")
     parser.add_argument("--protocols", nargs="+", choices=PORTS, default=list(PORTS), help="of the part memory")
     parser.add_argument("--nodes", type=int, choices=[1, 3], default=3, help="of the part memory")
-    options = parser.parse_args()
-    if not options.address.startswith("127."):
-        parser.error(f"{options.address} is no loopback address")
-    try:
-        parts[options.part](options)
-    except Refused as refusal:
-        raise SystemExit(f"refused: {refusal}") from None
+    run_part(parser, parts)
 
 
 if __name__ == "__main__":

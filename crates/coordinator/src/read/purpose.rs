@@ -45,7 +45,7 @@ pub(crate) struct RowsPage {
     pub limit: SliceLimit,
     /// Bytes of the rows that earlier pages brought.
     pub held_bytes: usize,
-    /// None if rows are read whole.
+    /// The columns to which large rows are cut; without it, rows are read whole.
     pub narrowing: Option<Narrowing>,
 }
 

@@ -49,5 +49,5 @@ pub const INDEX_AWAITED_BYTES_MAX: u64 = 256 << 20;
 pub const INDEX_PAUSE_MIN: std::time::Duration = std::time::Duration::from_millis(5);
 pub const INDEX_PAUSE_MAX: std::time::Duration = std::time::Duration::from_millis(100);
 
-/// Pause before a query whose reads were refused together sends them one by one. A replica reads a row of 20 MiB in that time.
+/// Pause before a query whose reads were refused together sends them one by one. The reads that filled the account can end meanwhile.
 pub const PAUSE_AFTER_CROWDED_READS: Duration = Duration::from_millis(200);

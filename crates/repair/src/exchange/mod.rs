@@ -42,7 +42,7 @@ pub struct Exchange<'a> {
     listings: VecDeque<Keys>,
     chunks: VecDeque<Chunked>,
     transfers: VecDeque<Rows>,
-    /// None if each partition is compared to its end at once.
+    /// The turns that large partitions take; without them, each partition is compared to its end at once.
     turns: Option<aside::Turns>,
     /// Ranges in the next request. Falls to one after a failure, which finds the range that causes it.
     batch: usize,

@@ -41,7 +41,7 @@ struct Client<S> {
 pub struct Slot<S> {
     slots: Arc<Slots<S>>,
     client: IpAddr,
-    /// None once the connection has left.
+    /// The place in the table, until the connection leaves it.
     slot: Cell<Option<ConnectionSlot>>,
     share: Arc<S>,
 }

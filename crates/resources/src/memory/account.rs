@@ -32,7 +32,7 @@ pub struct Account(Arc<Node>);
 
 struct Node {
     name: Arc<str>,
-    /// None for the pool, which is the root.
+    /// The account that this one borrows from. The pool is the root, and has none.
     parent: Option<Account>,
     /// By `Size`: bytes that are not borrowed.
     guaranteed: [usize; 2],
