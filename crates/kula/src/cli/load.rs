@@ -57,6 +57,14 @@ pub enum LoadShape {
     Wide,
     /// 200 partitions in descending time; a put appends a row, and a get reads the newest 100
     Series,
+    /// One text of --value-bytes, of random letters from an alphabet of 16
+    Text,
+    /// A put is an unlogged batch of 20 rows with a TTL in one of 100 partitions; a get scans the whole table
+    Batch,
+    /// The table of batch; a get filters it for a twentieth of its rows
+    Filter,
+    /// A put is a logged batch of one blob of --value-bytes for each of three tables
+    Logged,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

@@ -44,6 +44,15 @@ impl<'a> Comparison<'a> {
         self.rows("load", Work { operation: Operation::Load, ..work });
     }
 
+    /// Warms up on a few keys, and writes all keys of `work` in one turn, whose figures include all their compaction.
+    pub fn load_whole(&mut self, work: Work) {
+        let few = Work { keys: super::parts::KEYS_MIN, ..work };
+        self.fill(few);
+        self.at_each(|side| side.level_off(few));
+        let all = self.measure(Work { operation: Operation::Load, ..work }, 1);
+        self.print("load", &all);
+    }
+
     /// Creates the table of `work`, and writes each of its keys. Neither is measured.
     pub fn fill(&mut self, work: Work) {
         for operation in [Operation::Create, Operation::Load] {

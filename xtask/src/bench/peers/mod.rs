@@ -85,6 +85,9 @@ pub struct Peers {
     /// Keys of a table
     #[arg(long, default_value_t = 100_000, value_parser = value_parser!(u64).range(KEYS_MIN..=1_000_000_000))]
     keys: u64,
+    /// Keys of the part large
+    #[arg(long, default_value_t = 2_000_000, value_parser = value_parser!(u64).range(KEYS_MIN..=1_000_000_000))]
+    large_keys: u64,
     /// Requests a second of open loops, the same for all sides [default: half of each side's peak]
     #[arg(long, value_parser = value_parser!(u32).range(1..))]
     rate: Option<u32>,

@@ -16,6 +16,10 @@ pub enum Part {
     Basic,
     /// A blob, a row of ten columns and a time series over CQL, with a driver's timestamps
     Shapes,
+    /// Batches, texts of 64 KiB, and a scan and a filter of 100,000 rows over CQL
+    Bulk,
+    /// Texts of 1,000 B that outgrow memtables and cache, over CQL; one node
+    Large,
     /// The shapes at ten times the keys, beside Kula's own figures before
     Scale,
     /// Bytes of a row in SSTables, for each shape; one node
@@ -71,6 +75,9 @@ impl Run<'_> {
             if self.has(Part::Shapes) {
                 self.shapes(nodes);
             }
+            if self.has(Part::Bulk) {
+                self.bulk(nodes);
+            }
             if self.has(Part::Scale) {
                 self.scale(nodes);
             }
@@ -84,6 +91,9 @@ impl Run<'_> {
             if self.has(Part::Cores) {
                 self.cores(nodes);
             }
+        }
+        if self.has(Part::Large) {
+            self.large();
         }
         if self.has(Part::Disk) {
             self.disk();
@@ -187,18 +197,26 @@ impl Run<'_> {
         sides: Vec<Contender>,
         nodes: u32,
     ) -> (Comparison<'_>, Work) {
+        let title =
+            format!("{} keys of each shape, {} requests under way{detail}", self.flags.keys, 64 / nodes * 2 * nodes);
+        self.over_cql(&title, columns, sides, nodes)
+    }
+
+    /// As `shaped`, with a title of its own.
+    fn over_cql(
+        &self,
+        title: &str,
+        columns: &'static [table::Column],
+        sides: Vec<Contender>,
+        nodes: u32,
+    ) -> (Comparison<'_>, Work) {
         let work =
             Work { connections: 2 * nodes, pipeline: 64 / nodes, shape: Some("blob"), ..self.work(Operation::Put) };
         // With named cores Kula has a request thread for each, as Cassandra has.
         let limits = Limits { cpus: (nodes == 1).then(|| commas(allowed_cpus())), mebibytes: None };
         let sides = sides.into_iter().filter(|side| side.can_do(&work));
         let sides = sides.map(|side| Contender { limits: limits.clone(), ..side }).collect();
-        let title = format!(
-            "{} keys of each shape, {} requests under way{detail}",
-            work.keys,
-            work.connections * work.pipeline
-        );
-        (Comparison::start(self, &title, columns, sides, nodes), work)
+        (Comparison::start(self, title, columns, sides, nodes), work)
     }
 
     fn shapes(&self, nodes: u32) {
@@ -209,6 +227,39 @@ impl Run<'_> {
             comparison.warm_rows(put, work);
             comparison.warm_rows(get, Work { operation: Operation::Get, ..work });
         }
+    }
+
+    fn bulk(&self, nodes: u32) {
+        let title = "batches, large values and whole tables";
+        let (mut comparison, work) = self.over_cql(title, table::REQUESTS, self.contenders.clone(), nodes);
+        let of = |shape, keys, value_bytes, under_way: u32| {
+            let pipeline = (under_way / work.connections).max(1);
+            Work { shape: Some(shape), keys, value_bytes, pipeline, ..work }
+        };
+        let (batch, logged, text) =
+            (of("batch", 5_000, 0, 32), of("logged", work.keys, 100, 64), of("text", 500, 64 << 10, 16));
+        // Scans come first, because batches add to the table.
+        comparison.fill(batch);
+        let scan = Work { operation: Operation::Get, connections: 1, pipeline: 1, ..batch };
+        comparison.warm_rows("scan of 100,000 rows", scan);
+        comparison.warm_rows("filter of 100,000 rows", Work { shape: Some("filter"), ..scan });
+        comparison.warm_rows("unlogged batch of 20 rows", batch);
+        comparison.fill(logged);
+        comparison.warm_rows("logged batch over three tables", logged);
+        comparison.fill(text);
+        comparison.warm_rows("64 KiB of text, put", text);
+        comparison.warm_rows("64 KiB of text, get", Work { operation: Operation::Get, ..text });
+    }
+
+    fn large(&self) {
+        let title = format!("{} texts of 1,000 B", self.flags.large_keys);
+        let (mut comparison, work) = self.over_cql(&title, table::MEMORY, self.contenders.clone(), 1);
+        let work = Work { shape: Some("text"), keys: self.flags.large_keys, value_bytes: 1_000, ..work };
+        comparison.load_whole(work);
+        // A longer turn has its share of flushes.
+        let work = Work { span: work.span * 3, ..work };
+        comparison.warm_rows("uniform gets", Work { operation: Operation::Get, ..work });
+        comparison.rows("half gets, half overwrites", Work { operation: Operation::Mixed, ..work });
     }
 
     fn scale(&self, nodes: u32) {

@@ -5,7 +5,7 @@ use super::{
     driver::Outcome,
     http::{Form, make_table, read_http},
     pipeline::{Answer, Pipeline},
-    shapes,
+    shapes::{self, Put},
 };
 use crate::{
     cli::{Global, LoadProtocol, LoadShape},
@@ -15,8 +15,8 @@ use anyhow::{Context, bail, ensure};
 use bytes::Bytes;
 use kula_clock::{Clock, SystemClock};
 use kula_cql::{
-    client::{Client, Config, Options, Statement},
-    protocol::Consistency,
+    client::{Client, ClientError, Config, Options, Statement},
+    protocol::{Consistency, Values},
 };
 use kula_tls::Credentials;
 use kula_wire::verbs::client as binary;
@@ -30,6 +30,8 @@ const TABLE: &str = "lww";
 const NOT_FOUND: &str = "not found";
 /// Characters of an error's text that make its kind.
 const KIND_CHARS_MAX: usize = 60;
+/// Rows of a page of a whole table: the default of most drivers.
+const PAGE_ROWS: u32 = 5_000;
 
 #[derive(PartialEq, Eq)]
 pub enum Request {
@@ -89,7 +91,8 @@ pub enum Connection {
 
 pub struct Cql {
     client: Client,
-    put: Statement,
+    /// One, or those that a batch uses in turn.
+    put: Vec<Statement>,
     get: Statement,
     scan: Statement,
     /// `None` if the server has no conditional writes.
@@ -115,7 +118,8 @@ pub async fn create_table(
         LoadProtocol::Cql => {
             let keyspace = format!("CREATE KEYSPACE IF NOT EXISTS kula_load WITH {}", replication(nodes.len()));
             let table = "CREATE TABLE IF NOT EXISTS kula_load.blobs (id blob PRIMARY KEY, payload blob)";
-            let shaped = shape.map(|shape| (first, shapes::statements(shape).create));
+            let shaped =
+                shape.iter().flat_map(|shape| shapes::statements(*shape).create).map(|create| (first, *create));
             let reads = nodes.iter().map(|node| (node, "SELECT id FROM kula_load.blobs WHERE id = 0x00"));
             let all = Options { consistency: Consistency::All, ..Options::default() };
             for (node, statement) in [(first, keyspace.as_str()), (first, table)].into_iter().chain(shaped).chain(reads)
@@ -153,11 +157,12 @@ impl Connection {
                 let (put, get) = match shape.map(shapes::statements) {
                     Some(statements) => (statements.put, statements.get),
                     None => (
-                        "INSERT INTO kula_load.blobs (id, payload) VALUES (?, ?)",
+                        &["INSERT INTO kula_load.blobs (id, payload) VALUES (?, ?)"][..],
                         "SELECT payload FROM kula_load.blobs WHERE id = ?",
                     ),
                 };
-                let (put, get) = (client.prepare(put).await?, client.prepare(get).await?);
+                let put = futures::future::try_join_all(put.iter().map(|put| client.prepare(put))).await?;
+                let get = client.prepare(get).await?;
                 let scan = client.prepare("SELECT * FROM kula_load.blobs WHERE token(id) >= ? LIMIT 50").await?;
                 let put_if = client.prepare("UPDATE kula_load.blobs SET payload = ? WHERE id = ? IF EXISTS").await.ok();
                 let (clock, last_micros) = (SystemClock::new(), Cell::new(0));
@@ -180,12 +185,24 @@ impl Cql {
     async fn ask(&self, request: &Request) -> anyhow::Result<Outcome> {
         let timestamp_micros = self.shape.map(|_| self.clock.wall().micros().max(self.last_micros.get() + 1));
         self.last_micros.set(timestamp_micros.unwrap_or_default());
+        let consistency =
+            if matches!(request, Request::Serial { .. }) { Consistency::Serial } else { Consistency::Quorum };
+        let options = Options { consistency, timestamp_micros, ..Options::default() };
         let (statement, bound) = match (request, self.shape.zip(timestamp_micros)) {
             (Request::Put { key, value }, Some((shape, micros))) => {
-                (&self.put, shapes::put_values(shape, *key, value, micros))
+                match shapes::put_values(shape, *key, value, micros) {
+                    Put::Single(values) => (&self.put[0], values),
+                    Put::Batch(kind, values) => {
+                        let entries: Vec<_> = self.put.iter().cycle().zip(values).collect();
+                        return self.outcome(self.client.batch(kind, &entries, &options).await.map(|_| Ok(())));
+                    }
+                }
+            }
+            (Request::Get { .. }, Some((shape, _))) if shapes::is_scanned(shape) => {
+                return self.outcome(self.read_all_pages(options).await);
             }
             (Request::Get { key }, Some((shape, _))) => (&self.get, shapes::get_values(shape, *key)),
-            (Request::Put { key, value }, None) => (&self.put, values(&[key_text(*key).as_bytes(), value])),
+            (Request::Put { key, value }, None) => (&self.put[0], values(&[key_text(*key).as_bytes(), value])),
             (Request::Conditional { key, value }, _) => (
                 self.put_if.as_ref().context("the server has no conditional writes")?,
                 values(&[value, key_text(*key).as_bytes()]),
@@ -193,21 +210,33 @@ impl Cql {
             (Request::Get { key } | Request::Serial { key }, _) => (&self.get, values(&[key_text(*key).as_bytes()])),
             (Request::Scan { token }, _) => (&self.scan, values(&[&token.to_be_bytes()])),
         };
-        let consistency =
-            if matches!(request, Request::Serial { .. }) { Consistency::Serial } else { Consistency::Quorum };
-        let options = Options { consistency, timestamp_micros, ..Options::default() };
-        Ok(match self.client.execute(statement, bound, &options).await {
+        self.outcome(match self.client.execute(statement, bound, &options).await {
             Ok(page) if matches!(request, Request::Conditional { .. }) && page.texts()? != [["true"]] => {
-                Err("not applied".into())
+                Ok(Err("not applied".into()))
             }
             Ok(page) if matches!(request, Request::Get { .. } | Request::Serial { .. }) && row_count(&page) == 0 => {
-                Err(NOT_FOUND.into())
+                Ok(Err(NOT_FOUND.into()))
             }
-            Ok(_) => Ok(()),
-            Err(error) => {
-                ensure!(!self.client.is_closed(), "{error}");
-                Err(kind(&error))
+            answer => answer.map(|_| Ok(())),
+        })
+    }
+
+    async fn read_all_pages(&self, options: Options) -> Result<Outcome, ClientError> {
+        let (mut options, mut rows) = (Options { page_rows: Some(PAGE_ROWS), ..options }, 0);
+        loop {
+            let page = self.client.execute(&self.get, Values::default(), &options).await?;
+            (rows, options.paging_state) = (rows + row_count(&page), page.paging_state());
+            if options.paging_state.is_none() {
+                return Ok(if rows == 0 { Err(NOT_FOUND.into()) } else { Ok(()) });
             }
+        }
+    }
+
+    /// Counts an error of the server by its kind, unless the connection has ended.
+    fn outcome(&self, answer: Result<Outcome, ClientError>) -> anyhow::Result<Outcome> {
+        answer.or_else(|error| {
+            ensure!(!self.client.is_closed(), "{error}");
+            Ok(Err(kind(&error)))
         })
     }
 }

@@ -43,7 +43,7 @@ pub fn run(wanted: &BenchLoad, global: &Global) -> anyhow::Result<()> {
     let mut figures = phase.json();
     let written_bytes =
         phase.node.map_or(0, |(before, after)| after.written_bytes.saturating_sub(before.written_bytes));
-    let has_blobs = wanted.shape.is_none_or(|shape| shape == LoadShape::Blob);
+    let has_blobs = wanted.shape.is_none_or(|shape| matches!(shape, LoadShape::Blob | LoadShape::Text));
     let stored_bytes = load.writes.get() * wanted.value_bytes as u64;
     if has_blobs && written_bytes > 0 && stored_bytes > 0 {
         figures["write_amplification"] = (count(written_bytes) / count(stored_bytes)).into();
@@ -63,6 +63,9 @@ fn load_of(wanted: &BenchLoad) -> anyhow::Result<Load> {
     ensure!(wanted.shape.is_none() || is_shaped, "--shape needs cql, with create, load, put, get or mixed");
     let mut requests = Requests::new(wanted.keys, wanted.value_bytes)?;
     (requests.first_key, requests.zipf) = (wanted.first_key, wanted.zipf.then(|| Zipf::new(wanted.keys)));
+    if shape == Some(LoadShape::Text) {
+        requests.use_letters();
+    }
     Ok(Load {
         target: Target { shape, ..Target::new(protocol) },
         hosts: wanted.nodes.iter().cycle().take(connections).cloned().collect(),

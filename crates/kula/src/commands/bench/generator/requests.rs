@@ -27,6 +27,12 @@ impl Requests {
         Ok(Requests { first_key: 0, keys, zipf: None, text: value(TEXT_BYTES + value_bytes).into(), value_bytes })
     }
 
+    /// Makes the values of random letters from an alphabet of 16, which LZ4 hardly shortens.
+    pub fn use_letters(&mut self) {
+        let mut random = Random::new(1);
+        self.text = self.text.iter().map(|_| b"abcdefghijklmnop"[random.below(16)]).collect();
+    }
+
     pub fn request(&self, operation: LoadOperation, seed: u64, number: u64) -> Request {
         let mut random = Random::new(Random::new(seed).next() ^ number);
         let key = self.first_key.wrapping_add(match &self.zipf {
