@@ -103,8 +103,7 @@ impl Partition {
         if let Some(rows) = self.rows.encoded() {
             // The parts of a row mostly have the same timestamp and expiry.
             let mut last = None;
-            rows.for_each_part(|part| {
-                let (ts, exp) = (part.key.ts(), part.value.and_then(|value| value.exp));
+            rows.for_each_time(|ts, exp| {
                 if last.replace((ts, exp)) != Some((ts, exp)) {
                     extent.value(ts, exp);
                 }

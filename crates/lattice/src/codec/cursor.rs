@@ -203,7 +203,7 @@ impl<'a> Reader<'a> {
 
     /// The length of a list that is present if `flag` is set.
     #[inline(always)]
-    fn count(&mut self, flag: u8) -> Option<usize> {
+    pub fn count(&mut self, flag: u8) -> Option<usize> {
         if flag == 0 { Some(0) } else { usize::try_from(self.varint()?).ok().filter(|count| *count > 0) }
     }
 
@@ -241,7 +241,7 @@ impl<'a> Reader<'a> {
     }
 
     #[inline(always)]
-    fn value(&mut self) -> Option<ValueRef<'a>> {
+    pub fn value(&mut self) -> Option<ValueRef<'a>> {
         let flags = self.byte().filter(|flags| flags & !VALUE_ALL == 0)?;
         let key = self.key(flags)?;
         let exp = if flags & VALUE_EXPIRES != 0 { Some(self.timestamp()?) } else { None };

@@ -11,6 +11,7 @@ mod input;
 mod parts;
 mod shown;
 mod streams;
+mod uniform;
 
 pub(crate) use cursor::compare_paths;
 pub use cursor::{CellRef, Collections, RowCursor, ValueRef, split_clustering};
@@ -18,6 +19,7 @@ pub use error::DecodeError;
 pub use input::{Input, put_bytes, put_varint, read_varint};
 pub use shown::{ShownCell, ShownCells};
 pub use streams::{Joiner, Splitter, Stream, Transposer};
+pub(crate) use uniform::UniformRow;
 
 use crate::{EncodedRows, Mutation, Partition, RangeFloors, Row, SortedMap, limits::STEP_BYTES_MAX, ranges::Step};
 use bytes::Bytes;

@@ -46,9 +46,9 @@ impl RowsBuilder {
             && self.last_key().is_none_or(|last| last < clustering)
     }
 
-    /// Copies the entry of a plain row in which nothing expires.
-    pub(super) fn push_entry(&mut self, entry: &[u8], page_bytes: usize, has_floors: bool) {
-        self.facts.has_floors |= has_floors;
+    /// Copies the entry of a plain row with these facts.
+    pub(super) fn push_entry(&mut self, entry: &[u8], page_bytes: usize, facts: Facts) {
+        self.facts.add(facts);
         self.bytes.extend_from_slice(entry);
         self.end_entry(page_bytes);
     }

@@ -11,7 +11,7 @@ pub use row::EncodedRow;
 
 use crate::{
     Cell, CellId, Row, Slice, SortedMap,
-    codec::{Input, RowCursor, ValueRef, compare_paths, decode_row, split_clustering},
+    codec::{Input, RowCursor, UniformRow, ValueRef, compare_paths, decode_row, split_clustering},
     heap::value_heap_bytes,
     limits::{ENCODED_ROW_BYTES_MAX, ENCODED_ROWS_BYTES_MAX},
 };
@@ -104,6 +104,15 @@ impl Facts {
 
     /// Notes the row at the start of `bytes`, and returns its length and the heap bytes of its structs. None unless it is plain.
     fn inspect(&mut self, bytes: &[u8]) -> Option<(usize, usize)> {
+        let mut heap = 0;
+        let Some(row) = UniformRow::read(bytes, |body| heap += value_heap_bytes(body.len())) else {
+            return self.inspect_part_by_part(bytes);
+        };
+        row.exp.into_iter().for_each(|exp| self.ends_at(exp));
+        (row.len <= ENCODED_ROW_BYTES_MAX).then_some((row.len, heap + row.cells * size_of::<(CellId, Cell)>()))
+    }
+
+    fn inspect_part_by_part(&mut self, bytes: &[u8]) -> Option<(usize, usize)> {
         let mut row = RowCursor::open(bytes)?;
         let (mut heap, mut has_floors, mut has_values) = (0, row.floor.is_some(), row.marker.is_some());
         if let Some(marker) = row.marker {
@@ -187,9 +196,11 @@ impl EncodedRows {
 
     /// A copy of each row.
     pub fn copies(&self) -> impl Iterator<Item = EncodedRow> {
-        let known = row::Known::of(self.facts);
-        let extents = self.entries().zip(&self.index);
-        extents.map(move |(entry, extent)| EncodedRow { entry: entry.into(), page_bytes: extent.page_bytes, known })
+        self.entries().zip(&self.index).map(|(entry, extent)| EncodedRow {
+            entry: entry.into(),
+            page_bytes: extent.page_bytes,
+            known: row::Known::of(self.facts, entry),
+        })
     }
 
     /// All entries. The keys, paths and bodies that the iterators return are parts of this buffer.
@@ -230,25 +241,16 @@ impl EncodedRows {
     /// Calls `visit` with each value and floor.
     #[inline]
     pub fn for_each_part(&self, mut visit: impl FnMut(RowPart)) {
-        for (_, row) in self.cursors() {
-            let mut floor = |slot, key| visit(RowPart { slot, key, value: None, begins_cell: false });
-            row.floor.into_iter().for_each(|key| floor(Slot::RowFloor, key));
-            row.collections().for_each(|(column, key)| floor(Slot::Collection(column), key));
-            let of_value = |slot, ValueRef { key, exp, body }, begins_cell| RowPart {
-                slot,
-                key,
-                value: Some(PartValue { exp, is_stub: body.is_none() }),
-                begins_cell,
-            };
-            row.marker.into_iter().for_each(|marker| visit(of_value(Slot::Marker, marker, false)));
-            for cell in row {
-                let (value_slot, floor_slot) = Slot::of_cell(cell.column, cell.path);
-                if let Some(value) = cell.value {
-                    visit(of_value(value_slot, value, true));
-                }
-                if let Some(key) = cell.floor {
-                    visit(RowPart { slot: floor_slot, key, value: None, begins_cell: cell.value.is_none() });
-                }
+        self.cursors().for_each(|(_, row)| visit_parts(row, &mut visit));
+    }
+
+    /// Calls `visit` with the timestamp and expiry of each value and floor. Repetitions within a row may be left out.
+    #[inline]
+    pub(crate) fn for_each_time(&self, mut visit: impl FnMut(Timestamp, Option<Timestamp>)) {
+        for (_, row) in self.rows() {
+            match UniformRow::read(row, |_| ()) {
+                Some(row) => visit(row.timestamp, row.exp),
+                None => visit_parts(open(row), |part| visit(part.key.ts(), part.value.and_then(|value| value.exp))),
             }
         }
     }
@@ -352,6 +354,29 @@ impl EncodedRows {
 
     pub(crate) fn decode(&self) -> Vec<(ClusteringKey, Row)> {
         self.rows().map(|entry| decode_entry(&self.bytes, entry)).collect()
+    }
+}
+
+#[inline]
+fn visit_parts(row: RowCursor<'_>, mut visit: impl FnMut(RowPart)) {
+    let mut floor = |slot, key| visit(RowPart { slot, key, value: None, begins_cell: false });
+    row.floor.into_iter().for_each(|key| floor(Slot::RowFloor, key));
+    row.collections().for_each(|(column, key)| floor(Slot::Collection(column), key));
+    let of_value = |slot, ValueRef { key, exp, body }, begins_cell| RowPart {
+        slot,
+        key,
+        value: Some(PartValue { exp, is_stub: body.is_none() }),
+        begins_cell,
+    };
+    row.marker.into_iter().for_each(|marker| visit(of_value(Slot::Marker, marker, false)));
+    for cell in row {
+        let (value_slot, floor_slot) = Slot::of_cell(cell.column, cell.path);
+        if let Some(value) = cell.value {
+            visit(of_value(value_slot, value, true));
+        }
+        if let Some(key) = cell.floor {
+            visit(RowPart { slot: floor_slot, key, value: None, begins_cell: cell.value.is_none() });
+        }
     }
 }
 

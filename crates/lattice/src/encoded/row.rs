@@ -6,7 +6,8 @@ use crate::{
     codec::{RowCursor, encode_row, put_bytes},
 };
 use bytes::Bytes;
-use kula_types::ClusteringKey;
+use kula_types::{ClusteringKey, Timestamp};
+use std::num::NonZeroU16;
 
 /// Any row with its clustering key, in one buffer of its own, and with what a page needs to know about it.
 pub struct EncodedRow {
@@ -19,8 +20,15 @@ pub struct EncodedRow {
 #[derive(Clone, Copy)]
 pub(super) enum Known {
     Nothing,
-    Plain { has_floors: bool },
+    /// `first_end_at` is the offset of `Facts::first_end` in the entry. The time itself would enlarge every row of a memtable.
+    Plain {
+        has_floors: bool,
+        first_end_at: Option<NonZeroU16>,
+    },
 }
+
+/// Bytes of a row in which its first expiry is looked for. They cover the marker, or the first cell of an `UPDATE`.
+const EXPIRY_WITHIN_BYTES: usize = 64;
 
 impl EncodedRow {
     pub fn of(clustering: &[u8], row: &Row) -> EncodedRow {
@@ -33,7 +41,7 @@ impl EncodedRow {
         let plain = facts.inspect(split(&entry).1).map(|(_, heap)| heap);
         let heap = plain.unwrap_or_else(|| encoded.decode().1.heap_bytes());
         encoded.page_bytes = (clustering.len() + heap).try_into().unwrap_or(u32::MAX);
-        encoded.known = plain.map_or(Known::Nothing, |_| Known::of(facts));
+        encoded.known = plain.map_or(Known::Nothing, |_| Known::of(facts, &entry));
         encoded
     }
 
@@ -65,10 +73,10 @@ impl EncodedRow {
 
     pub fn copy_to(&self, rows: &mut RowsBuilder) {
         let (clustering, row) = split(&self.entry);
-        if let Known::Plain { has_floors } = self.known
+        if let Some(facts) = self.known.facts(&self.entry)
             && rows.has_room_for(clustering)
         {
-            rows.push_entry(&self.entry, self.page_bytes(), has_floors);
+            rows.push_entry(&self.entry, self.page_bytes(), facts);
         } else if !rows.try_push(clustering, row) {
             let (clustering, row) = self.decode();
             rows.push(clustering, row);
@@ -77,11 +85,30 @@ impl EncodedRow {
 }
 
 impl Known {
-    /// Expiry times are not kept, because they would enlarge every row of a memtable.
-    pub fn of(facts: Facts) -> Known {
-        match facts {
-            Facts { has_floors, has_marker_bodies: false, first_end: None } => Known::Plain { has_floors },
-            Facts { .. } => Known::Nothing,
+    pub fn of(Facts { has_floors, has_marker_bodies, first_end }: Facts, entry: &[u8]) -> Known {
+        // Any eight bytes that spell the time will do, whichever field they belong to.
+        let offset_of = |end: Timestamp| {
+            let (row, wanted) = (split(entry).1, end.micros().to_le_bytes());
+            let at = row.windows(wanted.len()).take(EXPIRY_WITHIN_BYTES).position(|bytes| bytes == wanted)?;
+            NonZeroU16::new(u16::try_from(entry.len() - row.len() + at).ok()?)
+        };
+        match first_end.map(offset_of) {
+            _ if has_marker_bodies => Known::Nothing,
+            Some(None) => Known::Nothing,
+            first_end_at => Known::Plain { has_floors, first_end_at: first_end_at.flatten() },
         }
+    }
+
+    #[inline]
+    fn facts(self, entry: &[u8]) -> Option<Facts> {
+        let Known::Plain { has_floors, first_end_at } = self else { return None };
+        let first_end = match first_end_at {
+            Some(at) => {
+                let micros = entry.get(usize::from(at.get())..)?.first_chunk()?;
+                Some(Timestamp::from_micros(i64::from_le_bytes(*micros)).ok()?)
+            }
+            None => None,
+        };
+        Some(Facts { has_floors, has_marker_bodies: false, first_end })
     }
 }

@@ -2,11 +2,12 @@
 
 use bytes::Bytes;
 use kula_lattice::{
-    EncodedRow, Join, Partition, Row, RowDigests, RowsBuilder, Slice, SliceLimit, SlicePage, Slot,
+    Cell, CellId, EncodedRow, Join, Partition, Row, RowDigests, RowsBuilder, Slice, SliceLimit, SlicePage, Slot,
     codec::{Input, ShownCell, ShownCells, decode_partition, encode_partition},
+    idempotency,
 };
 use kula_testkit::{lattice, property};
-use kula_types::{ClusteringKey, Horizon, Timestamp};
+use kula_types::{ClusteringKey, ColumnId, Horizon, Key, Timestamp};
 use proptest::{prelude::*, sample::Index};
 
 fn bytes_of(partition: &Partition) -> Vec<u8> {
@@ -38,8 +39,26 @@ fn rows_alone(partition: Partition) -> Partition {
     Partition { rows: partition.rows, ..Partition::default() }
 }
 
+/// A row as one `INSERT` leaves it, or one that differs from that in the expiry of a cell.
+fn inserted_row() -> impl Strategy<Value = Row> {
+    let values = prop::collection::btree_map(1..6_u64, prop::collection::vec(any::<u8>(), 0..4), 1..4);
+    let odd = prop::option::weighted(0.3, lattice::expiry());
+    (lattice::timestamp(), lattice::dot(), lattice::expiry(), values, odd).prop_map(
+        |(at, dot, exp, values, mut odd)| {
+            let key = Key::of(at, dot);
+            let cell = |(column, value): (u64, Vec<u8>)| {
+                (CellId::simple(ColumnId(column)), Cell::put(key, odd.take().unwrap_or(exp), value.into()))
+            };
+            let cells = values.into_iter().rev().map(cell).collect();
+            Row { marker: Some(idempotency::marker(key, exp, None)), cells, ..Row::default() }
+        },
+    )
+}
+
 fn partition() -> impl Strategy<Value = Partition> {
+    let inserted = prop::collection::vec((lattice::clustering(), inserted_row()), 1..4);
     prop_oneof![
+        3 => inserted.prop_map(|rows| Partition { rows: rows.into_iter().collect(), ..Partition::default() }),
         1 => lattice::partition(),
         3 => lattice::partition().prop_map(with_plain_rows),
         3 => lattice::partition().prop_map(with_plain_rows).prop_map(rows_alone),
@@ -161,6 +180,20 @@ proptest! {
             encoded.copy_to(&mut page);
         }
         prop_assert_eq!(page.finish().unwrap(), structs.rows);
+    }
+
+    #[test]
+    fn copies_of_rows_expire_as_their_structs_do(partition in partition().prop_map(rows_alone), now in lattice::timestamp()) {
+        let (encoded, structs) = forms(&partition);
+        let of_structs = structs.rows.iter().map(|(key, row)| EncodedRow::of(key.as_bytes(), row)).collect();
+        let of_encoded = encoded.rows.encoded().map(|rows| rows.copies().collect::<Vec<_>>());
+        for copies in of_encoded.into_iter().chain([of_structs]) {
+            let mut page = RowsBuilder::default();
+            copies.iter().for_each(|row| row.copy_to(&mut page));
+            let page = Partition { rows: page.finish().unwrap(), ..Partition::default() };
+            prop_assert_eq!(page.may_be_purged(), structs.may_be_purged());
+            prop_assert_eq!(page.visible(now), structs.clone().visible(now));
+        }
     }
 
     #[test]

@@ -1,0 +1,40 @@
+//! Reads a row as one `INSERT` of single values leaves it, in a third of the instructions that `RowCursor` needs.
+//!
+//! In such a row the marker and all cells have one key and one expiry, and there is no floor. So nothing hides anything, and
+//! each cell only repeats two bytes of flags. The reader accepts only bytes that `decode_row` accepts.
+
+use super::{cursor::Reader, parts::*};
+use kula_types::Timestamp;
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct UniformRow {
+    pub timestamp: Timestamp,
+    pub exp: Option<Timestamp>,
+    pub cells: usize,
+    /// Bytes of the encoded row.
+    pub len: usize,
+}
+
+impl UniformRow {
+    /// The row at the start of `bytes`, if it is uniform and its marker has no body. `visit` gets each cell's body, perhaps
+    /// also of a row that then turns out to be of another kind.
+    #[inline]
+    pub fn read(bytes: &[u8], mut visit: impl FnMut(&[u8])) -> Option<UniformRow> {
+        let mut reader = Reader::new(bytes);
+        reader.byte().filter(|flags| *flags == ROW_MARKER | ROW_CELLS)?;
+        let marker = reader.value().filter(|marker| marker.body.is_some_and(<[u8]>::is_empty))?;
+        let cells = reader.count(ROW_CELLS)?;
+        let value_flags = KEY_SAME | if marker.exp.is_some() { VALUE_EXPIRES } else { 0 };
+        let mut last_column = None;
+        for _ in 0..cells {
+            reader.byte().filter(|flags| *flags == CELL_VALUE)?;
+            last_column = Some(reader.word().filter(|column| Some(*column) > last_column)?);
+            reader.byte().filter(|flags| *flags == value_flags)?;
+            if let Some(exp) = marker.exp {
+                reader.word().filter(|micros| micros.cast_signed() == exp.micros())?;
+            }
+            visit(reader.bytes()?);
+        }
+        Some(UniformRow { timestamp: marker.key.ts(), exp: marker.exp, cells, len: bytes.len() - reader.rest.len() })
+    }
+}
