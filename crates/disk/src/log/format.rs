@@ -11,6 +11,8 @@ pub(super) const RECORDS_AT: u32 = 8192;
 pub(super) const RECORD_HEADER_BYTES: u32 = 20;
 /// Alignment of records. A search for the next record after damage needs to test only every eighth byte.
 pub(super) const ALIGNMENT: u32 = 8;
+/// Most bytes that its header and padding add to a record.
+pub(super) const RECORD_OVERHEAD_BYTES_MAX: usize = (RECORD_HEADER_BYTES + ALIGNMENT) as usize;
 /// Offset of a record's kind in its header. The kind is never 0, so zeros are no record.
 pub(super) const RECORD_KIND_AT: usize = 16;
 
@@ -143,17 +145,24 @@ pub(super) fn record_bytes(payload_bytes: u32) -> u64 {
     (u64::from(RECORD_HEADER_BYTES) + u64::from(payload_bytes)).next_multiple_of(u64::from(ALIGNMENT))
 }
 
+/// A payload in two pieces, such as a header and a body that lies elsewhere.
+pub(super) type Pair<'a> = [&'a [u8]; 2];
+
+pub(super) fn pair_bytes([head, body]: &Pair<'_>) -> usize {
+    head.len() + body.len()
+}
+
 /// A record that is about to be written. The fields are those of `RecordHeader`.
 #[derive(Clone, Copy)]
 pub(super) struct NewRecord<'a> {
     pub kind: RecordKind,
-    pub payload: &'a [u8],
+    pub payload: Pair<'a>,
     pub synced_upto: u32,
 }
 
 impl NewRecord<'_> {
     pub(super) fn payload_bytes(&self) -> u32 {
-        u32::try_from(self.payload.len()).unwrap_or(u32::MAX)
+        u32::try_from(pair_bytes(&self.payload)).unwrap_or(u32::MAX)
     }
 }
 
@@ -162,14 +171,15 @@ pub(super) fn encode_record(buffer: &mut Vec<u8>, record: NewRecord<'_>, seed: S
     let NewRecord { kind, payload, synced_upto } = record;
     let seed = seed.at(offset);
     let mut header = [0; RECORD_HEADER_BYTES as usize];
-    header[4..8].copy_from_slice(&crc32c::crc32c_append(seed, payload).to_le_bytes());
+    let (header_at, payload_at) = (buffer.len(), buffer.len() + header.len());
+    [&header[..], payload[0], payload[1]].into_iter().for_each(|piece| buffer.extend_from_slice(piece));
+    header[4..8].copy_from_slice(&crc32c::crc32c_append(seed, &buffer[payload_at..]).to_le_bytes());
     header[8..12].copy_from_slice(&record.payload_bytes().to_le_bytes());
     header[12..16].copy_from_slice(&synced_upto.to_le_bytes());
     header[16] = kind as u8;
     let checksum = crc32c::crc32c_append(seed, &header[4..]);
     header[0..4].copy_from_slice(&checksum.to_le_bytes());
-    buffer.extend_from_slice(&header);
-    buffer.extend_from_slice(payload);
+    buffer[header_at..payload_at].copy_from_slice(&header);
     buffer.resize(buffer.len().next_multiple_of(ALIGNMENT as usize), 0);
 }
 
@@ -199,7 +209,7 @@ mod tests {
     fn the_bytes_of_version_1_stay_what_they_are() {
         let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
         let mut record = Vec::new();
-        let new = NewRecord { kind: RecordKind::Data, payload: b"kula", synced_upto: 8192 };
+        let new = NewRecord { kind: RecordKind::Data, payload: [b"ku", b"la"], synced_upto: 8192 };
         encode_record(&mut record, new, HEADER.seed(), 8200);
         insta::assert_snapshot!(format!("{}\n{}", hex(&HEADER.encode()), hex(&record)));
     }
@@ -225,7 +235,7 @@ mod tests {
         ) {
             let payload_bytes = payload.len() as u32;
             let mut record = Vec::new();
-            let new = NewRecord { kind: RecordKind::Data, payload: &payload, synced_upto: RECORDS_AT };
+            let new = NewRecord { kind: RecordKind::Data, payload: [&[], &payload], synced_upto: RECORDS_AT };
             encode_record(&mut record, new, HEADER.seed(), offset);
             prop_assert_eq!(record.len() as u64, record_bytes(payload_bytes));
             let decoded = RecordHeader::decode(&record, HEADER.seed(), offset, 1 << 20).unwrap();

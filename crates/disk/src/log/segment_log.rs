@@ -8,7 +8,10 @@
 
 use super::{
     LogConfig, LogError, Position, Replay,
-    format::{HEADER_COPIES_AT, NewRecord, RECORDS_AT, RecordKind, Seed, SegmentHeader, encode_record, record_bytes},
+    format::{
+        HEADER_COPIES_AT, NewRecord, Pair, RECORD_OVERHEAD_BYTES_MAX, RECORDS_AT, RecordKind, Seed, SegmentHeader,
+        encode_record, pair_bytes, record_bytes,
+    },
     replay::segment_name,
     segments::{self, Found, Span, spare_name},
 };
@@ -93,10 +96,15 @@ impl SegmentLog {
     /// Appends payloads in order, with one write call for each segment, and returns the position of the first. They are
     /// durable after `sync`. If the batch does not fit the active segment, that segment is synced and a new one begins.
     pub fn append(&mut self, payloads: &[&[u8]]) -> Result<Position, LogError> {
+        self.append_pairs(&payloads.iter().map(|payload| [&[][..], *payload]).collect::<Vec<_>>())
+    }
+
+    /// As `append`, for payloads that come in two pieces each, so that the caller need not copy them together.
+    pub fn append_pairs(&mut self, payloads: &[[&[u8]; 2]]) -> Result<Position, LogError> {
         self.check_poison()?;
         let bytes_max = self.config.record_bytes_max;
-        if let Some(payload) = payloads.iter().find(|payload| payload.len() as u64 > u64::from(bytes_max)) {
-            return Err(LogError::RecordTooLarge { bytes: payload.len(), bytes_max });
+        if let Some(bytes) = payloads.iter().map(pair_bytes).find(|bytes| *bytes as u64 > u64::from(bytes_max)) {
+            return Err(LogError::RecordTooLarge { bytes, bytes_max });
         }
         if self.active.as_ref().is_some_and(|active| active.end > RECORDS_AT) && buggify(Site::SegmentRolledEarly) {
             self.next_segment()?;
@@ -149,7 +157,7 @@ impl SegmentLog {
             // Without room for this record, the header of the next segment will carry the information.
             return Ok(());
         }
-        self.write(RecordKind::Marker, &[&[]]).map(drop)
+        self.write(RecordKind::Marker, &[[&[], &[]]]).map(drop)
     }
 
     /// Prepares a spare segment, so that the next change of segments allocates no disk space.
@@ -299,10 +307,10 @@ impl SegmentLog {
     }
 
     /// Number of the payloads that fit the active segment.
-    fn fitting(&self, payloads: &[&[u8]]) -> usize {
+    fn fitting(&self, payloads: &[Pair<'_>]) -> usize {
         let mut bytes_left = self.bytes_left();
-        let fits = |payload: &&&[u8]| {
-            let bytes = u32::try_from(payload.len()).map_or(u64::MAX, record_bytes);
+        let fits = |payload: &&Pair<'_>| {
+            let bytes = u32::try_from(pair_bytes(payload)).map_or(u64::MAX, record_bytes);
             let fits = bytes <= bytes_left;
             bytes_left = bytes_left.saturating_sub(bytes);
             fits
@@ -311,7 +319,7 @@ impl SegmentLog {
     }
 
     /// Writes records, which fit, in one call; the first of a segment once its name is durable.
-    fn write(&mut self, kind: RecordKind, payloads: &[&[u8]]) -> Result<Position, LogError> {
+    fn write(&mut self, kind: RecordKind, payloads: &[Pair<'_>]) -> Result<Position, LogError> {
         if self.active.as_ref().is_some_and(|active| active.end == RECORDS_AT) {
             self.sync_names()?;
             self.tell_span(0)?;
@@ -320,7 +328,8 @@ impl SegmentLog {
         let first = active.end;
         let mut end = first;
         self.buffer.clear();
-        for payload in payloads {
+        self.buffer.reserve(payloads.iter().map(|payload| pair_bytes(payload) + RECORD_OVERHEAD_BYTES_MAX).sum());
+        for &payload in payloads {
             let record = NewRecord { kind, payload, synced_upto: active.synced };
             encode_record(&mut self.buffer, record, active.seed, end);
             end += u32::try_from(record_bytes(record.payload_bytes())).unwrap_or(u32::MAX);

@@ -73,8 +73,6 @@ pub struct CommitLog {
     space: SpaceStatus,
     mutation_bytes_max: usize,
     shards: Vec<Held>,
-    /// Buffer in which a batch is encoded, kept to save allocations.
-    buffer: Vec<u8>,
     extent: SharedExtent,
 }
 
@@ -213,7 +211,6 @@ impl CommitLog {
             space: SpaceStatus::default(),
             mutation_bytes_max,
             shards,
-            buffer: Vec::new(),
             extent,
         };
         log.look_at_disk();
@@ -240,7 +237,7 @@ impl CommitLog {
     }
 
     /// Appends all records, and returns the position behind them. They are durable after `sync`. A write takes about
-    /// `limits::LOG_BATCH_BYTES_MAX` of them, because it needs two copies in memory.
+    /// `limits::LOG_BATCH_BYTES_MAX` of them, because it needs a copy in memory.
     pub fn append(&mut self, batch: &[Records<'_>]) -> Result<Position, LogError> {
         let all = batch.iter().flat_map(|records| records.encoded.iter().map(|encoded| (records.shard, encoded)));
         let mut rest = all.peekable();
@@ -262,9 +259,6 @@ impl CommitLog {
                 held.holds(first);
             }
         }
-        if self.buffer.capacity() > limits::LOG_BATCH_BYTES_MAX {
-            self.buffer = Vec::new();
-        }
         Ok(end)
     }
 
@@ -273,26 +267,16 @@ impl CommitLog {
         &mut self,
         rest: &mut impl Iterator<Item = (u16, &'a bytes::Bytes)>,
     ) -> Result<Position, LogError> {
-        self.buffer.clear();
-        let mut lengths = Vec::new();
-        while self.buffer.len() < limits::LOG_BATCH_BYTES_MAX
+        let (mut records, mut bytes) = (Vec::new(), 0);
+        while bytes < limits::LOG_BATCH_BYTES_MAX
             && let Some((shard, encoded)) = rest.next()
         {
-            self.buffer.push(MUTATION);
-            self.buffer.extend_from_slice(&shard.to_le_bytes());
-            self.buffer.extend_from_slice(encoded);
-            lengths.push(HEADER_BYTES + encoded.len());
+            let [low, high] = shard.to_le_bytes();
+            records.push(([MUTATION, low, high], encoded));
+            bytes += HEADER_BYTES + encoded.len();
         }
-        let mut rest = &self.buffer[..];
-        let payloads: Vec<&[u8]> = lengths
-            .into_iter()
-            .map(|length| {
-                let (payload, tail) = rest.split_at(length);
-                rest = tail;
-                payload
-            })
-            .collect();
-        self.log.append(&payloads)
+        let payloads: Vec<[&[u8]; 2]> = records.iter().map(|(header, encoded)| [&header[..], &encoded[..]]).collect();
+        self.log.append_pairs(&payloads)
     }
 
     /// Makes the appended records durable.

@@ -292,7 +292,11 @@ impl Rows {
                 (None, TREE_BYTES + 2 * ROW_BYTES)
             }
             Rows::Many(mut rows) => {
-                let held = rows.take(new.clustering());
+                // A time series adds its rows at one end, where there is none to search for.
+                let ends = rows.first().zip(rows.last());
+                let is_within = ends
+                    .is_some_and(|(first, last)| (first.clustering()..=last.clustering()).contains(&new.clustering()));
+                let held = if is_within { rows.take(new.clustering()) } else { None };
                 *self = Rows::Many(rows);
                 (held, ROW_BYTES)
             }

@@ -163,7 +163,9 @@ impl<'a> Scan<'a> {
         for sstable in sstables.filter(|sstable| sstable.meta().tokens().overlaps(TokenSpan { first, last: through })) {
             let file = sstable.meta().file;
             let failed = move |error| ScanError { file, error: StorageError::of_sstable(shard, table, error) };
-            let mut pieces = sstable.scan(from.clone(), limits.clone());
+            // Small rows take many times their encoded size, and what is read of a wide partition here is read in vain.
+            let heap_bytes_max = if wide_bytes < piece_bytes { wide_bytes } else { usize::MAX };
+            let mut pieces = sstable.scan(from.clone(), limits.clone()).in_pieces_within(heap_bytes_max);
             let partitions = iter::from_fn(move || {
                 let piece = pieces.next()?.map_err(failed);
                 let is_wide = wide_bytes < piece_bytes && pieces.is_within_partition();

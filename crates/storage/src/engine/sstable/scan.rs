@@ -42,6 +42,8 @@ pub struct Scan<'a> {
     from: Bound<DecoratedKey>,
     limits: ScanLimits,
     state: ScanState<'a>,
+    /// As `ScanLimits::piece_bytes`, for the memory that the rows would take if they were decoded.
+    piece_heap_bytes: usize,
     ahead: ReadAhead,
     /// The partition that may go on in the next segment.
     open: Option<Open>,
@@ -82,11 +84,17 @@ impl Sstable {
         if is_used_up {
             from = Bound::Included(DecoratedKey::before(self.meta.first));
         }
-        Scan { table: self, from, limits, state: ScanState::Before, ahead: ReadAhead::default(), open: None }
+        let (state, ahead) = (ScanState::Before, ReadAhead::default());
+        Scan { table: self, from, limits, state, piece_heap_bytes: usize::MAX, ahead, open: None }
     }
 }
 
 impl<'a> Scan<'a> {
+    /// Ends a piece also at the first block after which its rows take this much memory.
+    pub(in crate::engine) fn in_pieces_within(self, piece_heap_bytes: usize) -> Self {
+        Scan { piece_heap_bytes, ..self }
+    }
+
     /// Whether the last piece that was returned is followed by more of its partition.
     pub fn is_within_partition(&self) -> bool {
         self.open.is_some()
@@ -153,7 +161,8 @@ impl<'a> Scan<'a> {
         open.partition.join(read_header(block, &segment).map_err(damaged)?);
         open.bytes = open.bytes.saturating_add(segment.bytes);
         copy_rows(block, segment.rows_extent(), Bytes::slice, &mut open.rows).map_err(damaged)?;
-        if segment.continues && open.bytes < self.limits.piece_bytes {
+        if segment.continues && open.bytes < self.limits.piece_bytes && open.rows.page_bytes() <= self.piece_heap_bytes
+        {
             self.open = Some(open);
             return Ok(None);
         }
