@@ -7,7 +7,7 @@
 use kula_clock::{SeededEntropy, SystemClock};
 use kula_cql::{
     client::{Client, Config as ClientConfig, Options},
-    protocol::{BoundValue, Values},
+    protocol::{BatchKind, BoundValue, Values},
 };
 use kula_disk::SimDisk;
 use kula_net::OsNet;
@@ -36,18 +36,21 @@ const TABLES: [&str; 4] = [
 
 /// Each statement with the rows of its answer, and its most allocations and reallocations.
 const STATEMENTS: [(&str, usize, usize); 6] = [
-    ("INSERT INTO shop.blobs (id, payload) VALUES (?, ?)", 0, 79),
-    ("SELECT payload FROM shop.blobs WHERE id = ?", 1, 55),
+    ("INSERT INTO shop.blobs (id, payload) VALUES (?, ?)", 0, 69),
+    ("SELECT payload FROM shop.blobs WHERE id = ?", 1, 53),
     (
         "INSERT INTO shop.rows (id, a, b, c, d, e, f, g, h, i, j, k, l, m, n, o) \
          VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
         0,
-        79,
+        69,
     ),
-    ("SELECT * FROM shop.rows WHERE id = ?", 1, 55),
-    ("INSERT INTO shop.series (id, at, reading) VALUES (1, ?, ?)", 0, 85),
-    ("SELECT at, reading FROM shop.series WHERE id = 1 LIMIT 100", 100, 66),
+    ("SELECT * FROM shop.rows WHERE id = ?", 1, 53),
+    ("INSERT INTO shop.series (id, at, reading) VALUES (1, ?, ?)", 0, 73),
+    ("SELECT at, reading FROM shop.series WHERE id = 1 LIMIT 100", 100, 65),
 ];
+
+/// Rows of an unlogged batch in one partition, and its most allocations and reallocations.
+const BATCH: (i64, usize) = (20, 286);
 
 #[tokio::test]
 async fn a_request_allocates_a_bounded_number_of_times_whatever_its_columns_and_rows() {
@@ -78,8 +81,8 @@ async fn a_request_allocates_a_bounded_number_of_times_whatever_its_columns_and_
         node.supervise(|| (), measure).await.unwrap();
     };
     tokio::time::timeout(Duration::from_secs(60), LocalSet::new().run_until(run)).await.unwrap();
-    let bounds = STATEMENTS.map(|(_, _, most)| most);
-    assert!(counts.iter().zip(bounds).all(|(count, most)| *count <= most), "{counts:?} exceeds {bounds:?}");
+    let bounds: Vec<usize> = STATEMENTS.iter().map(|(_, _, most)| *most).chain([BATCH.1]).collect();
+    assert!(counts.iter().zip(&bounds).all(|(count, most)| count <= most), "{counts:?} exceeds {bounds:?}");
 }
 
 async fn allocations(client: &Client) -> Vec<usize> {
@@ -101,5 +104,21 @@ async fn allocations(client: &Client) -> Vec<usize> {
         }
         counts.push(least);
     }
+    counts.push(allocations_of_a_batch(client, began).await);
     counts
+}
+
+async fn allocations_of_a_batch(client: &Client, began: i64) -> usize {
+    let insert =
+        client.prepare("INSERT INTO shop.series (id, at, reading) VALUES (2, ?, 1) USING TTL 600").await.unwrap();
+    let mut least = usize::MAX;
+    for number in 0..REQUESTS {
+        let row = |row: i64| (&insert, Values::of([BoundValue::Bytes(&(number * BATCH.0 + row).to_be_bytes())]));
+        let entries: Vec<_> = (0..BATCH.0).map(row).collect();
+        let options = Options { timestamp_micros: Some(began + number), ..Options::default() };
+        let region = Region::new(ALLOCATOR);
+        client.batch(BatchKind::Unlogged, &entries, &options).await.unwrap();
+        least = least.min(region.change().allocations + region.change().reallocations);
+    }
+    least
 }

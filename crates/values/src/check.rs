@@ -57,6 +57,9 @@ pub(crate) fn signed(value: &[u8]) -> i64 {
 /// Checks a value, and puts the elements of its sets and the keys of its maps in order, each once: among equal ones the
 /// last stays. Clients may send them in any order, and stored values are compared by their bytes.
 pub fn normal<'a>(ty: &Type, value: &'a [u8]) -> Result<Cow<'a, [u8]>, ValueError> {
+    if let Type::Native(native) = ty {
+        return check_native(*native, value).map(|()| Cow::Borrowed(value));
+    }
     check(ty, value)?;
     if !has_order_within(ty) || value.is_empty() {
         return Ok(Cow::Borrowed(value));

@@ -108,7 +108,8 @@ pub(super) fn own_context(table: &Table, delta: &Partition, mid: Dot) -> Context
             dots.sort_by_key(|(dot, _)| *dot != mid);
             Context { dots, lww: cell.and_then(|cell| cell.floor) }
         }
-        TableKind::Lww => context_of_register(delta, table),
+        // Only a simple table has a value column, whose id costs a hash.
+        TableKind::Lww if table.is_simple() => context_of_register(delta, table),
         _ => Context::default(),
     }
 }

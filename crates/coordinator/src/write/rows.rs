@@ -11,6 +11,7 @@ use kula_types::{
     ClusteringKey, Dot, Key, PartitionKey, Timestamp,
     limits::{KEY_BYTES_MAX, VALUE_BYTES_MAX},
 };
+use smallvec::SmallVec;
 use std::ops::Bound;
 
 /// The date and lifetime of changes that have none of their own.
@@ -104,12 +105,25 @@ pub(super) fn touched(changes: &[RowChange]) -> Slice {
 
 /// The changes as one delta. `op_id` is carried by the marker of the row if the write only inserts one, and else by that
 /// of the static row.
-pub(super) fn delta(changes: Vec<RowChange>, op_id: Option<OpId>, defaults: Defaults) -> Partition {
+pub(super) fn delta(mut changes: Vec<RowChange>, op_id: Option<OpId>, defaults: Defaults) -> Partition {
     let is_insert = matches!(&changes[..], [RowChange { timestamp: None, action: RowAction::Insert { .. }, .. }]);
     let (in_row, in_statics) = if is_insert { (op_id, None) } else { (None, op_id) };
-    let mut deltas: Vec<Partition> = changes.into_iter().map(|change| delta_of(change, in_row, defaults)).collect();
-    if planted(Mutant::LastChangeLost) && deltas.len() > 1 {
-        deltas.pop();
+    if planted(Mutant::LastChangeLost) && changes.len() > 1 {
+        changes.pop();
+    }
+    let (mut rows, mut deltas) = (Vec::with_capacity(changes.len()), SmallVec::<[Partition; 1]>::new());
+    for change in changes {
+        match delta_of(change, in_row, defaults) {
+            Part::Row(clustering, row) => rows.push((clustering, row)),
+            Part::Head(head) => deltas.push(head),
+        }
+    }
+    rows.sort_unstable_by(|(one, _), (other, _)| one.cmp(other));
+    if rows.is_sorted_by(|(one, _), (other, _)| one < other) {
+        let rows = SortedMap::from_sorted(rows).unwrap_or_else(|| unreachable!("the rows ascend"));
+        deltas.push(Partition { rows, ..Partition::default() });
+    } else {
+        deltas.extend(rows.into_iter().map(|(clustering, row)| Partition::of_row(clustering, row)));
     }
     // An announcement has no hint of its own, so replicas that missed it would differ until a repair.
     deltas.extend(in_row.map(|id| idempotency::announcement(Key::of(defaults.date, defaults.mid), id)));
@@ -117,10 +131,17 @@ pub(super) fn delta(changes: Vec<RowChange>, op_id: Option<OpId>, defaults: Defa
         let marker = idempotency::marker(Key::of(defaults.date, defaults.mid), defaults.expires, in_statics);
         deltas.push(of_statics(Row { marker: Some(marker), ..Row::default() }));
     }
-    merged(deltas, merge).unwrap_or_default()
+    if deltas.len() > 1 { merged(deltas.into_vec(), merge) } else { deltas.pop() }.unwrap_or_default()
 }
 
-fn delta_of(RowChange { timestamp, ttl, action }: RowChange, op_id: Option<OpId>, defaults: Defaults) -> Partition {
+/// The delta of one change.
+enum Part {
+    Row(ClusteringKey, Row),
+    /// A partition without rows.
+    Head(Partition),
+}
+
+fn delta_of(RowChange { timestamp, ttl, action }: RowChange, op_id: Option<OpId>, defaults: Defaults) -> Part {
     let mut date = timestamp.unwrap_or(defaults.date);
     if planted(Mutant::OwnTimestampCapped) {
         date = date.min(defaults.date);
@@ -135,18 +156,16 @@ fn delta_of(RowChange { timestamp, ttl, action }: RowChange, op_id: Option<OpId>
     match action {
         RowAction::Insert { clustering, cells } => {
             let marker = Some(idempotency::marker(own, expires, op_id));
-            Partition::of_row(clustering, Row { marker, ..row_of(cells) })
+            Part::Row(clustering, Row { marker, ..row_of(cells) })
         }
-        RowAction::Update { clustering, cells } => Partition::of_row(clustering, row_of(cells)),
-        RowAction::UpdateStatics { cells } => of_statics(row_of(cells)),
-        RowAction::DeleteRow { clustering } => {
-            Partition::of_row(clustering, Row { floor: Some(delete), ..Row::default() })
-        }
+        RowAction::Update { clustering, cells } => Part::Row(clustering, row_of(cells)),
+        RowAction::UpdateStatics { cells } => Part::Head(of_statics(row_of(cells))),
+        RowAction::DeleteRow { clustering } => Part::Row(clustering, Row { floor: Some(delete), ..Row::default() }),
         RowAction::DeleteRange { range: Slice { from, to } } => {
-            Partition { ranges: RangeFloors::one(from, to, delete), ..Partition::default() }
+            Part::Head(Partition { ranges: RangeFloors::one(from, to, delete), ..Partition::default() })
         }
         // One tombstone for the whole partition, which also wins over writes of the same date.
-        RowAction::DeletePartition => Partition { floor: Some(delete), ..Partition::default() },
+        RowAction::DeletePartition => Part::Head(Partition { floor: Some(delete), ..Partition::default() }),
     }
 }
 

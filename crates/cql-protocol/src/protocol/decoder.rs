@@ -1,6 +1,6 @@
 //! Cuts a received byte stream into envelopes.
 //!
-//! Memory grows only with the bytes that have arrived, up to the bound of a body. A larger envelope is skipped as it
+//! Memory grows only in proportion to the bytes that have arrived, up to the bound of a body. A larger envelope is skipped as it
 //! arrives, and the connection goes on.
 
 use super::{
@@ -10,7 +10,11 @@ use super::{
     segment::{SegmentError, take_segment},
     version::Version,
 };
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
+
+/// Bytes of an envelope from which its rest is read into place, and the room that is made for each of them at a time.
+const IN_PLACE_FROM_BYTES: usize = 8 << 10;
+const ROOM_PER_ARRIVED_BYTE: usize = 8;
 
 /// The next thing in the stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -88,6 +92,20 @@ impl EnvelopeDecoder {
 
     pub fn extend(&mut self, bytes: &[u8]) {
         self.received.extend_from_slice(bytes);
+    }
+
+    /// Room for the rest of a large envelope, which may be filled in place of a call of `extend`. That saves the copy into
+    /// the decoder and those of a growing buffer. None unless the start of such an envelope is all that has arrived.
+    pub fn room(&mut self) -> Option<impl BufMut> {
+        let arrived = self.received.len();
+        if arrived < IN_PLACE_FROM_BYTES || !matches!(self.framing, Framing::Envelopes { .. }) {
+            return None;
+        }
+        let missing = (HEADER_BYTES + self.awaited_bytes()).checked_sub(arrived).filter(|missing| *missing > 0)?;
+        if self.received.capacity() - arrived < missing.min(arrived) {
+            self.received.reserve(missing.min(arrived * ROOM_PER_ARRIVED_BYTE));
+        }
+        Some((&mut self.received).limit(missing))
     }
 
     /// Whether the stream stands between two envelopes.

@@ -52,6 +52,11 @@ impl EnvelopeEncoder {
         self.len() == 0
     }
 
+    /// Makes room for further envelopes of about this many bytes, so that the buffer is not copied as it grows.
+    pub fn reserve(&mut self, bytes: usize) {
+        self.envelopes.reserve(bytes);
+    }
+
     /// Everything that was pushed since the last call.
     pub fn take(&mut self) -> BytesMut {
         match self.framing {

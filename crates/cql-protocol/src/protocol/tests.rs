@@ -361,6 +361,34 @@ fn a_message_may_be_larger_than_a_segment_and_smaller_ones_around_it_stay_whole(
 }
 
 /// The requests that a server decodes from these bytes.
+#[test]
+fn large_envelopes_are_read_into_place_whatever_the_size_of_the_reads() {
+    let requests = [300_000, 10, 9_000, 70_000, 70_000, 10].map(long_query);
+    let mut encoder = EnvelopeEncoder::default();
+    requests.iter().for_each(|request| request.put(Version::V4, 1, &mut encoder));
+    let stream = encoder.take();
+    for read_bytes in [1_000, 8 << 10, 16 << 10, 1 << 20] {
+        let (mut decoder, mut rest) = (EnvelopeDecoder::of_requests(1 << 20), &stream[..]);
+        let (mut found, mut copied) = (Vec::new(), 0);
+        while !rest.is_empty() {
+            let in_place = decoder.room().map(|mut room| {
+                let count = bytes::BufMut::chunk_mut(&mut room).len().min(read_bytes).min(rest.len());
+                bytes::BufMut::put_slice(&mut room, rest.split_off(..count).unwrap());
+            });
+            if in_place.is_none() {
+                let piece = rest.split_off(..read_bytes.min(16 << 10).min(rest.len())).unwrap();
+                decoder.extend(piece);
+                copied += piece.len();
+            }
+            while let Some(Decoded::Envelope(envelope)) = decoder.next_envelope().unwrap() {
+                found.push(Request::read(envelope).unwrap());
+            }
+        }
+        assert!(found == requests, "reads of {read_bytes} bytes");
+        assert!(copied < stream.len() / 6, "{copied} bytes were copied with reads of {read_bytes}");
+    }
+}
+
 fn decoded(framing: Framing, bytes: &[u8]) -> Result<Vec<Decoded>, FramingError> {
     let mut decoder = EnvelopeDecoder::of_requests(REQUEST_BYTES_MAX);
     decoder.set_framing(framing);

@@ -45,6 +45,16 @@ pub struct Outgoing {
     pub permit: Option<kula_resources::Grant>,
 }
 
+impl Outgoing {
+    /// The encoded size, with an allowance for the header and for the names of the columns.
+    pub fn estimated_bytes(&self) -> usize {
+        match bytes(&self.response) {
+            0 => 32,
+            rows => rows + 256,
+        }
+    }
+}
+
 impl Outbox {
     pub fn new(share: Arc<Share>) -> Self {
         Outbox { queue: Mutex::default(), task: AtomicWaker::new(), share }

@@ -1,7 +1,7 @@
 //! One connection as a task of its worker: moves bytes between the socket, the machine and the outbox.
 //!
 //! Nothing is read while the client does not take its answers, so a client that only sends fills its own socket's
-//! buffers. Reading goes through the stack, and the buffers of a silent connection are freed.
+//! buffers. Small requests are read through the stack, and the buffers of a silent connection are freed.
 
 use super::{
     disconnect::Disconnect,
@@ -27,10 +27,10 @@ use std::{
     net::SocketAddr,
     pin::{Pin, pin},
     sync::Arc,
-    task::{Context, Poll},
+    task::{Context, Poll, ready},
 };
 use tokio::{
-    io::{AsyncRead, AsyncWrite, ReadBuf},
+    io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf},
     task::yield_now,
     time::{Instant, Sleep, sleep_until},
 };
@@ -160,24 +160,31 @@ impl ConnectionTask {
             if !self.may_read() || !self.has_memory(cx) {
                 return Ok(());
             }
-            let mut space = [MaybeUninit::uninit(); limits::READ_BYTES];
-            let mut read = ReadBuf::uninit(&mut space);
-            match Pin::new(&mut self.socket).poll_read(cx, &mut read) {
+            match self.receive(cx) {
                 Poll::Pending => return Ok(()),
                 Poll::Ready(Err(error)) => return Err(Disconnect::Broken(error.to_string())),
-                Poll::Ready(Ok(())) if read.filled().is_empty() => {
-                    return Err(self.parting.take().unwrap_or(Disconnect::Closed));
-                }
-                Poll::Ready(Ok(())) => {}
-            }
-            self.times.last_read = Instant::now();
-            // After an error the remaining input is read, because the client might not see the error otherwise.
-            if self.parting.is_none() {
-                self.decoder.extend(read.filled());
+                Poll::Ready(Ok(0)) => return Err(self.parting.take().unwrap_or(Disconnect::Closed)),
+                Poll::Ready(Ok(_)) => self.times.last_read = Instant::now(),
             }
         }
         cx.waker().wake_by_ref();
         Ok(())
+    }
+
+    /// One read of the socket, and the number of its bytes.
+    fn receive(&mut self, cx: &mut Context<'_>) -> Poll<std::io::Result<usize>> {
+        // After an error the remaining input is read and dropped, because the client might not see the error otherwise.
+        let is_kept = self.parting.is_none();
+        if is_kept && let Some(mut room) = self.decoder.room() {
+            return pin!(self.socket.read_buf(&mut room)).poll(cx);
+        }
+        let mut space = [MaybeUninit::uninit(); limits::READ_BYTES];
+        let mut read = ReadBuf::uninit(&mut space);
+        ready!(Pin::new(&mut self.socket).poll_read(cx, &mut read))?;
+        if is_kept {
+            self.decoder.extend(read.filled());
+        }
+        Poll::Ready(Ok(read.filled().len()))
     }
 
     /// Whether there is memory for the request that is being received. Small ones need none.
@@ -373,6 +380,9 @@ impl ConnectionTask {
                     OutboxState::Stopping => self.is_stopping = true,
                 }
             }
+            if self.encoder.is_empty() {
+                self.encoder.reserve(self.next_output_bytes());
+            }
             let Some(Outgoing { stream, response, permit }) = self.answers.pop_front() else { break };
             // An event names keyspaces, tables and nodes.
             if stream.is_none() && self.has_lost_login() {
@@ -388,6 +398,17 @@ impl ConnectionTask {
             self.encoded.extend(permit);
         }
         Ok(())
+    }
+
+    /// Estimated bytes of the answers that will be encoded before the next write.
+    fn next_output_bytes(&self) -> usize {
+        let (mut answers, mut bytes) = (self.answers.iter(), 0);
+        while self.output_bytes() + bytes < limits::OUTPUT_BYTES
+            && let Some(answer) = answers.next()
+        {
+            bytes += answer.estimated_bytes();
+        }
+        bytes
     }
 
     /// Encoded bytes that are not sent yet.

@@ -1,7 +1,7 @@
 //! The conditions on the key of a writing statement, which select its rows.
 
 use crate::{
-    condition::{Condition, NamedColumns, combinations, edge, in_key, key_markers, shown, width},
+    condition::{Condition, NamedColumns, check_bytes, combinations, edge, in_key, key_markers, shown, width},
     definitions::{ColumnLocation, Table},
     refusal::{Reason, Refusal},
     slices::slices,
@@ -11,8 +11,15 @@ use crate::{
 use bytes::Bytes;
 use kula_lattice::Slice;
 use kula_types::{ClusteringKey, PartitionKey};
-use kula_values::key::{clustering_key, partition_key};
+use kula_values::{
+    ValueError,
+    key::{clustering_key, partition_key},
+};
+use smallvec::SmallVec;
 use std::{ops::Bound, slice};
+
+/// Keys or changes of one statement, which without `IN` has one.
+pub(super) type Few<T> = SmallVec<[T; 1]>;
 
 /// The conditions on the key. The clustering key may have conditions on its first columns only.
 #[derive(Clone, Debug)]
@@ -111,17 +118,13 @@ impl Keys {
         key_markers(&self.partition)
     }
 
-    pub fn partition_keys(&self, context: Context) -> Result<Vec<PartitionKey>, Refusal> {
-        distinct(combinations(&self.partition, context)?)
-            .iter()
-            .map(|values| partition_key(values).map_err(in_key))
-            .collect()
+    pub fn partition_keys(&self, context: Context) -> Result<Few<PartitionKey>, Refusal> {
+        keys_of(&self.partition, context, partition_key)
     }
 
     /// The rows' keys, of a statement whose extent is `Rows`.
-    pub fn rows(&self, table: &Table, context: Context) -> Result<Vec<ClusteringKey>, Refusal> {
-        let key = |values: &Vec<Bytes>| clustering_key(&table.clustering, values).map_err(in_key);
-        distinct(combinations(&self.clustering, context)?).iter().map(key).collect()
+    pub fn rows(&self, table: &Table, context: Context) -> Result<Few<ClusteringKey>, Refusal> {
+        keys_of(&self.clustering, context, |values| clustering_key(&table.clustering, values))
     }
 
     pub fn ranges(&self, table: &Table, context: Context) -> Result<Vec<Slice>, Refusal> {
@@ -133,6 +136,25 @@ impl Keys {
         }
         Ok(ranges)
     }
+}
+
+/// The keys that the conditions name.
+fn keys_of<K>(
+    conditions: &[Condition],
+    context: Context,
+    key: impl Fn(&[Bytes]) -> Result<K, ValueError>,
+) -> Result<Few<K>, Refusal> {
+    if !conditions.iter().all(|condition| condition.columns == 1 && condition.is_single()) {
+        return distinct(combinations(conditions, context)?).iter().map(|values| key(values).map_err(in_key)).collect();
+    }
+    let (mut values, mut bytes) = (SmallVec::<[Bytes; 4]>::new(), 0);
+    for condition in conditions {
+        let value = condition.only_value(context)?;
+        bytes += value.len();
+        check_bytes(bytes)?;
+        values.push(value);
+    }
+    Ok(Few::from_buf([key(&values).map_err(in_key)?]))
 }
 
 /// A key that `IN` names twice is changed once: an append to a list would otherwise be made twice.

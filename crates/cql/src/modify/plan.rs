@@ -4,7 +4,7 @@ use super::{
     assignment::Assignment,
     changed_list::ChangedList,
     comparison::Comparison,
-    keys::{Extent, Keys},
+    keys::{Extent, Few, Keys},
 };
 use crate::{
     cells::Element,
@@ -146,7 +146,7 @@ impl Plan {
     /// The changes of each partition, each once. There may be none.
     pub fn writes(&self, context: Context, lists: &Lists) -> Result<Vec<PartitionWrite>, Refusal> {
         let date = self.timestamp.as_ref().map(|term| timestamp(term, context)).transpose()?.flatten();
-        let mut writes = Vec::new();
+        let mut writes = Vec::with_capacity(self.steps.len());
         let mut bytes_left = MUTATION_BYTES_MAX;
         for step in &self.steps {
             step.write(context, lists, date, &mut bytes_left, &mut writes)?;
@@ -178,7 +178,10 @@ impl Writes {
                 let (max, found) = (MUTATION_BYTES_MAX, self.bytes);
                 return Err(Reason::TooMany { what: "bytes of a write", max, found }.into());
             }
-            let position = *self.positions.entry((write.table.id, write.key.clone())).or_insert(self.partitions.len());
+            let position = match self.partitions.last() {
+                Some(last) if (last.table.id, &last.key) == (write.table.id, &write.key) => self.partitions.len() - 1,
+                _ => *self.positions.entry((write.table.id, write.key.clone())).or_insert(self.partitions.len()),
+            };
             match self.partitions.get_mut(position) {
                 Some(known) => known.changes.extend(write.changes),
                 None => self.partitions.push(write),
@@ -201,10 +204,10 @@ impl Step {
     }
 
     /// The keys of the rows; none if the statement is about static columns alone.
-    fn rows(&self, context: Context) -> Result<Vec<ClusteringKey>, Refusal> {
+    fn rows(&self, context: Context) -> Result<Few<ClusteringKey>, Refusal> {
         match self.keys.extent(&self.table) {
             Extent::Rows => self.keys.rows(&self.table, context),
-            Extent::Partition | Extent::Range => Ok(Vec::new()),
+            Extent::Partition | Extent::Range => Ok(Few::new()),
         }
     }
 
@@ -237,14 +240,15 @@ impl Step {
                 *bytes_left = bytes_left.checked_sub(bytes).ok_or(too_many)?;
             }
             if !actions.is_empty() {
-                let changes = actions.into_iter().map(|action| RowChange { timestamp, ttl, action }).collect();
+                let mut changes = Vec::with_capacity(actions.len());
+                changes.extend(actions.into_iter().map(|action| RowChange { timestamp, ttl, action }));
                 writes.push(PartitionWrite { table: self.stored.clone(), key: key.clone(), changes });
             }
         }
         Ok(())
     }
 
-    fn deletes(&self, context: Context) -> Result<Vec<RowAction>, Refusal> {
+    fn deletes(&self, context: Context) -> Result<Few<RowAction>, Refusal> {
         Ok(match self.keys.extent(&self.table) {
             Extent::Rows if !self.table.clustering.is_empty() => {
                 let rows = self.keys.rows(&self.table, context)?;
@@ -254,13 +258,13 @@ impl Step {
                 let ranges = self.keys.ranges(&self.table, context)?;
                 ranges.into_iter().map(|range| RowAction::DeleteRange { range }).collect()
             }
-            Extent::Rows | Extent::Partition => vec![RowAction::DeletePartition],
+            Extent::Rows | Extent::Partition => Few::from_buf([RowAction::DeletePartition]),
         })
     }
 
     /// Changes of static cells come first.
-    fn changes(&self, context: Context, lists: &Lists, key: &PartitionKey) -> Result<Vec<RowAction>, Refusal> {
-        let mut actions = Vec::new();
+    fn changes(&self, context: Context, lists: &Lists, key: &PartitionKey) -> Result<Few<RowAction>, Refusal> {
+        let mut actions = Few::new();
         let rows = self.rows(context)?;
         // `IN ()` names no row, and then the statement leaves the static columns alone too.
         if rows.is_empty() && self.keys.extent(&self.table) == Extent::Rows {

@@ -310,9 +310,8 @@ fn cells_of(row: Option<&RowView>, column: ColumnId) -> impl DoubleEndedIterator
     cells.filter_map(|(id, cell)| Some((&id.path, cell.lww.as_ref()?.body.bytes()?)))
 }
 
-fn only<T>(keys: Vec<T>) -> Result<T, Refusal> {
-    let [key] = keys.try_into().map_err(|_| one_row())?;
-    Ok(key)
+fn only<T>(mut keys: super::keys::Few<T>) -> Result<T, Refusal> {
+    keys.pop().filter(|_| keys.is_empty()).ok_or_else(one_row)
 }
 
 pub(super) fn one_row() -> Refusal {

@@ -238,8 +238,10 @@ impl<'a> Collector<'a> {
     /// Gives a row to its group or to the sink, unless a filter rejects it.
     fn show(&mut self, key: Option<&[u8]>, cells: Cells, passed: usize) -> Result<Offer, Refusal> {
         let plan = self.plan;
-        if let (Some(projection), Grouping::None, Sink::Direct, []) =
-            (&plan.projection, &plan.grouping, &self.sink, &plan.restrictions.row_filters[..])
+        if !self.sieve.passes(key, cells)? {
+            return Ok(Offer::Rejected);
+        }
+        if let (Some(projection), Grouping::None, Sink::Direct) = (&plan.projection, &plan.grouping, &self.sink)
             && let (Some(key), Cells::Encoded { row, visible_at, .. }) = (key, cells)
         {
             let row = EncodedRow { inputs: &self.sieve.inputs, key, cells: ShownCells::open(row, visible_at) };

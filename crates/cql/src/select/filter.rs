@@ -65,6 +65,11 @@ impl Filter {
         matches!(&self.test, Test::OneOf(condition) if !condition.is_single())
     }
 
+    /// Whether the condition is about the input at this position.
+    pub fn tests(&self, input: usize) -> bool {
+        self.columns.iter().any(|(position, _)| *position == input)
+    }
+
     pub fn bind(&self, context: Context) -> Result<BoundFilter<'_>, Refusal> {
         let (mut test, analyzer) = (self.bound_test(context)?, self.analyzer);
         let analyze = |value: &mut Bytes| *value = analyzer.apply(value).into_owned().into();

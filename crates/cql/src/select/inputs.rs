@@ -164,6 +164,12 @@ impl RowInputs {
         columns
     }
 
+    /// The inputs of a row that `is_chosen` by their position, and the others. Both serve `take_row` alone.
+    pub fn parted(&self, is_chosen: impl Fn(usize) -> bool) -> [RowInputs; 2] {
+        let (chosen, others) = self.of_row.iter().cloned().partition(|input| is_chosen(input.position));
+        [chosen, others].map(|of_row| RowInputs { of_row, ..RowInputs::default() })
+    }
+
     pub fn has_statics(&self, table: &Table) -> bool {
         self.columns().any(|column| matches!(table.columns[column].location, ColumnLocation::Static(_)))
     }

@@ -34,6 +34,9 @@ pub struct Plan {
     pub(super) bypasses_cache: bool,
     pub(super) selection: Selection,
     pub(super) inputs: RowInputs,
+    /// The inputs of a row that its filters test, and the others, which only rows that pass need.
+    pub(super) tested_inputs: RowInputs,
+    pub(super) untested_inputs: RowInputs,
     pub(super) projection: Option<Projection>,
     /// The stored columns that the inputs come from; None if those are all.
     pub(super) needed: Option<kula_lattice::Columns>,

@@ -78,7 +78,11 @@ fn plan(select: &Select, scope: Scope, table: &Arc<Table>) -> Result<Plan, Refus
     let timeout = crate::timeout::prepare(select.timeout.as_ref(), &mut markers)?.map(Box::new);
     markers.table = Some(Arc::clone(table));
     markers.partition_key = restrictions.markers();
+    let [tested_inputs, untested_inputs] =
+        inputs.parted(|input| restrictions.row_filters.iter().any(|filter| filter.tests(input)));
     Ok(Plan {
+        tested_inputs,
+        untested_inputs,
         markers,
         table: Arc::clone(table),
         columns: columns.into(),

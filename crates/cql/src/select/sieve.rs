@@ -76,13 +76,21 @@ impl<'a> Sieve<'a> {
         exists && self.slices.zip(key).is_none_or(|(slices, key)| is_within(slices, &ClusteringKey::copy_from(key)))
     }
 
-    /// Takes the inputs of a row, with its score for `ANN OF`. Returns whether the row passes.
+    /// Takes the inputs of a row that its filters test. Returns whether the row passes them.
+    #[inline]
+    pub fn passes(&mut self, key: Option<&[u8]>, cells: Cells) -> Result<bool, Refusal> {
+        if self.row_filters.is_empty() {
+            return Ok(true);
+        }
+        let plan = self.plan;
+        plan.tested_inputs.take_row(&plan.table, key, &mut self.key_values, cells, self.context, &mut self.inputs)?;
+        Ok(self.row_filters.iter().all(|filter| filter.passes(&self.inputs)))
+    }
+
+    /// Takes the other inputs of a row that `passes`, with its score for `ANN OF`. Returns false if it has no score.
     pub fn take(&mut self, key: Option<&[u8]>, cells: Cells) -> Result<bool, Refusal> {
         let plan = self.plan;
-        plan.inputs.take_row(&plan.table, key, &mut self.key_values, cells, self.context, &mut self.inputs)?;
-        if !self.row_filters.iter().all(|filter| filter.passes(&self.inputs)) {
-            return Ok(false);
-        }
+        plan.untested_inputs.take_row(&plan.table, key, &mut self.key_values, cells, self.context, &mut self.inputs)?;
         if let (Some(probe), Order::Nearest(ranking)) = (&self.probe, &plan.order) {
             let score = self.inputs[ranking.input].as_ref().and_then(|vector| probe.score_of_value(vector));
             let Some(score) = score else { return Ok(false) };

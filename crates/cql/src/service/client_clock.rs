@@ -4,12 +4,14 @@ use super::cluster::Cluster;
 use crate::modify::PartitionWrite;
 use kula_gossip::FactKey;
 use kula_operator::client_clocks::{WARN_EVERY, WrongClock};
+use kula_types::Timestamp;
 use std::{net::IpAddr, sync::PoisonError};
 
 /// Counts a write whose request timestamp is used and wrong. Returns the warning for the client, if one is due.
-pub fn watch(cluster: Cluster<'_>, client: IpAddr, writes: &[PartitionWrite]) -> Option<String> {
+/// `wall` is the cluster's time when the request began.
+pub fn watch(cluster: Cluster<'_>, client: IpAddr, wall: Timestamp, writes: &[PartitionWrite]) -> Option<String> {
     let (connection, clock) = (cluster.connection, cluster.coordinators().clock());
-    let wrong = WrongClock::find(client, cluster.date?, clock.wall())?;
+    let wrong = WrongClock::find(client, cluster.date?, wall)?;
     let uses_it = |write: &PartitionWrite| {
         cluster.date_for(&write.table).is_some() && write.changes.iter().any(|change| change.timestamp.is_none())
     };

@@ -17,6 +17,7 @@ use bytes::Bytes;
 use kula_access::{AccessError, Principal};
 use kula_actor::Reply;
 use kula_types::{Map, Mono};
+use smallvec::SmallVec;
 use std::{
     cell::{Cell, OnceCell, RefCell},
     rc::Rc,
@@ -41,6 +42,8 @@ pub struct Connection {
     pub clock_warning_at: Cell<Mono>,
     /// `columns_changed` of statements, as of their last PREPARE on this connection.
     reprepared: RefCell<Map<StatementId, u64>>,
+    /// Numbers of `Shared::randoms` that no request has used yet.
+    randoms: RefCell<SmallVec<[u128; 4]>>,
 }
 
 struct Handler(Rc<Connection>);
@@ -129,7 +132,18 @@ impl Connection {
             clock_warning_at: Cell::default(),
             is_closed: Cell::new(false),
             reprepared: RefCell::default(),
+            randoms: RefCell::default(),
         }
+    }
+
+    /// As `Shared::random`, at a quarter of its cost.
+    pub fn random(&self) -> u128 {
+        let mut randoms = self.randoms.borrow_mut();
+        randoms.pop().unwrap_or_else(|| {
+            let [first, rest @ ..] = self.shared.randoms();
+            randoms.extend_from_slice(&rest);
+            first
+        })
     }
 
     fn set_role(&self, role: Arc<Principal>) {

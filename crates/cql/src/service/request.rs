@@ -203,7 +203,7 @@ impl Request {
                 }
                 let moment = self.moment_of_write(cluster, plan.reads_lists());
                 let writes = write::changes(cluster, statement, plan, &bound, &moment).await?;
-                self.warnings.borrow_mut().extend(client_clock::watch(cluster, self.client.ip(), &writes));
+                self.warnings.borrow_mut().extend(client_clock::watch(cluster, self.client.ip(), moment.now, &writes));
                 self.warnings.borrow_mut().extend(write::size_warning(&writes, kind));
                 write::carry_out(cluster, writes, kind).await.map(|()| QueryResult::Void)
             }
@@ -385,10 +385,18 @@ impl Request {
         }
         let cluster = self.cluster_for_write(&options)?;
         let (mut steps, mut timeout) = (Vec::with_capacity(statements.len()), None);
+        // Most batches repeat one statement.
+        let mut last: Option<(Bytes, Arc<Statement>)> = None;
         for protocol::BatchStatement { statement, values } in statements {
             let statement = match statement {
                 protocol::StatementId::Text(text) => Arc::new(self.statement(text, options.keyspace.as_ref())?),
-                protocol::StatementId::Prepared(id) => self.prepared(&id)?.1.statement.clone(),
+                protocol::StatementId::Prepared(id) => match last.as_ref().filter(|(last_id, _)| *last_id == id) {
+                    Some((_, statement)) => statement.clone(),
+                    None => {
+                        let statement = self.prepared(&id)?.1.statement.clone();
+                        last.insert((id, statement)).1.clone()
+                    }
+                },
             };
             if statement.modification().is_none_or(|plan| plan.batch.is_some()) {
                 return Err(refused(Reason::rule("a batch", "holds INSERT, UPDATE and DELETE, and nothing else")));
@@ -412,7 +420,7 @@ impl Request {
             writes.add(changes).map_err(|refusal| statement.refused(&refusal))?;
         }
         let writes = writes.finish();
-        self.warnings.borrow_mut().extend(client_clock::watch(cluster, self.client.ip(), &writes));
+        self.warnings.borrow_mut().extend(client_clock::watch(cluster, self.client.ip(), moment.now, &writes));
         self.warnings.borrow_mut().extend(write::size_warning(&writes, kind));
         write::carry_out(cluster, writes, kind).await.map(|()| QueryResult::Void)
     }
@@ -451,7 +459,7 @@ impl Request {
 
     fn moment(&self) -> Moment {
         let coordinators = &self.shared().parts.coordinators;
-        Moment::new(coordinators.clock().wall(), self.shared().random(), coordinators.ring().peek().partitioner)
+        Moment::new(coordinators.clock().wall(), self.connection.random(), coordinators.ring().peek().partitioner)
     }
 }
 

@@ -103,8 +103,15 @@ impl Shared {
 
     /// 128 bits that cannot be guessed, without a system call for each request.
     pub fn random(&self) -> u128 {
-        let hash = blake3::keyed_hash(&self.seed, &self.drawn.fetch_add(1, Relaxed).to_le_bytes());
-        u128::from_le_bytes(std::array::from_fn(|at| hash.as_bytes()[at]))
+        self.randoms()[0]
+    }
+
+    /// As `random`: the four numbers that one round of the hash gives.
+    pub fn randoms(&self) -> [u128; 4] {
+        let (mut hasher, mut bytes) = (blake3::Hasher::new_keyed(&self.seed), [[0; 16]; 4]);
+        hasher.update(&self.drawn.fetch_add(1, Relaxed).to_le_bytes());
+        hasher.finalize_xof().fill(bytes.as_flattened_mut());
+        bytes.map(u128::from_le_bytes)
     }
 
     /// Refuses a request that this node cannot serve now.

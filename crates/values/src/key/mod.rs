@@ -153,7 +153,8 @@ fn beginning<V: AsRef<[u8]>>(columns: &[KeyColumn], values: &[V]) -> Result<Vec<
     if values.len() > columns.len() {
         return Err(ValueError::ColumnCount { expected: columns.len(), found: values.len() });
     }
-    let mut key = Vec::new();
+    // Most forms add a few bytes to their value.
+    let mut key = Vec::with_capacity(values.iter().map(|value| value.as_ref().len() + 4).sum());
     columns.iter().zip(values).try_for_each(|(column, value)| form::put_column(column, value.as_ref(), &mut key))?;
     Ok(key)
 }
