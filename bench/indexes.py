@@ -160,7 +160,7 @@ def started(binary: str, host: str) -> Iterator[Node]:
         try:
             yield Node(binary, host, connected(host, process))
         finally:
-            process.kill()
+            process.terminate()
             process.wait()
 
 
