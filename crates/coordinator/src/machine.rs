@@ -327,7 +327,7 @@ impl Machine {
     /// A search holds only keys, so it counts as an ordinary request and not among the scans.
     fn begin_search(&mut self, view: &View<'_>, search: SearchRows, submitted: Mono, effects: &mut Vec<Effect>) {
         let times = Times::new(view.now, submitted, search.deadline);
-        match self.overload(times) {
+        match self.pool_overload(times) {
             Some(overload) => {
                 let timing = times.timing(view.now);
                 effects.push(Effect::AnswerSearch { timing, reply: search.reply, answer: Err(overload.into()) });
@@ -404,18 +404,23 @@ impl Machine {
         let account = self.memory.account();
         let lacks_room = |(size, above)| !account.has_room(size, above + 1) && write.change.value_bytes() > above;
         let is_refused = || [(Size::Large, SMALL_BYTES), (Size::Small, UNCOUNTED_BYTES)].into_iter().any(lacks_room);
-        let is_full = || !account.has_room(Size::Small, 1) || is_refused();
-        self.overload(times).or_else(|| is_full().then(|| account.refuse()))
+        self.pool_overload(times).or_else(|| is_refused().then(|| account.refuse()))
     }
 
     /// As `overload`, for a scan.
     fn scan_overload(&self, times: Times) -> Option<Overload> {
         let is_full = self.scans >= limits::SCANS_MAX;
-        self.overload(times).or_else(|| is_full.then(|| Overload::count(&self.path, self.scans, limits::SCANS_MAX)))
+        self.pool_overload(times)
+            .or_else(|| is_full.then(|| Overload::count(&self.path, self.scans, limits::SCANS_MAX)))
+    }
+
+    /// As `overload`, for a request that is no read by key: its memory is not checked again once it has begun.
+    fn pool_overload(&self, times: Times) -> Option<Overload> {
+        self.overload(times).or_else(|| self.memory.account().check(Size::Small, 1, 0).err())
     }
 
     /// The reason to refuse a new request: too many requests are open, small ones alone fill the account, or its deadline
-    /// passed in the mailbox. An empty pool stops no read, because a read holds nothing before its answers are checked.
+    /// passed in the mailbox. An empty pool stops no read by key, which holds nothing before its answers are checked.
     fn overload(&self, times: Times) -> Option<Overload> {
         if self.in_flight() >= self.bounds.in_flight || buggify(Site::CoordinatorOverloaded) {
             return Some(Overload::count(&self.path, self.in_flight(), self.bounds.in_flight));
@@ -533,7 +538,11 @@ mod tests {
         memory.set_resident(plan.total);
         assert_eq!(refusals(&coordinator.write(put("default", "k", "v")).1).len(), 1, "the pool is empty");
         let (_, asked) = coordinator.read(get("default", "k"));
-        assert_eq!((asked.len(), refusals(&asked)), (2, vec![]));
+        let (mut owner, mut effects) = (Double::default(), Vec::new());
+        for (tag, answer) in asked.iter().map(|sent| serve(&mut owner, sent)) {
+            effects.extend(coordinator.step(Event::Replied { tag, answer }));
+        }
+        assert!(matches!(effects[..], [Effect::AnswerRead { answer: Ok(_), .. }]), "{effects:?}");
 
         let mut rest = memory.coordinator.empty_grant(Size::Small);
         rest.set(memory.coordinator.bytes_max());
