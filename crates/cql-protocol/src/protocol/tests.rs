@@ -360,15 +360,17 @@ fn a_message_may_be_larger_than_a_segment_and_smaller_ones_around_it_stay_whole(
     }
 }
 
-/// The requests that a server decodes from these bytes.
 #[test]
 fn large_envelopes_are_read_into_place_whatever_the_size_of_the_reads() {
     let requests = [300_000, 10, 9_000, 70_000, 70_000, 10].map(long_query);
     let mut encoder = EnvelopeEncoder::default();
+    let past_the_bound = long_query(400_001);
+    past_the_bound.put(Version::V4, 1, &mut encoder);
+    let skipped = encoder.len();
     requests.iter().for_each(|request| request.put(Version::V4, 1, &mut encoder));
     let stream = encoder.take();
     for read_bytes in [1_000, 8 << 10, 16 << 10, 1 << 20] {
-        let (mut decoder, mut rest) = (EnvelopeDecoder::of_requests(1 << 20), &stream[..]);
+        let (mut decoder, mut rest) = (EnvelopeDecoder::of_requests(400_000), &stream[..]);
         let (mut found, mut copied) = (Vec::new(), 0);
         while !rest.is_empty() {
             let in_place = decoder.room().map(|mut room| {
@@ -380,15 +382,19 @@ fn large_envelopes_are_read_into_place_whatever_the_size_of_the_reads() {
                 decoder.extend(piece);
                 copied += piece.len();
             }
-            while let Some(Decoded::Envelope(envelope)) = decoder.next_envelope().unwrap() {
-                found.push(Request::read(envelope).unwrap());
+            while let Some(decoded) = decoder.next_envelope().unwrap() {
+                found.push(if let Decoded::Envelope(envelope) = decoded { Request::read(envelope).ok() } else { None });
             }
         }
-        assert!(found == requests, "reads of {read_bytes} bytes");
-        assert!(copied < stream.len() / 6, "{copied} bytes were copied with reads of {read_bytes}");
+        assert!(found[0].is_none() && found[1..] == requests.clone().map(Some), "reads of {read_bytes} bytes");
+        assert!(
+            copied - skipped < (stream.len() - skipped) / 6,
+            "{copied} bytes were copied with reads of {read_bytes}"
+        );
     }
 }
 
+/// The requests that a server decodes from these bytes.
 fn decoded(framing: Framing, bytes: &[u8]) -> Result<Vec<Decoded>, FramingError> {
     let mut decoder = EnvelopeDecoder::of_requests(REQUEST_BYTES_MAX);
     decoder.set_framing(framing);

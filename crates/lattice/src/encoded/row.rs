@@ -112,3 +112,23 @@ impl Known {
         Some(Facts { has_floors, has_marker_bodies: false, first_end })
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Cell, CellId, codec::UniformRow, idempotency};
+    use kula_types::{Actor, ColumnId, Dot, Key};
+
+    #[test]
+    fn the_row_of_an_insert_with_a_ttl_is_uniform_and_a_page_need_not_inspect_it() {
+        let at = |micros| Timestamp::from_micros(micros).unwrap();
+        let key = Key::of(at(1_800_000_000_000_000), Dot::new(Actor(7), 3, 1 << 30).unwrap());
+        for exp in [None, Some(at(1_800_000_086_400_000))] {
+            let cells = (1..4).map(|id| (CellId::simple(ColumnId(id)), Cell::put(key, exp, "value".into()))).collect();
+            let row = Row { marker: Some(idempotency::marker(key, exp, None)), cells, ..Row::default() };
+            let encoded = EncodedRow::of(&[1; 200], &row);
+            assert_eq!(encoded.known.facts(&encoded.entry).map(|facts| facts.first_end), Some(exp));
+            assert_eq!(UniformRow::read(split(&encoded.entry).1, |_| ()).map(|row| row.cells), Some(3));
+        }
+    }
+}

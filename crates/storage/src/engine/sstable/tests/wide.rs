@@ -213,3 +213,15 @@ fn an_open_table_holds_two_files() {
     drop(sstable);
     assert_eq!(disk.open_files(), 0);
 }
+
+#[test]
+fn a_piece_ends_once_its_rows_fill_their_memory_and_the_pieces_make_the_partition() {
+    let (_, _, sstable) = table_of(options(4096, Compression::Lz4), &model());
+    let scan = sstable.scan(Bound::Included(key(0)), ScanLimits::all()).in_pieces_within(100_000);
+    let mut whole = Partition::default();
+    for (_, piece) in scan.map(Result::unwrap).take_while(|(found, _)| *found == key(0)) {
+        assert!(piece.rows.page_bytes() < 150_000, "{} rows", piece.rows.len());
+        whole.join(piece);
+    }
+    assert_eq!(whole, wide());
+}
