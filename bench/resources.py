@@ -155,6 +155,7 @@ def overload(options: argparse.Namespace) -> None:
             with repeated({"polite": polite(nodes), "status": status}, pause=0.1) as small:
                 time.sleep(options.seconds or 300)
             show(small)
+            print("peak of the overload:", [round(server.peak_mebibytes()) for server in servers], "MiB", flush=True)
         print("peak:", [round(server.peak_mebibytes()) for server in servers], "MiB")
         show(counts + served)
         wait_for("idle accounts", lambda: all(held_by_messages(node) == 0 for node in nodes), seconds=120, every=1)

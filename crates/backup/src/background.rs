@@ -45,17 +45,6 @@ pub(crate) struct Call<T> {
 /// The means by which blocking code waits for the answers of actors, with their timeouts.
 pub(crate) struct Waiting(tokio::runtime::Runtime);
 
-/// The bytes in pieces, between which the thread offers its core to others. Linux lets a running thread finish its time
-/// slice, of milliseconds, whatever its priority.
-pub(crate) fn steps(bytes: &[u8], step_bytes: usize) -> impl ExactSizeIterator<Item = &[u8]> {
-    bytes.chunks(step_bytes).enumerate().map(|(number, step)| {
-        if number > 0 {
-            thread::yield_now();
-        }
-        step
-    })
-}
-
 impl Pool {
     pub fn new(threads: usize) -> Pool {
         let queue = Queue { calls: VecDeque::new(), idle_threads: 0, spare_threads: threads, is_closed: false };

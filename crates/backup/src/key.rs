@@ -1,6 +1,6 @@
 //! The key of a store, and the encryption and the digests that are derived from it (`docs/format/backup.md`).
 
-use crate::{BackupError, background::steps, format::Base64, limits};
+use crate::{BackupError, format::Base64, limits};
 use argon2::{Algorithm, Argon2, Params, Version};
 use kula_clock::Entropy;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, MAX_TAG_LEN, NONCE_LEN, Nonce, UnboundKey};
@@ -31,17 +31,13 @@ impl StoreKey {
 
     /// 64 hexadecimal digits. The hash is keyed, so an object's name tells nothing about its content.
     pub fn digest(&self, plain: &[u8]) -> String {
-        self.digest_of(steps(plain, limits::STEP_BYTES))
+        self.digest_of_pieces(&[plain])
     }
 
     /// The digest of the bytes that these pieces make together.
     pub fn digest_of_pieces(&self, pieces: &[impl AsRef<[u8]>]) -> String {
-        self.digest_of(pieces.iter().map(AsRef::as_ref))
-    }
-
-    fn digest_of<'a>(&self, pieces: impl Iterator<Item = &'a [u8]>) -> String {
         let mut hasher = blake3::Hasher::new_keyed(&self.subkey("kula backup 1 digest"));
-        pieces.for_each(|piece| _ = hasher.update(piece));
+        pieces.iter().for_each(|piece| _ = hasher.update(piece.as_ref()));
         hasher.finalize().to_string()
     }
 

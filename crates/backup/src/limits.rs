@@ -6,9 +6,6 @@ use std::time::Duration;
 pub const SEGMENT_BYTES: usize = 512 << 10;
 /// Plain bytes of one object. A larger one would hold up the commit log on the same disk for longer. Part of the format.
 pub const OBJECT_BYTES: usize = 8 * SEGMENT_BYTES;
-/// Bytes of an object that a backup hashes, or writes to a folder and syncs, before it lets other threads have the core and
-/// the disk. A whole object takes several milliseconds of each, which clients' requests would wait for.
-pub const STEP_BYTES: usize = 256 << 10;
 /// Segments that a restore requests ahead of its reads, for all open SSTables together, and at least and most for one.
 /// Sixteen hide a round trip of 30 ms at 270 MB/s.
 pub const SEGMENTS_AHEAD: usize = 128;

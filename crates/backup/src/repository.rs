@@ -143,7 +143,7 @@ impl Repository {
     }
 
     pub(crate) fn put_data(&self, digest: &str, plain: &[u8]) -> Result<(), BackupError> {
-        let (object, segments) = (data_object(digest), crate::background::steps(plain, SEGMENT_BYTES));
+        let (object, segments) = (data_object(digest), plain.chunks(SEGMENT_BYTES));
         let mut stored = Vec::with_capacity(plain.len() + segments.len() * OVERHEAD_BYTES);
         for (number, segment) in (0..).zip(segments) {
             self.access.key.encrypt(&object, number, segment, &*self.entropy, &mut stored)?;

@@ -1,7 +1,7 @@
 //! A store in a folder. An object gets its name only after its bytes are synced, so a crash leaves no partial one.
 
 use super::{Existing, Listed, Objects, Page};
-use crate::{BackupError, background::steps, limits::STEP_BYTES};
+use crate::BackupError;
 use bytes::Bytes;
 use kula_disk::{Access, Disk, DiskError, OsDisk};
 use std::{io::ErrorKind, ops::Range, path::Path};
@@ -30,12 +30,7 @@ impl Folder {
             unless_it_exists(disk.create_dir(directory).and_then(|()| disk.sync_dir("")))?;
         }
         let file = disk.create(temporary)?;
-        for (offset, step) in (0..).step_by(STEP_BYTES).zip(steps(bytes, STEP_BYTES)) {
-            if offset > 0 {
-                file.sync_data()?;
-            }
-            file.write_at(step, offset)?;
-        }
+        file.write_at(bytes, 0)?;
         file.sync_data()?;
         match existing {
             Existing::Kept => unless_it_exists(disk.link(temporary, name))?,
