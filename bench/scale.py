@@ -8,7 +8,7 @@ import itertools
 import os
 import random
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack
 from subprocess import CalledProcessError
 
@@ -179,7 +179,7 @@ def seal(options: argparse.Namespace) -> None:
             )
 
 
-def run_part(parser: argparse.ArgumentParser, parts: dict[str, Callable[[argparse.Namespace], None]]) -> None:
+def run_part(parser: argparse.ArgumentParser, parts: Mapping[str, Callable[[argparse.Namespace], None]]) -> None:
     options = parser.parse_args()
     if not options.address.startswith("127."):
         parser.error(f"{options.address} is no loopback address")
