@@ -5,6 +5,7 @@
 
 pub mod atomic;
 mod descriptor;
+mod direct;
 mod error;
 mod file_pool;
 pub mod limits;

@@ -22,3 +22,9 @@ pub(crate) const CLOSED_ELSEWHERE_BYTES: i64 = 1 << 20;
 pub(crate) const CLOSES_QUEUED_MAX: usize = 32;
 /// Files for reading share this part (1/4) of the process's descriptors. Clients may take a half.
 pub(crate) const POOLED_FILES_SHARE: u64 = 4;
+/// Direct reads and writes begin and end at multiples of this, and so does their memory; no device asks for more.
+pub(crate) const DIRECT_ALIGNMENT: usize = 4096;
+/// Bytes of one direct write, which need a copy in aligned memory.
+pub(crate) const DIRECT_WRITE_BYTES_MAX: usize = 1 << 20;
+
+const _: () = assert!(DIRECT_WRITE_BYTES_MAX.is_multiple_of(DIRECT_ALIGNMENT));

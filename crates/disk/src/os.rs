@@ -6,8 +6,9 @@
 use crate::{
     Access, Disk, DiskError, DiskLock, File, Operation, Space,
     descriptor::Descriptor,
+    direct::{Blocks, DirectAppender, aligned},
     file_pool::{DELETED, FilePool, Unpooled},
-    limits,
+    limits::{self, DIRECT_ALIGNMENT},
     name::{check_dir, check_name},
 };
 use rustix::{
@@ -16,10 +17,13 @@ use rustix::{
     io::{self, Errno, IoSliceMut, ReadWriteFlags, retry_on_intr},
     process::{Resource, getrlimit},
 };
-use std::{num::NonZeroU64, panic, path::Path, sync::Arc, thread};
-
-/// Direct reads begin and end at multiples of this, and so does their memory; no device asks for more.
-const DIRECT_ALIGNMENT: usize = 4096;
+use std::{
+    num::NonZeroU64,
+    panic,
+    path::Path,
+    sync::{Arc, Mutex, PoisonError},
+    thread,
+};
 
 #[derive(Debug)]
 pub struct OsDisk {
@@ -100,7 +104,7 @@ impl OsDisk {
     fn open_uncached(&self, name: &str) -> Result<OsFile, DiskError> {
         let error = failed(Operation::Open, name);
         let direct = self.open_file(name, OFlags::RDONLY | OFlags::DIRECT).and_then(|file| {
-            let file = OsFile { file: file.into(), name: name.to_owned(), is_direct: true };
+            let file = OsFile { is_direct: true, ..OsFile::new(file, name) };
             // Some file systems take the flag and refuse the first read.
             file.read_direct(&mut [0], 0).map(|_| file)
         });
@@ -111,7 +115,7 @@ impl OsDisk {
         }
         let file = self.open_file(name, OFlags::RDONLY).map_err(&error)?;
         fs::fadvise(&file, 0, None::<NonZeroU64>, Advice::DontNeed).map_err(error)?;
-        Ok(OsFile { file: file.into(), name: name.to_owned(), is_direct: false })
+        Ok(OsFile::new(file, name))
     }
 }
 
@@ -120,7 +124,7 @@ impl Unpooled for OwnedFd {
     fn open(&self, name: &str) -> Result<Arc<dyn File>, DiskError> {
         let file = retry_on_intr(|| fs::openat(self, name, OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty()));
         let file = file.map_err(failed(Operation::Open, name))?;
-        Ok(Arc::new(OsFile { file: file.into(), name: name.to_owned(), is_direct: false }))
+        Ok(Arc::new(OsFile::new(file, name)))
     }
 
     fn link(&self, from: &str, to: &str) -> Result<(), DiskError> {
@@ -146,7 +150,7 @@ impl Disk for OsDisk {
         check_name(name)?;
         let flags = OFlags::CREATE | OFlags::EXCL | OFlags::RDWR;
         let file = self.open_file(name, flags).map_err(failed(Operation::Create, name))?;
-        Ok(Box::new(OsFile { file: file.into(), name: name.to_owned(), is_direct: false }))
+        Ok(Box::new(OsFile::new(file, name)))
     }
 
     fn open(&self, name: &str, access: Access) -> Result<Box<dyn File>, DiskError> {
@@ -157,7 +161,7 @@ impl Disk for OsDisk {
             Access::ReadUncached => return Ok(Box::new(self.open_uncached(name)?)),
         };
         let file = self.open_file(name, flags).map_err(failed(Operation::Open, name))?;
-        Ok(Box::new(OsFile { file: file.into(), name: name.to_owned(), is_direct: false }))
+        Ok(Box::new(OsFile::new(file, name)))
     }
 
     fn open_pooled(&self, name: &str) -> Result<Box<dyn File>, DiskError> {
@@ -316,9 +320,40 @@ struct OsFile {
     file: Descriptor,
     name: String,
     is_direct: bool,
+    /// Set by `append_directly`.
+    appender: Option<Box<Mutex<DirectAppender>>>,
 }
 
 impl OsFile {
+    fn new(file: OwnedFd, name: &str) -> OsFile {
+        OsFile { file: file.into(), name: name.to_owned(), is_direct: false, appender: None }
+    }
+
+    fn write_all(&self, bytes: &[u8], offset: u64) -> Result<(), Errno> {
+        let mut written = 0;
+        while written < bytes.len() {
+            match retry_on_intr(|| io::pwrite(&self.file, &bytes[written..], offset + written as u64))? {
+                0 => return Err(Errno::IO),
+                count => written += count,
+            }
+        }
+        Ok(())
+    }
+
+    fn set_direct(&self, is_direct: bool) -> Result<(), Errno> {
+        let mut flags = fs::fcntl_getfl(&self.file)?;
+        flags.set(OFlags::DIRECT, is_direct);
+        fs::fcntl_setfl(&self.file, flags)
+    }
+
+    /// Repeats a call through the page cache if the file system has taken `O_DIRECT` and then refuses it.
+    fn or_buffered<T>(&self, mut call: impl FnMut() -> Result<T, Errno>) -> Result<T, Errno> {
+        match call() {
+            Err(Errno::INVAL | Errno::OPNOTSUPP) => self.set_direct(false).and_then(|()| call()),
+            outcome => outcome,
+        }
+    }
+
     fn failed(&self, operation: Operation) -> impl Fn(Errno) -> DiskError {
         failed(operation, &self.name)
     }
@@ -338,9 +373,8 @@ impl OsFile {
     fn read_direct(&self, buffer: &mut [u8], offset: u64) -> Result<usize, Errno> {
         let skipped = usize::try_from(offset % DIRECT_ALIGNMENT as u64).unwrap_or(0);
         let wanted = (skipped + buffer.len()).next_multiple_of(DIRECT_ALIGNMENT);
-        let mut memory = vec![0; wanted + DIRECT_ALIGNMENT];
-        let lead = memory.as_ptr().align_offset(DIRECT_ALIGNMENT);
-        let aligned = memory.get_mut(lead..lead.saturating_add(wanted)).ok_or(Errno::INVAL)?;
+        let mut memory = Vec::new();
+        let aligned = aligned(&mut memory, wanted)?;
         let from = offset - skipped as u64;
         let mut filled = 0;
         while filled < wanted {
@@ -369,6 +403,17 @@ impl OsFile {
     }
 }
 
+impl Blocks for OsFile {
+    fn read(&self, buffer: &mut [u8], offset: u64) -> Result<(), Errno> {
+        let read = self.or_buffered(|| self.read_direct(buffer, offset))?;
+        if read == buffer.len() { Ok(()) } else { Err(Errno::IO) }
+    }
+
+    fn write(&self, blocks: &[u8], offset: u64) -> Result<(), Errno> {
+        self.or_buffered(|| self.write_all(blocks, offset))
+    }
+}
+
 impl File for OsFile {
     fn name(&self) -> &str {
         &self.name
@@ -394,16 +439,19 @@ impl File for OsFile {
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> Result<(), DiskError> {
-        let error = self.failed(Operation::Write);
-        let mut written = 0;
-        while written < bytes.len() {
-            match retry_on_intr(|| io::pwrite(&self.file, &bytes[written..], offset + written as u64)) {
-                Ok(0) => return Err(error(Errno::IO)),
-                Ok(count) => written += count,
-                Err(errno) => return Err(error(errno)),
-            }
+        let written = match &self.appender {
+            Some(appender) => appender.lock().unwrap_or_else(PoisonError::into_inner).append(self, bytes, offset),
+            None => self.write_all(bytes, offset),
+        };
+        written.map_err(self.failed(Operation::Write))
+    }
+
+    fn append_directly(&mut self) {
+        // The zeros after an append would lengthen a file that ends within a block.
+        let has_whole_blocks = self.len().is_ok_and(|bytes| bytes.is_multiple_of(DIRECT_ALIGNMENT as u64));
+        if has_whole_blocks && self.set_direct(true).is_ok() {
+            (self.is_direct, self.appender) = (true, Some(Box::default()));
         }
-        Ok(())
     }
 
     fn set_len(&self, bytes: u64) -> Result<(), DiskError> {

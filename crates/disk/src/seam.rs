@@ -97,6 +97,10 @@ pub trait File: Send + Sync + fmt::Debug {
     }
     /// Writes all of `bytes`, growing the file as needed. After an error any part of them may have been written.
     fn write_at(&self, bytes: &[u8], offset: u64) -> Result<(), DiskError>;
+    /// Lets later writes bypass the page cache, where the file system can. That halves the CPU of a write that is synced
+    /// at once, but each write waits for the device. The writes must be appends within the file's length, because they may
+    /// turn up to 4 KiB after their end into zeros.
+    fn append_directly(&mut self) {}
     /// Cuts the file, or grows it with zeros that take no space yet.
     fn set_len(&self, bytes: u64) -> Result<(), DiskError>;
     /// Reserves space for the first `bytes` bytes and makes the file at least that long; what is new reads as zero.

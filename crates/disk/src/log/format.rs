@@ -11,8 +11,6 @@ pub(super) const RECORDS_AT: u32 = 8192;
 pub(super) const RECORD_HEADER_BYTES: u32 = 20;
 /// Alignment of records. A search for the next record after damage needs to test only every eighth byte.
 pub(super) const ALIGNMENT: u32 = 8;
-/// Most bytes that its header and padding add to a record.
-pub(super) const RECORD_OVERHEAD_BYTES_MAX: usize = (RECORD_HEADER_BYTES + ALIGNMENT) as usize;
 /// Offset of a record's kind in its header. The kind is never 0, so zeros are no record.
 pub(super) const RECORD_KIND_AT: usize = 16;
 

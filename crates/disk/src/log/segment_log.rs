@@ -1,6 +1,6 @@
 //! Writes a segment log: appends and syncs records, begins new segments and retires old ones.
 //!
-//! No acknowledged record is lost, for these reasons. No byte of a segment is written twice, so old bytes never follow
+//! No acknowledged record is lost, for these reasons. Records are only appended and never changed, so old bytes never follow
 //! a new record. A segment gets its name after its header is durable, and its first record after the name is durable and
 //! counted in the log's span.
 //! The header of the next segment says where the records end, and is written after those records are durable. After a
@@ -9,8 +9,8 @@
 use super::{
     LogConfig, LogError, Position, Replay,
     format::{
-        HEADER_COPIES_AT, NewRecord, Pair, RECORD_OVERHEAD_BYTES_MAX, RECORDS_AT, RecordKind, Seed, SegmentHeader,
-        encode_record, pair_bytes, record_bytes,
+        HEADER_COPIES_AT, NewRecord, Pair, RECORDS_AT, RecordKind, Seed, SegmentHeader, encode_record, pair_bytes,
+        record_bytes,
     },
     replay::segment_name,
     segments::{self, Found, Span, spare_name},
@@ -36,6 +36,7 @@ pub struct SegmentLog {
     /// and the active segment has no record if its own name is not durable.
     has_unsynced_name: bool,
     poisoned: bool,
+    is_direct: bool,
     buffer: Vec<u8>,
 }
 
@@ -87,13 +88,20 @@ impl SegmentLog {
             next_segment: after_newest.max(config.first_segment),
             has_unsynced_name: false,
             poisoned: false,
+            is_direct: false,
             buffer: Vec::new(),
             config,
         };
         Ok((log, Replay::new(disk, dir, segments, span)))
     }
 
-    /// Appends payloads in order, with one write call for each segment, and returns the position of the first. They are
+    /// Bypasses the page cache from now on, which suits a log that syncs each batch and is read only after a restart.
+    pub fn append_directly(&mut self) {
+        self.is_direct = true;
+        self.active.iter_mut().for_each(|active| active.file.append_directly());
+    }
+
+    /// Appends payloads in order, with one `write_at` for each segment, and returns the position of the first. They are
     /// durable after `sync`. If the batch does not fit the active segment, that segment is synced and a new one begins.
     pub fn append(&mut self, payloads: &[&[u8]]) -> Result<Position, LogError> {
         self.append_pairs(&payloads.iter().map(|payload| [&[][..], *payload]).collect::<Vec<_>>())
@@ -310,7 +318,7 @@ impl SegmentLog {
     fn fitting(&self, payloads: &[Pair<'_>]) -> usize {
         let mut bytes_left = self.bytes_left();
         let fits = |payload: &&Pair<'_>| {
-            let bytes = u32::try_from(pair_bytes(payload)).map_or(u64::MAX, record_bytes);
+            let bytes = stored_bytes(payload);
             let fits = bytes <= bytes_left;
             bytes_left = bytes_left.saturating_sub(bytes);
             fits
@@ -328,7 +336,8 @@ impl SegmentLog {
         let first = active.end;
         let mut end = first;
         self.buffer.clear();
-        self.buffer.reserve(payloads.iter().map(|payload| pair_bytes(payload) + RECORD_OVERHEAD_BYTES_MAX).sum());
+        let bytes: u64 = payloads.iter().map(stored_bytes).sum();
+        self.buffer.reserve(usize::try_from(bytes).unwrap_or(0));
         for &payload in payloads {
             let record = NewRecord { kind, payload, synced_upto: active.synced };
             encode_record(&mut self.buffer, record, active.seed, end);
@@ -358,7 +367,7 @@ impl SegmentLog {
         self.sync()?;
         // A spare is not overwritten while a crash could still bring it back under its old name.
         self.sync_names()?;
-        let (spare, file) = match self.spares.last() {
+        let (spare, mut file) = match self.spares.last() {
             Some(name) => (name.clone(), self.disk.open(name, Access::ReadWrite).map_err(|e| self.failed(e))?),
             None => {
                 let (name, file) = self.make_spare()?;
@@ -379,6 +388,9 @@ impl SegmentLog {
         self.has_unsynced_name = true;
         self.spares.pop();
         self.next_segment = segment + 1;
+        if self.is_direct {
+            file.append_directly();
+        }
         let fresh = Active {
             segment,
             file,
@@ -424,6 +436,11 @@ impl SegmentLog {
         }
         Ok((name, file))
     }
+}
+
+/// Bytes that a payload takes in a segment.
+fn stored_bytes(payload: &Pair<'_>) -> u64 {
+    u32::try_from(pair_bytes(payload)).map_or(u64::MAX, record_bytes)
 }
 
 impl fmt::Debug for SegmentLog {

@@ -252,7 +252,7 @@ impl SimDisk {
 
     fn handle(&self, state: &mut State, inode: Inode, name: &str, access: Access) -> Box<dyn File> {
         state.opened(inode);
-        Box::new(SimFile { disk: self.clone(), inode, name: name.to_owned(), access })
+        Box::new(SimFile { is_direct: false, disk: self.clone(), inode, name: name.to_owned(), access })
     }
 }
 
@@ -426,6 +426,7 @@ impl Disk for SimDisk {
 }
 
 struct SimFile {
+    is_direct: bool,
     disk: SimDisk,
     inode: Inode,
     name: String,
@@ -489,7 +490,19 @@ impl File for SimFile {
         let call = self.call(Operation::Write);
         let mut state = self.disk.state();
         let fault = state.enter(&call)?;
-        state.write(self.inode, bytes, offset, fault, &call)
+        if !self.is_direct {
+            return state.write(self.inode, bytes, offset, fault, &call);
+        }
+        let end = (offset + bytes.len() as u64).next_multiple_of(crate::limits::DIRECT_ALIGNMENT as u64);
+        let end = end.min(state.cached.file(self.inode).map_or(0, |image| image.len()));
+        let mut padded = bytes.to_vec();
+        padded.resize(bytes.len().max(usize::try_from(end.saturating_sub(offset)).unwrap_or(0)), 0);
+        state.write(self.inode, &padded, offset, fault, &call)
+    }
+
+    /// Writes bring the zeros of a direct write. They stay as uncertain as others until a sync, as in a device's cache.
+    fn append_directly(&mut self) {
+        self.is_direct = true;
     }
 
     fn set_len(&self, bytes: u64) -> Result<(), DiskError> {

@@ -35,6 +35,9 @@ fn run(disk: &SimDisk, config: LogConfig, batches: u64) -> History {
     let (mut log, _) = open(disk, config).unwrap();
     let (mut sent, mut firsts): (u64, Vec<(Position, u64)>) = (0, Vec::new());
     for batch in 0..batches {
+        if batch == batches / 2 {
+            log.append_directly();
+        }
         let records: Vec<_> =
             (sent..sent + 1 + batch % 3).map(|number| payload(number, 40 + (number * 977 % 1900) as usize)).collect();
         sent += records.len() as u64;

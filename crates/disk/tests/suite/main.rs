@@ -8,6 +8,7 @@ mod contract;
 mod crash_images;
 mod log_crash;
 mod log_damage;
+mod log_direct;
 mod log_faults;
 mod sim;
 mod support;

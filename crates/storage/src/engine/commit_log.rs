@@ -217,6 +217,11 @@ impl CommitLog {
         Ok((log, replay))
     }
 
+    /// As `SegmentLog::append_directly`.
+    pub fn append_directly(&mut self) {
+        self.log.append_directly();
+    }
+
     /// The log's extent as it changes.
     pub fn extent(&self) -> SharedExtent {
         self.extent.clone()

@@ -113,7 +113,12 @@ struct Written {
 }
 
 impl CommitLogMachine {
-    pub fn new(log: CommitLog, sync: SyncMode, now: Mono) -> Self {
+    pub fn new(mut log: CommitLog, sync: SyncMode, now: Mono) -> Self {
+        match sync {
+            SyncMode::Group {} => log.append_directly(),
+            // These writers must not wait for the device.
+            SyncMode::Periodic { .. } => {}
+        }
         CommitLogMachine {
             log,
             sync,
