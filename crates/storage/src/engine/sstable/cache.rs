@@ -9,7 +9,7 @@ use bytes::Bytes;
 use kula_fault::{Site, buggify};
 use kula_resources::{Account, Memory};
 use kula_types::Map;
-use std::collections::BTreeSet;
+use std::collections::{BTreeSet, VecDeque, hash_map::Entry};
 use std::sync::{
     Arc, Mutex, MutexGuard, OnceLock, PoisonError,
     atomic::{AtomicUsize, Ordering},
@@ -85,10 +85,9 @@ pub struct CacheStatistics {
 
 #[derive(Debug, Default)]
 struct Slots {
-    /// Invariant: `indices` maps each key in `clock` to its index there; `bytes` is the sum of the slots' costs.
-    clock: Vec<Slot>,
-    indices: Map<BlockKey, usize>,
-    hand: usize,
+    /// Invariant: `clock` has each key of `blocks` once, the next to be evicted first; `bytes` is the sum of their costs.
+    blocks: Map<BlockKey, Slot>,
+    clock: VecDeque<BlockKey>,
     bytes: usize,
     hits: u64,
     misses: u64,
@@ -96,7 +95,6 @@ struct Slots {
 
 #[derive(Debug)]
 struct Slot {
-    key: BlockKey,
     block: Bytes,
     used: bool,
 }
@@ -180,14 +178,14 @@ impl BlockCache {
 
     pub(super) fn get(&self, key: &BlockKey) -> Option<Bytes> {
         let mut slots = self.stripe(key);
-        let Some(index) = slots.indices.get(key).copied().filter(|_| !buggify(Site::CacheMissed)) else {
+        let Some(slot) = slots.blocks.get_mut(key).filter(|_| !buggify(Site::CacheMissed)) else {
             slots.misses += 1;
             return None;
         };
-        slots.hits += 1;
-        let slot = slots.clock.get_mut(index)?;
         slot.used = true;
-        Some(slot.block.clone())
+        let block = slot.block.clone();
+        slots.hits += 1;
+        Some(block)
     }
 
     pub(super) fn insert(&self, key: BlockKey, block: Bytes) {
@@ -196,16 +194,15 @@ impl BlockCache {
             return;
         }
         let mut slots = self.stripe(&key);
-        if slots.indices.contains_key(&key) {
+        if slots.blocks.contains_key(&key) {
             return;
         }
         while slots.bytes + cost > bytes_max {
             slots.evict_one();
         }
         slots.bytes += cost;
-        let index = slots.clock.len();
-        slots.indices.insert(key, index);
-        slots.clock.push(Slot { key, block, used: false });
+        slots.blocks.insert(key, Slot { block, used: false });
+        slots.clock.push_back(key);
     }
 }
 
@@ -231,39 +228,23 @@ impl Drop for CacheShare {
 }
 
 impl Slots {
-    /// Evicts the next block that was not read since the hand last passed it. Goes round at most twice.
+    /// Evicts the oldest block that was not read since its last turn. Goes round at most twice.
     fn evict_one(&mut self) {
-        assert!(!self.clock.is_empty(), "bytes are those of the blocks");
         loop {
-            if self.hand >= self.clock.len() {
-                self.hand = 0;
+            let Some(key) = self.clock.pop_front() else { unreachable!("bytes are those of the blocks") };
+            let Entry::Occupied(mut slot) = self.blocks.entry(key) else { unreachable!("each key has its block") };
+            if !std::mem::take(&mut slot.get_mut().used) {
+                self.bytes -= cost(&slot.remove().block);
+                return;
             }
-            let slot = &mut self.clock[self.hand];
-            if !std::mem::take(&mut slot.used) {
-                break;
-            }
-            self.hand += 1;
+            self.clock.push_back(key);
         }
-        self.remove(self.hand);
     }
 
     fn remove_files(&mut self, files: &BTreeSet<FileId>) {
-        // The walk goes backwards, because a removal moves the last slot into the gap.
-        for index in (0..self.clock.len()).rev() {
-            let (of_file, ..) = self.clock[index].key;
-            if files.contains(&of_file) {
-                self.remove(index);
-            }
-        }
-    }
-
-    fn remove(&mut self, index: usize) {
-        let gone = self.clock.swap_remove(index);
-        self.indices.remove(&gone.key);
-        if let Some(moved) = self.clock.get(index) {
-            self.indices.insert(moved.key, index);
-        }
-        self.bytes -= cost(&gone.block);
+        self.clock.retain(|(file, ..)| !files.contains(file));
+        let removed = self.blocks.extract_if(|(file, ..), _| files.contains(file));
+        self.bytes -= removed.map(|(_, slot)| cost(&slot.block)).sum::<usize>();
     }
 }
 
@@ -293,9 +274,9 @@ mod tests {
                 }
                 let slots = lock(&cache.stripes[0]);
                 prop_assert!(slots.bytes <= 4000);
-                prop_assert_eq!(slots.bytes, slots.clock.iter().map(|slot| cost(&slot.block)).sum::<usize>());
-                prop_assert_eq!(slots.indices.len(), slots.clock.len());
-                prop_assert!(slots.clock.iter().enumerate().all(|(index, slot)| slots.indices.get(&slot.key) == Some(&index)));
+                prop_assert_eq!(slots.bytes, slots.blocks.values().map(|slot| cost(&slot.block)).sum::<usize>());
+                prop_assert_eq!(slots.blocks.len(), slots.clock.len());
+                prop_assert!(slots.blocks.keys().all(|key| slots.clock.contains(key)));
             }
         }
     }
@@ -327,6 +308,27 @@ mod tests {
         assert_eq!(cache.statistics().bytes, 100 * (1 + SLOT_BYTES));
         for number in 0..100 {
             assert_eq!(cache.get(&key(open, number)), Some(Bytes::from(vec![number])));
+        }
+    }
+
+    proptest! {
+        #![proptest_config(kula_testkit::property())]
+
+        /// Whatever filled the cache before: blocks that were read once or often, or more than fit.
+        #[test]
+        fn blocks_that_fit_half_of_the_cache_are_missed_at_most_twice_each(
+            earlier in vec(0u64..300, 0..600),
+            wanted in 1u64..=50,
+        ) {
+            let cache = BlockCache::new(100 * (100 + SLOT_BYTES));
+            let is_missed = |number: &u64| {
+                let is_missed = cache.get(&key(*number)).is_none();
+                cache.insert(key(*number), Bytes::from(vec![0; 100]));
+                is_missed
+            };
+            let _ = earlier.into_iter().filter(is_missed).count();
+            let misses = (0..10).flat_map(|_| 1_000..1_000 + wanted).filter(is_missed).count();
+            prop_assert!(misses as u64 <= 2 * wanted, "{misses} misses");
         }
     }
 
