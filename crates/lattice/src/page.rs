@@ -34,23 +34,33 @@ impl SliceLimit {
     }
 
     /// As `covered`, by the clustering key and `bytes_of` each row.
-    pub fn covered_by<'a>(&self, slice: &Slice, mut rows: impl DoubleEndedIterator<Item = (&'a [u8], usize)>) -> Slice {
+    pub fn covered_by<'a>(&self, slice: &Slice, rows: impl DoubleEndedIterator<Item = (&'a [u8], usize)>) -> Slice {
+        self.covered_by_key(slice, rows, |key| key)
+    }
+
+    /// As `covered_by`, for rows whose keys cost a visit to memory. Only the last row of the page is asked for its key.
+    pub fn covered_by_key<'a, R: Copy>(
+        &self,
+        slice: &Slice,
+        mut rows: impl DoubleEndedIterator<Item = (R, usize)>,
+        key_of: impl Fn(R) -> &'a [u8],
+    ) -> Slice {
         let mut covers = slice.clone();
         if *self == SliceLimit::NONE {
             return covers;
         }
         let in_reading_order = iter::from_fn(|| if self.is_reverse { rows.next_back() } else { rows.next() });
         let (mut last, mut bytes) = (None, 0_usize);
-        for (count, (clustering, row_bytes)) in in_reading_order.enumerate() {
+        for (count, (row, row_bytes)) in in_reading_order.enumerate() {
             bytes = bytes.saturating_add(row_bytes);
             if let Some(last) = last
                 && (count >= self.rows || bytes > self.bytes)
             {
                 let end = if self.is_reverse { &mut covers.from } else { &mut covers.to };
-                *end = Bound::Included(ClusteringKey::copy_from(last));
+                *end = Bound::Included(ClusteringKey::copy_from(key_of(last)));
                 break;
             }
-            last = Some(clustering);
+            last = Some(row);
         }
         covers
     }

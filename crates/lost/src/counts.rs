@@ -3,8 +3,8 @@
 use crate::{Kind, LossesOfNode, LostVersion, TableLosses};
 use kula_lattice::Finding;
 use kula_storage::{KeyFinding, WritesChecked};
-use kula_types::{Key, TableId, Timestamp};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use kula_types::{Key, Set, TableId, Timestamp};
+use std::collections::{BTreeMap, VecDeque};
 
 /// Lost writes that are kept with their keys.
 pub const LAST_MAX: usize = 100;
@@ -31,7 +31,7 @@ pub struct Counted {
 /// once more, or only after what replaced it.
 #[derive(Clone, Debug, Default)]
 struct Settled {
-    versions: BTreeSet<Key>,
+    versions: Set<Key>,
     oldest_first: VecDeque<Key>,
 }
 

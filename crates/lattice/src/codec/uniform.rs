@@ -1,4 +1,4 @@
-//! Reads a row as one `INSERT` of single values leaves it, in a third of the instructions that `RowCursor` needs.
+//! Reads a row as one `INSERT` of single values leaves it, with fewer checks than `RowCursor` needs.
 //!
 //! In such a row the marker and all cells have one key and one expiry, and there is no floor. So nothing hides anything, and
 //! each cell only repeats two bytes of flags. The reader accepts only bytes that `decode_row` accepts.

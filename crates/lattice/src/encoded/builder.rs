@@ -24,6 +24,10 @@ impl RowsBuilder {
         RowsBuilder { bytes: Vec::with_capacity(bytes), ..RowsBuilder::default() }
     }
 
+    pub fn reserve_rows(&mut self, rows: usize) {
+        self.index.reserve(rows);
+    }
+
     /// Copies an encoded row in. Returns false if it must be decoded and passed to `push` instead.
     pub fn try_push(&mut self, clustering: &[u8], row: &[u8]) -> bool {
         let is_next = row.len() <= ENCODED_ROW_BYTES_MAX && self.has_room_for(clustering);

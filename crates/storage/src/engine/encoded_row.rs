@@ -7,12 +7,11 @@ use super::siblings::Siblings;
 use crate::limits::{ENCODED_ROW_HEAP_BYTES_MAX, ENCODED_ROW_WITHOUT_DOTS_BYTES_MAX};
 use kula_lattice::{EncodedRow, Join, Row, RowsBuilder, SliceLimit};
 use kula_types::{ClusteringKey, Key};
-use std::{borrow::Borrow, cmp::Ordering};
+use std::{borrow::Borrow, cmp::Ordering, ops::Deref};
 
 /// Allowance for the allocator's rounding of a buffer.
 const ROUNDING_BYTES: usize = 8;
 
-/// Ordered by the clustering key alone.
 pub(super) enum StoredRow {
     Encoded(EncodedRow),
     Decoded(Box<(ClusteringKey, Row)>),
@@ -141,28 +140,71 @@ fn has_dots(row: &Row) -> bool {
     row.cells.values().any(|cell| cell.dots.is_some())
 }
 
-impl Borrow<[u8]> for StoredRow {
+/// A row in the tree of its partition, ordered by its clustering key alone.
+pub(super) struct TreeRow {
+    /// The key's first bytes, filled up with zeros. They settle most comparisons without a visit to the row's buffer.
+    prefix: u64,
+    pub row: StoredRow,
+}
+
+impl From<StoredRow> for TreeRow {
+    fn from(row: StoredRow) -> Self {
+        let mut prefix = [0; 8];
+        prefix.iter_mut().zip(row.clustering()).for_each(|(to, from)| *to = *from);
+        TreeRow { prefix: u64::from_be_bytes(prefix), row }
+    }
+}
+
+impl Deref for TreeRow {
+    type Target = StoredRow;
+
+    fn deref(&self) -> &StoredRow {
+        &self.row
+    }
+}
+
+impl Borrow<[u8]> for TreeRow {
     fn borrow(&self) -> &[u8] {
         self.clustering()
     }
 }
 
-impl Ord for StoredRow {
+impl Ord for TreeRow {
     fn cmp(&self, other: &Self) -> Ordering {
-        self.clustering().cmp(other.clustering())
+        self.prefix.cmp(&other.prefix).then_with(|| self.clustering().cmp(other.clustering()))
     }
 }
 
-impl PartialOrd for StoredRow {
+impl PartialOrd for TreeRow {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl PartialEq for StoredRow {
+impl PartialEq for TreeRow {
     fn eq(&self, other: &Self) -> bool {
         self.cmp(other).is_eq()
     }
 }
 
-impl Eq for StoredRow {}
+impl Eq for TreeRow {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::{collection::vec, prelude::*, sample::select};
+
+    proptest! {
+        #![proptest_config(kula_testkit::property())]
+
+        #[test]
+        fn rows_are_ordered_as_their_keys(
+            shared in vec(select(&[0u8, 255][..]), 0..9),
+            ends in [vec(select(&[0u8, 1, 255][..]), 0..4), vec(select(&[0u8, 1, 255][..]), 0..4)],
+        ) {
+            let keys = ends.map(|end| [&shared[..], &end].concat());
+            let [one, other] = keys.each_ref().map(|key| TreeRow::from(StoredRow::of(key, Row::default())));
+            prop_assert_eq!(one.cmp(&other), keys[0].cmp(&keys[1]));
+        }
+    }
+}

@@ -224,7 +224,7 @@ impl FlushJob {
                 Some(writer) => writer,
                 None => writer.insert(SstableWriter::create(disk, directory, file, generation, options)?),
             };
-            writer.add(key, &partition)?;
+            writer.add(&key, &partition)?;
             pace(partition.heap_bytes());
         }
         Ok(writer.map(SstableWriter::finish).transpose()?)

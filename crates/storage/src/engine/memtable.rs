@@ -6,9 +6,10 @@
 
 use super::{
     arrivals::Arrivals,
-    encoded_row::{NewRow, StoredRow},
+    encoded_row::{NewRow, StoredRow, TreeRow},
     siblings::Siblings,
     sizes::{Item, Scope, Sizes},
+    token_map::TokenMap,
 };
 use crate::limits::{FEW_ROWS_MAX, PINNED_RATIO_MAX, SIZE_NOTED_FROM, SLICE_ROWS_MAX};
 use bytes::Bytes;
@@ -29,12 +30,12 @@ const fn in_tree(bytes: usize) -> usize {
     bytes + bytes / 2
 }
 
-const PARTITION_BYTES: usize = in_tree(mem::size_of::<(DecoratedKey, Entry)>());
-const ROW_BYTES: usize = 2 * mem::size_of::<StoredRow>() + 4;
+const PARTITION_BYTES: usize = in_tree(Partitions::ENTRY_BYTES);
+const ROW_BYTES: usize = 2 * mem::size_of::<TreeRow>() + 4;
 /// Bytes of a tree of rows and of its first node.
-const TREE_BYTES: usize = mem::size_of::<BTreeSet<StoredRow>>() + 12 * mem::size_of::<StoredRow>();
+const TREE_BYTES: usize = mem::size_of::<BTreeSet<TreeRow>>() + 12 * mem::size_of::<TreeRow>();
 
-type Partitions = BTreeMap<DecoratedKey, Entry>;
+type Partitions = TokenMap<Entry>;
 
 #[derive(Default)]
 pub struct Memtable {
@@ -81,7 +82,7 @@ enum Rows {
     None,
     One(StoredRow),
     #[allow(clippy::box_collection, reason = "the box keeps the entries of all other partitions small")]
-    Many(Box<BTreeSet<StoredRow>>),
+    Many(Box<BTreeSet<TreeRow>>),
 }
 
 impl Memtable {
@@ -92,10 +93,8 @@ impl Memtable {
         self.until = Some(until);
         self.joined_bytes = self.joined_bytes.saturating_add(encoded_bytes);
         let Mutation { table, token, key, delta, .. } = mutation;
-        // The key is copied, because it outlives this buffer once its values are overwritten.
-        let id = DecoratedKey::new(token, PartitionKey::copy_from(key.as_bytes()));
         let mut new_bytes = 0;
-        let entry = self.tables.entry(table).or_default().entry(id).or_insert_with(|| {
+        let entry = self.tables.entry(table).or_default().get_or_insert_with(token, key.as_bytes(), || {
             new_bytes = PARTITION_BYTES + key.as_bytes().len();
             Entry::default()
         });
@@ -136,7 +135,7 @@ impl Memtable {
     }
 
     /// The partitions of a table in token order, beginning at `from`.
-    pub fn scan(&self, table: TableId, from: Bound<DecoratedKey>) -> impl Iterator<Item = (&DecoratedKey, Partition)> {
+    pub fn scan(&self, table: TableId, from: Bound<DecoratedKey>) -> impl Iterator<Item = (DecoratedKey, Partition)> {
         self.entries(table, from).map(|(key, entry)| (key, entry.partition(&Slice::all())))
     }
 
@@ -146,7 +145,7 @@ impl Memtable {
         table: TableId,
         from: Bound<DecoratedKey>,
         wide_bytes: usize,
-    ) -> impl Iterator<Item = (&DecoratedKey, Option<Partition>)> {
+    ) -> impl Iterator<Item = (DecoratedKey, Option<Partition>)> {
         let limit = SliceLimit { bytes: wide_bytes, ..SliceLimit::NONE };
         self.entries(table, from).map(move |(key, entry)| {
             let covers = entry.covered(&Slice::all(), limit);
@@ -154,9 +153,9 @@ impl Memtable {
         })
     }
 
-    fn entries(&self, table: TableId, from: Bound<DecoratedKey>) -> impl Iterator<Item = (&DecoratedKey, &Entry)> {
+    fn entries(&self, table: TableId, from: Bound<DecoratedKey>) -> impl Iterator<Item = (DecoratedKey, &Entry)> {
         let partitions = self.tables.get(&table).into_iter();
-        partitions.flat_map(move |partitions| partitions.range((from.clone(), Bound::Unbounded)))
+        partitions.flat_map(move |partitions| partitions.iter_from(from.clone()))
     }
 
     pub fn tables(&self) -> impl Iterator<Item = TableId> {
@@ -174,7 +173,7 @@ impl Memtable {
 
     /// The token of each partition, with its table.
     pub fn tokens(&self) -> impl Iterator<Item = (TableId, kula_types::Token)> {
-        self.tables.iter().flat_map(|(table, partitions)| partitions.keys().map(|key| (*table, key.token)))
+        self.tables.iter().flat_map(|(table, partitions)| partitions.tokens().map(|token| (*table, token)))
     }
 
     pub fn is_empty(&self) -> bool {
@@ -288,7 +287,7 @@ impl Rows {
             Rows::None => (None, 0),
             Rows::One(held) if held.clustering() == new.clustering() => (Some(held), 0),
             Rows::One(other) => {
-                *self = Rows::Many(Box::new(BTreeSet::from([other])));
+                *self = Rows::Many(Box::new(BTreeSet::from([other.into()])));
                 (None, TREE_BYTES + 2 * ROW_BYTES)
             }
             Rows::Many(mut rows) => {
@@ -296,7 +295,7 @@ impl Rows {
                 let ends = rows.first().zip(rows.last());
                 let is_within = ends
                     .is_some_and(|(first, last)| (first.clustering()..=last.clustering()).contains(&new.clustering()));
-                let held = if is_within { rows.take(new.clustering()) } else { None };
+                let held = if is_within { rows.take(new.clustering()).map(|held| held.row) } else { None };
                 *self = Rows::Many(rows);
                 (held, ROW_BYTES)
             }
@@ -310,7 +309,7 @@ impl Rows {
             note_large(clustering, row);
         }
         match self {
-            Rows::Many(rows) => drop(rows.insert(row)),
+            Rows::Many(rows) => drop(rows.insert(row.into())),
             Rows::None | Rows::One(_) => *self = Rows::One(row),
         }
         Joined { before, after, siblings }
@@ -321,12 +320,12 @@ impl Rows {
         match self {
             Rows::None => 0,
             Rows::One(row) => row.heap_bytes(),
-            Rows::Many(rows) => rows.len() * rows.first().map_or(0, StoredRow::heap_bytes),
+            Rows::Many(rows) => rows.len() * rows.first().map_or(0, |row| row.heap_bytes()),
         }
     }
 
     /// The rows, if there are more than a page always takes.
-    fn many(&self) -> Option<&BTreeSet<StoredRow>> {
+    fn many(&self) -> Option<&BTreeSet<TreeRow>> {
         if let Rows::Many(rows) = self { Some(&**rows).filter(|rows| rows.len() > FEW_ROWS_MAX) } else { None }
     }
 
@@ -334,7 +333,7 @@ impl Rows {
     fn drop_deleted(&mut self, floor: Option<Key>, ranges: &RangeFloors) -> usize {
         // Rows of counters keep their dots, so every tombstone would visit them again.
         if (floor.is_none() && ranges.is_empty())
-            || self.many().and_then(BTreeSet::first).is_none_or(StoredRow::has_dots)
+            || self.many().and_then(BTreeSet::first).is_none_or(|row| row.has_dots())
         {
             return 0;
         }
@@ -347,9 +346,9 @@ impl Rows {
         {
             let keys: Vec<Box<[u8]>> = rows.range::<[u8], _>(range).map(|row| row.clustering().into()).collect();
             for row in keys.iter().filter_map(|key| rows.take(&**key)).collect::<Vec<_>>() {
-                let (before, kept) = (ROW_BYTES + row.heap_bytes(), row.above(floor));
+                let (before, kept) = (ROW_BYTES + row.heap_bytes(), row.row.above(floor));
                 freed += before.saturating_sub(kept.as_ref().map_or(0, |row| ROW_BYTES + row.heap_bytes()));
-                rows.extend(kept);
+                rows.extend(kept.map(TreeRow::from));
             }
         }
         freed
@@ -358,7 +357,11 @@ impl Rows {
     /// The part of the slice that a page covers.
     fn covered(&self, slice: &Slice, limit: SliceLimit) -> Slice {
         match self.many().filter(|_| !slice.is_void()) {
-            Some(rows) => limit.covered_by(slice, within(rows, slice).map(|row| (row.clustering(), row.page_bytes()))),
+            Some(rows) => limit.covered_by_key(
+                slice,
+                within(rows, slice).map(|row| (row, row.page_bytes())),
+                StoredRow::clustering,
+            ),
             None => slice.clone(),
         }
     }
@@ -369,8 +372,10 @@ impl Rows {
         match self {
             Rows::One(row) => row.copy_to(&mut found),
             Rows::Many(rows) if !slice.is_void() => {
-                found =
-                    RowsBuilder::with_capacity(within(rows, slice).map(StoredRow::encoded_bytes).sum::<usize>() + 1);
+                let (count, bytes) =
+                    within(rows, slice).fold((0, 1), |(count, bytes), row| (count + 1, bytes + row.encoded_bytes()));
+                found = RowsBuilder::with_capacity(bytes);
+                found.reserve_rows(count);
                 within(rows, slice).for_each(|row| row.copy_to(&mut found));
             }
             Rows::None | Rows::Many(_) => {}
@@ -380,14 +385,12 @@ impl Rows {
 }
 
 #[allow(clippy::mutable_key_type, reason = "rows are ordered by their clustering keys alone")]
-fn within<'a>(
-    rows: &'a BTreeSet<StoredRow>,
-    slice: &Slice,
-) -> impl DoubleEndedIterator<Item = &'a StoredRow> + use<'a> {
+fn within<'a>(rows: &'a BTreeSet<TreeRow>, slice: &Slice) -> impl DoubleEndedIterator<Item = &'a StoredRow> + use<'a> {
     rows.range::<[u8], _>((
         slice.from.as_ref().map(ClusteringKey::as_bytes),
         slice.to.as_ref().map(ClusteringKey::as_bytes),
     ))
+    .map(|row| &row.row)
 }
 
 fn range_bytes(ranges: &RangeFloors) -> usize {

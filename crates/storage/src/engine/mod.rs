@@ -36,6 +36,7 @@ pub mod sstable;
 mod store;
 mod survey;
 mod tables;
+mod token_map;
 
 pub use commit_log::{
     CommitLog, CommitLogConfig, LogExtent, RecordError, Records, SharedExtent, Unflushed, parse_record,

@@ -127,14 +127,14 @@ impl<'a> Scan<'a> {
         table_floor: Option<Key>,
     ) {
         let through = self.through;
-        let above_floor = move |(key, mut partition): (&DecoratedKey, Option<Partition>)| {
+        let above_floor = move |(key, mut partition): (DecoratedKey, Option<Partition>)| {
             if let Some(partition) = partition.as_mut().filter(|_| table_floor.is_some()) {
                 partition.compact(None, table_floor);
                 if partition.is_empty() {
                     return None;
                 }
             }
-            Some(Ok((key.clone(), partition)))
+            Some(Ok((key, partition)))
         };
         for memtable in memtables {
             let partitions = memtable.scan_narrow(table, from.clone(), self.wide_bytes);
@@ -248,11 +248,41 @@ impl<'a> Scan<'a> {
     }
 
     fn step(&mut self) -> Result<Option<Scanned>, ScanError> {
+        if self.piece_bytes == usize::MAX { self.next_whole() } else { self.next_piece() }
+    }
+
+    /// The next partition of sources that return each partition at once.
+    fn next_whole(&mut self) -> Result<Option<Scanned>, ScanError> {
+        let Some(first) = self.first_source()? else { return Ok(None) };
+        let mut found: Option<Scanned> = None;
+        for source in &mut self.sources[first..] {
+            let is_wanted = |(here, _): &SourceEntry| found.as_ref().is_none_or(|(key, _)| here == key);
+            if !matches!(source.partitions.peek(), Some(Ok(entry)) if is_wanted(entry)) {
+                continue;
+            }
+            let Some(Ok((key, part))) = source.partitions.next() else { unreachable!("the entry was there") };
+            source.met_wide |= part.is_none();
+            let part = part.unwrap_or_default();
+            if !part.is_empty() {
+                self.bytes += mem::size_of::<Scanned>() + part.heap_bytes();
+            }
+            match &mut found {
+                Some((_, joined)) => joined.join(part),
+                None => {
+                    self.bytes += key.key.as_bytes().len();
+                    found = Some((key, part));
+                }
+            }
+        }
+        Ok(found)
+    }
+
+    fn next_piece(&mut self) -> Result<Option<Scanned>, ScanError> {
         let (key, returned) = match self.open.take() {
             Some(Open { key, returned }) => (key, Some(returned)),
-            None => match self.next_key()? {
-                Some(key) => (key, None),
-                None => return Ok(None),
+            None => match self.first_source()?.and_then(|first| self.sources[first].partitions.peek()) {
+                Some(Ok((key, _))) => (key.clone(), None),
+                Some(Err(_)) | None => return Ok(None),
             },
         };
         if returned.is_none() {
@@ -261,7 +291,7 @@ impl<'a> Scan<'a> {
         for source in &mut self.sources {
             // Other sources still hold part of their last piece, or have nothing more of this partition.
             if source.next_piece == returned {
-                source.read(&key, self.piece_bytes)?;
+                source.read(&key)?;
             }
         }
         // A source may have rows from its next piece on, so rows of other sources from there on must wait.
@@ -278,23 +308,23 @@ impl<'a> Scan<'a> {
         Ok(Some((key, joined)))
     }
 
-    /// Lowest key of all sources. Valid only between two partitions.
-    fn next_key(&mut self) -> Result<Option<DecoratedKey>, ScanError> {
-        let mut least: Option<&DecoratedKey> = None;
-        for source in &mut self.sources {
+    /// Position of the first source that has the lowest key. Valid only between two partitions.
+    fn first_source(&mut self) -> Result<Option<usize>, ScanError> {
+        let mut least: Option<(usize, &DecoratedKey)> = None;
+        for (at, source) in self.sources.iter_mut().enumerate() {
             match source.partitions.peek() {
-                Some(Ok((here, _))) if least.is_none_or(|least| here < least) => least = Some(here),
+                Some(Ok((here, _))) if least.is_none_or(|(_, least)| here < least) => least = Some((at, here)),
                 Some(Err(error)) => return Err(error.clone()),
                 Some(Ok(_)) | None => {}
             }
         }
-        Ok(least.filter(|key| key.token <= self.through).cloned())
+        Ok(least.filter(|(_, key)| key.token <= self.through).map(|(at, _)| at))
     }
 }
 
 impl Source<'_> {
     /// Reads the next piece of the partition, if the source has one.
-    fn read(&mut self, key: &DecoratedKey, piece_bytes: usize) -> Result<(), ScanError> {
+    fn read(&mut self, key: &DecoratedKey) -> Result<(), ScanError> {
         self.next_piece = None;
         let is_here = |next: &Result<SourceEntry, ScanError>| matches!(next, Ok((here, _)) if here == key);
         while let Some(Ok((_, piece))) = self.partitions.next_if(is_here) {
@@ -303,9 +333,6 @@ impl Source<'_> {
                 return Ok(());
             };
             self.held.join(piece);
-            if piece_bytes == usize::MAX {
-                return Ok(());
-            }
             match self.partitions.peek() {
                 Some(Ok((next, _))) if next == key => {}
                 // The partition may continue in the damaged block.

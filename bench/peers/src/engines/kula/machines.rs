@@ -151,6 +151,7 @@ impl Machines {
                 | Effect::CleanUpEnded { .. }
                 | Effect::Scrubbed { .. } => {}
                 Effect::Waits { what, cause, .. } => bail!("{what} has no room: {cause}"),
+                Effect::IndexFailed { error } => bail!("an index has failed: {error}"),
                 Effect::Fence { why } => bail!("the store has stopped: {why}"),
             }
         }
