@@ -16,9 +16,10 @@ pub fn crc24(bytes: &[u8]) -> u32 {
     })
 }
 
-pub fn crc32(payload: &[u8]) -> u32 {
+/// CRC-32 of a payload that lies in pieces.
+pub fn crc32<'a>(payload: impl IntoIterator<Item = &'a [u8]>) -> u32 {
     let mut hasher = crc32fast::Hasher::new();
     hasher.update(&CRC32_PREFIX);
-    hasher.update(payload);
+    payload.into_iter().for_each(|piece| hasher.update(piece));
     hasher.finalize()
 }

@@ -9,6 +9,8 @@ pub const RESPONSE_BYTES_MAX: usize = 256 << 20;
 pub const SEGMENT_BYTES_MAX: usize = (1 << 17) - 1;
 /// Bodies below this are sent as they are, because compression would gain less than it costs.
 pub const COMPRESSED_FROM_BYTES: usize = 512;
+/// Size from which rows are sent from the memory of their page. Smaller ones cost less to copy than to write as a piece.
+pub const SHARED_FROM_BYTES: usize = 8 << 10;
 /// Types nested within types that a client reads, so that a response cannot exhaust its stack.
 pub const TYPE_DEPTH_MAX: usize = 32;
 /// Bytes of a text with a length of 16 bits. Longer ones of our own, which are messages, are cut.

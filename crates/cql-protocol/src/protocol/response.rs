@@ -78,7 +78,11 @@ impl Response {
         let traced = if self.tracing_id.is_some() { flags::TRACING } else { 0 };
         let warned = if self.has_warnings(version) { flags::WARNINGS } else { 0 };
         let head = Head { direction: RESPONSE, version, flags: traced | warned, stream, opcode };
-        out.push(head, |body| self.put_body(body, version));
+        let put_body = |body: &mut BytesMut| self.put_body(body, version);
+        match &self.message {
+            Message::Result(QueryResult::Rows(rows)) => out.push_with_tail(head, put_body, rows.values()),
+            _ => out.push(head, put_body),
+        }
     }
 
     fn has_warnings(&self, version: Version) -> bool {

@@ -42,12 +42,13 @@ mod kind {
 }
 
 impl QueryResult {
+    /// Writes the result, but for the values of its rows.
     pub(super) fn put(&self, out: &mut BytesMut, version: Version) {
         match self {
             QueryResult::Void => out.put_i32(kind::VOID),
             QueryResult::Rows(rows) => {
                 out.put_i32(kind::ROWS);
-                rows.put(out, version);
+                rows.put_head(out, version);
             }
             QueryResult::KeyspaceSet(keyspace) => {
                 out.put_i32(kind::KEYSPACE_SET);

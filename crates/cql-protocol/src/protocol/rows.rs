@@ -111,10 +111,14 @@ impl Rows {
         (0..self.row_count).map(move |_| (0..self.column_count).map_while(|_| next(&mut rest).ok()).collect())
     }
 
-    pub(super) fn put(&self, out: &mut BytesMut, version: Version) {
+    /// Writes all that precedes `values`.
+    pub(super) fn put_head(&self, out: &mut BytesMut, version: Version) {
         self.metadata.put(out, version);
         put_length(out, self.row_count);
-        out.put_slice(&self.values);
+    }
+
+    pub(super) fn values(&self) -> &Bytes {
+        &self.values
     }
 
     pub(super) fn read(reader: &mut Reader) -> Result<Self, BodyError> {

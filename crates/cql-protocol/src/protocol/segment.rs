@@ -64,7 +64,7 @@ pub fn take_segment(received: &mut BytesMut, is_compressed: bool) -> Result<Opti
     let mut segment = received.split_to(header_bytes + stored_bytes + CRC32_BYTES).freeze();
     let sum = segment.split_off(header_bytes + stored_bytes);
     let stored = segment.split_off(header_bytes);
-    if little_endian(&sum) != u64::from(crc32(&stored)) {
+    if little_endian(&sum) != u64::from(crc32([&stored[..]])) {
         return Err(SegmentError::Payload);
     }
     let payload = if plain_bytes == 0 { stored } else { unpacked(&stored, plain_bytes)? };
@@ -76,26 +76,40 @@ fn unpacked(stored: &[u8], plain_bytes: usize) -> Result<Bytes, SegmentError> {
     if plain.len() == plain_bytes { Ok(plain.into()) } else { Err(SegmentError::Compression) }
 }
 
-/// Appends a segment with this payload, which has at most `SEGMENT_BYTES_MAX` bytes and is not empty.
-pub fn put_segment(out: &mut BytesMut, payload: &[u8], is_self_contained: bool, is_compressed: bool) {
-    assert!((1..=SEGMENT_BYTES_MAX).contains(&payload.len()));
-    let packed = is_compressed.then(|| lz4_flex::block::compress(payload));
-    let packed = packed.filter(|packed| packed.len() < payload.len());
-    let stored = packed.as_deref().unwrap_or(payload);
-    let (stored_bytes, flag) = (stored.len() as u64, u64::from(is_self_contained));
-    let lengths = match is_compressed {
-        true => {
-            let plain_bytes = if packed.is_some() { payload.len() as u64 } else { 0 };
-            stored_bytes | plain_bytes << LENGTH_BITS | flag << (2 * LENGTH_BITS)
-        }
-        false => stored_bytes | flag << LENGTH_BITS,
+/// Begins a segment with room for its header. The caller appends the payload.
+pub fn open_segment(out: &mut BytesMut, is_compressed: bool) {
+    out.put_bytes(0, length_bytes(is_compressed) + CRC24_BYTES);
+}
+
+/// Ends the segment whose payload begins at `payload_at`, and has at most `SEGMENT_BYTES_MAX` bytes. An empty one is removed.
+pub fn close_segment(out: &mut BytesMut, payload_at: usize, is_self_contained: bool, is_compressed: bool) {
+    let (header_at, plain_bytes) = (payload_at - length_bytes(is_compressed) - CRC24_BYTES, out.len() - payload_at);
+    if plain_bytes == 0 {
+        return out.truncate(header_at);
+    }
+    let packed = is_compressed.then(|| lz4_flex::block::compress(&out[payload_at..]));
+    let packed = packed.filter(|packed| packed.len() < plain_bytes);
+    if let Some(packed) = &packed {
+        out.truncate(payload_at);
+        out.put_slice(packed);
+    }
+    let (stored_bytes, sum) = (out.len() - payload_at, crc32([&out[payload_at..]]));
+    let plain_bytes = is_compressed.then_some(packed.map_or(0, |_| plain_bytes));
+    put_header(&mut &mut out[header_at..payload_at], stored_bytes, plain_bytes, is_self_contained);
+    out.put_u32_le(sum);
+}
+
+/// `plain_bytes` is None on a connection without compression.
+pub fn put_header(out: &mut impl BufMut, stored_bytes: usize, plain_bytes: Option<usize>, is_self_contained: bool) {
+    assert!((1..=SEGMENT_BYTES_MAX).contains(&stored_bytes.max(plain_bytes.unwrap_or(0))));
+    let (stored_bytes, flag) = (stored_bytes as u64, u64::from(is_self_contained));
+    let lengths = match plain_bytes {
+        Some(plain_bytes) => stored_bytes | (plain_bytes as u64) << LENGTH_BITS | flag << (2 * LENGTH_BITS),
+        None => stored_bytes | flag << LENGTH_BITS,
     };
-    let lengths = &lengths.to_le_bytes()[..length_bytes(is_compressed)];
-    out.reserve(lengths.len() + CRC24_BYTES + stored.len() + CRC32_BYTES);
+    let lengths = &lengths.to_le_bytes()[..length_bytes(plain_bytes.is_some())];
     out.put_slice(lengths);
     out.put_slice(&crc24(lengths).to_le_bytes()[..CRC24_BYTES]);
-    out.put_slice(stored);
-    out.put_u32_le(crc32(stored));
 }
 
 fn little_endian(bytes: &[u8]) -> u64 {

@@ -7,7 +7,7 @@ use super::{
     SchemaChangeKind, SchemaTarget, StatementId, StatementRequest, StatusChange, TopologyChange, Values, Version,
     WriteKind,
     envelope::HEADER_BYTES,
-    limits::{REQUEST_BYTES_MAX, RESPONSE_BYTES_MAX, SEGMENT_BYTES_MAX},
+    limits::{REQUEST_BYTES_MAX, RESPONSE_BYTES_MAX, SEGMENT_BYTES_MAX, SHARED_FROM_BYTES},
     request::{Batch, BatchKind},
     segment::SegmentError,
 };
@@ -520,4 +520,49 @@ fn a_vector_has_the_class_that_drivers_look_for() {
     let class = |ty| super::type_class::class_of(&ty);
     let vector = Type::vector(Native::Float.into(), 3).unwrap();
     insta::assert_snapshot!(class(vector), @"org.apache.cassandra.db.marshal.VectorType(org.apache.cassandra.db.marshal.FloatType , 3)");
+}
+
+fn page_of_one_value(bytes: usize) -> Rows {
+    let column = Column { keyspace: "k".into(), table: "t".into(), name: "v".into(), ty: Type::BLOB };
+    let mut page = RowsWriter::new(RowsMetadata::new([column].into()));
+    page.push(Some(&(0..=250).cycle().take(bytes).collect::<Vec<u8>>()));
+    page.finish(None)
+}
+
+fn sizes_near_bounds() -> impl Strategy<Value = usize> {
+    let bounds = [
+        80,
+        SHARED_FROM_BYTES,
+        60_000,
+        SEGMENT_BYTES_MAX,
+        SEGMENT_BYTES_MAX + SHARED_FROM_BYTES,
+        2 * SEGMENT_BYTES_MAX,
+    ];
+    (prop::sample::select(bounds.to_vec()), 0..80usize).prop_map(|(bound, below)| bound - below)
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(48))]
+
+    #[test]
+    fn pages_that_are_copied_and_pages_that_are_shared_arrive_in_any_order(
+        version in versions(),
+        sizes in vec(sizes_near_bounds(), 1..6),
+    ) {
+        let pages = sizes.into_iter().map(|bytes| QueryResult::Rows(page_of_one_value(bytes)).into());
+        assert_responses_arrive(version, 50_000, &pages.collect::<Vec<Response>>());
+    }
+}
+
+#[test]
+fn a_large_page_reaches_the_socket_without_a_copy() {
+    for (version, bytes) in Version::ALL.into_iter().flat_map(|version| [(version, 64 << 10), (version, 1_000_000)]) {
+        let (page, mut encoder, mut pieces) =
+            (page_of_one_value(bytes), EnvelopeEncoder::default(), Default::default());
+        encoder.set_framing(Framing::agreed(version, None));
+        Response::from(QueryResult::Rows(page.clone())).put(version, 1, &mut encoder);
+        encoder.take_pieces(&mut pieces);
+        let copies = pieces.iter().filter(|piece| !page.values().as_ptr_range().contains(&piece.as_ptr()));
+        assert!(copies.map(Bytes::len).sum::<usize>() < 200, "{version:?}, {bytes}");
+    }
 }

@@ -10,6 +10,7 @@ mod disconnect;
 pub mod limits;
 mod machine;
 mod outbox;
+mod output;
 mod server;
 mod service;
 mod share;

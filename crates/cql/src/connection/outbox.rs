@@ -48,10 +48,14 @@ pub struct Outgoing {
 impl Outgoing {
     /// The encoded size, with an allowance for the header and for the names of the columns.
     pub fn estimated_bytes(&self) -> usize {
-        match bytes(&self.response) {
-            0 => 32,
+        match self.rows_bytes() {
+            0 => 48,
             rows => rows + 256,
         }
+    }
+
+    pub fn rows_bytes(&self) -> usize {
+        bytes(&self.response)
     }
 }
 

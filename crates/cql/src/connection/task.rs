@@ -8,6 +8,7 @@ use super::{
     limits,
     machine::{Machine, Reaction},
     outbox::{Outbox, OutboxState, Outgoing},
+    output::Output,
     service::{RequestHandler, Service, Session},
     share::Share,
 };
@@ -15,7 +16,6 @@ use crate::protocol::{
     Decoded, EnvelopeDecoder, EnvelopeEncoder, ErrorKind, Message, Response, StatementRequest,
     limits::REQUEST_BYTES_MAX,
 };
-use bytes::{Buf, BytesMut};
 use futures::future::{BoxFuture, MaybeDone};
 use kula_actor::Reply;
 use kula_net::Socket;
@@ -40,7 +40,7 @@ pub struct ConnectionTask {
     decoder: EnvelopeDecoder,
     encoder: EnvelopeEncoder,
     /// Encoded bytes that the socket has not taken yet.
-    output: BytesMut,
+    output: Output,
     /// Whether `output` and the encoder have grown for large answers.
     has_large_buffers: bool,
     /// Memory of the answers in `output`, and of those in `encoder`.
@@ -101,7 +101,7 @@ impl ConnectionTask {
             // A client that has not logged in must not make the node keep or decompress large requests.
             decoder: EnvelopeDecoder::of_requests(limits::SMALL_BYTES),
             encoder: EnvelopeEncoder::default(),
-            output: BytesMut::new(),
+            output: Output::default(),
             has_large_buffers: false,
             sending: Vec::new(),
             encoded: Vec::new(),
@@ -255,8 +255,7 @@ impl ConnectionTask {
                 let answer = if needs_password { self.machine.ask_for_password() } else { Message::Ready };
                 self.respond(stream, &answer.into());
                 // This answer still travels as everything before it.
-                let ready = self.encoder.take();
-                self.output.unsplit(ready);
+                self.output.take_from(&mut self.encoder);
                 self.encoder.set_framing(framing);
                 self.decoder.set_framing(framing);
             }
@@ -332,28 +331,25 @@ impl ConnectionTask {
                 self.encode_answers()?;
             }
             if self.output.is_empty() {
-                self.output = self.encoder.take();
+                self.output.take_from(&mut self.encoder);
                 self.sending = mem::take(&mut self.encoded);
                 self.has_large_buffers |= self.output.len() > limits::SMALL_BYTES;
                 if self.output.is_empty() && mem::take(&mut self.has_large_buffers) {
                     // No permit covers the buffers any more.
                     self.encoder.release();
-                    self.output = BytesMut::new();
+                    self.output = Output::default();
                 }
             }
             if self.output.is_empty() {
                 return self.flush(cx);
             }
-            match Pin::new(&mut self.socket).poll_write(cx, &self.output) {
+            match self.output.poll_write(&mut self.socket, cx) {
                 Poll::Pending => {
                     self.times.stalled.get_or_insert_with(Instant::now);
                     return Ok(());
                 }
                 Poll::Ready(Ok(0)) => return Err(Disconnect::Closed),
-                Poll::Ready(Ok(bytes)) => {
-                    self.times.stalled = None;
-                    self.output.advance(bytes);
-                }
+                Poll::Ready(Ok(_)) => self.times.stalled = None,
                 Poll::Ready(Err(error)) => return Err(Disconnect::Broken(error.to_string())),
             }
         }
@@ -400,15 +396,16 @@ impl ConnectionTask {
         Ok(())
     }
 
-    /// Estimated bytes of the answers that will be encoded before the next write.
+    /// Estimated bytes that the encoder will copy before the next write.
     fn next_output_bytes(&self) -> usize {
-        let (mut answers, mut bytes) = (self.answers.iter(), 0);
+        let (mut answers, mut bytes, mut shared_bytes) = (self.answers.iter(), 0, 0);
         while self.output_bytes() + bytes < limits::OUTPUT_BYTES
             && let Some(answer) = answers.next()
         {
             bytes += answer.estimated_bytes();
+            shared_bytes += Some(answer.rows_bytes()).filter(|bytes| self.encoder.shares(*bytes)).unwrap_or(0);
         }
-        bytes
+        bytes - shared_bytes
     }
 
     /// Encoded bytes that are not sent yet.
@@ -439,7 +436,7 @@ impl ConnectionTask {
         self.decoder.release();
         if self.serving == 0 && self.output_bytes() == 0 {
             self.encoder.release();
-            (self.output, self.answers) = (BytesMut::new(), VecDeque::new());
+            self.answers = VecDeque::new();
         }
     }
 

@@ -9,13 +9,15 @@ use super::{
 };
 use crate::{
     condition::{NEEDS_VALUE, check_count, edge},
-    definitions::Table,
+    definitions::{ColumnLocation, Table},
     markers::Datum,
     refusal::{Reason, Refusal},
     term::{Context, Term},
 };
 use bytes::Bytes;
 use kula_index::{Analyzer, Index, Search};
+use kula_lattice::codec::ShownCells;
+use kula_types::{ColumnId, Timestamp};
 use kula_values::{Type, compare, parts};
 use std::{cmp::Ordering, ops::Bound, sync::Arc};
 
@@ -25,6 +27,8 @@ pub(super) struct Filter {
     pub name: Arc<str>,
     /// Position among the inputs, and type, of each column.
     columns: Vec<(usize, Type)>,
+    /// The only column, if its value is one cell of a row.
+    cell: Option<ColumnId>,
     test: Test,
     /// The form in which texts are compared, by the column's index.
     analyzer: Analyzer,
@@ -34,6 +38,7 @@ pub(super) struct Filter {
 #[derive(Debug)]
 pub(super) struct BoundFilter<'a> {
     columns: &'a [(usize, Type)],
+    cell: Option<ColumnId>,
     /// Its values have passed the analyzer.
     test: BoundTest,
     analyzer: Analyzer,
@@ -55,9 +60,13 @@ impl Filter {
     /// Adds the columns to `inputs`.
     pub fn new(table: &Table, restriction: Restriction, inputs: &mut RowInputs) -> Filter {
         let (analyzer, Restriction { columns, test, .. }) = (access::analyzer(table, &restriction), restriction);
-        let name = table.columns[columns.start].name.clone();
+        let first = &table.columns[columns.start];
+        let cell = match first.location {
+            ColumnLocation::Regular(id) if columns.len() == 1 && !first.ty.is_multi_cell() => Some(id),
+            _ => None,
+        };
         let columns = columns.map(|column| (inputs.value(table, column), table.columns[column].ty.clone()));
-        Filter { name, columns: columns.collect(), test, analyzer }
+        Filter { name: first.name.clone(), columns: columns.collect(), cell, test, analyzer }
     }
 
     /// Whether the condition is an `IN` that may name several values.
@@ -80,7 +89,7 @@ impl Filter {
             BoundTest::Prefix(prefix) => analyze(prefix),
             BoundTest::Between(..) => {}
         }
-        Ok(BoundFilter { columns: &self.columns, test, analyzer })
+        Ok(BoundFilter { columns: &self.columns, cell: self.cell, test, analyzer })
     }
 
     fn bound_test(&self, context: Context) -> Result<BoundTest, Refusal> {
@@ -137,7 +146,21 @@ impl BoundFilter<'_> {
         if self.columns.iter().any(|(position, _)| inputs[*position].is_none()) {
             return false;
         }
-        let row = || self.columns.iter().filter_map(|(position, _)| inputs[*position].as_ref());
+        self.holds_for(|| self.columns.iter().filter_map(|(position, _)| inputs[*position].as_deref()))
+    }
+
+    /// Whether an encoded row is known to fail before any of its inputs is taken, which costs a reference count each.
+    #[inline]
+    pub fn rejects_encoded(&self, row: &[u8], visible_at: Timestamp) -> bool {
+        self.cell.is_some_and(|id| {
+            let cell =
+                ShownCells::open(row, visible_at).find(|cell| cell.column >= id).filter(|cell| cell.column == id);
+            cell.is_none_or(|cell| !self.holds_for(|| std::iter::once(cell.body)))
+        })
+    }
+
+    /// `row` gives the value of each column.
+    fn holds_for<'v, Values: Iterator<Item = &'v [u8]>>(&self, row: impl Fn() -> Values) -> bool {
         let order = |values: &Vec<Bytes>| compare_all(self.columns.iter().map(|(_, ty)| ty), row(), values);
         let is_on_side = |bound: &Bound<Vec<Bytes>>, side: Ordering| match bound {
             Bound::Included(values) => order(values) != side.reverse(),
@@ -159,12 +182,12 @@ impl BoundFilter<'_> {
 }
 
 /// Compares the values of several columns as a tuple.
-pub(super) fn compare_all<'t, 'a, 'b>(
+pub(super) fn compare_all<'t>(
     types: impl Iterator<Item = &'t Type>,
-    a: impl IntoIterator<Item = &'a Bytes>,
-    b: impl IntoIterator<Item = &'b Bytes>,
+    a: impl IntoIterator<Item = impl AsRef<[u8]>>,
+    b: impl IntoIterator<Item = impl AsRef<[u8]>>,
 ) -> Ordering {
-    let mut orders = types.zip(a.into_iter().zip(b)).map(|(ty, (a, b))| compare(ty, a, b));
+    let mut orders = types.zip(a.into_iter().zip(b)).map(|(ty, (a, b))| compare(ty, a.as_ref(), b.as_ref()));
     orders.find(|order| order.is_ne()).unwrap_or(Ordering::Equal)
 }
 

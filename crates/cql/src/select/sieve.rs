@@ -82,6 +82,11 @@ impl<'a> Sieve<'a> {
         if self.row_filters.is_empty() {
             return Ok(true);
         }
+        if let Cells::Encoded { row, visible_at, .. } = cells
+            && self.row_filters.iter().any(|filter| filter.rejects_encoded(row, visible_at))
+        {
+            return Ok(false);
+        }
         let plan = self.plan;
         plan.tested_inputs.take_row(&plan.table, key, &mut self.key_values, cells, self.context, &mut self.inputs)?;
         Ok(self.row_filters.iter().all(|filter| filter.passes(&self.inputs)))

@@ -136,7 +136,7 @@ impl Connection {
         }
     }
 
-    /// As `Shared::random`, at a quarter of its cost.
+    /// As `Shared::random`, with one draw from its shared counter for four calls.
     pub fn random(&self) -> u128 {
         let mut randoms = self.randoms.borrow_mut();
         randoms.pop().unwrap_or_else(|| {
