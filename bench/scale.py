@@ -7,9 +7,12 @@ import argparse
 import itertools
 import os
 import random
+import statistics
 import time
+from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import ExitStack
+from contextlib import ExitStack, suppress
+from pathlib import Path
 from subprocess import CalledProcessError
 
 from indexes import EXECUTE, QUORUM, Refused, Server, listed, number
@@ -22,6 +25,14 @@ HTTP_CONNECTIONS = 240
 BINARY_VALUE_BYTES = 65_536
 SIZES_LOAD = f"--value-bytes {STORED_VALUE_BYTES} --connections 4 --pipeline 16"
 SIZES_MEMORY = "node.memory=2GiB"
+# Paxos refuses more conditional writes at a time.
+THREADS_WORK = [
+    "get --shape blob --pipeline 32",
+    "put --shape blob --pipeline 32",
+    "conditional --value-bytes 100 --pipeline 8",
+]
+COMMIT_LOG_NICENESS = 7
+LOG_COUNTERS = ["kula_commitlog_records_total", "kula_commitlog_syncs_total"]
 # Bytes of a value, keys, and requests under way on each connection. Each turn exceeds the cache at 512 MiB.
 MEMORY_TURNS = [(1_024, 200_000, 64), (60_000, 3_000, 16), (1_000_000, 200, 2)]
 
@@ -179,6 +190,62 @@ def seal(options: argparse.Namespace) -> None:
             )
 
 
+def thread_times(node: Node) -> dict[tuple[str, str], int]:
+    """Nanoseconds on a core so far, by the name and id of each thread."""
+    times = {}
+    for task in Path(f"/proc/{node.pid}/task").iterdir():
+        # A thread that syncs or closes a file may have ended.
+        with suppress(FileNotFoundError, ProcessLookupError):
+            times[(task / "comm").read_text().strip(), task.name] = int((task / "schedstat").read_text().split()[0])
+    return times
+
+
+def thread_shares(before: Mapping[tuple[str, str], int], after: Mapping[tuple[str, str], int]) -> str:
+    """Each kind of thread with its share of a node's CPU, and the work that only the busiest request thread has."""
+    kinds = defaultdict(list)
+    for thread, nanos in after.items():
+        kinds[thread[0]].append(nanos - before.get(thread, 0))
+    total, requests = sum(map(sum, kinds.values())), kinds["requests"]
+    shares = [
+        f"{name} ({len(times)}) {sum(times) / total:.1%}"
+        for name, times in sorted(kinds.items(), key=lambda kind: -sum(kind[1]))
+        if sum(times) >= total / 1000
+    ]
+    excess = (max(requests) - statistics.median(requests)) / total
+    return f"{', '.join(shares)}; the busiest request thread has {excess:.1%} more than the median"
+
+
+def thread_turn(work: str, coordinators: list[Node], sides: Mapping[str, Node]) -> None:
+    """Sends the work to the coordinators, and prints the shares of each side's threads."""
+    first = coordinators[0]
+    before, logged = [thread_times(node) for node in sides.values()], [first.metric(name) for name in LOG_COUNTERS]
+    result = first.load(f"{work} --span 3s", nodes=coordinators)
+    after = [thread_times(node) for node in sides.values()]
+    records, syncs = (first.metric(name) - old for name, old in zip(LOG_COUNTERS, logged, strict=True))
+    counts = f"{result['operations']} served, {result['errors']} refused"
+    print(f"{work.split()[0]}: {counts}, {records / max(syncs, 1):.0f} records a sync")
+    for side, old, new in zip(sides, before, after, strict=True):
+        print(f"  {side}: {thread_shares(old, new)}", flush=True)
+
+
+def threads(options: argparse.Namespace) -> None:
+    for count in [1, 3]:
+        with ExitStack() as stack:
+            nodes = cluster(stack, options, count, f"node.threads={options.threads}")
+            flood = f"--keys 50000 --connections {4 * options.threads}"
+            for shape in ["--shape blob", "--value-bytes 100"]:
+                nodes[0].load(f"create {shape}")
+                nodes[0].load(f"load {shape} {flood} --pipeline 32 --span 5m")
+            # A commit log that is the limit finds full batches. On two cores it does so only at a low priority.
+            for name, thread in (thread for node in nodes for thread in thread_times(node)):
+                if name == "commit-log":
+                    os.setpriority(os.PRIO_PROCESS, int(thread), COMMIT_LOG_NICENESS)
+            for work in THREADS_WORK:
+                thread_turn(f"{work} {flood}", nodes, {"alone" if count == 1 else "one of three": nodes[0]})
+                if count > 1:
+                    thread_turn(f"{work} {flood}", nodes[:1], {"only coordinator": nodes[0], "only replica": nodes[1]})
+
+
 def run_part(parser: argparse.ArgumentParser, parts: Mapping[str, Callable[[argparse.Namespace], None]]) -> None:
     options = parser.parse_args()
     if not options.address.startswith("127."):
@@ -190,18 +257,19 @@ def run_part(parser: argparse.ArgumentParser, parts: Mapping[str, Callable[[argp
 
 
 def main() -> None:
-    parts = {part.__name__: part for part in [flush, tables, memory, sizes, seal]}
+    parts = {part.__name__: part for part in [flush, tables, memory, sizes, seal, threads]}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("binary")
     parser.add_argument("part", choices=parts)
     parser.add_argument(
-        "--address", default="127.94.0.1", help="on loopback; memory, seal and sizes take the first ones of its /24"
+        "--address", default="127.94.0.1", help="on loopback; parts with several nodes take the first ones of its /24"
     )
     parser.add_argument("--seconds", type=int, default=300, help="length of the part tables")
     parser.add_argument("--gigabytes", type=float, nargs="+", default=[2, 20], help="data of the part sizes")
     parser.add_argument("--memory", nargs="+", default=["512MiB", "8GiB"], help="node.memory of the part memory")
     parser.add_argument("--protocols", nargs="+", choices=PORTS, default=list(PORTS), help="of the part memory")
     parser.add_argument("--nodes", type=int, choices=[1, 3], default=3, help="of the part memory")
+    parser.add_argument("--threads", type=int, default=16, help="node.threads of the part threads")
     run_part(parser, parts)
 
 

@@ -38,7 +38,7 @@ impl RemoteReplicas {
 
     fn send_one(&self, node: NodeId, name: &Arc<str>, now: Mono, token: Token, request: Request) {
         if let Some(outbound) = verbs::outbound(request, token, Arc::clone(name), now) {
-            self.peers.send(node, outbound);
+            self.peers.send_by_token(node, token, outbound);
         }
     }
 
@@ -108,7 +108,7 @@ impl PeerSender for RemoteReplicas {
         if requests.is_empty() {
             return;
         }
-        let membership = self.membership.load();
+        let membership = self.membership.peek();
         let dc_of = |node: NodeId| membership.get(node).map(|view| view.about.dc.as_str());
         let mut far = Vec::new();
         for (owner, requests) in requests.drain() {
@@ -127,7 +127,7 @@ impl PeerSender for RemoteReplicas {
     fn send_with_columns(&self, node: NodeId, token: Token, read: Request, columns: &kula_lattice::Columns) {
         let name = self.membership.peek().name_of(node).into();
         if let Some(outbound) = verbs::outbound_with_columns(read, Some(columns), token, name, self.clock.mono()) {
-            self.peers.send(node, outbound);
+            self.peers.send_by_token(node, token, outbound);
         }
     }
 

@@ -48,9 +48,12 @@ impl Metrics {
     }
 
     pub fn count(&self, effects: &Effects) {
-        self.applies.inc_by(effects.apply.len() as u64);
-        self.reads.inc_by((effects.read.len() + effects.read_columns.len()) as u64);
-        self.ranges.inc_by(effects.ranges.len() as u64);
+        let reads = effects.read.len() + effects.read_columns.len();
+        let counts = [(&self.applies, effects.apply.len()), (&self.reads, reads), (&self.ranges, effects.ranges.len())];
+        // All threads share these counters, and adding zero would still take their cache line.
+        for (counter, count) in counts.into_iter().filter(|(_, count)| *count > 0) {
+            counter.inc_by(count as u64);
+        }
         for (_, refusal) in &effects.refused {
             self.refused[reason(refusal)].inc();
         }

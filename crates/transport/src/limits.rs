@@ -4,6 +4,10 @@ use std::time::Duration;
 
 /// Links that a node keeps. A larger cluster would need another topology than full mesh.
 pub const PEERS_MAX: usize = 256;
+/// Request threads of a node for each of its connections to members, once it has more than one for each member.
+pub const THREADS_PER_CONNECTION: usize = 2;
+/// Connections to one member, the link's own included: what 64 threads have for each of two members.
+pub const CONNECTIONS_PER_MEMBER_MAX: usize = 16;
 /// Inbound connections: two for each peer, for the moment when a new one replaces an old one.
 pub const SESSIONS_MAX: usize = 2 * PEERS_MAX;
 /// Inbound connections without a finished handshake. A further one replaces the oldest of the host with most.

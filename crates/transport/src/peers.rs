@@ -24,7 +24,7 @@ use kula_actor::{
 use kula_clock::{Clock, ClusterClock, DirectoryAges};
 use kula_net::{Listener, Net};
 use kula_tls::NodeTls;
-use kula_types::{Mono, NodeId};
+use kula_types::{Mono, NodeId, Token};
 use kula_wire::{Lane, Service, Verb};
 use slog::Logger;
 use std::{
@@ -191,7 +191,7 @@ impl Peers {
 
     /// The states of all links, ordered by address.
     pub fn known(&self) -> Vec<PeerState> {
-        self.shared.link_states().values().cloned().collect()
+        self.shared.link_states()
     }
 
     /// The states of all seeds that were dialled.
@@ -206,7 +206,7 @@ impl Peers {
 
     /// The state of the link to a node, if there is one.
     pub fn link_state(&self, node: NodeId) -> Option<LinkState> {
-        PeerState::link_to(node, self.shared.link_states().values()).cloned()
+        self.shared.links_by_node.peek().get(&node).cloned()
     }
 
     /// The member that refuses this node because of its data directory, if that refusal counts (`acceptance`). Then
@@ -229,9 +229,19 @@ impl Peers {
 
     /// Sends a message that is encoded already. A request is refused at once if there is no connection.
     pub fn send(&self, to: NodeId, outbound: Outbound<BodyReply>) {
+        self.route(to, None, outbound);
+    }
+
+    /// As `send`, for a request about the partition with this token. It may overtake messages about other tokens, and
+    /// large ones, because a node with many threads spreads such requests over several connections.
+    pub fn send_by_token(&self, to: NodeId, token: Token, outbound: Outbound<BodyReply>) {
+        self.route(to, Some(token), outbound);
+    }
+
+    fn route(&self, to: NodeId, token: Option<Token>, outbound: Outbound<BodyReply>) {
         let refused = match self.shared.routes.peek().get(&to).filter(|_| self.shared.may_send(to, outbound.verb)) {
             None => (outbound.reply, TransportError::NotConnected),
-            Some(link) => match link.try_tell(Send { to, outbound }) {
+            Some(route) => match route.link_for(to, token, outbound.body.len()).try_tell(Send { to, outbound }) {
                 Ok(()) => return,
                 Err(refused) => (refused.message.outbound.reply, not_taken(refused.error)),
             },

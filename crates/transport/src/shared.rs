@@ -8,11 +8,12 @@ use crate::{
     directory::DirectoryActor,
     error::Disconnect,
     handshake::HandshakeContext,
-    link::{LinkActor, PeerConnected},
+    link::PeerConnected,
     messages::{InboundBatch, LinkEvent, LinkState, PeerState, RefusedPeer, SeedState},
     preface::ClientHandler,
     processes::Processes,
     refusals::Refusals,
+    route::Route,
     slots::{Eviction, Slots},
 };
 use futures::FutureExt;
@@ -42,7 +43,7 @@ pub(crate) struct Shared {
     pub log: Logger,
     pub admission: Snapshot<Admission>,
     /// Links by the node that they lead to. Written by the directory only.
-    pub routes: Snapshot<Map<NodeId, ActorRef<LinkActor>>>,
+    pub routes: Snapshot<Map<NodeId, Route>>,
     pub directory: OnceLock<ActorRef<DirectoryActor>>,
     /// The front end for clients, if the node has one.
     pub clients: OnceLock<ClientHandler>,
@@ -51,6 +52,8 @@ pub(crate) struct Shared {
     pub refused_by: Snapshot<Option<RefusedBy>>,
     /// States of the links by address.
     link_states: Mutex<BTreeMap<String, PeerState>>,
+    /// The same by node, for requests, which must not wait for a lock of the whole node.
+    pub links_by_node: Snapshot<Map<NodeId, LinkState>>,
     seeds: Mutex<Vec<SeedState>>,
     services: Snapshot<Map<Service, Vec<Subscriber<InboundBatch>>>>,
     listeners: Mutex<Vec<Subscriber<LinkEvent>>>,
@@ -95,6 +98,7 @@ impl Shared {
             processes: Mutex::default(),
             refused_by: Snapshot::new(Arc::new(None)),
             link_states: Mutex::default(),
+            links_by_node: Snapshot::new(Arc::default()),
             seeds: Mutex::default(),
             services: Snapshot::new(Arc::default()),
             listeners: Mutex::default(),
@@ -182,8 +186,16 @@ impl Shared {
         lock(&self.listeners).iter().for_each(|listener| drop(listener.publish_forced(event.clone())));
     }
 
-    pub fn link_states(&self) -> MutexGuard<'_, BTreeMap<String, PeerState>> {
-        lock(&self.link_states)
+    pub fn link_states(&self) -> Vec<PeerState> {
+        lock(&self.link_states).values().cloned().collect()
+    }
+
+    /// Changes the states of links by address.
+    pub fn change_link_states(&self, change: impl FnOnce(&mut BTreeMap<String, PeerState>)) {
+        let mut states = lock(&self.link_states);
+        change(&mut states);
+        let link_to = |node| Some((node, PeerState::link_to(node, states.values())?.clone()));
+        self.links_by_node.store(Arc::new(states.values().filter_map(|state| link_to(state.node?)).collect()));
     }
 
     pub fn seeds(&self) -> MutexGuard<'_, Vec<SeedState>> {
@@ -196,9 +208,11 @@ impl Shared {
     }
 
     pub fn show(&self, address: &str, link: LinkState) {
-        if let Some(state) = self.link_states().get_mut(address) {
-            state.link = link;
-        }
+        self.change_link_states(|states| {
+            if let Some(state) = states.get_mut(address) {
+                state.link = link;
+            }
+        });
     }
 
     pub fn count_cut(&self, side: &'static str, why: &Disconnect) {
@@ -217,9 +231,11 @@ impl Shared {
         Some(Slot { number, eviction: Some(eviction), shared: Arc::clone(self) })
     }
 
-    /// Tells the link to a peer that the peer has just connected to this node.
+    /// Tells the links to a peer that the peer has just connected to this node.
     pub fn peer_connected(&self, node: NodeId, from: &str) {
-        if let Some(link) = self.routes.peek().get(&node) {
+        let routes = self.routes.peek();
+        let Some(Route { link, sides, .. }) = routes.get(&node) else { return };
+        for link in sides.iter().map(|side| &side.handle).chain([link]) {
             // Fails if the link has stopped.
             drop(link.tell_forced(PeerConnected { from: from.parse().ok() }));
         }

@@ -21,7 +21,7 @@ use kula_storage::{
     Apply, ApplyOp, Read, ReadOp, ReadRange, Settle, SyncMode,
     limits::{RANGE_BYTES_MAX, RANGE_PARTITIONS_MAX},
 };
-use kula_transport::TransportError;
+use kula_transport::{Outbound, TransportError};
 use kula_types::{Consistency, DecoratedKey, Mono, NodeId, PartitionKey, SealVersion, TableId, Timestamp, Token};
 use kula_wire::{
     MessageError, Verb,
@@ -63,9 +63,10 @@ impl NodeHost {
         &self.parts().storage.shards[self.parts().replicas.index_of(token)]
     }
 
-    fn ask_peer(&self, to: NodeId, body: Bytes, deadline: Mono) -> Later<Result<Answer, Refusal>> {
+    fn ask_peer(&self, to: NodeId, token: Token, body: Bytes, deadline: Mono) -> Later<Result<Answer, Refusal>> {
         let (reply, answer) = Reply::pair();
-        self.parts().peers.request(to, AskAcceptor::LANE, AskAcceptor::CODE, body, deadline, reply);
+        let (lane, verb, deadline, reply) = (AskAcceptor::LANE, AskAcceptor::CODE, Some(deadline), Some(reply));
+        self.parts().peers.send_by_token(to, token, Outbound { lane, verb, body, deadline, trace: 0, reply });
         Box::pin(answer.map(|answer| match answer.unwrap_or(Err(TransportError::Lost)) {
             Ok(body) => kula_wire::decode_answer(&body).unwrap_or(Err(Refusal::Lost)),
             Err(TransportError::Overloaded(overload)) => Err(refusal(ReplicaError::Overloaded(overload))),
@@ -139,6 +140,7 @@ impl Host for NodeHost {
     }
 
     fn ask(&self, voters: &[NodeId], ask: AskAcceptor, deadline: Mono) -> Vec<Later<Result<Answer, Refusal>>> {
+        let token = self.parts().coordinators.ring().peek().token(&PartitionKey(ask.key.0.clone()));
         let body = LazyCell::new(|| kula_wire::encode(&ask));
         let send = |&voter: &NodeId| {
             if voter == self.me() {
@@ -147,7 +149,7 @@ impl Host for NodeHost {
                 return answer.map(|answer| answer.unwrap_or(Err(Refusal::Lost))).boxed_local();
             }
             match *body {
-                Ok(ref body) => self.ask_peer(voter, body.clone(), deadline),
+                Ok(ref body) => self.ask_peer(voter, token, body.clone(), deadline),
                 Err(MessageError::TooLarge { bytes, max }) => {
                     Box::pin(ready(Err(refusal(ReplicaError::TooLarge { bytes, max }))))
                 }

@@ -1,4 +1,4 @@
-//! The shells: a proposer and an acceptor beside each shard, and one actor each for peers' messages and for sweeps.
+//! The shells: a proposer and an acceptor beside each shard, an actor for peers' messages on each of their threads, and one for sweeps.
 
 mod host;
 mod sweeper;
@@ -107,15 +107,17 @@ pub fn spawn(parts: Spawn, threads: &[ActorThread], syncing: ActorThread) -> (Pa
     }
     assert!(shared.acceptors.set(acceptors).is_ok(), "set once");
     let (sweeper, first) = sweeper::spawn(&shared, syncing);
-    let own = shared.clone();
-    let mailbox = MailboxConfig { cap: kula_replica::limits::INBOUND_MAILBOX };
-    let (inbound, second) =
-        child(registry, "paxos/inbound", mailbox, OnPanic::Restart, threads[0].clone(), move || InboundActor {
-            shared: own.clone(),
-            sweeper: sweeper.clone(),
-        });
-    peers.register(Service::Paxos, Subscriber::from(&inbound));
-    children.extend([first, second]);
+    children.push(first);
+    let (mailbox, mut subscribers) = (MailboxConfig { cap: kula_replica::limits::INBOUND_MAILBOX }, Vec::new());
+    for (number, thread) in threads.iter().enumerate() {
+        let path = if number == 0 { "paxos/inbound".to_owned() } else { format!("paxos/inbound/{number}") };
+        let (shared, sweeper) = (shared.clone(), sweeper.clone());
+        let factory = move || InboundActor { shared: shared.clone(), sweeper: sweeper.clone() };
+        let (inbound, spec) = child(registry, &path, mailbox, OnPanic::Restart, thread.clone(), factory);
+        subscribers.push(Subscriber::from(&inbound));
+        children.push(spec);
+    }
+    peers.register_pool(Service::Paxos, subscribers);
     (Paxos { proposers: proposers.into(), ring: coordinators.ring().clone(), replicas: replicas.clone() }, children)
 }
 

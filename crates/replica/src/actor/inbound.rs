@@ -23,15 +23,36 @@ use kula_wire::{
     Verb, encode,
     verbs::replica::{Forward, Read, ReadColumns, ReadGuests},
 };
-use std::{mem, sync::Arc};
+use std::{
+    mem,
+    sync::{Arc, Mutex, PoisonError},
+};
+
+/// Bytes of the data that waits to be sent to peers. Each peer may take half, so that one which stalls leaves room for the
+/// others, however many sessions it has on however many threads.
+#[derive(Clone)]
+pub(crate) struct AnswerMemory {
+    all: Account,
+    shares: Arc<Mutex<Map<NodeId, Account>>>,
+}
+
+impl AnswerMemory {
+    pub fn new(all: Account) -> Self {
+        AnswerMemory { all, shares: Arc::default() }
+    }
+
+    fn share_of(&self, peer: NodeId) -> Account {
+        let mut shares = self.shares.lock().unwrap_or_else(PoisonError::into_inner);
+        shares.entry(peer).or_insert_with(|| self.all.share(self.all.name(), usize::MAX)).clone()
+    }
+}
 
 pub(crate) struct InboundActor {
     replicas: Replicas,
     peers: Peers,
     forwarder: Forwarder,
-    /// Bytes of the data that waits to be sent, to all peers together.
-    answers: Account,
-    /// The half of `answers` that each peer may take, so that one which stalls leaves room for the others.
+    answers: AnswerMemory,
+    /// The shares of `answers` that were looked up.
     of_peers: Map<NodeId, Account>,
     clock: Arc<dyn Clock>,
     /// Requests decoded from the current batch of frames, by shard.
@@ -41,7 +62,13 @@ pub(crate) struct InboundActor {
 }
 
 impl InboundActor {
-    pub fn new(replicas: Replicas, peers: Peers, answers: Account, clock: Arc<dyn Clock>, metrics: Metrics) -> Self {
+    pub fn new(
+        replicas: Replicas,
+        peers: Peers,
+        answers: AnswerMemory,
+        clock: Arc<dyn Clock>,
+        metrics: Metrics,
+    ) -> Self {
         let batches = (0..replicas.count()).map(|_| Vec::new()).collect();
         InboundActor {
             column_reads: (0..replicas.count()).map(|_| Vec::new()).collect(),
@@ -64,7 +91,7 @@ impl InboundActor {
         self.metrics.forwarded.inc();
         // The coordinator puts the owner's name before the path of a refusal.
         if let Some(outbound) = verbs::outbound(request, token, "forwarded".into(), now) {
-            self.peers.send(owner, outbound);
+            self.peers.send_by_token(owner, token, outbound);
         }
     }
 }
@@ -101,7 +128,7 @@ impl Handler<InboundBatch> for InboundActor {
                 continue;
             }
             if [Read::CODE, ReadGuests::CODE, ReadColumns::CODE].contains(&inbound.verb) {
-                let share = || self.answers.share(self.answers.name(), usize::MAX);
+                let share = || self.answers.share_of(inbound.from);
                 inbound.reply = within(self.of_peers.entry(inbound.from).or_insert_with(share).clone(), inbound.reply);
             }
             match verbs::receive_with_columns(inbound, now) {
@@ -132,12 +159,11 @@ mod tests {
 
     #[test]
     fn data_for_peers_is_refused_by_name_while_earlier_answers_fill_the_budget() {
-        let all = Account::separate("replica/answers", 2_000_000);
-        let peers = [(); 3].map(|()| all.share(all.name(), usize::MAX));
-        let answer = |peer: usize, bytes: usize| {
+        let all = AnswerMemory::new(Account::separate("replica/answers", 2_000_000));
+        let answer = |peer: u8, bytes: usize| {
             let (sender, sent) = mpsc::channel();
             let reply = Reply::new(move |body| sender.send(body).unwrap());
-            within(peers[peer].clone(), reply).send(vec![7; bytes].into());
+            within(all.clone().share_of(NodeId(uuid::Uuid::from_bytes([peer; 16]))), reply).send(vec![7; bytes].into());
             sent.recv().unwrap().unwrap()
         };
         let is_refused = |peer| {

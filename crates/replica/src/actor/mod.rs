@@ -15,7 +15,7 @@ use crate::{
     votes::{NoVotes, Votes},
 };
 use actix::prelude::{Actor, Handler};
-use inbound::InboundActor;
+use inbound::{AnswerMemory, InboundActor};
 use kula_actor::{
     ActorRef, ActorThread, ChildSpec, FanIn, KulaContext, MailboxConfig, MailboxError, OnPanic, Registry, Reply,
     Snapshot, Subscriber, child, supervised,
@@ -133,7 +133,7 @@ pub fn spawn_with(spawn: Spawn, more_inbound: Vec<ActorThread>, registry: &Regis
     };
 
     let (mailbox, mut subscribers) = (MailboxConfig { cap: limits::INBOUND_MAILBOX }, Vec::new());
-    let answers = registry.memory().replica_answers.clone();
+    let answers = AnswerMemory::new(registry.memory().replica_answers.clone());
     for (number, thread) in [inbound].into_iter().chain(more_inbound).enumerate() {
         let path = if number == 0 { "replica/inbound".to_owned() } else { format!("replica/inbound/{number}") };
         let (replicas, peers, clock, metrics) = (replicas.clone(), peers.clone(), Arc::clone(&clock), metrics.clone());

@@ -4,12 +4,13 @@ use super::{Found, Machine, Order};
 use crate::{
     admission::Admission,
     limits,
-    link::{self, LinkActor},
+    link::{self, LinkActor, Role},
     messages::{LinkState, PeerState},
+    route::{Route, SideLink, side_links},
     shared::Shared,
 };
 use actix::prelude::{Actor, ActorFutureExt, AsyncContext, Handler, WrapFuture};
-use kula_actor::{ActorRef, KulaContext, Message};
+use kula_actor::{ActorRef, KulaContext, Message, Snapshot};
 use kula_types::{Map, NodeId};
 use kula_wire::verbs::link::Introduction;
 use slog::{debug, warn};
@@ -49,8 +50,8 @@ pub(crate) struct LinkedAt {
 pub(crate) struct DirectoryActor {
     shared: Arc<Shared>,
     machine: Machine,
-    /// Links by address.
-    handles: BTreeMap<String, ActorRef<LinkActor>>,
+    /// Links by address. Side links stay until their link is closed, because a stop would lose their open requests.
+    handles: BTreeMap<String, Route>,
     /// Seeds that are being looked up.
     looking_up: BTreeSet<String>,
     next_thread: usize,
@@ -84,29 +85,61 @@ impl DirectoryActor {
     }
 
     fn open(&mut self, address: &str, label: &str, name: String, member: Option<NodeId>) {
-        let thread = self.shared.thread(self.next_thread);
-        self.next_thread += 1;
-        let (handle, spec) = link::spec(&self.shared, label, address, member, thread);
         let state = PeerState { address: address.to_owned(), node: member, name, link: LinkState::Connecting };
-        self.shared.link_states().insert(address.to_owned(), state);
+        self.shared.change_link_states(|states| drop(states.insert(address.to_owned(), state)));
+        let link = self.start(label, address, member, Role::Link);
+        self.handles.insert(address.to_owned(), Route { link, label: label.to_owned(), member, sides: Vec::new() });
+    }
+
+    fn start(&mut self, label: &str, address: &str, member: Option<NodeId>, role: Role) -> ActorRef<LinkActor> {
+        // Sessions take the threads from the first on, so links begin with the last.
+        let threads = self.shared.threads.len();
+        let thread = self.shared.thread(threads - 1 - self.next_thread % threads);
+        self.next_thread += 1;
+        let (handle, spec) = link::spec(&self.shared, label, address, member, role, thread);
         if let Err(error) = self.shared.nursery.start(spec) {
             // Requests to this peer are refused, as by any link that is not up.
             warn!(self.shared.log, "a link cannot be started"; "event" => "peer_refused", "address" => address, "why" => %error);
         }
-        self.handles.insert(address.to_owned(), handle);
+        handle
     }
 
     fn close(&mut self, address: &str) {
-        if let Some(handle) = self.handles.remove(address) {
-            self.shared.nursery.stop(handle.path());
-            self.shared.link_states().remove(address);
+        if let Some(route) = self.handles.remove(address) {
+            self.stop(&route);
+            self.shared.change_link_states(|states| drop(states.remove(address)));
             self.shared.judge(|context| context.processes.acceptance.forget(address));
         }
     }
 
-    fn publish(&self) {
-        let handle = |(node, address): (NodeId, &str)| Some((node, self.handles.get(address)?.clone()));
-        let routes: Map<NodeId, ActorRef<LinkActor>> = self.machine.routes().into_iter().filter_map(handle).collect();
+    fn stop(&self, Route { link, sides, .. }: &Route) {
+        sides.iter().map(|side| &side.handle).chain([link]).for_each(|link| self.shared.nursery.stop(link.path()));
+    }
+
+    /// The route over the link at this address and so many side links, of which the missing ones are started.
+    fn route(&mut self, address: &str, sides: usize) -> Option<Route> {
+        let mut route = self.handles.get(address)?.clone();
+        for number in route.sides.len()..sides {
+            let peer = Snapshot::new(Arc::new(None));
+            let handle =
+                self.start(&route.label, address, route.member, Role::Side { number: number + 1, peer: peer.clone() });
+            route.sides.push(SideLink { handle, peer });
+        }
+        self.handles.insert(address.to_owned(), route.clone());
+        route.sides.truncate(sides);
+        Some(route)
+    }
+
+    fn publish(&mut self) {
+        let admission = self.shared.admission.load();
+        let others = admission.members.keys().filter(|member| **member != self.shared.me.node).count();
+        let sides = side_links(self.shared.threads.len(), others);
+        let addresses: Vec<(NodeId, String)> =
+            self.machine.routes().into_iter().map(|(node, address)| (node, address.to_owned())).collect();
+        let route = |(node, address): (NodeId, String)| {
+            Some((node, self.route(&address, if admission.members.contains_key(&node) { sides } else { 0 })?))
+        };
+        let routes: Map<NodeId, Route> = addresses.into_iter().filter_map(route).collect();
         self.shared.routes.store(Arc::new(routes));
         *self.shared.seeds() = self.machine.seeds();
     }
@@ -132,7 +165,7 @@ impl DirectoryActor {
 /// A restarted directory starts new links, so the old ones must stop first.
 impl Drop for DirectoryActor {
     fn drop(&mut self) {
-        self.handles.values().for_each(|handle| self.shared.nursery.stop(handle.path()));
+        self.handles.values().for_each(|route| self.stop(route));
     }
 }
 

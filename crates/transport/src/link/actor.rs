@@ -17,7 +17,7 @@ use crate::{
 };
 use actix::prelude::{Actor, ActorFuture, AsyncContext, Handler, Message};
 use futures::future::{BoxFuture, select_ok};
-use kula_actor::{ActorRef, ActorThread, ChildSpec, KulaContext, MailboxConfig, OnPanic, child, supervised};
+use kula_actor::{ActorRef, ActorThread, ChildSpec, KulaContext, MailboxConfig, OnPanic, Snapshot, child, supervised};
 use kula_clock::Clock;
 use kula_fault::{Site, buggify};
 use kula_net::Socket;
@@ -52,7 +52,16 @@ pub(crate) struct PeerConnected {
     pub from: Option<SocketAddr>,
 }
 
+#[derive(Clone)]
+pub(crate) enum Role {
+    /// The connection whose state is that of the peer.
+    Link,
+    /// A further connection to the address of a link (`route.rs`). It has the link's handshake, and no state of the peer.
+    Side { number: usize, peer: Snapshot<Option<NodeId>> },
+}
+
 pub struct LinkActor {
+    role: Role,
     machine: Machine<BodyReply>,
     address: String,
     /// The host of the peer's last connection with the port of `address`, if that is a name. A cached name can be stale.
@@ -70,19 +79,24 @@ pub struct LinkActor {
     last_cut: Option<Disconnect>,
 }
 
-/// The link to `address`, at `transport/link/<label>`.
+/// The link to `address`, at `transport/link/<label>` or below it.
 pub(crate) fn spec(
     shared: &Arc<Shared>,
     label: &str,
     address: &str,
     expected: Option<NodeId>,
+    role: Role,
     thread: ActorThread,
 ) -> (ActorRef<LinkActor>, ChildSpec) {
-    let path = format!("transport/link/{label}");
+    let path = match &role {
+        Role::Link => format!("transport/link/{label}"),
+        Role::Side { number, .. } => format!("transport/link/{label}/{number}"),
+    };
     let (name, peer): (Arc<str>, Arc<str>) = (path.as_str().into(), label.into());
     let (address, own) = (address.to_owned(), Arc::clone(shared));
     let mailbox = MailboxConfig { cap: limits::MAILBOX_LINK };
     child(&shared.registry, &path, mailbox, OnPanic::Restart, thread, move || LinkActor {
+        role: role.clone(),
         machine: Machine::new(Arc::clone(&name), Arc::clone(&peer), own.backoff.clone(), own.clock.mono())
             .within(&own.registry.memory().peer_requests),
         address: address.clone(),
@@ -190,10 +204,14 @@ impl LinkActor {
     }
 
     fn take_frames(&mut self) {
+        let mut last_clock = None;
         while let Some(socket) = &mut self.socket {
             match socket.next_frame() {
                 Ok(Some((frame, clock))) => {
-                    if let Some(registration) = &self.registration {
+                    // The frames of one write carry the same time, and the clock has one lock for the whole node.
+                    if let Some(registration) = &self.registration
+                        && last_clock.replace(clock) != Some(clock)
+                    {
                         self.shared.clock.heard(registration.node, clock);
                     }
                     self.step(Event::Received(frame));
@@ -273,10 +291,16 @@ impl LinkActor {
             socket.trust();
         }
         self.last_cut = None;
-        info!(self.shared.log, "connected"; "event" => "link_up", "peer" => &peer.name, "address" => &self.address);
-        if let Some(state) = self.shared.link_states().get_mut(&self.address) {
-            state.welcomed(&peer, now);
+        if let Role::Side { peer: answered, .. } = &self.role {
+            answered.store(Arc::new(Some(peer.node)));
+            return self.step(Event::Welcomed { node: peer.node });
         }
+        info!(self.shared.log, "connected"; "event" => "link_up", "peer" => &peer.name, "address" => &self.address);
+        self.shared.change_link_states(|states| {
+            if let Some(state) = states.get_mut(&self.address) {
+                state.welcomed(&peer, now);
+            }
+        });
         self.step(Event::Welcomed { node: peer.node });
         if let Some(directory) = self.shared.directory.get() {
             // Fails only while the node stops.
@@ -291,6 +315,17 @@ impl LinkActor {
             return self.machine.step(self.shared.clock.mono(), Event::PeerConnected, &mut self.effects);
         }
         self.stall_detector = StallDetector::default();
+        if let Role::Side { number, peer } = &self.role {
+            peer.store(Arc::new(None));
+            self.registration = None;
+            // Failed attempts to connect are reported by the link.
+            if was_up {
+                self.shared.count_cut("out", &why);
+                info!(self.shared.log, "a side link was cut"; "event" => "link_down",
+                    "address" => &self.address, "side_link" => number, "why" => %why);
+            }
+            return;
+        }
         self.shared.count_cut("out", &why);
         self.shared.show(&self.address, LinkState::after(&why));
         let again_ms = kula_types::span::millis(again);
@@ -308,6 +343,15 @@ impl LinkActor {
             drop(directory.tell_forced(FoundAt { address: self.address.clone(), found }));
         }
         self.last_cut = Some(why);
+    }
+}
+
+/// The successor of a side link that has panicked begins without a connection.
+impl Drop for LinkActor {
+    fn drop(&mut self) {
+        if let Role::Side { peer, .. } = &self.role {
+            peer.store(Arc::new(None));
+        }
     }
 }
 
@@ -335,8 +379,10 @@ impl Handler<PeerConnected> for LinkActor {
     fn handle(&mut self, PeerConnected { from }: PeerConnected, _: &mut Self::Context) {
         let is_named = self.expected.is_some() && self.address.parse::<SocketAddr>().is_err();
         let port = self.address.rsplit_once(':').and_then(|(_, port)| port.parse().ok()).filter(|_| is_named);
-        self.origin = from.zip(port).map(|(from, port)| SocketAddr::new(from.ip(), port));
-        if let Some(named) = self.connecting.take_if(|_| self.origin.is_some()) {
+        let origin = from.zip(port).map(|(from, port)| SocketAddr::new(from.ip(), port));
+        // Each of the peer's connections is announced to each side link, which needs only one attempt for all of them.
+        let is_news = mem::replace(&mut self.origin, origin) != origin || matches!(self.role, Role::Link);
+        if let Some(named) = self.connecting.take_if(|_| origin.is_some() && is_news) {
             self.connect(named);
         }
         self.step(Event::PeerConnected);

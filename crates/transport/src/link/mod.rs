@@ -5,4 +5,4 @@ pub mod machine;
 #[cfg(test)]
 mod scripts;
 
-pub(crate) use actor::{LinkActor, PeerConnected, Send, spec};
+pub(crate) use actor::{LinkActor, PeerConnected, Role, Send, spec};

@@ -168,9 +168,12 @@ impl SessionActor {
     }
 
     fn take_frames(&mut self, ctx: &mut KulaContext<Self>) -> Result<(), Disconnect> {
-        let now = self.shared.clock.mono();
+        let (now, mut last_clock) = (self.shared.clock.mono(), None);
         while let Some((frame, clock)) = self.socket.next_frame()? {
-            if let Some(registration) = &self.registration {
+            // The frames of one write carry the same time, and the clock has one lock for the whole node.
+            if let Some(registration) = &self.registration
+                && last_clock.replace(clock) != Some(clock)
+            {
                 self.shared.clock.heard(registration.node, clock);
             }
             assert!(!buggify(Site::SessionPanics), "a planted panic");

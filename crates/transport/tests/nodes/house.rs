@@ -109,7 +109,12 @@ impl Node {
         Node::start_logging(me, room_cap, slog::Logger::root(slog::Discard, slog::o!())).await
     }
 
-    pub async fn start_logging(mut me: LocalNode, room_cap: usize, log: slog::Logger) -> Node {
+    pub async fn start_logging(me: LocalNode, room_cap: usize, log: slog::Logger) -> Node {
+        Node::start_on(me, room_cap, log, 1).await
+    }
+
+    /// A node that counts on so many threads. All of them are this one.
+    pub async fn start_on(mut me: LocalNode, room_cap: usize, log: slog::Logger, threads: usize) -> Node {
         let listener = OsNet.listen(&me.address).await.unwrap();
         me.address = listener.address().unwrap();
         let (registry, clock, seen) = (Registry::new(), crate::stepped::clock(), Seen::default());
@@ -123,7 +128,7 @@ impl Node {
             clock: Arc::new(ClusterClock::new(clock.clone(), None)),
             ages: ages.clone(),
             roll: Arc::new(|| 0.0),
-            threads: vec![ActorThread::Local],
+            threads: vec![ActorThread::Local; threads],
             log: log.clone(),
         };
         let (peers, specs) = spawn(parts, &registry);

@@ -7,4 +7,6 @@ mod house;
 #[cfg(test)]
 mod refusing;
 #[cfg(test)]
+mod side_links;
+#[cfg(test)]
 mod stepped;

@@ -65,6 +65,11 @@ const HOUR_INTERVALS: u32 = 12;
 /// The fewest keys of a table: each round of its load needs some.
 pub const KEYS_MIN: u64 = 100;
 
+/// The connections of a load with a `--shape`, and the requests under way on each.
+const fn under_way(nodes: u32) -> [u32; 2] {
+    [2 * nodes, 64 / nodes]
+}
+
 impl Run<'_> {
     /// Prints the tables of all wanted parts.
     pub fn tables(&self) -> anyhow::Result<()> {
@@ -197,8 +202,11 @@ impl Run<'_> {
         sides: Vec<Contender>,
         nodes: u32,
     ) -> (Comparison<'_>, Work) {
-        let title =
-            format!("{} keys of each shape, {} requests under way{detail}", self.flags.keys, 64 / nodes * 2 * nodes);
+        let title = format!(
+            "{} keys of each shape, {} requests under way{detail}",
+            self.flags.keys,
+            under_way(nodes).iter().product::<u32>()
+        );
         self.over_cql(&title, columns, sides, nodes)
     }
 
@@ -210,8 +218,8 @@ impl Run<'_> {
         sides: Vec<Contender>,
         nodes: u32,
     ) -> (Comparison<'_>, Work) {
-        let work =
-            Work { connections: 2 * nodes, pipeline: 64 / nodes, shape: Some("blob"), ..self.work(Operation::Put) };
+        let [connections, pipeline] = under_way(nodes);
+        let work = Work { connections, pipeline, shape: Some("blob"), ..self.work(Operation::Put) };
         // With named cores Kula has a request thread for each, as Cassandra has.
         let limits = Limits { cpus: (nodes == 1).then(|| commas(allowed_cpus())), mebibytes: None };
         let sides = sides.into_iter().filter(|side| side.can_do(&work));

@@ -82,7 +82,7 @@ fn partition(shape: LoadShape, key: u64) -> [u8; 8] {
 }
 
 pub fn get_values(shape: LoadShape, key: u64) -> Values {
-    if is_scanned(shape) { Values::default() } else { values(&[&partition(shape, key)]) }
+    values(&[&partition(shape, key)])
 }
 
 /// Whether a get reads all pages of the table.
