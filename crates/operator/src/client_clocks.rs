@@ -14,6 +14,13 @@ use std::{
 
 /// Largest difference that passes in silence: more than synchronised clocks and ordinary queues cause.
 pub const OFF_MAX: Duration = Duration::from_secs(2);
+/// Largest lag that may come from a client's queues and retries. A larger one is reported at once.
+const QUEUE_MAX: Duration = Duration::from_secs(60);
+/// Time and number of late writes from which their smallest lag counts as the error of a clock.
+const LATE_FOR: Duration = Duration::from_secs(10);
+const LATE_WRITES_MIN: u32 = 3;
+/// Time for which one punctual write proves a connection's clock right.
+const TRUSTED_FOR: Duration = Duration::from_secs(300);
 /// Interval between two warnings on one connection.
 pub const WARN_EVERY: Duration = Duration::from_secs(60);
 /// Time after its last warning for which a status names a client.
@@ -53,6 +60,47 @@ impl WrongClock {
             IpAddr::V6(address) => address,
         };
         [&address.octets()[..], &self.given.micros().to_le_bytes(), &self.now.micros().to_le_bytes()].concat()
+    }
+}
+
+/// Judges the clock of one connection by its smallest lag, because waiting only ever adds to a lag.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct LagWatch {
+    /// The cluster's time at the last write that was not off.
+    punctual_at: Option<Timestamp>,
+    late: Option<LateWrites>,
+}
+
+/// The writes of a connection since its last punctual one, or its last finding.
+#[derive(Clone, Copy, Debug)]
+struct LateWrites {
+    since: Timestamp,
+    count: u32,
+    least: WrongClock,
+}
+
+impl LagWatch {
+    /// Notes a write whose timestamp is not off. `now` is the cluster's time.
+    pub fn punctual(&mut self, now: Timestamp) {
+        *self = LagWatch { punctual_at: Some(now), late: None };
+    }
+
+    /// Notes a write whose timestamp is off. Returns the clock's error once waiting cannot explain it.
+    pub fn off(&mut self, wrong: WrongClock) -> Option<WrongClock> {
+        if wrong.given > wrong.now || wrong.off_micros() > micros(QUEUE_MAX) {
+            return Some(wrong);
+        }
+        let late = self.late.get_or_insert(LateWrites { since: wrong.now, count: 0, least: wrong });
+        late.count = late.count.saturating_add(1);
+        late.least = std::cmp::min_by_key(late.least, wrong, WrongClock::off_micros);
+        let is_trusted = self.punctual_at.is_some_and(|at| at.saturating_add(TRUSTED_FOR) > wrong.now);
+        if is_trusted || late.count < LATE_WRITES_MIN || late.since.saturating_add(LATE_FOR) > wrong.now {
+            return None;
+        }
+        // A status names a client by the time of its finding, so the smallest lag is dated now.
+        let lag = self.late.take()?.least.off_micros();
+        let given = Timestamp::from_micros(wrong.now.micros().saturating_sub_unsigned(lag)).ok()?;
+        Some(WrongClock { given, ..wrong })
     }
 }
 
@@ -113,6 +161,36 @@ mod tests {
             let warning = find(1, given).unwrap().to_string();
             assert!(warning.starts_with("client 192.0.2.1 ") && warning.contains(words), "{warning}");
         }
+    }
+
+    /// The seconds at which a connection's writes lead to a finding, and the lag in it. A write is a second and a lag.
+    fn findings(writes: &[(i64, i64)]) -> Vec<(i64, u64)> {
+        let (mut watch, at) =
+            (LagWatch::default(), |second: i64| Timestamp::from_micros(NOW + second * 1_000_000).unwrap());
+        let judged = writes.iter().filter_map(|&(second, lag)| {
+            let Some(wrong) = WrongClock::find([192, 0, 2, 1].into(), at(second - lag), at(second)) else {
+                watch.punctual(at(second));
+                return None;
+            };
+            Some((second, watch.off(wrong)?.off_micros() / 1_000_000))
+        });
+        judged.collect()
+    }
+
+    #[test]
+    fn a_busy_client_is_not_told_that_its_clock_is_wrong() {
+        assert_eq!(
+            findings(&[(0, 0), (6, 5), (20, 9), (90, 30), (200, 4), (290, 1), (400, 5), (420, 5), (440, 5)]),
+            []
+        );
+        assert_eq!(findings(&[(0, 5), (1, 5), (2, 6), (3, 0), (30, 5)]), []);
+    }
+
+    #[test]
+    fn a_wrong_clock_is_reported_with_its_smallest_lag() {
+        assert_eq!(findings(&[(0, 9), (5, 5), (9, 7), (11, 20)]), [(11, 5)]);
+        assert_eq!(findings(&[(0, 0), (100, 8), (200, 6), (250, 7), (301, 9)]), [(301, 6)]);
+        assert_eq!(findings(&[(0, 0), (1, -3), (2, 61)]), [(1, 3), (2, 61)]);
     }
 
     #[test]

@@ -117,6 +117,11 @@ fn a_wrong_clock_is_reported_and_a_table_can_ignore_it() {
     );
     assert!(cql.rows("DESCRIBE TABLE s.server").unwrap().concat().concat().contains("'kula.timestamps': 'server'"));
     assert!(cluster.node(1).get("/metrics").text().contains("kula_cql_timestamps_off_total 2"));
+    // A write that has waited in a busy client says nothing about the client's clock.
+    let busy = connect(&sandboxes, 1);
+    for lag in [0, 5_000_000] {
+        assert_eq!(send_at(&busy, now() - lag, &update("client", 3)), [""; 0]);
+    }
     wait_for("another node's status to name the client", HANG, || {
         cluster.node(2).get("/v1/status").text().contains("client 127.")
     });

@@ -11,7 +11,10 @@ use std::{net::IpAddr, sync::PoisonError};
 /// `wall` is the cluster's time when the request began.
 pub fn watch(cluster: Cluster<'_>, client: IpAddr, wall: Timestamp, writes: &[PartitionWrite]) -> Option<String> {
     let (connection, clock) = (cluster.connection, cluster.coordinators().clock());
-    let wrong = WrongClock::find(client, cluster.date?, wall)?;
+    let Some(wrong) = WrongClock::find(client, cluster.date?, wall) else {
+        connection.lags.borrow_mut().punctual(wall);
+        return None;
+    };
     let uses_it = |write: &PartitionWrite| {
         cluster.date_for(&write.table).is_some() && write.changes.iter().any(|change| change.timestamp.is_none())
     };
@@ -19,6 +22,7 @@ pub fn watch(cluster: Cluster<'_>, client: IpAddr, wall: Timestamp, writes: &[Pa
         return None;
     }
     connection.shared.metrics.timestamps_off.inc();
+    let wrong = connection.lags.borrow_mut().off(wrong)?;
     if clock.mono() < connection.clock_warning_at.get() {
         return None;
     }

@@ -16,6 +16,7 @@ use crate::{
 use bytes::Bytes;
 use kula_access::{AccessError, Principal};
 use kula_actor::Reply;
+use kula_operator::client_clocks::LagWatch;
 use kula_types::{Map, Mono};
 use smallvec::SmallVec;
 use std::{
@@ -40,6 +41,7 @@ pub struct Connection {
     pub is_closed: Cell<bool>,
     /// Time from which the client may be warned of its clock again.
     pub clock_warning_at: Cell<Mono>,
+    pub lags: RefCell<LagWatch>,
     /// `columns_changed` of statements, as of their last PREPARE on this connection.
     reprepared: RefCell<Map<StatementId, u64>>,
     /// Numbers of `Shared::randoms` that no request has used yet.
@@ -130,6 +132,7 @@ impl Connection {
             role: OnceCell::new(),
             client: OnceCell::new(),
             clock_warning_at: Cell::default(),
+            lags: RefCell::default(),
             is_closed: Cell::new(false),
             reprepared: RefCell::default(),
             randoms: RefCell::default(),
