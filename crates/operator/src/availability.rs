@@ -65,6 +65,23 @@ impl Availability {
     }
 }
 
+/// The keyspaces with so few copies that a quorum needs all of them, with that number, the fewest first. A ring of
+/// fewer than three nodes has none, because no keyspace could do better there.
+pub fn without_spare_copy(ring: &Ring) -> Vec<(usize, String)> {
+    const COPIES_WITH_SPARE: usize = 3;
+    if ring.nodes.len() < COPIES_WITH_SPARE {
+        return Vec::new();
+    }
+    let copies = |settings| {
+        let list = ring.preference_list(settings, Token(0));
+        list.sets.map_or(list.owners.len(), |sets| sets.before.len().min(sets.after.len()))
+    };
+    let all = ring.keyspaces.iter().map(|(keyspace, settings)| (copies(settings), keyspace.to_string()));
+    let mut few = Vec::from_iter(all.filter(|(copies, _)| *copies < COPIES_WITH_SPARE));
+    few.sort();
+    few
+}
+
 fn count(ring: &Ring, settings: &KeyspaceSettings, serves: &impl Fn(NodeId, u32) -> bool) -> Counted {
     let mut counted = Counted { lacking: 0, spare: u32::MAX };
     for partition in 0..ring.partitions {

@@ -32,6 +32,8 @@ pub const CLOCK_SKEW_MAX: Duration = Duration::from_millis(500);
 pub const NAMED_ACTORS_MAX: usize = 3;
 /// Reasons named in one verdict, so that it remains one sentence.
 pub const REASONS_MAX: usize = 4;
+/// Keyspaces named as the reason why no node may fail.
+pub const NAMED_KEYSPACES_MAX: usize = 3;
 /// Differences listed in a status. A cluster in pieces has thousands.
 pub const DIFFERENCES_MAX: usize = 64;
 /// Bytes of a software version, which must fit a column of the status.

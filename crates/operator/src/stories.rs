@@ -107,6 +107,20 @@ fn a_node_that_its_cluster_refuses_says_by_whom_and_why() {
 }
 
 #[test]
+fn the_keyspaces_that_leave_no_node_to_spare_are_named() {
+    let ending = |ring: &Ring| survey(ring).status().sentence.split_once("can lose ").unwrap().1.to_string();
+    let single = with_keyspace(&ring(3), "logs", 1);
+    assert_eq!(ending(&single), "0 more nodes, because keyspace logs has only 1 copy");
+    assert_eq!(
+        ending(&with_keyspace(&single, "cache", 2)),
+        "0 more nodes, because keyspace logs has only 1 copy and keyspace cache has only 2 copies"
+    );
+    let many = ["a", "b", "c", "d"].iter().fold(single, |ring, name| with_keyspace(&ring, name, 1));
+    assert!(ending(&many).ends_with("keyspace c has only 1 copy and 2 more with fewer than 3"));
+    assert_eq!(ending(&with_keyspace(&ring(2), "logs", 1)), "0 more nodes");
+}
+
+#[test]
 fn three_nodes() {
     let ring = ring(3);
     let told = stories(&[

@@ -4,7 +4,7 @@
 //! what is wrong, the worst first. The verdict's code explains the worst reason, or the lack of a quorum.
 
 use crate::{
-    availability::{Availability, DegradedKeyspace},
+    availability::{Availability, DegradedKeyspace, without_spare_copy},
     codes::{self, Code},
     differences::Difference,
     limits,
@@ -126,10 +126,22 @@ fn headline(survey: &Survey<'_>, availability: &Availability) -> String {
         return "every key readable, writes are or will be refused".into();
     }
     let more = match with_room.spare.min(readable.spare) {
+        0 => format!("0 more nodes{}", few_copies(survey).unwrap_or_default()),
         1 => "1 more node".to_string(),
         spare => format!("{spare} more nodes"),
     };
     format!("every key readable and writable at QUORUM; can lose {more}")
+}
+
+/// `, because keyspace logs has only 1 copy`; None if every keyspace has a copy to spare.
+fn few_copies(survey: &Survey<'_>) -> Option<String> {
+    let few = without_spare_copy(survey.ring);
+    let named = few.iter().take(limits::NAMED_KEYSPACES_MAX).map(|(copies, keyspace)| {
+        format!("keyspace {keyspace} has only {copies} {}", if *copies == 1 { "copy" } else { "copies" })
+    });
+    let more = few.len().saturating_sub(limits::NAMED_KEYSPACES_MAX);
+    let phrases = Vec::from_iter(named.chain((more > 0).then(|| format!("{more} more with fewer than 3"))));
+    (!few.is_empty()).then(|| format!(", because {}", listed(&phrases)))
 }
 
 /// `12 % of the keys of kv cannot be read or written at QUORUM`.
