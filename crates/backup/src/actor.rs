@@ -98,7 +98,7 @@ pub(crate) struct GetReport {
 /// Creates the actors at the paths `backup` and `backup/snapshots`. Call it before the actors run.
 pub fn spawn(parts: Spawn) -> (Backups, [ChildSpec; 2]) {
     let (kept, of_snapshots) = dropped::spawn(&parts);
-    let (own_kept, entropy, newest) = (kept.clone(), parts.entropy.clone(), NewestBackup::load(parts.operator.parts()));
+    let (own_kept, entropy, newest) = (kept.clone(), parts.entropy.clone(), NewestBackup::load(&parts.operator));
     let (operator, thread) = (parts.operator.clone(), parts.thread.clone());
     let job_lock = Arc::new(Mutex::new(()));
     let factory = move || BackupActor {

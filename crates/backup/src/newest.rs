@@ -2,7 +2,7 @@
 
 use kula_actor::Gauge;
 use kula_disk::atomic::{self, Format};
-use kula_operator::OperatorParts;
+use kula_operator::{Operator, OperatorParts};
 use kula_types::Timestamp;
 
 const FILE: &str = "backup.state";
@@ -12,11 +12,13 @@ const FORMAT: Format = Format { magic: *b"KULANEWB", version: 1 };
 pub(crate) struct NewestBackup(Gauge);
 
 impl NewestBackup {
-    pub fn load(node: &OperatorParts) -> NewestBackup {
+    pub fn load(operator: &Operator) -> NewestBackup {
+        let node = operator.parts();
         let help = "Start of the newest backup to which this node has sent all of its data, in seconds since 1970; 0 if there is none.";
         let gauge = node.registry.gauge("kula_backup_newest_timestamp_seconds", help, &[]);
         let stored = atomic::read_atomic(&*node.disk, FILE, FORMAT).ok().flatten();
         gauge.set(stored.and_then(|bytes| bytes.try_into().ok()).map_or(0, i64::from_le_bytes));
+        operator.watch_backups(gauge.clone());
         NewestBackup(gauge)
     }
 

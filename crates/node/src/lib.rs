@@ -145,6 +145,7 @@ async fn until_stopped(
     };
     let membership = assembled.join.clone();
     let (registry, operator, events) = (assembled.registry.clone(), assembled.operator.clone(), logging.events.clone());
+    operator.watch_process(vitals::process_use);
     let vitals = Vitals { registry, disk, operator, events, manager: ServiceManager::of_environment() };
     let (first_ring, how) =
         (assembled.has_new_stripes.then(|| assembled.ring.clone()), std::cell::Cell::new(Ended::Stopped));

@@ -3,7 +3,7 @@
 use crate::alerts::EventCounts;
 use kula_actor::{Gauge, Registry};
 use kula_disk::Disk;
-use kula_operator::Operator;
+use kula_operator::{Operator, ProcessUse};
 use std::{
     convert::Infallible,
     ffi::OsString,
@@ -118,6 +118,15 @@ impl Vitals {
         let why = self.operator.refused_by().or_else(|| self.operator.waits_for());
         format!("WATCHDOG=1\nSTATUS={}", why.unwrap_or_else(|| "starting".into()).replace('\n', " "))
     }
+}
+
+/// The figures of the process for the plots of the operations page.
+pub fn process_use() -> ProcessUse {
+    // The count follows the limits of a container, and reads several files for it.
+    static CORES: std::sync::LazyLock<usize> =
+        std::sync::LazyLock::new(|| std::thread::available_parallelism().map_or(1, usize::from));
+    let cpu = rustix::time::clock_gettime(rustix::time::ClockId::ProcessCPUTime);
+    ProcessUse::new(Duration::try_from(cpu).unwrap_or_default(), *CORES, resident_bytes("VmRSS:"))
 }
 
 fn set(gauge: &Gauge, value: u64) {

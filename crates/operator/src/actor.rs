@@ -4,7 +4,7 @@
 //! Only one view is made at a time. It answers all requests that have arrived meanwhile.
 
 use crate::{
-    Operator, limits,
+    Operator, gather, limits,
     tasks::{ListSnapshots, RemoveOne, Start, SteerOne, TaskList},
 };
 use actix::prelude::{Actor, ActorFutureExt, AsyncContext, Handler, WrapFuture};
@@ -15,8 +15,8 @@ use kula_wire::{
     verbs::{
         seal::{AskRounds, Rounds},
         status::{
-            AskFindings, AskIncomplete, AskNewest, AskOverdue, AskPlainBytes, AskUsage, AskView, IncompleteRanges,
-            Newest, NodeView,
+            AskClients, AskFindings, AskIncomplete, AskNewest, AskOverdue, AskPlainBytes, AskSeries, AskUsage, AskView,
+            IncompleteRanges, Newest, NodeView,
         },
         tasks::{AskSnapshots, AskTasks, RemoveSnapshot, StartTask, SteerTask},
     },
@@ -92,6 +92,10 @@ impl OperatorActor {
                 reply.send(kula_wire::Blob(json.into()));
             };
             ctx.spawn(answered.into_actor(self));
+        } else if let Ok(ask) = inbound.read::<AskSeries>() {
+            inbound.reply_of::<AskSeries>().send(gather::encoded(&self.operator.own_series(ask)));
+        } else if inbound.read::<AskClients>().is_ok() {
+            inbound.reply_of::<AskClients>().send(gather::encoded(&self.operator.own_clients()));
         } else if inbound.read::<AskIncomplete>().is_ok() {
             let ranges = self.operator.parts().repair.incomplete.load();
             inbound.reply_of::<AskIncomplete>().send(IncompleteRanges::clone(&ranges));

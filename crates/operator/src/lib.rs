@@ -9,6 +9,7 @@ mod availability;
 mod build_info;
 mod certificates;
 pub mod client_clocks;
+pub mod clients;
 pub mod codes;
 mod command_done;
 mod commands;
@@ -17,6 +18,7 @@ mod error;
 mod findings;
 #[cfg(test)]
 mod fixture;
+mod gather;
 pub mod limits;
 mod newcomers;
 mod operator;
@@ -25,7 +27,9 @@ mod plan;
 mod readiness;
 pub mod samples;
 mod schema_changes;
+pub mod series;
 mod serving;
+mod sources;
 mod status;
 mod stored;
 #[cfg(test)]
@@ -52,6 +56,7 @@ pub use operator::{Operator, OperatorParts, ReplicaCell};
 pub use plan::{CommitPlan, PlanChange, PlanView, RecoverRing};
 pub use readiness::{Readiness, Stage};
 pub use schema_changes::Catalog;
+pub use sources::{CqlClients, ProcessUse};
 pub use survey::by_number;
 pub use table_sizes::{IndexView, IndexedTableView};
 pub use tasks::{

@@ -39,10 +39,24 @@ pub const DIFFERENCES_MAX: usize = 64;
 /// Bytes of a software version, which must fit a column of the status.
 pub const VERSION_BYTES_MAX: usize = 64;
 
-/// Interval of the samples behind the plots. An hour of them is about one for each pixel of a plot.
+/// Interval of the samples, and so the width of the narrowest point of a plot.
 pub const SAMPLE_EVERY: Duration = Duration::from_secs(10);
 /// Samples that a node keeps: one hour, in less than 64 KiB. The oldest makes room for a new one.
 pub const SAMPLES_MAX: usize = 360;
+/// Shortest pause between two samples, for a timer that fires just before a sample's time.
+pub const SAMPLE_PAUSE_MIN: Duration = Duration::from_secs(1);
+/// Time after which every node has taken a sample that was due. A point that is shown earlier would lack some nodes.
+pub const SAMPLE_SETTLES: Duration = Duration::from_secs(2);
+/// The ranges of the plots: name, seconds of a point, and points. A node keeps one slot for each point. A slot has
+/// 16 bytes for each latency bucket in use, of at most 304, so all ranges take less than 3 MiB.
+pub const SERIES_RANGES: [(&str, i64, usize); 5] =
+    [("10m", 10, 60), ("1h", 30, 120), ("6h", 180, 120), ("24h", 600, 144), ("7d", 3_600, 168)];
+/// Longest wait for a member's series or clients, which it has in memory. A slower member is shown as a gap.
+pub const GATHER_TIMEOUT: Duration = Duration::from_secs(1);
+/// Groups of CQL connections that a node lists. The connections of the quietest further ones are counted.
+pub const CLIENT_GROUPS_MAX: usize = 128;
+
+const _: () = assert!(PART_TIMEOUT.as_millis() < SAMPLE_SETTLES.as_millis());
 
 /// Tasks that a node remembers: the commands of some days. An ended task is removed when its place is needed.
 pub const TASKS_MAX: usize = kula_wire::verbs::tasks::TASKS_MAX;

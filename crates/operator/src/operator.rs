@@ -1,4 +1,4 @@
-//! The operator's handle, which owns no state but its samples. It reads what this node's actors publish, asks shards
+//! The operator's handle, which owns no state but its samples and series. It reads what this node's actors publish, asks shards
 //! and other nodes with a deadline, and passes commands to the catalog.
 
 use crate::{
@@ -89,6 +89,8 @@ pub struct Operator {
     /// Actors that receive every command.
     subscribers: Arc<Mutex<Vec<Subscriber<CommandDone>>>>,
     pub(crate) sample_log: Arc<Mutex<SampleLog>>,
+    pub(crate) series_log: Arc<Mutex<crate::series::SeriesLog>>,
+    pub(crate) sources: Arc<crate::sources::Sources>,
     pub(crate) is_restoring: Arc<std::sync::OnceLock<crate::findings::IsRestoring>>,
     pub(crate) footprints: Arc<Mutex<crate::usage::KnownFootprints>>,
     started: Mono,
@@ -121,6 +123,8 @@ impl Operator {
             tasks,
             subscribers: Arc::default(),
             sample_log: Arc::default(),
+            series_log: Arc::default(),
+            sources: Arc::default(),
             is_restoring: Arc::default(),
             footprints: Arc::default(),
             started,

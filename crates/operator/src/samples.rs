@@ -1,9 +1,9 @@
-//! This node's figures of the last hour, in memory, for the plots of the operations page.
+//! This node's figures of the last hour, in memory, and the loop that takes them, also for `crate::series`.
 //!
 //! `SampleLog` is pure: it turns successive readings of counters into rates and percentiles, and keeps the latest
 //! `limits::SAMPLES_MAX` of them.
 
-use crate::{Operator, limits, view::load_bytes};
+use crate::{Operator, limits, series, view::load_bytes};
 use kula_actor::HistogramCounts;
 use kula_clock::Clock;
 use kula_coordinator::RequestCounts;
@@ -13,6 +13,7 @@ use std::{
     collections::VecDeque,
     convert::Infallible,
     sync::{Arc, MutexGuard, PoisonError},
+    time::Duration,
 };
 
 /// The answer of `GET /v1/samples`.
@@ -100,6 +101,13 @@ impl SampleLog {
     }
 }
 
+/// The time until the next sample. All nodes take theirs at the same cluster time, so that they can be added up.
+fn pause_after(at_ms: i64) -> Duration {
+    let late = Duration::from_millis(at_ms.unsigned_abs() % millis(limits::SAMPLE_EVERY));
+    let pause = limits::SAMPLE_EVERY - late;
+    if pause < limits::SAMPLE_PAUSE_MIN { pause + limits::SAMPLE_EVERY } else { pause }
+}
+
 impl Operator {
     /// The samples that were taken later than `after_ms`, in ms since 1970.
     pub fn samples(&self, after_ms: i64) -> Samples {
@@ -108,7 +116,7 @@ impl Operator {
         Samples { node, now_ms: self.now_ms(), every_ms, samples }
     }
 
-    /// Takes a sample now and then every `limits::SAMPLE_EVERY`, until the future is dropped.
+    /// Takes a sample now and then at each multiple of `limits::SAMPLE_EVERY`, until the future is dropped.
     pub async fn take_samples(&self) -> Infallible {
         let parts = self.parts();
         loop {
@@ -117,12 +125,24 @@ impl Operator {
             let gauges = Gauges { load_bytes, free_bytes: parts.disk.free_bytes().ok(), hints };
             let requests = RequestCounts::of(&parts.registry);
             let reading = Reading { at: parts.clock.mono(), requests, latencies: parts.latencies.counts() };
-            self.sample_log().record(self.now_ms(), reading, gauges);
-            tokio::time::sleep(limits::SAMPLE_EVERY).await;
+            let (at_ms, process) = (self.now_ms(), self.sources.process());
+            let of_series = series::Reading {
+                at: reading.at,
+                at_ms,
+                requests,
+                latencies: reading.latencies.clone(),
+                cpu: process.map(|process| process.cpu),
+                memory_bytes: process.and_then(|process| process.resident_bytes),
+                cql_connections: self.sources.cql_connections(),
+                gauges,
+            };
+            self.series_log().record(of_series);
+            self.sample_log().record(at_ms, reading, gauges);
+            tokio::time::sleep(pause_after(at_ms)).await;
         }
     }
 
-    fn now_ms(&self) -> i64 {
+    pub(crate) fn now_ms(&self) -> i64 {
         self.clock().wall().micros() / 1_000
     }
 
@@ -135,7 +155,6 @@ impl Operator {
 mod tests {
     use super::*;
     use kula_actor::Latencies;
-    use std::time::Duration;
 
     fn reading(second: u64, requests: RequestCounts, latencies: &Latencies) -> Reading {
         Reading { at: Mono(Duration::from_secs(second)), requests, latencies: latencies.counts() }
@@ -164,6 +183,11 @@ mod tests {
         assert_eq!([busy.reads_s, busy.writes_s, busy.failed_s, busy.refused_s], [3.0, 2.0, 0.05, 0.2]);
         assert!(matches!((busy.p50_us, busy.p99_us), (Some(1_000..=1_125), Some(50_000..=56_250))), "{busy:?}");
         assert_eq!([first, idle].map(|sample| (sample.reads_s, sample.p99_us)), [(0.0, None); 2]);
+    }
+
+    #[test]
+    fn samples_fall_on_multiples_of_their_interval_also_if_a_timer_is_early() {
+        assert_eq!([50_004, 53_000, 59_998].map(|at_ms| millis(pause_after(at_ms))), [9_996, 7_000, 10_002]);
     }
 
     #[test]

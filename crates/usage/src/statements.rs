@@ -11,9 +11,12 @@ use std::{
 /// The most tombstones that one page of a statement has passed, by its table and text.
 pub type MostTombstones = BTreeMap<(TableId, Arc<str>), u64>;
 
+/// Executions by their table, if it is known, and their text.
+type Executions = BTreeMap<(Option<TableId>, Arc<str>), Timings>;
+
 #[derive(Default)]
 pub struct StatementMeter {
-    by_text: Windowed<BTreeMap<Arc<str>, Timings>>,
+    by_text: Windowed<Executions>,
     tombstones: Windowed<MostTombstones>,
     slow_from: OnceLock<Option<Duration>>,
 }
@@ -26,19 +29,29 @@ impl StatementMeter {
 
     /// Counts an execution. Returns the text of a slow one, none of which is left to sampling.
     pub fn record(&self, took: Duration, now: Mono, text: impl FnOnce() -> Arc<str>) -> Option<Arc<str>> {
+        self.record_on(took, now, || (None, text()))
+    }
+
+    /// As `record`, where `statement` also gives the table that the execution reads or writes.
+    pub fn record_on(
+        &self,
+        took: Duration,
+        now: Mono,
+        statement: impl FnOnce() -> (Option<TableId>, Arc<str>),
+    ) -> Option<Arc<str>> {
         let is_slow = self.slow_from.get().copied().unwrap_or(Some(limits::SLOW_DEFAULT)).is_some_and(|it| took >= it);
         let weight = if is_slow { 1 } else { self.by_text.sample(now)? };
-        let text = text();
+        let key = statement();
         self.by_text.record(now, |all| {
             if all.len() >= limits::STATEMENTS_MAX
-                && !all.contains_key(&text)
-                && let Some(cheapest) = all.iter().min_by_key(|(_, it)| it.total_us).map(|(text, _)| text.clone())
+                && !all.contains_key(&key)
+                && let Some(cheapest) = all.iter().min_by_key(|(_, it)| it.total_us).map(|(key, _)| key.clone())
             {
                 all.remove(&cheapest);
             }
-            all.entry(text.clone()).or_default().record(took, weight);
+            all.entry(key.clone()).or_default().record(took, weight);
         });
-        is_slow.then_some(text)
+        is_slow.then_some(key.1)
     }
 
     /// Notes a page that has passed many tombstones. These are rare, so none is left to sampling.
@@ -61,9 +74,23 @@ impl StatementMeter {
     }
 
     pub fn recent(&self, now: Mono) -> Recent<BTreeMap<Arc<str>, Timings>> {
-        self.by_text.recent(now, |sum, earlier| {
-            earlier.iter().for_each(|(text, timings)| sum.entry(text.clone()).or_default().add(timings));
-        })
+        self.recent_where(now, |_| true)
+    }
+
+    /// As `recent`, for the statements on one table.
+    pub fn recent_on(&self, table: TableId, now: Mono) -> Recent<BTreeMap<Arc<str>, Timings>> {
+        self.recent_where(now, |on| on == Some(table))
+    }
+
+    fn recent_where(&self, now: Mono, counts: impl Fn(Option<TableId>) -> bool) -> Recent<BTreeMap<Arc<str>, Timings>> {
+        let Recent { summary: all, span } = self.by_text.recent(now, |sum, earlier| {
+            earlier.iter().for_each(|(key, timings)| sum.entry(key.clone()).or_default().add(timings));
+        });
+        let mut summary = BTreeMap::<Arc<str>, Timings>::new();
+        for ((_, text), timings) in all.into_iter().filter(|((table, _), _)| counts(*table)) {
+            summary.entry(text).or_default().add(&timings);
+        }
+        Recent { summary, span }
     }
 }
 

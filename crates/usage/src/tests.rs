@@ -55,6 +55,16 @@ fn a_flood_of_statements_leaves_the_costly_one_and_every_slow_one_is_named() {
 }
 
 #[test]
+fn a_table_has_only_its_own_statements() {
+    let (meter, now) = (StatementMeter::default(), Mono::default());
+    for (table, text) in [(1, "a"), (2, "b"), (1, "a")] {
+        meter.record_on(Duration::from_micros(9), now, || (Some(TableId([table; 16])), text.into()));
+    }
+    let own = meter.recent_on(TableId([1; 16]), now).summary;
+    assert_eq!((own.len(), own["a"].count(), meter.recent(now).summary.len()), (1, 2, 2));
+}
+
+#[test]
 fn the_meters_of_dropped_tables_make_room() {
     let (usage, id) = (Arc::<Usage>::default(), |number: usize| TableId((number as u128).to_be_bytes()));
     let mut meters = TableMeters::new(usage.clone());

@@ -732,6 +732,13 @@ fn the_bytes_of_a_question_for_usage() {
 }
 
 #[test]
+fn the_bytes_of_questions_for_series_and_clients() {
+    let ask = status::AskSeries { step_ms: 10_000, after_ms: 3 };
+    assert_eq!((&crate::encode(&ask).unwrap()[..], status::AskSeries::CODE), (&[251, 32, 78, 6][..], 0x070e));
+    assert_eq!((crate::encode(&status::AskClients).unwrap().len(), status::AskClients::CODE), (0, 0x070f));
+}
+
+#[test]
 fn the_bytes_of_backups() {
     use crate::verbs::backup::{AskBackupState, BackupState, Busy, RestoreState, StartBackupJob};
     let restore = Some(RestoreState { backup: "b".into(), is_done: true });

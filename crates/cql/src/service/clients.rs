@@ -1,8 +1,12 @@
-//! The connections that have started, for `system_views.clients`.
+//! The connections that have started, for `system_views.clients` and the operations page.
 
 use crate::{
     connection::Session,
     system::{RowBuilder, SystemRow, VIEWS},
+};
+use kula_operator::{
+    CqlClients,
+    clients::{ClientGroup, ClientIdentity},
 };
 use std::{
     collections::BTreeMap,
@@ -73,6 +77,28 @@ impl Clients {
             .boolean("ssl_enabled", self.is_encrypted)
             .optional_text("username", role.get().map(String::as_str).or((!self.needs_login).then_some("anonymous")))
             .finish()
+    }
+}
+
+impl CqlClients for Clients {
+    fn count(&self) -> u64 {
+        self.open.lock().unwrap_or_else(PoisonError::into_inner).len() as u64
+    }
+
+    fn list(&self) -> Vec<ClientGroup> {
+        let open = Vec::from_iter(self.open.lock().unwrap_or_else(PoisonError::into_inner).values().cloned());
+        let group = |client: &Arc<Client>| {
+            let (session, mut identity) = (&client.session, ClientIdentity::default());
+            identity.address = session.client.ip().to_canonical().to_string();
+            identity.driver = session.options.get("DRIVER_NAME").cloned();
+            identity.driver_version = session.options.get("DRIVER_VERSION").cloned();
+            identity.application = session.options.get("APPLICATION_NAME").cloned();
+            identity.role = client.role.get().cloned();
+            identity.protocol = session.version.number();
+            identity.is_encrypted = self.is_encrypted;
+            ClientGroup::of_connection(identity, client.requests.load(Relaxed))
+        };
+        open.iter().map(group).collect()
     }
 }
 

@@ -53,7 +53,7 @@ pub struct Parts {
 pub struct Shared {
     pub parts: Parts,
     pub metrics: Metrics,
-    pub clients: Clients,
+    pub clients: Arc<Clients>,
     /// Addresses of the members, as far as they are known. Published by `ClusterActor`.
     pub addresses: Snapshot<BTreeMap<NodeId, NodeAddress>>,
     pub scans: Semaphore,
@@ -81,9 +81,11 @@ impl Shared {
         let (mut process, mut seed) = ([0; 16], [0; 32]);
         parts.entropy.fill(&mut process)?;
         parts.entropy.fill(&mut seed)?;
+        let clients = Arc::new(Clients::new(is_encrypted, parts.access.is_some()));
+        parts.operator.watch_clients(clients.clone());
         Ok(Shared {
             metrics: Metrics::new(registry),
-            clients: Clients::new(is_encrypted, parts.access.is_some()),
+            clients,
             addresses: Snapshot::new(Arc::default()),
             scans: Semaphore::new(limits::SCANS_AT_ONCE),
             searches: Semaphore::new(limits::SEARCHES_AT_ONCE),

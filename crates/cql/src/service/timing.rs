@@ -9,7 +9,7 @@ use crate::{
     definitions::Source,
     syntax::{Keyword, Symbol, TokenKind, tokens},
 };
-use kula_types::Mono;
+use kula_types::{Mono, TableId};
 use std::{
     ops::Deref,
     sync::{Arc, PoisonError},
@@ -35,6 +35,19 @@ impl<'a, S: Deref<Target = Statement>> Timed<'a, S> {
         is_timed.then(|| Timed { shared, statement, is_batch, began: shared.parts.coordinators.clock().mono() })
     }
 
+    /// The statement's table; for a batch, that of its first statement.
+    fn table(&self) -> Option<TableId> {
+        let source = match &self.statement.plan {
+            Plan::Select(plan) => &plan.table.source,
+            Plan::Modify(plan) => &plan.tables().next()?.source,
+            Plan::Define(_) | Plan::Describe(_) | Plan::Roles(_) | Plan::Use(_) | Plan::Nothing => return None,
+        };
+        match source {
+            Source::Rows(table) | Source::Bucket(table) | Source::Typed(table) => Some(table.id),
+            Source::Virtual => None,
+        }
+    }
+
     fn text(&self) -> Arc<str> {
         if self.is_batch { shown_after(&self.statement, "BATCH beginning with ") } else { shown(&self.statement) }
     }
@@ -54,7 +67,8 @@ impl<S: Deref<Target = Statement>> Drop for Timed<'_, S> {
     fn drop(&mut self) {
         let (parts, now) = (&self.shared.parts, self.shared.parts.coordinators.clock().mono());
         let took = now.since(self.began);
-        if let Some(text) = parts.operator.parts().registry.usage().statements.record(took, now, || self.text())
+        let meter = &parts.operator.parts().registry.usage().statements;
+        if let Some(text) = meter.record_on(took, now, || (self.table(), self.text()))
             && self.shared.slow_lines.lock().unwrap_or_else(PoisonError::into_inner).admits(now)
         {
             slog::info!(parts.log, "a statement took {} ms: {text}", took.as_millis(); "event" => "slow_statement", "took_ms" => kula_types::span::millis(took));

@@ -11,6 +11,8 @@ pub(crate) struct Figures {
     /// By `keyspace.table`.
     pub(super) tables: BTreeMap<String, TableFigures>,
     pub(super) statements: BTreeMap<String, Load>,
+    /// The statements on the one table that was asked for. None for all tables, and from earlier releases.
+    pub(super) table_statements: Option<BTreeMap<String, Load>>,
 }
 
 #[derive(Default, Serialize, Deserialize)]
@@ -43,6 +45,9 @@ pub(super) struct Load {
 impl Figures {
     pub(super) fn add(&mut self, other: Figures) {
         other.statements.into_iter().for_each(|(text, load)| self.statements.entry(text).or_default().add(&load));
+        for (text, load) in other.table_statements.into_iter().flatten() {
+            self.table_statements.get_or_insert_default().entry(text).or_default().add(&load);
+        }
         for (name, theirs) in other.tables {
             let own = self.tables.entry(name).or_default();
             own.reads.add(&theirs.reads);

@@ -5,7 +5,8 @@ mod metrics;
 mod view;
 
 pub use view::{
-    KeyView, LocalTable, RequestsView, StatementView, TableUsageView, TombstonesView, UsageReport, UsageView,
+    KeyView, LocalTable, NodeTableView, RequestsView, StatementView, TableDetails, TableUsageView, TombstonesView,
+    UsageReport, UsageView,
 };
 
 use crate::{
@@ -20,10 +21,13 @@ use kula_clock::Clock;
 use kula_schema::Table;
 use kula_storage::{GetFootprints, engine::TableFootprint};
 use kula_types::{Mono, PartitionKey, TableId};
-use kula_usage::{Access, HotKey, TableMeter};
+use kula_usage::{Access, HotKey, Recent, TableMeter, Timings};
 use kula_values::key::partition_key_values;
 use kula_wire::verbs::status::AskUsage;
-use std::{collections::BTreeMap, sync::PoisonError};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, PoisonError},
+};
 
 type Footprints = BTreeMap<TableId, TableFootprint>;
 
@@ -52,14 +56,20 @@ impl Operator {
     ) -> Result<UsageReport, OperatorError> {
         let ask = AskUsage { table: table.map(|name| self.table_id(name)).transpose()? };
         let (mut sum, others) = join(self.own_usage(ask), self.ask_members(&ask, limits::USAGE_TIMEOUT)).await;
-        let mut silent = Vec::new();
+        let (mut silent, mut nodes) = (Vec::new(), Vec::new());
+        let part_of = |name: String, figures: &Figures| ask.table.map(|_| NodeTableView::of(name, figures));
+        nodes.extend(part_of(self.node_name().into(), &sum));
         for (node, answer) in others {
             match answer.ok().and_then(|json| serde_json::from_slice(&json.0).ok()) {
-                Some(theirs) => sum.add(theirs),
+                Some(theirs) => {
+                    nodes.extend(part_of(self.name_of(node), &theirs));
+                    sum.add(theirs);
+                }
                 None => silent.push(self.name_of(node)),
             }
         }
-        Ok(UsageReport::of(sum, silent, may_read))
+        let details = ask.table.map(|_| TableDetails::of(&sum, nodes));
+        Ok(UsageReport { details, ..UsageReport::of(sum, silent, may_read) })
     }
 
     /// This node's figures of every table, without keys.
@@ -106,11 +116,12 @@ impl Operator {
                 figures.tables.insert(format!("{}.{}", table.keyspace, table.name), of_table);
             }
         }
-        if ask.table.is_none() {
-            let recent = usage.statements.recent(now);
-            figures
-                .statements
-                .extend(recent.summary.into_iter().map(|(text, it)| (text.to_string(), Load::of(it, recent.span))));
+        let loads = |Recent { summary, span }: Recent<BTreeMap<Arc<str>, Timings>>| {
+            summary.into_iter().map(|(text, it)| (text.to_string(), Load::of(it, span))).collect()
+        };
+        match ask.table {
+            None => figures.statements = loads(usage.statements.recent(now)),
+            Some(table) => figures.table_statements = Some(loads(usage.statements.recent_on(table, now))),
         }
         figures
     }

@@ -68,6 +68,52 @@ pub struct UsageReport {
     pub usage: UsageView,
     /// The statements that were warned of their tombstones, the one with the most first.
     pub most_tombstones: Vec<TombstonesView>,
+    /// Present if one table was asked for.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub details: Option<TableDetails>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct TableDetails {
+    /// The statements on the table with the most time in all.
+    pub statements: Vec<StatementView>,
+    /// The part of each member that has answered.
+    pub nodes: Vec<NodeTableView>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+#[non_exhaustive]
+pub struct NodeTableView {
+    pub name: String,
+    pub reads: RequestsView,
+    pub writes: RequestsView,
+    pub stored: Footprint,
+    /// False for a node whose release does not tell its statements by table.
+    pub tells_statements: bool,
+}
+
+impl TableDetails {
+    pub(super) fn of(sum: &Figures, mut nodes: Vec<NodeTableView>) -> TableDetails {
+        let mut all = Vec::from_iter(sum.table_statements.iter().flatten());
+        all.sort_by_key(|(_, load)| Reverse(load.timings.total_us));
+        let first = all.into_iter().take(USAGE_STATEMENTS_MAX);
+        let statements = first.map(|(text, load)| StatementView { text: text.clone(), executions: load.into() });
+        nodes.sort_by_cached_key(|node| crate::by_number(&node.name));
+        TableDetails { statements: statements.collect(), nodes }
+    }
+}
+
+impl NodeTableView {
+    /// `figures` are one node's, of one table.
+    pub(super) fn of(name: String, figures: &Figures) -> NodeTableView {
+        let none = TableFigures::default();
+        let TableFigures { reads, writes, footprint, .. } = figures.tables.values().next().unwrap_or(&none);
+        let tells_statements = figures.table_statements.is_some();
+        NodeTableView { name, reads: reads.into(), writes: writes.into(), stored: *footprint, tells_statements }
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -107,7 +153,7 @@ impl UsageReport {
         }
         most_tombstones.sort_by_key(|it| Reverse(it.tombstones));
         most_tombstones.truncate(USAGE_STATEMENTS_MAX);
-        UsageReport { usage: UsageView::of(figures, silent, may_read), most_tombstones }
+        UsageReport { usage: UsageView::of(figures, silent, may_read), most_tombstones, details: None }
     }
 }
 

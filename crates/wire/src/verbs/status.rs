@@ -258,3 +258,29 @@ impl Verb for AskOverdue {
     const LANE: Lane = Lane::Request;
     type Answer = Overdue;
 }
+
+/// Asks for the receiver's figures over time, in slots of `step_ms` that end after `after_ms` (ms since 1970). The answer
+/// is JSON, so that later releases can add figures. A node of an earlier release does not know this verb.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AskSeries {
+    pub step_ms: i64,
+    pub after_ms: i64,
+}
+
+impl Verb for AskSeries {
+    const CODE: u16 = 0x070e;
+    const NAME: &'static str = "ask_series";
+    const LANE: Lane = Lane::Request;
+    type Answer = crate::Blob;
+}
+
+/// Asks for the receiver's CQL clients, as JSON. A node of an earlier release does not know this verb.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AskClients;
+
+impl Verb for AskClients {
+    const CODE: u16 = 0x070f;
+    const NAME: &'static str = "ask_clients";
+    const LANE: Lane = Lane::Request;
+    type Answer = crate::Blob;
+}

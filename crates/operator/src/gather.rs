@@ -1,0 +1,57 @@
+//! Asks every member a question whose answer is JSON, and keeps the reason for each answer that is missing.
+
+use crate::{Operator, by_number, limits};
+use kula_transport::TransportError;
+use kula_wire::{Blob, Verb};
+use serde::{Serialize, de::DeserializeOwned};
+
+/// The reason why a member's figures are missing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Gap {
+    /// This node has no connection to the member.
+    Unreachable,
+    /// No answer came in time, or it cannot be read.
+    Silent,
+    /// The member dropped the question, as releases do that do not know it.
+    Unsupported,
+}
+
+pub(crate) struct Gathered<T> {
+    pub name: String,
+    pub answer: Result<T, Gap>,
+}
+
+impl Gap {
+    fn of(error: TransportError) -> Gap {
+        match error {
+            TransportError::NotConnected => Gap::Unreachable,
+            TransportError::UnknownVerb { .. } | TransportError::Lost => Gap::Unsupported,
+            TransportError::Overloaded(_)
+            | TransportError::Expired
+            | TransportError::TooLarge { .. }
+            | TransportError::TimedOut
+            | TransportError::Malformed => Gap::Silent,
+        }
+    }
+}
+
+impl Operator {
+    /// This node's answer and those of the other members, by name.
+    pub(crate) async fn gather<T: DeserializeOwned>(&self, own: T, ask: &impl Verb<Answer = Blob>) -> Vec<Gathered<T>> {
+        let mut all = vec![Gathered { name: self.node_name().into(), answer: Ok(own) }];
+        for (node, answer) in self.ask_members(ask, limits::GATHER_TIMEOUT).await {
+            let read = |json: Blob| serde_json::from_slice(&json.0).map_err(|_| Gap::Silent);
+            all.push(Gathered { name: self.name_of(node), answer: answer.map_err(Gap::of).and_then(read) });
+            // The thread serves requests too, which must not wait for the JSON of a whole cluster.
+            tokio::task::yield_now().await;
+        }
+        all.sort_by_cached_key(|member| by_number(&member.name));
+        all
+    }
+}
+
+/// An answer in the form that `gather` reads.
+pub(crate) fn encoded(answer: &impl Serialize) -> Blob {
+    Blob(serde_json::to_vec(answer).unwrap_or_default().into())
+}
