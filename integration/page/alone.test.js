@@ -1,18 +1,22 @@
 // The page of a single node without TLS and roles.
 
 const assert = require("node:assert/strict");
+const { once } = require("node:events");
+const { connect } = require("node:net");
 const { test } = require("node:test");
 const { setTimeout: sleep } = require("node:timers/promises");
-const { ORIGIN, cluster, inspect, kula, newTab, open, sees } = require("./harness.js");
+const { NARROW, ORIGIN, cluster, column, inspect, kula, newTab, open, sees } = require("./harness.js");
 
 test("markup in an event stays text, and a refused stream is explained in its tile only", async () => {
   const page = await newTab();
   const event = { ts: "2026-11-03T07:40:12.345Z", level: "WARN", node: "n1", actor: "a", event: "e", msg: "<img src=x>" };
+  Object.assign(event, { role: null, silent_ms: 765, log_bytes: 2048, is_new: true });
   let answer = { contentType: "text/event-stream", body: `: a comment\n\ndata: ${JSON.stringify(event)}\n\n` };
   await page.route("**/v1/events", (route) => route.fulfill(answer));
-  await sees(await open(page), "#events tr", /07:40:12.*warn.*<img src=x>/);
+  await sees(await open(page, "events"), "#events tr", /07:40:12.*warn.*<img src=x>/);
+  assert.equal(await page.textContent("#events .facts"), "silent: 765 ms · log: 2 KiB · is new: yes");
   answer = { status: 429, json: { code: "K0311", detail: "too many" } };
-  await sees(await open(page), "#events .problem", "too many (kula explain K0311)");
+  await sees(await open(page, "events"), "#events .problem", "too many (kula explain K0311)");
   assert.equal(await page.locator(".problem:visible").count(), 1);
   assert.deepEqual(page.faults, []);
 });
@@ -20,11 +24,78 @@ test("markup in an event stays text, and a refused stream is explained in its ti
 test("a hot key and a statement are shown as text, and the statement without its values", async () => {
   await kula("cql", "-e", "CREATE TABLE kv.hot (k text PRIMARY KEY, v int)");
   await kula("cql", "-e", "INSERT INTO kv.hot (k, v) VALUES ('<img src=x>', 7);".repeat(9));
-  const page = await open(await newTab());
+  const page = await open(await newTab(), "tables");
   await sees(page, "#tables tr", /kv\.hot.*100% k = '<img src=x>'/);
+  await inspect(page, "tables");
+  await page.click("#views >> text=Statements");
   await sees(page, "#statements tr", "INSERT INTO kv.hot (k, v) VALUES (?, ..)");
-  await inspect(page, "usage");
+  await inspect(page, "statements");
 });
+
+test("a table's view has its columns, index, sizes, keys and only its own statements, and Back leaves it", async () => {
+  await kula("cql", "-e", `CREATE TABLE kv.orders (shop text, at int, "<b>" text, PRIMARY KEY (shop, at)) WITH CLUSTERING ORDER BY (at DESC);
+    CREATE INDEX by_note ON kv.orders ("<b>"); ${"INSERT INTO kv.orders (shop, at) VALUES ('<i>', 1);".repeat(9)}`);
+  await kula("flush");
+  const page = await open(await newTab(), "tables");
+  await page.click("#tables >> text=kv.orders");
+  await sees(page, "#schema tbody", /^shoptextpartition keyatintclustering, desc<b>textregular$/);
+  await sees(page, "#indexes tr", /by_note.*<b>.*ready/);
+  await sees(page, "#shares tr", /^n1.*[1-9][\d.]* (B|KiB)/);
+  await sees(page, "#hottest tr", "shop = '<i>'");
+  assert.deepEqual(await column(page, "#statements", 1), ["INSERT INTO kv.orders (shop, at) VALUES (?, ..)"]);
+  assert.ok(page.url().endsWith("#/tables/kv.orders"));
+  await inspect(page, "table");
+  await page.setViewportSize(NARROW);
+  await page.emulateMedia({ colorScheme: "dark" });
+  await inspect(page, "table-narrow-dark");
+  await page.evaluate(() => (location.hash = "#/tables/kv.none"));
+  await sees(page, "#table .problem", /no table "none".*kula explain K0402/);
+  assert.equal(await page.locator("td:visible").count(), 0);
+  await page.goBack();
+  await page.goBack();
+  await sees(page, "#tables tr", "kv.default");
+});
+
+test("an address that names nothing says so, as text", async () => {
+  const page = await newTab();
+  for (const view of ["constructor", "nodes/%zz", "events/1"]) await sees(await open(page, view), "#unknown", "names no view");
+  await open(page, "nodes/<img src=x>?range=never");
+  await sees(page, "#node", /Node <img src=x>[^]*no node of this name/);
+  await sees(page, "#ranges [aria-current=true]", "10 min");
+  assert.deepEqual(page.faults, []);
+});
+
+test("numbers read as people write them", async () => {
+  const page = await open(await newTab(), "events");
+  const texts = await page.evaluate(async () => {
+    const { bytes, cores, count, micros, rate } = await import("./page/format.js");
+    return [[0, 0.0723, 0.002, 1.04, 12_345, null].map(rate), [count(999.7), count(0.001), bytes(1023.8), micros(1500), cores(1), cores(0.256)]];
+  });
+  assert.deepEqual(texts, [["0/s", "4.3/min", "7.2/h", "1/s", "12.3k/s", "–"], ["1k", "< 0.01", "1 KiB", "1.5 ms", "1 core", "0.26 cores"]]);
+});
+
+test("clients are listed with the driver that they name, as text, until they leave", async () => {
+  const sockets = await Promise.all([1, 2].map(() => connectCql({ DRIVER_NAME: "<img src=x>", DRIVER_VERSION: "4.1", APPLICATION_NAME: "till" })));
+  const page = await open(await newTab(), "clients");
+  try {
+    await sees(page, "#drivers tr", /^<img src=x>4\.1120$/);
+    await sees(page, "#clients tr", /^127[\d.]+n1<img src=x>4\.1till–v420$/);
+    await inspect(page, "clients");
+  } finally {
+    for (const socket of sockets) socket.destroy();
+  }
+  await sees(page, "#clients", "No CQL client is connected.");
+});
+
+/** Opens a CQL connection of version 4 whose STARTUP has these options. @param {Record<string, string>} options */
+async function connectCql(options) {
+  const pairs = Object.entries({ CQL_VERSION: "3.0.0", ...options });
+  const body = Buffer.from([0, pairs.length, ...pairs.flat().flatMap((text) => [0, text.length, ...Buffer.from(text)])]);
+  const socket = connect(9042, process.env.CONTACT);
+  socket.write(Buffer.from([4, 0, 0, 0, 1, 0, 0, 0, body.length, ...body]));
+  await once(socket, "data");
+  return socket;
+}
 
 test("the policy forbids other hosts and markup from scripts, and no other origin may frame the page", async () => {
   const page = await open(await newTab());

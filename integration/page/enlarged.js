@@ -1,4 +1,4 @@
-// Makes a cluster of 64 nodes, an hour old, out of the real answers of three young ones. 64 processes are too many for a test.
+// Makes a cluster of 64 nodes with full plots out of the real answers of three young ones. 64 processes are too many for a test.
 
 const NAMES = Array.from({ length: 64 }, (_, index) => `n${index + 1}`);
 const STATES = { n23: "suspect", n58: "down" };
@@ -28,25 +28,35 @@ function tasks(real) {
   return { ...real, tasks: NAMES.map((node, index) => ({ ...real.tasks[0], node, ...(index >= 10 && running) })) };
 }
 
-/** A full hour of a busy node for the page's first request, and no further samples. */
-function samples(real, url) {
-  const length = url.endsWith("after_ms=0") ? 3_600_000 / real.every_ms : 0;
-  const sample = (_, index) => {
-    const wave = (mean) => Math.round(mean * (1 + 0.3 * Math.sin(index / 30) + 0.04 * Math.sin(index ** 2)));
-    const rates = { reads_s: wave(2e6) / 100, writes_s: wave(1e6) / 100, failed_s: index === 300 ? 12.5 : 0.1, refused_s: 0.1 };
-    const gauges = { load_bytes: 1e11 + index * 1e8, hints: Math.max(0, index - 300) * 900 };
-    const at_ms = real.now_ms - (length - 1 - index) * real.every_ms;
-    return { ...real.samples[0], at_ms, ...rates, p50_us: wave(1200), p99_us: wave(12_000), ...gauges };
+/** The whole range of a busy cluster of these nodes, of which n58 is down. Hints pile up in the last sixth. */
+function series(real, url, names = NAMES) {
+  const afterMs = Number(new URL(url).searchParams.get("after_ms"));
+  const lastMs = real.now_ms - (real.now_ms % real.step_ms);
+  const times = Array.from({ length: real.points }, (_, index) => lastMs - (real.points - 1 - index) * real.step_ms);
+  const columns = (nodes, phase) => {
+    const each = (value) => times.map((_, index) => value(index)).filter((_, index) => times[index] > afterMs);
+    const wave = (mean, digits = 0) => each((index) => Number((mean * (1 + 0.3 * Math.sin(index / 9 + phase) + 0.04 * Math.sin(index ** 2))).toFixed(digits)));
+    const rates = { reads_s: wave(2e4 * nodes, 4), writes_s: wave(1e4 * nodes, 4), failed_s: wave(0.1 * nodes, 4), refused_s: each(() => 0) };
+    const process = { cpu_cores: wave(2 * nodes, 4), memory_bytes: wave(4e9 * nodes), cql_connections: wave(40 * nodes) };
+    const hints = each((index) => Math.max(0, index + 1 - (real.points * 5) / 6) * 900);
+    const stored = { load_bytes: each((index) => nodes * (1e11 + index * 1e8)), free_bytes: wave(1e12), hints };
+    return { nodes: each(() => nodes), ...rates, p50_us: wave(1200), p99_us: wave(12_000), ...process, ...stored };
   };
-  return { ...real, samples: Array.from({ length }, sample) };
+  const member = (name, index) =>
+    name === "n58" ? { name, gap: "unreachable", latest: null, series: null } : { ...real.nodes[0], name, latest: { ...real.nodes[0].latest, since_ms: 0, memory_bytes: (index + 1) * 1e8 }, series: columns(1, index) };
+  return { ...real, at_ms: times.filter((at) => at > afterMs), cluster: columns(names.length - names.includes("n58"), 0), nodes: names.map(member) };
 }
 
 /** Enlarges the answers that this tab gets. */
 async function enlarge(page) {
-  for (const [name, larger] of Object.entries({ status, ring, actors, tasks, samples })) {
+  for (const [name, larger] of Object.entries({ status, ring, actors, tasks })) {
     const real = await (await page.request.get(`/v1/${name}`)).json();
-    await page.route(`**/v1/${name}*`, (route) => route.fulfill({ json: larger(real, route.request().url()) }));
+    await page.route(`**/v1/${name}*`, (route) => route.fulfill({ json: larger(real) }));
   }
+  await page.route("**/v1/cluster/series*", async (route) => {
+    const url = route.request().url();
+    route.fulfill({ json: series(await (await page.request.get(url)).json(), url) });
+  });
 }
 
-module.exports = { enlarge, samples };
+module.exports = { enlarge, series };

@@ -23,7 +23,7 @@ after(async () => (await browser).close());
 
 /** Runs `kula` as the operator against n1, and returns its standard output. */
 async function kula(...words) {
-  const env = { PATH: process.env.PATH, KULA_AT: ORIGIN, ...(CERTS && { KULA_CERTS: CERTS }) };
+  const env = { PATH: process.env.PATH, KULA_AT: ORIGIN, KULA_BACKUP_PASSPHRASE: "only for these tests", ...(CERTS && { KULA_CERTS: CERTS }) };
   return (await promisify(execFile)(KULA, words, { env })).stdout;
 }
 
@@ -43,12 +43,16 @@ async function newTab(options) {
 /** Waits for a visible element with this text. */
 const sees = (page, selector, hasText) => page.locator(selector, { hasText }).first().waitFor();
 
-/** Opens the page, and waits until each tile has its answer. */
-async function open(page) {
-  await page.goto("/");
-  for (const selector of ["#nodes td", "#ring svg", "#tasks .body *", "#disk svg", "#mailboxes li"]) await sees(page, selector);
+/** Loads the page anew at the address of a view. The overview is awaited until each tile has its answer. */
+async function open(page, view = "") {
+  if (page.url().startsWith(ORIGIN)) await page.goto("about:blank");
+  await page.goto(`/#/${view}`);
+  for (const selector of view ? [] : ["#nodes td", "#ring svg", "#tasks .body *", "#disk canvas", "#summary dd"]) await sees(page, selector);
   return page;
 }
+
+/** The texts of a tile's column, which is counted from 1. */
+const column = (page, tile, number) => page.locator(`${tile} td:nth-child(${number})`).allTextContents();
 
 /** Keeps a screenshot, and checks the view for faults, for its width and with axe-core. */
 async function inspect(page, name) {
@@ -61,4 +65,4 @@ async function inspect(page, name) {
   assert.deepEqual(violations.map(({ id, nodes }) => `${id}: ${nodes[0].html} ${nodes[0].failureSummary}`), []);
 }
 
-module.exports = { NARROW, ORIGIN, cluster, inspect, kula, newTab, open, sees };
+module.exports = { NARROW, ORIGIN, cluster, column, inspect, kula, newTab, open, sees };

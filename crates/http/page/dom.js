@@ -25,10 +25,18 @@ function patch(shown, wanted) {
   children.forEach((child, index) => {
     const old = shown.childNodes[index];
     if (!old) shown.append(child);
-    else if (old.cloneNode().isEqualNode(child.cloneNode())) patch(old, child);
+    else if (old instanceof Element && old.nodeName === child.nodeName) patch(withAttributesOf(child, old), child);
+    else if (old.isEqualNode(child)) return;
     else old.replaceWith(child);
   });
   while (shown.childNodes.length > children.length) shown.lastChild.remove();
+}
+
+/** Changes an element in place, so that a link or button keeps the focus. @param {Element} wanted @param {Element} shown */
+function withAttributesOf(wanted, shown) {
+  for (const name of shown.getAttributeNames()) if (!wanted.hasAttribute(name)) shown.removeAttribute(name);
+  for (const { name, value } of wanted.attributes) if (shown.getAttribute(name) !== value) shown.setAttribute(name, value);
+  return shown;
 }
 
 /** Says in each tile within `selector` why it is out of date. An empty text removes the message. */
@@ -39,12 +47,11 @@ export function showProblem(selector, text) {
   }
 }
 
-/** A table. A column is `{ title, cell(row), kind? }`, where `kind` is the class of its cells. */
-export function table(columns, rows) {
-  const heading = ({ title, kind = "" }) => html("th", { scope: "col", class: kind }, title);
-  const line = (row) => html("tr", {}, columns.map(({ cell, kind = "" }) => html("td", { class: kind }, cell(row))));
-  return html("table", {}, html("thead", {}, html("tr", {}, columns.map(heading))), html("tbody", {}, rows.map(line)));
-}
+/** Names with their values, side by side. @param {[any, any][]} pairs */
+export const facts = (pairs) => html("dl", {}, pairs.map(([name, value]) => html("div", {}, html("dt", {}, name), html("dd", {}, value))));
+
+/** Sentences about missing figures. @param {string[]} sentences */
+export const remarks = (sentences) => sentences.map((sentence) => html("p", {}, badge("warn", sentence)));
 
 /** A word with a shape before it. The tones are good (circle), warn (triangle), bad (cross) and plain (ring). */
 export const badge = (tone, text) => html("span", { class: `badge ${tone}` }, text);

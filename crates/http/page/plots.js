@@ -1,103 +1,92 @@
-// Plots of this node's last hour, from /v1/samples. The first series of a plot is solid, the second dashed.
+// The plots of /v1/cluster/series: of the whole cluster, of one node, or with a line for each node.
 
-import { find, html, show, svg } from "./dom.js";
-import { bytes, count, duration, micros, rate, time } from "./format.js";
+import { RANGES, addressWith, chosenRange } from "./address.js";
+import { Chart } from "./chart.js";
+import { find, html, remarks, show } from "./dom.js";
+import { bytes, cores, count, duration, micros, moment, perSecond, rate } from "./format.js";
+import { gapSentences, startSentences } from "./series.js";
 
-/** By tile: the fields of a sample with their names, and the lowest top of the vertical axis. */
+/** @typedef {import("./series.js").Series} Series @typedef {import("./chart.js").Line} Line */
+
+/**
+ * By tile: the figures with their names, and the lowest top of the vertical axis. A node's line among the others is the
+ * sum of the figures, or the one of `compared`. `ofCluster` says how the nodes' figures become the cluster's.
+ */
 const PLOTS = [
-  { tile: "#requests", format: rate, topMin: 1, series: { reads_s: "reads", writes_s: "writes" } },
-  { tile: "#errors", format: rate, topMin: 1, series: { failed_s: "failed", refused_s: "refused" } },
-  { tile: "#latency", format: micros, topMin: 100, series: { p99_us: "p99", p50_us: "p50" } },
-  { tile: "#load", format: bytes, topMin: 1024, series: { load_bytes: "stored" } },
-  { tile: "#disk", format: bytes, topMin: 1024, series: { free_bytes: "free" } },
-  { tile: "#hints", format: count, topMin: 10, series: { hints: "waiting" } },
+  { tile: "#requests", format: rate, axis: perSecond, topMin: 1, figures: { reads_s: "reads", writes_s: "writes" } },
+  { tile: "#latency", format: micros, topMin: 100, figures: { p99_us: "p99", p50_us: "p50" }, compared: "p99_us", ofCluster: "all requests" },
+  { tile: "#errors", format: rate, axis: perSecond, topMin: 1, figures: { failed_s: "failed", refused_s: "refused" }, colour: "--bad" },
+  { tile: "#cpu", format: cores, axis: count, topMin: 0.1, figures: { cpu_cores: "busy" } },
+  { tile: "#memory", format: bytes, topMin: 1024, base: 1024, figures: { memory_bytes: "resident" } },
+  { tile: "#connections", format: count, topMin: 10, figures: { cql_connections: "of CQL" } },
+  { tile: "#load", format: bytes, topMin: 1024, base: 1024, figures: { load_bytes: "stored" } },
+  { tile: "#disk", format: bytes, topMin: 1024, base: 1024, figures: { free_bytes: "free" }, ofCluster: "fullest node", isLowBad: true },
+  { tile: "#hints", format: count, topMin: 10, figures: { hints: "waiting" } },
 ];
-/** Widths of the time axis. A node that has just started gets the narrowest one that holds its samples. */
-const SPANS_MS = [2, 10, 30, 60].map((minutes) => minutes * 60_000);
-/** Width and height of a drawing in its own units. The style sheet stretches it. */
-const SIZE = 1000;
+/** Lines differ in their dashes too, so that no reader depends on colour. The style sheet has the same in the legend. */
+const DASHES = [[], [5, 4], [1.5, 2.5]];
+const COLOURS = 6;
+/** Lines that a legend names. Of more, it names the few highest, or with `isLowBad` the lowest. */
+const LEGEND_MAX = 6;
+const LEGEND_WORST = 3;
 
-/** Name of the node that gave the samples. Behind a load balancer it can change. */
-let node = null;
-let samples = [];
-let everyMs = 0;
-/** Position of the pointer on the time axis, 0 to 1; null if it is outside of the plots. */
-let pointer = null;
+const plots = PLOTS.map((settings) => {
+  const plot = { ...settings, lines: [] };
+  plot.chart = new Chart(find(`${plot.tile} .chart`), { ...plot, format: plot.axis ?? plot.format }, () => showLegend(plot));
+  return plot;
+});
 
-export const latestSampleMs = () => samples.at(-1)?.at_ms ?? 0;
+/** The time of each point, and for a cluster's plots the words about the nodes that it lacks. */
+let points = [];
 
-export function addSamples(answer) {
-  if (answer.node !== node) samples = [];
-  node = answer.node;
-  const isRecent = ({ at_ms }) => at_ms <= answer.now_ms && at_ms >= answer.now_ms - SPANS_MS.at(-1);
-  samples = [...samples, ...answer.samples].filter(isRecent);
-  everyMs = answer.every_ms;
-  for (const { tile } of PLOTS) show(`${tile} .note`, `of ${answer.node}`);
-  draw();
-}
-
-function draw() {
-  if (samples.length === 0) return;
-  const endMs = latestSampleMs();
-  const spanMs = SPANS_MS.find((span) => endMs - span <= samples[0].at_ms);
-  const x = (sample) => SIZE * (1 - (endMs - sample.at_ms) / spanMs);
-  const distance = (sample) => Math.abs(x(sample) - SIZE * (pointer ?? 1));
-  const chosen = samples.reduce((best, sample) => (distance(sample) < distance(best) ? sample : best));
-  const ticks = [`${duration(spanMs)} ago`, `${duration(spanMs / 2)} ago`, "now"];
-  for (const plot of PLOTS) show(`${plot.tile} .body`, legend(plot, chosen), chart(plot, x, chosen, ticks));
-}
-
-function legend({ series, format }, sample) {
-  const entry = ([field, name], index) =>
-    html("span", { class: `series${index}` }, html("b", {}, sample[field] == null ? "n/a" : format(sample[field])), ` ${name}`);
-  const at = pointer !== null && html("small", {}, time(sample.at_ms));
-  return html("p", { class: "legend" }, Object.entries(series).map(entry), at);
-}
-
-function chart({ series, format, topMin }, x, chosen, ticks) {
-  const fields = Object.keys(series);
-  const peak = Math.max(...fields.flatMap((field) => samples.map((sample) => sample[field] ?? 0)));
-  const top = roundUp(Math.max(peak, topMin), format === bytes ? 1024 : 1000);
-  const curve = (field, index) => svg("g", { class: `series${index}` }, runs(field).map((run) => {
-    const points = run.map((sample) => `${x(sample).toFixed(1)} ${(SIZE * (1 - sample[field] / top)).toFixed(1)}`);
-    return [
-      index === 0 && svg("path", { class: "area", d: `M${points.join("L")}V${SIZE}H${x(run[0])}Z` }),
-      svg("path", { class: run.length > 1 ? "line" : "line dot", d: `M${points.join("L")}h0` }),
-    ];
-  }));
-  const axis = (name, labels) => html("div", { class: name }, labels.map((text) => html("small", {}, text)));
-  return html("div", { class: "chart", role: "img", "aria-label": `At most ${format(peak)} since ${ticks[0]}` },
-    axis("values", [format(top), format(top / 2), "0"]),
-    svg("svg", { viewBox: `0 0 ${SIZE} ${SIZE}`, preserveAspectRatio: "none" },
-      svg("path", { class: "grid", d: [0, SIZE / 2, SIZE].map((y) => `M0 ${y}H${SIZE}`).join("") }),
-      fields.map(curve),
-      pointer !== null && svg("path", { class: "cursor", d: `M${x(chosen)} 0V${SIZE}` }),
-    ),
-    axis("times", ticks),
-  );
-}
-
-/** Runs of consecutive samples that have this field. A line must not bridge a time of which nothing is known. */
-function runs(field) {
-  const found = [];
-  for (const sample of samples.filter((sample) => sample[field] != null)) {
-    const run = found.at(-1);
-    if (run && sample.at_ms - run.at(-1).at_ms < 1.5 * everyMs) run.push(sample);
-    else found.push([sample]);
+/** @param {Series | undefined} series @param {import("./address.js").Address} address */
+export function showPlots(series, { view, name }) {
+  const choice = ([range, label]) => html("a", { href: addressWith("range", range), "aria-current": range === chosenRange() }, label);
+  show("#ranges", [...RANGES].map(choice));
+  show("#plots h2", { overview: "Whole cluster", nodes: "Each node", node: `Node ${name}` }[view]);
+  if (!series) return;
+  const { at_ms, now_ms, step_ms, cluster } = series;
+  const members = series.nodes.filter((member) => view !== "node" || member.name === name);
+  show("#plots > header .note", `a point is ${duration(step_ms)}; times in UTC`);
+  show("#gaps", remarks([...gapSentences(members), ...startSentences(series, members)]));
+  const lacking = (nodes) => view === "overview" && nodes > 0 && nodes < members.length && `${nodes} of ${members.length} nodes`;
+  points = at_ms.map((atMs, index) => ({ atMs: Math.min(atMs, now_ms), lacking: lacking(cluster.nodes[index]) }));
+  for (const plot of plots) {
+    const compared = plot.compared ? [plot.compared] : Object.keys(plot.figures);
+    const own = view === "node" ? members[0]?.series : cluster;
+    const lines = view === "nodes"
+      ? members.map((member) => ({ name: member.name, values: sumOf(member.series, compared) }))
+      : Object.entries(plot.figures).map(([figure, name]) => ({ name, values: sumOf(own, [figure]) }));
+    plot.lines = lines.map((line, index) => styled(line, index, view !== "nodes" && plot.colour));
+    const notes = { overview: plot.ofCluster ?? "all nodes", nodes: compared.map((figure) => plot.figures[figure]).join(" and ") };
+    show(`${plot.tile} .note`, notes[view]);
+    const peak = lines.flatMap(({ values }) => values).reduce((most, value) => (value == null ? most : Math.max(most ?? 0, value)), null);
+    find(`${plot.tile} .chart`).ariaLabel = peak == null ? "No figures" : `At most ${plot.format(peak)} in the last ${RANGES.get(series.range)}`;
+    plot.chart.draw(points.map(({ atMs }) => atMs), plot.lines, [now_ms - series.points * step_ms, now_ms]);
+    showLegend(plot);
   }
-  return found;
 }
 
-/** The next round number at or above `value`, whose units are powers of `base`. */
-function roundUp(value, base) {
-  if (value > base) return base * roundUp(value / base, base);
-  return [1, 2, 4, 6, 10, 20, 40, 60, 100, 200, 400, 600, base].find((round) => round >= value);
+/** @param {import("./series.js").Columns | null | undefined} columns @param {string[]} figures @returns {(number | null)[]} */
+function sumOf(columns, figures) {
+  const sum = (index) => figures.reduce((total, figure) => total + columns[figure][index], 0);
+  return points.map((_, index) => (columns?.[figures[0]][index] == null ? null : sum(index)));
 }
 
-for (const type of ["pointermove", "pointerleave"]) {
-  find("#plots").addEventListener(type, (event) => {
-    const box = event.target.closest("svg")?.getBoundingClientRect();
-    pointer = box ? (event.clientX - box.left) / box.width : null;
-    draw();
-  });
+/** @param {{ name: string, values: any[] }} line @param {number} index @param {string | false | undefined} first @returns {Line} */
+function styled(line, index, first) {
+  const colour = (index === 0 && first) || `--line${index % COLOURS}`;
+  const dash = (index + Math.floor(index / COLOURS)) % DASHES.length;
+  return { ...line, colour, dash: DASHES[dash], classes: `${colour.slice(2)} dash${dash}` };
+}
+
+/** The values under the pointer, or else the newest. @param {(typeof plots)[number]} plot */
+function showLegend({ tile, chart, lines, format, isLowBad }) {
+  const index = Math.min(chart.pointed ?? Infinity, points.length - 1);
+  const worst = (one, other) => (other.values[index] - one.values[index]) * (isLowBad ? -1 : 1);
+  const named = lines.length > LEGEND_MAX ? lines.filter(({ values }) => values[index] != null).sort(worst).slice(0, LEGEND_WORST) : lines;
+  const entry = ({ name, values, classes }) => html("span", { class: classes }, html("b", {}, format(values[index])), ` ${name}`);
+  const { atMs, lacking } = points[index];
+  const about = [named !== lines && `${isLowBad ? "lowest" : "highest"} of ${lines.length}`, lacking, chart.pointed !== null && moment(atMs)];
+  show(`${tile} .legend`, named.map(entry), html("small", {}, about.filter(Boolean).join(", ")));
 }

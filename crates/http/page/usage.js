@@ -1,38 +1,57 @@
 // Tables and statements, from /v1/usage. The node leaves out the keys that the role may not read.
 
-import { empty, html, show, table } from "./dom.js";
+import { addressOf } from "./address.js";
+import { badge, html, show } from "./dom.js";
 import { NONE, bytes, count, micros, rate, some } from "./format.js";
+import { figure, showTable, words } from "./sorted.js";
 
-const TABLES_MAX = 50;
+const partition = (title, listOf, amount) => ({
+  title,
+  key: (row) => listOf(row)?.[0]?.amount,
+  cell: (row) => listOf(row)?.slice(0, 1).map((first) => [amount(first.amount), " ", html("small", { class: "key" }, first.key ?? "")])[0] ?? NONE,
+});
 
-const number = (title, cell) => ({ title, kind: "number", cell });
-const partition = ([first], amount) => (first ? [amount(first.amount), " ", html("small", {}, first.key ?? "")] : NONE);
+export const OF_REQUESTS = [
+  figure("Reads", ({ reads }) => reads?.per_second, rate),
+  figure("Read p99", ({ reads }) => reads?.p99_us, micros),
+  figure("Writes", ({ writes }) => writes?.per_second, rate),
+  figure("Write p99", ({ writes }) => writes?.p99_us, micros),
+];
 
 const OF_TABLES = [
-  { title: "Table", cell: (row) => html("b", {}, row.table) },
-  number("Reads", ({ reads }) => rate(reads.per_second)),
-  number("Read p99", ({ reads }) => micros(reads.p99_us)),
-  number("Writes", ({ writes }) => rate(writes.per_second)),
-  number("Write p99", ({ writes }) => micros(writes.p99_us)),
-  number("Disk", ({ stored }) => bytes(stored.disk_bytes)),
-  number("SSTables", ({ stored }) => count(stored.sstables)),
-  number("Backlog", ({ stored }) => bytes(stored.compaction_backlog_bytes)),
-  number("SSTables/read", (row) => count(row.sstables_per_read)),
-  number("Tombstones/read", (row) => count(row.tombstones_per_read)),
-  { title: "Hottest", cell: ({ hottest }) => partition(hottest, (percent) => `${Math.round(percent)}%`) },
-  { title: "Largest", cell: ({ largest }) => partition(largest, bytes) },
+  { title: "Table", key: ({ table }) => table, cell: ({ table }) => html("a", { href: addressOf("tables", table) }, html("b", {}, table)) },
+  ...OF_REQUESTS,
+  figure("Disk", ({ stored }) => stored?.disk_bytes, bytes),
+  figure("SSTables", ({ stored }) => stored?.sstables, count),
+  figure("Backlog", ({ stored }) => stored?.compaction_backlog_bytes, bytes),
+  figure("SSTables/read", (row) => row.sstables_per_read, count),
+  figure("Tombstones/read", (row) => row.tombstones_per_read, count),
+  partition("Hottest", ({ hottest }) => hottest, (percent) => `${Math.round(percent)}%`),
+  partition("Largest", ({ largest }) => largest, bytes),
 ];
 
 const OF_STATEMENTS = [
-  number("Rate", ({ executions }) => rate(executions.per_second)),
-  number("p99", ({ executions }) => micros(executions.p99_us)),
-  number("Longest", ({ executions }) => micros(executions.max_us)),
-  { title: "Statement", kind: "wraps", cell: ({ text }) => text },
+  words("Statement", ({ text }) => text, "wraps statement"),
+  figure("Rate", ({ executions }) => executions.per_second, rate),
+  figure("p50", ({ executions }) => executions.p50_us, micros),
+  figure("p99", ({ executions }) => executions.p99_us, micros),
+  figure("Longest", ({ executions }) => executions.max_us, micros),
+  figure("Time per second", ({ executions }) => executions.concurrency * 1e6, micros),
 ];
 
-export function showUsage({ tables, costliest, slowest, silent }) {
-  const statements = [...new Map([...costliest, ...slowest].map((it) => [it.text, it])).values()];
-  show("#tables .note", silent.length > 0 && `no answer from ${some(silent, 3)}`);
-  show("#tables .body", tables.length > 0 ? table(OF_TABLES, tables.slice(0, TABLES_MAX)) : empty("No table has data or requests."));
-  show("#statements .body", statements.length > 0 ? table(OF_STATEMENTS, statements) : empty("No CQL statements in the last minute."));
+/** @param {string[]} silent the members whose figures are missing */
+export const silence = (silent) => silent.length > 0 && badge("warn", `no answer from ${some(silent, 3)}`);
+
+/** The tables in use come first. @param {{ tables: any[], silent: string[] }} usage @param {{ keyspaces: any[] }} schema */
+export function showTables({ tables, silent }, { keyspaces }) {
+  const used = new Set(tables.map(({ table }) => table));
+  const names = keyspaces.flatMap((keyspace) => keyspace.tables.map(({ name }) => `${keyspace.name}.${name}`));
+  show("#tables .note", "requests of the last minute; sizes with all copies ", silence(silent));
+  showTable("tables", OF_TABLES, [...tables, ...names.filter((name) => !used.has(name)).map((table) => ({ table }))], "There is no table.");
+}
+
+/** @param {{ text: string, executions: any }[]} statements in which one may occur twice @param {any} lacking words about missing nodes */
+export function showStatements(statements, lacking) {
+  show("#statements .note", "the costliest of the last minute, without values ", lacking);
+  showTable("statements", OF_STATEMENTS, [...new Map(statements.map((it) => [it.text, it])).values()], "No CQL statements in the last minute.");
 }

@@ -37,6 +37,8 @@ pub struct Head<'a> {
     pub content_length: Option<u64>,
     /// Whether the body has a `Content-Encoding`, such as a compression.
     pub encoded: bool,
+    /// The content codings that the client reads. Only the files of the operations page are compressed.
+    pub accept_encoding: Option<&'a str>,
     pub if_match: bool,
     /// Set if the request has `If-Match` or `If-None-Match`. Only a write is refused for their form.
     pub preconditions: Option<Box<Result<Preconditions, Refusal>>>,
@@ -66,6 +68,7 @@ impl<'a> Head<'a> {
             content_type: None,
             content_length: None,
             encoded: false,
+            accept_encoding: None,
             if_match: false,
             serial: None,
             preconditions: None,
@@ -91,6 +94,7 @@ impl<'a> Head<'a> {
                 "content-type" => once("Content-Type", &mut head.content_type, || content_type(value.as_bytes()))?,
                 "content-length" => head.content_length = value.to_str().ok().and_then(|text| text.parse().ok()),
                 "content-encoding" => head.encoded |= !value.as_bytes().eq_ignore_ascii_case(b"identity"),
+                "accept-encoding" => head.accept_encoding = value.to_str().ok(),
                 "if-match" => head.if_match = true,
                 // Several lines would form one list (RFC 9110 §5.3). That is rare here, so only the last line counts.
                 "if-none-match" => head.if_none_match = Some(value.to_str().unwrap_or("")),
@@ -268,6 +272,7 @@ mod tests {
             content_type: Some("text/plain"),
             content_length: Some(12),
             encoded: false,
+            accept_encoding: None,
             if_match: false,
             serial: None,
             preconditions: Some(Box::new(Preconditions::of(&headers))),

@@ -59,8 +59,8 @@ pub const SETTLE_TIME_MAX: Duration = Duration::from_secs(1);
 pub const CHANGE_TIMEOUT: Duration = Duration::from_secs(22);
 /// The JSON of a command of an operator: names and settings.
 pub const COMMAND_BYTES_MAX: usize = 64 << 10;
-/// Bytes of all files of the operations page. With an hour of samples, its first view stays below 150 kB.
-pub const PAGE_FILES_BYTES_MAX: usize = 60_000;
+/// Bytes of all files of the operations page. They compress to less than half, so that its first view stays below 150 kB.
+pub const PAGE_FILES_BYTES_MAX: usize = 160_000;
 /// Items of a batch, whose answers all wait in memory for the slowest.
 pub const BATCH_ITEMS_MAX: usize = 1_000;
 pub const BATCH_BYTES_MAX: usize = 16 << 20;

@@ -72,6 +72,8 @@ impl<'a> Need<'a> {
             | Route::Dashboard
             | Route::DashboardFile(_)
             | Route::Samples
+            | Route::ClusterSeries
+            | Route::ClusterClients
             | Route::Usage
             | Route::Added { .. } => Need::Permission(if reads { Monitor } else { Operate }, Resource::Everything),
         }

@@ -122,6 +122,9 @@ pub enum Route<'a> {
     Dashboard,
     DashboardFile(&'a str),
     Samples,
+    /// The figures of all members over a range of time.
+    ClusterSeries,
+    ClusterClients,
     /// The recent use of tables, keys and statements.
     Usage,
     /// The route of an added actor, if the node has one of this name.
@@ -180,6 +183,8 @@ impl Route<'_> {
             | Route::Dashboard
             | Route::DashboardFile(_)
             | Route::Samples
+            | Route::ClusterSeries
+            | Route::ClusterClients
             | Route::Usage
             | Route::Added { .. } => "GET, HEAD",
         }
@@ -298,6 +303,8 @@ fn path_of(path: &str) -> Option<Route<'_>> {
         "/openapi.json" => Route::OpenApi,
         "/" => Route::Dashboard,
         "/v1/samples" => Route::Samples,
+        "/v1/cluster/series" => Route::ClusterSeries,
+        "/v1/cluster/clients" => Route::ClusterClients,
         "/v1/usage" => Route::Usage,
         _ => {
             let actor = path.strip_prefix("/v1/").filter(|actor| !actor.is_empty() && !actor.contains('/'))?;
