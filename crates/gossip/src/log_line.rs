@@ -36,6 +36,10 @@ pub enum LogLine {
     Left {
         node: NodeId,
     },
+    /// The node fell silent after it had ceased to be a member.
+    Dismissed {
+        node: NodeId,
+    },
     /// The node was suspected and raised its incarnation.
     PeerIncarnationRaised {
         node: NodeId,
@@ -105,6 +109,7 @@ impl LogLine {
                 )
             }
             LogLine::Left { node } => format!("{} left, as it said", name(*node)),
+            LogLine::Dismissed { node } => format!("{} has ended, and is no member any more", name(*node)),
             LogLine::PeerIncarnationRaised { node } => format!("{} says that it is alive", name(*node)),
             LogLine::IncarnationRaised { by, .. } => format!("{} thought this node dead: it is not", name(*by)),
             LogLine::CutOff { heard, of } => {
@@ -140,7 +145,9 @@ impl LogLine {
                 warn!(log, "{line}"; "event" => "peer_down", "peer" => name(*node), "sources" => sources.join(","),
                     "silent_ms" => millis(*silent));
             }
-            LogLine::Left { node } => info!(log, "{line}"; "event" => "peer_left", "peer" => name(*node)),
+            LogLine::Left { node } | LogLine::Dismissed { node } => {
+                info!(log, "{line}"; "event" => "peer_left", "peer" => name(*node))
+            }
             LogLine::PeerIncarnationRaised { node } => {
                 debug!(log, "{line}"; "event" => "peer_refuted", "peer" => name(*node))
             }

@@ -29,6 +29,8 @@ impl Machine {
                     let sources = health.seen_by.clone();
                     self.log_lines.push(if left {
                         LogLine::Left { node }
+                    } else if self.dismissed.contains(&node) {
+                        LogLine::Dismissed { node }
                     } else {
                         LogLine::Down { node, sources, silent }
                     });

@@ -153,6 +153,8 @@ pub struct Machine {
     links: BTreeSet<NodeId>,
     /// Members of the ring; empty before there is one, when all known nodes vote.
     voters: BTreeSet<NodeId>,
+    /// Known nodes that were voters and are none now. Their end is expected, and their farewell is no longer admitted.
+    dismissed: BTreeSet<NodeId>,
     exchanges: Exchanges,
     probes: Probes,
     /// Peers that are probed again before the next round, with the time of that probe.
@@ -212,6 +214,7 @@ impl Machine {
             healths: BTreeMap::new(),
             links: BTreeSet::new(),
             voters: BTreeSet::new(),
+            dismissed: BTreeSet::new(),
             exchanges: Exchanges::default(),
             probes: Probes::default(),
             again: BTreeMap::new(),
@@ -257,7 +260,8 @@ impl Machine {
             Event::IndirectProbeEnded { id, helper, heard } => self.help_ended(&mut turn, id, helper, heard),
             Event::Announce { key, value } => self.announce(now, key, value),
             Event::Voters { members } => {
-                self.voters = members.into_iter().collect();
+                self.dismissed.extend(std::mem::replace(&mut self.voters, members.into_iter().collect()));
+                self.dismissed.retain(|node| !self.voters.contains(node) && self.healths.contains_key(node));
                 self.must_judge = true;
             }
             Event::Leave => self.leave(&mut turn),

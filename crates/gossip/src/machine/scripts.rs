@@ -58,6 +58,16 @@ fn run(script: &str) -> String {
     out
 }
 
+#[test]
+fn the_end_of_a_former_member_is_no_failure_unless_it_is_a_member_again() {
+    let end = |again: &str| {
+        run(&format!("nodes 4\nelectorate n1 n2 n3 n4\nrun 3000\nelectorate n1 n2 n3\n{again}\nkill n4\nrun 9000"))
+    };
+    let (former, member) = (end(""), end("electorate n1 n2 n3 n4"));
+    assert!(former.contains("n1 n4 has ended, and is no member") && !former.contains("n4 is down"), "{former}");
+    assert!(member.contains("n1 n4 is down") && !member.contains("has ended"), "{member}");
+}
+
 macro_rules! scripts {
     ($($name:ident),+ $(,)?) => {$(
         #[test]
