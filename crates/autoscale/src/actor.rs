@@ -1,11 +1,14 @@
 //! The shell of `autoscale`: a timer, the node's counters, other nodes' minutes → the machine → provisioner, ring and peers.
 
 use crate::{
-    AutoscaleConfig, Member, Minute, ProvisionerKind, RingView, limits,
+    AutoscaleConfig, Member, Minute, ProvisionerKind, RingView,
+    decide::first_of,
+    limits,
     machine::{ClusterView, Effect, Event, Machine, Step},
     messages::{AskMinutes, Measured, Pause, Report},
     provisioner::{self, ApiServer, Exec, Kubernetes, NodeTemplate, Process, Program, Provisioner, Systemd},
     signals::Counters,
+    size::Size,
 };
 use actix::{
     fut::wrap_future,
@@ -76,7 +79,13 @@ impl AutoscaleActor {
     fn tick(&mut self, ctx: &mut KulaContext<Self>) {
         ctx.run_later(limits::LOOK_EVERY, Self::tick);
         self.measure();
-        let seen = self.seen();
+        if !self.config.size_file.is_empty() {
+            self.step(Event::Sized(Size::read(&self.config.size_file)), ctx);
+        }
+        let mut seen = self.seen();
+        seen.missing_founder = self
+            .last_founder()
+            .filter(|founder| seen.in_ring.is_empty() && !seen.waiting.values().any(|name| name == founder));
         if seen.acts.as_deref() == Some(&*self.node.name) {
             self.ask_others(ctx);
         }
@@ -120,6 +129,15 @@ impl AutoscaleActor {
     fn seen(&self) -> ClusterView {
         let (ring, membership) = (self.node.ring.load(), self.node.gossip.membership().load());
         seen(&ring, &membership, self.node.id, self.node.clock.mono(), self.began)
+    }
+
+    /// The last of the pods that found the cluster, if this node is the first. A StatefulSet without `replicas` begins
+    /// with that one pod.
+    fn last_founder(&self) -> Option<String> {
+        let set = self.config.statefulset.rsplit('/').next()?;
+        let founders: u32 = shown_number(self.node.operator.config(), "join.expect")?;
+        let is_first = self.config.provisioner == ProvisionerKind::Kubernetes && *self.node.name == format!("{set}-0");
+        (is_first && founders > 1).then(|| format!("{set}-{}", founders - 1))
     }
 
     fn other_members(&self) -> Vec<(NodeId, String)> {
@@ -185,7 +203,7 @@ impl AutoscaleActor {
     }
 
     fn shown(&self) -> Value {
-        let (report, measured, config) = (self.machine.report(), self.machine.measured(), &self.config);
+        let (report, measured, config) = (self.machine.report(), self.machine.measured(), self.machine.policy());
         let is_on = self.provisioner.is_some();
         let state = match report {
             _ if !is_on => "off",
@@ -224,9 +242,7 @@ fn rounded(share: f64) -> f64 {
 /// The cores that the node is meant to use. A pod sees all cores of its host, whatever it has requested.
 fn cores(config: &Value) -> usize {
     let of_host = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
-    let entry = config.as_array().into_iter().flatten().find(|entry| entry["key"] == "node.threads");
-    let threads = entry.and_then(|entry| entry["value"].as_u64()?.try_into().ok());
-    threads.map_or(of_host, |threads| of_host.min(threads))
+    shown_number(config, "node.threads").map_or(of_host, |threads| of_host.min(threads))
 }
 
 /// The ring and the nodes as `me` sees them.
@@ -255,7 +271,7 @@ fn seen(ring: &Ring, membership: &Membership, me: NodeId, now: Mono, began: Mono
     let waits = |(id, view): (NodeId, &PeerView)| ring.node(id).is_none().then(|| (id, view.introduction.name.clone()));
     let is_healthy = ring.nodes.iter().all(|node| is_up(node.id) && !ring.is_lost(node.id));
     ClusterView {
-        acts: ring.voters().iter().find(|id| is_up(**id)).map(name),
+        acts: first_of(ring.voters().iter().filter(|id| is_up(**id)).map(name)),
         ring: RingView {
             members: stays.map(member).collect(),
             copies: ring.keyspaces.values().map(|settings| settings.rf).max().unwrap_or(1),
@@ -268,6 +284,7 @@ fn seen(ring: &Ring, membership: &Membership, me: NodeId, now: Mono, began: Mono
         waiting: membership.up().filter_map(waits).collect(),
         planned: ring.staged.iter().map(step).collect(),
         is_behind: membership.up().any(|(_, view)| view.ring_version() > ring.version),
+        missing_founder: None,
     }
 }
 
@@ -327,6 +344,12 @@ fn process(node: &Node) -> Process {
 fn shown_value<'a>(shown: &'a Value, key: &str) -> &'a str {
     let entry = shown.as_array().into_iter().flatten().find(|entry| entry["key"] == key);
     entry.and_then(|entry| entry["value"].as_str()).unwrap_or_default()
+}
+
+/// A number of that configuration, which shows some as text.
+fn shown_number<T: std::str::FromStr>(shown: &Value, key: &str) -> Option<T> {
+    let value = &shown.as_array()?.iter().find(|entry| entry["key"] == key)?["value"];
+    value.as_str().map_or_else(|| value.to_string(), str::to_owned).parse().ok()
 }
 
 impl Actor for AutoscaleActor {

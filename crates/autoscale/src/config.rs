@@ -13,6 +13,8 @@ pub struct AutoscaleConfig {
     pub provisioner: ProvisionerKind,
     pub min_nodes: u32,
     pub max_nodes: u32,
+    /// A file whose `Size` takes the place of `min_nodes` and `max_nodes`; empty for none.
+    pub size_file: String,
     pub targets: Targets,
     /// Minutes that a decision is made from.
     #[serde(with = "span")]
@@ -89,6 +91,7 @@ impl Default for AutoscaleConfig {
             provisioner: ProvisionerKind::None,
             min_nodes: 3,
             max_nodes: 9,
+            size_file: String::new(),
             targets: Targets::default(),
             window: Duration::from_secs(600),
             rest: Duration::from_secs(1_800),

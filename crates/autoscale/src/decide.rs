@@ -324,6 +324,11 @@ fn last_member(ring: &RingView) -> Option<Change> {
     last.map(|node| Change::Remove { node: node.into() })
 }
 
+/// The member with the lowest number, which acts. It is the last to be removed, so it sees every other member leave.
+pub(crate) fn first_of(names: impl Iterator<Item = String>) -> Option<String> {
+    names.min_by(|one, other| numbered(one).cmp(&numbered(other)))
+}
+
 /// Names of new nodes, which continue the members' numbering. The names depend on the ring alone.
 fn new_names(ring: &RingView, count: usize) -> Vec<String> {
     let names = ring.members.iter().map(|member| numbered(&member.name));

@@ -13,6 +13,7 @@ mod messages;
 pub mod provisioner;
 mod signals;
 mod simulate;
+mod size;
 
 pub use actor::{AutoscaleActor, EXTENSION};
 pub use config::{AutoscaleConfig, ConfigError, ProvisionerKind, Share, Targets};

@@ -34,6 +34,8 @@ pub const SCALE_UPDATES_MAX: usize = 5;
 pub const PODS_MAX: u64 = 10_000;
 /// Time after which a machine that was started and whose node has not come is started again.
 pub const COMES_WITHIN: Duration = Duration::from_secs(300);
+/// Time for which a member is silent before its pod is asked for. A StatefulSet that is scaled to zero has stopped by then.
+pub const POD_MISSED_AFTER: Duration = Duration::from_secs(30);
 /// Wait before a step that failed is made again.
 pub const RETRY: Duration = Duration::from_secs(60);
 /// Time after which a change that was begun and is no longer asked for is dropped.
@@ -45,6 +47,8 @@ pub const STOPS_MAX: u32 = 5;
 /// Time for the ring to take a change. A majority of the members must sync it.
 pub const PLAN_TIMEOUT: Duration = Duration::from_secs(10);
 
+/// Bytes of `autoscale.size_file`, which holds two numbers.
+pub const SIZE_FILE_BYTES_MAX: u64 = 64;
 /// Events that the status lists, and bytes of a text in it.
 pub const EVENTS_MAX: usize = 16;
 pub const TEXT_BYTES_MAX: usize = 512;

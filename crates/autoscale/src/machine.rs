@@ -7,6 +7,7 @@
 use crate::{
     AutoscaleConfig, Change, Decision, Minute, NodeMinutes, ProvisionerKind, RingView, Signals, decide, limits,
     messages::{Measured, Pause, Report, ReportedEvent},
+    size::Size,
 };
 use kula_types::{Mono, NodeId, Timestamp};
 use std::{collections::BTreeMap, time::Duration};
@@ -14,7 +15,7 @@ use std::{collections::BTreeMap, time::Duration};
 /// One node's view of the cluster.
 #[derive(Clone, Debug, Default)]
 pub struct ClusterView {
-    /// The member that acts: the first of those that are up.
+    /// The member that acts: of those that are up, the one with the lowest number.
     pub acts: Option<String>,
     /// The ring without `rested`, which the machine fills in.
     pub ring: RingView,
@@ -28,6 +29,8 @@ pub struct ClusterView {
     pub planned: Vec<Step>,
     /// Whether some node knows a later ring than this one.
     pub is_behind: bool,
+    /// A founder of the cluster whose machine this node must start, because there is no ring yet.
+    pub missing_founder: Option<String>,
 }
 
 /// A change of one node, as the ring takes it.
@@ -74,6 +77,8 @@ pub enum Event {
     Paused(Pause),
     /// The report of another member, which is the acting one.
     Reported(Report),
+    /// The size file was read. After an error nothing is decided, because the settings may name quite another size.
+    Sized(Result<Size, String>),
     Look(ClusterView),
     /// The effect has ended; an error says what, why and what next.
     Ended {
@@ -88,6 +93,8 @@ pub struct Machine {
     minutes: Vec<Minute>,
     peers: BTreeMap<String, PeerMinutes>,
     pause: Pause,
+    /// The reason why the size file cannot be used.
+    size_problem: Option<String>,
     in_ring: BTreeMap<NodeId, String>,
     /// Nodes in an orderly leave at the last look, with the time of that look.
     handing_over: BTreeMap<NodeId, Mono>,
@@ -101,6 +108,10 @@ pub struct Machine {
     planned: Vec<Step>,
     /// Time when the ring last refused the change.
     refused: Option<Mono>,
+    /// Time from which this member has acted, and so has asked the others.
+    acting_since: Option<Mono>,
+    /// Time when the pods of silent members were last asked for.
+    pods_checked: Option<Mono>,
     /// One effect is carried out at a time.
     is_busy: bool,
     report: Report,
@@ -143,6 +154,7 @@ impl Machine {
             minutes: Vec::new(),
             peers: BTreeMap::new(),
             pause: Pause::default(),
+            size_problem: None,
             in_ring: BTreeMap::new(),
             handing_over: BTreeMap::new(),
             changed: None,
@@ -151,6 +163,8 @@ impl Machine {
             started: BTreeMap::new(),
             planned: Vec::new(),
             refused: None,
+            acting_since: None,
+            pods_checked: None,
             is_busy: false,
             report: Report::default(),
         }
@@ -172,6 +186,10 @@ impl Machine {
             Event::Paused(pause) => self.pause = self.pause.max(pause),
             Event::Reported(report) if report.is_sound() => self.report = report,
             Event::Reported(_) => {}
+            Event::Sized(Ok(Size { min_nodes, max_nodes })) => {
+                (self.policy.min_nodes, self.policy.max_nodes, self.size_problem) = (min_nodes, max_nodes, None);
+            }
+            Event::Sized(Err(problem)) => self.size_problem = Some(problem),
             Event::Look(seen) => return self.look(now, at, &seen),
             Event::Ended { effect, outcome } => self.ended(now, at, effect, outcome),
         }
@@ -186,6 +204,11 @@ impl Machine {
         self.pause
     }
 
+    /// The settings, with the size that was read last.
+    pub fn policy(&self) -> &AutoscaleConfig {
+        &self.policy
+    }
+
     /// The acting member's report; that of its predecessor until its first look.
     pub fn report(&self) -> &Report {
         &self.report
@@ -193,8 +216,8 @@ impl Machine {
 
     fn look(&mut self, now: Mono, at: Timestamp, seen: &ClusterView) -> Option<Effect> {
         self.note_members(now, seen);
-        if seen.acts.as_ref() != Some(&self.me) {
-            (self.begun, self.refused) = (None, None);
+        if seen.acts.as_ref() != Some(&self.me) && seen.missing_founder.is_none() {
+            (self.begun, self.refused, self.acting_since) = (None, None, None);
             self.started.clear();
             return None;
         }
@@ -202,13 +225,18 @@ impl Machine {
             return None;
         }
         (self.report.node, self.report.at) = (self.me.clone(), Some(at));
-        let effect = match self.hindrance(now, seen) {
-            Some(reason) => {
-                self.say(None, reason, None);
+        let effect = match (&seen.missing_founder, self.hindrance(now, seen)) {
+            (Some(founder), _) => {
+                self.report.reason = format!("the first ring needs {founder}");
+                self.next_start(now, at, &[founder])
+            }
+            (None, Some(reason)) => {
+                self.say(None, reason, self.size_problem.as_deref().map(cut));
                 None
             }
-            None => self.next_stop(now).or_else(|| self.next_step(now, at, seen)),
+            (None, None) => self.next_stop(now).or_else(|| self.next_step(now, at, seen)),
         };
+        let effect = effect.or_else(|| self.next_pod(now, seen));
         self.is_busy = effect.is_some();
         effect
     }
@@ -248,6 +276,9 @@ impl Machine {
     fn hindrance(&self, now: Mono, seen: &ClusterView) -> Option<String> {
         if let Pause { since: Some(since), is_paused: true } = self.pause {
             return Some(format!("paused by an operator at {}", since.to_rfc3339()));
+        }
+        if self.size_problem.is_some() {
+            return Some("the wanted number of nodes is unknown".into());
         }
         if seen.is_behind {
             return Some("another node knows a later ring, which this one is fetching".into());
@@ -310,6 +341,21 @@ impl Machine {
         Some(Effect::Commit { steps })
     }
 
+    /// Gives silent members their pods back, which the StatefulSet lacks after it was scaled down or made anew. Silence
+    /// decides, because a node that is left alone declares nobody down.
+    fn next_pod(&mut self, now: Mono, seen: &ClusterView) -> Option<Effect> {
+        let acting_since = *self.acting_since.get_or_insert(now);
+        let is_due = self.pods_checked.is_none_or(|checked| now.since(checked) >= limits::RETRY);
+        if self.policy.provisioner != ProvisionerKind::Kubernetes || !is_due || self.pause.is_paused || seen.is_behind {
+            return None;
+        }
+        let heard = |name: &String| self.peers.get(name).map_or(acting_since, |peer| peer.at.max(acting_since));
+        let is_missed = |name: &&String| **name != self.me && now.since(heard(name)) >= limits::POD_MISSED_AFTER;
+        let last = seen.in_ring.values().filter(is_missed).max_by_key(|name| (name.len(), *name))?;
+        self.pods_checked = Some(now);
+        Some(Effect::Start { node: last.clone() })
+    }
+
     /// Clears a leftover plan: this node made it and now wants another one, or other members have carried it out. An
     /// operator's plan is left alone.
     fn next_clear(&self, seen: &ClusterView, wanted: &[Step]) -> Option<Effect> {
@@ -355,6 +401,12 @@ impl Machine {
         let is_refused = outcome.is_err();
         let mut is_solved = true;
         let done = match effect {
+            Effect::Start { node }
+                if self.policy.provisioner == ProvisionerKind::Kubernetes
+                    && self.in_ring.values().any(|member| *member == node) =>
+            {
+                format!("made sure that the StatefulSet has a pod for {node}, which is a member and does not answer")
+            }
             Effect::Start { node } => {
                 let times = self.started.get(&node).map_or(1, |start| start.times + 1);
                 // A repeated start means that the last successful one did not bring the node.
@@ -378,6 +430,10 @@ impl Machine {
                 if !is_refused {
                     self.begun = None;
                     self.planned.clear();
+                    // A leave with little data ends before the next look. It is committed only while all members are up.
+                    let leaves = |name: &String| steps.contains(&Step::Leave { node: name.clone() });
+                    self.handing_over
+                        .extend(self.in_ring.iter().filter(|(_, name)| leaves(name)).map(|(id, _)| (*id, now)));
                 }
                 format!("committed: {}", steps.iter().map(Step::to_string).collect::<Vec<_>>().join(", "))
             }

@@ -123,6 +123,7 @@ impl World {
             handing_over: Vec::new(),
             planned: self.staged.clone(),
             is_behind: false,
+            missing_founder: None,
         }
     }
 
@@ -387,4 +388,81 @@ fn data_is_kept_unless_an_orderly_leave_was_seen() {
     assert!(!is_orderly_after(&[false], limits::LOOK_EVERY), "removed");
     assert!(!is_orderly_after(&[true, false], limits::LOOK_EVERY), "lost while leaving");
     assert!(!is_orderly_after(&[true], LONG), "the observer was frozen");
+}
+
+#[test]
+fn a_leave_that_ends_before_the_next_look_is_orderly_for_the_member_that_committed_it() {
+    let is_orderly = |outcome: Result<(), String>, gap: Duration| {
+        let world = World::new(4, &policy(3, 3));
+        let mut machine = Machine::new("n1".into(), world.policy.clone());
+        machine.note_members(world.mono(), &world.seen(None));
+        machine.ended(
+            world.mono(),
+            world.at(),
+            Effect::Commit { steps: vec![Step::Leave { node: "n4".into() }] },
+            outcome,
+        );
+        machine.note_members(world.mono().after(gap), &World::new(3, &world.policy).seen(None));
+        machine.next_stop(world.mono().after(gap + limits::ENDS_WITHIN))
+            == Some(Effect::Stop { node: "n4".into(), is_orderly: true })
+    };
+    assert!(is_orderly(Ok(()), limits::LOOK_EVERY));
+    assert!(!is_orderly(Ok(()), LONG) && !is_orderly(Err("refused".into()), limits::LOOK_EVERY));
+}
+
+#[test]
+fn the_cluster_follows_its_size_file_and_stands_still_while_that_is_unreadable() {
+    let mut world = World::new(3, &policy(3, 3));
+    let mut members_after = |size: Result<u32, &str>| {
+        let size = size.map(|nodes| Size { min_nodes: nodes, max_nodes: nodes }).map_err(str::to_owned);
+        for _ in 0..LONG.as_secs() / limits::LOOK_EVERY.as_secs() {
+            let (now, at) = (world.mono(), world.at());
+            world.nodes.iter_mut().for_each(|node| drop(node.machine.step(now, at, Event::Sized(size.clone()))));
+            world.run(limits::LOOK_EVERY, 1);
+        }
+        (world.members().len(), world.machines.len(), world.report().problem.clone())
+    };
+    assert_eq!(members_after(Ok(6)), (6, 6, None));
+    assert_eq!(members_after(Err("no file")), (6, 6, Some("no file".into())));
+    assert_eq!(members_after(Ok(4)), (4, 4, None));
+    assert_eq!(members_after(Ok(1)), (3, 3, None), "each of three replicas needs a node");
+}
+
+#[test]
+fn a_node_without_a_ring_starts_the_last_founder_until_that_succeeds() {
+    let world = World::new(0, &policy(3, 3));
+    let mut machine = Machine::new("n1".into(), world.policy.clone());
+    let seen = ClusterView { missing_founder: Some("n3".into()), ..world.seen(None) };
+    let mut starts = Vec::new();
+    for look in 0..30 {
+        let now = world.mono().after(limits::LOOK_EVERY * look);
+        if let Some(effect) = machine.step(now, world.at(), Event::Look(seen.clone())) {
+            assert_eq!(effect, Effect::Start { node: "n3".into() });
+            let outcome = if starts.is_empty() { Err("forbidden".into()) } else { Ok(()) };
+            machine.step(now, world.at(), Event::Ended { effect, outcome });
+            starts.push(limits::LOOK_EVERY * look);
+        }
+    }
+    assert_eq!(starts, [Duration::ZERO, limits::RETRY]);
+}
+
+#[test]
+fn in_kubernetes_a_member_whose_pod_was_scaled_away_gets_it_back() {
+    for (provisioner, is_declared_down, is_back) in [
+        (ProvisionerKind::Kubernetes, true, true),
+        (ProvisionerKind::Kubernetes, false, true),
+        (ProvisionerKind::Systemd, true, false),
+    ] {
+        let mut world = World::new(3, &AutoscaleConfig { provisioner, ..policy(3, 3) });
+        world.run(LONG, 1);
+        for name in ["n2", "n3"] {
+            world.kill(name);
+            world.machines.remove(name);
+        }
+        world.dead_since.retain(|_, _| is_declared_down);
+        world.run(limits::POD_MISSED_AFTER - limits::LOOK_EVERY, 1);
+        assert_eq!(world.machines.len(), 1);
+        world.run(limits::LOOK_EVERY, 1);
+        assert_eq!((world.machines.contains_key("n3"), world.transfers), (is_back, 0));
+    }
 }

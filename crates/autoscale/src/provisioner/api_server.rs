@@ -16,7 +16,7 @@ use hyper_util::rt::TokioIo;
 use kula_net::{Net, OsNet};
 use kula_tls::Credentials;
 use kula_types::span;
-use serde_json::Value;
+use serde_json::{Value, json};
 use std::{error::Error, path::PathBuf, time::Duration};
 
 const JSON: &str = "application/json";
@@ -43,7 +43,7 @@ impl ApiServer {
     }
 
     /// The namespace of this pod.
-    pub(super) fn namespace(&self) -> Result<String, ProvisionerError> {
+    pub fn namespace(&self) -> Result<String, ProvisionerError> {
         self.read("namespace")
     }
 
@@ -54,14 +54,37 @@ impl ApiServer {
         path: &str,
         body: Option<&Value>,
     ) -> Result<Value, ProvisionerError> {
+        self.address()?;
+        self.request_as(&self.read("token")?, method, path, body).await
+    }
+
+    /// The `userInfo` of another pod's token. Every user may ask who it is, so this pod needs no rights for it.
+    pub async fn user_of(&self, token: &str) -> Result<Value, ProvisionerError> {
+        let review = json!({ "apiVersion": "authentication.k8s.io/v1", "kind": "SelfSubjectReview" });
+        let path = "/apis/authentication.k8s.io/v1/selfsubjectreviews";
+        Ok(self.request_as(token, Method::POST, path, Some(&review)).await?["status"]["userInfo"].clone())
+    }
+
+    fn address(&self) -> Result<&str, ProvisionerError> {
+        let outside = || ProvisionerError::NoAccount { why: "KUBERNETES_SERVICE_HOST is not set".into() };
+        self.address.as_deref().ok_or_else(outside)
+    }
+
+    async fn request_as(
+        &self,
+        token: &str,
+        method: Method,
+        path: &str,
+        body: Option<&Value>,
+    ) -> Result<Value, ProvisionerError> {
         let no_account = |why: String| ProvisionerError::NoAccount { why };
-        let address = self.address.as_deref().ok_or_else(|| no_account("KUBERNETES_SERVICE_HOST is not set".into()))?;
+        let address = self.address()?;
         let unanswered = |why: String| ProvisionerError::ApiUnanswered { address: address.into(), why };
         let request = Request::builder()
             .method(method)
             .uri(path)
             .header(HOST, address)
-            .header(AUTHORIZATION, format!("Bearer {}", self.read("token")?))
+            .header(AUTHORIZATION, format!("Bearer {token}"))
             .header(USER_AGENT, concat!("kula/", env!("CARGO_PKG_VERSION")))
             .header(ACCEPT, JSON)
             .header(CONTENT_TYPE, JSON)

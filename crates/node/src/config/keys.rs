@@ -230,6 +230,11 @@ pub const KEYS: &[Key] = &[
         "9",
         "Most nodes: autoscale.min_nodes to 256, the most that a cluster has. Up to 1000 counts as 256.",
     ),
+    text(
+        "autoscale.size_file",
+        "",
+        "A file with the number of nodes, as 5 or 3-9. It is read every 5 s, and takes the place of autoscale.min_nodes and autoscale.max_nodes.",
+    ),
     number(
         "autoscale.targets.operations",
         "0",
