@@ -22,6 +22,7 @@ mod print;
 mod proxy;
 #[cfg(test)]
 mod reference;
+mod signals;
 mod sse;
 mod version;
 

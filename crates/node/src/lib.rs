@@ -71,6 +71,16 @@ pub fn run(layers: &ConfigLayers, options: &StartOptions) -> Result<(), StartErr
     Ok(())
 }
 
+/// The errors with which `run` would refuse valid settings on this machine, before it opens a port or the directory.
+pub fn obstacles(loaded: &Loaded, insecure: bool) -> Vec<StartError> {
+    let memory = loaded.check_machine(config::memory_bytes()).map_err(StartError::from);
+    let certificate = certificates::load(&loaded.config).map(drop).map_err(StartError::from);
+    [memory, certificates::check_exposure(&loaded.config, insecure), certificate]
+        .into_iter()
+        .filter_map(Result::err)
+        .collect()
+}
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Ended {
     Stopped,

@@ -13,14 +13,14 @@
 //! authority. Either step may be repeated after a crash.
 
 use crate::{
-    CertificateError, OPERATOR,
+    CertificateError, OPERATOR, Signed,
     certificate::Certificate,
     files::{self, CA, PemFile},
     limits::{BACKDATED_BY, EXPIRES_SOON, LIFETIME_MAX, NAME_BYTES_MAX},
 };
 use rcgen::{
-    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair,
-    KeyUsagePurpose,
+    BasicConstraints, CertificateParams, CertificateSigningRequestParams, DistinguishedName, DnType,
+    ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose, PublicKeyData,
 };
 use rustls::pki_types::{CertificateDer, ServerName};
 use std::{
@@ -182,9 +182,32 @@ impl Authority {
 
     /// Creates a key and a certificate, in place of earlier ones of this subject.
     pub fn issue(&self, subject: Subject) -> Result<Issued, CertificateError> {
-        subject.check()?;
         let directory = self.directory_of(&subject);
-        let unsigned = |error: rcgen::Error| CertificateError::file(&directory, error);
+        let key = new_key().map_err(|error| CertificateError::file(&directory, error))?;
+        let chain = self.chain_for(&subject, &key)?;
+        files::make_directory(&directory)?;
+        files::write(&directory.join(CA), &files::pem(&self.trusted))?;
+        files::write(&directory.join(format!("{}.key", subject.kind())), &key.serialize_pem())?;
+        files::write(&directory.join(format!("{}.crt", subject.kind())), &chain)?;
+        Ok(Issued { subject, directory, expires: self.now + self.lifetime })
+    }
+
+    /// Certifies the key of a signing request (PKCS #10, in PEM) for `subject`, and stores nothing. The names and usages
+    /// in the request are ignored, so that its sender cannot choose them.
+    pub fn sign(&self, subject: &Subject, request: &str) -> Result<Signed, CertificateError> {
+        let request =
+            CertificateSigningRequestParams::from_pem(request).map_err(|error| CertificateError::Refused {
+                why: format!("the signing request cannot be used: {error}"),
+                next: "ask with kula cert request",
+            })?;
+        let chain = self.chain_for(subject, &request.public_key)?;
+        Ok(Signed { authorities: files::pem(&self.trusted), chain })
+    }
+
+    /// A new certificate for `key`, followed by the cross certificate during a rotation.
+    fn chain_for(&self, subject: &Subject, key: &impl PublicKeyData) -> Result<String, CertificateError> {
+        subject.check()?;
+        let unsigned = |error: rcgen::Error| CertificateError::file(&self.directory_of(subject), error);
         let mut params = CertificateParams::new(subject.hosts().to_vec()).map_err(unsigned)?;
         set_name_and_dates(&mut params, subject.name(), self.now, self.lifetime);
         params.is_ca = IsCa::ExplicitNoCa;
@@ -193,14 +216,8 @@ impl Authority {
             Subject::Node { .. } => vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth],
             Subject::Client { .. } => vec![ExtendedKeyUsagePurpose::ClientAuth],
         };
-        let key = new_key().map_err(unsigned)?;
-        let certificate = params.signed_by(&key, &self.issuer).map_err(unsigned)?;
-        files::make_directory(&directory)?;
-        files::write(&directory.join(CA), &files::pem(&self.trusted))?;
-        files::write(&directory.join(format!("{}.key", subject.kind())), &key.serialize_pem())?;
-        let chain = files::pem([certificate.der()].into_iter().chain(&self.cross));
-        files::write(&directory.join(format!("{}.crt", subject.kind())), &chain)?;
-        Ok(Issued { subject, directory, expires: self.now + self.lifetime })
+        let certificate = params.signed_by(key, &self.issuer).map_err(unsigned)?;
+        Ok(files::pem([certificate.der()].into_iter().chain(&self.cross)))
     }
 
     /// Issues anew the certificates that expire soon or are left from another authority; with `all`, every one.
@@ -291,7 +308,7 @@ fn check_lifetime(lifetime: Duration) -> Result<(), CertificateError> {
 }
 
 /// An ECDSA key on P-256. The library's default is P-384, with which a handshake takes ten times as long.
-fn new_key() -> Result<KeyPair, rcgen::Error> {
+pub(crate) fn new_key() -> Result<KeyPair, rcgen::Error> {
     KeyPair::generate_for(&rcgen::PKCS_ECDSA_P256_SHA256)
 }
 

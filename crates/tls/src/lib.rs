@@ -7,6 +7,7 @@
 mod authority;
 mod certificate;
 mod client;
+mod enrolment;
 mod error;
 mod files;
 pub mod limits;
@@ -17,6 +18,7 @@ mod tests;
 
 pub use authority::{Authority, Issued, Subject};
 pub use client::{ClientPem, ClientTls, Credentials, Login};
+pub use enrolment::{Enrolment, Signed, Standing};
 pub use error::{CertificateError, HandshakeError};
 pub use node::{ClientHandshake, Identity, NodeTls, PeerName, Reload};
 pub use stream::part;

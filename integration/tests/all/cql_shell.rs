@@ -61,6 +61,11 @@ fn statements_come_from_arguments_files_and_pipes_and_end_at_the_first_error() {
         assert_eq!(code, Some(expected), "{statements}: {said}");
     }
     assert_eq!(run(&["-e", "USE shop", &sandbox.address_of(2)]).0, Some(4));
+
+    let statements = "SELECT * FORM stock; DROP TABLE none; SELECT count FROM stock LIMIT 1";
+    let (code, rows, said) = run(&["-k", "Shop", "--keep-going", "--output", "json", "-e", statements]);
+    assert!(code == Some(1) && rows == "{\"count\":12}\n" && said.ends_with("2 statements failed\n"), "{rows}{said}");
+    assert_eq!(run(&["-k", "\"Shop\"", "-e", "SELECT * FROM shop.stock"]).0, Some(1));
 }
 
 fn shell(sandbox: &Sandbox) -> Person {

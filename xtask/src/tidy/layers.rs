@@ -18,6 +18,7 @@ pub const CRATES: &[&str] = &[
     "disk",
     "net",
     "tls",
+    "issuer",
     "cql-protocol",
     "usage",
     "resources",

@@ -24,4 +24,10 @@ pub struct Cql {
     /// Run the statements of this file and end; - reads standard input
     #[arg(short, long, value_name = "FILE")]
     pub file: Option<PathBuf>,
+    /// Begin in this keyspace, as after USE
+    #[arg(short, long, value_name = "KEYSPACE")]
+    pub keyspace: Option<String>,
+    /// Go on after a statement that fails, as cqlsh does; the exit code is then 1
+    #[arg(long)]
+    pub keep_going: bool,
 }

@@ -8,20 +8,20 @@ pub struct Group {
 }
 
 pub const GROUPS: &[Group] = &[
-    Group { title: "Run nodes", commands: &["demo", "node", "cluster", "config", "doctor"] },
+    Group { title: "Run nodes", commands: &["demo", "dev", "node", "cluster", "config", "doctor"] },
     Group {
         title: "Read and write",
         commands: &["cql", "get", "put", "del", "update", "history", "resolve", "import", "export", "migrate"],
     },
     Group { title: "Define the schema", commands: &["keyspace", "table"] },
     Group { title: "Control access", commands: &["role", "grant", "revoke", "cert"] },
-    Group { title: "Monitor", commands: &["status", "top", "ring", "hints", "lost", "actors", "log"] },
+    Group { title: "Monitor", commands: &["status", "health", "top", "ring", "hints", "lost", "actors", "log"] },
     Group { title: "Change the cluster", commands: &["plan", "autoscale", "upgrade"] },
     Group {
         title: "Maintain data",
         commands: &["repair", "flush", "compact", "scrub", "snapshot", "backup", "task", "rate", "sstable"],
     },
-    Group { title: "Other tools", commands: &["explain", "bench", "sim", "completions"] },
+    Group { title: "Other tools", commands: &["explain", "bench", "sim", "completions", "manual"] },
 ];
 
 /// Gives `root` a help text that lists its subcommands by group.

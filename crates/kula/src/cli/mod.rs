@@ -27,7 +27,7 @@ pub use bench::{
     BenchOverload, BenchOwners, BenchProcess, BenchRepair, BenchReplay, BenchSecurity, BenchStart, BenchTypes, CqlPart,
     GrowPart, RepairPart,
 };
-pub use cert::{CERTS, Cert, CertCommand, Holder, RotationStep};
+pub use cert::{CERTS, Cert, CertCommand, CertRequest, CertServe, Holder, RotationStep};
 pub use cluster::{Cluster, ClusterCommand, DIRECTORY};
 pub use cql::Cql;
 pub use import::{Export, Import};
@@ -39,7 +39,7 @@ pub use roles::{Grant, Role, RoleSettings};
 pub use sim::{Repair, Sim, Sync};
 pub use sstable::{Dump, OfFiles, Sstable};
 pub use tasks::{OnTable, Scrub, Snapshot, Snapshots, Task};
-pub use tools::{Demo, Doctor, Top};
+pub use tools::{Demo, Dev, Doctor, Health, Top};
 pub use upgrade::Upgrade;
 pub use versions::{History, Lost, Resolve};
 
@@ -58,7 +58,7 @@ use std::{path::PathBuf, str::FromStr, time::Duration};
     kula status\n  kula cluster kill n2      and all of it works on; kula cluster start n2\n\n\
     Exit codes: 0 ok, 1 error or not found, 2 usage, 3 degraded, 4 unavailable.\n\n\
     The manual starts at docs/README.md; docs/runbook.md helps with incidents.\n\
-    docs/ is in the source tree, and in /usr/share/doc/kula with the Debian package.")]
+    docs/ is in the source tree, in the archive, and in /usr/share/doc/kula with a package.")]
 pub struct Arguments {
     #[command(flatten)]
     pub global: Global,
@@ -117,7 +117,9 @@ pub enum Command {
     Demo(Demo),
     /// Run a node
     Node(Node),
+    Dev(Dev),
     Doctor(Doctor),
+    Health(Health),
     /// Run several nodes on this machine, in the background
     Cluster(Cluster),
     /// Read a key: the raw value goes to standard output, everything else to standard error
@@ -218,6 +220,11 @@ pub enum Command {
     /// Print a completion script for a shell
     Completions {
         shell: clap_complete::Shell,
+    },
+    /// Write a manual page for each command
+    Manual {
+        /// An existing directory, such as /usr/local/share/man/man1
+        directory: PathBuf,
     },
 }
 
@@ -529,11 +536,14 @@ impl FromStr for TableOption {
 
 #[derive(Subcommand, Debug)]
 pub enum Config {
-    /// Check a configuration file
+    /// Check the settings of a file and of the environment, and say if a node would not start with them
     Check {
         /// Configuration file (TOML)
         #[arg(long, value_name = "FILE")]
         config: Option<PathBuf>,
+        /// The node will be started with --insecure
+        #[arg(long)]
+        insecure: bool,
     },
     /// Show the effective configuration
     Show {

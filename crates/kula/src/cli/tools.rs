@@ -1,4 +1,4 @@
-//! The words of `kula demo`, `kula doctor` and `kula top`.
+//! The words of `kula demo`, `kula dev`, `kula doctor`, `kula health` and `kula top`.
 
 use super::{Node, Watch};
 use crate::commands::demo::limits::{LOAD_PER_SECOND_MAX, NODES_MAX};
@@ -28,6 +28,45 @@ pub struct Demo {
 fn rate(text: &str) -> Result<u32, String> {
     let rate = text.strip_suffix("/s").unwrap_or(text).parse().ok().filter(|rate| *rate <= LOAD_PER_SECOND_MAX);
     rate.ok_or_else(|| format!("a rate from 0/s to {LOAD_PER_SECOND_MAX}/s"))
+}
+
+/// Run one throw-away node on free ports, for development and tests
+///
+/// Prints its addresses once it answers, and runs until Ctrl-C or SIGTERM. Its data is removed then. It listens on
+/// 127.0.0.1 without TLS or roles, and ignores the settings of the environment.
+#[derive(Args, Debug)]
+#[command(
+    after_help = "Examples:\n  kula dev\n  kula dev --cql-port 9042 --dc datacenter1\n  kula dev --output json\n\n\
+    More: docs/containers.md"
+)]
+pub struct Dev {
+    /// The port for CQL drivers [default: a free one]
+    #[arg(long, value_name = "PORT")]
+    pub cql_port: Option<u16>,
+    /// The HTTP port [default: a free one]
+    #[arg(long, value_name = "PORT")]
+    pub http_port: Option<u16>,
+    /// The data centre that drivers are told
+    #[arg(long, value_name = "DC", default_value = "dc1")]
+    pub dc: String,
+    /// Set a configuration key, as in --set log.slow_statement=10ms
+    #[arg(long = "set", value_name = "SECTION.KEY=VALUE")]
+    pub set: Vec<String>,
+    /// Also end when standard input is closed, so that a test run that is killed leaves no node
+    #[arg(long)]
+    pub watch_stdin: bool,
+}
+
+/// Say whether the node on this machine is ready; for a container's health check
+///
+/// Finds the node's HTTP port in the settings of the environment and of --config. It needs no certificate and no login,
+/// and like Kubernetes' probes it does not verify the node's certificate.
+#[derive(Args, Debug)]
+#[command(after_help = "Exit codes: 0 ready, 1 not ready or no answer.\n\nMore: docs/containers.md")]
+pub struct Health {
+    /// The node's configuration file (TOML)
+    #[arg(long, value_name = "FILE")]
+    pub config: Option<PathBuf>,
 }
 
 /// Check this machine before a node starts; takes the options of `kula node` and changes nothing

@@ -1,5 +1,6 @@
 //! `kula cert`: output of the commands; `kula_tls::Authority` does the work.
 
+use super::issuer;
 use crate::{
     cli::{CERTS, Cert, CertCommand, Global, Holder, Output, RotationStep},
     client::Failure,
@@ -16,6 +17,8 @@ pub fn run(cert: &Cert, global: &Global) -> Result<Verdict, Failure> {
     let open = || Authority::open(&directory, now, lifetime);
     let command = |words: &[&str]| on_authority(&directory, words);
     let (issued, next) = match &cert.what {
+        CertCommand::Serve(serve) => return issuer::serve(serve, directory, lifetime),
+        CertCommand::Request(request) => return issuer::request(request, &directory),
         CertCommand::Init => {
             Authority::create(&directory, now, lifetime)?;
             let subject = Subject::Client { name: OPERATOR.into() };

@@ -13,9 +13,23 @@ use std::path::Path;
 
 pub fn run(command: &Config, global: &Global) -> Result<Verdict, Failure> {
     match command {
-        Config::Check { config } => match loaded(config.as_deref()) {
-            Ok(_) => {
-                outln!("ok");
+        Config::Check { config, insecure } => match loaded(config.as_deref()) {
+            Ok(loaded) => {
+                // The exit code stays 0, because a flag, a unit's environment or the real machine may lift each obstacle.
+                let obstacles = kula_node::obstacles(&loaded, *insecure);
+                for error in &obstacles {
+                    let is_exposed = matches!(error, kula_node::StartError::Insecure { .. });
+                    let needs = if is_exposed { "; it needs tls.certs and auth.roles, or --insecure" } else { "" };
+                    errln!("note {}: {error}{needs}\n  next: {}", error.code(), error.next());
+                }
+                outln!(
+                    "{}",
+                    if obstacles.is_empty() {
+                        "ok"
+                    } else {
+                        "valid, but no node would start here with these settings alone"
+                    }
+                );
                 Ok(Verdict::Ok)
             }
             Err(refused) => Ok(refused),

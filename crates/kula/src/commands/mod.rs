@@ -9,8 +9,11 @@ mod cluster;
 mod config;
 pub mod cql;
 pub mod demo;
+mod dev;
 mod doctor;
 mod explain;
+mod health;
+mod issuer;
 mod kv;
 mod log;
 mod migrate;
@@ -36,6 +39,7 @@ use crate::{
     exit::Verdict,
     streams,
 };
+use anyhow::Context;
 
 /// Runs one command.
 pub fn run(arguments: &Arguments) -> Result<Verdict, Failure> {
@@ -44,6 +48,8 @@ pub fn run(arguments: &Arguments) -> Result<Verdict, Failure> {
         Command::Node(node) => node::run(node, global),
         Command::Demo(demo) => demo::run(demo, global),
         Command::Doctor(doctor) => doctor::run(doctor, global),
+        Command::Dev(dev) => dev::run(dev, global),
+        Command::Health(health) => health::run(health, global),
         Command::Top(top) => top::run(top, global),
         Command::Cert(cert) => cert::run(cert, global),
         Command::Cluster(cluster) => cluster::run(cluster, global),
@@ -90,6 +96,11 @@ pub fn run(arguments: &Arguments) -> Result<Verdict, Failure> {
             let mut script = Vec::new();
             clap_complete::generate(*shell, &mut crate::command(), "kula", &mut script);
             streams::bytes(&script);
+            Ok(Verdict::Ok)
+        }
+        Command::Manual { directory } => {
+            let written = clap_mangen::generate_to(crate::command(), directory);
+            written.with_context(|| format!("cannot write the manual pages into {}", directory.display()))?;
             Ok(Verdict::Ok)
         }
     }

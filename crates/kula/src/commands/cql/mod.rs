@@ -14,6 +14,7 @@ pub use page::escaped;
 use crate::{
     cli::{Cql, Global},
     client::{Client, Failure},
+    commands::transfer::many,
     exit::Verdict,
     next::Invocation,
     print,
@@ -38,14 +39,21 @@ const SOURCE_DEPTH_MAX: usize = 16;
 
 pub fn run(wanted: &Cql, global: &Global) -> Result<Verdict, Failure> {
     let address = address(wanted.address.as_deref(), &Client::new(global)?.at)?;
-    let run_all =
-        |input: &mut dyn BufRead, name| run_script(&mut Session::open(&address, global)?, input, name, 0).map(drop);
+    let mut failed = 0;
+    let mut run_all = |input: &mut dyn BufRead, name| {
+        let mut session = Session::open(&address, wanted, global)?;
+        run_script(&mut session, input, name, 0).map(|_| failed = session.failed)
+    };
     match (&wanted.execute, &wanted.file) {
         (Some(text), _) => run_all(&mut text.as_bytes(), None),
         (None, Some(path)) if path.as_os_str() != "-" => run_all(&mut open(path)?, Some(&path.display().to_string())),
-        (None, None) if io::stdin().is_terminal() => converse(&address, global),
+        (None, None) if io::stdin().is_terminal() => converse(Session::open(&address, wanted, global)?, global),
         (None, _) => run_all(&mut io::stdin().lock(), Some("standard input")),
     }?;
+    if failed > 0 {
+        errln!("{} failed", many(failed, "statement"));
+        return Ok(Verdict::Error);
+    }
     Ok(Verdict::Ok)
 }
 
@@ -81,7 +89,7 @@ fn run_source(session: &mut Session<'_>, name: &str, depth: usize) -> Result<Flo
     run_script(session, &mut open(&in_home.unwrap_or_else(|| PathBuf::from(name)))?, Some(name), depth + 1)
 }
 
-/// Runs each statement as soon as it is read, up to the first that fails.
+/// Runs each statement as soon as it is read, up to the first that fails unless the session keeps going.
 fn run_script(
     session: &mut Session<'_>,
     input: &mut dyn BufRead,
@@ -101,9 +109,10 @@ fn run_script(
             read.with_context(|| format!("cannot read line {number} of {}", name.unwrap_or("the statements")))? == 0;
         for statement in if is_over { script.finish() } else { script.push(&line)? } {
             session.source = name.map(str::to_owned);
-            let flow = match session.run(&statement, None)? {
-                Flow::Source(path) => run_source(session, &path, depth)?,
-                flow => flow,
+            let flow = match session.run(&statement, None) {
+                Ok(Flow::Source(path)) => run_source(session, &path, depth)?,
+                Ok(flow) => flow,
+                Err(failure) => session.go_on_after(failure)?,
             };
             if flow == Flow::Exit {
                 return Ok(flow);
@@ -116,8 +125,7 @@ fn run_script(
 }
 
 /// The shell: runs what a person types, and goes on after errors.
-fn converse(address: &str, global: &Global) -> Result<(), Failure> {
-    let mut session = Session::open(address, global)?;
+fn converse(mut session: Session<'_>, global: &Global) -> Result<(), Failure> {
     let (mut terminal, mut script) = (Terminal::open()?, Script::default());
     session.greet();
     let tell = |failure| print::failure(&failure, &Invocation { global, command: None, name: "cql" });

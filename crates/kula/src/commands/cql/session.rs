@@ -8,9 +8,10 @@ use super::{
     terminal::Terminal,
 };
 use crate::{
-    cli::{Global, Output},
+    cli::{Cql, Global, Output},
     client::Failure,
     commands::transfer::many,
+    next::Invocation,
     print, streams,
 };
 use kula_cql::{
@@ -48,13 +49,35 @@ pub struct Session<'a> {
     settings: Settings,
     /// The keyspace of the last `USE`.
     pub keyspace: Option<String>,
+    keeps_going: bool,
+    /// Statements after whose failure the session went on.
+    pub failed: u64,
 }
 
 impl<'a> Session<'a> {
-    pub fn open(address: &'a str, global: &'a Global) -> Result<Self, Failure> {
+    pub fn open(address: &'a str, wanted: &Cql, global: &'a Global) -> Result<Self, Failure> {
         let credentials = global.credentials()?;
         let cql = Rc::new(connect(address, global, &credentials).map_err(|error| CqlFailure::new(&error))?);
-        Ok(Session { address, global, credentials, source: None, cql, settings: Settings::default(), keyspace: None })
+        // As in cqlsh, a name is folded to lower case unless it is in double quotes.
+        let keyspace = wanted.keyspace.as_deref().map(|name| {
+            let quoted = name.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
+            quoted.map_or_else(|| name.to_lowercase(), str::to_owned)
+        });
+        if let Some(keyspace) = &keyspace {
+            cql.query(&format!("USE {}", Quoted(keyspace))).map_err(|error| CqlFailure::new(&error))?;
+        }
+        let (settings, keeps_going) = (Settings::default(), wanted.keep_going);
+        Ok(Session { address, global, credentials, source: None, cql, settings, keyspace, keeps_going, failed: 0 })
+    }
+
+    /// Prints and counts the failure of a statement if the session keeps going, and returns it otherwise.
+    pub fn go_on_after(&mut self, failure: Failure) -> Result<Flow, Failure> {
+        if !self.keeps_going {
+            return Err(failure);
+        }
+        print::failure(&failure, &Invocation { global: self.global, command: None, name: "cql" });
+        self.failed += 1;
+        Ok(Flow::Next)
     }
 
     /// Begins the conversation with a person.

@@ -3,7 +3,7 @@
 //! Only the main thread starts nodes, because the kernel kills a node when the thread that started it ends. All waiting
 //! happens on other threads, so the demo can end at any moment.
 
-mod directory;
+pub(super) mod directory;
 mod ledger;
 pub mod limits;
 mod load;
@@ -35,7 +35,7 @@ use rustix::process::{self, WaitOptions};
 use std::sync::mpsc::{Receiver, sync_channel};
 
 /// Small buffers, because the temporary directory may be in memory, and all clients have one address.
-const SETTINGS: [&str; 5] = [
+pub(super) const SETTINGS: [&str; 5] = [
     "storage.reserve=67108864",
     "storage.memtable_heap=33554432",
     "storage.commitlog_segment=4194304",
