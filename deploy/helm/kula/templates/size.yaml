@@ -1,0 +1,48 @@
+{{- $name := .Release.Name }}
+{{- $replicas := int .Values.replicas }}
+{{- $most := int .Values.maxReplicas | default $replicas }}
+{{- if lt $replicas (int .Values.founders) }}
+{{- fail (printf "replicas is %d, fewer than the %v founders; for a smaller cluster, set founders too when you install it" $replicas .Values.founders) }}
+{{- end }}
+{{- if lt $most $replicas }}
+{{- fail (printf "maxReplicas is %d, fewer than the %d replicas" $most $replicas) }}
+{{- end }}
+# The size that the nodes' autoscaler brings the cluster to. They read it as a file, so a change restarts no pod.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  name: {{ $name }}-size
+  labels: {{- include "kula.labels" (list . "node") | nindent 4 }}
+data:
+  nodes: "{{ $replicas }}-{{ $most }}"
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: {{ $name }}
+  annotations: {{ toJson .Values.serviceAccountAnnotations }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: {{ $name }}
+rules:
+  - apiGroups: [apps]
+    resources: [statefulsets/scale]
+    resourceNames: [{{ $name }}]
+    verbs: [get, update]
+  {{- with untilStep (int .Values.founders) 256 1 }}
+  # The volume of a node that has handed its data over. The list cannot follow `replicas`, which is lowered before that.
+  - apiGroups: [""]
+    resources: [persistentvolumeclaims]
+    resourceNames: [{{ range $index, $number := . }}{{ if $index }}, {{ end }}data-{{ $name }}-{{ $number }}{{ end }}]
+    verbs: [get, delete]
+  {{- end }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: {{ $name }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}}
+subjects:
+  - {kind: ServiceAccount, name: {{ $name }}, namespace: {{ quote .Release.Namespace }}}

@@ -1,0 +1,144 @@
+{{- $name := .Release.Name }}
+{{- $labels := include "kula.labels" (list . "node") }}
+{{- if not (regexMatch "^[a-z][-a-z0-9]{0,39}$" $name) }}
+{{- fail "the release's name must be a letter and up to 39 more letters, digits and dashes, because services and pods are named after it" }}
+{{- end }}
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: {{ $name }}
+  labels: {{- $labels | nindent 4 }}
+spec:
+  # `replicas` is left to the cluster, which follows size.yaml. A lower number here would stop members that hold data.
+  serviceName: {{ $name }}
+  # No node is ready until all founders run.
+  podManagementPolicy: Parallel
+  # Peers find a restarted pod only after the DNS cache, usually of 30 s, has dropped its old address.
+  minReadySeconds: 45
+  persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
+  selector:
+    matchLabels: {{- $labels | nindent 6 }}
+  template:
+    metadata:
+      labels: {{- $labels | nindent 8 }}
+      annotations: {{ merge (dict "kubectl.kubernetes.io/default-container" "kula") .Values.podAnnotations | toJson }}
+    spec:
+      {{- include "kula.pod" . | nindent 6 }}
+      serviceAccountName: {{ $name }}
+      terminationGracePeriodSeconds: 120
+      {{- if .Values.racks.onePerMachine }}
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - topologyKey: kubernetes.io/hostname
+              labelSelector:
+                matchLabels: {{- $labels | nindent 18 }}
+      {{- end }}
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: {{ .Values.racks.whenUneven }}
+          labelSelector:
+            matchLabels: {{- $labels | nindent 14 }}
+      # The certificate is kept on the data volume, so that a pod can restart while the issuer is down.
+      initContainers:
+        - name: certificate
+          {{- include "kula.request" (list . "data") | nindent 10 }}
+      containers:
+        - name: kula
+          {{- include "kula.container" . | nindent 10 }}
+          args:
+            - node
+            - --expect={{ .Values.founders }}
+            {{- range until (int .Values.founders) }}
+            - --seed={{ $name }}-{{ . }}.{{ $name }}:7000
+            {{- end }}
+          env:
+            - name: KULA_NODE_NAME
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            - name: KULA_LISTEN_ADVERTISE
+              value: $(KULA_NODE_NAME).{{ $name }}
+            {{- if .Values.racks.byZone }}
+            - name: ZONE
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
+            - {name: KULA_NODE_RACK, value: "zone-$(ZONE)"}
+            {{- end }}
+            # A pod sees all cores and all memory of its machine.
+            {{- range $key, $resource := dict "node.threads" "cpu" "node.memory" "memory" }}
+            {{- if not (hasKey $.Values.settings $key) }}
+            - name: KULA_{{ $key | replace "." "_" | upper }}
+              valueFrom: {resourceFieldRef: {resource: requests.{{ $resource }}}}
+            {{- end }}
+            {{- end }}
+            {{- $own := dict
+                "cluster" .Values.clusterName
+                "node.dc" .Values.datacenter
+                "node.data" "/data/kula"
+                "listen.address" "0.0.0.0"
+                "tls.certs" "/data/certs"
+                "auth.roles" true
+                "join.auto_commit" false
+                "autoscale.provisioner" "kubernetes"
+                "autoscale.statefulset" $name
+                "autoscale.size_file" "/size/nodes" }}
+            {{- $taken := list "node.name" "listen.advertise" "listen.peer" "listen.http" "listen.cql" "join.seeds" "join.expect" "autoscale.min_nodes" "autoscale.max_nodes" }}
+            {{- range $key, $_ := .Values.settings }}
+            {{- if or (hasKey $own $key) (has $key $taken) (and $.Values.racks.byZone (eq $key "node.rack")) }}
+            {{- fail (printf "settings: the chart sets %s itself" $key) }}
+            {{- end }}
+            {{- end }}
+            {{- range $values := list $own .Values.settings }}
+            {{- range $key, $value := $values }}
+            - name: KULA_{{ $key | replace "." "_" | upper }}
+              {{- /* toJson keeps large numbers out of exponent form, and $$ keeps Kubernetes from expanding $(..). */}}
+              value: {{ kindIs "string" $value | ternary $value (toJson $value) | replace "$" "$$" | quote }}
+            {{- end }}
+            {{- end }}
+          ports:
+            - {name: peer, containerPort: 7000}
+            - {name: https, containerPort: 7080}
+            - {name: cql, containerPort: 9042}
+          # A node that is cut off from its peers leaves the clients' service.
+          readinessProbe:
+            httpGet: {scheme: HTTPS, port: https, path: /healthz/serving}
+            periodSeconds: 2
+          # The port answers while a long commit log is replayed, so no startup probe is needed.
+          livenessProbe:
+            httpGet: {scheme: HTTPS, port: https, path: /healthz/live}
+            periodSeconds: 10
+            timeoutSeconds: 5
+            failureThreshold: 6
+          lifecycle:
+            # The pod leaves its service first. SIGTERM then lets the node finish its requests; it stays a member.
+            preStop:
+              sleep: {seconds: 5}
+          resources: {{ toJson .Values.resources }}
+          volumeMounts:
+            - {name: data, mountPath: /data}
+            - {name: size, mountPath: /size, readOnly: true}
+        - name: renewal
+          {{- include "kula.request" (list . "data" "--renew") | nindent 10 }}
+      volumes:
+        {{- include "kula.caVolume" . | nindent 8 }}
+        - name: size
+          configMap: {name: {{ $name }}-size}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        {{- with .Values.storage.className }}
+        storageClassName: {{ quote . }}
+        {{- end }}
+        resources:
+          requests: {storage: {{ quote .Values.storage.size }}}
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: {{ $name }}
+  labels: {{- $labels | nindent 4 }}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {{- $labels | nindent 6 }}

@@ -1,0 +1,79 @@
+# docs/kubernetes.md explains the chart. The StatefulSet and its pods are named after the release.
+
+image:
+  repository: kula
+  # The chart's version unless given.
+  tag: ""
+  pullPolicy: IfNotPresent
+  # Names of secrets.
+  pullSecrets: []
+
+# The number of nodes. After a change the cluster adds or decommissions nodes by itself, and no other pod restarts.
+replicas: 3
+# Above `replicas`, the autoscaler chooses a size between the two by the load. 0 keeps the size fixed.
+maxReplicas: 0
+# The nodes that form the cluster, and the fewest that it can have. Do not change it after the installation.
+founders: 3
+
+# Neither name can change after the installation.
+clusterName: kula
+datacenter: dc1
+
+# A node takes its threads and its memory from the requests.
+resources:
+  requests:
+    cpu: "2"
+    memory: 4Gi
+
+racks:
+  # A pod's zone is its rack. Kubernetes tells a pod its zone from 1.35 on; before that, all nodes are in one rack.
+  byZone: true
+  # DoNotSchedule keeps a pod pending rather than let the zones become uneven.
+  whenUneven: ScheduleAnyway
+  # No two nodes share a machine. Turn it off only for a trial.
+  onePerMachine: true
+
+# Kubernetes does not let either change after the installation.
+storage:
+  size: 100Gi
+  # The cluster's default class unless given.
+  className: ""
+
+tls:
+  # A secret with the ca.crt and ca.key of `kula cert init`. RELEASE-ca unless given.
+  caSecret: ""
+  # Certificates are renewed after half of this time.
+  validFor: 90d
+  # Further hosts in each node's certificate, such as a load balancer's. {pod} stands for the pod's name.
+  extraHosts: []
+
+# Further settings of docs/reference/settings.md, such as `log.level: debug`. A change restarts the pods one by one.
+settings: {}
+
+backup:
+  enabled: false
+  # A secret with STORE, KULA_BACKUP_PASSPHRASE and the store's credentials. RELEASE-backup unless given.
+  secret: ""
+  schedule: "0 2 * * *"
+  keepLast: 7
+  keepWithin: 14d
+  # Further options of `kula backup create` and `kula backup prune`, such as --aws-role.
+  options: []
+
+monitoring:
+  # A PodMonitor and a PrometheusRule, for the Prometheus operator.
+  enabled: false
+  # A secret with the ca.crt, client.crt and client.key of a role with MONITOR. RELEASE-prometheus unless given.
+  secret: ""
+  # Labels by which your Prometheus selects both.
+  labels: {}
+  # A ConfigMap for Grafana's dashboard sidecar.
+  dashboard: false
+
+clusterDomain: cluster.local
+nodeSelector: {}
+tolerations: []
+podAnnotations: {}
+# For the accounts of the nodes and of the backup, which both reach the backup store.
+serviceAccountAnnotations: {}
+priorityClassName: ""
