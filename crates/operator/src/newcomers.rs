@@ -2,7 +2,7 @@
 //! data (`join.auto_commit`).
 
 use crate::{Operator, OperatorError, limits};
-use kula_gossip::PeerView;
+use kula_gossip::{FactKey, PeerView, RingFact};
 use kula_placement::{Ring, RingNode, StagedChange};
 use kula_ring::RingChange;
 use kula_transport::RefusedPeer;
@@ -14,9 +14,8 @@ impl Operator {
     pub(crate) fn newcomers(&self, ring: &Ring) -> Vec<RingNode> {
         let membership = self.parts().gossip.membership().load();
         // A node that has been in a ring still has its data, so it may rejoin only with a new directory.
-        let is_new = |id: &NodeId, view: &PeerView| {
-            ring.node(*id).is_none() && *id != self.parts().me && view.introduction.cluster.is_none()
-        };
+        let is_new =
+            |id: &NodeId, view: &PeerView| ring.node(*id).is_none() && *id != self.parts().me && !has_had_ring(view);
         let newcomers = membership.up().filter(|(id, view)| is_new(id, view)).map(|(id, view)| RingNode {
             id,
             name: view.introduction.name.clone(),
@@ -82,6 +81,12 @@ impl Operator {
     }
 }
 
+/// The introduction dates from the start of the process, so a node that joined and left since then has only its fact.
+fn has_had_ring(view: &PeerView) -> bool {
+    let announced = view.facts.get(&FactKey::RING).and_then(|fact| RingFact::from_bytes(fact));
+    view.introduction.cluster.is_some() || announced.is_some_and(|ring| ring.version > 0)
+}
+
 /// Whether there are `newcomers`, and nothing is planned but their joins. An earlier attempt to take them may have
 /// planned those. Any other change is an operator's, who must see the plan before it is committed.
 fn plans_only_joins(ring: &Ring, newcomers: &[RingNode]) -> bool {
@@ -101,6 +106,27 @@ fn stands_for(refused: &RefusedPeer, old: &RingNode) -> Option<(NodeId, String)>
 mod tests {
     use super::*;
     use crate::fixture::{id, ring};
+    use kula_wire::verbs::{gossip::About, link::Introduction};
+
+    #[test]
+    fn a_node_that_has_joined_and_left_since_its_start_is_not_new() {
+        let introduction = Introduction {
+            cluster: None,
+            cluster_name: "test".into(),
+            node: id(4),
+            life: kula_types::Life(1),
+            boot: 1,
+            name: "n4".into(),
+            address: "127.0.0.4:7000".into(),
+            ring_version: 0,
+            directory_age: None,
+        };
+        let about = About { http_address: String::new(), dc: "dc1".into(), rack: "r4".into(), weight: 1 };
+        let mut view = PeerView::up(introduction, about);
+        assert!(!has_had_ring(&view));
+        view.facts.insert(FactKey::RING, RingFact { version: 14, cluster: ring(3).cluster }.to_bytes());
+        assert!(has_had_ring(&view));
+    }
 
     #[test]
     fn newcomers_are_taken_after_an_attempt_that_broke_off_but_not_beside_other_changes() {
