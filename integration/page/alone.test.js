@@ -5,7 +5,7 @@ const { once } = require("node:events");
 const { connect } = require("node:net");
 const { test } = require("node:test");
 const { setTimeout: sleep } = require("node:timers/promises");
-const { NARROW, ORIGIN, cluster, column, inspect, kula, newTab, open, sees } = require("./harness.js");
+const { NARROW, ORIGIN, cluster, column, go, inspect, kula, newTab, open, sees } = require("./harness.js");
 
 test("markup in an event stays text, and a refused stream is explained in its tile only", async () => {
   const page = await newTab();
@@ -48,7 +48,7 @@ test("a table's view has its columns, index, sizes, keys and only its own statem
   await page.setViewportSize(NARROW);
   await page.emulateMedia({ colorScheme: "dark" });
   await inspect(page, "table-narrow-dark");
-  await page.evaluate(() => (location.hash = "#/tables/kv.none"));
+  await go(page, "tables/kv.none");
   await sees(page, "#table .problem", /no table "none".*kula explain K0402/);
   assert.equal(await page.locator("td:visible").count(), 0);
   await page.goBack();
@@ -57,21 +57,46 @@ test("a table's view has its columns, index, sizes, keys and only its own statem
 });
 
 test("an address that names nothing says so, as text", async () => {
-  const page = await newTab();
-  for (const view of ["constructor", "nodes/%zz", "events/1"]) await sees(await open(page, view), "#unknown", "names no view");
-  await open(page, "nodes/<img src=x>?range=never");
+  const page = await open(await newTab(), "constructor");
+  await sees(page, "#unknown", "names no view");
+  for (const view of ["nodes/%zz", "events/1"]) {
+    await page.click("#views >> text=Clients");
+    await sees(page, "#drivers");
+    await go(page, view);
+    await sees(page, "#unknown", "names no view");
+  }
+  await go(page, "nodes/<img src=x>?range=never");
   await sees(page, "#node", /Node <img src=x>[^]*no node of this name/);
   await sees(page, "#ranges [aria-current=true]", "10 min");
   assert.deepEqual(page.faults, []);
 });
 
+/** A tab of the node's origin in which the page does not run, for tests of single modules. */
+async function blankTab() {
+  const page = await newTab();
+  await page.goto("/openapi.json");
+  return page;
+}
+
 test("numbers read as people write them", async () => {
-  const page = await open(await newTab(), "events");
+  const page = await blankTab();
   const texts = await page.evaluate(async () => {
-    const { bytes, cores, count, micros, rate } = await import("./page/format.js");
+    const { bytes, cores, count, micros, rate } = await import("/page/format.js");
     return [[0, 0.0723, 0.002, 1.04, 12_345, null].map(rate), [count(999.7), count(0.001), bytes(1023.8), micros(1500), cores(1), cores(0.256)]];
   });
   assert.deepEqual(texts, [["0/s", "4.3/min", "7.2/h", "1/s", "12.3k/s", "–"], ["1k", "< 0.01", "1 KiB", "1.5 ms", "1 core", "0.26 cores"]]);
+});
+
+test("the held points of a node that fails stay, and its new ones are unknown", async () => {
+  const page = await blankTab();
+  const answer = (at_ms, nodes, hints, second) => ({
+    range: "10m", points: 4, now_ms: at_ms.at(-1) + 3, at_ms, cluster: { nodes, hints }, nodes: [{ name: "n2", ...second }],
+  });
+  const held = answer([10, 20, 30, 40], [2, 2, 2, 2], [5, 6, 7, 8], { gap: null, series: { hints: [1, 2, 3, 4] } });
+  await page.route("**/series?range=10m&after_ms=20", (route) =>
+    route.fulfill({ json: answer([30, 40, 50], [1, 1, 1], [4, 4, 4], { gap: "unreachable", series: null }) }));
+  const found = await page.evaluate(async (held) => (await import("/page/series.js")).fetchSeries(held, "10m", new AbortController().signal), held);
+  assert.deepEqual([found.at_ms, found.cluster.hints, found.nodes[0].series.hints], [[20, 30, 40, 50], [6, 7, 8, 4], [2, 3, 4, null]]);
 });
 
 test("clients are listed with the driver that they name, as text, until they leave", async () => {
@@ -84,6 +109,8 @@ test("clients are listed with the driver that they name, as text, until they lea
   } finally {
     for (const socket of sockets) socket.destroy();
   }
+  // A second click ends the pause, and so asks at once.
+  await page.dblclick("#pause");
   await sees(page, "#clients", "No CQL client is connected.");
 });
 

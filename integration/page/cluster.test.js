@@ -5,9 +5,10 @@ const { mkdtempSync, readFileSync, readdirSync, rmSync } = require("node:fs");
 const { test } = require("node:test");
 const { setTimeout: sleep } = require("node:timers/promises");
 const { enlarge, series } = require("./enlarged.js");
-const { NARROW, cluster, column, inspect, kula, newTab, open, sees } = require("./harness.js");
+const { NARROW, ORIGIN, cluster, column, go, inspect, kula, newTab, open, sees } = require("./harness.js");
 
 const PASSWORD = "only for this test";
+const THIRD_ORIGIN = ORIGIN.replace(/\d+(?=:7080)/, (last) => Number(last) + 2);
 const COST_SECONDS = Number(process.env.COST_SECONDS ?? 4);
 
 const tabOf = (username) => newTab({ httpCredentials: { username, password: PASSWORD } });
@@ -97,15 +98,16 @@ test("each node has a line and a view, and the range stays in the address", asyn
   await sees(page, "#node", /Node n3[^]*Memory[\d.]+ MiBof[^]*the page that n3 serves/);
   await page.locator("#memory").getByRole("img", { name: /^At most [\d.]+ MiB in the last 24 h/ }).waitFor();
   assert.ok(await page.isHidden("#mailboxes"));
-  await sees(await open(page, "nodes/n1"), "#mailboxes li", "storage/commitlog");
+  assert.equal(await page.getAttribute("#node a", "href"), `${THIRD_ORIGIN}/#/nodes/n3?range=24h`);
+  await sees(await go(page, "nodes/n1"), "#mailboxes li", "storage/commitlog");
   await inspect(page, "node");
 });
 
 test("the cluster's figures are the sum of its nodes', whichever node is asked", async () => {
   const { request } = await tabOf("watcher");
-  const at = async (host) => (await request.get(`https://${host}:7080/v1/cluster/series?range=10m`)).json();
-  const first = await at(process.env.CONTACT);
-  const other = await at(process.env.CONTACT.replace(/\d+$/, (last) => Number(last) + 2));
+  const at = async (origin) => (await request.get(`${origin}/v1/cluster/series?range=10m`)).json();
+  const first = await at(ORIGIN);
+  const other = await at(THIRD_ORIGIN);
   const memory = first.nodes.map(({ series }) => series.memory_bytes.at(-1));
   assert.ok(memory.length === 3 && memory.every((bytes) => bytes > 1e6));
   assert.equal(first.cluster.memory_bytes.at(-1), memory[0] + memory[1] + memory[2]);
@@ -118,7 +120,8 @@ test("the newest backup is shown", async (t) => {
   const store = mkdtempSync(`${process.env.CLUSTER}/backups-`);
   t.after(() => rmSync(store, { recursive: true }));
   await kula("backup", "create", "--to", `file://${store}`);
-  await sees(await open(page), "#summary dl > :last-child", /^Newest backup\d+ s ago.* UTC$/);
+  await page.dblclick("#pause");
+  await sees(page, "#summary dl > :last-child", /^Newest backup\d+ s ago.* UTC$/);
 });
 
 /** Waits until a plot has a value above zero. */
@@ -149,7 +152,7 @@ test("a killed node is shown as down by the refresh of each second, in words and
   await sees(page, "#summary", /Memory[\d.]+ MiBwithout n2/);
   await inspect(page, "killed");
   await sees(await open(page, "nodes"), "#memory .legend", /MiB n1– n2/);
-  await sees(await open(page, "clients"), "#clients header", "No figures from n2");
+  await sees(await go(page, "clients"), "#clients header", "No figures from n2");
 });
 
 test("64 nodes (real answers, enlarged) fit, and those in trouble come first", async () => {
@@ -165,10 +168,11 @@ test("64 nodes (real answers, enlarged) fit, and those in trouble come first", a
   await page.hover("#requests .u-over");
   await sees(page, "#hints .legend", /^0 waiting63 of 64 nodes, .*\d\d:\d\d/);
   await page.emulateMedia({ colorScheme: "dark" });
-  await open(page, "nodes?range=7d");
+  await go(page, "nodes?range=7d");
+  await sees(page, "#plots > header", "a point is 60 min");
   await sees(page, "#cpu .legend", "highest of 64");
   await inspect(page, "64-nodes-dark");
-  await sees(await open(page, "nodes/n1"), "#mailboxes li", /transport\/link\/n58stuck.*worst of 63/);
+  await sees(await go(page, "nodes/n1"), "#mailboxes li", /transport\/link\/n58stuck.*worst of 63/);
   await inspect(page, "64-nodes-mailboxes");
 });
 
@@ -198,7 +202,7 @@ test("the failed read and the hint for the killed node reach the plots", async (
 });
 
 test("each tile names a command or a route that exists", async () => {
-  const page = await open(await tabOf("watcher"));
+  const page = await open(await tabOf("watcher"), "events");
   const commands = await page.locator(".tile header code").allTextContents();
   assert.equal(commands.length, await page.locator(".tile").count());
   for (const command of new Set(commands)) {

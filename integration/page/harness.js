@@ -51,6 +51,9 @@ async function open(page, view = "") {
   return page;
 }
 
+/** Changes the view of an open page, as a link does. */
+const go = (page, view) => page.evaluate((hash) => (location.hash = hash), `#/${view}`).then(() => page);
+
 /** The texts of a tile's column, which is counted from 1. */
 const column = (page, tile, number) => page.locator(`${tile} td:nth-child(${number})`).allTextContents();
 
@@ -65,4 +68,4 @@ async function inspect(page, name) {
   assert.deepEqual(violations.map(({ id, nodes }) => `${id}: ${nodes[0].html} ${nodes[0].failureSummary}`), []);
 }
 
-module.exports = { NARROW, ORIGIN, cluster, column, inspect, kula, newTab, open, sees };
+module.exports = { NARROW, ORIGIN, cluster, column, go, inspect, kula, newTab, open, sees };

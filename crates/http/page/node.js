@@ -31,14 +31,12 @@ export function showNode(name, { status, ring, series }) {
       ["Tasks", node.tasks.join(", ") || (node.stage ? "None" : NONE)],
       ["Newest backup", latest?.backup_ms ? [ago(series.now_ms - latest.backup_ms), small(dateAndTime(latest.backup_ms))] : latest ? "None known" : NONE],
     ]),
-    series && series.node !== name && address && ownPage(name, address),
+    latest?.http_address && series.node !== name && ownPage(name, latest.http_address),
   );
 }
 
-/** Nodes do not tell each other their HTTP ports, so the link assumes that of this page. @param {string} name @param {string} address */
+/** @param {string} name @param {string} address the host and port of its HTTP */
 function ownPage(name, address) {
-  const url = new URL(location.origin);
-  url.hostname = address.replace(/:\d+$/, "");
-  url.hash = addressOf("nodes", name);
+  const url = `${location.protocol}//${address}/${addressOf("nodes", name)}`;
   return html("p", { class: "note" }, "Mailboxes and events are on ", html("a", { href: url }, `the page that ${name} serves`), ".");
 }

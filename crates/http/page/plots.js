@@ -14,7 +14,7 @@ import { gapSentences, startSentences } from "./series.js";
  */
 const PLOTS = [
   { tile: "#requests", format: rate, axis: perSecond, topMin: 1, figures: { reads_s: "reads", writes_s: "writes" } },
-  { tile: "#latency", format: micros, topMin: 100, figures: { p99_us: "p99", p50_us: "p50" }, compared: "p99_us", ofCluster: "all requests" },
+  { tile: "#latency", format: micros, topMin: 100, figures: { p99_us: "p99", p50_us: "p50" }, compared: "p99_us", ofCluster: "of all requests" },
   { tile: "#errors", format: rate, axis: perSecond, topMin: 1, figures: { failed_s: "failed", refused_s: "refused" }, colour: "--bad" },
   { tile: "#cpu", format: cores, axis: count, topMin: 0.1, figures: { cpu_cores: "busy" } },
   { tile: "#memory", format: bytes, topMin: 1024, base: 1024, figures: { memory_bytes: "resident" } },
@@ -58,7 +58,7 @@ export function showPlots(series, { view, name }) {
       ? members.map((member) => ({ name: member.name, values: sumOf(member.series, compared) }))
       : Object.entries(plot.figures).map(([figure, name]) => ({ name, values: sumOf(own, [figure]) }));
     plot.lines = lines.map((line, index) => styled(line, index, view !== "nodes" && plot.colour));
-    const notes = { overview: plot.ofCluster ?? "all nodes", nodes: compared.map((figure) => plot.figures[figure]).join(" and ") };
+    const notes = { overview: plot.ofCluster ?? "sum", nodes: compared.map((figure) => plot.figures[figure]).join(" and ") };
     show(`${plot.tile} .note`, notes[view]);
     const peak = lines.flatMap(({ values }) => values).reduce((most, value) => (value == null ? most : Math.max(most ?? 0, value)), null);
     find(`${plot.tile} .chart`).ariaLabel = peak == null ? "No figures" : `At most ${plot.format(peak)} in the last ${RANGES.get(series.range)}`;

@@ -26,10 +26,14 @@ export async function fetchSeries(held, range, signal) {
   const before = new Map(held.nodes.map((member) => [member.name, member]));
   // A member that is new or back may bring older points, and a clock that has jumped leaves none to continue.
   const hasReturned = ({ name, gap }) => !gap && before.get(name)?.gap !== null;
-  const kept = held.at_ms.indexOf(answer.at_ms[0]);
-  if (kept < 0 || answer.nodes.some(hasReturned)) return get(path, signal);
+  const first = held.at_ms.indexOf(answer.at_ms[0]);
+  if (first < 0 || answer.nodes.some(hasReturned)) return get(path, signal);
   const unknown = (list) => list.map(() => null);
-  const joined = (old, fresh) => [...(old ?? unknown(held.at_ms)).slice(0, kept), ...(fresh ?? unknown(answer.at_ms))].slice(-answer.points);
+  // An ended point that has more nodes than its repetition stays, or a node would seem to fail before it did.
+  const isBetterHeld = (at, index) => at <= held.now_ms && held.cluster.nodes[first + index] > answer.cluster.nodes[index];
+  const skipped = answer.at_ms.findLastIndex(isBetterHeld) + 1;
+  const joined = (old, fresh) =>
+    [...(old ?? unknown(held.at_ms)).slice(0, first + skipped), ...(fresh ?? unknown(answer.at_ms)).slice(skipped)].slice(-answer.points);
   const columns = (old, fresh) =>
     (old || fresh) && Object.fromEntries(Object.keys(answer.cluster).map((name) => [name, joined(old?.[name], fresh?.[name])]));
   return {

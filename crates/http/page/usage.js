@@ -22,6 +22,7 @@ const OF_TABLES = [
   { title: "Table", key: ({ table }) => table, cell: ({ table }) => html("a", { href: addressOf("tables", table) }, html("b", {}, table)) },
   ...OF_REQUESTS,
   figure("Disk", ({ stored }) => stored?.disk_bytes, bytes),
+  figure("Memtables", ({ stored }) => stored?.memtable_bytes, bytes),
   figure("SSTables", ({ stored }) => stored?.sstables, count),
   figure("Backlog", ({ stored }) => stored?.compaction_backlog_bytes, bytes),
   figure("SSTables/read", (row) => row.sstables_per_read, count),

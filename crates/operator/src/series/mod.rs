@@ -63,6 +63,8 @@ pub(crate) struct NodeFigures {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 struct Latest {
+    /// Host and port at which the node serves HTTP.
+    http_address: Option<String>,
     /// The cluster's time at the node's first sample, in ms since 1970.
     since_ms: Option<i64>,
     /// Cores that the process kept busy between the last two samples, and those that it may use.
@@ -88,8 +90,10 @@ impl Operator {
     pub(crate) fn own_series(&self, AskSeries { step_ms, after_ms }: AskSeries) -> NodeFigures {
         let (process, backup_ms) = (self.sources.process(), self.sources.backup_ms());
         let cql_connections = self.sources.cql_connections();
+        let membership = self.parts().gossip.membership().load();
         let log = self.series_log();
         let latest = Latest {
+            http_address: membership.get(membership.me).map(|view| view.about.http_address.clone()),
             since_ms: log.since_ms(),
             cpu_cores: log.cpu_cores(),
             cores: process.map(|process| process.cores),
