@@ -2,7 +2,7 @@
 
 use crate::{
     AutoscaleConfig, Member, Minute, ProvisionerKind, RingView,
-    decide::first_of,
+    decide::numbered,
     limits,
     machine::{ClusterView, Effect, Event, Machine, Step},
     messages::{AskMinutes, Measured, Pause, Report},
@@ -271,7 +271,7 @@ fn seen(ring: &Ring, membership: &Membership, me: NodeId, now: Mono, began: Mono
     let waits = |(id, view): (NodeId, &PeerView)| ring.node(id).is_none().then(|| (id, view.introduction.name.clone()));
     let is_healthy = ring.nodes.iter().all(|node| is_up(node.id) && !ring.is_lost(node.id));
     ClusterView {
-        acts: first_of(ring.voters().iter().filter(|id| is_up(**id)).map(name)),
+        acts: acting(ring, ring.voters().iter().filter(|id| is_up(**id)).map(name)),
         ring: RingView {
             members: stays.map(member).collect(),
             copies: ring.keyspaces.values().map(|settings| settings.rf).max().unwrap_or(1),
@@ -286,6 +286,12 @@ fn seen(ring: &Ring, membership: &Membership, me: NodeId, now: Mono, began: Mono
         is_behind: membership.up().any(|(_, view)| view.ring_version() > ring.version),
         missing_founder: None,
     }
+}
+
+/// The one of the members that are `up` which acts. That with the lowest number is removed last, so it sees all others
+/// leave. Releases before format 5 take the first in the ring, and all members must follow one rule.
+fn acting(ring: &Ring, mut up: impl Iterator<Item = String>) -> Option<String> {
+    if ring.format < 5 { up.next() } else { up.min_by(|one, other| numbered(one).cmp(&numbered(other))) }
 }
 
 /// Plans the steps and commits them, unless the ring changes in between: then another member was faster.

@@ -324,11 +324,6 @@ fn last_member(ring: &RingView) -> Option<Change> {
     last.map(|node| Change::Remove { node: node.into() })
 }
 
-/// The member with the lowest number, which acts. It is the last to be removed, so it sees every other member leave.
-pub(crate) fn first_of(names: impl Iterator<Item = String>) -> Option<String> {
-    names.min_by(|one, other| numbered(one).cmp(&numbered(other)))
-}
-
 /// Names of new nodes, which continue the members' numbering. The names depend on the ring alone.
 fn new_names(ring: &RingView, count: usize) -> Vec<String> {
     let names = ring.members.iter().map(|member| numbered(&member.name));
@@ -338,13 +333,13 @@ fn new_names(ring: &RingView, count: usize) -> Vec<String> {
 
 /// A name such as `n4` or `kula-4`, ordered by its number.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Numbered<'a> {
+pub(crate) struct Numbered<'a> {
     /// The number at the end of the name; 0 if there is none.
     number: u64,
     stem: &'a str,
 }
 
-fn numbered(name: &str) -> Numbered<'_> {
+pub(crate) fn numbered(name: &str) -> Numbered<'_> {
     let stem = name.trim_end_matches(|letter: char| letter.is_ascii_digit());
     Numbered { number: name[stem.len()..].parse().unwrap_or(0), stem }
 }

@@ -34,7 +34,7 @@ pub const SCALE_UPDATES_MAX: usize = 5;
 pub const PODS_MAX: u64 = 10_000;
 /// Time after which a machine that was started and whose node has not come is started again.
 pub const COMES_WITHIN: Duration = Duration::from_secs(300);
-/// Time for which a member is silent before its pod is asked for. A StatefulSet that is scaled to zero has stopped by then.
+/// Time for which a member is silent before its pod is asked for. Several looks may go unanswered on a busy node.
 pub const POD_MISSED_AFTER: Duration = Duration::from_secs(30);
 /// Wait before a step that failed is made again.
 pub const RETRY: Duration = Duration::from_secs(60);

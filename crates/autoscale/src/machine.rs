@@ -5,7 +5,9 @@
 //! same change, which the ring takes once. A machine is stopped only when the ring no longer contains its node.
 
 use crate::{
-    AutoscaleConfig, Change, Decision, Minute, NodeMinutes, ProvisionerKind, RingView, Signals, decide, limits,
+    AutoscaleConfig, Change, Decision, Minute, NodeMinutes, ProvisionerKind, RingView, Signals, decide,
+    decide::numbered,
+    limits,
     messages::{Measured, Pause, Report, ReportedEvent},
     size::Size,
 };
@@ -15,7 +17,7 @@ use std::{collections::BTreeMap, time::Duration};
 /// One node's view of the cluster.
 #[derive(Clone, Debug, Default)]
 pub struct ClusterView {
-    /// The member that acts: of those that are up, the one with the lowest number.
+    /// The member that acts: one of those that are up.
     pub acts: Option<String>,
     /// The ring without `rested`, which the machine fills in.
     pub ring: RingView,
@@ -341,8 +343,8 @@ impl Machine {
         Some(Effect::Commit { steps })
     }
 
-    /// Gives silent members their pods back, which the StatefulSet lacks after it was scaled down or made anew. Silence
-    /// decides, because a node that is left alone declares nobody down.
+    /// Starts the pods of members that do not answer, because the StatefulSet lacks them after it was scaled down or made
+    /// anew. Gossip's verdict would not do: a node that hears no other declares none of them down.
     fn next_pod(&mut self, now: Mono, seen: &ClusterView) -> Option<Effect> {
         let acting_since = *self.acting_since.get_or_insert(now);
         let is_due = self.pods_checked.is_none_or(|checked| now.since(checked) >= limits::RETRY);
@@ -351,7 +353,7 @@ impl Machine {
         }
         let heard = |name: &String| self.peers.get(name).map_or(acting_since, |peer| peer.at.max(acting_since));
         let is_missed = |name: &&String| **name != self.me && now.since(heard(name)) >= limits::POD_MISSED_AFTER;
-        let last = seen.in_ring.values().filter(is_missed).max_by_key(|name| (name.len(), *name))?;
+        let last = seen.in_ring.values().filter(is_missed).max_by_key(|name| numbered(name))?;
         self.pods_checked = Some(now);
         Some(Effect::Start { node: last.clone() })
     }

@@ -18,7 +18,7 @@ impl NewestBackup {
         let gauge = node.registry.gauge("kula_backup_newest_timestamp_seconds", help, &[]);
         let stored = atomic::read_atomic(&*node.disk, FILE, FORMAT).ok().flatten();
         gauge.set(stored.and_then(|bytes| bytes.try_into().ok()).map_or(0, i64::from_le_bytes));
-        operator.watch_backups(gauge.clone());
+        kula_operator::watch_backups(operator, gauge.clone());
         NewestBackup(gauge)
     }
 

@@ -25,7 +25,7 @@ const OF_NODES = [
   figure("Disk", ({ stored }) => stored?.disk_bytes, bytes),
   figure("Memtables", ({ stored }) => stored?.memtable_bytes, bytes),
   figure("SSTables", ({ stored }) => stored?.sstables, count),
-  figure("Rows", ({ stored }) => stored?.rows, count),
+  figure("Rows in SSTables", ({ stored }) => stored?.rows, count),
   figure("Tombstones", ({ stored }) => stored?.tombstones, count),
 ];
 const KEY = { title: "Key", kind: "wraps", key: ({ key }) => key, cell: ({ key }) => key ?? html("small", {}, "hidden: needs SELECT on the table") };

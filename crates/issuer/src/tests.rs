@@ -123,6 +123,13 @@ async fn a_refusal_leaves_the_files_and_the_token_goes_to_no_stranger() {
         let for_another_key = authority.sign(&subject, &Enrolment::begin(&own).unwrap().request).unwrap();
         assert!(Enrolment::begin(&own).unwrap().finish(&for_another_key).is_err());
         assert_eq!(fs::read(own.join("node.key")).unwrap(), key);
+
+        drop(authority);
+        let (brief, enrolment) = (std::time::Duration::from_secs(600), Enrolment::begin(&own).unwrap());
+        let signed =
+            Authority::open(&home.join("ca"), now(), brief).unwrap().sign(&subject, &enrolment.request).unwrap();
+        enrolment.finish(&signed).unwrap();
+        assert_eq!(Standing::of(&own, &trusted, now()), Standing::Current, "backdating is no part of the lifetime");
     })
     .await;
 }

@@ -23,6 +23,7 @@ mod start;
 mod vitals;
 mod wiring;
 mod world;
+mod writable;
 
 /// The policy of an added actor, which the command line simulates without a node.
 pub use kula_autoscale as autoscale;
@@ -75,10 +76,15 @@ pub fn run(layers: &ConfigLayers, options: &StartOptions) -> Result<(), StartErr
 pub fn obstacles(loaded: &Loaded, insecure: bool) -> Vec<StartError> {
     let memory = loaded.check_machine(config::memory_bytes()).map_err(StartError::from);
     let certificate = certificates::load(&loaded.config).map(drop).map_err(StartError::from);
-    [memory, certificates::check_exposure(&loaded.config, insecure), certificate]
-        .into_iter()
-        .filter_map(Result::err)
-        .collect()
+    [
+        memory,
+        certificates::check_exposure(&loaded.config, insecure),
+        certificate,
+        writable::check(&loaded.config.node.data),
+    ]
+    .into_iter()
+    .filter_map(Result::err)
+    .collect()
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -96,6 +102,7 @@ async fn until_stopped(
     logging: &logging::Logging,
 ) -> Result<Ended, StartError> {
     let (config, log) = (&loaded.config, &logging.log);
+    writable::check(&config.node.data)?;
     let world = World::system(config)?;
     let disk = world.disk.clone();
     // A locked directory is reported at once, before a long log is replayed.
@@ -155,7 +162,7 @@ async fn until_stopped(
     };
     let membership = assembled.join.clone();
     let (registry, operator, events) = (assembled.registry.clone(), assembled.operator.clone(), logging.events.clone());
-    operator.watch_process(vitals::process_use);
+    kula_operator::watch_process(&operator, vitals::process_use);
     let vitals = Vitals { registry, disk, operator, events, manager: ServiceManager::of_environment() };
     let (first_ring, how) =
         (assembled.has_new_stripes.then(|| assembled.ring.clone()), std::cell::Cell::new(Ended::Stopped));

@@ -33,6 +33,8 @@ pub enum StartError {
     Descriptors { limit: u64, needed: u64 },
     #[error("the data directory cannot be used: {0}")]
     Directory(#[source] DiskError),
+    #[error("user {user} cannot write to the data directory {}: {source}", directory.display())]
+    Unwritable { directory: std::path::PathBuf, user: u32, source: io::Error },
     #[error(transparent)]
     Storage(#[from] StorageError),
     #[error(transparent)]
@@ -74,7 +76,7 @@ impl StartError {
             StartError::Certificate(error) => *codes::find(error.code()).unwrap_or(&codes::CERTIFICATE_FILE),
             StartError::NoAddress { .. } => codes::ADDRESS_UNUSABLE,
             StartError::Descriptors { .. } => codes::TOO_FEW_FILES,
-            StartError::Directory(_) => codes::DIRECTORY_UNUSABLE,
+            StartError::Directory(_) | StartError::Unwritable { .. } => codes::DIRECTORY_UNUSABLE,
             StartError::Storage(error) => of_storage(error),
             StartError::Ring(error) => of_ring(error),
             StartError::Catalog(error) => of_catalog(error),
@@ -151,6 +153,9 @@ impl StartError {
                 "put back a copy of the directory; or start once without what the file held: --accept-loss".into()
             }
             StartError::Removed { .. } => "to let it join anew, start it in an empty directory: --data DIR".into(),
+            StartError::Unwritable { user, .. } => {
+                format!("give it to that user with chown -R {user}, or name another directory: --data DIR")
+            }
             StartError::Ended(_) => "read the last lines of the log; a start replays what was acknowledged".into(),
             _ if self.code() == codes::DIRECTORY_UNUSABLE.code => {
                 "check that the directory exists, is writable, and that enough descriptors are allowed: ulimit -n"

@@ -56,7 +56,7 @@ pub use operator::{Operator, OperatorParts, ReplicaCell};
 pub use plan::{CommitPlan, PlanChange, PlanView, RecoverRing};
 pub use readiness::{Readiness, Stage};
 pub use schema_changes::Catalog;
-pub use sources::{CqlClients, ProcessUse};
+pub use sources::{CqlClients, ProcessUse, watch_backups, watch_clients, watch_process};
 pub use survey::by_number;
 pub use table_sizes::{IndexView, IndexedTableView};
 pub use tasks::{

@@ -2,7 +2,7 @@
 //! data (`join.auto_commit`).
 
 use crate::{Operator, OperatorError, limits};
-use kula_gossip::{FactKey, PeerView, RingFact};
+use kula_gossip::PeerView;
 use kula_placement::{Ring, RingNode, StagedChange};
 use kula_ring::RingChange;
 use kula_transport::RefusedPeer;
@@ -81,10 +81,9 @@ impl Operator {
     }
 }
 
-/// The introduction dates from the start of the process, so a node that joined and left since then has only its fact.
+/// A node that joined and left since its start still introduces itself without a cluster, but gossips its last ring.
 fn has_had_ring(view: &PeerView) -> bool {
-    let announced = view.facts.get(&FactKey::RING).and_then(|fact| RingFact::from_bytes(fact));
-    view.introduction.cluster.is_some() || announced.is_some_and(|ring| ring.version > 0)
+    view.introduction.cluster.is_some() || view.ring_version() > 0
 }
 
 /// Whether there are `newcomers`, and nothing is planned but their joins. An earlier attempt to take them may have
@@ -106,6 +105,7 @@ fn stands_for(refused: &RefusedPeer, old: &RingNode) -> Option<(NodeId, String)>
 mod tests {
     use super::*;
     use crate::fixture::{id, ring};
+    use kula_gossip::{FactKey, RingFact};
     use kula_wire::verbs::{gossip::About, link::Introduction};
 
     #[test]

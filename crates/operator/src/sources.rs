@@ -37,6 +37,8 @@ pub(crate) struct Sources {
     process: OnceLock<fn() -> ProcessUse>,
     clients: OnceLock<Arc<dyn CqlClients>>,
     backup_seconds: OnceLock<Gauge>,
+    /// Held while the series of all members are gathered, so that many open pages do not multiply their memory.
+    pub series_turn: tokio::sync::Mutex<()>,
 }
 
 impl Sources {
@@ -57,17 +59,17 @@ impl Sources {
     }
 }
 
-impl Operator {
-    pub fn watch_process(&self, read: fn() -> ProcessUse) {
-        self.sources.process.get_or_init(|| read);
-    }
+// These are no methods of `Operator`, whose methods belong to the Rust API of added actors.
 
-    pub fn watch_clients(&self, clients: Arc<dyn CqlClients>) {
-        self.sources.clients.get_or_init(|| clients);
-    }
+pub fn watch_process(operator: &Operator, read: fn() -> ProcessUse) {
+    operator.sources.process.get_or_init(|| read);
+}
 
-    /// `seconds` holds the start of this node's newest backup, in seconds since 1970, or 0.
-    pub fn watch_backups(&self, seconds: Gauge) {
-        self.sources.backup_seconds.get_or_init(|| seconds);
-    }
+pub fn watch_clients(operator: &Operator, clients: Arc<dyn CqlClients>) {
+    operator.sources.clients.get_or_init(|| clients);
+}
+
+/// `seconds` holds the start of this node's newest backup, in seconds since 1970, or 0.
+pub fn watch_backups(operator: &Operator, seconds: Gauge) {
+    operator.sources.backup_seconds.get_or_init(|| seconds);
 }

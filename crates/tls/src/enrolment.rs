@@ -5,6 +5,7 @@ use crate::{
     authority::new_key,
     certificate::Certificate,
     files::{self, CA, Pair, PemFile},
+    limits::BACKDATED_BY,
 };
 use rcgen::{CertificateParams, KeyPair};
 use std::{
@@ -79,8 +80,8 @@ impl Standing {
         if !authorities.iter().any(|der| has_signed(der)) {
             return Ok(Standing::Unusable);
         }
-        let lifetime = certificate.expires.duration_since(certificate.valid_from).unwrap_or_default();
-        let is_young = now < certificate.valid_from + lifetime / 2;
+        let issued = certificate.valid_from + BACKDATED_BY;
+        let is_young = now < issued + certificate.expires.duration_since(issued).unwrap_or_default() / 2;
         let has_authorities = PemFile::read(directory.join(CA))?.certificates()? == authorities;
         Ok(if is_young && has_authorities { Standing::Current } else { Standing::Due })
     }

@@ -8,12 +8,10 @@ image:
   # Names of secrets.
   pullSecrets: []
 
-# The number of nodes. After a change the cluster adds or decommissions nodes by itself, and no other pod restarts.
+# The number of nodes, at least 3. After a change the cluster adds or decommissions nodes by itself, and no other pod restarts.
 replicas: 3
 # Above `replicas`, the autoscaler chooses a size between the two by the load. 0 keeps the size fixed.
 maxReplicas: 0
-# The nodes that form the cluster, and the fewest that it can have. Do not change it after the installation.
-founders: 3
 
 # Neither name can change after the installation.
 clusterName: kula

@@ -33,6 +33,8 @@ fn health_needs_no_credentials_and_fails_until_the_node_is_ready() {
     for options in [&[][..], &["--certs", certs.to_str().unwrap(), "--set", "auth.roles=true"]] {
         let node = Node::spawn(&sandbox, sandbox.command(options));
         wait_for("a healthy node", HANG, || health().0 == Some(0));
+        let elsewhere = ["health", "--at", &format!("http://{}:7080", sandbox.address_of(2))];
+        assert_eq!(run(&sandbox, &elsewhere, &[("KULA_LISTEN_ADDRESS", &sandbox.address)]).0, Some(1));
         node.kill();
     }
 }
@@ -46,6 +48,7 @@ fn a_check_names_each_reason_why_valid_settings_would_not_start() {
         (&[("KULA_LISTEN_ADDRESS", "::"), ("KULA_AUTH_ROLES", "true")], &["--insecure"]),
         (&[open, ("KULA_TLS_CERTS", "nowhere")], &["--insecure", "nowhere/ca.crt"]),
         (&[("KULA_NODE_MEMORY", "1000TiB")], &["node.memory"]),
+        (&[("KULA_NODE_DATA", "/dev/null/data")], &["cannot write to the data directory /dev/null/data"]),
     ] {
         let (code, out, said) = run(&sandbox, &["config", "check"], environment);
         assert!(code == Some(0) && out.contains("no node would start"), "{environment:?}: {out}{said}");

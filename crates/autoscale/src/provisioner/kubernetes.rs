@@ -110,7 +110,8 @@ impl Provisioner for Kubernetes {
     fn start<'a>(&'a self, node: &'a str) -> ProvisionerAnswer<'a, ()> {
         Box::pin(async move {
             let number = self.number_of(node)?;
-            self.resize(|pods| Ok(pods.max(number + 1))).await
+            // A set without pods was stopped on purpose, and this pod is about to end.
+            self.resize(|pods| Ok(if pods == 0 { 0 } else { pods.max(number + 1) })).await
         })
     }
 

@@ -270,3 +270,13 @@ async fn the_claims_of_a_lost_node_and_of_a_successor_are_kept() {
     })
     .await;
 }
+
+#[tokio::test]
+async fn a_set_that_was_scaled_to_zero_stays_stopped() {
+    check("zero", async |kubernetes, cluster| {
+        cluster.borrow_mut().resize(0);
+        assert!(matches!(start(&kubernetes, "kula-2").await, Err(ProvisionerError::NotStarted { .. })));
+        assert_eq!(cluster.borrow().pods, 0);
+    })
+    .await;
+}

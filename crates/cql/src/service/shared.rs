@@ -82,7 +82,7 @@ impl Shared {
         parts.entropy.fill(&mut process)?;
         parts.entropy.fill(&mut seed)?;
         let clients = Arc::new(Clients::new(is_encrypted, parts.access.is_some()));
-        parts.operator.watch_clients(clients.clone());
+        kula_operator::watch_clients(&parts.operator, clients.clone());
         Ok(Shared {
             metrics: Metrics::new(registry),
             clients,

@@ -59,7 +59,7 @@ pub struct Dev {
 
 /// Say whether the node on this machine is ready; for a container's health check
 ///
-/// Finds the node's HTTP port in the settings of the environment and of --config. It needs no certificate and no login,
+/// Unless --at names another node, it finds the HTTP port in the settings of the environment and of --config. It needs no certificate and no login,
 /// and like Kubernetes' probes it does not verify the node's certificate.
 #[derive(Args, Debug)]
 #[command(after_help = "Exit codes: 0 ready, 1 not ready or no answer.\n\nMore: docs/containers.md")]

@@ -55,6 +55,9 @@ pub fn run(wanted: &Dev, global: &Global) -> Result<Verdict, Failure> {
     if let Some(pair) = wanted.set.iter().find(|pair| FIXED.iter().any(|key| pair.trim_start().starts_with(key))) {
         return Err(Failure::Usage(format!("kula dev cannot set {pair:?}; kula node can")));
     }
+    if wanted.cql_port.is_some_and(|port| port != 0 && wanted.http_port == Some(port)) {
+        return Err(Failure::Usage("--cql-port and --http-port must differ".into()));
+    }
     let ended = until_stopped(async {
         let mut node = start(wanted).context("the node did not start")?;
         let log = node.process.stderr.take().context("the node has no log")?;
@@ -76,8 +79,9 @@ pub fn run(wanted: &Dev, global: &Global) -> Result<Verdict, Failure> {
     Ok(ended?.unwrap_or(Verdict::Ok))
 }
 
-fn start(wanted: &Dev) -> io::Result<Node> {
-    let directory = Directory::create(false)?;
+fn start(wanted: &Dev) -> anyhow::Result<Node> {
+    let directory = Directory::create(false)
+        .with_context(|| format!("no directory can be created in {}", std::env::temp_dir().display()))?;
     let ports = [("listen.cql", wanted.cql_port), ("listen.http", wanted.http_port)];
     let ports = ports.map(|(key, port)| format!("{key}={}", port.unwrap_or(0)));
     let given = ports.iter().chain(&wanted.set).map(String::as_str);
@@ -113,7 +117,13 @@ async fn follow(log: ChildStderr, wanted: &Dev, output: Output) -> anyhow::Resul
             Ok(event) if event["event"] == "started" => started = Some(event),
             Ok(event) if event["level"] == "INFO" => {}
             Ok(event) => errln!("{}: {}", text(&event["level"]), text(&event["msg"])),
-            Err(_) => errln!("{line}"),
+            // The node advises its own settings, for which this command has flags.
+            Err(_) => {
+                errln!(
+                    "{}",
+                    line.replace("--set listen.cql=", "--cql-port ").replace("--set listen.http=", "--http-port ")
+                );
+            }
         }
     }
 }

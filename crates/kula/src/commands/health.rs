@@ -2,7 +2,7 @@
 
 use super::node;
 use crate::{
-    cli::{Global, Health},
+    cli::{AT, AT_WITH_TLS, Global, Health},
     client::Failure,
     exit::Verdict,
 };
@@ -11,21 +11,17 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use ureq::{Agent, tls::TlsConfig};
 
 pub fn run(wanted: &Health, global: &Global) -> Result<Verdict, Failure> {
-    let layers = node::layers(wanted.config.as_deref(), Vec::new());
-    let listen = match layers.and_then(|layers| load(&layers).map_err(StartError::from)) {
-        Ok(loaded) => loaded.config.listen,
-        Err(error) => {
-            node::refused(&error);
-            // Docker reserves the exit code 2 of a health check.
-            return Ok(Verdict::Error);
-        }
+    let address = match global.at.as_str() {
+        AT | AT_WITH_TLS => match configured(wanted) {
+            Ok(address) => address.to_string(),
+            Err(error) => {
+                node::refused(&error);
+                // Docker reserves the exit code 2 of a health check.
+                return Ok(Verdict::Error);
+            }
+        },
+        url => url.split_once("://").map_or(url, |(_, address)| address).trim_end_matches('/').to_owned(),
     };
-    let host = match listen.address {
-        IpAddr::V4(Ipv4Addr::UNSPECIFIED) => Ipv4Addr::LOCALHOST.into(),
-        IpAddr::V6(Ipv6Addr::UNSPECIFIED) => Ipv6Addr::LOCALHOST.into(),
-        address => address,
-    };
-    let address = SocketAddr::new(host, listen.http);
     // The request holds no secret, and the certificate need not name this address.
     let tls = TlsConfig::builder().unversioned_rustls_crypto_provider(kula_tls::provider()).disable_verification(true);
     let config = Agent::config_builder().tls_config(tls.build()).proxy(None).max_redirects(0);
@@ -46,4 +42,15 @@ pub fn run(wanted: &Health, global: &Global) -> Result<Verdict, Failure> {
     };
     errln!("the node at {address} is not ready: {why}");
     Ok(Verdict::Error)
+}
+
+/// The address of the HTTP port according to the settings.
+fn configured(wanted: &Health) -> Result<SocketAddr, StartError> {
+    let listen = load(&node::layers(wanted.config.as_deref(), Vec::new())?)?.config.listen;
+    let host = match listen.address {
+        IpAddr::V4(Ipv4Addr::UNSPECIFIED) => Ipv4Addr::LOCALHOST.into(),
+        IpAddr::V6(Ipv6Addr::UNSPECIFIED) => Ipv6Addr::LOCALHOST.into(),
+        address => address,
+    };
+    Ok(SocketAddr::new(host, listen.http))
 }

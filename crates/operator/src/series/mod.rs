@@ -81,6 +81,7 @@ struct Latest {
 impl Operator {
     /// The points of `range` that end after `after_ms`, for the cluster and for each member.
     pub async fn cluster_series(&self, range: Range, after_ms: i64) -> ClusterSeries {
+        let _turn = self.sources.series_turn.lock().await;
         let now_ms = self.now_ms();
         let ask = AskSeries { step_ms: range.step_ms, after_ms };
         let members = self.gather(self.own_series(ask), &ask).await;

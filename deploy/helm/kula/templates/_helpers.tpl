@@ -72,3 +72,16 @@ volumeMounts:
     secretName: {{ include "kula.caSecret" . | quote }}
     items: [{key: ca.crt, path: ca.crt}]
 {{- end }}
+
+{{/* Enters nested settings, which `--set settings.log.level=debug` makes, under dotted keys. Takes (list TARGET PREFIX SETTINGS). */}}
+{{- define "kula.flatten" -}}
+{{- $target := first . }}
+{{- $prefix := index . 1 }}
+{{- range $key, $value := last . }}
+{{- if kindIs "map" $value }}
+{{- include "kula.flatten" (list $target (print $prefix $key ".") $value) }}
+{{- else }}
+{{- $_ := set $target (print $prefix $key) $value }}
+{{- end }}
+{{- end }}
+{{- end }}

@@ -1,9 +1,6 @@
 {{- $name := .Release.Name }}
 {{- $replicas := int .Values.replicas }}
 {{- $most := int .Values.maxReplicas | default $replicas }}
-{{- if lt $replicas (int .Values.founders) }}
-{{- fail (printf "replicas is %d, fewer than the %v founders; for a smaller cluster, set founders too when you install it" $replicas .Values.founders) }}
-{{- end }}
 {{- if lt $most $replicas }}
 {{- fail (printf "maxReplicas is %d, fewer than the %d replicas" $most $replicas) }}
 {{- end }}
@@ -31,13 +28,11 @@ rules:
     resources: [statefulsets/scale]
     resourceNames: [{{ $name }}]
     verbs: [get, update]
-  {{- with untilStep (int .Values.founders) 256 1 }}
   # The volume of a node that has handed its data over. The list cannot follow `replicas`, which is lowered before that.
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
-    resourceNames: [{{ range $index, $number := . }}{{ if $index }}, {{ end }}data-{{ $name }}-{{ $number }}{{ end }}]
+    resourceNames: [{{ range $index, $number := untilStep 3 256 1 }}{{ if $index }}, {{ end }}data-{{ $name }}-{{ $number }}{{ end }}]
     verbs: [get, delete]
-  {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
 kind: RoleBinding

@@ -3,6 +3,9 @@
 {{- if not (regexMatch "^[a-z][-a-z0-9]{0,39}$" $name) }}
 {{- fail "the release's name must be a letter and up to 39 more letters, digits and dashes, because services and pods are named after it" }}
 {{- end }}
+{{- if has $name (list "y" "n" "yes" "no" "on" "off" "true" "false" "null") }}
+{{- fail (printf "YAML does not read %s as a name; choose another for the release" $name) }}
+{{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -49,8 +52,9 @@ spec:
           {{- include "kula.container" . | nindent 10 }}
           args:
             - node
-            - --expect={{ .Values.founders }}
-            {{- range until (int .Values.founders) }}
+            # With fewer founders, a first pod that lost its volume would found a second cluster.
+            - --expect=3
+            {{- range until 3 }}
             - --seed={{ $name }}-{{ . }}.{{ $name }}:7000
             {{- end }}
           env:
@@ -63,9 +67,11 @@ spec:
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
             - {name: KULA_NODE_RACK, value: "zone-$(ZONE)"}
             {{- end }}
+            {{- $settings := dict }}
+            {{- include "kula.flatten" (list $settings "" .Values.settings) }}
             # A pod sees all cores and all memory of its machine.
             {{- range $key, $resource := dict "node.threads" "cpu" "node.memory" "memory" }}
-            {{- if not (hasKey $.Values.settings $key) }}
+            {{- if not (hasKey $settings $key) }}
             - name: KULA_{{ $key | replace "." "_" | upper }}
               valueFrom: {resourceFieldRef: {resource: requests.{{ $resource }}}}
             {{- end }}
@@ -82,12 +88,12 @@ spec:
                 "autoscale.statefulset" $name
                 "autoscale.size_file" "/size/nodes" }}
             {{- $taken := list "node.name" "listen.advertise" "listen.peer" "listen.http" "listen.cql" "join.seeds" "join.expect" "autoscale.min_nodes" "autoscale.max_nodes" }}
-            {{- range $key, $_ := .Values.settings }}
+            {{- range $key, $_ := $settings }}
             {{- if or (hasKey $own $key) (has $key $taken) (and $.Values.racks.byZone (eq $key "node.rack")) }}
             {{- fail (printf "settings: the chart sets %s itself" $key) }}
             {{- end }}
             {{- end }}
-            {{- range $values := list $own .Values.settings }}
+            {{- range $values := list $own $settings }}
             {{- range $key, $value := $values }}
             - name: KULA_{{ $key | replace "." "_" | upper }}
               {{- /* toJson keeps large numbers out of exponent form, and $$ keeps Kubernetes from expanding $(..). */}}

@@ -81,6 +81,13 @@ impl CqlFailure {
         }
     }
 
+    /// The failure of a statement that the user did not write, so that a place in it would say nothing.
+    pub fn unplaced(error: &ClientError) -> Self {
+        let failure = CqlFailure::new(error);
+        let message = without_place(&failure.message).map_or(&*failure.message, |(_, rest)| rest).to_owned();
+        CqlFailure { message, ..failure }
+    }
+
     /// The failure of a statement, with its place counted in the whole input. `source` names a file.
     pub fn of(error: &ClientError, statement: &Statement, source: Option<&str>) -> Self {
         let mut failure = CqlFailure::new(error);

@@ -64,7 +64,7 @@ impl<'a> Session<'a> {
             quoted.map_or_else(|| name.to_lowercase(), str::to_owned)
         });
         if let Some(keyspace) = &keyspace {
-            cql.query(&format!("USE {}", Quoted(keyspace))).map_err(|error| CqlFailure::new(&error))?;
+            cql.query(&format!("USE {}", Quoted(keyspace))).map_err(|error| CqlFailure::unplaced(&error))?;
         }
         let (settings, keeps_going) = (Settings::default(), wanted.keep_going);
         Ok(Session { address, global, credentials, source: None, cql, settings, keyspace, keeps_going, failed: 0 })
