@@ -21,12 +21,19 @@ Counters, sets and carts merge by themselves:
 
     kula.cart("42", "shop.carts").add("milk", 2)
 
+A table with `cdc = true` has a change feed:
+
+    for event in kula.changes("shop.orders", snapshot=True):
+        print(event["op"])
+
 The pages docs/clients.md and docs/http.md tell more. Any Python from 3.9 on; one `Kula` may serve many threads.
 """
 
 import base64
 import http.client
+import itertools
 import json
+import logging
 import os
 import random
 import socket
@@ -35,13 +42,19 @@ import threading
 import time
 import urllib.parse
 import uuid
+from collections.abc import Generator
+from contextlib import closing
 from dataclasses import dataclass, field
-from typing import Callable, Optional, Union
+from typing import Any, Callable, Optional, Union
 
 Text = Union[str, bytes]
+Event = dict[str, Any]  # of a change feed, as in docs/changes.md
 
 ATTEMPTS = 3  # of one request, each through another node where there are several
 SILENT_S = 5  # how long a node that did not answer is asked last
+FEED_SILENT_S = 10  # a mark comes every second, so a feed that is silent for this long is broken
+FEED_IDLE_MARKS = 10  # marks in a row without progress, after which another node is asked
+FEED_RETRY_S = 0.5  # the mean pause before a feed resumes
 
 
 class KulaError(Exception):
@@ -80,6 +93,10 @@ class NotApplied(Problem):
     @property
     def present(self) -> "Read":
         return _read_of(self.details | {"siblings": self.details["values"]})
+
+
+class Gap(Problem):
+    """Changes after the cursor may be lost (K0431). Begin again without a cursor, and with a snapshot."""
 
 
 class Siblings(KulaError):
@@ -200,6 +217,27 @@ class Kula:
                 yield _unbase64url(entry["key_base64url"]), _read_of(entry)
             more, after = headers.get("Kula-More") == "true", headers.get("Kula-Next")
 
+    def changes(self, table: Optional[str] = None, *, cursor: Optional[str] = None, snapshot: bool = False,
+                writes: bool = False, part: Optional[tuple[int, int]] = None, local: bool = False, once: bool = False,
+                patience: Optional[float] = None) -> Generator[Event, None, None]:
+        """The events of a table's change feed. Store the cursor of each mark together with the events before it.
+
+        The options are those of `kula changes`; `part=(2, 4)` is the second quarter of the tokens.
+        Once a node has answered, a broken feed resumes from its last mark at any node, so later events may repeat.
+        It keeps trying for `patience` seconds, or with None forever. Raises `Gap` if changes may be missing.
+        """
+        keyspace, name = (table or self.table).split(".")
+        query = {"form": "writes" if writes else "rows"}
+        query |= {flag: "true" for flag, is_set in [("snapshot", snapshot), ("local", local), ("once", once)] if is_set}
+        if part is not None:
+            number, count = part
+            if not 1 <= number <= count:
+                raise ValueError(f"`part` is (1, N) to (N, N), not {part}")
+            first, after = (-2**63 + (edge << 64) // count for edge in (number - 1, number))
+            query |= {"first-token": str(first), "last-token": str(after - 1)}
+        path = urllib.parse.quote(f"/changes/{keyspace}/{name}") + "?" + urllib.parse.urlencode(query)
+        return _Feed(self, path, cursor, patience).events()
+
     def counter(self, key, table=None):
         """The value of a key in a table of counters. `set`, `flag`, `map` and `cart` are the same for the other types."""
         return Counter(self, key, table)
@@ -292,7 +330,7 @@ class Kula:
             tls.load_cert_chain(own + ".crt", own + ".key")
         return tls
 
-    def _connection(self, node):
+    def _connection(self, node: str) -> http.client.HTTPConnection:
         if not self._certs:
             return http.client.HTTPConnection(node)
         try:  # each connection reads the files again, and so follows a rotation
@@ -324,6 +362,88 @@ class Kula:
             raise
         kept[node] = connection, time.monotonic()
         return answer.status, answer.headers, text
+
+
+class _Feed:
+    """A change feed across its connections. The cursor moves only at marks, so a resumed stream leaves nothing out."""
+
+    def __init__(self, kula: Kula, path: str, cursor: Optional[str], patience: Optional[float]) -> None:
+        self._kula, self._path, self._cursor, self._patience = kula, path, cursor, patience
+        self._has_begun = False
+        self._complete_until: Optional[str] = None
+        self._failing_since: Optional[float] = None  # the first failure after the last progress
+
+    def events(self) -> Generator[Event, None, None]:
+        nodes, now = self._kula.nodes, time.monotonic()
+        nodes = sorted(nodes, key=lambda node: (self._kula._silent_until[node] > now, random.random()))
+        for attempt, node in enumerate(itertools.cycle(nodes), 1):
+            error = yield from self._follow(node)
+            if error is None:
+                return
+            error.applied = "no"
+            if self._failing_since is None:
+                self._failing_since = time.monotonic()
+                if self._has_begun:
+                    logging.getLogger("kula").warning("%s; the feed resumes from its last mark", error)
+            # A feed that never began may have wrong addresses, which no waiting mends.
+            if not self._has_begun and attempt >= max(ATTEMPTS, len(nodes)):
+                raise error
+            if self._patience is not None and time.monotonic() - self._failing_since >= self._patience:
+                raise error
+            time.sleep(FEED_RETRY_S * random.uniform(0.5, 1.5))
+
+    def _follow(self, node: str) -> Generator[Event, None, Optional[KulaError]]:
+        """Yields one stream. Returns None at the feed's end, or an error that may pass; raises any other."""
+        cursor = "" if self._cursor is None else "&cursor=" + urllib.parse.quote(self._cursor, safe="")
+        try:
+            with closing(self._kula._connection(node)) as connection:
+                connection.timeout = FEED_SILENT_S
+                connection.request("GET", self._path + cursor, headers=self._kula._login)
+                with connection.getresponse() as answer:
+                    if answer.status != 200 or answer.headers.get_content_type() != "application/x-ndjson":
+                        return self._passing(answer.status, _error_of(node, answer.status, answer.read(1 << 20)))
+                    self._has_begun = True
+                    return (yield from self._read(node, answer))
+        except (OSError, http.client.HTTPException) as failure:
+            return Unanswered(f"{node}: {str(failure) or type(failure).__name__}")
+
+    def _read(self, node: str, answer: http.client.HTTPResponse) -> Generator[Event, None, Optional[KulaError]]:
+        idle_marks = 0
+        while (line := answer.readline()).endswith(b"\n"):
+            try:
+                event = json.loads(line)
+                op = event["op"]
+                is_idle = op == "mark" and not self._take_mark(event)
+            except (ValueError, TypeError, KeyError):
+                raise Foreign(f"{node} sent a line that is no event: {line[:80]!r}") from None
+            if op == "error":
+                return self._passing(event.get("status"), _error_of(node, event.get("status"), line))
+            if op != "end":
+                yield event
+            if op in ("end", "drop"):
+                return None
+            # A node that is cut off from its peers still sends marks.
+            idle_marks = idle_marks + 1 if is_idle else 0
+            if idle_marks >= FEED_IDLE_MARKS:
+                return Unanswered(f"{node}: the feed stands still: {event.get('reason')}")
+        return Unanswered(f"{node}: the stream broke off")
+
+    def _take_mark(self, mark: Event) -> bool:
+        """Keeps the cursor, and returns whether the feed has made progress."""
+        until = mark["complete_until"] or self._complete_until
+        has_moved = mark["cursor"] != self._cursor or until != self._complete_until
+        self._cursor, self._complete_until = mark["cursor"], until
+        if has_moved:
+            self._failing_since = None
+        return bool(has_moved)
+
+    @staticmethod
+    def _passing(status: Optional[int], error: KulaError) -> KulaError:
+        # 502 is a load balancer's word for a broken connection.
+        if status in (429, 502, 503, 504):
+            return error
+        error.applied = "no"
+        raise error
 
 
 @dataclass(frozen=True)
@@ -419,9 +539,10 @@ def _joined(value, page):
     return value + page if isinstance(value, list) else page
 
 
-def _error_of(node, status, text):
+def _error_of(node: str, status: Optional[int], text: bytes) -> KulaError:
     try:
-        return (NotApplied if status == 412 else Problem)(json.loads(text))
+        details = json.loads(text)
+        return (NotApplied if status == 412 else Gap if details["code"] == "K0431" else Problem)(details)
     except (ValueError, TypeError, KeyError):
         return Foreign(f"{node} answered {status}, and nothing that Kula says", "unknown")
 
