@@ -1,6 +1,7 @@
 //! The state of one seed: the real cluster and store beside their model, and the story so far.
 
 use crate::{
+    consumer::Consumer,
     dice::Dice,
     failure::{Failure, Outcome, wrong},
     model::{
@@ -66,6 +67,7 @@ pub struct Drill<'a> {
     pub is_even: bool,
     /// Whether the story has ended early, because no cluster with known rows is left.
     pub is_over: bool,
+    pub consumers: Vec<Consumer>,
 }
 
 impl Drill<'_> {
@@ -130,12 +132,14 @@ impl Drill<'_> {
 
     /// Runs a statement that must succeed.
     pub fn execute(&mut self, statement: &str) -> Outcome<Vec<Vec<String>>> {
+        self.note_history();
         self.tell(format!("{}> {statement}", self.node().name));
         self.node().query(statement, self.level()).map_err(|error| Failure::Stuck(format!("{statement}: {error}")))
     }
 
     /// Starts `kula` with the words of a line, in which `STORE` stands for the store's URL.
     pub fn start(&mut self, line: &str) -> Running {
+        self.note_history();
         self.tell(format!("{}$ kula {}", self.node().name, Vec::from_iter(line.split_whitespace()).join(" ")));
         Running::start(self.sandbox, self.record.story.len(), &self.node().url(), line)
     }

@@ -6,6 +6,7 @@
 
 mod actions;
 mod check;
+mod consumer;
 mod dice;
 mod draw;
 mod drill;

@@ -2,6 +2,7 @@
 
 use crate::{
     actions::{self, ACTIONS},
+    consumer,
     dice::Dice,
     drill::{Drill, Record},
     failure::{Outcome, wrong},
@@ -53,10 +54,12 @@ fn act(seed: u64, sandbox: &Sandbox, record: &mut Record) -> Outcome {
         history: BTreeSet::new(),
         is_even: true,
         is_over: false,
+        consumers: Vec::new(),
     };
     actions::open(&mut drill)?;
     let (mut step, mut spent) = (0, 0);
     while spent < BUDGET {
+        consumer::take_turn(&mut drill, seed, step, false)?;
         step += 1;
         let ring = (drill.cluster.number, drill.cluster.names());
         drill.dice = Dice::new(seed, step);
@@ -70,5 +73,6 @@ fn act(seed: u64, sandbox: &Sandbox, record: &mut Record) -> Outcome {
         spent += if is_spread { SPREAD_STEP } else { 1 };
         spent += if ring == (drill.cluster.number, drill.cluster.names()) { 0 } else { NEW_RING };
     }
-    actions::close(&mut drill)
+    actions::close(&mut drill)?;
+    consumer::take_turn(&mut drill, seed, step, true)
 }

@@ -2,6 +2,7 @@
 
 use super::{Action, alter, create, race, restore_table, when, write};
 use crate::{
+    consumer::Passage,
     drill::Drill,
     failure::{Failure, Outcome},
     model::{
@@ -43,6 +44,7 @@ fn end_table(drill: &mut Drill) -> Outcome {
 pub fn end(drill: &mut Drill, name: &str, is_truncate: bool, is_raced: bool) -> Outcome {
     let statement = format!("{} {KEYSPACE}.{name}", if is_truncate { "TRUNCATE" } else { "DROP TABLE" });
     let earlier = snapshot_ids(drill).map_err(Failure::Stuck)?;
+    drill.note_history();
     let raced = if is_raced {
         Some(race::against(drill, name, &statement)?)
     } else {
@@ -57,6 +59,7 @@ pub fn end(drill: &mut Drill, name: &str, is_truncate: bool, is_raced: bool) -> 
     if let Some(raced) = raced {
         race::settle(drill, name, raced, &mut old.log)?;
     }
+    drill.note_passage(name, Passage::End(&old));
     drill.count(if is_truncate { "truncates" } else { "drops" });
     let replication_factor = drill.keyspace_mut().replication_factor;
     keep(drill, &earlier, BTreeMap::from([(name.to_owned(), old)]), replication_factor)?;

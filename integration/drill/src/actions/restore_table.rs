@@ -6,6 +6,7 @@ use super::{
     when, write,
 };
 use crate::{
+    consumer::Passage,
     drill::Drill,
     failure::{Outcome, wrong},
     model::{
@@ -238,9 +239,11 @@ fn judge(drill: &mut Drill, source: &Source, name: &str, is_short: bool) -> Outc
     table.taken.insert(source.id.clone(), source.table.log.has_data());
     table.was_restored_in_outage |= !down.is_empty();
     table.missed_by.extend(down);
+    let is_whole = !is_short || source.coverage.has_all_rows;
+    drill.note_passage(name, Passage::Restore { source: &source.table.log, is_whole });
     drill.check_definitions()?;
     drill.count_if(is_short, "table restores with --accept-loss and short ranges");
-    if is_short && !source.coverage.has_all_rows {
+    if !is_whole {
         drill.reader(name).nothing_invented()?;
         return discard(drill, name);
     }

@@ -59,5 +59,6 @@ fn apply(drill: &mut Drill, name: &str, statement: Statement) -> Outcome {
     drill.count("writes");
     note_outage(drill, name);
     statement.writes.into_iter().for_each(|write| drill.table_mut(name).log.push(write));
+    drill.note_history();
     Ok(())
 }

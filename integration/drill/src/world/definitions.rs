@@ -76,7 +76,8 @@ fn user_type(name: &str, types: &[Value]) -> UserType {
     UserType { name: name.into(), identity: 0, fields: fields.collect() }
 }
 
-fn parsed(cql: &str, types: &[Value]) -> Type {
+/// A type from its name in CQL. `types` are the rows of `system_schema.types`.
+pub fn parsed(cql: &str, types: &[Value]) -> Type {
     let (name, within) = cql.trim().strip_suffix('>').and_then(|it| it.split_once('<')).unwrap_or((cql.trim(), ""));
     let mut depth = 0;
     let separates = |letter: char| {

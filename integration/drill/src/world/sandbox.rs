@@ -59,6 +59,10 @@ impl Sandbox {
         format!("127.78.{}.{}", self.network, 10 * cluster + node)
     }
 
+    pub fn has_mutant(&self) -> bool {
+        self.subject.mutant.is_some()
+    }
+
     /// The binary, without the settings that the caller's environment may have for it.
     pub fn kula(&self) -> Command {
         let mut command = Command::new(&self.subject.binary);
