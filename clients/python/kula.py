@@ -53,7 +53,7 @@ Event = dict[str, Any]  # of a change feed, as in docs/changes.md
 ATTEMPTS = 3  # of one request, each through another node where there are several
 SILENT_S = 5  # how long a node that did not answer is asked last
 FEED_SILENT_S = 10  # a mark comes every second, so a feed that is silent for this long is broken
-FEED_IDLE_MARKS = 10  # marks in a row without progress, after which another node is asked
+FEED_STALLED_MARKS = 10  # in a row, after which another node is asked
 FEED_RETRY_S = 0.5  # the mean pause before a feed resumes
 
 
@@ -408,12 +408,13 @@ class _Feed:
             return Unanswered(f"{node}: {str(failure) or type(failure).__name__}")
 
     def _read(self, node: str, answer: http.client.HTTPResponse) -> Generator[Event, None, Optional[KulaError]]:
-        idle_marks = 0
+        stalled_marks = 0
         while (line := answer.readline()).endswith(b"\n"):
             try:
                 event = json.loads(line)
                 op = event["op"]
-                is_idle = op == "mark" and not self._take_mark(event)
+                if op == "mark":
+                    self._take_mark(event)
             except (ValueError, TypeError, KeyError):
                 raise Foreign(f"{node} sent a line that is no event: {line[:80]!r}") from None
             if op == "error":
@@ -423,19 +424,16 @@ class _Feed:
             if op in ("end", "drop"):
                 return None
             # A node that is cut off from its peers still sends marks.
-            idle_marks = idle_marks + 1 if is_idle else 0
-            if idle_marks >= FEED_IDLE_MARKS:
+            stalled_marks = stalled_marks + 1 if op == "mark" and event.get("stalled") else 0
+            if stalled_marks >= FEED_STALLED_MARKS:
                 return Unanswered(f"{node}: the feed stands still: {event.get('reason')}")
         return Unanswered(f"{node}: the stream broke off")
 
-    def _take_mark(self, mark: Event) -> bool:
-        """Keeps the cursor, and returns whether the feed has made progress."""
+    def _take_mark(self, mark: Event) -> None:
         until = mark["complete_until"] or self._complete_until
-        has_moved = mark["cursor"] != self._cursor or until != self._complete_until
-        self._cursor, self._complete_until = mark["cursor"], until
-        if has_moved:
+        if (mark["cursor"], until) != (self._cursor, self._complete_until):
             self._failing_since = None
-        return bool(has_moved)
+        self._cursor, self._complete_until = mark["cursor"], until
 
     @staticmethod
     def _passing(status: Optional[int], error: KulaError) -> KulaError:

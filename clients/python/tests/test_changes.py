@@ -40,11 +40,12 @@ def test_a_snapshot_has_the_rows_and_its_cursor_only_later_changes(client, cql, 
 def test_a_feed_follows_writes_and_ends_with_its_table(client, cql, table):
     cql(CREATE, insert(1))
     events = client.changes(table)
-    next(event for event in events if event["op"] == "mark")
+    cursor = next(event for event in events if event["op"] == "mark")["cursor"]
     cql(insert(2))
     assert next(event for event in events if event["op"] == "upsert")["row"] == {"id": 2, "note": "n2"}
     cql("DROP TABLE $t")
     assert list(events)[-1] == {"op": "drop"}
+    assert list(client.changes(table, cursor=cursor))[-1] == {"op": "drop"}
 
 
 def test_parts_divide_a_table(client, cql, table):
@@ -81,6 +82,7 @@ def test_refusals_are_typed(client, cql, table):
     with pytest.raises(kula.Gap):
         list(running)
     assert refusal() == (kula.Problem, "K0430")
+    assert refusal(cursor=cursor) == (kula.Gap, "K0431")
     cql("ALTER TABLE $t WITH cdc = true")
     assert refusal(cursor=cursor) == (kula.Gap, "K0431")
 
@@ -89,8 +91,8 @@ def line(op, **members):
     return json.dumps({"op": op, **members}).encode() + b"\n"
 
 
-def mark(cursor, until="2027-01-04T10:00:01.000000Z"):
-    return line("mark", cursor=cursor, complete_until=until)
+def mark(cursor, **members):
+    return line("mark", cursor=cursor, complete_until="2027-01-04T10:00:01.000000Z", **members)
 
 
 def error(status, code="K0301"):
@@ -98,6 +100,7 @@ def error(status, code="K0301"):
 
 
 END, ROW = line("end"), line("upsert", key={"id": 1})
+STALLED = mark("b", stalled=True)
 SILENCE = object()
 
 
@@ -143,8 +146,8 @@ def server(monkeypatch):
 
 @pytest.mark.parametrize(
     "failure",
-    [[], [ROW[:9]], [ROW[:-1]], [SILENCE], [error(429)], [error(503)], [error(504)], [mark("b")] * 10 + [END]],
-    ids=["broken", "half a line", "no line end", "silent", "429", "503", "504", "standing still"],
+    [[], [ROW[:9]], [ROW[:-1]], [SILENCE], [error(429)], [error(503)], [error(504)], [STALLED] * 10 + [END]],
+    ids=["broken", "half a line", "no line end", "silent", "429", "503", "504", "stalled"],
 )
 def test_a_failed_stream_resumes_from_its_last_mark_at_another_node(server, failure, monkeypatch, caplog):
     if failure == [SILENCE]:
@@ -164,8 +167,8 @@ def test_a_feed_that_has_begun_outlasts_many_refusals(server):
     assert [cursor for _, cursor in server.asked] == ["a"] * 14
 
 
-def test_marks_whose_time_advances_are_progress(server):
-    server.answers = [[*(mark("a", f"2027-01-04T10:00:{second}.000000Z") for second in range(10, 40)), END]]
+def test_a_stalled_stream_that_brings_events_is_kept(server):
+    server.answers = [[STALLED, ROW] * 15 + [END]]
     assert len(list(server.client.changes("shop.orders", patience=0))) == 30
 
 
