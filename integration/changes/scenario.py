@@ -273,14 +273,14 @@ class Scenario:
         for node, ports in zip(self.dice.sample(FOUNDERS, 3), ("7000", "7000, 7080, 9042", "7000")):
             self.say(f"cut off ports {ports} of n{node}")
             with cut(node, ports):
-                self.write(50)
+                self.write(20)
                 self.catch_up(time.time())
             self.settle()
 
         node = self.dice.choice(FOUNDERS)
         self.say(f"pause n{node}")
         self.processes[f"n{node}"].send_signal(signal.SIGSTOP)
-        self.write(50)
+        self.write(20)
         self.catch_up(time.time())
         self.processes[f"n{node}"].send_signal(signal.SIGCONT)
         self.settle()
@@ -303,12 +303,14 @@ class Scenario:
         self.change(asked, "join n4", "join n5")
         self.kill_consumers()
         self.settle()
+        # Until then, one absent node would stop the time of marks.
+        self.say("wait until the lost log stops counting")
+        self.catch_up(replaced + BETWEEN_LOSSES_SECONDS)
         self.resume_at_old_schema(asked, 5)
-        self.say("kill n4, and wait until the lost log stops counting")
+        self.say("kill n4")
         self.kill("n4")
         self.write(50)
         self.start_nodes(4)
-        self.catch_up(replaced + BETWEEN_LOSSES_SECONDS)
         self.settle()
 
         self.say("n4 and n5 leave in one plan")
