@@ -53,6 +53,21 @@ tests:
             exp_annotations:
               summary: a has been in no backup for two days
               runbook: docs/runbook.md#the-newest-backup-is-old
+  - name: a change log is short if it was trimmed, and not if it is new
+    interval: 5m
+    input_series:
+      - {series: 'kula_change_log_seconds{instance="a"}', values: 600x4}
+      - {series: 'kula_change_log_trimmed_total{instance="a"}', values: 0+1x4}
+      - {series: 'kula_change_log_seconds{instance="b"}', values: 0+300x4}
+      - {series: 'kula_change_log_trimmed_total{instance="b"}', values: 0x4}
+    alert_rule_test:
+      - eval_time: 15m
+        alertname: KulaChangeLogShort
+        exp_alerts:
+          - exp_labels: {severity: warning, instance: a}
+            exp_annotations:
+              summary: The change log of a covers less than an hour
+              runbook: docs/runbook.md#the-change-log-is-short
   - name: an old seal raises one alert for the cluster
     interval: 5m
     input_series:

@@ -66,6 +66,12 @@ groups:
         annotations:
           summary: No seal round has ended for a day, so tombstones pile up
           runbook: docs/runbook.md#tombstones-are-not-dropped
+      - alert: KulaChangeLogShort
+        expr: kula_change_log_seconds < 3600 and (increase(kula_change_log_trimmed_total[1h]) > 0 or kula_change_log_breaks_total > 0)
+        labels: {severity: warning}
+        annotations:
+          summary: "The change log of {{ $labels.instance }} covers less than an hour"
+          runbook: docs/runbook.md#the-change-log-is-short
       # A cluster that has never made a backup has no alert. Replace "> 0" by ">= 0" if it must have one.
       - alert: KulaBackupOld
         expr: time() - (kula_backup_newest_timestamp_seconds > 0) > 2 * 24 * 3600
@@ -84,7 +90,7 @@ groups:
           summary: "{{ $labels.instance }} has logged {{ $labels.event }}"
           runbook: docs/runbook.md#an-event-was-logged
       - alert: KulaWarningEvent
-        expr: kula:log_events:recent{event=~"peer_down|peer_refused|accept_failed|backup_failed|connections_full|mailbox|actor_failed|state_mended|damaged|scrubbed|incomplete|filters_full|index_unusable|votes_lost|votes_wait|anti_entropy_unfinished|table_mended|table_left_alone|certificates_refused|certificate_expires"}
+        expr: kula:log_events:recent{event=~"peer_down|peer_refused|accept_failed|backup_failed|change_log_broken|change_log_unread|connections_full|mailbox|actor_failed|state_mended|damaged|scrubbed|incomplete|filters_full|index_unusable|votes_lost|votes_wait|anti_entropy_unfinished|table_mended|table_left_alone|certificates_refused|certificate_expires"}
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has logged {{ $labels.event }}"

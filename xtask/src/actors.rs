@@ -35,6 +35,8 @@ const TAKEN: &[&str] = &[
     "autoscale",
     "backup",
     "certificates",
+    "changelog",
+    "changes",
     "commitlog",
     "config",
     "crdt",

@@ -4,7 +4,7 @@ use crate::{
     ArgumentError, ClientError, Options, Retry, Table,
     answer::{judge, problem},
     binary::Binary,
-    http::{ExchangeError, Http, Message, Response},
+    http::{ExchangeError, Http, Message, Response, Stream},
     limits::{PROBES_MAX, RESPONSE_BYTES_MAX, RING_BYTES_MAX, RING_EVERY, TIMEOUT_DEFAULT},
     machine::{Address, Applied, Call, Group, Machine, Outcome, Ring, RingError, Subject, is_host},
 };
@@ -125,6 +125,34 @@ impl Client {
                 shared.tell(&ended, message.keys());
             }
             last = Some(ended);
+        }
+    }
+
+    /// Makes one attempt to open a stream. A node that fails it is avoided for a while.
+    pub(crate) async fn open(
+        &self,
+        subject: Subject<'_>,
+        path: String,
+        timeout: Duration,
+    ) -> Result<(Address, Stream), ClientError> {
+        let shared = &self.shared;
+        self.learn_ring_if_due(subject.keyspace);
+        let now = shared.clock.mono();
+        let mut call = shared.machine().begin(now, &subject, now.after(timeout));
+        let address = shared.attempt(&mut call).ok_or(ArgumentError::NoAddress)?;
+        let result = match shared.http.open(&address, &get(path), timeout).await {
+            Ok(Ok(stream)) => return Ok((address, stream)),
+            Ok(Err(response)) => Ok(response),
+            Err(error) => Err(error),
+        };
+        shared.end(&mut call, &address, &result);
+        Err(error_of(&address, &result).with_applied(Applied::No))
+    }
+
+    /// Tells the caller's `on_retry` of a failure after which a stream is opened again.
+    pub(crate) fn tell_retry(&self, error: ClientError) {
+        if let Some(on_retry) = &self.shared.options.on_retry {
+            on_retry(&Retry { error, keys: 1 });
         }
     }
 

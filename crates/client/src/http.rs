@@ -2,7 +2,7 @@
 
 use crate::{
     ArgumentError, Credentials, Proxy,
-    https::Https,
+    https::{Connection, Https},
     limits::{ANSWER_GRACE, CONNECT_MAX, IDLE_CONNECTIONS_MAX, IDLE_TIME_MAX, RESPONSE_BYTES_MAX},
 };
 use bytes::Bytes;
@@ -60,6 +60,12 @@ pub struct Response {
     pub body: Bytes,
     /// The result in the binary protocol, in place of headers and body.
     pub served: Option<binary::Served>,
+}
+
+/// The body of a response that is still coming.
+pub struct Stream {
+    pub body: Incoming,
+    _connection: Option<Connection>,
 }
 
 impl Message {
@@ -144,7 +150,37 @@ impl Http {
         ended.unwrap_or_else(|_| Err(ExchangeError::late(address)))
     }
 
+    /// Sends a request whose response may have no end. Any other status than 200 is read whole.
+    pub async fn open(
+        &self,
+        address: &str,
+        message: &Message,
+        timeout: Duration,
+    ) -> Result<Result<Stream, Response>, ExchangeError> {
+        let open = async {
+            let (response, connection) = self.request(address, message, timeout).await?;
+            match response.status().as_u16() {
+                200 => Ok(Ok(Stream { body: response.into_body(), _connection: connection })),
+                _ => read(address, response, message).await.map(Err),
+            }
+        };
+        tokio::time::timeout(timeout, open).await.unwrap_or_else(|_| Err(ExchangeError::late(address)))
+    }
+
     async fn send(&self, address: &str, message: &Message, timeout: Duration) -> Result<Response, ExchangeError> {
+        let (response, connection) = self.request(address, message, timeout).await?;
+        let response = read(address, response, message).await?;
+        self.https.iter().zip(connection).for_each(|(https, connection)| https.keep(address, connection));
+        Ok(response)
+    }
+
+    /// The head of the response, and under TLS the connection that it came on.
+    async fn request(
+        &self,
+        address: &str,
+        message: &Message,
+        timeout: Duration,
+    ) -> Result<(hyper::Response<Incoming>, Option<Connection>), ExchangeError> {
         let unsent = |error: hyper::http::Error| ExchangeError::Unsent(error.to_string());
         let mut request = Request::new(Full::new(message.body.clone()));
         *request.method_mut() = message.method.clone();
@@ -157,7 +193,7 @@ impl Http {
             *request.uri_mut() = uri.build().map_err(unsent)?;
             request.headers_mut().insert(HOST, HeaderValue::from_str(address).map_err(|error| unsent(error.into()))?);
             let (response, connection) = https.request(address, request).await?;
-            return read(address, response, message).await.inspect(|_| https.keep(address, connection));
+            return Ok((response, Some(connection)));
         }
         *request.uri_mut() = uri.scheme("http").authority(address).build().map_err(unsent)?;
         let response = match self.proxied.as_ref().filter(|proxied| (proxied.is_for)(address)) {
@@ -168,7 +204,7 @@ impl Http {
             true => ExchangeError::Unsent(format!("{address}: {}", innermost(&error))),
             false => ExchangeError::lost(address, &error),
         })?;
-        read(address, response, message).await
+        Ok((response, None))
     }
 }
 

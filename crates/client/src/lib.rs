@@ -15,6 +15,7 @@
 mod answer;
 mod batch;
 mod binary;
+mod changes;
 mod client;
 mod connection;
 mod context;
@@ -30,6 +31,7 @@ mod typed;
 
 pub use answer::{Entry, Read, Value};
 pub use batch::Put;
+pub use changes::{Change, ChangeOptions, Changes};
 pub use client::Client;
 pub use connection::Connection;
 pub use context::Context;

@@ -83,3 +83,11 @@ const _: () = assert!(BATCH_RESPONSE_BYTES_MAX > ((64 + 16) << 20) / 3 * 4);
 const _: () = assert!(HEDGE_AFTER_MIN.as_micros() >= 512, "the estimate moves by 1/512 of itself, in microseconds");
 /// Elements of a typed value in one page or one operation: as many as a node takes.
 pub const ELEMENTS_AT_ONCE: usize = 10_000;
+/// Silence after which a change feed counts as broken. Its marks come every second.
+pub const FEED_SILENCE_MAX: Duration = Duration::from_secs(10);
+/// Pause before a change feed is opened again.
+pub const FEED_RETRY_AFTER: Duration = Duration::from_millis(250);
+/// One event of a change feed: a row of 128 MiB whose bytes are written in hexadecimal.
+pub const EVENT_BYTES_MAX: usize = 256 << 20;
+/// Stalled marks in a row, after which a change feed is opened at another node.
+pub const FEED_STALLED_MARKS_MAX: u32 = 10;

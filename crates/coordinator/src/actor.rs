@@ -305,6 +305,22 @@ impl Coordinators {
         }
     }
 
+    /// As `read`, on these terms.
+    pub fn read_monotonic(&self, read: Read, terms: crate::Monotonic) {
+        let message = submitted::ReadMonotonic { at: self.clock.mono(), read, terms };
+        if let Err(refused) = self.handle_of(&message.read.key).try_tell(message) {
+            refused.message.read.reply.send(Err(refusal(refused.error)));
+        }
+    }
+
+    /// As `read_rows`, on these terms.
+    pub fn read_rows_monotonic(&self, read: ReadRows, terms: crate::Monotonic) {
+        let message = submitted::ReadRowsMonotonic { at: self.clock.mono(), read, terms };
+        if let Err(refused) = self.handle_of(&message.read.key).try_tell(message) {
+            refused.message.read.reply.send(Err(refusal(refused.error)));
+        }
+    }
+
     /// As `write`. First pages of a table are spread over the coordinators by submission time.
     pub fn scan(&self, scan: Scan) {
         let message = submitted::Scan { at: self.clock.mono(), scan };
@@ -570,6 +586,24 @@ impl Handler<submitted::ReadRows> for CoordinatorActor {
     ) {
         read.reply = self.usage.watch(read.table.id, Access::Read, Some(read.key.as_bytes()), at, read.reply);
         self.step(Event::ReadRows { read, columns, tombstones, submitted: at }, ctx);
+    }
+}
+
+impl Handler<submitted::ReadMonotonic> for CoordinatorActor {
+    type Result = ();
+
+    fn handle(&mut self, message: submitted::ReadMonotonic, ctx: &mut Self::Context) {
+        let submitted::ReadMonotonic { read, terms, at } = message;
+        self.step(Event::ReadMonotonic { read, terms, submitted: at }, ctx);
+    }
+}
+
+impl Handler<submitted::ReadRowsMonotonic> for CoordinatorActor {
+    type Result = ();
+
+    fn handle(&mut self, message: submitted::ReadRowsMonotonic, ctx: &mut Self::Context) {
+        let submitted::ReadRowsMonotonic { read, terms, at } = message;
+        self.step(Event::ReadRowsMonotonic { read, terms, submitted: at }, ctx);
     }
 }
 

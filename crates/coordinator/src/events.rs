@@ -119,6 +119,16 @@ pub enum Event {
         tombstones: crate::TombstoneCount,
         submitted: Mono,
     },
+    ReadMonotonic {
+        read: Read,
+        terms: crate::Monotonic,
+        submitted: Mono,
+    },
+    ReadRowsMonotonic {
+        read: ReadRows,
+        terms: crate::Monotonic,
+        submitted: Mono,
+    },
     Scan {
         scan: Scan,
         submitted: Mono,

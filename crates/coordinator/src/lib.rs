@@ -60,6 +60,7 @@ pub use messages::{
 };
 pub use metrics::RequestCounts;
 pub use peers::{NoPeers, PeerSender};
+pub use plan::Monotonic;
 pub use remote::{RemoteReplicas, reaches, suspect_of};
 pub use report::{ReplicaOutcome, ReplicaReport};
 pub use row_change::{CellChange, RowAction, RowChange};

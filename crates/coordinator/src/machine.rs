@@ -14,7 +14,7 @@ use crate::{
     messages::{Read, ReadRows, Scan, ScanRows, SearchRows, Write},
     mint::Minter,
     read::Reading,
-    rows::RowsReading,
+    rows::{RowTerms, RowsReading},
     scan::Scanning,
     speed::Speeds,
     turn::{Pending, Turn},
@@ -162,9 +162,19 @@ impl Machine {
     pub fn step(&mut self, view: &View<'_>, event: Event, effects: &mut Vec<Effect>) {
         match event {
             Event::Write { write, submitted } => self.begin_write(view, write, submitted, effects),
-            Event::Read { read, submitted } => self.begin_read(view, read, submitted, effects),
+            Event::Read { read, submitted } => self.begin_read(view, read, None, submitted, effects),
+            Event::ReadMonotonic { read, terms, submitted } => {
+                self.begin_read(view, read, Some(terms), submitted, effects)
+            }
+            Event::ReadRowsMonotonic { read, terms, submitted } => self.begin_read_rows(
+                view,
+                read,
+                RowTerms { monotonic: Some(terms), ..RowTerms::default() },
+                submitted,
+                effects,
+            ),
             Event::ReadRows { read, tombstones, columns, submitted } => {
-                self.begin_read_rows(view, read, tombstones, columns, submitted, effects)
+                self.begin_read_rows(view, read, RowTerms { tombstones, columns, monotonic: None }, submitted, effects)
             }
             Event::Scan { scan, submitted } => self.begin_scan(view, scan, submitted, effects),
             Event::ScanRows { scan, tombstones, submitted } => {
@@ -250,7 +260,14 @@ impl Machine {
         }
     }
 
-    fn begin_read(&mut self, view: &View<'_>, read: Read, submitted: Mono, effects: &mut Vec<Effect>) {
+    fn begin_read(
+        &mut self,
+        view: &View<'_>,
+        read: Read,
+        monotonic: Option<crate::Monotonic>,
+        submitted: Mono,
+        effects: &mut Vec<Effect>,
+    ) {
         let times = Times::new(view.now, submitted, read.deadline);
         match self.overload(times) {
             Some(overload) => {
@@ -262,7 +279,7 @@ impl Machine {
             }
             None => {
                 let request = self.next_request();
-                self.turn(view, request, effects, |turn| Reading::begin(turn, read, times));
+                self.turn(view, request, effects, |turn| Reading::begin(turn, read, monotonic, times));
             }
         }
     }
@@ -271,8 +288,7 @@ impl Machine {
         &mut self,
         view: &View<'_>,
         read: ReadRows,
-        tombstones: crate::TombstoneCount,
-        columns: Option<kula_lattice::Columns>,
+        terms: RowTerms,
         submitted: Mono,
         effects: &mut Vec<Effect>,
     ) {
@@ -284,7 +300,7 @@ impl Machine {
             }
             None => {
                 let request = self.next_request();
-                self.turn(view, request, effects, |turn| RowsReading::begin(turn, read, tombstones, columns, times));
+                self.turn(view, request, effects, |turn| RowsReading::begin(turn, read, terms, times));
             }
         }
     }

@@ -47,6 +47,22 @@ pub(crate) struct Plan {
     pub doubtful: bool,
     /// Whether the request takes no fallbacks under any ring.
     is_strict: bool,
+    /// Set for a read that must be monotonic, whatever the keyspace allows.
+    monotonic: Option<Monotonic>,
+}
+
+/// The terms of a read that asks only replicas, and repairs them before it answers.
+#[derive(Clone, Copy, Debug, Default)]
+#[non_exhaustive]
+pub struct Monotonic {
+    /// A node whose answer the read waits for beside its level, if the node is a replica and its data is intact.
+    pub witness: Option<NodeId>,
+}
+
+impl Monotonic {
+    pub fn including(witness: Option<NodeId>) -> Self {
+        Monotonic { witness }
+    }
 }
 
 /// The state of one owner, or of one fallback, in a request.
@@ -106,6 +122,34 @@ impl Plan {
         Plan::of_table(view, table, key, consistency)?.strictly().with_enough_alive(view)
     }
 
+    /// As `new`, or as `strict` for a read on these terms.
+    pub fn of_read(
+        view: &View<'_>,
+        table: Arc<Table>,
+        key: PartitionKey,
+        consistency: Consistency,
+        monotonic: Option<Monotonic>,
+    ) -> Result<Plan, CoordinatorError> {
+        check_read(consistency)?;
+        match monotonic {
+            None => Plan::new(view, table, key, consistency),
+            Some(_) => Ok(Plan::strict(view, table, key, consistency)?.on_terms(monotonic)),
+        }
+    }
+
+    fn on_terms(mut self, monotonic: Option<Monotonic>) -> Plan {
+        if monotonic.is_some() {
+            (self.read_repair, self.monotonic) = (ReadRepair::Blocking, monotonic);
+        }
+        self
+    }
+
+    /// Index of the witness in `owners`, if the read has one and it is a replica.
+    pub fn witness(&self) -> Option<usize> {
+        let witness = self.monotonic?.witness?;
+        self.owners.iter().position(|owner| owner.node == witness)
+    }
+
     fn strictly(self) -> Plan {
         Plan { fallbacks: Vec::new(), is_strict: true, ..self }
     }
@@ -120,7 +164,7 @@ impl Plan {
     pub fn under_new_ring(&self, view: &View<'_>) -> Result<Plan, CoordinatorError> {
         let plan = Plan::of_table(view, Arc::clone(&self.table), self.key.clone(), self.consistency)?;
         let plan = if self.is_strict { plan.strictly() } else { plan };
-        Ok(plan.after_attempt(self.last_attempt()))
+        Ok(plan.on_terms(self.monotonic).after_attempt(self.last_attempt()))
     }
 
     /// Whether this node knows a newer ring, or a newer generation of the table.
@@ -199,6 +243,7 @@ impl Plan {
             first_attempt: 0,
             doubtful: false,
             is_strict: false,
+            monotonic: None,
         })
     }
 

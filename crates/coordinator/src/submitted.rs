@@ -48,3 +48,19 @@ pub struct SearchRows {
     pub search: messages::SearchRows,
     pub at: Mono,
 }
+
+#[derive(Message)]
+#[rtype(result = "()")]
+pub struct ReadMonotonic {
+    pub read: messages::Read,
+    pub terms: crate::Monotonic,
+    pub at: Mono,
+}
+
+#[derive(Message)]
+#[rtype(result = "()")]
+pub struct ReadRowsMonotonic {
+    pub read: messages::ReadRows,
+    pub terms: crate::Monotonic,
+    pub at: Mono,
+}

@@ -6,6 +6,7 @@
 
 mod routes;
 
+pub use kula_feed::{Feed, FeedError, FeedOptions, Feeds, Form};
 pub use routes::{RouteError, RouteRequest, Routes};
 
 use kula_actor::{ActorThread, ChildSpec, Registry, Subscriber};
@@ -47,6 +48,13 @@ pub struct Node {
     pub keys: KeyValues,
     /// The operators' view of the node, and their commands.
     pub operator: Operator,
+}
+
+impl Node {
+    /// The change feeds of the cluster's tables (`docs/changes.md`).
+    pub fn changes(&self) -> Feeds {
+        Feeds::new(self.operator.clone(), self.keys.coordinators().clone())
+    }
 }
 
 /// An actor that can be added to nodes. A constant in the actor's crate.

@@ -307,6 +307,8 @@ async fn dispatch(front: &Front, route: Route<'_>, request: Request<'_>) -> Resu
         }
         Route::Batch { table } => batch::run(front, &table, request).await,
         Route::Scan { table } => scan::page(front, &table, request).await,
+        Route::Changes { table } => crate::changes::follow(front, &table, &request).await,
+        Route::ChangeLogs => Ok(answer::json(&front.feeds.status().await)),
         Route::Events => log::events(front, &request),
         Route::Dashboard => Ok(dashboard::index(head)),
         Route::DashboardFile(name) => dashboard::file(name, head),

@@ -25,6 +25,7 @@ pub struct NodeHandles {
     pub keys: KeyValues,
     pub crdts: Crdts,
     pub backups: Backups,
+    pub feeds: kula_feed::Feeds,
     pub operator: Operator,
     pub log: Arc<LiveLog>,
     /// Routes of added actors.
@@ -38,12 +39,14 @@ pub struct Front {
     pub keys: KeyValues,
     pub crdts: Crdts,
     pub backups: Backups,
+    pub feeds: kula_feed::Feeds,
     pub operator: Operator,
     pub routes: Routes,
     pub access: Option<Access>,
     pub log: Arc<LiveLog>,
     pub event_streams: Streams,
     pub taps: Streams,
+    pub feed_streams: Streams,
     pub traces: Arc<Traces>,
 }
 
@@ -56,10 +59,11 @@ pub struct Traces {
 
 impl Front {
     pub fn new(node: NodeHandles, traces: Arc<Traces>, stopping: &CancellationToken) -> Front {
-        let NodeHandles { keys, crdts, backups, operator, log, routes, access } = node;
+        let NodeHandles { keys, crdts, backups, feeds, operator, log, routes, access } = node;
         let event_streams = Streams::new("http/events", limits::EVENT_STREAMS_MAX, stopping.clone());
         let taps = Streams::new("http/taps", limits::TAPS_MAX, stopping.clone());
-        Front { keys, crdts, backups, operator, routes, access, log, event_streams, taps, traces }
+        let feed_streams = Streams::new("http/changes", limits::FEEDS_MAX, stopping.clone());
+        Front { keys, crdts, backups, feeds, operator, routes, access, log, event_streams, taps, feed_streams, traces }
     }
 
     pub fn clock(&self) -> &dyn Clock {

@@ -14,6 +14,7 @@ mod backups;
 mod batch;
 mod body;
 mod caller;
+mod changes;
 pub mod common;
 mod conditional;
 mod connection_slots;

@@ -30,6 +30,7 @@ impl<'a> Need<'a> {
             }
             Route::Scan { table }
             | Route::TypedScan { table }
+            | Route::Changes { table }
             | Route::Replica { table, .. }
             | Route::History { table, .. }
             | Route::Tombstone { table, .. } => Need::Permission(Select, table.resource()),
@@ -43,6 +44,7 @@ impl<'a> Need<'a> {
             Route::Role { role } => Need::InHandler(if reads { Describe } else { change }, Resource::Role(role)),
             Route::Grant { .. } | Route::Revoke { .. } => Need::InHandler(Authorize, Resource::Everything),
             Route::Status
+            | Route::ChangeLogs
             | Route::Actors
             | Route::Tap { .. }
             | Route::Restart { .. }

@@ -51,6 +51,12 @@ pub enum Route<'a> {
         table: TableName<'a>,
         key: &'a str,
     },
+    /// The change feed of a table.
+    Changes {
+        table: TableName<'a>,
+    },
+    /// The nodes' change logs.
+    ChangeLogs,
     Status,
     Ring,
     Actors,
@@ -165,6 +171,8 @@ impl Route<'_> {
             | Route::Replica { .. }
             | Route::History { .. }
             | Route::Tombstone { .. }
+            | Route::Changes { .. }
+            | Route::ChangeLogs
             | Route::Status
             | Route::Ring
             | Route::Actors
@@ -214,6 +222,10 @@ fn path_of(path: &str) -> Option<Route<'_>> {
             Route::Scan { table } => Route::TypedScan { table },
             _ => return None,
         });
+    }
+    if let Some(rest) = path.strip_prefix("/changes/") {
+        let (keyspace, table) = rest.split_once('/').filter(|(_, table)| !table.is_empty() && !table.contains('/'))?;
+        return Some(Route::Changes { table: TableName { keyspace: name(keyspace), name: name(table) } });
     }
     if let Some(file) = path.strip_prefix("/page/") {
         return Some(Route::DashboardFile(file));
@@ -271,6 +283,7 @@ fn path_of(path: &str) -> Option<Route<'_>> {
         };
     }
     Some(match path {
+        "/changes" => Route::ChangeLogs,
         "/v1/status" => Route::Status,
         "/v1/ring" => Route::Ring,
         "/v1/actors" => Route::Actors,

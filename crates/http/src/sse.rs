@@ -57,12 +57,22 @@ impl Streams {
         if *request.method == Method::HEAD {
             return Ok(response.finish());
         }
-        let permit = self.free.clone().try_acquire_owned().map_err(|_| self.full())?;
+        let permit = self.admit()?;
         let login = request.caller.map(|it| Login { access: it.access.clone(), principal: it.principal.clone() });
         let open = OpenStream { source, login, stopping: self.stopping.clone(), has_ended: false, _permit: permit };
         let chunks = stream::unfold(open, |mut open| async move { open.next_chunk().await.map(|chunk| (chunk, open)) });
         // Some browsers report a stream as open only after its first bytes.
         Ok(response.streaming(stream::iter([HEARTBEAT]).chain(chunks).map(Ok::<_, Infallible>)))
+    }
+
+    /// The place of one more stream. 429 past the bound.
+    pub fn admit(&self) -> Result<OwnedSemaphorePermit, Problem> {
+        self.free.clone().try_acquire_owned().map_err(|_| self.full())
+    }
+
+    /// Cancelled when the server stops.
+    pub fn stopping(&self) -> CancellationToken {
+        self.stopping.clone()
     }
 
     fn full(&self) -> Problem {

@@ -235,7 +235,7 @@ impl Client {
         let config = self.agent.configure_request(request).timeout_global(None).timeout_connect(Some(self.timeout));
         let request = config.timeout_per_read(Some(sse::SILENCE_MAX)).build();
         let answer = self.agent.run(request).map_err(|error| self.unreachable(&error))?;
-        if answer.body().mime_type() != Some("text/event-stream") {
+        if !matches!(answer.body().mime_type(), Some("text/event-stream" | "application/x-ndjson")) {
             return Err(self.problem(&self.whole(answer)?));
         }
         Ok(BufReader::new(answer.into_body().into_reader()))

@@ -27,6 +27,11 @@ impl KeyValues {
         self.coordinators.config()
     }
 
+    /// The coordinators to which requests go.
+    pub fn coordinators(&self) -> &Coordinators {
+        &self.coordinators
+    }
+
     /// Starts a write. Its reply carries the answer or the refusal.
     pub fn write(&self, write: Write) {
         let operation = if write.change == Change::Delete { Operation::Delete } else { Operation::Put };

@@ -106,24 +106,27 @@ pub fn rows(
 }
 
 /// A column that is not null.
-struct Filled<'a> {
-    name: &'a Identifier,
+pub struct Filled<'a> {
+    pub name: &'a Identifier,
+    pub id: kula_types::ColumnId,
     ty: &'a Type,
     value: Bytes,
 }
 
 impl Filled<'_> {
-    fn member(&self) -> Member<'_> {
+    pub fn member(&self) -> Member<'_> {
         Member { name: self.name.as_str(), ty: self.ty, value: &self.value }
     }
 }
 
-fn key_members<'a>(columns: &'a [KeyColumn], values: &'a [impl AsRef<[u8]>]) -> impl Iterator<Item = Member<'a>> {
+/// The first columns of a key with their values.
+pub fn key_members<'a>(columns: &'a [KeyColumn], values: &'a [impl AsRef<[u8]>]) -> impl Iterator<Item = Member<'a>> {
     let columns = columns.iter().zip(values);
     columns.map(|(column, value)| Member { name: column.name.as_str(), ty: &column.ty, value: value.as_ref() })
 }
 
-fn values<'a>(
+/// Those of the columns that are not null in a row. `stored` is the row in normal form, which only counters need.
+pub fn values<'a>(
     row: &RowView,
     stored: Option<&Row>,
     columns: impl Iterator<Item = (&'a Identifier, &'a Column)>,
@@ -137,7 +140,12 @@ fn values<'a>(
                 .and_then(|row| cells::counter(row, *id).transpose())
                 .transpose()
                 .map_err(|_| PresentError::Row)?;
-            filled.extend(sum.map(|sum| Filled { name, ty, value: Bytes::copy_from_slice(&sum.to_be_bytes()) }));
+            filled.extend(sum.map(|sum| Filled {
+                name,
+                id: *id,
+                ty,
+                value: Bytes::copy_from_slice(&sum.to_be_bytes()),
+            }));
             continue;
         }
         let mut own = own.filter_map(|(cell, view)| Some((&cell.path, view.lww.as_ref()?.body.bytes()?)));
@@ -145,7 +153,7 @@ fn values<'a>(
             true => cells::value(ty, own).map_err(|_| PresentError::Row)?.map(Bytes::from),
             false => own.next().map(|(_, value)| value.clone()),
         };
-        filled.extend(value.map(|value| Filled { name, ty, value }));
+        filled.extend(value.map(|value| Filled { name, id: *id, ty, value }));
     }
     Ok(filled)
 }

@@ -11,7 +11,7 @@ use std::{
 };
 
 /// `deploy/prometheus/alerts.yml` has a rule for each.
-const EVENTS: [&str; 32] = [
+const EVENTS: [&str; 34] = [
     "accept_failed",
     "actor_failed",
     "anti_entropy_repaired",
@@ -19,6 +19,8 @@ const EVENTS: [&str; 32] = [
     "backup_failed",
     "certificate_expires",
     "certificates_refused",
+    "change_log_broken",
+    "change_log_unread",
     "connections_full",
     "cut_off",
     "damaged",
@@ -47,8 +49,13 @@ const EVENTS: [&str; 32] = [
 ];
 
 /// By event: the lines since the counts were last published.
-#[derive(Default)]
 pub struct EventCounts([AtomicU64; EVENTS.len()]);
+
+impl Default for EventCounts {
+    fn default() -> Self {
+        EventCounts([const { AtomicU64::new(0) }; EVENTS.len()])
+    }
+}
 
 impl EventCounts {
     pub fn publish(&self, registry: &Registry) {

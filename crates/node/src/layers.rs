@@ -7,6 +7,7 @@
 //! cql            the front end for drivers
 //! backup         backups and restores
 //! access         roles and permissions
+//! feeds          the change feed
 //! operation      what operators see and command
 //! paxos          conditional writes
 //! coordination   coordinators
@@ -64,6 +65,8 @@ pub struct Base {
     /// The latencies of clients' requests.
     latencies: Latencies,
     drain_requests: kula_streaming::DrainRequests,
+    /// The change feeds, for whose readers a leaving node waits.
+    feeds: Arc<std::sync::OnceLock<kula_feed::Feeds>>,
     pub log: Logger,
     pub threads: crate::Threads,
     /// The thread for gossip and other actors that only exchange messages.
@@ -230,6 +233,7 @@ impl Base {
             registry: Registry::new(),
             latencies: Latencies::default(),
             drain_requests: Arc::default(),
+            feeds: Arc::default(),
             log: log.clone(),
             talking: threads.start(c"gossip"),
             syncing: threads.start(c"metadata"),
@@ -404,6 +408,7 @@ pub fn data_with(
     let more = MoreThreads {
         flush: (1..pools.flush).map(|_| base.threads.start(c"flush")).collect(),
         compaction: (1..pools.compaction).map(|_| base.threads.start_in_background(c"compaction")).collect(),
+        change_log: Some(base.threads.start(c"change-log")),
     };
     let (storage, children) =
         kula_storage::spawn_with(opened, &base.registry, threads, more, base.clock.clone(), &base.log);
@@ -544,8 +549,12 @@ pub fn coordination(base: &mut Base, control: &Control, data: &Data, parts: Coor
     };
     let (coordinators, children) = kula_coordinator::spawn(spawn, &base.registry);
     base.add(children);
-    let draining = coordinators.clone();
-    base.drain_requests.get_or_init(|| Box::new(move |reply| draining.drain(reply)));
+    let (draining, feeds) = (coordinators.clone(), base.feeds.clone());
+    let drain = move |reply: kula_actor::Reply<bool>| match feeds.get() {
+        Some(feeds) if feeds.holds_leave() => reply.send(false),
+        Some(_) | None => draining.drain(reply),
+    };
+    base.drain_requests.get_or_init(|| Box::new(drain));
     coordinators
 }
 
@@ -609,6 +618,13 @@ pub fn operation(base: &mut Base, control: &Control, data: &Data, parts: Operati
     operator.watch_restores(kula_backup::is_restoring);
     base.add(children);
     operator
+}
+
+/// Creates the change feeds, and the actor that serves this node's change log to other nodes.
+pub fn feeds(base: &mut Base, operator: Operator, coordinators: Coordinators) -> kula_feed::Feeds {
+    let feeds = base.feeds.get_or_init(|| kula_feed::Feeds::new(operator, coordinators)).clone();
+    base.add([kula_feed::spawn(&feeds, base.talking.clone())]);
+    feeds
 }
 
 /// Creates the actors for roles.

@@ -133,6 +133,7 @@ async fn until_stopped(
         keys: assembled.keys.clone(),
         crdts: assembled.crdts.clone(),
         backups: assembled.backups.clone(),
+        feeds: assembled.feeds.clone(),
         operator: assembled.operator.with_build(options.build),
         log: logging.live.clone(),
         routes: assembled.routes.clone(),

@@ -7,13 +7,14 @@
 //!       ├─ certificates                   under TLS: loads new files, a thread
 //!       ├─ ring · catalog                 on one thread: they sync small files
 //!       ├─ storage/identity               a thread: it syncs the lease of timestamps
-//!       ├─ storage/commitlog · flush · compaction · reader/0..n      a thread each: they block
+//!       ├─ storage/commitlog · changelog · flush · compaction · reader/0..n      a thread each: they block
 //!       ├─ storage/shard/0..n · replica/0..n      one of each on each request thread
 //!       ├─ handoff                        a thread: it syncs hints
 //!       ├─ streaming                      beside ring and catalog: data on its way to new owners
 //!       ├─ pacer                          beside gossip: adjusts the rates of background work
 //!       ├─ repair                         a thread of low priority: it hashes data
 //!       ├─ operator · tasks               other nodes' questions for the status; operators' long jobs
+//!       ├─ changes                        beside gossip: passes other nodes' feeds to the change log
 //!       ├─ access · access/passwords      roles, beside ring and catalog; with roles on, a thread that hashes passwords
 //!       ├─ backup                         beside ring and catalog; its jobs have a thread of low priority
 //!       ├─ added/…                        actors of `extensions`, on one thread; a panic never ends the node
@@ -85,6 +86,7 @@ pub struct Assembled {
     pub keys: KeyValues,
     pub crdts: Crdts,
     pub backups: Backups,
+    pub feeds: kula_feed::Feeds,
     pub operator: Operator,
     /// The routes of added actors.
     pub routes: Routes,
@@ -114,6 +116,7 @@ pub async fn assemble(
 ) -> Result<Assembled, StartError> {
     let config = &loaded.config;
     let mut storage = directory::open_storage(config, options, &world)?;
+    storage.engine.change_log.configure(config.changes);
     let identity = storage.identity();
     let mut base = Base::new(world, Some(storage.hlc.last()), log);
     base.registry.set_memory(options.memory.clone().unwrap_or_else(|| loaded.memory()));
@@ -134,6 +137,7 @@ pub async fn assemble(
     let operator = operation(&mut base, loaded, &cluster, &replication, readiness.clone());
     let AccessHandles { access, store } = access(&mut base, config, &cluster, files.roles, operator.clone())?;
     let backups = layers::backup_with(&mut base, operator.clone(), store, config.storage.clone());
+    let feeds = layers::feeds(&mut base, operator.clone(), replication.coordinators.clone());
     let services = Services { replication, operator, access };
     let cql_port = cql(&mut base, config, options.cql_connections, &cluster, &services).await?;
     let routes = extensions(&mut base, &cluster, &services, &config.actors.off);
@@ -146,6 +150,7 @@ pub async fn assemble(
         keys,
         crdts,
         backups,
+        feeds,
         operator,
         routes,
         access,

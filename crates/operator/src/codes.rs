@@ -78,6 +78,7 @@ codes! {
     CONTEXT_OUTDATED = "K0135", Some(409), "context-outdated", "The context no longer tells what to remove";
     LARGE_ROW = "K0136", Some(413), "row-too-large", "A row or a partition is very large";
     CONDITION_UNMET = "K0137", Some(412), "condition-unmet", "The condition does not hold";
+    CURSOR = "K0138", Some(400), "cursor", "The cursor does not belong to this feed";
     LOGIN_NEEDED = "K0150", Some(401), "login-needed", "A login is needed";
     LOGIN_REFUSED = "K0151", Some(401), "login-refused", "The login is refused";
     NOT_PERMITTED = "K0152", Some(403), "not-permitted", "The role lacks a permission";
@@ -137,6 +138,8 @@ codes! {
     UPGRADE_UNFINISHED = "K0414", Some(409), "upgrade-unfinished", "Not every node runs the new release";
     NO_SUCH_ACTOR = "K0420", Some(404), "no-such-actor", "No such actor";
     ACTOR_NOT_RESTARTED = "K0421", Some(409), "actor-not-restarted", "The actor cannot be restarted";
+    CHANGES_OFF = "K0430", Some(409), "changes-off", "The table's changes are not logged";
+    CHANGES_GAP = "K0431", Some(410), "changes-gap", "The change feed has a gap";
     NO_SUCH_ROLE = "K0450", Some(404), "no-such-role", "No such role";
     ROLE_EXISTS = "K0451", Some(409), "role-exists", "The role exists already";
     ROLES_NOT_EVERYWHERE = "K0452", Some(504), "roles-not-everywhere", "Roles changed here, not yet everywhere";

@@ -41,6 +41,8 @@ pub struct RingForm {
     owned_since: Vec<(u32, u64)>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     format: Option<u8>,
+    #[serde(default, skip_serializing_if = "crate::History::is_empty")]
+    history: crate::History,
 }
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -127,6 +129,7 @@ impl From<&Ring> for RingForm {
             transfer: facts.transfer.map(TransferForm::from),
             owned_since: runs(&facts.owned_since),
             format: (facts.format != FORMAT_IMPLIED).then_some(facts.format),
+            history: ring.history().clone(),
         }
     }
 }
@@ -157,7 +160,8 @@ impl TryFrom<RingForm> for Ring {
             transfer: form.transfer.map(Transfer::try_from).transpose()?,
             owned_since: since.collect(),
             format: form.format.unwrap_or(FORMAT_IMPLIED),
-        })?)
+        })?
+        .with_history(form.history))
     }
 }
 

@@ -6,6 +6,7 @@
 
 mod arrival;
 pub mod form;
+mod history;
 pub mod limits;
 mod lost;
 mod md5;
@@ -25,6 +26,7 @@ mod transfer_tests;
 mod walk;
 
 pub use arrival::{Arrival, Quorum};
+pub use history::{History, Turnover};
 pub use partitioner::{Partitioner, PartitionerError};
 pub use partitions::{Partitions, PartitionsError, TokenRange};
 pub use place::{OldPlacement, PlacementError, place};

@@ -35,3 +35,5 @@ pub const PLACEMENT_EVALUATIONS_MAX: u64 = 1 << 20;
 const _: () = assert!(PARTITIONS_DEFAULT.is_power_of_two() && PARTITIONS_MAX.is_power_of_two());
 const _: () = assert!(NODES_MAX < u16::MAX as usize, "an owner is a 16-bit index with one value to spare");
 const _: () = assert!((DATACENTRES_MAX as u64) < (1 << 63) / PARTITIONS_MAX as u64 * 2);
+/// Turnovers that a ring remembers. An autoscaler makes a few in a day, and the logs of the change feed cover days.
+pub const TURNOVERS_MAX: usize = 64;

@@ -145,6 +145,8 @@ pub struct Ring {
     circles: Vec<Circle>,
     /// The same after the transfer. Empty if there is none.
     circles_after: Vec<Circle>,
+    /// Empty in a ring that `new` has made, until `succeeding` passes it on.
+    history: crate::History,
 }
 
 impl Deref for Ring {
@@ -189,7 +191,7 @@ impl Ring {
         let racks: Vec<&str> = facts.nodes.iter().map(|node| node.rack.as_str()).collect();
         let after = facts.transfer.iter().flat_map(|transfer| &transfer.owners);
         let circles_after = after.map(|owners| Circle::new(owners.clone(), &racks)).collect();
-        Ok(Ring { facts, partitions, circles, circles_after })
+        Ok(Ring { facts, partitions, circles, circles_after, history: crate::History::default() })
     }
 
     /// Ring 0, which a node has while it waits for a ring: without members, keyspaces or keys. It is never stored or
@@ -211,7 +213,8 @@ impl Ring {
             owned_since: Vec::new(),
             format: FORMAT_IMPLIED,
         };
-        Ring { facts, partitions: Partitions::DEFAULT, circles: Vec::new(), circles_after: Vec::new() }
+        let history = crate::History::default();
+        Ring { facts, partitions: Partitions::DEFAULT, circles: Vec::new(), circles_after: Vec::new(), history }
     }
 
     /// Whether this is ring 0.
@@ -285,6 +288,14 @@ impl Ring {
     /// The contents, from which the next version is made.
     pub fn facts(&self) -> &RingFacts {
         &self.facts
+    }
+
+    pub fn history(&self) -> &crate::History {
+        &self.history
+    }
+
+    pub(crate) fn with_history(self, history: crate::History) -> Ring {
+        Ring { history, ..self }
     }
 
     pub fn token(&self, key: &PartitionKey) -> Token {

@@ -41,6 +41,8 @@ pub struct View<'a> {
 #[derive(Default)]
 pub struct Effects {
     pub apply: Vec<ApplyOp>,
+    /// Writes that the change log gets too.
+    pub apply_changes: Vec<ApplyOp>,
     pub guests: Vec<GuestWrite>,
     /// Tables of guests that can be dropped, because their owners have all of them.
     pub drop: Vec<TableId>,
@@ -173,16 +175,9 @@ impl Machine {
                     let (encoded, reply) = (mutation, applied(reply));
                     let (is_repair, is_hint) = (matches!(origin, Origin::Repair(_)), origin == Origin::Hint);
                     let mutation = decoded;
-                    effects.apply.push(ApplyOp {
-                        mutation,
-                        encoded,
-                        sibling_cap,
-                        began,
-                        basis,
-                        is_repair,
-                        is_hint,
-                        reply,
-                    });
+                    let is_change = is_change(view, mutation.table, origin);
+                    let ops = if is_change { &mut effects.apply_changes } else { &mut effects.apply };
+                    ops.push(ApplyOp { mutation, encoded, sibling_cap, began, basis, is_repair, is_hint, reply });
                     Ok(())
                 }
                 Err(ReplicaError::UnknownTable { table })
@@ -304,6 +299,14 @@ fn guest_tables(view: View<'_>, table: TableId, token: Token) -> Vec<TableId> {
         tables.push(TableId([0; 16]));
     }
     tables
+}
+
+/// Whether a write belongs in the change log. The data of a transfer is left out, because its previous replica has logged it.
+/// Without a transfer, a stream is a restore.
+fn is_change(view: View<'_>, table: TableId, origin: Origin) -> bool {
+    view.schema.table(table).is_some_and(|table| table.options.cdc_since().is_some())
+        && view.ring.logs_changes()
+        && !(origin == Origin::Stream && view.ring.transfer.is_some())
 }
 
 /// The floor of the table's latest truncate.

@@ -59,7 +59,7 @@ impl RingChange {
         if let Some(next) = next.as_ref().filter(|_| !gives_up_members) {
             ring.check_none_stranded(next)?;
         }
-        Ok(next)
+        Ok(next.map(|next| next.succeeding(ring)))
     }
 
     fn next_ring(&self, ring: &Ring) -> Result<Option<Ring>, RingError> {

@@ -25,6 +25,8 @@ pub struct TableOptions {
 
 /// The longest time to live, 20 years, as Cassandra has it.
 pub const TIME_TO_LIVE_SECONDS_MAX: u32 = 20 * 365 * 24 * 60 * 60;
+/// The option that turns the change feed on.
+const CDC: &str = "cdc";
 /// Bytes of a comment: a schema is stored and sent as a whole.
 const COMMENT_BYTES_MAX: usize = 4 << 10;
 
@@ -33,7 +35,7 @@ const COMMENT_BYTES_MAX: usize = 4 << 10;
 pub enum OptionError {
     #[error("the table option {option} is not there yet")]
     NotThereYet { option: String },
-    #[error("there is no table option {option:?}; options are scaling, window, compression and lww_collapse")]
+    #[error("there is no table option {option:?}; options are scaling, window, compression, lww_collapse and cdc")]
     Unknown { option: String },
     #[error("{accepts}")]
     Value { accepts: String },
@@ -80,6 +82,7 @@ impl TableOptions {
                 "window" => options.window = Some(parsed(value)?),
                 "compression" => options.compression = Some(parsed(value)?),
                 "lww_collapse" => options.lww_collapse = Some(parsed(value)?),
+                CDC => options.set_cql(CDC, value)?,
                 "default_ttl" => return Err(OptionError::NotThereYet { option: option.into() }),
                 _ => return Err(OptionError::Unknown { option: option.chars().take(48).collect() }),
             }
@@ -168,6 +171,16 @@ impl OptionRegisters {
         Duration::from_secs(self.cql(&GRACE).and_then(|seconds| seconds.parse().ok()).unwrap_or(0))
     }
 
+    /// The time of the change that set `cdc = true`; None if the table's changes are not logged.
+    pub fn cdc_since(&self) -> Option<Timestamp> {
+        self.cql.get(CDC).filter(|latest| latest.value == "true").map(|latest| latest.changed)
+    }
+
+    /// The time of the latest change of `cdc`, to either value.
+    pub fn cdc_changed(&self) -> Option<Timestamp> {
+        self.cql.get(CDC).map(|latest| latest.changed)
+    }
+
     pub fn ignores_request_timestamps(&self) -> bool {
         self.cql(&TIMESTAMPS) == Some("'server'")
     }
@@ -201,7 +214,11 @@ impl OptionRegisters {
         change(&mut self.lww_collapse, options.lww_collapse, now);
         change(&mut self.comment, options.comment.clone(), now);
         change(&mut self.default_time_to_live, options.default_time_to_live, now);
-        for (name, literal) in &options.cql {
+        // The time of `cdc = true` identifies the feed, so repeating the option must not end its cursors.
+        let is_logged = self.cdc_since().is_some();
+        for (name, literal) in
+            options.cql.iter().filter(|(name, literal)| !(is_logged && **name == CDC && *literal == "true"))
+        {
             let mut register = self.cql.remove(*name);
             change(&mut register, Some(literal.clone()), now);
             self.cql.extend(register.map(|register| (name.to_string(), register)));

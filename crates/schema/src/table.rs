@@ -253,6 +253,16 @@ impl Table {
         !self.dropped_columns.is_empty()
     }
 
+    /// Whether a column of this id was dropped.
+    pub fn has_dropped(&self, column: ColumnId) -> bool {
+        self.dropped_columns.contains_key(&column)
+    }
+
+    /// A number that rises with each column that is added or dropped.
+    pub fn columns_revision(&self) -> u64 {
+        (self.columns.len() + 2 * self.dropped_columns.len()) as u64
+    }
+
     /// A table that is defined by its kind alone: (key, value), and in an LWW table the content type too.
     pub(crate) fn simple(
         keyspace: (&Name, u64),

@@ -275,3 +275,23 @@ pub const INDEX_RUN_POSTINGS: usize = 2_048;
 
 /// Readers that take searches for vectors. The others stay free for reads of single partitions.
 pub const VECTOR_READERS: usize = READERS / 2;
+
+/// Time for which the change log keeps a write: a weekend and a day.
+pub const CHANGES_KEEP_DEFAULT: Duration = Duration::from_secs(72 * 3600);
+pub const CHANGES_TOTAL_DEFAULT: u64 = 16 << 30;
+/// The change log takes at most one in this many bytes of the disk.
+pub const CHANGES_SHARE_MAX: u64 = 10;
+/// A segment of the change log takes writes for one in this many parts of their lifetime, which they exceed by no more.
+pub const CHANGES_SEGMENTS_BY_AGE: u32 = 8;
+/// Mutations in one record of the change log, unless one alone is larger. A reader gets whole records.
+pub const CHANGE_RECORD_BYTES: usize = 128 << 10;
+/// Mutations that the commit log gathers for the change log. Each such batch costs a sync.
+pub const CHANGE_BATCH_BYTES: usize = 2 << 20;
+/// Mutations that wait for the change log's thread. Past it the change log starts anew, because writes never wait for it.
+pub const CHANGE_QUEUE_BYTES_MAX: usize = 128 << 20;
+/// Records that one read of the change log looks at, so that a reader of a quiet table holds up no other.
+pub const CHANGE_SCAN_BYTES_MAX: usize = 4 << 20;
+/// Pause between two checks of the change log's age and size.
+pub const CHANGE_TRIM_EVERY: Duration = Duration::from_secs(1);
+/// Reads that wait for the change log. Each reader has one at most.
+pub const CHANGE_LOG_MAILBOX: usize = 1_024;

@@ -32,6 +32,11 @@ impl Apply {
     }
 }
 
+/// As `Apply`, for mutations that the change log gets too.
+#[derive(Debug, kula_actor::Message)]
+#[rtype(result = "()")]
+pub struct ApplyChanges(pub Apply);
+
 #[derive(Debug)]
 pub struct ApplyOp {
     pub mutation: Mutation,

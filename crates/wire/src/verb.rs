@@ -153,7 +153,8 @@ impl Service {
             13 => Some(Service::Backup),
             14 => Some(Service::Client),
             15 => Some(Service::Paxos),
-            number @ 0x80..=0xff => Some(Service::Added(number)),
+            // `Service` can gain no variant, so later services take numbers that added actors cannot choose.
+            number @ (16 | 0x80..=0xff) => Some(Service::Added(number)),
             _ => None,
         }
     }

@@ -5,6 +5,7 @@ mod backup;
 mod backup_damage;
 mod backup_s3;
 mod binary;
+mod changes;
 mod clients;
 mod cluster;
 mod cluster_absence;

@@ -37,6 +37,7 @@ pub const CRATES: &[&str] = &[
     "kv",
     "crdt",
     "operator",
+    "feed",
     "access",
     "backup",
     "extension",

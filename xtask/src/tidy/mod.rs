@@ -70,7 +70,7 @@ fn check_conflicts(source: &Source, faults: &mut Vec<Fault>) {
 
 /// Rust sources, Markdown pages and manifests of our own, in the order of their names.
 pub fn sources_below(root: &Path) -> anyhow::Result<Vec<Source>> {
-    const FOLDERS: [&str; 7] = ["crates", "deploy", "xtask", "integration", "docs", "fuzz", "bench"];
+    const FOLDERS: [&str; 8] = ["clients", "crates", "deploy", "xtask", "integration", "docs", "fuzz", "bench"];
     let mut sources = Vec::new();
     let mut folders = vec![root.to_path_buf()];
     while let Some(folder) = folders.pop() {

@@ -9,13 +9,14 @@ mod narrowed;
 mod parts;
 mod purpose;
 mod repair;
+mod witness;
 
 use crate::{
     error::{Applied, CoordinatorError},
     events::{Effect, HintAnswer, ReplicaAnswer, Tag, Times},
     limits,
     messages::{Read, ReadAnswer},
-    plan::{Owner, Plan, check_read},
+    plan::{Monotonic, Owner, Plan},
     report::ReplicaOutcome,
     siblings::{ShownSiblings, covers, exists, shown_siblings},
     turn::{Pending, Request, Turn},
@@ -89,9 +90,9 @@ pub(crate) struct Reading {
 }
 
 impl Reading {
-    pub fn begin(turn: &mut Turn<'_, '_>, read: Read, times: Times) -> Option<Pending> {
+    pub fn begin(turn: &mut Turn<'_, '_>, read: Read, monotonic: Option<Monotonic>, times: Times) -> Option<Pending> {
         let Read { table, key, context: known, resolve_lww, consistency, deadline: _, reply } = read;
-        match check_read(consistency).and_then(|()| Plan::new(turn.view, table, key, consistency)) {
+        match Plan::of_read(turn.view, table, key, consistency, monotonic) {
             Ok(plan) => Reading::ask(turn, plan, times, Purpose::Answer { resolve_lww, known, reply }),
             Err(error) => Purpose::Answer { resolve_lww, known, reply }.fail(turn, times, error),
         }
@@ -125,6 +126,9 @@ impl Reading {
             let owner = &plan.owners[*owner];
             (owner.stands_for.is_some(), !plan.is_in_all_sets(owner))
         });
+        if let Some(witness) = plan.witness() {
+            order.sort_by_key(|owner| *owner != witness);
+        }
         // Each owner's page ends elsewhere, so digests of them say nothing.
         let is_paged = purpose.limit() != SliceLimit::NONE;
         let bytes = if let Purpose::Rows { page, .. } = &purpose { page.held_bytes } else { 0 };
@@ -190,6 +194,9 @@ impl Reading {
         }
         if self.answered() < enough {
             return Some(self);
+        }
+        if let Some(witness) = self.unheard_witness() {
+            return self.await_witness(turn, witness);
         }
         match (self.stage, self.data_owner()) {
             (Stage::Asking, Some(data_owner)) if self.agree(data_owner) => {
@@ -771,6 +778,9 @@ impl Request for Reading {
 
     /// Asks another owner at once. An answer of the suspected one still counts.
     fn suspected(mut self: Box<Self>, turn: &mut Turn<'_, '_>, node: NodeId) -> Option<Pending> {
+        if self.unheard_witness().is_some_and(|witness| self.plan.owners[witness].node == node) {
+            return self.fail_without_witness(turn);
+        }
         if self.waits_for(node)
             && let Some(other) = self.other()
         {

@@ -75,7 +75,7 @@ impl Gathered {
         self.pages += 1;
         let Some(slice) = self.rest.pop_front() else { return };
         let (stored, tombstones) = (page.rows.len(), self.tombstones.of(&page));
-        let mut page = page.visible(now);
+        let mut page = if self.tombstones.are_kept { page.normal(None) } else { page.visible(now) };
         // The static cells of a later page may be those of another write, and the two would mix.
         if self.pages == 1 && self.has_statics {
             self.found.statics = page.statics.take();
@@ -92,7 +92,13 @@ impl Gathered {
             Some(last) => slice.common(&Slice { from: Bound::Unbounded, to: Bound::Included(last) }),
             None => covers.clone(),
         };
-        self.found.rows.join(page.clip(&read).rows);
+        let Partition { floor, ranges, rows, .. } = page.clip(&read);
+        self.found.rows.join(rows);
+        if self.tombstones.are_kept {
+            let tombstones = Partition { floor, ranges, ..Partition::default() };
+            self.bytes_left = self.bytes_left.saturating_sub(tombstones.heap_bytes());
+            self.found.join(tombstones);
+        }
         self.rows_left -= count;
         if planted(Mutant::LimitCountsDeleted) {
             self.rows_left = self.rows_left.saturating_sub(deleted);

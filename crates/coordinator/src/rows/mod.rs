@@ -14,7 +14,7 @@ use crate::{
     error::CoordinatorError,
     events::{Effect, Times},
     messages::{ReadRows, RowsAnswer},
-    plan::{Plan, check_read},
+    plan::{Monotonic, Plan},
     read::{Found, Narrowing, Purpose, Reading, RowsOptions, RowsPage},
     report::ReplicaReport,
     turn::{Pending, Turn},
@@ -29,6 +29,15 @@ pub(crate) struct RowsReading {
     /// The owners' answers to the last page that was read.
     served: Served,
     then: Continuation,
+}
+
+/// The terms of a read beside its `ReadRows`, which cannot gain a field.
+#[derive(Default)]
+pub(crate) struct RowTerms {
+    pub tombstones: TombstoneCount,
+    /// The columns that the reader needs; None for all.
+    pub columns: Option<kula_lattice::Columns>,
+    pub monotonic: Option<Monotonic>,
 }
 
 /// Takes the rows, and the attempt in which owners were asked for the last page of them.
@@ -48,8 +57,7 @@ impl RowsReading {
     pub fn begin(
         turn: &mut Turn<'_, '_>,
         read: ReadRows,
-        tombstones: TombstoneCount,
-        columns: Option<kula_lattice::Columns>,
+        RowTerms { tombstones, columns, monotonic }: RowTerms,
         times: Times,
     ) -> Option<Pending> {
         let ReadRows { table, key, selection, consistency, deadline: _, reply } = read;
@@ -57,7 +65,7 @@ impl RowsReading {
             turn.effects.push(Effect::AnswerRows { timing: times.timing(turn.view.now), reply, answer });
             None
         });
-        match check_read(consistency).and_then(|()| Plan::new(turn.view, table, key, consistency)) {
+        match Plan::of_read(turn.view, table, key, consistency, monotonic) {
             Ok(plan) => {
                 let options =
                     RowsOptions { visible_at: turn.view.wall, read_repair: plan.read_repair, is_of_scan: false };

@@ -13,10 +13,9 @@ const BY_ITSELF: &str = "Kula tunes this by itself";
 const SPECULATION: &str = "a read asks a spare replica when one is late";
 
 /// An option, the values that ask for nothing, and what Kula does.
-const OPTIONS: [(&str, &[&str], &str); 18] = [
+const OPTIONS: [(&str, &[&str], &str); 17] = [
     ("additional_write_policy", &["99p", "99percentile"], "a write goes to all replicas at once"),
     ("bloom_filter_fp_chance", &["0.01"], BY_ITSELF),
-    ("cdc", &["false", "no", "0"], "Kula keeps no log of changes"),
     ("crc_check_chance", &["1"], "every block that is read is checked"),
     ("dclocal_read_repair_chance", &["0"], "anti-entropy repairs in the background"),
     ("incremental_backups", &["true", "yes", "1"], "`kula backup` chooses its tables"),

@@ -2,12 +2,14 @@
 
 mod error;
 mod format;
+mod live;
 mod reader;
 mod replay;
 mod segment_log;
 mod segments;
 
 pub use error::{Damage, DamageKind, LogError};
+pub use live::{Entry, LiveRecords};
 pub use replay::{Loss, Replay, Replayed};
 pub use segment_log::SegmentLog;
 

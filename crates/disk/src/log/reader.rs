@@ -57,6 +57,11 @@ impl SegmentReader {
         self.offset = RECORDS_AT;
     }
 
+    /// Continues at an offset. If no record begins there, the next step is a gap.
+    pub(super) fn seek(&mut self, offset: u32) {
+        self.offset = offset.max(RECORDS_AT);
+    }
+
     pub(super) fn step(&mut self) -> Result<Step, DiskError> {
         let from = self.offset;
         if from >= self.end {

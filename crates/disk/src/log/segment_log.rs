@@ -7,7 +7,7 @@
 //! failed write or sync the file is uncertain, so the log accepts nothing more.
 
 use super::{
-    LogConfig, LogError, Position, Replay,
+    LiveRecords, LogConfig, LogError, Position, Replay,
     format::{
         HEADER_COPIES_AT, NewRecord, Pair, RECORDS_AT, RecordKind, Seed, SegmentHeader, encode_record, pair_bytes,
         record_bytes,
@@ -250,6 +250,23 @@ impl SegmentLog {
             self.sync_names()?;
         }
         Ok(())
+    }
+
+    /// The numbers of the segments, ascending.
+    pub fn segments(&self) -> impl DoubleEndedIterator<Item = u64> {
+        self.sealed.iter().map(|sealed| sealed.segment).chain(self.active.as_ref().map(|active| active.segment))
+    }
+
+    /// The durable records from `from` on. No segment may be retired while they are read.
+    pub fn read_from(&self, from: Position) -> LiveRecords {
+        let sealed = self.sealed.iter().map(|sealed| (sealed.segment, sealed.end));
+        let all = sealed.chain(self.active.as_ref().map(|active| (active.segment, Some(active.synced))));
+        LiveRecords::new(self.disk.clone(), &self.dir, from, all.filter(|(id, _)| *id >= from.segment).collect())
+    }
+
+    /// Lets the next record begin a new segment, so that the records so far can be retired.
+    pub fn close_segment(&mut self) {
+        self.active.iter_mut().for_each(|active| active.is_closed = true);
     }
 
     /// Bytes of disk the log's segments take, spares left out.

@@ -11,7 +11,9 @@ pub const GROUPS: &[Group] = &[
     Group { title: "Run nodes", commands: &["demo", "dev", "node", "cluster", "config", "doctor"] },
     Group {
         title: "Read and write",
-        commands: &["cql", "get", "put", "del", "update", "history", "resolve", "import", "export", "migrate"],
+        commands: &[
+            "cql", "get", "put", "del", "update", "history", "resolve", "import", "export", "changes", "migrate",
+        ],
     },
     Group { title: "Define the schema", commands: &["keyspace", "table"] },
     Group { title: "Control access", commands: &["role", "grant", "revoke", "cert"] },

@@ -4,6 +4,7 @@ mod autoscale;
 mod backup;
 mod bench;
 mod cert;
+mod changes;
 mod cluster;
 mod cql;
 pub mod groups;
@@ -28,6 +29,7 @@ pub use bench::{
     GrowPart, RepairPart,
 };
 pub use cert::{CERTS, Cert, CertCommand, CertRequest, CertServe, Holder, RotationStep};
+pub use changes::Changes;
 pub use cluster::{Cluster, ClusterCommand, DIRECTORY};
 pub use cql::Cql;
 pub use import::{Export, Import};
@@ -120,6 +122,7 @@ pub enum Command {
     Dev(Dev),
     Doctor(Doctor),
     Health(Health),
+    Changes(Changes),
     /// Run several nodes on this machine, in the background
     Cluster(Cluster),
     /// Read a key: the raw value goes to standard output, everything else to standard error
@@ -508,7 +511,7 @@ pub enum Table {
     },
 }
 
-const OPTION: &str = "Set an option: scaling, window, compression or lww_collapse; --help says what each takes";
+const OPTION: &str = "Set an option: scaling, window, compression, lww_collapse or cdc; --help says what each takes";
 const OPTIONS: &str = "Set an option; may be given several times
 
 scaling=T2..T32   merge files when so many gather: cheap writes (default T4)
@@ -516,7 +519,8 @@ scaling=L2..L32   merge at once: cheap reads, each value is rewritten more often
 window=SPAN       keep data of each hour, day, .. in files of its own, as in window=1d; for data that expires
 window=none       no window (the default)
 compression=lz4|zstd|none|default   default: what storage.compression of each node says
-lww_collapse=on   a put past a key's 64 siblings replaces them all, unseen (default off: it is refused)";
+lww_collapse=on   a put past a key's 64 siblings replaces them all, unseen (default off: it is refused)
+cdc=true|false    log the table's writes for kula changes (default false)";
 
 /// An option of a table with its value. The node knows which there are.
 #[derive(Clone, Debug)]

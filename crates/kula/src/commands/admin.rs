@@ -119,6 +119,11 @@ fn keyspace_path(name: &str) -> Result<String, Failure> {
     Ok(format!("/v1/keyspaces/{name}"))
 }
 
+/// The path of a table's change feed.
+pub(super) fn changes_path(name: &str) -> Result<String, Failure> {
+    split_as::<ShownName>(name).map(|(keyspace, table)| format!("/changes/{keyspace}/{table}"))
+}
+
 fn table_path(name: &str) -> Result<String, Failure> {
     let (keyspace, table) = split_as::<ShownName>(name)?;
     Ok(format!("/v1/keyspaces/{keyspace}/tables/{table}"))

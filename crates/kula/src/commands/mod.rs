@@ -5,6 +5,7 @@ mod autoscale;
 mod backup;
 mod bench;
 mod cert;
+mod changes;
 mod cluster;
 mod config;
 pub mod cql;
@@ -50,6 +51,7 @@ pub fn run(arguments: &Arguments) -> Result<Verdict, Failure> {
         Command::Doctor(doctor) => doctor::run(doctor, global),
         Command::Dev(dev) => dev::run(dev, global),
         Command::Health(health) => health::run(health, global),
+        Command::Changes(changes) => changes::run(changes, global),
         Command::Top(top) => top::run(top, global),
         Command::Cert(cert) => cert::run(cert, global),
         Command::Cluster(cluster) => cluster::run(cluster, global),

@@ -77,6 +77,12 @@ impl Mutation {
         version.and_then(|_| input.array::<16>().ok()).and_then(|_| input.array().ok()).map(Token::from_ordered_bytes)
     }
 
+    /// The table and the token of an encoded mutation, without the rest.
+    pub fn address_of(bytes: &[u8]) -> Option<(TableId, Token)> {
+        let (table, rest) = bytes.strip_prefix(&[MUTATION_VERSION])?.split_first_chunk()?;
+        Some((TableId(*table), Token::from_ordered_bytes(*rest.first_chunk()?)))
+    }
+
     /// Decodes exactly one mutation. Its keys, paths and bodies are slices of `bytes`.
     pub fn decode(bytes: &Bytes) -> Result<Mutation, DecodeError> {
         Mutation::read(bytes, Input::new(bytes))

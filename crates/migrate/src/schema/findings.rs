@@ -188,7 +188,10 @@ impl Table {
             findings.push((Severity::LeftOut, format!("table {}: {what}", self.name)));
         }
         if self.options["cdc"] == true {
-            findings.push((Severity::Differs, format!("table {}: Kula writes no CDC log", self.name)));
+            findings.push((
+                Severity::Differs,
+                format!("table {}: its changes come from `kula changes`, not from cdc_raw", self.name),
+            ));
         }
         for index in &self.indexes {
             let (name, class) = (text(index, "index_name"), text(&index["options"], "class_name"));

@@ -194,6 +194,12 @@ pub const KEYS: &[Key] = &[
         "Free disk space, a share or bytes, below which values are refused so that deletes and merges have room.",
     ),
     text("storage.auto_snapshot", "24h", "How long a dropped or truncated table can be restored, or off."),
+    text("changes.keep", "72h", "How long the change log keeps a write to a table with cdc = true; at least 1s."),
+    number(
+        "changes.total",
+        "17179869184",
+        "Bytes of the change log on disk. It never takes more than a tenth of the disk, or less than two commit log segments.",
+    ),
     text(
         "coordinator.write_timeout",
         "5s",

@@ -34,6 +34,7 @@ pub struct Config {
     pub repair: RepairConfig,
     pub streaming: StreamingSection,
     pub storage: StorageConfig,
+    pub changes: kula_storage::engine::ChangeLogConfig,
     pub coordinator: CoordinatorConfig,
     pub actors: ActorsSection,
     pub autoscale: AutoscaleConfig,
@@ -221,6 +222,7 @@ impl Default for Config {
             repair: RepairConfig::default(),
             streaming: StreamingSection::default(),
             storage: StorageConfig::default(),
+            changes: kula_storage::engine::ChangeLogConfig::default(),
             coordinator: CoordinatorConfig::default(),
             actors: ActorsSection::default(),
             autoscale: AutoscaleConfig::default(),
@@ -297,6 +299,9 @@ impl Config {
     fn check(&self) -> Result<(), ConfigError> {
         let out =
             |key, value: &dyn ToString, must| Err(ConfigError::OutOfRange { key, value: value.to_string(), must });
+        if self.changes.keep < Duration::from_secs(1) {
+            return out("changes.keep", &kula_types::span::text(self.changes.keep), "at least 1s");
+        }
         if self.cluster.is_empty() || self.cluster.len() > 64 || self.cluster.chars().any(char::is_control) {
             return out("cluster", &self.cluster.escape_debug(), "1 to 64 printable characters");
         }

@@ -422,7 +422,7 @@ impl Member {
         let answer = event(machine, &mut effects);
         while let Some(effect) = effects.pop() {
             match effect {
-                storage::Effect::Append { .. } => {
+                storage::Effect::Append { .. } | storage::Effect::AppendChanges { .. } => {
                     self.logged += 1;
                     machine.logged(1, &Ok(Position { segment: 0, offset: self.logged }), Mono::default(), &mut effects);
                 }

@@ -259,7 +259,17 @@ impl ReplicaActor {
         self.metrics.count(&self.effects);
         self.effects.answer();
         let Effects {
-            apply, guests, drop: dropped, read, read_columns, ranges, searches, pull_ring, pull_schema, ..
+            apply,
+            apply_changes,
+            guests,
+            drop: dropped,
+            read,
+            read_columns,
+            ranges,
+            searches,
+            pull_ring,
+            pull_schema,
+            ..
         } = mem::take(&mut self.effects);
         // A busy actor may refuse the message. The next request that reveals the gap sends it again.
         if let Some(from) = pull_ring {
@@ -274,6 +284,11 @@ impl ReplicaActor {
         }
         if !apply.is_empty() {
             apply_to(&self.shard, apply);
+        }
+        if !apply_changes.is_empty()
+            && let Err(back) = self.shard.try_tell(kula_storage::ApplyChanges(Apply { ops: apply_changes }))
+        {
+            back.message.0.refuse(&back.error);
         }
         let hint = |guest: GuestWrite| {
             let shard = self.shard.clone();

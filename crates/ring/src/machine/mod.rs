@@ -556,7 +556,7 @@ impl Machine {
         if !is_lost {
             return Err(RingError::MajorityLeft);
         }
-        Ok(self.ring.without_majority(lost, self.me.id)?)
+        Ok(self.ring.without_majority(lost, self.me.id)?.succeeding(&self.ring))
     }
 
     fn answer(&mut self, by: Requester, now: Mono, answer: Result<Arc<Ring>, RingError>, effects: &mut Vec<Effect>) {

@@ -92,7 +92,7 @@ impl Process {
         event(&mut self.storage.shards[shard], lowest, &mut effects);
         for effect in effects {
             match effect {
-                Effect::Append { encoded } => {
+                Effect::Append { encoded } | Effect::AppendChanges { encoded } => {
                     let event = CommitLogEvent::Append { shard: number(shard), encoded };
                     step.later.push((0, Message::Log { event }));
                 }
@@ -203,7 +203,7 @@ impl Process {
                     self.post.message(Message::FlushForLog { shard: usize::from(shard) });
                 }
                 CommitLogEffect::Synced => self.post.seen(Observation::LogSynced),
-                CommitLogEffect::Appended { .. } | CommitLogEffect::NoSpare { .. } => {}
+                CommitLogEffect::Appended { .. } | CommitLogEffect::NoSpare { .. } | CommitLogEffect::Copy { .. } => {}
                 CommitLogEffect::Drained { reply } => reply.send(()),
                 CommitLogEffect::Fence { cause } => fence(step, cause),
             }

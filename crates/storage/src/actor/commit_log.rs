@@ -1,6 +1,7 @@
 //! The commit log's thread: a sync blocks it. All decisions are in the machine (`machine/commit_log.rs`).
 
 use super::ShardActor;
+use super::change_log::{Copier, ReadChanges};
 use super::shard::{FlushForLog, Logged, SpaceChanged};
 use crate::{
     Drain, SyncMode,
@@ -20,6 +21,7 @@ pub struct CommitLogActor {
     machine: CommitLogMachine,
     clock: Arc<dyn Clock>,
     shards: BTreeMap<u16, ActorRef<ShardActor>>,
+    copier: Copier,
     /// As it was logged last.
     is_disk_scarce: bool,
     metrics: LogMetrics,
@@ -36,6 +38,15 @@ pub(super) struct Attach {
 pub(super) struct Append {
     pub shard: u16,
     pub encoded: Vec<Bytes>,
+    /// Whether the change log gets them too.
+    pub are_changes: bool,
+}
+
+/// The change log has durable copies of its records before `until`.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub(super) struct Copied {
+    pub until: Position,
 }
 
 /// All records of this shard before `until` are in tables.
@@ -64,12 +75,13 @@ impl CommitLogActor {
     pub(super) fn new(
         log: CommitLog,
         sync: SyncMode,
+        copier: Copier,
         clock: Arc<dyn Clock>,
         metrics: LogMetrics,
         logger: Logger,
     ) -> Self {
         let machine = CommitLogMachine::new(log, sync, clock.mono());
-        CommitLogActor { machine, clock, shards: BTreeMap::new(), is_disk_scarce: false, metrics, logger }
+        CommitLogActor { machine, clock, shards: BTreeMap::new(), copier, is_disk_scarce: false, metrics, logger }
     }
 
     fn step(&mut self, event: CommitLogEvent, ctx: &mut KulaContext<Self>) {
@@ -86,6 +98,7 @@ impl CommitLogActor {
                 CommitLogEffect::Appended { records, bytes } => {
                     self.metrics.appended(records, bytes, self.machine.log().bytes());
                 }
+                CommitLogEffect::Copy { changes, until } => self.copier.copy(changes, until, ctx.actor_ref()),
                 CommitLogEffect::Synced => self.metrics.synced(self.clock.mono().since(began)),
                 CommitLogEffect::NoSpare { cause } => {
                     slog::warn!(self.logger, "no room for a spare log segment"; "event" => "log_full", "cause" => %cause);
@@ -152,8 +165,30 @@ impl Handler<Attach> for CommitLogActor {
 impl Handler<Append> for CommitLogActor {
     type Result = ();
 
-    fn handle(&mut self, Append { shard, encoded }: Append, ctx: &mut Self::Context) {
-        self.step(CommitLogEvent::Append { shard, encoded }, ctx);
+    fn handle(&mut self, Append { shard, encoded, are_changes }: Append, ctx: &mut Self::Context) {
+        let event = match are_changes {
+            true => CommitLogEvent::AppendChanges { shard, encoded },
+            false => CommitLogEvent::Append { shard, encoded },
+        };
+        self.step(event, ctx);
+    }
+}
+
+impl Handler<ReadChanges> for CommitLogActor {
+    type Result = ();
+
+    fn handle(&mut self, read: ReadChanges, ctx: &mut Self::Context) {
+        self.step(CommitLogEvent::PassOnChanges, ctx);
+        self.copier.read(read);
+    }
+}
+
+impl Handler<Copied> for CommitLogActor {
+    type Result = ();
+
+    fn handle(&mut self, Copied { until }: Copied, ctx: &mut Self::Context) {
+        self.step(CommitLogEvent::Copied { until }, ctx);
+        self.metrics.released(self.machine.log().bytes());
     }
 }
 

@@ -4,6 +4,7 @@
 //! A shard sends the writes that it accepts to the log, joins them into memory once they are durable, and answers. A
 //! panic in any of these actors fences the node.
 
+mod change_log;
 mod commit_log;
 mod courtesy;
 mod identity;
@@ -18,20 +19,26 @@ pub use losses::Losses;
 pub use shard::ShardActor;
 pub use worker::WorkerActor;
 
+use change_log::{ChangeLogActor, Copier, ReadChanges};
 use shard::{Actors, Reader};
 
 use crate::{
     Drain, OpenedStorage,
-    engine::{Engine, Sharding},
+    engine::{ChangeLogStatus, ChangePage, ChangeQuery, Engine, Sharding},
     limits,
     machine::{MergeConfig, ShardMachine},
     metrics::{LogMetrics, ShardMetrics},
 };
 use actix::Handler;
-use kula_actor::{ActorRef, ActorThread, ChildSpec, KulaContext, Lost, MailboxConfig, Registry, Reply, child_once};
+use kula_actor::{
+    ActorRef, ActorThread, ChildSpec, KulaContext, Lost, MailboxConfig, Registry, Reply, Snapshot, child_once,
+};
 use kula_clock::Clock;
 use kula_types::Token;
-use std::sync::{Arc, atomic::AtomicBool};
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, AtomicUsize},
+};
 
 /// The thread of each actor. A shard shares its thread with its replica.
 pub struct StorageThreads {
@@ -53,6 +60,8 @@ pub struct StorageThreads {
 pub struct MoreThreads {
     pub flush: Vec<ActorThread>,
     pub compaction: Vec<ActorThread>,
+    /// The thread of the change log; without one it shares that of flushes.
+    pub change_log: Option<ActorThread>,
 }
 
 /// The handles to the actors of storage.
@@ -63,6 +72,7 @@ pub struct StorageHandles {
     pub commit_log: ActorRef<CommitLogActor>,
     /// Reports of lost writes in last-writer-wins tables.
     pub losses: Losses,
+    change_log: Snapshot<ChangeLogStatus>,
     sharding: Sharding,
     sync: crate::SyncMode,
 }
@@ -71,6 +81,17 @@ impl StorageHandles {
     /// The shard that owns a token. The assignment was fixed when the data directory was made.
     pub fn shard_of(&self, token: Token) -> usize {
         usize::from(self.sharding.shard_of(token))
+    }
+
+    /// Reads a page of the change log, whose head lies after every write that was acknowledged before this call. The reply
+    /// is dropped if the log is busy or cannot be read.
+    pub fn read_changes(&self, query: ChangeQuery, reply: Reply<ChangePage>) {
+        drop(self.commit_log.tell(ReadChanges { query, reply }));
+    }
+
+    /// The extent of the change log, at most a second old.
+    pub fn change_log(&self) -> ChangeLogStatus {
+        *self.change_log.load()
     }
 
     pub fn sync_mode(&self) -> crate::SyncMode {
@@ -104,7 +125,7 @@ pub fn spawn_with(
     log: &slog::Logger,
 ) -> (StorageHandles, Vec<ChildSpec>) {
     let OpenedStorage { identity, sync, engine, hlc, ages, replay, mended: _ } = opened;
-    let Engine { disk, sharding, shards, commit_log, .. } = engine;
+    let Engine { disk, sharding, shards, commit_log, change_log, .. } = engine;
     assert_eq!(threads.shards.len(), shards.len(), "a thread for each shard");
     shards.iter().take(1).for_each(|shard| shard.count_in(registry.memory()));
     let mailbox = |cap| MailboxConfig { cap };
@@ -123,13 +144,24 @@ pub fn spawn_with(
             IdentityActor::new(identity, hlc, ages, actor_clock, actor_log)
         });
 
+    let path = "storage/changelog";
+    let (queued, change_status) = (Arc::new(AtomicUsize::new(0)), Snapshot::new(Arc::default()));
+    let thread = more.change_log.unwrap_or_else(|| threads.flush.clone());
+    let (actor_clock, actor_log, meters) = (clock.clone(), logger(path), registry.clone());
+    let (actor_queued, actor_status) = (queued.clone(), change_status.clone());
+    let (change_actor, change_child) =
+        child_once(registry, path, mailbox(limits::CHANGE_LOG_MAILBOX), thread, move || {
+            ChangeLogActor::new(change_log, actor_clock, actor_queued, actor_status, &meters, actor_log)
+        });
+    let copier = Copier::new(change_actor, queued);
+
     let path = "storage/commitlog";
     let log_clock = clock.clone();
     let mutation_bytes_max = commit_log.mutation_bytes_max();
     let (metrics, actor_log) = (LogMetrics::new(registry, &replay), logger(path));
     let (log_actor, log_child) =
         child_once(registry, path, mailbox(limits::COMMITLOG_MAILBOX), threads.commit_log, move || {
-            CommitLogActor::new(commit_log, sync, log_clock, metrics, actor_log)
+            CommitLogActor::new(commit_log, sync, copier, log_clock, metrics, actor_log)
         });
 
     let is_stopping = Arc::new(AtomicBool::new(false));
@@ -157,8 +189,15 @@ pub fn spawn_with(
 
     let losses = Losses::default();
     let (identity, commit_log) = (identity_actor, log_actor.clone());
-    let mut handles =
-        StorageHandles { shards: Vec::new(), identity, commit_log, losses: losses.clone(), sharding, sync };
+    let mut handles = StorageHandles {
+        shards: Vec::new(),
+        identity,
+        commit_log,
+        losses: losses.clone(),
+        change_log: change_status,
+        sharding,
+        sync,
+    };
     let (log, flush, compaction) = (log_actor.clone(), flushers[0].clone(), compactors[0].clone());
     let shared_compaction = compaction.clone();
     let actors = Actors {
@@ -173,7 +212,7 @@ pub fn spawn_with(
         disk,
         is_stopping,
     };
-    let mut children = vec![identity_child, drained(log_child, log_actor)];
+    let mut children = vec![identity_child, change_child, drained(log_child, log_actor)];
     children.extend(flush_children.into_iter().chain(compaction_children).chain(reader_children));
     for (shard, thread) in shards.into_iter().zip(threads.shards) {
         let path = format!("storage/shard/{}", shard.index());

@@ -205,7 +205,8 @@ impl ShardActor {
 
     fn run(&mut self, effect: Effect, ctx: &mut KulaContext<Self>) {
         match effect {
-            Effect::Append { encoded } => self.append(encoded),
+            Effect::Append { encoded } => self.append(encoded, false),
+            Effect::AppendChanges { encoded } => self.append(encoded, true),
             Effect::Run { job, after } if after.is_zero() => self.hand_over(job, ctx),
             Effect::Run { job, after } => {
                 ctx.run_later(after, |actor, ctx| actor.hand_over(job, ctx));
@@ -266,8 +267,8 @@ impl ShardActor {
         }
     }
 
-    fn append(&mut self, encoded: Vec<Bytes>) {
-        let append = Append { shard: self.machine.shard().index(), encoded };
+    fn append(&mut self, encoded: Vec<Bytes>, are_changes: bool) {
+        let append = Append { shard: self.machine.shard().index(), encoded, are_changes };
         if let Err(error) = self.actors.log.tell(append) {
             self.metrics.refused(self.machine.append_refused(&StorageError::from(&error)));
         }
@@ -383,6 +384,15 @@ impl Handler<Apply> for ShardActor {
 
     fn handle(&mut self, Apply { ops }: Apply, ctx: &mut Self::Context) {
         let refused = self.step(ctx, |machine, effects| machine.apply(ops, effects));
+        self.metrics.refused(refused);
+    }
+}
+
+impl Handler<crate::ApplyChanges> for ShardActor {
+    type Result = ();
+
+    fn handle(&mut self, crate::ApplyChanges(Apply { ops }): crate::ApplyChanges, ctx: &mut Self::Context) {
+        let refused = self.step(ctx, |machine, effects| machine.apply_changes(ops, effects));
         self.metrics.refused(refused);
     }
 }

@@ -28,6 +28,8 @@ const KIND: u16 = 1;
 const MARK: u8 = 0;
 /// Kind of a record with a mutation. A record of unknown kind is an error and is never skipped.
 const MUTATION: u8 = 1;
+/// Kind of a record with a mutation that the change log gets too.
+const CHANGE: u8 = 2;
 const HEADER_BYTES: usize = 3;
 #[allow(clippy::cast_possible_truncation, reason = "a constant far below 4 Gi, checked below")]
 const RECORD_BYTES_MAX: u32 = (MUTATION_BYTES_MAX + HEADER_BYTES) as u32;
@@ -62,6 +64,8 @@ impl CommitLogConfig {
 pub struct Records<'a> {
     pub shard: u16,
     pub encoded: &'a [bytes::Bytes],
+    /// Indexes of the mutations that the change log gets too, ascending.
+    pub changes: &'a [usize],
 }
 
 pub struct CommitLog {
@@ -73,6 +77,8 @@ pub struct CommitLog {
     space: SpaceStatus,
     mutation_bytes_max: usize,
     shards: Vec<Held>,
+    /// Position from which the change log may lack records. None if the directory has no change log.
+    copied: Option<Position>,
     extent: SharedExtent,
 }
 
@@ -211,6 +217,7 @@ impl CommitLog {
             space: SpaceStatus::default(),
             mutation_bytes_max,
             shards,
+            copied: None,
             extent,
         };
         log.look_at_disk();
@@ -244,7 +251,12 @@ impl CommitLog {
     /// Appends all records, and returns the position behind them. They are durable after `sync`. A write takes about
     /// `limits::LOG_BATCH_BYTES_MAX` of them, because it needs a copy in memory.
     pub fn append(&mut self, batch: &[Records<'_>]) -> Result<Position, LogError> {
-        let all = batch.iter().flat_map(|records| records.encoded.iter().map(|encoded| (records.shard, encoded)));
+        let all = batch.iter().flat_map(|records| {
+            let [low, high] = records.shard.to_le_bytes();
+            let kind =
+                move |index: usize| if records.changes.binary_search(&index).is_ok() { CHANGE } else { MUTATION };
+            records.encoded.iter().enumerate().map(move |(index, encoded)| ([kind(index), low, high], encoded))
+        });
         let mut rest = all.peekable();
         let first = self.append_some(&mut rest)?;
         while rest.peek().is_some() {
@@ -254,6 +266,9 @@ impl CommitLog {
             })?;
         }
         let end = self.log.end();
+        if batch.iter().any(|records| !records.changes.is_empty()) {
+            self.copied.get_or_insert(first);
+        }
         for records in batch {
             let held = &mut self.shards[usize::from(records.shard)];
             assert!(held.end <= end, "the log only grows");
@@ -270,14 +285,13 @@ impl CommitLog {
     /// Writes the next records, and returns the position of the first.
     fn append_some<'a>(
         &mut self,
-        rest: &mut impl Iterator<Item = (u16, &'a bytes::Bytes)>,
+        rest: &mut impl Iterator<Item = ([u8; HEADER_BYTES], &'a bytes::Bytes)>,
     ) -> Result<Position, LogError> {
         let (mut records, mut bytes) = (Vec::new(), 0);
         while bytes < limits::LOG_BATCH_BYTES_MAX
-            && let Some((shard, encoded)) = rest.next()
+            && let Some((header, encoded)) = rest.next()
         {
-            let [low, high] = shard.to_le_bytes();
-            records.push(([MUTATION, low, high], encoded));
+            records.push((header, encoded));
             bytes += HEADER_BYTES + encoded.len();
         }
         let payloads: Vec<[&[u8]; 2]> = records.iter().map(|(header, encoded)| [&header[..], &encoded[..]]).collect();
@@ -311,10 +325,32 @@ impl CommitLog {
         while held.batches.pop_front_if(|batch| *batch < position).is_some() {}
     }
 
+    /// Notes that the change log has durable copies of its records before `position`. The segments from there on are kept.
+    pub fn copied(&mut self, position: Position) {
+        self.copied = self.copied.max(Some(position));
+    }
+
+    /// The latest `copied`, or the first record for the change log. None if there was neither.
+    pub fn copied_until(&self) -> Option<Position> {
+        self.copied
+    }
+
+    /// Position before which all records are durable.
+    pub fn synced(&self) -> Position {
+        self.log.synced()
+    }
+
+    /// Size of a segment, in bytes.
+    pub fn segment_bytes(&self) -> u64 {
+        self.segment
+    }
+
     /// Retires the segments that no shard needs. Call it only after the replay of the whole log.
     pub fn release(&mut self) -> Result<(), LogError> {
         self.note_extent();
-        let mut needed = self.shards.iter().filter_map(|held| held.first).min();
+        // A change log that lags must not fill this log. Its copies are in memory, and a start notices if they were lost.
+        let copied = self.copied.filter(|_| self.log.bytes() < self.total - self.total / 4);
+        let mut needed = self.shards.iter().filter_map(|held| held.first).chain(copied).min();
         if planted(Mutant::LogReleasedEarly) {
             needed = None;
         }
@@ -421,10 +457,15 @@ pub fn parse_record(record: &[u8], shards: u16) -> Result<Option<(u16, &[u8])>, 
     };
     let shard = u16::from_le_bytes([*low, *high]);
     match *kind {
-        MUTATION if shard < shards => Ok(Some((shard, encoded))),
-        MUTATION => Err(RecordError::Shard { shard, shards }),
+        MUTATION | CHANGE if shard < shards => Ok(Some((shard, encoded))),
+        MUTATION | CHANGE => Err(RecordError::Shard { shard, shards }),
         kind => Err(RecordError::Kind { kind }),
     }
+}
+
+/// The mutation of a record that the change log gets too.
+pub fn change_of(record: &[u8]) -> Option<&[u8]> {
+    record.split_first_chunk::<HEADER_BYTES>().filter(|([kind, ..], _)| *kind == CHANGE).map(|(_, encoded)| encoded)
 }
 
 /// A position behind the record at `position` and before the next record.
@@ -451,7 +492,7 @@ mod tests {
 
     fn append(log: &mut CommitLog, shard: u16, count: usize) -> Position {
         let encoded = vec![bytes::Bytes::from(vec![shard.to_le_bytes()[0]; 400]); count];
-        let until = log.append(&[Records { shard, encoded: &encoded }]).unwrap();
+        let until = log.append(&[Records { shard, encoded: &encoded, changes: &[] }]).unwrap();
         log.sync().unwrap();
         until
     }
@@ -459,7 +500,10 @@ mod tests {
     #[test]
     fn a_batch_of_several_writes_is_replayed_whole_and_is_unknown_if_a_later_one_finds_no_space() {
         let encoded = Vec::from_iter((0..12).map(|number| bytes::Bytes::from(vec![number; 1 << 20])));
-        let batch = [Records { shard: 0, encoded: &encoded[..5] }, Records { shard: 1, encoded: &encoded[5..] }];
+        let batch = [
+            Records { shard: 0, encoded: &encoded[..5], changes: &[] },
+            Records { shard: 1, encoded: &encoded[5..], changes: &[1] },
+        ];
         let config =
             CommitLogConfig { total: 64 << 20, segment: 6 << 20, extent: LogExtent::NONE, reserve: Reserve::Bytes(0) };
         let replayed = |disk: &SimDisk| {

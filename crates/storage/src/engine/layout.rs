@@ -2,6 +2,10 @@
 
 /// Directory of the commit log.
 pub const COMMIT_LOG: &str = "commitlog";
+/// Directory of the change log.
+pub const CHANGE_LOG: &str = "changes";
+/// An empty file that says that there was a change log. It lies elsewhere, so that the loss of that directory is noticed.
+pub const CHANGE_LOG_BEGUN: &str = "commitlog/copied";
 /// Directory of all snapshots.
 pub const SNAPSHOTS: &str = "snapshots";
 const SHARD: &str = "shard-";

@@ -6,6 +6,7 @@
 //! `tables` opens it at the start.
 
 mod arrivals;
+mod change_log;
 mod commit_log;
 pub mod compaction;
 mod damaged_range;
@@ -38,6 +39,7 @@ mod survey;
 mod tables;
 mod token_map;
 
+pub use change_log::{ChangeLog, ChangeLogConfig, ChangeLogStatus, ChangePage, ChangeQuery, ChangesFrom, LogPlace};
 pub use commit_log::{
     CommitLog, CommitLogConfig, LogExtent, RecordError, Records, SharedExtent, Unflushed, parse_record,
 };

@@ -4,6 +4,7 @@
 //! that is not in an SSTable yet, in log order. Joins are idempotent, so a crash during a replay is harmless.
 
 use super::{
+    change_log::{ChangeLog, Recopy},
     commit_log::{self, CommitLog, CommitLogConfig, LogExtent, Records, Unflushed},
     compaction::{Merge, MergeBounds, MergeError},
     edit::EditJob,
@@ -32,6 +33,7 @@ pub struct Engine {
     pub sharding: Sharding,
     pub shards: Vec<Shard>,
     pub commit_log: CommitLog,
+    pub change_log: ChangeLog,
     /// Failed flushes by shard, to be repeated.
     unfinished: BTreeMap<u16, FlushJob>,
     /// Failed manifest changes by shard. They must be repeated before any other job changes the manifest.
@@ -119,7 +121,9 @@ impl Engine {
         if is_cut && loss == Loss::Refuse {
             return Err(StorageError::LogMissing);
         }
+        let change_log = ChangeLog::open(disk.clone(), &commit_log, config.reserve);
         let mut engine = Engine {
+            change_log,
             disk,
             sharding,
             shards,
@@ -130,8 +134,10 @@ impl Engine {
         let from = flushed.iter().copied().min().unwrap_or(Position::START);
         let (mut joined, mut unreadable, mut may_flush) = (0, 0, true);
         let mut meter = ReplayMeter::new(&replay, from, progress);
+        let mut recopy = Recopy::begin(&mut engine.change_log, &engine.commit_log, &replay, from, loss);
         let mut replayed = replay.run(from, loss, |position, record| {
             meter.reached(position);
+            recopy.take(&mut engine.change_log, position, record);
             match engine.replay_record(position, record, &mut may_flush) {
                 Ok(is_new) => joined += u64::from(is_new),
                 Err(StorageError::LogRecord { .. }) if loss == Loss::Accept => unreadable += 1,
@@ -150,6 +156,7 @@ impl Engine {
         } else if engine.commit_log.is_full() {
             engine.shrink_log()?;
         }
+        recopy.finish(&mut engine.change_log, &mut engine.commit_log);
         match engine.commit_log.release() {
             // The next flush tries again.
             Ok(()) | Err(LogError::Full { .. }) => {}
@@ -236,7 +243,7 @@ impl Engine {
         let records: Vec<Records<'_>> = (0..)
             .zip(&of_shard)
             .filter(|(_, (_, encoded))| !encoded.is_empty())
-            .map(|(shard, (_, encoded))| Records { shard, encoded })
+            .map(|(shard, (_, encoded))| Records { shard, encoded, changes: &[] })
             .collect();
         let until = self.commit_log.append(&records)?;
         self.commit_log.sync()?;

@@ -23,6 +23,12 @@ pub enum CommitLogEvent {
     Attached { shard: u16 },
     /// Encoded mutations of a shard, answered by one `Logged`.
     Append { shard: u16, encoded: Vec<Bytes> },
+    /// As `Append`, for mutations that the change log gets too.
+    AppendChanges { shard: u16, encoded: Vec<Bytes> },
+    /// A reader has come: pass on all changes that were acknowledged. Begins a change log if there is none.
+    PassOnChanges,
+    /// The change log has durable copies of its records before `until`.
+    Copied { until: Position },
     /// The mailbox is empty: write the batch that was gathered.
     Write,
     /// Sync what was written.
@@ -61,6 +67,11 @@ pub enum CommitLogEffect {
         records: usize,
         bytes: usize,
     },
+    /// Durable mutations for the change log: with those of before, all that lie before `until`. Answered by `Copied`.
+    Copy {
+        changes: Vec<Bytes>,
+        until: Position,
+    },
     /// All that was written is durable.
     Synced,
     /// The disk has no room for a spare segment.
@@ -86,6 +97,9 @@ pub struct CommitLogMachine {
     /// The batch that was written and is not answered yet.
     written: Option<Written>,
     has_unsynced: bool,
+    /// Mutations for the change log that are written and not passed on, and their bytes.
+    changes: Vec<Bytes>,
+    change_bytes: usize,
     /// Bytes written since the free disk space was last measured.
     unseen_bytes: u64,
     last_sync: Mono,
@@ -99,6 +113,8 @@ pub struct CommitLogMachine {
 #[derive(Default)]
 struct Gathered {
     encoded: Vec<Bytes>,
+    /// As in `Records`.
+    changes: Vec<usize>,
     appends: usize,
     /// The shard was asked to flush and has not finished doing so.
     is_asked_to_flush: bool,
@@ -127,6 +143,8 @@ impl CommitLogMachine {
             is_write_due: false,
             written: None,
             has_unsynced: false,
+            changes: Vec::new(),
+            change_bytes: 0,
             unseen_bytes: 0,
             last_sync: now,
             last_write: now,
@@ -149,6 +167,17 @@ impl CommitLogMachine {
                 Ok(())
             }
             CommitLogEvent::Append { shard, encoded } => self.append(now, shard, encoded, effects),
+            CommitLogEvent::AppendChanges { shard, encoded } => {
+                if let Some(Gathered { encoded: before, changes, .. }) = self.shards.get_mut(&shard) {
+                    changes.extend(before.len()..before.len() + encoded.len());
+                }
+                self.append(now, shard, encoded, effects)
+            }
+            CommitLogEvent::PassOnChanges => self.pass_on_changes(now, effects),
+            CommitLogEvent::Copied { until } => {
+                self.log.copied(until);
+                self.release()
+            }
             CommitLogEvent::Write => self.write(now, effects),
             CommitLogEvent::Sync => self.sync(now, effects),
             CommitLogEvent::Settle => self.settle(now, effects),
@@ -202,7 +231,9 @@ impl CommitLogMachine {
             return Ok(());
         }
         self.last_write = now;
-        let is_sync_due = self.is_sync_due(now) || self.has_gathered_votes();
+        // Changes wait in memory until they are synced.
+        let has_many_changes = self.change_bytes >= limits::LOG_PENDING_BYTES_MAX;
+        let is_sync_due = self.is_sync_due(now) || self.has_gathered_votes() || has_many_changes;
         let outcome = self.write_gathered()?;
         let is_written = outcome.is_ok();
         self.unseen_bytes += u64::try_from(self.gathered_bytes).unwrap_or(u64::MAX);
@@ -215,6 +246,10 @@ impl CommitLogMachine {
         for (shard, gathered) in self.shards.iter_mut().filter(|(_, gathered)| gathered.appends > 0) {
             written.records += gathered.encoded.len();
             written.appends.push((*shard, mem::take(&mut gathered.appends)));
+            for index in gathered.changes.drain(..).filter(|_| is_written) {
+                self.change_bytes += gathered.encoded[index].len();
+                self.changes.push(mem::take(&mut gathered.encoded[index]));
+            }
             gathered.encoded.clear();
         }
         self.written = Some(written);
@@ -235,8 +270,9 @@ impl CommitLogMachine {
             return Ok(Err(full));
         }
         let gathered = self.shards.iter().filter(|(_, gathered)| gathered.appends > 0);
-        let batch: Vec<Records<'_>> =
-            gathered.map(|(shard, gathered)| Records { shard: *shard, encoded: &gathered.encoded }).collect();
+        let batch: Vec<Records<'_>> = gathered
+            .map(|(shard, gathered)| Records { shard: *shard, encoded: &gathered.encoded, changes: &gathered.changes })
+            .collect();
         match self.log.append(&batch) {
             Ok(until) => {
                 self.has_unsynced = true;
@@ -270,7 +306,30 @@ impl CommitLogMachine {
         }
         self.last_sync = now;
         self.answer(effects);
+        // The change log must follow into each new segment, or the older ones could not be retired.
+        let is_in_new_segment =
+            self.log.copied_until().is_some_and(|copied| copied.segment < self.log.synced().segment);
+        if self.change_bytes >= limits::CHANGE_BATCH_BYTES || is_in_new_segment {
+            self.copy(effects);
+        }
         Ok(())
+    }
+
+    fn pass_on_changes(&mut self, now: Mono, effects: &mut Vec<CommitLogEffect>) -> Result<(), LogError> {
+        if !self.changes.is_empty() {
+            self.sync(now, effects)?;
+        }
+        if self.log.copied_until().is_none() {
+            self.log.copied(self.log.synced());
+        }
+        self.copy(effects);
+        Ok(())
+    }
+
+    /// Passes the changes on, which must be synced. Their shards have been answered, so a reader finds them there.
+    fn copy(&mut self, effects: &mut Vec<CommitLogEffect>) {
+        self.change_bytes = 0;
+        effects.push(CommitLogEffect::Copy { changes: mem::take(&mut self.changes), until: self.log.synced() });
     }
 
     /// Answers the batch that was written, if one waits.
@@ -287,6 +346,9 @@ impl CommitLogMachine {
 
     fn settle(&mut self, now: Mono, effects: &mut Vec<CommitLogEffect>) -> Result<(), LogError> {
         self.look_at_disk(effects);
+        if !self.changes.is_empty() && !self.has_unsynced {
+            self.copy(effects);
+        }
         let settled = if !mem::replace(&mut self.is_settled, true) {
             self.log.settle()
         } else if now.since(self.last_write) >= limits::LOG_IDLE || self.log.space().is_tight {
@@ -325,13 +387,17 @@ impl CommitLogMachine {
             gathered.is_asked_to_flush = false;
         }
         self.log.flushed(shard, until);
-        match self.log.release() {
-            // The next flush deletes the segments that remain.
-            Ok(()) | Err(LogError::Full { .. }) => {}
-            Err(error) => return Err(error),
-        }
+        self.release()?;
         self.ask_to_flush(effects);
         Ok(())
+    }
+
+    fn release(&mut self) -> Result<(), LogError> {
+        match self.log.release() {
+            // The next flush deletes the segments that remain.
+            Err(LogError::Full { .. }) => Ok(()),
+            released => released,
+        }
     }
 
     /// Once the log passes half of its bound, asks the shards with records in its oldest segment to flush, each of them

@@ -12,6 +12,8 @@ use std::time::Duration;
 pub enum Effect {
     /// Append these mutations to the commit log. The answer is `logged`, or `append_refused` if the log took none.
     Append { encoded: Vec<Bytes> },
+    /// As `Append`, for mutations that the change log gets too.
+    AppendChanges { encoded: Vec<Bytes> },
     /// Run this job after a delay. The answer is `ended`.
     Run { job: Job, after: Duration },
     /// Tell the commit log that this shard no longer needs its records before `until`.

@@ -54,6 +54,7 @@ fn shown(effect: &CommitLogEffect) -> String {
         CommitLogEffect::SpaceMeasured { space } => format!("to all shards: disk space is scarce: {}", space.is_scarce),
         CommitLogEffect::AskToFlush { shard } => format!("to shard {shard}: flush"),
         CommitLogEffect::Appended { records, bytes } => format!("appended {records} ({bytes} bytes)"),
+        CommitLogEffect::Copy { changes, .. } => format!("copy {}", changes.len()),
         CommitLogEffect::Synced => "synced".into(),
         CommitLogEffect::NoSpare { cause } => format!("no spare segment: {cause}"),
         CommitLogEffect::Drained { .. } => "stopped".into(),

@@ -211,7 +211,7 @@ impl Script {
                 Effect::CleanUpBegan => "clean-up begun".into(),
                 Effect::CleanUpEnded { .. } => "clean-up ended".into(),
                 Effect::Scrubbed { found } => without_ids(&found),
-                Effect::Append { .. } => "append".into(),
+                Effect::Append { .. } | Effect::AppendChanges { .. } => "append".into(),
                 Effect::IndexFailed { error } => format!("index failed: {error}"),
                 Effect::Wake { wake, .. } => format!("wake later: {wake:?}"),
                 Effect::Waits { cause, .. } => format!("waits: {cause}"),

@@ -67,6 +67,15 @@ impl Writes {
 impl ShardMachine {
     /// Accepts or refuses each write. Returns the number of refusals.
     pub fn apply(&mut self, ops: Vec<ApplyOp>, effects: &mut Vec<Effect>) -> usize {
+        self.accept(ops, |encoded| effects.push(Effect::Append { encoded }))
+    }
+
+    /// As `apply`, for writes that the change log gets too.
+    pub fn apply_changes(&mut self, ops: Vec<ApplyOp>, effects: &mut Vec<Effect>) -> usize {
+        self.accept(ops, |encoded| effects.push(Effect::AppendChanges { encoded }))
+    }
+
+    fn accept(&mut self, ops: Vec<ApplyOp>, append: impl FnOnce(Vec<bytes::Bytes>)) -> usize {
         let (mut batch, mut encoded) = (Vec::with_capacity(ops.len()), Vec::with_capacity(ops.len()));
         let mut refused = 0;
         for op in ops {
@@ -92,7 +101,7 @@ impl ShardMachine {
         self.shard.count_memory(self.writes.pending_bytes);
         if !batch.is_empty() {
             self.writes.pending.push_back(batch);
-            effects.push(Effect::Append { encoded });
+            append(encoded);
         }
         refused
     }

@@ -311,7 +311,9 @@ impl OneThread {
         event(&mut self.shards[usize::from(shard)], &mut effects);
         for effect in effects {
             match effect {
-                Effect::Append { encoded } => self.events.push_back(CommitLogEvent::Append { shard, encoded }),
+                Effect::Append { encoded } | Effect::AppendChanges { encoded } => {
+                    self.events.push_back(CommitLogEvent::Append { shard, encoded })
+                }
                 Effect::Flushed { until, .. } => self.events.push_back(CommitLogEvent::Flushed { shard, until }),
                 Effect::Run { job, after } if after.is_zero() => self.jobs.push_back(job),
                 Effect::Run { job, .. } => self.later_jobs.push(job),
@@ -353,6 +355,7 @@ impl OneThread {
                     CommitLogEffect::AskToFlush { shard } => self.shard(shard, ShardMachine::flush_for_log)?,
                     CommitLogEffect::Appended { .. }
                     | CommitLogEffect::Synced
+                    | CommitLogEffect::Copy { .. }
                     | CommitLogEffect::NoSpare { .. }
                     | CommitLogEffect::Drained { .. } => {}
                     CommitLogEffect::Fence { cause } => return Err(StorageError::Fenced { cause: cause.into() }),

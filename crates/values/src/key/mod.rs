@@ -67,6 +67,20 @@ pub fn translate_position(from: &[KeyColumn], to: &[KeyColumn], mut position: &[
     Ok([&bounded_form(translated, stored)?[..], position].concat())
 }
 
+/// The values of the first columns that a position names, and whether it lies after the rows that have them, or before.
+pub fn position_values(columns: &[KeyColumn], mut position: &[u8]) -> Result<(Vec<Vec<u8>>, bool), ValueError> {
+    let mut values = Vec::new();
+    for column in columns {
+        if matches!(position.first(), None | Some(&0 | &form::AFTER)) {
+            break;
+        }
+        values.push(form::take_column(column, &mut position)?);
+    }
+    // A zero after some of the columns lies before all rows that have them, and after all columns it follows that row.
+    let is_after = position.first().is_some_and(|byte| *byte != 0 || values.len() == columns.len());
+    Ok((values, is_after))
+}
+
 /// As `clustering_values`, in memory that serves one key after the other.
 #[derive(Default)]
 pub struct ClusteringValues {

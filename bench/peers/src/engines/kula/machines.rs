@@ -130,7 +130,7 @@ impl Machines {
     fn carry_out(&mut self, effects: Vec<Effect>) -> anyhow::Result<()> {
         for effect in effects {
             match effect {
-                Effect::Append { encoded } => self.events.push_back(CommitLogEvent::Append { shard: 0, encoded }),
+                Effect::Append { encoded } | Effect::AppendChanges { encoded } => self.events.push_back(CommitLogEvent::Append { shard: 0, encoded }),
                 Effect::Flushed { until, .. } => {
                     self.events.push_back(CommitLogEvent::Flushed { shard: 0, until });
                 }
@@ -176,6 +176,7 @@ impl Machines {
                     CommitLogEffect::AskToFlush { .. } => self.step(ShardMachine::flush_for_log)?,
                     CommitLogEffect::Appended { .. }
                     | CommitLogEffect::Synced
+                    | CommitLogEffect::Copy { .. }
                     | CommitLogEffect::NoSpare { .. }
                     | CommitLogEffect::Drained { .. } => {}
                     CommitLogEffect::Fence { cause } => bail!("the store has stopped: {cause}"),

@@ -267,8 +267,18 @@ async fn wire(disk: Arc<dyn Disk>, wiring: Wiring) -> Wired {
     let server = kula_http::open(&config, base.clock.clone(), log);
     let log = Arc::new(LiveLog::new(slog::Level::Info));
     if let Ok(server) = &server {
+        let feeds = layers::feeds(&mut base, operator.clone(), coordinators.clone());
         let keys = KeyValues::new(coordinators);
-        server.admit(NodeHandles { keys, crdts, backups, operator, log: log.clone(), routes, access: access.clone() });
+        server.admit(NodeHandles {
+            keys,
+            crdts,
+            backups,
+            feeds,
+            operator,
+            log: log.clone(),
+            routes,
+            access: access.clone(),
+        });
     }
     Wired { tree: base.into_tree(Intensity::default()).0, server, peer_address, access, log }
 }

@@ -1,0 +1,69 @@
+//! The cursor: all that a feed needs to resume, as text that the consumer keeps.
+//!
+#![doc = include_str!("../../../docs/format/cursor.md")]
+
+use crate::{FeedError, Form, limits, machine::Places, verbs::Definition};
+use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
+use kula_types::{ClusterId, TableId, Token};
+use serde::{Deserialize, Serialize};
+
+const VERSION: u8 = 1;
+
+/// The part of a cluster's changes that a feed covers. It never changes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Scope {
+    pub cluster: ClusterId,
+    /// The table's identity, which outlasts truncates.
+    pub table: TableId,
+    pub form: Form,
+    pub first_token: Token,
+    pub last_token: Token,
+    /// The only data centre whose nodes are asked.
+    pub dc: Option<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Cursor {
+    pub scope: Scope,
+    /// The table as the consumer knows it.
+    pub table: Definition,
+    /// The token at which the snapshot goes on; None once it is over.
+    pub snapshot: Option<Token>,
+    pub places: Places,
+}
+
+impl Cursor {
+    pub fn encode(&self) -> String {
+        // A cursor is far below the bound of a message.
+        let mut bytes = [&[VERSION][..], &kula_wire::encode(self).unwrap_or_default()].concat();
+        bytes.extend_from_slice(&crc32c::crc32c(&bytes).to_le_bytes());
+        URL_SAFE_NO_PAD.encode(bytes)
+    }
+
+    pub fn decode(text: &str) -> Result<Cursor, FeedError> {
+        let damaged = || FeedError::Cursor { why: "is damaged or incomplete" };
+        let text = Some(text).filter(|text| text.len() <= limits::CURSOR_BYTES_MAX).ok_or_else(damaged)?;
+        let bytes = URL_SAFE_NO_PAD.decode(text).map_err(|_| damaged())?;
+        let (checked, checksum) = bytes.split_last_chunk().ok_or_else(damaged)?;
+        match checked.split_first().filter(|_| crc32c::crc32c(checked) == u32::from_le_bytes(*checksum)) {
+            Some((&VERSION, body)) => kula_wire::decode(body).map_err(|_| damaged()),
+            Some(_) => Err(FeedError::Cursor { why: "comes from a later release" }),
+            None => Err(damaged()),
+        }
+    }
+}
+
+impl Scope {
+    /// Refuses the scope of a cursor that belongs to another feed than this one.
+    pub fn check(&self, of_cursor: &Scope) -> Result<(), FeedError> {
+        let differences = [
+            (self.cluster != of_cursor.cluster, "belongs to another cluster"),
+            (self.table != of_cursor.table, "belongs to another table, or to one of this name that was dropped"),
+            (self.form != of_cursor.form, "belongs to a feed of the other form"),
+            (self.first_token != of_cursor.first_token, "belongs to other tokens"),
+            (self.last_token != of_cursor.last_token, "belongs to other tokens"),
+            (self.dc != of_cursor.dc, "belongs to a feed of other data centres"),
+        ];
+        differences.into_iter().find(|(differs, _)| *differs).map_or(Ok(()), |(_, why)| Err(FeedError::Cursor { why }))
+    }
+}

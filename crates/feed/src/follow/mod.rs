@@ -1,0 +1,224 @@
+//! One open feed. It works only while its owner awaits the next events, so a slow consumer holds up nothing but itself.
+//!
+//! Each log has a *lane* with at most one page, and so has the snapshot. A lane whose reads fail waits, and the others go on.
+
+mod logs;
+mod open;
+mod rows;
+mod snapshot;
+
+use crate::{
+    FeedError, Feeds,
+    cursor::{Cursor, Scope},
+    limits,
+    machine::{Completeness, Members, Progress, Seen},
+    render::{Object, Renderer, definition},
+    verbs::Definition,
+};
+use bytes::Bytes;
+use futures::{FutureExt, StreamExt, stream::FuturesUnordered};
+use kula_types::{Mono, NodeId, Timestamp};
+use logs::{Asked, Lane};
+use rows::Reader;
+use snapshot::Snapshot;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+
+/// The events of one table.
+pub struct Feed {
+    feeds: Feeds,
+    /// A number that tells this feed from others.
+    id: u64,
+    scope: Scope,
+    /// The table as the consumer knows it.
+    table: Definition,
+    reader: Reader,
+    progress: Progress,
+    seen: Seen,
+    lanes: BTreeMap<NodeId, Lane>,
+    asked: FuturesUnordered<Asked>,
+    snapshot: Option<Snapshot>,
+    /// Whether the snapshot gets the next turn, so that it and the logs both advance.
+    is_snapshots_turn: bool,
+    /// The leaving nodes whose whole logs the last mark's cursor has.
+    finished: BTreeSet<NodeId>,
+    mark_at: Mono,
+    /// The promise of the last mark.
+    marked: Option<Completeness>,
+    /// The time that the last mark must cover, if the feed is to end.
+    ends_after: Option<Timestamp>,
+    /// Events that are not handed out yet.
+    out: Vec<u8>,
+    /// The end of the feed, which follows those events.
+    ended: Option<Result<(), FeedError>>,
+}
+
+impl Feed {
+    /// The next events: whole lines of JSON, and a mark about every second. None after a `drop` event, and at the end of a
+    /// feed that `is_once`. The future must run to its end; a feed whose future was dropped must be dropped too.
+    pub async fn next(&mut self) -> Result<Option<Bytes>, FeedError> {
+        while self.out.is_empty() {
+            if let Some(ended) = self.ended.clone() {
+                return ended.map(|()| None);
+            }
+            if let Err(error) = self.step().await {
+                self.ended = Some(Err(error));
+            }
+            // Pages of copies that were sent already must not keep the thread from its other requests.
+            tokio::task::yield_now().await;
+        }
+        Ok(Some(std::mem::take(&mut self.out).into()))
+    }
+
+    async fn step(&mut self) -> Result<(), FeedError> {
+        if !self.reader.is_replacing() {
+            while let Some(Some(answer)) = self.asked.next().now_or_never() {
+                self.take_answer(answer);
+            }
+            self.follow_cluster()?;
+            if self.ended.is_some() || self.mark() {
+                return Ok(());
+            }
+            self.ask_logs();
+        }
+        let now = self.feeds.mono();
+        let lane = self.ready_lane(now);
+        let has_turn = lane.is_none() || (self.is_snapshots_turn && !self.reader.is_replacing());
+        self.is_snapshots_turn = !self.is_snapshots_turn;
+        if has_turn && self.snapshot.as_ref().is_some_and(|snapshot| snapshot.is_ready(now)) {
+            self.advance_snapshot().await;
+        } else if let Some(node) = lane {
+            self.advance_lane(node).await?;
+        } else {
+            self.wait(now).await;
+        }
+        Ok(())
+    }
+
+    /// Waits for a page, or until a lane or a mark is due.
+    async fn wait(&mut self, now: Mono) {
+        let wakes = self.lanes.values().filter_map(Lane::wake_at).chain(self.snapshot.as_ref().map(Snapshot::wake_at));
+        let pause = wakes.fold(self.mark_at, Mono::min).since(now);
+        if self.asked.is_empty() {
+            return tokio::time::sleep(pause).await;
+        }
+        if let Ok(Some(answer)) = tokio::time::timeout(pause, self.asked.next()).await {
+            self.take_answer(answer);
+        }
+    }
+
+    /// Follows the schema and the ring, and fails at a gap.
+    fn follow_cluster(&mut self) -> Result<(), FeedError> {
+        let parts = self.feeds.parts();
+        let (schema, ring) = (parts.schema.load(), parts.ring.load());
+        let Some(table) = schema.current(self.table.id).cloned() else {
+            Object::event("drop").end_line(&mut self.out);
+            self.ended = Some(Ok(()));
+            return Ok(());
+        };
+        let unavailable = |why: &str| FeedError::Unavailable { why: why.into() };
+        if ring.node(parts.me).is_none() {
+            return Err(unavailable("this node has left the cluster"));
+        }
+        let settings = ring.settings(&table.keyspace).ok_or_else(|| unavailable("the keyspace is being dropped"))?;
+        let members = Members { ring: &ring, keyspace: &table.keyspace, settings, dc: self.scope.dc.as_deref() };
+        if !self.progress.follow(members, self.feeds.wall()) {
+            return Err(FeedError::Gap { why: "the members have changed too often since".into() });
+        }
+        if self.progress.has_gap() {
+            let why =
+                format!("the logs of {} are trimmed, lost or gone with their nodes", self.names(self.progress.holes()));
+            return Err(FeedError::Gap { why });
+        }
+        if Arc::ptr_eq(&table, &self.reader.renderer.table) {
+            return Ok(());
+        }
+        let now = definition(&table).filter(|now| now.since == self.table.since);
+        let now = now.ok_or_else(|| FeedError::Gap { why: "cdc was turned off".into() })?;
+        self.reader.renderer = Renderer::new(table);
+        if now.columns != self.table.columns {
+            self.reader.renderer.schema(&mut self.out);
+        }
+        self.follow_generation(now);
+        Ok(())
+    }
+
+    /// Takes a new definition. No page has writes of a later generation than it was asked for, so all places stay valid.
+    fn follow_generation(&mut self, now: Definition) {
+        if std::mem::replace(&mut self.table, now).id != now.id {
+            Object::event("truncate").end_line(&mut self.out);
+            (self.snapshot, self.asked) = (None, FuturesUnordered::new());
+            self.lanes.clear();
+        }
+    }
+
+    /// Sends a mark if one is due. Returns whether it was.
+    fn mark(&mut self) -> bool {
+        let now = self.feeds.mono();
+        if now < self.mark_at && self.ends_after.is_none() {
+            return false;
+        }
+        let wall = self.feeds.wall();
+        let proven = self.progress.prove(wall).filter(|_| self.snapshot.is_none());
+        let is_last = self
+            .ends_after
+            .is_some_and(|end| proven.is_some_and(|proven| proven.until >= end) && self.has_read_all_in_reach(end));
+        if now < self.mark_at && !is_last {
+            return false;
+        }
+        let snapshot = self.snapshot.as_ref().map(Snapshot::token);
+        let cursor =
+            Cursor { scope: self.scope.clone(), table: self.table, snapshot, places: self.progress.places().clone() };
+        let covers = |proven: Completeness| match (&self.scope.dc, proven.is_of_all) {
+            (Some(_), _) => "local_quorum",
+            (None, true) => "all",
+            (None, false) => "quorum",
+        };
+        let mark = Object::event("mark").with("cursor", cursor.encode());
+        let mark = mark
+            .with("complete_until", proven.map(|proven| proven.until.to_rfc3339()))
+            .with("covers", proven.map(covers));
+        let has_trouble = self.lanes.values().any(|lane| lane.trouble.is_some())
+            || self.snapshot.as_ref().is_some_and(Snapshot::has_trouble)
+            || self.progress.has_guests();
+        let is_stalled = std::mem::replace(&mut self.marked, proven) == proven && has_trouble;
+        let mark = mark.with("now", wall.to_rfc3339()).with_some("stalled", is_stalled.then_some(true));
+        mark.with_some("reason", self.reason(proven, wall)).end_line(&mut self.out);
+        self.finished = self.progress.finished().collect();
+        self.mark_at = now.after(limits::MARK_EVERY);
+        self.ended = is_last.then_some(Ok(()));
+        true
+    }
+
+    /// The reason why a mark is not recent, or covers only quorum writes.
+    fn reason(&self, proven: Option<Completeness>, now: Timestamp) -> Option<String> {
+        if let Some(snapshot) = &self.snapshot {
+            return Some(snapshot.reason());
+        }
+        let recent = now.saturating_sub(limits::MARK_EVERY * 3);
+        if proven.is_some_and(|proven| proven.is_of_all && proven.until >= recent) {
+            return None;
+        }
+        let troubles = self
+            .lanes
+            .iter()
+            .filter_map(|(node, lane)| Some(format!("{}: {}", self.names([*node]), lane.trouble.as_ref()?)));
+        let mut reasons: Vec<String> = troubles.take(5).collect();
+        if self.progress.has_guests() {
+            reasons.push("fallback nodes keep writes that their replicas lack".into());
+        }
+        let holes = self.names(self.progress.holes());
+        if !holes.is_empty() {
+            reasons.push(format!("a part of the log of {holes} was not read"));
+        }
+        Some(if reasons.is_empty() { "the feed is catching up".into() } else { reasons.join("; ") })
+    }
+
+    fn names(&self, nodes: impl IntoIterator<Item = NodeId>) -> String {
+        let ring = self.feeds.parts().ring.load();
+        let name = |node| ring.node(node).map_or_else(|| "a former member".into(), |node| node.name.clone());
+        nodes.into_iter().map(name).collect::<Vec<_>>().join(", ")
+    }
+}

@@ -1,0 +1,156 @@
+//! The start of a feed: from a cursor, or at the ends of all logs.
+
+use super::{Feed, Reader, Snapshot};
+use crate::{
+    FeedError, FeedOptions, Feeds, Form,
+    cursor::{Cursor, Scope},
+    limits,
+    machine::{Members, Progress, Seen},
+    render::{Object, definition},
+    verbs::Definition,
+};
+use futures::{StreamExt, stream::FuturesUnordered};
+use kula_coordinator::CoordinatorError;
+use kula_placement::Ring;
+use kula_schema::{Schema, Table, TableKind};
+use kula_storage::engine::ChangesFrom;
+use kula_types::Consistency;
+use std::collections::{BTreeMap, BTreeSet};
+
+impl Feed {
+    pub(crate) async fn open(
+        feeds: Feeds,
+        keyspace: &str,
+        table: &str,
+        options: FeedOptions,
+    ) -> Result<Feed, FeedError> {
+        let parts = feeds.parts();
+        let (ring, schema, opened) = (parts.ring.load(), parts.schema.load(), feeds.wall());
+        let cursor = options.cursor.as_deref().map(Cursor::decode).transpose()?;
+        let table = schema.resolve(keyspace, table);
+        if let Some(cursor) = cursor.as_ref().filter(|cursor| cursor.scope.cluster == ring.cluster) {
+            check_age(cursor, &ring, &schema, table.as_deref().ok())?;
+        }
+        let table = table.map_err(CoordinatorError::from)?;
+        let unknown = || CoordinatorError::UnknownKeyspace { keyspace: keyspace.into() };
+        let settings = ring.settings(&table.keyspace).ok_or_else(unknown)?;
+        let dc = ring.node(parts.me).filter(|_| options.is_local).map(|node| node.dc.clone());
+        if ring.fewest_copies(settings, dc.as_deref()).is_none() {
+            return Err(FeedError::Options { why: "the keyspace has no replica in this node's data centre" });
+        }
+        let FeedOptions { form, first_token, last_token, .. } = options;
+        let scope = Scope { cluster: ring.cluster, table: table.identity(), form, first_token, last_token, dc };
+        cursor.iter().try_for_each(|cursor| scope.check(&cursor.scope))?;
+        let now = checked(&table, &ring, &options)?;
+        let members = Members { ring: &ring, keyspace: &table.keyspace, settings, dc: scope.dc.as_deref() };
+        let (known, snapshot, progress) = match cursor {
+            Some(Cursor { table, snapshot, places, .. }) => (table, snapshot, Progress::resume(places)),
+            None => (now, options.has_snapshot.then_some(first_token), Progress::new(members)),
+        };
+        let level = if options.is_local { Consistency::LocalQuorum } else { Consistency::Quorum };
+        let mut feed = Feed {
+            id: parts.disk.salt().unwrap_or(opened.micros().cast_unsigned()),
+            reader: Reader::new(feeds.clone(), table, level),
+            scope,
+            table: known,
+            progress,
+            seen: Seen::default(),
+            lanes: BTreeMap::new(),
+            asked: FuturesUnordered::new(),
+            snapshot: snapshot.map(Snapshot::from_token),
+            is_snapshots_turn: false,
+            finished: BTreeSet::new(),
+            mark_at: feeds.mono(),
+            marked: None,
+            ends_after: options.is_once.then_some(opened),
+            out: Vec::new(),
+            ended: None,
+            feeds,
+        };
+        feed.reader.renderer.schema(&mut feed.out);
+        feed.follow_generation(now);
+        if options.cursor.is_some() {
+            feed.check_places().await?;
+        } else {
+            feed.take_places().await?;
+            if options.has_snapshot {
+                Object::event("reset").end_line(&mut feed.out);
+            }
+            // The first part has a cursor, so that a consumer that has heard anything can resume.
+            feed.mark();
+        }
+        Ok(feed)
+    }
+
+    /// Asks the nodes within reach for the ends of their logs. A node of every quorum must answer.
+    async fn take_places(&mut self) -> Result<(), FeedError> {
+        let deadline = self.feeds.mono().after(limits::START_TIMEOUT);
+        loop {
+            let missing = self.progress.holes().filter(|node| self.feeds.coordinators.reaches(*node));
+            let mut asked: FuturesUnordered<_> = missing.map(|node| self.ask(node, ChangesFrom::End)).collect();
+            let mut is_whole = true;
+            while let Ok(Some(answer)) = tokio::time::timeout(deadline.since(self.feeds.mono()), asked.next()).await {
+                match answer.page {
+                    Ok(page) => self.progress.begin_at(answer.node, page.about.head),
+                    Err(_) => is_whole = false,
+                }
+            }
+            if is_whole || self.feeds.mono() >= deadline {
+                break;
+            }
+            tokio::time::sleep(limits::POLL_EVERY).await;
+        }
+        if self.progress.has_gap() {
+            let why = format!("a feed cannot begin without the change logs of {}", self.names(self.progress.holes()));
+            return Err(FeedError::Unavailable { why });
+        }
+        Ok(())
+    }
+
+    /// Fetches the first pages, so that a cursor which is too old is refused before any event.
+    async fn check_places(&mut self) -> Result<(), FeedError> {
+        self.follow_cluster()?;
+        self.ask_logs();
+        let deadline = self.feeds.mono().after(limits::MARK_EVERY);
+        while let Ok(Some(answer)) = tokio::time::timeout(deadline.since(self.feeds.mono()), self.asked.next()).await {
+            self.take_answer(answer);
+        }
+        self.follow_cluster()
+    }
+}
+
+/// Compares this node's ring and schema with those of a cursor. `named` is the table that the consumer asks for.
+fn check_age(cursor: &Cursor, ring: &Ring, schema: &Schema, named: Option<&Table>) -> Result<(), FeedError> {
+    let known = cursor.table;
+    let is_older = match schema.current(known.id) {
+        None if schema.is_dropped(known.id) && named.is_none() => return Err(FeedError::Dropped),
+        None => !schema.is_dropped(known.id),
+        // `Scope::check` refuses the cursor of another table.
+        Some(table) if named.is_none_or(|named| named.id != table.id) => false,
+        Some(table) if table.options.cdc_changed() > Some(known.since) => {
+            return Err(FeedError::Gap { why: "cdc was turned off".into() });
+        }
+        // A consumer would take a `schema` event without one of its columns for a drop.
+        Some(table) => table.options.cdc_since() != Some(known.since) || table.columns_revision() < known.revision,
+    };
+    if is_older || ring.version < cursor.places.ring_version() {
+        return Err(FeedError::Unavailable { why: "this node's ring or schema is older than the cursor".into() });
+    }
+    Ok(())
+}
+
+/// The definition of a table, if it can have a feed with these options.
+fn checked(table: &Table, ring: &Ring, options: &FeedOptions) -> Result<Definition, FeedError> {
+    let now = definition(table)
+        .ok_or_else(|| FeedError::NotLogged { table: format!("{}.{}", table.keyspace, table.name) })?;
+    if !ring.logs_changes() {
+        return Err(FeedError::NotFinalized);
+    }
+    if options.first_token > options.last_token {
+        return Err(FeedError::Options { why: "the first token lies after the last" });
+    }
+    if options.form == Form::Writes && (table.kind != TableKind::Lww || table.has_entries()) {
+        return Err(FeedError::Options { why: "buckets, counters and typed values have only the form rows" });
+    }
+    Ok(now)
+}

@@ -1,0 +1,20 @@
+//! The change feed: a consumer follows the change logs of all nodes, and reads each row that they name at quorum.
+//!
+//! A cursor is a place in each log, so no client's timestamp can hide a write from it. A mark's time is proven by the logs
+//! that were read to their end since then (`docs/mechanism/changes.md`).
+
+mod actor;
+mod cursor;
+mod error;
+mod follow;
+mod handle;
+pub mod limits;
+mod machine;
+mod render;
+mod serve;
+mod verbs;
+
+pub use actor::spawn;
+pub use error::FeedError;
+pub use follow::Feed;
+pub use handle::{FeedOptions, Feeds, Form};

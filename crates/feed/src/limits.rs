@@ -1,0 +1,49 @@
+//! Bounds of the change feed, each with its reason.
+
+use std::time::Duration;
+
+/// Pause between two marks.
+pub const MARK_EVERY: Duration = Duration::from_secs(1);
+/// Pause between two reads of a log that was read to its end. A read that finds new writes costs its node a sync, so
+/// the feeds of one node read at the same moments.
+pub const POLL_EVERY: Duration = Duration::from_millis(40);
+/// The same after a page without writes.
+pub const IDLE_POLL_EVERY: Duration = Duration::from_millis(120);
+/// Pause before a failed read is repeated.
+pub const RETRY_AFTER: Duration = Duration::from_millis(200);
+/// Time for a node to answer with a page. Other nodes' pages do not wait for it.
+pub const PAGE_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time for a read of rows. No mark is sent meanwhile, and clients give up after ten silent seconds.
+pub const READ_TIMEOUT: Duration = Duration::from_secs(4);
+/// Time for which a new feed waits for the place of a node within reach, which may not know `cdc = true` yet.
+pub const START_TIMEOUT: Duration = Duration::from_secs(3);
+/// Time for which the reads of a replacement may fail, since no mark can be sent within it.
+pub const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(5);
+/// A write reaches its replicas within this time, or is not acknowledged: the longest deadline, and some.
+pub const WRITE_SPAN: Duration = Duration::from_millis(kula_types::limits::DEADLINE_MS_MAX + 5_000);
+/// A mark covers all writes unless one log lags behind a quorum of them by more than this.
+pub const LAG_OF_ALL_MAX: Duration = Duration::from_secs(1);
+/// Mutations in the pages of all nodes together, unless single records are larger.
+pub const PAGES_BYTES: usize = 2 << 20;
+/// Reads of rows in flight. The number shrinks for large rows, so that their answers stay near `WINDOW_BYTES`.
+pub const WINDOW_MAX: usize = 128;
+pub const WINDOW_BYTES: usize = 4 << 20;
+/// Rows of a partition in one read, and their bytes.
+pub const ROWS_OF_A_READ: usize = 1_000;
+pub const BYTES_OF_A_READ: usize = 256 << 10;
+/// Memory of a set, a map or a cart, which one event shows whole.
+pub const TYPED_VALUE_BYTES_MAX: usize = 64 << 20;
+/// Keys in one page of a snapshot.
+pub const SNAPSHOT_KEYS: usize = 512;
+/// Writes of which a feed remembers at least that it has sent them. Twice as many take about 4 MiB.
+pub const SEEN_MAX: usize = 100_000;
+/// Characters of a cursor. That of 256 nodes has about 13,000.
+pub const CURSOR_BYTES_MAX: usize = 24 << 10;
+/// Reads of the log that a node serves at once. They pass through the commit log's mailbox, which the shards need.
+pub const SERVED_MAX: usize = 256;
+/// A reader that has been silent for this long holds up no leaving node.
+pub const READER_SILENCE: Duration = Duration::from_secs(5);
+/// Longest time for which a leaving node waits for readers to finish its log.
+pub const LINGER_MAX: Duration = Duration::from_secs(60);
+/// Readers that a node remembers for that.
+pub const READERS_MAX: usize = 4_096;

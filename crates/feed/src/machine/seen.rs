@@ -1,0 +1,30 @@
+//! The writes that a feed has sent lately. Each replica logs a write, and only its first copy is worth an event.
+
+use crate::limits;
+use kula_types::Set;
+
+/// Hashes of mutations in two generations, so that the older can be forgotten at once.
+#[derive(Default)]
+pub struct Seen {
+    newer: Set<u128>,
+    older: Set<u128>,
+}
+
+impl Seen {
+    /// Repairs may share an id, so the bytes identify a write.
+    pub fn hash(mutation: &[u8]) -> u128 {
+        xxhash_rust::xxh3::xxh3_128(mutation)
+    }
+
+    pub fn contains(&self, hash: u128) -> bool {
+        self.newer.contains(&hash) || self.older.contains(&hash)
+    }
+
+    pub fn insert(&mut self, hash: u128) {
+        if self.newer.len() >= limits::SEEN_MAX {
+            std::mem::swap(&mut self.newer, &mut self.older);
+            self.newer.clear();
+        }
+        self.newer.insert(hash);
+    }
+}

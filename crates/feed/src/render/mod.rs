@@ -1,0 +1,162 @@
+//! The events of a feed as lines of JSON (`docs/changes.md`).
+
+mod rows;
+mod schema;
+mod writes;
+
+pub use schema::definition;
+
+use crate::machine::Span;
+use kula_kv::{
+    PresentError,
+    row::{Member, key_members, object},
+};
+use kula_schema::Table;
+use kula_types::{ClusteringKey, PartitionKey};
+use kula_values::key::{clustering_values, partition_key_values, position_values};
+use serde::Serialize;
+use std::{fmt::Write, sync::Arc};
+
+/// Writes the events of one definition of a table.
+pub struct Renderer {
+    pub table: Arc<Table>,
+    clustering: Vec<kula_values::KeyColumn>,
+    /// The columns outside the key, in the order of their names.
+    columns: Vec<(kula_values::Identifier, kula_schema::Column)>,
+}
+
+/// A JSON object that is being written.
+pub struct Object(Vec<u8>);
+
+impl Object {
+    pub fn new() -> Object {
+        Object(vec![b'{'])
+    }
+
+    pub fn event(op: &str) -> Object {
+        Object::new().with("op", op)
+    }
+
+    #[must_use]
+    pub fn with(self, name: &str, value: impl Serialize) -> Object {
+        let mut object = self.with_json(name, &[]);
+        // Texts, numbers and lists of them always have a JSON form, and a vector takes it.
+        let written = serde_json::to_writer(&mut object.0, &value);
+        debug_assert!(written.is_ok());
+        object
+    }
+
+    #[must_use]
+    pub fn with_some(self, name: &str, value: Option<impl Serialize>) -> Object {
+        match value {
+            Some(value) => self.with(name, value),
+            None => self,
+        }
+    }
+
+    /// Adds a member whose value is JSON already.
+    #[must_use]
+    pub fn with_json(mut self, name: &str, json: &[u8]) -> Object {
+        if self.0.len() > 1 {
+            self.0.push(b',');
+        }
+        let written = serde_json::to_writer(&mut self.0, name);
+        debug_assert!(written.is_ok());
+        self.0.push(b':');
+        self.0.extend_from_slice(json);
+        self
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.len() == 1
+    }
+
+    pub fn into_json(mut self) -> Vec<u8> {
+        self.0.push(b'}');
+        self.0
+    }
+
+    pub fn end_line(self, out: &mut Vec<u8>) {
+        out.extend_from_slice(&self.0);
+        out.extend_from_slice(b"}\n");
+    }
+}
+
+/// A JSON list of values that are JSON already.
+fn list(values: &[Vec<u8>]) -> Vec<u8> {
+    [b"[", &values.join(&b',')[..], b"]"].concat()
+}
+
+fn unfit<E>(_: E) -> PresentError {
+    PresentError::Row
+}
+
+/// A position in the order of a partition's rows, as a text that sorts in the same way.
+fn position_text(position: &ClusteringKey) -> String {
+    position.as_bytes().iter().fold(String::new(), |mut text, byte| {
+        let written = write!(text, "{byte:02x}");
+        debug_assert!(written.is_ok());
+        text
+    })
+}
+
+impl Renderer {
+    pub fn new(table: Arc<Table>) -> Renderer {
+        let columns = table.shown_columns().into_iter().map(|(name, column)| (name, column.clone())).collect();
+        Renderer { clustering: table.clustering_columns(), columns, table }
+    }
+
+    /// Whether this definition knows all columns and fields of a write. A replica takes those that it has not heard of yet.
+    pub fn knows(&self, delta: &kula_lattice::Partition) -> bool {
+        let is_known =
+            |id, path: &[u8]| match self.table.columns.iter().find(|column| column.id == id).map(|column| &column.ty) {
+                Some(kula_values::Type::User(user)) => {
+                    path.try_into().map_or(0, u16::from_be_bytes) < u16::try_from(user.fields.len()).unwrap_or(u16::MAX)
+                }
+                Some(_) => true,
+                None => self.table.has_dropped(id) || id == kula_schema::ROW_MARKER,
+            };
+        let mut cells =
+            delta.statics.as_deref().into_iter().chain(delta.rows.values()).flat_map(|row| row.cells.keys());
+        self.table.kind != kula_schema::TableKind::Lww || cells.all(|cell| is_known(cell.column, &cell.path))
+    }
+
+    /// A partition key as events show it, for the text of a failure.
+    pub fn shown_key(&self, key: &PartitionKey) -> String {
+        String::from_utf8_lossy(&self.keyed(key, None, []).unwrap_or_default()).chars().take(200).collect()
+    }
+
+    /// An object with the partition key, the clustering columns of a row if there is one, and further columns.
+    fn keyed<'a>(
+        &self,
+        key: &PartitionKey,
+        row: Option<&ClusteringKey>,
+        more: impl IntoIterator<Item = Member<'a>>,
+    ) -> Result<Vec<u8>, PresentError> {
+        let of_key = partition_key_values(self.table.partition_key.len(), key).map_err(unfit)?;
+        let of_row = row.map_or(Ok(Vec::new()), |row| clustering_values(&self.clustering, row)).map_err(unfit)?;
+        let members =
+            key_members(&self.table.partition_key, &of_key).chain(key_members(&self.table.clustering, &of_row));
+        object(members.chain(more.into_iter().map(|Member { name, ty, value }| Member { name, ty, value })))
+            .map_err(unfit)
+    }
+
+    /// Begins an event about a row, or with `row` None about its partition.
+    fn about(&self, op: &str, key: &PartitionKey, row: Option<&ClusteringKey>) -> Result<Object, PresentError> {
+        let position = row.filter(|_| !self.clustering.is_empty()).map(position_text);
+        Ok(Object::event(op).with_json("key", &self.keyed(key, row, [])?).with_some("position", position))
+    }
+
+    /// Adds the ends of a range of rows, unless they are those of the partition.
+    fn with_span(&self, mut event: Object, span: &Span) -> Result<Object, PresentError> {
+        let from = Some(&span.from).filter(|from| !from.as_bytes().is_empty());
+        for (name, position, is_end) in [("from", from, false), ("to", span.to.as_ref(), true)] {
+            let Some(position) = position else { continue };
+            let (values, is_after) = position_values(&self.clustering, position.as_bytes()).map_err(unfit)?;
+            let columns = object(key_members(&self.table.clustering, &values)).map_err(unfit)?;
+            let bound = Object::new().with_json("clustering", &columns).with("inclusive", is_after == is_end);
+            event = event.with_json(name, &bound.with("position", position_text(position)).into_json());
+        }
+        Ok(event)
+    }
+}

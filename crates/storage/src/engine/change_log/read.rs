@@ -1,0 +1,107 @@
+//! Pages of the change log, for the readers of one table.
+
+use super::{ChangeLog, LogPlace, record};
+use crate::limits;
+use bytes::Bytes;
+use kula_disk::log::{Entry, LogError, Position};
+use kula_lattice::Mutation;
+use kula_types::{TableId, Timestamp, Token};
+use std::ops::RangeInclusive;
+
+/// The start of a read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[non_exhaustive]
+pub enum ChangesFrom {
+    /// The first write that was ever logged in this directory.
+    Beginning,
+    After(LogPlace),
+    /// The end of the log, so that the page is empty.
+    End,
+}
+
+/// The changes that a reader wants.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct ChangeQuery {
+    pub from: ChangesFrom,
+    pub table: TableId,
+    pub tokens: RangeInclusive<Token>,
+    /// Size from which the page takes no further record.
+    pub bytes_max: usize,
+}
+
+impl ChangeQuery {
+    pub fn new(from: ChangesFrom, table: TableId, tokens: RangeInclusive<Token>, bytes_max: usize) -> Self {
+        ChangeQuery { from, table, tokens, bytes_max }
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct ChangePage {
+    /// Encoded mutations, in the order of their arrival.
+    pub changes: Vec<Bytes>,
+    /// The last record that was read.
+    pub last: LogPlace,
+    /// The last record of the log.
+    pub head: LogPlace,
+    /// Time at which the first record of the page was written, if it tells one.
+    pub time: Option<Timestamp>,
+    /// Whether records between the start of the read and `last` are lost: trimmed, damaged or rolled back.
+    pub has_hole: bool,
+}
+
+impl ChangeLog {
+    /// A page of durable changes. None while there is no log, because the disk has no room for one.
+    pub fn read(&self, query: &ChangeQuery) -> Result<Option<ChangePage>, LogError> {
+        let Some(open) = &self.open else { return Ok(None) };
+        let head = open.durable;
+        let mut page = ChangePage { changes: Vec::new(), last: head, head, time: None, has_hole: false };
+        let mut records = open.log.read_from(Position::START);
+        // Whether the next record must be the first that the directory ever had.
+        let mut wants_first = true;
+        match query.from {
+            ChangesFrom::End => return Ok(Some(page)),
+            ChangesFrom::After(place) if place == head => return Ok(Some(page)),
+            ChangesFrom::After(place) => {
+                let mut rest = open.log.read_from(place.position());
+                page.has_hole = !matches!(rest.next_entry()?, Entry::Record { position, payload }
+                    if record::decode(payload).is_some_and(|(header, _)| LogPlace::new(position, header.run) == place));
+                if !page.has_hole {
+                    records = rest;
+                }
+                wants_first = false;
+            }
+            ChangesFrom::Beginning => {}
+        }
+        let (mut scanned, mut bytes) = (0, 0);
+        let mut last = None;
+        while last.is_none() || (scanned < limits::CHANGE_SCAN_BYTES_MAX && bytes < query.bytes_max) {
+            let found = match records.next_entry()? {
+                Entry::Record { position, payload } => {
+                    scanned += payload.len();
+                    record::decode(payload).map(|(header, mutations)| (position, header, mutations))
+                }
+                Entry::Damage => None,
+                // If the last record is damaged, the reader still gets past it.
+                Entry::End => return Ok(Some(page)),
+            };
+            let Some((position, header, mutations)) = found else {
+                page.has_hole = true;
+                continue;
+            };
+            page.has_hole |= std::mem::take(&mut wants_first) && !header.is_first;
+            page.time = page.time.or(header.time);
+            last = Some(LogPlace::new(position, header.run));
+            let is_wanted = |mutation: &&[u8]| {
+                Mutation::address_of(mutation)
+                    .is_some_and(|(table, token)| table == query.table && query.tokens.contains(&token))
+            };
+            for mutation in mutations.into_iter().filter(is_wanted) {
+                bytes += mutation.len();
+                page.changes.push(Bytes::copy_from_slice(mutation));
+            }
+        }
+        Ok(Some(ChangePage { last: last.unwrap_or(head), ..page }))
+    }
+}
