@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures the change feed on three nodes: the cost of its log, its delay, its repeats and its rate (bench/README.md)."""
+"""Measures the change feed on three nodes: its cost, delay, repeats and rate (bench/README.md)."""
 
 from __future__ import annotations
 

@@ -12,6 +12,8 @@ pub mod limits;
 mod machine;
 mod render;
 mod serve;
+#[cfg(test)]
+mod tests;
 mod verbs;
 
 pub use actor::spawn;

@@ -206,7 +206,10 @@ impl Consumer {
         drill.count(if self.cursor.is_some() { "feed: resumes" } else { "feed: snapshots" });
         drill.count_if(self.cursor.is_some() && is_elsewhere, "feed: resumes through another node");
         let lines = if self.table(drill).is_some() { stream.arrived() } else { vec![stream.wait()] };
-        if let Some(line) = lines.first().filter(|line| self.table(drill).is_none() && line.event["op"] != "error") {
+        // A table that was dropped and not created again reports its drop. `take` checks that there was one.
+        let may_report_drop = drill.table(&self.name).is_none();
+        let is_refusal = |line: &Line| line.event["op"] == "error" || (may_report_drop && line.event["op"] == "drop");
+        if let Some(line) = lines.first().filter(|line| self.table(drill).is_none() && !is_refusal(line)) {
             return wrong(format!("the cursor of the former {} must be refused, and got {}", self.name, line.event));
         }
         self.stream = Some(stream);
