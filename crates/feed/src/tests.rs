@@ -1,4 +1,4 @@
-//! The bytes of cursors and messages, which later releases must still read.
+//! Cursors and messages: their bytes, which later releases must still read, and what they prove.
 
 use crate::{
     Form,
@@ -21,7 +21,8 @@ fn table() -> Definition {
     Definition { id: TableId([4; 16]), since: Timestamp::from_micros(5).unwrap(), columns: 6, revision: 7 }
 }
 
-fn cursor() -> Cursor {
+/// The progress of a feed that has its place in the log of a cluster's only node.
+fn progress() -> (Progress, NodeId, ClusterId) {
     let (id, cluster) = (NodeId(Default::default()), ClusterId(Default::default()));
     let node =
         RingNode { id, name: "n1".into(), address: "n1:7000".into(), dc: "dc1".into(), rack: "r1".into(), weight: 1 };
@@ -30,6 +31,11 @@ fn cursor() -> Cursor {
     let (keyspace, settings) = (&"kv".parse().unwrap(), &KeyspaceSettings::default());
     let mut progress = Progress::new(Members { ring: &ring, keyspace, settings, dc: None });
     progress.begin_at(id, place());
+    (progress, id, cluster)
+}
+
+fn cursor() -> Cursor {
+    let (progress, _, cluster) = progress();
     let (first_token, last_token, dc) = (Token(-1), Token(1), Some("dc1".into()));
     let scope = Scope { cluster, table: TableId([4; 16]), form: Form::Writes, first_token, last_token, dc };
     Cursor { scope, table: table(), snapshot: Some(Token(0)), places: progress.places().clone() }
@@ -63,5 +69,17 @@ fn a_cursor_that_is_cut_or_changed_is_refused() {
             Cursor::decode(&text[..at]).is_err() && (changed == text || Cursor::decode(&changed).is_err()),
             "{changed}"
         );
+    }
+}
+
+#[test]
+fn a_page_from_a_ring_that_the_feed_does_not_know_proves_nothing() {
+    let ((mut progress, node, _), now) = (progress(), table().since);
+    let (last, head, known) = (place(), place(), progress.places().ring_version());
+    for (ring_version, until) in [(known + 1, None), (known, Some(now))] {
+        let page =
+            PageFacts { last, head, time: None, has_hole: false, ring_version, has_guests: false, handed_over: None };
+        progress.sent(node, &page, now);
+        assert_eq!(progress.prove(now).map(|proven| proven.until), until);
     }
 }

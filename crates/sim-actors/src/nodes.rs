@@ -17,7 +17,7 @@ use crate::{
 use bytes::Bytes;
 use kula_actor::Reply;
 use kula_clock::Clock;
-use kula_extension::RouteError;
+use kula_extension::{FeedError, FeedOptions, Feeds, RouteError};
 use kula_kv::{Change, Target, Write};
 use kula_operator::{CommandDone, CreateTable};
 use kula_sim::{plan::FaultKind, time::micros};
@@ -152,7 +152,40 @@ impl Nodes {
     /// # Panics
     /// If the nodes do not take it.
     pub fn create_lww_table(&mut self, table: &str) {
-        let new = CreateTable { name: table.to_owned(), kind: Some("lww".into()), options: None };
+        self.create(CreateTable { name: table.to_owned(), kind: Some("lww".into()), options: None });
+    }
+
+    /// Creates a table of `kv` in which the last writer wins, with `cdc = true`.
+    ///
+    /// # Panics
+    /// If the nodes do not take it.
+    pub fn create_table_with_feed(&mut self, table: &str) {
+        let options = Some([("cdc".to_owned(), Value::from("true"))].into());
+        self.create(CreateTable { name: table.to_owned(), kind: Some("lww".into()), options });
+    }
+
+    /// The events of a table of `kv` up to now, as an added actor of node `number` reads them.
+    ///
+    /// # Errors
+    /// As the feed ends.
+    ///
+    /// # Panics
+    /// If the node does not run, or the feed does not catch up.
+    pub fn changes(&mut self, number: usize, table: &str, mut options: FeedOptions) -> Result<Vec<Value>, FeedError> {
+        let table = table.to_owned();
+        options.is_once = true;
+        self.inside(number, async move |handles: Handles| {
+            let feeds = Feeds::new(handles.operator, handles.keys.coordinators().clone());
+            let (mut feed, mut events) = (feeds.open("kv", &table, options).await?, Vec::new());
+            while let Some(lines) = feed.next().await? {
+                let parsed = serde_json::Deserializer::from_slice(&lines).into_iter::<Value>();
+                events.extend(parsed.map(|event| event.unwrap_or_else(|error| panic!("{error}"))));
+            }
+            Ok(events)
+        })
+    }
+
+    fn create(&mut self, new: CreateTable) {
         let made =
             self.inside(1, async move |handles: Handles| handles.operator.create_table("kv", new, ANSWER_WITHIN).await);
         assert!(made.is_ok(), "{made:?}");
