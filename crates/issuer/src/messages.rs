@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::io;
 use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 
-/// Not `Debug`, because the token is a secret.
+/// A request to the issuer. The type lacks `Debug`, because the token is a secret.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Request {
     pub token: String,

@@ -125,7 +125,7 @@ pub fn key_members<'a>(columns: &'a [KeyColumn], values: &'a [impl AsRef<[u8]>])
     columns.map(|(column, value)| Member { name: column.name.as_str(), ty: &column.ty, value: value.as_ref() })
 }
 
-/// Those of the columns that are not null in a row. `stored` is the row in normal form, which only counters need.
+/// The columns that are not null in a row. `stored` is the row in normal form, which only counters need.
 pub fn values<'a>(
     row: &RowView,
     stored: Option<&Row>,

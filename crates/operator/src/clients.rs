@@ -18,7 +18,7 @@ pub struct ClientIdentity {
     pub driver: Option<String>,
     pub driver_version: Option<String>,
     pub application: Option<String>,
-    /// None before the login, and on a node without roles.
+    /// The role that logged in. None before the login, and on a node without roles.
     pub role: Option<String>,
     pub protocol: u8,
     pub is_encrypted: bool,

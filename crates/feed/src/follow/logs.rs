@@ -12,7 +12,7 @@ use kula_lattice::Mutation;
 use kula_storage::engine::ChangesFrom;
 use kula_types::{Mono, NodeId, Timestamp};
 use kula_wire::Blob;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 const UNREACHABLE: &str = "it cannot be reached";
 
@@ -97,11 +97,12 @@ impl Feed {
     /// Asks every node whose lane is empty and due.
     pub(super) fn ask_logs(&mut self) {
         let now = self.feeds.mono();
-        let logs: std::collections::BTreeMap<NodeId, ChangesFrom> = self.progress.logs().collect();
+        let logs: BTreeMap<NodeId, ChangesFrom> = self.progress.logs().collect();
         self.lanes.retain(|node, _| logs.contains_key(node));
-        self.lanes.extend(Vec::from_iter(
-            logs.keys().filter(|node| !self.lanes.contains_key(node)).map(|node| (*node, Lane::default())),
-        ));
+        // `ask` divides the memory for pages by the number of lanes, so all must exist first.
+        for node in logs.keys() {
+            self.lanes.entry(*node).or_default();
+        }
         for (node, from) in logs {
             let is_reached = self.feeds.coordinators.reaches(node);
             let Some(lane) = self.lanes.get_mut(&node) else { continue };

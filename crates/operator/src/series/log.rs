@@ -25,7 +25,7 @@ pub(crate) struct Reading {
     pub gauges: Gauges,
 }
 
-/// What one node has measured in the time of one point.
+/// The measurements of one node for one point of a plot.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Slot {
@@ -82,7 +82,7 @@ impl Slot {
         self.free_bytes = later.free_bytes.or(self.free_bytes);
     }
 
-    /// None if the slot covers no time.
+    /// The rate of a count. None if the slot covers no time.
     pub fn per_second(&self, count: u64) -> Option<f64> {
         (self.span_ms > 0).then(|| count as f64 * 1e3 / self.span_ms as f64)
     }

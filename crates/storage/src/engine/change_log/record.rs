@@ -15,7 +15,7 @@ pub struct Header {
     pub is_first: bool,
     /// A random number of the process that wrote the record. It tells the record from a later one at the same position.
     pub run: u64,
-    /// None for a record that a start has copied, because no clock is trusted then.
+    /// The time of logging. None for a record that was copied at start-up, because no clock is trusted then.
     pub time: Option<Timestamp>,
     /// Position in the commit log before which all changes are in this record or in earlier ones.
     pub copied: Position,
