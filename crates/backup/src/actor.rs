@@ -4,6 +4,7 @@
 
 use crate::{
     AnyOrder, BackupError, Backups,
+    archive::{Gauges, remove_scratch},
     background::unblocked,
     dropped::{self, Kept, Serve},
     job::{self, Done, Pacer},
@@ -53,6 +54,7 @@ pub(crate) struct BackupActor {
     parts: Spawn,
     kept: Kept,
     newest: NewestBackup,
+    gauges: Gauges,
     running: Option<Running>,
     reserved: Reserved,
     /// The lock that a job holds. It outlasts a restart, so that a cancelled job cannot remove the next one's snapshot.
@@ -100,11 +102,13 @@ pub fn spawn(parts: Spawn) -> (Backups, [ChildSpec; 2]) {
     let (kept, of_snapshots) = dropped::spawn(&parts);
     let (own_kept, entropy, newest) = (kept.clone(), parts.entropy.clone(), NewestBackup::load(&parts.operator));
     let (operator, thread) = (parts.operator.clone(), parts.thread.clone());
-    let job_lock = Arc::new(Mutex::new(()));
+    let (job_lock, roles, gauges) = (Arc::new(Mutex::new(())), parts.roles.clone(), Gauges::new(&operator));
+    let own_gauges = gauges.clone();
     let factory = move || BackupActor {
         parts: parts.clone(),
         kept: own_kept.clone(),
         newest: newest.clone(),
+        gauges: own_gauges.clone(),
         running: None,
         reserved: Reserved::default(),
         job_lock: Arc::clone(&job_lock),
@@ -114,7 +118,7 @@ pub fn spawn(parts: Spawn) -> (Backups, [ChildSpec; 2]) {
     let mailbox = MailboxConfig { cap: limits::MAILBOX };
     let (actor, spec) = child(&operator.parts().registry, "backup", mailbox, OnPanic::Restart, thread, factory);
     operator.parts().peers.register(Service::Backup, Subscriber::from(&actor));
-    (Backups { operator, actor, kept, entropy }, [of_snapshots, spec])
+    (Backups { operator, actor, kept, entropy, roles, gauges }, [of_snapshots, spec])
 }
 
 impl BackupActor {
@@ -223,6 +227,14 @@ impl Actor for BackupActor {
 
     fn started(&mut self, ctx: &mut Self::Context) {
         ctx.run_later(limits::SNAPSHOT_KEPT, Self::remove_stale_snapshot);
+        ctx.run_interval(limits::AUTO_SNAPSHOT_TICK, |actor, _| {
+            actor.gauges.follow(&actor.parts.operator.catalog().schema)
+        });
+        let (disk, job_lock) = (self.parts.operator.parts().disk.clone(), Arc::clone(&self.job_lock));
+        self.parts.job_thread.spawn(move || async move {
+            let _held = job_lock.lock().await;
+            drop(remove_scratch(&*disk));
+        });
     }
 }
 

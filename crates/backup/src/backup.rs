@@ -2,6 +2,7 @@
 
 use crate::{
     BackupError, BackupName, Manifest, Repository, SourceSet,
+    archive::Replay,
     background::in_parallel,
     coverage::Source,
     format::{Part, StoredSstable},
@@ -31,6 +32,8 @@ pub struct Backup {
     /// By SSTable: the tokens that cannot be read. The parts list them as lacking.
     pub(crate) left_out: BTreeMap<FileId, TokenSet>,
     pub(crate) findings: Vec<BackupError>,
+    /// The archive's writes that follow. `schema` and `roles` then include those of its mark.
+    pub(crate) replay: Option<Replay>,
 }
 
 /// A part with its ring, schema and roles decoded.
@@ -109,10 +112,10 @@ impl Backup {
         name: &BackupName,
         sources: Option<&SourceSet>,
     ) -> Result<Backup, BackupError> {
-        let Some(SourceSet { nodes, left_out }) = sources else { return Backup::load(repository, name) };
+        let Some(SourceSet { nodes, left_out, cut }) = sources else { return Backup::load(repository, name) };
         let mut backup = Backup::of_senders(repository, name, nodes)?;
         backup.leave_out(left_out);
-        Ok(backup)
+        backup.go_on_to(repository, *cut).map(|()| backup)
     }
 
     fn of_senders(repository: &Repository, name: &BackupName, senders: &[NodeId]) -> Result<Backup, BackupError> {
@@ -127,7 +130,7 @@ impl Backup {
             schema.join(node.schema.clone());
             roles.join(node.roles.clone());
         }
-        Ok(Backup { name, nodes, ring, schema, roles, left_out: BTreeMap::new(), findings: Vec::new() })
+        Ok(Backup { name, nodes, ring, schema, roles, left_out: BTreeMap::new(), findings: Vec::new(), replay: None })
     }
 
     pub fn manifest(&self) -> Manifest {
@@ -140,6 +143,7 @@ impl Backup {
             bytes: self.bytes(),
             sent_bytes: self.nodes.iter().fold(0, |sum, node| sum.saturating_add(node.part.sent_bytes)),
             is_complete: self.gaps().is_empty(),
+            anchor: self.anchor(),
         }
     }
 
@@ -158,8 +162,9 @@ impl Backup {
         BTreeSet::from_iter(tables).len()
     }
 
+    /// Only a reading of the archive would tell whether that has none.
     pub(crate) fn has_data_of(&self, table: TableId) -> bool {
-        self.sstables().any(|sstable| sstable.table == table)
+        self.replay.is_some() || self.sstables().any(|sstable| sstable.table == table)
     }
 
     pub fn cluster(&self) -> ClusterId {

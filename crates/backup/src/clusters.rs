@@ -40,9 +40,9 @@ impl Repository {
         let Some((latest, _)) = parts.last() else { return Ok(()) };
         let restored = states.values().filter_map(|state| state.restore.as_ref()).filter(|restore| restore.is_done);
         let restored = Vec::from_iter(restored.map(|restore| &restore.backup));
-        let is_own =
-            parts.iter().any(|(backup, node)| ring.node(*node).is_some() || restored.contains(&&backup.to_string()))
-                || self.clusters()?.values().any(|cluster| *cluster == ring.cluster);
+        let is_own = parts.iter().any(|(backup, node)| {
+            ring.node(*node).is_some() || restored.iter().any(|it| it.starts_with(&backup.to_string()))
+        }) || self.clusters()?.values().any(|cluster| *cluster == ring.cluster);
         if DrillMutant::PruneIgnoresClusters.is_planted() {
             return Ok(());
         }

@@ -11,6 +11,9 @@ use kula_types::{Horizon, NodeId, Seal, Token};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
+/// The name that stands among the nodes of a gap if the archive lacks the table's writes.
+const ARCHIVE: &str = "the archive";
+
 /// Tokens of a table for which a backup may lack acknowledged writes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Gap {
@@ -36,6 +39,12 @@ pub(crate) struct Source<'a> {
     pub is_damaged: bool,
 }
 
+impl Gap {
+    pub fn is_of_archive(&self) -> bool {
+        self.nodes.contains(ARCHIVE)
+    }
+}
+
 impl Backup {
     /// Empty if the backup has every write that was acknowledged at QUORUM or LOCAL_QUORUM before it began.
     pub fn gaps(&self) -> Vec<Gap> {
@@ -53,6 +62,9 @@ impl Backup {
                         .or_default()
                         .push(*range);
                 }
+            }
+            if self.archive_lacks(table) {
+                by_nodes.insert([ARCHIVE.into()].into(), vec![TokenSpan::ALL]);
             }
             let table = format!("{}.{}", table.keyspace, table.name);
             for (nodes, ranges) in by_nodes {
@@ -105,13 +117,13 @@ impl Backup {
     /// The SSTables of the owners of a range, and all guests. `range` lies within a piece of `cut_at_lacks`. Data that a former
     /// owner has not cleaned up is left out, because its tombstones may be gone.
     pub(crate) fn sources(&self, table: &Table, range: TokenSpan) -> Vec<Source<'_>> {
-        let sealed_at = |snapshot: &NodeSnapshot| {
-            snapshot.schema.table(table.id)?.seal.sealed.filter(|_| snapshot.is_whole(table, range))
-        };
-        let newest = Seal { sealed: self.nodes.iter().filter_map(sealed_at).max(), ..table.seal }.agreed();
+        let of_parts =
+            self.replay.as_ref().and_then(|replay| replay.base_schema.table(table.id)).map_or(table.seal, |it| it.seal);
+        let newest = self.agreed_seal(table, range, of_parts);
         let mut sources = Vec::new();
         for snapshot in &self.nodes {
-            let (is_owner, is_current) = (snapshot.takes_writes(table, range), sealed_at(snapshot) == newest);
+            let (is_owner, is_current) =
+                (snapshot.takes_writes(table, range), snapshot.sealed_at(table, range) == newest);
             let of_range =
                 snapshot.part.sstables.iter().filter(|it| it.table == table.id && it.meta.tokens().overlaps(range));
             for sstable in of_range.filter(|sstable| is_owner || sstable.is_guest()) {
@@ -124,9 +136,25 @@ impl Backup {
         }
         sources
     }
+
+    /// The seal below which the archive's values are left out, like those of a replica without it. A later restore into the table
+    /// has put rows there, and then there is none.
+    pub(crate) fn archive_is_stale_below(&self, table: &Table, range: TokenSpan) -> Option<Horizon> {
+        self.agreed_seal(table, range, table.seal)
+    }
+
+    /// The newest seal of a whole snapshot, unless `seal` tells of a later loss.
+    fn agreed_seal(&self, table: &Table, range: TokenSpan, seal: Seal) -> Option<Horizon> {
+        Seal { sealed: self.nodes.iter().filter_map(|snapshot| snapshot.sealed_at(table, range)).max(), ..seal }
+            .agreed()
+    }
 }
 
 impl NodeSnapshot {
+    fn sealed_at(&self, table: &Table, range: TokenSpan) -> Option<Horizon> {
+        self.schema.table(table.id)?.seal.sealed.filter(|_| self.is_whole(table, range))
+    }
+
     fn takes_writes(&self, table: &Table, range: TokenSpan) -> bool {
         let Some(settings) = self.ring.settings(&table.keyspace) else { return false };
         self.ring.owners(settings, range.last).owners.contains(&self.node)

@@ -36,6 +36,9 @@ pub enum BackupError {
     /// The state of the cluster does not allow the job.
     #[error("{why}")]
     Refused { why: String },
+    /// The archive does not have the time that was asked for. Nothing has changed.
+    #[error("{why}")]
+    NotRestorable { why: String },
     /// The store belongs to another cluster.
     #[error("this cluster neither made the backups in this store nor was restored from them; the latest is {latest}")]
     Foreign { latest: BackupName },
@@ -133,6 +136,7 @@ impl BackupError {
             BackupError::Newer { .. } => &codes::BACKUP_NEWER,
             BackupError::Busy { .. } => &codes::BACKUP_RUNNING,
             BackupError::Refused { .. } => &codes::BACKUP_REFUSED,
+            BackupError::NotRestorable { .. } => &codes::NOT_RESTORABLE,
             BackupError::Foreign { .. } => &codes::FOREIGN_STORE,
             BackupError::Away { .. } | BackupError::Node(_) | BackupError::Failed { .. } | BackupError::Cancelled => {
                 &codes::BACKUP_FAILED
@@ -161,6 +165,7 @@ pub fn next_step(code: &Code) -> &'static str {
             "kula backup restore brings that cluster's data back; to back this one up as it is, use another store, or add --new-cluster"
         }
         codes::BACKUP_REFUSED => "do what the reason advises, or remove its cause; kula status: the state of the nodes",
+        codes::NOT_RESTORABLE => "kula backup list --from URL: the restorable times",
         codes::BACKUP_NEWER => "use the release that made the backup",
         codes::BACKUP_RUNNING => "kula task list: how far it is",
         _ => "kula status: the state of the nodes; remove the cause, and run the same command again",

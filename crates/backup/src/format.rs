@@ -1,6 +1,6 @@
 #![doc = include_str!("../../../docs/format/backup.md")]
 
-use crate::BackupError;
+use crate::{Anchor, BackupError};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use kula_placement::form::RingForm;
 use kula_storage::engine::sstable::{Component, SstableMeta, TokenSpan};
@@ -50,6 +50,9 @@ pub struct Manifest {
     pub sent_bytes: u64,
     /// Whether the backup has no gaps.
     pub is_complete: bool,
+    /// None if the store had no archive of the cluster when the backup began.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub anchor: Option<Anchor>,
 }
 
 /// The description of one node's snapshot. The ring's owners and the schema's seals did not change while it was made.
@@ -67,6 +70,9 @@ pub struct Part {
     pub has_all_guests: bool,
     pub sstables: Vec<StoredSstable>,
     pub sent_bytes: u64,
+    /// As in `Manifest`, for this snapshot. From cluster format 5 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub anchor: Option<Anchor>,
 }
 
 #[derive(Clone, Serialize, Deserialize)]

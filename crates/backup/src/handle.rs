@@ -1,9 +1,10 @@
 //! `Backups`: the handle through which a front end starts a job on all members.
 
 use crate::{
-    AnyOrder, BackupError, BackupName, Job, JobKind, Order, Report, Repository, SourceSet, Started, StoreAccess,
+    AnyOrder, BackupError, BackupName, Cut, Job, JobKind, Order, Report, Repository, SourceSet, Started, StoreAccess,
     TableSource, Work,
     actor::{BackupActor, GetReport, GetState, Start},
+    archive::Gauges,
     background::unblocked,
     dropped::Kept,
     limits::MEMBER_TIMEOUT,
@@ -28,6 +29,8 @@ pub struct Backups {
     pub(crate) actor: ActorRef<BackupActor>,
     pub(crate) kept: Kept,
     pub(crate) entropy: Arc<dyn Entropy>,
+    pub(crate) roles: kula_access::RoleStore,
+    pub(crate) gauges: Gauges,
 }
 
 impl Backups {
@@ -48,7 +51,7 @@ impl Backups {
     fn new_backup(&self, states: States) -> Result<Job, BackupError> {
         let task = self.operator.new_task_id()?;
         let backup = BackupName::new(self.operator.clock().wall(), task);
-        Job::new(JobKind::Backup, task, backup, &self.operator.catalog().ring, states)
+        Job::new(JobKind::Backup, task, (backup, None), &self.operator.catalog().ring, states)
     }
 
     /// Starts a restore. `Refused` unless all members are up, and the cluster is new or partly restored from this backup.
@@ -65,7 +68,13 @@ impl Backups {
     ) -> Result<Job, BackupError> {
         let (task, ring) = (self.operator.new_task_id()?, self.operator.catalog().ring);
         check_format(sources.is_none() || ring.records_restores())?;
-        let job = Job::new(JobKind::Restore, task, backup, &ring, self.states().await?)?;
+        let job = Job::new(
+            JobKind::Restore,
+            task,
+            (backup, sources.as_ref().and_then(|it| it.cut)),
+            &ring,
+            self.states().await?,
+        )?;
         self.start(Order { store, job, sources }).await
     }
 
@@ -77,7 +86,7 @@ impl Backups {
 
     /// Starts a verification of a backup that all members share, after the checks that its restore would meet.
     pub async fn verify(&self, store: StoreAccess, backup: BackupName) -> Result<Started, BackupError> {
-        self.before_restore(backup.clone(), Work::Verify { store, backup }).await
+        self.before_restore((backup.clone(), None), Work::Verify { store, backup }).await
     }
 
     /// As `verify`, for these copies. Damage does not fail the job: `report` names it.
@@ -89,12 +98,12 @@ impl Backups {
     ) -> Result<Started, BackupError> {
         check_format(self.operator.catalog().ring.records_restores())?;
         let source = TableSource::Backup { store, backup: backup.clone() };
-        self.before_restore(backup, Work::Survey { source, table: None, sources }).await
+        self.before_restore((backup, sources.cut), Work::Survey { source, table: None, sources }).await
     }
 
-    async fn before_restore(&self, backup: BackupName, work: Work) -> Result<Started, BackupError> {
+    async fn before_restore(&self, source: (BackupName, Option<Cut>), work: Work) -> Result<Started, BackupError> {
         let (ring, states, task) = (self.operator.catalog().ring, self.states().await?, self.operator.new_task_id()?);
-        Job::new(JobKind::Restore, task, backup, &ring, states.clone())?;
+        Job::new(JobKind::Restore, task, source, &ring, states.clone())?;
         let started = Started { task, members: all_members(&ring, &states)? };
         self.send(&started.with(work)).await.map(|()| started)
     }

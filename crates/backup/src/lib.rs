@@ -7,6 +7,7 @@
 //! Code that touches a store or an SSTable blocks, on the threads of `background`. An `async fn` never does.
 
 mod actor;
+mod archive;
 mod background;
 mod backup;
 mod clusters;
@@ -38,12 +39,17 @@ mod table;
 mod tests;
 
 pub use actor::{Spawn, spawn};
+pub use archive::{
+    Anchor, Archive, ArchiveSource, Batch, Chunker, Cut, Ending, Frame, Interval, KeyChange, KeyHistory, KeyQuery,
+    Resume, Stored, Unstored, Uploader, Verified, shown_time,
+};
 pub use backup::Backup;
 pub use coverage::Gap;
 pub use error::{BackupError, Cause, next_step};
 pub use format::{BackupName, Manifest};
 pub use handle::Backups;
 pub use job::restore::is_restoring;
+pub use kula_schema::ArchiveScope;
 pub use order::{AnyOrder, Assignment, Job, JobKind, Member, Order, Started, TableSource, Work};
 pub use prune::{Pruned, Removal};
 pub use report::{Amount, Finding, Report};

@@ -89,6 +89,28 @@ pub const SNAPSHOT_WAIT_MAX: Duration = Duration::from_secs(20);
 /// Longest wait for a segment of another member's snapshot, with the repetitions.
 pub const SEGMENT_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// Longest time for which a follower keeps writes before it stores them. Each chunk costs a request.
+pub const CHUNK_EVERY: Duration = Duration::from_secs(4);
+/// Plain bytes from which a chunk ends at the next mark, and the most that it can have then.
+pub const CHUNK_BYTES: usize = 8 << 20;
+pub const CHUNK_BYTES_MAX: usize = 48 << 20;
+/// Size of a mark on its way to the follower, with the largest schema in base64.
+pub const BATCH_HEAD_BYTES_MAX: usize = 128 << 20;
+/// Chunks of a volume. With its catalogs they fit into one page of S3's lists.
+pub const VOLUME_CHUNKS: u64 = 900;
+/// Stored bytes of the chunks that are read ahead.
+pub const CHUNKS_AHEAD_BYTES: u64 = 32 << 20;
+/// The most by which a restored time may lie before the one that was asked for. A longer pause ends an interval.
+pub const PAUSE_MAX: Duration = Duration::from_secs(15);
+/// Age of a mark's first time from which a fault counts as its cause.
+pub const STALL_MIN: Duration = Duration::from_secs(3);
+/// Time before the start of a backup from which a restore replays the archive. A write that was under way then may be in the
+/// archive only from a node that the backup lacks, and a follower may have dropped later copies of it.
+pub const OVERLAP: Duration = Duration::from_secs(90);
+/// Memory in which a restore sorts the archive's writes, and the sorted runs that it merges into one.
+pub const SORT_BYTES: usize = 48 << 20;
+pub const RUNS_MERGED: usize = 32;
+
 /// Messages in the actor's mailbox: a question of each member in each tick.
 pub const MAILBOX: usize = 1_024;
 
@@ -96,3 +118,6 @@ const _: () = assert!(2 * AUTO_SNAPSHOTS_MAX <= kula_wire::verbs::tasks::SNAPSHO
 const _: () = assert!(128 * LEFT_OUT_MAX < ORDER_BYTES_MAX && ORDER_BYTES_MAX < kula_wire::limits::BODY_BYTES_MAX);
 const _: () = assert!(BATCH_MUTATIONS <= kula_replica::limits::BATCH_REQUESTS_MAX);
 const _: () = assert!(PIECE_BYTES <= kula_streaming::limits::PART_BYTES);
+const _: () = assert!(
+    kula_feed::limits::WRITE_SPAN.as_secs() + 3 * kula_feed::limits::ARCHIVE_SEEN_FOR.as_secs() <= OVERLAP.as_secs()
+);

@@ -15,7 +15,7 @@ use kula_storage::engine::{
     Scan, ScanError, Scanned,
     sstable::{Caching, FileId, ScanLimits, Sstable, SstableError, TokenSpan},
 };
-use kula_types::{DecoratedKey, Token};
+use kula_types::{DecoratedKey, Horizon, Token};
 use std::{
     cell::OnceCell,
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -99,13 +99,30 @@ impl<'a> Merge<'a> {
         range: TokenSpan,
         sources: &[Source<'_>],
     ) -> Result<impl Iterator<Item = Result<Scanned, BackupError>>, BackupError> {
+        self.read_with(table, range, sources, (&[], None))
+    }
+
+    /// As `read`, joined with the archive's sorted writes. Their values below the horizon are left out.
+    pub fn read_with<'b>(
+        &'b mut self,
+        table: &Table,
+        range: TokenSpan,
+        sources: &[Source<'_>],
+        (archived, stale_below): (&'b [Sstable], Option<Horizon>),
+    ) -> Result<impl Iterator<Item = Result<Scanned, BackupError>> + use<'b>, BackupError> {
         self.open_only(sources)?;
         let open = &self.open;
-        let scans = sources.iter().map(|source| scan(&open[&source.sstable.meta.file], source, range));
+        let stored = sources.iter().map(|source| {
+            let OpenSstable { sstable, files, failure } = &open[&source.sstable.meta.file];
+            let note = move |error: &SstableError| _ = failure.get_or_init(|| files.cause_of(error));
+            scan(sstable, range, source.stale_below, source.is_damaged, note)
+        });
+        let archived = archived.iter().filter(|sstable| sstable.meta().tokens().overlaps(range));
+        let scans = stored.chain(archived.map(|sstable| scan(sstable, range, stale_below, false, |_| ())));
         let (table_floor, mut last_key, mut floor) = (table.floor(), None, None);
         Ok(Scan::of_pieces(scans, PIECE_BYTES).map(move |scanned| {
             let (key, mut piece) = scanned.map_err(|ScanError { file, error }| {
-                open[&file].failure.get().cloned().unwrap_or_else(|| error.into())
+                open.get(&file).and_then(|open| open.failure.get().cloned()).unwrap_or_else(|| error.into())
             })?;
             // Only the first piece of a partition comes with its floor.
             if last_key.as_ref() != Some(&key) {
@@ -118,24 +135,26 @@ impl<'a> Merge<'a> {
     }
 }
 
+/// `on_error` sees an error before it becomes a `ScanError`.
 fn scan<'a>(
-    open: &'a OpenSstable,
-    &Source { sstable, stale_below, is_damaged, .. }: &Source<'_>,
+    sstable: &'a Sstable,
     range: TokenSpan,
-) -> impl Iterator<Item = Result<Scanned, ScanError>> + use<'a> {
-    let (shard, meta) = (sstable.shard, sstable.meta);
+    stale_below: Option<Horizon>,
+    is_damaged: bool,
+    on_error: impl Fn(&SstableError) + 'a,
+) -> Box<dyn Iterator<Item = Result<Scanned, ScanError>> + 'a> {
     let past = range.last.0.checked_add(1).map(|next| DecoratedKey::before(Token(next)));
     let to = past.map_or(Bound::Unbounded, Bound::Excluded);
     let limits = ScanLimits { to, piece_bytes: PIECE_BYTES, caching: Caching::Leaves };
     // A scan finds its end in the block after its last key, which may be the first damaged one.
     let is_before_end = move |scanned: &Result<_, _>| !matches!(scanned, Err(SstableError::Damaged { tokens, .. }) if is_damaged && tokens.first > range.last);
-    let scan = open.sstable.scan(Bound::Included(DecoratedKey::before(range.first)), limits);
-    scan.take_while(is_before_end).map(move |scanned| {
+    let scan = sstable.scan(Bound::Included(DecoratedKey::before(range.first)), limits);
+    Box::new(scan.take_while(is_before_end).map(move |scanned| {
         let (key, mut piece) = scanned.map_err(|error| {
-            open.failure.get_or_init(|| open.files.cause_of(&error));
-            ScanError::of_sstable(shard, &meta, error)
+            on_error(&error);
+            ScanError::of_sstable(0, sstable.meta(), error)
         })?;
         stale_below.into_iter().for_each(|sealed| piece.forget_below(sealed));
         Ok((key, piece))
-    })
+    }))
 }

@@ -1,6 +1,6 @@
 //! The order for a backup or a restore, and the conditions under which one may start. Pure.
 
-use crate::{BackupError, BackupName, SourceSet, StoreAccess, StoreUrl, coverage, job::restore::FILE};
+use crate::{BackupError, BackupName, Cut, SourceSet, StoreAccess, StoreUrl, coverage, job::restore::FILE};
 use kula_fault::DrillMutant;
 use kula_placement::{KeyspaceSettings, Ring};
 use kula_types::{NodeId, TableId};
@@ -31,6 +31,9 @@ pub struct Job {
     pub backup: BackupName,
     /// The members that were up at the start, by rising id.
     pub members: Vec<Member>,
+    /// As in the order's `sources`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cut: Option<Cut>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -224,21 +227,34 @@ impl Job {
     pub(crate) fn new(
         kind: JobKind,
         task: TaskId,
-        backup: BackupName,
+        (backup, cut): (BackupName, Option<Cut>),
         ring: &Ring,
         states: States,
     ) -> Result<Job, BackupError> {
         check_idle(ring, &states)?;
         match kind {
             JobKind::Backup => check_backup(ring, &states)?,
-            JobKind::Restore => check_restore(&backup, ring, &states)?,
+            JobKind::Restore => check_restore(&source_name(&backup, cut), ring, &states)?,
         }
         let member = |(id, state): (NodeId, BackupState)| Member { id, name: ring.name_of(id), guests: state.guests };
-        Ok(Job { kind, task, backup, members: states.into_iter().map(member).collect() })
+        Ok(Job { kind, task, backup, members: states.into_iter().map(member).collect(), cut })
+    }
+
+    /// The name under which nodes record this restore.
+    pub(crate) fn source(&self) -> String {
+        source_name(&self.backup, self.cut)
     }
 
     pub fn nodes(&self) -> Vec<NodeId> {
         self.members.iter().map(|member| member.id).collect()
+    }
+}
+
+/// The data of a restore in words, which begin with the backup's name. Two restores with the same words read the same.
+pub(crate) fn source_name(backup: &BackupName, cut: Option<Cut>) -> String {
+    match cut {
+        Some(cut) => format!("{backup} and the archive up to {}", crate::shown_time(cut.nothing_after)),
+        None => backup.to_string(),
     }
 }
 
@@ -265,12 +281,12 @@ fn check_backup(ring: &Ring, states: &States) -> Result<(), BackupError> {
 }
 
 /// A restore needs all members, and a cluster that is new or has an unfinished restore of the same backup.
-fn check_restore(backup: &BackupName, ring: &Ring, states: &States) -> Result<(), BackupError> {
+fn check_restore(source: &str, ring: &Ring, states: &States) -> Result<(), BackupError> {
     check_all_up(ring, states)?;
     let Some((used, _)) = states.iter().find(|(_, state)| !state.is_new) else { return Ok(()) };
     let begun = states.values().filter_map(|state| state.restore.as_ref());
     match begun.min_by_key(|restore| restore.is_done) {
-        Some(restore) if !restore.is_done && restore.backup == backup.to_string() => Ok(()),
+        Some(restore) if !restore.is_done && restore.backup == source => Ok(()),
         Some(restore) => {
             let state = if restore.is_done { "was already" } else { "is partly" };
             Err(BackupError::refused(format!(

@@ -5,6 +5,7 @@
 
 use crate::{
     Backup, BackupError, BackupName, Finding, Manifest, Repository,
+    archive::{Base, Unneeded},
     background::in_parallel,
     format::{self, Part, short},
     limits,
@@ -37,6 +38,9 @@ pub struct Pruned {
     /// Number and stored bytes of the objects of data that no kept backup uses.
     pub objects: u64,
     pub bytes: u64,
+    /// Number and stored bytes of the archive's chunks that no kept backup needs.
+    pub chunks: u64,
+    pub chunk_bytes: u64,
     /// The backups among `kept` that only stay because their cluster has no newer one that can be restored.
     pub spared: Vec<BackupName>,
     /// The damage that was met on the way to that decision.
@@ -107,7 +111,7 @@ impl Repository {
 
     /// Deletes nothing without a `lock`.
     fn sweep(&self, removal: &Removal, lock: Option<&Lock>) -> Result<Pruned, BackupError> {
-        let backups = self.manifests()?;
+        let mut backups = self.manifests()?;
         let is_complete = |manifest: &Option<Manifest>| manifest.as_ref().is_some_and(|it| it.is_complete);
         let mut removed =
             removal.choose(&backups.iter().map(|(name, it)| (name.clone(), is_complete(it))).collect())?;
@@ -136,9 +140,19 @@ impl Repository {
         }
         self.delete(removed.iter().map(BackupName::manifest), lock)?;
         self.delete(removed_parts.iter().map(|part| format!("{}/{part}", format::PARTS)), lock)?;
-        let kept = backups.into_keys().filter(|name| !removed.contains(name)).collect();
+        backups.retain(|name, _| !removed.contains(name));
+        let (chunks, chunk_bytes) = self.sweep_archive(&backups, lock)?;
+        let kept = backups.into_keys().collect();
         let findings = BTreeSet::from_iter(survivors.findings.iter().map(Finding::from)).into_iter().collect();
-        let mut pruned = Pruned { removed: removed.into_iter().collect(), kept, spared, findings, ..Pruned::default() };
+        let mut pruned = Pruned {
+            removed: removed.into_iter().collect(),
+            kept,
+            chunks,
+            chunk_bytes,
+            spared,
+            findings,
+            ..Pruned::default()
+        };
         let is_unused = |name: &str| short(name).is_some_and(|digest| !used.contains(&digest));
         for page in self.store.pages(format::DATA) {
             let mut unused = page?;
@@ -154,6 +168,25 @@ impl Repository {
         let released: BTreeSet<String> = locks.map(|lock| format!("{}/{}", format::LOCKS, lock.name)).collect();
         self.delete(released.into_iter().skip(1), lock)?;
         Ok(pruned)
+    }
+
+    /// Deletes the part of the archive that lies before all kept backups. Returns the number of its chunks, and its bytes.
+    fn sweep_archive(
+        &self,
+        kept: &BTreeMap<BackupName, Option<Manifest>>,
+        lock: Option<&Lock>,
+    ) -> Result<(u64, u64), BackupError> {
+        // A backup that runs now began after the newest one, and the parts of one without a manifest may have an anchor.
+        let unknown = kept.iter().filter(|(_, manifest)| manifest.is_none()).map(|(name, _)| name);
+        let Some(others_began) = unknown.chain(kept.keys().next_back()).filter_map(BackupName::began).min() else {
+            return Ok((0, 0));
+        };
+        let bases = kept.iter().filter_map(|(name, manifest)| Base::new(name, manifest.as_ref()?.anchor.clone()));
+        let Unneeded { chunks, others, volumes } = self.archive()?.unneeded(&Vec::from_iter(bases), others_began);
+        let amount = (chunks.len() as u64, chunks.iter().chain(&others).map(|(_, bytes)| bytes).sum());
+        self.delete(chunks.into_iter().map(|(object, _)| object), lock)?;
+        self.delete(others.into_iter().map(|(object, _)| object), lock)?;
+        self.delete(volumes.into_iter(), lock).map(|()| amount)
     }
 
     /// The backups among `removed` that must stay. Fails instead if an operator has named one.

@@ -118,15 +118,30 @@ impl Repository {
     }
 
     pub(crate) fn document<T: DeserializeOwned>(&self, object: &str) -> Result<Option<T>, BackupError> {
-        let Some(framed) = self.store.get(object, 0..DOCUMENT_BYTES_MAX)? else { return Ok(None) };
-        let mut body = format::unframe(object, &framed)?.to_vec();
-        parse(object, self.access.key.decrypt(object, 0, &mut body)?).map(Some)
+        self.decrypted(object, |json| parse(object, json))
     }
 
-    /// Writes a part or a manifest, unless it is there.
+    /// The result of `read` for the plain bytes of an object that is one segment; None if it does not exist.
+    pub(crate) fn decrypted<T>(
+        &self,
+        object: &str,
+        read: impl FnOnce(&[u8]) -> Result<T, BackupError>,
+    ) -> Result<Option<T>, BackupError> {
+        let Some(framed) = self.store.get(object, 0..DOCUMENT_BYTES_MAX)? else { return Ok(None) };
+        let mut body = format::unframe(object, &framed)?.to_vec();
+        drop(framed);
+        read(self.access.key.decrypt(object, 0, &mut body)?).map(Some)
+    }
+
+    /// Writes a part, a manifest or a catalog, unless it is there.
     pub(crate) fn put_document(&self, object: &str, document: &impl Serialize) -> Result<(), BackupError> {
-        let (json, mut body) = (serde_json::to_vec(document)?, Vec::new());
-        self.access.key.encrypt(object, 0, &json, &*self.entropy, &mut body)?;
+        self.put_encrypted(object, &serde_json::to_vec(document)?)
+    }
+
+    /// Writes an object as one segment, unless it is there.
+    pub(crate) fn put_encrypted(&self, object: &str, plain: &[u8]) -> Result<(), BackupError> {
+        let mut body = Vec::new();
+        self.access.key.encrypt(object, 0, plain, &*self.entropy, &mut body)?;
         let framed = format::frame(&body);
         if framed.len() as u64 > DOCUMENT_BYTES_MAX {
             return Err(BackupError::failed(format!("{object} would be larger than {DOCUMENT_BYTES_MAX} bytes")));

@@ -3,7 +3,7 @@
 //! An order names them, so that all nodes read the same. Each node sums a restored counter itself, and anti-entropy would
 //! not see that two sums differ.
 
-use crate::{Backup, format::Lack, limits};
+use crate::{Backup, Cut, format::Lack, limits};
 use kula_storage::engine::{
     TokenSet,
     sstable::{FileId, TokenSpan},
@@ -18,6 +18,9 @@ use std::collections::BTreeMap;
 pub struct SourceSet {
     pub nodes: Vec<NodeId>,
     pub left_out: Vec<LeftOut>,
+    /// The mark up to which the archive is read too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub cut: Option<Cut>,
 }
 
 /// Tokens of an SSTable that cannot be read.
@@ -72,6 +75,7 @@ impl Backup {
         SourceSet {
             nodes: self.nodes.iter().map(|snapshot| snapshot.node).collect(),
             left_out: (0..self.nodes.len()).flat_map(|node| self.left_out_of(node)).collect(),
+            cut: self.cut(),
         }
     }
 

@@ -2,7 +2,7 @@
 
 use crate::{
     Feeds,
-    verbs::{AskLogStatus, ReadLog},
+    verbs::{AskLogStatus, ReadArchived, ReadLog},
 };
 use actix::prelude::{Actor, Handler};
 use kula_actor::{ActorThread, ChildSpec, KulaContext, MailboxConfig, OnPanic, Subscriber, child, supervised};
@@ -35,6 +35,8 @@ impl Handler<InboundBatch> for ChangesActor {
         for inbound in frames {
             if let Ok(read) = inbound.read::<ReadLog>() {
                 self.feeds.serve(read, inbound.reply_of::<ReadLog>());
+            } else if let Ok(read) = inbound.read::<ReadArchived>() {
+                self.feeds.serve_archived(read, inbound.reply_of::<ReadArchived>());
             } else if let Ok(AskLogStatus) = inbound.read() {
                 inbound.reply_of::<AskLogStatus>().send(self.feeds.parts().storage.change_log());
             }

@@ -4,8 +4,8 @@
 
 use crate::{FeedError, Form, limits, machine::Places, verbs::Definition};
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
-use kula_types::{ClusterId, TableId, Token};
-use serde::{Deserialize, Serialize};
+use kula_types::{ClusterId, TableId, Timestamp, Token};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
 
 const VERSION: u8 = 1;
 
@@ -32,24 +32,41 @@ pub struct Cursor {
     pub places: Places,
 }
 
+/// The cursor of the archive's feed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ArchiveCursor {
+    pub cluster: ClusterId,
+    /// As `Schema::archive_since`.
+    pub since: Timestamp,
+    pub places: Places,
+}
+
 impl Cursor {
     pub fn encode(&self) -> String {
-        // A cursor is far below the bound of a message.
-        let mut bytes = [&[VERSION][..], &kula_wire::encode(self).unwrap_or_default()].concat();
-        bytes.extend_from_slice(&crc32c::crc32c(&bytes).to_le_bytes());
-        URL_SAFE_NO_PAD.encode(bytes)
+        encode(self)
     }
 
     pub fn decode(text: &str) -> Result<Cursor, FeedError> {
-        let damaged = || FeedError::Cursor { why: "is damaged or incomplete" };
-        let text = Some(text).filter(|text| text.len() <= limits::CURSOR_BYTES_MAX).ok_or_else(damaged)?;
-        let bytes = URL_SAFE_NO_PAD.decode(text).map_err(|_| damaged())?;
-        let (checked, checksum) = bytes.split_last_chunk().ok_or_else(damaged)?;
-        match checked.split_first().filter(|_| crc32c::crc32c(checked) == u32::from_le_bytes(*checksum)) {
-            Some((&VERSION, body)) => kula_wire::decode(body).map_err(|_| damaged()),
-            Some(_) => Err(FeedError::Cursor { why: "comes from a later release" }),
-            None => Err(damaged()),
-        }
+        decode(text)
+    }
+}
+
+pub fn encode(cursor: &impl Serialize) -> String {
+    // A cursor is far below the bound of a message.
+    let mut bytes = [&[VERSION][..], &kula_wire::encode(cursor).unwrap_or_default()].concat();
+    bytes.extend_from_slice(&crc32c::crc32c(&bytes).to_le_bytes());
+    URL_SAFE_NO_PAD.encode(bytes)
+}
+
+pub fn decode<C: DeserializeOwned>(text: &str) -> Result<C, FeedError> {
+    let damaged = || FeedError::Cursor { why: "is damaged or incomplete" };
+    let text = Some(text).filter(|text| text.len() <= limits::CURSOR_BYTES_MAX).ok_or_else(damaged)?;
+    let bytes = URL_SAFE_NO_PAD.decode(text).map_err(|_| damaged())?;
+    let (checked, checksum) = bytes.split_last_chunk().ok_or_else(damaged)?;
+    match checked.split_first().filter(|_| crc32c::crc32c(checked) == u32::from_le_bytes(*checksum)) {
+        Some((&VERSION, body)) => kula_wire::decode(body).map_err(|_| damaged()),
+        Some(_) => Err(FeedError::Cursor { why: "comes from a later release" }),
+        None => Err(damaged()),
     }
 }
 

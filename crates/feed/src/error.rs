@@ -11,6 +11,8 @@ pub enum FeedError {
     Coordinator(#[from] CoordinatorError),
     #[error("table {table} keeps no log of its changes")]
     NotLogged { table: String },
+    #[error("the archive is off")]
+    ArchiveOff,
     #[error("the change feed needs cluster format 5")]
     NotFinalized,
     /// The consumer was away when a running feed would have sent `drop`.
@@ -33,6 +35,7 @@ impl FeedError {
         match self {
             FeedError::Coordinator(error) => codes::of_coordinator(error),
             FeedError::NotLogged { .. } | FeedError::NotFinalized => &codes::CHANGES_OFF,
+            FeedError::ArchiveOff => &codes::ARCHIVE_OFF,
             FeedError::Dropped => &codes::NO_SUCH_TABLE,
             FeedError::Options { .. } => &codes::PARAMETER,
             FeedError::Cursor { .. } => &codes::CURSOR,
@@ -47,6 +50,7 @@ impl FeedError {
             FeedError::NotLogged { table } => {
                 format!("kula table alter {table} --option cdc=true; in CQL, ALTER TABLE .. WITH cdc = true")
             }
+            FeedError::ArchiveOff => "kula backup archive --all, or --keyspace NAME".into(),
             FeedError::Dropped => "drop the copy too".into(),
             FeedError::NotFinalized => "kula upgrade finalize".into(),
             FeedError::Options { .. } => "correct the options; docs/changes.md lists them".into(),

@@ -60,6 +60,7 @@ pub struct Feeds {
     pub(crate) coordinators: Coordinators,
     readers: Arc<Mutex<Readers>>,
     pub(crate) definitions: Arc<crate::serve::Definitions>,
+    pub(crate) archived: Arc<Mutex<Option<crate::serve::ArchivedSchema>>>,
     /// The reads of this node's log that may begin.
     pub(crate) turns: Arc<Semaphore>,
 }
@@ -71,6 +72,7 @@ impl Feeds {
             coordinators,
             readers: Arc::default(),
             definitions: Arc::default(),
+            archived: Arc::default(),
             turns: Arc::new(Semaphore::new(limits::SERVED_MAX)),
         }
     }

@@ -4,6 +4,8 @@
 //! that were read to their end since then (`docs/mechanism/changes.md`).
 
 mod actor;
+mod archive;
+mod ask;
 mod cursor;
 mod error;
 mod follow;
@@ -17,6 +19,8 @@ mod tests;
 mod verbs;
 
 pub use actor::spawn;
+pub use archive::{ArchiveBatch, ArchiveFeed};
 pub use error::FeedError;
 pub use follow::Feed;
 pub use handle::{FeedOptions, Feeds, Form};
+pub use render::write_event;

@@ -47,3 +47,10 @@ pub const READER_SILENCE: Duration = Duration::from_secs(5);
 pub const LINGER_MAX: Duration = Duration::from_secs(60);
 /// Readers that a node remembers for that.
 pub const READERS_MAX: usize = 4_096;
+/// Pause between two reads of a log for the archive, and so between two times that can be restored.
+pub const ARCHIVE_POLL_EVERY: Duration = Duration::from_millis(250);
+/// Writes in the archive's pages of all nodes together, and in a batch from which it takes no further page.
+pub const ARCHIVE_PAGES_BYTES: usize = 4 << 20;
+/// Time for which the archive's feed remembers at least that it has sent a write. It forgets it within three times that, so
+/// a replay that begins a little before a backup meets every write that was logged after it.
+pub const ARCHIVE_SEEN_FOR: Duration = Duration::from_secs(8);

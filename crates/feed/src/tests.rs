@@ -8,7 +8,7 @@ use crate::{
 };
 use kula_clock::Random;
 use kula_disk::log::Position;
-use kula_placement::{KeyspaceSettings, Partitioner, Ring, RingContextKey, RingNode, Secret};
+use kula_placement::{Partitioner, Ring, RingContextKey, RingNode, Secret};
 use kula_storage::engine::{ChangeLogStatus, ChangesFrom, LogPlace};
 use kula_types::{ClusterId, NodeId, TableId, Timestamp, Token};
 use kula_wire::Blob;
@@ -28,8 +28,7 @@ fn progress() -> (Progress, NodeId, ClusterId) {
         RingNode { id, name: "n1".into(), address: "n1:7000".into(), dc: "dc1".into(), rack: "r1".into(), weight: 1 };
     let key = RingContextKey { id: 1, secret: Secret::new([1; 32]), retired: None };
     let ring = Ring::alone(cluster, "test".into(), Partitioner::Murmur3, 16, node, key).unwrap();
-    let (keyspace, settings) = (&"kv".parse().unwrap(), &KeyspaceSettings::default());
-    let mut progress = Progress::new(Members { ring: &ring, keyspace, settings, dc: None });
+    let mut progress = Progress::new(Members { ring: &ring, keyspaces: &["kv".parse().unwrap()], dc: None });
     progress.begin_at(id, place());
     (progress, id, cluster)
 }

@@ -32,6 +32,18 @@ pub struct ReadLog {
     pub bytes_max: u32,
 }
 
+/// Asks for the next page of a node's change log, with the writes of all tables that are archived.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReadArchived {
+    /// These two are those of `ReadLog`.
+    pub reader: u64,
+    pub has_finished: bool,
+    /// The digest of the reader's schema, which the node must have too.
+    pub schema: u128,
+    pub from: ChangesFrom,
+    pub bytes_max: u32,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LogPage {
     pub about: PageFacts,
@@ -80,4 +92,11 @@ impl Verb for AskLogStatus {
     const NAME: &'static str = "change_log_status";
     const LANE: Lane = Lane::Request;
     type Answer = ChangeLogStatus;
+}
+
+impl Verb for ReadArchived {
+    const CODE: u16 = 0x1003;
+    const NAME: &'static str = "read_archived_changes";
+    const LANE: Lane = Lane::Bulk;
+    type Answer = Result<LogPage, NoPage>;
 }

@@ -44,7 +44,7 @@ impl<'a> AuditRecord<'a> {
     fn report(&mut self, Outcome { status, code, role, trace }: Outcome<'_>) {
         let Some(front) = self.front.take() else { return };
         let (method, path, caller) = (self.request.method(), self.request.uri().path(), self.caller.get());
-        let is_command = !method.is_safe() && path.starts_with("/v1/");
+        let is_command = !method.is_safe() && path.starts_with("/v1/") && path != crate::archive::RESTORABLE;
         let done = || CommandDone {
             command: match caller.and_then(|caller| caller.command.get()) {
                 Some(command) => command.clone(),

@@ -36,7 +36,7 @@ pub async fn create(front: &Front, mut request: Request<'_>) -> Result<HttpRespo
 
 pub async fn restore(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
     let Restore { store, backup, sources } = read(front, &mut request, "store and backup").await?;
-    describe(&request, format!("RESTORE {backup} FROM {}", store.location.url));
+    describe(&request, format!("RESTORE {backup}{} FROM {}", until(sources.as_ref()), store.location.url));
     Ok(HttpResponse::Accepted().json(front.backups.restore_from(store, backup, sources).await?))
 }
 
@@ -70,7 +70,10 @@ pub async fn report(front: &Front, mut request: Request<'_>) -> Result<HttpRespo
 
 pub async fn restore_table(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
     let asked: TableRequest = read(front, &mut request, "keyspace and table").await?;
-    let from = asked.backup.as_ref().map(|(store, backup)| format!(" FROM {backup} IN {}", store.location.url));
+    let from = asked
+        .backup
+        .as_ref()
+        .map(|(store, backup)| format!(" FROM {backup}{} IN {}", until(asked.sources.as_ref()), store.location.url));
     let TableRequest { keyspace, table, new_name, .. } = &asked;
     let name = new_name.as_ref().unwrap_or(table);
     let verb = if asked.surveys { "VERIFY" } else { "RESTORE" };
@@ -78,7 +81,7 @@ pub async fn restore_table(front: &Front, mut request: Request<'_>) -> Result<Ht
     Ok(HttpResponse::Accepted().json(front.backups.restore_table(asked).await?))
 }
 
-async fn read<T: DeserializeOwned>(front: &Front, request: &mut Request<'_>, fields: &str) -> Result<T, Problem> {
+pub async fn read<T: DeserializeOwned>(front: &Front, request: &mut Request<'_>, fields: &str) -> Result<T, Problem> {
     if let Some(caller) = request.caller {
         need_superuser(&caller.principal, "back up or restore")?;
     }
@@ -86,8 +89,14 @@ async fn read<T: DeserializeOwned>(front: &Front, request: &mut Request<'_>, fie
     read_secret_within(front, request, fields, kula_backup::limits::ORDER_BYTES_MAX).await
 }
 
+/// The time of a restore, for the audit.
+fn until(sources: Option<&SourceSet>) -> String {
+    let cut = sources.and_then(|sources| sources.cut);
+    cut.map(|cut| format!(" UNTIL {}", kula_backup::shown_time(cut.nothing_after))).unwrap_or_default()
+}
+
 /// Sets the text for the audit.
-fn describe(request: &Request<'_>, command: String) {
+pub fn describe(request: &Request<'_>, command: String) {
     if let Some(caller) = request.caller {
         caller.command.get_or_init(|| command);
     }

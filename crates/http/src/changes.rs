@@ -110,9 +110,14 @@ impl OpenFeed {
     }
 }
 
-fn error_event(problem: &Problem) -> Bytes {
+/// A problem as a stream tells it, after the response has begun.
+pub fn error_members(problem: &Problem) -> serde_json::Value {
     let (code, status) = (problem.code.code, problem.status().as_u16());
-    let members = json!({ "code": code, "status": status, "title": problem.code.title, "detail": problem.detail, "hint": problem.hint });
+    json!({ "code": code, "status": status, "title": problem.code.title, "detail": problem.detail, "hint": problem.hint })
+}
+
+fn error_event(problem: &Problem) -> Bytes {
+    let members = error_members(problem);
     // As in all events, `op` comes first.
     format!("{{\"op\":\"error\",{}\n", &members.to_string()[1..]).into()
 }

@@ -1,7 +1,7 @@
 //! The path of every request: parse the head, find the route, send the response or the problem.
 
 use crate::{
-    actors, admin, answer,
+    actors, admin, answer, archive,
     audit::{self, AuditRecord},
     backups, batch, body,
     caller::Caller,
@@ -356,6 +356,9 @@ async fn dispatch(front: &Front, route: Route<'_>, request: Request<'_>) -> Resu
         Route::VerifyBackup => backups::verify(front, request).await,
         Route::RestoreTable => backups::restore_table(front, request).await,
         Route::BackupReport => backups::report(front, request).await,
+        Route::ArchiveScope => archive::scope(front, request).await,
+        Route::FollowArchive => archive::follow(front, request).await,
+        Route::Restorable => archive::restorable(front, request).await,
         Route::Snapshots => Ok(answer::json(&front.operator.snapshots().await)),
         Route::Snapshot { snapshot } => admin::remove_snapshot(front, &snapshot).await,
         Route::Roles if *method == Method::POST => roles::create(front, request).await,

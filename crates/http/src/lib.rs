@@ -9,6 +9,7 @@
 mod actors;
 mod admin;
 mod answer;
+mod archive;
 mod audit;
 mod backups;
 mod batch;

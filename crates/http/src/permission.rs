@@ -64,6 +64,9 @@ impl<'a> Need<'a> {
             | Route::VerifyBackup
             | Route::RestoreTable
             | Route::BackupReport
+            | Route::ArchiveScope
+            | Route::FollowArchive
+            | Route::Restorable
             | Route::Snapshots
             | Route::Snapshot { .. }
             | Route::Hints

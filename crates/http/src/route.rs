@@ -87,6 +87,9 @@ pub enum Route<'a> {
     VerifyBackup,
     RestoreTable,
     BackupReport,
+    ArchiveScope,
+    FollowArchive,
+    Restorable,
     Snapshots,
     /// One snapshot, on all nodes.
     Snapshot {
@@ -158,12 +161,18 @@ impl Route<'_> {
             | Route::VerifyBackup
             | Route::RestoreTable
             | Route::BackupReport
+            | Route::FollowArchive
+            | Route::Restorable
             | Route::Grant { .. }
             | Route::Revoke { .. }
             | Route::RecoverRing => "POST",
-            Route::LogLevels | Route::Rates | Route::Keyspaces | Route::Roles | Route::Tasks | Route::Plan => {
-                "GET, HEAD, POST"
-            }
+            Route::ArchiveScope
+            | Route::LogLevels
+            | Route::Rates
+            | Route::Keyspaces
+            | Route::Roles
+            | Route::Tasks
+            | Route::Plan => "GET, HEAD, POST",
             Route::NotKept { .. } | Route::Snapshot { .. } => "DELETE",
             Route::Keyspace { .. } | Route::Table { .. } | Route::Role { .. } => "GET, HEAD, PATCH, DELETE",
             Route::Scan { .. }
@@ -302,6 +311,9 @@ fn path_of(path: &str) -> Option<Route<'_>> {
         "/v1/backups/verify" => Route::VerifyBackup,
         "/v1/backups/restore-table" => Route::RestoreTable,
         "/v1/backups/report" => Route::BackupReport,
+        "/v1/backups/archive" => Route::ArchiveScope,
+        "/v1/backups/follow" => Route::FollowArchive,
+        crate::archive::RESTORABLE => Route::Restorable,
         "/v1/snapshots" => Route::Snapshots,
         "/v1/hints" => Route::Hints,
         "/v1/keyspaces" => Route::Keyspaces,

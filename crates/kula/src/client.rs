@@ -232,10 +232,23 @@ impl Client {
     /// Opens a stream for `sse::next_event`, after the event with `last_id`; a problem is a failure.
     pub fn stream(&self, path: &str, last_id: Option<&str>) -> Result<BufReader<BodyReader<'static>>, Failure> {
         let request = self.request("GET", path, last_id.map(|id| ("Last-Event-ID", id)).as_slice(), b"")?;
+        self.open_stream(request, &["text/event-stream", "application/x-ndjson"])
+    }
+
+    /// Posts a JSON document, and opens the stream of bytes that answers it; a problem is a failure.
+    pub fn post_for_stream(&self, path: &str, body: &Value) -> Result<BufReader<BodyReader<'static>>, Failure> {
+        self.open_stream(self.request("POST", path, JSON, body.to_string().as_bytes())?, &["application/octet-stream"])
+    }
+
+    fn open_stream(
+        &self,
+        request: http::Request<&[u8]>,
+        types: &[&str],
+    ) -> Result<BufReader<BodyReader<'static>>, Failure> {
         let config = self.agent.configure_request(request).timeout_global(None).timeout_connect(Some(self.timeout));
         let request = config.timeout_per_read(Some(sse::SILENCE_MAX)).build();
         let answer = self.agent.run(request).map_err(|error| self.unreachable(&error))?;
-        if !matches!(answer.body().mime_type(), Some("text/event-stream" | "application/x-ndjson")) {
+        if !answer.body().mime_type().is_some_and(|ty| types.contains(&ty)) {
             return Err(self.problem(&self.whole(answer)?));
         }
         Ok(BufReader::new(answer.into_body().into_reader()))

@@ -201,6 +201,8 @@ codes! {
     RESTORE_UNFINISHED = "K0762", None, "restore-unfinished", "A restore is unfinished";
     NO_AUTO_SNAPSHOT = "K0763", Some(404), "no-auto-snapshot", "The table has no snapshot";
     FOREIGN_STORE = "K0764", Some(409), "foreign-store", "The store holds the backups of another cluster";
+    NOT_RESTORABLE = "K0765", Some(409), "not-restorable", "That time cannot be restored";
+    ARCHIVE_OFF = "K0766", Some(409), "archive-off", "The nodes log no writes for the archive";
     // Mistakes in this program.
     INTERNAL = "K0801", Some(500), "internal", "Internal error";
     // Files of import and export.

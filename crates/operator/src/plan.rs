@@ -230,7 +230,8 @@ impl Operator {
         let free = views.iter().chain(&new).filter_map(|view| Some((next.name_of(view.node), view.free_bytes?)));
         outcome.small_disks = small_disks(&stored_bytes, free);
         outcome.warnings.extend(outcome.small_disks.iter().cloned());
-        let has_feeds = self.parts().schema.load().tables().any(|table| table.options.cdc_since().is_some());
+        let schema = self.parts().schema.load();
+        let has_feeds = schema.tables().any(|table| table.options.cdc_since().is_some() || schema.archives(table));
         if has_feeds && next.transfer.as_ref().is_some_and(|transfer| !transfer.leaving.is_empty()) {
             let warning =
                 "nodes that leave take their change logs along: a consumer that is stopped or far behind may get a gap";

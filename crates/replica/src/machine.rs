@@ -304,7 +304,7 @@ fn guest_tables(view: View<'_>, table: TableId, token: Token) -> Vec<TableId> {
 /// Whether a write belongs in the change log. The data of a transfer is left out, because its previous replica has logged it.
 /// Without a transfer, a stream is a restore.
 fn is_change(view: View<'_>, table: TableId, origin: Origin) -> bool {
-    view.schema.table(table).is_some_and(|table| table.options.cdc_since().is_some())
+    view.schema.table(table).is_some_and(|table| table.options.cdc_since().is_some() || view.schema.archives(table))
         && view.ring.logs_changes()
         && !(origin == Origin::Stream && view.ring.transfer.is_some())
 }

@@ -4,6 +4,7 @@
 //! Replication settings are in the ring, because all nodes must agree on quorums. The crate is pure.
 
 mod alter;
+mod archive;
 mod canonical;
 mod change;
 #[cfg(test)]
@@ -30,6 +31,7 @@ mod type_changes;
 mod user_types;
 
 pub use alter::TableChange;
+pub use archive::ArchiveScope;
 pub use change::ChangeError;
 pub use cql_options::{CQL_OPTIONS, CqlOption, GRACE, TIMESTAMPS};
 pub use definition::{ColumnError, NewColumn, NewColumns, TableDefinition};

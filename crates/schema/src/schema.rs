@@ -76,6 +76,7 @@ pub struct Schema {
     pub(crate) keyspaces: BTreeMap<KeyspaceId, KeyspaceFact>,
     pub(crate) tables: BTreeMap<TableId, TableFact>,
     pub(crate) types: BTreeMap<TypeId, TypeFact>,
+    pub(crate) archive: Option<crate::archive::ArchiveSetting>,
     /// Derived from the facts by `index`, after every change.
     names: BTreeMap<String, Tables>,
     /// The tables that are not dropped, alone or with their keyspace. Derived as `names` is, because every request asks.
@@ -146,6 +147,7 @@ impl Join for Schema {
                 None => drop(self.types.insert(id, theirs)),
             }
         }
+        self.archive = self.archive.take().max(other.archive);
         self.index();
     }
 }
@@ -293,7 +295,7 @@ impl Schema {
                 }
             };
         }
-        SchemaDigest(hash.hash_128())
+        SchemaDigest(self.archive.iter().fold(hash, |hash, it| it.hashed(hash)).hash_128())
     }
 
     /// Number of stored definitions, dropped ones included.
@@ -352,7 +354,10 @@ fn named<T>(mut definitions: Vec<T>, of: impl Fn(&T) -> (&str, Timestamp, [u8; 1
 
 impl PartialEq for Schema {
     fn eq(&self, other: &Self) -> bool {
-        self.keyspaces == other.keyspaces && self.tables == other.tables && self.types == other.types
+        self.keyspaces == other.keyspaces
+            && self.tables == other.tables
+            && self.types == other.types
+            && self.archive == other.archive
     }
 }
 
@@ -364,6 +369,7 @@ impl fmt::Debug for Schema {
             .field("keyspaces", &self.keyspaces)
             .field("tables", &self.tables)
             .field("types", &self.types)
+            .field("archive", &self.archive)
             .finish()
     }
 }

@@ -22,6 +22,9 @@ const DIFFERENCES_SHOWN_MAX: usize = 8;
 /// Rows of a table that are also read by their key.
 const KEYS_READ_MAX: usize = 4;
 
+/// Writes to one partition of which every subset is tried.
+const OPTIONAL_WRITES_MAX: usize = 12;
+
 /// A row as texts: the key, the other columns, and the TTLs of those that have one cell.
 type Shown = Vec<String>;
 
@@ -48,6 +51,41 @@ impl Reader<'_> {
 
     pub fn scan(&self) -> Outcome {
         self.compare("", |_| true)
+    }
+
+    /// A scan of a table that has the certain writes of `least`, and any of its other writes. Returns false if those are too
+    /// many to try.
+    pub fn scan_between(&self, least: &Log) -> Outcome<bool> {
+        let required = BTreeSet::from_iter(least.writes().filter(|it| it.is_certain).map(|it| it.serial));
+        let (mut found, mut writes) = (self.by_partition(self.rows("")?), BTreeMap::<_, Vec<_>>::new());
+        self.table.log.writes().for_each(|it| writes.entry(self.key_texts(&it.partition)).or_default().push(it));
+        for (partition, writes) in writes {
+            let (required, optional): (Vec<_>, Vec<_>) =
+                writes.into_iter().partition(|it| required.contains(&it.serial));
+            if optional.len() > OPTIONAL_WRITES_MAX {
+                return Ok(false);
+            }
+            let rows_with = |chosen: usize| {
+                let mut log = Log::default();
+                let chosen =
+                    optional.iter().enumerate().filter(|(index, _)| chosen >> index & 1 == 1).map(|(_, it)| it);
+                required.iter().chain(chosen).for_each(|write| log.push((*write).clone()));
+                Vec::from_iter(log.rows(self.definition(), true).iter().map(|row| self.shown(row)))
+            };
+            let found = found.remove(&partition).unwrap_or_default();
+            if !(0..1 << optional.len()).any(|chosen| rows_with(chosen) == found) {
+                let shown = joined(self.differences(&rows_with(0), &found), "\n    ");
+                return wrong(format!(
+                    "{} differs, with any of {} writes at the cut\n    {shown}",
+                    self.name,
+                    optional.len()
+                ));
+            }
+        }
+        match found.into_values().flatten().next() {
+            Some(row) => wrong(format!("{} has a row from after its time: {}", self.name, self.described(&row))),
+            None => Ok(true),
+        }
     }
 
     /// A scan can show a row that its key does not find, if the key is stored in another form.

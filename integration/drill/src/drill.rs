@@ -1,6 +1,7 @@
 //! The state of one seed: the real cluster and store beside their model, and the story so far.
 
 use crate::{
+    archive::Archive,
     consumer::Consumer,
     dice::Dice,
     failure::{Failure, Outcome, wrong},
@@ -68,6 +69,8 @@ pub struct Drill<'a> {
     /// Whether the story has ended early, because no cluster with known rows is left.
     pub is_over: bool,
     pub consumers: Vec<Consumer>,
+    /// None in a seed without restores to a time.
+    pub archive: Option<Archive>,
 }
 
 impl Drill<'_> {

@@ -5,6 +5,7 @@
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "a test of real processes, files and time")]
 
 mod actions;
+mod archive;
 mod check;
 mod consumer;
 mod dice;

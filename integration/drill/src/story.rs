@@ -2,6 +2,7 @@
 
 use crate::{
     actions::{self, ACTIONS},
+    archive::{self, Archive},
     consumer,
     dice::Dice,
     drill::{Drill, Record},
@@ -55,11 +56,13 @@ fn act(seed: u64, sandbox: &Sandbox, record: &mut Record) -> Outcome {
         is_even: true,
         is_over: false,
         consumers: Vec::new(),
+        archive: Archive::of_seed(seed, sandbox),
     };
     actions::open(&mut drill)?;
     let (mut step, mut spent) = (0, 0);
     while spent < BUDGET {
         consumer::take_turn(&mut drill, seed, step, false)?;
+        archive::take_turn(&mut drill, seed, step)?;
         step += 1;
         let ring = (drill.cluster.number, drill.cluster.names());
         drill.dice = Dice::new(seed, step);
@@ -74,5 +77,6 @@ fn act(seed: u64, sandbox: &Sandbox, record: &mut Record) -> Outcome {
         spent += if ring == (drill.cluster.number, drill.cluster.names()) { 0 } else { NEW_RING };
     }
     actions::close(&mut drill)?;
-    consumer::take_turn(&mut drill, seed, step, true)
+    consumer::take_turn(&mut drill, seed, step, true)?;
+    archive::close(&mut drill, seed, step)
 }

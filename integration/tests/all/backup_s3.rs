@@ -54,14 +54,14 @@ struct Proxy {
 /// A process that is killed on drop.
 struct Process(Child);
 
-struct S3 {
+pub struct S3 {
     _server: Process,
     endpoint: String,
     proxy: Arc<Mutex<Proxy>>,
 }
 
 impl S3 {
-    fn start(sandbox: &Sandbox) -> Option<S3> {
+    pub fn start(sandbox: &Sandbox) -> Option<S3> {
         let mut moto = Command::new(target().join("s3/bin/moto_server"));
         moto.args(["-H", &sandbox.address, "-p", "5000"]).stdout(Stdio::null()).stderr(Stdio::null());
         let server = Process(moto.spawn().map_err(|_| skip("moto is missing; run integration/s3/install")).ok()?);
@@ -89,7 +89,7 @@ impl S3 {
         Some(s3)
     }
 
-    fn backup(&self, node: &Client, line: &str) -> Command {
+    pub fn backup(&self, node: &Client, line: &str) -> Command {
         let mut command = backup(node, line, STORE);
         command
             .env("AWS_ENDPOINT_URL_S3", &self.endpoint)

@@ -67,6 +67,7 @@ mod released;
 mod restore_meaning;
 mod restore_quorum;
 mod restore_table;
+mod restore_time;
 mod roles;
 mod scale;
 mod scylla_bench;

@@ -77,7 +77,20 @@ struct JoinRoles {
     reply: Reply<bool>,
 }
 
+#[derive(Message)]
+#[rtype(result = "()")]
+struct GetRoles {
+    reply: Reply<Bytes>,
+}
+
 impl RoleStore {
+    /// The roles in force, in their stored form.
+    pub async fn encoded(&self) -> Result<Bytes, kula_actor::Lost> {
+        let (reply, roles) = Reply::pair();
+        drop(self.0.tell(GetRoles { reply }));
+        roles.await
+    }
+
     /// Joins the roles of a backup into this node's. Returns whether the result is durable.
     pub async fn join(&self, roles: &Roles) -> bool {
         let (reply, is_stored) = Reply::pair();
@@ -331,6 +344,14 @@ impl Handler<JoinRoles> for AccessActor {
             self.store();
         }
         reply.send(self.join(&encoded).is_some() && self.is_stored);
+    }
+}
+
+impl Handler<GetRoles> for AccessActor {
+    type Result = ();
+
+    fn handle(&mut self, GetRoles { reply }: GetRoles, _: &mut Self::Context) {
+        reply.send(self.state.encoded.clone());
     }
 }
 

@@ -140,6 +140,7 @@ pub(super) fn part(node: &OperatorParts, id: SnapshotId, table: TableId) -> Resu
         has_all_guests: has_no_guests,
         sstables: Vec::new(),
         sent_bytes: 0,
+        anchor: None,
     };
     add_shards(&mut part, node, id, &[(table, table)].into())?;
     for mut sstable in std::mem::take(&mut part.sstables) {

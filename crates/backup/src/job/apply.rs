@@ -3,6 +3,7 @@
 use super::{Context, Done};
 use crate::{
     Amount, Backup, BackupError, Report,
+    archive::Sorted,
     coverage::{Source, ranges_of},
     limits,
     merge::Merge,
@@ -59,11 +60,11 @@ impl<'a> Applier<'a> {
         Ok(Applier { node, context, ring, ids, batch: Vec::new(), batch_bytes: 0, in_flight: VecDeque::new() })
     }
 
-    /// Stores these shares of a backup durably, each piece as `convert` leaves it. `members` are those that do the same.
+    /// Stores these shares of a backup and of its sorted archive durably, each piece as `convert` leaves it. `members` are those that do the same.
     pub fn restore<'b>(
         mut self,
         backup: &'b Backup,
-        mut merge: Merge<'b>,
+        (mut merge, sorted): (Merge<'b>, Option<Sorted>),
         shares: &[Share<'_>],
         members: &[NodeId],
         convert: impl Fn(&mut Partition) -> Result<(), BackupError>,
@@ -75,16 +76,20 @@ impl<'a> Applier<'a> {
         };
         let sources =
             || shares.iter().flat_map(|it| owned(it).into_iter().map(|range| (range, backup.sources(it.table, range))));
-        progress.expect(sources().map(|(range, sources)| bytes_of(&sources, range)).sum());
+        let sorted_bytes = |share: &Share<'_>| sorted.as_ref().map_or(0, |sorted| sorted.bytes_of(share.table.id));
+        let stored_bytes: u64 = sources().map(|(range, sources)| bytes_of(&sources, range)).sum();
+        progress.expect(stored_bytes + shares.iter().map(sorted_bytes).sum::<u64>());
         merge.expect(sources().flat_map(|(_, sources)| sources));
         let (mut stored, mut report, mut counted) = (0, Report::default(), BTreeMap::new());
         for share in shares {
             let Table { id, keyspace, name, .. } = share.target;
             let (counted, mut amount) =
                 (counted.entry(keyspace).or_insert_with(|| self.counted(keyspace, members)), Amount::default());
+            let archived = sorted.as_ref().map_or(Ok(Vec::new()), |sorted| sorted.open(share.table.id))?;
             for range in owned(share) {
                 let (sources, mut last_key, mut has_values) = (backup.sources(share.table, range), None, false);
-                for scanned in merge.read(share.table, range, &sources)? {
+                let archived = (&archived[..], backup.archive_is_stale_below(share.table, range));
+                for scanned in merge.read_with(share.table, range, &sources, archived)? {
                     let (key, mut piece) = scanned?;
                     if last_key.as_ref() != Some(&key) {
                         (stored, has_values) = (stored + 1, false);
@@ -100,6 +105,7 @@ impl<'a> Applier<'a> {
                 progress.advance(bytes_of(&sources, range));
                 progress.wait_for(None);
             }
+            progress.advance(sorted_bytes(share));
             report.tables.insert(format!("{keyspace}.{name}"), amount);
         }
         self.send_batch(0)?;

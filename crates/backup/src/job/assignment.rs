@@ -43,7 +43,7 @@ pub(super) fn run(context: &Context, order: Assignment) -> Result<Done, BackupEr
     }
 }
 
-/// Surveys this member's own snapshot, or the SSTables of a backup that fall to it. Returns their number too.
+/// Surveys this member's own snapshot, or the SSTables and chunks of a backup that fall to it. Returns the number of SSTables too.
 fn survey(
     context: &Context,
     source: TableSource,
@@ -63,6 +63,12 @@ fn survey(
             let all = backup.sources_of_all().filter(|source| table.is_none_or(|table| source.sstable.table == table));
             let own = Vec::from_iter(all.zip(members.iter().cycle()).filter(|(_, it)| **it == me).map(|(it, _)| it));
             pacer.control.progress.expect(own.iter().map(|source| source.sstable.content.bytes()).sum());
+            if let Some(replay) = &backup.replay {
+                let chunks = replay.chunks.iter().zip(members.iter().cycle()).filter(|(_, it)| **it == me);
+                let chunks = Vec::from_iter(chunks.map(|(chunk, _)| *chunk));
+                pacer.control.progress.expect(replay.stored_bytes(&chunks));
+                replay.read(&repository, &chunks, |bytes, _| advance(bytes))?;
+            }
             Ok((own.len(), survey::in_store(&repository, &own, |_| true, &mut advance)?))
         }
         (TableSource::Snapshots { holders }, Some(table)) if holders.contains(&me) => {
@@ -88,11 +94,12 @@ fn restore_table(
     members: &[NodeId],
 ) -> Result<Done, BackupError> {
     let backup;
+    let mut repository = None;
     let merge = match source {
         TableSource::Backup { store, backup: name } => {
-            let repository = context.open(store)?;
-            backup = Backup::of_order(&repository, &name, sources)?;
-            Merge::new(&repository)
+            let repository = repository.insert(context.open(store)?);
+            backup = Backup::of_order(repository, &name, sources)?;
+            Merge::new(repository)
         }
         TableSource::Snapshots { holders } => {
             let snapshots = snapshots(context);
@@ -121,8 +128,14 @@ fn restore_table(
     let owned = kula_streaming::clean_up::owned(node.me, &catalog.ring, &catalog.schema);
     let share = owned.get(&target.id).map(|owned| Share { table, owned, target });
     let convert = |piece: &mut _| check_target().and_then(|()| conversion.apply(piece));
-    let done =
-        Applier::new(context, catalog.ring.clone())?.restore(&backup, merge, share.as_slice(), members, convert)?;
+    let sorted = repository.map_or(Ok(None), |repository| context.sort(&repository, &backup, share.as_slice()))?;
+    let done = Applier::new(context, catalog.ring.clone())?.restore(
+        &backup,
+        (merge, sorted),
+        share.as_slice(),
+        members,
+        convert,
+    )?;
     check_target()?;
     ledger::record(&*node.disk, restore, true, &context.operator.catalog().schema)?;
     Ok(done)

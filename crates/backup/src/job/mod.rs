@@ -13,14 +13,20 @@ pub use pacer::Pacer;
 pub use snapshot::remove as remove_snapshot;
 
 use crate::{
-    AnyOrder, BackupError, JobKind, Order, Report, Repository, Spawn, StoreAccess, background::Waiting, dropped::Kept,
-    limits, newest::NewestBackup,
+    AnyOrder, Backup, BackupError, JobKind, Order, Report, Repository, Spawn, StoreAccess,
+    archive::{Sorted, Sorter},
+    background::Waiting,
+    dropped::Kept,
+    limits,
+    newest::NewestBackup,
 };
 use kula_access::RoleStore;
 use kula_clock::{Clock, Entropy};
+use kula_lattice::Mutation;
 use kula_operator::Operator;
+use kula_storage::engine::SpaceRule;
 use kula_wire::verbs::{backup::BackupState, tasks::TaskId};
-use std::sync::Arc;
+use std::{collections::BTreeMap, sync::Arc};
 
 /// The surroundings of a job.
 struct Context {
@@ -30,6 +36,7 @@ struct Context {
     kept: Kept,
     pacer: Pacer,
     waiting: Waiting,
+    space: SpaceRule,
 }
 
 /// The end of a job that has succeeded.
@@ -48,8 +55,9 @@ pub(crate) fn run(
     order: AnyOrder,
     pacer: Pacer,
 ) -> Result<Done, BackupError> {
-    let Spawn { operator, roles, entropy, .. } = parts;
-    let context = Context { operator, roles, entropy, kept, pacer, waiting: Waiting::new()? };
+    let Spawn { operator, roles, entropy, storage, .. } = parts;
+    let space = SpaceRule::new(storage.reserve, storage.commitlog_segment);
+    let context = Context { operator, roles, entropy, kept, pacer, waiting: Waiting::new()?, space };
     let end = match order {
         AnyOrder::Whole(Order { store, job, sources }) => context.open(store).and_then(|repository| match job.kind {
             JobKind::Backup => send::run(&context, &repository, &job, newest).map(|note| Done { note, report: None }),
@@ -70,6 +78,31 @@ pub async fn state(operator: &Operator, running: Option<TaskId>) -> BackupState 
 impl Context {
     fn open(&self, store: StoreAccess) -> Result<Repository, BackupError> {
         Repository::of_job(store, self.pacer.control.clone(), self.entropy.clone())
+    }
+
+    /// Sorts the archive's writes to these shares; None for a backup without an archive.
+    fn sort(
+        &self,
+        repository: &Repository,
+        backup: &Backup,
+        shares: &[apply::Share<'_>],
+    ) -> Result<Option<Sorted>, BackupError> {
+        let Some(replay) = backup.replay.as_ref().filter(|_| !shares.is_empty()) else { return Ok(None) };
+        let owned = BTreeMap::from_iter(shares.iter().map(|share| (share.table.id, share.owned)));
+        // A write of an unknown form is passed on, so that it fails the restore.
+        let is_own = |write: &&[u8]| {
+            Mutation::address_of(write)
+                .is_none_or(|(table, token)| owned.get(&table).is_some_and(|it| it.contains(token)))
+        };
+        let mut sorter = Sorter::new(self.operator.parts().disk.clone(), self.space, limits::SORT_BYTES)?;
+        let progress = &self.pacer.control.progress;
+        progress.expect(replay.stored_bytes(&replay.chunks));
+        replay.read(repository, &replay.chunks, |bytes, writes| {
+            writes.filter(is_own).try_for_each(|write| sorter.add(write))?;
+            progress.advance(bytes);
+            self.pacer.proceed()
+        })?;
+        sorter.finish().map(Some)
     }
 
     /// Makes restored data durable. A commit log that is synced by periods acknowledges data before it is.

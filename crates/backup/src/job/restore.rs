@@ -8,6 +8,7 @@ use super::{
     apply::{Applier, Share},
 };
 use crate::{Backup, BackupError, Job, Repository, SourceSet, limits, merge::Merge};
+use kula_clock::Clock;
 use kula_disk::{
     Disk,
     atomic::{self, Format},
@@ -45,7 +46,7 @@ pub(crate) fn check_fit(backup: &Backup, ring: &Ring) -> Result<(), BackupError>
             backup.partitioner()
         )));
     }
-    if backup.ring.format > ring.format {
+    if backup.latest_ring().format > ring.format {
         return Err(BackupError::refused("the backup has a newer cluster format; run `kula upgrade finalize` first"));
     }
     Ok(())
@@ -76,8 +77,8 @@ pub(super) fn run(
     let owned = kula_streaming::clean_up::owned(node.me, &ring, &backup.schema);
     let share = |table| Some(Share { table, owned: owned.get(&table.id)?, target: table });
     let shares = Vec::from_iter(backup.schema.tables().map(|table| &**table).filter_map(share));
-    let done =
-        Applier::new(context, ring)?.restore(&backup, Merge::new(repository), &shares, &job.nodes(), |_| Ok(()))?;
+    let sources = (Merge::new(repository), context.sort(repository, &backup, &shares)?);
+    let done = Applier::new(context, ring)?.restore(&backup, sources, &shares, &job.nodes(), |_| Ok(()))?;
     if !waiting.until(context.roles.join(&backup.roles)) {
         return Err(BackupError::failed("the roles of the backup cannot be stored"));
     }
@@ -85,11 +86,12 @@ pub(super) fn run(
     Ok(done)
 }
 
-/// Whether this node has no data and the first schema, whose seal may have advanced.
+/// Whether this node has no data and the first schema, whose seal may have advanced and whose archive may be on.
 pub async fn is_new(operator: &Operator) -> bool {
     let (schema, mut first) = (operator.catalog().schema, Schema::first());
     let Some(table) = schema.tables().next() else { return false };
     first.join(first.advance_seals(&[table.id], table.seal));
+    first.join(schema.archive_alone());
     first == *schema && matches!(operator.own_newest(table.id, limits::MEMBER_TIMEOUT / 2).await, Ok(None))
 }
 
@@ -114,12 +116,12 @@ fn read_state(disk: &dyn Disk) -> Option<StoredState> {
 
 /// Records durably that this node has begun or finished its part of a job.
 pub fn store_state(disk: &dyn Disk, job: &Job, is_done: bool) -> Result<(), BackupError> {
-    let state = StoredState { backup: job.backup.to_string(), task: job.task, is_done };
+    let state = StoredState { backup: job.source(), task: job.task, is_done };
     Ok(atomic::write_atomic(disk, FILE, FORMAT, &serde_json::to_vec(&state)?)?)
 }
 
 fn is_begun(state: Option<&RestoreState>, job: &Job) -> bool {
-    state.is_some_and(|state| state.backup == job.backup.to_string())
+    state.is_some_and(|state| state.backup == job.source())
 }
 
 /// The states of the other members; None for one that does not answer.
@@ -136,14 +138,20 @@ fn is_unfinished(context: &Context, job: &Job) -> bool {
 /// The first member changes ring and schema, and all wait for both. Returns the ring under which data is restored.
 fn restore_schema(context: &Context, job: &Job, backup: &Backup) -> Result<Arc<Ring>, BackupError> {
     let Context { operator, waiting, .. } = context;
-    let (keyspaces, context_keys) = (keyspaces(backup, &operator.catalog().ring), &backup.ring.context_keys);
+    let (keyspaces, context_keys) = (keyspaces(backup, &operator.catalog().ring), &backup.latest_ring().context_keys);
     if job.nodes().first() == Some(&operator.parts().me) {
         // A member without its state file could not tell later that the restore is unfinished.
         let all_have_begun = || other_states(context).iter().all(|state| is_begun(state.as_ref(), job));
         context.wait_until("the other members to begin", all_have_begun)?;
         let change = RingChange::Restore { keyspaces: keyspaces.clone(), context_keys: context_keys.clone() };
         waiting.until(operator.change_ring(change, limits::RESTORE_WAIT_MAX))?;
-        let change = SchemaCommand::Restore { schema: Arc::new(backup.schema.clone()) };
+        let mut schema = backup.schema.clone();
+        schema.join(operator.catalog().schema.archive_alone());
+        if schema.archive_since().is_some() {
+            // Restored rows may lie below the seal of a backup from before, so that backup's chain must end here.
+            schema.join(schema.change_archive(schema.archive_scope().clone(), operator.clock().wall()));
+        }
+        let change = SchemaCommand::Restore { schema: Arc::new(schema) };
         waiting.until(operator.change_schema(change, limits::RESTORE_WAIT_MAX))?;
     }
     let has_both = || {
@@ -161,7 +169,7 @@ fn restore_schema(context: &Context, job: &Job, backup: &Backup) -> Result<Arc<R
 }
 
 fn keyspaces(backup: &Backup, ring: &Ring) -> BTreeMap<Name, KeyspaceSettings> {
-    let settings = |name: &Name| fitted(backup.ring.settings(name).cloned().unwrap_or_default(), ring);
+    let settings = |name: &Name| fitted(backup.latest_ring().settings(name).cloned().unwrap_or_default(), ring);
     backup.schema.keyspaces().map(|(_, keyspace)| (keyspace.name.clone(), settings(&keyspace.name))).collect()
 }
 

@@ -46,7 +46,7 @@ fn send_part(
     if !repository.senders(&job.backup, &[node.me])?.is_empty() {
         return Ok("sent before the restart".into());
     }
-    let mut part = snapshot::take(context, job)?;
+    let mut part = snapshot::take(context, repository, job)?;
     // Releases before format 4 take no locks, and no prune runs in their stores.
     let lock = if node.ring.load().has_epochs() { Some(lock(repository, pacer)?) } else { None };
     let (last, earlier) = repository.latest_part(node.me)?.unzip();

@@ -2,11 +2,12 @@
 
 use super::Context;
 use crate::{
-    BackupError, BackupName, Job,
+    Anchor, BackupError, BackupName, Job, Repository,
     format::{Base64, Content, Part, StoredSstable},
     limits,
     table::ledger,
 };
+use kula_clock::Clock;
 use kula_disk::{
     Disk,
     atomic::{self, Format},
@@ -40,17 +41,21 @@ struct Draft {
 }
 
 /// Makes the snapshot, unless an earlier process has made it for this backup. The part's SSTables have no content yet.
-pub(super) fn take(context: &Context, job: &Job) -> Result<Part, BackupError> {
+pub(super) fn take(context: &Context, repository: &Repository, job: &Job) -> Result<Part, BackupError> {
     let (disk, file) = (&*context.operator.parts().disk, format!("{}/backup", ID.folder()));
     let stored = atomic::read_atomic(disk, &file, FORMAT).ok().flatten();
     let earlier = stored.and_then(|json| serde_json::from_slice::<Draft>(&json).ok());
     if let Some(draft) = earlier.filter(|draft| draft.backup == job.backup) {
         return Ok(draft.part);
     }
+    // The archive is listed first, so no clock has to tell that its chains began before the snapshot.
+    let ring = context.operator.catalog().ring;
+    let chains = if ring.logs_changes() { repository.archive()?.chains(ring.cluster) } else { BTreeMap::new() };
     for _ in 0..limits::SNAPSHOT_ATTEMPTS_MAX {
         context.pacer.proceed()?;
         let Some(part) = attempt(context, job)? else { continue };
-        let draft = Draft { backup: job.backup.clone(), part };
+        let anchor = Anchor::new(chains, context.operator.clock().wall());
+        let draft = Draft { backup: job.backup.clone(), part: Part { anchor, ..part } };
         let json = serde_json::to_vec(&draft)?;
         // Without the file a restarted node makes a new snapshot, which is as good.
         if json.len() <= kula_disk::limits::STATE_BYTES_MAX {
@@ -96,6 +101,7 @@ fn attempt(Context { operator, waiting, .. }: &Context, job: &Job) -> Result<Opt
         has_all_guests: me.is_some_and(|me| me.guests.iter().all(|epoch| guests.contains(epoch))),
         sstables: Vec::new(),
         sent_bytes: 0,
+        anchor: None,
     };
     for table in schema.tables() {
         incomplete.of(table.id).spans().iter().for_each(|tokens| part.lacks(table.id, false, *tokens));

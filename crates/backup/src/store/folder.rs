@@ -25,9 +25,10 @@ impl Folder {
     }
 
     fn write(&self, temporary: &str, name: &str, bytes: &[u8], existing: Existing) -> Result<(), DiskError> {
-        let (disk, directory) = (&self.0, name.rsplit_once('/').map_or("", |(directory, _)| directory));
-        for directory in [TEMPORARY, directory].into_iter().filter(|directory| !directory.is_empty()) {
-            unless_it_exists(disk.create_dir(directory).and_then(|()| disk.sync_dir("")))?;
+        let (disk, directory) = (&self.0, parent(name));
+        for directory in [TEMPORARY, parent(directory), directory].into_iter().filter(|directory| !directory.is_empty())
+        {
+            unless_it_exists(disk.create_dir(directory).and_then(|()| disk.sync_dir(parent(directory))))?;
         }
         let file = disk.create(temporary)?;
         file.write_at(bytes, 0)?;
@@ -74,9 +75,19 @@ impl Objects for Folder {
     }
 
     fn delete(&self, name: &str) -> Result<(), BackupError> {
-        let directory = name.rsplit_once('/').map_or("", |(directory, _)| directory);
-        found(self.0.unlink(name).and_then(|()| self.0.sync_dir(directory))).map(drop)
+        let directory = parent(name);
+        found(self.0.unlink(name).and_then(|()| self.0.sync_dir(directory)))?;
+        if !parent(directory).is_empty() {
+            // A directory within another goes with its last object, as in a bucket. Until then this fails.
+            drop(self.0.remove_dir(directory));
+        }
+        Ok(())
     }
+}
+
+/// The directory of an object or of a directory. Names have at most two directories.
+fn parent(name: &str) -> &str {
+    name.rsplit_once('/').map_or("", |(directory, _)| directory)
 }
 
 fn unless_it_exists(made: Result<(), DiskError>) -> Result<(), DiskError> {

@@ -52,3 +52,22 @@ pub(crate) fn admit(
         return Admission::New;
     })
 }
+
+/// As `admit`, for a restore to a time. Any other data in the table could be later than that time, or hide restored rows.
+pub(crate) fn admit_to_time(
+    restore: TableRestoreId,
+    target: &Table,
+    states: &[TableRestoreState],
+    has_data: bool,
+) -> Admission {
+    let is_being_filled = target.restores().any(|(source, it)| source != source_of(restore) && !it.is_finished);
+    match admit(restore, target, states, has_data) {
+        Admission::New | Admission::Continued if is_being_filled => {
+            Admission::Refused("has an unfinished restore of another time or source, which TRUNCATE gives up")
+        }
+        Admission::New | Admission::Refused(_) if has_data => {
+            Admission::Refused("has data, and a restore to a time needs an empty table")
+        }
+        admission => admission,
+    }
+}

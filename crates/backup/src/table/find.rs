@@ -59,9 +59,15 @@ impl Backups {
         name: BackupName,
         snapshots: &[Generation],
     ) -> Result<Found, BackupError> {
-        let from = format!("backup {name}");
+        let cut = request.sources.as_ref().and_then(|sources| sources.cut);
+        let from = format!("backup {}", crate::order::source_name(&name, cut));
         let load = if self.operator.catalog().ring.records_restores() { Backup::salvage } else { Backup::load };
-        let backup = self.with_store(store, move |repository| load(repository, &name)).await?;
+        let backup = self
+            .with_store(store, move |repository| {
+                let mut backup = load(repository, &name)?;
+                backup.go_on_to(repository, cut).map(|()| backup)
+            })
+            .await?;
         let table = backup.schema.resolve(request.keyspace.as_str(), request.table.as_str());
         let table = table.map_err(|error| BackupError::NotFound { what: format!("in {from}, {error}") })?;
         Ok(Found { backup, table, from, snapshot: None, other_snapshots: ids_with_data(snapshots) })

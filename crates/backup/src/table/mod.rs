@@ -26,7 +26,7 @@ pub(crate) const fn source_of(restore: TableRestoreId) -> RestoreSource {
     RestoreSource::new(restore.source, restore.backup)
 }
 
-async fn join_schema(operator: &Operator, delta: Schema) -> Result<(), BackupError> {
+pub(crate) async fn join_schema(operator: &Operator, delta: Schema) -> Result<(), BackupError> {
     change_schema(operator, SchemaCommand::Restore { schema: Arc::new(delta) }).await
 }
 

@@ -2,7 +2,7 @@
 
 use super::{
     Conversion, TableRequest, TableRestore,
-    admission::{Admission, admit},
+    admission::{Admission, admit, admit_to_time},
     change_schema,
     find::Found,
     join_schema, ledger,
@@ -10,11 +10,11 @@ use super::{
     source_of,
 };
 use crate::{
-    BackupError, BackupName, Backups, Finding, Gap, Repository, SourceSet, Started,
+    BackupError, BackupName, Backups, Cut, Finding, Gap, Repository, SourceSet, Started,
     dropped::Serve,
     job::restore::{check_fit, fitted},
     limits::{self, MEMBER_TIMEOUT},
-    order::{States, check_format, table_members},
+    order::{States, check_format, source_name, table_members},
 };
 use kula_clock::Clock;
 use kula_lattice::Join;
@@ -73,13 +73,16 @@ impl Backups {
         // A member that has just returned may not know of an earlier attempt.
         self.agree(&nodes).await?;
         let target = self.plan_target(&found, name)?;
-        let backup = request.backup.as_ref().map_or(0, |(_, name)| hash_of(name));
+        let backup = request.backup.as_ref().map_or(0, |(_, name)| hash_of(name, found.backup.cut()));
         let mut restore = TableRestoreId { source: found.table.id, backup, target: target.table.id };
         self.check_no_other_backup(request, &target.table).await?;
         Conversion::new((&found.backup.schema, &found.table), (&target.schema, &target.table), restore)?;
         request.sources.iter().try_for_each(|sources| found.restrict(sources))?;
         let has_data = found.backup.has_data_of(found.table.id);
-        if has_data && target.exists && self.admit(restore, &target.table, &nodes).await? == Admission::Continued {
+        if has_data
+            && target.exists
+            && self.admit(restore, found.backup.cut().is_some(), &target.table, &nodes).await? == Admission::Continued
+        {
             found.keep_recorded_sources(&target.table, restore)?;
         }
         let gaps = found.backup.gaps_of([&*found.table]);
@@ -116,15 +119,18 @@ impl Backups {
     /// Fails if the table has an unfinished restore from another backup of the same store. A repeated command takes the
     /// latest backup by default, which may be a new one by then.
     async fn check_no_other_backup(&self, request: &TableRequest, target: &Table) -> Result<(), BackupError> {
-        let Some((store, chosen)) = &request.backup else { return Ok(()) };
-        let unfinished =
-            target.restores().filter(|(source, it)| !it.is_finished && ![0, hash_of(chosen)].contains(&source.backup));
+        // A restore to a time has a stricter rule, in `admit`.
+        let is_to_time = request.sources.as_ref().is_some_and(|sources| sources.cut.is_some());
+        let Some((store, chosen)) = request.backup.as_ref().filter(|_| !is_to_time) else { return Ok(()) };
+        let unfinished = target
+            .restores()
+            .filter(|(source, it)| !it.is_finished && ![0, hash_of(chosen, None)].contains(&source.backup));
         let unfinished = Vec::from_iter(unfinished.map(|(source, _)| source.backup));
         if unfinished.is_empty() {
             return Ok(());
         }
         let names = self.with_store(store.clone(), Repository::names).await?;
-        names.iter().find(|name| unfinished.contains(&hash_of(name))).map_or(Ok(()), |name| {
+        names.iter().find(|name| unfinished.contains(&hash_of(name, None))).map_or(Ok(()), |name| {
             Err(BackupError::refused(format!(
                 "{}.{} has an unfinished restore from backup {name}; --backup {name} continues it, and TRUNCATE gives it up",
                 target.keyspace, target.name
@@ -136,9 +142,9 @@ impl Backups {
     fn replication(&self, Found { backup, table, .. }: &Found) -> KeyspaceSettings {
         let Catalog { ring, schema } = self.operator.catalog();
         let present = ring.settings(&table.keyspace).filter(|_| schema.keyspace(table.keyspace.as_str()).is_some());
-        present
-            .cloned()
-            .unwrap_or_else(|| fitted(backup.ring.settings(&table.keyspace).cloned().unwrap_or_default(), &ring))
+        present.cloned().unwrap_or_else(|| {
+            fitted(backup.latest_ring().settings(&table.keyspace).cloned().unwrap_or_default(), &ring)
+        })
     }
 
     /// The table of this name, or the one that would be created. Changes nothing.
@@ -178,6 +184,7 @@ impl Backups {
     async fn admit(
         &self,
         restore: TableRestoreId,
+        is_to_time: bool,
         target: &Table,
         members: &[NodeId],
     ) -> Result<Admission, BackupError> {
@@ -187,6 +194,7 @@ impl Backups {
             .restore_states(TableRestoreId { source: restore.target, backup: 0, ..restore }, false, members)
             .await?;
         let has_data = other.iter().any(|it| matches!(it, TableRestoreState::NotBegun { target_has_data: true, .. }));
+        let admit = if is_to_time { admit_to_time } else { admit };
         match admit(restore, target, &states, has_data) {
             Admission::Refused(why) => Err(BackupError::refused(format!(
                 "{}.{} {why}; restore under another name with --as NAME",
@@ -282,6 +290,14 @@ impl Found {
 
 fn check_gaps(found: &Found, gaps: &[Gap], request: &TableRequest) -> Result<(), BackupError> {
     let Some(Gap { first, last, nodes, .. }) = gaps.first().filter(|_| !request.accept_loss) else { return Ok(()) };
+    if gaps.iter().any(Gap::is_of_archive) {
+        return Err(BackupError::NotRestorable {
+            why: format!(
+                "{}.{} was not archived at that time, or a restore into it was unfinished; --accept-loss restores what there is",
+                request.keyspace, request.table
+            ),
+        });
+    }
     let other = found.other_snapshots.first().filter(|_| request.backup.is_none());
     Err(BackupError::refused(format!(
         "{} may lack acknowledged writes, because it lacks data of {} (ranges: {}, the first from token {first} to {last}); \
@@ -294,7 +310,7 @@ fn check_gaps(found: &Found, gaps: &[Gap], request: &TableRequest) -> Result<(),
 }
 
 /// Never 0, which stands for a snapshot.
-fn hash_of(backup: &BackupName) -> u64 {
-    let [a, b, c, d, e, f, g, h, ..] = *blake3::hash(backup.to_string().as_bytes()).as_bytes();
+fn hash_of(backup: &BackupName, cut: Option<Cut>) -> u64 {
+    let [a, b, c, d, e, f, g, h, ..] = *blake3::hash(source_name(backup, cut).as_bytes()).as_bytes();
     u64::from_le_bytes([a, b, c, d, e, f, g, h]) | 1
 }

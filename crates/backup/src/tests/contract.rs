@@ -42,6 +42,13 @@ fn fulfils_the_contract(store: &Store, many: usize) {
     assert_eq!(store.list("data"), Ok(vec!["one".into()]), "a directory is no prefix of another");
     assert_eq!((store.delete(name), store.delete(name), store.get(name, all)), (Ok(()), Ok(()), Ok(None)));
 
+    let nested = ["chunks/v/1", "chunks/v/2"];
+    nested.iter().for_each(|name| store.put(name, "abc".into(), Existing::Kept).unwrap());
+    store.delete(nested[0]).unwrap();
+    assert_eq!(store.list("chunks/v"), Ok(vec!["2".into()]));
+    store.delete(nested[1]).unwrap();
+    assert_eq!((store.list("chunks/v"), store.list("chunks")), (Ok(Vec::new()), Ok(Vec::new())));
+
     let (names, own) = (Vec::from_iter((0..many).map(|number| format!("{number:04}"))), store.clone());
     let put = move |name: String| own.put(&format!("parts/{name}"), "abc".into(), Existing::Kept);
     crate::background::in_parallel(names.clone(), 8, put).collect::<Result<(), _>>().unwrap();

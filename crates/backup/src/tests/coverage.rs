@@ -87,7 +87,9 @@ fn a_restore_needs_all_members_and_a_cluster_that_is_new_or_partly_restored_from
     let ring = ring(2, 3, Mode::Strict);
     let refusal = |states: &[&BackupState]| {
         let states = ring.nodes.iter().zip(states).map(|(node, state)| (node.id, BackupState::clone(state)));
-        Job::new(JobKind::Restore, TaskId(1), name(), &ring, states.collect()).err().map(|error| error.code().code)
+        Job::new(JobKind::Restore, TaskId(1), (name(), None), &ring, states.collect())
+            .err()
+            .map(|error| error.code().code)
     };
     let (used, new) = (BackupState::default(), BackupState { is_new: true, ..BackupState::default() });
     let begun =
@@ -107,7 +109,7 @@ fn a_partly_restored_cluster_is_not_backed_up() {
         let restore = Some(RestoreState { backup: name().to_string(), is_done });
         let states = [BackupState::default(), BackupState { restore, ..BackupState::default() }];
         let states = ring.nodes.iter().map(|node| node.id).zip(states);
-        Job::new(JobKind::Backup, TaskId(1), name(), &ring, states.collect()).err()
+        Job::new(JobKind::Backup, TaskId(1), (name(), None), &ring, states.collect()).err()
     };
     assert_eq!(refusal(true), None);
     assert!(refusal(false).unwrap().to_string().starts_with("n2 is partly restored"));
@@ -115,7 +117,7 @@ fn a_partly_restored_cluster_is_not_backed_up() {
 
 #[test]
 fn a_node_remembers_which_job_of_a_restore_it_has_finished() {
-    let job = |task| Job { kind: JobKind::Restore, task: TaskId(task), backup: name(), members: Vec::new() };
+    let job = |task| Job { kind: JobKind::Restore, task: TaskId(task), backup: name(), members: Vec::new(), cut: None };
     let disk = SimDisk::new(1);
     for is_done in [false, true] {
         store_state(&disk, &job(1), is_done).unwrap();

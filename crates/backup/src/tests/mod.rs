@@ -1,5 +1,6 @@
 //! Backups without nodes: parts that are made by hand, and a store on a simulated disk.
 
+mod archive;
 mod contract;
 mod coverage;
 mod damage;
@@ -7,6 +8,7 @@ mod objects;
 mod prune;
 mod restored;
 mod reuse;
+mod sort;
 mod tables;
 
 use crate::{
@@ -80,6 +82,7 @@ fn snapshots(ring: &Ring) -> Vec<NodeSnapshot> {
         has_all_guests: true,
         sstables: Vec::new(),
         sent_bytes: 0,
+        anchor: None,
     };
     ring.nodes.iter().map(|node| NodeSnapshot::decode(node.id, part.clone()).unwrap()).collect()
 }

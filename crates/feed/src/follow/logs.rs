@@ -2,28 +2,17 @@
 
 use super::{Feed, rows::Batch};
 use crate::{
-    FeedError, Form, limits,
+    FeedError, Feeds, Form,
+    ask::{Answer, Asked, UNREACHABLE},
+    limits,
     machine::{Seen, targets},
-    verbs::{LogPage, NoPage, PageFacts, ReadLog},
+    verbs::{LogPage, PageFacts, ReadLog},
 };
-use futures::{FutureExt, future::BoxFuture};
-use kula_actor::Reply;
 use kula_lattice::Mutation;
 use kula_storage::engine::ChangesFrom;
 use kula_types::{Mono, NodeId, Timestamp};
 use kula_wire::Blob;
 use std::collections::{BTreeMap, BTreeSet};
-
-const UNREACHABLE: &str = "it cannot be reached";
-
-pub(super) type Asked = BoxFuture<'static, Answer>;
-
-pub(super) struct Answer {
-    pub node: NodeId,
-    pub asked: Timestamp,
-    /// The page, or the reason why there is none.
-    pub page: Result<LogPage, &'static str>,
-}
 
 #[derive(Default)]
 pub(super) struct Lane {
@@ -75,23 +64,7 @@ impl Feed {
             from,
             bytes_max: u32::try_from(limits::PAGES_BYTES / self.lanes.len().max(4)).unwrap_or(u32::MAX),
         };
-        let (parts, asked) = (self.feeds.parts(), self.feeds.wall());
-        let answered = if node == parts.me {
-            let (reply, answer) = Reply::pair();
-            self.feeds.serve(read, reply);
-            answer.map(Result::ok).boxed()
-        } else {
-            let (reply, answer) = Reply::pair();
-            parts.peers.ask(node, &read, self.feeds.mono().after(limits::PAGE_TIMEOUT), reply);
-            answer.map(|answer| answer.ok()?.ok()).boxed()
-        };
-        let page = |answer: Option<Result<LogPage, NoPage>>| {
-            answer.ok_or(UNREACHABLE)?.map_err(|refusal| match refusal {
-                NoPage::OtherSchema => "it has another schema",
-                NoPage::Busy => "its change log is busy, or its disk is full",
-            })
-        };
-        answered.map(move |answer| Answer { node, asked, page: page(answer) }).boxed()
+        self.feeds.ask_log(node, read, Feeds::serve)
     }
 
     /// Asks every node whose lane is empty and due.

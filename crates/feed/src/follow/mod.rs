@@ -9,6 +9,7 @@ mod snapshot;
 
 use crate::{
     FeedError, Feeds,
+    ask::Asked,
     cursor::{Cursor, Scope},
     limits,
     machine::{Completeness, Members, Progress, Seen},
@@ -18,7 +19,7 @@ use crate::{
 use bytes::Bytes;
 use futures::{FutureExt, StreamExt, stream::FuturesUnordered};
 use kula_types::{Mono, NodeId, Timestamp};
-use logs::{Asked, Lane};
+use logs::Lane;
 use rows::Reader;
 use snapshot::Snapshot;
 use std::{
@@ -122,16 +123,10 @@ impl Feed {
         if ring.node(parts.me).is_none() {
             return Err(unavailable("this node has left the cluster"));
         }
-        let settings = ring.settings(&table.keyspace).ok_or_else(|| unavailable("the keyspace is being dropped"))?;
-        let members = Members { ring: &ring, keyspace: &table.keyspace, settings, dc: self.scope.dc.as_deref() };
-        if !self.progress.follow(members, self.feeds.wall()) {
-            return Err(FeedError::Gap { why: "the members have changed too often since".into() });
-        }
-        if self.progress.has_gap() {
-            let why =
-                format!("the logs of {} are trimmed, lost or gone with their nodes", self.names(self.progress.holes()));
-            return Err(FeedError::Gap { why });
-        }
+        ring.settings(&table.keyspace).ok_or_else(|| unavailable("the keyspace is being dropped"))?;
+        let members =
+            Members { ring: &ring, keyspaces: std::slice::from_ref(&table.keyspace), dc: self.scope.dc.as_deref() };
+        self.feeds.follow_members(&mut self.progress, members)?;
         if Arc::ptr_eq(&table, &self.reader.renderer.table) {
             return Ok(());
         }
@@ -204,21 +199,15 @@ impl Feed {
         let troubles = self
             .lanes
             .iter()
-            .filter_map(|(node, lane)| Some(format!("{}: {}", self.names([*node]), lane.trouble.as_ref()?)));
+            .filter_map(|(node, lane)| Some(format!("{}: {}", self.feeds.names([*node]), lane.trouble.as_ref()?)));
         let mut reasons: Vec<String> = troubles.take(5).collect();
         if self.progress.has_guests() {
             reasons.push("fallback nodes keep writes that their replicas lack".into());
         }
-        let holes = self.names(self.progress.holes());
+        let holes = self.feeds.names(self.progress.holes());
         if !holes.is_empty() {
             reasons.push(format!("a part of the log of {holes} was not read"));
         }
         Some(if reasons.is_empty() { "the feed is catching up".into() } else { reasons.join("; ") })
-    }
-
-    fn names(&self, nodes: impl IntoIterator<Item = NodeId>) -> String {
-        let ring = self.feeds.parts().ring.load();
-        let name = |node| ring.node(node).map_or_else(|| "a former member".into(), |node| node.name.clone());
-        nodes.into_iter().map(name).collect::<Vec<_>>().join(", ")
     }
 }

@@ -42,7 +42,8 @@ impl Feed {
         let scope = Scope { cluster: ring.cluster, table: table.identity(), form, first_token, last_token, dc };
         cursor.iter().try_for_each(|cursor| scope.check(&cursor.scope))?;
         let now = checked(&table, &ring, &options)?;
-        let members = Members { ring: &ring, keyspace: &table.keyspace, settings, dc: scope.dc.as_deref() };
+        let members =
+            Members { ring: &ring, keyspaces: std::slice::from_ref(&table.keyspace), dc: scope.dc.as_deref() };
         let (known, snapshot, progress) = match cursor {
             Some(Cursor { table, snapshot, places, .. }) => (table, snapshot, Progress::resume(places)),
             None => (now, options.has_snapshot.then_some(first_token), Progress::new(members)),
@@ -72,7 +73,9 @@ impl Feed {
         if options.cursor.is_some() {
             feed.check_places().await?;
         } else {
-            feed.take_places().await?;
+            let mut progress = Progress::resume(feed.progress.places().clone());
+            feed.feeds.take_places(&mut progress, |node| feed.ask(node, ChangesFrom::End)).await?;
+            feed.progress = progress;
             if options.has_snapshot {
                 Object::event("reset").end_line(&mut feed.out);
             }
@@ -80,31 +83,6 @@ impl Feed {
             feed.mark();
         }
         Ok(feed)
-    }
-
-    /// Asks the nodes within reach for the ends of their logs. A node of every quorum must answer.
-    async fn take_places(&mut self) -> Result<(), FeedError> {
-        let deadline = self.feeds.mono().after(limits::START_TIMEOUT);
-        loop {
-            let missing = self.progress.holes().filter(|node| self.feeds.coordinators.reaches(*node));
-            let mut asked: FuturesUnordered<_> = missing.map(|node| self.ask(node, ChangesFrom::End)).collect();
-            let mut is_whole = true;
-            while let Ok(Some(answer)) = tokio::time::timeout(deadline.since(self.feeds.mono()), asked.next()).await {
-                match answer.page {
-                    Ok(page) => self.progress.begin_at(answer.node, page.about.head),
-                    Err(_) => is_whole = false,
-                }
-            }
-            if is_whole || self.feeds.mono() >= deadline {
-                break;
-            }
-            tokio::time::sleep(limits::POLL_EVERY).await;
-        }
-        if self.progress.has_gap() {
-            let why = format!("a feed cannot begin without the change logs of {}", self.names(self.progress.holes()));
-            return Err(FeedError::Unavailable { why });
-        }
-        Ok(())
     }
 
     /// Fetches the first pages, so that a cursor which is too old is refused before any event.

@@ -82,7 +82,7 @@ fn at(seconds: i64) -> Timestamp {
 }
 
 fn members<'a>(ring: &'a Ring, keyspace: &'a Name) -> Members<'a> {
-    Members { ring, keyspace, settings: &ring.keyspaces[keyspace], dc: None }
+    Members { ring, keyspaces: std::slice::from_ref(keyspace), dc: None }
 }
 
 impl World {

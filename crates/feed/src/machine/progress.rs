@@ -15,8 +15,8 @@ use std::collections::BTreeMap;
 #[derive(Clone, Copy)]
 pub struct Members<'a> {
     pub ring: &'a Ring,
-    pub keyspace: &'a Name,
-    pub settings: &'a KeyspaceSettings,
+    /// The keyspaces of the feed's tables. The one with the fewest replicas sets the tolerance.
+    pub keyspaces: &'a [Name],
     /// The only data centre that counts.
     pub dc: Option<&'a str>,
 }
@@ -77,11 +77,23 @@ impl Places {
     pub fn ring_version(&self) -> u64 {
         self.ring_version
     }
+
+    /// `lowest` is the lowest tolerance that held since the last call.
+    fn set_tolerance(&mut self, tolerance: u32, lowest: u32, now: Timestamp) {
+        self.tolerance = tolerance;
+        if lowest < tolerance {
+            self.lower = Some((self.lower.map_or(lowest, |(lower, _)| lower.min(lowest)), now));
+        }
+    }
 }
 
 impl Members<'_> {
     fn tolerance(&self) -> u32 {
-        self.ring.fewest_copies(self.settings, self.dc).unwrap_or(0) / 2
+        self.settings().filter_map(|settings| self.ring.fewest_copies(settings, self.dc)).min().unwrap_or(0) / 2
+    }
+
+    fn settings(&self) -> impl Iterator<Item = &KeyspaceSettings> {
+        self.keyspaces.iter().filter_map(|name| self.ring.settings(name))
     }
 
     fn has_dc(&self, dc: &str) -> bool {
@@ -151,7 +163,7 @@ impl Progress {
     /// Follows the members of a ring. Returns false if the ring has forgotten who left since the cursor.
     pub fn follow(&mut self, members: Members<'_>, now: Timestamp) -> bool {
         let (ring, places) = (members.ring, &mut self.places);
-        let is_sloppy = members.settings.mode == Mode::Sloppy;
+        let is_sloppy = members.settings().any(|settings| settings.mode == Mode::Sloppy);
         places.is_sloppy |= is_sloppy;
         self.strict_since = self.strict_since.or(Some(now)).filter(|_| !is_sloppy);
         if ring.version <= places.ring_version {
@@ -161,7 +173,8 @@ impl Progress {
         let new = Place { from: ChangesFrom::Beginning, finished: None };
         let mut lowest = places.tolerance;
         for turnover in turnovers {
-            lowest = turnover.copies.get(members.keyspace).map_or(lowest, |copies| lowest.min(copies / 2));
+            let copies = members.keyspaces.iter().filter_map(|name| turnover.copies.get(name));
+            lowest = copies.fold(lowest, |lowest, copies| lowest.min(copies / 2));
             for (node, dc) in &turnover.left {
                 if members.has_dc(dc) {
                     places.logs.entry(*node).or_insert(new);
@@ -180,11 +193,14 @@ impl Progress {
         for node in ring.nodes.iter().filter(|node| members.has_dc(&node.dc)) {
             places.logs.entry(node.id).or_insert(new);
         }
-        (places.ring_version, places.tolerance) = (ring.version, members.tolerance());
-        if lowest < places.tolerance {
-            places.lower = Some((places.lower.map_or(lowest, |(lower, _)| lower.min(lowest)), now));
-        }
+        places.ring_version = ring.version;
+        places.set_tolerance(members.tolerance(), lowest, now);
         true
+    }
+
+    /// Takes the tolerance of other keyspaces than before.
+    pub fn change_keyspaces(&mut self, members: Members<'_>, now: Timestamp) {
+        self.places.set_tolerance(members.tolerance(), self.places.tolerance, now);
     }
 
     /// A page has arrived, and none of its events was sent yet.

@@ -22,9 +22,14 @@ impl Seen {
 
     pub fn insert(&mut self, hash: u128) {
         if self.newer.len() >= limits::SEEN_MAX {
-            std::mem::swap(&mut self.newer, &mut self.older);
-            self.newer.clear();
+            self.forget_older();
         }
         self.newer.insert(hash);
+    }
+
+    /// Forgets the older generation, and begins a new one.
+    pub fn forget_older(&mut self) {
+        std::mem::swap(&mut self.newer, &mut self.older);
+        self.newer.clear();
     }
 }

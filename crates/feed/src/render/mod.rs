@@ -5,6 +5,7 @@ mod schema;
 mod writes;
 
 pub use schema::definition;
+pub use writes::write_event;
 
 use crate::machine::Span;
 use kula_kv::{

@@ -40,6 +40,13 @@ fn element<'a>(ty: &'a Type, path: &[u8]) -> Result<(Option<Value>, Option<&'a T
     })
 }
 
+/// The `write` event of a delta; null if it has none, as an addition to a counter or a bucket's sibling.
+pub fn write_event(table: std::sync::Arc<kula_schema::Table>, key: &PartitionKey, delta: &Partition) -> Value {
+    let mut line = Vec::new();
+    let written = Renderer::new(table).write(key, delta, &mut line);
+    written.ok().and_then(|()| serde_json::from_slice(&line).ok()).unwrap_or_default()
+}
+
 impl Renderer {
     /// Writes a `write` event, unless the delta changes none of the table's present columns.
     pub fn write(&self, key: &PartitionKey, delta: &Partition, out: &mut Vec<u8>) -> Result<(), PresentError> {

@@ -1,6 +1,7 @@
 //! The words of `kula backup` and `kula bench backup`.
 
 use clap::{Args, Subcommand};
+use kula_types::{Name, Timestamp};
 use std::time::Duration;
 
 pub const ENVIRONMENT: &str = "\
@@ -25,7 +26,25 @@ pub enum Backup {
         #[arg(long)]
         new_cluster: bool,
     },
-    /// The backups in a store; needs no cluster
+    /// Show or set the keyspaces whose writes the nodes log for `kula backup follow`
+    Archive {
+        /// Log the writes of all tables, also of those that are created later
+        #[arg(long, group = "scope")]
+        all: bool,
+        /// Log only the tables of these keyspaces; repeat it for each
+        #[arg(long = "keyspace", value_name = "NAME", group = "scope")]
+        keyspaces: Vec<Name>,
+        /// Log nothing for the archive
+        #[arg(long, group = "scope")]
+        off: bool,
+    },
+    /// Copy the cluster's writes into the store until stopped, so that any second after a backup can be restored
+    #[command(after_help = ENVIRONMENT)]
+    Follow(Follow),
+    /// When a partition was changed, by the archive in a store; needs no cluster
+    #[command(after_help = ENVIRONMENT)]
+    Changes(KeyChanges),
+    /// The backups in a store, and the times that can be restored; needs no cluster
     #[command(after_help = ENVIRONMENT)]
     List {
         /// The store
@@ -34,7 +53,7 @@ pub enum Backup {
         #[command(flatten)]
         store: StoreOptions,
     },
-    /// Read a backup back and compare it with the digests that the nodes took; needs no cluster
+    /// Read a backup back and compare it with the digests that the nodes took, and read the archive; needs no cluster
     #[command(after_help = ENVIRONMENT)]
     Verify {
         #[command(flatten)]
@@ -61,7 +80,7 @@ pub enum Backup {
         #[command(flatten)]
         store: StoreOptions,
     },
-    /// Delete the backups that no rule keeps, and their data; needs no cluster. Each cluster's last backup that can be restored stays
+    /// Delete the backups that no rule keeps, their data, and the archive before the oldest that stays; needs no cluster. Each cluster's last backup that can be restored stays
     #[command(after_help = ENVIRONMENT)]
     Prune {
         /// The store
@@ -84,6 +103,9 @@ pub enum Backup {
     Restore {
         #[command(flatten)]
         of: OfBackup,
+        /// Restore the data as it was at this time, such as '2027-01-04 14:02:59+01:00'; `kula backup list` shows the times
+        #[arg(long, value_name = "TIME", value_parser = time)]
+        time: Option<Timestamp>,
         /// Restore only this table, into a running cluster
         #[arg(long, value_name = "KEYSPACE.TABLE")]
         table: Option<String>,
@@ -93,13 +115,62 @@ pub enum Backup {
         /// Restore a backup that may lack acknowledged writes
         #[arg(long)]
         accept_loss: bool,
-        /// Verify the backup only once the restore meets damage. One table is always verified first
+        /// Verify the backup only once the restore meets damage. One table, or a time, is always verified first
         #[arg(long)]
         skip_verify: bool,
         /// How long to wait for a node that stops answering, before the restore fails
         #[arg(long, value_name = "SPAN", default_value = "60s", value_parser = humantime::parse_duration)]
         wait: Duration,
     },
+}
+
+#[derive(Args, Debug)]
+pub struct Follow {
+    /// The store
+    #[arg(long, value_name = "URL")]
+    pub to: String,
+    #[command(flatten)]
+    pub store: StoreOptions,
+    /// Longest time between two chunks, for tests
+    #[arg(long, hide = true, value_parser = humantime::parse_duration)]
+    pub chunk_every: Option<Duration>,
+    /// Time before a backup from which restores replay the archive, for tests
+    #[arg(long, hide = true, value_parser = humantime::parse_duration)]
+    pub overlap: Option<Duration>,
+}
+
+#[derive(Args, Debug)]
+pub struct KeyChanges {
+    /// The store
+    #[arg(long, value_name = "URL")]
+    pub from: String,
+    #[arg(long, value_name = "KEYSPACE.TABLE")]
+    pub table: String,
+    /// The partition key, as `kula export` shows it; repeat it for each column of a composite one
+    #[arg(long, value_name = "VALUE", required = true, allow_hyphen_values = true)]
+    pub key: Vec<String>,
+    /// Read the archive only from this time on
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    pub since: Option<Timestamp>,
+    /// Read the archive only up to this time
+    #[arg(long, value_name = "TIME", value_parser = time)]
+    pub until: Option<Timestamp>,
+    #[command(flatten)]
+    pub store: StoreOptions,
+}
+
+/// A time with its zone. Without one, the operator and the cluster could mean different hours.
+fn time(text: &str) -> Result<Timestamp, String> {
+    const FORMS: &str = "'2027-01-04 14:02:59+01:00' or 2027-01-04T13:02:59.250Z";
+    let parsed =
+        text.trim().parse::<jiff::Timestamp>().ok().and_then(|time| Timestamp::from_micros(time.as_microsecond()).ok());
+    match parsed {
+        Some(time) if time.micros() >= 0 => Ok(time),
+        None if text.trim().parse::<jiff::civil::DateTime>().is_ok() => {
+            Err(format!("the time has no zone; write it as {FORMS}"))
+        }
+        _ => Err(format!("a time is written as {FORMS}")),
+    }
 }
 
 #[derive(Args, Debug)]

@@ -22,7 +22,7 @@ mod upgrade;
 mod versions;
 
 pub use autoscale::Autoscale;
-pub use backup::{Backup, BenchBackup, OfBackup, RestoreTable, StoreOptions};
+pub use backup::{Backup, BenchBackup, Follow, KeyChanges, OfBackup, RestoreTable, StoreOptions};
 pub use bench::{
     Bench, BenchBinary, BenchClient, BenchCluster, BenchCql, BenchFaults, BenchGrow, BenchHttp, BenchKind,
     BenchOverload, BenchOwners, BenchProcess, BenchRepair, BenchReplay, BenchSecurity, BenchStart, BenchTypes, CqlPart,

@@ -136,7 +136,7 @@ fn drop_torn_line() -> io::Result<()> {
 }
 
 /// The URLs of the members that are not known yet.
-fn other_members(client: &Client, known: &[String]) -> Vec<String> {
+pub(super) fn other_members(client: &Client, known: &[String]) -> Vec<String> {
     let ring = client.expect("GET", "/v1/ring", &[], b"").and_then(|answer| answer.json(&client.at));
     let members = ring.map(|ring| kula_records::members(&ring, &client.at)).unwrap_or_default();
     members.into_iter().map(|node| node.url).filter(|url| !known.contains(url)).collect()

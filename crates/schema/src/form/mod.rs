@@ -53,6 +53,8 @@ struct SchemaForm {
     types: Vec<TypeDefinitionForm>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     dropped_types: Vec<DroppedTypeForm>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    archive: Option<crate::archive::ArchiveSetting>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -184,7 +186,7 @@ struct ShortHex(u64);
 
 /// The bytes to store.
 pub fn encode(schema: &Schema) -> Result<Vec<u8>, SchemaFormError> {
-    let mut form = SchemaForm::default();
+    let mut form = SchemaForm { archive: schema.archive.clone(), ..SchemaForm::default() };
     for KeyspaceFact { keyspace, dropped } in schema.keyspaces.values() {
         let Keyspace { id, name, generation, created } = keyspace.clone();
         form.keyspaces.push(KeyspaceForm {
@@ -263,7 +265,7 @@ pub fn decode(bytes: &[u8]) -> Result<Schema, SchemaFormError> {
         "there are more definitions than a schema keeps",
         keyspaces.len() + tables.len() + types.len() <= limits::FACTS_JOINED_MAX,
     )?;
-    Ok(Schema::from_facts(keyspaces, tables).with_types(types))
+    Ok(Schema::from_facts(keyspaces, tables).with_types(types).with_archive(form.archive))
 }
 
 fn types_of(

@@ -3,7 +3,7 @@
 //! A new feature joins with a file here and a line in `ACTIONS`.
 
 mod alter;
-mod backup;
+pub mod backup;
 mod create;
 mod damage;
 mod end_table;
@@ -14,8 +14,8 @@ mod outage;
 mod prune;
 mod race;
 mod restore_cluster;
-mod restore_table;
-mod write;
+pub mod restore_table;
+pub mod write;
 
 use crate::{drill::Drill, failure::Outcome};
 

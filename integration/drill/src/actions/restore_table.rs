@@ -230,7 +230,7 @@ fn check_unchanged(drill: &Drill, request: &Request) -> Outcome {
 fn judge(drill: &mut Drill, source: &Source, name: &str, is_short: bool) -> Outcome {
     let (is_created, down) = (drill.table(name).is_none(), drill.cluster.down());
     if is_created {
-        adopt(drill, source, name)?;
+        adopt(drill, &source.table, source.replication_factor, name)?;
     }
     drill.is_even &= down.is_empty();
     let table = drill.table_mut(name);
@@ -269,22 +269,35 @@ fn judge(drill: &mut Drill, source: &Source, name: &str, is_short: bool) -> Outc
 }
 
 /// Drops a table whose snapshot the story will not use.
-fn discard(drill: &mut Drill, name: &str) -> Outcome {
+pub fn discard(drill: &mut Drill, name: &str) -> Outcome {
     end_table::end(drill, name, false, false)?;
     drill.snapshots.retain(|snapshot| snapshot.name != name);
     Ok(())
 }
 
-/// Enters a table that a restore has created into the model. Its user types are Kula's choice, as long as they fit.
-fn adopt(drill: &mut Drill, source: &Source, name: &str) -> Outcome {
+/// Drops a table that a restore has created from a definition which the model cannot know.
+pub fn discard_unknown(drill: &mut Drill, replication_factor: usize, name: &str) -> Outcome {
+    enter(drill, replication_factor, name)?;
+    discard(drill, name)
+}
+
+/// Enters a table that a restore has created into the model, as Kula shows it.
+fn enter(drill: &mut Drill, replication_factor: usize, name: &str) -> Outcome<Definition> {
     let mut shown = Definitions::read(drill.node())?;
     let Some(mut created) = shown.tables.remove(name) else { return wrong(format!("the table {name} is missing")) };
     let (identity, down) = (drill.next_serial(), drill.cluster.down());
-    let keyspace = drill.keyspace.get_or_insert_with(|| Keyspace::new(source.replication_factor));
+    let keyspace = drill.keyspace.get_or_insert_with(|| Keyspace::new(replication_factor));
     created.each_user_type(&mut |user| {
         *user = keyspace.types.entry(user.name.clone()).or_insert(UserType { identity, ..user.clone() }).clone();
     });
-    let original = &source.table.definition;
+    keyspace.tables.insert(name.into(), Table::new(created.clone(), identity, down));
+    Ok(created)
+}
+
+/// As `enter`, for a table that must be like its source. Its user types are Kula's choice, as long as they fit.
+pub fn adopt(drill: &mut Drill, source: &Table, replication_factor: usize, name: &str) -> Outcome {
+    let created = enter(drill, replication_factor, name)?;
+    let original = &source.definition;
     let indexed =
         |it: &Definition| BTreeMap::from_iter(it.columns.iter().map(|column| (column.name.clone(), column.is_indexed)));
     let is_alike = (indexed(original), original.default_ttl, original.has_no_grace)
@@ -294,6 +307,5 @@ fn adopt(drill: &mut Drill, source: &Source, name: &str) -> Outcome {
     {
         return wrong(format!("the created table is not the source's, as {why}:\n    {original:?}\n    {created:?}"));
     }
-    keyspace.tables.insert(name.into(), Table::new(created, identity, down));
     Ok(())
 }

@@ -49,6 +49,7 @@ pub fn note_outage(drill: &mut Drill, name: &str) {
 }
 
 fn apply(drill: &mut Drill, name: &str, statement: Statement) -> Outcome {
+    drill.note_moment();
     let answer = drill.execute(&statement.text)?;
     if let Some(is_applied) = statement.is_applied {
         drill.count("writes with a condition");
@@ -60,5 +61,6 @@ fn apply(drill: &mut Drill, name: &str, statement: Statement) -> Outcome {
     note_outage(drill, name);
     statement.writes.into_iter().for_each(|write| drill.table_mut(name).log.push(write));
     drill.note_history();
+    drill.note_moment();
     Ok(())
 }

@@ -20,7 +20,8 @@ use history::History;
 use mirror::Mirror;
 use serde_json::Value;
 use std::{collections::BTreeSet, time::Instant};
-use stream::{Line, Stream, now, time};
+use stream::{Line, Stream};
+pub use stream::{now, time};
 
 /// Tables that are followed at once. Each feed polls every node, which costs CPU.
 const CONSUMERS_MAX: usize = 2;

@@ -92,9 +92,10 @@ pub fn now() -> Micros {
     Micros::try_from(SystemTime::now().duration_since(UNIX_EPOCH).unwrap().as_micros()).unwrap()
 }
 
-/// Reads a time such as `2027-01-04T10:00:01.000000Z`.
+/// Reads a time such as `2027-01-04T10:00:01.000000Z`, whose fraction may be shorter.
 pub fn time(text: &Value) -> Option<Micros> {
-    let parts = text.as_str()?.strip_suffix('Z')?.split(['-', 'T', ':', '.']).map(|part| part.parse().ok());
+    let padded = format!("{:0<26}", text.as_str()?.strip_suffix('Z')?);
+    let parts = padded.split(['-', 'T', ':', '.']).map(|part| part.parse().ok());
     let [year, month, day, hour, minute, second, micros]: [i64; 7] =
         parts.collect::<Option<Vec<_>>>()?.try_into().ok()?;
     // Years begin in March here, so that a leap day is the last one.

@@ -56,6 +56,14 @@ impl Running {
         Ok(())
     }
 
+    pub fn has_ended(&mut self) -> bool {
+        self.process.try_wait().unwrap().is_some()
+    }
+
+    pub fn printed(&self) -> String {
+        fs::read_to_string(&self.out).unwrap()
+    }
+
     pub fn said(&self) -> String {
         fs::read_to_string(&self.err).unwrap()
     }

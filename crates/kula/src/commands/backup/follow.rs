@@ -163,6 +163,11 @@ impl ProgressLine {
         }
     }
 
+    /// Makes room for other output on a terminal.
+    pub fn clear(&mut self) {
+        replace_on_terminal("");
+    }
+
     /// Prints a line that stays.
     pub fn note(&mut self, line: &str) {
         replace_on_terminal("");

@@ -1,6 +1,9 @@
 //! `kula backup`. The nodes move the data; this command opens the store, watches their tasks, and judges the result.
 
+mod archive;
 mod follow;
+mod follower;
+mod key_changes;
 mod outcome;
 mod prune;
 mod scratch;
@@ -17,6 +20,7 @@ use crate::{
 pub use follow::ProgressLine;
 use kula_backup::{AnyOrder, Backup, BackupError, BackupName, Repository, TableRequest};
 use kula_operator::{Code, codes};
+use kula_types::Timestamp;
 use serde_json::{Value, json};
 use std::{collections::BTreeMap, time::Duration};
 pub use whole::restore;
@@ -34,15 +38,28 @@ pub fn run(command: &cli::Backup, global: &Global) -> Result<Verdict, Failure> {
             let sent = print::bytes(backup.manifest().sent_bytes);
             Ok(outcome::of_backup(&backup, &format!("created, {sent} sent"), json!({}), global))
         }
+        cli::Backup::Archive { all, keyspaces, off } => archive::scope(*all, keyspaces, *off, global),
+        cli::Backup::Follow(wanted) => follower::run(wanted, global),
+        cli::Backup::Changes(wanted) => key_changes::run(wanted, global),
         cli::Backup::List { from, store } => list(&store::open(from, store)?, global),
         cli::Backup::Verify { of, restore } => {
             let repository = store::open(&of.from, &of.store)?;
             let backup = chosen(&repository, of)?;
-            verify(&repository, &backup)?;
+            // Both are read even if one is damaged, so that the operator learns of all damage at once.
+            let of_backup = verify(&repository, &backup);
+            let chunks = archive::verify(&repository, of.backup.is_some().then_some(&backup));
+            let chunks = match (of_backup, chunks) {
+                (Err(failure), Err(also)) => {
+                    errln!("  also in the archive: {}", also.why().unwrap_or_else(|| also.to_string()));
+                    return Err(failure);
+                }
+                (of_backup, chunks) => of_backup.and(chunks)?,
+            };
             let sampled = restore.then(|| scratch::restore_and_sample(&repository, &backup)).transpose()?;
             let sample = sampled.map(|count| format!(", and read from a scratch node (partitions: {count})"));
-            let done = format!("verified{}", sample.unwrap_or_default());
-            Ok(outcome::of_backup(&backup, &done, json!({ "sampled": sampled }), global))
+            let archive = (chunks > 0).then(|| format!(", and the archive (chunks: {chunks})"));
+            let done = format!("verified{}{}", archive.unwrap_or_default(), sample.unwrap_or_default());
+            Ok(outcome::of_backup(&backup, &done, json!({ "sampled": sampled, "chunks": chunks }), global))
         }
         cli::Backup::Remove { from, backups, accept_loss, dry_run, store } => {
             prune::remove(from, backups, *accept_loss, *dry_run, store, global)
@@ -50,16 +67,18 @@ pub fn run(command: &cli::Backup, global: &Global) -> Result<Verdict, Failure> {
         cli::Backup::Prune { from, keep_last, keep_within, dry_run, store } => {
             prune::keep(&store::open(from, store)?, *keep_last, *keep_within, *dry_run, global)
         }
-        cli::Backup::Restore { of, table: Some(name), target, accept_loss, wait, .. } => {
+        cli::Backup::Restore { of, time, table: Some(name), target, accept_loss, wait, .. } => {
             let (request, client) = (table::request(name, target.as_deref(), *accept_loss)?, client(global)?);
             let repository = store::open(&of.from, &of.store)?;
-            let backup = Some((repository.access.clone(), chosen_to_restore(&repository, of)?.name));
-            table::restore(&client, &TableRequest { backup, ..request }, *wait, global)
+            let chosen = chosen_at(&repository, of, *time)?;
+            let sources = chosen.cut().map(|_| chosen.source_set());
+            let backup = Some((repository.access.clone(), chosen.name));
+            table::restore(&client, &TableRequest { backup, sources, ..request }, *wait, global)
         }
-        cli::Backup::Restore { of, table: None, accept_loss, skip_verify, wait, .. } => {
+        cli::Backup::Restore { of, time, table: None, accept_loss, skip_verify, wait, .. } => {
             let (client, repository) = (&client(global)?, &store::open(&of.from, &of.store)?);
             let restore = whole::Restore { client, repository, accepts_loss: *accept_loss, wait: *wait, global };
-            restore.run(chosen_to_restore(repository, of)?, *skip_verify)
+            restore.run(chosen_at(repository, of, *time)?, *skip_verify && time.is_none())
         }
     }
 }
@@ -111,6 +130,14 @@ pub fn verify(repository: &Repository, backup: &Backup) -> Result<(), Failure> {
     }
     outcome::print_some(others, |finding| format!("also {}: {finding}", finding.code().code));
     Err(first.clone().into())
+}
+
+/// The source of a restore: a backup, or with a time a backup and the archive after it.
+fn chosen_at(repository: &Repository, of: &OfBackup, time: Option<Timestamp>) -> Result<Backup, Failure> {
+    let Some(time) = time else { return chosen_to_restore(repository, of) };
+    let backup = repository.at_time(time, of.backup.as_ref().map(|_| chosen(repository, of)).transpose()?)?;
+    backup.cut().into_iter().for_each(|cut| archive::warn_if_early(cut, time));
+    Ok(backup)
 }
 
 /// As `chosen`. By default it does not take the empty backup of a new cluster for that of the lost one.
@@ -188,10 +215,14 @@ fn list(repository: &Repository, global: &Global) -> Result<Verdict, Failure> {
         ]
     };
     let titles = ["BACKUP", "STATE", "CLUSTER", "NODES", "SIZE", "SENT", "CLUSTER ID"];
+    let times = archive::Times::of(repository)?;
     match global.output {
-        Output::Json => outln!("{}", json!({ "backups": backups })),
+        Output::Json => outln!("{}", json!({ "backups": backups, "archive": times.facts() })),
         Output::Human if backups.is_empty() => outln!("no backups"),
         Output::Human => outln!("{}", print::table(&titles, backups.iter().map(row).collect())),
+    }
+    if global.output == Output::Human {
+        times.print();
     }
     Ok(Verdict::Ok)
 }

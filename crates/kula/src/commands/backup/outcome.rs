@@ -5,7 +5,7 @@ use crate::{
     exit::Verdict,
     print,
 };
-use kula_backup::{Backup, Finding, Gap, Report};
+use kula_backup::{Backup, Cut, Finding, Gap, Report, shown_time};
 use kula_operator::{Code, codes};
 use serde_json::{Value, json};
 
@@ -20,13 +20,17 @@ pub fn of_backup(backup: &Backup, done: &str, mut facts: Value, global: &Global)
         json!(manifest).as_object().into_iter().flatten().for_each(|(key, value)| facts[key] = value.clone());
         (facts["backup"], facts["gaps"]) = (json!(name), json!(gaps));
         (facts["cluster_id"], facts["table_count"]) = (json!(backup.cluster()), json!(backup.table_count()));
+        add_times(backup.cut(), &mut facts);
         outln!("{facts}");
     } else {
         let (senders, size, tables) = (manifest.parts.len(), print::bytes(manifest.bytes), backup.table_count());
         let nodes = senders + manifest.absent.len();
         outln!("backup {name} ({size}, {senders} of {nodes} nodes, tables with data: {tables}): {done}");
         let next = if facts["restored"] == true {
+            of_cut(backup.cut(), &gaps);
             "all that could be read is restored"
+        } else if !gaps.is_empty() && gaps.iter().all(Gap::is_of_archive) {
+            "restore the other tables one by one with --table; with --accept-loss these get what the backup and the archive have"
         } else {
             "bring these nodes back and make a new backup, or choose another with --backup; a restore with --accept-loss gives the rest"
         };
@@ -35,10 +39,30 @@ pub fn of_backup(backup: &Backup, done: &str, mut facts: Value, global: &Global)
     if gaps.is_empty() {
         of_unread(&manifest.absent);
     }
-    if manifest.bytes == 0 {
+    if manifest.bytes == 0 && backup.cut().is_none() {
         errln!("WARNING: backup {name} holds NO DATA, only the schema and the roles");
     }
     verdict
+}
+
+/// Prints the promise of a restore to a time.
+pub fn of_cut(cut: Option<Cut>, gaps: &[Gap]) {
+    if let Some(Cut { complete_until, nothing_after, .. }) = cut {
+        let but = if gaps.is_empty() { "" } else { ", except in the ranges below," };
+        outln!(
+            "it has every quorum write acknowledged before {}{but} and none that began after {}",
+            shown_time(complete_until),
+            shown_time(nothing_after)
+        );
+    }
+}
+
+/// Adds that promise to the JSON output.
+pub fn add_times(cut: Option<Cut>, facts: &mut Value) {
+    if let Some(cut) = cut {
+        facts["complete_until"] = json!(shown_time(cut.complete_until));
+        facts["nothing_after"] = json!(shown_time(cut.nothing_after));
+    }
 }
 
 pub fn of_gaps(gaps: &[Gap], next: &str) {
@@ -47,7 +71,10 @@ pub fn of_gaps(gaps: &[Gap], next: &str) {
     }
     let Code { code, title, .. } = codes::BACKUP_INCOMPLETE;
     errln!("error {code}: {title}");
-    print_some(gaps, |Gap { table, first, last, nodes }| {
+    print_some(gaps, |gap @ Gap { table, first, last, nodes }| {
+        if gap.is_of_archive() {
+            return format!("{table}: not archived at that time, or a restore into it was unfinished");
+        }
         format!("{table}: tokens {first} to {last} lack {}", Vec::from_iter(nodes.clone()).join(" ").escape_debug())
     });
     errln!("  next: {next}; --output json lists all ranges");

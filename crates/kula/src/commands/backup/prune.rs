@@ -65,5 +65,8 @@ fn run(repository: &Repository, removal: &Removal, is_dry: bool, global: &Global
     let (removed, freed) = if is_dry { ("would remove", "would free") } else { ("removed", "freed") };
     pruned.removed.iter().for_each(|name| outln!("{removed} {name}"));
     outln!("{freed} {} (objects: {}); backups kept: {}", print::bytes(pruned.bytes), pruned.objects, pruned.kept.len());
+    if pruned.chunks > 0 {
+        outln!("{freed} {} of the archive (chunks: {})", print::bytes(pruned.chunk_bytes), pruned.chunks);
+    }
     Ok(Verdict::Ok)
 }

@@ -59,13 +59,16 @@ pub(super) fn restore(
     })?;
     report.add(follow::report(client, &order));
     let TableRestore { from, other_snapshots, has_gaps, gaps, absent, unread, .. } = begun;
+    let cut = request.sources.as_ref().and_then(|sources| sources.cut);
     if global.output == Output::Json {
         let mut facts = outcome::facts(&report);
         let further = json!({ "table": table, "from": from, "other_snapshots": other_snapshots, "is_complete": !has_gaps, "gaps": gaps, "absent": absent });
         further.as_object().into_iter().flatten().for_each(|(key, value)| facts[key] = value.clone());
+        outcome::add_times(cut, &mut facts);
         outln!("{facts}");
     } else {
         outln!("restored {table} from {from} ({})", outcome::amount(&report));
+        outcome::of_cut(cut, &gaps);
         outcome::of_gaps(&gaps, "all that could be read is restored");
     }
     if has_gaps {

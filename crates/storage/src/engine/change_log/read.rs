@@ -1,4 +1,4 @@
-//! Pages of the change log, for the readers of one table.
+//! Pages of the change log, for the readers of one table or of several.
 
 use super::{ChangeLog, LogPlace, record};
 use crate::limits;
@@ -6,7 +6,7 @@ use bytes::Bytes;
 use kula_disk::log::{Entry, LogError, Position};
 use kula_lattice::Mutation;
 use kula_types::{TableId, Timestamp, Token};
-use std::ops::RangeInclusive;
+use std::{collections::BTreeSet, ops::RangeInclusive, sync::Arc};
 
 /// The start of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -28,11 +28,28 @@ pub struct ChangeQuery {
     pub tokens: RangeInclusive<Token>,
     /// Size from which the page takes no further record.
     pub bytes_max: usize,
+    /// The tables that are wanted in place of `table`.
+    tables: Option<Arc<BTreeSet<TableId>>>,
 }
 
 impl ChangeQuery {
     pub fn new(from: ChangesFrom, table: TableId, tokens: RangeInclusive<Token>, bytes_max: usize) -> Self {
-        ChangeQuery { from, table, tokens, bytes_max }
+        ChangeQuery { from, table, tokens, bytes_max, tables: None }
+    }
+
+    /// A query for all changes of these tables.
+    pub fn of_tables(from: ChangesFrom, tables: Arc<BTreeSet<TableId>>, bytes_max: usize) -> Self {
+        ChangeQuery {
+            tables: Some(tables),
+            ..ChangeQuery::new(from, TableId([0; 16]), Token::MIN..=Token::MAX, bytes_max)
+        }
+    }
+
+    fn wants(&self, mutation: &[u8]) -> bool {
+        Mutation::address_of(mutation).is_some_and(|(table, token)| {
+            self.tables.as_ref().map_or(table == self.table, |tables| tables.contains(&table))
+                && self.tokens.contains(&token)
+        })
     }
 }
 
@@ -93,11 +110,7 @@ impl ChangeLog {
             page.has_hole |= std::mem::take(&mut wants_first) && !header.is_first;
             page.time = page.time.or(header.time);
             last = Some(LogPlace::new(position, header.run));
-            let is_wanted = |mutation: &&[u8]| {
-                Mutation::address_of(mutation)
-                    .is_some_and(|(table, token)| table == query.table && query.tokens.contains(&token))
-            };
-            for mutation in mutations.into_iter().filter(is_wanted) {
+            for mutation in mutations.into_iter().filter(|mutation| query.wants(mutation)) {
                 bytes += mutation.len();
                 page.changes.push(Bytes::copy_from_slice(mutation));
             }

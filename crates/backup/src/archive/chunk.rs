@@ -1,0 +1,106 @@
+//! The plain bytes of a chunk, and the catalogs that its marks refer to. Pure.
+
+use super::name::VolumeId;
+use crate::{BackupError, format::Base64, limits, repository::parse};
+use kula_access::Roles;
+use kula_placement::{Ring, form::RingForm};
+use kula_schema::Schema;
+use kula_types::Timestamp;
+use serde::{Deserialize, Serialize};
+
+pub struct Chunk {
+    pub head: ChunkHead,
+    /// Encoded mutations, each after its length.
+    pub writes: Vec<u8>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ChunkHead {
+    /// These two repeat the volume's name, which no key protects.
+    pub chain: VolumeId,
+    /// The volume of the chunk before; None at the start of a chain.
+    pub previous: Option<VolumeId>,
+    /// The feed's cursor at the last mark.
+    pub cursor: String,
+    /// Invariant: not empty, their bytes never fall, and the last has all writes.
+    pub marks: Vec<Mark>,
+}
+
+/// A point to which a restore can go.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Mark {
+    /// As in `Cut`. The first is 1970 until the feed has proven a time.
+    pub complete_until: Timestamp,
+    pub nothing_after: Timestamp,
+    /// Bytes of the chunk's writes before the mark.
+    pub bytes: usize,
+    /// The number of the mark's catalog in the volume.
+    pub catalog: u32,
+}
+
+/// A cluster's ring, schema and roles at some marks, in the forms that a part has.
+#[derive(Clone, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Catalog {
+    pub(crate) ring: RingForm,
+    pub(crate) schema: Base64,
+    pub(crate) roles: Base64,
+}
+
+impl Catalog {
+    /// None if this release cannot read it.
+    pub(crate) fn decode(self) -> Option<(Ring, Schema, Roles)> {
+        let (ring, schema) = (self.ring.try_into().ok()?, kula_schema::form::decode(&self.schema.0).ok()?);
+        Some((ring, schema, kula_access::form::decode(&self.roles.0)?))
+    }
+}
+
+/// Appends bytes after their length.
+pub fn put_field(bytes: &[u8], out: &mut Vec<u8>) {
+    out.extend_from_slice(&u32::try_from(bytes.len()).unwrap_or(u32::MAX).to_le_bytes());
+    out.extend_from_slice(bytes);
+}
+
+/// The first field, and the bytes after it.
+fn split_field(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (length, rest) = bytes.split_first_chunk()?;
+    rest.split_at_checked(usize::try_from(u32::from_le_bytes(*length)).ok()?)
+}
+
+/// The fields of these bytes, as far as they are whole.
+pub fn fields(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
+    std::iter::from_fn(move || {
+        let (field, rest) = split_field(bytes)?;
+        bytes = rest;
+        Some(field)
+    })
+}
+
+impl Chunk {
+    pub fn encode(head: &ChunkHead, writes: &[u8]) -> Result<Vec<u8>, BackupError> {
+        let mut plain = Vec::new();
+        put_field(&serde_json::to_vec(head)?, &mut plain);
+        plain.extend_from_slice(&lz4_flex::block::compress(writes));
+        Ok(plain)
+    }
+
+    /// The bytes are authenticated, so a form that cannot be read is that of a later release.
+    pub fn decode(object: &str, plain: &[u8]) -> Result<Chunk, BackupError> {
+        let newer = || BackupError::Newer { object: object.into() };
+        let (head, packed) = split_field(plain).ok_or_else(newer)?;
+        let head: ChunkHead = parse(object, head)?;
+        let length = head.marks.last().map(|mark| mark.bytes).filter(|bytes| *bytes <= limits::CHUNK_BYTES_MAX);
+        let writes = lz4_flex::block::decompress(packed, length.ok_or_else(newer)?).map_err(|_| newer())?;
+        let mut start = 0;
+        for mark in &head.marks {
+            let part = writes.get(start..mark.bytes).ok_or_else(newer)?;
+            if fields(part).map(|write| size_of::<u32>() + write.len()).sum::<usize>() != part.len() {
+                return Err(newer());
+            }
+            start = mark.bytes;
+        }
+        Ok(Chunk { head, writes })
+    }
+}

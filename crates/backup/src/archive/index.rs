@@ -1,0 +1,383 @@
+//! The times that an archive can restore, and the chunks that each needs, from the names of its objects. Pure.
+//!
+//! Each chunk has one predecessor, and two followers give one chunk two successors. So a chain is a tree, and the path from its
+//! start to any chunk is a complete history.
+
+use super::name::{Anchor, ChunkName, VolumeId, VolumeName, shown_time};
+use crate::{BackupError, BackupName, limits, store::Listed};
+use kula_types::{ClusterId, Timestamp};
+use serde::Serialize;
+use std::collections::{BTreeMap, BTreeSet};
+
+#[derive(Default)]
+pub struct Archive {
+    volumes: BTreeMap<VolumeId, Volume>,
+}
+
+struct Volume {
+    name: VolumeName,
+    /// The chunks by number, with their stored bytes.
+    chunks: BTreeMap<u64, (ChunkName, u64)>,
+    /// The chunks that a verification has found damaged.
+    damaged: BTreeSet<u64>,
+    others: Vec<Listed>,
+}
+
+/// A backup from which a replay can begin.
+#[derive(Clone, Debug)]
+pub(crate) struct Base {
+    pub name: BackupName,
+    pub began: Timestamp,
+    pub anchor: Anchor,
+}
+
+/// Times that can all be restored, both ends included.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Interval {
+    pub cluster: ClusterId,
+    pub first: Timestamp,
+    pub last: Timestamp,
+    pub ending: Ending,
+}
+
+/// The reason why an interval ends where it does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+#[non_exhaustive]
+pub enum Ending {
+    /// The archive has nothing later.
+    Newest,
+    /// The follower was down or behind, or too many nodes were away. No write is missing.
+    Pause,
+    /// Later writes are missing, so later times need a later backup.
+    Gap,
+}
+
+/// The chunk in which the mark for a time lies, unless that is the last mark of the chunk before.
+pub(crate) struct Located<'a> {
+    pub base: &'a Base,
+    pub chunk: ChunkName,
+    pub before: Option<ChunkName>,
+}
+
+/// The objects that a prune deletes, in this order, each with its bytes.
+#[derive(Default)]
+pub(crate) struct Unneeded {
+    pub chunks: Vec<(String, u64)>,
+    pub others: Vec<(String, u64)>,
+    pub volumes: Vec<String>,
+}
+
+/// A chunk with the earliest one from which the path to it is unbroken.
+#[derive(Clone, Copy)]
+struct Reached<'a> {
+    volume: &'a Volume,
+    chunk: ChunkName,
+    /// None if the path is whole from the start of the chain. A replay can begin only after this chunk.
+    root: Option<ChunkName>,
+}
+
+/// The last chunk after which a replay may begin. Either bound would do if clocks were right and there were one follower.
+#[derive(Clone, Copy)]
+struct Start {
+    count: u64,
+    time: Timestamp,
+}
+
+impl Start {
+    fn of(base: &Base, volume: &VolumeName) -> Option<Start> {
+        Some(Start { count: *base.anchor.chains.get(&volume.chain)?, time: base.began.saturating_sub(volume.overlap) })
+    }
+
+    fn is_after(self, chunk: ChunkName) -> bool {
+        chunk.number < self.count && chunk.nothing_after <= self.time
+    }
+}
+
+impl Reached<'_> {
+    fn has_base(&self, base: &Base) -> bool {
+        let start = Start::of(base, &self.volume.name).filter(|_| !self.volume.damaged.contains(&self.chunk.number));
+        start.is_some_and(|start| self.root.is_none_or(|root| start.is_after(root)))
+    }
+}
+
+impl Archive {
+    pub(crate) fn add(&mut self, name: VolumeName, objects: Vec<Listed>) {
+        let mut volume = Volume { name, chunks: BTreeMap::new(), damaged: BTreeSet::new(), others: Vec::new() };
+        for object in objects {
+            match ChunkName::parse(name.id, &object.name).filter(|chunk| chunk.number >= name.first) {
+                Some(chunk) => drop(volume.chunks.insert(chunk.number, (chunk, object.bytes))),
+                None => {
+                    volume.damaged.extend(VolumeId::noted_in(&object.name).filter(|_| object.bytes > 0));
+                    volume.others.push(object);
+                }
+            }
+        }
+        self.volumes.insert(name.id, volume);
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.chunks().next().is_none()
+    }
+
+    /// Stored bytes of all chunks.
+    pub fn bytes(&self) -> u64 {
+        self.volumes.values().flat_map(|volume| volume.chunks.values()).map(|(_, bytes)| bytes).sum()
+    }
+
+    pub(crate) fn chunks(&self) -> impl Iterator<Item = ChunkName> {
+        self.volumes.values().flat_map(|volume| volume.chunks.values().map(|(chunk, _)| *chunk))
+    }
+
+    pub(crate) fn volume(&self, id: VolumeId) -> Option<&VolumeName> {
+        self.volumes.get(&id).map(|volume| &volume.name)
+    }
+
+    pub(crate) fn chunk(&self, volume: VolumeId, number: u64) -> Option<ChunkName> {
+        self.volumes.get(&volume)?.chunks.get(&number).map(|(chunk, _)| *chunk)
+    }
+
+    pub(crate) fn stored_bytes(&self, chunk: ChunkName) -> u64 {
+        self.volumes
+            .get(&chunk.volume)
+            .and_then(|volume| volume.chunks.get(&chunk.number))
+            .map_or(0, |(_, bytes)| *bytes)
+    }
+
+    pub(crate) fn is_noted_as_damaged(&self, chunk: ChunkName) -> bool {
+        self.volumes.get(&chunk.volume).is_some_and(|volume| volume.damaged.contains(&chunk.number))
+    }
+
+    /// The volume and number of a chunk's predecessor; None at the start of a chain.
+    pub(crate) fn place_before(&self, chunk: ChunkName) -> Option<(VolumeId, u64)> {
+        let name = self.volume(chunk.volume)?;
+        let volume = if chunk.number == name.first { name.parent? } else { name.id };
+        Some((volume, chunk.number.checked_sub(1)?))
+    }
+
+    /// A chunk's predecessor. Fails if the store lacks it.
+    pub(crate) fn before(&self, chunk: ChunkName) -> Result<Option<ChunkName>, BackupError> {
+        let Some((volume, number)) = self.place_before(chunk) else { return Ok(None) };
+        let object = || format!("{}/{number:010}.*", volume.directory());
+        self.chunk(volume, number).map(Some).ok_or_else(|| BackupError::Missing { object: object() })
+    }
+
+    /// The chains of a cluster, each with the number of its chunks.
+    pub(crate) fn chains(&self, cluster: ClusterId) -> BTreeMap<VolumeId, u64> {
+        let mut chains = BTreeMap::new();
+        for volume in self.volumes.values().filter(|volume| volume.name.cluster == cluster) {
+            if let Some(last) = volume.chunks.keys().next_back() {
+                let count = chains.entry(volume.name.chain).or_default();
+                *count = (last + 1).max(*count);
+            }
+        }
+        chains
+    }
+
+    /// The last chunk of each volume that `is_wanted`, newest first.
+    pub(crate) fn tips(&self, is_wanted: impl Fn(&VolumeName) -> bool) -> Vec<ChunkName> {
+        let volumes = self.volumes.values().filter(|volume| is_wanted(&volume.name));
+        let mut tips = Vec::from_iter(volumes.filter_map(|volume| Some(volume.chunks.values().next_back()?.0)));
+        tips.sort_by_key(|tip| std::cmp::Reverse((tip.nothing_after, tip.number)));
+        tips
+    }
+
+    /// The newest chunk of each cluster.
+    fn newest(&self) -> BTreeMap<ClusterId, ChunkName> {
+        let tips = self.tips(|_| true).into_iter().rev();
+        tips.filter_map(|tip| Some((self.volume(tip.volume)?.cluster, tip))).collect()
+    }
+
+    /// All chunks, each after its predecessor.
+    fn reached(&self) -> Vec<Reached<'_>> {
+        let mut volumes = Vec::from_iter(self.volumes.values());
+        volumes.sort_by_key(|volume| volume.name.first);
+        let (mut all, mut positions) = (Vec::<Reached<'_>>::new(), BTreeMap::new());
+        for (volume, (chunk, _)) in volumes.into_iter().flat_map(|it| it.chunks.values().map(move |chunk| (it, chunk)))
+        {
+            let root = match self.place_before(*chunk) {
+                _ if volume.damaged.contains(&chunk.number) => Some(*chunk),
+                Some(place) => positions.get(&place).map_or(Some(*chunk), |before: &usize| all[*before].root),
+                None => None,
+            };
+            positions.insert((chunk.volume, chunk.number), all.len());
+            all.push(Reached { volume, chunk: *chunk, root });
+        }
+        all
+    }
+
+    /// The earliest time whose mark is found through this chunk. None if the chunk's own last mark is too old for its time.
+    fn first_time(&self, chunk: ChunkName) -> Option<Timestamp> {
+        let is_recent = |mark: &ChunkName| chunk.nothing_after <= mark.complete_until.saturating_add(limits::PAUSE_MAX);
+        let before = self.before(chunk).ok().flatten().filter(|it| is_recent(it) && !self.is_noted_as_damaged(*it));
+        is_recent(&chunk).then(|| before.unwrap_or(chunk).nothing_after.min(chunk.nothing_after))
+    }
+
+    /// The restorable times, by cluster and time.
+    pub(crate) fn intervals(&self, bases: &[Base]) -> Vec<Interval> {
+        let (reached, newest, mut spans) = (self.reached(), self.newest(), Vec::new());
+        // The chunks from which an unbroken path leads to a restorable time, or to the present.
+        let mut continued = BTreeSet::new();
+        for it @ Reached { volume, chunk, .. } in reached.iter().rev() {
+            let taken = bases.iter().filter(|base| it.has_base(base)).map(|base| base.anchor.taken).min();
+            let first = taken.zip(self.first_time(*chunk)).map(|(taken, first)| taken.max(first));
+            let ending = if newest.get(&volume.name.cluster) == Some(chunk) {
+                Ending::Newest
+            } else if continued.contains(&(chunk.volume, chunk.number)) {
+                Ending::Pause
+            } else {
+                Ending::Gap
+            };
+            if (first.is_some() || ending != Ending::Gap) && !self.is_noted_as_damaged(*chunk) {
+                continued.extend(self.place_before(*chunk));
+            }
+            let Some(first) = first else { continue };
+            let span = Interval { cluster: volume.name.cluster, first, last: chunk.nothing_after, ending };
+            spans.extend((first <= span.last).then_some(span));
+        }
+        spans.sort_by_key(|span| (span.cluster, span.first, span.last));
+        spans.dedup_by(|next, span| {
+            let is_joined = next.cluster == span.cluster && next.first <= span.last;
+            if is_joined && (next.last, span.ending) > (span.last, next.ending) {
+                (span.last, span.ending) = (next.last, next.ending);
+            }
+            is_joined
+        });
+        spans
+    }
+
+    /// Whether the writes up to this chunk follow one of the backups.
+    pub(crate) fn has_base(&self, chunk: ChunkName, bases: &[Base]) -> bool {
+        self.reached().iter().any(|it| it.chunk == chunk && bases.iter().any(|base| it.has_base(base)))
+    }
+
+    /// Whether the archive's newest writes follow none of the backups.
+    pub(crate) fn needs_backup(&self, bases: &[Base]) -> bool {
+        self.tips(|_| true).first().is_some_and(|newest| !self.has_base(*newest, bases))
+    }
+
+    /// The places of a time, one for each follower that has it, each with the latest backup that can be its base. Not empty.
+    pub(crate) fn locate<'a>(&self, time: Timestamp, bases: &'a [Base]) -> Result<Vec<Located<'a>>, BackupError> {
+        let holds = |chunk: ChunkName| {
+            self.first_time(chunk).is_some_and(|first| (first..=chunk.nothing_after).contains(&time))
+        };
+        let holding = Vec::from_iter(self.reached().into_iter().filter(|it| holds(it.chunk)));
+        let earlier = || bases.iter().filter(|base| base.anchor.taken <= time);
+        let found = holding
+            .iter()
+            .filter_map(|it| Some((it, earlier().filter(|base| it.has_base(base)).max_by_key(|base| base.began)?)));
+        let found = Vec::from_iter(found);
+        let Some((first, base)) = found.first() else {
+            let is_anchored = |it: &&Reached<'_>| earlier().any(|base| Start::of(base, &it.volume.name).is_some());
+            let lost = holding.iter().filter(is_anchored).find_map(|it| it.root).and_then(|root| self.loss_at(root));
+            return Err(self.refusal(time, lost, bases));
+        };
+        if let Some((_, other)) = found.iter().find(|(it, _)| it.volume.name.cluster != first.volume.name.cluster) {
+            return Err(BackupError::NotRestorable {
+                why: format!(
+                    "two clusters have that time; choose with --backup {} or --backup {}",
+                    base.name, other.name
+                ),
+            });
+        }
+        let located = |(it, base): (&Reached<'_>, _)| Located {
+            base,
+            chunk: it.chunk,
+            before: self.before(it.chunk).ok().flatten(),
+        };
+        Ok(found.into_iter().map(located).collect())
+    }
+
+    /// The loss that makes this chunk a root.
+    fn loss_at(&self, root: ChunkName) -> Option<BackupError> {
+        if self.is_noted_as_damaged(root) {
+            Some(BackupError::damaged(&root.object()))
+        } else {
+            self.before(root).err()
+        }
+    }
+
+    fn refusal(&self, time: Timestamp, lost: Option<BackupError>, bases: &[Base]) -> BackupError {
+        let intervals = self.intervals(bases);
+        let before = intervals.iter().map(|it| it.last).filter(|last| *last < time).max();
+        let after = intervals.iter().map(|it| it.first).filter(|first| *first > time).min();
+        let nearest = match (before.map(shown_time), after.map(shown_time)) {
+            (Some(before), Some(after)) => format!("the nearest restorable times are {before} and {after}"),
+            (Some(before), None) => format!("the latest restorable time is {before}"),
+            (None, Some(after)) => format!("the earliest restorable time is {after}"),
+            (None, None) if self.is_empty() => "the store has no archive, which `kula backup follow` writes".into(),
+            (None, None) => {
+                "no time is restorable, because no complete backup was made while the archive went on".into()
+            }
+        };
+        let cause = lost.map(|lost| format!(", because {lost}")).unwrap_or_default();
+        BackupError::NotRestorable { why: format!("{} cannot be restored{cause}; {nearest}", shown_time(time)) }
+    }
+
+    /// The chunks that a replay from a backup up to `last` reads, oldest first.
+    pub(crate) fn path(&self, base: &Base, last: ChunkName) -> Result<Vec<ChunkName>, BackupError> {
+        let start = self.volume(last.volume).and_then(|volume| Start::of(base, volume)).ok_or_else(|| {
+            BackupError::NotRestorable { why: format!("the archive has a gap after backup {}", base.name) }
+        })?;
+        let (mut path, mut next) = (Vec::new(), Some(last));
+        while let Some(chunk) = next.filter(|chunk| !start.is_after(*chunk)) {
+            path.push(chunk);
+            next = self.before(chunk)?;
+        }
+        path.reverse();
+        Ok(path)
+    }
+
+    /// The chunks that a replay from one of the backups would read, and the missing ones among those.
+    pub(crate) fn needed_by(&self, bases: &[Base]) -> (Vec<ChunkName>, Vec<BackupError>) {
+        let is_needed = |chunk: &ChunkName| {
+            let starts = bases.iter().filter_map(|base| Start::of(base, self.volume(chunk.volume)?));
+            starts.into_iter().any(|start| !start.is_after(*chunk))
+        };
+        let needed = Vec::from_iter(self.chunks().filter(is_needed));
+        let missing = needed.iter().filter_map(|chunk| self.before(*chunk).err()).collect();
+        (needed, missing)
+    }
+
+    /// The objects that no backup needs. `kept` are the backups that stay and have an anchor. Any other that stays, or runs, or
+    /// will be made, began at `others_began` or later.
+    pub(crate) fn unneeded(&self, kept: &[Base], others_began: Timestamp) -> Unneeded {
+        let overlap = self.volumes.values().map(|volume| volume.name.overlap).max().unwrap_or_default();
+        let start_of = |volume: &Volume| {
+            let starts = kept.iter().filter_map(|base| Start::of(base, &VolumeName { overlap, ..volume.name }));
+            let of_others = Start { count: u64::MAX, time: others_began.saturating_sub(overlap) };
+            starts.fold(of_others, |one, other| Start {
+                count: one.count.min(other.count),
+                time: one.time.min(other.time),
+            })
+        };
+        // The chunk before the first that a replay reads proves that none is missing, and a follower resumes from the newest.
+        let mut needed = BTreeSet::from_iter(self.newest().into_values().map(|chunk| (chunk.volume, chunk.number)));
+        for volume in self.volumes.values() {
+            let start = start_of(volume);
+            for (chunk, _) in volume.chunks.values().filter(|(chunk, _)| !start.is_after(*chunk)) {
+                needed.extend([(chunk.volume, chunk.number)].into_iter().chain(self.place_before(*chunk)));
+            }
+        }
+        let mut unneeded = Unneeded::default();
+        for (id, volume) in &self.volumes {
+            let old = volume.chunks.values().filter(|(chunk, _)| !needed.contains(&(*id, chunk.number)));
+            let old = Vec::from_iter(old.map(|(chunk, bytes)| (chunk.object(), *bytes)));
+            // A new volume has no chunk yet.
+            if old.len() == volume.chunks.len() && id.began <= start_of(volume).time {
+                let object = |other: &Listed| (format!("{}/{}", id.directory(), other.name), other.bytes);
+                unneeded.others.extend(volume.others.iter().map(object));
+                unneeded.volumes.push(volume.name.object());
+            }
+            unneeded.chunks.extend(old);
+        }
+        unneeded
+    }
+}
+
+impl Base {
+    pub fn new(name: &BackupName, anchor: Option<Anchor>) -> Option<Base> {
+        Some(Base { began: name.began()?, name: name.clone(), anchor: anchor? })
+    }
+}

@@ -1,0 +1,34 @@
+//! The archive: a cluster's writes in a store of backups, from which a restore goes on to a chosen time
+//! (`docs/mechanism/archive.md`).
+//!
+//! A node serves the writes (`source`), and the follower cuts them into chunks (`writer`). The chunks' names alone say which
+//! times can be restored (`index`). A restore reads the chunks after its backup (`replay`), and sorts their writes into
+//! SSTables (`sort`), which it joins with those of the backup.
+//!
+#![doc = include_str!("../../../../docs/format/archive.md")]
+
+mod chunk;
+mod history;
+mod index;
+mod name;
+mod objects;
+mod replay;
+mod sort;
+mod source;
+mod writer;
+
+pub use history::{KeyChange, KeyHistory, KeyQuery};
+pub use index::{Archive, Ending, Interval};
+pub(crate) use index::{Base, Unneeded};
+pub use name::{Anchor, Cut, shown_time};
+pub use objects::Verified;
+pub(crate) use replay::Replay;
+pub(crate) use sort::{Sorted, Sorter, remove_scratch};
+pub(crate) use source::Gauges;
+pub use source::{ArchiveSource, Batch, Frame};
+pub use writer::{Chunker, Resume, Stored, Unstored, Uploader};
+#[cfg(test)]
+pub(crate) use {
+    chunk::{Catalog, put_field},
+    source::BatchHead,
+};

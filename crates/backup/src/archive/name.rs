@@ -1,0 +1,194 @@
+//! The names of the archive's objects, and the references to them in backups and orders. Pure.
+
+use kula_types::{ClusterId, Timestamp};
+use serde::{Deserialize, Serialize};
+use std::{collections::BTreeMap, fmt, time::Duration};
+
+pub const VOLUMES: &str = "volumes";
+const CHUNKS: &str = "chunks";
+const DAMAGED: &str = "damaged.";
+
+/// A run of chunks that one follower has written without a break. No other process writes into it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(into = "String", try_from = "String")]
+pub struct VolumeId {
+    pub began: Timestamp,
+    pub salt: u32,
+}
+
+/// All that is known of a volume without reading it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct VolumeName {
+    pub id: VolumeId,
+    pub cluster: ClusterId,
+    /// The first volume of the chain, within which no write was missed.
+    pub chain: VolumeId,
+    /// The number of the first chunk. Numbers run on through a chain, from 0.
+    pub first: u64,
+    /// The volume with the chunk before that; None at the start of a chain.
+    pub parent: Option<VolumeId>,
+    /// Time before the start of a backup from which a restore replays the writes.
+    pub overlap: Duration,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ChunkName {
+    pub volume: VolumeId,
+    pub number: u64,
+    /// The two times of the chunk's last mark.
+    pub complete_until: Timestamp,
+    pub nothing_after: Timestamp,
+}
+
+/// The place of a backup in the archive.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Anchor {
+    /// The cluster's chains, each with the number of chunks that the store had before any snapshot was made.
+    pub(crate) chains: BTreeMap<VolumeId, u64>,
+    /// A time after all snapshots.
+    pub(crate) taken: Timestamp,
+}
+
+/// The mark at which a replay ends.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Cut {
+    pub(crate) volume: VolumeId,
+    pub(crate) chunk: u64,
+    pub(crate) mark: usize,
+    /// The restore has every quorum write that was acknowledged before this time.
+    pub complete_until: Timestamp,
+    /// It has no write that began after this time.
+    pub nothing_after: Timestamp,
+}
+
+/// A time of the archive as commands print and accept it.
+pub fn shown_time(time: Timestamp) -> String {
+    format!("{:.23}Z", time.to_rfc3339())
+}
+
+/// The archive's times are whole milliseconds, so that the printed ones are exact.
+pub fn rounded_down(time: Timestamp) -> Timestamp {
+    of_millis(millis(time)).unwrap_or(time)
+}
+
+pub fn rounded_up(time: Timestamp) -> Timestamp {
+    rounded_down(time.saturating_add(Duration::from_micros(999)))
+}
+
+fn millis(time: Timestamp) -> i64 {
+    time.micros().max(0) / 1_000
+}
+
+fn of_millis(millis: i64) -> Option<Timestamp> {
+    Timestamp::from_micros(millis.checked_mul(1_000)?).ok()
+}
+
+fn parse_time(text: &str) -> Option<Timestamp> {
+    of_millis(text.parse().ok()?)
+}
+
+impl VolumeId {
+    pub fn directory(self) -> String {
+        format!("{CHUNKS}/{self}")
+    }
+
+    pub fn catalog(self, number: u32) -> String {
+        format!("{}/catalog.{number}", self.directory())
+    }
+
+    /// The note that a verification found this chunk damaged.
+    pub fn damage_note(self, number: u64) -> String {
+        format!("{}/{DAMAGED}{number}", self.directory())
+    }
+
+    /// The chunk that an object of a volume's directory calls damaged.
+    pub fn noted_in(name: &str) -> Option<u64> {
+        name.strip_prefix(DAMAGED)?.parse().ok()
+    }
+
+    fn parse(text: &str) -> Option<VolumeId> {
+        let (began, salt) = text.split_once('-')?;
+        Some(VolumeId { began: parse_time(began)?, salt: u32::from_str_radix(salt, 16).ok()? })
+    }
+}
+
+impl fmt::Display for VolumeId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{:08x}", millis(self.began), self.salt)
+    }
+}
+
+impl From<VolumeId> for String {
+    fn from(id: VolumeId) -> String {
+        id.to_string()
+    }
+}
+
+impl TryFrom<String> for VolumeId {
+    type Error = &'static str;
+
+    fn try_from(text: String) -> Result<VolumeId, &'static str> {
+        VolumeId::parse(&text).ok_or("not the id of a volume")
+    }
+}
+
+impl VolumeName {
+    pub fn object(&self) -> String {
+        let VolumeName { id, cluster, chain, first, parent, overlap } = self;
+        let parent = parent.map_or_else(|| "none".into(), String::from);
+        format!("{VOLUMES}/{id}.{}.{chain}.{first}.{parent}.{}", cluster.0.simple(), overlap.as_millis())
+    }
+
+    /// None for a name in `VOLUMES` of another form.
+    pub fn parse(name: &str) -> Option<VolumeName> {
+        let [id, cluster, chain, first, parent, overlap] = Vec::from_iter(name.split('.'))[..] else { return None };
+        let parsed = VolumeName {
+            id: VolumeId::parse(id)?,
+            cluster: ClusterId(cluster.parse().ok()?),
+            chain: VolumeId::parse(chain)?,
+            first: first.parse().ok()?,
+            parent: VolumeId::parse(parent),
+            overlap: Duration::from_millis(overlap.parse().ok()?),
+        };
+        let is_sound = parsed.parent.is_some() == (parsed.first > 0) && parsed.object() == format!("{VOLUMES}/{name}");
+        is_sound.then_some(parsed)
+    }
+}
+
+impl ChunkName {
+    pub fn object(&self) -> String {
+        let (complete_until, nothing_after) = (millis(self.complete_until), millis(self.nothing_after));
+        format!("{}/{:010}.{complete_until}.{nothing_after}", self.volume.directory(), self.number)
+    }
+
+    /// None for another object of the volume's directory.
+    pub fn parse(volume: VolumeId, name: &str) -> Option<ChunkName> {
+        let [number, complete_until, nothing_after] = Vec::from_iter(name.split('.'))[..] else { return None };
+        let parsed = ChunkName {
+            volume,
+            number: number.parse().ok().filter(|number| *number < u64::MAX)?,
+            complete_until: parse_time(complete_until)?,
+            nothing_after: parse_time(nothing_after)?,
+        };
+        (parsed.object() == format!("{}/{name}", volume.directory())).then_some(parsed)
+    }
+}
+
+impl Anchor {
+    /// The anchor of a backup whose parts have these. None if a part has none.
+    pub(crate) fn of_parts<'a>(mut parts: impl Iterator<Item = Option<&'a Anchor>>) -> Option<Anchor> {
+        let first = parts.next()??.clone();
+        parts.try_fold(first, |Anchor { chains, taken }, part| {
+            let part = part?;
+            let shared =
+                chains.into_iter().filter_map(|(chain, count)| Some((chain, count.min(*part.chains.get(&chain)?))));
+            Some(Anchor { chains: shared.collect(), taken: taken.max(part.taken) })
+        })
+    }
+
+    pub(crate) fn new(chains: BTreeMap<VolumeId, u64>, taken: Timestamp) -> Option<Anchor> {
+        (!chains.is_empty()).then_some(Anchor { chains, taken: rounded_up(taken) })
+    }
+}

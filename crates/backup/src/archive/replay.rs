@@ -1,0 +1,147 @@
+//! A backup together with the archive's writes up to a mark.
+
+use super::{
+    chunk::{Mark, fields},
+    index::{Archive, Base, Located},
+    name::{Anchor, ChunkName, Cut, shown_time},
+};
+use crate::{Backup, BackupError, Repository};
+use kula_lattice::Join;
+use kula_placement::Ring;
+use kula_schema::{Schema, Table};
+use kula_types::Timestamp;
+use std::sync::Arc;
+
+#[derive(Clone)]
+pub(crate) struct Replay {
+    pub cut: Cut,
+    /// The ring at the mark, which has the settings of keyspaces that are newer than the backup.
+    pub ring: Ring,
+    /// The schema of the backup alone, whose seals say which of its copies are stale.
+    pub base_schema: Schema,
+    archive: Arc<Archive>,
+    /// The chunks whose writes count, oldest first.
+    pub chunks: Vec<ChunkName>,
+}
+
+impl Repository {
+    /// The backup and the archive that restore a time. Without `named` it takes the latest complete backup before that time.
+    pub fn at_time(&self, time: Timestamp, named: Option<Backup>) -> Result<Backup, BackupError> {
+        let archive = self.archive()?;
+        let bases = match &named {
+            Some(backup) => vec![backup.base().ok_or_else(|| backup.without_anchor())?],
+            None => self.bases()?,
+        };
+        let (mut best, mut failure) =
+            (None::<(Cut, &Base)>, BackupError::failed("the archive has no mark for that time"));
+        for located in archive.locate(time, &bases)? {
+            match self.cut_at(&archive, &located, time) {
+                Ok(cut) if best.is_some_and(|(best, _)| best.complete_until >= cut.complete_until) => {}
+                Ok(cut) => best = Some((cut, located.base)),
+                Err(error @ BackupError::NotRestorable { .. }) => failure = error,
+                Err(error) => return Err(error),
+            }
+        }
+        let (cut, base) = best.ok_or(failure)?;
+        let mut backup = named.map_or_else(|| Backup::salvage(self, &base.name), Ok)?;
+        backup.go_on_in(self, archive, cut).map(|()| backup)
+    }
+
+    /// The last mark that has nothing from after this time.
+    fn cut_at(&self, archive: &Archive, located: &Located<'_>, time: Timestamp) -> Result<Cut, BackupError> {
+        for name in [located.chunk].into_iter().chain(located.before) {
+            let marks = self.chunk(name).map_err(|error| lost(archive, name, error))?.head.marks;
+            if let Some(mark) = marks.iter().rposition(|mark| mark.nothing_after <= time) {
+                let Mark { complete_until, nothing_after, .. } = marks[mark];
+                let nothing_after = nothing_after.max(located.base.anchor.taken);
+                return Ok(Cut { volume: name.volume, chunk: name.number, mark, complete_until, nothing_after });
+            }
+        }
+        Err(lost(archive, located.chunk, BackupError::damaged(&located.chunk.object())))
+    }
+}
+
+impl Backup {
+    /// The mark to which the restore goes on; None if it is that of the backup alone.
+    pub fn cut(&self) -> Option<Cut> {
+        self.replay.as_ref().map(|replay| replay.cut)
+    }
+
+    pub(crate) fn anchor(&self) -> Option<Anchor> {
+        Anchor::of_parts(self.nodes.iter().map(|snapshot| snapshot.part.anchor.as_ref()))
+    }
+
+    pub(crate) fn base(&self) -> Option<Base> {
+        Base::new(&self.name, self.anchor())
+    }
+
+    /// The ring whose keyspaces are restored.
+    pub(crate) fn latest_ring(&self) -> &Ring {
+        self.replay
+            .as_ref()
+            .map(|replay| &replay.ring)
+            .filter(|ring| ring.version > self.ring.version)
+            .unwrap_or(&self.ring)
+    }
+
+    /// Whether the archive lacks writes to a table up to the mark: it is not archived, or was half restored then.
+    pub(crate) fn archive_lacks(&self, table: &Table) -> bool {
+        let is_left_out = !self.schema.archives(table) && !table.is_internal();
+        self.replay.is_some() && (is_left_out || table.restores().any(|(_, record)| !record.is_finished))
+    }
+
+    /// Adds the archive up to a mark, if there is one, with the schema and the roles that it has. Reads no writes yet.
+    pub(crate) fn go_on_to(&mut self, repository: &Repository, cut: Option<Cut>) -> Result<(), BackupError> {
+        cut.map_or(Ok(()), |cut| self.go_on_in(repository, repository.archive()?, cut))
+    }
+
+    fn go_on_in(&mut self, repository: &Repository, archive: Archive, cut: Cut) -> Result<(), BackupError> {
+        let missing = || BackupError::Missing { object: format!("{}/{:010}.*", cut.volume.directory(), cut.chunk) };
+        let last = archive.chunk(cut.volume, cut.chunk).ok_or_else(missing)?;
+        let chunks = archive.path(&self.base().ok_or_else(|| self.without_anchor())?, last)?;
+        let marks = repository.chunk(last).map_err(|error| lost(&archive, last, error))?.head.marks;
+        let mark = marks.get(cut.mark).ok_or_else(|| BackupError::failed("the order names no mark of the archive"))?;
+        let (ring, schema, roles) = repository.catalog(cut.volume, mark.catalog)?;
+        self.replay = Some(Replay { cut, ring, base_schema: self.schema.clone(), archive: Arc::new(archive), chunks });
+        self.schema.join(schema);
+        self.roles.join(roles);
+        Ok(())
+    }
+
+    fn without_anchor(&self) -> BackupError {
+        BackupError::NotRestorable { why: format!("backup {} began before the archive did", self.name) }
+    }
+}
+
+impl Replay {
+    pub fn stored_bytes(&self, chunks: &[ChunkName]) -> u64 {
+        chunks.iter().map(|chunk| self.archive.stored_bytes(*chunk)).sum()
+    }
+
+    /// Reads these chunks of the replay. `take` gets the stored bytes of each, and its writes before the mark.
+    pub fn read(
+        &self,
+        repository: &Repository,
+        chunks: &[ChunkName],
+        mut take: impl FnMut(u64, &mut dyn Iterator<Item = &[u8]>) -> Result<(), BackupError>,
+    ) -> Result<(), BackupError> {
+        for (name, chunk) in repository.chunks(&self.archive, chunks.iter().copied()) {
+            let chunk = chunk.map_err(|error| lost(&self.archive, name, error))?;
+            let is_last = (name.volume, name.number) == (self.cut.volume, self.cut.chunk);
+            let end =
+                chunk.head.marks.get(self.cut.mark).filter(|_| is_last).map_or(chunk.writes.len(), |mark| mark.bytes);
+            take(self.archive.stored_bytes(name), &mut fields(&chunk.writes[..end]))?;
+        }
+        Ok(())
+    }
+}
+
+/// The error for a chunk that a restore needs. The archive has one copy of each, so damage ends the restorable times.
+fn lost(archive: &Archive, chunk: ChunkName, error: BackupError) -> BackupError {
+    if !error.is_damage() {
+        return error;
+    }
+    let before = archive.before(chunk).ok().flatten().map(|before| shown_time(before.nothing_after));
+    let rest = before.map(|before| format!("; it is not needed for times up to {before}")).unwrap_or_default();
+    BackupError::NotRestorable { why: format!("the archive is broken before that time, because {error}{rest}") }
+}

@@ -1,0 +1,232 @@
+//! The follower's side: `Chunker` cuts the stream into chunks, and `Uploader` stores them in order.
+//!
+//! A process writes only into volumes of its own, and replaces no object. So followers need no lock, and a killed one leaves a
+//! valid archive.
+
+use super::{
+    chunk::{Catalog, Chunk, ChunkHead, Mark},
+    name::{ChunkName, VolumeId, VolumeName, rounded_down, rounded_up},
+    source::{Batch, BatchHead},
+};
+use crate::{BackupError, Repository, limits, store::Existing};
+use bytes::Bytes;
+use kula_types::{ClusterId, Timestamp};
+use std::{sync::Arc, time::Duration};
+
+/// The chunk after which a follower goes on.
+#[derive(Clone)]
+pub struct Resume {
+    last: Stored,
+    cursor: String,
+}
+
+/// A chunk in the store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Stored {
+    pub(crate) volume: VolumeName,
+    pub(crate) chunk: ChunkName,
+}
+
+/// A chunk before it has a place in the store.
+pub struct Unstored {
+    cluster: ClusterId,
+    begins_chain: bool,
+    cursor: String,
+    /// Invariant: not empty. The marks' own `catalog` is not set yet.
+    marks: Vec<(Mark, Arc<Catalog>)>,
+    writes: Vec<u8>,
+}
+
+/// The follower's decisions on when a chunk ends. Pure.
+pub struct Chunker {
+    every: Duration,
+    cursor: Option<String>,
+    catalog: Option<Arc<Catalog>>,
+    /// The last mark of the chain, and the last one that ended a chunk.
+    last: Option<Mark>,
+    ended: Option<Mark>,
+    open: Option<Unstored>,
+}
+
+pub struct Uploader {
+    repository: Repository,
+    overlap: Duration,
+    last: Option<Stored>,
+    /// This process's volume, with the number of its catalogs and the last of them.
+    own: Option<(VolumeName, u32, Option<Arc<Catalog>>)>,
+}
+
+impl Repository {
+    /// The cluster's newest chunk that can be read; None if a new chain must begin.
+    pub fn resume(&self, cluster: ClusterId) -> Result<Option<Resume>, BackupError> {
+        let archive = self.archive()?;
+        let mut next = archive.tips(|volume| volume.cluster == cluster).first().copied();
+        while let Some((chunk, volume)) = next.and_then(|chunk| Some((chunk, *archive.volume(chunk.volume)?))) {
+            match self.chunk(chunk) {
+                // The nodes' logs have its writes, so another branch can take its place.
+                Err(damage) if damage.is_damage() => next = archive.before(chunk).ok().flatten(),
+                read => return Ok(Some(Resume { last: Stored { volume, chunk }, cursor: read?.head.cursor })),
+            }
+        }
+        Ok(None)
+    }
+
+    /// Whether the writes up to a chunk follow a complete backup, so that its time can be restored.
+    pub fn has_base(&self, stored: Stored) -> Result<bool, BackupError> {
+        Ok(self.archive()?.has_base(stored.chunk, &self.bases()?))
+    }
+}
+
+impl Resume {
+    pub fn time(&self) -> Timestamp {
+        self.last.chunk.nothing_after
+    }
+}
+
+impl Stored {
+    /// The first time of the chunk's last mark; None until the feed has proven one.
+    pub fn complete_until(&self) -> Option<Timestamp> {
+        Some(self.chunk.complete_until).filter(|time| time.micros() > 0)
+    }
+
+    pub fn is_of_chain_of(&self, other: Stored) -> bool {
+        self.volume.chain == other.volume.chain
+    }
+}
+
+impl Chunker {
+    /// `every` is the longest time between two chunks while marks advance.
+    pub fn new(resume: Option<&Resume>, every: Duration) -> Chunker {
+        let last = resume.map(|resume| resume.last.chunk).map(|ChunkName { complete_until, nothing_after, .. }| Mark {
+            complete_until,
+            nothing_after,
+            bytes: 0,
+            catalog: 0,
+        });
+        Chunker { every, cursor: resume.map(|it| it.cursor.clone()), catalog: None, last, ended: last, open: None }
+    }
+
+    /// The place at which the next stream must begin; None for a new chain.
+    pub fn cursor(&self) -> Option<&str> {
+        self.cursor.as_deref()
+    }
+
+    /// Takes a batch, and returns the chunk that it ends. Fails if no batch has brought a catalog.
+    pub fn take(&mut self, Batch { head, mut writes }: Batch) -> Result<Option<Unstored>, BackupError> {
+        let BatchHead { cluster, cursor, complete_until, nothing_after, catalog, .. } = head;
+        self.catalog = catalog.map(Arc::new).or(self.catalog.take());
+        let catalog = self.catalog.clone().ok_or_else(|| BackupError::failed("the node's stream has no catalog"))?;
+        let (begins_chain, before) = (self.cursor.replace(cursor.clone()).is_none(), self.last);
+        let open = self.open.get_or_insert_with(|| Unstored {
+            cluster,
+            begins_chain,
+            cursor: String::new(),
+            marks: Vec::new(),
+            writes: Vec::new(),
+        });
+        open.cursor = cursor;
+        open.writes.append(&mut writes);
+        // A proven time stays true, also while a new stream has none yet.
+        let complete_until = complete_until.map(rounded_down).max(before.map(|it| it.complete_until));
+        let mark = Mark {
+            complete_until: complete_until.unwrap_or(rounded_down(Timestamp::MIN)),
+            nothing_after: apart(rounded_up(nothing_after), before),
+            bytes: open.writes.len(),
+            catalog: 0,
+        };
+        // Of the marks that prove the same time, a chunk keeps the first and the latest.
+        if let [.., (first, _), (latest, _)] = &open.marks[..]
+            && first.complete_until == latest.complete_until
+        {
+            open.marks.pop();
+        }
+        open.marks.push((mark, catalog));
+        self.last = Some(mark);
+        let is_recent = |of: Mark| mark.nothing_after <= of.complete_until.saturating_add(limits::PAUSE_MAX);
+        let is_due = self.ended.is_none_or(|ended| {
+            let has_news = mark.bytes > 0 || mark.complete_until > ended.complete_until;
+            let waited = mark.nothing_after.micros().abs_diff(ended.nothing_after.micros());
+            // An interval begins with the first chunk whose own mark is recent.
+            has_news && (u128::from(waited) >= self.every.as_micros() || (is_recent(mark) && !is_recent(ended)))
+        });
+        Ok(if is_due || mark.bytes >= limits::CHUNK_BYTES { self.finish() } else { None })
+    }
+
+    /// Ends the open chunk, if there is one.
+    pub fn finish(&mut self) -> Option<Unstored> {
+        self.ended = self.last;
+        self.open.take()
+    }
+
+    /// Ends the chain at a gap, and returns its last chunk.
+    pub fn end_chain(&mut self) -> Option<Unstored> {
+        std::mem::replace(self, Chunker::new(None, self.every)).open
+    }
+}
+
+/// Gives marks different times, so that a time names one. A later second time is still true.
+fn apart(time: Timestamp, before: Option<Mark>) -> Timestamp {
+    let next = before.map(|before| before.nothing_after.saturating_add(Duration::from_millis(1)));
+    // A clock that was far ahead must not date all later marks.
+    next.filter(|next| *next < time.saturating_add(Duration::from_secs(1))).map_or(time, |next| next.max(time))
+}
+
+impl Uploader {
+    pub fn new(repository: Repository, resume: Option<&Resume>, overlap: Duration) -> Uploader {
+        Uploader { repository, overlap, last: resume.map(|resume| resume.last), own: None }
+    }
+
+    /// Stores the next chunk. After a failure the same chunk may be given again.
+    pub fn store(&mut self, unstored: &Unstored) -> Result<Stored, BackupError> {
+        let Some((last_mark, _)) = unstored.marks.last() else {
+            return Err(BackupError::failed("a chunk has no mark"));
+        };
+        let before = self.last.filter(|_| !unstored.begins_chain);
+        // Each failure ends the volume. The store may have stayed away for long, and a prune may have taken the volume meanwhile.
+        let own = self.own.take().filter(|(volume, ..)| {
+            before.is_some_and(|Stored { chunk, .. }| {
+                chunk.number + 1 - volume.first < limits::VOLUME_CHUNKS
+                    && last_mark.nothing_after <= chunk.nothing_after.saturating_add(limits::PAUSE_MAX)
+            })
+        });
+        let (volume, mut catalog_count, mut last_catalog) = match own {
+            Some(own) => own,
+            None => (self.begin_volume(unstored.cluster, before, last_mark.nothing_after)?, 0, None),
+        };
+        let mut marks = Vec::new();
+        for (mark, catalog) in &unstored.marks {
+            if !last_catalog.as_ref().is_some_and(|last| Arc::ptr_eq(last, catalog)) {
+                self.repository.put_document(&volume.id.catalog(catalog_count), &**catalog)?;
+                (catalog_count, last_catalog) = (catalog_count + 1, Some(catalog.clone()));
+            }
+            marks.push(Mark { catalog: catalog_count - 1, ..*mark });
+        }
+        let (number, Mark { complete_until, nothing_after, .. }) =
+            (before.map_or(0, |it| it.chunk.number + 1), *last_mark);
+        let chunk = ChunkName { volume: volume.id, number, complete_until, nothing_after };
+        let previous = before.map(|before| before.chunk.volume);
+        let head = ChunkHead { chain: volume.chain, previous, cursor: unstored.cursor.clone(), marks };
+        self.repository.put_encrypted(&chunk.object(), &Chunk::encode(&head, &unstored.writes)?)?;
+        self.own = Some((volume, catalog_count, last_catalog));
+        Ok(*self.last.insert(Stored { volume, chunk }))
+    }
+
+    fn begin_volume(
+        &self,
+        cluster: ClusterId,
+        before: Option<Stored>,
+        began: Timestamp,
+    ) -> Result<VolumeName, BackupError> {
+        let [a, b, c, d, ..] = self.repository.entropy.draw()?.to_le_bytes();
+        let id = VolumeId { began, salt: u32::from_le_bytes([a, b, c, d]) };
+        let name = VolumeName {
+            id,
+            cluster,
+            chain: before.map_or(id, |before| before.volume.chain),
+            first: before.map_or(0, |before| before.chunk.number + 1),
+            parent: before.map(|before| before.chunk.volume),
+            overlap: self.overlap,
+        };
+        self.repository.store.put(&name.object(), Bytes::new(), Existing::Replaced).map(|()| name)
+    }
+}

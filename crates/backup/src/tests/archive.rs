@@ -1,0 +1,264 @@
+//! Seeded histories of followers, backups, gaps, damage and prunes, against a list of all writes.
+
+use super::*;
+use crate::{
+    Anchor, Batch, Chunker, Ending, Removal, Unstored, Uploader,
+    archive::{BatchHead, Catalog, put_field},
+    limits::{CHUNK_EVERY, PAUSE_MAX},
+    lock::{Holder, Lock},
+    store::Existing,
+};
+use kula_clock::Random;
+use std::collections::{BTreeMap, BTreeSet};
+
+const OVERLAP: Duration = Duration::from_secs(5);
+const START: i64 = 1_800_000_000_000_000;
+const SECOND: i64 = 1_000_000;
+
+struct World {
+    repository: Repository,
+    ring: Ring,
+    now: i64,
+    /// The time of each write, whose number is its content.
+    writes: Vec<i64>,
+    /// The first write that the nodes' logs still have.
+    trimmed: usize,
+    followers: [Option<(Chunker, Uploader)>; 2],
+    /// Each backup with the number of the writes that it has.
+    backups: BTreeMap<BackupName, usize>,
+}
+
+impl World {
+    fn new() -> World {
+        let repository = repository(&SimDisk::new(1));
+        drop(Lock::take(&repository, Holder::Backup).unwrap());
+        let (ring, followers) = (ring(1, 1, Mode::Strict), [None, None]);
+        World { repository, ring, now: START, writes: Vec::new(), trimmed: 0, followers, backups: BTreeMap::new() }
+    }
+
+    /// A second passes, with one write and a mark for each follower that runs.
+    fn tick(&mut self) {
+        self.writes.push(self.now + SECOND / 2);
+        self.now += SECOND;
+        let Part { ring, schema, roles, .. } = snapshots(&self.ring).remove(0).part;
+        let catalog = Catalog { ring, schema, roles };
+        for (chunker, uploader) in self.followers.iter_mut().flatten() {
+            let mut store = |chunk: Option<Unstored>| chunk.into_iter().for_each(|it| _ = uploader.store(&it).unwrap());
+            if chunker.cursor().is_some_and(|cursor| cursor.parse::<usize>().unwrap() < self.trimmed) {
+                store(chunker.end_chain());
+            }
+            let mut writes = Vec::new();
+            let from = chunker.cursor().map_or(self.writes.len(), |cursor| cursor.parse().unwrap());
+            (from..self.writes.len()).for_each(|number| put_field(&number.to_le_bytes(), &mut writes));
+            let head = BatchHead {
+                cluster: self.ring.cluster,
+                cursor: self.writes.len().to_string(),
+                complete_until: Some(at(self.now - 2_500)),
+                nothing_after: at(self.now - 500),
+                catalog: Some(catalog.clone()),
+                trouble: None,
+            };
+            store(chunker.take(Batch { head, writes }).unwrap());
+        }
+    }
+
+    fn ticks(&mut self, count: usize) {
+        (0..count).for_each(|_| self.tick());
+    }
+
+    fn start(&mut self, follower: usize) {
+        let resume = self.repository.resume(self.ring.cluster).unwrap();
+        let uploader = Uploader::new(self.repository.clone(), resume.as_ref(), OVERLAP);
+        self.followers[follower] = Some((Chunker::new(resume.as_ref(), CHUNK_EVERY), uploader));
+    }
+
+    /// A backup that takes a second.
+    fn back_up(&mut self) {
+        let name = BackupName::new(at(self.now), TaskId(1));
+        let chains = self.repository.archive().unwrap().chains(self.ring.cluster);
+        self.backups.insert(name.clone(), self.writes.len());
+        self.tick();
+        let NodeSnapshot { node, part, .. } = snapshots(&self.ring).remove(0);
+        self.repository
+            .put_document(&name.part(node), &Part { anchor: Anchor::new(chains, at(self.now)), ..part })
+            .unwrap();
+        Backup::finish(&self.repository, &name, &[node]).unwrap();
+    }
+
+    fn prune(&mut self, last: usize) -> u64 {
+        let pruned = self.repository.prune(&Removal::Keeping { last, since: None }, || ()).unwrap();
+        self.backups.retain(|name, _| pruned.kept.contains(name));
+        pruned.chunks
+    }
+
+    fn intervals(&self) -> Vec<(i64, i64, Ending)> {
+        let (intervals, _) = self.repository.restorable(&self.repository.archive().unwrap()).unwrap();
+        intervals.iter().map(|it| (it.first.micros(), it.last.micros(), it.ending)).collect()
+    }
+
+    /// Restores a time, and checks the promise of its two times.
+    fn restore(&self, time: i64) -> Result<(), BackupError> {
+        let chosen = self.repository.at_time(at(time), None)?;
+        let backup = Backup::of_order(&self.repository, &chosen.name, Some(&chosen.source_set())).unwrap();
+        let (replay, mut found) = (backup.replay.unwrap(), BTreeSet::from_iter(0..self.backups[&backup.name]));
+        replay.read(&self.repository, &replay.chunks, |_, writes| {
+            found.extend(writes.map(|write| usize::from_le_bytes(write.try_into().unwrap())));
+            Ok(())
+        })?;
+        let (until, after) = (replay.cut.complete_until, replay.cut.nothing_after);
+        assert!(after <= at(time) && at(time) <= until.saturating_add(PAUSE_MAX), "{:?} for {time}", replay.cut);
+        for (number, written) in self.writes.iter().enumerate() {
+            assert!(
+                if found.contains(&number) { at(*written) <= after } else { at(*written) >= until },
+                "write {number}"
+            );
+        }
+        Ok(())
+    }
+
+    fn chunks(&self) -> Vec<String> {
+        self.repository.archive().unwrap().chunks().map(|chunk| chunk.object()).collect()
+    }
+
+    fn verify(&self) -> Vec<BackupError> {
+        self.repository.verify_archive(&self.repository.archive().unwrap(), None, |_| ()).unwrap().findings
+    }
+}
+
+#[test]
+fn exactly_the_listed_times_are_restored_and_a_prune_keeps_those_after_its_oldest_backup() {
+    let (mut restored, mut refused, mut pruned) = (0, 0, 0);
+    for seed in 0..12 {
+        let (mut world, mut random) = (World::new(), Random::new(seed));
+        let mut below = |bound: usize| random.below(bound);
+        world.start(0);
+        for _ in 0..40 {
+            match below(14) {
+                0..3 => world.start(below(3) / 2),
+                3 => world.followers[below(2)] = None,
+                4 => world.trimmed = world.writes.len().saturating_sub(below(30)),
+                5..8 => world.back_up(),
+                8 if !world.chunks().is_empty() => {
+                    let object = world.chunks().swap_remove(below(world.chunks().len()));
+                    match below(2) {
+                        0 => world.repository.store.delete(&object).unwrap(),
+                        _ => world.repository.store.put(&object, "x".into(), Existing::Replaced).unwrap(),
+                    }
+                    world.verify();
+                }
+                9 | 10 if !world.backups.is_empty() => {
+                    let before = world.intervals();
+                    pruned += world.prune(1 + below(2));
+                    let oldest = world.backups.keys().next().unwrap().began().unwrap().micros() + SECOND;
+                    let after = world.intervals();
+                    for (first, last, _) in before.into_iter().filter(|(_, last, _)| *last >= oldest) {
+                        let is_kept = after.iter().any(|it| it.0 <= first.max(oldest) && last <= it.1);
+                        assert!(is_kept, "seed {seed}: {first} to {last} is not in {after:?}");
+                    }
+                }
+                _ => world.ticks(below(20)),
+            }
+            let intervals = world.intervals();
+            let any = START + i64::try_from(below(world.writes.len() * 1_000 + 1)).unwrap() * 1_000;
+            let edges =
+                intervals.get(below(intervals.len() + 1)).map(|(first, last, _)| [first - 1, *first, *last, last + 1]);
+            for time in edges.into_iter().flatten().chain([any]) {
+                let is_listed = intervals.iter().any(|(first, last, _)| (*first..=*last).contains(&time));
+                match world.restore(time) {
+                    Ok(()) if is_listed => restored += 1,
+                    Err(BackupError::NotRestorable { .. }) if !is_listed => refused += 1,
+                    outcome => panic!("seed {seed}: {time} in {intervals:?} gives {outcome:?}"),
+                }
+            }
+        }
+    }
+    assert!(restored > 200 && refused > 200 && pruned > 50, "{restored} {refused} {pruned}");
+}
+
+#[test]
+fn a_pause_and_a_gap_end_intervals_and_only_the_gap_needs_a_new_backup() {
+    let (mut world, second) = (World::new(), |count: i64| START + count * SECOND);
+    world.start(0);
+    world.tick();
+    world.back_up();
+    world.ticks(7);
+    for is_trimmed in [false, true] {
+        world.followers[0] = None;
+        world.ticks(30);
+        world.trimmed = if is_trimmed { world.writes.len() } else { 0 };
+        world.start(0);
+        world.ticks(9);
+    }
+    assert_eq!(world.intervals(), [(second(2), second(9), Ending::Pause), (second(40), second(48), Ending::Gap)]);
+    assert!(world.repository.restorable(&world.repository.archive().unwrap()).unwrap().1);
+    let refusal = world.restore(second(20)).unwrap_err().to_string();
+    assert!(refusal.ends_with("are 2027-01-15T08:00:09.000Z and 2027-01-15T08:00:40.000Z"), "{refusal}");
+    world.back_up();
+    world.ticks(3);
+    assert_eq!(world.intervals()[2..], [(second(88), second(91), Ending::Newest)]);
+    // The first chain goes with its backup, and leaves no object behind.
+    world.prune(1);
+    assert_eq!(world.repository.store.list("volumes").unwrap().len(), 1);
+    assert_eq!((world.intervals().len(), world.verify()), (1, Vec::new()));
+}
+
+#[test]
+fn a_clock_that_falls_back_after_a_backup_hides_no_chunk_from_the_replay() {
+    let mut world = World::new();
+    world.start(0);
+    world.ticks(9);
+    world.back_up();
+    world.ticks(9);
+    world.now -= 100 * SECOND;
+    world.ticks(120);
+    let backup = world.repository.at_time(at(world.intervals().last().unwrap().1), None).unwrap();
+    let read = Vec::from_iter(backup.replay.unwrap().chunks.iter().map(|chunk| chunk.number));
+    assert_eq!(read, Vec::from_iter(1..world.chunks().len() as u64));
+}
+
+#[test]
+fn a_chunk_that_is_flipped_cut_missing_or_moved_refuses_later_times_and_spares_earlier_ones() {
+    for harm in 0..4 {
+        let mut world = World::new();
+        world.start(0);
+        world.tick();
+        world.back_up();
+        world.ticks(15);
+        let (chunks, store) = (world.chunks(), &world.repository.store);
+        let bytes = |object| store.get(object, 0..1 << 20).unwrap().unwrap();
+        let mut changed = bytes(&chunks[2]);
+        match harm {
+            0 => changed[40] ^= 1,
+            1 => changed.truncate(40),
+            _ => changed = bytes(&chunks[3]),
+        }
+        store.put(&chunks[2], changed.into(), Existing::Replaced).unwrap();
+        (harm == 3).then(|| store.delete(&chunks[2]).unwrap());
+        for time in [6, 9, 17] {
+            let refusal = world.restore(START + time * SECOND).unwrap_err();
+            assert!(
+                matches!(&refusal, BackupError::NotRestorable { why } if why.contains("08:00:05.000Z")),
+                "{refusal}"
+            );
+        }
+        assert_eq!((world.restore(START + 5 * SECOND), world.verify().len()), (Ok(()), 1));
+        assert_eq!(world.intervals(), [(START + 2 * SECOND, START + 5 * SECOND, Ending::Gap)]);
+    }
+}
+
+#[test]
+fn the_names_and_the_plain_bytes_of_an_archive_stay_as_they_are() {
+    let mut world = World::new();
+    world.start(0);
+    world.tick();
+    world.back_up();
+    world.start(0);
+    world.ticks(3);
+    let (repository, chunk) = (&world.repository, world.chunks().remove(1));
+    let plain = repository.decrypted(&chunk, |plain| Ok(plain.escape_ascii().to_string())).unwrap().unwrap();
+    let anchor = repository.manifest(world.backups.keys().next().unwrap()).unwrap().unwrap().anchor;
+    let cut = repository.at_time(at(world.now), None).unwrap().cut();
+    let lines =
+        [repository.store.list("volumes").unwrap(), vec![chunk, plain, serde_json::to_string(&(anchor, cut)).unwrap()]];
+    insta::assert_snapshot!(lines.concat().join("\n"));
+}

@@ -1,0 +1,105 @@
+//! Routes for the archive: its setting, and the stream that `kula backup follow` reads.
+//!
+//! These routes need a superuser, as those of backups do. The stream has every write, and the hashes of all passwords.
+
+use crate::{
+    backups::{describe, read},
+    changes::error_members,
+    front::Front,
+    problem::Problem,
+    refusal::Refusal,
+    request::Request,
+};
+use actix_web::{HttpResponse, http::header::CACHE_CONTROL};
+use bytes::Bytes;
+use futures::stream;
+use kula_access::{Access, Principal, need_superuser};
+use kula_backup::{ArchiveScope, ArchiveSource, Frame};
+use kula_types::Timestamp;
+use serde::Deserialize;
+use serde_json::json;
+use std::{convert::Infallible, sync::Arc};
+use tokio::sync::OwnedSemaphorePermit;
+use tokio_util::sync::CancellationToken;
+
+/// The route by which a follower sets a metric every few seconds. The audit leaves it out.
+pub const RESTORABLE: &str = "/v1/backups/restorable";
+const ACTION: &str = "back up or restore";
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct SetScope {
+    scope: ArchiveScope,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Follow {
+    #[serde(default)]
+    cursor: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Restorable {
+    time: Timestamp,
+}
+
+struct OpenSource {
+    source: ArchiveSource,
+    /// The follower's login; None at a node without roles.
+    login: Option<(Access, Arc<Principal>)>,
+    stopping: CancellationToken,
+    _permit: OwnedSemaphorePermit,
+}
+
+pub async fn scope(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
+    let mut has_changed = false;
+    if request.method.is_safe() {
+        request.caller.iter().try_for_each(|caller| need_superuser(&caller.principal, ACTION))?;
+    } else {
+        let SetScope { scope } = read(front, &mut request, "scope").await?;
+        describe(&request, format!("ARCHIVE {}", json!(scope)));
+        has_changed = front.backups.set_archive_scope(scope).await?;
+    }
+    let cluster = front.operator.catalog().ring.cluster;
+    Ok(HttpResponse::Ok()
+        .json(json!({ "scope": front.backups.archive_scope(), "changed": has_changed, "cluster_id": cluster })))
+}
+
+pub async fn restorable(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
+    let Restorable { time } = read(front, &mut request, "time").await?;
+    front.backups.note_restorable(time);
+    Ok(HttpResponse::Ok().json(json!({})))
+}
+
+pub async fn follow(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
+    let Follow { cursor } = read(front, &mut request, "cursor").await?;
+    describe(&request, "FOLLOW THE ARCHIVE".into());
+    let open = OpenSource {
+        _permit: front.feed_streams.admit()?,
+        source: front.backups.archive_source(front.feeds.clone(), cursor.as_deref()).await?,
+        login: request.caller.map(|caller| (caller.access.clone(), caller.principal.clone())),
+        stopping: front.feed_streams.stopping(),
+    };
+    let frames = stream::unfold(Some(open), |open| async move {
+        let mut open = open?;
+        Some(match open.next_frame().await {
+            Ok(frame) => (Ok::<_, Infallible>(frame), Some(open)),
+            Err(problem) => (Ok(Frame::of_problem(&error_members(&problem))), None),
+        })
+    });
+    let mut response = HttpResponse::Ok();
+    response.content_type("application/octet-stream").insert_header((CACHE_CONTROL, "no-store"));
+    Ok(response.insert_header(("X-Accel-Buffering", "no")).streaming(frames))
+}
+
+impl OpenSource {
+    async fn next_frame(&mut self) -> Result<Bytes, Problem> {
+        let frame = self.stopping.run_until_cancelled(self.source.next()).await.ok_or(Refusal::Stopping)??;
+        if let Some((access, principal)) = &self.login {
+            need_superuser(&*access.resume(principal)?, ACTION)?;
+        }
+        Ok(frame)
+    }
+}

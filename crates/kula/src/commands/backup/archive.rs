@@ -1,0 +1,132 @@
+//! `kula backup archive`, and the archive's part in `list`, `verify` and `restore`.
+
+use super::{ProgressLine, client, outcome};
+use crate::{
+    cli::{Global, Output},
+    client::{Client, Failure},
+    exit::Verdict,
+    print,
+};
+use kula_backup::{ArchiveScope, Backup, Cut, Ending, Interval, Repository, shown_time};
+use kula_types::{ClusterId, Name, Timestamp};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::{collections::BTreeSet, time::Duration};
+
+const ROUTE: &str = "/v1/backups/archive";
+/// The most by which a mark lies before the time that was asked for, on a healthy cluster.
+const EARLY_MAX: Duration = Duration::from_secs(2);
+
+#[derive(Deserialize)]
+pub struct Setting {
+    pub scope: ArchiveScope,
+    changed: bool,
+    pub cluster_id: ClusterId,
+}
+
+/// The times that a store can restore.
+pub struct Times {
+    /// None if the store has no archive.
+    bytes: Option<u64>,
+    intervals: Vec<Interval>,
+    needs_backup: bool,
+}
+
+impl Setting {
+    pub fn of(client: &Client) -> Result<Setting, Failure> {
+        Setting::read(client, client.expect("GET", ROUTE, &[], b"")?.json(&client.at)?)
+    }
+
+    fn read(client: &Client, answer: Value) -> Result<Setting, Failure> {
+        serde_json::from_value(answer)
+            .map_err(|error| Failure::Strange { at: client.at.clone(), why: error.to_string() })
+    }
+
+    pub fn in_words(&self) -> String {
+        match &self.scope {
+            ArchiveScope::All => "all tables".into(),
+            ArchiveScope::Keyspaces(names) => {
+                format!("the tables of {}", Vec::from_iter(names.iter().map(Name::as_str)).join(", "))
+            }
+            _ => "no table".into(),
+        }
+    }
+}
+
+pub fn scope(is_all: bool, keyspaces: &[Name], is_off: bool, global: &Global) -> Result<Verdict, Failure> {
+    let named = (!keyspaces.is_empty()).then(|| ArchiveScope::Keyspaces(keyspaces.iter().cloned().collect()));
+    let (wanted, client) =
+        (named.or(is_all.then_some(ArchiveScope::All)).or(is_off.then_some(ArchiveScope::Off)), client(global)?);
+    let setting = match wanted {
+        Some(scope) => Setting::read(&client, client.post_json(ROUTE, &json!({ "scope": scope }))?)?,
+        None => Setting::of(&client)?,
+    };
+    match global.output {
+        Output::Json => outln!("{}", json!({ "scope": setting.scope, "changed": setting.changed })),
+        Output::Human => outln!("the nodes log the writes of {} for the archive", setting.in_words()),
+    }
+    if setting.changed && setting.scope != ArchiveScope::Off {
+        errln!("note: times become restorable once `kula backup follow` runs, and a backup has been made after that");
+    }
+    Ok(Verdict::Ok)
+}
+
+impl Times {
+    pub fn of(repository: &Repository) -> Result<Times, Failure> {
+        let archive = repository.archive()?;
+        let (intervals, needs_backup) = repository.restorable(&archive)?;
+        Ok(Times { bytes: (!archive.is_empty()).then(|| archive.bytes()), intervals, needs_backup })
+    }
+
+    pub fn facts(&self) -> Value {
+        let interval = |it: &Interval| json!({ "first": shown_time(it.first), "last": shown_time(it.last), "ending": it.ending, "cluster_id": it.cluster });
+        let restorable = Vec::from_iter(self.intervals.iter().map(interval));
+        json!(
+            self.bytes
+                .map(|bytes| json!({ "bytes": bytes, "restorable": restorable, "needs_backup": self.needs_backup }))
+        )
+    }
+
+    pub fn print(&self) {
+        let Some(bytes) = self.bytes else { return };
+        outln!("\narchive: {}", print::bytes(bytes));
+        let has_several = BTreeSet::from_iter(self.intervals.iter().map(|it| it.cluster)).len() > 1;
+        for Interval { cluster, first, last, ending, .. } in &self.intervals {
+            let cluster = has_several.then(|| format!(" (cluster {:.8})", cluster.0.to_string())).unwrap_or_default();
+            outln!("restorable: {} to {}{cluster}", shown_time(*first), shown_time(*last));
+            match ending {
+                Ending::Pause => outln!("  then a pause: the follower was down or behind, or too many nodes were away"),
+                Ending::Gap => outln!("  then a GAP: writes are missing from the archive"),
+                _ => {}
+            }
+        }
+        if self.needs_backup {
+            outln!("the newest writes cannot be restored until a new backup is made: run `kula backup create`");
+        }
+    }
+}
+
+/// Reads the archive, or its part after one backup, and returns the number of chunks. Fails if any is damaged or missing.
+pub fn verify(repository: &Repository, after: Option<&Backup>) -> Result<u64, Failure> {
+    let (archive, mut line, mut done) = (repository.archive()?, ProgressLine::new(), 0);
+    let verified = repository.verify_archive(&archive, after, move |bytes| {
+        done += bytes;
+        line.show(&format!("verify  {} of the archive", print::bytes(done)));
+    })?;
+    let Some((first, others)) = verified.findings.split_first() else { return Ok(verified.chunks) };
+    errln!(
+        "note: the archive has one copy of each write. `kula backup list` shows the times that are left, and a new backup makes later ones restorable"
+    );
+    outcome::print_some(others, |finding| format!("also {}: {finding}", finding.code().code));
+    Err(first.clone().into())
+}
+
+/// Says so if a restore cannot promise the seconds just before the time that was asked for.
+pub fn warn_if_early(cut: Cut, asked: Timestamp) {
+    if cut.complete_until.saturating_add(EARLY_MAX) < asked {
+        errln!(
+            "WARNING: writes after {} may be missing, because the follower was away or behind at that time",
+            shown_time(cut.complete_until)
+        );
+    }
+}

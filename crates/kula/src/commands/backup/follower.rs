@@ -1,0 +1,263 @@
+//! `kula backup follow`: reads the cluster's writes from any node, and stores them until it is stopped.
+//!
+//! One thread reads, one stores, and one tells the cluster the newest restorable time. The store alone holds the progress, so a
+//! process that is killed loses only what the nodes' logs still have.
+
+use super::{archive::Setting, client, store};
+use crate::{
+    cli::{Follow, Global, Output},
+    client::{Client, Failure},
+    commands::changes::other_members,
+    exit::Verdict,
+    signals::until_stopped,
+};
+use kula_backup::{
+    ArchiveScope, BackupError, Chunker, Frame, Repository, Stored, Unstored, Uploader, limits, shown_time,
+};
+use kula_clock::stopwatch::now;
+use kula_feed::FeedError;
+use kula_operator::codes;
+use kula_tls::Credentials;
+use serde_json::json;
+use std::{
+    io::Read,
+    sync::{
+        Mutex, PoisonError,
+        atomic::{AtomicBool, Ordering::Relaxed},
+        mpsc::{Receiver, SyncSender, sync_channel},
+    },
+    thread::{self, sleep},
+    time::{Duration, Instant},
+};
+
+/// Pause before the next attempt to reach a node or the store, and between two looks at the last stored chunk.
+const PAUSE: Duration = Duration::from_millis(250);
+/// Time for which the marks may stand still before another node is tried. This one may be cut off from its peers.
+const STALL_MAX: Duration = Duration::from_secs(10);
+/// Shortest pauses between two checks for a backup: while the chain has none, and afterwards.
+const BASE_SOUGHT_EVERY: Duration = Duration::from_secs(1);
+const BASE_CHECKED_EVERY: Duration = Duration::from_secs(60);
+/// A check lists the whole archive, so the pause after it is at least this many times its duration.
+const CHECK_SPACING: u32 = 50;
+
+/// The state that the threads share.
+struct Follower {
+    repository: Repository,
+    credentials: Credentials,
+    timeout: Duration,
+    output: Output,
+    /// The URLs of the members. The first one serves the stream.
+    urls: Mutex<Vec<String>>,
+    stored: Mutex<Option<Stored>>,
+    is_stopping: AtomicBool,
+}
+
+/// The reading thread.
+struct Reader<'a> {
+    follower: &'a Follower,
+    chunker: Chunker,
+    chunks: SyncSender<Unstored>,
+    /// Whether the operator has been told that the marks do not advance.
+    is_interrupted: bool,
+}
+
+pub fn run(wanted: &Follow, global: &Global) -> Result<Verdict, Failure> {
+    let seed = client(global)?;
+    let setting = Setting::of(&seed)?;
+    if setting.scope == ArchiveScope::Off {
+        let (error, code) = (FeedError::ArchiveOff, &codes::ARCHIVE_OFF);
+        return Err(Failure::Problem(
+            json!({ "title": code.title, "code": code.code, "detail": error.to_string(), "hint": error.next() }),
+        ));
+    }
+    let repository = store::open_or_create(&wanted.to, &wanted.store)?;
+    let resume = repository.resume(setting.cluster_id)?;
+    let chunker = Chunker::new(resume.as_ref(), wanted.chunk_every.unwrap_or(limits::CHUNK_EVERY));
+    let uploader = Uploader::new(repository.clone(), resume.as_ref(), wanted.overlap.unwrap_or(limits::OVERLAP));
+    let follower = Follower {
+        repository,
+        credentials: seed.credentials,
+        timeout: global.timeout,
+        output: global.output,
+        urls: Mutex::new(vec![seed.at]),
+        stored: Mutex::new(None),
+        is_stopping: AtomicBool::new(false),
+    };
+    let after = resume.map(|resume| format!(", after {}", shown_time(resume.time()))).unwrap_or_default();
+    follower.say(
+        "started",
+        &format!("archiving {} to {}{after}", setting.in_words(), follower.repository.access.location.url),
+    );
+    let ((chunks, unstored), (ended, has_ended)) = (sync_channel(1), futures::channel::oneshot::channel::<()>());
+    thread::scope(|scope| {
+        let reading = scope.spawn(|| Reader { follower: &follower, chunker, chunks, is_interrupted: false }.run());
+        let storing = scope.spawn(|| {
+            let _ended = ended;
+            follower.store(uploader, unstored)
+        });
+        scope.spawn(|| follower.report());
+        let signalled = until_stopped(async { Ok(has_ended.await) });
+        follower.is_stopping.store(true, Relaxed);
+        let panicked = |_| Failure::Local(anyhow::anyhow!("a thread of the follower has panicked"));
+        storing.join().map_err(panicked)??;
+        reading.join().map_err(panicked)??;
+        signalled.map(drop)
+    })?;
+    let until = follower.last_stored().and_then(|stored| stored.complete_until());
+    follower.say(
+        "stopped",
+        &format!("stopped{}", until.map(|it| format!("; the archive reaches {}", shown_time(it))).unwrap_or_default()),
+    );
+    Ok(Verdict::Ok)
+}
+
+impl Follower {
+    fn say(&self, event: &str, text: &str) {
+        match self.output {
+            Output::Json => outln!("{}", json!({ "event": event, "text": text })),
+            Output::Human => outln!("{text}"),
+        }
+    }
+
+    fn goes_on(&self) -> bool {
+        !self.is_stopping.load(Relaxed)
+    }
+
+    fn urls(&self) -> std::sync::MutexGuard<'_, Vec<String>> {
+        self.urls.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn client(&self) -> Client {
+        Client::with_timeout(&self.urls()[0], self.timeout, self.credentials.clone())
+    }
+
+    fn last_stored(&self) -> Option<Stored> {
+        *self.stored.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Stores the chunks in order. It waits for a store that is silent or full, while the nodes' logs keep the writes.
+    fn store(&self, mut uploader: Uploader, chunks: Receiver<Unstored>) -> Result<(), Failure> {
+        for chunk in chunks {
+            let mut has_failed = false;
+            let stored = loop {
+                match uploader.store(&chunk) {
+                    Err(error @ (BackupError::Silent { .. } | BackupError::Full { .. })) if self.goes_on() => {
+                        if !std::mem::replace(&mut has_failed, true) {
+                            self.say("store_failed", &format!("{}: {error}; trying again", error.code().code));
+                        }
+                        sleep(PAUSE * 8);
+                    }
+                    stored => break stored?,
+                }
+            };
+            if has_failed {
+                self.say("store_recovered", "the store takes chunks again");
+            }
+            *self.stored.lock().unwrap_or_else(PoisonError::into_inner) = Some(stored);
+        }
+        Ok(())
+    }
+
+    /// Says whether the chain has a backup, and while it has, tells the cluster each newly restorable time.
+    fn report(&self) {
+        let (mut checked, mut told): (Option<(Stored, bool, Instant)>, _) = (None, None);
+        while self.goes_on() {
+            sleep(PAUSE);
+            let Some(stored) = self.last_stored() else { continue };
+            checked.take_if(|(earlier, ..)| !stored.is_of_chain_of(*earlier));
+            if checked.is_none_or(|(_, _, due)| due <= now()) {
+                let (began, had_base) = (now(), checked.map(|(_, has_base, _)| has_base));
+                // The storing thread tells of a store that fails.
+                let Ok(has_base) = self.repository.has_base(stored) else { continue };
+                let least = if has_base { BASE_CHECKED_EVERY } else { BASE_SOUGHT_EVERY };
+                checked = Some((stored, has_base, now() + least.max(began.elapsed() * CHECK_SPACING)));
+                match has_base {
+                    _ if had_base == Some(has_base) => {}
+                    true => self.say("restorable", "the archive follows a backup, so its times can be restored"),
+                    false => self.say(
+                        "needs_backup",
+                        "new times cannot be restored until a backup is made: run `kula backup create` now",
+                    ),
+                }
+            }
+            let time = stored.complete_until().filter(|_| checked.is_some_and(|(_, has_base, _)| has_base));
+            if time.is_some() && time != told {
+                told = time;
+                // The next chunk tries again.
+                drop(self.client().post_json("/v1/backups/restorable", &json!({ "time": time })));
+            }
+        }
+    }
+}
+
+impl Reader<'_> {
+    fn run(mut self) -> Result<(), Failure> {
+        let (follower, mut ended) = (self.follower, Ok(()));
+        let seed = follower.client().at;
+        while follower.goes_on() && ended.is_ok() {
+            let client = follower.client();
+            let opened = client.post_for_stream("/v1/backups/follow", &json!({ "cursor": self.chunker.cursor() }));
+            let Err(failure) = opened.and_then(|stream| self.read(stream, &client)) else { break };
+            let why = failure.why().unwrap_or_else(|| failure.to_string());
+            if failure.code() == Some(codes::CHANGES_GAP.code) {
+                follower.say("gap", &format!("GAP: {why}; a new chain begins"));
+                let last = self.chunker.end_chain();
+                self.send(last);
+            } else if failure.verdict() == Verdict::Unavailable
+                || (client.at != seed && failure.code() != Some(codes::ARCHIVE_OFF.code))
+            {
+                self.interrupted(&why);
+                follower.urls().rotate_left(1);
+            } else {
+                ended = Err(failure);
+            }
+            sleep(PAUSE);
+        }
+        let last = self.chunker.finish();
+        self.send(last);
+        ended
+    }
+
+    /// Reads a stream until the follower stops.
+    fn read(&mut self, mut stream: impl Read, client: &Client) -> Result<(), Failure> {
+        let broken = |why: String| Failure::Unreachable { at: client.at.clone(), why };
+        let known = self.follower.urls().clone();
+        let others = other_members(client, &known);
+        self.follower.urls().extend(others);
+        let mut advanced = now();
+        while self.follower.goes_on() {
+            let batch = match Frame::read(&mut stream).map_err(|error| broken(error.to_string()))? {
+                Frame::Batch(batch) => *batch,
+                Frame::Problem(problem) => return Err(Failure::Problem(problem)),
+            };
+            let stall = batch.stall().map(str::to_owned);
+            let chunk = self.chunker.take(batch)?;
+            self.send(chunk);
+            match stall {
+                Some(why) if advanced.elapsed() > STALL_MAX => {
+                    let detail = format!("the restorable time stands still: {why}");
+                    return Err(Failure::Problem(json!({ "status": 503, "detail": detail })));
+                }
+                Some(_) => {}
+                None => {
+                    advanced = now();
+                    if std::mem::take(&mut self.is_interrupted) {
+                        self.follower.say("resumed", &format!("following again through {}", client.at));
+                    }
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn interrupted(&mut self, why: &str) {
+        if !std::mem::replace(&mut self.is_interrupted, true) {
+            self.follower.say("interrupted", &format!("{}; trying all members", why.escape_debug()));
+        }
+    }
+
+    fn send(&self, chunk: Option<Unstored>) {
+        // The storing thread has ended with an error, which ends the command.
+        chunk.into_iter().for_each(|chunk| drop(self.chunks.send(chunk)));
+    }
+}
