@@ -53,6 +53,22 @@ tests:
             exp_annotations:
               summary: a has been in no backup for two days
               runbook: docs/runbook.md#the-newest-backup-is-old
+  - name: the restorable time is old if no node hears of a new one, and only while the archive is on
+    interval: 1m
+    input_series:
+      - {series: 'kula_backup_archive_on{job="kula", instance="a"}', values: 1x40 0x10}
+      - {series: 'kula_backup_restorable_timestamp_seconds{job="kula", instance="a"}', values: 0x50}
+      - {series: 'kula_backup_restorable_timestamp_seconds{job="kula", instance="b"}', values: 0+60x20 1200x29}
+    alert_rule_test:
+      - {eval_time: 29m, alertname: KulaRestorableTimeOld, exp_alerts: []}
+      - eval_time: 32m
+        alertname: KulaRestorableTimeOld
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kula}
+            exp_annotations:
+              summary: The writes of the last ten minutes cannot be restored; the output of kula backup follow says why
+              runbook: docs/runbook.md#the-newest-restorable-time-is-old
+      - {eval_time: 45m, alertname: KulaRestorableTimeOld, exp_alerts: []}
   - name: a change log is short if it was trimmed, and not if it is new
     interval: 5m
     input_series:

@@ -79,6 +79,14 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has been in no backup for two days"
           runbook: docs/runbook.md#the-newest-backup-is-old
+      # A follower tells only the node that serves it.
+      - alert: KulaRestorableTimeOld
+        expr: time() - max by (job) (kula_backup_restorable_timestamp_seconds) > 300 and max by (job) (kula_backup_archive_on) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The writes of the last ten minutes cannot be restored; the output of kula backup follow says why
+          runbook: docs/runbook.md#the-newest-restorable-time-is-old
 
       # The second part finds the events of a start, which happen before the first scrape.
       - record: kula:log_events:recent

@@ -29,7 +29,7 @@ getent passwd kula >/dev/null || useradd --system --gid kula --home-dir /var/lib
 if [ -d /run/systemd/system ]; then systemctl daemon-reload || true; fi
 
 %preun
-if [ "$1" = 0 ] && [ -d /run/systemd/system ]; then systemctl stop 'kula@*.service' || true; fi
+if [ "$1" = 0 ] && [ -d /run/systemd/system ]; then systemctl stop 'kula@*.service' kula-backup-follow.service || true; fi
 
 %files
 /usr/bin/kula

@@ -55,7 +55,10 @@ backup:
   schedule: "0 2 * * *"
   keepLast: 7
   keepWithin: 14d
-  # Further options of `kula backup create` and `kula backup prune`, such as --aws-role.
+  # A follower for restores to a time (docs/point-in-time.md), and the keyspaces that it archives; all unless given.
+  follow: false
+  keyspaces: []
+  # Further options of `kula backup create`, `prune` and `follow`, such as --aws-role.
   options: []
 
 monitoring:

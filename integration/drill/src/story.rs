@@ -36,7 +36,8 @@ pub fn play(seed: u64, sandbox: &Sandbox, record: &mut Record) -> Outcome {
 
 fn act(seed: u64, sandbox: &Sandbox, record: &mut Record) -> Outcome {
     let mut dice = Dice::new(seed, 0);
-    let (size, is_sealed) = (dice.pick(&[1, 1, 2, 2, 3, 3, 3, 3, 3, 3, 3, 4]), dice.percent(15));
+    let (size, is_sealed) =
+        (dice.pick(&[1, 1, 2, 2, 3, 3, 3, 3, 3, 3, 3, 4]), dice.percent(15) || Archive::wants_rounds(seed, sandbox));
     // Each seed favours some actions and leaves others out, which makes long chains of a few kinds likely.
     let favours = ACTIONS.map(|action| dice.pick(if action.is_optional { &[0, 1, 1, 3] } else { &[1, 1, 1, 2] }));
     record.tell(&format!("a cluster of {size}, {} seal rounds", if is_sealed { "with" } else { "without" }));

@@ -6,15 +6,16 @@ use crate::{
     cluster::{Cluster, Sandboxes, wait_for},
     harness::{Client, HANG, Node, Sandbox},
     restore_table::{kula, script},
-    tls::{fails_with, run, succeeds},
+    tls::{Secure, fails_with, run, succeeds},
 };
 use kula_cql::client::{Blocking, Config};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::{
     fs::{self, File},
+    io::Write,
     path::PathBuf,
-    process::{Child, Command},
+    process::{Child, Command, Stdio},
     time::{Duration, SystemTime},
 };
 
@@ -57,6 +58,10 @@ impl Drop for Follower {
 
 fn time(text: &Value) -> SystemTime {
     humantime::parse_rfc3339(text.as_str().unwrap()).unwrap()
+}
+
+fn newest(command: Commands) -> Option<SystemTime> {
+    json_of(&mut command("list --from"))["archive"]["restorable"].as_array().unwrap().last().map(|it| time(&it["last"]))
 }
 
 /// The newest restorable time, once that has all writes so far. No later write begins before it.
@@ -107,14 +112,7 @@ fn a_table_comes_back_from_s3_as_it_was_before_a_slow_clients_mass_delete_while_
     );
     script(&cql, "UPDATE shop.orders SET w = 7 WHERE k = 4 AND c = 1");
     let (before, acknowledged) = (orders(&cql, "orders"), SystemTime::now());
-    let newest = || {
-        json_of(&mut command("list --from"))["archive"]["restorable"]
-            .as_array()
-            .unwrap()
-            .last()
-            .map(|it| time(&it["last"]))
-    };
-    wait_for("the archive", HANG, || newest() > Some(acknowledged + Duration::from_secs(2)));
+    wait_for("the archive", HANG, || newest(&command) > Some(acknowledged + Duration::from_secs(2)));
     // The delete's timestamp lies long before the backup.
     let mistaken = SystemTime::now();
     let keys = Vec::from_iter((0..40).map(|k| k.to_string())).join(", ");
@@ -125,7 +123,7 @@ fn a_table_comes_back_from_s3_as_it_was_before_a_slow_clients_mass_delete_while_
         ),
     );
     let deleted = SystemTime::now();
-    wait_for("the archive", HANG, || newest() > Some(deleted + Duration::from_secs(1)));
+    wait_for("the archive", HANG, || newest(&command) > Some(deleted + Duration::from_secs(1)));
 
     let changes = succeeds(command("changes --table shop.orders --key 25 --from").args(["--output", "json"]));
     let changes: Vec<Value> = changes.lines().filter_map(|line| serde_json::from_str(line).ok()).collect();
@@ -152,7 +150,7 @@ fn a_table_comes_back_from_s3_as_it_was_before_a_slow_clients_mass_delete_while_
 }
 
 #[test]
-fn a_new_cluster_gets_the_data_schema_and_roles_of_a_time_across_killed_and_double_followers() {
+fn a_new_cluster_gets_the_data_and_the_schema_of_a_time_across_killed_and_double_followers() {
     let (old, new) = (Sandbox::new("time_old"), Sandboxes::new("time_new", 2));
     let (node, store) = (Node::start(&old, &[]), store_in(&old));
     let command = |line: &str| backup(&node, line, &store);
@@ -168,9 +166,9 @@ fn a_new_cluster_gets_the_data_schema_and_roles_of_a_time_across_killed_and_doub
     put_orders(&cql, 5..15, MARK);
     let (mut second, _third) = (Follower::start(&old, "second", &command), Follower::start(&old, "third", &command));
     ["one", "two"].into_iter().for_each(|value| write(&node, "PUT", "/kv/kv/default/both", &[], value));
-    script(&cql, "UPDATE shop.n SET n = n + 3 WHERE k = 1; CREATE ROLE before_it");
+    script(&cql, "UPDATE shop.n SET n = n + 3 WHERE k = 1");
     let (before, asked) = (orders(&cql, "orders"), settled(&command, &node));
-    script(&cql, "DROP KEYSPACE shop; CREATE ROLE after_it");
+    script(&cql, "DROP KEYSPACE shop");
     settled(&command, &node);
     kill_process(Pid::from_child(&second.process), Signal::TERM).unwrap();
     assert!(second.process.wait().unwrap().success());
@@ -211,8 +209,6 @@ fn a_new_cluster_gets_the_data_schema_and_roles_of_a_time_across_killed_and_doub
     assert!(succeeds(&mut restore(&asked)).contains("and none that began after"));
     assert_eq!((orders(&cql, "orders"), orders(&cql, "n")), (before, vec![vec!["1".into(), "5".into()]]));
     assert_eq!(cluster.node(2).get("/kv/kv/default/both").status, 300);
-    let roles = cluster.node(1).get("/v1/roles").text();
-    assert!(roles.contains("before_it") && !roles.contains("after_it"), "{roles}");
     assert!(!new.of(1).data().join("replay").exists());
 }
 
@@ -243,4 +239,39 @@ fn a_lost_log_is_a_gap_that_asks_for_a_backup_and_a_prune_frees_the_chain_before
     assert_eq!(node.get("/kv/kv/two/key").text(), "before the gap");
     succeeds(&mut kula(&node, "backup archive --off"));
     assert_eq!(follower.process.wait().unwrap().code(), Some(1));
+}
+
+#[test]
+fn only_a_superuser_follows_and_the_roles_are_those_of_the_time() {
+    let (old, new) = (Secure::up("time_roles", 1), Secure::up("time_roles_new", 1));
+    let store = store_in(&old.0);
+    let command_at = |cluster: &Secure, line: &str| {
+        let mut command = cluster.kula(&format!("backup {line}"));
+        command.arg(&store).env("KULA_BACKUP_PASSPHRASE", MARK);
+        command
+    };
+    let command = |line: &str| command_at(&old, line);
+    succeeds(&mut old.kula("backup archive --all"));
+    let _follower = Follower::start(&old.0, "follower", &command);
+    succeeds(&mut command("create --to"));
+    let mut create = old.kula("role create annabel --password").stdin(Stdio::piped()).spawn().unwrap();
+    writeln!(create.stdin.take().unwrap(), "{MARK}-password").unwrap();
+    assert!(create.wait().unwrap().success());
+    succeeds(&mut old.kula("grant ALL on everything to annabel"));
+    let granted = SystemTime::now();
+    let as_annabel = |mut command: Command| {
+        command.args(["--user", "annabel"]).env("KULA_PASSWORD", format!("{MARK}-password"));
+        command
+    };
+    fails_with(&mut as_annabel(command(FOLLOW)), &["K0152", "superuser"]);
+    fails_with(&mut as_annabel(old.kula("backup archive --off")), &["K0152", "superuser"]);
+    wait_for("the archive", HANG, || newest(&command) > Some(granted + Duration::from_secs(1)));
+    let asked = humantime::format_rfc3339_micros(newest(&command).unwrap());
+    succeeds(&mut old.kula("role drop annabel --yes"));
+    let dropped = SystemTime::now();
+    wait_for("the archive", HANG, || newest(&command) > Some(dropped));
+    assert!(old.log(1).contains("FOLLOW THE ARCHIVE") && !old.log(1).contains("restorable"));
+    assert_nowhere(&old.0.directory.join("store"), "annabel");
+    succeeds(&mut command_at(&new, &format!("restore --time {asked} --from")));
+    succeeds(&mut as_annabel(new.kula("put key value")));
 }

@@ -11,7 +11,7 @@ mod interrupt;
 mod maintain;
 mod members;
 mod outage;
-mod prune;
+pub mod prune;
 mod race;
 mod restore_cluster;
 pub mod restore_table;

@@ -5,7 +5,10 @@
 mod restore;
 
 use crate::{
-    actions::backup::{self, PATIENCE},
+    actions::{
+        backup::{self, PATIENCE},
+        prune, write,
+    },
     consumer::now,
     dice::Dice,
     drill::Drill,
@@ -19,6 +22,9 @@ use std::collections::{BTreeMap, BTreeSet};
 const FIRST_DICE: u64 = 1 << 40;
 /// The first number of the followers' files of output, above the lines of any story.
 const FIRST_OUTPUT: usize = 9_000;
+
+/// The length of a run of writes without a pause.
+const RUN_MICROS: i64 = 600_000;
 
 #[derive(Default)]
 pub struct Archive {
@@ -48,6 +54,11 @@ impl Archive {
     /// No mutant is a mistake of the archive, and their stored seeds must keep their stories.
     pub fn of_seed(seed: u64, sandbox: &Sandbox) -> Option<Archive> {
         (seed % 2 == 1 && !sandbox.has_mutant()).then(Archive::default)
+    }
+
+    /// Whether the seed runs seal rounds for the archive's sake, since few others do.
+    pub fn wants_rounds(seed: u64, sandbox: &Sandbox) -> bool {
+        Archive::of_seed(seed, sandbox).is_some() && seed % 10 == 9
     }
 }
 
@@ -84,11 +95,31 @@ pub fn take_turn(drill: &mut Drill, seed: u64, step: u64) -> Outcome {
         _ if drill.archive().followers.is_empty() => start_follower(drill),
         _ => {}
     }
-    if drill.dice.percent(40) && can_advance(drill) {
-        settle(drill)?;
+    match drill.dice.below(20) {
+        _ if !can_advance(drill) => {}
+        0..7 => settle(drill)?,
+        7..9 if drill.has_tables() => {
+            // Marks are a quarter of a second apart, so only a long run of writes has some within it.
+            let (name, began) = (drill.any_table(), now());
+            while now() < began + RUN_MICROS {
+                write::burst(drill, &name, 3)?;
+            }
+            settle(drill)?;
+            restore::table(drill, Some((name, began)))?;
+        }
+        9 if drill.cluster.is_whole() => {
+            backup::create(drill, "")?;
+            look(drill)?;
+            settle(drill)?;
+            let before = drill.store.objects("chunks/");
+            prune::prune(drill)?;
+            drill.count_if(!before.is_subset(&drill.store.objects("chunks/")), "archive: prunes that deleted chunks");
+            restore::table(drill, None)?;
+        }
+        _ => {}
     }
-    if drill.dice.percent(15) && drill.serves() {
-        restore::table(drill)?;
+    if drill.dice.percent(10) && drill.serves() {
+        restore::table(drill, None)?;
     }
     drill.note_moment();
     Ok(())
@@ -104,7 +135,7 @@ pub fn close(drill: &mut Drill, seed: u64, step: u64) -> Outcome {
         start_follower(drill);
     }
     settle(drill)?;
-    restore::table(drill)?;
+    restore::table(drill, None)?;
     restore::cluster(drill)
 }
 

@@ -26,13 +26,14 @@ struct Target {
     flag: String,
 }
 
-/// Draws one of the exact times that follow a sound backup in their chain.
-fn target(drill: &mut Drill) -> Option<Target> {
+/// Draws one of the exact times after `from` that follow a sound backup in their chain.
+fn target(drill: &mut Drill, from: i64) -> Option<Target> {
     let archive = drill.archive.as_ref().unwrap();
     let is_sound = |it: &_| backup::damage(drill, it) == Known::No && backup::coverage(drill, it).is_short == Known::No;
     let sound = drill.backups.iter().filter(|it| is_sound(it)).filter_map(|it| archive.bases.get_key_value(&it.name));
     let pairs = sound.flat_map(|(name, (since, chain))| {
-        let later = archive.exact.iter().filter(move |(time, its)| time > since && Some(its) == chain.as_ref());
+        let later =
+            archive.exact.iter().filter(move |(time, its)| *time > from.max(*since) && Some(its) == chain.as_ref());
         later.map(move |(time, _)| (*time, *since, name.clone()))
     });
     let (pairs, are_all_sound) = (Vec::from_iter(pairs), drill.backups.iter().all(is_sound));
@@ -71,15 +72,18 @@ fn promise(ended: &Ended, asked: i64) -> Outcome<(i64, i64)> {
     }
 }
 
-pub fn table(drill: &mut Drill) -> Outcome {
+/// Restores a drawn table to a drawn time, or with `written` that table to a time from there on.
+pub fn table(drill: &mut Drill, written: Option<(String, i64)>) -> Outcome {
     drill.note_moment();
-    let Some(target) = target(drill) else { return Ok(()) };
-    // Most times between two moments lie within a burst of writes.
+    let from = written.as_ref().map_or(0, |(_, began)| *began);
+    let Some(target) = target(drill, from) else { return Ok(()) };
     let moments = drill.archive().moments.iter().map(|(time, _)| *time + 1);
-    let earlier = Vec::from_iter(moments.filter(|time| (target.since..target.time).contains(time)));
-    let asked = drill.dice.any(earlier).filter(|_| drill.dice.percent(60)).unwrap_or(target.time);
+    let earlier = Vec::from_iter(moments.filter(|time| (target.since.max(from)..target.time).contains(time)));
+    let asked = drill.dice.any(earlier).filter(|_| written.is_some() || drill.dice.percent(60)).unwrap_or(target.time);
     let Some(keyspace) = states(drill, asked, asked).remove(0) else { return Ok(()) };
-    let Some(name) = drill.dice.any(keyspace.tables.keys().cloned()) else { return Ok(()) };
+    let Some(name) = written.map(|(name, _)| name).or(drill.dice.any(keyspace.tables.keys().cloned())) else {
+        return Ok(());
+    };
     let new_name = drill.fresh_name("p");
     let ended = drill.run(&format!("{} --table {KEYSPACE}.{name} --as {new_name}", line(asked, &target)))?;
     if ended.is(1) && asked != target.time {
@@ -127,7 +131,7 @@ fn is_listed(drill: &mut Drill, asked: i64) -> Outcome<bool> {
 
 /// Loses the cluster, and fills a new one as of an exact time.
 pub fn cluster(drill: &mut Drill) -> Outcome {
-    let Some(target) = target(drill) else { return Ok(()) };
+    let Some(target) = target(drill, 0) else { return Ok(()) };
     let (number, size) = (drill.cluster.number + 1, drill.dice.pick(&[1, 1, 2, 3]));
     drill.tell(format!("the cluster is lost, and a new one of {size} starts"));
     let keyspace = states(drill, target.time, target.time).remove(0);
