@@ -100,7 +100,8 @@ def age(options: argparse.Namespace) -> None:
             catch_up(store)
             puts, stored = loading.result()["operations"], sum(map(len, list(store.objects.values()))) - stored
             peak = int((follower / "status").read_text().partition("VmHWM:")[2].split()[0]) / 1024
-            print(f"{puts / options.seconds:.0f} puts/s: age {statistics.median(ages):.1f} s, at most {max(ages):.1f} s;")
+            rate = puts / options.seconds
+            print(f"{rate:.0f} puts/s: age {statistics.median(ages):.1f} s, at most {max(ages):.1f} s;")
             print(f"  {stored / puts:.0f} bytes stored a put; the follower's peak is {peak:.0f} MiB")
 
 

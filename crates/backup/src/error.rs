@@ -159,7 +159,7 @@ pub fn next_step(code: &Code) -> &'static str {
         codes::STORE_SILENT => "check AWS_ENDPOINT_URL or the mount, and run the same command again",
         codes::BACKUP_PASSPHRASE => "set KULA_BACKUP_PASSPHRASE to the passphrase of the first backup",
         codes::BACKUP_DAMAGED | codes::BACKUP_OBJECT_MISSING => {
-            "a restore reads the other copies; kula backup create sends an object in data/ again; put any other back from a copy of the store, or use a new backup"
+            "for an object in data/, a restore reads the other copies and kula backup create sends it again; put any other back from a copy of the store, or use a new backup"
         }
         codes::FOREIGN_STORE => {
             "kula backup restore brings that cluster's data back; to back this one up as it is, use another store, or add --new-cluster"

@@ -100,6 +100,10 @@ pub const BATCH_HEAD_BYTES_MAX: usize = 128 << 20;
 pub const VOLUME_CHUNKS: u64 = 900;
 /// Stored bytes of the chunks that are read ahead.
 pub const CHUNKS_AHEAD_BYTES: u64 = 32 << 20;
+/// Age up to which the last chunk of a follower counts as its present place. It covers a restart.
+pub const TIP_CURRENT_FOR: Duration = Duration::from_secs(60);
+/// The newest volumes with chunks among which a follower looks for its place.
+pub const RESUME_VOLUMES: usize = 8;
 /// The most by which a restored time may lie before the one that was asked for. A longer pause ends an interval.
 pub const PAUSE_MAX: Duration = Duration::from_secs(15);
 /// Age of a mark's first time from which a fault counts as its cause.

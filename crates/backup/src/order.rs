@@ -253,7 +253,10 @@ impl Job {
 /// The data of a restore in words, which begin with the backup's name. Two restores with the same words read the same.
 pub(crate) fn source_name(backup: &BackupName, cut: Option<Cut>) -> String {
     match cut {
-        Some(cut) => format!("{backup} and the archive up to {}", crate::shown_time(cut.nothing_after)),
+        // Two followers may have marks of one time, with different writes before them.
+        Some(Cut { nothing_after, volume, .. }) => {
+            format!("{backup} and the archive up to {} (volume {:08x})", crate::shown_time(nothing_after), volume.salt)
+        }
         None => backup.to_string(),
     }
 }

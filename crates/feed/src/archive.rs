@@ -79,17 +79,19 @@ impl ArchiveFeed {
         if !ring.logs_changes() {
             return Err(FeedError::NotFinalized);
         }
-        let (since, keyspaces) = (archived.schema.archive_since().ok_or(FeedError::ArchiveOff)?, keyspaces(&archived));
-        let id = feeds.parts().disk.salt().unwrap_or(feeds.wall().micros().cast_unsigned());
-        let (since, progress) = match cursor.map(cursor::decode::<ArchiveCursor>).transpose()? {
-            Some(cursor) if cursor.cluster != ring.cluster => {
+        let cursor = cursor.map(cursor::decode::<ArchiveCursor>).transpose()?;
+        if let Some(cursor) = &cursor {
+            if cursor.cluster != ring.cluster {
                 return Err(FeedError::Cursor { why: "belongs to another cluster" });
             }
-            Some(cursor) if since < cursor.since || ring.version < cursor.places.ring_version() => {
-                return Err(FeedError::Unavailable {
-                    why: "this node's ring or schema is older than the cursor".into(),
-                });
+            if archived.schema.archive_changed() < Some(cursor.since) || ring.version < cursor.places.ring_version() {
+                let why = "this node's ring or schema is older than the cursor".into();
+                return Err(FeedError::Unavailable { why });
             }
+        }
+        let (since, keyspaces) = (archived.schema.archive_since().ok_or(FeedError::ArchiveOff)?, keyspaces(&archived));
+        let id = feeds.parts().disk.salt().unwrap_or(feeds.wall().micros().cast_unsigned());
+        let (since, progress) = match cursor {
             Some(cursor) => (cursor.since, Progress::resume(cursor.places)),
             None => {
                 let mut progress = Progress::new(Members { ring: &ring, keyspaces: &keyspaces, dc: None });

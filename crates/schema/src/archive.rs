@@ -53,6 +53,11 @@ impl Schema {
         self.archive.as_ref().filter(|setting| setting.scope != ArchiveScope::Off).map(|setting| setting.changed)
     }
 
+    /// The time of the latest change of the setting, also of one to `Off`.
+    pub fn archive_changed(&self) -> Option<Timestamp> {
+        self.archive.as_ref().map(|setting| setting.changed)
+    }
+
     pub fn archives(&self, table: &Table) -> bool {
         match self.archive_scope() {
             ArchiveScope::Off => false,

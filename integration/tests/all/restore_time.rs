@@ -41,7 +41,7 @@ impl Follower {
         let file = File::create(&output).unwrap();
         let process = command(FOLLOW).stdout(file.try_clone().unwrap()).stderr(file).spawn().unwrap();
         let follower = Follower { process, output };
-        follower.wait_until_it_says("be restored");
+        follower.wait_until_it_says("times can");
         follower
     }
 
@@ -237,6 +237,14 @@ fn a_lost_log_is_a_gap_that_asks_for_a_backup_and_a_prune_frees_the_chain_before
     fails_with(&mut command(&format!("restore --table kv.default --as two --time {before} --from")), &["K0765"]);
     succeeds(&mut command(&format!("restore --table kv.one --as two --time {after} --from")));
     assert_eq!(node.get("/kv/kv/two/key").text(), "before the gap");
+    let repeated = format!("restore --table kv.one --as two --time {after} --from");
+    fails_with(&mut command(&repeated), &["was restored to this time already"]);
+
+    let mut other = Follower::start(&sandbox, "other", &|line| backup(&client, line, &format!("{store}.other")));
+    fs::rename(sandbox.directory.join("store.other"), sandbox.directory.join("moved")).unwrap();
+    kill_process(Pid::from_child(&other.process), Signal::TERM).unwrap();
+    assert_eq!(other.process.wait().unwrap().code(), Some(1));
+    other.wait_until_it_says("was emptied, moved or replaced");
     succeeds(&mut kula(&node, "backup archive --off"));
     assert_eq!(follower.process.wait().unwrap().code(), Some(1));
 }

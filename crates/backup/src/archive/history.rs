@@ -23,8 +23,9 @@ pub struct KeyQuery<'a> {
 
 #[non_exhaustive]
 pub struct KeyChange {
-    /// The second times of the last mark without the change, and of the first with it.
+    /// The first time of the last mark without the change. Its second could name a later mark of another follower.
     pub before: Option<Timestamp>,
+    /// The second time of the first mark with the change.
     pub by: Timestamp,
     /// `write`, `truncate` or `drop`.
     pub op: &'static str,
@@ -38,6 +39,8 @@ pub struct KeyChange {
 pub struct KeyHistory {
     /// The times of the first and the last mark at which the table was archived.
     pub searched: Option<(Timestamp, Timestamp)>,
+    /// Whether the table existed at some of the times without being archived.
+    pub was_left_out: bool,
     /// The objects that could not be read, and whose changes are not listed.
     pub findings: Vec<BackupError>,
     /// The reason why the key did not fit a table of that name.
@@ -80,8 +83,11 @@ impl Repository {
                         let writes = &chunk.writes[std::mem::replace(&mut start, mark.bytes)..mark.bytes];
                         let (before, by) = (walk.before, mark.nothing_after);
                         let is_asked = by >= *query.times.start() && before <= Some(*query.times.end());
-                        let mut tell =
-                            |op, changes| is_asked.then(|| found(KeyChange { before, by, op, changes })).unwrap_or(());
+                        let mut tell = |op, changes| {
+                            if is_asked {
+                                found(KeyChange { before, by, op, changes });
+                            }
+                        };
                         walk.follow_catalog(self, (name.volume, mark.catalog), query, &mut history)?
                             .into_iter()
                             .for_each(|op| tell(op, Value::Null));
@@ -92,7 +98,7 @@ impl Repository {
                             history.searched =
                                 Some(history.searched.map_or((by, by), |(first, last)| (first.min(by), last.max(by))));
                         }
-                        walk.before = Some(by);
+                        walk.before = Some(mark.complete_until).filter(|time| time.micros() > 0);
                         Ok(())
                     })
                 });
@@ -127,7 +133,7 @@ fn paths(archive: &Archive, times: &RangeInclusive<Timestamp>, findings: &mut Ve
                 findings.extend(earlier.map(|_| missing));
                 earlier
             });
-            path.extend(next.is_none_or(|before| before.nothing_after <= *times.end()).then_some(chunk));
+            path.extend(next.is_none_or(|before| before.complete_until <= *times.end()).then_some(chunk));
             next.take_if(|_| chunk.nothing_after < *times.start());
         }
         path.reverse();
@@ -151,6 +157,7 @@ impl Walk {
         }
         let (ring, schema, _) = repository.catalog(catalog.0, catalog.1)?;
         let table = schema.resolve(query.keyspace.as_str(), query.table.as_str()).ok();
+        history.was_left_out |= table.as_ref().is_some_and(|table| !schema.archives(table));
         let wanted = table.filter(|table| schema.archives(table)).and_then(|table| {
             let key = (query.key)(&table).map_err(|why| history.unfit = Some(why)).ok()?;
             Some(Wanted { key: DecoratedKey::new(ring.token(&key), key), table })

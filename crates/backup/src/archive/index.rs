@@ -3,7 +3,7 @@
 //! Each chunk has one predecessor, and two followers give one chunk two successors. So a chain is a tree, and the path from its
 //! start to any chunk is a complete history.
 
-use super::name::{Anchor, ChunkName, VolumeId, VolumeName, shown_time};
+use super::name::{Anchor, ChunkName, Note, VolumeId, VolumeName, shown_time};
 use crate::{BackupError, BackupName, limits, store::Listed};
 use kula_types::{ClusterId, Timestamp};
 use serde::Serialize;
@@ -18,8 +18,8 @@ struct Volume {
     name: VolumeName,
     /// The chunks by number, with their stored bytes.
     chunks: BTreeMap<u64, (ChunkName, u64)>,
-    /// The chunks that a verification has found damaged.
-    damaged: BTreeSet<u64>,
+    /// The findings of verifications, with the numbers of their chunks.
+    notes: BTreeSet<(Note, u64)>,
     others: Vec<Listed>,
 }
 
@@ -48,7 +48,7 @@ pub struct Interval {
 pub enum Ending {
     /// The archive has nothing later.
     Newest,
-    /// The follower was down or behind, or too many nodes were away. No write is missing.
+    /// The follower was down or behind, too many nodes were away, or a catalog is damaged. No write is missing.
     Pause,
     /// Later writes are missing, so later times need a later backup.
     Gap,
@@ -59,6 +59,12 @@ pub(crate) struct Located<'a> {
     pub base: &'a Base,
     pub chunk: ChunkName,
     pub before: Option<ChunkName>,
+}
+
+/// The outcome of following one volume's chunks back towards a backup.
+pub(crate) enum Trace {
+    Ends { has_base: bool },
+    GoesOn { volume: VolumeId, last: u64 },
 }
 
 /// The objects that a prune deletes, in this order, each with its bytes.
@@ -95,21 +101,27 @@ impl Start {
     }
 }
 
+impl Volume {
+    fn is_damaged(&self, chunk: u64) -> bool {
+        self.notes.contains(&(Note::Damaged, chunk))
+    }
+}
+
 impl Reached<'_> {
     fn has_base(&self, base: &Base) -> bool {
-        let start = Start::of(base, &self.volume.name).filter(|_| !self.volume.damaged.contains(&self.chunk.number));
+        let start = Start::of(base, &self.volume.name).filter(|_| !self.volume.is_damaged(self.chunk.number));
         start.is_some_and(|start| self.root.is_none_or(|root| start.is_after(root)))
     }
 }
 
 impl Archive {
     pub(crate) fn add(&mut self, name: VolumeName, objects: Vec<Listed>) {
-        let mut volume = Volume { name, chunks: BTreeMap::new(), damaged: BTreeSet::new(), others: Vec::new() };
+        let mut volume = Volume { name, chunks: BTreeMap::new(), notes: BTreeSet::new(), others: Vec::new() };
         for object in objects {
             match ChunkName::parse(name.id, &object.name).filter(|chunk| chunk.number >= name.first) {
                 Some(chunk) => drop(volume.chunks.insert(chunk.number, (chunk, object.bytes))),
                 None => {
-                    volume.damaged.extend(VolumeId::noted_in(&object.name).filter(|_| object.bytes > 0));
+                    volume.notes.extend(Note::parse(&object.name).filter(|_| object.bytes > 0));
                     volume.others.push(object);
                 }
             }
@@ -145,8 +157,8 @@ impl Archive {
             .map_or(0, |(_, bytes)| *bytes)
     }
 
-    pub(crate) fn is_noted_as_damaged(&self, chunk: ChunkName) -> bool {
-        self.volumes.get(&chunk.volume).is_some_and(|volume| volume.damaged.contains(&chunk.number))
+    pub(crate) fn has_note(&self, chunk: ChunkName, note: Note) -> bool {
+        self.volumes.get(&chunk.volume).is_some_and(|volume| volume.notes.contains(&(note, chunk.number)))
     }
 
     /// The volume and number of a chunk's predecessor; None at the start of a chain.
@@ -197,7 +209,7 @@ impl Archive {
         for (volume, (chunk, _)) in volumes.into_iter().flat_map(|it| it.chunks.values().map(move |chunk| (it, chunk)))
         {
             let root = match self.place_before(*chunk) {
-                _ if volume.damaged.contains(&chunk.number) => Some(*chunk),
+                _ if volume.is_damaged(chunk.number) => Some(*chunk),
                 Some(place) => positions.get(&place).map_or(Some(*chunk), |before: &usize| all[*before].root),
                 None => None,
             };
@@ -207,39 +219,50 @@ impl Archive {
         all
     }
 
-    /// The earliest time whose mark is found through this chunk. None if the chunk's own last mark is too old for its time.
+    /// The earliest time whose mark is found through this chunk. None if no replay can end at the chunk's own last mark.
     fn first_time(&self, chunk: ChunkName) -> Option<Timestamp> {
-        let is_recent = |mark: &ChunkName| chunk.nothing_after <= mark.complete_until.saturating_add(limits::PAUSE_MAX);
-        let before = self.before(chunk).ok().flatten().filter(|it| is_recent(it) && !self.is_noted_as_damaged(*it));
-        is_recent(&chunk).then(|| before.unwrap_or(chunk).nothing_after.min(chunk.nothing_after))
+        let can_end_in = |it: &ChunkName| {
+            let is_recent = chunk.nothing_after <= it.complete_until.saturating_add(limits::PAUSE_MAX);
+            is_recent && !self.has_note(*it, Note::NoCatalog)
+        };
+        let before =
+            self.before(chunk).ok().flatten().filter(|it| can_end_in(it) && !self.has_note(*it, Note::Damaged));
+        can_end_in(&chunk).then(|| before.unwrap_or(chunk).nothing_after.min(chunk.nothing_after))
     }
 
     /// The restorable times, by cluster and time.
     pub(crate) fn intervals(&self, bases: &[Base]) -> Vec<Interval> {
         let (reached, newest, mut spans) = (self.reached(), self.newest(), Vec::new());
-        // The chunks from which an unbroken path leads to a restorable time, or to the present.
-        let mut continued = BTreeSet::new();
-        for it @ Reached { volume, chunk, .. } in reached.iter().rev() {
-            let taken = bases.iter().filter(|base| it.has_base(base)).map(|base| base.anchor.taken).min();
-            let first = taken.zip(self.first_time(*chunk)).map(|(taken, first)| taken.max(first));
-            let ending = if newest.get(&volume.name.cluster) == Some(chunk) {
+        let is_newest = |it: &Reached<'_>| newest.get(&it.volume.name.cluster) == Some(&it.chunk);
+        // The time up to which any follower has all writes after each backup.
+        let reach_of = |base: &Base| {
+            let ends = reached.iter().filter(|it| it.has_base(base));
+            ends.filter(|it| is_newest(it) || self.first_time(it.chunk).is_some())
+                .map(|it| it.chunk.nothing_after)
+                .max()
+        };
+        let reaches = Vec::from_iter(bases.iter().map(|base| (base, reach_of(base))));
+        for it @ Reached { volume, chunk, .. } in &reached {
+            let own = || reaches.iter().filter(|(base, _)| it.has_base(base));
+            let taken = own().map(|(base, _)| base.anchor.taken).min();
+            let Some(first) = taken.zip(self.first_time(*chunk)).map(|(taken, first)| taken.max(first)) else {
+                continue;
+            };
+            let ending = if is_newest(it) {
                 Ending::Newest
-            } else if continued.contains(&(chunk.volume, chunk.number)) {
+            } else if own().any(|(_, reach)| *reach > Some(chunk.nothing_after)) {
                 Ending::Pause
             } else {
                 Ending::Gap
             };
-            if (first.is_some() || ending != Ending::Gap) && !self.is_noted_as_damaged(*chunk) {
-                continued.extend(self.place_before(*chunk));
-            }
-            let Some(first) = first else { continue };
             let span = Interval { cluster: volume.name.cluster, first, last: chunk.nothing_after, ending };
             spans.extend((first <= span.last).then_some(span));
         }
         spans.sort_by_key(|span| (span.cluster, span.first, span.last));
         spans.dedup_by(|next, span| {
             let is_joined = next.cluster == span.cluster && next.first <= span.last;
-            if is_joined && (next.last, span.ending) > (span.last, next.ending) {
+            let ends_better = next.last > span.last || (next.last == span.last && next.ending < span.ending);
+            if is_joined && ends_better {
                 (span.last, span.ending) = (next.last, next.ending);
             }
             is_joined
@@ -247,14 +270,40 @@ impl Archive {
         spans
     }
 
-    /// Whether the writes up to this chunk follow one of the backups.
-    pub(crate) fn has_base(&self, chunk: ChunkName, bases: &[Base]) -> bool {
-        self.reached().iter().any(|it| it.chunk == chunk && bases.iter().any(|base| it.has_base(base)))
+    /// Whether the writes of a volume, up to this chunk of it, follow one of the backups.
+    pub(crate) fn trace(&self, volume: VolumeId, last: u64, bases: &[Base]) -> Trace {
+        let Some(volume) = self.volumes.get(&volume) else { return Trace::Ends { has_base: false } };
+        let starts = Vec::from_iter(bases.iter().filter_map(|base| Start::of(base, &volume.name)));
+        for number in (volume.name.first..=last).rev() {
+            match volume.chunks.get(&number) {
+                Some((chunk, _)) if starts.iter().any(|it| it.is_after(*chunk)) => {
+                    return Trace::Ends { has_base: true };
+                }
+                Some(_) if !volume.is_damaged(number) => {}
+                _ => return Trace::Ends { has_base: false },
+            }
+        }
+        match volume.name.parent.filter(|_| !starts.is_empty()) {
+            Some(parent) => Trace::GoesOn { volume: parent, last: volume.name.first - 1 },
+            None => Trace::Ends { has_base: !starts.is_empty() },
+        }
+    }
+
+    /// The newest chunk, and those of the followers that ran beside its writer until a moment ago. Newest first.
+    pub(crate) fn current_tips(&self) -> Vec<ChunkName> {
+        let mut tips = self.tips(|_| true);
+        let Some(newest) = tips.first().copied() else { return tips };
+        let cluster = |tip: &ChunkName| self.volume(tip.volume).map(|volume| volume.cluster);
+        let since = newest.nothing_after.saturating_sub(limits::TIP_CURRENT_FOR).max(newest.volume.began);
+        tips.retain(|tip| *tip == newest || (tip.nothing_after > since && cluster(tip) == cluster(&newest)));
+        tips
     }
 
     /// Whether the archive's newest writes follow none of the backups.
     pub(crate) fn needs_backup(&self, bases: &[Base]) -> bool {
-        self.tips(|_| true).first().is_some_and(|newest| !self.has_base(*newest, bases))
+        let tips = self.current_tips();
+        let has_base = |it: &Reached<'_>| tips.contains(&it.chunk) && bases.iter().any(|base| it.has_base(base));
+        !tips.is_empty() && !self.reached().iter().any(has_base)
     }
 
     /// The places of a time, one for each follower that has it, each with the latest backup that can be its base. Not empty.
@@ -291,7 +340,7 @@ impl Archive {
 
     /// The loss that makes this chunk a root.
     fn loss_at(&self, root: ChunkName) -> Option<BackupError> {
-        if self.is_noted_as_damaged(root) {
+        if self.has_note(root, Note::Damaged) {
             Some(BackupError::damaged(&root.object()))
         } else {
             self.before(root).err()
@@ -336,7 +385,9 @@ impl Archive {
             starts.into_iter().any(|start| !start.is_after(*chunk))
         };
         let needed = Vec::from_iter(self.chunks().filter(is_needed));
-        let missing = needed.iter().filter_map(|chunk| self.before(*chunk).err()).collect();
+        // Several volumes may go on from one chunk.
+        let missing = needed.iter().filter_map(|chunk| Some((self.place_before(*chunk), self.before(*chunk).err()?)));
+        let missing = BTreeMap::from_iter(missing).into_values().collect();
         (needed, missing)
     }
 

@@ -30,5 +30,6 @@ pub use writer::{Chunker, Resume, Stored, Unstored, Uploader};
 #[cfg(test)]
 pub(crate) use {
     chunk::{Catalog, put_field},
+    name::ChunkName,
     source::BatchHead,
 };

@@ -6,7 +6,15 @@ use std::{collections::BTreeMap, fmt, time::Duration};
 
 pub const VOLUMES: &str = "volumes";
 const CHUNKS: &str = "chunks";
-const DAMAGED: &str = "damaged.";
+
+/// The finding of a verification about one chunk, which is kept in the store.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Note {
+    /// The chunk cannot be read, so no replay passes it.
+    Damaged,
+    /// A catalog of its marks cannot be read, so no replay ends in it.
+    NoCatalog,
+}
 
 /// A run of chunks that one follower has written without a break. No other process writes into it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -89,6 +97,21 @@ fn parse_time(text: &str) -> Option<Timestamp> {
     of_millis(text.parse().ok()?)
 }
 
+impl Note {
+    fn prefix(self) -> &'static str {
+        match self {
+            Note::Damaged => "damaged.",
+            Note::NoCatalog => "no-catalog.",
+        }
+    }
+
+    /// The note that an object of a volume's directory is, with the number of its chunk.
+    pub fn parse(name: &str) -> Option<(Note, u64)> {
+        let parse = |note: Note| Some((note, name.strip_prefix(note.prefix())?.parse().ok()?));
+        [Note::Damaged, Note::NoCatalog].into_iter().find_map(parse)
+    }
+}
+
 impl VolumeId {
     pub fn directory(self) -> String {
         format!("{CHUNKS}/{self}")
@@ -98,14 +121,8 @@ impl VolumeId {
         format!("{}/catalog.{number}", self.directory())
     }
 
-    /// The note that a verification found this chunk damaged.
-    pub fn damage_note(self, number: u64) -> String {
-        format!("{}/{DAMAGED}{number}", self.directory())
-    }
-
-    /// The chunk that an object of a volume's directory calls damaged.
-    pub fn noted_in(name: &str) -> Option<u64> {
-        name.strip_prefix(DAMAGED)?.parse().ok()
+    pub fn note(self, note: Note, chunk: u64) -> String {
+        format!("{}/{}{chunk}", self.directory(), note.prefix())
     }
 
     fn parse(text: &str) -> Option<VolumeId> {

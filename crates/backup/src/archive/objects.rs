@@ -3,14 +3,14 @@
 use super::{
     chunk::{Catalog, Chunk},
     index::{Archive, Base, Interval},
-    name::{ChunkName, VOLUMES, VolumeId, VolumeName},
+    name::{ChunkName, Note, VOLUMES, VolumeId, VolumeName},
 };
 use crate::{BackupError, BackupName, Repository, background::in_parallel, limits, store::Existing};
 use bytes::Bytes;
 use kula_access::Roles;
 use kula_placement::Ring;
 use kula_schema::Schema;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The outcome of the archive's verification.
 #[derive(Default)]
@@ -25,14 +25,15 @@ impl Repository {
     /// Lists the archive, and reads none of it.
     pub fn archive(&self) -> Result<Archive, BackupError> {
         let (store, mut archive) = (self.store.clone(), Archive::default());
-        let names = self.store.list(VOLUMES)?;
         let listed = move |name: VolumeName| Ok((name, store.listed(&name.id.directory())?));
-        for volume in
-            in_parallel(names.iter().filter_map(|it| VolumeName::parse(it)), limits::REQUESTS_IN_FLIGHT, listed)
-        {
+        for volume in in_parallel(self.volumes()?.into_values(), limits::REQUESTS_IN_FLIGHT, listed) {
             volume.map(|(name, objects)| archive.add(name, objects))?;
         }
         Ok(archive)
+    }
+
+    pub(crate) fn volumes(&self) -> Result<BTreeMap<VolumeId, VolumeName>, BackupError> {
+        Ok(self.store.list(VOLUMES)?.iter().filter_map(|it| VolumeName::parse(it)).map(|it| (it.id, it)).collect())
     }
 
     /// The restorable times, and whether a new backup is needed before any later time is among them.
@@ -100,28 +101,37 @@ impl Repository {
             None if archive.is_empty() => Default::default(),
             None => (archive.chunks().collect(), archive.needed_by(&self.bases()?).1),
         };
-        let (mut verified, mut catalogs) = (Verified { chunks: 0, findings }, BTreeSet::new());
+        let (mut verified, mut catalogs) = (Verified { chunks: 0, findings }, BTreeMap::new());
         for (name, chunk) in self.chunks(archive, chunks) {
-            let is_damaged = chunk.as_ref().is_err_and(BackupError::is_damage);
-            if is_damaged != archive.is_noted_as_damaged(name) {
-                // A reader that may not write still reports the damage.
-                let note = Bytes::from_static(if is_damaged { b"damaged" } else { b"" });
-                drop(self.store.put(&name.volume.damage_note(name.number), note, Existing::Replaced));
-            }
-            match chunk {
-                Err(damage) if is_damaged => verified.findings.push(damage),
-                chunk => catalogs.extend(chunk?.head.marks.iter().map(|mark| (name.volume, mark.catalog))),
-            }
-            verified.chunks += 1;
             advance(archive.stored_bytes(name));
-        }
-        let repository = self.clone();
-        let read = move |(volume, number)| repository.catalog(volume, number).map(drop);
-        for catalog in in_parallel(catalogs, limits::OBJECTS_IN_FLIGHT, read) {
-            match catalog {
-                Err(damage) if damage.is_damage() => verified.findings.push(damage),
-                catalog => catalog?,
+            let (mut found, mut note) = (Vec::new(), Note::NoCatalog);
+            match chunk {
+                Err(damage) if damage.is_damage() => (found, note) = (vec![damage], Note::Damaged),
+                chunk => {
+                    for number in BTreeSet::from_iter(chunk?.head.marks.iter().map(|mark| mark.catalog)) {
+                        let read = || self.catalog(name.volume, number).map(drop);
+                        match catalogs.entry((name.volume, number)).or_insert_with(read).clone() {
+                            Err(damage) if damage.is_damage() => found.push(damage),
+                            catalog => catalog?,
+                        }
+                    }
+                }
             }
+            // A prune has deleted the chunk since it was listed.
+            if !found.is_empty() && self.store.size(&name.object())?.is_none() {
+                continue;
+            }
+            for kind in [Note::Damaged, Note::NoCatalog] {
+                let holds = kind == note && !found.is_empty();
+                if holds != archive.has_note(name, kind) {
+                    // A reader that may not write still reports the damage.
+                    let text = Bytes::from_static(if holds { b"damaged" } else { b"" });
+                    drop(self.store.put(&name.volume.note(kind, name.number), text, Existing::Replaced));
+                }
+            }
+            found.retain(|damage| note == Note::Damaged || !verified.findings.contains(damage));
+            verified.findings.append(&mut found);
+            verified.chunks += 1;
         }
         Ok(verified)
     }

@@ -9,8 +9,8 @@ use crate::{Backup, BackupError, Repository};
 use kula_lattice::Join;
 use kula_placement::Ring;
 use kula_schema::{Schema, Table};
-use kula_types::Timestamp;
-use std::sync::Arc;
+use kula_types::{TableId, Timestamp};
+use std::{collections::BTreeSet, sync::Arc};
 
 #[derive(Clone)]
 pub(crate) struct Replay {
@@ -19,6 +19,8 @@ pub(crate) struct Replay {
     pub ring: Ring,
     /// The schema of the backup alone, whose seals say which of its copies are stale.
     pub base_schema: Schema,
+    /// The tables into which a restore had not finished by the mark's first time. Its catalog may be later than its writes.
+    half_restored: BTreeSet<TableId>,
     archive: Arc<Archive>,
     /// The chunks whose writes count, oldest first.
     pub chunks: Vec<ChunkName>,
@@ -34,7 +36,13 @@ impl Repository {
         };
         let (mut best, mut failure) =
             (None::<(Cut, &Base)>, BackupError::failed("the archive has no mark for that time"));
-        for located in archive.locate(time, &bases)? {
+        let of_named = |error| match (error, &named) {
+            (BackupError::NotRestorable { why }, Some(backup)) => {
+                BackupError::NotRestorable { why: format!("from backup {}, {why}", backup.name) }
+            }
+            (error, _) => error,
+        };
+        for located in archive.locate(time, &bases).map_err(of_named)? {
             match self.cut_at(&archive, &located, time) {
                 Ok(cut) if best.is_some_and(|(best, _)| best.complete_until >= cut.complete_until) => {}
                 Ok(cut) => best = Some((cut, located.base)),
@@ -49,15 +57,58 @@ impl Repository {
 
     /// The last mark that has nothing from after this time.
     fn cut_at(&self, archive: &Archive, located: &Located<'_>, time: Timestamp) -> Result<Cut, BackupError> {
-        for name in [located.chunk].into_iter().chain(located.before) {
+        let chunks = [located.chunk].into_iter().chain(located.before);
+        let Some((name, number, mark)) = self.last_mark_until(archive, chunks, time)? else {
+            return Err(lost(archive, located.chunk, BackupError::damaged(&located.chunk.object())));
+        };
+        // Another follower may have an intact catalog of that time.
+        self.catalog(name.volume, mark.catalog).map_err(|error| match error.is_damage() {
+            true => BackupError::NotRestorable {
+                why: format!("the schema of that time is lost, because {error}; `kula backup verify` finds the times that are left"),
+            },
+            false => error,
+        })?;
+        let nothing_after = mark.nothing_after.max(located.base.anchor.taken);
+        Ok(Cut {
+            volume: name.volume,
+            chunk: name.number,
+            mark: number,
+            complete_until: mark.complete_until,
+            nothing_after,
+        })
+    }
+
+    /// The last mark up to a time in these chunks, which come newest first, with its chunk and its number there.
+    fn last_mark_until(
+        &self,
+        archive: &Archive,
+        chunks: impl Iterator<Item = ChunkName>,
+        time: Timestamp,
+    ) -> Result<Option<(ChunkName, usize, Mark)>, BackupError> {
+        for name in chunks {
             let marks = self.chunk(name).map_err(|error| lost(archive, name, error))?.head.marks;
-            if let Some(mark) = marks.iter().rposition(|mark| mark.nothing_after <= time) {
-                let Mark { complete_until, nothing_after, .. } = marks[mark];
-                let nothing_after = nothing_after.max(located.base.anchor.taken);
-                return Ok(Cut { volume: name.volume, chunk: name.number, mark, complete_until, nothing_after });
+            if let Some(number) = marks.iter().rposition(|mark| mark.nothing_after <= time) {
+                return Ok(Some((name, number, marks[number])));
             }
         }
-        Err(lost(archive, located.chunk, BackupError::damaged(&located.chunk.object())))
+        Ok(None)
+    }
+
+    /// The schema of a mark before this time. None if the chunks have no such mark, or its catalog is damaged.
+    fn schema_before(
+        &self,
+        archive: &Archive,
+        chunks: &[ChunkName],
+        time: Timestamp,
+    ) -> Result<Option<Schema>, BackupError> {
+        let holder = chunks.iter().position(|chunk| chunk.nothing_after > time).map_or(chunks.len(), |at| at + 1);
+        let Some((name, _, mark)) = self.last_mark_until(archive, chunks[..holder].iter().rev().copied(), time)? else {
+            return Ok(None);
+        };
+        match self.catalog(name.volume, mark.catalog) {
+            Err(damage) if damage.is_damage() => Ok(None),
+            catalog => Ok(Some(catalog?.1)),
+        }
     }
 }
 
@@ -87,7 +138,7 @@ impl Backup {
     /// Whether the archive lacks writes to a table up to the mark: it is not archived, or was half restored then.
     pub(crate) fn archive_lacks(&self, table: &Table) -> bool {
         let is_left_out = !self.schema.archives(table) && !table.is_internal();
-        self.replay.is_some() && (is_left_out || table.restores().any(|(_, record)| !record.is_finished))
+        self.replay.as_ref().is_some_and(|replay| is_left_out || replay.half_restored.contains(&table.id))
     }
 
     /// Adds the archive up to a mark, if there is one, with the schema and the roles that it has. Reads no writes yet.
@@ -102,8 +153,15 @@ impl Backup {
         let marks = repository.chunk(last).map_err(|error| lost(&archive, last, error))?.head.marks;
         let mark = marks.get(cut.mark).ok_or_else(|| BackupError::failed("the order names no mark of the archive"))?;
         let (ring, schema, roles) = repository.catalog(cut.volume, mark.catalog)?;
-        self.replay = Some(Replay { cut, ring, base_schema: self.schema.clone(), archive: Arc::new(archive), chunks });
+        let base_schema = self.schema.clone();
         self.schema.join(schema);
+        let mut half_restored = half_restored_in(&self.schema, &base_schema);
+        if !half_restored.is_empty()
+            && let Some(proven) = repository.schema_before(&archive, &chunks, cut.complete_until)?
+        {
+            half_restored = &half_restored & &half_restored_in(&self.schema, &proven);
+        }
+        self.replay = Some(Replay { cut, ring, base_schema, half_restored, archive: Arc::new(archive), chunks });
         self.roles.join(roles);
         Ok(())
     }
@@ -134,6 +192,17 @@ impl Replay {
         }
         Ok(())
     }
+}
+
+/// The tables of `schema` with a restore that `earlier` does not know as finished.
+fn half_restored_in(schema: &Schema, earlier: &Schema) -> BTreeSet<TableId> {
+    let is_half_restored = |table: &&Arc<Table>| {
+        table.restores().any(|(source, record)| {
+            let known = earlier.table(table.id).and_then(|table| table.restore(source));
+            !record.is_finished || !known.is_some_and(|known| known.is_finished && known.began == record.began)
+        })
+    };
+    schema.tables().filter(is_half_restored).map(|table| table.id).collect()
 }
 
 /// The error for a chunk that a restore needs. The archive has one copy of each, so damage ends the restorable times.

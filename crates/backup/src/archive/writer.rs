@@ -5,11 +5,16 @@
 
 use super::{
     chunk::{Catalog, Chunk, ChunkHead, Mark},
+    index::{Archive, Trace},
     name::{ChunkName, VolumeId, VolumeName, rounded_down, rounded_up},
     source::{Batch, BatchHead},
 };
-use crate::{BackupError, Repository, limits, store::Existing};
+use crate::{
+    BackupError, Repository, limits,
+    store::{Existing, Store},
+};
 use bytes::Bytes;
+use kula_operator::TaskControl;
 use kula_types::{ClusterId, Timestamp};
 use std::{sync::Arc, time::Duration};
 
@@ -52,28 +57,66 @@ pub struct Uploader {
     repository: Repository,
     overlap: Duration,
     last: Option<Stored>,
-    /// This process's volume, with the number of its catalogs and the last of them.
-    own: Option<(VolumeName, u32, Option<Arc<Catalog>>)>,
+    own: Option<OwnVolume>,
+}
+
+/// The volume into which this process writes.
+struct OwnVolume {
+    volume: VolumeName,
+    catalog_count: u32,
+    last_catalog: Option<Arc<Catalog>>,
 }
 
 impl Repository {
-    /// The cluster's newest chunk that can be read; None if a new chain must begin.
+    /// The cluster's newest chunk that can be read, if possible one that follows a backup; None if a new chain must begin.
     pub fn resume(&self, cluster: ClusterId) -> Result<Option<Resume>, BackupError> {
-        let archive = self.archive()?;
-        let mut next = archive.tips(|volume| volume.cluster == cluster).first().copied();
-        while let Some((chunk, volume)) = next.and_then(|chunk| Some((chunk, *archive.volume(chunk.volume)?))) {
-            match self.chunk(chunk) {
+        let (mut archive, volumes) = (Archive::default(), self.volumes()?);
+        for name in volumes.values().rev().filter(|name| name.cluster == cluster) {
+            if archive.tips(|_| true).len() < limits::RESUME_VOLUMES {
+                archive.add(*name, self.store.listed(&name.id.directory())?);
+            }
+        }
+        let stored = |chunk: ChunkName| Some(Stored { volume: *archive.volume(chunk.volume)?, chunk });
+        let tips = Vec::from_iter(archive.current_tips().into_iter().filter_map(stored));
+        let mut next = tips.first().copied();
+        for tip in tips.iter().rev().filter(|_| tips.len() > 1) {
+            next = self.has_base(*tip)?.then_some(*tip).or(next);
+        }
+        while let Some(last) = next {
+            match self.chunk(last.chunk) {
                 // The nodes' logs have its writes, so another branch can take its place.
-                Err(damage) if damage.is_damage() => next = archive.before(chunk).ok().flatten(),
-                read => return Ok(Some(Resume { last: Stored { volume, chunk }, cursor: read?.head.cursor })),
+                Err(damage) if damage.is_damage() => next = archive.before(last.chunk).ok().flatten().and_then(stored),
+                read => return Ok(Some(Resume { last, cursor: read?.head.cursor })),
             }
         }
         Ok(None)
     }
 
-    /// Whether the writes up to a chunk follow a complete backup, so that its time can be restored.
-    pub fn has_base(&self, stored: Stored) -> Result<bool, BackupError> {
-        Ok(self.archive()?.has_base(stored.chunk, &self.bases()?))
+    /// Fails if the store at the URL lacks a chunk's volume. A folder that is open takes chunks even after it was emptied or moved.
+    pub fn check_in_place(&self, stored: Stored) -> Result<(), BackupError> {
+        let store = Store::open(&self.access.location, false, TaskControl::default())?;
+        for object in [crate::format::HEADER.into(), stored.volume.object()] {
+            store.size(&object)?.ok_or(BackupError::Missing { object })?;
+        }
+        Ok(())
+    }
+
+    /// Whether the writes up to a chunk follow a complete backup. It lists one volume at a time, back to the latest backup.
+    pub fn has_base(&self, Stored { chunk, .. }: Stored) -> Result<bool, BackupError> {
+        let (bases, mut volumes) = (self.bases()?, self.volumes()?);
+        let mut trace = Trace::GoesOn { volume: chunk.volume, last: chunk.number };
+        loop {
+            match trace {
+                Trace::Ends { has_base } => return Ok(has_base),
+                Trace::GoesOn { volume, last } => {
+                    let mut archive = Archive::default();
+                    if let Some(name) = volumes.remove(&volume) {
+                        archive.add(name, self.store.listed(&volume.directory())?);
+                    }
+                    trace = archive.trace(volume, last, &bases);
+                }
+            }
+        }
     }
 }
 
@@ -183,15 +226,18 @@ impl Uploader {
         };
         let before = self.last.filter(|_| !unstored.begins_chain);
         // Each failure ends the volume. The store may have stayed away for long, and a prune may have taken the volume meanwhile.
-        let own = self.own.take().filter(|(volume, ..)| {
+        let own = self.own.take().filter(|OwnVolume { volume, .. }| {
             before.is_some_and(|Stored { chunk, .. }| {
                 chunk.number + 1 - volume.first < limits::VOLUME_CHUNKS
                     && last_mark.nothing_after <= chunk.nothing_after.saturating_add(limits::PAUSE_MAX)
             })
         });
-        let (volume, mut catalog_count, mut last_catalog) = match own {
+        let OwnVolume { volume, mut catalog_count, mut last_catalog } = match own {
             Some(own) => own,
-            None => (self.begin_volume(unstored.cluster, before, last_mark.nothing_after)?, 0, None),
+            None => {
+                let volume = self.begin_volume(unstored.cluster, before, last_mark.nothing_after)?;
+                OwnVolume { volume, catalog_count: 0, last_catalog: None }
+            }
         };
         let mut marks = Vec::new();
         for (mark, catalog) in &unstored.marks {
@@ -207,7 +253,7 @@ impl Uploader {
         let previous = before.map(|before| before.chunk.volume);
         let head = ChunkHead { chain: volume.chain, previous, cursor: unstored.cursor.clone(), marks };
         self.repository.put_encrypted(&chunk.object(), &Chunk::encode(&head, &unstored.writes)?)?;
-        self.own = Some((volume, catalog_count, last_catalog));
+        self.own = Some(OwnVolume { volume, catalog_count, last_catalog });
         Ok(*self.last.insert(Stored { volume, chunk }))
     }
 

@@ -65,6 +65,9 @@ pub(crate) fn admit_to_time(
         Admission::New | Admission::Continued if is_being_filled => {
             Admission::Refused("has an unfinished restore of another time or source, which TRUNCATE gives up")
         }
+        Admission::Refused(_) if target.restore(source_of(restore)).is_some_and(|it| it.is_finished) => {
+            Admission::Refused("was restored to this time already, or that restore was given up")
+        }
         Admission::New | Admission::Refused(_) if has_data => {
             Admission::Refused("has data, and a restore to a time needs an empty table")
         }

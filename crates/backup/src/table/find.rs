@@ -69,7 +69,10 @@ impl Backups {
             })
             .await?;
         let table = backup.schema.resolve(request.keyspace.as_str(), request.table.as_str());
-        let table = table.map_err(|error| BackupError::NotFound { what: format!("in {from}, {error}") })?;
+        let table = table.map_err(|error| match (format!("in {from}, {error}"), cut) {
+            (why, Some(_)) => BackupError::NotRestorable { why },
+            (what, None) => BackupError::NotFound { what },
+        })?;
         Ok(Found { backup, table, from, snapshot: None, other_snapshots: ids_with_data(snapshots) })
     }
 

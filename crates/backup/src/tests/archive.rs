@@ -2,13 +2,14 @@
 
 use super::*;
 use crate::{
-    Anchor, Batch, Chunker, Ending, Removal, Unstored, Uploader,
-    archive::{BatchHead, Catalog, put_field},
+    Anchor, Batch, Chunker, Ending, Removal, Stored, Unstored, Uploader,
+    archive::{BatchHead, Catalog, ChunkName, put_field},
     limits::{CHUNK_EVERY, PAUSE_MAX},
     lock::{Holder, Lock},
     store::Existing,
 };
 use kula_clock::Random;
+use kula_lattice::Join;
 use std::collections::{BTreeMap, BTreeSet};
 
 const OVERLAP: Duration = Duration::from_secs(5);
@@ -18,7 +19,10 @@ const SECOND: i64 = 1_000_000;
 struct World {
     repository: Repository,
     ring: Ring,
+    schema: Schema,
     now: i64,
+    /// Microseconds by which the followers' marks are behind.
+    lag: i64,
     /// The time of each write, whose number is its content.
     writes: Vec<i64>,
     /// The first write that the nodes' logs still have.
@@ -33,15 +37,16 @@ impl World {
         let repository = repository(&SimDisk::new(1));
         drop(Lock::take(&repository, Holder::Backup).unwrap());
         let (ring, followers) = (ring(1, 1, Mode::Strict), [None, None]);
-        World { repository, ring, now: START, writes: Vec::new(), trimmed: 0, followers, backups: BTreeMap::new() }
+        let (schema, writes, backups) = (Schema::first(), Vec::new(), BTreeMap::new());
+        World { repository, ring, schema, now: START, lag: 0, writes, trimmed: 0, followers, backups }
     }
 
     /// A second passes, with one write and a mark for each follower that runs.
     fn tick(&mut self) {
         self.writes.push(self.now + SECOND / 2);
         self.now += SECOND;
-        let Part { ring, schema, roles, .. } = snapshots(&self.ring).remove(0).part;
-        let catalog = Catalog { ring, schema, roles };
+        let Part { ring, roles, .. } = snapshots(&self.ring).remove(0).part;
+        let catalog = Catalog { ring, schema: Base64(kula_schema::form::encode(&self.schema).unwrap()), roles };
         for (chunker, uploader) in self.followers.iter_mut().flatten() {
             let mut store = |chunk: Option<Unstored>| chunk.into_iter().for_each(|it| _ = uploader.store(&it).unwrap());
             if chunker.cursor().is_some_and(|cursor| cursor.parse::<usize>().unwrap() < self.trimmed) {
@@ -53,7 +58,7 @@ impl World {
             let head = BatchHead {
                 cluster: self.ring.cluster,
                 cursor: self.writes.len().to_string(),
-                complete_until: Some(at(self.now - 2_500)),
+                complete_until: Some(at(self.now - 2_500 - self.lag)),
                 nothing_after: at(self.now - 500),
                 catalog: Some(catalog.clone()),
                 trouble: None,
@@ -139,7 +144,10 @@ fn exactly_the_listed_times_are_restored_and_a_prune_keeps_those_after_its_oldes
                 4 => world.trimmed = world.writes.len().saturating_sub(below(30)),
                 5..8 => world.back_up(),
                 8 if !world.chunks().is_empty() => {
-                    let object = world.chunks().swap_remove(below(world.chunks().len()));
+                    let mut object = world.chunks().swap_remove(below(world.chunks().len()));
+                    if below(3) == 0 {
+                        object = format!("{}/catalog.{}", object.rsplit_once('/').unwrap().0, below(6));
+                    }
                     match below(2) {
                         0 => world.repository.store.delete(&object).unwrap(),
                         _ => world.repository.store.put(&object, "x".into(), Existing::Replaced).unwrap(),
@@ -159,6 +167,13 @@ fn exactly_the_listed_times_are_restored_and_a_prune_keeps_those_after_its_oldes
                 _ => world.ticks(below(20)),
             }
             let intervals = world.intervals();
+            // The follower's walk through the volumes agrees with the index of all.
+            let archive = world.repository.archive().unwrap();
+            let has_base = |chunk: ChunkName| {
+                world.repository.has_base(Stored { volume: *archive.volume(chunk.volume).unwrap(), chunk }).unwrap()
+            };
+            let needs_backup = !archive.is_empty() && !archive.current_tips().into_iter().any(has_base);
+            assert_eq!(world.repository.restorable(&archive).unwrap().1, needs_backup, "seed {seed}");
             let any = START + i64::try_from(below(world.writes.len() * 1_000 + 1)).unwrap() * 1_000;
             let edges =
                 intervals.get(below(intervals.len() + 1)).map(|(first, last, _)| [first - 1, *first, *last, last + 1]);
@@ -200,6 +215,61 @@ fn a_pause_and_a_gap_end_intervals_and_only_the_gap_needs_a_new_backup() {
     world.prune(1);
     assert_eq!(world.repository.store.list("volumes").unwrap().len(), 1);
     assert_eq!((world.intervals().len(), world.verify()), (1, Vec::new()));
+}
+
+#[test]
+fn the_follower_whose_branch_is_whole_decides_about_gaps_and_about_the_place_to_resume() {
+    let mut world = World::new();
+    world.start(0);
+    world.tick();
+    world.back_up();
+    world.start(1);
+    world.ticks(20);
+    // One follower ends for good during the other's pause.
+    world.followers[1] = None;
+    world.ticks(9);
+    world.followers[0] = None;
+    world.ticks(30);
+    let chunks = world.repository.archive().unwrap().tips(|_| true);
+    world.start(0);
+    world.ticks(2);
+    world.start(1);
+    world.ticks(20);
+    assert_eq!(Vec::from_iter(world.intervals().iter().map(|it| it.2)), [Ending::Pause, Ending::Newest]);
+    // The branch with the newest chunk is broken, and the follower of the other one restarts.
+    world.followers[1] = None;
+    world.ticks(9);
+    let newest = world.repository.archive().unwrap().tips(|_| true)[0];
+    assert!(!chunks.contains(&newest));
+    let harmed = world.repository.archive().unwrap().before(newest).unwrap().unwrap();
+    world.repository.store.delete(&harmed.object()).unwrap();
+    assert!(!world.repository.restorable(&world.repository.archive().unwrap()).unwrap().1);
+    world.followers[0] = None;
+    world.start(1);
+    world.ticks(9);
+    assert_eq!(world.restore(world.now), Ok(()));
+}
+
+#[test]
+fn a_restore_into_a_table_counts_as_finished_only_once_the_marks_have_its_writes() {
+    let mut world = World::new();
+    world.schema.join(world.schema.change_archive(crate::ArchiveScope::All, at(1)));
+    world.start(0);
+    world.tick();
+    world.back_up();
+    let table = world.schema.tables().find(|table| !table.is_internal()).unwrap().id;
+    let source = kula_schema::RestoreSource::new(table, 1);
+    world.lag = 6 * SECOND;
+    world.ticks(9);
+    world.schema.join(world.schema.begin_restore(table, source, None, &BTreeSet::new(), at(world.now)));
+    world.schema.join(world.schema.finish_restore(table, source));
+    let finished = world.now;
+    world.ticks(20);
+    let lacks = |seconds: i64| {
+        let backup = world.repository.at_time(at(finished + seconds * SECOND), None).unwrap();
+        backup.archive_lacks(backup.schema.table(table).unwrap())
+    };
+    assert_eq!([0, 1, 7, 8, 15].map(lacks), [false, true, true, false, false]);
 }
 
 #[test]

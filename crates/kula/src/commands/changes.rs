@@ -5,6 +5,7 @@ use super::admin::changes_path;
 use crate::{
     cli::{Changes, Global, Output},
     client::{Client, Failure},
+    commands::members::Members,
     exit::Verdict,
     print, streams,
 };
@@ -58,14 +59,14 @@ pub fn run(wanted: &Changes, global: &Global) -> Result<Verdict, Failure> {
     let path = changes_path(table)? + &query(wanted);
     let out = BufWriter::with_capacity(1 << 16, streams::Stdout);
     let mut follower = Follower { wanted, path, cursor, saves_to, out, setbacks: 0 };
-    let (mut urls, mut has_begun, mut is_news) = (vec![seed.at.clone()], false, true);
+    let (mut members, mut has_begun, mut is_news) = (Members::new(seed.at.clone()), false, true);
     loop {
-        let client = Client::with_timeout(&urls[0], global.timeout, seed.credentials.clone());
+        let client = Client::with_timeout(members.current(), global.timeout, seed.credentials.clone());
         let failure = match follower.open(&client) {
             Ok(stream) => {
                 (has_begun, is_news) = (true, true);
-                urls.extend(other_members(&client, &urls));
-                match follower.print(stream, &client, urls.len() > 1) {
+                members.learn(&client);
+                match follower.print(stream, &client, &mut members) {
                     Ok(()) => return Ok(Verdict::Ok),
                     Err(failure) => failure,
                 }
@@ -73,7 +74,7 @@ pub fn run(wanted: &Changes, global: &Global) -> Result<Verdict, Failure> {
             Err(failure) => failure,
         };
         // A node of another data centre refuses the cursor of a local feed.
-        let is_elsewhere = wanted.local && urls[0] != seed.at && matches!(failure.code(), Some("K0138" | "K0118"));
+        let is_elsewhere = wanted.local && client.at != seed.at && matches!(failure.code(), Some("K0138" | "K0118"));
         follower.setbacks += 1;
         let gives_up = !has_begun || (wanted.once && follower.setbacks > ONCE_PATIENCE);
         if gives_up || (failure.verdict() != Verdict::Unavailable && !is_elsewhere) {
@@ -85,7 +86,7 @@ pub fn run(wanted: &Changes, global: &Global) -> Result<Verdict, Failure> {
                 failure.why().unwrap_or_else(|| failure.to_string())
             );
         }
-        urls.rotate_left(1);
+        members.turn_to_next();
         thread::sleep(RETRY_AFTER);
     }
 }
@@ -135,13 +136,6 @@ fn drop_torn_line() -> io::Result<()> {
     }
 }
 
-/// The URLs of the members that are not known yet.
-pub(super) fn other_members(client: &Client, known: &[String]) -> Vec<String> {
-    let ring = client.expect("GET", "/v1/ring", &[], b"").and_then(|answer| answer.json(&client.at));
-    let members = ring.map(|ring| kula_records::members(&ring, &client.at)).unwrap_or_default();
-    members.into_iter().map(|node| node.url).filter(|url| !known.contains(url)).collect()
-}
-
 impl Follower<'_> {
     fn open(&self, client: &Client) -> Result<BufReader<impl Read + use<>>, Failure> {
         let encoded = |cursor: &String| percent_encoding::utf8_percent_encode(cursor, RESERVED).to_string();
@@ -150,7 +144,12 @@ impl Follower<'_> {
     }
 
     /// Prints a stream until it ends or its reader has gone.
-    fn print(&mut self, mut stream: BufReader<impl Read>, client: &Client, has_others: bool) -> Result<(), Failure> {
+    fn print(
+        &mut self,
+        mut stream: BufReader<impl Read>,
+        client: &Client,
+        members: &mut Members,
+    ) -> Result<(), Failure> {
         let broken = |why: String| Failure::Unreachable { at: client.at.clone(), why };
         let (mut line, mut stalled_marks) = (Vec::new(), 0);
         while streams::is_read() {
@@ -166,8 +165,9 @@ impl Follower<'_> {
                     let mark = parsed()?;
                     self.out.write_all(&line).ok();
                     self.take_mark(&mark)?;
+                    members.learn(client);
                     stalled_marks = if mark["stalled"] == true { stalled_marks + 1 } else { 0 };
-                    if stalled_marks >= STALLED_MARKS_MAX && (has_others || self.wanted.once) {
+                    if stalled_marks >= STALLED_MARKS_MAX && (members.has_others() || self.wanted.once) {
                         self.setbacks += stalled_marks;
                         return Err(stalled(&mark));
                     }

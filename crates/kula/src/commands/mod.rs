@@ -17,6 +17,7 @@ mod health;
 mod issuer;
 mod kv;
 mod log;
+mod members;
 mod migrate;
 mod node;
 mod plan;

@@ -158,7 +158,7 @@ fn start_follower(drill: &mut Drill) {
     let mut follower =
         Running::start(drill.sandbox, FIRST_OUTPUT + drill.archive().started, &drill.node().url(), &line);
     // A follower learns of the other members from its first node, which the next step may stop.
-    drop(follower.wait_until(|it| it.printed().contains("be restored")));
+    drop(follower.wait_until(|it| it.printed().contains("times can")));
     drill.archive().followers.push(follower);
 }
 

@@ -66,7 +66,9 @@ pub fn scope(is_all: bool, keyspaces: &[Name], is_off: bool, global: &Global) ->
         Output::Human => outln!("the nodes log the writes of {} for the archive", setting.in_words()),
     }
     if setting.changed && setting.scope != ArchiveScope::Off {
-        errln!("note: times become restorable once `kula backup follow` runs, and a backup has been made after that");
+        errln!(
+            "note: later times become restorable once `kula backup follow` runs, and a new backup has been made after that"
+        );
     }
     Ok(Verdict::Ok)
 }
@@ -92,10 +94,12 @@ impl Times {
         outln!("\narchive: {}", print::bytes(bytes));
         let has_several = BTreeSet::from_iter(self.intervals.iter().map(|it| it.cluster)).len() > 1;
         for Interval { cluster, first, last, ending, .. } in &self.intervals {
-            let cluster = has_several.then(|| format!(" (cluster {:.8})", cluster.0.to_string())).unwrap_or_default();
+            let cluster = if has_several { format!(" (cluster {:.8})", cluster.0.to_string()) } else { String::new() };
             outln!("restorable: {} to {}{cluster}", shown_time(*first), shown_time(*last));
             match ending {
-                Ending::Pause => outln!("  then a pause: the follower was down or behind, or too many nodes were away"),
+                Ending::Pause => outln!(
+                    "  then a pause: the follower was down or behind, too many nodes were away, or a catalog is damaged"
+                ),
                 Ending::Gap => outln!("  then a GAP: writes are missing from the archive"),
                 _ => {}
             }

@@ -7,7 +7,7 @@ use super::{archive::Setting, client, store};
 use crate::{
     cli::{Follow, Global, Output},
     client::{Client, Failure},
-    commands::changes::other_members,
+    commands::members::Members,
     exit::Verdict,
     signals::until_stopped,
 };
@@ -20,6 +20,7 @@ use kula_operator::codes;
 use kula_tls::Credentials;
 use serde_json::json;
 use std::{
+    collections::BTreeSet,
     io::Read,
     sync::{
         Mutex, PoisonError,
@@ -34,11 +35,14 @@ use std::{
 const PAUSE: Duration = Duration::from_millis(250);
 /// Time for which the marks may stand still before another node is tried. This one may be cut off from its peers.
 const STALL_MAX: Duration = Duration::from_secs(10);
-/// Shortest pauses between two checks for a backup: while the chain has none, and afterwards.
+/// Shortest pauses between two checks for a backup: while the chain has none, after a failure, and otherwise.
 const BASE_SOUGHT_EVERY: Duration = Duration::from_secs(1);
+const BASE_RETRIED_EVERY: Duration = Duration::from_secs(10);
 const BASE_CHECKED_EVERY: Duration = Duration::from_secs(60);
-/// A check lists the whole archive, so the pause after it is at least this many times its duration.
-const CHECK_SPACING: u32 = 50;
+/// A check lists the archive back to the latest backup, so the pause after it is this many times its duration, up to a minute.
+const CHECK_SPACING: u32 = 20;
+/// Pause between two checks that the store still has what the follower wrote.
+const PLACE_CHECKED_EVERY: Duration = Duration::from_secs(10);
 
 /// The state that the threads share.
 struct Follower {
@@ -46,19 +50,29 @@ struct Follower {
     credentials: Credentials,
     timeout: Duration,
     output: Output,
-    /// The URLs of the members. The first one serves the stream.
-    urls: Mutex<Vec<String>>,
+    /// The URL of the node that serves the stream.
+    at: Mutex<String>,
     stored: Mutex<Option<Stored>>,
     is_stopping: AtomicBool,
+}
+
+/// The last check for a backup before a chunk.
+#[derive(Clone, Copy)]
+struct BaseCheck {
+    of: Stored,
+    /// None if the store did not say.
+    has_base: Option<bool>,
+    next_due: Instant,
 }
 
 /// The reading thread.
 struct Reader<'a> {
     follower: &'a Follower,
+    members: Members,
     chunker: Chunker,
     chunks: SyncSender<Unstored>,
-    /// Whether the operator has been told that the marks do not advance.
-    is_interrupted: bool,
+    /// The codes of the failures of which the operator has been told since the marks last advanced.
+    interruptions: BTreeSet<Option<String>>,
 }
 
 pub fn run(wanted: &Follow, global: &Global) -> Result<Verdict, Failure> {
@@ -79,7 +93,7 @@ pub fn run(wanted: &Follow, global: &Global) -> Result<Verdict, Failure> {
         credentials: seed.credentials,
         timeout: global.timeout,
         output: global.output,
-        urls: Mutex::new(vec![seed.at]),
+        at: Mutex::new(seed.at.clone()),
         stored: Mutex::new(None),
         is_stopping: AtomicBool::new(false),
     };
@@ -90,7 +104,16 @@ pub fn run(wanted: &Follow, global: &Global) -> Result<Verdict, Failure> {
     );
     let ((chunks, unstored), (ended, has_ended)) = (sync_channel(1), futures::channel::oneshot::channel::<()>());
     thread::scope(|scope| {
-        let reading = scope.spawn(|| Reader { follower: &follower, chunker, chunks, is_interrupted: false }.run());
+        let reading = scope.spawn(|| {
+            Reader {
+                follower: &follower,
+                members: Members::new(seed.at),
+                chunker,
+                chunks,
+                interruptions: BTreeSet::new(),
+            }
+            .run()
+        });
         let storing = scope.spawn(|| {
             let _ended = ended;
             follower.store(uploader, unstored)
@@ -98,6 +121,9 @@ pub fn run(wanted: &Follow, global: &Global) -> Result<Verdict, Failure> {
         scope.spawn(|| follower.report());
         let signalled = until_stopped(async { Ok(has_ended.await) });
         follower.is_stopping.store(true, Relaxed);
+        if !storing.is_finished() {
+            follower.say("stopping", "storing the last chunk, for at most the time of --store-timeout");
+        }
         let panicked = |_| Failure::Local(anyhow::anyhow!("a thread of the follower has panicked"));
         storing.join().map_err(panicked)??;
         reading.join().map_err(panicked)??;
@@ -123,12 +149,12 @@ impl Follower {
         !self.is_stopping.load(Relaxed)
     }
 
-    fn urls(&self) -> std::sync::MutexGuard<'_, Vec<String>> {
-        self.urls.lock().unwrap_or_else(PoisonError::into_inner)
+    fn at(&self) -> std::sync::MutexGuard<'_, String> {
+        self.at.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn client(&self) -> Client {
-        Client::with_timeout(&self.urls()[0], self.timeout, self.credentials.clone())
+        Client::with_timeout(&self.at(), self.timeout, self.credentials.clone())
     }
 
     fn last_stored(&self) -> Option<Stored> {
@@ -137,6 +163,7 @@ impl Follower {
 
     /// Stores the chunks in order. It waits for a store that is silent or full, while the nodes' logs keep the writes.
     fn store(&self, mut uploader: Uploader, chunks: Receiver<Unstored>) -> Result<(), Failure> {
+        let mut place_checked = now();
         for chunk in chunks {
             let mut has_failed = false;
             let stored = loop {
@@ -154,33 +181,58 @@ impl Follower {
                 self.say("store_recovered", "the store takes chunks again");
             }
             *self.stored.lock().unwrap_or_else(PoisonError::into_inner) = Some(stored);
+            if place_checked.elapsed() >= PLACE_CHECKED_EVERY {
+                self.check_in_place(stored)?;
+                place_checked = now();
+            }
         }
-        Ok(())
+        self.last_stored().map_or(Ok(()), |stored| self.check_in_place(stored))
+    }
+
+    fn check_in_place(&self, stored: Stored) -> Result<(), Failure> {
+        match self.repository.check_in_place(stored) {
+            Ok(()) | Err(BackupError::Silent { .. }) => Ok(()),
+            Err(error) => {
+                let url = &self.repository.access.location.url;
+                Err(anyhow::anyhow!("{url} was emptied, moved or replaced while the follower wrote to it: {error}")
+                    .into())
+            }
+        }
     }
 
     /// Says whether the chain has a backup, and while it has, tells the cluster each newly restorable time.
     fn report(&self) {
-        let (mut checked, mut told): (Option<(Stored, bool, Instant)>, _) = (None, None);
+        let (mut checked, mut told, mut has_failed) = (None::<BaseCheck>, None, false);
         while self.goes_on() {
             sleep(PAUSE);
             let Some(stored) = self.last_stored() else { continue };
-            checked.take_if(|(earlier, ..)| !stored.is_of_chain_of(*earlier));
-            if checked.is_none_or(|(_, _, due)| due <= now()) {
-                let (began, had_base) = (now(), checked.map(|(_, has_base, _)| has_base));
-                // The storing thread tells of a store that fails.
-                let Ok(has_base) = self.repository.has_base(stored) else { continue };
-                let least = if has_base { BASE_CHECKED_EVERY } else { BASE_SOUGHT_EVERY };
-                checked = Some((stored, has_base, now() + least.max(began.elapsed() * CHECK_SPACING)));
-                match has_base {
-                    _ if had_base == Some(has_base) => {}
-                    true => self.say("restorable", "the archive follows a backup, so its times can be restored"),
-                    false => self.say(
+            checked.take_if(|check| !stored.is_of_chain_of(check.of));
+            if checked.is_none_or(|check| check.next_due <= now()) {
+                let (began, had_base) = (now(), checked.and_then(|check| check.has_base));
+                let found = self.repository.has_base(stored);
+                match &found {
+                    Ok(has_base) if had_base == Some(*has_base) => {}
+                    Ok(true) => self.say("restorable", "the archive follows a backup, so its times can be restored"),
+                    Ok(false) => self.say(
                         "needs_backup",
                         "new times cannot be restored until a backup is made: run `kula backup create` now",
                     ),
+                    Err(_) if has_failed => {}
+                    Err(error) => {
+                        let text = format!("{}: cannot tell whether a backup exists: {error}", error.code().code);
+                        self.say("check_failed", &text);
+                    }
                 }
+                let least = match found {
+                    Ok(true) => BASE_CHECKED_EVERY,
+                    Ok(false) => BASE_SOUGHT_EVERY,
+                    Err(_) => BASE_RETRIED_EVERY,
+                };
+                has_failed = found.is_err();
+                let next_due = now() + least.max(began.elapsed() * CHECK_SPACING).min(BASE_CHECKED_EVERY);
+                checked = Some(BaseCheck { of: stored, has_base: found.ok(), next_due });
             }
-            let time = stored.complete_until().filter(|_| checked.is_some_and(|(_, has_base, _)| has_base));
+            let time = stored.complete_until().filter(|_| checked.is_some_and(|check| check.has_base == Some(true)));
             if time.is_some() && time != told {
                 told = time;
                 // The next chunk tries again.
@@ -200,14 +252,26 @@ impl Reader<'_> {
             let Err(failure) = opened.and_then(|stream| self.read(stream, &client)) else { break };
             let why = failure.why().unwrap_or_else(|| failure.to_string());
             if failure.code() == Some(codes::CHANGES_GAP.code) {
-                follower.say("gap", &format!("GAP: {why}; a new chain begins"));
+                let until = follower.last_stored().and_then(|stored| stored.complete_until());
+                let after = until.map(|time| format!(" after {}", shown_time(time))).unwrap_or_default();
+                follower
+                    .say("gap", &format!("GAP{after}: {why}; the archive goes on, and later times need a new backup"));
                 let last = self.chunker.end_chain();
                 self.send(last);
             } else if failure.verdict() == Verdict::Unavailable
                 || (client.at != seed && failure.code() != Some(codes::ARCHIVE_OFF.code))
             {
-                self.interrupted(&why);
-                follower.urls().rotate_left(1);
+                if self.interruptions.insert(failure.code().map(str::to_owned)) {
+                    follower.say(
+                        "interrupted",
+                        &format!(
+                            "{}; the restorable time stands still while all members are tried",
+                            why.escape_debug()
+                        ),
+                    );
+                }
+                self.members.turn_to_next();
+                self.members.current().clone_into(&mut follower.at());
             } else {
                 ended = Err(failure);
             }
@@ -221,11 +285,9 @@ impl Reader<'_> {
     /// Reads a stream until the follower stops.
     fn read(&mut self, mut stream: impl Read, client: &Client) -> Result<(), Failure> {
         let broken = |why: String| Failure::Unreachable { at: client.at.clone(), why };
-        let known = self.follower.urls().clone();
-        let others = other_members(client, &known);
-        self.follower.urls().extend(others);
         let mut advanced = now();
         while self.follower.goes_on() {
+            self.members.learn(client);
             let batch = match Frame::read(&mut stream).map_err(|error| broken(error.to_string()))? {
                 Frame::Batch(batch) => *batch,
                 Frame::Problem(problem) => return Err(Failure::Problem(problem)),
@@ -235,25 +297,19 @@ impl Reader<'_> {
             self.send(chunk);
             match stall {
                 Some(why) if advanced.elapsed() > STALL_MAX => {
-                    let detail = format!("the restorable time stands still: {why}");
+                    let detail = format!("the node cannot read enough logs: {why}");
                     return Err(Failure::Problem(json!({ "status": 503, "detail": detail })));
                 }
                 Some(_) => {}
                 None => {
                     advanced = now();
-                    if std::mem::take(&mut self.is_interrupted) {
+                    if !std::mem::take(&mut self.interruptions).is_empty() {
                         self.follower.say("resumed", &format!("following again through {}", client.at));
                     }
                 }
             }
         }
         Ok(())
-    }
-
-    fn interrupted(&mut self, why: &str) {
-        if !std::mem::replace(&mut self.is_interrupted, true) {
-            self.follower.say("interrupted", &format!("{}; trying all members", why.escape_debug()));
-        }
     }
 
     fn send(&self, chunk: Option<Unstored>) {

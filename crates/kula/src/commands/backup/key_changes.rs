@@ -38,11 +38,16 @@ pub fn run(wanted: &KeyChanges, global: &Global) -> Result<Verdict, Failure> {
         count += 1;
         print_change(&change, global.output);
     };
-    let KeyHistory { searched, findings, unfit, .. } =
+    let KeyHistory { searched, was_left_out, findings, unfit, .. } =
         repository.key_history(&repository.archive()?, &query, advance, found)?;
     drop(line);
     if let Some((first, last)) = searched {
         errln!("changes of that key between {} and {}: {count}", shown_time(first), shown_time(last));
+    }
+    if was_left_out {
+        errln!(
+            "note: {keyspace}.{table} was not archived all the time, and its changes of the other times are not listed"
+        );
     }
     if let Some((first, others)) = findings.split_first() {
         errln!("note: the list lacks the changes in the objects that cannot be read");
@@ -53,7 +58,7 @@ pub fn run(wanted: &KeyChanges, global: &Global) -> Result<Verdict, Failure> {
         (None, Some(why)) => Err(Failure::Usage(why)),
         (None, None) => {
             let when = if wanted.since.or(wanted.until).is_some() { " in that time" } else { "" };
-            Err(BackupError::NotFound { what: format!("the archive has no table {keyspace}.{table}{when}") }.into())
+            Err(BackupError::NotRestorable { why: format!("the archive has no table {keyspace}.{table}{when}") }.into())
         }
         (Some(_), unfit) => {
             unfit.into_iter().for_each(|why| errln!("note: another table of that name was not searched: {why}"));
@@ -91,7 +96,7 @@ fn print_change(KeyChange { before, by, op, changes, .. }: &KeyChange, output: O
 
 /// One change of a write, as in `set status = "paid" in {"line":1}`.
 fn in_words(change: &Value) -> String {
-    let part = |before: &str, value: &Value| (!value.is_null()).then(|| format!("{before}{value}")).unwrap_or_default();
+    let part = |before: &str, value: &Value| if value.is_null() { String::new() } else { format!("{before}{value}") };
     let text = |name: &str| change[name].as_str().map(|text| format!(" {text}")).unwrap_or_default();
     let row = Some(&change["clustering"]).filter(|row| **row != json!({})).unwrap_or(&Value::Null);
     let parts = [
