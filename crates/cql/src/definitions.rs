@@ -4,6 +4,7 @@
 //! all statements that are prepared under it.
 
 use kula_index::Index;
+use kula_placement::Partitioner;
 use kula_schema::{ColumnKind, Schema, TableKind};
 use kula_types::{ColumnId, Map};
 use kula_values::{KeyColumn, Type, UserType};
@@ -58,8 +59,19 @@ pub enum Source {
     Bucket(Arc<kula_schema::Table>),
     /// One value a key, of a type that merges. Its elements are rows in storage, and one column here.
     Typed(Arc<kula_schema::Table>),
+    /// The rows of another table, in the order of another key. Read only.
+    View(Arc<View>),
     /// Computed by the node that is asked, and read only.
     Virtual,
+}
+
+/// A materialized view. Its columns have the ids of its table's.
+#[derive(Debug)]
+pub struct View {
+    pub id: kula_types::TableId,
+    pub table: Arc<Table>,
+    pub stored: Arc<kula_schema::Table>,
+    pub key: kula_index::ViewKey,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -218,7 +230,22 @@ impl Definitions {
             let tables = schema.tables_of(keyspace);
             let tables = tables.map(|(name, table)| (name.into(), Arc::new(Table::stored(keyspace, name, table))));
             let types = schema.types_of(keyspace).map(|ty| (ty.name.as_str().into(), ty.clone()));
-            definitions.add_keyspace(keyspace, Keyspace { tables: tables.collect(), types: types.collect() });
+            let mut tables: Map<String, Arc<Table>> = tables.collect();
+            for (shown, stored) in schema.tables_of(keyspace) {
+                for (name, view) in stored.views() {
+                    let (shape, key) =
+                        (stored.shape_of_view(name, view), stored.view_key(view, Partitioner::function_of));
+                    let source = Source::View(Arc::new(View {
+                        id: shape.id,
+                        table: tables[shown].clone(),
+                        stored: stored.clone(),
+                        key,
+                    }));
+                    let table = Table { source, ..Table::stored(keyspace, name.as_str(), &Arc::new(shape)) };
+                    tables.entry(name.to_string()).or_insert_with(|| Arc::new(table));
+                }
+            }
+            definitions.add_keyspace(keyspace, Keyspace { tables, types: types.collect() });
         }
         definitions
     }

@@ -105,6 +105,12 @@ pub(crate) fn schema(statements: &[&str]) -> Schema {
                 );
                 schema.alter_table(&shop, &name, &change, created).unwrap().0
             }
+            Statement::CreateView(create) => {
+                let table = schema.resolve("shop", &create.table.name.text).unwrap();
+                let definition = crate::define::views::define(&schema, &table, text, Partitioner::Murmur3).unwrap();
+                let name = create.view.name.name.text.parse().unwrap();
+                schema.create_view(&table, &name, definition, &TableOptions::default()).unwrap()
+            }
             other => panic!("{other}"),
         };
         schema.join(delta);

@@ -77,7 +77,7 @@ impl<'a> Entry<'a> {
 
 impl Cells<'_> {
     /// Visits the path and the value of each cell of a column. Expired values count, because only the reader knows the time.
-    fn of_column(self, column: ColumnId, mut visit: impl FnMut(&[u8], &[u8])) {
+    pub(crate) fn of_column(self, column: ColumnId, mut visit: impl FnMut(&[u8], &[u8])) {
         match self {
             Cells::None => {}
             Cells::Encoded(row) => ShownCells::open(row, Timestamp::MIN)
@@ -93,7 +93,7 @@ impl Cells<'_> {
     }
 
     /// Whether this version could make the row exist.
-    fn have_value(self) -> bool {
+    pub(crate) fn have_value(self) -> bool {
         match self {
             Cells::None => false,
             Cells::Encoded(row) => {

@@ -5,16 +5,23 @@
 
 mod analyzer;
 mod extract;
+mod leading;
 pub mod limits;
 mod place;
 mod search;
+mod secondary;
 mod term;
 #[cfg(test)]
 mod tests;
 mod vector;
+pub mod view;
 
 pub use analyzer::Analyzer;
 pub use extract::{Cells, Entry, Form, Index, IndexId, Part, Source};
+pub use kula_values::Order;
+pub use leading::Leading;
 pub use place::{Place, put_place};
 pub use search::{Nearest, Search, TermRange, Wanted};
+pub use secondary::Secondary;
 pub use vector::{Probe, Score, Similarity};
+pub use view::ViewKey;

@@ -11,3 +11,6 @@ pub const CANDIDATES_MAX: usize = 4_096;
 
 /// Largest magnitude of an element of an indexed vector, as in Cassandra. The squares of larger ones could overflow.
 pub const ELEMENT_MAX: f32 = 1e17;
+
+/// Bytes of a view's terms from which a search ends. They are whole keys, so their number alone is no bound.
+pub const LEADING_BYTES_MAX: usize = 512 << 10;

@@ -18,12 +18,12 @@ pub enum Place {
     After(PartitionKey),
 }
 
-const BEFORE: u8 = 0;
-const AT: u8 = 1;
-const WITHIN: u8 = 2;
-const AFTER: u8 = 3;
+pub(crate) const BEFORE: u8 = 0;
+pub(crate) const AT: u8 = 1;
+pub(crate) const WITHIN: u8 = 2;
+pub(crate) const AFTER: u8 = 3;
 
-fn put(bytes: &[u8], tag: u8, out: &mut Vec<u8>) {
+pub(crate) fn put(bytes: &[u8], tag: u8, out: &mut Vec<u8>) {
     for part in bytes.split_inclusive(|byte| *byte == 0) {
         out.extend_from_slice(part);
         out.extend(part.ends_with(&[0]).then_some(0xff));
@@ -31,7 +31,7 @@ fn put(bytes: &[u8], tag: u8, out: &mut Vec<u8>) {
     out.extend_from_slice(&[0, 0, tag]);
 }
 
-fn take(rest: &mut &[u8]) -> Option<(Vec<u8>, u8)> {
+pub(crate) fn take(rest: &mut &[u8]) -> Option<(Vec<u8>, u8)> {
     let mut bytes = Vec::new();
     loop {
         let zero = rest.iter().position(|byte| *byte == 0)?;

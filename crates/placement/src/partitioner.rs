@@ -24,6 +24,19 @@ pub struct PartitionerError {
 }
 
 impl Partitioner {
+    /// `token` as a plain function, for the crates below this one.
+    pub fn function(self) -> fn(&PartitionKey) -> Token {
+        match self {
+            Partitioner::Murmur3 => |key| Partitioner::Murmur3.token(key),
+            Partitioner::Md5 => |key| Partitioner::Md5.token(key),
+        }
+    }
+
+    /// The function of the partitioner with this name, or of the default one.
+    pub fn function_of(name: &str) -> fn(&PartitionKey) -> Token {
+        name.parse::<Partitioner>().unwrap_or_default().function()
+    }
+
     pub fn token(&self, key: &PartitionKey) -> Token {
         let hash = match self {
             Partitioner::Murmur3 => murmur3::first_64_bits(key.as_bytes()),

@@ -1,7 +1,7 @@
 //! The commands that bring a shard of storage in line with a schema.
 
 use kula_schema::Schema;
-use kula_storage::{DropColumns, DropTables, SetIndexes, SetTables, votes};
+use kula_storage::{DropColumns, DropTables, SetSecondaries, SetTables, votes};
 use kula_types::TableId;
 use std::sync::Arc;
 
@@ -14,7 +14,7 @@ pub struct SchemaCommands {
     /// Deletes the files of dropped tables; None if the schema has no such table.
     pub drop: Option<DropTables>,
     pub drop_columns: DropColumns,
-    pub set_indexes: SetIndexes,
+    pub set_indexes: SetSecondaries,
 }
 
 impl SchemaCommands {
@@ -26,9 +26,9 @@ impl SchemaCommands {
         let settings = Arc::new(settings);
         let dropped: Vec<TableId> = schema.dropped_tables().flat_map(|table| [table, votes::table_of(table)]).collect();
         let columns = Arc::new(schema.columns_to_forget());
-        let indexes = Arc::new(schema.stored_indexes());
+        let indexes = Arc::new(schema.secondaries(kula_placement::Partitioner::function_of));
         let commands = |_| SchemaCommands {
-            set_indexes: SetIndexes { indexes: Arc::clone(&indexes) },
+            set_indexes: SetSecondaries::new(Arc::clone(&indexes)),
             drop_columns: DropColumns { columns: Arc::clone(&columns) },
             set: SetTables { settings: Arc::clone(&settings) },
             drop: (!dropped.is_empty()).then(|| DropTables { tables: dropped.clone() }),

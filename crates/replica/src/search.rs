@@ -6,7 +6,7 @@ use crate::{
     range::merge,
 };
 use kula_actor::{Lost, Reply};
-use kula_index::{Nearest, Search, Wanted, limits::CANDIDATES_MAX};
+use kula_index::{Leading, Nearest, Search, Wanted, limits::CANDIDATES_MAX};
 use kula_lattice::Partition;
 use kula_storage::{
     RangePage, SearchIndex, StorageError, StorageHandles,
@@ -53,7 +53,7 @@ pub fn begin_over(
         return reply.send(Ok(Outcome::Range(RangePage::default())));
     }
     let (asked, count_max) = (shards.len(), span.count_max.clamp(1, CANDIDATES_MAX));
-    let is_ranked = matches!(search.wanted, Wanted::Nearest(_));
+    let (is_ranked, view_order) = (matches!(search.wanted, Wanted::Nearest(_)), search.view_order());
     let gathering = Arc::new(Mutex::new(Gathering { answers: Vec::new(), reply: Some(reply) }));
     for shard in shards {
         let gathering = Arc::clone(&gathering);
@@ -65,7 +65,11 @@ pub fn begin_over(
             if let Some(reply) = state.reply.take_if(|_| is_last) {
                 let pages = pages(std::mem::take(&mut state.answers));
                 reply.send(pages.map(|pages| {
-                    Outcome::Range(if is_ranked { best(pages, count_max) } else { first(pages, count_max) })
+                    Outcome::Range(match view_order {
+                        Some(order) => leading(pages, Leading::new(count_max, order)),
+                        None if is_ranked => best(pages, count_max),
+                        None => first(pages, count_max),
+                    })
                 }));
             }
         });
@@ -109,6 +113,14 @@ fn best(pages: Vec<RangePage>, count_max: usize) -> RangePage {
     pages.into_iter().flat_map(|page| page.rows).for_each(|(key, _)| nearest.add_key(key));
     RangePage {
         rows: nearest.into_keys().into_iter().map(|key| (key, Partition::default())).collect(),
+        ..RangePage::default()
+    }
+}
+
+fn leading(pages: Vec<RangePage>, mut leading: Leading) -> RangePage {
+    pages.iter().flat_map(|page| &page.rows).for_each(|(key, _)| leading.add(key.key.as_bytes()));
+    RangePage {
+        rows: leading.into_keys().into_iter().map(|key| (key, Partition::default())).collect(),
         ..RangePage::default()
     }
 }

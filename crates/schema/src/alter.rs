@@ -50,6 +50,7 @@ impl Schema {
             }
             TableChange::DropColumns(names) | TableChange::DropColumnsAt(names, _) => {
                 names.iter().try_for_each(|name| table.check_not_indexed(name))?;
+                names.iter().try_for_each(|name| table.check_not_in_view(name))?;
                 names.iter().try_for_each(|name| table.drop_column(name))?
             }
             TableChange::RenameColumns(names) => {

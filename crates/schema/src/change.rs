@@ -101,6 +101,7 @@ impl Schema {
                 false => ChangeError::TableDiffers { existing },
             });
         }
+        self.check_no_view_named(keyspace, &definition.name)?;
         self.check_count("tables", self.tables().count(), limits::TABLES_MAX)?;
         let generation = self.next_generation(home, &definition.name);
         let table = Arc::new(definition.table(self, home, generation, created)?);
@@ -116,6 +117,7 @@ impl Schema {
     /// The delta that drops a table.
     pub fn drop_table(&self, keyspace: &Name, name: &ShownName) -> Result<Schema, ChangeError> {
         let table = self.existing_table(keyspace, name)?;
+        table.check_no_views()?;
         let dropped = DroppedTable {
             keyspace: table.keyspace_id(),
             name: table.name.clone(),

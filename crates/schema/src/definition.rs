@@ -209,6 +209,7 @@ impl TableDefinition {
             truncation: None,
             retention: None,
             indexes: BTreeMap::new(),
+            views: BTreeMap::new(),
             restores: BTreeMap::new(),
             seal: kula_types::Seal::default(),
         };

@@ -29,6 +29,7 @@ mod table;
 mod truncation;
 mod type_changes;
 mod user_types;
+mod views;
 
 pub use alter::TableChange;
 pub use archive::ArchiveScope;
@@ -43,3 +44,4 @@ pub use schema::{BATCH_LOG_KEYSPACE, BATCH_LOG_TABLE, Keyspace, KeyspaceId, Reso
 pub use shown_name::ShownName;
 pub use table::{Column, ColumnKind, KeyColumn, ROW_MARKER, Table, TableKind, TableKindError};
 pub use type_changes::{FieldClaim, TypeChange};
+pub use views::{Partitioners, View, ViewCondition, ViewDefinition};

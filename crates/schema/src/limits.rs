@@ -32,3 +32,9 @@ pub const INDEXES_MAX: usize = 64;
 
 /// Names of a table's indexes, with the dropped ones, which stay so that a join does not bring them back.
 pub const INDEX_FACTS_MAX: usize = 4_096;
+
+/// Materialized views of a table. Each costs every write an entry in memory.
+pub const VIEWS_MAX: usize = 64;
+
+/// Stored bytes of a view's definition, most of which are the constants of its conditions.
+pub const VIEW_BYTES_MAX: usize = 256 << 10;

@@ -24,7 +24,7 @@ impl Table {
 }
 
 impl Schema {
-    /// The delta that creates an empty copy of `table`, a table of the schema `earlier`, with its options, its indexes and
+    /// The delta that creates an empty copy of `table`, a table of the schema `earlier`, with its options, indexes, views and
     /// the user types that are missing. An index whose name is taken gets the table's name in front. So does a type whose
     /// name another type has now, if the copy has a new name.
     pub fn recreate_table(
@@ -35,6 +35,7 @@ impl Schema {
         now: Timestamp,
     ) -> Result<Schema, ChangeError> {
         let home = self.existing(&table.keyspace)?;
+        self.check_no_view_named(&table.keyspace, name)?;
         self.check_count("tables", self.tables().count(), limits::TABLES_MAX)?;
         let (mut delta, types) = self.recreate_types(earlier, table, name, now)?;
         let mut copy = Table {
@@ -49,6 +50,7 @@ impl Schema {
             truncation: None,
             retention: None,
             indexes: BTreeMap::new(),
+            views: BTreeMap::new(),
             restores: BTreeMap::new(),
             ..Table::clone(&with_types(table.clone(), &|ty, _| replaced(ty, &types)))
         };
@@ -66,6 +68,7 @@ impl Schema {
             }
             copy.create_index(&self.free_index_name(&copy, index)?, &definition, now)?;
         }
+        self.copy_views(table, &mut copy, &columns)?;
         delta.join(Schema::of_tables([Arc::new(copy)]));
         let mut next = self.clone();
         next.join(delta.clone());

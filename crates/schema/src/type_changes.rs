@@ -182,7 +182,12 @@ impl Schema {
         for ty in next.types_of(keyspace.as_str()) {
             Type::User(ty.clone()).checked()?;
         }
-        for (shown, table) in next.tables_of(keyspace.as_str()).filter(|(_, table)| table.types().any(uses)) {
+        let views = next.views_of(keyspace.as_str()).into_iter();
+        let views = Vec::from_iter(
+            views.map(|(name, (table, view))| (name.as_str(), Arc::new(table.shape_of_view(name, view)))),
+        );
+        let tables = next.tables_of(keyspace.as_str()).chain(views.iter().map(|(name, shape)| (*name, shape)));
+        for (shown, table) in tables.filter(|(_, table)| table.types().any(uses)) {
             let refused =
                 |place: &str| impossible(format!("type {name} cannot get this field: table {shown} has it in {place}"));
             if table.partition_key.iter().any(|column| uses(&column.ty)) {

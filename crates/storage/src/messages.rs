@@ -504,6 +504,20 @@ pub struct SetIndexes {
     pub indexes: Arc<IndexesByTable>,
 }
 
+/// As `SetIndexes`, with the tables' materialized views.
+#[derive(Debug, kula_actor::Message)]
+#[rtype(result = "()")]
+#[non_exhaustive]
+pub struct SetSecondaries {
+    pub secondaries: Arc<crate::engine::SecondariesByTable>,
+}
+
+impl SetSecondaries {
+    pub fn new(secondaries: Arc<crate::engine::SecondariesByTable>) -> Self {
+        SetSecondaries { secondaries }
+    }
+}
+
 /// Finds candidates by an index in this shard. They are the keys of a page whose partitions are empty.
 #[derive(Debug, kula_actor::Message)]
 #[rtype(result = "()")]

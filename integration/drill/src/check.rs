@@ -213,7 +213,11 @@ impl Drill<'_> {
     /// Reads a table in every way at `QUORUM`.
     pub fn check_table(&self, name: &str) -> Outcome {
         let reader = self.reader(name);
-        reader.scan().and_then(|()| reader.by_keys()).and_then(|()| reader.by_indexes())
+        reader
+            .scan()
+            .and_then(|()| reader.by_keys())
+            .and_then(|()| reader.by_indexes())
+            .and_then(|()| reader.by_views())
     }
 
     /// Scans a table at `ONE` through each running node. It must come before any read that repairs.

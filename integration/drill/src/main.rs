@@ -15,6 +15,7 @@ mod failure;
 mod model;
 mod mutants;
 mod story;
+mod views;
 mod world;
 
 use clap::{Parser, builder::PossibleValuesParser};

@@ -55,7 +55,7 @@ fn statements_come_from_arguments_files_and_pipes_and_end_at_the_first_error() {
         ("SELECT * FROM shop.stock", 0),
         ("SELECT * FORM shop.stock", 1),
         ("CONSISTENCY MOST", 2),
-        ("DROP MATERIALIZED VIEW shop.by_count", 2),
+        ("DROP FUNCTION shop.by_count", 2),
     ] {
         let (code, _, said) = run(&["-e", statements]);
         assert_eq!(code, Some(expected), "{statements}: {said}");

@@ -81,4 +81,5 @@ mod tls_tutorial;
 mod top;
 mod upgrade;
 mod usage;
+mod views;
 mod wan;

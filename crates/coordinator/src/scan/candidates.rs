@@ -11,7 +11,7 @@ use crate::{
     messages::{SearchAnswer, Timing},
 };
 use kula_actor::Reply;
-use kula_index::{Nearest, Search, Wanted, limits::CANDIDATES_MAX};
+use kula_index::{Leading, Nearest, Search, Wanted, limits::CANDIDATES_MAX};
 use kula_types::DecoratedKey;
 
 pub(super) struct Candidates {
@@ -24,12 +24,14 @@ pub(super) struct Candidates {
 enum Found {
     First { keys: Vec<DecoratedKey>, bytes: usize },
     Best(Nearest),
+    OfView(Leading),
 }
 
 impl Candidates {
     pub fn new(reply: Reply<Result<SearchAnswer, CoordinatorError>>, search: Search, count_max: usize) -> Candidates {
         let count_max = count_max.clamp(1, CANDIDATES_MAX);
         let found = match search.wanted {
+            _ if let Some(order) = search.view_order() => Found::OfView(Leading::new(count_max, order)),
             Wanted::Terms(_) => Found::First { keys: Vec::new(), bytes: 0 },
             Wanted::Nearest(_) => Found::Best(Nearest::new(count_max)),
         };
@@ -38,7 +40,11 @@ impl Candidates {
 
     /// Whether the page is worthless unless it covers the whole range.
     pub fn is_ranked(&self) -> bool {
-        matches!(self.found, Found::Best(_))
+        !matches!(self.found, Found::First { .. })
+    }
+
+    pub fn is_of_view(&self) -> bool {
+        matches!(self.found, Found::OfView(_))
     }
 
     pub fn is_full(&self) -> bool {
@@ -49,7 +55,7 @@ impl Candidates {
     pub fn wanted(&self) -> usize {
         match &self.found {
             Found::First { keys, .. } => self.count_max - keys.len(),
-            Found::Best(_) => self.count_max,
+            Found::Best(_) | Found::OfView(_) => self.count_max,
         }
     }
 
@@ -63,6 +69,7 @@ impl Candidates {
                 keys.push(key.clone());
             }
             Found::Best(nearest) => nearest.add_key(key.clone()),
+            Found::OfView(leading) => leading.add(key.key.as_bytes()),
         }
         OfferOutcome::Yes
     }
@@ -71,6 +78,7 @@ impl Candidates {
         let candidates = match self.found {
             Found::First { keys, .. } => keys,
             Found::Best(nearest) => nearest.into_keys(),
+            Found::OfView(leading) => leading.into_keys(),
         };
         Effect::AnswerSearch { timing, reply: self.reply, answer: Ok(SearchAnswer { candidates, next, timing }) }
     }

@@ -193,6 +193,11 @@ impl Scanning {
         matches!(self.listing, Listing::Candidates(_))
     }
 
+    /// Whether this searches a view. It needs every range, and an owner's work does not grow with the length of a run.
+    fn is_of_view(&self) -> bool {
+        matches!(&self.listing, Listing::Candidates(it) if it.is_of_view())
+    }
+
     /// Asks again after an owner refused because it and this node knew different rings or schemas. Under a newer ring
     /// the rest of the scan is planned anew; else the owner is asked again.
     fn retry(mut self: Box<Self>, turn: &mut Turn<'_, '_>) -> Option<Pending> {
@@ -369,7 +374,7 @@ impl Scanning {
 
     /// Number of runs read at the same time: one, doubled for each run that has ended without filling the page.
     fn width(&self) -> usize {
-        limits::SCAN_RUNS_MAX.min(1 << self.ended.min(16))
+        if self.is_of_view() { limits::SCAN_RUNS_MAX } else { limits::SCAN_RUNS_MAX.min(1 << self.ended.min(16)) }
     }
 
     fn ask_for_more(&mut self, turn: &mut Turn<'_, '_>) {
@@ -393,7 +398,7 @@ impl Scanning {
         let settings = view.ring.settings(&self.table.keyspace)?;
         let after = self.unplanned.take()?;
         // The level was checked when the scan was planned.
-        let partitions_max = limits::SCAN_RUN_PARTITIONS_MAX;
+        let partitions_max = if self.is_of_view() { usize::MAX } else { limits::SCAN_RUN_PARTITIONS_MAX };
         let rule = LevelRule { ring: view.ring, me: view.me, settings, consistency: self.consistency };
         let OwnerRange { through, mut owners, need } = owner_range(rule, after.token, partitions_max).ok()?;
         let through = through.min(self.through);
@@ -406,7 +411,7 @@ impl Scanning {
     /// Asks one more owner of a run for its page. False if no owner is left.
     fn ask_spare(&mut self, turn: &mut Turn<'_, '_>, index: usize) -> bool {
         let width = self.width();
-        let is_ranked = matches!(&self.listing, Listing::Candidates(it) if it.is_ranked());
+        let is_ranked = matches!(&self.listing, Listing::Candidates(it) if it.is_ranked() && !it.is_of_view());
         let hedge_after = if is_ranked { limits::RANKED_HEDGE_AFTER } else { limits::SCAN_HEDGE_AFTER };
         let run = &mut self.runs[index];
         let Some(spare) = run.spare() else {

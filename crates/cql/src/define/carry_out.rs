@@ -147,14 +147,21 @@ impl Plan {
             Action::DropTable(name) => (Dropped, SchemaTarget::Table(name.to_string())),
             Action::CreateType(name, _) => (Created, SchemaTarget::Type(name.as_str().into())),
             Action::DropType(name) => (Dropped, SchemaTarget::Type(name.as_str().into())),
+            Action::CreateView(new) => (Created, SchemaTarget::Table(new.name.to_string())),
+            Action::AlterView(name, ..) => (Updated, SchemaTarget::Table(name.to_string())),
+            Action::DropView(name, _) => (Dropped, SchemaTarget::Table(name.to_string())),
             Action::Truncate(_) | Action::DropIndex(_, None) => return None,
         };
         Some(SchemaChange { kind, keyspace: self.keyspace.to_string(), target })
     }
 
-    /// Whether the statement drops an index that is not there, so that it needs no permission.
+    /// Whether the statement is about an index or a view that is not there, so that it needs no permission.
     pub fn is_void(&self) -> bool {
-        self.is_conditional && matches!(self.action, Action::DropIndex(_, None))
+        self.is_conditional
+            && matches!(
+                self.action,
+                Action::DropIndex(_, None) | Action::DropView(_, None) | Action::AlterView(_, None, _)
+            )
     }
 
     /// The permission that the statement needs on `resource`.
@@ -165,6 +172,9 @@ impl Plan {
             | Action::AlterTable(..)
             | Action::AlterType(..)
             | Action::CreateIndex(..)
+            | Action::CreateView(_)
+            | Action::AlterView(..)
+            | Action::DropView(..)
             | Action::DropIndex(..) => Permission::Alter,
             Action::DropKeyspace | Action::DropTable(_) | Action::DropType(_) => Permission::Drop,
             Action::Truncate(_) => Permission::Modify,
@@ -181,10 +191,15 @@ impl Plan {
             | Action::CreateType(..)
             | Action::AlterType(..)
             | Action::DropIndex(_, None)
+            | Action::AlterView(_, None, _)
+            | Action::DropView(_, None)
             | Action::DropType(_) => Resource::Keyspace(keyspace),
             Action::AlterTable(table, _)
             | Action::Truncate(table)
             | Action::CreateIndex(table, _)
+            | Action::CreateView(super::views::NewView { table, .. })
+            | Action::AlterView(_, Some(table), _)
+            | Action::DropView(_, Some(table))
             | Action::DropIndex(_, Some(table)) => Resource::Table { keyspace, table: table.to_string() },
             Action::DropTable(table) => Resource::Table { keyspace, table: table.to_string() },
         }
@@ -205,6 +220,9 @@ impl Plan {
             Action::AlterType(name, _) => format!("ALTER TYPE {keyspace}.{name:.64}", name = name.as_str()),
             Action::CreateIndex(table, _) => format!("CREATE INDEX ON {keyspace}.{table}"),
             Action::DropIndex(name, _) => format!("DROP INDEX {keyspace}.{name:.64}", name = name.as_str()),
+            Action::CreateView(new) => format!("CREATE MATERIALIZED VIEW {keyspace}.{}", new.name),
+            Action::AlterView(name, ..) => format!("ALTER MATERIALIZED VIEW {keyspace}.{name}"),
+            Action::DropView(name, _) => format!("DROP MATERIALIZED VIEW {keyspace}.{name}"),
             Action::DropType(name) => format!("DROP TYPE {keyspace}.{name:.64}", name = name.as_str()),
         }
     }

@@ -17,6 +17,8 @@ struct Shown<'a> {
     /// Each type comes after those that it is made of.
     types: Vec<&'a Arc<UserType>>,
     tables: BTreeMap<&'a str, &'a Arc<Table>>,
+    /// The views as tables of their shapes, since drivers are told of both alike.
+    views: BTreeMap<&'a str, Arc<Table>>,
 }
 
 /// The events that lead from `before` to `after`. In each keyspace the drops come first, users before what they use;
@@ -40,8 +42,8 @@ pub fn changes(before: &Catalog, after: &Catalog) -> Vec<SchemaChange> {
                 {
                     tell(Updated, SchemaTarget::Type(ty.name.as_str().into()));
                 }
-                for (name, table) in &new.tables {
-                    if old.tables.get(name).is_some_and(|old| is_altered(old, table)) {
+                for (name, table) in new.tables_and_views() {
+                    if old.named(name).is_some_and(|old| is_altered(old, table)) {
                         tell(Updated, SchemaTarget::Table(name.to_string()));
                     }
                 }
@@ -58,11 +60,13 @@ pub fn changes(before: &Catalog, after: &Catalog) -> Vec<SchemaChange> {
 /// The keyspace; None also if its replication has not arrived yet: `system_schema.keyspaces` has no row for it.
 fn shown<'a>(catalog: &'a Catalog, name: &'a str) -> Option<Shown<'a>> {
     let keyspace = catalog.schema.keyspace(name)?;
+    let views = catalog.schema.views_of(name).into_iter();
     Some(Shown {
         id: keyspace.id,
         settings: catalog.ring.settings(&keyspace.name)?,
         types: in_order_of_use(catalog.schema.types_of(name)),
         tables: catalog.schema.tables_of(name).collect(),
+        views: views.map(|(name, (table, view))| (name.as_str(), Arc::new(table.shape_of_view(name, view)))).collect(),
     })
 }
 
@@ -75,14 +79,25 @@ pub fn in_order_of_use<'a>(types: impl Iterator<Item = &'a Arc<UserType>>) -> Ve
 }
 
 impl Shown<'_> {
+    fn tables_and_views(&self) -> impl Iterator<Item = (&str, &Arc<Table>)> {
+        self.tables
+            .iter()
+            .map(|(name, table)| (*name, *table))
+            .chain(self.views.iter().map(|(name, view)| (*name, view)))
+    }
+
+    fn named(&self, name: &str) -> Option<&Arc<Table>> {
+        self.tables.get(name).copied().or(self.views.get(name))
+    }
+
     /// The definitions that the other version of the keyspace lacks, each after those that it needs.
     fn beyond(&self, other: Option<&Shown>) -> Vec<SchemaTarget> {
         let their_types: BTreeMap<_, _> =
             other.iter().flat_map(|other| &other.types).map(|ty| (&ty.name, ty)).collect();
         let types =
             self.types.iter().filter(|ty| !their_types.get(&ty.name).is_some_and(|theirs| is_same_type(theirs, ty)));
-        let their_id = |name: &str| Some(other?.tables.get(name)?.identity());
-        let tables = self.tables.iter().filter(|(name, table)| their_id(name) != Some(table.identity()));
+        let their_id = |name: &str| Some(other?.named(name)?.identity());
+        let tables = self.tables_and_views().filter(|(name, table)| their_id(name) != Some(table.identity()));
         let mut targets = Vec::from_iter(other.is_none().then_some(SchemaTarget::Keyspace));
         targets.extend(types.map(|ty| SchemaTarget::Type(ty.name.as_str().into())));
         targets.extend(tables.map(|(name, _)| SchemaTarget::Table(name.to_string())));

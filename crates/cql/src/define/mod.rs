@@ -16,6 +16,7 @@ mod storage_options;
 #[cfg(test)]
 pub(crate) mod tests;
 mod user_types;
+pub(crate) mod views;
 
 pub use carry_out::Arbiter;
 pub use events::changes;
@@ -86,6 +87,10 @@ enum Action {
     CreateIndex(Name, indexes::NewIndex),
     /// The index, and its table when the statement was prepared; None if there was no such index.
     DropIndex(Identifier, Option<Name>),
+    CreateView(views::NewView),
+    /// The view, and its table as for `DropIndex`.
+    AlterView(Name, Option<Name>, TableOptions),
+    DropView(Name, Option<Name>),
 }
 
 /// A column or field. Its type is text, because the user types in it may be others by the time the plan is carried out.

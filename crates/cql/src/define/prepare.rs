@@ -72,6 +72,17 @@ pub fn prepare(statement: &Statement, scope: Scope) -> Option<Result<Plan, Refus
             let table = super::indexes::table_of(scope, keyspace_of(&drop.name, scope)?.as_str(), &drop.name.name.text);
             Ok(Action::DropIndex(parsed(&drop.name.name)?, table))
         }),
+        Statement::CreateView(create) => within(&create.view.name, create.view.if_not_exists, &|| {
+            super::views::NewView::of(create, &keyspace_of(&create.view.name, scope)?).map(Action::CreateView)
+        }),
+        Statement::AlterView(alter) => within(&alter.name, alter.if_exists, &|| {
+            let table = super::views::table_of(scope, keyspace_of(&alter.name, scope)?.as_str(), &alter.name.name.text);
+            Ok(Action::AlterView(parsed(&alter.name.name)?, table, super::views::options(&alter.options)?))
+        }),
+        Statement::DropView(drop) => within(&drop.name, drop.if_exists, &|| {
+            let table = super::views::table_of(scope, keyspace_of(&drop.name, scope)?.as_str(), &drop.name.name.text);
+            Ok(Action::DropView(parsed(&drop.name.name)?, table))
+        }),
         Statement::DropType(drop) => {
             within(&drop.name, drop.if_exists, &|| parsed(&drop.name.name).map(Action::DropType))
         }

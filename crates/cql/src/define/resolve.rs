@@ -25,7 +25,8 @@ pub(super) const ANY_TIME: Timestamp = Timestamp::MIN;
 
 impl Plan {
     /// The operator's command for this plan; None if a condition of the statement leaves nothing to do.
-    pub(super) fn resolve(&self, Catalog { schema, ring }: &Catalog) -> Result<Option<Resolved>, Reason> {
+    pub(super) fn resolve(&self, catalog @ Catalog { schema, ring }: &Catalog) -> Result<Option<Resolved>, Reason> {
+        self.check_no_view(schema)?;
         let keyspace = self.keyspace.clone();
         let has_keyspace = schema.keyspace(keyspace.as_str()).is_some();
         let no_keyspace = || Reason::unknown("keyspace", keyspace.as_str(), schema.keyspaces().map(|(name, _)| name));
@@ -38,7 +39,9 @@ impl Plan {
                 let warnings = options.warnings(&settings, ring);
                 Ok(Some(Resolved { command: SchemaCommand::CreateKeyspace { name: keyspace, settings }, warnings }))
             }
-            Action::CreateTable(..) | Action::CreateType(..) | Action::CreateIndex(..) if !has_keyspace => {
+            Action::CreateTable(..) | Action::CreateType(..) | Action::CreateIndex(..) | Action::CreateView(_)
+                if !has_keyspace =>
+            {
                 Err(no_keyspace())
             }
             _ if !has_keyspace => self.unless_conditional(no_keyspace()),
@@ -66,6 +69,9 @@ impl Plan {
             Action::DropType(name) => self.drop_type(schema, name),
             Action::CreateIndex(table, index) => self.create_index(schema, table, index),
             Action::DropIndex(name, table) => self.drop_index(schema, name, table.as_ref()),
+            Action::CreateView(new) => self.create_view(catalog, new),
+            Action::AlterView(name, table, options) => self.change_view(schema, (name, table.as_ref()), Some(options)),
+            Action::DropView(name, table) => self.change_view(schema, (name, table.as_ref()), None),
         }
     }
 
@@ -73,7 +79,7 @@ impl Plan {
         if self.is_conditional { Ok(None) } else { Err(reason) }
     }
 
-    fn exists(&self, table: &str) -> Reason {
+    pub(super) fn exists(&self, table: &str) -> Reason {
         Reason::Exists { keyspace: self.keyspace.to_string(), table: table.into() }
     }
 

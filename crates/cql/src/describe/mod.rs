@@ -60,7 +60,8 @@ enum Kind {
     Type,
     Table,
     Index,
-    /// Views, functions or aggregates, of which there are none.
+    View,
+    /// Functions or aggregates, of which there are none.
     Absent(&'static str),
 }
 
@@ -71,6 +72,7 @@ impl Kind {
             Kind::Type => "type",
             Kind::Table => "table",
             Kind::Index => "index",
+            Kind::View => "materialized_view",
             Kind::Absent(word) => word,
         }
     }
@@ -99,7 +101,7 @@ pub fn prepare(describe: &Describe, scope: Scope) -> Result<Plan, Refusal> {
         Described::Table(name) => one(Kind::Table, name)?,
         Described::Type(name) => one(Kind::Type, name)?,
         Described::Index(name) => one(Kind::Index, name)?,
-        Described::MaterializedView(name) => one(Kind::Absent("materialized view"), name)?,
+        Described::MaterializedView(name) => one(Kind::View, name)?,
         Described::Function(name) => one(Kind::Absent("function"), name)?,
         Described::Aggregate(name) => one(Kind::Absent("aggregate"), name)?,
         Described::Keyspace { name, only } => {
@@ -158,6 +160,7 @@ impl Plan {
         let table_or_index = |name: &str| {
             find(in_keyspace()?, Kind::Table, name)
                 .or_else(|error| find(in_keyspace()?, Kind::Index, name).map_err(|_| error))
+                .or_else(|error| find(in_keyspace()?, Kind::View, name).map_err(|_| error))
         };
         let found: Vec<Element> = match &self.subject {
             Subject::Cluster => return Ok(vec![self.cluster(view)?]),
@@ -234,7 +237,7 @@ fn no_keyspace(view: &ClusterView, name: &str) -> Reason {
     Reason::unknown("keyspace", name, keyspace_names(view).into_iter().filter(|known| *known != name))
 }
 
-/// A keyspace, its types, tables and indexes, in an order in which they can be created.
+/// A keyspace, its types, tables, indexes and views, in an order in which they can be created.
 fn elements<'a>(view: &ClusterView<'a>, keyspace: &'a str) -> Result<Vec<Element<'a>>, Reason> {
     use statements::Definition;
     let element = |name, definition| Element { keyspace, name, definition };
@@ -250,15 +253,19 @@ fn elements<'a>(view: &ClusterView<'a>, keyspace: &'a str) -> Result<Vec<Element
     for (name, table) in view.schema.tables_of(keyspace) {
         elements.push(element(name, Definition::Table(table)));
         elements.extend(table.indexes().map(|(index, it)| element(index.as_str(), Definition::Index(name, table, it))));
+        elements
+            .extend(table.views().map(|(view, it)| element(view.as_str(), Definition::View(name, table, view, it))));
     }
     Ok(elements)
 }
 
-/// The element of this name. A table is followed by its indexes.
+/// The element of this name. A table is followed by its indexes and views.
 fn find<'a>(elements: Vec<Element<'a>>, kind: Kind, name: &str) -> Result<Vec<Element<'a>>, Reason> {
     let of_kind = || elements.iter().filter(|element| element.kind() == kind);
     let unknown = || Reason::unknown(kind.word(), name, of_kind().map(|element| element.name));
     let at = elements.iter().position(|element| element.kind() == kind && element.name == name).ok_or_else(unknown)?;
-    let indexes = elements[at + 1..].iter().take_while(|next| kind == Kind::Table && next.kind() == Kind::Index);
+    let indexes = elements[at + 1..]
+        .iter()
+        .take_while(|next| kind == Kind::Table && matches!(next.kind(), Kind::Index | Kind::View));
     Ok([&elements[at]].into_iter().chain(indexes).copied().collect())
 }

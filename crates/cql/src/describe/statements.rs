@@ -14,7 +14,7 @@ use crate::{
     system::{ColumnRole, SystemTable},
 };
 use kula_placement::{KeyspaceSettings, Ring};
-use kula_schema::{ColumnKind, CqlOption, IndexDefinition, Table, TableKind};
+use kula_schema::{ColumnKind, CqlOption, IndexDefinition, Table, TableKind, View};
 use kula_values::{Native, Order, Type, UserType, from_literal};
 use std::{collections::BTreeMap, sync::Arc};
 use uuid::Uuid;
@@ -36,6 +36,8 @@ pub enum Definition<'a> {
     SystemTable(&'a SystemTable),
     /// An index, with the name of its table.
     Index(&'a str, &'a Table, &'a IndexDefinition),
+    /// A materialized view, after the name of its table.
+    View(&'a str, &'a Table, &'a kula_types::Name, &'a View),
 }
 
 /// The options of a table in the order in which Cassandra prints them.
@@ -68,6 +70,7 @@ impl Element<'_> {
             Definition::Type(_) => Kind::Type,
             Definition::Table(_) | Definition::SystemTable(_) => Kind::Table,
             Definition::Index(..) => Kind::Index,
+            Definition::View(..) => Kind::View,
         }
     }
 
@@ -97,6 +100,18 @@ impl Element<'_> {
                 if with_internals { with_dropped_columns(&create, stored) } else { TableText(&create).to_string() }
             }
             Definition::Index(on, table, definition) => index(qualified, on, table, definition),
+            Definition::View(of, table, called, view) => {
+                let shape = Arc::new(table.shape_of_view(called, view));
+                let columns = definitions::Table::stored(self.keyspace, self.name, &shape);
+                let id = option("id", constant(ConstantKind::Uuid, Uuid::from_bytes(shape.id.0)));
+                let options = table_options(&shape).into_iter().filter(|it| it.name.text != "default_time_to_live");
+                let create = CreateTable {
+                    options: with_internals.then_some(id).into_iter().chain(options).collect(),
+                    ..stored_table(qualified, &columns)
+                };
+                let of = QualifiedName { keyspace: Some(name(self.keyspace)), name: name(of) };
+                materialized_view(&create, view.definition.selected.is_none(), &of, &table.where_clause(view))
+            }
             Definition::SystemTable(table) => TableText(&system_table(qualified, table)).to_string(),
         };
         match self.obstacle() {
@@ -115,7 +130,9 @@ impl Element<'_> {
             _ if self.keyspace.contains('@') => {
                 Some("Another keyspace was created at the same time, and has the name.")
             }
-            Definition::Index(table, ..) if table.contains('@') => Some("Its table has lost its name to another."),
+            Definition::Index(table, ..) | Definition::View(table, ..) if table.contains('@') => {
+                Some("Its table has lost its name to another.")
+            }
             Definition::Table(_) if self.name.contains('@') => {
                 Some("Another table was created at the same time, and has the name.")
             }
@@ -125,7 +142,11 @@ impl Element<'_> {
             Definition::Table(table) if table.kind.is_typed() => {
                 Some("A typed table, whose values merge. `kula table create --type` makes one.")
             }
-            Definition::Keyspace(_) | Definition::Type(_) | Definition::Table(_) | Definition::Index(..) => None,
+            Definition::Keyspace(_)
+            | Definition::Type(_)
+            | Definition::Table(_)
+            | Definition::Index(..)
+            | Definition::View(..) => None,
         }
     }
 }
@@ -144,6 +165,16 @@ fn index(
     let options =
         if options.is_empty() { String::new() } else { format!(" WITH OPTIONS = {{{}}}", options.join(", ")) };
     format!("CREATE CUSTOM INDEX {called} ON {on} ({target}) USING {}{options};", string(class))
+}
+
+fn materialized_view(view: &CreateTable, has_all_columns: bool, table: &QualifiedName, conditions: &str) -> String {
+    let names = Vec::from_iter(view.columns.iter().map(|column| column.name.to_string()));
+    let selected = if has_all_columns { "*".into() } else { names.join(", ") };
+    let options = Vec::from_iter(view.all_options().map(|option| option.to_string())).join("\n    AND ");
+    let (name, key) = (&view.name, view.primary_key());
+    format!(
+        "CREATE MATERIALIZED VIEW {name} AS\n    SELECT {selected}\n    FROM {table}\n    WHERE {conditions}\n    {key}\n WITH {options};"
+    )
 }
 
 /// The table with its dropped columns, followed by the statements that drop them and add their successors.

@@ -373,6 +373,7 @@ impl Step {
             Source::Bucket(_) => {
                 Err(Reason::rule(&*table.name, "keeps concurrent writes as siblings, and is written over HTTP alone"))
             }
+            Source::View(_) => Err(Reason::rule(&*table.name, "is a materialized view; write to its table")),
             Source::Virtual => Err(Reason::rule(&*table.name, "shows the state of the node, and can only be read")),
         }
     }

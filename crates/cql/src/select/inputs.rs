@@ -300,7 +300,11 @@ impl Input {
 /// Whether the value is how a simple table stores that a value has no content type (`docs/format/value.md`).
 pub(super) fn is_no_content_type(table: &Table, id: ColumnId, value: &[u8]) -> bool {
     value.is_empty()
-        && matches!(&table.source, Source::Rows(stored) if stored.is_simple() && stored.content_type_column() == Some(id))
+        && match &table.source {
+            Source::Rows(stored) => stored.is_simple() && stored.content_type_column() == Some(id),
+            Source::View(view) => is_no_content_type(&view.table, id, value),
+            _ => false,
+        }
 }
 
 /// A cell that shows a value.
@@ -334,6 +338,8 @@ fn visible_cells(row: &Row, column: ColumnId, visible_at: Timestamp) -> impl Ite
 impl Cells<'_> {
     /// Whether a row shows anything. Storage knows no schema, so a stored row may live on cells of dropped columns alone.
     pub fn exist_in(self, table: &Table) -> bool {
+        // The row of a view exists with that of its table, also by columns that the view lacks.
+        let table = if let Source::View(view) = &table.source { &view.table } else { table };
         let is_known = |id| {
             table
                 .columns
@@ -354,7 +360,7 @@ impl Cells<'_> {
     }
 }
 
-fn visible_value(lww: &Lww, visible_at: Timestamp) -> Option<&Bytes> {
+pub(super) fn visible_value(lww: &Lww, visible_at: Timestamp) -> Option<&Bytes> {
     lww.body.bytes().filter(|_| lww.exp.is_none_or(|expires| expires > visible_at))
 }
 

@@ -10,7 +10,7 @@
 //! | | `relations`, `restrictions` | which conditions choose partitions and slices, and which are filters |
 //! | | `index_rules` | what Cassandra refuses beside an index, and when it needs `ALLOW FILTERING` |
 //! | | `access`, `ordering`, `groups` | the other steps of the `plan`: which indexes are searched, the order, the groups |
-//! | each page | `execute`, `by_index`, `nearest`, `rows` | which reads are made, of which kind of table |
+//! | each page | `execute`, `by_index`, `nearest`, `rows`, `view` | which reads are made, of which kind of table |
 //! | | `budget`, `warnings` | how much is read, when the page ends, and what the client is told about it |
 //! | each row | `collector` | the way of a row through the steps below |
 //! | | `sieve`, `filter` | whether the row passes |
@@ -43,6 +43,7 @@ mod sink;
 #[cfg(test)]
 mod tests;
 mod typed;
+mod view;
 mod warnings;
 
 pub use execute::{Page, PageRequest, SelectError};

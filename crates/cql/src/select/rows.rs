@@ -1,4 +1,4 @@
-//! The four kinds of table behind one pair of reads: rows of a partition, and partitions of a range of tokens.
+//! The five kinds of table behind one pair of reads: rows of a partition, and partitions of a range of tokens.
 
 use super::{
     execute::SelectError,
@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     condition::in_key,
-    definitions::{Source, TableIndex},
+    definitions::{Source, TableIndex, View},
     refusal::{Reason, Refusal},
     system::SystemRow,
     term::Context,
@@ -57,7 +57,7 @@ pub(super) struct Scanned {
 
 /// The table of one request.
 pub(super) struct Rows<'a, R> {
-    reader: &'a R,
+    pub reader: &'a R,
     origin: Origin<'a>,
     needed: Option<&'a kula_lattice::Columns>,
     partitioner: Partitioner,
@@ -69,6 +69,7 @@ enum Origin<'a> {
     Stored(&'a Arc<Table>),
     Bucket(&'a Arc<Table>),
     Typed(&'a Arc<Table>),
+    View(&'a View),
     Computed(Computed),
 }
 
@@ -84,6 +85,7 @@ impl<'a, R: Reader> Rows<'a, R> {
             Source::Rows(table) => Origin::Stored(table),
             Source::Bucket(table) => Origin::Bucket(table),
             Source::Typed(table) => Origin::Typed(table),
+            Source::View(view) => Origin::View(view),
             Source::Virtual => {
                 let first_key = plan.restrictions.first_key(context)?;
                 let rows = reader.virtual_rows(&plan.table, first_key.as_deref()).await.map_err(SelectError::Read)?;
@@ -139,6 +141,7 @@ impl<'a, R: Reader> Rows<'a, R> {
                 Ok(of_bucket(table, key, &answer.partition, answer.visible_at)?)
             }
             Origin::Typed(table) => Box::pin(self.read_typed(table, key)).await,
+            Origin::View(view) => Box::pin(self.read_view(view, self.decorated(key), selection)).await,
             Origin::Computed(computed) => {
                 let from = selection.from.unwrap_or(Bound::Unbounded);
                 let rest = match selection.is_reverse {
@@ -170,6 +173,7 @@ impl<'a, R: Reader> Rows<'a, R> {
             }
             Origin::Bucket(table) => self.scan_bucket(table, scan).await,
             Origin::Typed(table) => self.scan_typed(table, scan).await,
+            Origin::View(view) => Box::pin(self.scan_view(view, scan)).await,
             Origin::Computed(computed) => Ok(Scanned { pieces: self.scan_computed(computed, &scan), next: None }),
         }
     }
@@ -236,7 +240,7 @@ impl<'a, R: Reader> Rows<'a, R> {
         ids.take_while(|id| id.token <= scan.through).map(piece).collect()
     }
 
-    fn decorated(&self, key: PartitionKey) -> DecoratedKey {
+    pub fn decorated(&self, key: PartitionKey) -> DecoratedKey {
         DecoratedKey::new(self.partitioner.token(&key), key)
     }
 }

@@ -60,6 +60,7 @@ impl Caller {
                 }
                 // Drivers read the nodes and the schema from these tables when they connect.
                 Source::Virtual => Ok(()),
+                Source::View(ref view) => on_table(Permission::Select, &view.table),
                 _ => on_table(Permission::Select, &plan.table),
             },
             Plan::Modify(plan) => {

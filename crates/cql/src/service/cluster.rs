@@ -342,7 +342,9 @@ impl Reader for Cluster<'_> {
                 let name_in = |table: &Arc<Table>| {
                     let found =
                         table.indexes().find(|(_, it)| table.index(it).is_ok_and(|it| it.id == search.search.index));
-                    found.map(|(name, _)| format!("{}.{name}: ", table.keyspace))
+                    let view = table.views().find(|(_, it)| it.definition.index_id() == search.search.index);
+                    let name = found.map(|(name, _)| name.to_string()).or(view.map(|(name, _)| name.to_string()));
+                    name.map(|name| format!("{}.{name}: ", table.keyspace))
                 };
                 let Some(name) = self.coordinators().schema().load().current(table.id).and_then(name_in) else {
                     return Ok(None);

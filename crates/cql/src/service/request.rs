@@ -299,6 +299,7 @@ impl Request {
         let cluster = Cluster { page_memory: Some(&memory), tombstones: Some(&tombstones), ..cluster };
         let table = match &plan.table.source {
             Source::Rows(table) | Source::Bucket(table) | Source::Typed(table) => Some(table.identity()),
+            Source::View(view) => Some(view.id),
             Source::Virtual => None,
         };
         let query = Query { statement, bound: &bound, table };

@@ -120,6 +120,7 @@ impl Statement {
     pub fn may_have_had_other_columns(&self) -> bool {
         let Plan::Select(plan) = &self.plan else { return false };
         matches!(&plan.table.source, Source::Rows(table) if !table.columns_never_changed())
+            || matches!(plan.table.source, Source::View(_))
     }
 
     /// The answer to PREPARE.

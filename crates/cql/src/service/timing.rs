@@ -44,6 +44,7 @@ impl<'a, S: Deref<Target = Statement>> Timed<'a, S> {
         };
         match source {
             Source::Rows(table) | Source::Bucket(table) | Source::Typed(table) => Some(table.id),
+            Source::View(view) => Some(view.stored.id),
             Source::Virtual => None,
         }
     }

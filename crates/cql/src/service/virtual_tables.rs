@@ -20,12 +20,21 @@ pub async fn rows(
     let Some(table) = system_table(&table.keyspace, &table.name) else { return Ok(Vec::new()) };
     let operator = &shared.parts.operator;
     Ok(match (table.keyspace, table.name) {
-        (_, "size_estimates" | "table_estimates" | "IndexInfo" | "sai_column_indexes") => {
+        (
+            _,
+            "size_estimates"
+            | "table_estimates"
+            | "IndexInfo"
+            | "sai_column_indexes"
+            | "built_views"
+            | "view_builds_in_progress",
+        ) => {
             let sizes = operator.table_sizes().await;
             let sizes = sizes.map_err(|error| failure::error(ErrorKind::Overloaded, &error, error.code()))?;
             shared.with_view(|view| match table.name {
                 "IndexInfo" => view.built_indexes(&sizes),
                 "sai_column_indexes" => view.sai_indexes(&sizes),
+                "built_views" | "view_builds_in_progress" => view.view_builds(table, &sizes),
                 _ => view.estimates(table, first_key, &sizes),
             })
         }

@@ -77,6 +77,29 @@ impl ClusterView<'_> {
         rows
     }
 
+    /// The rows of `system.built_views` or of `system.view_builds_in_progress`, for this node.
+    pub fn view_builds(&self, of: &SystemTable, sizes: &BTreeMap<TableId, TableSize>) -> Vec<SystemRow> {
+        let mut rows = Vec::new();
+        for (keyspace, _) in self.schema.keyspaces() {
+            for (name, (table, view)) in self.schema.views_of(keyspace) {
+                let size = sizes.get(&table.id).and_then(|size| size.indexes.get(&view.definition.index_id()));
+                let row = RowBuilder::new(of.keyspace, of.name)
+                    .text("keyspace_name", keyspace)
+                    .text("view_name", name.as_str());
+                rows.extend(match (size.is_some_and(|size| size.left_bytes == 0), of.name == "built_views") {
+                    (true, true) => Some(row.boolean("status_replicated", true).finish()),
+                    (false, false) => Some(
+                        row.text("start_token", &Token::MIN.to_string())
+                            .text("end_token", &Token::MAX.to_string())
+                            .finish(),
+                    ),
+                    _ => None,
+                });
+            }
+        }
+        rows
+    }
+
     /// The rows of `system_views.sai_column_indexes`.
     pub fn sai_indexes(&self, sizes: &BTreeMap<TableId, TableSize>) -> Vec<SystemRow> {
         let mut rows = Vec::new();

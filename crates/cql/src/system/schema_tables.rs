@@ -9,7 +9,8 @@ use super::{
     view::ClusterView,
 };
 use crate::define::{shown_option, shown_replication};
-use kula_schema::{CQL_OPTIONS, ColumnKind, CqlOption, Keyspace, Table};
+use kula_schema::{CQL_OPTIONS, ColumnKind, CqlOption, Keyspace, Table, View};
+use kula_types::Name;
 use kula_values::{Order, UserType, from_literal};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -50,7 +51,37 @@ impl ClusterView<'_> {
             let columns = shown_columns(table).into_iter();
             columns.map(move |(column, shown)| column_row(SCHEMA, keyspace, name, &column, &shown))
         };
-        self.named_tables().flat_map(rows).collect()
+        let shapes = Vec::from_iter(
+            self.named_views().map(|(keyspace, name, table, view)| (keyspace, table.shape_of_view(name, view))),
+        );
+        let views = shapes.iter().map(|(keyspace, shape)| (*keyspace, shape.name.as_str(), shape));
+        let mut all = Vec::from_iter(self.named_tables().chain(views));
+        all.sort_by_key(|(keyspace, name, _)| (*keyspace, *name));
+        all.into_iter().flat_map(rows).collect()
+    }
+
+    pub(super) fn views(&self) -> Vec<SystemRow> {
+        let row = |(keyspace, name, table, view): (&str, &Name, &Table, &View)| {
+            let row = RowBuilder::new(SCHEMA, "views")
+                .text("keyspace_name", keyspace)
+                .text("view_name", name.as_str())
+                .uuid("base_table_id", Uuid::from_bytes(table.identity().0))
+                .text("base_table_name", table.name.as_str())
+                .boolean("include_all_columns", view.definition.selected.is_none())
+                .text("where_clause", &table.where_clause(view));
+            with_options(row, &table.shape_of_view(name, view))
+        };
+        self.named_views().map(row).collect()
+    }
+
+    /// All views with the names of their keyspaces and their own, and with their tables.
+    fn named_views(&self) -> impl Iterator<Item = (&str, &Name, &Table, &View)> {
+        self.schema.keyspaces().flat_map(|(keyspace, _)| {
+            self.schema
+                .views_of(keyspace)
+                .into_iter()
+                .map(move |(name, (table, view))| (keyspace, name, &**table, view))
+        })
     }
 
     pub(super) fn dropped_columns(&self) -> Vec<SystemRow> {
@@ -115,14 +146,20 @@ impl ClusterView<'_> {
 
 fn table_row(keyspace: &str, name: &str, table: &Table) -> SystemRow {
     let has_counters = table.columns.iter().any(|column| column.ty.is_counter());
-    let time_to_live = i32::try_from(table.options.default_time_to_live()).unwrap_or(i32::MAX);
     let row = RowBuilder::new(SCHEMA, "tables")
         .text("keyspace_name", keyspace)
         .text("table_name", name)
+        .texts("flags", ["compound"].into_iter().chain(has_counters.then_some("counter")));
+    with_options(row, table)
+}
+
+/// Ends the row of a table or a view.
+fn with_options(row: RowBuilder, table: &Table) -> SystemRow {
+    let time_to_live = i32::try_from(table.options.default_time_to_live()).unwrap_or(i32::MAX);
+    let row = row
         .uuid("id", Uuid::from_bytes(table.identity().0))
         .text("comment", table.options.comment())
-        .int("default_time_to_live", time_to_live)
-        .texts("flags", ["compound"].into_iter().chain(has_counters.then_some("counter")));
+        .int("default_time_to_live", time_to_live);
     let with_option = |row: RowBuilder, option: &CqlOption| {
         // The schema holds valid literals only.
         let value = shown_option(table, option).and_then(|literal| from_literal(&option.ty(), &literal).ok());

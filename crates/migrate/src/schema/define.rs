@@ -11,7 +11,7 @@ const OPTIONS: [&str; 3] = ["comment", "default_time_to_live", "gc_grace_seconds
 const STORAGE_OPTIONS: [&str; 3] = ["compaction", "compression", "allow_auto_snapshot"];
 
 impl Keyspace {
-    /// Returns the indexes that the target refuses, in words.
+    /// Returns the indexes and views that the target refuses, in words.
     pub async fn create_in(&self, migration: &Migration<'_>) -> Result<Vec<String>, MigrateError> {
         let Migration { target, observer, datacentres, .. } = migration;
         let existing = Keyspace::read(target, &self.name).await?;
@@ -56,6 +56,15 @@ impl Keyspace {
             {
                 observer.note(&format!("index {} is left out: {why}", text(index, "index_name")));
                 refused.push(format!("index {}", text(index, "index_name")));
+            }
+        }
+        for (table, (view, columns)) in
+            self.tables.iter().flat_map(|table| table.views.iter().map(move |it| (table, it)))
+        {
+            let statement = create_view(&self.name, table, view, columns);
+            if let Err(MigrateError::Refused { why, .. }) = refusal(target.define(&statement).await)? {
+                observer.note(&format!("view {} is left out: {why}", text(view, "view_name")));
+                refused.push(format!("view {}", text(view, "view_name")));
             }
         }
         self.left_out.iter().for_each(|what| observer.note(&format!("{what} is left out")));
@@ -154,6 +163,41 @@ fn create_index(table: &Table, index: &Value) -> String {
             literal_of(&options.into())
         ),
     }
+}
+
+/// The view's rows are not copied, because the target derives them from its table.
+fn create_view(keyspace: &str, table: &Table, view: &Value, columns: &[Value]) -> String {
+    let mut columns = Vec::from_iter(columns);
+    columns.sort_by_key(|row| row["position"].as_i64());
+    let name = |row: &&Value| Quoted(text(row, "column_name")).to_string();
+    let of_kind = |kind: &'static str| columns.iter().copied().filter(move |row| row["kind"] == kind);
+    let names = |kind| Vec::from_iter(of_kind(kind).map(|row| name(&row)));
+    let selected = match view["include_all_columns"] == true && table.shape.columns.iter().all(|it| !it.is_static) {
+        true => "*".into(),
+        false => Vec::from_iter(columns.iter().map(name)).join(", "),
+    };
+    // Cassandra 3 and ScyllaDB ask for no condition on the table's partition key.
+    let stated = text(view, "where_clause");
+    let unstated = [names("partition_key"), names("clustering")]
+        .concat()
+        .into_iter()
+        .filter(|column| !stated.split(|it: char| it.is_whitespace() || "(),".contains(it)).any(|word| word == column));
+    let conditions = Some(stated.to_owned()).filter(|it| !it.is_empty()).into_iter();
+    let conditions =
+        Vec::from_iter(conditions.chain(unstated.map(|column| format!("{column} IS NOT NULL")))).join(" AND ");
+    let key = [vec![format!("({})", names("partition_key").join(", "))], names("clustering")].concat().join(", ");
+    let orders =
+        Vec::from_iter(of_kind("clustering").map(|row| format!("{} {}", name(&row), text(row, "clustering_order"))));
+    let order =
+        if orders.is_empty() { String::new() } else { format!(" AND CLUSTERING ORDER BY ({})", orders.join(", ")) };
+    format!(
+        "CREATE MATERIALIZED VIEW IF NOT EXISTS {}.{} AS SELECT {selected} FROM {} WHERE {conditions} PRIMARY KEY ({key}) \
+         WITH comment = {}{order}",
+        Quoted(keyspace),
+        Quoted(text(view, "view_name")),
+        table.shape.table,
+        literal(text(view, "comment"))
+    )
 }
 
 fn literal_of(option: &Value) -> String {

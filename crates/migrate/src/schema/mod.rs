@@ -25,7 +25,7 @@ pub(crate) struct Keyspace {
     pub tables: Vec<Table>,
     /// The tables that Kula cannot hold, each with the reason.
     refused: Vec<(String, String)>,
-    /// Views, functions and the like, which are left out, in words.
+    /// Functions and the like, which are left out, in words.
     left_out: Vec<String>,
     /// The tables with masked columns.
     masked: Vec<String>,
@@ -43,6 +43,8 @@ pub(crate) struct Table {
     /// The table's row of `system_schema.tables`, and its rows of `system_schema.indexes`.
     options: Value,
     indexes: Vec<Value>,
+    /// Its rows of `system_schema.views`, each with the view's rows of `system_schema.columns`.
+    views: Vec<(Value, Vec<Value>)>,
     /// The source's estimate of one copy of the table.
     pub bytes: u64,
 }
@@ -82,21 +84,25 @@ impl Keyspace {
         let is_index = |row: &Value| {
             indexes.iter().any(|it| text(row, "view_name").strip_suffix("_index") == Some(text(it, "index_name")))
         };
+        let views = Vec::from_iter(rows("system_schema.views").await?.into_iter().filter(|row| !is_index(row)));
+        let with_columns = |view: &Value| {
+            (view.clone(), columns.iter().filter(|it| it["table_name"] == view["view_name"]).cloned().collect())
+        };
         for options in rows("system_schema.tables").await?.into_iter().filter(|row| !is_internal(row)) {
             let name = text(&options, "table_name").to_owned();
             let own = |rows: &[Value]| Vec::from_iter(rows.iter().filter(|row| row["table_name"] == name).cloned());
             match keyspace.table(options, own(&columns)) {
                 Ok(table) => keyspace.tables.push(Table {
                     indexes: own(&indexes),
+                    views: views.iter().filter(|view| view["base_table_name"] == name).map(with_columns).collect(),
                     bytes: estimate(cluster, &own(&estimates)),
                     ..table
                 }),
                 Err(why) => keyspace.refused.push((name, why)),
             }
         }
-        for kind in ["view", "function", "aggregate", "trigger"] {
-            let mut found = rows(&format!("system_schema.{kind}s")).await?;
-            found.retain(|row| !is_index(row));
+        for kind in ["function", "aggregate", "trigger"] {
+            let found = rows(&format!("system_schema.{kind}s")).await?;
             keyspace.left_out.extend(found.iter().map(|row| format!("{kind} {}", text(row, &format!("{kind}_name")))));
         }
         match rows("system_schema.column_masks").await {
@@ -158,6 +164,7 @@ impl Keyspace {
             is_compact,
             options,
             indexes: Vec::new(),
+            views: Vec::new(),
             bytes: 0,
         })
     }

@@ -101,6 +101,8 @@ struct TableForm {
     retention: Option<Box<Retention>>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     indexes: BTreeMap<Identifier, IndexRegister>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    views: crate::views::Views,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     restores: Vec<(RestoreSource, RestoreRecord)>,
 }
@@ -339,6 +341,7 @@ fn table_form(table: &Table) -> TableForm {
         truncation: table.truncation.clone(),
         retention: table.retention.clone(),
         indexes: table.indexes.clone(),
+        views: table.views.clone(),
         restores: table.restores.clone().into_iter().collect(),
     }
 }
@@ -391,6 +394,7 @@ fn table_of(form: TableForm) -> Result<Table, SchemaFormError> {
         truncation: None,
         retention: form.retention,
         indexes: form.indexes,
+        views: form.views,
         restores: form.restores.into_iter().collect(),
     };
     table.join_truncation(form.truncation.as_deref());

@@ -250,7 +250,7 @@ impl Process {
     pub(super) fn set_tables(&mut self, shard: usize, commands: SchemaCommands, step: &mut Step) {
         self.shard(shard, step, |machine, lowest, effects| {
             machine.drop_columns(commands.drop_columns.columns);
-            machine.set_indexes(commands.set_indexes.indexes, effects);
+            machine.set_secondaries(commands.set_indexes.secondaries, effects);
             machine.set_tables(commands.set.settings, lowest, effects);
             if let Some(dropped) = commands.drop {
                 machine.drop_tables(dropped.tables, lowest, effects);

@@ -537,6 +537,14 @@ impl Handler<DropColumns> for ShardActor {
     }
 }
 
+impl Handler<crate::SetSecondaries> for ShardActor {
+    type Result = ();
+
+    fn handle(&mut self, set: crate::SetSecondaries, ctx: &mut Self::Context) {
+        self.step(ctx, |machine, effects| machine.set_secondaries(set.secondaries, effects));
+    }
+}
+
 impl Handler<SetIndexes> for ShardActor {
     type Result = ();
 

@@ -57,7 +57,7 @@ pub use owned::{OwnedTokens, TokenSet};
 pub use reading::{PageRead, PartRead, RangeRead, ReadStep, SliceRead};
 pub use scan::{PageBudget, Scan, ScanError, Scanned};
 pub use scrub::{BlockId, DamagedBlock, ScrubJob, Scrubbed};
-pub use secondary::{IndexJob, IndexRead, Indexed, IndexesByTable, SearchSpan};
+pub use secondary::{IndexJob, IndexRead, Indexed, IndexesByTable, SearchSpan, SecondariesByTable};
 pub use settings::{DroppedColumns, Seals, SettingsByTable};
 pub(crate) use shard::Circumstances;
 pub use shard::{Footprint, TableFootprint};

@@ -1,7 +1,7 @@
 //! A shard's copy of the settings of each table of the schema, such as compaction and compression.
 
-use super::IndexesByTable;
-use kula_index::Index;
+use super::SecondariesByTable;
+use kula_index::Secondary;
 use kula_lattice::Partition;
 use kula_types::{ColumnId, Compression, Horizon, Key, TableCompression, TableId, TableSettings, Timestamp};
 use std::{collections::BTreeMap, sync::Arc};
@@ -38,7 +38,7 @@ pub struct SettingsByTable {
     /// Tables that are missing have the default.
     tables: Arc<BTreeMap<TableId, TableSettings>>,
     pub(super) dropped_columns: Arc<DroppedColumns>,
-    pub(super) indexes: Arc<IndexesByTable>,
+    pub(super) indexes: Arc<SecondariesByTable>,
     /// The format of new SSTables.
     pub(super) format: u16,
 }
@@ -82,7 +82,7 @@ impl SettingsByTable {
         self.dropped_columns.get(&table).map_or(&[], |columns| columns)
     }
 
-    pub(super) fn indexes(&self, table: TableId) -> &[Index] {
+    pub(super) fn indexes(&self, table: TableId) -> &[Secondary] {
         self.indexes.get(&table).map_or(&[], |indexes| indexes)
     }
 

@@ -3,13 +3,19 @@
 use super::{ShardMachine, WaitingRead, effect::Effect};
 use crate::{
     SearchIndex, StorageError,
-    engine::{Indexed, IndexesByTable, Job, PageRead},
+    engine::{Indexed, IndexesByTable, Job, PageRead, SecondariesByTable},
 };
+use kula_index::{Index, Secondary};
 use std::{sync::Arc, time::Duration};
 
 impl ShardMachine {
     pub fn set_indexes(&mut self, indexes: Arc<IndexesByTable>, effects: &mut Vec<Effect>) {
-        self.shard.set_indexes(indexes);
+        let wrapped = |of: &Arc<[Index]>| of.iter().cloned().map(Secondary::Index).collect();
+        self.set_secondaries(Arc::new(indexes.iter().map(|(table, of)| (*table, wrapped(of))).collect()), effects);
+    }
+
+    pub fn set_secondaries(&mut self, secondaries: Arc<SecondariesByTable>, effects: &mut Vec<Effect>) {
+        self.shard.set_indexes(secondaries);
         self.shard.count_memory(self.writes.pending_bytes);
         self.begin_indexing(effects);
     }

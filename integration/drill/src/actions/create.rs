@@ -89,7 +89,9 @@ pub fn drop_unused_types(drill: &mut Drill) -> Outcome {
 
 pub fn index(drill: &mut Drill, table: &str, column: &str) -> Outcome {
     let (name, using) = (drill.fresh_name("i"), drill.dice.pick(&["", " USING 'sai'"]));
-    drill.execute(&format!("CREATE INDEX {name} ON {KEYSPACE}.{table} ({column}){using}")).map(drop)
+    drill.execute(&format!("CREATE INDEX {name} ON {KEYSPACE}.{table} ({column}){using}"))?;
+    drill.count("views created");
+    crate::views::create(drill, &format!("view_{name}"), table, column, using.is_empty())
 }
 
 fn keyspace(drill: &mut Drill) -> Outcome {

@@ -42,6 +42,9 @@ fn end_table(drill: &mut Drill) -> Outcome {
 }
 
 pub fn end(drill: &mut Drill, name: &str, is_truncate: bool, is_raced: bool) -> Outcome {
+    if !is_truncate {
+        crate::views::drop_all(drill, name)?;
+    }
     let statement = format!("{} {KEYSPACE}.{name}", if is_truncate { "TRUNCATE" } else { "DROP TABLE" });
     let earlier = snapshot_ids(drill).map_err(Failure::Stuck)?;
     drill.note_history();

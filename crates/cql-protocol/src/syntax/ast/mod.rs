@@ -14,9 +14,9 @@ pub use data::{
 };
 pub use roles::{Privilege, Resource, RoleCommand, RoleOption, RoleStatement};
 pub use schema::{
-    AlterKeyspace, AlterTable, AlterType, ClusteringOrder, ColumnDefinition, CreateIndex, CreateKeyspace, CreateTable,
-    CreateType, Describe, Described, Drop, FieldDefinition, IndexPart, IndexTarget, OptionEntry, OptionValue, Rename,
-    TableChange, TableOption, TypeChange,
+    AlterKeyspace, AlterTable, AlterType, AlterView, ClusteringOrder, ColumnDefinition, CreateIndex, CreateKeyspace,
+    CreateTable, CreateType, CreateView, Describe, Described, Drop, FieldDefinition, IndexPart, IndexTarget,
+    OptionEntry, OptionValue, Rename, TableChange, TableOption, TypeChange,
 };
 pub use term::{
     Arithmetic, ArithmeticOperator, Call, Cast, Constant, ConstantKind, Element, Entry, Field, FieldValue, Marker,
@@ -83,6 +83,9 @@ pub enum Statement<'a> {
     DropType(Drop<'a>),
     CreateIndex(CreateIndex<'a>),
     DropIndex(Drop<'a>),
+    CreateView(Box<CreateView<'a>>),
+    AlterView(AlterView<'a>),
+    DropView(Drop<'a>),
     Describe(Describe<'a>),
     Role(RoleStatement<'a>),
     Unsupported(Unsupported<'a>),
@@ -103,6 +106,7 @@ pub struct Unsupported<'a> {
 pub enum Feature {
     /// No statement has this feature any more: see `Statement::CreateIndex`.
     SecondaryIndexes,
+    /// No statement has this feature any more: see `Statement::CreateView`.
     MaterializedViews,
     Functions,
     Aggregates,

@@ -209,3 +209,20 @@ pub enum Described<'a> {
     /// `DESCRIBE name`: a keyspace, or else a table, view or index.
     Any(QualifiedName<'a>),
 }
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct CreateView<'a> {
+    /// The view's name, primary key and options. It has no columns.
+    pub view: CreateTable<'a>,
+    /// Empty for `*`.
+    pub selectors: Vec<super::Selector<'a>>,
+    pub table: QualifiedName<'a>,
+    pub relations: Vec<super::Relation<'a>>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct AlterView<'a> {
+    pub name: QualifiedName<'a>,
+    pub if_exists: bool,
+    pub options: Vec<TableOption<'a>>,
+}

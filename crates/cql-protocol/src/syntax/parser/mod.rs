@@ -11,6 +11,7 @@ mod statement;
 mod term;
 mod types;
 mod unsupported;
+mod view;
 
 use super::{
     ast::{Constant, ConstantKind, Name, Offset, QualifiedName, Statement, Text},

@@ -153,7 +153,7 @@ impl<'a> Parser<'a> {
         Ok(Term { at, kind: TermKind::Call(Box::new(Call { function, arguments })) })
     }
 
-    fn table_option(&mut self, table: &mut CreateTable<'a>) -> Parse<()> {
+    pub(super) fn table_option(&mut self, table: &mut CreateTable<'a>) -> Parse<()> {
         if self.next.kind == TokenKind::Keyword(Keyword::Storage) && self.eat_keyword(Keyword::Compact) {
             self.advance();
             table.compact_storage = true;

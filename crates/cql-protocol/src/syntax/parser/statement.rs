@@ -62,6 +62,7 @@ impl<'a> Parser<'a> {
             }
             TokenKind::Keyword(Keyword::Type) => Ok(Statement::CreateType(self.create_type()?)),
             TokenKind::Keyword(Keyword::Custom | Keyword::Index) => Ok(Statement::CreateIndex(self.create_index()?)),
+            TokenKind::Keyword(Keyword::Materialized) => Ok(Statement::CreateView(self.create_view()?.into())),
             TokenKind::Keyword(Keyword::Role | Keyword::User) => self.role_statement(),
             _ => self.unsupported(),
         }
@@ -76,6 +77,7 @@ impl<'a> Parser<'a> {
                 Ok(Statement::AlterTable(self.alter_table()?))
             }
             TokenKind::Keyword(Keyword::Type) => Ok(Statement::AlterType(self.alter_type()?)),
+            TokenKind::Keyword(Keyword::Materialized) => Ok(Statement::AlterView(self.alter_view()?)),
             TokenKind::Keyword(Keyword::Role | Keyword::User) => self.role_statement(),
             _ => self.unsupported(),
         }
@@ -95,6 +97,7 @@ impl<'a> Parser<'a> {
             }
             TokenKind::Keyword(Keyword::Type) => Ok(Statement::DropType(self.dropped("a type")?)),
             TokenKind::Keyword(Keyword::Index) => Ok(Statement::DropIndex(self.dropped("an index")?)),
+            TokenKind::Keyword(Keyword::Materialized) => Ok(Statement::DropView(self.drop_view()?)),
             TokenKind::Keyword(Keyword::Role | Keyword::User) => self.role_statement(),
             _ => self.unsupported(),
         }

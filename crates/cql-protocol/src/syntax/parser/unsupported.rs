@@ -1,12 +1,7 @@
 //! Statements about features that Kula does not have: their grammar is checked, and only the feature is kept.
 
 use super::{Parse, Parser};
-use crate::syntax::{
-    ast::Feature,
-    error::Expected,
-    keyword::Keyword,
-    token::{Symbol, TokenKind},
-};
+use crate::syntax::{ast::Feature, error::Expected, keyword::Keyword, token::Symbol};
 
 impl Parser<'_> {
     /// A whole statement, from its first word, and whether it has `IF EXISTS`.
@@ -48,9 +43,7 @@ impl Parser<'_> {
         }
         self.note(Expected::Keyword(Keyword::Custom));
         self.note(Expected::Keyword(Keyword::Index));
-        if self.eat_keywords(&[Keyword::Materialized, Keyword::View])? {
-            return self.create_view();
-        }
+        self.note(Expected::Keyword(Keyword::Materialized));
         self.note(Expected::Keyword(Keyword::Role));
         self.note(Expected::Keyword(Keyword::User));
         self.expect_keyword(Keyword::Trigger)?;
@@ -113,44 +106,11 @@ impl Parser<'_> {
         Ok(())
     }
 
-    fn create_view(&mut self) -> Parse<Feature> {
-        self.if_not_exists()?;
-        self.qualified_name("a view")?;
-        self.expect_keywords(&[Keyword::As, Keyword::Select])?;
-        self.selectors()?;
-        self.expect_keyword(Keyword::From)?;
-        self.qualified_name("a table")?;
-        self.optional_where()?;
-        self.expect_keywords(&[Keyword::Primary, Keyword::Key])?;
-        self.primary_key()?;
-        if self.eat_keyword(Keyword::With) {
-            self.conjunction(|parser| {
-                if parser.next.kind == TokenKind::Keyword(Keyword::Order) && parser.eat_keyword(Keyword::Clustering) {
-                    return parser.clustering_order().map(|_| ());
-                }
-                parser.option().map(|_| ())
-            })?;
-        }
-        Ok(Feature::MaterializedViews)
-    }
-
-    /// `WITH option = value AND ..`, or nothing.
-    fn options(&mut self) -> Parse<()> {
-        if self.eat_keyword(Keyword::With) {
-            self.conjunction(Self::option)?;
-        }
-        Ok(())
-    }
-
     fn alter_feature(&mut self) -> Parse<(Feature, bool)> {
         self.note(Expected::Keyword(Keyword::Keyspace));
         self.note(Expected::Keyword(Keyword::Table));
         self.note(Expected::Keyword(Keyword::Type));
-        if self.eat_keywords(&[Keyword::Materialized, Keyword::View])? {
-            let named = self.named_object("a view", Feature::MaterializedViews)?;
-            self.options()?;
-            return Ok(named);
-        }
+        self.note(Expected::Keyword(Keyword::Materialized));
         self.note(Expected::Keyword(Keyword::User));
         self.expected(Expected::Keyword(Keyword::Role))
     }
@@ -160,9 +120,7 @@ impl Parser<'_> {
         self.note(Expected::Keyword(Keyword::Table));
         self.note(Expected::Keyword(Keyword::Type));
         self.note(Expected::Keyword(Keyword::Index));
-        if self.eat_keywords(&[Keyword::Materialized, Keyword::View])? {
-            return self.named_object("a view", Feature::MaterializedViews);
-        }
+        self.note(Expected::Keyword(Keyword::Materialized));
         let is_function = self.eat_keyword(Keyword::Function);
         if is_function || self.eat_keyword(Keyword::Aggregate) {
             let feature = if is_function { Feature::Functions } else { Feature::Aggregates };

@@ -54,6 +54,12 @@ impl Display for Statement<'_> {
             Statement::DropType(drop) => write!(f, "DROP TYPE {drop}"),
             Statement::CreateIndex(create) => create.fmt(f),
             Statement::DropIndex(drop) => write!(f, "DROP INDEX {drop}"),
+            Statement::CreateView(create) => create.fmt(f),
+            Statement::AlterView(alter) => {
+                write!(f, "ALTER MATERIALIZED VIEW {}{}", If(alter.if_exists, "IF EXISTS "), alter.name)?;
+                clause(f, "WITH", &alter.options, " AND ")
+            }
+            Statement::DropView(drop) => write!(f, "DROP MATERIALIZED VIEW {drop}"),
             Statement::Describe(describe) => describe.fmt(f),
             Statement::Role(statement) => f.write_str(&statement.text),
             Statement::Unsupported(unsupported) => f.write_str(&unsupported.text),

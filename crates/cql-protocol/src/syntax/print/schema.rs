@@ -65,6 +65,17 @@ impl Display for CreateTable<'_> {
     }
 }
 
+impl Display for crate::syntax::CreateView<'_> {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let (view, selectors) = (&self.view, Joined(&self.selectors, ", "));
+        write!(f, "CREATE MATERIALIZED VIEW {}{}", If(view.if_not_exists, IF_NOT_EXISTS), view.name)?;
+        write!(f, " AS SELECT {}{selectors} FROM {}", If(self.selectors.is_empty(), "*"), self.table)?;
+        clause(f, "WHERE", &self.relations, " AND ")?;
+        write!(f, " {}", view.primary_key())?;
+        clause(f, "WITH", &Vec::from_iter(view.all_options()), " AND ")
+    }
+}
+
 impl CreateTable<'_> {
     /// The clause `PRIMARY KEY (..)`.
     pub fn primary_key(&self) -> impl Display {

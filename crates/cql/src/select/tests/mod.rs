@@ -6,3 +6,4 @@ mod model;
 mod script;
 mod store;
 mod stories;
+mod views;

@@ -130,6 +130,11 @@ impl Store {
         }
     }
 
+    /// As if the write had failed, and reached only a replica that the reads ask and the searches do not.
+    pub fn forget_terms_of_last_write(&mut self) {
+        self.versions.pop();
+    }
+
     /// Takes a column from a table's definition. The cells stay, as they do in storage.
     pub fn drop_column(&mut self, name: &str, column: &str) {
         let mut shop = self.definitions.keyspace("shop").unwrap().clone();
@@ -378,6 +383,25 @@ impl Reader for Store {
         RowSearch { search, after, through, count_max }: RowSearch,
     ) -> Result<Option<SearchAnswer>, Infallible> {
         let budget = self.begin(Read::Search);
+        if let Some(order) = search.view_order() {
+            let (_, view) = table.views().find(|(_, it)| it.definition.index_id() == search.index).unwrap();
+            let (key, mut leading) =
+                (table.view_key(view, Partitioner::function_of), kula_index::Leading::new(count_max, order));
+            let Wanted::Terms(ranges) = &search.wanted else { unreachable!() };
+            let is_wanted = |term: &[u8]| ranges.iter().any(|it| (*it.start <= *term) != (*it.end <= *term));
+            let own = self
+                .versions
+                .iter()
+                .filter(|(of, id, _)| *of == table.id && (after.token..=through).contains(&id.token));
+            for entry in own.flat_map(|(_, id, delta)| Entry::all_of(id.key.as_bytes(), delta)) {
+                key.extract(entry, &mut Vec::new(), |term| {
+                    if is_wanted(term) {
+                        leading.add(term)
+                    }
+                });
+            }
+            return Ok(Some(SearchAnswer { candidates: leading.into_keys(), next: None, timing: Timing::default() }));
+        }
         let index = table.indexes().map(|(_, it)| table.index(it).unwrap()).find(|it| it.id == search.index).unwrap();
         let (mut first, mut nearest) = (BTreeSet::new(), Nearest::new(count_max));
         for (_, id, delta) in self.versions.iter().filter(|(of, id, _)| *of == table.id && id.token <= through) {

@@ -52,7 +52,7 @@ pub struct Merge {
     table_floor: Option<Key>,
     dropped_columns: Vec<ColumnId>,
     /// The secondary indexes of the next piece.
-    pub(in crate::engine) indexes: Vec<kula_index::Index>,
+    pub(in crate::engine) indexes: Vec<kula_index::Secondary>,
     owned: OwnedTokens,
     /// The merge only serves to drop what this node gave up. Without enough of that it writes nothing.
     is_clean_up: bool,

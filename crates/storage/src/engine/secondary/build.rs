@@ -16,7 +16,7 @@ use crate::{
 };
 use bytes::BufMut;
 use kula_disk::Disk;
-use kula_index::{Form, Index, Source};
+use kula_index::{Form, Secondary};
 use std::ops::ControlFlow;
 
 /// As for `Job::run`.
@@ -27,7 +27,7 @@ pub(in crate::engine) fn build(
     disk: &dyn Disk,
     directory: &str,
     sstable: &Sstable,
-    indexes: &[Index],
+    indexes: &[Secondary],
     pace: Pace,
 ) -> Result<IndexFile, IndexError> {
     let file = sstable.meta().file;
@@ -43,7 +43,7 @@ pub(in crate::engine) fn build(
 }
 
 /// Writes the index file of a merge's new SSTable, before that is live. After a failure an `IndexJob` tries again.
-pub(in crate::engine) fn build_for_piece(disk: &dyn Disk, piece: &Piece, indexes: &[Index], pace: Pace) {
+pub(in crate::engine) fn build_for_piece(disk: &dyn Disk, piece: &Piece, indexes: &[Secondary], pace: Pace) {
     let directory = layout::shard_dir(piece.shard);
     if let Some(meta) = piece.added.filter(|_| !indexes.is_empty())
         && let Ok(sstable) = Sstable::open(disk, &directory, &meta)
@@ -64,7 +64,7 @@ struct Builder<'a> {
 }
 
 struct OpenIndex<'a> {
-    index: &'a Index,
+    index: &'a Secondary,
     open: OpenSegment,
     segments: Vec<Segment>,
 }
@@ -93,11 +93,12 @@ impl OpenIndex<'_> {
 }
 
 impl<'a> Builder<'a> {
-    fn new(writer: IndexWriter<'a>, indexes: &'a [Index]) -> Self {
-        let open = |index: &'a Index| {
-            let open = match index.form {
-                Form::Terms(_) => OpenSegment::Terms(TermsBuilder::default()),
-                Form::Vectors(_) => OpenSegment::Vectors(VectorsBuilder::default()),
+    fn new(writer: IndexWriter<'a>, indexes: &'a [Secondary]) -> Self {
+        let open = |index: &'a Secondary| {
+            let open = match index.form() {
+                None => OpenSegment::Terms(TermsBuilder::of_view()),
+                Some(Form::Terms(_)) => OpenSegment::Terms(TermsBuilder::default()),
+                Some(Form::Vectors(_)) => OpenSegment::Vectors(VectorsBuilder::default()),
             };
             OpenIndex { index, open, segments: Vec::new() }
         };
@@ -107,7 +108,7 @@ impl<'a> Builder<'a> {
 
     fn add(&mut self, block: &EntryBlock) -> Result<(), IndexError> {
         let (stored, first) = (block.stored(), self.entry);
-        let with_statics = self.indexes.iter().any(|open| matches!(open.index.source, Source::Static(_)));
+        let with_statics = self.indexes.iter().any(|open| open.index.needs_statics());
         block.for_each(with_statics, |_, entry| {
             for OpenIndex { index, open, .. } in &mut self.indexes {
                 index.extract(entry, &mut self.scratch, |bytes| match open {
@@ -140,7 +141,7 @@ impl<'a> Builder<'a> {
     fn finish(mut self) -> Result<IndexFile, IndexError> {
         self.end_page()?;
         self.indexes.iter_mut().try_for_each(|index| index.end_segment(&mut self.writer))?;
-        let indexes = self.indexes.into_iter().map(|open| (open.index.id, open.segments)).collect();
+        let indexes = self.indexes.into_iter().map(|open| (open.index.id(), open.segments)).collect();
         self.writer.finish(&Directory { pages: self.pages, indexes })
     }
 }

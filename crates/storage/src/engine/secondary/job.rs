@@ -15,14 +15,14 @@ use crate::{
     },
 };
 use kula_disk::Disk;
-use kula_index::Index;
+use kula_index::Secondary;
 use std::sync::Arc;
 
 pub struct IndexJob {
     pub(in crate::engine) shard: u16,
     /// SSTables whose index files are deleted, before the build.
     pub(in crate::engine) needless: Vec<FileId>,
-    pub(in crate::engine) build: Option<(Arc<Sstable>, Arc<[Index]>)>,
+    pub(in crate::engine) build: Option<(Arc<Sstable>, Arc<[Secondary]>)>,
 }
 
 /// The outcome of the job's build; None if it had none.

@@ -2,7 +2,7 @@
 
 use super::terms::prefix;
 use crate::limits;
-use kula_index::{Entry, Form, Index, IndexId, Nearest, Probe, TermRange, put_place};
+use kula_index::{Entry, Form, IndexId, Leading, Nearest, Probe, Secondary, TermRange, put_place};
 use kula_lattice::Partition;
 use kula_types::{DecoratedKey, PartitionKey, TableId, Token};
 use std::{
@@ -79,15 +79,23 @@ impl MemoryIndexes {
     }
 
     /// Indexes a write, or a partition of the memtable.
-    pub fn add(&mut self, table: TableId, index: &Index, (token, key): (Token, &PartitionKey), partition: &Partition) {
-        let MemoryIndex { open, full, heap_bytes } = self.by_id.entry((table, index.id)).or_default();
+    pub fn add(
+        &mut self,
+        table: TableId,
+        index: &Secondary,
+        (token, key): (Token, &PartitionKey),
+        partition: &Partition,
+    ) {
+        let MemoryIndex { open, full, heap_bytes } = self.by_id.entry((table, index.id())).or_default();
         let (before, mut own_key) = (*heap_bytes, None);
         for entry in Entry::all_of(key.as_bytes(), partition) {
-            let mut own_row = None;
+            // A view's term has the row's key.
+            let (mut own_row, place) =
+                (None, if index.form().is_some() { entry } else { Entry { key: &[], row: None, ..entry } });
             index.extract(entry, &mut self.scratch, |term| {
                 let bytes = open.bytes();
-                let key = own_key.get_or_insert_with(|| appended(entry.key, &mut open.keys)).clone();
-                let row = entry.row.map(|row| own_row.get_or_insert_with(|| appended(row, &mut open.keys)).clone());
+                let key = own_key.get_or_insert_with(|| appended(place.key, &mut open.keys)).clone();
+                let row = place.row.map(|row| own_row.get_or_insert_with(|| appended(row, &mut open.keys)).clone());
                 open.postings.push(Posting {
                     prefix: prefix(term),
                     token,
@@ -97,7 +105,7 @@ impl MemoryIndexes {
                 });
                 *heap_bytes += open.bytes() - bytes;
                 if open.postings.len() >= limits::INDEX_RUN_POSTINGS || open.terms.len() >= limits::VECTOR_BLOCK_BYTES {
-                    full.push(Arc::new(mem::take(open).closed(index.form)));
+                    full.push(Arc::new(mem::take(open).closed(index.form())));
                     (own_key, own_row) = (None, None);
                 }
             });
@@ -120,8 +128,8 @@ impl Run {
         self.terms.len() + self.keys.len() + size_of_val(&self.postings[..])
     }
 
-    fn closed(mut self, form: Form) -> Run {
-        self.is_sorted = matches!(form, Form::Terms(_));
+    fn closed(mut self, form: Option<Form>) -> Run {
+        self.is_sorted = !matches!(form, Some(Form::Vectors(_)));
         if self.is_sorted {
             let term = |posting: &Posting| part(&self.terms, &posting.term);
             self.postings.sort_unstable_by(|a, b| a.prefix.cmp(&b.prefix).then_with(|| term(a).cmp(term(b))));
@@ -145,6 +153,28 @@ impl Run {
         let start = if self.is_sorted { self.postings.partition_point(is_early) } else { 0 };
         let postings = self.postings[start..].iter().take_while(move |it| !self.is_sorted || is_in_time(it));
         postings.filter(move |it| self.is_sorted || (!is_early(it) && is_in_time(it)))
+    }
+
+    /// Offers a view's terms in a range whose rows have these tokens, as far as they are taken.
+    pub fn lead(&self, range: &TermRange, tokens: &RangeInclusive<Token>, leading: &mut Leading) {
+        let term = |posting: &Posting| part(&self.terms, &posting.term);
+        if !self.is_sorted {
+            // The latest writes often have the greatest terms.
+            let mut own = Vec::from_iter(self.matches(range).filter(|it| tokens.contains(&it.token)));
+            if leading.is_reverse() {
+                own.reverse();
+            }
+            return own.into_iter().for_each(|posting| leading.add(term(posting)));
+        }
+        let rest = &self.postings[self.postings.partition_point(|it| *term(it) < *range.start)..];
+        let mut own = rest[..rest.partition_point(|it| *term(it) < *range.end)].iter();
+        while let Some(posting) = if leading.is_reverse() { own.next_back() } else { own.next() }
+            && leading.takes(term(posting))
+        {
+            if tokens.contains(&posting.token) {
+                leading.add(term(posting));
+            }
+        }
     }
 
     /// Offers the vectors with these tokens.

@@ -20,12 +20,15 @@ pub use search::{IndexRead, SearchSpan};
 
 use super::sstable::SstableError;
 use kula_disk::DiskError;
-use kula_index::Index;
+use kula_index::{Index, Secondary};
 use kula_types::TableId;
 use std::{collections::BTreeMap, sync::Arc};
 
 /// The indexes of each table that has any, sorted by id.
 pub type IndexesByTable = BTreeMap<TableId, Arc<[Index]>>;
+
+/// The indexes and views of each table that has any, sorted by id.
+pub type SecondariesByTable = BTreeMap<TableId, Arc<[Secondary]>>;
 
 /// Errors of building or reading the indexes of an SSTable. No data is affected by them.
 #[derive(Debug, thiserror::Error)]

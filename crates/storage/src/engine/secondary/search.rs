@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{RangePage, StorageError, engine::sstable::Sstable, limits};
 use kula_fault::{Mutant, planted};
-use kula_index::{Form, Index, IndexId, Nearest, Place, Probe, Search, TermRange, Wanted};
+use kula_index::{Form, IndexId, Leading, Nearest, Order, Place, Probe, Search, Secondary, TermRange, Wanted};
 use kula_lattice::Partition;
 use kula_types::{DecoratedKey, TableId, Token};
 use std::{collections::VecDeque, iter::Peekable, ops::Range, sync::Arc};
@@ -17,7 +17,7 @@ use std::{collections::VecDeque, iter::Peekable, ops::Range, sync::Arc};
 #[derive(Clone, Debug)]
 pub struct SearchSpan {
     pub table: TableId,
-    /// The key of a `Place`. A search for vectors takes only its token, which is included.
+    /// The key of a `Place`. A search for vectors or of a view takes only its token, which is included.
     pub after: DecoratedKey,
     pub through: Token,
     pub count_max: usize,
@@ -40,25 +40,35 @@ pub struct IndexRead {
 enum Goal {
     Terms(Vec<TermRange>),
     Vectors(Probe),
+    /// The first terms of a view in this order. The ranges are in that order too.
+    View(Vec<TermRange>, Order),
 }
 
 impl IndexRead {
     /// Searches the memtables' open runs. A search that does not fit the index finds nothing.
     pub(in crate::engine) fn begin(
-        (shard, index): (u16, &Index),
-        Search { wanted, .. }: Search,
+        (shard, index): (u16, &Secondary),
+        search: Search,
         mut span: SearchSpan,
         memtables: [&MemoryIndexes; 2],
         sstables: Vec<Arc<Sstable>>,
     ) -> IndexRead {
         span.count_max = span.count_max.clamp(1, kula_index::limits::CANDIDATES_MAX);
-        let goal = match (wanted, index.form) {
-            (Wanted::Terms(ranges), Form::Terms(_)) => Some(Goal::Terms(ranges)),
-            (Wanted::Nearest(vector), Form::Vectors(similarity)) => Probe::new(similarity, &vector).map(Goal::Vectors),
-            (Wanted::Terms(_), Form::Vectors(_)) | (Wanted::Nearest(_), Form::Terms(_)) => None,
+        let (order, id) = (search.view_order(), index.id());
+        let goal = match (search.wanted, index.form()) {
+            (Wanted::Terms(ranges), Some(Form::Terms(_))) => Some(Goal::Terms(ranges)),
+            (Wanted::Terms(ranges), None) if order == Some(Order::Descending) => Some(Goal::View(
+                ranges.into_iter().rev().map(|range| range.end..range.start).collect(),
+                Order::Descending,
+            )),
+            (Wanted::Terms(ranges), None) => Some(Goal::View(ranges, Order::Ascending)),
+            (Wanted::Nearest(vector), Some(Form::Vectors(similarity))) => {
+                Probe::new(similarity, &vector).map(Goal::Vectors)
+            }
+            (Wanted::Terms(_), Some(Form::Vectors(_))) | (Wanted::Nearest(_), Some(Form::Terms(_)) | None) => None,
         };
         let goal = goal.unwrap_or(Goal::Terms(Vec::new()));
-        let in_memory = || memtables.into_iter().filter_map(|it| it.get(span.table, index.id));
+        let in_memory = || memtables.into_iter().filter_map(|it| it.get(span.table, id));
         let open = in_memory().map(|it| &it.open);
         let in_open_runs = match &goal {
             Goal::Terms(ranges) => memory::first(open, ranges, (&span.after, span.through), span.count_max),
@@ -67,9 +77,14 @@ impl IndexRead {
                 open.for_each(|run| run.rank(probe, &(span.after.token..=span.through), &mut nearest));
                 nearest.into_keys()
             }
+            Goal::View(ranges, order) => {
+                let (mut leading, tokens) = (Leading::new(span.count_max, *order), span.after.token..=span.through);
+                open.for_each(|run| ranges.iter().for_each(|range| run.lead(range, &tokens, &mut leading)));
+                leading.into_keys()
+            }
         };
         let full_runs = in_memory().flat_map(|it| &it.full).cloned().collect();
-        IndexRead { shard, index: index.id, span, goal, in_open_runs, full_runs, sstables, is_late: Box::new(|| false) }
+        IndexRead { shard, index: id, span, goal, in_open_runs, full_runs, sstables, is_late: Box::new(|| false) }
     }
 
     /// Whether `begin` has done all the work.
@@ -88,8 +103,9 @@ impl IndexRead {
         let (keys, has_more) = match &self.goal {
             Goal::Terms(ranges) => self.first(ranges)?,
             Goal::Vectors(probe) => (self.nearest(probe)?, false),
+            Goal::View(ranges, order) => (self.leading(ranges, *order)?, false),
         };
-        // A search for vectors that stopped early has only some of the best.
+        // A search for vectors or of a view that stopped early has only some of the best.
         self.check_time()?;
         let resume = keys.last().filter(|_| has_more).cloned();
         Ok(RangePage { rows: keys.into_iter().map(|key| (key, Partition::default())).collect(), resume, rest: None })
@@ -142,6 +158,26 @@ impl IndexRead {
             keys.push(least);
         }
         Ok((keys, true))
+    }
+
+    fn leading(&self, ranges: &[TermRange], order: Order) -> Result<Vec<DecoratedKey>, StorageError> {
+        let (mut leading, SearchSpan { after, through, .. }) = (Leading::new(self.span.count_max, order), &self.span);
+        self.in_open_runs.iter().for_each(|key| leading.add(key.key.as_bytes()));
+        for range in ranges {
+            // The newest runs often have the greatest terms, and leave less of the others to read.
+            let mut runs = self.full_runs.iter();
+            while let Some(run) = if leading.is_reverse() { runs.next_back() } else { runs.next() } {
+                run.lead(range, &(after.token..=*through), &mut leading);
+            }
+            for source @ Source { sstable, file, segments } in self.sources() {
+                // A merge may have used up the SSTable's first tokens.
+                let tokens = after.token.max(sstable.meta().first)..=*through;
+                let lead =
+                    |segment| terms::lead((sstable, file), segment, (range, &tokens), &mut leading, &self.is_late);
+                segments.iter().try_for_each(lead).map_err(|error| self.failed(source, error))?;
+            }
+        }
+        Ok(leading.into_keys())
     }
 
     fn nearest(&self, probe: &Probe) -> Result<Vec<DecoratedKey>, StorageError> {

@@ -2,13 +2,15 @@
 
 use super::{
     IndexError,
-    file::{IndexFile, IndexWriter, Segment, count},
+    file::{BlockAt, IndexFile, IndexWriter, Segment, count},
 };
 use crate::{engine::sstable::Sstable, limits};
 use bytes::{Buf, BufMut};
 use fst::{IntoStreamer, Streamer};
-use kula_index::TermRange;
+use kula_index::{Leading, TermRange, view::base_token};
+use kula_types::Token;
 use roaring::RoaringBitmap;
+use std::ops::RangeInclusive;
 
 /// Entries up to which a posting list is a plain array, which is smaller than the header of a bitmap.
 const PLAIN_ENTRIES_MAX: u8 = 16;
@@ -23,6 +25,8 @@ pub(super) struct TermsBuilder {
     terms: Vec<u8>,
     /// In the order of entries.
     postings: Vec<Posting>,
+    /// Whether the directory has only as much of a block's first term as tells it from the block before. A view's are long.
+    shortens: bool,
 }
 
 struct Posting {
@@ -41,6 +45,10 @@ pub(super) fn prefix(term: &[u8]) -> u64 {
 }
 
 impl TermsBuilder {
+    pub fn of_view() -> TermsBuilder {
+        TermsBuilder { shortens: true, ..TermsBuilder::default() }
+    }
+
     pub fn add(&mut self, term: &[u8], entry: u32) {
         let start = count(self.terms.len());
         self.terms.extend_from_slice(term);
@@ -61,7 +69,10 @@ impl TermsBuilder {
         self.postings.dedup_by(|a, b| a.entry == b.entry && order(a, b).is_eq());
 
         let mut lists = self.postings.chunk_by(|a, b| order(a, b).is_eq()).peekable();
+        let mut before: &[u8] = &[];
         while let Some(first) = lists.peek().map(|list| term(&list[0])) {
+            let shared = first.iter().zip(before).take_while(|(own, other)| own == other).count();
+            let first = if self.shortens { &first[..=shared] } else { first };
             let (mut dictionary, mut postings) = (fst::MapBuilder::memory(), Vec::new());
             while let Some(list) =
                 lists.next_if(|_| dictionary.get_ref().len() + postings.len() < limits::INDEX_BLOCK_BYTES)
@@ -71,7 +82,8 @@ impl TermsBuilder {
                 } else {
                     (postings.len() as u64) << 1
                 };
-                let inserted = dictionary.insert(term(&list[0]), value);
+                before = term(&list[0]);
+                let inserted = dictionary.insert(before, value);
                 inserted.unwrap_or_else(|error| unreachable!("the terms ascend: {error}"));
                 if list.len() > 1 {
                     put_list(list, &mut postings);
@@ -107,13 +119,9 @@ pub(super) fn matches(
 ) -> Result<RoaringBitmap, IndexError> {
     let mut found = RoaringBitmap::new();
     for range in ranges {
-        let begun = segment.blocks.partition_point(|(first, _)| **first <= *range.start);
-        for (_, at) in segment.blocks[begun.saturating_sub(1)..].iter().take_while(|(first, _)| **first < *range.end) {
+        for (_, at) in blocks_of(segment, range) {
             let block = file.cached(sstable, *at)?;
-            let mut rest = &block[..];
-            let length = rest.try_get_u32_le()? as usize;
-            let (dictionary, postings) = rest.split_at_checked(length).ok_or(IndexError::Damaged)?;
-            let dictionary = fst::Map::new(dictionary).map_err(|_| IndexError::Damaged)?;
+            let (dictionary, postings) = opened(&block)?;
             let mut terms = dictionary.range().ge(&range.start).lt(&range.end).into_stream();
             while let Some((_, value)) = terms.next() {
                 if value & ONLY_ENTRY != 0 {
@@ -126,6 +134,59 @@ pub(super) fn matches(
         }
     }
     Ok(found)
+}
+
+/// Offers the terms of a view's segment that lie in a range and name rows with these tokens, as far as they are taken.
+pub(super) fn lead(
+    (sstable, file): (&Sstable, &IndexFile),
+    segment: &Segment,
+    (range, tokens): (&TermRange, &RangeInclusive<Token>),
+    leading: &mut Leading,
+    is_late: &dyn Fn() -> bool,
+) -> Result<(), IndexError> {
+    let (mut blocks, is_reverse) = (blocks_of(segment, range).iter(), leading.is_reverse());
+    while let Some((first, at)) = if is_reverse { blocks.next_back() } else { blocks.next() } {
+        if is_late() || !(is_reverse || leading.takes(first)) {
+            break;
+        }
+        let block = file.cached(sstable, *at)?;
+        let (dictionary, _) = opened(&block)?;
+        let mut terms = dictionary.range().ge(&range.start).lt(&range.end).into_stream();
+        // A dictionary is read in ascending order only, so a reverse search keeps a block's terms until its end.
+        let (mut kept, mut starts) = (Vec::new(), Vec::new());
+        while let Some((term, _)) = terms.next().filter(|(term, _)| is_reverse || leading.takes(term)) {
+            match tokens.contains(&base_token(term)) {
+                true if is_reverse => {
+                    starts.push(kept.len());
+                    kept.extend_from_slice(term);
+                }
+                true => leading.add(term),
+                false => {}
+            }
+        }
+        while let Some(start) = starts.pop().filter(|start| leading.takes(&kept[*start..])) {
+            leading.add(&kept[start..]);
+            kept.truncate(start);
+        }
+        if is_reverse && !leading.takes(first) {
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// The blocks that may have terms of a range.
+fn blocks_of<'a>(segment: &'a Segment, range: &TermRange) -> &'a [(Box<[u8]>, BlockAt)] {
+    let begun = segment.blocks.partition_point(|(first, _)| **first <= *range.start);
+    let blocks = &segment.blocks[begun.saturating_sub(1)..];
+    &blocks[..blocks.partition_point(|(first, _)| **first < *range.end)]
+}
+
+/// The dictionary of a block, and its posting lists.
+fn opened(mut block: &[u8]) -> Result<(fst::Map<&[u8]>, &[u8]), IndexError> {
+    let length = block.try_get_u32_le()? as usize;
+    let (dictionary, postings) = block.split_at_checked(length).ok_or(IndexError::Damaged)?;
+    Ok((fst::Map::new(dictionary).map_err(|_| IndexError::Damaged)?, postings))
 }
 
 fn add_list(mut list: &[u8], found: &mut RoaringBitmap) -> Result<(), IndexError> {

@@ -4,12 +4,12 @@ use super::Shard;
 use crate::{
     IndexSize, StorageError, TableSize,
     engine::{
-        secondary::{IndexJob, IndexRead, Indexed, IndexesByTable, MemoryIndexes, SearchSpan},
+        secondary::{IndexJob, IndexRead, Indexed, MemoryIndexes, SearchSpan, SecondariesByTable},
         sstable::{FileId, Sstable, TokenSpan},
     },
     limits,
 };
-use kula_index::{Index, IndexId, Search};
+use kula_index::{IndexId, Search, Secondary};
 use kula_lattice::Mutation;
 use kula_types::TableId;
 use std::{collections::BTreeMap, mem, ops::Bound, sync::Arc};
@@ -40,20 +40,21 @@ fn live_bytes(sstable: &Sstable) -> u64 {
 
 impl Shard {
     /// Replaces the indexes of all tables. A new one reads the memtables at once, and SSTables by `next_index_job`.
-    pub fn set_indexes(&mut self, wanted: Arc<IndexesByTable>) {
+    pub fn set_indexes(&mut self, wanted: Arc<SecondariesByTable>) {
         self.indexes.is_told = true;
         self.indexes.were_any |= !wanted.is_empty();
         if wanted == self.settings.indexes {
             return;
         }
         let known = mem::replace(&mut self.settings.indexes, Arc::clone(&wanted));
-        let is_in =
-            |all: &IndexesByTable, table, id| all.get(&table).is_some_and(|of| of.iter().any(|index| index.id == id));
+        let is_in = |all: &SecondariesByTable, table, id| {
+            all.get(&table).is_some_and(|of| of.iter().any(|index| index.id() == id))
+        };
         let frozen = self.frozen.as_deref().map(|frozen| (frozen, Arc::make_mut(&mut self.indexes.frozen)));
         for (memtable, indexes) in [(&self.active, &mut self.indexes.active)].into_iter().chain(frozen) {
             indexes.retain(|table, id| is_in(&wanted, table, id));
             for (table, index) in wanted.iter().flat_map(|(table, of)| of.iter().map(|index| (*table, index))) {
-                if !is_in(&known, table, index.id) {
+                if !is_in(&known, table, index.id()) {
                     let partitions = memtable.scan(table, Bound::Unbounded);
                     partitions
                         .for_each(|(key, partition)| indexes.add(table, index, (key.token, &key.key), &partition));
@@ -72,7 +73,7 @@ impl Shard {
     pub fn next_index_job(&mut self) -> Option<IndexJob> {
         let mut outdated: Vec<(bool, Arc<Sstable>)> = Vec::new();
         for (table, sstables) in self.tables.iter().filter(|_| self.indexes.is_told) {
-            let wanted = || self.settings.indexes(*table).iter().map(|index| index.id);
+            let wanted = || self.settings.indexes(*table).iter().map(|index| index.id());
             let differs = |it: &&Arc<Sstable>| !it.secondary.iter().flat_map(|file| file.ids()).eq(wanted());
             outdated.extend(sstables.iter().filter(differs).map(|it| (wanted().all(|id| has(it, id)), it.clone())));
         }
@@ -128,11 +129,11 @@ impl Shard {
             return Err(unknown.error);
         }
         // An unknown index is on its way here with the schema.
-        let index = self.settings.indexes(span.table).iter().find(|index| index.id == search.index);
+        let index = self.settings.indexes(span.table).iter().find(|index| index.id() == search.index);
         let index = index.ok_or(StorageError::IndexBuilding { left_bytes: 0, total_bytes: 0 })?;
         let is_within = |it: &&Arc<Sstable>| it.meta().tokens().overlaps(tokens) && !self.is_truncated(it);
         let sstables: Vec<Arc<Sstable>> = self.sstables(span.table).iter().filter(is_within).cloned().collect();
-        let mut lacking = sstables.iter().filter(|sstable| !has(sstable, index.id)).peekable();
+        let mut lacking = sstables.iter().filter(|sstable| !has(sstable, index.id())).peekable();
         if lacking.peek().is_some() {
             let mut errors = lacking.filter_map(|sstable| self.indexes.failed.get(&sstable.meta().file));
             let damage =
@@ -143,12 +144,13 @@ impl Shard {
         Ok(IndexRead::begin((self.index, index), search, span, [&self.indexes.active, &self.indexes.frozen], sstables))
     }
 
-    fn index_size(&self, table: TableId, index: &Index) -> IndexSize {
-        let in_memory = self.indexes.active.bytes_of(table, index.id) + self.indexes.frozen.bytes_of(table, index.id);
+    fn index_size(&self, table: TableId, index: &Secondary) -> IndexSize {
+        let in_memory =
+            self.indexes.active.bytes_of(table, index.id()) + self.indexes.frozen.bytes_of(table, index.id());
         let mut size = IndexSize { memory_bytes: in_memory as u64, ..IndexSize::default() };
         for sstable in self.sstables(table) {
             size.total_bytes += live_bytes(sstable);
-            match sstable.secondary.as_ref().and_then(|file| file.bytes_of(index.id)) {
+            match sstable.secondary.as_ref().and_then(|file| file.bytes_of(index.id())) {
                 Some(bytes) => size.disk_bytes += bytes,
                 None => size.left_bytes += live_bytes(sstable).max(1),
             }
@@ -170,7 +172,7 @@ impl Shard {
         }
         for (table, indexes) in self.settings.indexes.iter() {
             sizes.entry(*table).or_default().indexes =
-                indexes.iter().map(|it| (it.id, self.index_size(*table, it))).collect();
+                indexes.iter().map(|it| (it.id(), self.index_size(*table, it))).collect();
         }
         sizes
     }

@@ -1,0 +1,254 @@
+//! The key of a materialized view, as terms that sort in the view's order (`docs/mechanism/views.md`).
+//!
+//! A term has the view's token, partition key and clustering key, and then the key and the token of the table's row. So a
+//! search needs no data block to name a row, or to tell whether its range has it.
+
+use crate::{
+    Entry, IndexId, Place, Search, TermRange, Wanted,
+    place::{AFTER, AT, BEFORE, WITHIN, put, put_place, take},
+};
+use kula_types::{ClusteringKey, ColumnId, DecoratedKey, PartitionKey, Token};
+use kula_values::{
+    KeyColumn, Order, Type, ValueError,
+    key::{ClusteringValues, clustering_key, partition_key, partition_key_values},
+};
+use std::ops::{Bound, Range};
+
+/// First bytes of terms. No term of an index begins with either, so a search tells by itself that it is of a view.
+const UNORDERED: u8 = 0xfd;
+const ORDERED: u8 = 0xfe;
+
+/// The way from a row of a table to its key in one view.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct ViewKey {
+    pub id: IndexId,
+    pub base: BaseKey,
+    pub partition_key: Vec<KeyPart>,
+    pub clustering: Vec<KeyPart>,
+    pub clustering_columns: Vec<KeyColumn>,
+    pub filters: Vec<KeyFilter>,
+}
+
+/// The primary key of a view's table.
+#[derive(Clone, Debug)]
+#[non_exhaustive]
+pub struct BaseKey {
+    pub partition_columns: usize,
+    pub clustering: Vec<KeyColumn>,
+    pub token_of: fn(&PartitionKey) -> Token,
+}
+
+/// The place in the table of a column of a view's key.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum KeyPart {
+    PartitionKey(usize),
+    Clustering(usize),
+    Cell(ColumnId),
+}
+
+/// A condition on columns of the table's key. Every replica decides it alike, because a row's key never changes.
+#[derive(Clone, PartialEq, Debug)]
+#[non_exhaustive]
+pub struct KeyFilter {
+    pub parts: Vec<KeyPart>,
+    pub columns: Vec<KeyColumn>,
+    /// The clustering keys of these columns that pass.
+    pub passing: Vec<Range<Vec<u8>>>,
+}
+
+/// The key of a row in a view. These sort as the terms do.
+pub type ViewPlace = (DecoratedKey, ClusteringKey);
+
+/// A term, taken apart.
+#[non_exhaustive]
+pub struct Candidate {
+    /// None if the node that made the term could not form the key.
+    pub place: Option<ViewPlace>,
+    /// The key of the table's row.
+    pub row: (PartitionKey, ClusteringKey),
+}
+
+impl BaseKey {
+    pub fn new(partition_columns: usize, clustering: Vec<KeyColumn>, token_of: fn(&PartitionKey) -> Token) -> BaseKey {
+        BaseKey { partition_columns, clustering, token_of }
+    }
+}
+
+impl KeyFilter {
+    pub fn new(parts: Vec<(KeyPart, Type)>, passing: Vec<Range<Vec<u8>>>) -> KeyFilter {
+        let (parts, columns) =
+            parts.into_iter().map(|(part, ty)| (part, KeyColumn { ty, order: Order::Ascending })).unzip();
+        KeyFilter { parts, columns, passing }
+    }
+}
+
+/// The id covers all but the types, which `ALTER TYPE` changes.
+impl PartialEq for ViewKey {
+    fn eq(&self, other: &ViewKey) -> bool {
+        (self.id, &self.base.clustering, &self.clustering_columns, &self.filters)
+            == (other.id, &other.base.clustering, &other.clustering_columns, &other.filters)
+    }
+}
+
+impl ViewKey {
+    pub fn new(
+        id: IndexId,
+        base: BaseKey,
+        partition_key: Vec<KeyPart>,
+        clustering: Vec<(KeyPart, KeyColumn)>,
+        filters: Vec<KeyFilter>,
+    ) -> ViewKey {
+        let (clustering, clustering_columns) = clustering.into_iter().unzip();
+        ViewKey { id, base, partition_key, clustering, clustering_columns, filters }
+    }
+
+    /// The column of the key that is outside the table's key. There is at most one.
+    pub fn cell(&self) -> Option<ColumnId> {
+        let mut parts = self.partition_key.iter().chain(&self.clustering);
+        parts.find_map(|part| if let KeyPart::Cell(column) = part { Some(*column) } else { None })
+    }
+
+    /// Whether a partition of the view has the rows of one partition of the table.
+    pub fn keeps_partitions(&self) -> bool {
+        self.partition_key.iter().copied().eq((0..self.base.partition_columns).map(KeyPart::PartitionKey))
+    }
+
+    /// Whether a node can meet a value that it cannot order, such as one with a field of which it has not heard yet.
+    pub fn may_lack_order(&self) -> bool {
+        let mut columns = self.base.clustering.iter().chain(&self.clustering_columns);
+        columns.any(|column| !column.ty.user_types().is_empty())
+    }
+
+    /// The key in the view of a row whose `cell` has this value; None if a filter leaves the row out.
+    pub fn place(&self, key: &PartitionKey, row: &[u8], cell: &[u8]) -> Result<Option<ViewPlace>, ValueError> {
+        let (of_partition, mut of_row) =
+            (partition_key_values(self.base.partition_columns, key)?, ClusteringValues::default());
+        of_row.read(&self.base.clustering, row)?;
+        let value = |part: &KeyPart| match *part {
+            KeyPart::PartitionKey(position) => of_partition.get(position).map_or(&[][..], |value| value),
+            KeyPart::Clustering(position) => of_row.get(position).unwrap_or_default(),
+            KeyPart::Cell(_) => cell,
+        };
+        let values = |parts: &[KeyPart]| Vec::from_iter(parts.iter().map(value));
+        for KeyFilter { parts, columns, passing } in &self.filters {
+            let tested = clustering_key(columns, &values(parts))?;
+            if !passing.iter().any(|range| (&range.start[..]..&range.end[..]).contains(&tested.as_bytes())) {
+                return Ok(None);
+            }
+        }
+        let (key, row) = (
+            partition_key(&values(&self.partition_key))?,
+            clustering_key(&self.clustering_columns, &values(&self.clustering))?,
+        );
+        Ok(Some((DecoratedKey::new((self.base.token_of)(&key), key), row)))
+    }
+
+    /// Emits the term of one version of a row, if it has one. `buffer` is scratch memory.
+    pub fn extract(&self, entry: Entry<'_>, buffer: &mut Vec<u8>, mut emit: impl FnMut(&[u8])) {
+        let Some(row) = entry.row else { return };
+        let mut take = |_: &[u8], cell: &[u8]| {
+            let key = PartitionKey::copy_from(entry.key);
+            buffer.clear();
+            match self.place(&key, row, cell) {
+                Ok(Some(place)) => put_row(&place.0, place.1.as_bytes(), AT, buffer),
+                Ok(None)
+                | Err(ValueError::EmptyKey | ValueError::KeyLength { .. } | ValueError::StoredLength { .. }) => return,
+                Err(_) => buffer.push(UNORDERED),
+            }
+            put_place(entry.key, Some(row), buffer);
+            buffer.extend(token_bytes((self.base.token_of)(&key)));
+            emit(buffer);
+        };
+        match self.cell() {
+            Some(column) => entry.cells.of_column(column, take),
+            None if entry.cells.have_value() => take(&[], &[]),
+            None => {}
+        }
+    }
+
+    /// The search for the first terms of these ranges, or for the last. The ranges ascend, and are not empty.
+    pub fn search(&self, ranges: &[TermRange], is_reverse: bool) -> Search {
+        let directed =
+            |range: &TermRange| if is_reverse { range.end.clone()..range.start.clone() } else { range.clone() };
+        Search { index: self.id, wanted: Wanted::Terms(ranges.iter().map(directed).collect()) }
+    }
+}
+
+impl Search {
+    /// The order in which a view's terms are wanted; None for a search of an index.
+    pub fn view_order(&self) -> Option<Order> {
+        let Wanted::Terms(ranges) = &self.wanted else { return None };
+        let first = ranges
+            .first()
+            .filter(|range| matches!((&range.start).min(&range.end).first(), Some(&(UNORDERED | ORDERED))))?;
+        Some(if first.start > first.end { Order::Descending } else { Order::Ascending })
+    }
+}
+
+fn token_bytes(token: Token) -> [u8; 8] {
+    (token.0 ^ i64::MIN).to_be_bytes()
+}
+
+fn token_of(bytes: [u8; 8]) -> Token {
+    Token(i64::from_be_bytes(bytes) ^ i64::MIN)
+}
+
+fn put_row(key: &DecoratedKey, row: &[u8], tag: u8, out: &mut Vec<u8>) {
+    put_partition(key, WITHIN, out);
+    put(row, tag, out);
+}
+
+fn put_partition(key: &DecoratedKey, tag: u8, out: &mut Vec<u8>) {
+    out.push(ORDERED);
+    out.extend(token_bytes(key.token));
+    put(key.key.as_bytes(), tag, out);
+}
+
+/// The terms of rows without a key in the view. A reader that can form the key puts them in their places.
+pub fn unordered_terms() -> TermRange {
+    vec![UNORDERED]..vec![ORDERED]
+}
+
+/// The terms of the view's partitions with these tokens, both included.
+pub fn terms_of_tokens(first: Token, last: Token) -> TermRange {
+    let edge = |token: Token| [&[ORDERED][..], &token_bytes(token)].concat();
+    edge(first)..last.0.checked_add(1).map_or_else(|| vec![ORDERED + 1], |next| edge(Token(next)))
+}
+
+/// The terms of the rows between two bounds in a partition of the view.
+pub fn terms_of_rows(key: &DecoratedKey, from: Bound<&ClusteringKey>, to: Bound<&ClusteringKey>) -> TermRange {
+    let edge = |bound: Bound<&ClusteringKey>, [included, excluded]: [u8; 2]| {
+        let mut edge = Vec::new();
+        match bound {
+            Bound::Included(row) => put_row(key, row.as_bytes(), included, &mut edge),
+            Bound::Excluded(row) => put_row(key, row.as_bytes(), excluded, &mut edge),
+            Bound::Unbounded => put_partition(key, included, &mut edge),
+        }
+        edge
+    };
+    edge(from, [BEFORE, AFTER])..edge(to, [AFTER, BEFORE])
+}
+
+/// The token of the table's row that a term names.
+pub fn base_token(term: &[u8]) -> Token {
+    term.last_chunk().map_or(Token::MIN, |bytes| token_of(*bytes))
+}
+
+impl Candidate {
+    /// None for bytes that are no term.
+    pub fn of(term: &[u8]) -> Option<Candidate> {
+        let (kind, mut rest) = term.split_first()?;
+        let mut place = None;
+        if *kind == ORDERED {
+            let token = token_of(rest.split_off(..8)?.try_into().ok()?);
+            let ((key, _), (row, _)) = (take(&mut rest)?, take(&mut rest)?);
+            place = Some((DecoratedKey::new(token, PartitionKey(key.into())), ClusteringKey(row.into())));
+        }
+        match Place::of(&DecoratedKey::new(Token::MIN, PartitionKey::copy_from(rest)))? {
+            Place::Row(key, row) => Some(Candidate { place, row: (key, row) }),
+            _ => None,
+        }
+    }
+}

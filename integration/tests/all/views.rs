@@ -1,0 +1,100 @@
+//! Materialized views on real processes: their definitions, and their rows across flushes, outages and truncates.
+
+use crate::{
+    cluster::{Cluster, Sandboxes, wait_for},
+    harness::{HANG, Node, Sandbox},
+    restore_table::{kula, script},
+    tls::succeeds,
+};
+use kula_cql::client::{Blocking, Config};
+
+const SCHEMA: &str = "
+    CREATE KEYSPACE game WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3};
+    CREATE TABLE game.scores (player int, round int, level text, note text, PRIMARY KEY (player, round))";
+const BY_LEVEL: &str = "CREATE MATERIALIZED VIEW game.by_level AS SELECT player, round, level FROM game.scores
+    WHERE level IS NOT NULL AND player IS NOT NULL AND round IS NOT NULL
+    PRIMARY KEY (level, player, round) WITH CLUSTERING ORDER BY (player DESC, round ASC)";
+
+fn numbers(cql: &Blocking, text: &str) -> Vec<i32> {
+    cql.rows(text).expect(text).concat().iter().map(|it| it.parse().unwrap()).collect()
+}
+
+fn set_levels(cql: &Blocking, players: impl Iterator<Item = i32>, level: &str) {
+    let update = |player| format!("UPDATE game.scores SET level = '{level}' WHERE player = {player} AND round = 1;");
+    for hundred in Vec::from_iter(players.map(update)).chunks(100) {
+        let batch = format!("BEGIN UNLOGGED BATCH {} APPLY BATCH", hundred.concat());
+        cql.rows(&batch).unwrap();
+    }
+}
+
+#[test]
+fn a_view_is_right_through_a_replica_that_missed_the_writes_and_from_sstables_and_memtables() {
+    let sandboxes = Sandboxes::new("views_outage", 3);
+    let mut cluster = Cluster::start(&sandboxes);
+    cluster.wait_linked();
+    let cql = sandboxes.cql(1, Config::default());
+    script(&cql, SCHEMA);
+    set_levels(&cql, 0..3_000, "low");
+    succeeds(&mut kula(cluster.node(1), "flush"));
+    script(&cql, BY_LEVEL);
+    wait_for("the build", HANG, || cql.rows("SELECT view_name FROM system.built_views").unwrap() == [["by_level"]]);
+    cluster.kill(3);
+    cluster.wait_down(3);
+    set_levels(&cql, (0..3_000).filter(|player| player % 10 != 0), "high");
+    script(&cql, "DELETE FROM game.scores WHERE player = 2990");
+
+    let low = Vec::from_iter((0..2_990).step_by(10));
+    let check = |cql: &Blocking| {
+        assert_eq!(numbers(cql, "SELECT player FROM game.by_level WHERE level = 'low' LIMIT 2"), [2_980, 2_970]);
+        assert_eq!(numbers(cql, "SELECT player FROM game.by_level WHERE level = 'low' ORDER BY player ASC"), low);
+        let slice = "SELECT player FROM game.by_level WHERE level = 'high' AND player > 1498 AND player <= 1502";
+        assert_eq!(numbers(cql, slice), [1_502, 1_501, 1_499]);
+    };
+    check(&cql);
+    cluster.restart(3);
+    cluster.wait_linked();
+    succeeds(&mut kula(cluster.node(1), "flush"));
+    cluster.kill(1);
+    cluster.wait_down(1);
+    let cql = sandboxes.cql(3, Config::default());
+    check(&cql);
+    assert_eq!(numbers(&cql, "SELECT count(*) FROM game.by_level"), [2_999]);
+}
+
+#[test]
+fn a_view_is_described_restored_with_its_table_and_guards_what_it_needs() {
+    let sandbox = Sandbox::new("views_schema");
+    let node = Node::start(&sandbox, &[]);
+    let cql = crate::columns::cql(&node);
+    script(&cql, &SCHEMA.replace(": 3", ": 1"));
+    script(&cql, BY_LEVEL);
+    set_levels(&cql, 0..3, "low");
+    let two_columns =
+        "CREATE MATERIALIZED VIEW game.v AS SELECT * FROM game.scores WHERE level IS NOT NULL AND note IS NOT NULL
+        AND player IS NOT NULL AND round IS NOT NULL PRIMARY KEY (level, note, player, round)";
+    for (statement, words) in [
+        ("DELETE FROM game.by_level WHERE level = 'low'", "write to its table"),
+        ("TRUNCATE game.by_level", "is a materialized view"),
+        ("DROP TABLE IF EXISTS game.by_level", "is a materialized view"),
+        ("CREATE TABLE game.by_level (k int PRIMARY KEY)", "has a materialized view by_level"),
+        ("ALTER TABLE game.scores DROP level", "by_level has column level"),
+        ("DROP TABLE game.scores", "drop these first: by_level"),
+        (two_columns, "takes one column from outside"),
+    ] {
+        let error = cql.rows(statement).expect_err(statement).to_string();
+        assert!(error.contains(words), "{statement}: {error}");
+    }
+    script(&cql, "ALTER TABLE game.scores DROP note; ALTER TABLE game.scores RENAME round TO heat");
+    script(&cql, "ALTER MATERIALIZED VIEW game.by_level WITH comment = 'kept'");
+    let described = || cql.rows("DESCRIBE MATERIALIZED VIEW game.by_level").unwrap().remove(0).remove(3);
+    let text = described();
+    assert!(text.contains("heat IS NOT NULL") && text.contains("comment = 'kept'"), "{text}");
+    script(&cql, "DROP MATERIALIZED VIEW game.by_level");
+    cql.rows(&text).unwrap();
+    assert_eq!(described(), text);
+
+    script(&cql, "TRUNCATE game.scores");
+    assert_eq!(numbers(&cql, "SELECT count(*) FROM game.by_level"), [0]);
+    succeeds(&mut kula(&node, "table restore game.scores --as old"));
+    assert_eq!(numbers(&cql, "SELECT player FROM game.old_by_level WHERE level = 'low'"), [2, 1, 0]);
+}
