@@ -24,6 +24,7 @@ pub struct Applications {
 enum Application {
     Cqlengine,
     Langchain,
+    Express,
     Spring,
     Spark,
     Temporal,
@@ -34,6 +35,7 @@ impl Client for Application {
         match self {
             Application::Cqlengine => &["cqlengine/run"],
             Application::Langchain => &["langchain/run"],
+            Application::Express => &["express/run"],
             Application::Spring => &["spring/run"],
             Application::Spark => &["spark/run"],
             Application::Temporal => &["temporal/run"],
@@ -43,6 +45,7 @@ impl Client for Application {
     fn missing_program(self) -> Option<&'static str> {
         let programs: &[&str] = match self {
             Application::Cqlengine | Application::Langchain => &["python3"],
+            Application::Express => &["node", "npm"],
             Application::Spring | Application::Spark => &["javac", "mvn"],
             Application::Temporal => &["go"],
         };
