@@ -197,8 +197,6 @@ def unchanged_schema(statement, kula, cassandra):
 def listings(statement, kula, cassandra):
     if statement.text.startswith("LIST") and not kula.rows and not cassandra.columns:
         return cassandra, cassandra
-    if statement.text.startswith("LIST") and cassandra.rows:
-        cassandra = replace(cassandra, rows=[row for row in cassandra.rows if b"MASK" not in row[-1]])
     return kula, cassandra
 
 

@@ -60,6 +60,7 @@ pub struct RoleOptions {
 }
 
 /// The circumstances of a change.
+#[derive(Clone)]
 pub struct ChangeContext<'a> {
     pub me: NodeId,
     pub now: Timestamp,
@@ -68,6 +69,8 @@ pub struct ChangeContext<'a> {
     pub by: &'a Principal,
     /// The hash of `Change::new_password`.
     pub hash: Option<PasswordHash>,
+    /// Whether every member can read the permissions about masks.
+    pub knows_masks: bool,
 }
 
 impl Change {
@@ -147,23 +150,23 @@ impl Change {
 
     /// Makes a change that has passed `check`. After an error `roles` is as before.
     pub fn apply(&self, roles: &mut Roles, context: ChangeContext<'_>) -> Result<(), AccessError> {
-        let ChangeContext { me, now, schema, by, .. } = context;
+        let ChangeContext { me, now, .. } = context;
         match self {
             Change::Create { role, options } => {
                 let created = roles.by_name.get(role).map_or(now, |dropped| now.max(dropped.created.next()));
                 let mut new = Box::<Role>::default();
-                options.apply(&mut new, context);
+                options.apply(&mut new, context.clone());
                 roles.by_name.insert(role.clone(), Entry { created, role: Some(new) });
-                grant_to_creator(roles, Resource::Role(role.to_string()), by, schema)
+                grant_to_creator(roles, Resource::Role(role.to_string()), &context)
             }
             Change::Alter { role, options } => find(roles, role).map(|role| options.apply(role, context)),
             Change::Drop { role } => {
                 roles.by_name.entry(role.clone()).and_modify(|entry| entry.role = None);
                 Ok(())
             }
-            Change::Grant { privilege, role } => privilege.set(roles, role, schema, Flag::grant),
-            Change::Revoke { privilege, role } => privilege.set(roles, role, schema, |flag| flag.revoke(me, now)),
-            Change::Created { resource } => grant_to_creator(roles, resource.clone(), by, schema),
+            Change::Grant { privilege, role } => privilege.set(roles, role, &context, Flag::grant),
+            Change::Revoke { privilege, role } => privilege.set(roles, role, &context, |flag| flag.revoke(me, now)),
+            Change::Created { resource } => grant_to_creator(roles, resource.clone(), &context),
         }
     }
 }
@@ -178,7 +181,9 @@ impl Privilege {
                 if let Some(other) = permissions.iter().find(|permission| !applicable.contains(*permission)) {
                     return Err(AccessError::invalid(format!("{other} does not apply to {on}; {applicable} do")));
                 }
-                permissions.iter().try_for_each(|permission| by.decide(permission, on.borrowed()))?;
+                // `ALL` means as much as it did before there were masks for a role that lacks their permissions.
+                let mut needed = permissions.iter().filter(|it| !it.is_about_masks() || *permissions != applicable);
+                needed.try_for_each(|permission| by.decide(permission, on.borrowed()))?;
             }
             Privilege::Role(granted) => {
                 by.decide(Permission::Authorize, Resource::Role(granted.as_str()))?;
@@ -192,11 +197,20 @@ impl Privilege {
         &self,
         roles: &mut Roles,
         role: &RoleName,
-        schema: &Schema,
+        &ChangeContext { schema, by, knows_masks, .. }: &ChangeContext<'_>,
         set: impl Fn(&mut Flag),
     ) -> Result<(), AccessError> {
         let (resource, permissions) = match self {
-            Privilege::Permissions { permissions, on } => (on.clone(), permissions.iter().map(Some).collect()),
+            Privilege::Permissions { permissions, on } if *permissions == on.applicable() => {
+                let is_included =
+                    |it: &Permission| !it.is_about_masks() || (knows_masks && by.holds(*it, on.borrowed()));
+                (on.clone(), permissions.iter().filter(is_included).map(Some).collect())
+            }
+            Privilege::Permissions { permissions, on } => {
+                let why = "the permissions about masks need a newer cluster format; run `kula upgrade finalize` first";
+                require(knows_masks || !permissions.iter().any(Permission::is_about_masks), why)?;
+                (on.clone(), permissions.iter().map(Some).collect())
+            }
             Privilege::Role(granted) => (Resource::Role(granted.to_string()), vec![None]),
         };
         let Some(id) = roles.id_of(&resource, schema) else { return Err(AccessError::Unknown { resource }) };
@@ -229,12 +243,14 @@ impl RoleOptions {
 const BUILT_IN: &str = "the role operator is built in: it cannot be altered, dropped or granted, and needs no grants";
 
 /// Grants the permissions on a new object that its creator does not hold already.
-fn grant_to_creator(roles: &mut Roles, on: Resource, by: &Principal, schema: &Schema) -> Result<(), AccessError> {
-    if by.is_superuser {
-        return Ok(());
-    }
-    let permissions = on.applicable().iter().filter(|permission| !by.holds(*permission, on.borrowed())).collect();
-    Privilege::Permissions { permissions, on }.set(roles, by.name(), schema, Flag::grant)
+fn grant_to_creator(roles: &mut Roles, on: Resource, context: &ChangeContext<'_>) -> Result<(), AccessError> {
+    let by = context.by;
+    let is_new = |it: &Permission| !by.holds(*it, on.borrowed()) && (context.knows_masks || !it.is_about_masks());
+    // Each is granted by itself, because `ALL` has only those about masks that the granting role holds.
+    on.applicable().iter().filter(is_new).try_for_each(|permission| {
+        let privilege = Privilege::Permissions { permissions: [permission].into_iter().collect(), on: on.clone() };
+        privilege.set(roles, by.name(), context, Flag::grant)
+    })
 }
 
 /// Refuses a role that does not exist, the built-in one, and a superuser unless `by` is one too.

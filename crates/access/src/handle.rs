@@ -3,7 +3,7 @@
 //! The request of a known client reads two snapshots and sends no message.
 
 use crate::{
-    AccessError, Change, PasswordHash, Permit, Principal, Resource, Rights,
+    AccessError, Change, PasswordHash, Permission, Permit, Principal, Resource, Rights,
     actor::{AccessActor, MakeChange, passwords::Passwords},
     flood::Refusals,
     limits,
@@ -115,6 +115,34 @@ impl Access {
     /// Admits a request of any front end, and counts it and the bytes that are known of it against the limits of its role.
     pub fn admit(&self, principal: &Principal, bytes: impl FnOnce() -> usize) -> Result<Permit, AccessError> {
         principal.admit(self.0.clock.mono()).inspect(|permit| self.charge(permit, bytes))
+    }
+
+    /// As `Principal::decide`, for a way that cannot mask: reading a table with masks needs `UNMASK` too.
+    pub fn decide_unmasked(
+        &self,
+        by: &Principal,
+        permission: Permission,
+        resource: Resource<&str>,
+    ) -> Result<(), AccessError> {
+        by.decide(permission, resource)?;
+        if permission != Permission::Select || by.holds(Permission::Unmask, resource) {
+            return Ok(());
+        }
+        let schema = self.0.audit.operator.catalog().schema;
+        let check = |table: &kula_schema::Table| match table.has_masks() {
+            true => by.decide(
+                Permission::Unmask,
+                Resource::Table { keyspace: table.keyspace.as_str(), table: table.name.as_str() },
+            ),
+            false => Ok(()),
+        };
+        match resource {
+            Resource::Table { keyspace, table } => {
+                schema.resolve(keyspace, table).map_or(Ok(()), |table| check(&table))
+            }
+            Resource::Keyspace(keyspace) => schema.tables_of(keyspace).try_for_each(|(_, table)| check(table)),
+            _ => schema.tables().try_for_each(|table| check(table)),
+        }
     }
 
     /// Counts bytes of a request or of its answer against the limits of its role.

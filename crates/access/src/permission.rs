@@ -15,6 +15,9 @@ pub enum Permission {
     Describe = 6,
     Monitor = 7,
     Operate = 8,
+    /// These two exist from cluster format 5 on.
+    Unmask = 9,
+    SelectMasked = 10,
 }
 
 /// A set of permissions.
@@ -34,7 +37,7 @@ pub enum Resource<Text = String> {
 }
 
 impl Permission {
-    pub const ALL: [Permission; 9] = [
+    pub const ALL: [Permission; 11] = [
         Permission::Create,
         Permission::Alter,
         Permission::Drop,
@@ -44,7 +47,13 @@ impl Permission {
         Permission::Describe,
         Permission::Monitor,
         Permission::Operate,
+        Permission::Unmask,
+        Permission::SelectMasked,
     ];
+
+    pub const fn is_about_masks(self) -> bool {
+        matches!(self, Permission::Unmask | Permission::SelectMasked)
+    }
 
     pub const fn name(self) -> &'static str {
         match self {
@@ -57,6 +66,8 @@ impl Permission {
             Permission::Describe => "DESCRIBE",
             Permission::Monitor => "MONITOR",
             Permission::Operate => "OPERATE",
+            Permission::Unmask => "UNMASK",
+            Permission::SelectMasked => "SELECT_MASKED",
         }
     }
 }
@@ -117,11 +128,13 @@ impl fmt::Display for Permissions {
 impl<Text: AsRef<str>> Resource<Text> {
     /// The permissions that can be granted on this resource.
     pub fn applicable(&self) -> Permissions {
-        use Permission::{Alter, Authorize, Create, Describe, Drop, Modify, Select};
+        use Permission::{Alter, Authorize, Create, Describe, Drop, Modify, Select, SelectMasked, Unmask};
         let permissions: &[Permission] = match self {
             Resource::Everything => &Permission::ALL,
-            Resource::AllKeyspaces | Resource::Keyspace(_) => &[Create, Alter, Drop, Select, Modify, Authorize],
-            Resource::Table { .. } => &[Alter, Drop, Select, Modify, Authorize],
+            Resource::AllKeyspaces | Resource::Keyspace(_) => {
+                &[Create, Alter, Drop, Select, Modify, Authorize, Unmask, SelectMasked]
+            }
+            Resource::Table { .. } => &[Alter, Drop, Select, Modify, Authorize, Unmask, SelectMasked],
             Resource::AllRoles => &[Create, Alter, Drop, Authorize, Describe],
             Resource::Role(_) => &[Alter, Drop, Authorize, Describe],
         };

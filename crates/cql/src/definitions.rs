@@ -3,9 +3,11 @@
 //! The definitions are made anew for each version of the schema, together with the virtual tables, and are shared by
 //! all statements that are prepared under it.
 
+use crate::function::Masking;
+use bytes::Bytes;
 use kula_index::Index;
 use kula_placement::Partitioner;
-use kula_schema::{ColumnKind, Schema, TableKind};
+use kula_schema::{ColumnKind, IndexedColumn, Schema, TableKind};
 use kula_types::{ColumnId, Map};
 use kula_values::{KeyColumn, Type, UserType};
 use std::{sync::Arc, time::Duration};
@@ -35,8 +37,28 @@ pub struct Table {
     /// Lifetime of values that are written without one of their own (`default_time_to_live`).
     pub default_ttl: Option<Duration>,
     pub(crate) indexes: Vec<TableIndex>,
+    /// By position in `columns`.
+    pub(crate) masks: Map<usize, ColumnMask>,
     partition_columns: usize,
     positions: Map<Arc<str>, usize>,
+}
+
+/// The mask of a column. The arguments are those after the value.
+#[derive(Clone, Debug)]
+pub(crate) struct ColumnMask {
+    pub function: Masking,
+    pub types: Vec<Type>,
+    pub arguments: Vec<Option<Bytes>>,
+}
+
+impl ColumnMask {
+    /// A mask that this release does not know hides the value too.
+    pub fn of(mask: &kula_schema::Mask, ty: &Type) -> ColumnMask {
+        let known = Masking::named(&mask.function).and_then(|it| Some((it, it.signature(ty, mask.arguments.len())?.0)));
+        let (function, types) = known.unwrap_or((Masking::Null, Vec::new()));
+        let arguments = mask.arguments.iter().take(types.len()).map(|value| value.clone().map(Bytes::from)).collect();
+        ColumnMask { function, types, arguments }
+    }
 }
 
 /// A secondary index of a table.
@@ -140,6 +162,7 @@ impl Table {
             clustering,
             default_ttl,
             indexes: Vec::new(),
+            masks: Map::default(),
             partition_columns,
             positions,
         }
@@ -157,6 +180,10 @@ impl Table {
     /// Whether stored rows may have cells of columns that the table no longer has.
     pub fn has_dropped_columns(&self) -> bool {
         matches!(&self.source, Source::Rows(stored) if stored.has_dropped_columns())
+    }
+
+    pub fn has_masked_key(&self) -> bool {
+        self.masks.keys().any(|column| self.columns[*column].location.is_key())
     }
 
     pub fn partition_key(&self) -> &[Column] {
@@ -218,7 +245,17 @@ impl Table {
                 index: index.into(),
             })
         });
-        Table { indexes: indexes.collect(), ..table }
+        let masks = stored.masks().filter_map(|(column, mask)| {
+            let (name, ty) = stored.name_and_type(column)?;
+            let position = match column {
+                IndexedColumn::Cell(id) => table.columns.iter().position(|it| {
+                    matches!(it.location, ColumnLocation::Static(own) | ColumnLocation::Regular(own) if own.0 == id)
+                }),
+                IndexedColumn::PartitionKey(_) | IndexedColumn::Clustering(_) => table.position(name.as_str()),
+            };
+            Some((position?, ColumnMask::of(mask, ty)))
+        });
+        Table { indexes: indexes.collect(), masks: masks.collect(), ..table }
     }
 }
 

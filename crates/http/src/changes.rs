@@ -104,7 +104,7 @@ impl OpenFeed {
         let events = self.stopping.run_until_cancelled(self.feed.next()).await.ok_or(Refusal::Stopping)??;
         if let Some((access, principal)) = &self.login {
             let table = Resource::Table { keyspace: self.keyspace.as_str(), table: self.table.as_str() };
-            access.resume(principal)?.decide(Permission::Select, table)?;
+            access.decide_unmasked(&*access.resume(principal)?, Permission::Select, table)?;
         }
         Ok(events)
     }

@@ -204,7 +204,9 @@ async fn authorize(
     let logged_in = Caller::log_in(access, request, need).await?;
     let caller = caller.get_or_init(|| logged_in);
     match need {
-        Need::Permission(permission, resource) => Ok(caller.principal.decide(permission, resource)?),
+        Need::Permission(permission, resource) => {
+            Ok(access.decide_unmasked(&caller.principal, permission, resource)?)
+        }
         Need::Nothing | Need::Login | Need::InHandler(..) => Ok(()),
     }
 }

@@ -46,6 +46,8 @@ impl<'a> Request<'a> {
 
     /// Refuses a role that lacks the permission now.
     pub fn need(&self, permission: Permission, resource: Resource<&str>) -> Result<(), AccessError> {
-        self.caller.map_or(Ok(()), |caller| caller.access.resume(&caller.principal)?.decide(permission, resource))
+        self.caller.map_or(Ok(()), |caller| {
+            caller.access.decide_unmasked(&*caller.access.resume(&caller.principal)?, permission, resource)
+        })
     }
 }

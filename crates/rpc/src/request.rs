@@ -64,7 +64,11 @@ async fn authorized(
     let Some(access) = &front.access else { return carry_out(caller, request, deadline_ms).await };
     let principal = caller.resume(access)?;
     let permit = access.admit(&principal, || body_bytes)?;
-    principal.decide(permission, Resource::Table { keyspace: &request.keyspace, table: &request.table })?;
+    access.decide_unmasked(
+        &principal,
+        permission,
+        Resource::Table { keyspace: &request.keyspace, table: &request.table },
+    )?;
     let served = carry_out(caller, request, deadline_ms).await?;
     access.charge(&permit, || value_bytes(&served));
     Ok(served)

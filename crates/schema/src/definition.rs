@@ -210,6 +210,7 @@ impl TableDefinition {
             retention: None,
             indexes: BTreeMap::new(),
             views: BTreeMap::new(),
+            masks: BTreeMap::new(),
             restores: BTreeMap::new(),
             seal: kula_types::Seal::default(),
         };

@@ -19,6 +19,7 @@ mod indexes;
 #[cfg(test)]
 mod laws;
 pub mod limits;
+mod masks;
 mod options;
 mod recreate;
 mod restores;
@@ -38,6 +39,7 @@ pub use cql_options::{CQL_OPTIONS, CqlOption, GRACE, TIMESTAMPS};
 pub use definition::{ColumnError, NewColumn, NewColumns, TableDefinition};
 pub use dropped_columns::ColumnDrop;
 pub use indexes::{IndexDefinition, IndexPart, IndexedColumn, SAI_OPTIONS};
+pub use masks::Mask;
 pub use options::{OptionError, OptionRegisters, TIME_TO_LIVE_SECONDS_MAX, TableOptions};
 pub use restores::{RestoreRecord, RestoreSource};
 pub use schema::{BATCH_LOG_KEYSPACE, BATCH_LOG_TABLE, Keyspace, KeyspaceId, ResolveError, Schema, SchemaDigest};

@@ -24,7 +24,7 @@ impl Table {
 }
 
 impl Schema {
-    /// The delta that creates an empty copy of `table`, a table of the schema `earlier`, with its options, indexes, views and
+    /// The delta that creates an empty copy of `table`, a table of the schema `earlier`, with its options, indexes, views, masks and
     /// the user types that are missing. An index whose name is taken gets the table's name in front. So does a type whose
     /// name another type has now, if the copy has a new name.
     pub fn recreate_table(
@@ -68,6 +68,10 @@ impl Schema {
             }
             copy.create_index(&self.free_index_name(&copy, index)?, &definition, now)?;
         }
+        copy.masks = table.masks_at(|column| match column {
+            IndexedColumn::Cell(id) => Some(IndexedColumn::Cell(columns.get(&ColumnId(id))?.0)),
+            key => Some(key),
+        });
         self.copy_views(table, &mut copy, &columns)?;
         delta.join(Schema::of_tables([Arc::new(copy)]));
         let mut next = self.clone();

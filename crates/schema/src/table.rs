@@ -154,6 +154,7 @@ pub struct Table {
     pub(crate) retention: Option<Box<Retention>>,
     pub(crate) indexes: BTreeMap<Identifier, IndexRegister>,
     pub(crate) views: crate::views::Views,
+    pub(crate) masks: crate::masks::Masks,
     pub(crate) restores: Restores,
 }
 
@@ -292,6 +293,7 @@ impl Table {
             retention: None,
             indexes: BTreeMap::new(),
             views: BTreeMap::new(),
+            masks: BTreeMap::new(),
             restores: BTreeMap::new(),
             seal: Seal::default(),
         };
@@ -336,7 +338,7 @@ impl Table {
         let hash = self.truncation.iter().fold(hash, |hash, truncation| truncation.hashed(hash));
         let hash = self.retention.iter().fold(hash, |hash, retention| retention.hashed(hash));
         let hash = self.indexes.iter().fold(hash, |hash, (name, it)| it.hashed(hash.text("index").text(name.as_str())));
-        let hash = self.hashed_restores(self.hashed_views(hash));
+        let hash = self.hashed_restores(self.hashed_masks(self.hashed_views(hash)));
         let horizons = [self.seal.opened, self.seal.fenced, self.seal.sealed].into_iter().flatten();
         horizons.fold(hash, |hash, horizon| {
             hash.text("horizon").number(u64::from(horizon.epoch)).number(horizon.date.micros().cast_unsigned())
@@ -363,6 +365,7 @@ impl Table {
         self.join_truncation(theirs.truncation.as_deref());
         self.join_restores(&theirs.restores);
         self.join_views(&theirs.views);
+        self.join_masks(&theirs.masks);
         self.seal.join(theirs.seal);
         if theirs.retention > self.retention {
             self.retention.clone_from(&theirs.retention);

@@ -170,6 +170,14 @@ impl Table {
             truncation: None,
             indexes: BTreeMap::new(),
             views: Views::new(),
+            masks: self.masks_at(|column| {
+                let in_partition_key = definition.partition_key.iter().position(|it| *it == column);
+                let in_clustering = definition.clustering.iter().position(|(it, _)| *it == column);
+                in_partition_key
+                    .map(IndexedColumn::PartitionKey)
+                    .or(in_clustering.map(IndexedColumn::Clustering))
+                    .or(Some(column))
+            }),
             ..self.clone()
         }
     }

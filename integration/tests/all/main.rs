@@ -60,6 +60,7 @@ mod large_rows;
 mod level;
 mod load;
 mod logs;
+mod masks;
 mod migrate;
 mod namespaces;
 mod overload;

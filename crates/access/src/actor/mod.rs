@@ -205,7 +205,8 @@ impl AccessActor {
         change.check(by, &rights)?;
         let mut roles = self.state.roles.clone();
         let (me, now) = (self.parts.peers.me().node, self.parts.clock.wall());
-        change.apply(&mut roles, ChangeContext { me, now, schema: &schema, by, hash })?;
+        let knows_masks = self.parts.ring.load().has_views_and_masks();
+        change.apply(&mut roles, ChangeContext { me, now, schema: &schema, by, hash, knows_masks })?;
         let next = State::of(roles);
         let entries = |roles: &Roles| roles.iter().map(|(_, _, role)| role.grants.len()).sum::<usize>();
         let granted =

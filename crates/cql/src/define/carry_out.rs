@@ -78,7 +78,7 @@ impl Plan {
     ) -> Result<Result<Option<Resolved>, Failure>, ErrorMessage> {
         let unreadable = |error| coded::error(ErrorKind::Server, error, &kula_operator::codes::SYSTEM_TABLE);
         for _ in 0..limits::FIELD_CLAIMS_MAX {
-            let resolved = self.resolve(&operator.catalog());
+            let resolved = self.resolve_at(&operator.catalog(), kula_clock::Clock::wall(&**operator.clock()));
             let Ok(Some(Resolved {
                 command: SchemaCommand::AlterType { keyspace, name, change: TypeChange::Add(claim) },
                 ..
@@ -162,6 +162,11 @@ impl Plan {
                 self.action,
                 Action::DropIndex(_, None) | Action::DropView(_, None) | Action::AlterView(_, None, _)
             )
+    }
+
+    /// Whether the statement needs `UNMASK` on `resource` as well.
+    pub fn can_unmask(&self) -> bool {
+        self.can_unmask
     }
 
     /// The permission that the statement needs on `resource`.

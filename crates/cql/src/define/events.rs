@@ -110,11 +110,12 @@ fn is_same_type(a: &UserType, b: &UserType) -> bool {
     a.name == b.name && a.as_declared() == b.as_declared()
 }
 
-/// Whether the same table has other columns, options or indexes. A truncation changes nothing that drivers keep.
+/// Whether the same table has other columns, options, indexes or masks. A truncation changes nothing that drivers keep.
 fn is_altered(old: &Arc<Table>, new: &Arc<Table>) -> bool {
     !Arc::ptr_eq(old, new)
         && old.identity() == new.identity()
         && ((&old.partition_key, &old.clustering, &old.columns, &old.options)
             != (&new.partition_key, &new.clustering, &new.columns, &new.options)
-            || !old.indexes().eq(new.indexes()))
+            || !old.indexes().eq(new.indexes())
+            || !old.masks().eq(new.masks()))
 }

@@ -7,6 +7,7 @@ mod carry_out;
 mod events;
 mod idle_options;
 mod indexes;
+mod masks;
 mod option_warnings;
 mod options;
 mod prepare;
@@ -47,6 +48,9 @@ pub struct Plan {
     /// `IF EXISTS` or `IF NOT EXISTS` stands before the name of the keyspace, table, type or index.
     is_conditional: bool,
     option_warnings: Vec<String>,
+    masks: masks::NewMasks,
+    /// Whether the statement could show the clear values of a table's masked columns.
+    can_unmask: bool,
     /// The wait for the other nodes.
     timeout: std::time::Duration,
 }
@@ -112,10 +116,25 @@ struct NewTable {
 
 #[derive(Clone, Debug)]
 enum Alteration {
-    Add { if_not_exists: bool, columns: Vec<(Declared, ColumnKind)> },
-    Drop { if_exists: bool, columns: Vec<Identifier>, at: Option<kula_types::Timestamp> },
-    Rename { if_exists: bool, columns: Vec<(Identifier, Identifier)> },
+    Add {
+        if_not_exists: bool,
+        columns: Vec<(Declared, ColumnKind)>,
+    },
+    Drop {
+        if_exists: bool,
+        columns: Vec<Identifier>,
+        at: Option<kula_types::Timestamp>,
+    },
+    Rename {
+        if_exists: bool,
+        columns: Vec<(Identifier, Identifier)>,
+    },
     Options(TableOptions),
+    /// The mask is in `Plan::masks`.
+    Mask {
+        if_exists: bool,
+        column: Identifier,
+    },
 }
 
 fn impossible(problem: impl ToString) -> Reason {

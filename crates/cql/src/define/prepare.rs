@@ -26,6 +26,8 @@ pub fn prepare(statement: &Statement, scope: Scope) -> Option<Result<Plan, Refus
             action: action()?,
             is_conditional,
             option_warnings: option_warnings(statement, scope),
+            masks: masks(statement)?,
+            can_unmask: can_unmask(statement, scope),
             timeout: SCHEMA_CHANGE_TIMEOUT,
         })
     };
@@ -35,6 +37,8 @@ pub fn prepare(statement: &Statement, scope: Scope) -> Option<Result<Plan, Refus
             action: action()?,
             is_conditional,
             option_warnings: option_warnings(statement, scope),
+            masks: masks(statement)?,
+            can_unmask: can_unmask(statement, scope),
             timeout: SCHEMA_CHANGE_TIMEOUT,
         })
     };
@@ -112,6 +116,36 @@ impl Plan {
     }
 }
 
+fn masks(statement: &Statement) -> Result<super::masks::NewMasks, Refusal> {
+    let columns = match statement {
+        Statement::CreateTable(create) => &create.columns[..],
+        Statement::AlterTable(alter) => match &alter.change {
+            TableChange::Add { columns, .. } => &columns[..],
+            TableChange::Mask { column, mask, .. } => {
+                return Ok(vec![(parsed(column)?, mask.as_ref().map(ToString::to_string))]);
+            }
+            _ => &[],
+        },
+        _ => &[],
+    };
+    let masked = columns.iter().filter_map(|column| Some((&column.name, column.mask.as_ref()?)));
+    masked.map(|(name, mask)| Ok((parsed(name)?, Some(mask.to_string())))).collect()
+}
+
+/// Another mask may hide less, and a view's filter or order tells about the values.
+fn can_unmask(statement: &Statement, scope: Scope) -> bool {
+    let (keyspace, table) = match statement {
+        Statement::AlterTable(alter) if matches!(alter.change, TableChange::Mask { .. }) => {
+            (&alter.name.keyspace, &alter.name.name)
+        }
+        Statement::CreateView(create) => (&create.view.name.keyspace, &create.table.name),
+        _ => return false,
+    };
+    scope
+        .table(&QualifiedName { keyspace: keyspace.clone(), name: table.clone() })
+        .is_ok_and(|table| !table.masks.is_empty())
+}
+
 fn option_warnings(statement: &Statement, scope: Scope) -> Vec<String> {
     let (options, has_counters): (&[_], _) = match statement {
         Statement::CreateTable(create) => {
@@ -161,9 +195,6 @@ pub(super) fn declared(name: &syntax::Name, ty: &syntax::Type) -> Result<Declare
 
 fn column(column: &ColumnDefinition) -> Result<(Declared, ColumnKind), Refusal> {
     let declared = declared(&column.name, &column.ty)?;
-    if column.mask.is_some() {
-        return Err(not_there(&column.name, "masks of columns"));
-    }
     Ok((declared, if column.is_static { ColumnKind::Static } else { ColumnKind::Regular }))
 }
 
@@ -246,7 +277,9 @@ fn alteration(change: &TableChange, table: &syntax::Name) -> Result<Alteration, 
         TableChange::Type { column, .. } => {
             return Err(Refusal::at(column.at, impossible("the type of a column never changes; add another column")));
         }
-        TableChange::Mask { column, .. } => return Err(not_there(column, "masks of columns")),
+        TableChange::Mask { if_exists, column, .. } => {
+            Alteration::Mask { if_exists: *if_exists, column: parsed(column)? }
+        }
         TableChange::DropCompactStorage => return Err(not_there(table, "tables with COMPACT STORAGE")),
     })
 }

@@ -25,7 +25,16 @@ pub(super) const ANY_TIME: Timestamp = Timestamp::MIN;
 
 impl Plan {
     /// The operator's command for this plan; None if a condition of the statement leaves nothing to do.
-    pub(super) fn resolve(&self, catalog @ Catalog { schema, ring }: &Catalog) -> Result<Option<Resolved>, Reason> {
+    pub(super) fn resolve(&self, catalog: &Catalog) -> Result<Option<Resolved>, Reason> {
+        self.resolve_at(catalog, ANY_TIME)
+    }
+
+    /// As `resolve`, for a command that is carried out: one with masks has the time of the change in it.
+    pub(super) fn resolve_at(&self, catalog: &Catalog, now: Timestamp) -> Result<Option<Resolved>, Reason> {
+        self.with_masks(catalog, self.without_masks(catalog)?, now)
+    }
+
+    fn without_masks(&self, catalog @ Catalog { schema, ring }: &Catalog) -> Result<Option<Resolved>, Reason> {
         self.check_no_view(schema)?;
         let keyspace = self.keyspace.clone();
         let has_keyspace = schema.keyspace(keyspace.as_str()).is_some();
@@ -158,6 +167,7 @@ impl Plan {
             is_present => Ok(is_present),
         };
         Ok(match alteration {
+            Alteration::Mask { if_exists, column } => is_present(column, *if_exists).map(|_| None)?,
             Alteration::Options(options) => Some(TableChange::Options(options.clone())),
             Alteration::Add { if_not_exists, columns } => {
                 let mut named = std::collections::BTreeSet::new();

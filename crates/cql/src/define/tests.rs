@@ -31,6 +31,7 @@ impl Model {
     /// Three nodes after these statements. The keyspace in use is `shop`.
     pub fn after(statements: &[&str]) -> Model {
         let mut model = Model { cluster: cluster((1..=3).map(|number| node(number, 1)).collect(), 4), micros: 0 };
+        model.cluster.ring = Ring::new(RingFacts { format: 5, ..model.cluster.ring.facts().clone() }).unwrap();
         for text in statements {
             let plan = planned(text).unwrap_or_else(|refusal| panic!("{text}: {refusal}"));
             model.run(&plan).unwrap_or_else(|failure| panic!("{text}: {}", failure.text));
@@ -76,7 +77,7 @@ impl Model {
             SchemaCommand::AlterType { keyspace, name, change } => {
                 schema.alter_type(&keyspace, &name, &change, now).unwrap()
             }
-            SchemaCommand::Restore { .. } => unreachable!("no statement restores a schema"),
+            SchemaCommand::Restore { schema } => Arc::unwrap_or_clone(schema),
             SchemaCommand::AdvanceSeals { .. } => unreachable!("no statement advances a seal"),
             SchemaCommand::DropType { keyspace, name } => schema.drop_type(&keyspace, &name).unwrap(),
         };

@@ -205,6 +205,24 @@ fn column<'a>(called: &'a str, ty: &'a Type, is_static: bool) -> ColumnDefinitio
     ColumnDefinition { name: name(called), ty: written(ty), is_static, mask: None }
 }
 
+fn mask(mask: &definitions::ColumnMask) -> syntax::Term<'static> {
+    let term = |kind| syntax::Term { at: Offset(0), kind };
+    // A constant of this kind is printed as it is.
+    let literal =
+        |text: String| syntax::TermKind::Constant(Constant { kind: ConstantKind::Integer, text: text.into() });
+    let argument = |(ty, value): (&Type, &Option<bytes::Bytes>)| {
+        term(
+            value
+                .as_ref()
+                .and_then(|value| kula_values::to_literal(ty, value).ok())
+                .map_or(syntax::TermKind::Null, literal),
+        )
+    };
+    let function = QualifiedName { keyspace: Some(name("system")), name: name(mask.function.name()) };
+    let arguments = mask.types.iter().zip(&mask.arguments).map(argument).collect();
+    term(syntax::TermKind::Call(Box::new(syntax::Call { function, arguments })))
+}
+
 fn stored_table<'a>(qualified: QualifiedName<'a>, table: &'a definitions::Table) -> CreateTable<'a> {
     let names = |columns: &'a [definitions::Column]| columns.iter().map(|column| name(&column.name)).collect();
     // Cassandra's order: among static columns, and among regular ones, those with a cell for each element come last.
@@ -216,7 +234,10 @@ fn stored_table<'a>(qualified: QualifiedName<'a>, table: &'a definitions::Table)
         if_not_exists: false,
         columns: columns
             .into_iter()
-            .map(|it| column(&it.name, &it.ty, matches!(it.location, ColumnLocation::Static(_))))
+            .map(|it| ColumnDefinition {
+                mask: table.position(&it.name).and_then(|position| table.masks.get(&position)).map(mask),
+                ..column(&it.name, &it.ty, matches!(it.location, ColumnLocation::Static(_)))
+            })
             .collect(),
         partition_key: names(table.partition_key()),
         clustering: names(table.clustering_key()),

@@ -5,6 +5,7 @@
 mod collection;
 pub(crate) mod json;
 mod logarithm;
+mod mask;
 mod number;
 mod resolve;
 mod similarity;
@@ -15,6 +16,7 @@ use crate::{moment::Moment, refusal::Reason, syntax::ArithmeticOperator};
 use bytes::Bytes;
 use kula_values::{Native, Type, key::partition_key, normal};
 
+pub use mask::Masking;
 pub(crate) use number::{Number, is_number};
 pub use resolve::{Signature, arithmetic, resolve};
 
@@ -68,7 +70,8 @@ pub enum Function {
     /// The start of the interval of time that contains a point in time.
     Floor,
     Similarity(kula_index::Similarity),
-    /// The only function that makes a value of null.
+    /// These two make a value of null.
+    Mask(Masking),
     ToJson,
     FromJson,
     /// The first argument, unless the second is null.
@@ -99,6 +102,13 @@ impl Function {
                 let values: Vec<&Bytes> = arguments.iter().map(|argument| &argument.value).collect();
                 let key = partition_key(&values).map_err(|error| Reason::Value { name: "token".into(), error })?;
                 Some(moment.partitioner.token(&key).0.to_be_bytes().to_vec())
+            }
+            Function::Mask(masking) => {
+                return masking.apply(
+                    first.ty,
+                    Some(&first.value),
+                    &Vec::from_iter(arguments[1..].iter().map(|it| Some(&it.value))),
+                );
             }
             Function::IfPresent => return Ok(Some(first.value.clone())),
             Function::Reinterpret => {

@@ -1,6 +1,6 @@
 //! Finds the function that a name means for arguments of certain types.
 
-use super::{Function, number};
+use super::{Function, Masking, number};
 use crate::{definitions::Table, refusal::Reason, syntax::ArithmeticOperator};
 use kula_index::Similarity;
 use kula_values::{Native, Type};
@@ -20,7 +20,7 @@ impl Signature {
 }
 
 /// Names without the underscores that most of them may have: `toTimestamp` is `to_timestamp`.
-const NAMES: [&str; 32] = [
+const NAMES: [&str; 38] = [
     "now",
     "uuid",
     "currenttimeuuid",
@@ -48,6 +48,12 @@ const NAMES: [&str; 32] = [
     "textasblob",
     "blobastext",
     "floor",
+    "masknull",
+    "maskdefault",
+    "maskreplace",
+    "maskinner",
+    "maskouter",
+    "maskhash",
     "tojson",
     "fromjson",
     "similaritycosine",
@@ -67,6 +73,10 @@ pub fn resolve(
     let plain = name.replace('_', "");
     let signature = match arguments {
         [] => of_none(&plain),
+        [value, others @ ..] if let Some(masking) = Masking::named(&plain) => value.and_then(|ty| {
+            let (others, returns) = masking.signature(ty, others.len())?;
+            Some(Signature::new(Function::Mask(masking), [ty.clone()].into_iter().chain(others), returns))
+        }),
         _ if plain == "token" => {
             let key = table.partition_key().iter().map(|column| column.ty.clone());
             Some(Signature::new(Function::Token, key, Native::Bigint))
@@ -91,8 +101,6 @@ fn refusal(name: &str, plain: &str, arguments: &[Option<&Type>]) -> Reason {
     match plain {
         "writetime" | "maxwritetime" | "ttl" => return Reason::form(format!("{name}(..)"), ONLY_SELECTED),
         "count" | "min" | "max" | "sum" | "avg" => return Reason::rule(format!("{name}(..)"), ONLY_SELECTED),
-        _ if plain.starts_with("mask") => return Reason::NotThere { feature: "functions that mask values" },
-
         _ => {}
     }
     if !NAMES.contains(&plain) && blob_conversion(plain).is_none() {

@@ -101,6 +101,14 @@ impl Plan {
         self.steps.iter().any(|step| step.guard.is_some())
     }
 
+    /// Whether the outcome of a conditional statement tells something about the clear value of a masked column.
+    pub fn tests_masked(&self) -> bool {
+        self.steps.iter().any(|Step { table, guard, .. }| match guard {
+            Some(Guard::All(tests)) if tests.iter().any(|test| table.masks.contains_key(&test.column)) => true,
+            guard => guard.is_some() && table.has_masked_key(),
+        })
+    }
+
     /// Whether a statement names list elements by position or value.
     pub fn reads_lists(&self) -> bool {
         self.steps.iter().flat_map(Step::assignments).any(Assignment::needs_list)

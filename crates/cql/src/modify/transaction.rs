@@ -212,7 +212,7 @@ impl Transaction {
     }
 
     /// The answer if a condition does not hold.
-    pub fn refusal(&self, before: &PartitionView) -> Result<protocol::Rows, Refusal> {
+    pub fn refusal(&self, before: &PartitionView, masks: bool) -> Result<protocol::Rows, Refusal> {
         let columns = &self.table.columns;
         let is_read = |at: usize| {
             self.compared.contains(&at)
@@ -238,15 +238,17 @@ impl Transaction {
                 row.map(|row| clustering_values(&self.table.clustering, row)).transpose().map_err(in_key)?;
             answer.push(Some(&[0]));
             for &at in &shown {
-                match columns[at].location {
-                    ColumnLocation::PartitionKey(part) => answer.push(Some(&key[part])),
-                    ColumnLocation::Clustering(part) => {
-                        answer.push(clustering.as_ref().map(|values| &values[part][..]))
+                let clear = match columns[at].location {
+                    ColumnLocation::PartitionKey(part) => Some(key[part].clone()),
+                    ColumnLocation::Clustering(part) => clustering.as_ref().map(|values| values[part].clone().into()),
+                    ColumnLocation::Static(_) => value(Some(&before.statics), at)?,
+                    ColumnLocation::Regular(_) | ColumnLocation::ContentType => value(row_at(before, row), at)?,
+                };
+                match self.table.masks.get(&at).filter(|_| masks) {
+                    Some(mask) => {
+                        answer.push(mask.function.apply(&columns[at].ty, clear.as_deref(), &mask.arguments)?.as_deref())
                     }
-                    ColumnLocation::Static(_) => answer.push(value(Some(&before.statics), at)?.as_deref()),
-                    ColumnLocation::Regular(_) | ColumnLocation::ContentType => {
-                        answer.push(value(row_at(before, row), at)?.as_deref())
-                    }
+                    None => answer.push(clear.as_deref()),
                 }
             }
             let (max, found) = (protocol::limits::RESPONSE_BYTES_MAX - crate::limits::PAGE_BYTES, answer.bytes());

@@ -112,7 +112,7 @@ fn permissions(words: &[Keyword], on: &Resource) -> Result<Permissions, Refusal>
         return Ok(on.applicable());
     }
     let permissions: Result<Permissions, _> = words.iter().map(|word| word.text().parse::<Permission>()).collect();
-    permissions.map_err(|_| Reason::NotThere { feature: "permissions for functions and masked columns" }.into())
+    permissions.map_err(|_| Reason::NotThere { feature: "permissions for functions" }.into())
 }
 
 fn resource(resource: &syntax::Resource, in_use: Option<&str>) -> Result<Resource, Refusal> {

@@ -147,6 +147,11 @@ impl RowInputs {
         self.of_partition.iter().chain(&self.of_row).map(|input| input.column)
     }
 
+    /// Positions of the columns whose timestamps or TTLs are read.
+    pub fn stamped_columns(&self) -> impl Iterator<Item = usize> {
+        self.of_partition.iter().chain(&self.of_row).filter(|input| input.stamp.is_some()).map(|input| input.column)
+    }
+
     /// The ids of the columns that are used, beside the key. None if the table has no other.
     pub fn stored_columns(&self, table: &Table) -> Option<kula_lattice::Columns> {
         let id_of = |column: &Column| match column.location {

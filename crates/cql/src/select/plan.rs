@@ -42,6 +42,10 @@ pub struct Plan {
     pub(super) needed: Option<kula_lattice::Columns>,
     /// Whether static cells are read: to be shown or tested, or because a partition that has nothing else is a row.
     pub(super) has_statics: bool,
+    /// The plan for a role without `UNMASK`; None if the table has no masks.
+    pub masked: Option<Box<Plan>>,
+    /// Whether the rows of the result, or their order, tell something about the clear value of a masked column.
+    pub tests_masked: bool,
 }
 
 /// The way to the rows that may belong to the result. No path decides the result: every row passes all filters.

@@ -15,7 +15,7 @@ use crate::{
     markers::Markers,
     refusal::{Reason, Refusal},
     scope::Scope,
-    syntax::{self, Select},
+    syntax::{self, Left, Select},
     term::{NoInputs, Preparer},
 };
 use kula_values::Native;
@@ -24,12 +24,39 @@ use std::sync::Arc;
 /// Makes the plan of a `SELECT`.
 pub fn prepare(select: &Select, scope: Scope) -> Result<Plan, Refusal> {
     let table = scope.table(&select.table)?;
-    plan(select, scope, table).map_err(|refusal| refusal.or_at(select.table.name.at))
+    let planned = |masks| plan(select, scope, table, masks).map_err(|refusal| refusal.or_at(select.table.name.at));
+    if table.masks.is_empty() {
+        return planned(false);
+    }
+    Ok(Plan {
+        masked: Some(planned(true)?.into()),
+        tests_masked: tests_masked(select, scope, table)?,
+        ..planned(false)?
+    })
 }
 
-fn plan(select: &Select, scope: Scope, table: &Arc<Table>) -> Result<Plan, Refusal> {
+fn tests_masked(select: &Select, scope: Scope, table: &Table) -> Result<bool, Refusal> {
+    let (mut markers, mut shown, mut grouped) = (Markers::default(), RowInputs::default(), RowInputs::default());
+    selection(&select.selectors, scope, table, &mut markers, &mut shown, false)?;
+    // A function can put the border between two groups at any value.
+    let functions = select.group_by.iter().filter(|term| !matches!(term.kind, syntax::TermKind::Column(_)));
+    terms(&Vec::from_iter(functions.cloned()), scope, table, &mut markers, &mut grouped)?;
+    let restricted = select.relations.iter().flat_map(|relation| match &relation.left {
+        Left::Column(name) | Left::Element(name, _) | Left::Field(name, _) => std::slice::from_ref(name),
+        Left::Columns(names) | Left::Token(names, _) => names,
+        Left::Index(_) => &[],
+    });
+    let ranked =
+        select.order_by.iter().filter(|ordering| ordering.nearest_to.is_some()).map(|ordering| &ordering.column);
+    let named = restricted.chain(ranked).filter_map(|name| table.position(&name.text));
+    // The timestamps of a collection show which elements it has.
+    let by_element = shown.stamped_columns().filter(|column| table.columns[*column].ty.is_multi_cell());
+    Ok(named.chain(grouped.columns()).chain(by_element).any(|column| table.masks.contains_key(&column)))
+}
+
+fn plan(select: &Select, scope: Scope, table: &Arc<Table>, masks: bool) -> Result<Plan, Refusal> {
     let (mut markers, mut inputs) = (Markers::default(), RowInputs::default());
-    let shown = selection(&select.selectors, scope, table, &mut markers, &mut inputs)?;
+    let shown = selection(&select.selectors, scope, table, &mut markers, &mut inputs, masks)?;
     let (selection, columns) = if select.json { as_json(shown) } else { shown };
     let has_static_column = table.columns.iter().any(|column| matches!(column.location, ColumnLocation::Static(_)));
     // Only the rules for static columns and for `DISTINCT` ask which columns are shown.
@@ -100,6 +127,8 @@ fn plan(select: &Select, scope: Scope, table: &Arc<Table>) -> Result<Plan, Refus
         limit,
         timeout,
         bypasses_cache: select.bypass_cache,
+        masked: None,
+        tests_masked: false,
     })
 }
 

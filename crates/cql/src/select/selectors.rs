@@ -31,6 +31,8 @@ struct Finder<'a> {
     inputs: &'a mut RowInputs,
     aggregates: Vec<Aggregate>,
     is_within_aggregate: bool,
+    /// Whether columns stand for their masks.
+    masks: bool,
 }
 
 /// The selection and the columns of its result. No selectors stand for `*`.
@@ -40,8 +42,9 @@ pub(super) fn selection(
     table: &Table,
     markers: &mut Markers,
     inputs: &mut RowInputs,
+    masks: bool,
 ) -> Result<(Selection, Vec<protocol::Column>), Refusal> {
-    let mut finder = Finder { scope, table, inputs, aggregates: Vec::new(), is_within_aggregate: false };
+    let mut finder = Finder { scope, table, inputs, aggregates: Vec::new(), is_within_aggregate: false, masks };
     let count = if selectors.is_empty() { table.columns.len() } else { selectors.len() };
     let (mut terms, mut columns) = (Vec::with_capacity(count), Vec::with_capacity(count));
     let mut show = |name: String, term: Term| {
@@ -82,7 +85,7 @@ pub(super) fn terms(
     markers: &mut Markers,
     inputs: &mut RowInputs,
 ) -> Result<Vec<Term>, Refusal> {
-    let mut finder = Finder { scope, table, inputs, aggregates: Vec::new(), is_within_aggregate: false };
+    let mut finder = Finder { scope, table, inputs, aggregates: Vec::new(), is_within_aggregate: false, masks: false };
     terms.iter().map(|term| finder.term(term, &Label::Name("[selection]"), markers)).collect()
 }
 
@@ -133,7 +136,11 @@ impl Finder<'_> {
     }
 
     fn column(&mut self, position: usize) -> Term {
-        Term::input(self.inputs.value(self.table, position), self.table.columns[position].ty.clone())
+        let term = Term::input(self.inputs.value(self.table, position), self.table.columns[position].ty.clone());
+        match self.table.masks.get(&position).filter(|_| self.masks) {
+            Some(mask) => term.masked(mask),
+            None => term,
+        }
     }
 
     /// `call` has the function's name and its argument; it is None for `count(*)`.

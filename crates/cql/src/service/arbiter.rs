@@ -33,7 +33,8 @@ impl Arbiter for ClusterArbiter<'_> {
         let statement = Statement::new(text.into(), None, &shared.names())?.into();
         let claim = BoundStatement { statement, bound: [key, value.clone()].map(|it| Datum::Value(it.into())).into() };
         let answer =
-            conditional::carry_out(self.cluster, vec![claim], WriteKind::Simple, None, self.moment.clone()).await;
+            conditional::carry_out(self.cluster, vec![claim], WriteKind::Simple, None, self.moment.clone(), false)
+                .await;
         let explained = |error: ErrorMessage| ErrorMessage {
             text: format!("a new field needs a quorum of {}: {}", table.keyspace, error.text),
             ..error

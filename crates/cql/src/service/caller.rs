@@ -43,11 +43,17 @@ impl Caller {
         self.principal.decide(Permission::Select, Resource::Keyspace(crate::system::TRACES))
     }
 
+    pub fn sees_masks(&self, table: &Table) -> bool {
+        !table.masks.is_empty() && !self.principal.holds(Permission::Unmask, resource_of(table))
+    }
+
     /// Refuses a plan for which the role lacks a permission. Called for each execution and each page, because all roles
     /// share the prepared statements, and a permission may be revoked at any time.
     pub fn authorize(&self, plan: &Plan) -> Result<(), AccessError> {
-        let on_table = |permission, table: &Table| {
-            self.principal.decide(permission, Resource::Table { keyspace: &table.keyspace, table: &table.name })
+        let on_table = |permission, table: &Table| self.principal.decide(permission, resource_of(table));
+        let to_test = |is_tested: bool, table: &Table| match is_tested && self.sees_masks(table) {
+            true => on_table(Permission::SelectMasked, table),
+            false => Ok(()),
         };
         match plan {
             Plan::Select(plan) => match plan.table.source {
@@ -60,23 +66,30 @@ impl Caller {
                 }
                 // Drivers read the nodes and the schema from these tables when they connect.
                 Source::Virtual => Ok(()),
-                Source::View(ref view) => on_table(Permission::Select, &view.table),
-                _ => on_table(Permission::Select, &plan.table),
+                _ => on_table(Permission::Select, &plan.table).and_then(|()| to_test(plan.tests_masked, &plan.table)),
             },
             Plan::Modify(plan) => {
                 plan.tables().try_for_each(|table| on_table(Permission::Modify, table))?;
                 // A condition reveals stored values. All its statements are about one table, or none is carried out.
-                plan.tables()
-                    .next()
-                    .filter(|_| plan.is_conditional())
-                    .map_or(Ok(()), |table| on_table(Permission::Select, table))
+                plan.tables().next().filter(|_| plan.is_conditional()).map_or(Ok(()), |table| {
+                    on_table(Permission::Select, table).and_then(|()| to_test(plan.tests_masked(), table))
+                })
             }
             Plan::Define(plan) if plan.is_void() => Ok(()),
-            Plan::Define(plan) => self.principal.decide(plan.permission(), plan.resource().borrowed()),
+            Plan::Define(plan) => {
+                let mut needed = [plan.permission()].into_iter().chain(plan.can_unmask().then_some(Permission::Unmask));
+                needed.try_for_each(|permission| self.principal.decide(permission, plan.resource().borrowed()))
+            }
             // `kula_access` decides about roles. The others show no more than the virtual tables do.
             Plan::Roles(_) | Plan::Describe(_) | Plan::Use(_) | Plan::Nothing => Ok(()),
         }
     }
+}
+
+/// The permissions on a view are those on its table.
+fn resource_of(table: &Table) -> Resource<&str> {
+    let table = if let Source::View(view) = &table.source { &view.table } else { table };
+    Resource::Table { keyspace: &table.keyspace, table: &table.name }
 }
 
 /// Checks the token of `PasswordAuthenticator`.

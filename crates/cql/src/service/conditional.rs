@@ -39,13 +39,15 @@ pub const fn serial_of(consistency: Consistency) -> Option<Serial> {
     }
 }
 
-/// `statements` write, and at least one has a condition. `serial` is the request's serial consistency.
+/// `statements` write, and at least one has a condition. `serial` is the request's serial consistency. With
+/// `masks` the answer has the masks of columns in place of their values.
 pub async fn carry_out(
     cluster: Cluster<'_>,
     statements: Vec<BoundStatement>,
     kind: WriteKind,
     serial: Option<Consistency>,
     moment: Moment,
+    masks: bool,
 ) -> Result<QueryResult, ErrorMessage> {
     if kind == WriteKind::Counter {
         return Err(refused(Reason::rule("a batch of counters", "takes no condition").into()));
@@ -89,7 +91,7 @@ pub async fn carry_out(
     {
         before.rows = first_rows(Cluster { level: serial.quorum(), ..cluster }, table, key).await?.rows;
     }
-    transaction.refusal(&before).map(QueryResult::Rows).map_err(refused)
+    transaction.refusal(&before, masks).map(QueryResult::Rows).map_err(refused)
 }
 
 /// The first rows behind deleted ones. No condition is about them, so an ordinary read will do.

@@ -181,12 +181,17 @@ impl Request {
         parameters: &QueryParameters,
     ) -> Result<QueryResult, ErrorMessage> {
         if let Some(trace) = &self.trace {
-            trace.begin(&statement.text, parameters.options.consistency);
+            // Other roles read traces, and the constants of a statement may be values of masked columns.
+            let without_values = statement.has_masks().then(|| timing::shown(statement));
+            trace.begin(without_values.as_deref().unwrap_or(&statement.text), parameters.options.consistency);
         }
         self.authorize(&statement.plan)?;
         let _timed = Timed::begin(self.shared(), &**statement, false);
         match &statement.plan {
-            Plan::Select(plan) => self.select(statement, plan, columns, parameters).await,
+            Plan::Select(plan) => {
+                let masked = plan.masked.as_deref().filter(|_| self.masks([&*plan.table]));
+                self.select(statement, masked.unwrap_or(plan), columns, parameters).await
+            }
             Plan::Modify(plan) => {
                 let bound = bind(statement, &parameters.values)?;
                 let cluster = self.within(self.cluster_for_write(&parameters.options)?, statement.timeout(&bound)?);
@@ -199,7 +204,15 @@ impl Request {
                 if plan.is_conditional() {
                     let bound = vec![BoundStatement { statement: statement.clone(), bound }];
                     let (serial, moment) = (parameters.options.serial_consistency, self.moment());
-                    return Box::pin(conditional::carry_out(cluster, bound, kind, serial, moment)).await;
+                    return Box::pin(conditional::carry_out(
+                        cluster,
+                        bound,
+                        kind,
+                        serial,
+                        moment,
+                        self.masks(plan.tables()),
+                    ))
+                    .await;
                 }
                 let moment = self.moment_of_write(cluster, plan.reads_lists());
                 let writes = write::changes(cluster, statement, plan, &bound, &moment).await?;
@@ -216,6 +229,11 @@ impl Request {
             }
             Plan::Nothing => Ok(QueryResult::Void),
         }
+    }
+
+    /// Whether the role sees masks in place of values of these tables.
+    fn masks<'t>(&self, tables: impl IntoIterator<Item = &'t crate::definitions::Table>) -> bool {
+        self.caller.as_ref().is_some_and(|caller| tables.into_iter().any(|table| caller.sees_masks(table)))
     }
 
     fn origin(&self) -> Origin<'_> {
@@ -304,6 +322,7 @@ impl Request {
         };
         let query = Query { statement, bound: &bound, table };
         let (position, moment) = (self.position(&query, parameters)?, self.moment());
+        let position = position.as_deref();
         let request =
             PageRequest { bound: &bound, moment: &moment, page_size: parameters.page_size, position, metadata };
         if let Some(trace) = &self.trace {
@@ -355,7 +374,11 @@ impl Request {
         Ok(self.finish(page, &query, next.as_deref()))
     }
 
-    fn position<'p>(&self, query: &Query, parameters: &'p QueryParameters) -> Result<Option<&'p [u8]>, ErrorMessage> {
+    fn position<'p>(
+        &self,
+        query: &Query,
+        parameters: &'p QueryParameters,
+    ) -> Result<Option<std::borrow::Cow<'p, [u8]>>, ErrorMessage> {
         let Some(state) = parameters.paging_state.as_ref().filter(|state| !state.is_empty()) else { return Ok(None) };
         let foreign = |error: ForeignState| failure::error(ErrorKind::Invalid, error, &codes::PAGING_STATE);
         query.open(state, &self.shared().parts.coordinators.ring().peek()).map(Some).map_err(foreign)
@@ -411,7 +434,9 @@ impl Request {
         let _timed = steps.first().and_then(|first| Timed::begin(self.shared(), first.statement.clone(), true));
         let plans = || steps.iter().filter_map(|step| Some((step, step.statement.modification()?)));
         if plans().any(|(_, plan)| plan.is_conditional()) {
-            return conditional::carry_out(cluster, steps, kind, options.serial_consistency, self.moment()).await;
+            let masks = self.masks(plans().flat_map(|(_, plan)| plan.tables()));
+            return conditional::carry_out(cluster, steps, kind, options.serial_consistency, self.moment(), masks)
+                .await;
         }
         // One moment, so that elements which the statements append to a list keep their order.
         let moment = self.moment_of_write(cluster, plans().any(|(_, plan)| plan.reads_lists()));

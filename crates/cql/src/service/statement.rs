@@ -93,6 +93,18 @@ impl Statement {
         if let Plan::Modify(plan) = &self.plan { Some(plan) } else { None }
     }
 
+    /// Whether the statement reads or writes a table with masked columns.
+    pub fn has_masks(&self) -> bool {
+        match &self.plan {
+            Plan::Select(plan) => match &plan.table.source {
+                Source::View(view) => !view.table.masks.is_empty(),
+                _ => plan.masked.is_some(),
+            },
+            Plan::Modify(plan) => plan.tables().any(|table| !table.masks.is_empty()),
+            Plan::Define(_) | Plan::Describe(_) | Plan::Roles(_) | Plan::Use(_) | Plan::Nothing => false,
+        }
+    }
+
     pub fn markers(&self) -> &Markers {
         static NONE: LazyLock<Markers> = LazyLock::new(Markers::default);
         match &self.plan {

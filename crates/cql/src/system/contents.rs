@@ -20,11 +20,12 @@ impl ClusterView<'_> {
             ("system_schema", "dropped_columns") => self.dropped_columns(),
             ("system_schema", "types") => self.types(),
             ("system_schema", "indexes") => self.indexes(),
+            ("system_schema", "column_masks") => self.column_masks(),
             ("system_schema", "views") => self.views(),
             ("system_virtual_schema", "keyspaces") => virtual_keyspaces(),
             ("system_virtual_schema", "tables") => virtual_tables(),
             ("system_virtual_schema", "columns") => virtual_columns(),
-            // There are no functions, triggers, masks and traces. The other tables need more than this view.
+            // There are no functions, triggers and traces. The other tables need more than this view.
             _ => Vec::new(),
         })
     }

@@ -8,10 +8,14 @@ use super::{
     row::{RowBuilder, SystemRow},
     view::ClusterView,
 };
-use crate::define::{shown_option, shown_replication};
+use crate::{
+    define::{shown_option, shown_replication},
+    definitions::ColumnMask,
+};
+use bytes::Bytes;
 use kula_schema::{CQL_OPTIONS, ColumnKind, CqlOption, Keyspace, Table, View};
 use kula_types::Name;
-use kula_values::{Order, UserType, from_literal};
+use kula_values::{Order, UserType, from_literal, to_text};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use uuid::Uuid;
@@ -58,6 +62,39 @@ impl ClusterView<'_> {
         let mut all = Vec::from_iter(self.named_tables().chain(views));
         all.sort_by_key(|(keyspace, name, _)| (*keyspace, *name));
         all.into_iter().flat_map(rows).collect()
+    }
+
+    pub(super) fn column_masks(&self) -> Vec<SystemRow> {
+        let shapes = Vec::from_iter(
+            self.named_views().map(|(keyspace, name, table, view)| (keyspace, table.shape_of_view(name, view))),
+        );
+        let views = shapes.iter().map(|(keyspace, shape)| (*keyspace, shape.name.as_str(), shape));
+        let mut rows = BTreeMap::new();
+        for (keyspace, name, table) in self.named_tables().chain(views) {
+            for ((column, ty), mask) in
+                table.masks().filter_map(|(column, mask)| Some((table.name_and_type(column)?, mask)))
+            {
+                let ColumnMask { function, types, arguments } = ColumnMask::of(mask, ty);
+                let text = |(ty, value): (_, &Option<Bytes>)| {
+                    value.as_ref().and_then(|it| to_text(ty, it).ok()).unwrap_or_default()
+                };
+                let row = RowBuilder::new(SCHEMA, "column_masks")
+                    .text("keyspace_name", keyspace)
+                    .text("table_name", name)
+                    .text("column_name", column.as_str())
+                    .text("function_keyspace", "system")
+                    .text("function_name", function.name())
+                    // A boolean has the bytes of these texts.
+                    .texts(
+                        "function_argument_nulls",
+                        arguments.iter().map(|it| if it.is_none() { "\x01" } else { "\0" }),
+                    )
+                    .texts("function_argument_types", types.iter().map(ToString::to_string))
+                    .texts("function_argument_values", types.iter().zip(&arguments).map(text));
+                rows.insert((keyspace, name, column.as_str()), row.finish());
+            }
+        }
+        rows.into_values().collect()
     }
 
     pub(super) fn views(&self) -> Vec<SystemRow> {

@@ -9,6 +9,7 @@ mod prepare;
 mod tests;
 
 use crate::{
+    definitions::ColumnMask,
     function::{Argument, Function, json},
     markers::Datum,
     moment::Moment,
@@ -91,6 +92,15 @@ impl Term {
         Term { ty: self.ty.clone(), node: Node::Call(Function::IfPresent, vec![self, other]) }
     }
 
+    /// The stand-in that a column's mask gives for this term.
+    pub(crate) fn masked(self, mask: &ColumnMask) -> Term {
+        let argument = |(ty, value): (&Type, &Option<Bytes>)| {
+            Term::constant(ty.clone(), value.clone().map_or(Datum::Null, Datum::Value))
+        };
+        let (ty, others) = (self.ty.clone(), mask.types.iter().zip(&mask.arguments).map(argument));
+        Term { ty, node: Node::Call(Function::Mask(mask.function), [self].into_iter().chain(others).collect()) }
+    }
+
     /// The number of the marker that this term is.
     pub fn marker_number(&self) -> Option<u16> {
         if let Node::Marker(number) = self.node { Some(number) } else { None }
@@ -162,6 +172,15 @@ impl Term {
 
     /// A function of null is null.
     fn call(&self, function: &Function, arguments: &[Term], context: Context) -> Result<Datum, Refusal> {
+        if let (Function::Mask(masking), [first, ..]) = (function, arguments) {
+            let value = |term: &Term| match term.evaluate(context)? {
+                Datum::Unset => Err(Refusal::from(Reason::rule("an argument of a function", "cannot be unset"))),
+                Datum::Null => Ok(None),
+                Datum::Value(value) => Ok(Some(value)),
+            };
+            let values = arguments.iter().map(value).collect::<Result<Vec<_>, _>>()?;
+            return Ok(masking.apply(&first.ty, values[0].as_deref(), &values[1..])?.map_or(Datum::Null, Datum::Value));
+        }
         let mut values = Vec::with_capacity(arguments.len());
         let mut function = function;
         for (position, argument) in arguments.iter().enumerate() {

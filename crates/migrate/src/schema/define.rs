@@ -46,6 +46,24 @@ impl Keyspace {
                 observer.note(&format!("table {} has the target's compaction and compression: {why}", table.name));
             }
         }
+        // No row is copied before its columns are masked.
+        let place = |mask: &'_ Value| [&mask["table_name"], &mask["column_name"]].map(Value::clone);
+        for mask in
+            self.masks.iter().filter(|mask| existing.iter().flat_map(|it| &it.masks).all(|it| place(it) != place(mask)))
+        {
+            let Some(table) = self.tables.iter().find(|table| mask["table_name"] == table.name) else { continue };
+            let column = text(mask, "column_name");
+            let statement =
+                |call: &str| format!("ALTER TABLE {} ALTER {} MASKED WITH {call}", table.shape.table, Quoted(column));
+            if let Err(MigrateError::Refused { why, .. }) = refusal(target.define(&statement(&mask_call(mask))).await)?
+            {
+                target.define(&statement("DEFAULT")).await?;
+                observer.note(&format!(
+                    "column {}.{column} is masked with the default in place of its own mask: {why}",
+                    table.name
+                ));
+            }
+        }
         let mut refused = Vec::new();
         for (table, index) in self.tables.iter().flat_map(|table| table.indexes.iter().map(move |index| (table, index)))
         {
@@ -163,6 +181,29 @@ fn create_index(table: &Table, index: &Value) -> String {
             literal_of(&options.into())
         ),
     }
+}
+
+/// The call of a row of `system_schema.column_masks`, which has each argument as a text.
+fn mask_call(mask: &Value) -> String {
+    let argument = |position: usize| {
+        let part = |list: &str| mask[list][position].as_str().unwrap_or_default();
+        let (ty, value) = (part("function_argument_types"), part("function_argument_values"));
+        let is_bare = !["text", "ascii", "inet", "date", "time", "timestamp"].contains(&ty)
+            && value.chars().all(|it| it.is_ascii_alphanumeric() || "+-.".contains(it));
+        match ty {
+            _ if mask["function_argument_nulls"][position] == true => "null".into(),
+            "blob" if is_bare => format!("0x{}", value.trim_start_matches("0x")),
+            _ if is_bare => value.into(),
+            _ => literal(value),
+        }
+    };
+    let arguments = Vec::from_iter((0..mask["function_argument_types"].as_array().map_or(0, Vec::len)).map(argument));
+    format!(
+        "{}.{}({})",
+        Quoted(text(mask, "function_keyspace")),
+        Quoted(text(mask, "function_name")),
+        arguments.join(", ")
+    )
 }
 
 /// The view's rows are not copied, because the target derives them from its table.

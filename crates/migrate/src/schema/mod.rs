@@ -27,8 +27,9 @@ pub(crate) struct Keyspace {
     refused: Vec<(String, String)>,
     /// Functions and the like, which are left out, in words.
     left_out: Vec<String>,
-    /// The tables with masked columns.
+    /// The tables with masked columns, and the rows of `system_schema.column_masks`.
     masked: Vec<String>,
+    masks: Vec<Value>,
     /// The tables that the user has not chosen.
     passed_over: Vec<String>,
 }
@@ -77,6 +78,7 @@ impl Keyspace {
             refused: Vec::new(),
             left_out: Vec::new(),
             masked: Vec::new(),
+            masks: Vec::new(),
             passed_over: Vec::new(),
         };
         // ScyllaDB keeps a CDC log and the state of conditional writes as tables, and an index as a view.
@@ -109,10 +111,10 @@ impl Keyspace {
             // Releases before Cassandra 5.0 have no masks.
             Err(MigrateError::Refused { .. }) => {}
             masks => {
-                let named = |row: &Value| format!("mask of {}.{}", text(row, "table_name"), text(row, "column_name"));
-                let masks = masks?;
-                keyspace.left_out.extend(masks.iter().map(named));
-                keyspace.masked.extend(masks.iter().map(|row| text(row, "table_name").to_owned()));
+                keyspace.masks = masks?;
+                // A view has the masks of its table.
+                keyspace.masks.retain(|row| views.iter().all(|view| view["view_name"] != row["table_name"]));
+                keyspace.masked.extend(keyspace.masks.iter().map(|row| text(row, "table_name").to_owned()));
             }
         }
         Ok(Some(keyspace))

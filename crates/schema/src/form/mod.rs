@@ -104,6 +104,8 @@ struct TableForm {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     views: crate::views::Views,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    masks: Vec<(crate::IndexedColumn, crate::masks::MaskRegister)>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
     restores: Vec<(RestoreSource, RestoreRecord)>,
 }
 
@@ -342,6 +344,7 @@ fn table_form(table: &Table) -> TableForm {
         retention: table.retention.clone(),
         indexes: table.indexes.clone(),
         views: table.views.clone(),
+        masks: table.masks.clone().into_iter().collect(),
         restores: table.restores.clone().into_iter().collect(),
     }
 }
@@ -395,6 +398,7 @@ fn table_of(form: TableForm) -> Result<Table, SchemaFormError> {
         retention: form.retention,
         indexes: form.indexes,
         views: form.views,
+        masks: form.masks.into_iter().collect(),
         restores: form.restores.into_iter().collect(),
     };
     table.join_truncation(form.truncation.as_deref());

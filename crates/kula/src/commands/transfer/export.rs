@@ -26,6 +26,7 @@ pub fn run(wanted: &cli::Export, global: &Global) -> Result<Verdict, Failure> {
     let http = HttpClients(client.credentials.clone());
     let nodes = kula_records::Nodes::find(&http, &client.at, global.timeout)?;
     let table = Table::find(&nodes, table)?;
+    check_unmasked(&client, &table_name(&wanted.table)?)?;
     if wanted.timestamps && !table.can_have_stamps() {
         let why =
             "--timestamps needs a table with columns, none of them called _cells; a backup keeps those of any table";
@@ -69,6 +70,14 @@ pub fn run(wanted: &cli::Export, global: &Global) -> Result<Verdict, Failure> {
             }
             Ok(Verdict::Ok)
         }
+    }
+}
+
+/// A file with masks in place of values would pass for a copy. A scan over HTTP is refused for a role that would get them.
+fn check_unmasked(client: &Client, table: &kula_records::TableName) -> Result<(), Failure> {
+    match client.expect("GET", &format!("/kv/{}/{}?limit=1", table.keyspace, table.table), &[], b"") {
+        Err(Failure::Problem(problem)) if problem["status"] == 403 => Err(Failure::Problem(problem)),
+        _ => Ok(()),
     }
 }
 

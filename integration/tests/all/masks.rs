@@ -1,0 +1,83 @@
+//! Masked columns: a role without `UNMASK` tries every way to a clear value.
+
+use crate::tls::{Secure, fails_with, succeeds};
+use std::{
+    io::Write,
+    process::{Command, Stdio},
+};
+
+const PASSWORD: &str = "a password of the test";
+const SCHEMA: &str = "
+    CREATE KEYSPACE crm WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1};
+    CREATE TABLE crm.people (id int PRIMARY KEY, mail text MASKED WITH mask_inner(1, 2), tags set<text> MASKED WITH DEFAULT,
+        note text) WITH cdc = true;
+    INSERT INTO crm.people (id, mail, tags, note) VALUES (1, 'secret@a.b', {'secret'}, 'open');
+    CREATE MATERIALIZED VIEW crm.by_mail AS SELECT * FROM crm.people WHERE id IS NOT NULL AND mail IS NOT NULL PRIMARY KEY (mail, id)";
+
+fn with_statement(mut command: Command, text: &str) -> Command {
+    command.args(["-e", text]);
+    command
+}
+
+#[test]
+fn a_role_without_unmask_learns_no_clear_value() {
+    let cluster = Secure::up("masks", 1);
+    let as_clerk = |line: &str| {
+        let mut command = cluster.kula(&format!("--user clerk {line}"));
+        command.env("KULA_PASSWORD", PASSWORD);
+        command
+    };
+    let (operator, clerk) = (
+        |text: &str| succeeds(&mut with_statement(cluster.kula("cql"), text)),
+        |text: &str| with_statement(as_clerk("cql"), text),
+    );
+    operator(SCHEMA);
+    let mut create = cluster.kula("role create clerk --password").stdin(Stdio::piped()).spawn().unwrap();
+    writeln!(create.stdin.take().unwrap(), "{PASSWORD}").unwrap();
+    assert!(create.wait().unwrap().success());
+    succeeds(&mut cluster.kula("grant SELECT,MODIFY,ALTER,MONITOR on everything to clerk"));
+    succeeds(&mut cluster.kula("put key secret"));
+    succeeds(&mut cluster.kula("table create kv.plain --type lww"));
+    succeeds(&mut cluster.kula("put --table kv.plain key secret"));
+    operator("ALTER TABLE kv.plain ALTER value MASKED WITH mask_hash()");
+    operator("TRACING ON; UPDATE crm.people SET mail = 'secret@a.b' WHERE id = 1");
+
+    for text in [
+        "SELECT * FROM crm.people",
+        "SELECT JSON * FROM crm.people",
+        "SELECT max(mail), toJson(tags), tags['secret'] AS element FROM crm.people WHERE id = 1",
+        "SELECT mail FROM crm.by_mail",
+        "INSERT INTO crm.people (id) VALUES (1) IF NOT EXISTS",
+    ] {
+        let shown = succeeds(&mut clerk(text));
+        assert!(shown.contains("s*******.b") && !shown.contains("secret"), "{text}: {shown}");
+    }
+    let traces = succeeds(&mut clerk("SELECT parameters FROM system_traces.sessions"));
+    assert!(traces.contains("UPDATE crm.people") && !traces.contains("secret"), "{traces}");
+    let probes = [
+        "SELECT id FROM crm.people WHERE mail > 's' ALLOW FILTERING",
+        "SELECT id FROM crm.people WHERE tags CONTAINS 'secret' ALLOW FILTERING",
+        "SELECT writetime(tags['secret']) AS written FROM crm.people",
+        "SELECT id FROM crm.by_mail WHERE token(mail) > 0",
+        "UPDATE crm.people SET note = 'x' WHERE id = 1 IF mail < 'a'",
+    ];
+    probes.iter().for_each(|text| drop(fails_with(&mut clerk(text), &["SELECT_MASKED"])));
+    fails_with(&mut clerk("ALTER TABLE crm.people ALTER mail DROP MASKED"), &["UNMASK"]);
+    for line in ["get --table kv.plain key", "export crm.people -", "changes crm.people --snapshot --once"] {
+        fails_with(&mut as_clerk(line), &["UNMASK"]);
+    }
+    assert!(succeeds(&mut as_clerk("get key")).contains("secret"));
+
+    operator("GRANT SELECT_MASKED ON crm.people TO clerk");
+    for text in probes {
+        assert!(!succeeds(&mut clerk(text)).contains("secret"), "{text}");
+    }
+    // The copy of a table has its masks, and so has a table that is made again from its description.
+    operator("DROP MATERIALIZED VIEW crm.by_mail; TRUNCATE crm.people");
+    succeeds(&mut cluster.kula("table restore crm.people --as old"));
+    assert!(succeeds(&mut clerk("SELECT mail FROM crm.old")).contains("s*******.b"));
+    assert!(operator("DESCRIBE TABLE crm.old").contains("mail text MASKED WITH system.mask_inner(1, 2),"));
+    operator("GRANT UNMASK ON crm.old TO clerk");
+    assert!(succeeds(&mut clerk("SELECT mail FROM crm.old")).contains("secret@a.b"));
+    assert!(succeeds(&mut as_clerk("export crm.old -")).contains("secret@a.b"));
+}
