@@ -189,7 +189,7 @@ def last_page(_, kula, cassandra):
 
 
 def unchanged_schema(statement, kula, cassandra):
-    if re.match("ALTER (KEYSPACE|TABLE) .* WITH ", statement.text) and not cassandra.change:
+    if re.match("ALTER (KEYSPACE|TABLE|MATERIALIZED VIEW) .* WITH ", statement.text) and not cassandra.change:
         kula = replace(kula, kind=cassandra.kind, change=[])
     return kula, cassandra
 
@@ -253,6 +253,32 @@ def keyspace_of_request(statement, kula, cassandra):
     return kula, cassandra
 
 
+def empty_view_key(statement, kula, cassandra):
+    if statement.text == "SELECT * FROM w_text":
+        cassandra = replace(cassandra, rows=[row for row in cassandra.rows if row[0] != b""])
+    return kula, cassandra
+
+
+def view_constants(statement, kula, cassandra):
+    def respelt(value):
+        for ours, theirs in (b"(int) 1", b"(int)1"), (b"1 + 1", b'system."_add"(1, 1)'), (b"'it''s'", b"'it's'"):
+            value = value and value.replace(ours, theirs)
+        return value
+
+    if re.match("DESCRIBE MATERIALIZED VIEW|SELECT .*where_clause FROM system_schema.views", statement.text):
+        kula = replace(kula, rows=[list(map(respelt, row)) for row in kula.rows])
+    return kula, cassandra
+
+
+def masked_conditions(statement, kula, cassandra):
+    """Kula must hide each masked value of table `p` in `scripts/masks.cql`, and show the others."""
+    if statement.text.startswith("/* without UNMASK */") and len(kula.rows) == len(cassandra.rows) == 1:
+        cells = zip(kula.columns, kula.rows[0], cassandra.rows[0])
+        if all((a == b) == (name in ("[applied]", "k", "c", "o")) for (name, _), a, b in cells if a or b):
+            kula = replace(kula, rows=cassandra.rows)
+    return kula, cassandra
+
+
 # Each rule quotes its line in the page.
 RULES = {
     "Warnings differ": own_warnings,
@@ -284,6 +310,9 @@ RULES = {
     "the last digits of a similarity": of_values(has_other_rounding),
     "the spelling of `toJson`": json_spelling,
     "a `decimal` in JSON": json_decimals,
+    "a row whose partition key in a view is empty": empty_view_key,
+    "the constants of a view's filter": view_constants,
+    "the row that a failed condition returns": masked_conditions,
 }
 # main.py checks this line against a table without indexes.
 BY_INDEX = "a query by index"

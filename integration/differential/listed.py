@@ -100,7 +100,7 @@ SYSTEM = "a change of a system keyspace"
 MISSING = "These features are refused with K1204"
 
 REFUSED = [
-    refused(MISSING, "(COMPACT STORAGE|Java class|mask.*|MBeans|KEYSPACE,) are not in Kula yet"),
+    refused(MISSING, "(COMPACT STORAGE|Java class|MBeans|KEYSPACE,) are not in Kula yet"),
     refused("numeric overflow", "the result does not fit its type"),
     refused("NaN or an infinity as an integer", "the result is no number"),
     refused(BYTES, r"has type (int|bigint), and (date|time|time(stamp|uuid)|frozen<tuple.*|blob) is|floor.int, "),
@@ -136,6 +136,14 @@ REFUSED = [
     refused(SYSTEM, "can only be read", "^UPDATE system_schema"),
     Listed(SYSTEM, (UNAUTHORIZED,), (None, INVALID, SYNTAX), "belongs to the system"),
     refused("`cdc` on a materialized view", "a view has no change feed"),
+    refused("`c = null` in a view's filter", "of the key and cannot be null", "^CREATE MATERIALIZED VIEW .* = null "),
+    refused("a grant on a view", "there is no table differential.qv", "^GRANT .* ON qv "),
+    Listed("other algorithms of `mask_hash`", (FUNCTION,), (None,), "the algorithms are", "",
+           r"mask_hash\(.*'(MD2|SHA-224|SHA-512/224|SHA3-256|nothing)'"),
+    Listed("a test of a masked column", (UNAUTHORIZED,), (None,), "d_plain lacks the permission SELECT_MASKED", "",
+           r"UPDATE (p .* IF v =|q .* IF) |^SELECT (writetime|ttl)\([sm]\b"),
+    Listed("changing a mask or creating a view", (UNAUTHORIZED,), (None,), "d_all lacks the permission UNMASK", "",
+           "^(ALTER TABLE p ALTER .*MASKED|CREATE MATERIALIZED VIEW .* FROM p )"),
     refused("a grant on `system_auth` or `system_views`", "takes no grants"),
     refused(NO_ROW, "cannot be (null|unset)|needs = or IN|key is not empty", holds=names_nothing),
     refused(NO_ROW, "the key: a partition key is not empty", "^SELECT.* >=? .* <=? ", has_no_rows),

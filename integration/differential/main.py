@@ -199,8 +199,8 @@ def main():
     if not arguments.only:
         arguments.only = [*TOPICS, *scripts.NAMES]
         if not (arguments.certs and arguments.login):
-            arguments.only.remove("roles")
-            print("scripts/roles.cql is left out: it needs --certs and --login")
+            arguments.only = [name for name in arguments.only if name not in ("masks", "roles")]
+            print("scripts/masks.cql and scripts/roles.cql are left out: they need --certs and --login")
     of_forms = Counter() if arguments.no_forms else run_forms(addresses, arguments.only)
     tally, next_seed = Counter(), arguments.seed
     with ThreadPoolExecutor(TABLES_AT_ONCE) as pool:
