@@ -164,8 +164,10 @@ impl Change {
                 roles.by_name.entry(role.clone()).and_modify(|entry| entry.role = None);
                 Ok(())
             }
-            Change::Grant { privilege, role } => privilege.set(roles, role, &context, Flag::grant),
-            Change::Revoke { privilege, role } => privilege.set(roles, role, &context, |flag| flag.revoke(me, now)),
+            Change::Grant { privilege, role } => privilege.set(roles, role, (&context, true), Flag::grant),
+            Change::Revoke { privilege, role } => {
+                privilege.set(roles, role, (&context, false), |flag| flag.revoke(me, now))
+            }
             Change::Created { resource } => grant_to_creator(roles, resource.clone(), &context),
         }
     }
@@ -197,13 +199,14 @@ impl Privilege {
         &self,
         roles: &mut Roles,
         role: &RoleName,
-        &ChangeContext { schema, by, knows_masks, .. }: &ChangeContext<'_>,
+        (&ChangeContext { schema, by, knows_masks, .. }, is_grant): (&ChangeContext<'_>, bool),
         set: impl Fn(&mut Flag),
     ) -> Result<(), AccessError> {
         let (resource, permissions) = match self {
             Privilege::Permissions { permissions, on } if *permissions == on.applicable() => {
-                let is_included =
-                    |it: &Permission| !it.is_about_masks() || (knows_masks && by.holds(*it, on.borrowed()));
+                let is_included = |it: &Permission| {
+                    !it.is_about_masks() || (knows_masks && (!is_grant || by.holds(*it, on.borrowed())))
+                };
                 (on.clone(), permissions.iter().filter(is_included).map(Some).collect())
             }
             Privilege::Permissions { permissions, on } => {
@@ -249,7 +252,7 @@ fn grant_to_creator(roles: &mut Roles, on: Resource, context: &ChangeContext<'_>
     // Each is granted by itself, because `ALL` has only those about masks that the granting role holds.
     on.applicable().iter().filter(is_new).try_for_each(|permission| {
         let privilege = Privilege::Permissions { permissions: [permission].into_iter().collect(), on: on.clone() };
-        privilege.set(roles, by.name(), context, Flag::grant)
+        privilege.set(roles, by.name(), (context, true), Flag::grant)
     })
 }
 

@@ -94,6 +94,8 @@ pub struct View {
     pub table: Arc<Table>,
     pub stored: Arc<kula_schema::Table>,
     pub key: kula_index::ViewKey,
+    /// As `select::Plan::tests_masked`, for every query of the view.
+    pub tests_masked: bool,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -259,6 +261,14 @@ impl Table {
     }
 }
 
+/// Whether a view's rows or their order tell something about a masked column that the table's own order does not.
+fn tests_masked(table: &kula_schema::Table, view: &kula_schema::ViewDefinition) -> bool {
+    let key = view.partition_key.iter().chain(view.clustering.iter().map(|(column, _)| column));
+    let filtered = view.conditions.iter().filter(|it| it.passing.is_some()).flat_map(|it| &it.columns);
+    let mut tested = key.filter(|column| matches!(column, IndexedColumn::Cell(_))).chain(filtered);
+    tested.any(|column| table.masks().any(|(masked, _)| masked == *column))
+}
+
 impl Definitions {
     /// The definitions of the schema, without virtual tables.
     pub fn of(schema: &Schema) -> Definitions {
@@ -277,6 +287,7 @@ impl Definitions {
                         table: tables[shown].clone(),
                         stored: stored.clone(),
                         key,
+                        tests_masked: tests_masked(stored, &view.definition),
                     }));
                     let table = Table { source, ..Table::stored(keyspace, name.as_str(), &Arc::new(shape)) };
                     tables.entry(name.to_string()).or_insert_with(|| Arc::new(table));

@@ -117,7 +117,7 @@ impl Schema {
     /// The delta that drops a table.
     pub fn drop_table(&self, keyspace: &Name, name: &ShownName) -> Result<Schema, ChangeError> {
         let table = self.existing_table(keyspace, name)?;
-        table.check_no_views()?;
+        self.check_no_views(&table)?;
         let dropped = DroppedTable {
             keyspace: table.keyspace_id(),
             name: table.name.clone(),

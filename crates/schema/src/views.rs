@@ -47,8 +47,8 @@ pub struct ViewCondition {
 #[non_exhaustive]
 pub struct View {
     pub definition: ViewDefinition,
-    /// The register's version at the creation, which tells the view from earlier ones of its name.
-    created: u64,
+    /// The number of earlier views of its name.
+    generation: u64,
     options: OptionRegisters,
 }
 
@@ -56,6 +56,8 @@ pub struct View {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ViewRegister {
+    generation: u64,
+    /// The number of changes of options in this generation.
     version: u64,
     /// None after a drop.
     view: Option<View>,
@@ -151,7 +153,7 @@ impl Table {
     /// One of `views` as a table of its shape, for statements and descriptions. No rows are stored under its id.
     pub fn shape_of_view(&self, name: &Name, view: &View) -> Table {
         let definition = &view.definition;
-        let id = Canonical::of("kula.view.id").bytes(&self.identity().0).text(name.as_str()).number(view.created);
+        let id = Canonical::of("kula.view.id").bytes(&self.identity().0).text(name.as_str()).number(view.generation);
         let is_shown = |column: &&crate::Column| {
             definition.shows(column) && definition.key().all(|key| key != IndexedColumn::Cell(column.id.0))
         };
@@ -273,22 +275,15 @@ impl Table {
         if self.views.len() >= limits::INDEX_FACTS_MAX && !self.views.contains_key(name) {
             return impossible(format!("a table's views have at most {} names; reuse one", limits::INDEX_FACTS_MAX));
         }
-        let created = self.next_view_version(name);
-        self.set_view(name, Some(View { definition, created, options }));
+        let generation = self.views.get(name).map_or(0, |known| known.generation.saturating_add(1));
+        let view = Some(View { definition, generation, options });
+        self.views.insert(name.clone(), ViewRegister { generation, version: 0, view });
         Ok(())
     }
 
-    fn next_view_version(&self, name: &Name) -> u64 {
-        self.views.get(name).map_or(0, |known| known.version.saturating_add(1))
-    }
-
-    fn set_view(&mut self, name: &Name, view: Option<View>) {
-        self.views.insert(name.clone(), ViewRegister { version: self.next_view_version(name), view });
-    }
-
-    /// Of two changes of one version a drop wins, and otherwise the same one on every node.
+    /// A drop wins over all changes of its generation. Of two other changes at once, the same one wins on every node.
     pub(crate) fn join_views(&mut self, theirs: &Views) {
-        let rank = |it: &ViewRegister| (it.version, it.view.is_none(), json(&it.view));
+        let rank = |it: &ViewRegister| (it.generation, it.view.is_none(), it.version, json(&it.view));
         for (name, register) in theirs {
             if self.views.get(name).is_none_or(|own| own != register && rank(own) < rank(register)) {
                 self.views.insert(name.clone(), register.clone());
@@ -310,13 +305,6 @@ impl Table {
             None => Ok(()),
         }
     }
-
-    pub(crate) fn check_no_views(&self) -> Result<(), ChangeError> {
-        match Vec::from_iter(self.views().map(|(name, _)| name.as_str())).join(", ") {
-            names if names.is_empty() => Ok(()),
-            names => impossible(format!("table {} has materialized views; drop these first: {names}", self.name)),
-        }
-    }
 }
 
 impl Schema {
@@ -330,6 +318,15 @@ impl Schema {
             }
         }
         views
+    }
+
+    /// A view that has lost its name does not count, because no statement could drop it.
+    pub(crate) fn check_no_views(&self, table: &Table) -> Result<(), ChangeError> {
+        let own = self.views_of(table.keyspace.as_str()).into_iter().filter(|(_, (of, _))| of.id == table.id);
+        match Vec::from_iter(own.map(|(name, _)| name.as_str())).join(", ") {
+            names if names.is_empty() => Ok(()),
+            names => impossible(format!("table {} has materialized views; drop these first: {names}", table.name)),
+        }
     }
 
     /// Tables and views share their names.
@@ -364,10 +361,11 @@ impl Schema {
     /// The delta that changes the options of a view of this table, or without options drops it.
     pub fn change_view(&self, table: &Table, name: &Name, options: Option<&TableOptions>) -> Schema {
         self.changing(&[table.id], |table| {
-            let known = table.views.get(name).and_then(|register| register.view.clone());
+            let Some(register) = table.views.get_mut(name) else { return };
             let changed =
                 |(view, options): (View, _)| View { options: view.options.changed(options, Timestamp::MIN), ..view };
-            table.set_view(name, known.zip(options).map(changed));
+            (register.version, register.view) =
+                (register.version.saturating_add(1), register.view.take().zip(options).map(changed));
         })
     }
 
@@ -410,5 +408,39 @@ impl Schema {
             (!by_id.is_empty()).then(|| (table.id, by_id.into_values().collect()))
         };
         self.tables().filter_map(of).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{Mask, TableDefinition, form};
+    use kula_lattice::Join;
+
+    #[test]
+    fn a_drop_wins_over_changes_that_did_not_know_of_it_and_the_stored_form_keeps_views_and_masks() {
+        let joined = |schema: &Schema, delta: Schema| {
+            let mut schema = schema.clone();
+            schema.join(delta);
+            assert_eq!(form::decode(&form::encode(&schema).unwrap()).unwrap().digest(), schema.digest());
+            schema
+        };
+        let (name, options): (Name, _) = ("v".parse().unwrap(), TableOptions::default());
+        let definition = TableDefinition::simple("t".parse().unwrap(), TableKind::Lww, options.clone());
+        let (delta, table) = Schema::first().create_table(&"kv".parse().unwrap(), &definition, Timestamp::MIN).unwrap();
+        let (plain, key) = (joined(&Schema::first(), delta), IndexedColumn::PartitionKey(0));
+        let mut view = ViewDefinition::new(vec![key], Vec::new(), "murmur3".into());
+        view.conditions.push(ViewCondition::new(vec![key], false, "IS NOT NULL".into(), None));
+        let created = joined(&plain, plain.create_view(&table, &name, view, &options).unwrap());
+        let dropped = joined(&created, created.change_view(&table, &name, None));
+        let altered = (0..3).fold(created.clone(), |it, _| joined(&it, it.change_view(&table, &name, Some(&options))));
+        let both = joined(&altered, dropped.clone());
+        assert!(
+            altered.views_of("kv").len() == 1 && both.views_of("kv").is_empty() && both == joined(&dropped, altered)
+        );
+
+        let mask = |mask| Schema::mask_columns(&table, vec![("key".parse().unwrap(), mask)]).unwrap();
+        let masked = joined(&plain, mask(Some(Mask::new("mask_null".into(), Vec::new()))));
+        assert!(masked.digest() != plain.digest() && joined(&masked, mask(None)).table(table.id).unwrap().has_masks());
     }
 }

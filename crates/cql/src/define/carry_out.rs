@@ -164,6 +164,12 @@ impl Plan {
             )
     }
 
+    /// Whether the catalog takes the change without checking it again. No other statement of the node may run beside it then.
+    pub fn runs_alone(&self) -> bool {
+        !self.masks.is_empty()
+            || matches!(self.action, Action::CreateView(_) | Action::AlterView(..) | Action::DropView(..))
+    }
+
     /// Whether the statement needs `UNMASK` on `resource` as well.
     pub fn can_unmask(&self) -> bool {
         self.can_unmask

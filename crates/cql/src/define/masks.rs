@@ -16,7 +16,6 @@ use kula_operator::SchemaCommand;
 use kula_schema::{Mask, Schema, TableChange};
 use kula_types::Timestamp;
 use kula_values::Identifier;
-use std::sync::Arc;
 
 /// Bytes of an argument, which the schema keeps.
 const ARGUMENT_BYTES_MAX: usize = 16 << 10;
@@ -72,7 +71,7 @@ impl Plan {
         let masks = masks.into_iter().map(checked).collect::<Result<_, Reason>>()?;
         delta.join(Schema::mask_columns(&table, masks).map_err(impossible)?);
         let warnings = resolved.map(|it| it.warnings).unwrap_or_default();
-        Ok(Some(Resolved { command: SchemaCommand::Restore { schema: Arc::new(delta) }, warnings }))
+        Ok(Some(Resolved { command: super::views::addition(schema, delta)?, warnings }))
     }
 }
 

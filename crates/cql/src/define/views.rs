@@ -12,6 +12,7 @@ use crate::{
     term::{Context, NoInputs, Preparer},
 };
 use bytes::Bytes;
+use kula_lattice::Join;
 use kula_operator::SchemaCommand;
 use kula_placement::Partitioner;
 use kula_schema::{IndexedColumn, Schema, TableOptions, ViewCondition, ViewDefinition};
@@ -25,6 +26,9 @@ use std::{
 
 const ASKS_ALL_RANGES: &str = "this view has another partition key than its table, so each read asks replicas of every token range: \
      one range without a quorum fails it, and it does not get cheaper as the cluster grows (docs/views.md)";
+
+/// Each is compared with all others, and tested for each write.
+const CONDITIONS_MAX: usize = 1_000;
 
 #[derive(Clone, Debug)]
 pub(super) struct NewView {
@@ -42,7 +46,7 @@ impl NewView {
             return refused("a materialized view is in the keyspace of its table");
         }
         if view.compact_storage {
-            return refused("a materialized view takes no COMPACT STORAGE");
+            return Err(Reason::form("a materialized view", "takes no COMPACT STORAGE").into());
         }
         if !view.clustering_order.is_empty() && !view.clustering_order.iter().map(|it| &it.column).eq(&view.clustering)
         {
@@ -76,8 +80,14 @@ pub(super) fn table_of(scope: Scope, keyspace: &str, view: &str) -> Option<Name>
     Some(view.stored.name.clone())
 }
 
-fn stored(delta: Schema) -> SchemaCommand {
-    SchemaCommand::Restore { schema: Arc::new(delta) }
+/// The command that adds to the schema. The catalog joins it unchecked, so its size is checked here.
+pub(super) fn addition(schema: &Schema, delta: Schema) -> Result<SchemaCommand, Reason> {
+    let (mut after, max) = (schema.clone(), kula_catalog::limits::CREATED_BYTES_MAX);
+    after.join(delta.clone());
+    match kula_schema::form::encode(&after).is_ok_and(|bytes| bytes.len() <= max) {
+        true => Ok(SchemaCommand::Restore { schema: Arc::new(delta) }),
+        false => Err(impossible(format!("a cluster has at most {max} bytes of definitions"))),
+    }
 }
 
 impl Plan {
@@ -99,7 +109,7 @@ impl Plan {
         let own_key = (0..table.partition_key.len()).map(IndexedColumn::PartitionKey);
         let warning = (!definition.partition_key.iter().copied().eq(own_key)).then(|| ASKS_ALL_RANGES.into());
         let delta = schema.create_view(&table, &new.name, definition, &new.options).map_err(impossible)?;
-        Ok(Some(Resolved { command: stored(delta), warnings: warning.into_iter().collect() }))
+        Ok(Some(Resolved { command: addition(schema, delta)?, warnings: warning.into_iter().collect() }))
     }
 
     /// Sets options of a view, or without any drops it. `table` is the one for which the role's permission was checked.
@@ -111,7 +121,12 @@ impl Plan {
     ) -> Result<Option<Resolved>, Reason> {
         let views = schema.views_of(self.keyspace.as_str());
         match views.get(name).filter(|(found, _)| Some(&found.name) == table) {
-            Some((table, _)) => Ok(Some(stored(schema.change_view(table, name, options)).into())),
+            Some((table, _)) if options.is_some() => {
+                Ok(Some(addition(schema, schema.change_view(table, name, options))?.into()))
+            }
+            Some((table, _)) => {
+                Ok(Some(SchemaCommand::Restore { schema: schema.change_view(table, name, None).into() }.into()))
+            }
             None => self.unless_conditional(Reason::unknown(
                 "materialized view",
                 name.as_str(),
@@ -176,7 +191,15 @@ pub(crate) fn define(
         };
         definition.selected.get_or_insert_default().push(column(name)?);
     }
-    for relation in &create.relations {
+    if create.relations.len() > CONDITIONS_MAX {
+        return Err(Reason::TooMany {
+            what: "conditions of a view",
+            max: CONDITIONS_MAX,
+            found: create.relations.len(),
+        }
+        .into());
+    }
+    for (position, relation) in create.relations.iter().enumerate() {
         let names = match &relation.left {
             Left::Column(name) => slice::from_ref(name),
             Left::Columns(names) if NamedColumns::find(&table, names)?.are_clustering_in_order => names,
@@ -190,10 +213,25 @@ pub(crate) fn define(
         let (columns, is_tuple) =
             (names.iter().map(column).collect::<Result<_, _>>()?, matches!(relation.left, Left::Columns(_)));
         let is_filter = relation.operator != Operator::IsNotNull;
+        let is_repeated =
+            |other: &Relation| other.left == relation.left && side(other.operator) & side(relation.operator) != 0;
+        if create.relations[..position].iter().any(is_repeated) {
+            return Err(Reason::rule(shown(names), "has conditions that exclude or repeat each other").into());
+        }
         let passing = is_filter.then(|| passing(scope, &table, names, relation, partitioner)).transpose()?;
         definition.conditions.push(ViewCondition::new(columns, is_tuple, test, passing));
     }
     Ok(definition)
+}
+
+/// The bounds that an operator sets, as bits: the lower one and the upper one.
+fn side(operator: Operator) -> u8 {
+    match operator {
+        Operator::IsNotNull => 0,
+        Operator::Greater | Operator::GreaterOrEqual => 1,
+        Operator::Less | Operator::LessOrEqual => 2,
+        _ => 3,
+    }
 }
 
 /// The values of these columns that pass a relation, as ranges of their ascending clustering keys.

@@ -110,7 +110,12 @@ impl Element<'_> {
                     ..stored_table(qualified, &columns)
                 };
                 let of = QualifiedName { keyspace: Some(name(self.keyspace)), name: name(of) };
-                materialized_view(&create, view.definition.selected.is_none(), &of, &table.where_clause(view))
+                // `*` would take a static column that was added after the view.
+                let has_all =
+                    view.definition.selected.is_none() && table.columns.iter().all(|it| it.kind == ColumnKind::Regular);
+                let names =
+                    Vec::from_iter(columns.columns.iter().map(|column| name(&column.name).to_string())).join(", ");
+                materialized_view(&create, if has_all { "*" } else { &names }, &of, &table.where_clause(view))
             }
             Definition::SystemTable(table) => TableText(&system_table(qualified, table)).to_string(),
         };
@@ -167,9 +172,7 @@ fn index(
     format!("CREATE CUSTOM INDEX {called} ON {on} ({target}) USING {}{options};", string(class))
 }
 
-fn materialized_view(view: &CreateTable, has_all_columns: bool, table: &QualifiedName, conditions: &str) -> String {
-    let names = Vec::from_iter(view.columns.iter().map(|column| column.name.to_string()));
-    let selected = if has_all_columns { "*".into() } else { names.join(", ") };
+fn materialized_view(view: &CreateTable, selected: &str, table: &QualifiedName, conditions: &str) -> String {
     let options = Vec::from_iter(view.all_options().map(|option| option.to_string())).join("\n    AND ");
     let (name, key) = (&view.name, view.primary_key());
     format!(

@@ -28,6 +28,9 @@ const NAMES: [(Masking, &str); 6] = [
 /// The least UUID of version 1 at the start of 1970.
 const FIRST_TIMEUUID: u128 = 0x1381_4000_1dd2_11b2_8080_8080_8080_8080;
 
+/// Values within the default of a type. Nested vectors multiply their dimensions.
+const DEFAULT_PARTS_MAX: usize = 1 << 17;
+
 impl Masking {
     /// The name may lack its underscore.
     pub fn named(name: &str) -> Option<Masking> {
@@ -42,6 +45,7 @@ impl Masking {
     pub fn signature(self, ty: &Type, count: usize) -> Option<(Vec<Type>, Type)> {
         let (int, is_text) = (Type::from(Native::Int), matches!(ty, Type::Native(Native::Text | Native::Ascii)));
         Some(match (self, count) {
+            (Masking::Default, _) if parts_of_default(ty) > DEFAULT_PARTS_MAX => return None,
             (Masking::Null | Masking::Default, 0) => (Vec::new(), ty.clone()),
             (Masking::Replace, 1) => (vec![ty.clone()], ty.clone()),
             (Masking::Inner | Masking::Outer, 2 | 3) if is_text => {
@@ -109,6 +113,16 @@ fn hash(algorithm: &str, value: &[u8]) -> Option<Vec<u8>> {
         _ => return None,
     };
     Some(digest::digest(algorithm, value).as_ref().to_vec())
+}
+
+fn parts_of_default(ty: &Type) -> usize {
+    let sum = |fields: &mut dyn Iterator<Item = &Type>| fields.map(parts_of_default).fold(1, usize::saturating_add);
+    match ty.thawed() {
+        Type::Tuple(fields) => sum(&mut fields.iter()),
+        Type::User(user) => sum(&mut user.fields.iter().map(|field| &field.ty)),
+        Type::Vector(element, dimension) => parts_of_default(element).saturating_mul(usize::from(*dimension)),
+        _ => 1,
+    }
 }
 
 fn default_of(ty: &Type) -> Vec<u8> {

@@ -36,6 +36,9 @@ pub fn prepare(select: &Select, scope: Scope) -> Result<Plan, Refusal> {
 }
 
 fn tests_masked(select: &Select, scope: Scope, table: &Table) -> Result<bool, Refusal> {
+    if matches!(&table.source, Source::View(view) if view.tests_masked) {
+        return Ok(true);
+    }
     let (mut markers, mut shown, mut grouped) = (Markers::default(), RowInputs::default(), RowInputs::default());
     selection(&select.selectors, scope, table, &mut markers, &mut shown, false)?;
     // A function can put the border between two groups at any value.

@@ -50,7 +50,9 @@ struct Gathering<'a, 'r, R> {
     /// The number of rows that were found at their candidate's key, and of these in the last partition.
     confirmed: usize,
     of_partition: (Option<DecoratedKey>, usize),
+    /// The memory of `found`, and of `read`.
     bytes: usize,
+    key_bytes: usize,
     visible_at: Timestamp,
 }
 
@@ -149,6 +151,7 @@ impl<'a, 'r, R: Reader> Gathering<'a, 'r, R> {
             confirmed: 0,
             of_partition: (None, 0),
             bytes: 0,
+            key_bytes: 0,
             visible_at: Timestamp::MAX,
         }
     }
@@ -190,7 +193,7 @@ impl<'a, 'r, R: Reader> Gathering<'a, 'r, R> {
     }
 
     fn end(mut self, reached: Option<ViewPlace>) -> Gathered {
-        // The read of a row that has moved further has put its new term on a quorum, where the next search finds it.
+        // Read repair has put the new term of a row that has moved further on a quorum, where the next search finds it.
         if let Some(reached) = &reached {
             self.found.retain(|place, _| if self.wanted.is_reverse { place >= reached } else { place <= reached });
         }
@@ -246,10 +249,12 @@ impl<'a, 'r, R: Reader> Gathering<'a, 'r, R> {
             self.confirm(first);
             return Ok(1);
         }
-        self.rows.hold(self.bytes)?;
+        self.rows.hold(self.bytes + self.key_bytes)?;
         let pieces = self.rows.read_some(batch.iter().map(|it| self.read_row(&it.row))).await?;
         for (candidate, piece) in batch.iter().zip(&pieces) {
             self.read.insert(candidate.row.clone());
+            self.key_bytes +=
+                size_of_val(&candidate.row) + candidate.row.0.as_bytes().len() + candidate.row.1.as_bytes().len();
             self.take(piece);
             self.confirm(candidate);
         }

@@ -78,7 +78,10 @@ impl Trace {
         let elapsed = self.elapsed();
         for ReplicaReport { node, name, outcome, wait, digest, repaired } in replicas {
             let repaired = if *repaired { ", repaired" } else { "" };
-            let digest = digest.map_or(String::new(), |digest| format!(" {:016x}", digest.0 >> 64));
+            // The digest of a row would let a reader try all values of a masked column.
+            let digest = digest
+                .filter(|_| !table.has_masks())
+                .map_or(String::new(), |digest| format!(" {:016x}", digest.0 >> 64));
             self.push(*node, elapsed, format!("{name}: {}{digest}{repaired}, {wait:?}", outcome.words()));
         }
         self.push(self.shared.parts.me, elapsed, format!("{what} of {}.{} {summary}", table.keyspace, table.name));

@@ -222,6 +222,7 @@ fn create_view(keyspace: &str, table: &Table, view: &Value, columns: &[Value]) -
     let unstated = [names("partition_key"), names("clustering")]
         .concat()
         .into_iter()
+        .filter(|column| !(column.starts_with('"') && stated.contains(column)))
         .filter(|column| !stated.split(|it: char| it.is_whitespace() || "(),".contains(it)).any(|word| word == column));
     let conditions = Some(stated.to_owned()).filter(|it| !it.is_empty()).into_iter();
     let conditions =

@@ -151,7 +151,7 @@ fn forms(table: &Table) -> Vec<Rows> {
         logs.push(table.log.clone());
         logs.last_mut().unwrap().push(lasting);
     }
-    let has_uncertain = table.log.writes().any(|write| !write.is_certain);
+    let has_uncertain = table.log.writes().any(|write| !write.is_certain || !write.doubtful.is_empty());
     let choices = if has_uncertain { &[false, true][..] } else { &[false] };
     logs.iter().flat_map(|log| choices.iter().map(|choice| rows(log, &table.definition, *choice))).collect()
 }

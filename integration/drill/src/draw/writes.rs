@@ -290,8 +290,14 @@ fn using(aim: &Aim) -> String {
 }
 
 fn statement(text: String, aim: &Aim, changes: Vec<Change>) -> Statement {
-    let write =
-        Write { serial: aim.serial, partition: aim.partition.clone(), changes, is_certain: true, is_racing: false };
+    let write = Write {
+        serial: aim.serial,
+        partition: aim.partition.clone(),
+        changes,
+        is_certain: true,
+        is_racing: false,
+        doubtful: Vec::new(),
+    };
     Statement { text, writes: vec![write], is_applied: None }
 }
 

@@ -61,6 +61,8 @@ pub struct Write {
     pub is_certain: bool,
     /// Whether it raced with the end of its table. No other write goes to its partition.
     pub is_racing: bool,
+    /// Positions of the changes that only an uncertain copy of the write has.
+    pub doubtful: Vec<usize>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -90,7 +92,15 @@ impl Log {
 
     pub fn join(&mut self, other: &Log) {
         for write in other.writes() {
-            self.0.entry(write.serial).or_insert_with(|| write.clone()).is_certain |= write.is_certain;
+            let own = self.0.entry(write.serial).or_insert_with(|| write.clone());
+            own.is_certain |= write.is_certain;
+            // A restore goes by names, so it fills a column that was dropped and added again since the own copy was written.
+            for (position, (mine, theirs)) in own.changes.iter_mut().zip(&write.changes).enumerate() {
+                if matches!(mine, Change::Void) {
+                    *mine = theirs.clone();
+                    own.doubtful.extend((!write.is_certain || write.doubtful.contains(&position)).then_some(position));
+                }
+            }
         }
     }
 
@@ -128,7 +138,9 @@ impl Log {
         let mut partitions = BTreeMap::<Key, Partition>::new();
         for write in self.writes().filter(|write| write.is_certain || with_uncertain) {
             let partition = partitions.entry(write.partition.clone()).or_default();
-            write.changes.iter().for_each(|change| apply(partition, change));
+            let changes =
+                write.changes.iter().enumerate().filter(|(at, _)| with_uncertain || !write.doubtful.contains(at));
+            changes.for_each(|(_, change)| apply(partition, change));
             partition.retain(|_, cells| !cells.is_empty());
         }
         partitions.retain(|_, partition| !partition.is_empty());

@@ -26,7 +26,9 @@ pub fn run(wanted: &cli::Export, global: &Global) -> Result<Verdict, Failure> {
     let http = HttpClients(client.credentials.clone());
     let nodes = kula_records::Nodes::find(&http, &client.at, global.timeout)?;
     let table = Table::find(&nodes, table)?;
-    check_unmasked(&client, &table_name(&wanted.table)?)?;
+    if table.columns.is_some() {
+        check_unmasked(&client, &table_name(&wanted.table)?)?;
+    }
     if wanted.timestamps && !table.can_have_stamps() {
         let why =
             "--timestamps needs a table with columns, none of them called _cells; a backup keeps those of any table";
@@ -73,11 +75,13 @@ pub fn run(wanted: &cli::Export, global: &Global) -> Result<Verdict, Failure> {
     }
 }
 
-/// A file with masks in place of values would pass for a copy. A scan over HTTP is refused for a role that would get them.
+/// A file with masks in place of values would pass for a copy. HTTP refuses the scan of a role that would get them, and does so
+/// before it finds that this one is malformed.
 fn check_unmasked(client: &Client, table: &kula_records::TableName) -> Result<(), Failure> {
-    match client.expect("GET", &format!("/kv/{}/{}?limit=1", table.keyspace, table.table), &[], b"") {
-        Err(Failure::Problem(problem)) if problem["status"] == 403 => Err(Failure::Problem(problem)),
-        _ => Ok(()),
+    let is_about_request = |status: u64| (400..500).contains(&status) && ![401, 403, 429].contains(&status);
+    match client.expect("GET", &format!("/kv/{}/{}?limit=none", table.keyspace, table.table), &[], b"") {
+        Err(Failure::Problem(problem)) if problem["status"].as_u64().is_some_and(is_about_request) => Ok(()),
+        answer => answer.map(drop),
     }
 }
 
