@@ -16,7 +16,7 @@ const BY_LEVEL: &str = "CREATE MATERIALIZED VIEW game.by_level AS SELECT player,
     PRIMARY KEY (level, player, round) WITH CLUSTERING ORDER BY (player DESC, round ASC)";
 
 fn numbers(cql: &Blocking, text: &str) -> Vec<i32> {
-    cql.rows(text).expect(text).concat().iter().map(|it| it.parse().unwrap()).collect()
+    cql.rows(text).unwrap().concat().iter().map(|it| it.parse().unwrap()).collect()
 }
 
 fn set_levels(cql: &Blocking, players: impl Iterator<Item = i32>, level: &str) {

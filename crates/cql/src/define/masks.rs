@@ -47,7 +47,10 @@ impl Plan {
             (Action::AlterTable(name, Alteration::Mask { .. }), _)
                 if let Ok(table) = schema.resolve(self.keyspace.as_str(), name.as_str()) =>
             {
-                masks.retain(|(column, _)| table.column_to_index(column).is_some());
+                let has_mask = |column| table.masks().any(|(masked, _)| masked == column);
+                masks.retain(|(name, new)| {
+                    table.column_to_index(name).is_some_and(|(column, _)| new.is_some() || has_mask(column))
+                });
                 (Schema::default(), table)
             }
             _ => return Ok(resolved),
@@ -109,7 +112,8 @@ fn mask(scope: Scope, table: &Table, column: &Identifier, call: &str, moment: &M
         arguments.push(match term.evaluate(Context { bound: &[], inputs: &[], moment })? {
             Datum::Value(value) if value.len() <= ARGUMENT_BYTES_MAX => Some(value.to_vec()),
             Datum::Null => None,
-            Datum::Value(_) | Datum::Unset => {
+            Datum::Unset => return Err(refused("takes no bind marker".into())),
+            Datum::Value(_) => {
                 return Err(refused(format!("takes constants of up to {ARGUMENT_BYTES_MAX} bytes")));
             }
         });

@@ -167,7 +167,7 @@ impl Plan {
             Subject::Names(kind) => {
                 let mut all = if *kind == Kind::Keyspace { everything().collect() } else { in_keyspace()? };
                 all.retain(|element| element.kind() == *kind);
-                all.sort_by_key(|element| (element.keyspace, element.name));
+                all.sort_by_cached_key(|element| (element.keyspace.to_lowercase(), element.name.to_lowercase()));
                 all
             }
             Subject::Schema { with_system } => {

@@ -214,12 +214,9 @@ fn mask(mask: &definitions::ColumnMask) -> syntax::Term<'static> {
     let literal =
         |text: String| syntax::TermKind::Constant(Constant { kind: ConstantKind::Integer, text: text.into() });
     let argument = |(ty, value): (&Type, &Option<bytes::Bytes>)| {
-        term(
-            value
-                .as_ref()
-                .and_then(|value| kula_values::to_literal(ty, value).ok())
-                .map_or(syntax::TermKind::Null, literal),
-        )
+        term(literal(
+            value.as_ref().and_then(|value| kula_values::to_literal(ty, value).ok()).unwrap_or_else(|| "null".into()),
+        ))
     };
     let function = QualifiedName { keyspace: Some(name("system")), name: name(mask.function.name()) };
     let arguments = mask.types.iter().zip(&mask.arguments).map(argument).collect();

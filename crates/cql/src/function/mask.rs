@@ -64,14 +64,14 @@ impl Masking {
         arguments: &[Option<V>],
     ) -> Result<Option<Bytes>, Reason> {
         let argument = |position: usize| arguments.get(position).and_then(Option::as_ref).map(AsRef::as_ref);
-        let refused = |problem: &str| Reason::Function { name: self.name(), problem: problem.into() };
+        let refused = |rule| Reason::rule(self.name(), rule);
         Ok(match self {
             Masking::Null => None,
             Masking::Default => Some(default_of(ty).into()),
             Masking::Replace => argument(0).map(Bytes::copy_from_slice),
             Masking::Inner | Masking::Outer => {
                 let padding = argument(2).map_or(vec![u16::from(b'*')], units);
-                let [padding] = padding[..] else { return Err(refused("the padding is one character")) };
+                let [padding] = padding[..] else { return Err(refused("takes one character as its padding")) };
                 let count =
                     |position| argument(position).and_then(|it| it.try_into().ok()).map_or(0, i32::from_be_bytes);
                 value.map(|value| partly(value, [count(0), count(1)], padding, self == Masking::Inner).into())
@@ -81,7 +81,7 @@ impl Masking {
                     argument(0).map_or("SHA-256".into(), |name| String::from_utf8_lossy(name).to_uppercase());
                 let hash = hash(&algorithm, value.unwrap_or_default());
                 let hash = hash.ok_or_else(|| {
-                    refused("the algorithms are MD5, SHA-1, SHA-256, SHA-384, SHA-512 and SHA-512/256")
+                    refused("takes the algorithms MD5, SHA-1, SHA-256, SHA-384, SHA-512 and SHA-512/256")
                 })?;
                 value.map(|_| hash.into())
             }
@@ -93,10 +93,10 @@ fn units(text: &[u8]) -> Vec<u16> {
     String::from_utf8_lossy(text).encode_utf16().collect()
 }
 
-/// Positions count the units of UTF-16, as in Java. Half of a pair of them becomes `?`.
+/// Positions count the units of UTF-16 and wrap, as in Java. Half of a pair of them becomes `?`.
 fn partly(text: &[u8], [first, last]: [i32; 2], padding: u16, hides_inner: bool) -> String {
     let units = units(text);
-    let inner = i64::from(first)..i64::try_from(units.len()).unwrap_or(i64::MAX) - i64::from(last);
+    let inner = first..=(i32::try_from(units.len()).unwrap_or(i32::MAX) - 1).wrapping_sub(last);
     let shown =
         (0..).zip(units).map(|(position, unit)| if inner.contains(&position) == hides_inner { padding } else { unit });
     char::decode_utf16(shown).map(|it| it.unwrap_or('?')).collect()

@@ -73,10 +73,12 @@ pub fn resolve(
     let plain = name.replace('_', "");
     let signature = match arguments {
         [] => of_none(&plain),
-        [value, others @ ..] if let Some(masking) = Masking::named(&plain) => value.and_then(|ty| {
-            let (others, returns) = masking.signature(ty, others.len())?;
-            Some(Signature::new(Function::Mask(masking), [ty.clone()].into_iter().chain(others), returns))
-        }),
+        [value, others @ ..] if let Some(masking) = Masking::named(&plain) => {
+            value.or(matches!(masking, Masking::Inner | Masking::Outer).then_some(&Type::TEXT)).and_then(|ty| {
+                let (others, returns) = masking.signature(ty, others.len())?;
+                Some(Signature::new(Function::Mask(masking), [ty.clone()].into_iter().chain(others), returns))
+            })
+        }
         _ if plain == "token" => {
             let key = table.partition_key().iter().map(|column| column.ty.clone());
             Some(Signature::new(Function::Token, key, Native::Bigint))

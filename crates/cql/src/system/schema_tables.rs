@@ -15,7 +15,7 @@ use crate::{
 use bytes::Bytes;
 use kula_schema::{CQL_OPTIONS, ColumnKind, CqlOption, Keyspace, Table, View};
 use kula_types::Name;
-use kula_values::{Order, UserType, from_literal, to_text};
+use kula_values::{Native, Order, Type, UserType, from_literal, to_text};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use uuid::Uuid;
@@ -75,8 +75,17 @@ impl ClusterView<'_> {
                 table.masks().filter_map(|(column, mask)| Some((table.name_and_type(column)?, mask)))
             {
                 let ColumnMask { function, types, arguments } = ColumnMask::of(mask, ty);
-                let text = |(ty, value): (_, &Option<Bytes>)| {
-                    value.as_ref().and_then(|it| to_text(ty, it).ok()).unwrap_or_default()
+                let text = |(ty, value): (&Type, &Option<Bytes>)| {
+                    let is_hexadecimal = matches!(
+                        ty.thawed(),
+                        Type::Native(Native::Blob) | Type::List(_) | Type::Set(_) | Type::Map(..)
+                    );
+                    let text =
+                        value.as_ref().and_then(|it| to_text(if is_hexadecimal { &Type::BLOB } else { ty }, it).ok());
+                    text.unwrap_or_default()
+                        .chars()
+                        .skip(if is_hexadecimal { "0x".len() } else { 0 })
+                        .collect::<String>()
                 };
                 let row = RowBuilder::new(SCHEMA, "column_masks")
                     .text("keyspace_name", keyspace)

@@ -47,7 +47,8 @@ pub enum SchemaFormError {
 #[serde(deny_unknown_fields)]
 struct SchemaForm {
     keyspaces: Vec<KeyspaceForm>,
-    tables: Vec<TableForm>,
+    #[allow(clippy::vec_box, reason = "a list doubles as it is read, and a table's form is large")]
+    tables: Vec<Box<TableForm>>,
     dropped_tables: Vec<DroppedForm>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     types: Vec<TypeDefinitionForm>,
@@ -203,7 +204,7 @@ pub fn encode(schema: &Schema) -> Result<Vec<u8>, SchemaFormError> {
     }
     for (id, fact) in &schema.tables {
         match fact {
-            TableFact::Alive(table) => form.tables.push(table_form(table)),
+            TableFact::Alive(table) => form.tables.push(table_form(table).into()),
             TableFact::Dropped(DroppedTable { keyspace, name, generation, truncation }) => {
                 form.dropped_tables.push(DroppedForm {
                     truncation: truncation.clone(),
@@ -255,7 +256,7 @@ pub fn decode(bytes: &[u8]) -> Result<Schema, SchemaFormError> {
         check("a keyspace is there twice", twice.is_none())?;
     }
     for table in form.tables {
-        let table = table_of(table)?;
+        let table = table_of(*table)?;
         let twice = tables.insert(table.identity(), TableFact::Alive(Arc::new(table)));
         check("a table is there twice", twice.is_none())?;
     }

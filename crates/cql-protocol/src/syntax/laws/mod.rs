@@ -102,6 +102,7 @@ fn compound(inner: BoxedStrategy<Term<'static>>) -> BoxedStrategy<TermKind<'stat
         terms(1).prop_map(TermKind::Tuple),
         vec(entry, 1..3)
             .prop_filter("a name before a colon is a field", |all| !matches!(all[0].key.kind, TermKind::Column(_)))
+            .prop_filter("`(a): b` has the tokens of `(a) :b`", |all| !all.iter().any(|it| ends_as_type_hint(&it.key)))
             .prop_map(TermKind::Map),
         vec(field, 1..3).prop_map(TermKind::UserType),
         (qualified_name(), terms(0))
@@ -118,6 +119,16 @@ fn compound(inner: BoxedStrategy<Term<'static>>) -> BoxedStrategy<TermKind<'stat
         arithmetic(inner.clone()),
     ]
     .boxed()
+}
+
+fn ends_as_type_hint(term: &Term) -> bool {
+    match &term.kind {
+        TermKind::Tuple(parts) => matches!(&parts[..], [Term { kind: TermKind::Column(_) | TermKind::Field(_), .. }]),
+        TermKind::Negation(last) => ends_as_type_hint(last),
+        TermKind::TypeHint(hint) => ends_as_type_hint(&hint.term),
+        TermKind::Arithmetic(sum) => sum.rest.last().is_some_and(|last| ends_as_type_hint(&last.term)),
+        _ => false,
+    }
 }
 
 fn arithmetic(inner: BoxedStrategy<Term<'static>>) -> BoxedStrategy<TermKind<'static>> {
