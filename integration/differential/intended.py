@@ -7,10 +7,11 @@ from decimal import Decimal
 from math import isclose, isnan
 
 from listed import LISTED, line_of
-from protocol import UNSET, elements
+from protocol import UNSET, elements, list_of, sized
 
 DECIMAL, DOUBLE, FLOAT, VARINT, TIMEUUID, DATE = "0x6", "0x7", "0x8", "0xe", "0xf", "0x11"
 EPOCH_DAY = 2**31
+COLUMN_MASKS = "SELECT * FROM system_schema.column_masks "
 
 
 def intended(statement, kula, cassandra):
@@ -279,6 +280,56 @@ def masked_conditions(statement, kula, cassandra):
     return kula, cassandra
 
 
+def mask_literals(statement, kula, cassandra):
+    """The two arguments of `scripts/masks.cql` that have fields."""
+    forms = {list_of([b"{x: 1, y: null}"]): list_of([b"1:@"]), list_of([b"(1, 'a')"]): list_of([b"1:a"])}
+    if statement.text.startswith(COLUMN_MASKS):
+        kula = replace(kula, rows=[[forms.get(value, value) for value in row] for row in kula.rows])
+    return kula, cassandra
+
+
+def stale_masks(statement, kula, cassandra):
+    """The comment in the script names the column that is gone."""
+    if gone := re.match(rf"/\* without column (\w+) \*/ {re.escape(COLUMN_MASKS)}", statement.text):
+        cassandra = replace(cassandra, rows=[row for row in cassandra.rows if row[2] != gone[1].encode()])
+    return kula, cassandra
+
+
+def masked_element_times(statement, kula, cassandra):
+    """The script writes its maps at timestamp 10, and none in each third row."""
+    stored = [[(10).to_bytes(8, "big")], [(10).to_bytes(8, "big")], [None]] * 2
+    if statement.text == "SELECT writetime(m[1]) FROM p" and kula.rows == stored and cassandra.rows == [[None]] * 6:
+        kula = replace(kula, rows=cassandra.rows)
+    return kula, cassandra
+
+
+def added_field(pattern, field):
+    """A rule for statements whose second column has a user type, to which Kula appends `field`."""
+    def rule(statement, kula, cassandra):
+        if re.fullmatch(pattern, statement.text):
+            cassandra = replace(cassandra, rows=[[key, value + sized(field), *rest] for key, value, *rest in cassandra.rows])
+        return kula, cassandra
+
+    return rule
+
+
+def unmasked_view(statement, kula, cassandra):
+    """Kula must show the clear rows of view `qv` in `scripts/masks.cql`."""
+    numbers = [number.to_bytes(4, "big") for number in (1, 2, 3)]
+    clear = [[number, name, number, b"value", None] for number in numbers for name in (b"amy", b"ann", b"bob")]
+    if statement.text == "/* with UNMASK on q */ SELECT * FROM qv" and kula.rows == clear:
+        if [row[0] for row in cassandra.rows] == [row[0] for row in clear]:
+            kula = replace(kula, rows=cassandra.rows)
+    return kula, cassandra
+
+
+def listed_view_columns(statement, kula, cassandra):
+    if statement.text.startswith("/* with a static column */ DESCRIBE MATERIALIZED VIEW"):
+        rows = [[value.replace(b"SELECT *\n", b"SELECT v, k, c, w\n") for value in row] for row in cassandra.rows]
+        cassandra = replace(cassandra, rows=rows)
+    return kula, cassandra
+
+
 # Each rule quotes its line in the page.
 RULES = {
     "Warnings differ": own_warnings,
@@ -313,6 +364,13 @@ RULES = {
     "a row whose partition key in a view is empty": empty_view_key,
     "the constants of a view's filter": view_constants,
     "the row that a failed condition returns": masked_conditions,
+    "a tuple or user type as an argument in `column_masks`": mask_literals,
+    "`column_masks` after a masked column is dropped or renamed": stale_masks,
+    "`writetime` of an element of a masked map": masked_element_times,
+    "the default mask of a user type": added_field(r"SELECT \* FROM g", b"****"),
+    "a user type in a view's clustering column": added_field(r"/\* with an added field \*/ SELECT \* FROM m\d+", None),
+    "a view, for a role with `UNMASK` on its table": unmasked_view,
+    "`DESCRIBE` of a `SELECT *` view": listed_view_columns,
 }
 # main.py checks this line against a table without indexes.
 BY_INDEX = "a query by index"

@@ -47,8 +47,8 @@ ALTER TABLE «IF EXISTS |»«a|nothing» ALTER «IF EXISTS |»«nothing|i» «MA
 ALTER TABLE a ALTER i MASKED WITH DEFAULT ;; ALTER TABLE a ALTER i MASKED WITH DEFAULT ;; ALTER TABLE a ALTER i DROP MASKED
 CREATE TABLE n§ (k int, c int, PRIMARY KEY (k, c)) ;; ALTER TABLE n§ ADD «x text MASKED WITH mask_inner(1, 2)|x int STATIC MASKED WITH DEFAULT|(x int MASKED WITH mask_null(), y text)|IF NOT EXISTS x int MASKED WITH DEFAULT|x int MASKED WITH mask_inner(1, 2)|x text MASKED WITH nothing()» ;; $OWN
 ALTER TABLE a ADD «IF NOT EXISTS |»i int MASKED WITH DEFAULT ;; $SHOW
-CREATE TABLE n§ (k int PRIMARY KEY, v int MASKED WITH DEFAULT) ;; ALTER TABLE n§ DROP v ;; $OWN ;; ALTER TABLE n§ ADD v int ;; $OWN
-CREATE TABLE n§ (k int MASKED WITH DEFAULT PRIMARY KEY) ;; ALTER TABLE n§ RENAME k TO j ;; $OWN
+CREATE TABLE n§ (k int PRIMARY KEY, v int MASKED WITH DEFAULT) ;; ALTER TABLE n§ DROP v ;; DESCRIBE TABLE n§ ;; /* without column v */ $MASKS = 'n§' ;; ALTER TABLE n§ ADD v int ;; $OWN
+CREATE TABLE n§ (k int MASKED WITH DEFAULT PRIMARY KEY) ;; ALTER TABLE n§ RENAME k TO j ;; DESCRIBE TABLE n§ ;; /* without column k */ $MASKS = 'n§'
 CREATE TYPE grown (x int) ;; CREATE TABLE g (k int PRIMARY KEY, u frozen<grown> MASKED WITH DEFAULT) ;; INSERT INTO g (k, u) VALUES (1, {x: 1}) ;; ALTER TYPE grown ADD y text ;; DESCRIBE TABLE g ;; $MASKS = 'g'
 
 -- Tables for the roles: masked values, masked keys, the default of each type, and views.
@@ -95,7 +95,7 @@ SELECT «$READS»
 LOGIN d_clear:dummy-password
 SELECT «$READS»
 «$WRITES»
-LOGIN d_table:dummy-password ;; SELECT * FROM «q|qv|p»
+LOGIN d_table:dummy-password ;; /* with UNMASK on q */ SELECT * FROM «q|qv|p»
 LOGIN d_owner:dummy-password ;; CREATE TABLE own (k int PRIMARY KEY, v text MASKED WITH DEFAULT) ;; LIST ALL OF d_owner
 LOGIN d_all:dummy-password
 SELECT * FROM p WHERE n = 1

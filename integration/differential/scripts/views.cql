@@ -52,9 +52,11 @@ SELECT * FROM system.built_views WHERE keyspace_name = 'differential' AND view_n
 «TRUNCATE dv|CREATE INDEX ON dv (w)|CREATE INDEX ON dv (w) USING 'sai'|DROP TABLE dv|DROP TABLE IF EXISTS dv|DROP INDEX dv|ALTER TABLE dv ADD x int|ALTER TABLE dv WITH comment = 'a'|DROP TABLE d|DROP TABLE IF EXISTS d|DROP TYPE pair»
 SELECT * FROM «d|dv» WHERE «v|k|w» IS NOT NULL«| ALLOW FILTERING»
 «UPDATE d SET v = 1|DELETE FROM d» WHERE k = 1 AND c IS NOT NULL
-$TABLE ;; $VIEW «*|k, c, v» FROM b§ WHERE $ALL PRIMARY KEY (v, k, c) ;; $ROWS ;; ALTER TABLE b§ «DROP v|DROP w|ADD x int|ADD x int static|ADD x set<int>|RENAME c TO e|RENAME k TO j AND c TO e|RENAME v TO x|WITH gc_grace_seconds = 0|WITH default_time_to_live = 100000» ;; $SHOW
+$TABLE ;; $VIEW «*|k, c, v» FROM b§ WHERE $ALL PRIMARY KEY (v, k, c) ;; $ROWS ;; ALTER TABLE b§ «DROP v|DROP w|ADD x int|ADD x set<int>|RENAME c TO e|RENAME k TO j AND c TO e|RENAME v TO x|WITH gc_grace_seconds = 0|WITH default_time_to_live = 100000» ;; $SHOW
+$TABLE ;; $VIEW * FROM b§ WHERE $ALL PRIMARY KEY (v, k, c) ;; $ROWS ;; ALTER TABLE b§ ADD x int static ;; /* with a static column */ $SHOW
+$TABLE ;; $VIEW k, c, v FROM b§ WHERE $ALL PRIMARY KEY (v, k, c) ;; $ROWS ;; ALTER TABLE b§ ADD x int static ;; $SHOW
 $TABLE ;; $VIEW * FROM b§ WHERE v IS NOT NULL AND k IS NOT NULL AND c > 1 PRIMARY KEY (v, k, c) ;; ALTER TABLE b§ RENAME c TO "E" ;; $SHOW ;; INSERT INTO b§ (k, "E", v) VALUES (1, 1, 1) ;; INSERT INTO b§ (k, "E", v) VALUES (1, 2, 1) ;; SELECT * FROM m§
-CREATE TYPE t§ (x int) ;; CREATE TABLE b§ (k int, c int, v frozen<t§>, w t§, PRIMARY KEY (k, c)) ;; $VIEW * FROM b§ WHERE $ALL PRIMARY KEY («k, v, c|v, k, c») ;; INSERT INTO b§ (k, c, v, w) VALUES (1, 1, {x: 1}, {x: 2}) ;; ALTER TYPE t§ «ADD y int|RENAME x TO z» ;; SELECT * FROM m§
+CREATE TYPE t§ (x int) ;; CREATE TABLE b§ (k int, c int, v frozen<t§>, w t§, PRIMARY KEY (k, c)) ;; $VIEW * FROM b§ WHERE $ALL PRIMARY KEY («k, v, c|v, k, c») ;; INSERT INTO b§ (k, c, v, w) VALUES (1, 1, {x: 1}, {x: 2}) ;; ALTER TYPE t§ «ADD y int ;; /* with an added field */|RENAME x TO z ;;» SELECT * FROM m§
 $TABLE ;; $VIEW * FROM b§ WHERE $ALL PRIMARY KEY (v, k, c) ;; $ROWS ;; TRUNCATE b§ ;; SELECT * FROM m§ ;; CREATE INDEX ON b§ (w) ;; DESCRIBE TABLE b§ ;; DROP MATERIALIZED VIEW IF EXISTS differential.m§ ;; DROP MATERIALIZED VIEW IF EXISTS m§ ;; DROP TABLE b§ ;; SELECT * FROM m§
 
 -- Filters.
