@@ -43,12 +43,11 @@ pub enum SchemaFormError {
     TooLarge { bytes: usize },
 }
 
-#[derive(Default, Serialize, Deserialize)]
+#[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct SchemaForm {
+struct SchemaForm<T> {
     keyspaces: Vec<KeyspaceForm>,
-    #[allow(clippy::vec_box, reason = "a list doubles as it is read, and a table's form is large")]
-    tables: Vec<Box<TableForm>>,
+    tables: Vec<T>,
     dropped_tables: Vec<DroppedForm>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     types: Vec<TypeDefinitionForm>,
@@ -56,6 +55,17 @@ struct SchemaForm {
     dropped_types: Vec<DroppedTypeForm>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     archive: Option<crate::archive::ArchiveSetting>,
+}
+
+/// A table that is converted as it is parsed, so that the large forms of all tables are never in memory together.
+#[derive(Deserialize)]
+#[serde(from = "TableForm")]
+struct ReadTable(Result<Arc<Table>, SchemaFormError>);
+
+impl From<TableForm> for ReadTable {
+    fn from(form: TableForm) -> ReadTable {
+        ReadTable(table_of(form).map(Arc::new))
+    }
 }
 
 #[derive(Serialize, Deserialize)]
@@ -191,7 +201,14 @@ struct ShortHex(u64);
 
 /// The bytes to store.
 pub fn encode(schema: &Schema) -> Result<Vec<u8>, SchemaFormError> {
-    let mut form = SchemaForm { archive: schema.archive.clone(), ..SchemaForm::default() };
+    let mut form = SchemaForm {
+        keyspaces: Vec::new(),
+        tables: Vec::new(),
+        dropped_tables: Vec::new(),
+        types: Vec::new(),
+        dropped_types: Vec::new(),
+        archive: schema.archive.clone(),
+    };
     for KeyspaceFact { keyspace, dropped } in schema.keyspaces.values() {
         let Keyspace { id, name, generation, created } = keyspace.clone();
         form.keyspaces.push(KeyspaceForm {
@@ -204,7 +221,7 @@ pub fn encode(schema: &Schema) -> Result<Vec<u8>, SchemaFormError> {
     }
     for (id, fact) in &schema.tables {
         match fact {
-            TableFact::Alive(table) => form.tables.push(table_form(table).into()),
+            TableFact::Alive(table) => form.tables.push(table_form(table)),
             TableFact::Dropped(DroppedTable { keyspace, name, generation, truncation }) => {
                 form.dropped_tables.push(DroppedForm {
                     truncation: truncation.clone(),
@@ -247,7 +264,7 @@ pub fn decode(bytes: &[u8]) -> Result<Schema, SchemaFormError> {
     if bytes.len() > limits::FORM_BYTES_MAX {
         return Err(SchemaFormError::TooLarge { bytes: bytes.len() });
     }
-    let form: SchemaForm = serde_json::from_slice(bytes)?;
+    let form: SchemaForm<ReadTable> = serde_json::from_slice(bytes)?;
     let (mut keyspaces, mut tables) = (BTreeMap::new(), BTreeMap::new());
     for keyspace in form.keyspaces {
         let dropped = keyspace.dropped;
@@ -255,9 +272,9 @@ pub fn decode(bytes: &[u8]) -> Result<Schema, SchemaFormError> {
         let twice = keyspaces.insert(keyspace.id, KeyspaceFact { keyspace, dropped });
         check("a keyspace is there twice", twice.is_none())?;
     }
-    for table in form.tables {
-        let table = table_of(*table)?;
-        let twice = tables.insert(table.identity(), TableFact::Alive(Arc::new(table)));
+    for ReadTable(table) in form.tables {
+        let table = table?;
+        let twice = tables.insert(table.identity(), TableFact::Alive(table));
         check("a table is there twice", twice.is_none())?;
     }
     for DroppedForm { id, keyspace, name, generation, truncation } in form.dropped_tables {
