@@ -15,7 +15,7 @@ pub enum Permission {
     Describe = 6,
     Monitor = 7,
     Operate = 8,
-    /// These two exist from cluster format 5 on.
+    /// The permissions about masks exist from cluster format 5 on.
     Unmask = 9,
     SelectMasked = 10,
 }

@@ -50,7 +50,7 @@ pub struct Manifest {
     pub sent_bytes: u64,
     /// Whether the backup has no gaps.
     pub is_complete: bool,
-    /// None if the store had no archive of the cluster when the backup began.
+    /// The backup's place in the archive; None if the store had no archive of the cluster when the backup began.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub anchor: Option<Anchor>,
 }

@@ -35,7 +35,7 @@ pub struct ReadLog {
 /// Asks for the next page of a node's change log, with the writes of all tables that are archived.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReadArchived {
-    /// These two are those of `ReadLog`.
+    /// `reader` and `has_finished` are as in `ReadLog`.
     pub reader: u64,
     pub has_finished: bool,
     /// The digest of the reader's schema, which the node must have too.

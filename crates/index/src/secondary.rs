@@ -17,7 +17,7 @@ impl Secondary {
         }
     }
 
-    /// None for a view.
+    /// The form of an index; None for a view.
     pub fn form(&self) -> Option<Form> {
         if let Secondary::Index(index) = self { Some(index.form) } else { None }
     }

@@ -64,7 +64,7 @@ pub type ViewPlace = (DecoratedKey, ClusteringKey);
 /// A term, taken apart.
 #[non_exhaustive]
 pub struct Candidate {
-    /// None if the node that made the term could not form the key.
+    /// The row's key in the view; None if the node that made the term could not form that key.
     pub place: Option<ViewPlace>,
     /// The key of the table's row.
     pub row: (PartitionKey, ClusteringKey),
@@ -237,7 +237,7 @@ pub fn base_token(term: &[u8]) -> Token {
 }
 
 impl Candidate {
-    /// None for bytes that are no term.
+    /// The candidate that a term names; None for bytes that are no term.
     pub fn of(term: &[u8]) -> Option<Candidate> {
         let (kind, mut rest) = term.split_first()?;
         let mut place = None;

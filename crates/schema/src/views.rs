@@ -59,7 +59,7 @@ pub(crate) struct ViewRegister {
     generation: u64,
     /// The number of changes of options in this generation.
     version: u64,
-    /// None after a drop.
+    /// The view of this name; None after a drop.
     view: Option<View>,
 }
 

@@ -69,7 +69,7 @@ pub struct Drill<'a> {
     /// Whether the story has ended early, because no cluster with known rows is left.
     pub is_over: bool,
     pub consumers: Vec<Consumer>,
-    /// None in a seed without restores to a time.
+    /// The archive and its followers; None in a seed without restores to a time.
     pub archive: Option<Archive>,
 }
 

@@ -17,7 +17,7 @@ pub struct Chunk {
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ChunkHead {
-    /// These two repeat the volume's name, which no key protects.
+    /// `chain` and `previous` repeat the volume's name, which no key protects.
     pub chain: VolumeId,
     /// The volume of the chunk before; None at the start of a chain.
     pub previous: Option<VolumeId>,
@@ -50,7 +50,7 @@ pub struct Catalog {
 }
 
 impl Catalog {
-    /// None if this release cannot read it.
+    /// The ring, the schema and the roles; None if this release cannot read the catalog.
     pub(crate) fn decode(self) -> Option<(Ring, Schema, Roles)> {
         let (ring, schema) = (self.ring.try_into().ok()?, kula_schema::form::decode(&self.schema.0).ok()?);
         Some((ring, schema, kula_access::form::decode(&self.roles.0)?))

@@ -80,7 +80,7 @@ pub(crate) struct Unneeded {
 struct Reached<'a> {
     volume: &'a Volume,
     chunk: ChunkName,
-    /// None if the path is whole from the start of the chain. A replay can begin only after this chunk.
+    /// The chunk after which a replay can begin at the earliest; None if the path is whole from the start of the chain.
     root: Option<ChunkName>,
 }
 

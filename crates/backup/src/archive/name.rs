@@ -67,7 +67,7 @@ pub struct Cut {
     pub(crate) mark: usize,
     /// The restore has every quorum write that was acknowledged before this time.
     pub complete_until: Timestamp,
-    /// It has no write that began after this time.
+    /// The restore has no write that began after this time.
     pub nothing_after: Timestamp,
 }
 
@@ -158,7 +158,7 @@ impl VolumeName {
         format!("{VOLUMES}/{id}.{}.{chain}.{first}.{parent}.{}", cluster.0.simple(), overlap.as_millis())
     }
 
-    /// None for a name in `VOLUMES` of another form.
+    /// The volume that an object in `VOLUMES` announces; None for a name of another form.
     pub fn parse(name: &str) -> Option<VolumeName> {
         let [id, cluster, chain, first, parent, overlap] = Vec::from_iter(name.split('.'))[..] else { return None };
         let parsed = VolumeName {
@@ -180,7 +180,7 @@ impl ChunkName {
         format!("{}/{:010}.{complete_until}.{nothing_after}", self.volume.directory(), self.number)
     }
 
-    /// None for another object of the volume's directory.
+    /// The chunk of this name; None for another object of the volume's directory.
     pub fn parse(volume: VolumeId, name: &str) -> Option<ChunkName> {
         let [number, complete_until, nothing_after] = Vec::from_iter(name.split('.'))[..] else { return None };
         let parsed = ChunkName {

@@ -70,7 +70,7 @@ pub enum Function {
     /// The start of the interval of time that contains a point in time.
     Floor,
     Similarity(kula_index::Similarity),
-    /// These two make a value of null.
+    /// Masks and `ToJson` are the only functions that make a value of null.
     Mask(Masking),
     ToJson,
     FromJson,

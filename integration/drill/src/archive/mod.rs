@@ -1,6 +1,6 @@
 //! Followers that write an archive while the story goes on, and the history against which restores to a time are judged.
 //!
-//! They act between the story's steps, with dice of their own. The story's backups, prunes and harm meet the archive's store.
+//! The followers and restores act between the story's steps, with dice of their own. The story's backups, prunes and harm meet the archive's store.
 
 mod restore;
 

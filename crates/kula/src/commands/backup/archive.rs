@@ -26,7 +26,7 @@ pub struct Setting {
 
 /// The times that a store can restore.
 pub struct Times {
-    /// None if the store has no archive.
+    /// The size of the archive; None if the store has none.
     bytes: Option<u64>,
     intervals: Vec<Interval>,
     needs_backup: bool,

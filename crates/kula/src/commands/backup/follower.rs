@@ -60,7 +60,7 @@ struct Follower {
 #[derive(Clone, Copy)]
 struct BaseCheck {
     of: Stored,
-    /// None if the store did not say.
+    /// Whether the chunk follows a backup; None if the store did not answer.
     has_base: Option<bool>,
     next_due: Instant,
 }
