@@ -62,7 +62,8 @@ struct Progress {
     seeds: Box<dyn Iterator<Item = u64> + Send>,
     tally: BTreeMap<&'static str, u64>,
     passed: usize,
-    failed: Vec<u64>,
+    /// Each with its failure.
+    failed: Vec<(u64, String)>,
     is_mutant_found: bool,
 }
 
@@ -91,9 +92,8 @@ fn main() -> ExitCode {
     });
     let Progress { tally, passed, failed, is_mutant_found, .. } = progress.into_inner().unwrap();
     tally.iter().for_each(|(what, count)| println!("{count:>7} {what}"));
-    if !failed.is_empty() {
-        println!("failed seeds: {failed:?}");
-    }
+    // CI keeps only the end of the output.
+    failed.iter().for_each(|(seed, failure)| println!("failed seed {seed}: {failure:.1500}"));
     if let Some(name) = &subject.mutant {
         println!("the mutant {name} {}", if is_mutant_found { "was found" } else { "SURVIVED" });
     }
@@ -119,7 +119,7 @@ fn work(subject: &Subject, progress: &Mutex<Progress>, tells_all: bool) {
             std::fs::remove_dir_all(&sandbox.directory).ok();
             continue;
         };
-        progress.failed.push(seed);
+        progress.failed.push((seed, failure.to_string()));
         progress.is_mutant_found |= subject.mutant.is_some() && matches!(failure, Failure::Wrong(_));
         let mutant = subject.mutant.as_ref().map(|name| format!(" --mutant {name}")).unwrap_or_default();
         println!("seed {seed} {failure}");

@@ -13,6 +13,7 @@ mod index;
 mod name;
 mod objects;
 mod replay;
+mod restore_ends;
 mod sort;
 mod source;
 mod writer;

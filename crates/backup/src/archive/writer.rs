@@ -7,6 +7,7 @@ use super::{
     chunk::{Catalog, Chunk, ChunkHead, Mark},
     index::{Archive, Trace},
     name::{ChunkName, VolumeId, VolumeName, rounded_down, rounded_up},
+    restore_ends::RestoreEnds,
     source::{Batch, BatchHead},
 };
 use crate::{
@@ -51,6 +52,7 @@ pub struct Chunker {
     last: Option<Mark>,
     ended: Option<Mark>,
     open: Option<Unstored>,
+    restore_ends: RestoreEnds,
 }
 
 pub struct Uploader {
@@ -146,7 +148,8 @@ impl Chunker {
             bytes: 0,
             catalog: 0,
         });
-        Chunker { every, cursor: resume.map(|it| it.cursor.clone()), catalog: None, last, ended: last, open: None }
+        let (cursor, restore_ends) = (resume.map(|it| it.cursor.clone()), RestoreEnds::default());
+        Chunker { every, cursor, catalog: None, last, ended: last, open: None, restore_ends }
     }
 
     /// The place at which the next stream must begin; None for a new chain.
@@ -157,6 +160,10 @@ impl Chunker {
     /// Takes a batch, and returns the chunk that it ends. Fails if no batch has brought a catalog.
     pub fn take(&mut self, Batch { head, mut writes }: Batch) -> Result<Option<Unstored>, BackupError> {
         let BatchHead { cluster, cursor, complete_until, nothing_after, catalog, .. } = head;
+        let nothing_after = apart(rounded_up(nothing_after), self.last);
+        let last_shows_end = self.last.is_some_and(|last| self.restore_ends.is_shown_at(last.nothing_after));
+        self.restore_ends.note(nothing_after, catalog.as_ref());
+        let complete_until = complete_until.and_then(|proven| self.restore_ends.first_time(rounded_down(proven)));
         self.catalog = catalog.map(Arc::new).or(self.catalog.take());
         let catalog = self.catalog.clone().ok_or_else(|| BackupError::failed("the node's stream has no catalog"))?;
         let (begins_chain, before) = (self.cursor.replace(cursor.clone()).is_none(), self.last);
@@ -170,16 +177,17 @@ impl Chunker {
         open.cursor = cursor;
         open.writes.append(&mut writes);
         // A proven time stays true, also while a new stream has none yet.
-        let complete_until = complete_until.map(rounded_down).max(before.map(|it| it.complete_until));
+        let complete_until = complete_until.max(before.map(|it| it.complete_until));
         let mark = Mark {
             complete_until: complete_until.unwrap_or(rounded_down(Timestamp::MIN)),
-            nothing_after: apart(rounded_up(nothing_after), before),
+            nothing_after,
             bytes: open.writes.len(),
             catalog: 0,
         };
-        // Of the marks that prove the same time, a chunk keeps the first and the latest.
+        // Of the marks that prove the same time, a chunk keeps the first, the latest, and those that show the end of a restore.
         if let [.., (first, _), (latest, _)] = &open.marks[..]
             && first.complete_until == latest.complete_until
+            && !last_shows_end
         {
             open.marks.pop();
         }

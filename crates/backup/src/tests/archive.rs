@@ -273,6 +273,41 @@ fn a_restore_into_a_table_counts_as_finished_only_once_the_marks_have_its_writes
 }
 
 #[test]
+fn a_mark_whose_first_time_follows_the_end_of_a_restore_has_that_table_whole() {
+    let mut whole = 0;
+    for seed in 0..40 {
+        let (mut world, mut random) = (World::new(), Random::new(seed));
+        world.schema.join(world.schema.change_archive(crate::ArchiveScope::All, at(1)));
+        world.start(0);
+        world.tick();
+        world.back_up();
+        let table = world.schema.tables().find(|table| !table.is_internal()).unwrap().id;
+        let mut restores = Vec::new();
+        for step in 0..12 {
+            match random.below(6) {
+                0 => world.start(0),
+                1 => {
+                    let source = kula_schema::RestoreSource::new(table, step);
+                    world.schema.join(world.schema.begin_restore(table, source, None, &BTreeSet::new(), at(world.now)));
+                    world.schema.join(world.schema.finish_restore(table, source));
+                    restores.push(at(world.now));
+                }
+                _ => world.lag = random.below(8) as i64 * SECOND / 3,
+            }
+            world.tick();
+        }
+        for time in (START..world.now).step_by(1_000_000) {
+            let Ok(backup) = world.repository.at_time(at(time), None) else { continue };
+            let cut = backup.cut().unwrap();
+            let is_between = restores.iter().any(|end| (cut.complete_until..cut.nothing_after).contains(end));
+            assert_eq!(backup.archive_lacks(backup.schema.table(table).unwrap()), is_between, "seed {seed}, {cut:?}");
+            whole += usize::from(!is_between && restores.iter().any(|end| *end < cut.complete_until));
+        }
+    }
+    assert!(whole > 20, "{whole}");
+}
+
+#[test]
 fn a_clock_that_falls_back_after_a_backup_hides_no_chunk_from_the_replay() {
     let mut world = World::new();
     world.start(0);
