@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures secondary indexes and vector search on one node, which it starts (bench/README.md)."""
+"""Measures secondary indexes on one node, which it starts (bench/README.md)."""
 
 from __future__ import annotations
 
@@ -23,7 +23,6 @@ ERROR, STARTUP, QUERY, PREPARE, EXECUTE, BATCH = 0x00, 0x01, 0x07, 0x09, 0x0A, 0
 QUORUM = struct.pack(">H", 4)
 WARNINGS = 0x08
 UNDER_WAY = 32
-DIMENSIONS = 384
 KEYSPACE = "kula_indexes"
 
 
@@ -272,37 +271,12 @@ def searches(node: Node, cassandra: Server | None, rows: int) -> None:
         cassandra.query(f"DROP KEYSPACE {KEYSPACE}")
 
 
-def vectors(node: Node, rows: int) -> None:
-    floats = struct.pack(f">{rows + DIMENSIONS}f", *(random.gauss(0, 1) for _ in range(rows + DIMENSIONS)))
-
-    def vector(key: int) -> bytes:
-        return floats[4 * key : 4 * (key + DIMENSIONS)]
-
-    node.server.query(f"CREATE TABLE vectors (k int PRIMARY KEY, v vector<float, {DIMENSIONS}>)")
-    node.server.query("CREATE INDEX ON vectors (v) USING 'sai'")
-    node.server.load("INSERT INTO vectors (k, v) VALUES (?, ?)", lambda key: [number(key), vector(key)], rows, 2)
-    node.command("flush")
-    node.server.settle()
-    memory, rounds = b"\1" * (4 * DIMENSIONS * rows), []
-    for _ in range(7):
-        began = time.monotonic()
-        for _ in range(10):
-            memory.find(0)
-        read = (time.monotonic() - began) / 10
-        probes = (vector(random.randrange(rows)) for _ in range(20))
-        clock, cpu = node.server.select("SELECT k FROM vectors ORDER BY v ANN OF ? LIMIT 10", probes, under_way=1)
-        rounds.append((clock, cpu, read, clock / read))
-    clock, cpu, read, ratio = map(statistics.median, zip(*rounds))
-    print(f"10 nearest of {rows} vectors: {clock * 1e3:.1f} ms, {cpu * 1e3:.1f} ms of CPU;", end=" ")
-    print(f"{ratio:.2f} x the {read * 1e3:.1f} ms in which one thread reads their bytes")
-
-
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("binary")
     parser.add_argument("--address", default="127.93.0.1", help="a free loopback address for the node")
-    parser.add_argument("--only", choices=["puts", "searches", "vectors"])
-    parser.add_argument("--rows", type=int, default=1_000_000, help="a multiple of 500; a tenth are vectors")
+    parser.add_argument("--only", choices=["puts", "searches"])
+    parser.add_argument("--rows", type=int, default=1_000_000, help="a multiple of 500")
     parser.add_argument("--seconds", type=int, default=4, help="length of a turn of puts")
     help = f"the loopback address and process of a Cassandra, whose keyspace {KEYSPACE} is replaced"
     parser.add_argument("--cassandra", nargs=2, metavar=("ADDRESS", "PID"), help=help)
@@ -315,7 +289,6 @@ def main() -> None:
     parts: dict[str, Callable[[Node], None]] = {
         "puts": lambda node: puts(node, arguments.seconds),
         "searches": lambda node: searches(node, cassandra, arguments.rows),
-        "vectors": lambda node: vectors(node, arguments.rows // 10),
     }
     random.seed(1)
     for name, part in parts.items():

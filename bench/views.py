@@ -4,24 +4,31 @@
 from __future__ import annotations
 
 import argparse
+import json
 import random
 import statistics
+import subprocess
 from contextlib import ExitStack
 
-from indexes import EXECUTE, QUORUM, Server, listed, number
+from indexes import Refused, Server, number
 from nodes import Node
 from scale import cluster, run_part
 
-INSERT = "INSERT INTO views.{} (k, g, v) VALUES (?, ?, ?)"
+INSERT = "INSERT INTO views.viewed (k, g, v) VALUES (?, ?, ?)"
 FIRST_TEN = "SELECT k, v FROM views.by_g WHERE g = ? ORDER BY k {} LIMIT 10"
 QUERIES = 3000
+USERS_BY = (
+    "CREATE MATERIALIZED VIEW kula_load.users_by AS SELECT * FROM kula_load.users"
+    " WHERE {0} IS NOT NULL AND id IS NOT NULL PRIMARY KEY ({0}, id)"
+)
+COLUMNS = ["", "age", "email"]
+PUTS = "put --span 4s --keys 10000000 --connections 4 --pipeline 32"
 
 
 def create(server: Server, replicas: int) -> None:
     replication = f"{{'class': 'SimpleStrategy', 'replication_factor': {replicas}}}"
     server.query(f"CREATE KEYSPACE views WITH replication = {replication}")
-    for table in ["plain", "viewed"]:
-        server.query(f"CREATE TABLE views.{table} (k int PRIMARY KEY, g int, v blob)")
+    server.query("CREATE TABLE views.viewed (k int PRIMARY KEY, g int, v blob)")
     server.query(
         "CREATE MATERIALIZED VIEW views.by_g AS SELECT * FROM views.viewed"
         " WHERE g IS NOT NULL AND k IS NOT NULL PRIMARY KEY (g, k)"
@@ -40,20 +47,42 @@ def row(key: int, group: int) -> list[bytes]:
 
 
 def put(options: argparse.Namespace) -> None:
-    """One node's CPU for an insert with a view and without, in alternating turns. Each turn ends with a flush."""
+    """One node's CPU for an insert with a view and without, in alternating turns."""
     with ExitStack() as stack:
-        ([node], [server]), turns = started(stack, options, 1), dict[str, list[float]](plain=[], viewed=[])
-        count = options.rows // 10
-        for turn, table in enumerate(["plain", "viewed", "viewed", "plain"] * 2):
-            statement, cpu = server.prepare(INSERT.format(table)), server.cpu()
-            rows = (row(key, random.randrange(1000)) for key in range(turn * count, (turn + 1) * count))
-            for _ in server.answers(EXECUTE, (statement + QUORUM + b"\1" + listed(values) for values in rows)):
-                pass
-            node.task("flush")
+        [node] = cluster(stack, options, 1, "node.threads=1", "node.memory=2GiB")
+
+        def turn(host: str, server: Server, column: str) -> float:
+            def load(words: str) -> str:
+                run = [options.binary, *f"bench load cql {words} --shape row --nodes {host}:9042".split()]
+                return subprocess.run(run, check=True, stdout=subprocess.PIPE, text=True).stdout
+
+            load("create")
+            if column:
+                server.query(USERS_BY.format(column))
             server.settle()
-            turns[table].append((server.cpu() - cpu) / count * 1e6)
-        for table, micros in turns.items():
-            print(f"{table}: {statistics.median(micros):.1f} µs a put, of", *(f"{it:.1f}" for it in micros))
+            cpu, result = server.cpu(), json.loads(load(PUTS))
+            if result["errors"]:
+                raise Refused(f"{result['errors']} puts at {host}")
+            if host == node.host:
+                node.task("flush")
+            server.settle()
+            micros = (server.cpu() - cpu) / int(result["operations"]) * 1e6
+            server.query("DROP MATERIALIZED VIEW IF EXISTS kula_load.users_by")
+            server.query("DROP TABLE kula_load.users")
+            return micros
+
+        sides = {f"Kula, view by {column or 'nothing'}": (node.host, node.cql(), column) for column in COLUMNS}
+        if options.cassandra:
+            host, pid = options.cassandra
+            peer = sides["Cassandra, view by age"] = (host, Server(host, int(pid)), "age")
+            costs = [turn(*peer) for _ in range(5)]
+            while min(costs[-4:]) < 0.95 * min(costs[:-4]):
+                costs.append(turn(*peer))
+        rounds = [[turn(*side) for side in sides.values()] for _ in range(7)]
+        for at, name in enumerate(sides):
+            micros, ratios = [it[at] for it in rounds], sorted(it[at] / it[0] for it in rounds)
+            print(f"{name}: {statistics.median(micros):.1f} µs a put, at best {min(micros):.1f};", end=" ")
+            print(f"{statistics.median(ratios):.2f} x the first line ({ratios[0]:.2f} to {ratios[-1]:.2f})")
 
 
 def first_ten(servers: list[Server], group: int, order: str, queries: int) -> float:
@@ -67,7 +96,7 @@ def read(options: argparse.Namespace) -> None:
     """The first ten rows of a large and of a small partition on one node, in alternating turns."""
     with ExitStack() as stack:
         ([node], servers), sizes = started(stack, options, 1), [options.rows, 10_000]
-        servers[0].load(INSERT.format("viewed"), lambda key: row(key, int(key >= sizes[0])), sum(sizes), 50)
+        servers[0].load(INSERT, lambda key: row(key, int(key >= sizes[0])), sum(sizes), 50)
         node.task("flush")
         servers[0].settle()
         for order in ["ASC", "DESC"]:
@@ -81,7 +110,7 @@ def spread(options: argparse.Namespace) -> None:
     for count in [3, 12]:
         with ExitStack() as stack:
             nodes, servers = started(stack, options, count)
-            servers[0].load(INSERT.format("viewed"), lambda key: row(key, key % 10), 20_000, 10)
+            servers[0].load(INSERT, lambda key: row(key, key % 10), 20_000, 10)
             nodes[0].task("flush")
             millis = [first_ten(servers, group, "ASC", QUERIES // count) for group in range(3)]
             print(f"{count} nodes: {statistics.median(millis):.2f} ms of CPU on all nodes")
@@ -93,7 +122,11 @@ def main() -> None:
     parser.add_argument("binary")
     parser.add_argument("part", choices=parts)
     parser.add_argument("--address", default="127.98.0.1", help="on loopback; the nodes take the first ones of its /24")
-    parser.add_argument("--rows", type=int, default=1_000_000, help="of the large partition, and ten times a turn")
+    parser.add_argument("--rows", type=int, default=1_000_000, help="of the large partition")
+    help = "for puts: the loopback address and process of a Cassandra with views, whose kula_load.users is replaced"
+    parser.add_argument("--cassandra", nargs=2, metavar=("ADDRESS", "PID"), help=help)
+    if not (parser.parse_args().cassandra or ["127."])[0].startswith("127."):
+        parser.error("only loopback addresses take load")
     run_part(parser, parts)
 
 

@@ -231,15 +231,17 @@ impl Table {
         let ttl = Some(stored.options.default_time_to_live()).filter(|seconds| *seconds > 0 && !stored.has_entries());
         let default_ttl = ttl.map(|seconds| Duration::from_secs(seconds.into()));
         let table = Table::new((keyspace, name), source, columns, stored.clustering_columns(), default_ttl);
+        let position = |column| match column {
+            IndexedColumn::Cell(id) => table.columns.iter().position(
+                |it| matches!(it.location, ColumnLocation::Static(own) | ColumnLocation::Regular(own) if own.0 == id),
+            ),
+            IndexedColumn::PartitionKey(_) | IndexedColumn::Clustering(_) => {
+                table.position(stored.name_and_type(column)?.0.as_str())
+            }
+        };
         let indexes = stored.indexes().filter_map(|(name, definition)| {
             let index = stored.index(definition).ok()?;
-            let location = match index.source {
-                kula_index::Source::PartitionKey { position, .. } => ColumnLocation::PartitionKey(position),
-                kula_index::Source::Clustering { position, .. } => ColumnLocation::Clustering(position),
-                kula_index::Source::Static(id) => ColumnLocation::Static(id),
-                kula_index::Source::Regular(id) => ColumnLocation::Regular(id),
-            };
-            let column = table.columns.iter().position(|column| column.location == location)?;
+            let column = position(definition.column)?;
             Some(TableIndex {
                 name: name.as_str().into(),
                 column,
@@ -248,14 +250,7 @@ impl Table {
             })
         });
         let masks = stored.masks().filter_map(|(column, mask)| {
-            let (name, ty) = stored.name_and_type(column)?;
-            let position = match column {
-                IndexedColumn::Cell(id) => table.columns.iter().position(|it| {
-                    matches!(it.location, ColumnLocation::Static(own) | ColumnLocation::Regular(own) if own.0 == id)
-                }),
-                IndexedColumn::PartitionKey(_) | IndexedColumn::Clustering(_) => table.position(name.as_str()),
-            };
-            Some((position?, ColumnMask::of(mask, ty)))
+            Some((position(column)?, ColumnMask::of(mask, stored.name_and_type(column)?.1)))
         });
         Table { indexes: indexes.collect(), masks: masks.collect(), ..table }
     }

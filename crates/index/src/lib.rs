@@ -4,10 +4,12 @@
 //! of each row of which some version matches. The reader of these rows decides whether they match now.
 
 mod analyzer;
+pub mod codes;
 mod extract;
 mod leading;
 pub mod limits;
 mod place;
+mod rotation;
 mod search;
 mod secondary;
 mod term;
@@ -23,5 +25,5 @@ pub use leading::Leading;
 pub use place::{Place, put_place};
 pub use search::{Nearest, Search, TermRange, Wanted};
 pub use secondary::Secondary;
-pub use vector::{Probe, Score, Similarity};
+pub use vector::{Probe, Score, SearchMode, Similarity};
 pub use view::ViewKey;

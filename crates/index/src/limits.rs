@@ -14,3 +14,15 @@ pub const ELEMENT_MAX: f32 = 1e17;
 
 /// Bytes of a view's terms from which a search ends. They are whole keys, so their number alone is no bound.
 pub const LEADING_BYTES_MAX: usize = 512 << 10;
+
+/// Vectors on a node from which `search_mode = auto` uses the codes. Each shard judges by its equal share of this.
+pub const APPROXIMATE_VECTORS_MIN: usize = 65_536;
+
+/// Elements of a vector from which `search_mode = auto` keeps codes. Shorter codes tell too little, and save little.
+pub const APPROXIMATE_ELEMENTS_MIN: usize = 128;
+
+/// Vectors that an approximate search of one shard may score, beside `RESCORED_PER_CANDIDATE`. Each is a read of the disk.
+pub const RESCORED_MAX: usize = 2_048;
+
+/// Further vectors that it may score for each candidate that is asked for.
+pub const RESCORED_PER_CANDIDATE: usize = 8;

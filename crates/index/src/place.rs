@@ -24,9 +24,12 @@ pub(crate) const WITHIN: u8 = 2;
 pub(crate) const AFTER: u8 = 3;
 
 pub(crate) fn put(bytes: &[u8], tag: u8, out: &mut Vec<u8>) {
-    for part in bytes.split_inclusive(|byte| *byte == 0) {
-        out.extend_from_slice(part);
-        out.extend(part.ends_with(&[0]).then_some(0xff));
+    out.reserve(bytes.len() + 3);
+    for byte in bytes {
+        out.push(*byte);
+        if *byte == 0 {
+            out.push(0xff);
+        }
     }
     out.extend_from_slice(&[0, 0, tag]);
 }

@@ -1,35 +1,62 @@
 //! The structures that storage keeps beside a table's rows.
 
-use crate::{Entry, Form, Index, IndexId, Source, ViewKey};
+use crate::{Entry, Form, Index, IndexId, SearchMode, Similarity, Source, ViewKey};
+use kula_values::Type;
 
 #[derive(Clone, PartialEq, Debug)]
 #[non_exhaustive]
 pub enum Secondary {
     Index(Index),
+    /// An index of vectors that keeps their codes too. The mode is not `Exact`.
+    Coded(Index, SearchMode),
     View(ViewKey),
 }
 
 impl Secondary {
+    pub fn of_index(index: Index, mode: SearchMode) -> Secondary {
+        if mode == SearchMode::Exact { Secondary::Index(index) } else { Secondary::Coded(index, mode) }
+    }
+
     pub fn id(&self) -> IndexId {
         match self {
-            Secondary::Index(index) => index.id,
+            Secondary::Index(index) | Secondary::Coded(index, _) => index.id,
             Secondary::View(view) => view.id,
+        }
+    }
+
+    fn index(&self) -> Option<&Index> {
+        match self {
+            Secondary::Index(index) | Secondary::Coded(index, _) => Some(index),
+            Secondary::View(_) => None,
         }
     }
 
     /// The form of an index; None for a view.
     pub fn form(&self) -> Option<Form> {
-        if let Secondary::Index(index) = self { Some(index.form) } else { None }
+        self.index().map(|index| index.form)
+    }
+
+    /// The similarity for which codes are kept; None if none are.
+    pub fn codes(&self) -> Option<Similarity> {
+        if let Secondary::Coded(Index { form: Form::Vectors(of), .. }, _) = self { Some(*of) } else { None }
+    }
+
+    /// Bytes of each packed vector; None unless the index has vectors.
+    pub fn vector_bytes(&self) -> Option<usize> {
+        match self.index()? {
+            Index { form: Form::Vectors(_), ty: Type::Vector(_, elements), .. } => Some(4 * *elements as usize),
+            _ => None,
+        }
     }
 
     pub fn needs_statics(&self) -> bool {
-        matches!(self, Secondary::Index(Index { source: Source::Static(_), .. }))
+        self.index().is_some_and(|index| matches!(index.source, Source::Static(_)))
     }
 
     /// As `Index::extract`.
     pub fn extract(&self, entry: Entry<'_>, buffer: &mut Vec<u8>, emit: impl FnMut(&[u8])) {
         match self {
-            Secondary::Index(index) => index.extract(entry, buffer, emit),
+            Secondary::Index(index) | Secondary::Coded(index, _) => index.extract(entry, buffer, emit),
             Secondary::View(view) => view.extract(entry, buffer, emit),
         }
     }

@@ -12,12 +12,25 @@ pub enum Similarity {
     Euclidean,
 }
 
+/// The way in which an index of vectors is searched.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum SearchMode {
+    /// Every vector is scored, and the index has no codes.
+    Exact,
+    /// Like `Exact` while a node has few vectors, and like `Approximate` after that.
+    Auto,
+    /// The codes choose the vectors that are scored.
+    Approximate,
+}
+
 /// A measure that is greater for a nearer vector. Only its order has a meaning.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub struct Score(u32);
 
 impl Score {
-    fn of(number: f32) -> Score {
+    #[inline]
+    pub(crate) fn of(number: f32) -> Score {
         let bits = (number + 0.0).to_bits();
         Score(if number < 0.0 { !bits } else { bits | 1 << 31 })
     }
@@ -68,8 +81,8 @@ impl Similarity {
 /// The vector of a query.
 #[derive(Clone, Debug)]
 pub struct Probe {
-    similarity: Similarity,
-    elements: Vec<f32>,
+    pub(crate) similarity: Similarity,
+    pub(crate) elements: Vec<f32>,
 }
 
 impl Probe {

@@ -52,6 +52,11 @@ impl Ring {
         self.format >= 5
     }
 
+    /// Whether an index of vectors may have a search mode, and its files codes.
+    pub fn has_search_modes(&self) -> bool {
+        self.format >= 5
+    }
+
     /// The lowest number of replicas that a key has in a data centre which has any, before and after the transfer under
     /// way. With `only`, in that data centre. None if there are no replicas.
     pub fn fewest_copies(&self, settings: &KeyspaceSettings, only: Option<&str>) -> Option<u32> {

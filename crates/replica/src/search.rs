@@ -111,16 +111,14 @@ fn first(pages: Vec<RangePage>, count_max: usize) -> RangePage {
 fn best(pages: Vec<RangePage>, count_max: usize) -> RangePage {
     let mut nearest = Nearest::new(count_max);
     pages.into_iter().flat_map(|page| page.rows).for_each(|(key, _)| nearest.add_key(key));
-    RangePage {
-        rows: nearest.into_keys().into_iter().map(|key| (key, Partition::default())).collect(),
-        ..RangePage::default()
-    }
+    of_keys(nearest.into_keys())
 }
 
 fn leading(pages: Vec<RangePage>, mut leading: Leading) -> RangePage {
     pages.iter().flat_map(|page| &page.rows).for_each(|(key, _)| leading.add(key.key.as_bytes()));
-    RangePage {
-        rows: leading.into_keys().into_iter().map(|key| (key, Partition::default())).collect(),
-        ..RangePage::default()
-    }
+    of_keys(leading.into_keys())
+}
+
+fn of_keys(keys: Vec<kula_types::DecoratedKey>) -> RangePage {
+    RangePage { rows: keys.into_iter().map(|key| (key, Partition::default())).collect(), ..RangePage::default() }
 }

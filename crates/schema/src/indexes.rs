@@ -1,7 +1,8 @@
 //! The secondary indexes of a table: their definitions, their rules, and their join (`docs/mechanism/indexes.md`).
 
 use crate::{ChangeError, ColumnKind, Schema, Table, TableKind, canonical::Canonical, change::impossible, limits};
-use kula_index::{Analyzer, Form, Index, IndexId, Part, Similarity, Source};
+use kula_index::limits::APPROXIMATE_ELEMENTS_MIN;
+use kula_index::{Analyzer, Form, Index, IndexId, Part, SearchMode, Secondary, Similarity, Source};
 use kula_types::{ColumnId, TableId, Timestamp};
 use kula_values::{Identifier, Native, Type};
 use serde::{Deserialize, Serialize};
@@ -9,7 +10,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 const TEXT_OPTIONS: [&str; 3] = ["ascii", "case_sensitive", "normalize"];
 
-/// The options of SAI: those of `TEXT_OPTIONS`, then those of vectors. The last three tune a graph, which an exact search lacks.
+/// The options of SAI: those of `TEXT_OPTIONS`, then those of vectors. The last three tune a graph, which Kula lacks.
 pub const SAI_OPTIONS: [&str; 7] = [
     "ascii",
     "case_sensitive",
@@ -19,6 +20,11 @@ pub const SAI_OPTIONS: [&str; 7] = [
     "maximum_node_connections",
     "construction_beam_width",
 ];
+
+/// Kula's own option for vectors. A stored index without it is exact, as the releases before cluster format 5 promised.
+pub const SEARCH_MODE: &str = "search_mode";
+/// The value that `CREATE INDEX` stores if the statement has none.
+const AUTO: &str = "auto";
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -77,9 +83,38 @@ impl IndexDefinition {
         }
     }
 
+    fn is_of_vectors(&self, ty: &Type) -> bool {
+        self.class.is_some() && self.part == IndexPart::Whole && matches!(ty, Type::Vector(..))
+    }
+
+    /// Gives a new index of a column of this type the default `SEARCH_MODE`, if it takes one and has none.
+    pub fn set_default_search_mode(&mut self, ty: &Type) {
+        if self.is_of_vectors(ty) {
+            self.options.entry(SEARCH_MODE.into()).or_insert_with(|| AUTO.into());
+        }
+    }
+
+    /// The options that CQL shows. They lack the default `SEARCH_MODE`, so that Cassandra takes a described schema.
+    pub fn shown_options(&self) -> BTreeMap<String, String> {
+        let mut options = self.options.clone();
+        options.retain(|option, value| option != SEARCH_MODE || !value.eq_ignore_ascii_case(AUTO));
+        options
+    }
+
+    /// The mode in force for a column of this type.
+    fn search_mode(&self, ty: &Type) -> Result<SearchMode, ChangeError> {
+        let is_long = matches!(ty, Type::Vector(_, elements) if *elements as usize >= APPROXIMATE_ELEMENTS_MIN);
+        match self.options.get(SEARCH_MODE).map(|mode| mode.to_ascii_lowercase()).as_deref() {
+            Some(AUTO) if is_long => Ok(SearchMode::Auto),
+            None | Some(AUTO | "exact") => Ok(SearchMode::Exact),
+            Some("approximate") => Ok(SearchMode::Approximate),
+            Some(_) => impossible(format!("the option {SEARCH_MODE} is auto, exact or approximate")),
+        }
+    }
+
     /// The form of the index, for terms of this type.
     fn form(&self, ty: &Type) -> Result<Form, ChangeError> {
-        let is_vector = self.class.is_some() && self.part == IndexPart::Whole && matches!(ty, Type::Vector(..));
+        let is_vector = self.is_of_vectors(ty);
         let allowed = match ty {
             _ if is_vector => &SAI_OPTIONS[TEXT_OPTIONS.len()..],
             Type::Native(Native::Blob) if self.class.is_some() && self.part != IndexPart::Entries => {
@@ -92,7 +127,8 @@ impl IndexDefinition {
             }
             _ => &[],
         };
-        if let Some(option) = self.options.keys().find(|option| !allowed.contains(&option.as_str())) {
+        let applies = |option: &str| allowed.contains(&option) || (is_vector && option == SEARCH_MODE);
+        if let Some(option) = self.options.keys().find(|option| !applies(option)) {
             return impossible(format!(
                 "the option {option} does not apply to an index of {ty}, or to a column of the key"
             ));
@@ -157,7 +193,7 @@ impl Table {
         in_key.or_else(|| self.shown_columns().get(name).map(|column| (IndexedColumn::Cell(column.id.0), &column.ty)))
     }
 
-    fn indexed_column(&self, column: IndexedColumn) -> Option<(&Identifier, &Type, Source)> {
+    pub(crate) fn indexed_column(&self, column: IndexedColumn) -> Option<(&Identifier, &Type, Source)> {
         match column {
             IndexedColumn::PartitionKey(position) => {
                 let (found, columns) = (self.partition_key.get(position)?, self.partition_key.len());
@@ -189,14 +225,25 @@ impl Table {
 
     /// The index that storage keeps for a definition; an error if the definition does not fit this table.
     pub fn index(&self, definition: &IndexDefinition) -> Result<Index, ChangeError> {
+        self.index_with_mode(definition).map(|(index, _)| index)
+    }
+
+    fn index_with_mode(&self, definition: &IndexDefinition) -> Result<(Index, SearchMode), ChangeError> {
         let Some((_, ty, source)) = self.indexed_column(definition.column) else {
             return impossible("the column is gone");
         };
         let (part, form) = (definition.part_of(ty)?, Form::Terms(Analyzer::default()));
         let mut index = Index { id: IndexId(0), source, ty: ty.clone(), part, form };
         index.form = definition.form(index.term_type())?;
-        index.id = id_of(definition.column, part, index.form);
-        Ok(index)
+        let mode = definition.search_mode(ty)?;
+        index.id = id_of(definition.column, part, index.form, mode);
+        Ok((index, mode))
+    }
+
+    /// The indexes as storage keeps them.
+    pub(crate) fn index_secondaries(&self) -> impl Iterator<Item = Secondary> {
+        let indexes = self.indexes().filter_map(|(_, definition)| self.index_with_mode(definition).ok());
+        indexes.map(|(index, mode)| Secondary::of_index(index, mode))
     }
 
     pub(crate) fn create_index(
@@ -251,7 +298,7 @@ impl Table {
 }
 
 /// The codes are stored in index files, so they never change.
-fn id_of(column: IndexedColumn, part: Part, form: Form) -> IndexId {
+fn id_of(column: IndexedColumn, part: Part, form: Form, mode: SearchMode) -> IndexId {
     let hash = Canonical::of("kula.index");
     let hash = match column {
         IndexedColumn::PartitionKey(position) => hash.number(1).number(position as u64),
@@ -272,7 +319,7 @@ fn id_of(column: IndexedColumn, part: Part, form: Form) -> IndexId {
         Form::Vectors(Similarity::DotProduct) => 101,
         Form::Vectors(Similarity::Euclidean) => 102,
     };
-    IndexId(hash.number(form).hash_64())
+    IndexId(hash.number(if mode == SearchMode::Exact { form } else { form + 100 }).hash_64())
 }
 
 impl Schema {

@@ -134,11 +134,7 @@ impl Table {
     }
 
     pub fn name_and_type(&self, column: IndexedColumn) -> Option<(&Identifier, &Type)> {
-        match column {
-            IndexedColumn::PartitionKey(position) => self.partition_key.get(position).map(|it| (&it.name, &it.ty)),
-            IndexedColumn::Clustering(position) => self.clustering.get(position).map(|it| (&it.name, &it.ty)),
-            IndexedColumn::Cell(id) => self.columns.iter().find(|it| it.id.0 == id).map(|it| (&it.name, &it.ty)),
-        }
+        self.indexed_column(column).map(|(name, ty, _)| (name, ty))
     }
 
     fn view_column(&self, column: IndexedColumn, order: Order) -> Option<KeyColumn> {
@@ -400,11 +396,9 @@ impl Schema {
 
     /// The indexes and views that storage keeps, for each table that has any: sorted by id, and each id once.
     pub fn secondaries(&self, partitioners: Partitioners) -> BTreeMap<TableId, Arc<[Secondary]>> {
-        let indexes = self.stored_indexes();
         let of = |table: &Arc<Table>| {
-            let own = indexes.get(&table.id).into_iter().flat_map(|own| own.iter().cloned()).map(Secondary::Index);
             let views = table.views().map(|(_, view)| Secondary::View(table.view_key(view, partitioners)));
-            let by_id = BTreeMap::from_iter(own.chain(views).map(|it| (it.id(), it)));
+            let by_id = BTreeMap::from_iter(table.index_secondaries().chain(views).map(|it| (it.id(), it)));
             (!by_id.is_empty()).then(|| (table.id, by_id.into_values().collect()))
         };
         self.tables().filter_map(of).collect()

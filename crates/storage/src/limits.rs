@@ -264,6 +264,12 @@ pub const INDEX_BLOCK_BYTES: usize = 16 << 10;
 /// Size from which a block of vectors ends. It stays in the processor's cache from its read to its last score.
 pub const VECTOR_BLOCK_BYTES: usize = 128 << 10;
 
+/// Size from which a segment of vectors with codes ends. Its codes are one block of the cache, about 170 KiB.
+pub const CODED_SEGMENT_BYTES: usize = 4 << 20;
+
+/// The same in vectors, because the code of a short vector is not much smaller than the vector.
+pub const CODED_SEGMENT_VECTORS: usize = 8_192;
+
 /// Periods of `SURVEY_EVERY` after which a failed build of an index is tried again, such as one on a full disk.
 pub const INDEX_RETRY_TICKS: u32 = 5;
 

@@ -122,3 +122,47 @@ fn an_index_covers_old_data_heals_its_files_and_refuses_bad_values() {
     let wasteful = cql.query("SELECT k FROM shop.t WHERE name > 'w' ALLOW FILTERING").unwrap();
     assert!(wasteful.warnings[0].contains("read 301 rows of shop.t to return 1"), "{:?}", wasteful.warnings);
 }
+
+#[test]
+fn an_approximate_search_returns_present_rows_with_a_node_down_and_each_mode_is_described_as_it_was_written() {
+    let sandboxes = Sandboxes::new("cql_index_codes", 3);
+    let mut cluster = Cluster::start_with(&sandboxes, &[]);
+    let cql = sandboxes.cql(1, CLIENT);
+    replicate(&cql, "CREATE", 3);
+    cql.query("CREATE TABLE shop.t (k int PRIMARY KEY, name text, v vector<float, 128>)").unwrap();
+    let create = |column: &str, mode: &str| {
+        cql.query(&format!(
+            "CREATE INDEX i ON shop.t ({column}) USING 'sai' WITH OPTIONS = {{'search_mode': '{mode}'}}"
+        ))
+    };
+    for refused in [create("v", "fast"), create("name", "exact")] {
+        assert!(refused.unwrap_err().to_string().contains("search_mode"));
+    }
+    let described = || cql.rows("DESCRIBE INDEX shop.i").unwrap().concat().concat();
+    cql.query("CREATE INDEX i ON shop.t (v) USING 'sai'").unwrap();
+    cql.query("CREATE INDEX IF NOT EXISTS ON shop.t (v) USING 'sai'").unwrap();
+    assert!(described().ends_with("USING 'sai';"), "{}", described());
+    let shown = cluster.node(1).kula(&["table", "show", "shop.t", "--output", "json"]).stdout;
+    assert!(
+        serde_json::from_slice::<serde_json::Value>(&shown).unwrap()["indexes"][0]["options"]["search_mode"] == "auto"
+    );
+    cql.query("DROP INDEX shop.i").unwrap();
+    create("v", "approximate").unwrap();
+    assert!(described().contains("'search_mode': 'approximate'"));
+
+    // The vectors lie on a curve, so the nearest ones have the nearest keys.
+    let vector = |at: f64| format!("{:?}", Vec::from_iter((0..128).map(|n| (at * f64::from(n) / 2_000.0).cos())));
+    let write = |text: String| {
+        let options = kula_cql::client::Options { consistency: Consistency::Quorum, ..Default::default() };
+        wait_for(&text, HANG, || cql.run(async |client| client.query(&text, &options).await).is_ok());
+    };
+    (0..400).for_each(|k| write(format!("INSERT INTO shop.t (k, v) VALUES ({k}, {})", vector(k.into()))));
+    assert!(cluster.node(1).kula(&["flush"]).status.success());
+    cluster.kill(3);
+    write("DELETE FROM shop.t WHERE k = 200".into());
+    write(format!("UPDATE shop.t SET v = {} WHERE k = 201", vector(5.0)));
+    write(format!("UPDATE shop.t SET v = {} WHERE k = 5", vector(200.0)));
+    let nearest = format!("SELECT k FROM shop.t ORDER BY v ANN OF {} LIMIT 3", vector(200.2));
+    wait_for("an answer", HANG, || read(&cql, Consistency::Quorum, &nearest).is_some());
+    assert_eq!(read(&cql, Consistency::Quorum, &nearest).unwrap(), ["5", "199", "202"]);
+}

@@ -162,6 +162,27 @@ fn snapshots_and_paxos_state_of_format_4_serve_before_and_after_the_upgrade_is_f
     cluster.assert_calm();
 }
 
+#[test]
+fn an_index_of_vectors_from_before_the_upgrade_is_finalized_stays_exact_until_it_is_created_again() {
+    let sandboxes = Sandboxes::new("fixture_vectors", 2);
+    unpack("0ef3b95b", &sandboxes.home.directory);
+    let cluster = Cluster::start_with(&sandboxes, SNAPSHOTS_KEPT);
+    cluster.wait_linked();
+    let node = cluster.node(1);
+    let run = |statements: &str| node.kula(&["cql", "-e", statements]);
+    let has_mode = |table| succeeded(node.kula(&["table", "show", table, "--output", "json"])).contains("search_mode");
+    let create = "CREATE INDEX IF NOT EXISTS i ON old.fresh (v) USING 'sai'";
+    succeeded(run("CREATE TABLE old.fresh (k int PRIMARY KEY, v vector<float, 128>)"));
+    let refused = run(&format!("{create} WITH OPTIONS = {{'search_mode': 'approximate'}}"));
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("kula upgrade finalize"), "{refused:?}");
+    succeeded(run(create));
+    succeeded(node.kula(&["upgrade", "finalize"]));
+    succeeded(run(&format!("{create}; CREATE INDEX IF NOT EXISTS ON old.fresh (v) USING 'sai'")));
+    assert!(!has_mode("old.people") && !has_mode("old.fresh"));
+    succeeded(run(&format!("DROP INDEX old.i; {create}")));
+    assert!(has_mode("old.fresh"));
+}
+
 fn assert_backup_is_restored_whole(commit: &str) {
     let sandbox = Sandbox::new(&format!("fixture_backup_{commit}"));
     let reads = unpack(commit, &sandbox.directory);

@@ -494,6 +494,11 @@ fn check_format(ring: &Ring, change: &Change) -> Result<(), ChangeError> {
         Change::AlterTable { change: TableChange::CreateIndex(..), .. } if !ring.has_epochs() => {
             return Err(ChangeError::FeatureNotFinalized { feature: "indexes" });
         }
+        Change::AlterTable { change: TableChange::CreateIndex(_, index), .. }
+            if index.options.contains_key(kula_schema::SEARCH_MODE) && !ring.has_search_modes() =>
+        {
+            return Err(ChangeError::FeatureNotFinalized { feature: "search modes of indexes" });
+        }
         Change::AlterType { .. } if !ring.has_epochs() => {
             return Err(ChangeError::FeatureNotFinalized { feature: "changes of user types" });
         }

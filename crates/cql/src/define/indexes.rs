@@ -10,7 +10,8 @@ use crate::{
     scope::Scope,
     syntax::{self, CreateIndex, OptionValue},
 };
-use kula_schema::{IndexDefinition, IndexPart, SAI_OPTIONS, Schema, TableChange};
+use kula_placement::Ring;
+use kula_schema::{IndexDefinition, IndexPart, SAI_OPTIONS, SEARCH_MODE, Schema, TableChange};
 use kula_types::Name;
 use kula_values::{Identifier, Type};
 use std::collections::BTreeMap;
@@ -55,15 +56,16 @@ impl NewIndex {
         {
             return Err(Refusal::at(table.at, impossible(format!("this index takes no option {:?}", excerpt(option)))));
         }
+        let known = [&SAI_OPTIONS[..], &[SEARCH_MODE]].concat();
         if let Some((option, _)) =
-            options.iter().find(|(it, value)| !SAI_OPTIONS.contains(&it.as_str()) || value.len() > OPTION_BYTES_MAX)
+            options.iter().find(|(it, value)| !known.contains(&it.as_str()) || value.len() > OPTION_BYTES_MAX)
         {
             return Err(wrong(
                 "of the index",
                 format!(
                     "{:?} is none of {}, or has a value above {OPTION_BYTES_MAX} bytes",
                     excerpt(option),
-                    SAI_OPTIONS.join(", ")
+                    known.join(", ")
                 ),
             ));
         }
@@ -115,7 +117,7 @@ pub(super) fn table_of(scope: Scope, keyspace: &str, index: &str) -> Option<Name
 impl Plan {
     pub(super) fn create_index(
         &self,
-        schema: &Schema,
+        (schema, ring): (&Schema, &Ring),
         table: &Name,
         new: &NewIndex,
     ) -> Result<Option<Resolved>, Reason> {
@@ -129,10 +131,14 @@ impl Plan {
         let known = || found.shown_columns().into_keys().collect::<Vec<_>>();
         let unknown = || Reason::unknown("column", new.column.as_str(), known().iter().map(Identifier::as_str));
         let (column, ty) = found.column_to_index(&new.column).ok_or_else(unknown)?;
-        let definition =
+        let mut definition =
             IndexDefinition { column, part: new.part(ty), class: new.class.clone(), options: new.options.clone() };
-        if let Some((other, _)) = found.indexes().find(|(_, other)| **other == definition) {
+        let shown = |of: &IndexDefinition| IndexDefinition { options: of.shown_options(), ..of.clone() };
+        if let Some((other, _)) = found.indexes().find(|(_, other)| shown(other) == shown(&definition)) {
             return self.unless_conditional(impossible(format!("index {other} is the same")));
+        }
+        if ring.has_search_modes() {
+            definition.set_default_search_mode(ty);
         }
         let name = match &new.name {
             Some(name) => name.clone(),

@@ -76,7 +76,7 @@ impl Plan {
             Action::CreateType(name, fields) => self.create_type(schema, name, fields),
             Action::AlterType(name, alteration) => self.alter_type(schema, name, alteration),
             Action::DropType(name) => self.drop_type(schema, name),
-            Action::CreateIndex(table, index) => self.create_index(schema, table, index),
+            Action::CreateIndex(table, index) => self.create_index((schema, ring), table, index),
             Action::DropIndex(name, table) => self.drop_index(schema, name, table.as_ref()),
             Action::CreateView(new) => self.create_view(catalog, new),
             Action::AlterView(name, table, options) => self.change_view(schema, (name, table.as_ref()), Some(options)),

@@ -165,8 +165,9 @@ fn index(
     let (on, target) = (QualifiedName { keyspace, name: name(on) }, table.index_target(definition));
     let Some(class) = &definition.class else { return format!("CREATE INDEX {called} ON {on} ({target});") };
     let string = |text: &String| Constant { kind: ConstantKind::String, text: text.clone().into() };
-    let options =
-        Vec::from_iter(definition.options.iter().map(|(key, value)| format!("{}: {}", string(key), string(value))));
+    let options = Vec::from_iter(
+        definition.shown_options().iter().map(|(key, value)| format!("{}: {}", string(key), string(value))),
+    );
     let options =
         if options.is_empty() { String::new() } else { format!(" WITH OPTIONS = {{{}}}", options.join(", ")) };
     format!("CREATE CUSTOM INDEX {called} ON {on} ({target}) USING {}{options};", string(class))

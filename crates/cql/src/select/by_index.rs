@@ -238,18 +238,17 @@ impl<R: Reader> Execution<'_, R> {
 
     async fn read_row(&self, key: &PartitionKey, row: &ClusteringKey) -> Result<Piece, SelectError<R::Error>> {
         let is_only_row = self.plan.table.clustering.is_empty();
-        let selection = RowSelection {
-            slices: vec![if is_only_row { Slice::all() } else { Slice::row(row.clone()) }],
-            is_reverse: false,
-            from: None,
-            rows_max: 1,
-            bytes_max: usize::MAX,
-            has_statics: self.plan.has_statics,
-        };
+        let selection = one_row((!is_only_row).then_some(row), self.plan.has_statics);
         let piece = self.rows.read(key, selection).await?;
         // Further candidates of the partition may follow.
         Ok(Piece { rest: (!is_only_row).then(|| Bound::Excluded(row.clone())), ..piece })
     }
+}
+
+/// The selection of one row, or with None of the only row of a partition.
+pub(super) fn one_row(row: Option<&ClusteringKey>, has_statics: bool) -> RowSelection {
+    let slices = vec![row.cloned().map_or_else(Slice::all, Slice::row)];
+    RowSelection { slices, is_reverse: false, from: None, rows_max: 1, bytes_max: usize::MAX, has_statics }
 }
 
 fn position_after(end: &DecoratedKey) -> Result<ScanPosition, Refusal> {

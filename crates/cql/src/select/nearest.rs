@@ -1,4 +1,4 @@
-//! `ORDER BY .. ANN OF` over a range of tokens: an exact search by Fagin's threshold algorithm.
+//! `ORDER BY .. ANN OF` over a range of tokens: the best rows of the index's ranking, by Fagin's threshold algorithm.
 //!
 //! The index ranks versions of rows, of which some are stale or fail a filter. Rows are read in the order of that ranking,
 //! until enough of them score at least as well as the next candidate.

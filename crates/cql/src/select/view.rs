@@ -2,6 +2,7 @@
 //! (`docs/mechanism/views.md`).
 
 use super::{
+    by_index::one_row,
     execute::SelectError,
     inputs::{Cells, visible_value},
     reader::{Reader, RowScan, RowSearch},
@@ -18,7 +19,7 @@ use kula_index::{
     limits::{CANDIDATES_MAX, RANGES_MAX},
     view::{Candidate, ViewPlace, terms_of_rows, terms_of_tokens, unordered_terms},
 };
-use kula_lattice::{CellId, Partition, Row, Slice};
+use kula_lattice::{CellId, Partition, Row};
 use kula_types::{ClusteringKey, DecoratedKey, PartitionKey, Timestamp, Token};
 use kula_values::Order;
 use std::{
@@ -272,15 +273,7 @@ impl<'a, 'r, R: Reader> Gathering<'a, 'r, R> {
 
     async fn read_row(&self, (key, row): &(PartitionKey, ClusteringKey)) -> Result<Piece, SelectError<R::Error>> {
         let table = &self.view.stored;
-        let slices = vec![if table.clustering.is_empty() { Slice::all() } else { Slice::row(row.clone()) }];
-        let selection = RowSelection {
-            slices,
-            is_reverse: false,
-            from: None,
-            rows_max: 1,
-            bytes_max: usize::MAX,
-            has_statics: false,
-        };
+        let selection = one_row((!table.clustering.is_empty()).then_some(row), false);
         let answer = self.rows.reader.read_rows(table, key.clone(), selection).await.map_err(SelectError::Read)?;
         Ok(Piece {
             key: key.clone(),

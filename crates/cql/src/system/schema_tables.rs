@@ -151,7 +151,7 @@ impl ClusterView<'_> {
         let mut rows = Vec::new();
         for (keyspace, name, table) in self.named_tables() {
             rows.extend(table.indexes().map(|(index, definition)| {
-                let mut options = definition.options.clone();
+                let mut options = definition.shown_options();
                 options.insert("target".into(), table.index_target(definition));
                 options.extend(definition.class.clone().map(|class| ("class_name".into(), class)));
                 RowBuilder::new(SCHEMA, "indexes")

@@ -100,6 +100,7 @@ impl Engine {
             let shared = Shared { cache: &cache, pool: &pool, merge_space: &merge_space };
             let (mut shard, mut findings) = Shard::open(start, budget, shared, is_new)?;
             shard.open_trees(&*disk, limits::TREE_LEAVES_MAX / usize::from(sharding.shards()));
+            shard.set_shard_count(sharding.shards().into());
             shards.push(shard);
             tables.append(&mut findings);
         }

@@ -1,5 +1,8 @@
 //! Secondary indexes through flushes, merges, restarts and damage: a search names every matching row, or is refused.
 
+mod vectors;
+mod views;
+
 use crate::{
     one_thread::OneThread,
     workload::{clock, tiny},
@@ -58,8 +61,15 @@ impl Indexed {
         self.storage.each_shard(|machine, effects| machine.set_indexes(Arc::clone(&indexes), effects)).unwrap();
     }
 
-    /// Partition 0 is wide, and the others have two rows.
     fn write(&mut self, rows: impl Iterator<Item = (u64, i32)>) {
+        let rows = Vec::from_iter(rows);
+        let keys = self.write_values(rows.iter().map(|(row, value)| (*row, value.to_be_bytes().to_vec())));
+        self.rows.extend(keys.into_iter().zip(rows.into_iter().map(|(_, value)| value)));
+    }
+
+    /// Returns the keys of the rows. Partition 0 is wide, and the others have two rows.
+    fn write_values(&mut self, rows: impl Iterator<Item = (u64, Vec<u8>)>) -> Vec<DecoratedKey> {
+        let mut keys = Vec::new();
         let batch = rows.map(|(row, value)| {
             self.writes += 1;
             let number = if row < 200 { 0 } else { row / 2 };
@@ -69,9 +79,9 @@ impl Indexed {
             );
             let (row, mid) =
                 (ClusteringKey::copy_from(&row.to_be_bytes()), Dot::new(Actor(9), 0, self.writes).unwrap());
-            self.rows.insert(Place::Row(key.clone(), row.clone()).at(token), value);
+            keys.push(Place::Row(key.clone(), row.clone()).at(token));
             let written = Key::of(Timestamp::from_micros(self.writes.cast_signed()).unwrap(), mid);
-            let cell = Cell::put(written, None, value.to_be_bytes().to_vec().into());
+            let cell = Cell::put(written, None, value.into());
             let delta = Partition::of_cell(row, CellId::simple(ColumnId(1)), cell);
             let write = Mutation { table: TABLE, token, key, mid, previous: self.writes - 1, delta };
             let encoded = write.encode();
@@ -79,6 +89,7 @@ impl Indexed {
         });
         let batch = Vec::from_iter(batch);
         batch.chunks(100).for_each(|batch| self.storage.apply(batch.to_vec()).unwrap());
+        keys
     }
 
     fn restart(&mut self, survivors: Survivors) {
@@ -116,17 +127,22 @@ impl Indexed {
         self.rows.iter().filter(|(_, value)| values.contains(value)).map(|(key, _)| key.clone()).collect()
     }
 
-    /// Whether the search was answered. An error is handed to the shards, as their actors do.
+    /// Hands an error to the shards, as their actors do.
+    fn meet(&mut self, error: &StorageError) {
+        self.storage
+            .each_shard(|machine, effects| {
+                machine.met(error);
+                machine.begin_indexing(effects);
+            })
+            .unwrap();
+    }
+
+    /// Whether the search was answered.
     fn check(&mut self, values: &Range<i32>, count_max: usize) -> bool {
         match self.search(values, count_max) {
             Ok(found) => assert_eq!(self.matching(values).difference(&found).next(), None),
             Err(error @ (StorageError::IndexBuilding { .. } | StorageError::IndexUnusable { .. })) => {
-                self.storage
-                    .each_shard(|machine, effects| {
-                        machine.met(&error);
-                        machine.begin_indexing(effects);
-                    })
-                    .unwrap();
+                self.meet(&error);
                 return false;
             }
             Err(error) => panic!("{error}"),

@@ -75,11 +75,11 @@ enum OpenSegment {
 }
 
 impl OpenIndex<'_> {
-    /// `share` is the number of indexes that divide the memory for terms.
+    /// `share` is the number of indexes that divide the memory of the build.
     fn is_full(&self, share: usize) -> bool {
         match &self.open {
             OpenSegment::Terms(terms) => terms.bytes() >= limits::INDEX_BUILD_BYTES / share,
-            OpenSegment::Vectors(vectors) => vectors.bytes() >= limits::VECTOR_BLOCK_BYTES,
+            OpenSegment::Vectors(vectors) => vectors.is_full(limits::INDEX_BUILD_BYTES / share),
         }
     }
 
@@ -98,7 +98,7 @@ impl<'a> Builder<'a> {
             let open = match index.form() {
                 None => OpenSegment::Terms(TermsBuilder::of_view()),
                 Some(Form::Terms(_)) => OpenSegment::Terms(TermsBuilder::default()),
-                Some(Form::Vectors(_)) => OpenSegment::Vectors(VectorsBuilder::default()),
+                Some(Form::Vectors(_)) => OpenSegment::Vectors(VectorsBuilder::new(index)),
             };
             OpenIndex { index, open, segments: Vec::new() }
         };

@@ -1,7 +1,7 @@
 //! The file with all secondary indexes of one SSTable: checked blocks, and a directory that stays in memory.
 #![doc = include_str!("../../../../../docs/format/sstable-secondary.md")]
 
-use super::IndexError;
+use super::{IndexError, vectors::Coded};
 use crate::engine::sstable::{FileId, Sstable};
 use bytes::{Buf, BufMut, Bytes};
 use kula_disk::{Disk, File};
@@ -59,7 +59,7 @@ pub(super) struct Located {
 #[derive(Clone, Debug)]
 pub(super) struct Segment {
     pub entries: Range<u32>,
-    /// Each block with its first term. A segment of vectors is one block without a term.
+    /// Each block with its first term. Those of vectors have no term (`vectors`).
     pub blocks: Vec<(Box<[u8]>, BlockAt)>,
 }
 
@@ -119,6 +119,12 @@ impl IndexFile {
         Some(blocks.chain(self.directory.pages.iter().map(|page| &page.at)).map(|at| u64::from(at.bytes)).sum())
     }
 
+    /// The number of vectors of this size that an index has codes for.
+    pub fn coded_vectors(&self, index: IndexId, vector_bytes: usize) -> usize {
+        let segments = self.segments(index).unwrap_or_default().iter();
+        segments.filter_map(|segment| Coded::of(segment, vector_bytes)).map(Coded::len).sum()
+    }
+
     pub fn has(&self, index: IndexId) -> bool {
         self.segments(index).is_some()
     }
@@ -131,8 +137,26 @@ impl IndexFile {
     pub(super) fn read<'b>(&self, at: BlockAt, buffer: &'b mut Vec<u8>) -> Result<&'b [u8], IndexError> {
         buffer.resize(at.bytes as usize, 0);
         self.file.read_exact_at(buffer, at.offset)?;
-        let (payload, checksum) = buffer.split_last_chunk().ok_or(IndexError::Damaged)?;
-        if *checksum == self.seed.checksum(at.offset, payload) { Ok(payload) } else { Err(IndexError::Damaged) }
+        self.checked(at.offset, buffer)
+    }
+
+    fn checked<'b>(&self, offset: u64, block: &'b [u8]) -> Result<&'b [u8], IndexError> {
+        let (payload, checksum) = block.split_last_chunk().ok_or(IndexError::Damaged)?;
+        if *checksum == self.seed.checksum(offset, payload) { Ok(payload) } else { Err(IndexError::Damaged) }
+    }
+
+    /// Reads the blocks with these numbers from an array of `IndexWriter::array`, and checks each as it is taken.
+    pub(super) fn read_array<'b>(
+        &'b self,
+        (array, payload_bytes): (BlockAt, usize),
+        numbers: Range<usize>,
+        buffer: &'b mut Vec<u8>,
+    ) -> Result<impl Iterator<Item = Result<&'b [u8], IndexError>>, IndexError> {
+        let bytes = payload_bytes + CHECKSUM_BYTES;
+        let first = array.offset + (numbers.start * bytes) as u64;
+        buffer.resize(numbers.len() * bytes, 0);
+        self.file.read_exact_at(buffer, first)?;
+        Ok((first..).step_by(bytes).zip(buffer.chunks_exact(bytes)).map(|(offset, block)| self.checked(offset, block)))
     }
 
     /// As `read`, through the block cache.
@@ -198,6 +222,15 @@ impl<'a> IndexWriter<'a> {
         Ok(BlockAt { offset, bytes: count(self.buffer.len() - start) })
     }
 
+    /// Writes one block for each `payload_bytes`, so that each can be read alone. The place is that of them all.
+    pub fn array(&mut self, payloads: &[u8], payload_bytes: usize) -> Result<BlockAt, IndexError> {
+        let mut array = BlockAt { offset: self.written + self.buffer.len() as u64, bytes: 0 };
+        for payload in payloads.chunks_exact(payload_bytes) {
+            array.bytes += self.block(&[payload])?.bytes;
+        }
+        Ok(array)
+    }
+
     fn write(&mut self) -> Result<(), IndexError> {
         self.file.write_at(&self.buffer, self.written)?;
         self.written += self.buffer.len() as u64;
@@ -223,6 +256,11 @@ pub(super) fn count(number: usize) -> u32 {
 }
 
 impl BlockAt {
+    /// The number of blocks in an array of `IndexWriter::array`.
+    pub fn array_len(self, payload_bytes: usize) -> usize {
+        self.bytes as usize / (payload_bytes + CHECKSUM_BYTES)
+    }
+
     fn put(self, out: &mut Vec<u8>) {
         out.put_u64_le(self.offset);
         out.put_u32_le(self.bytes);

@@ -2,7 +2,7 @@
 
 use super::terms::prefix;
 use crate::limits;
-use kula_index::{Entry, Form, IndexId, Leading, Nearest, Probe, Secondary, TermRange, put_place};
+use kula_index::{Entry, Form, IndexId, Leading, Nearest, Probe, Score, Secondary, TermRange, codes, put_place};
 use kula_lattice::Partition;
 use kula_types::{DecoratedKey, PartitionKey, TableId, Token};
 use std::{
@@ -37,6 +37,8 @@ pub(super) struct Run {
     postings: Vec<Posting>,
     /// Whether the postings are in the order of their terms.
     is_sorted: bool,
+    /// The codes of the vectors of a full run, if the index keeps codes.
+    pub codes: Vec<u8>,
 }
 
 #[derive(Clone)]
@@ -78,6 +80,11 @@ impl MemoryIndexes {
         self.by_id.get(&(table, index)).map_or(0, |index| index.heap_bytes)
     }
 
+    /// The number of terms or vectors of an index.
+    pub fn len_of(&self, table: TableId, index: IndexId) -> usize {
+        self.get(table, index).map_or(0, |it| it.open.len() + it.full.iter().map(|run| run.len()).sum::<usize>())
+    }
+
     /// Indexes a write, or a partition of the memtable.
     pub fn add(
         &mut self,
@@ -93,6 +100,9 @@ impl MemoryIndexes {
             let (mut own_row, place) =
                 (None, if index.form().is_some() { entry } else { Entry { key: &[], row: None, ..entry } });
             index.extract(entry, &mut self.scratch, |term| {
+                if index.vector_bytes().is_some_and(|bytes| bytes != term.len()) {
+                    return;
+                }
                 let bytes = open.bytes();
                 let key = own_key.get_or_insert_with(|| appended(place.key, &mut open.keys)).clone();
                 let row = place.row.map(|row| own_row.get_or_insert_with(|| appended(row, &mut open.keys)).clone());
@@ -105,7 +115,9 @@ impl MemoryIndexes {
                 });
                 *heap_bytes += open.bytes() - bytes;
                 if open.postings.len() >= limits::INDEX_RUN_POSTINGS || open.terms.len() >= limits::VECTOR_BLOCK_BYTES {
-                    full.push(Arc::new(mem::take(open).closed(index.form())));
+                    let closed = mem::take(open).closed(index);
+                    *heap_bytes += closed.codes.len();
+                    full.push(Arc::new(closed));
                     (own_key, own_row) = (None, None);
                 }
             });
@@ -124,12 +136,23 @@ impl MemoryIndexes {
 }
 
 impl Run {
+    pub fn len(&self) -> usize {
+        self.postings.len()
+    }
+
+    pub fn token_at(&self, position: usize) -> Token {
+        self.postings[position].token
+    }
+
     fn bytes(&self) -> usize {
         self.terms.len() + self.keys.len() + size_of_val(&self.postings[..])
     }
 
-    fn closed(mut self, form: Option<Form>) -> Run {
-        self.is_sorted = !matches!(form, Some(Form::Vectors(_)));
+    fn closed(mut self, index: &Secondary) -> Run {
+        self.is_sorted = !matches!(index.form(), Some(Form::Vectors(_)));
+        if let Some((similarity, vector_bytes)) = index.codes().zip(index.vector_bytes()) {
+            self.codes = codes::encode(similarity, &self.terms, vector_bytes);
+        }
         if self.is_sorted {
             let term = |posting: &Posting| part(&self.terms, &posting.term);
             self.postings.sort_unstable_by(|a, b| a.prefix.cmp(&b.prefix).then_with(|| term(a).cmp(term(b))));
@@ -179,12 +202,19 @@ impl Run {
 
     /// Offers the vectors with these tokens.
     pub fn rank(&self, probe: &Probe, tokens: &RangeInclusive<Token>, nearest: &mut Nearest) {
-        for posting in self.postings.iter().filter(|it| tokens.contains(&it.token) && it.term.len() == probe.bytes()) {
-            let score = probe.score(part(&self.terms, &posting.term));
-            if nearest.takes(score) {
-                nearest.add(score, key_of(self.position(posting)));
-            }
+        for position in (0..self.len()).filter(|position| tokens.contains(&self.token_at(*position))) {
+            self.rank_one(probe, position, nearest);
         }
+    }
+
+    /// Offers the vector at a position, and returns its score.
+    pub fn rank_one(&self, probe: &Probe, position: usize, nearest: &mut Nearest) -> Score {
+        let posting = &self.postings[position];
+        let score = probe.score(part(&self.terms, &posting.term));
+        if nearest.takes(score) {
+            nearest.add(score, key_of(self.position(posting)));
+        }
+        score
     }
 }
 

@@ -1,16 +1,18 @@
 //! Secondary indexes of memtables and SSTables (`docs/mechanism/indexes.md`).
 //!
-//! `memory` indexes the writes of a memtable. `build` reads an SSTable and writes its `file`, with the blocks of `terms`
-//! and `vectors`. `search` finds candidates in both. A file only repeats its SSTable, so it is never synced: a missing or
-//! damaged one is built again.
+//! `memory` indexes the writes of a memtable. `build` reads an SSTable and writes its `file`, with the blocks of `terms`,
+//! `views` and `vectors`. `search` finds candidates in both, and `nearest` ranks them by their vectors. A file only repeats its
+//! SSTable, so it is never synced: a missing or damaged one is built again.
 
 mod build;
 mod file;
 mod job;
 mod memory;
+mod nearest;
 mod search;
 mod terms;
 mod vectors;
+mod views;
 
 pub(super) use build::{build, build_for_piece};
 pub(super) use file::{IndexFile, parse_file_name};

@@ -4,7 +4,7 @@ use super::{
     IndexError, IndexFile, MemoryIndexes,
     file::{Located, Segment},
     memory::{self, Run},
-    terms, vectors,
+    terms, views,
 };
 use crate::{RangePage, StorageError, engine::sstable::Sstable, limits};
 use kula_fault::{Mutant, planted};
@@ -26,11 +26,13 @@ pub struct SearchSpan {
 pub struct IndexRead {
     shard: u16,
     index: IndexId,
-    span: SearchSpan,
+    pub(super) span: SearchSpan,
     goal: Goal,
+    /// Whether the index's codes choose the vectors that are scored.
+    pub(in crate::engine) is_approximate: bool,
     /// The answer of the memtables' open runs.
-    in_open_runs: Vec<DecoratedKey>,
-    full_runs: Vec<Arc<Run>>,
+    pub(super) in_open_runs: Vec<DecoratedKey>,
+    pub(super) full_runs: Vec<Arc<Run>>,
     /// Each has the index.
     sstables: Vec<Arc<Sstable>>,
     /// Tells whether the request's deadline has passed, after which nobody waits for the search.
@@ -63,7 +65,8 @@ impl IndexRead {
             )),
             (Wanted::Terms(ranges), None) => Some(Goal::View(ranges, Order::Ascending)),
             (Wanted::Nearest(vector), Some(Form::Vectors(similarity))) => {
-                Probe::new(similarity, &vector).map(Goal::Vectors)
+                let probe = Probe::new(similarity, &vector);
+                probe.filter(|probe| Some(probe.bytes()) == index.vector_bytes()).map(Goal::Vectors)
             }
             (Wanted::Terms(_), Some(Form::Vectors(_))) | (Wanted::Nearest(_), Some(Form::Terms(_)) | None) => None,
         };
@@ -84,7 +87,8 @@ impl IndexRead {
             }
         };
         let full_runs = in_memory().flat_map(|it| &it.full).cloned().collect();
-        IndexRead { shard, index: id, span, goal, in_open_runs, full_runs, sstables, is_late: Box::new(|| false) }
+        let (is_approximate, is_late) = (false, Box::new(|| false));
+        IndexRead { shard, index: id, span, goal, is_approximate, in_open_runs, full_runs, sstables, is_late }
     }
 
     /// Whether `begin` has done all the work.
@@ -92,7 +96,7 @@ impl IndexRead {
         self.sstables.is_empty() && self.full_runs.is_empty()
     }
 
-    /// Whether `run` reads the whole index.
+    /// Whether `run` reads the whole index, or all its codes.
     pub fn is_linear(&self) -> bool {
         matches!(self.goal, Goal::Vectors(_))
     }
@@ -111,12 +115,12 @@ impl IndexRead {
         Ok(RangePage { rows: keys.into_iter().map(|key| (key, Partition::default())).collect(), resume, rest: None })
     }
 
-    fn check_time(&self) -> Result<(), StorageError> {
+    pub(super) fn check_time(&self) -> Result<(), StorageError> {
         let late = || kula_types::Overload { what: "storage/reader".into(), load: kula_types::Load::Late };
         if (self.is_late)() { Err(StorageError::Overloaded(late())) } else { Ok(()) }
     }
 
-    fn sources(&self) -> impl Iterator<Item = Source<'_>> {
+    pub(super) fn sources(&self) -> impl Iterator<Item = Source<'_>> {
         let mut sstables = self.sstables.iter();
         if planted(Mutant::SearchSkipsSstable) {
             sstables.next();
@@ -127,7 +131,7 @@ impl IndexRead {
         })
     }
 
-    fn failed(&self, source: Source, error: IndexError) -> StorageError {
+    pub(super) fn failed(&self, source: Source, error: IndexError) -> StorageError {
         match error {
             IndexError::Data(error) => StorageError::of_sstable(self.shard, self.span.table, error),
             error => error.of_file(source.sstable.meta().file),
@@ -173,53 +177,24 @@ impl IndexRead {
                 // A merge may have used up the SSTable's first tokens.
                 let tokens = after.token.max(sstable.meta().first)..=*through;
                 let lead =
-                    |segment| terms::lead((sstable, file), segment, (range, &tokens), &mut leading, &self.is_late);
+                    |segment| views::lead((sstable, file), segment, (range, &tokens), &mut leading, &self.is_late);
                 segments.iter().try_for_each(lead).map_err(|error| self.failed(source, error))?;
             }
         }
         Ok(leading.into_keys())
     }
-
-    fn nearest(&self, probe: &Probe) -> Result<Vec<DecoratedKey>, StorageError> {
-        let (mut nearest, tokens) = (Nearest::new(self.span.count_max), self.span.after.token..=self.span.through);
-        self.in_open_runs.iter().for_each(|key| nearest.add_key(key.clone()));
-        self.full_runs.iter().for_each(|run| run.rank(probe, &tokens, &mut nearest));
-        let mut best = Vec::new();
-        for source in self.sources() {
-            let entries = source.entries_between(*tokens.start(), *tokens.end());
-            let own = entries.and_then(|entries| {
-                vectors::best(source.file, source.segments, &entries, probe, self.span.count_max, &self.is_late)
-            });
-            best.extend(
-                own.map_err(|error| self.failed(source, error))?
-                    .into_iter()
-                    .map(|(score, entry)| (score, entry, source)),
-            );
-        }
-        // The key of an entry costs a data block, so only the entries that stay are looked up.
-        best.sort_by_key(|(score, ..)| std::cmp::Reverse(*score));
-        for (score, entry, source) in best {
-            if !nearest.takes(score) {
-                break;
-            }
-            let block = source.block_of(entry).map_err(|error| self.failed(source, error))?;
-            let found = source.keys(&block, |number| number == entry, |key| nearest.add(score, key));
-            found.map_err(|error| self.failed(source, error))?;
-        }
-        Ok(nearest.into_keys())
-    }
 }
 
 /// The index of one SSTable.
 #[derive(Clone, Copy)]
-struct Source<'a> {
-    sstable: &'a Sstable,
-    file: &'a IndexFile,
-    segments: &'a [Segment],
+pub(super) struct Source<'a> {
+    pub sstable: &'a Sstable,
+    pub file: &'a IndexFile,
+    pub segments: &'a [Segment],
 }
 
 impl Source<'_> {
-    fn block_of(self, entry: u32) -> Result<Located, IndexError> {
+    pub(super) fn block_of(self, entry: u32) -> Result<Located, IndexError> {
         let block = self.file.locate(self.sstable, |start| start.entry <= entry)?;
         if block.entries.contains(&entry) { Ok(block) } else { Err(IndexError::Damaged) }
     }
@@ -231,7 +206,7 @@ impl Source<'_> {
     }
 
     /// Visits the keys of a block's entries whose numbers `is_wanted`.
-    fn keys(
+    pub(super) fn keys(
         self,
         block: &Located,
         mut is_wanted: impl FnMut(u32) -> bool,
@@ -246,7 +221,7 @@ impl Source<'_> {
     }
 
     /// The numbers of the entries with these tokens, without those that a merge has used up.
-    fn entries_between(self, first: Token, last: Token) -> Result<Range<u32>, IndexError> {
+    pub(super) fn entries_between(self, first: Token, last: Token) -> Result<Range<u32>, IndexError> {
         let entries_below = |token: Token| -> Result<u32, IndexError> {
             let block = self.block_at(token, &Place::Token)?;
             let mut below = block.entries.start;

@@ -3,14 +3,13 @@
 use super::{
     IndexError,
     file::{BlockAt, IndexFile, IndexWriter, Segment, count},
+    views,
 };
 use crate::{engine::sstable::Sstable, limits};
 use bytes::{Buf, BufMut};
 use fst::{IntoStreamer, Streamer};
-use kula_index::{Leading, TermRange, view::base_token};
-use kula_types::Token;
+use kula_index::TermRange;
 use roaring::RoaringBitmap;
-use std::ops::RangeInclusive;
 
 /// Entries up to which a posting list is a plain array, which is smaller than the header of a bitmap.
 const PLAIN_ENTRIES_MAX: u8 = 16;
@@ -25,8 +24,8 @@ pub(super) struct TermsBuilder {
     terms: Vec<u8>,
     /// In the order of entries.
     postings: Vec<Posting>,
-    /// Whether the directory has only as much of a block's first term as tells it from the block before. A view's are long.
-    shortens: bool,
+    /// Whether the segment has the blocks of `views`.
+    is_of_view: bool,
 }
 
 struct Posting {
@@ -46,7 +45,7 @@ pub(super) fn prefix(term: &[u8]) -> u64 {
 
 impl TermsBuilder {
     pub fn of_view() -> TermsBuilder {
-        TermsBuilder { shortens: true, ..TermsBuilder::default() }
+        TermsBuilder { is_of_view: true, ..TermsBuilder::default() }
     }
 
     pub fn add(&mut self, term: &[u8], entry: u32) {
@@ -62,41 +61,48 @@ impl TermsBuilder {
     /// Writes the segment and begins the next. None if it has no term.
     pub fn finish(&mut self, writer: &mut IndexWriter) -> Result<Option<Segment>, IndexError> {
         let Some((first, last)) = self.postings.first().zip(self.postings.last()) else { return Ok(None) };
-        let mut segment = Segment { entries: first.entry..last.entry + 1, blocks: Vec::new() };
+        let entries = first.entry..last.entry + 1;
         let term = |posting: &Posting| &self.terms[posting.start as usize..posting.end as usize];
         let order = |a: &Posting, b: &Posting| a.prefix.cmp(&b.prefix).then_with(|| term(a).cmp(term(b)));
         self.postings.sort_unstable_by(|a, b| order(a, b).then(a.entry.cmp(&b.entry)));
         self.postings.dedup_by(|a, b| a.entry == b.entry && order(a, b).is_eq());
 
-        let mut lists = self.postings.chunk_by(|a, b| order(a, b).is_eq()).peekable();
-        let mut before: &[u8] = &[];
-        while let Some(first) = lists.peek().map(|list| term(&list[0])) {
-            let shared = first.iter().zip(before).take_while(|(own, other)| own == other).count();
-            let first = if self.shortens { &first[..=shared] } else { first };
-            let (mut dictionary, mut postings) = (fst::MapBuilder::memory(), Vec::new());
-            while let Some(list) =
-                lists.next_if(|_| dictionary.get_ref().len() + postings.len() < limits::INDEX_BLOCK_BYTES)
-            {
-                let value = if let [only] = list {
-                    u64::from(only.entry) << 1 | ONLY_ENTRY
-                } else {
-                    (postings.len() as u64) << 1
-                };
-                before = term(&list[0]);
-                let inserted = dictionary.insert(before, value);
-                inserted.unwrap_or_else(|error| unreachable!("the terms ascend: {error}"));
-                if list.len() > 1 {
-                    put_list(list, &mut postings);
-                }
-            }
-            let dictionary = dictionary.into_inner().unwrap_or_else(|error| unreachable!("memory takes all: {error}"));
-            let at = writer.block(&[&count(dictionary.len()).to_le_bytes(), &dictionary, &postings])?;
-            segment.blocks.push((first.into(), at));
-        }
+        let lists = self.postings.chunk_by(|a, b| order(a, b).is_eq());
+        let blocks = if self.is_of_view {
+            views::write(lists.map(|list| term(&list[0])), writer)?
+        } else {
+            write(lists.map(|list| (term(&list[0]), list)), writer)?
+        };
         self.terms.clear();
         self.postings.clear();
-        Ok(Some(segment))
+        Ok(Some(Segment { entries, blocks }))
     }
+}
+
+/// Writes terms that ascend strictly, each with its postings. Returns each block with its first term.
+fn write<'a>(
+    lists: impl Iterator<Item = (&'a [u8], &'a [Posting])>,
+    writer: &mut IndexWriter,
+) -> Result<Vec<(Box<[u8]>, BlockAt)>, IndexError> {
+    let (mut lists, mut blocks) = (lists.peekable(), Vec::new());
+    while let Some((first, _)) = lists.peek().copied() {
+        let (mut dictionary, mut postings) = (fst::MapBuilder::memory(), Vec::new());
+        while let Some((term, list)) =
+            lists.next_if(|_| dictionary.get_ref().len() + postings.len() < limits::INDEX_BLOCK_BYTES)
+        {
+            let value =
+                if let [only] = list { u64::from(only.entry) << 1 | ONLY_ENTRY } else { (postings.len() as u64) << 1 };
+            let inserted = dictionary.insert(term, value);
+            inserted.unwrap_or_else(|error| unreachable!("the terms ascend: {error}"));
+            if list.len() > 1 {
+                put_list(list, &mut postings);
+            }
+        }
+        let dictionary = dictionary.into_inner().unwrap_or_else(|error| unreachable!("memory takes all: {error}"));
+        let at = writer.block(&[&count(dictionary.len()).to_le_bytes(), &dictionary, &postings])?;
+        blocks.push((first.into(), at));
+    }
+    Ok(blocks)
 }
 
 fn put_list(list: &[Posting], out: &mut Vec<u8>) {
@@ -136,47 +142,8 @@ pub(super) fn matches(
     Ok(found)
 }
 
-/// Offers the terms of a view's segment that lie in a range and name rows with these tokens, as far as they are taken.
-pub(super) fn lead(
-    (sstable, file): (&Sstable, &IndexFile),
-    segment: &Segment,
-    (range, tokens): (&TermRange, &RangeInclusive<Token>),
-    leading: &mut Leading,
-    is_late: &dyn Fn() -> bool,
-) -> Result<(), IndexError> {
-    let (mut blocks, is_reverse) = (blocks_of(segment, range).iter(), leading.is_reverse());
-    while let Some((first, at)) = if is_reverse { blocks.next_back() } else { blocks.next() } {
-        if is_late() || !(is_reverse || leading.takes(first)) {
-            break;
-        }
-        let block = file.cached(sstable, *at)?;
-        let (dictionary, _) = opened(&block)?;
-        let mut terms = dictionary.range().ge(&range.start).lt(&range.end).into_stream();
-        // A dictionary is read in ascending order only, so a reverse search keeps a block's terms until its end.
-        let (mut kept, mut starts) = (Vec::new(), Vec::new());
-        while let Some((term, _)) = terms.next().filter(|(term, _)| is_reverse || leading.takes(term)) {
-            match tokens.contains(&base_token(term)) {
-                true if is_reverse => {
-                    starts.push(kept.len());
-                    kept.extend_from_slice(term);
-                }
-                true => leading.add(term),
-                false => {}
-            }
-        }
-        while let Some(start) = starts.pop().filter(|start| leading.takes(&kept[*start..])) {
-            leading.add(&kept[start..]);
-            kept.truncate(start);
-        }
-        if is_reverse && !leading.takes(first) {
-            break;
-        }
-    }
-    Ok(())
-}
-
 /// The blocks that may have terms of a range.
-fn blocks_of<'a>(segment: &'a Segment, range: &TermRange) -> &'a [(Box<[u8]>, BlockAt)] {
+pub(super) fn blocks_of<'a>(segment: &'a Segment, range: &TermRange) -> &'a [(Box<[u8]>, BlockAt)] {
     let begun = segment.blocks.partition_point(|(first, _)| **first <= *range.start);
     let blocks = &segment.blocks[begun.saturating_sub(1)..];
     &blocks[..blocks.partition_point(|(first, _)| **first < *range.end)]

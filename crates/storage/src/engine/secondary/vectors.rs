@@ -1,27 +1,41 @@
-//! A segment of vectors: one block with the numbers of its entries, and their packed vectors.
+//! A segment of vectors. That of an exact index is one block with the numbers of its entries, and their packed vectors.
+//! Otherwise one block has the numbers and the codes, and each vector is a block of its own.
 
 use super::{
     IndexError,
-    file::{IndexFile, IndexWriter, Segment},
+    file::{BlockAt, IndexFile, IndexWriter, Segment},
 };
-use kula_index::{Probe, Score};
-use std::{cmp::Reverse, collections::BinaryHeap, ops::Range};
+use crate::{engine::sstable::Sstable, limits};
+use bytes::Bytes;
+use kula_index::{Secondary, Similarity, codes};
+use std::ops::Range;
 
 /// The vectors of the segment that is being built.
-#[derive(Default)]
 pub(super) struct VectorsBuilder {
     entries: Vec<u32>,
     vectors: Vec<u8>,
+    vector_bytes: usize,
+    codes: Option<Similarity>,
 }
 
 impl VectorsBuilder {
-    pub fn add(&mut self, vector: &[u8], entry: u32) {
-        self.entries.push(entry);
-        self.vectors.extend_from_slice(vector);
+    pub fn new(index: &Secondary) -> VectorsBuilder {
+        let (vector_bytes, codes) = (index.vector_bytes().unwrap_or_default(), index.codes());
+        VectorsBuilder { entries: Vec::new(), vectors: Vec::new(), vector_bytes, codes }
     }
 
-    pub fn bytes(&self) -> usize {
-        self.vectors.len()
+    /// A value of another size than its column's is left out, because it would shift all later vectors.
+    pub fn add(&mut self, vector: &[u8], entry: u32) {
+        if vector.len() == self.vector_bytes {
+            self.entries.push(entry);
+            self.vectors.extend_from_slice(vector);
+        }
+    }
+
+    /// `bytes_max` is the index's share of the build's memory.
+    pub fn is_full(&self, bytes_max: usize) -> bool {
+        let own = if self.codes.is_some() { limits::CODED_SEGMENT_BYTES } else { limits::VECTOR_BLOCK_BYTES };
+        self.vectors.len() >= own.min(bytes_max) || self.entries.len() >= limits::CODED_SEGMENT_VECTORS
     }
 
     /// Writes the segment and begins the next. None if it has no vector.
@@ -29,35 +43,79 @@ impl VectorsBuilder {
         let Some((first, last)) = self.entries.first().zip(self.entries.last()) else { return Ok(None) };
         let entries = *first..last + 1;
         let numbers = Vec::from_iter(self.entries.drain(..).flat_map(u32::to_le_bytes));
-        let at = writer.block(&[&numbers, &self.vectors])?;
+        let blocks = match self.codes {
+            None => vec![writer.block(&[&numbers, &self.vectors])?],
+            Some(similarity) => vec![
+                writer.block(&[&numbers, &codes::encode(similarity, &self.vectors, self.vector_bytes)])?,
+                writer.array(&self.vectors, self.vector_bytes)?,
+            ],
+        };
         self.vectors.clear();
-        Ok(Some(Segment { entries, blocks: vec![(Box::default(), at)] }))
+        Ok(Some(Segment { entries, blocks: blocks.into_iter().map(|at| (Box::default(), at)).collect() }))
     }
 }
 
-/// The `count_max` best among these entries, the best one first. The blocks bypass the cache, which they would flood.
-pub(super) fn best(
-    file: &IndexFile,
-    segments: &[Segment],
-    entries: &Range<u32>,
-    probe: &Probe,
-    count_max: usize,
-    is_late: &dyn Fn() -> bool,
-) -> Result<Vec<(Score, u32)>, IndexError> {
-    let (mut best, mut buffer) = (BinaryHeap::new(), Vec::new());
-    let segments = segments.iter().filter(|it| it.entries.start < entries.end && entries.start < it.entries.end);
-    for (_, at) in segments.flat_map(|segment| &segment.blocks).take_while(|_| !is_late()) {
-        let block = file.read(*at, &mut buffer)?;
-        let (numbers, vectors) = block.split_at(block.len() / (4 + probe.bytes()) * 4);
-        for (number, vector) in numbers.as_chunks().0.iter().zip(vectors.chunks_exact(probe.bytes())) {
-            let entry = u32::from_le_bytes(*number);
-            let Some(score) = entries.contains(&entry).then(|| probe.score(vector)) else { continue };
-            if best.len() < count_max {
-                best.push(Reverse((score, entry)));
-            } else if let Some(mut worst) = best.peek_mut().filter(|worst| worst.0.0 < score) {
-                *worst = Reverse((score, entry));
-            }
+/// A segment with codes.
+#[derive(Clone, Copy)]
+pub(super) struct Coded {
+    codes: BlockAt,
+    vectors: BlockAt,
+    vector_bytes: usize,
+}
+
+impl Coded {
+    /// None for a segment of an exact index.
+    pub fn of(segment: &Segment, vector_bytes: usize) -> Option<Coded> {
+        let [(_, codes), (_, vectors)] = segment.blocks[..] else { return None };
+        Some(Coded { codes, vectors, vector_bytes })
+    }
+
+    pub fn len(self) -> usize {
+        self.vectors.array_len(self.vector_bytes)
+    }
+
+    /// The numbers of the entries, and the codes. Both stay in the block cache.
+    pub fn codes(self, (sstable, file): (&Sstable, &IndexFile)) -> Result<(Bytes, Bytes), IndexError> {
+        let mut block = file.cached(sstable, self.codes)?;
+        let numbers = (4 * self.len() <= block.len()).then(|| block.split_to(4 * self.len()));
+        Ok((numbers.ok_or(IndexError::Damaged)?, block))
+    }
+
+    /// The vectors at these positions. They bypass the cache, which they would flood.
+    pub fn vectors<'b>(
+        self,
+        file: &'b IndexFile,
+        positions: Range<usize>,
+        buffer: &'b mut Vec<u8>,
+    ) -> Result<impl Iterator<Item = Result<&'b [u8], IndexError>>, IndexError> {
+        file.read_array((self.vectors, self.vector_bytes), positions, buffer)
+    }
+}
+
+pub(super) fn entries(numbers: &[u8]) -> &[[u8; 4]] {
+    numbers.as_chunks().0
+}
+
+/// Visits each vector of a segment with its entry.
+pub(super) fn for_each(
+    (sstable, file): (&Sstable, &IndexFile),
+    (segment, vector_bytes): (&Segment, usize),
+    buffer: &mut Vec<u8>,
+    mut visit: impl FnMut(u32, &[u8]),
+) -> Result<(), IndexError> {
+    let Some(coded) = Coded::of(segment, vector_bytes) else {
+        let block = file.read(segment.blocks.first().ok_or(IndexError::Damaged)?.1, buffer)?;
+        let (numbers, vectors) = block.split_at(block.len() / (4 + vector_bytes) * 4);
+        for (number, vector) in entries(numbers).iter().zip(vectors.chunks_exact(vector_bytes)) {
+            visit(u32::from_le_bytes(*number), vector);
+        }
+        return Ok(());
+    };
+    let (numbers, at_once) = (coded.codes((sstable, file))?.0, limits::VECTOR_BLOCK_BYTES.div_ceil(vector_bytes));
+    for (first, numbers) in (0..).step_by(at_once).zip(entries(&numbers).chunks(at_once)) {
+        for (number, vector) in numbers.iter().zip(coded.vectors(file, first..first + numbers.len(), buffer)?) {
+            visit(u32::from_le_bytes(*number), vector?);
         }
     }
-    Ok(best.into_sorted_vec().into_iter().map(|Reverse(pair)| pair).collect())
+    Ok(())
 }

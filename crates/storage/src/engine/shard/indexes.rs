@@ -9,7 +9,7 @@ use crate::{
     },
     limits,
 };
-use kula_index::{IndexId, Search, Secondary};
+use kula_index::{IndexId, Search, SearchMode, Secondary, limits::APPROXIMATE_VECTORS_MIN};
 use kula_lattice::Mutation;
 use kula_types::TableId;
 use std::{collections::BTreeMap, mem, ops::Bound, sync::Arc};
@@ -24,6 +24,8 @@ pub(super) struct ShardIndexes {
     is_told: bool,
     /// Whether there have been indexes since the start, so that a piece of a merge may come with an index file.
     pub were_any: bool,
+    /// This shard's share of `APPROXIMATE_VECTORS_MIN`.
+    approximate_from: usize,
     /// SSTables whose index files are to be deleted.
     pub needless: Vec<FileId>,
     /// The last error of each SSTable whose build has failed, and the ticks until it is tried again.
@@ -39,6 +41,11 @@ fn live_bytes(sstable: &Sstable) -> u64 {
 }
 
 impl Shard {
+    /// Tells the shard among how many the node's vectors are divided.
+    pub(in crate::engine) fn set_shard_count(&mut self, shards: usize) {
+        self.indexes.approximate_from = APPROXIMATE_VECTORS_MIN / shards;
+    }
+
     /// Replaces the indexes of all tables. A new one reads the memtables at once, and SSTables by `next_index_job`.
     pub fn set_indexes(&mut self, wanted: Arc<SecondariesByTable>) {
         self.indexes.is_told = true;
@@ -141,7 +148,25 @@ impl Shard {
             let IndexSize { left_bytes, total_bytes, .. } = self.index_size(span.table, index);
             return Err(damage.unwrap_or(StorageError::IndexBuilding { left_bytes, total_bytes }));
         }
-        Ok(IndexRead::begin((self.index, index), search, span, [&self.indexes.active, &self.indexes.frozen], sstables))
+        let is_approximate = match index {
+            Secondary::Coded(_, SearchMode::Auto) => {
+                self.coded_vectors(span.table, index) >= self.indexes.approximate_from
+            }
+            index => index.codes().is_some(),
+        };
+        let memtables = [&self.indexes.active, &*self.indexes.frozen];
+        let mut read = IndexRead::begin((self.index, index), search, span, memtables, sstables);
+        read.is_approximate = is_approximate;
+        Ok(read)
+    }
+
+    /// The vectors of an index in the whole shard, with the versions that compaction has not removed yet.
+    fn coded_vectors(&self, table: TableId, index: &Secondary) -> usize {
+        let (id, vector_bytes) = (index.id(), index.vector_bytes().unwrap_or_default());
+        let live = self.sstables(table).iter().filter(|it| !self.is_truncated(it));
+        let of = |it: &Arc<Sstable>| Some(it.unmerged(it.secondary.as_ref()?.coded_vectors(id, vector_bytes) as u64));
+        let on_disk = usize::try_from(live.filter_map(of).sum::<u64>()).unwrap_or(usize::MAX);
+        on_disk + self.indexes.active.len_of(table, id) + self.indexes.frozen.len_of(table, id)
     }
 
     fn index_size(&self, table: TableId, index: &Secondary) -> IndexSize {

@@ -1,0 +1,147 @@
+#!/usr/bin/env python3
+"""Measures the search for the ten nearest vectors on one node: recall, CPU and memory (bench/README.md)."""
+
+from __future__ import annotations
+
+import argparse
+import random
+import shlex
+import statistics
+import subprocess
+import time
+from collections.abc import Iterator
+from contextlib import ExitStack
+from dataclasses import dataclass
+from pathlib import Path
+
+from indexes import EXECUTE, KEYSPACE, Server, listed, number, with_keyspace
+from nodes import Node
+from scale import cluster, run_part
+
+DIMENSIONS = 384
+VECTOR_BYTES = 4 * DIMENSIONS
+QUERIES = 200
+TURNS = 5
+# Cassandra's vector search takes no higher consistency level.
+ONE = b"\0\1"
+CACHE = 'kula_memory_held_bytes{account="storage/cache"'
+
+
+@dataclass
+class Data:
+    """The file's first vectors are the queries, and are not stored."""
+
+    queries: list[bytes]
+    real: list[bytes]
+
+    @staticmethod
+    def read(path: Path) -> Data:
+        floats = path.read_bytes()
+        vectors = [floats[at : at + VECTOR_BYTES] for at in range(0, len(floats), VECTOR_BYTES)]
+        if len(floats) % VECTOR_BYTES or len(vectors) < 2 * QUERIES:
+            raise SystemExit(f"{path} is not a file of embeddings.py")
+        return Data(vectors[:QUERIES], vectors[QUERIES:])
+
+    def stored(self, count: int) -> Iterator[bytes]:
+        """The real vectors, and then made-up ones of three real thirds each, which lie among them."""
+        yield from self.real[:count]
+        dice, third = random.Random(1), VECTOR_BYTES // 3
+        for _ in range(count - len(self.real)):
+            yield b"".join(dice.choice(self.real)[at : at + third] for at in range(0, VECTOR_BYTES, third))
+
+
+def create_index(server: Server, mode: str = "") -> None:
+    options = f" WITH OPTIONS = {{'search_mode': '{mode}'}}" if mode else ""
+    server.query(f"CREATE INDEX by_vector ON vectors (v) USING 'sai'{options}")
+
+
+def load(name: str, server: Server, data: Data, rows: int, mode: str = "") -> None:
+    with_keyspace(server).query(f"CREATE TABLE vectors (k int PRIMARY KEY, v vector<float, {DIMENSIONS}>)")
+    create_index(server, mode)
+    statement = server.prepare("INSERT INTO vectors (k, v) VALUES (?, ?)")
+    began, cpu = time.monotonic(), server.cpu()
+    values = (listed([number(key), vector]) for key, vector in enumerate(data.stored(rows)))
+    for _ in server.answers(EXECUTE, (statement + ONE + b"\1" + row for row in values)):
+        pass
+    seconds = time.monotonic() - began
+    server.settle()
+    print(f"{name} loads {rows} vectors in {seconds:.1f} s, with {server.cpu() - cpu:.1f} s of CPU", flush=True)
+
+
+def search(server: Server, data: Data) -> tuple[list[set[bytes]], float, float]:
+    """The keys that each query finds, and the milliseconds of CPU and of the clock for one."""
+    statement = server.prepare("SELECT k FROM vectors ORDER BY v ANN OF ? LIMIT 10")
+    began, cpu = time.monotonic(), server.cpu()
+    answers = [server.ask(EXECUTE, statement + ONE + b"\1" + listed([query])) for query in data.queries]
+    # An answer ends with ten values, each a length and an int.
+    found = [{answer[-80:][at : at + 8] for at in range(0, 80, 8)} for answer in answers]
+    return found, (server.cpu() - cpu) / QUERIES * 1e3, (time.monotonic() - began) / QUERIES * 1e3
+
+
+def exact(node: Node, server: Server, data: Data) -> list[set[bytes]]:
+    server.query("DROP INDEX by_vector")
+    create_index(server, "exact")
+    server.settle()
+    node.task("flush")
+    found, cpu, clock = search(server, data)
+    print(f"Kula, exact: {cpu:.1f} ms of CPU, {clock:.1f} ms")
+    return found
+
+
+def nearest(options: argparse.Namespace) -> None:
+    """Warms each server until it stops getting faster, and then takes turns."""
+    data = Data.read(options.embeddings)
+    rows = options.rows or len(data.real)
+    with ExitStack() as stack:
+        [node] = cluster(stack, options, 1)
+        servers = {"Kula": node.cql()}
+        load("Kula", servers["Kula"], data, rows, "approximate")
+        print(f"Kula, before a flush: {search(servers['Kula'], data)[1]:.1f} ms of CPU")
+        node.task("flush")
+        servers["Kula"].settle()
+        # A restart empties the cache.
+        node.stop()
+        node.start()
+        servers["Kula"] = node.cql()
+        servers["Kula"].query(f"USE {KEYSPACE}")
+        cached = node.metric(CACHE)
+        search(servers["Kula"], Data(data.queries[:1], []))
+        print(f"Kula's first search adds {(node.metric(CACHE) - cached) / rows:.1f} B a vector to its cache")
+        if options.cassandra:
+            servers["Cassandra"] = Server(options.cassandra[0], int(options.cassandra[1]))
+            stack.callback(servers["Cassandra"].query, f"DROP KEYSPACE IF EXISTS {KEYSPACE}")
+            load("Cassandra", servers["Cassandra"], data, rows)
+            subprocess.run([*shlex.split(options.cassandra[2]), "flush"], check=True)
+            servers["Cassandra"].settle()
+        for server in servers.values():
+            costs = [search(server, data)[1] for _ in range(TURNS)]
+            while min(costs[-3:]) < 0.95 * min(costs[:-3]):
+                costs.append(search(server, data)[1])
+        turns = [{name: search(server, data) for name, server in servers.items()} for _ in range(TURNS)]
+        truth = exact(node, servers["Kula"], data)
+        for name in servers:
+            found, cpu, clock = zip(*(turn[name] for turn in turns))
+            recall = sum(len(own & true) for own, true in zip(found[-1], truth)) / (10 * QUERIES)
+            print(f"{name}: recall {recall:.3f}, {statistics.median(cpu):.2f} ms of CPU", end=" ")
+            print(f"({min(cpu):.2f} to {max(cpu):.2f}), {statistics.median(clock):.2f} ms")
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("binary")
+    parser.add_argument("embeddings", type=Path, help="a file of embeddings.py")
+    parser.add_argument("--address", default="127.99.0.1", help="on loopback; the node takes the first of its /24")
+    parser.add_argument("--rows", type=int, help="by default the real vectors; made-up ones fill the rest")
+    help = f"the loopback address, process and nodetool of a Cassandra, whose keyspace {KEYSPACE} is replaced"
+    parser.add_argument("--cassandra", nargs=3, metavar=("ADDRESS", "PID", "NODETOOL"), help=help)
+    parser.set_defaults(part="nearest")
+    options = parser.parse_args()
+    if options.cassandra and not options.cassandra[0].startswith("127."):
+        parser.error("only loopback addresses take load")
+    if options.rows is not None and options.rows < 10:
+        parser.error("--rows is at least 10")
+    run_part(parser, {"nearest": nearest})
+
+
+if __name__ == "__main__":
+    main()
