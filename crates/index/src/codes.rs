@@ -1,7 +1,7 @@
 //! Codes of one bit for each element of a vector, and the scores that they let a query expect (`docs/mechanism/indexes.md`).
 //!
 //! This is RaBitQ (Gao and Long, SIGMOD 2024): a code has the signs of a vector's rotated offset from the centroid of its block.
-//! The paper's section 3.2 has the estimate and its error, and section 3.3 the lookup of four bits at a time.
+//! The paper proves that the estimate is unbiased, and bounds its error.
 
 #![allow(clippy::cast_possible_truncation, reason = "sums are taken as doubles, and rounded to floats on purpose")]
 
@@ -10,14 +10,14 @@ use fearless_simd::{Level, dispatch, prelude::*, u8x32, u16x16};
 use std::array;
 
 /// Vectors whose codes are interleaved, so that one instruction looks up four bits of each.
-const GROUP: usize = 32;
+pub const GROUP: usize = 32;
 /// Rows of a group that hold its scales, and as many its biases.
 const FACTOR_ROWS: usize = size_of::<f32>();
 /// Largest entry of a lookup table before rounding, which adds up to 2. The sum of two entries must fit a byte.
 const ENTRY_MAX: f32 = 125.0;
 /// Rows of codes whose entries a 16-bit sum can take.
 const SUMMED_ROWS: usize = 256;
-/// A bound's distance above the estimate: the paper's 1.9 standard deviations, each of which is `sqrt(1 - 2/π)`.
+/// A bound's distance above the estimate: 1.9 standard deviations, each of which is `sqrt(1 - 2/π)`.
 const MARGIN: f64 = 1.9 * 0.603;
 
 /// One byte for each vector of a group.

@@ -21,8 +21,9 @@ pub const APPROXIMATE_VECTORS_MIN: usize = 65_536;
 /// Elements of a vector from which `search_mode = auto` keeps codes. Shorter codes tell too little, and save little.
 pub const APPROXIMATE_ELEMENTS_MIN: usize = 128;
 
-/// Vectors that an approximate search of one shard may score, beside `RESCORED_PER_CANDIDATE`. Each is a read of the disk.
-pub const RESCORED_MAX: usize = 2_048;
+/// Vectors of a shard that an approximate search scores in the order of their bounds, beside `SHORTLIST_PER_CANDIDATE`. If
+/// more can be candidates, it scans the codes again.
+pub const SHORTLIST_BASE: usize = 2_048;
 
-/// Further vectors that it may score for each candidate that is asked for.
-pub const RESCORED_PER_CANDIDATE: usize = 8;
+/// Further vectors on that list for each candidate that is asked for.
+pub const SHORTLIST_PER_CANDIDATE: usize = 8;

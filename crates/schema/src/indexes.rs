@@ -297,7 +297,7 @@ impl Table {
     }
 }
 
-/// The codes are stored in index files, so they never change.
+/// The numbers are stored in index files, so they never change. `Auto` and `Approximate` have the same files, and so one id.
 fn id_of(column: IndexedColumn, part: Part, form: Form, mode: SearchMode) -> IndexId {
     let hash = Canonical::of("kula.index");
     let hash = match column {
@@ -319,7 +319,8 @@ fn id_of(column: IndexedColumn, part: Part, form: Form, mode: SearchMode) -> Ind
         Form::Vectors(Similarity::DotProduct) => 101,
         Form::Vectors(Similarity::Euclidean) => 102,
     };
-    IndexId(hash.number(if mode == SearchMode::Exact { form } else { form + 100 }).hash_64())
+    let with_codes = if mode == SearchMode::Exact { 0 } else { 100 };
+    IndexId(hash.number(form + with_codes).hash_64())
 }
 
 impl Schema {
@@ -329,7 +330,7 @@ impl Schema {
         tables.find(|table| table.indexes().any(|(name, _)| name.as_str() == index))
     }
 
-    /// The indexes that storage keeps, for each table that has any: sorted by id, and each id once.
+    /// The indexes of each table that has any: sorted by id, and each id once. Storage takes `secondaries`, which has the modes.
     pub fn stored_indexes(&self) -> BTreeMap<TableId, Arc<[Index]>> {
         let of = |table: &Arc<Table>| {
             let indexes = table.indexes().filter_map(|(_, definition)| table.index(definition).ok());
@@ -337,5 +338,24 @@ impl Schema {
             (!by_id.is_empty()).then(|| (table.id, by_id.into_values().collect()))
         };
         self.tables().filter_map(of).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_index_of_vectors_has_the_id_of_format_4_unless_it_keeps_codes() {
+        let id = |mode: Option<&str>, elements| {
+            let (column, options) = (IndexedColumn::Cell(7), mode.map(|mode| (SEARCH_MODE.into(), mode.into())));
+            let (class, options) = (Some("sai".into()), options.into_iter().collect());
+            let definition = IndexDefinition { column, part: IndexPart::Whole, class, options };
+            let ty = Type::Vector(Type::from(Native::Float).into(), elements);
+            id_of(column, Part::Whole, definition.form(&ty).unwrap(), definition.search_mode(&ty).unwrap())
+        };
+        let hash = |form| IndexId(Canonical::of("kula.index").number(3).number(7).number(1).number(form).hash_64());
+        assert_eq!([id(None, 384), id(Some("exact"), 384), id(Some("auto"), 127)], [hash(100); 3]);
+        assert_eq!([id(Some("auto"), 128), id(Some("Approximate"), 2)], [hash(200); 2]);
     }
 }

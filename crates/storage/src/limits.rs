@@ -264,6 +264,9 @@ pub const INDEX_BLOCK_BYTES: usize = 16 << 10;
 /// Size from which a block of vectors ends. It stays in the processor's cache from its read to its last score.
 pub const VECTOR_BLOCK_BYTES: usize = 128 << 10;
 
+/// Bytes between two wanted vectors up to which one read takes both. Reading so many costs as much as another call.
+pub const VECTOR_GAP_BYTES: usize = 4 << 10;
+
 /// Size from which a segment of vectors with codes ends. Its codes are one block of the cache, about 170 KiB.
 pub const CODED_SEGMENT_BYTES: usize = 4 << 20;
 

@@ -147,7 +147,7 @@ fn an_approximate_search_returns_present_rows_with_a_node_down_and_each_mode_is_
         serde_json::from_slice::<serde_json::Value>(&shown).unwrap()["indexes"][0]["options"]["search_mode"] == "auto"
     );
     cql.query("DROP INDEX shop.i").unwrap();
-    create("v", "approximate").unwrap();
+    assert_eq!(create("v", "approximate").unwrap().warnings, [""; 0]);
     assert!(described().contains("'search_mode': 'approximate'"));
 
     // The vectors lie on a curve, so the nearest ones have the nearest keys.

@@ -96,5 +96,7 @@ fn a_view_is_described_restored_with_its_table_and_guards_what_it_needs() {
     script(&cql, "TRUNCATE game.scores");
     assert_eq!(numbers(&cql, "SELECT count(*) FROM game.by_level"), [0]);
     succeeds(&mut kula(&node, "table restore game.scores --as old"));
+    let shown = String::from_utf8(node.kula(&["table", "show", "game.old"]).stdout).unwrap();
+    assert!(shown.contains("materialized view"), "{shown}");
     assert_eq!(numbers(&cql, "SELECT player FROM game.old_by_level WHERE level = 'low'"), [2, 1, 0]);
 }

@@ -21,6 +21,8 @@ pub(super) struct RestoreEnds {
 impl RestoreEnds {
     /// Takes a mark's second time, and its catalog if that is new.
     pub fn note(&mut self, nothing_after: Timestamp, catalog: Option<&Catalog>) {
+        // This mark shows the earlier ends too. A clock that was far ahead must not hold the first time back for as long.
+        self.spans.iter_mut().for_each(|span| span.end = span.end.min(nothing_after));
         if let Some(finished) = catalog.map(finished_restores) {
             if !finished.is_subset(&self.finished) {
                 self.spans.push(self.marks[0].unwrap_or(Timestamp::MIN)..nothing_after);

@@ -308,6 +308,24 @@ fn a_mark_whose_first_time_follows_the_end_of_a_restore_has_that_table_whole() {
 }
 
 #[test]
+fn a_clock_that_is_ahead_when_a_mark_shows_the_end_of_a_restore_stops_no_later_mark() {
+    let mut world = World::new();
+    world.start(0);
+    world.tick();
+    world.back_up();
+    let table = world.schema.tables().find(|table| !table.is_internal()).unwrap().id;
+    let source = kula_schema::RestoreSource::new(table, 1);
+    world.schema.join(world.schema.begin_restore(table, source, None, &BTreeSet::new(), at(world.now)));
+    world.schema.join(world.schema.finish_restore(table, source));
+    (world.now, world.lag) = (world.now + 3_600 * SECOND, 3_600 * SECOND);
+    world.tick();
+    (world.now, world.lag) = (world.now - 3_600 * SECOND, 0);
+    world.ticks(30);
+    let last = *world.repository.archive().unwrap().chunks().collect::<Vec<_>>().last().unwrap();
+    assert!(last.complete_until > at(world.now - 10 * SECOND), "{last:?}");
+}
+
+#[test]
 fn a_clock_that_falls_back_after_a_backup_hides_no_chunk_from_the_replay() {
     let mut world = World::new();
     world.start(0);

@@ -48,7 +48,7 @@ const EFFECTIVE: [(&str, &[&str]); 4] = [
         ],
     ),
     ("compression", &["class", "enabled"]),
-    ("options", &["ascii", "case_sensitive", "normalize", "similarity_function"]),
+    ("options", &["ascii", "case_sensitive", "normalize", "search_mode", "similarity_function"]),
 ];
 
 /// The values that other entries have by default.

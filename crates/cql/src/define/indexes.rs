@@ -133,12 +133,12 @@ impl Plan {
         let (column, ty) = found.column_to_index(&new.column).ok_or_else(unknown)?;
         let mut definition =
             IndexDefinition { column, part: new.part(ty), class: new.class.clone(), options: new.options.clone() };
-        let shown = |of: &IndexDefinition| IndexDefinition { options: of.shown_options(), ..of.clone() };
-        if let Some((other, _)) = found.indexes().find(|(_, other)| shown(other) == shown(&definition)) {
-            return self.unless_conditional(impossible(format!("index {other} is the same")));
-        }
+        let as_written = definition.clone();
         if ring.has_search_modes() {
             definition.set_default_search_mode(ty);
+        }
+        if let Some((other, _)) = found.indexes().find(|(_, other)| [&as_written, &definition].contains(other)) {
+            return self.unless_conditional(impossible(format!("index {other} is the same")));
         }
         let name = match &new.name {
             Some(name) => name.clone(),

@@ -27,6 +27,9 @@ pub(super) fn ranking(
         Form::Terms(_) => None,
     });
     let Some((of, similarity)) = of_vectors.next() else {
+        if matches!(table.source, crate::definitions::Source::View(_)) {
+            return fault("needs an index, which no materialized view has; query the view's table");
+        }
         return fault("needs a vector of floats with an index: CREATE INDEX .. USING 'sai'");
     };
     if select.order_by.len() > 1 || ordering.descending {

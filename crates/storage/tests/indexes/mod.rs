@@ -102,6 +102,13 @@ impl Indexed {
         self.disk.files().into_iter().filter(|(name, _)| name.contains("Secondary")).collect()
     }
 
+    /// The hash ends within the first block, before any checksum with its random salt.
+    fn hash_of_flushed_file(&mut self) -> u32 {
+        self.storage.flush().unwrap();
+        let [(name, _)] = &self.index_files()[..] else { panic!("{:?}", self.index_files()) };
+        crc32c::crc32c(&self.disk.peek(name, 0, 1_000).unwrap())
+    }
+
     /// All pages of all shards.
     fn search(&self, values: &Range<i32>, count_max: usize) -> Result<BTreeSet<DecoratedKey>, StorageError> {
         let search =

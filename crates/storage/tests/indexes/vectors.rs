@@ -128,12 +128,31 @@ fn every_mode_reports_true_scores_through_flushes_merges_restarts_and_damage() {
 #[test]
 fn thousands_of_copies_of_one_row_hide_no_other() {
     let mut it = Vectors::new(Similarity::Euclidean, SearchMode::Approximate, 1);
-    // The rows share a partition, and so a shard. The last copies close the run of the other rows.
-    it.write(1..30);
+    // The rows share a partition, and so a shard. The last ones stay in its open run.
+    it.write(1..100);
     let vector = it.vector();
-    it.write_these(vec![(0, vector.clone()); 3_000]);
+    it.write_these(vec![(0, vector.clone()); 2_973]);
+    it.write(100..130);
     assert_eq!(it.it.index_files(), []);
-    assert_eq!(it.search(&vector, &ALL, 20).unwrap().len(), 20);
+    let (probe, mut exact) = (Probe::new(Similarity::Euclidean, &vector).unwrap(), Nearest::new(20));
+    it.present.iter().for_each(|(key, own)| exact.add(probe.score_of_value(own).unwrap(), key.clone()));
+    assert_eq!(it.search(&vector, &ALL, 20).unwrap()[..15], exact.into_ranking()[..15]);
+}
+
+#[test]
+fn runs_from_before_an_index_had_a_mode_are_searched_too() {
+    let mut it = Vectors::new(Similarity::Cosine, SearchMode::Exact, 1);
+    it.write(0..1_500);
+    it.mode = SearchMode::Approximate;
+    it.create();
+    assert_eq!(it.check(&ALL, 20).unwrap(), 0);
+}
+
+#[test]
+fn the_bytes_of_a_file_with_codes_are_those_of_format_5() {
+    let mut it = Vectors::new(Similarity::Cosine, SearchMode::Approximate, 1);
+    it.write(0..40);
+    assert_eq!(it.it.hash_of_flushed_file(), 2_775_614_743);
 }
 
 #[test]
@@ -153,4 +172,34 @@ fn a_search_reads_all_vectors_only_while_the_mode_is_auto_and_the_table_small() 
     assert!(reads_all(SearchMode::Auto, 50_000));
     assert!(!reads_all(SearchMode::Auto, 70_000));
     assert!(!reads_all(SearchMode::Approximate, 10_000));
+}
+
+#[test]
+fn outliers_distant_groups_and_equal_vectors_cost_no_near_row() {
+    // Each gives the factor and the offset of a row's elements.
+    let shapes: [fn(u64) -> (f32, f32); 6] = [
+        |row| if row == 300 { (0.0, 1e6) } else { (1.0, 0.0) },
+        |row| if row % 100 == 0 { (0.0, -999.0) } else { (1.0, 0.0) },
+        |row| if row % 1_000 == 0 { (1e6, 0.0) } else { (1.0, 0.0) },
+        |row| (1.0, (row % 2 * 100) as f32),
+        |row| (1.0, (row % 5) as f32 * -30.0),
+        |row| if row % 10 < 7 { (0.0, 1.0) } else { (1.0, 0.0) },
+    ];
+    for (number, shape) in shapes.into_iter().enumerate() {
+        let similarity =
+            [Similarity::Euclidean, Similarity::Euclidean, Similarity::DotProduct, Similarity::Cosine][number % 4];
+        let mut it = Vectors::new(similarity, SearchMode::Approximate, number as u64);
+        let rows = (0..12_000).map(|row| {
+            let ((factor, offset), vector) = (shape(row), it.vector());
+            let elements = vector.as_chunks().0.iter().map(|bytes| f32::from_be_bytes(*bytes) * factor + offset);
+            (row, elements.flat_map(f32::to_be_bytes).collect())
+        });
+        let rows = Vec::from_iter(rows);
+        it.write_these(rows);
+        let mut missed = it.check(&ALL, 20).unwrap();
+        it.it.storage.ask_to_flush().unwrap();
+        it.it.storage.run_jobs_that(|job| matches!(job, Job::Flush(_))).unwrap();
+        missed += it.check(&ALL, 20).unwrap() + it.check(&(Token(0)..=Token::MAX), 20).unwrap();
+        assert!(missed <= 2, "shape {number} misses {missed}");
+    }
 }

@@ -20,6 +20,12 @@ fn view() -> ViewKey {
     ViewKey::new(IndexId(7), BaseKey::new(1, Vec::new(), token_of), vec![KeyPart::Cell(ColumnId(1))], vec![], vec![])
 }
 
+fn with_view() -> Indexed {
+    let (mut it, views) = (Indexed::new(), Arc::new(BTreeMap::from([(TABLE, Arc::from([Secondary::View(view())]))])));
+    it.storage.each_shard(|machine, effects| machine.set_secondaries(Arc::clone(&views), effects)).unwrap();
+    it
+}
+
 fn first(
     it: &Indexed,
     range: &TermRange,
@@ -40,9 +46,7 @@ fn first(
 
 #[test]
 fn the_first_terms_of_any_range_are_found_in_both_directions_before_and_after_a_flush() {
-    let (mut it, mut random) = (Indexed::new(), Random::new(1));
-    let views = Arc::new(BTreeMap::from([(TABLE, Arc::from([Secondary::View(view())]))]));
-    it.storage.each_shard(|machine, effects| machine.set_secondaries(Arc::clone(&views), effects)).unwrap();
+    let (mut it, mut random) = (with_view(), Random::new(1));
     it.write((0..ROWS).map(|row| (row, i32::try_from(row % 7).unwrap())));
     let all = first(&it, &(vec![0xfd]..vec![0xff]), &(Token::MIN..=Token::MAX), Order::Ascending, 4_096);
     assert_eq!(all.len() as u64, ROWS);
@@ -68,4 +72,11 @@ fn the_first_terms_of_any_range_are_found_in_both_directions_before_and_after_a_
         it.storage.run_jobs_that(|job| matches!(job, Job::Flush(_))).unwrap();
         assert!(it.index_files().iter().any(|(_, bytes)| *bytes > 40_000), "no file has several blocks");
     }
+}
+
+#[test]
+fn the_bytes_of_a_file_with_a_view_are_those_of_format_5() {
+    let mut it = with_view();
+    it.write((0..40).map(|row| (row, 1)));
+    assert_eq!(it.hash_of_flushed_file(), 1_735_134_849);
 }

@@ -114,7 +114,10 @@ impl MemoryIndexes {
                     row,
                 });
                 *heap_bytes += open.bytes() - bytes;
-                if open.postings.len() >= limits::INDEX_RUN_POSTINGS || open.terms.len() >= limits::VECTOR_BLOCK_BYTES {
+                let is_full =
+                    open.len() >= limits::INDEX_RUN_POSTINGS || open.terms.len() >= limits::VECTOR_BLOCK_BYTES;
+                // A part of a group takes as long to encode as a whole one.
+                if is_full && (index.codes().is_none() || open.len().is_multiple_of(codes::GROUP)) {
                     let closed = mem::take(open).closed(index);
                     *heap_bytes += closed.codes.len();
                     full.push(Arc::new(closed));

@@ -1,7 +1,7 @@
 //! The search of one shard for the nearest vectors (`docs/mechanism/indexes.md`).
 //!
-//! An exact search scores every vector. An approximate one bounds every score by its code, and scores the vectors in the
-//! order of these bounds. Either way a candidate is reported with its true score.
+//! An exact search scores every vector. An approximate one bounds every score by its code, and skips the vectors whose bounds
+//! lie below the best scores. Either way a candidate is reported with its true score.
 
 use super::{
     IndexError, IndexRead,
@@ -14,7 +14,7 @@ use crate::StorageError;
 use kula_index::{
     Nearest, Probe, Score,
     codes::Estimator,
-    limits::{RESCORED_MAX, RESCORED_PER_CANDIDATE},
+    limits::{SHORTLIST_BASE, SHORTLIST_PER_CANDIDATE},
 };
 use kula_types::{DecoratedKey, Token};
 use std::{
@@ -22,9 +22,6 @@ use std::{
     collections::{BTreeSet, BinaryHeap},
     ops::{Range, RangeInclusive},
 };
-
-/// Factor by which a search looks further if its shortlist had too few different rows.
-const DEEPENING: usize = 8;
 
 /// The items with the greatest scores.
 struct Best<T> {
@@ -87,32 +84,57 @@ struct Listed {
     entry: u32,
 }
 
+/// The best scores so far. Equal ones count once, because they may be copies of one row.
+struct Leading {
+    count_max: usize,
+    scores: BTreeSet<Score>,
+}
+
+impl Leading {
+    /// The score below which no vector is a candidate; None while there is room.
+    fn floor(&self) -> Option<Score> {
+        self.scores.first().copied().filter(|_| self.scores.len() == self.count_max)
+    }
+
+    fn add(&mut self, score: Score) -> Score {
+        if Some(score) > self.floor() && self.scores.insert(score) && self.scores.len() > self.count_max {
+            self.scores.pop_first();
+        }
+        score
+    }
+}
+
+/// One search.
+struct Ranking<'a> {
+    read: &'a IndexRead,
+    probe: &'a Probe,
+    nearest: Nearest,
+    /// The entries of SSTables that may belong into `nearest`.
+    scored: Vec<Scored<'a>>,
+    leading: Leading,
+    buffer: Vec<u8>,
+}
+
 impl IndexRead {
     pub(super) fn nearest(&self, probe: &Probe) -> Result<Vec<DecoratedKey>, StorageError> {
-        if !self.is_approximate {
-            return Ok(self.score_all(probe)?.into_keys());
-        }
-        let mut depth = RESCORED_MAX + RESCORED_PER_CANDIDATE * self.span.count_max;
-        loop {
-            let (blocks, shortlist) = self.shortlist(probe, depth)?;
-            let is_cut = shortlist.floor().is_some();
-            let nearest = self.rescore(probe, &blocks, shortlist)?;
-            // A short answer says that there are no more rows, so copies of a few rows must not crowd the others out.
-            if nearest.is_full() || !is_cut {
-                return Ok(nearest.into_keys());
+        let count_max = self.span.count_max;
+        let (nearest, leading) = (Nearest::new(count_max), Leading { count_max, scores: BTreeSet::new() });
+        let mut ranking = Ranking { read: self, probe, nearest, scored: Vec::new(), leading, buffer: Vec::new() };
+        self.in_open_runs.iter().for_each(|key| ranking.nearest.add_key(key.clone()));
+        if self.is_approximate {
+            let mut estimator = Estimator::new(probe);
+            // Codes that tell too few vectors apart cost more reads, and no candidate.
+            if !ranking.score_shortlist(&mut estimator)? {
+                ranking.sweep(Some(&mut estimator))?;
             }
-            depth *= DEEPENING;
+        } else {
+            ranking.sweep(None)?;
         }
+        ranking.into_keys()
     }
 
     fn tokens(&self) -> RangeInclusive<Token> {
         self.span.after.token..=self.span.through
-    }
-
-    fn of_open_runs(&self) -> Nearest {
-        let mut nearest = Nearest::new(self.span.count_max);
-        self.in_open_runs.iter().for_each(|key| nearest.add_key(key.clone()));
-        nearest
     }
 
     /// Visits the segments that may have entries of the span, with the numbers of those entries.
@@ -130,94 +152,105 @@ impl IndexRead {
             visit(segment, &entries).map_err(failed)
         })
     }
+}
 
-    fn score_all(&self, probe: &Probe) -> Result<Nearest, StorageError> {
-        let (mut nearest, mut scored, mut buffer) = (self.of_open_runs(), Vec::new(), Vec::new());
-        self.full_runs.iter().for_each(|run| run.rank(probe, &self.tokens(), &mut nearest));
-        for source in self.sources() {
-            // Only within one SSTable are all entries different rows.
-            let mut best = Best::new(self.span.count_max);
-            self.for_each_segment(source, |segment, entries| {
-                vectors::for_each(
-                    (source.sstable, source.file),
-                    (segment, probe.bytes()),
-                    &mut buffer,
-                    |entry, vector| {
-                        if entries.contains(&entry) {
-                            best.offer(&[probe.score(vector)], |_| Some(entry));
-                        }
-                    },
-                )
-            })?;
-            scored.extend(best.into_ranking().map(|(score, entry)| Scored { score, source, entry }));
-        }
-        self.with_keys(scored, nearest)
-    }
-
-    /// The `depth` vectors of the span whose codes give the highest bounds.
-    fn shortlist(&self, probe: &Probe, depth: usize) -> Result<(Vec<Block<'_>>, Best<Listed>), StorageError> {
-        let (mut estimator, mut blocks, mut best) = (Estimator::new(probe), Vec::new(), Best::new(depth));
-        for run in &self.full_runs {
-            let Some(bounds) = estimator.bounds(&run.codes, run.len()) else {
-                unreachable!("a full run has its codes")
-            };
-            let (block, is_own) = (blocks.len(), |position| self.tokens().contains(&run.token_at(position)));
+impl<'a> Ranking<'a> {
+    /// The vectors of the span with the highest bounds. None if a run has no codes, as after `SetIndexes`, which knows no modes.
+    fn shortlist(&self, estimator: &mut Estimator) -> Result<Option<(Vec<Block<'a>>, Best<Listed>)>, StorageError> {
+        let (read, mut blocks) = (self.read, Vec::new());
+        let mut best = Best::new(SHORTLIST_BASE + SHORTLIST_PER_CANDIDATE * read.span.count_max);
+        for run in &read.full_runs {
+            let Some(bounds) = estimator.bounds(&run.codes, run.len()) else { return Ok(None) };
+            let (block, is_own) = (blocks.len(), |position| read.tokens().contains(&run.token_at(position)));
             best.offer(bounds, |position| is_own(position).then_some(Listed { block, position, entry: 0 }));
             blocks.push(Block::Run(run));
         }
-        for source in self.sources() {
-            self.for_each_segment(source, |segment, entries| {
-                let coded = Coded::of(segment, probe.bytes()).ok_or(IndexError::Damaged)?;
+        for source in read.sources() {
+            read.for_each_segment(source, |segment, entries| {
+                let coded = Coded::of(segment, self.probe.bytes()).ok_or(IndexError::Damaged)?;
                 let (numbers, codes) = coded.codes((source.sstable, source.file))?;
                 best.offer(estimator.bounds(&codes, coded.len()).ok_or(IndexError::Damaged)?, |position| {
-                    let entry = u32::from_le_bytes(vectors::entries(&numbers)[position]);
+                    let entry = vectors::entry(&numbers, position);
                     entries.contains(&entry).then_some(Listed { block: blocks.len(), position, entry })
                 });
                 blocks.push(Block::Segment(source, coded));
                 Ok(())
             })?;
         }
-        Ok((blocks, best))
+        Ok(Some((blocks, best)))
     }
 
-    /// Scores the shortlist from its top, until no bound promises a better candidate.
-    fn rescore(&self, probe: &Probe, blocks: &[Block], shortlist: Best<Listed>) -> Result<Nearest, StorageError> {
-        let (mut nearest, mut scored, mut buffer) = (self.of_open_runs(), Vec::new(), Vec::new());
-        // Equal scores count once, because they may be copies of one row.
-        let mut leading = BTreeSet::new();
+    /// Scores the shortlist from its top. False if a vector beyond it may still be a candidate.
+    fn score_shortlist(&mut self, estimator: &mut Estimator) -> Result<bool, StorageError> {
+        let Some((blocks, shortlist)) = self.shortlist(estimator)? else { return Ok(false) };
+        let is_whole = shortlist.floor().is_none();
         for (bound, Listed { block, position, entry }) in shortlist.into_ranking() {
-            if leading.len() == self.span.count_max && leading.first().is_some_and(|last| bound < *last) {
-                break;
+            if Some(bound) < self.leading.floor() {
+                return Ok(true);
             }
-            self.check_time()?;
-            leading.insert(match blocks[block] {
-                Block::Run(run) => run.rank_one(probe, position, &mut nearest),
+            self.read.check_time()?;
+            match blocks[block] {
+                Block::Run(run) => _ = self.leading.add(run.rank_one(self.probe, position, &mut self.nearest)),
                 Block::Segment(source, coded) => {
-                    let vectors = coded.vectors(source.file, position..position + 1, &mut buffer);
-                    let vector = vectors.and_then(|mut one| one.next().unwrap_or(Err(IndexError::Damaged)));
-                    let score = probe.score(vector.map_err(|error| self.failed(source, error))?);
-                    scored.push(Scored { score, source, entry });
-                    score
+                    let read = coded.for_each(source.file, &[position], &mut self.buffer, |_, vector| {
+                        self.scored.push(Scored { score: self.leading.add(self.probe.score(vector)), source, entry });
+                    });
+                    read.map_err(|error| self.read.failed(source, error))?;
                 }
-            });
-            if leading.len() > self.span.count_max {
-                leading.pop_first();
             }
         }
-        self.with_keys(scored, nearest)
+        Ok(is_whole)
     }
 
-    /// Adds entries to the candidates. The key of an entry costs a data block, so only those that stay are looked up.
-    fn with_keys(&self, mut scored: Vec<Scored>, mut nearest: Nearest) -> Result<Nearest, StorageError> {
+    /// Scores the vectors of the span in their stored order: all, or those whose bounds reach the best scores.
+    fn sweep(&mut self, mut estimator: Option<&mut Estimator>) -> Result<(), StorageError> {
+        let Ranking { read, probe, nearest, scored, leading, buffer } = self;
+        let (read, mut reaching) = (*read, |codes: &[u8], count: usize, floor: Option<Score>| {
+            let bounds = estimator.as_mut().and_then(|estimator| estimator.bounds(codes, count));
+            Vec::from_iter((0..count).filter(|position| bounds.is_none_or(|bounds| Some(bounds[*position]) >= floor)))
+        });
+        for run in &read.full_runs {
+            for position in reaching(&run.codes, run.len(), leading.floor()) {
+                if read.tokens().contains(&run.token_at(position)) {
+                    leading.add(run.rank_one(probe, position, nearest));
+                }
+            }
+        }
+        for source in read.sources() {
+            // Only within one SSTable are all entries different rows.
+            let mut best = Best::new(read.span.count_max);
+            read.for_each_segment(source, |segment, entries| {
+                let floor = leading.floor();
+                let mut take = |entry: u32, vector: &[u8]| {
+                    if entries.contains(&entry) {
+                        best.offer(&[leading.add(probe.score(vector))], |_| Some(entry));
+                    }
+                };
+                let Some(coded) = Coded::of(segment, probe.bytes()) else {
+                    return vectors::for_each_exact(source.file, (segment, probe.bytes()), buffer, take);
+                };
+                let (numbers, codes) = coded.codes((source.sstable, source.file))?;
+                let mut positions = reaching(&codes, coded.len(), floor);
+                positions.retain(|position| entries.contains(&vectors::entry(&numbers, *position)));
+                coded.for_each(source.file, &positions, buffer, |at, vector| take(vectors::entry(&numbers, at), vector))
+            })?;
+            scored.extend(best.into_ranking().map(|(score, entry)| Scored { score, source, entry }));
+        }
+        Ok(())
+    }
+
+    /// The candidates. The key of an entry costs a data block, so only those that stay are looked up.
+    fn into_keys(self) -> Result<Vec<DecoratedKey>, StorageError> {
+        let Ranking { read, mut nearest, mut scored, .. } = self;
         scored.sort_by_key(|it| Reverse(it.score));
         for Scored { score, source, entry } in scored {
             if !nearest.takes(score) {
                 break;
             }
-            let block = source.block_of(entry).map_err(|error| self.failed(source, error))?;
+            let block = source.block_of(entry).map_err(|error| read.failed(source, error))?;
             let found = source.keys(&block, |number| number == entry, |key| nearest.add(score, key));
-            found.map_err(|error| self.failed(source, error))?;
+            found.map_err(|error| read.failed(source, error))?;
         }
-        Ok(nearest)
+        Ok(nearest.into_keys())
     }
 }

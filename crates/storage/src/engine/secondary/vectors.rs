@@ -8,7 +8,6 @@ use super::{
 use crate::{engine::sstable::Sstable, limits};
 use bytes::Bytes;
 use kula_index::{Secondary, Similarity, codes};
-use std::ops::Range;
 
 /// The vectors of the segment that is being built.
 pub(super) struct VectorsBuilder {
@@ -81,41 +80,46 @@ impl Coded {
         Ok((numbers.ok_or(IndexError::Damaged)?, block))
     }
 
-    /// The vectors at these positions. They bypass the cache, which they would flood.
-    pub fn vectors<'b>(
+    /// Visits the vectors at these ascending positions and in short gaps between them. They bypass the cache, which they would flood.
+    pub fn for_each(
         self,
-        file: &'b IndexFile,
-        positions: Range<usize>,
-        buffer: &'b mut Vec<u8>,
-    ) -> Result<impl Iterator<Item = Result<&'b [u8], IndexError>>, IndexError> {
-        file.read_array((self.vectors, self.vector_bytes), positions, buffer)
+        file: &IndexFile,
+        positions: &[usize],
+        buffer: &mut Vec<u8>,
+        mut visit: impl FnMut(usize, &[u8]),
+    ) -> Result<(), IndexError> {
+        let at_once = limits::VECTOR_BLOCK_BYTES.div_ceil(self.vector_bytes);
+        let is_one_read = |one: &usize, next: &usize| {
+            (next - one - 1) * self.vector_bytes <= limits::VECTOR_GAP_BYTES && one / at_once == next / at_once
+        };
+        for near in positions.chunk_by(is_one_read) {
+            let all = near[0]..near[near.len() - 1] + 1;
+            for (position, vector) in
+                all.clone().zip(file.read_array((self.vectors, self.vector_bytes), all, buffer)?)
+            {
+                visit(position, vector?);
+            }
+        }
+        Ok(())
     }
 }
 
-pub(super) fn entries(numbers: &[u8]) -> &[[u8; 4]] {
-    numbers.as_chunks().0
+/// The number of the entry at a position of a segment.
+pub(super) fn entry(numbers: &[u8], position: usize) -> u32 {
+    u32::from_le_bytes(numbers.as_chunks().0[position])
 }
 
-/// Visits each vector of a segment with its entry.
-pub(super) fn for_each(
-    (sstable, file): (&Sstable, &IndexFile),
+/// Visits each vector of an exact index's segment with its entry.
+pub(super) fn for_each_exact(
+    file: &IndexFile,
     (segment, vector_bytes): (&Segment, usize),
     buffer: &mut Vec<u8>,
     mut visit: impl FnMut(u32, &[u8]),
 ) -> Result<(), IndexError> {
-    let Some(coded) = Coded::of(segment, vector_bytes) else {
-        let block = file.read(segment.blocks.first().ok_or(IndexError::Damaged)?.1, buffer)?;
-        let (numbers, vectors) = block.split_at(block.len() / (4 + vector_bytes) * 4);
-        for (number, vector) in entries(numbers).iter().zip(vectors.chunks_exact(vector_bytes)) {
-            visit(u32::from_le_bytes(*number), vector);
-        }
-        return Ok(());
-    };
-    let (numbers, at_once) = (coded.codes((sstable, file))?.0, limits::VECTOR_BLOCK_BYTES.div_ceil(vector_bytes));
-    for (first, numbers) in (0..).step_by(at_once).zip(entries(&numbers).chunks(at_once)) {
-        for (number, vector) in numbers.iter().zip(coded.vectors(file, first..first + numbers.len(), buffer)?) {
-            visit(u32::from_le_bytes(*number), vector?);
-        }
-    }
+    let block = file.read(segment.blocks.first().ok_or(IndexError::Damaged)?.1, buffer)?;
+    let (numbers, vectors) = block.split_at(block.len() / (4 + vector_bytes) * 4);
+    (0..numbers.len() / 4)
+        .zip(vectors.chunks_exact(vector_bytes))
+        .for_each(|(at, vector)| visit(entry(numbers, at), vector));
     Ok(())
 }
