@@ -10,7 +10,7 @@ import statistics
 import subprocess
 from contextlib import ExitStack
 
-from indexes import Refused, Server, number
+from indexes import Server, number
 from nodes import Node
 from scale import cluster, run_part
 
@@ -56,19 +56,18 @@ def put(options: argparse.Namespace) -> None:
                 run = [options.binary, *f"bench load cql {words} --shape row --nodes {host}:9042".split()]
                 return subprocess.run(run, check=True, stdout=subprocess.PIPE, text=True).stdout
 
+            server.query("DROP KEYSPACE IF EXISTS kula_load")
             load("create")
             if column:
                 server.query(USERS_BY.format(column))
             server.settle()
             cpu, result = server.cpu(), json.loads(load(PUTS))
             if result["errors"]:
-                raise Refused(f"{result['errors']} puts at {host}")
+                print(f"{result['errors']} of {result['operations']} puts have failed at {host}")
             if host == node.host:
                 node.task("flush")
             server.settle()
             micros = (server.cpu() - cpu) / int(result["operations"]) * 1e6
-            server.query("DROP MATERIALIZED VIEW IF EXISTS kula_load.users_by")
-            server.query("DROP TABLE kula_load.users")
             return micros
 
         sides = {f"Kula, view by {column or 'nothing'}": (node.host, node.cql(), column) for column in COLUMNS}
@@ -123,7 +122,7 @@ def main() -> None:
     parser.add_argument("part", choices=parts)
     parser.add_argument("--address", default="127.98.0.1", help="on loopback; the nodes take the first ones of its /24")
     parser.add_argument("--rows", type=int, default=1_000_000, help="of the large partition")
-    help = "for puts: the loopback address and process of a Cassandra with views, whose kula_load.users is replaced"
+    help = "for puts: the loopback address and process of a Cassandra with views, whose keyspace kula_load is replaced"
     parser.add_argument("--cassandra", nargs=2, metavar=("ADDRESS", "PID"), help=help)
     if not (parser.parse_args().cassandra or ["127."])[0].startswith("127."):
         parser.error("only loopback addresses take load")

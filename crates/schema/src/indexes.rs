@@ -240,6 +240,11 @@ impl Table {
         Ok((index, mode))
     }
 
+    /// Whether this is an index of vectors with codes.
+    pub fn keeps_codes(&self, index: IndexId) -> bool {
+        self.index_secondaries().any(|own| own.id() == index && own.codes().is_some())
+    }
+
     /// The indexes as storage keeps them.
     pub(crate) fn index_secondaries(&self) -> impl Iterator<Item = Secondary> {
         let indexes = self.indexes().filter_map(|(_, definition)| self.index_with_mode(definition).ok());

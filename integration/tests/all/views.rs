@@ -100,3 +100,29 @@ fn a_view_is_described_restored_with_its_table_and_guards_what_it_needs() {
     assert!(shown.contains("materialized view"), "{shown}");
     assert_eq!(numbers(&cql, "SELECT player FROM game.old_by_level WHERE level = 'low'"), [2, 1, 0]);
 }
+
+#[test]
+fn a_view_and_a_search_by_codes_are_right_on_more_nodes_than_replicas_with_one_that_missed_the_writes() {
+    let sandboxes = Sandboxes::new("views_five_nodes", 5);
+    let mut cluster = Cluster::start_with(&sandboxes, &["--set", "hints.max_bytes=1"]);
+    cluster.wait_linked();
+    let cql = sandboxes.cql(1, Config::default());
+    script(&cql, SCHEMA);
+    cluster.turn_anti_entropy_off("game");
+    script(&cql, BY_LEVEL);
+    script(
+        &cql,
+        "CREATE TABLE game.spots (k int PRIMARY KEY, v vector<float, 2>);
+        CREATE INDEX ON game.spots (v) USING 'sai' WITH OPTIONS = {'search_mode': 'approximate', 'similarity_function': 'euclidean'}",
+    );
+    cluster.kill(5);
+    cluster.wait_down(5);
+    set_levels(&cql, 0..200, "low");
+    (0..50).for_each(|k| script(&cql, &format!("INSERT INTO game.spots (k, v) VALUES ({k}, [0, {k}])")));
+    cluster.restart(5);
+    cluster.wait_linked();
+    cluster.kill(2);
+    let cql = sandboxes.cql(5, Config::default());
+    assert_eq!(numbers(&cql, "SELECT player FROM game.by_level WHERE level = 'low'"), Vec::from_iter((0..200).rev()));
+    assert_eq!(numbers(&cql, "SELECT k FROM game.spots ORDER BY v ANN OF [0, -1] LIMIT 40"), Vec::from_iter(0..40));
+}

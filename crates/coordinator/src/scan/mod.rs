@@ -8,6 +8,7 @@
 //! page, are bounded; a page that ends early says where the next one begins.
 
 mod candidates;
+mod cover;
 mod listing;
 #[cfg(test)]
 mod model;
@@ -72,6 +73,8 @@ pub(crate) struct Scanning {
     /// Time of the next retry, after an owner refused because it and this node know different rings or schemas.
     retry_at: Option<Mono>,
     tries: u32,
+    /// Whether the search tries one run over its whole range, at all nodes of a `cover`.
+    is_covering: bool,
 }
 
 /// The part of a table that a scan reads.
@@ -123,8 +126,12 @@ impl Scanning {
 
     pub fn begin_search(turn: &mut Turn<'_, '_>, search: SearchRows, times: Times) -> Option<Pending> {
         let SearchRows { table, search, after, through, count_max, consistency, deadline: _, reply } = search;
+        // An exact search for vectors would read each of them on all its owners.
+        let is_covering = search.view_order().is_some()
+            || (matches!(search.wanted, kula_index::Wanted::Nearest(_)) && table.keeps_codes(search.index));
         let listing = Listing::Candidates(Candidates::new(reply, search, count_max));
-        let scanning = Scanning::new(listing, (table, after, through), consistency, times, turn.view.wall);
+        let mut scanning = Scanning::new(listing, (table, after, through), consistency, times, turn.view.wall);
+        scanning.is_covering = is_covering;
         match check_read(consistency) {
             Ok(()) => scanning.begin_anew(turn),
             Err(error) => scanning.fail(turn, error),
@@ -186,6 +193,7 @@ impl Scanning {
             attempt: 0,
             retry_at: None,
             tries: 0,
+            is_covering: false,
         })
     }
 
@@ -264,11 +272,21 @@ impl Scanning {
         }
         self.ask_for_more(turn);
         let Some(error) = self.failure(turn.view) else { return Some(self) };
+        if self.is_covering {
+            return self.leave_cover(turn);
+        }
         if !self.may_catch_up(turn.view) {
             return self.fail(turn, error);
         }
         self.retry_at.get_or_insert(turn.retry_at(self.tries, self.times.deadline));
         Some(self)
+    }
+
+    /// Gives up a cover, because a node of it is slow or has failed. The next one avoids that node. After any other refusal,
+    /// or without such a cover, the runs are asked one by one.
+    fn leave_cover(mut self: Box<Self>, turn: &mut Turn<'_, '_>) -> Option<Pending> {
+        self.is_covering = self.runs.iter().flat_map(|run| &run.parts).any(|part| self.slow.contains(&part.node));
+        self.begin_anew(turn)
     }
 
     /// Moves the available partitions of the first run into the page.
@@ -401,6 +419,15 @@ impl Scanning {
         let partitions_max = if self.is_of_view() { usize::MAX } else { limits::SCAN_RUN_PARTITIONS_MAX };
         let rule = LevelRule { ring: view.ring, me: view.me, settings, consistency: self.consistency };
         let OwnerRange { through, mut owners, need } = owner_range(rule, after.token, partitions_max).ok()?;
+        let is_usable = |node| view.reaches(node) && !self.slow.contains(&node);
+        if self.is_covering
+            && through < self.through
+            && let Some(nodes) = cover::cover(rule, after.token..=self.through, is_usable)
+        {
+            let need = u32::try_from(nodes.len()).unwrap_or(u32::MAX);
+            return Some(Run::new(after, self.through, need, nodes.into_iter().map(|node| (node, true))));
+        }
+        self.is_covering = false;
         let through = through.min(self.through);
         let next = through.0.checked_add(1).filter(|_| through < self.through);
         self.unplanned = next.map(|next| DecoratedKey::before(Token(next)));
@@ -421,7 +448,7 @@ impl Scanning {
         let question = self.questions;
         self.questions += 1;
         run.parts[spare].ask(question, turn.view.now);
-        let has_other = run.spare().is_some();
+        let has_other = self.is_covering || run.spare().is_some();
         run.hedge_at = has_other.then(|| turn.view.now.after(hedge_after).min(self.times.deadline));
         // One partition more than the page needs shows whether more keys follow. The number doubles each round, because
         // a run may hold mostly deleted keys.
@@ -453,16 +480,26 @@ impl Scanning {
         true
     }
 
-    /// Asks another owner as well, because one is slow.
-    fn hedge(&mut self, turn: &mut Turn<'_, '_>, index: usize) {
-        for part in self.runs[index].parts.iter().filter(|part| matches!(part.state, State::Waiting)) {
-            if !self.slow.contains(&part.node) {
-                self.slow.push(part.node);
+    /// Asks another owner as well in each run that `is_slow`.
+    fn hedge(mut self: Box<Self>, turn: &mut Turn<'_, '_>, is_slow: impl Fn(&Run) -> bool) -> Option<Pending> {
+        for index in 0..self.runs.len() {
+            if !is_slow(&self.runs[index]) {
+                continue;
+            }
+            for part in self.runs[index].parts.iter().filter(|part| matches!(part.state, State::Waiting)) {
+                if !self.slow.contains(&part.node) {
+                    self.slow.push(part.node);
+                }
+            }
+            if self.is_covering {
+                turn.effects.push(Effect::Hedged);
+                return self.leave_cover(turn);
+            }
+            if self.ask_spare(turn, index) {
+                turn.effects.push(Effect::Hedged);
             }
         }
-        if self.ask_spare(turn, index) {
-            turn.effects.push(Effect::Hedged);
-        }
+        Some(self)
     }
 
     fn finish(self: Box<Self>, turn: &mut Turn<'_, '_>, more: bool) -> Option<Pending> {
@@ -547,7 +584,7 @@ impl Request for Scanning {
         self.runs.iter().any(|run| run.waits_for(node))
     }
 
-    fn woken(mut self: Box<Self>, turn: &mut Turn<'_, '_>) -> Option<Pending> {
+    fn woken(self: Box<Self>, turn: &mut Turn<'_, '_>) -> Option<Pending> {
         let now = turn.view.now;
         if now >= self.times.deadline {
             let error = self.timeout(turn.view);
@@ -556,23 +593,12 @@ impl Request for Scanning {
         if self.retry_at.is_some_and(|at| at <= now) {
             return self.retry(turn);
         }
-        for index in 0..self.runs.len() {
-            if self.runs[index].hedge_at.is_some_and(|at| at <= now) {
-                self.runs[index].hedge_at = None;
-                self.hedge(turn, index);
-            }
-        }
-        Some(self)
+        self.hedge(turn, |run| run.hedge_at.is_some_and(|at| at <= now))
     }
 
-    /// Asks another owner at once. An answer of the suspected one still counts.
-    fn suspected(mut self: Box<Self>, turn: &mut Turn<'_, '_>, node: NodeId) -> Option<Pending> {
-        for index in 0..self.runs.len() {
-            if self.runs[index].waits_for(node) {
-                self.hedge(turn, index);
-            }
-        }
-        Some(self)
+    /// Asks another owner at once. An answer of the suspected one still counts, except in a cover.
+    fn suspected(self: Box<Self>, turn: &mut Turn<'_, '_>, node: NodeId) -> Option<Pending> {
+        self.hedge(turn, |run| run.waits_for(node))
     }
 
     fn replied(mut self: Box<Self>, turn: &mut Turn<'_, '_>, tag: Tag, answer: ReplicaAnswer) -> Option<Pending> {

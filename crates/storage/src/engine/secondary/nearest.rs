@@ -19,44 +19,45 @@ use kula_index::{
 use kula_types::{DecoratedKey, Token};
 use std::{
     cmp::Reverse,
-    collections::{BTreeSet, BinaryHeap},
+    collections::BTreeSet,
     ops::{Range, RangeInclusive},
 };
 
-/// The items with the greatest scores.
+/// The items with the greatest scores. Cutting a list back now and then is several times cheaper than a heap.
 struct Best<T> {
     count_max: usize,
-    heap: BinaryHeap<Reverse<(Score, T)>>,
+    items: Vec<(Score, T)>,
+    /// The score that an item must exceed; None until one was left out.
+    floor: Option<Score>,
 }
 
-impl<T: Ord> Best<T> {
+impl<T> Best<T> {
     fn new(count_max: usize) -> Self {
-        Best { count_max, heap: BinaryHeap::new() }
-    }
-
-    /// The score that an item must exceed; None while there is room.
-    fn floor(&self) -> Option<Score> {
-        self.heap.peek().filter(|_| self.heap.len() >= self.count_max).map(|worst| worst.0.0)
+        Best { count_max, items: Vec::new(), floor: None }
     }
 
     /// Offers the items with these scores. `item` names the one at a position, unless it is to be left out.
     fn offer(&mut self, scores: &[Score], item: impl Fn(usize) -> Option<T>) {
-        let mut floor = self.floor();
-        for (position, score) in scores.iter().enumerate() {
-            if Some(*score) > floor
-                && let Some(item) = item(position)
-            {
-                if floor.is_some() {
-                    self.heap.pop();
-                }
-                self.heap.push(Reverse((*score, item)));
-                floor = self.floor();
-            }
+        let floor = self.floor;
+        let above = scores.iter().enumerate().filter(|(_, score)| Some(**score) > floor);
+        self.items.extend(above.filter_map(|(position, score)| Some((*score, item(position)?))));
+        if self.items.len() >= 2 * self.count_max {
+            self.cut();
         }
     }
 
-    fn into_ranking(self) -> impl Iterator<Item = (Score, T)> {
-        self.heap.into_sorted_vec().into_iter().map(|Reverse(pair)| pair)
+    fn cut(&mut self) {
+        if self.items.len() > self.count_max {
+            self.floor = Some(self.items.select_nth_unstable_by_key(self.count_max, |(score, _)| Reverse(*score)).1.0);
+            self.items.truncate(self.count_max);
+        }
+    }
+
+    /// The items with the best first, and whether none was left out.
+    fn into_ranking(mut self) -> (Vec<(Score, T)>, bool) {
+        self.cut();
+        self.items.sort_unstable_by_key(|(score, _)| Reverse(*score));
+        (self.items, self.floor.is_none())
     }
 }
 
@@ -75,7 +76,6 @@ enum Block<'a> {
 }
 
 /// A vector on the shortlist.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Listed {
     /// Position among the search's blocks.
     block: usize,
@@ -183,8 +183,8 @@ impl<'a> Ranking<'a> {
     /// Scores the shortlist from its top. False if a vector beyond it may still be a candidate.
     fn score_shortlist(&mut self, estimator: &mut Estimator) -> Result<bool, StorageError> {
         let Some((blocks, shortlist)) = self.shortlist(estimator)? else { return Ok(false) };
-        let is_whole = shortlist.floor().is_none();
-        for (bound, Listed { block, position, entry }) in shortlist.into_ranking() {
+        let (shortlist, is_whole) = shortlist.into_ranking();
+        for (bound, Listed { block, position, entry }) in shortlist {
             if Some(bound) < self.leading.floor() {
                 return Ok(true);
             }
@@ -234,7 +234,7 @@ impl<'a> Ranking<'a> {
                 positions.retain(|position| entries.contains(&vectors::entry(&numbers, *position)));
                 coded.for_each(source.file, &positions, buffer, |at, vector| take(vectors::entry(&numbers, at), vector))
             })?;
-            scored.extend(best.into_ranking().map(|(score, entry)| Scored { score, source, entry }));
+            scored.extend(best.into_ranking().0.into_iter().map(|(score, entry)| Scored { score, source, entry }));
         }
         Ok(())
     }

@@ -1,0 +1,118 @@
+//! A search of a view over more nodes than replicas, of which some are down, refuse or stay silent.
+
+use crate::{
+    fixture::{Coordinator, node, refusal, ring, table},
+    machine::{Effect, Event, ReplicaAnswer},
+    messages::SearchRows,
+};
+use kula_actor::Reply;
+use kula_clock::Random;
+use kula_index::{IndexId, Search, Wanted};
+use kula_lattice::Partition;
+use kula_placement::ReadRepair;
+use kula_replica::{Op, Outcome, RangePage, SearchSpan};
+use kula_types::{Consistency, DecoratedKey, Map, NodeId, PartitionKey, Token};
+use std::{collections::VecDeque, time::Duration};
+
+#[derive(Clone, Copy, PartialEq, Debug)]
+enum Fate {
+    Serves,
+    IsDown,
+    Refuses,
+    IsSilent,
+    LosesAnswers,
+}
+
+/// One token of each of the ring's eight partitions.
+fn tokens() -> impl Iterator<Item = Token> {
+    (-4..4).map(|eighth: i64| Token((eighth << 61) + (1 << 60)))
+}
+
+/// A term that only this node has.
+fn term(of: NodeId, token: Token) -> DecoratedKey {
+    let term = [&[0xfe][..], of.0.as_bytes(), &(token.0 ^ i64::MIN).to_be_bytes()].concat();
+    DecoratedKey::new(token, PartitionKey(term.into()))
+}
+
+fn page(of: NodeId, span: &SearchSpan) -> ReplicaAnswer {
+    let own = tokens().filter(|token| (span.after.token..=span.through).contains(token));
+    let rows = own.map(|token| (term(of, token), Partition::default())).collect();
+    ReplicaAnswer::Served(Outcome::Range(RangePage { rows, ..RangePage::default() }))
+}
+
+/// The candidates, unless the search has failed, and the number of its requests.
+fn search(
+    it: &mut Coordinator,
+    consistency: Consistency,
+    fates: &Map<NodeId, Fate>,
+) -> (Option<Vec<DecoratedKey>>, usize) {
+    let search = SearchRows {
+        table: table("lww"),
+        search: Search { index: IndexId(1), wanted: Wanted::Terms(vec![vec![0xfe]..vec![0xff]]) },
+        after: DecoratedKey::before(Token::MIN),
+        through: Token::MAX,
+        count_max: 1_000,
+        consistency,
+        deadline: it.now.after(Duration::from_secs(10)),
+        reply: Reply::ignored(),
+    };
+    let (mut effects, mut requests) = (VecDeque::from(it.step(Event::SearchRows { search, submitted: it.now })), 0);
+    loop {
+        match effects.pop_front() {
+            Some(Effect::AnswerSearch { answer, .. }) => return (answer.ok().map(|it| it.candidates), requests),
+            Some(Effect::Send { to, tag, op: Op::Search(search), .. }) => {
+                requests += 1;
+                let answer = match fates[&to] {
+                    Fate::Serves => page(to, &search.1),
+                    Fate::Refuses => ReplicaAnswer::Refused(refusal("overloaded")),
+                    Fate::LosesAnswers => ReplicaAnswer::Lost,
+                    Fate::IsSilent => continue,
+                    Fate::IsDown => panic!("a node that is down was asked"),
+                };
+                effects.extend(it.step(Event::Replied { tag, answer }));
+            }
+            Some(_) => {}
+            None => {
+                it.advance(Duration::from_millis(100));
+                effects.extend(it.wake());
+            }
+        }
+    }
+}
+
+#[test]
+fn a_search_has_enough_owners_of_every_token_whenever_they_serve_and_asks_healthy_nodes_once() {
+    let (mut healthy, mut despite_faults, mut failed) = (0, 0, 0);
+    for seed in 0..400 {
+        let mut random = Random::new(seed);
+        let (nodes, percent) = (4 + random.below(5), [0, 15, 40][random.below(3)]);
+        let (consistency, need) =
+            [(Consistency::One, 1), (Consistency::Quorum, 2), (Consistency::All, 3)][random.below(3)];
+        let faults = [Fate::IsDown, Fate::Refuses, Fate::IsSilent, Fate::LosesAnswers];
+        let mut fate =
+            |index| if index > 1 && random.percent(percent) { faults[random.below(4)] } else { Fate::Serves };
+        let fates = Map::from_iter((1..=nodes).map(|index| (node(index), fate(index))));
+        let mut it = Coordinator::new(1, 0xa, 0, ring(1, nodes, 3, ReadRepair::Blocking));
+        it.unreachable.extend(fates.iter().filter(|(_, fate)| **fate == Fate::IsDown).map(|(node, _)| *node));
+
+        let (found, requests) = search(&mut it, consistency, &fates);
+        let settings = it.ring.settings(&table("lww").keyspace).unwrap();
+        let are_enough = |counts: &dyn Fn(NodeId, Token) -> bool| {
+            let owners = |token| it.ring.preference_list(settings, token).owners.into_iter();
+            tokens().all(|token| owners(token).filter(|owner| counts(*owner, token)).count() >= need)
+        };
+        assert_eq!(found.is_some(), are_enough(&|owner, _| fates[&owner] == Fate::Serves), "seed {seed}: {fates:?}");
+        let Some(found) = found else {
+            failed += 1;
+            continue;
+        };
+        assert!(are_enough(&|owner, token| found.contains(&term(owner, token))), "seed {seed}");
+        if fates.values().all(|fate| matches!(fate, Fate::Serves | Fate::IsDown)) {
+            assert!(requests <= nodes, "seed {seed}: {requests} requests");
+            healthy += 1;
+        } else {
+            despite_faults += 1;
+        }
+    }
+    assert!(healthy > 50 && despite_faults > 50 && failed > 50, "{healthy}, {despite_faults}, {failed}");
+}
