@@ -81,8 +81,9 @@ def search(server: Server, data: Data) -> tuple[list[set[bytes]], float, float]:
 def exact(node: Node, server: Server, data: Data) -> list[set[bytes]]:
     server.query("DROP INDEX by_vector")
     create_index(server, "exact")
-    server.settle()
+    server.wait_for(f"SELECT k FROM vectors ORDER BY v ANN OF {[1] * DIMENSIONS} LIMIT 1")
     node.task("flush")
+    server.settle()
     found, cpu, clock = search(server, data)
     print(f"Kula, exact: {cpu:.1f} ms of CPU, {clock:.1f} ms")
     return found

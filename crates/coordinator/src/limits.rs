@@ -80,8 +80,6 @@ pub const SCAN_BYTES_MAX: usize = 1 << 20;
 pub const SCAN_PARTITIONS_MAX: usize = 1_024;
 /// Runs of a scan that are read at the same time, so that a small table with many owners needs few round trips.
 pub const SCAN_RUNS_MAX: usize = 16;
-/// Nodes that a search asks at once for its whole range. It holds all their answers, each up to 512 KiB.
-pub const COVER_NODES_MAX: usize = 64;
 /// Ring partitions of one run. Bounds the time in which finding their owners delays other requests. The default ring
 /// has as many partitions.
 pub const SCAN_RUN_PARTITIONS_MAX: usize = 256;

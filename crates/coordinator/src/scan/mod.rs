@@ -6,6 +6,8 @@
 //! ahead waits for its turn. Only a scan at level `all` repairs: a key whose owners differ is then read by itself. So is a
 //! partition that is too wide for an owner's page. The number of runs and requests, and the bytes of requests and of the
 //! page, are bounded; a page that ends early says where the next one begins.
+//!
+//! A search of a view or of codes first tries a `cover`, which is one run over its whole range.
 
 mod candidates;
 mod cover;
@@ -30,6 +32,7 @@ use crate::{
     turn::{Pending, Request, Turn},
 };
 use candidates::Candidates;
+use cover::Cover;
 use kula_placement::ReadRepair;
 use kula_replica::{Fence, Op, Outcome, SearchSpan};
 use kula_schema::Table;
@@ -73,8 +76,10 @@ pub(crate) struct Scanning {
     /// Time of the next retry, after an owner refused because it and this node know different rings or schemas.
     retry_at: Option<Mono>,
     tries: u32,
-    /// Whether the search tries one run over its whole range, at all nodes of a `cover`.
-    is_covering: bool,
+    /// Whether the first run is to be a cover. A search that is planned anew goes run by run, and so keeps its progress.
+    wants_cover: bool,
+    /// The rule by which the only run is answered, if that is a cover.
+    cover: Option<Cover>,
 }
 
 /// The part of a table that a scan reads.
@@ -127,11 +132,11 @@ impl Scanning {
     pub fn begin_search(turn: &mut Turn<'_, '_>, search: SearchRows, times: Times) -> Option<Pending> {
         let SearchRows { table, search, after, through, count_max, consistency, deadline: _, reply } = search;
         // An exact search for vectors would read each of them on all its owners.
-        let is_covering = search.view_order().is_some()
+        let wants_cover = search.view_order().is_some()
             || (matches!(search.wanted, kula_index::Wanted::Nearest(_)) && table.keeps_codes(search.index));
         let listing = Listing::Candidates(Candidates::new(reply, search, count_max));
         let mut scanning = Scanning::new(listing, (table, after, through), consistency, times, turn.view.wall);
-        scanning.is_covering = is_covering;
+        scanning.wants_cover = wants_cover;
         match check_read(consistency) {
             Ok(()) => scanning.begin_anew(turn),
             Err(error) => scanning.fail(turn, error),
@@ -193,7 +198,8 @@ impl Scanning {
             attempt: 0,
             retry_at: None,
             tries: 0,
-            is_covering: false,
+            wants_cover: false,
+            cover: None,
         })
     }
 
@@ -237,6 +243,7 @@ impl Scanning {
             !self.is_search() && self.consistency == Consistency::All && settings.read_repair != ReadRepair::Off;
         self.ring_version = turn.view.ring.version;
         self.runs.clear();
+        self.cover = None;
         self.unplanned = Some(self.reached.clone()).filter(|reached| reached.token <= self.through);
         self.retry_at = None;
         self.proceed(turn)
@@ -271,10 +278,10 @@ impl Scanning {
             return self.finish(turn, true);
         }
         self.ask_for_more(turn);
-        let Some(error) = self.failure(turn.view) else { return Some(self) };
-        if self.is_covering {
-            return self.leave_cover(turn);
+        if self.cover.is_some() {
+            return self.keep_cover(turn);
         }
+        let Some(error) = self.failure(turn.view) else { return Some(self) };
         if !self.may_catch_up(turn.view) {
             return self.fail(turn, error);
         }
@@ -282,11 +289,14 @@ impl Scanning {
         Some(self)
     }
 
-    /// Gives up a cover, because a node of it is slow or has failed. The next one avoids that node. After any other refusal,
-    /// or without such a cover, the runs are asked one by one.
-    fn leave_cover(mut self: Box<Self>, turn: &mut Turn<'_, '_>) -> Option<Pending> {
-        self.is_covering = self.runs.iter().flat_map(|run| &run.parts).any(|part| self.slow.contains(&part.node));
-        self.begin_anew(turn)
+    /// Asks all other owners once a node of the cover has failed. If they are too few, the runs are asked one by one, which
+    /// retries what may pass and names the run that fails.
+    fn keep_cover(mut self: Box<Self>, turn: &mut Turn<'_, '_>) -> Option<Pending> {
+        let is_asked = |it: &Self| it.cover.as_ref().is_some_and(|cover| cover.is_asked(&it.runs[0]));
+        if !is_asked(&self) {
+            while self.ask_spare(turn, 0) {}
+        }
+        if is_asked(&self) { Some(self) } else { self.begin_anew(turn) }
     }
 
     /// Moves the available partitions of the first run into the page.
@@ -419,15 +429,14 @@ impl Scanning {
         let partitions_max = if self.is_of_view() { usize::MAX } else { limits::SCAN_RUN_PARTITIONS_MAX };
         let rule = LevelRule { ring: view.ring, me: view.me, settings, consistency: self.consistency };
         let OwnerRange { through, mut owners, need } = owner_range(rule, after.token, partitions_max).ok()?;
-        let is_usable = |node| view.reaches(node) && !self.slow.contains(&node);
-        if self.is_covering
+        if std::mem::take(&mut self.wants_cover)
             && through < self.through
-            && let Some(nodes) = cover::cover(rule, after.token..=self.through, is_usable)
+            && let Some(cover) = Cover::plan(rule, after.token..=self.through)
+            && let Some((nodes, need)) = cover.choose(|node| view.reaches(node))
         {
-            let need = u32::try_from(nodes.len()).unwrap_or(u32::MAX);
+            self.cover = Some(cover);
             return Some(Run::new(after, self.through, need, nodes.into_iter().map(|node| (node, true))));
         }
-        self.is_covering = false;
         let through = through.min(self.through);
         let next = through.0.checked_add(1).filter(|_| through < self.through);
         self.unplanned = next.map(|next| DecoratedKey::before(Token(next)));
@@ -448,7 +457,7 @@ impl Scanning {
         let question = self.questions;
         self.questions += 1;
         run.parts[spare].ask(question, turn.view.now);
-        let has_other = self.is_covering || run.spare().is_some();
+        let has_other = run.spare().is_some();
         run.hedge_at = has_other.then(|| turn.view.now.after(hedge_after).min(self.times.deadline));
         // One partition more than the page needs shows whether more keys follow. The number doubles each round, because
         // a run may hold mostly deleted keys.
@@ -480,26 +489,17 @@ impl Scanning {
         true
     }
 
-    /// Asks another owner as well in each run that `is_slow`.
-    fn hedge(mut self: Box<Self>, turn: &mut Turn<'_, '_>, is_slow: impl Fn(&Run) -> bool) -> Option<Pending> {
-        for index in 0..self.runs.len() {
-            if !is_slow(&self.runs[index]) {
-                continue;
-            }
-            for part in self.runs[index].parts.iter().filter(|part| matches!(part.state, State::Waiting)) {
-                if !self.slow.contains(&part.node) {
-                    self.slow.push(part.node);
-                }
-            }
-            if self.is_covering {
-                turn.effects.push(Effect::Hedged);
-                return self.leave_cover(turn);
-            }
-            if self.ask_spare(turn, index) {
-                turn.effects.push(Effect::Hedged);
+    /// Asks another owner as well, because one is slow. A cover asks all others.
+    fn hedge(&mut self, turn: &mut Turn<'_, '_>, index: usize) {
+        for part in self.runs[index].parts.iter().filter(|part| matches!(part.state, State::Waiting)) {
+            if !self.slow.contains(&part.node) {
+                self.slow.push(part.node);
             }
         }
-        Some(self)
+        if self.ask_spare(turn, index) {
+            turn.effects.push(Effect::Hedged);
+        }
+        while self.cover.is_some() && self.ask_spare(turn, index) {}
     }
 
     fn finish(self: Box<Self>, turn: &mut Turn<'_, '_>, more: bool) -> Option<Pending> {
@@ -525,7 +525,7 @@ impl Scanning {
     }
 
     fn acked(&self) -> u32 {
-        self.runs.front().map_or(0, Run::pages)
+        self.runs.front().map_or(0, |run| self.cover.as_ref().map_or_else(|| run.pages(), |cover| cover.acked(run)))
     }
 
     fn timeout(&self, view: &View<'_>) -> CoordinatorError {
@@ -584,7 +584,7 @@ impl Request for Scanning {
         self.runs.iter().any(|run| run.waits_for(node))
     }
 
-    fn woken(self: Box<Self>, turn: &mut Turn<'_, '_>) -> Option<Pending> {
+    fn woken(mut self: Box<Self>, turn: &mut Turn<'_, '_>) -> Option<Pending> {
         let now = turn.view.now;
         if now >= self.times.deadline {
             let error = self.timeout(turn.view);
@@ -593,12 +593,23 @@ impl Request for Scanning {
         if self.retry_at.is_some_and(|at| at <= now) {
             return self.retry(turn);
         }
-        self.hedge(turn, |run| run.hedge_at.is_some_and(|at| at <= now))
+        for index in 0..self.runs.len() {
+            if self.runs[index].hedge_at.is_some_and(|at| at <= now) {
+                self.runs[index].hedge_at = None;
+                self.hedge(turn, index);
+            }
+        }
+        Some(self)
     }
 
-    /// Asks another owner at once. An answer of the suspected one still counts, except in a cover.
-    fn suspected(self: Box<Self>, turn: &mut Turn<'_, '_>, node: NodeId) -> Option<Pending> {
-        self.hedge(turn, |run| run.waits_for(node))
+    /// Asks another owner at once. An answer of the suspected one still counts.
+    fn suspected(mut self: Box<Self>, turn: &mut Turn<'_, '_>, node: NodeId) -> Option<Pending> {
+        for index in 0..self.runs.len() {
+            if self.runs[index].waits_for(node) {
+                self.hedge(turn, index);
+            }
+        }
+        Some(self)
     }
 
     fn replied(mut self: Box<Self>, turn: &mut Turn<'_, '_>, tag: Tag, answer: ReplicaAnswer) -> Option<Pending> {
@@ -630,7 +641,7 @@ impl Request for Scanning {
             self.retry_at.get_or_insert(turn.retry_at(self.tries, self.times.deadline));
         }
         run.parts[at].state = state;
-        if run.pages() >= run.need {
+        if self.cover.as_ref().map_or(run.pages() >= run.need, |cover| cover.is_answered(run)) {
             run.join(self.repairs);
         }
         self.proceed(turn)

@@ -1,7 +1,9 @@
-//! A search of a view over more nodes than replicas, of which some are down, refuse or stay silent.
+//! A search of a view over more nodes than replicas, of which some are down, slow, refuse or stay silent.
 
 use crate::{
+    error::CoordinatorError,
     fixture::{Coordinator, node, refusal, ring, table},
+    limits::SCAN_HEDGE_AFTER,
     machine::{Effect, Event, ReplicaAnswer},
     messages::SearchRows,
 };
@@ -17,6 +19,8 @@ use std::{collections::VecDeque, time::Duration};
 #[derive(Clone, Copy, PartialEq, Debug)]
 enum Fate {
     Serves,
+    /// Its answer comes after three times the pause before a hedge.
+    IsSlow,
     IsDown,
     Refuses,
     IsSilent,
@@ -57,13 +61,22 @@ fn search(
         reply: Reply::ignored(),
     };
     let (mut effects, mut requests) = (VecDeque::from(it.step(Event::SearchRows { search, submitted: it.now })), 0);
+    let mut delayed = VecDeque::new();
     loop {
         match effects.pop_front() {
+            Some(Effect::AnswerSearch { answer: Err(CoordinatorError::Timeout { need, acked, .. }), .. }) => {
+                assert!(acked < need, "a timeout with {acked} of {need}");
+                return (None, requests);
+            }
             Some(Effect::AnswerSearch { answer, .. }) => return (answer.ok().map(|it| it.candidates), requests),
             Some(Effect::Send { to, tag, op: Op::Search(search), .. }) => {
                 requests += 1;
                 let answer = match fates[&to] {
                     Fate::Serves => page(to, &search.1),
+                    Fate::IsSlow => {
+                        delayed.push_back((it.now.after(3 * SCAN_HEDGE_AFTER), tag, page(to, &search.1)));
+                        continue;
+                    }
                     Fate::Refuses => ReplicaAnswer::Refused(refusal("overloaded")),
                     Fate::LosesAnswers => ReplicaAnswer::Lost,
                     Fate::IsSilent => continue,
@@ -75,22 +88,25 @@ fn search(
             None => {
                 it.advance(Duration::from_millis(100));
                 effects.extend(it.wake());
+                while let Some((_, tag, answer)) = delayed.pop_front_if(|(due, ..)| *due <= it.now) {
+                    effects.extend(it.step(Event::Replied { tag, answer }));
+                }
             }
         }
     }
 }
 
 #[test]
-fn a_search_has_enough_owners_of_every_token_whenever_they_serve_and_asks_healthy_nodes_once() {
+fn a_search_has_enough_owners_of_every_token_whenever_they_serve_and_asks_each_node_once() {
     let (mut healthy, mut despite_faults, mut failed) = (0, 0, 0);
     for seed in 0..400 {
         let mut random = Random::new(seed);
         let (nodes, percent) = (4 + random.below(5), [0, 15, 40][random.below(3)]);
         let (consistency, need) =
             [(Consistency::One, 1), (Consistency::Quorum, 2), (Consistency::All, 3)][random.below(3)];
-        let faults = [Fate::IsDown, Fate::Refuses, Fate::IsSilent, Fate::LosesAnswers];
+        let faults = [Fate::IsDown, Fate::Refuses, Fate::IsSilent, Fate::LosesAnswers, Fate::IsSlow, Fate::IsSlow];
         let mut fate =
-            |index| if index > 1 && random.percent(percent) { faults[random.below(4)] } else { Fate::Serves };
+            |index| if index > 1 && random.percent(percent) { faults[random.below(6)] } else { Fate::Serves };
         let fates = Map::from_iter((1..=nodes).map(|index| (node(index), fate(index))));
         let mut it = Coordinator::new(1, 0xa, 0, ring(1, nodes, 3, ReadRepair::Blocking));
         it.unreachable.extend(fates.iter().filter(|(_, fate)| **fate == Fate::IsDown).map(|(node, _)| *node));
@@ -101,18 +117,18 @@ fn a_search_has_enough_owners_of_every_token_whenever_they_serve_and_asks_health
             let owners = |token| it.ring.preference_list(settings, token).owners.into_iter();
             tokens().all(|token| owners(token).filter(|owner| counts(*owner, token)).count() >= need)
         };
-        assert_eq!(found.is_some(), are_enough(&|owner, _| fates[&owner] == Fate::Serves), "seed {seed}: {fates:?}");
+        assert_eq!(
+            found.is_some(),
+            are_enough(&|owner, _| matches!(fates[&owner], Fate::Serves | Fate::IsSlow)),
+            "seed {seed}: {fates:?}"
+        );
         let Some(found) = found else {
             failed += 1;
             continue;
         };
         assert!(are_enough(&|owner, token| found.contains(&term(owner, token))), "seed {seed}");
-        if fates.values().all(|fate| matches!(fate, Fate::Serves | Fate::IsDown)) {
-            assert!(requests <= nodes, "seed {seed}: {requests} requests");
-            healthy += 1;
-        } else {
-            despite_faults += 1;
-        }
+        assert!(requests <= nodes, "seed {seed}: {requests} requests");
+        *(if fates.values().all(|fate| *fate == Fate::Serves) { &mut healthy } else { &mut despite_faults }) += 1;
     }
     assert!(healthy > 50 && despite_faults > 50 && failed > 50, "{healthy}, {despite_faults}, {failed}");
 }
