@@ -59,9 +59,11 @@ pub(super) struct Located {
 #[derive(Clone, Debug)]
 pub(super) struct Segment {
     pub entries: Range<u32>,
-    /// Each block with its first term. Those of vectors have no term (`vectors`).
-    pub blocks: Vec<(Box<[u8]>, BlockAt)>,
+    pub blocks: Blocks,
 }
+
+/// Each block with its first term. Those of vectors have no term (`vectors`).
+pub(super) type Blocks = Vec<(Box<[u8]>, BlockAt)>;
 
 #[derive(Debug, Default)]
 pub(super) struct Directory {

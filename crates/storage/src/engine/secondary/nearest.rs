@@ -75,6 +75,11 @@ enum Block<'a> {
     Segment(Source<'a>, Coded),
 }
 
+struct Shortlist<'a> {
+    blocks: Vec<Block<'a>>,
+    best: Best<Listed>,
+}
+
 /// A vector on the shortlist.
 struct Listed {
     /// Position among the search's blocks.
@@ -156,7 +161,7 @@ impl IndexRead {
 
 impl<'a> Ranking<'a> {
     /// The vectors of the span with the highest bounds. None if a run has no codes, as after `SetIndexes`, which knows no modes.
-    fn shortlist(&self, estimator: &mut Estimator) -> Result<Option<(Vec<Block<'a>>, Best<Listed>)>, StorageError> {
+    fn shortlist(&self, estimator: &mut Estimator) -> Result<Option<Shortlist<'a>>, StorageError> {
         let (read, mut blocks) = (self.read, Vec::new());
         let mut best = Best::new(SHORTLIST_BASE + SHORTLIST_PER_CANDIDATE * read.span.count_max);
         for run in &read.full_runs {
@@ -177,13 +182,13 @@ impl<'a> Ranking<'a> {
                 Ok(())
             })?;
         }
-        Ok(Some((blocks, best)))
+        Ok(Some(Shortlist { blocks, best }))
     }
 
     /// Scores the shortlist from its top. False if a vector beyond it may still be a candidate.
     fn score_shortlist(&mut self, estimator: &mut Estimator) -> Result<bool, StorageError> {
-        let Some((blocks, shortlist)) = self.shortlist(estimator)? else { return Ok(false) };
-        let (shortlist, is_whole) = shortlist.into_ranking();
+        let Some(Shortlist { blocks, best }) = self.shortlist(estimator)? else { return Ok(false) };
+        let (shortlist, is_whole) = best.into_ranking();
         for (bound, Listed { block, position, entry }) in shortlist {
             if Some(bound) < self.leading.floor() {
                 return Ok(true);

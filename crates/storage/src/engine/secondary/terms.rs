@@ -2,7 +2,7 @@
 
 use super::{
     IndexError,
-    file::{BlockAt, IndexFile, IndexWriter, Segment, count},
+    file::{BlockAt, Blocks, IndexFile, IndexWriter, Segment, count},
     views,
 };
 use crate::{engine::sstable::Sstable, limits};
@@ -83,7 +83,7 @@ impl TermsBuilder {
 fn write<'a>(
     lists: impl Iterator<Item = (&'a [u8], &'a [Posting])>,
     writer: &mut IndexWriter,
-) -> Result<Vec<(Box<[u8]>, BlockAt)>, IndexError> {
+) -> Result<Blocks, IndexError> {
     let (mut lists, mut blocks) = (lists.peekable(), Vec::new());
     while let Some((first, _)) = lists.peek().copied() {
         let (mut dictionary, mut postings) = (fst::MapBuilder::memory(), Vec::new());

@@ -3,7 +3,7 @@
 
 use super::{
     IndexError,
-    file::{BlockAt, IndexFile, IndexWriter, Segment, count},
+    file::{Blocks, IndexFile, IndexWriter, Segment, count},
     terms::blocks_of,
 };
 use crate::{engine::sstable::Sstable, limits};
@@ -17,10 +17,7 @@ fn shared_bytes(one: &[u8], other: &[u8]) -> usize {
 }
 
 /// Writes terms that ascend strictly. Returns each block with as much of its first term as tells it from the block before.
-pub(super) fn write<'a>(
-    terms: impl Iterator<Item = &'a [u8]>,
-    writer: &mut IndexWriter,
-) -> Result<Vec<(Box<[u8]>, BlockAt)>, IndexError> {
+pub(super) fn write<'a>(terms: impl Iterator<Item = &'a [u8]>, writer: &mut IndexWriter) -> Result<Blocks, IndexError> {
     let (mut terms, mut blocks) = (terms.peekable(), Vec::new());
     let (mut own, mut head, mut rests, mut before) = (Vec::new(), Vec::new(), Vec::new(), &[][..]);
     while let Some(first) = terms.peek().copied() {
