@@ -24,6 +24,7 @@ QUERIES = 200
 TURNS = 5
 # Cassandra's vector search takes no higher consistency level.
 ONE = b"\0\1"
+ANY_SEARCH = f"SELECT k FROM vectors ORDER BY v ANN OF {[1] * DIMENSIONS} LIMIT 1"
 CACHE = 'kula_memory_held_bytes{account="storage/cache"'
 
 
@@ -81,7 +82,7 @@ def search(server: Server, data: Data) -> tuple[list[set[bytes]], float, float]:
 def exact(node: Node, server: Server, data: Data) -> list[set[bytes]]:
     server.query("DROP INDEX by_vector")
     create_index(server, "exact")
-    server.wait_for(f"SELECT k FROM vectors ORDER BY v ANN OF {[1] * DIMENSIONS} LIMIT 1")
+    server.wait_for(ANY_SEARCH)
     node.task("flush")
     server.settle()
     found, cpu, clock = search(server, data)
@@ -106,8 +107,9 @@ def nearest(options: argparse.Namespace) -> None:
         servers["Kula"] = node.cql()
         servers["Kula"].query(f"USE {KEYSPACE}")
         cached = node.metric(CACHE)
-        search(servers["Kula"], Data(data.queries[:1], []))
+        servers["Kula"].wait_for(ANY_SEARCH)
         print(f"Kula's first search adds {(node.metric(CACHE) - cached) / rows:.1f} B a vector to its cache")
+        servers["Kula"].settle()
         if options.cassandra:
             servers["Cassandra"] = Server(options.cassandra[0], int(options.cassandra[1]))
             stack.callback(servers["Cassandra"].query, f"DROP KEYSPACE IF EXISTS {KEYSPACE}")
