@@ -62,7 +62,7 @@ struct Progress {
     seeds: Box<dyn Iterator<Item = u64> + Send>,
     tally: BTreeMap<&'static str, u64>,
     passed: usize,
-    /// Each with its failure.
+    /// The seeds that failed, each with its failure.
     failed: Vec<(u64, String)>,
     is_mutant_found: bool,
 }

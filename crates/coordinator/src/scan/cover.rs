@@ -2,7 +2,7 @@
 //!
 //! A ring with more nodes than replicas has hundreds of runs, and a search of a view or of codes costs about as much for one
 //! run as for all. A node's best candidates include its best of each run, so R owners of each run have still told all that
-//! counts. What it has left of other runs only adds stale candidates.
+//! counts. Data that a node has left of other runs only adds stale candidates.
 
 use super::run::{OwnerRange, Run, State, owner_range};
 use crate::level::LevelRule;
@@ -13,14 +13,14 @@ use std::ops::RangeInclusive;
 type Nodes = u64;
 
 pub(super) struct Cover {
-    /// All owners within the range.
+    /// The coordinator, and all owners within the range.
     nodes: Vec<NodeId>,
     /// The owners of each run, and the number of them that must answer.
     runs: Vec<(Nodes, u32)>,
 }
 
 impl Cover {
-    /// None if the range has more than 64 owners, whose answers would all be held at once.
+    /// The cover of a range; None above 64 nodes, the coordinator included, because all their answers are held at once.
     pub fn plan(rule: LevelRule<'_>, tokens: RangeInclusive<Token>) -> Option<Cover> {
         // The coordinator comes first, so that it is chosen wherever it is an owner.
         let (mut cover, mut from) = (Cover { nodes: vec![rule.me], runs: Vec::new() }, *tokens.start());

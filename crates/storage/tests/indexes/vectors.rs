@@ -176,7 +176,7 @@ fn a_search_reads_all_vectors_only_while_the_mode_is_auto_and_the_table_small() 
 
 #[test]
 fn outliers_distant_groups_and_equal_vectors_cost_no_near_row() {
-    // Each gives the factor and the offset of a row's elements.
+    // A shape gives the factor and the offset of a row's elements.
     let shapes: [fn(u64) -> (f32, f32); 6] = [
         |row| if row == 300 { (0.0, 1e6) } else { (1.0, 0.0) },
         |row| if row % 100 == 0 { (0.0, -999.0) } else { (1.0, 0.0) },

@@ -19,7 +19,7 @@ use std::{collections::VecDeque, time::Duration};
 #[derive(Clone, Copy, PartialEq, Debug)]
 enum Fate {
     Serves,
-    /// Its answer comes after three times the pause before a hedge.
+    /// The node's answer comes after three times the pause before a hedge.
     IsSlow,
     IsDown,
     Refuses,

@@ -23,7 +23,7 @@ use std::{
     ops::{Range, RangeInclusive},
 };
 
-/// The items with the greatest scores. Cutting a list back now and then is several times cheaper than a heap.
+/// The items with the greatest scores. The list is cut back now and then, because a heap would reorder at each offer.
 struct Best<T> {
     count_max: usize,
     items: Vec<(Score, T)>,
@@ -109,7 +109,7 @@ impl Leading {
     }
 }
 
-/// One search.
+/// The state of one search in one shard.
 struct Ranking<'a> {
     read: &'a IndexRead,
     probe: &'a Probe,
@@ -128,7 +128,7 @@ impl IndexRead {
         self.in_open_runs.iter().for_each(|key| ranking.nearest.add_key(key.clone()));
         if self.is_approximate {
             let mut estimator = Estimator::new(probe);
-            // Codes that tell too few vectors apart cost more reads, and no candidate.
+            // Codes that tell too few vectors apart lead to more reads, so that recall does not fall.
             if !ranking.score_shortlist(&mut estimator)? {
                 ranking.sweep(Some(&mut estimator))?;
             }

@@ -63,7 +63,7 @@ pub(super) struct Coded {
 }
 
 impl Coded {
-    /// None for a segment of an exact index.
+    /// The places of a segment's codes and vectors; None for a segment of an exact index.
     pub fn of(segment: &Segment, vector_bytes: usize) -> Option<Coded> {
         let [(_, codes), (_, vectors)] = segment.blocks[..] else { return None };
         Some(Coded { codes, vectors, vector_bytes })
