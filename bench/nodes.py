@@ -45,7 +45,7 @@ class Node:
 
     def spawn(self) -> None:
         words = ["node", "--name", self.name, "--address", self.host, "--data", str(self.data)]
-        settings = ["log.level=error", "listen.connections_per_client=0", *self.settings]
+        settings = ["log.level=error", "listen.connections_per_client=0", "storage.reserve=1GiB", *self.settings]
         self.process = subprocess.Popen([self.binary, *words, *(f"--set={it}" for it in settings)])
 
     def start(self) -> float:

@@ -30,6 +30,8 @@ WITHIN_S = 90
 PROMETHEUS = "127.72.9.1:9090"
 # Kubernetes sets such variables for each service of the namespace.
 OF_SERVICES = {"KULA_CLIENTS_SERVICE_HOST": "10.0.0.7", "KULA_CLIENTS_PORT": "tcp://10.0.0.7:7080", "KULA_NODE_PORT": "tcp://10.0.0.8:1"}
+# A pod has a volume of its own. These nodes share a disk with builds, which may leave less free than the default reserve of 5 %.
+ON_A_SHARED_DISK = {"KULA_STORAGE_RESERVE": "64MiB"}
 
 stateful_set = next(one for one in yaml.safe_load_all((DEPLOY / "kubernetes/kula.yaml").read_text()) if one["kind"] == "StatefulSet")
 pod = stateful_set["spec"]["template"]["spec"]
@@ -50,6 +52,9 @@ def wait_for(what, condition):
         except (OSError, http.client.HTTPException):
             pass
         time.sleep(0.2)
+    for log in sorted(home.glob("*.log")):
+        warnings = [line for line in log.read_text().splitlines() if " INFO " not in line]
+        print(*warnings[-3:], sep="\n", file=sys.stderr)
     sys.exit(f"FAILED: {what}; the logs are in {home}")
 
 
@@ -109,7 +114,7 @@ def start_all(subnet):
     (home / "hosts").write_text("".join(f"{addresses[name]} {hosts[name]}\n" for name in names))
     for name in names:
         (home / name).mkdir(exist_ok=True)
-        variables = environment(name, addresses[name]) | {"NOTIFY_SOCKET": str(home / "notify")}
+        variables = environment(name, addresses[name]) | ON_A_SHARED_DISK | {"NOTIFY_SOCKET": str(home / "notify")}
         with open(home / f"{name}.log", "a") as log:
             running[name] = subprocess.Popen([KULA, *container["args"]], env=variables, stderr=log)
     # The kubelet asks the pod's address, and checks no certificate.
@@ -169,6 +174,7 @@ def rehearse():
     acknowledged, ended = [], threading.Event()
     writer = threading.Thread(target=write, args=(tls, acknowledged, ended), daemon=True)
     writer.start()
+    wait_for("writes are acknowledged before any fault", lambda: len(acknowledged) >= 20)
 
     start_prometheus()
     wait_for("Prometheus finds all nodes ready, after a SIGHUP", lambda: len(series("kula_ready == 1")) == len(names))

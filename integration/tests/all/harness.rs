@@ -122,7 +122,23 @@ impl Drop for Turn {
 pub struct Sandbox {
     pub address: String,
     pub directory: PathBuf,
-    lock: Arc<(File, Arc<Turn>)>,
+    lease: Arc<Lease>,
+}
+
+/// The directory, the addresses and the turn of a test, which the sandboxes of all its nodes share.
+struct Lease {
+    directory: PathBuf,
+    _lock: File,
+    _turn: Arc<Turn>,
+}
+
+impl Drop for Lease {
+    /// Only a failed test keeps its files. Those of all tests would take 12 GB, mostly in commit logs.
+    fn drop(&mut self) {
+        if !std::thread::panicking() {
+            fs::remove_dir_all(&self.directory).ok();
+        }
+    }
 }
 
 impl Sandbox {
@@ -139,7 +155,8 @@ impl Sandbox {
                 let directory = target().join("tmp").join(test);
                 fs::remove_dir_all(&directory).ok();
                 fs::create_dir_all(&directory).unwrap();
-                return Sandbox { address: format!("127.77.{number}.1"), directory, lock: Arc::new((lock, turn)) };
+                let lease = Arc::new(Lease { directory: directory.clone(), _lock: lock, _turn: turn });
+                return Sandbox { address: format!("127.77.{number}.1"), directory, lease };
             }
         }
         panic!("no loopback address is free");
@@ -155,7 +172,7 @@ impl Sandbox {
     pub fn member(&self, name: &str, address: &str) -> Sandbox {
         let directory = self.directory.join(name);
         fs::create_dir_all(&directory).unwrap();
-        Sandbox { address: address.to_owned(), directory, lock: Arc::clone(&self.lock) }
+        Sandbox { address: address.to_owned(), directory, lease: Arc::clone(&self.lease) }
     }
 
     pub fn data(&self) -> PathBuf {
