@@ -17,6 +17,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 ERROR, STARTUP, QUERY, PREPARE, EXECUTE, BATCH = 0x00, 0x01, 0x07, 0x09, 0x0A, 0x0D
@@ -155,6 +156,7 @@ class Node:
 def started(binary: str, host: str) -> Iterator[Node]:
     with tempfile.TemporaryDirectory() as data:
         words = f"node --name n1 --address {host} --expect 1 --seed {host}:7000 --set log.level=error".split()
+        words.append("--set=storage.reserve=1GiB")
         process = subprocess.Popen([binary, *words, "--data", f"{data}/n1"], stdout=subprocess.DEVNULL)
         try:
             yield Node(binary, host, connected(host, process))
@@ -180,6 +182,13 @@ def with_keyspace(server: Server) -> Server:
     server.query(f"CREATE KEYSPACE {KEYSPACE} WITH replication = {{'class':'SimpleStrategy','replication_factor':1}}")
     server.query(f"USE {KEYSPACE}")
     return server
+
+
+def warm(turn: Callable[[], float]) -> None:
+    """Takes turns until four of them save less than 5 % of the cost."""
+    costs = [turn() for _ in range(5)]
+    while min(costs[-4:]) < 0.95 * min(costs[:-4]):
+        costs.append(turn())
 
 
 def puts(node: Node, seconds: int) -> None:
@@ -260,9 +269,7 @@ def searches(node: Node, cassandra: Server | None, rows: int) -> None:
         return server.select(f"SELECT * FROM t{size} WHERE v = ?", values, UNDER_WAY)[1]
 
     for _, server, size in sides:
-        costs = [turn(server, size) for _ in range(5)]
-        while min(costs[-4:]) < 0.95 * min(costs[:-4]):
-            costs.append(turn(server, size))
+        warm(partial(turn, server, size))
     rounds = [[turn(server, size) for _, server, size in sides] for _ in range(5)]
     for at, (name, _, size) in enumerate(sides):
         cost, ratio = statistics.median(it[at] for it in rounds), statistics.median(it[0] / it[at] for it in rounds)

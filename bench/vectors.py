@@ -12,9 +12,10 @@ import time
 from collections.abc import Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
-from indexes import EXECUTE, KEYSPACE, Server, listed, number, with_keyspace
+from indexes import EXECUTE, KEYSPACE, Server, listed, number, warm, with_keyspace
 from nodes import Node
 from scale import cluster, run_part
 
@@ -79,6 +80,10 @@ def search(server: Server, data: Data) -> tuple[list[set[bytes]], float, float]:
     return found, (server.cpu() - cpu) / QUERIES * 1e3, (time.monotonic() - began) / QUERIES * 1e3
 
 
+def search_cpu(server: Server, data: Data) -> float:
+    return search(server, data)[1]
+
+
 def exact(node: Node, server: Server, data: Data) -> list[set[bytes]]:
     server.query("DROP INDEX by_vector")
     create_index(server, "exact")
@@ -98,7 +103,7 @@ def nearest(options: argparse.Namespace) -> None:
         [node] = cluster(stack, options, 1)
         servers = {"Kula": node.cql()}
         load("Kula", servers["Kula"], data, rows, "approximate")
-        print(f"Kula, before a flush: {search(servers['Kula'], data)[1]:.1f} ms of CPU")
+        print(f"Kula, before a flush: {search_cpu(servers['Kula'], data):.1f} ms of CPU")
         node.task("flush")
         servers["Kula"].settle()
         # A restart empties the cache.
@@ -117,9 +122,7 @@ def nearest(options: argparse.Namespace) -> None:
             subprocess.run([*shlex.split(options.cassandra[2]), "flush"], check=True)
             servers["Cassandra"].settle()
         for server in servers.values():
-            costs = [search(server, data)[1] for _ in range(TURNS)]
-            while min(costs[-3:]) < 0.95 * min(costs[:-3]):
-                costs.append(search(server, data)[1])
+            warm(partial(search_cpu, server, data))
         turns = [{name: search(server, data) for name, server in servers.items()} for _ in range(TURNS)]
         truth = exact(node, servers["Kula"], data)
         for name in servers:

@@ -10,7 +10,7 @@ import statistics
 import subprocess
 from contextlib import ExitStack
 
-from indexes import Server, number
+from indexes import Server, number, warm
 from nodes import Node
 from scale import cluster, run_part
 
@@ -50,6 +50,7 @@ def put(options: argparse.Namespace) -> None:
     """One node's CPU for an insert with a view and without, in alternating turns."""
     with ExitStack() as stack:
         [node] = cluster(stack, options, 1, "node.threads=1", "node.memory=2GiB")
+        failures: list[str] = []
 
         def turn(host: str, server: Server, column: str) -> float:
             def load(words: str) -> str:
@@ -63,7 +64,7 @@ def put(options: argparse.Namespace) -> None:
             server.settle()
             cpu, result = server.cpu(), json.loads(load(PUTS))
             if result["errors"]:
-                print(f"{result['errors']} of {result['operations']} puts have failed at {host}")
+                failures.append(f"{result['errors']} of {result['operations']} puts have failed at {host}")
             if host == node.host:
                 node.task("flush")
             server.settle()
@@ -74,14 +75,14 @@ def put(options: argparse.Namespace) -> None:
         if options.cassandra:
             host, pid = options.cassandra
             peer = sides["Cassandra, view by age"] = (host, Server(host, int(pid)), "age")
-            costs = [turn(*peer) for _ in range(5)]
-            while min(costs[-4:]) < 0.95 * min(costs[:-4]):
-                costs.append(turn(*peer))
+            warm(lambda: turn(*peer))
         rounds = [[turn(*side) for side in sides.values()] for _ in range(7)]
         for at, name in enumerate(sides):
             micros, ratios = [it[at] for it in rounds], sorted(it[at] / it[0] for it in rounds)
             print(f"{name}: {statistics.median(micros):.1f} µs a put, at best {min(micros):.1f};", end=" ")
             print(f"{statistics.median(ratios):.2f} x the first line ({ratios[0]:.2f} to {ratios[-1]:.2f})")
+        if failures:
+            raise SystemExit("\n".join(failures))
 
 
 def first_ten(servers: list[Server], group: int, order: str, queries: int) -> float:
