@@ -34,7 +34,7 @@ use crate::{
 use candidates::Candidates;
 use cover::Cover;
 use kula_placement::ReadRepair;
-use kula_replica::{Fence, Op, Outcome, SearchSpan};
+use kula_replica::{Fence, Op, Outcome, ReplicaError, SearchSpan};
 use kula_schema::Table;
 use kula_types::{
     ClusteringKey, Consistency, DecoratedKey, Mono, NodeId, PartitionKey, Timestamp, Token, limits::KEY_BYTES_MAX,
@@ -296,7 +296,15 @@ impl Scanning {
         if !is_asked(&self) {
             while self.ask_spare(turn, 0) {}
         }
-        if is_asked(&self) { Some(self) } else { self.begin_anew(turn) }
+        if !is_asked(&self) {
+            return self.begin_anew(turn);
+        }
+        // A node that lacks one range refuses all of them, but may stand in for a silent node when the runs are asked one by one.
+        let run = &mut self.runs[0];
+        if run.count(|state| matches!(state, State::Refused(ReplicaError::Damaged))) > 0 {
+            run.hedge_at.get_or_insert(turn.view.now.after(limits::SCAN_HEDGE_AFTER));
+        }
+        Some(self)
     }
 
     /// Moves the available partitions of the first run into the page.
@@ -595,6 +603,9 @@ impl Request for Scanning {
         }
         for index in 0..self.runs.len() {
             if self.runs[index].hedge_at.is_some_and(|at| at <= now) {
+                if self.cover.is_some() && self.runs[index].spares() == 0 {
+                    return self.begin_anew(turn);
+                }
                 self.runs[index].hedge_at = None;
                 self.hedge(turn, index);
             }

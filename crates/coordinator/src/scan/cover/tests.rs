@@ -1,4 +1,4 @@
-//! A search of a view over more nodes than replicas, of which some are down, slow, refuse or stay silent.
+//! A search of a view over more nodes than replicas, of which some are down, slow, refuse, lack a range or stay silent.
 
 use crate::{
     error::CoordinatorError,
@@ -14,7 +14,10 @@ use kula_lattice::Partition;
 use kula_placement::ReadRepair;
 use kula_replica::{Op, Outcome, RangePage, SearchSpan};
 use kula_types::{Consistency, DecoratedKey, Map, NodeId, PartitionKey, Token};
-use std::{collections::VecDeque, time::Duration};
+use std::{
+    collections::{BTreeSet, VecDeque},
+    time::Duration,
+};
 
 #[derive(Clone, Copy, PartialEq, Debug)]
 enum Fate {
@@ -23,6 +26,8 @@ enum Fate {
     IsSlow,
     IsDown,
     Refuses,
+    /// The node refuses a search that includes this token.
+    Lacks(Token),
     IsSilent,
     LosesAnswers,
 }
@@ -72,7 +77,10 @@ fn search(
             Some(Effect::Send { to, tag, op: Op::Search(search), .. }) => {
                 requests += 1;
                 let answer = match fates[&to] {
-                    Fate::Serves => page(to, &search.1),
+                    Fate::Lacks(token) if (search.1.after.token..=search.1.through).contains(&token) => {
+                        ReplicaAnswer::Refused(refusal("damaged"))
+                    }
+                    Fate::Serves | Fate::Lacks(_) => page(to, &search.1),
                     Fate::IsSlow => {
                         delayed.push_back((it.now.after(3 * SCAN_HEDGE_AFTER), tag, page(to, &search.1)));
                         continue;
@@ -99,14 +107,16 @@ fn search(
 #[test]
 fn a_search_has_enough_owners_of_every_token_whenever_they_serve_and_asks_each_node_once() {
     let (mut healthy, mut despite_faults, mut failed) = (0, 0, 0);
-    for seed in 0..400 {
+    for seed in 0..600 {
         let mut random = Random::new(seed);
         let (nodes, percent) = (4 + random.below(5), [0, 15, 40][random.below(3)]);
         let (consistency, need) =
             [(Consistency::One, 1), (Consistency::Quorum, 2), (Consistency::All, 3)][random.below(3)];
-        let faults = [Fate::IsDown, Fate::Refuses, Fate::IsSilent, Fate::LosesAnswers, Fate::IsSlow, Fate::IsSlow];
+        let lacks = Fate::Lacks(tokens().nth(random.below(8)).unwrap());
+        let faults =
+            [Fate::IsDown, Fate::Refuses, Fate::IsSilent, Fate::LosesAnswers, Fate::IsSlow, Fate::IsSlow, lacks];
         let mut fate =
-            |index| if index > 1 && random.percent(percent) { faults[random.below(6)] } else { Fate::Serves };
+            |index| if index > 1 && random.percent(percent) { faults[random.below(7)] } else { Fate::Serves };
         let fates = Map::from_iter((1..=nodes).map(|index| (node(index), fate(index))));
         let mut it = Coordinator::new(1, 0xa, 0, ring(1, nodes, 3, ReadRepair::Blocking));
         it.unreachable.extend(fates.iter().filter(|(_, fate)| **fate == Fate::IsDown).map(|(node, _)| *node));
@@ -117,17 +127,22 @@ fn a_search_has_enough_owners_of_every_token_whenever_they_serve_and_asks_each_n
             let owners = |token| it.ring.preference_list(settings, token).owners.into_iter();
             tokens().all(|token| owners(token).filter(|owner| counts(*owner, token)).count() >= need)
         };
-        assert_eq!(
-            found.is_some(),
-            are_enough(&|owner, _| matches!(fates[&owner], Fate::Serves | Fate::IsSlow)),
-            "seed {seed}: {fates:?}"
-        );
+        // The ring has so few partitions that neighbours may have the same owners, and are then asked together.
+        let owners = |token| BTreeSet::from_iter(it.ring.preference_list(settings, token).owners);
+        let serves = |owner, token: Token| match fates[&owner] {
+            Fate::Lacks(lacked) => {
+                let between = token.min(lacked)..=token.max(lacked);
+                tokens().any(|other| between.contains(&other) && owners(other) != owners(token))
+            }
+            fate => matches!(fate, Fate::Serves | Fate::IsSlow),
+        };
+        assert_eq!(found.is_some(), are_enough(&serves), "seed {seed}: {fates:?}");
         let Some(found) = found else {
             failed += 1;
             continue;
         };
         assert!(are_enough(&|owner, token| found.contains(&term(owner, token))), "seed {seed}");
-        assert!(requests <= nodes, "seed {seed}: {requests} requests");
+        assert!(requests <= nodes || fates.values().any(|fate| *fate == lacks), "seed {seed}: {requests} requests");
         *(if fates.values().all(|fate| *fate == Fate::Serves) { &mut healthy } else { &mut despite_faults }) += 1;
     }
     assert!(healthy > 50 && despite_faults > 50 && failed > 50, "{healthy}, {despite_faults}, {failed}");
