@@ -216,7 +216,7 @@ impl Privilege {
             }
             Privilege::Role(granted) => (Resource::Role(granted.to_string()), vec![None]),
         };
-        let Some(id) = roles.id_of(&resource, schema) else { return Err(AccessError::Unknown { resource }) };
+        let Some(id) = roles.id_of(&resource, schema) else { return Err(unknown(resource, schema)) };
         let grants = &mut find(roles, role)?.grants;
         for permission in permissions {
             let present = Grant { resource: resource.clone(), id, permission };
@@ -270,6 +270,18 @@ pub fn need_superuser(by: &Principal, action: &'static str) -> Result<(), Access
 
 fn require(holds: bool, otherwise: &str) -> Result<(), AccessError> {
     if holds { Ok(()) } else { Err(AccessError::invalid(otherwise)) }
+}
+
+/// The error for a resource that has no id. A view exists, but has the permissions of its table.
+fn unknown(resource: Resource, schema: &Schema) -> AccessError {
+    if let Resource::Table { keyspace, table: view } = &resource
+        && let Some((_, (table, _))) = schema.views_of(keyspace).into_iter().find(|(name, _)| name.as_str() == view)
+    {
+        let table = &table.name;
+        let why = format!("{keyspace}.{view} is a materialized view, and has the permissions of {keyspace}.{table}");
+        return AccessError::Invalid { why };
+    }
+    AccessError::Unknown { resource }
 }
 
 fn find<'a>(roles: &'a mut Roles, role: &RoleName) -> Result<&'a mut Role, AccessError> {

@@ -297,7 +297,9 @@ impl Table {
         let needs =
             |it: &ViewDefinition| it.shows(column) || it.named().any(|it| it == IndexedColumn::Cell(column.id.0));
         match self.views().find(|(_, view)| needs(&view.definition)) {
-            Some((view, _)) => impossible(format!("the materialized view {view} has column {name}; drop that first")),
+            Some((view, _)) => {
+                impossible(format!("the materialized view {view} has column {name}; drop the view first"))
+            }
             None => Ok(()),
         }
     }

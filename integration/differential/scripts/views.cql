@@ -60,6 +60,7 @@ CREATE TYPE t§ (x int) ;; CREATE TABLE b§ (k int, c int, v frozen<t§>, w t§,
 $TABLE ;; $VIEW * FROM b§ WHERE $ALL PRIMARY KEY (v, k, c) ;; $ROWS ;; TRUNCATE b§ ;; SELECT * FROM m§ ;; CREATE INDEX ON b§ (w) ;; DESCRIBE TABLE b§ ;; DROP MATERIALIZED VIEW IF EXISTS differential.m§ ;; DROP MATERIALIZED VIEW IF EXISTS m§ ;; DROP TABLE b§ ;; SELECT * FROM m§
 
 -- Filters.
+$TABLE ;; $VIEW «*|k, c, v» FROM b§ WHERE $ALL AND w IS NOT NULL PRIMARY KEY (v, k, c) ;; INSERT INTO b§ (k, c, v) VALUES (1, 1, 1) ;; SELECT * FROM m§
 $TABLE ;; $VIEW * FROM b§ WHERE v IS NOT NULL AND «k = 1 AND c IS NOT NULL|k IN (1, 3) AND c IS NOT NULL|k > 1 AND c IS NOT NULL|k IS NOT NULL AND c = 1|k IS NOT NULL AND c IN (3, 2)|k IS NOT NULL AND c IN ()|k IS NOT NULL AND c > 1 AND c <= 3|k = 1 AND c >= 2|$KEYS AND c < 2|k IS NOT NULL AND c = 1 AND c = 2|k IS NOT NULL AND c = null|k IS NOT NULL AND (c) > (1)|k IS NOT NULL AND c = (int) 1|k IS NOT NULL AND c = 1 + 1|k IS NOT NULL AND c = blobAsInt(0x00000001)» PRIMARY KEY (v, k, c) ;; $SHOW ;; $ROWS ;; SELECT * FROM m§ ;; SELECT * FROM m§ WHERE v = 1
 
 -- Writes that add, move and remove the rows of four views.

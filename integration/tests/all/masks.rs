@@ -72,6 +72,8 @@ fn a_role_without_unmask_learns_no_clear_value() {
     }
     assert!(succeeds(&mut as_clerk("get key")).contains("secret"));
 
+    let mut on_view = with_statement(cluster.kula("cql"), "GRANT UNMASK ON crm.by_note TO clerk");
+    fails_with(&mut on_view, &["crm.by_note is a materialized view", "crm.people"]);
     operator("GRANT SELECT_MASKED ON crm.people TO clerk");
     for text in probes {
         assert!(!succeeds(&mut clerk(text)).contains("secret"), "{text}");
