@@ -36,13 +36,9 @@ impl Nearest {
         Nearest { count_max, best: BTreeSet::new() }
     }
 
-    pub fn is_full(&self) -> bool {
-        self.best.len() >= self.count_max
-    }
-
     /// Whether a pair with this score would be kept.
     pub fn takes(&self, score: Score) -> bool {
-        !self.is_full() || self.best.first().is_some_and(|(worst, _)| score > *worst)
+        self.best.len() < self.count_max || self.best.first().is_some_and(|(worst, _)| score > *worst)
     }
 
     pub fn add(&mut self, score: Score, place: DecoratedKey) {

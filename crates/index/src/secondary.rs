@@ -53,10 +53,14 @@ impl Secondary {
         self.index().is_some_and(|index| matches!(index.source, Source::Static(_)))
     }
 
-    /// As `Index::extract`.
-    pub fn extract(&self, entry: Entry<'_>, buffer: &mut Vec<u8>, emit: impl FnMut(&[u8])) {
+    /// As `Index::extract`. A vector of another size than its column's is left out, because it would shift all later ones.
+    pub fn extract(&self, entry: Entry<'_>, buffer: &mut Vec<u8>, mut emit: impl FnMut(&[u8])) {
         match self {
-            Secondary::Index(index) | Secondary::Coded(index, _) => index.extract(entry, buffer, emit),
+            Secondary::Index(index) | Secondary::Coded(index, _) => index.extract(entry, buffer, |term| {
+                if self.vector_bytes().is_none_or(|bytes| bytes == term.len()) {
+                    emit(term);
+                }
+            }),
             Secondary::View(view) => view.extract(entry, buffer, emit),
         }
     }

@@ -261,6 +261,9 @@ pub const INDEX_BUILD_BYTES: usize = 16 << 20;
 /// Size from which a block of terms ends. A search for one term reads one block of each segment.
 pub const INDEX_BLOCK_BYTES: usize = 16 << 10;
 
+/// Bytes of terms in a view's block for each byte of its separator, which stays in memory and may hold a whole partition key.
+pub const VIEW_BLOCK_PER_SEPARATOR: usize = 64;
+
 /// Size from which a block of vectors ends. It stays in the processor's cache from its read to its last score.
 pub const VECTOR_BLOCK_BYTES: usize = 128 << 10;
 

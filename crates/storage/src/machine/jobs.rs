@@ -117,6 +117,9 @@ impl ShardMachine {
             }
             return;
         }
+        if self.shard.awaits_indexes() {
+            return;
+        }
         match self.next_repair_step().or_else(|| self.next_step(lowest_clock, effects)) {
             Some(Step::Merge(merge)) => self.write_piece(merge.in_pieces_of(self.piece_bytes()), lowest_clock, effects),
             Some(Step::Scrub(job)) => {

@@ -38,6 +38,7 @@ struct Indexed {
     /// The present value of each row.
     rows: BTreeMap<DecoratedKey, i32>,
     writes: u64,
+    row_key: fn(u64) -> ClusteringKey,
 }
 
 fn started(disk: &SimDisk) -> OneThread {
@@ -52,7 +53,8 @@ fn started(disk: &SimDisk) -> OneThread {
 impl Indexed {
     fn new() -> Indexed {
         let disk = SimDisk::new(1);
-        Indexed { storage: started(&disk), disk, is_indexed: false, rows: BTreeMap::new(), writes: 0 }
+        let row_key = |row: u64| ClusteringKey::copy_from(&row.to_be_bytes());
+        Indexed { storage: started(&disk), disk, is_indexed: false, rows: BTreeMap::new(), writes: 0, row_key }
     }
 
     fn set_indexed(&mut self, is_indexed: bool) {
@@ -77,8 +79,7 @@ impl Indexed {
                 Token(number.wrapping_mul(0x9e37_79b9_7f4a_7c15).cast_signed()),
                 PartitionKey::copy_from(&number.to_be_bytes()),
             );
-            let (row, mid) =
-                (ClusteringKey::copy_from(&row.to_be_bytes()), Dot::new(Actor(9), 0, self.writes).unwrap());
+            let (row, mid) = ((self.row_key)(row), Dot::new(Actor(9), 0, self.writes).unwrap());
             keys.push(Place::Row(key.clone(), row.clone()).at(token));
             let written = Key::of(Timestamp::from_micros(self.writes.cast_signed()).unwrap(), mid);
             let cell = Cell::put(written, None, value.into());
@@ -212,6 +213,30 @@ proptest! {
         it.set_indexed(false);
         it.storage.run_jobs().unwrap();
         prop_assert_eq!(it.index_files(), []);
+    }
+}
+
+#[test]
+fn a_stop_at_any_block_of_a_compaction_and_the_next_start_leave_the_index_complete() {
+    for blocks in 1..30 {
+        let mut it = Indexed::new();
+        it.set_indexed(true);
+        for value in 0..6 {
+            it.write((100..400).map(|row| (row, value)));
+            it.storage.ask_to_flush().unwrap();
+            it.storage.run_jobs_that(|job| matches!(job, Job::Flush(_))).unwrap();
+        }
+        let sstables = it.index_files();
+        it.storage.blocks_until_stop = blocks;
+        for _ in 0..2 {
+            for _ in 0..20 {
+                it.storage.run_one_job(0).unwrap();
+                assert!(it.check(&(5..6), 1_000), "a search is refused after a stop at block {blocks}");
+            }
+            it.restart(Survivors::All);
+            it.storage.set_tables(&Arc::default()).unwrap();
+        }
+        assert_ne!(it.index_files(), sstables, "nothing was compacted");
     }
 }
 

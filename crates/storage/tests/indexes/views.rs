@@ -6,6 +6,7 @@ use kula_index::{
     Leading, Order, Secondary, TermRange, ViewKey,
     view::{BaseKey, KeyPart, base_token},
 };
+use kula_values::{KeyColumn, key::clustering_key};
 use std::ops::RangeInclusive;
 
 const ROWS: u64 = 4_000;
@@ -16,11 +17,22 @@ fn token_of(key: &PartitionKey) -> Token {
     Token(number.wrapping_mul(0x9e37_79b9_7f4a_7c15).cast_signed())
 }
 
+fn clustering() -> Vec<KeyColumn> {
+    vec![KeyColumn { ty: Native::Bigint.into(), order: Order::Ascending }]
+}
+
 fn view() -> ViewKey {
-    ViewKey::new(IndexId(7), BaseKey::new(1, Vec::new(), token_of), vec![KeyPart::Cell(ColumnId(1))], vec![], vec![])
+    let (base, by_row) =
+        (BaseKey::new(1, clustering(), token_of), vec![(KeyPart::Clustering(0), clustering().remove(0))]);
+    ViewKey::new(IndexId(7), base, vec![KeyPart::Cell(ColumnId(1))], by_row, vec![])
 }
 
 fn with_view() -> Indexed {
+    Indexed { row_key: |row| clustering_key(&clustering(), &[row.to_be_bytes()]).unwrap(), ..with_unreadable_rows() }
+}
+
+/// The clustering keys are not of the table's type, so the terms have no key in the view.
+fn with_unreadable_rows() -> Indexed {
     let (mut it, views) = (Indexed::new(), Arc::new(BTreeMap::from([(TABLE, Arc::from([Secondary::View(view())]))])));
     it.storage.each_shard(|machine, effects| machine.set_secondaries(Arc::clone(&views), effects)).unwrap();
     it
@@ -48,7 +60,7 @@ fn first(
 fn the_first_terms_of_any_range_are_found_in_both_directions_before_and_after_a_flush() {
     let (mut it, mut random) = (with_view(), Random::new(1));
     it.write((0..ROWS).map(|row| (row, i32::try_from(row % 7).unwrap())));
-    let all = first(&it, &(vec![0xfd]..vec![0xff]), &(Token::MIN..=Token::MAX), Order::Ascending, 4_096);
+    let all = first(&it, &(vec![0xfe]..vec![0xff]), &(Token::MIN..=Token::MAX), Order::Ascending, 4_096);
     assert_eq!(all.len() as u64, ROWS);
     for _ in 0..2 {
         for _ in 0..200 {
@@ -75,8 +87,25 @@ fn the_first_terms_of_any_range_are_found_in_both_directions_before_and_after_a_
 }
 
 #[test]
+fn the_directory_that_stays_in_memory_is_a_small_share_of_the_keys_however_long_they_are() {
+    for key_bytes in [10, 1_000, 8_000, 60_000] {
+        let mut it = with_view();
+        it.write_values((0..200).map(|row| (row, vec![7; key_bytes])));
+        it.storage.ask_to_flush().unwrap();
+        it.storage.run_jobs_that(|job| matches!(job, Job::Flush(_))).unwrap();
+        // A file ends with the directory's length and eight bytes of magic.
+        let length = |(name, bytes): &(String, u64)| it.disk.peek(name, bytes - 12, 4).unwrap()[..].try_into().unwrap();
+        let bytes = it.index_files().iter().map(|file| u32::from_le_bytes(length(file)) as usize).sum();
+        assert!((1..1_000 + 200 * key_bytes / 50).contains(&bytes), "{bytes} for keys of {key_bytes}");
+        let all = |order| first(&it, &(vec![0xfe]..vec![0xff]), &(Token::MIN..=Token::MAX), order, 5);
+        assert!(all(Order::Ascending).len() == 5 && all(Order::Ascending)[4] < all(Order::Descending)[4]);
+    }
+}
+
+#[test]
 fn the_bytes_of_a_file_with_a_view_are_those_of_format_5() {
-    let mut it = with_view();
-    it.write((0..40).map(|row| (row, 1)));
-    assert_eq!(it.hash_of_flushed_file(), 1_735_134_849);
+    for (mut it, hash) in [(with_unreadable_rows(), 1_735_134_849), (with_view(), 3_023_862_749)] {
+        it.write((0..40).map(|row| (row, 1)));
+        assert_eq!(it.hash_of_flushed_file(), hash);
+    }
 }

@@ -45,6 +45,8 @@ pub struct OneThread {
     pub last_delay: Duration,
     /// Number of tombstones that merges have purged.
     pub purged: u64,
+    /// Blocks that jobs may still read before they are told that the node stops.
+    pub blocks_until_stop: usize,
     /// Holds the directory's lock.
     identity: IdentityFile,
 }
@@ -80,6 +82,7 @@ impl OneThread {
             held_back: VecDeque::new(),
             last_delay: Duration::ZERO,
             purged: 0,
+            blocks_until_stop: usize::MAX,
             lowest_clock: None,
             identity,
         };
@@ -136,7 +139,10 @@ impl OneThread {
     /// Runs the waiting job with this index, or the last one if fewer wait.
     pub fn run_one_job(&mut self, index: usize) -> Result<(), StorageError> {
         let Some(mut job) = self.jobs.remove(index).or_else(|| self.jobs.pop_back()) else { return Ok(()) };
-        let outcome = job.run(&self.disk, &mut |_| ControlFlow::Continue(()));
+        let outcome = job.run(&self.disk, &mut |_| {
+            self.blocks_until_stop = self.blocks_until_stop.saturating_sub(1);
+            if self.blocks_until_stop == 0 { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
+        });
         let lowest_clock = self.lowest_clock;
         self.shard(job.shard(), |machine, effects| machine.ended(job, outcome, lowest_clock, effects))?;
         self.run_log()

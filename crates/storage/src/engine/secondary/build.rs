@@ -43,12 +43,17 @@ pub(in crate::engine) fn build(
 }
 
 /// Writes the index file of a merge's new SSTable, before that is live. After a failure an `IndexJob` tries again.
+///
+/// A stop does not end this, because the finished piece becomes live anyway, and searches would be refused until it is indexed.
 pub(in crate::engine) fn build_for_piece(disk: &dyn Disk, piece: &Piece, indexes: &[Secondary], pace: Pace) {
     let directory = layout::shard_dir(piece.shard);
     if let Some(meta) = piece.added.filter(|_| !indexes.is_empty())
         && let Ok(sstable) = Sstable::open(disk, &directory, &meta)
     {
-        drop(build(disk, &directory, &sstable, indexes, pace));
+        drop(build(disk, &directory, &sstable, indexes, &mut |bytes| {
+            _ = pace(bytes);
+            ControlFlow::Continue(())
+        }));
     }
 }
 

@@ -100,9 +100,6 @@ impl MemoryIndexes {
             let (mut own_row, place) =
                 (None, if index.form().is_some() { entry } else { Entry { key: &[], row: None, ..entry } });
             index.extract(entry, &mut self.scratch, |term| {
-                if index.vector_bytes().is_some_and(|bytes| bytes != term.len()) {
-                    return;
-                }
                 let bytes = open.bytes();
                 let key = own_key.get_or_insert_with(|| appended(place.key, &mut open.keys)).clone();
                 let row = place.row.map(|row| own_row.get_or_insert_with(|| appended(row, &mut open.keys)).clone());

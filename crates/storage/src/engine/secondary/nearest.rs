@@ -90,12 +90,12 @@ struct Listed {
 }
 
 /// The best scores so far. Equal ones count once, because they may be copies of one row.
-struct Leading {
+struct BestScores {
     count_max: usize,
     scores: BTreeSet<Score>,
 }
 
-impl Leading {
+impl BestScores {
     /// The score below which no vector is a candidate; None while there is room.
     fn floor(&self) -> Option<Score> {
         self.scores.first().copied().filter(|_| self.scores.len() == self.count_max)
@@ -116,14 +116,14 @@ struct Ranking<'a> {
     nearest: Nearest,
     /// The entries of SSTables that may belong into `nearest`.
     scored: Vec<Scored<'a>>,
-    leading: Leading,
+    leading: BestScores,
     buffer: Vec<u8>,
 }
 
 impl IndexRead {
     pub(super) fn nearest(&self, probe: &Probe) -> Result<Vec<DecoratedKey>, StorageError> {
         let count_max = self.span.count_max;
-        let (nearest, leading) = (Nearest::new(count_max), Leading { count_max, scores: BTreeSet::new() });
+        let (nearest, leading) = (Nearest::new(count_max), BestScores { count_max, scores: BTreeSet::new() });
         let mut ranking = Ranking { read: self, probe, nearest, scored: Vec::new(), leading, buffer: Vec::new() };
         self.in_open_runs.iter().for_each(|key| ranking.nearest.add_key(key.clone()));
         if self.is_approximate {

@@ -23,12 +23,9 @@ impl VectorsBuilder {
         VectorsBuilder { entries: Vec::new(), vectors: Vec::new(), vector_bytes, codes }
     }
 
-    /// A value of another size than its column's is left out, because it would shift all later vectors.
     pub fn add(&mut self, vector: &[u8], entry: u32) {
-        if vector.len() == self.vector_bytes {
-            self.entries.push(entry);
-            self.vectors.extend_from_slice(vector);
-        }
+        self.entries.push(entry);
+        self.vectors.extend_from_slice(vector);
     }
 
     /// `bytes_max` is the index's share of the build's memory.

@@ -21,8 +21,9 @@ pub(super) fn write<'a>(terms: impl Iterator<Item = &'a [u8]>, writer: &mut Inde
     let (mut terms, mut blocks) = (terms.peekable(), Vec::new());
     let (mut own, mut head, mut rests, mut before) = (Vec::new(), Vec::new(), Vec::new(), &[][..]);
     while let Some(first) = terms.peek().copied() {
-        let (mut bytes, mut last) = (0, first);
-        while let Some(term) = terms.next_if(|_| bytes < limits::INDEX_BLOCK_BYTES) {
+        let (mut bytes, mut last, separator) = (0, first, &first[..=shared_bytes(first, before)]);
+        let bytes_max = limits::INDEX_BLOCK_BYTES.max(limits::VIEW_BLOCK_PER_SEPARATOR * separator.len());
+        while let Some(term) = terms.next_if(|_| bytes < bytes_max) {
             (bytes, last) = (bytes + term.len(), term);
             own.push(term);
         }
@@ -33,7 +34,7 @@ pub(super) fn write<'a>(terms: impl Iterator<Item = &'a [u8]>, writer: &mut Inde
             rests.extend_from_slice(&term[common.len()..]);
             head.put_u32_le(count(rests.len()));
         }
-        blocks.push((first[..=shared_bytes(first, before)].into(), writer.block(&[&head, common, &rests])?));
+        blocks.push((separator.into(), writer.block(&[&head, common, &rests])?));
         before = last;
         head.clear();
         rests.clear();

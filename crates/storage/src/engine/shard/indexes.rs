@@ -70,6 +70,11 @@ impl Shard {
         }
     }
 
+    /// Whether SSTables have index files although the schema is not known yet. A merge would replace them without any.
+    pub(crate) fn awaits_indexes(&self) -> bool {
+        !self.indexes.is_told && self.tables.values().flatten().any(|sstable| sstable.secondary.is_some())
+    }
+
     pub(super) fn index_write(&mut self, Mutation { table, token, key, delta, .. }: &Mutation) {
         for index in self.settings.indexes(*table) {
             self.indexes.active.add(*table, index, (*token, key), delta);
