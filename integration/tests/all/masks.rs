@@ -72,7 +72,14 @@ fn a_role_without_unmask_learns_no_clear_value() {
     }
     assert!(succeeds(&mut as_clerk("get key")).contains("secret"));
 
-    let mut on_view = with_statement(cluster.kula("cql"), "GRANT UNMASK ON crm.by_note TO clerk");
+    for text in ["GRANT UNMASK ON crm.by_note TO clerk", "USE crm; REVOKE SELECT ON TABLE by_note FROM clerk"] {
+        let output = with_statement(cluster.kula("cql"), text).output().unwrap();
+        let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+        assert!(output.status.success() && said.contains("has the permissions of table crm.people"), "{text}: {said}");
+        assert!(succeeds(&mut clerk("SELECT mail FROM crm.by_note")).contains("s*******.b"));
+        fails_with(&mut clerk(text), &["AUTHORIZE"]);
+    }
+    let mut on_view = cluster.kula("grant UNMASK on table crm.by_note to clerk");
     fails_with(&mut on_view, &["crm.by_note is a materialized view", "crm.people"]);
     operator("GRANT SELECT_MASKED ON crm.people TO clerk");
     for text in probes {

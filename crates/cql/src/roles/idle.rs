@@ -1,6 +1,7 @@
-//! Valid statements that ask for what every role has already. They are checked like a change, and change nothing.
+//! Valid statements that ask for what every role has already, or for permissions on a view. They are checked like a change, and change nothing.
 
 use crate::{
+    definitions::{Definitions, Source},
     refusal::{Reason, Refusal},
     system::{AUTH, TRACES, VIEWS, system_tables},
 };
@@ -49,6 +50,26 @@ impl Idle {
             is_conditional,
             warning,
         }))
+    }
+
+    /// A grant or revocation on a materialized view, whose table decides who reads it, as in Cassandra. None for any other change.
+    pub(crate) fn on_view(change: &Change, definitions: &Definitions) -> Option<Idle> {
+        let (Change::Grant { privilege: Privilege::Permissions { on, .. }, role }
+        | Change::Revoke { privilege: Privilege::Permissions { on, .. }, role }) = change
+        else {
+            return None;
+        };
+        let Resource::Table { keyspace, table } = on else { return None };
+        let Source::View(view) = &definitions.keyspace(keyspace)?.tables.get(table)?.source else { return None };
+        let resource = Resource::Table { keyspace: keyspace.clone(), table: view.table.name.to_string() };
+        Some(Idle {
+            command: change.to_string(),
+            role: role.clone(),
+            permission: Permission::Authorize,
+            warning: format!("this statement has no effect: the view {table} has the permissions of {resource}"),
+            resource,
+            is_conditional: false,
+        })
     }
 
     /// Returns the warning for the client, or the refusal that a change would have met.

@@ -11,6 +11,7 @@ pub use idle::Idle;
 pub use listing::Listing;
 pub use prepare::prepare;
 
+use crate::definitions::Definitions;
 use kula_access::{AccessError, Change, Resource};
 
 #[derive(Clone, Debug)]
@@ -22,6 +23,14 @@ pub enum Plan {
     },
     List(Listing),
     Idle(Idle),
+}
+
+impl Plan {
+    /// The plan under a schema, which tells views from tables.
+    pub(crate) fn under(self, definitions: &Definitions) -> Plan {
+        let Plan::Change { change, .. } = &self else { return self };
+        Idle::on_view(change, definitions).map_or(self, Plan::Idle)
+    }
 }
 
 /// Whether a condition turns this error into success.

@@ -183,7 +183,9 @@ fn plan(parsed: &Parsed, scope: Scope) -> Result<Plan, Refusal> {
             let unknown = Reason::unknown("keyspace", &name.text, scope.definitions.keyspace_names());
             return Err(Refusal::at(name.at, unknown));
         }
-        syntax::Statement::Role(statement) => Plan::Roles(roles::prepare(&statement.command, scope.keyspace)?),
+        syntax::Statement::Role(statement) => {
+            Plan::Roles(roles::prepare(&statement.command, scope.keyspace)?.under(scope.definitions))
+        }
         syntax::Statement::Unsupported(unsupported) if unsupported.if_exists => Plan::Nothing,
         syntax::Statement::Unsupported(unsupported) => {
             return Err(Reason::NotThere { feature: unsupported.feature.name() }.into());
