@@ -141,6 +141,11 @@ impl Progress {
         self.places.holes.len() > self.tolerance()
     }
 
+    /// Whether unread writes may have had fewer replicas than new ones have.
+    pub fn had_fewer_replicas(&self) -> bool {
+        self.places.lower.is_some_and(|(lower, _)| lower < self.places.tolerance)
+    }
+
     pub fn has_guests(&self) -> bool {
         self.places.is_sloppy && self.readings.values().any(|reading| reading.has_guests)
     }
