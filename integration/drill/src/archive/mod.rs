@@ -41,6 +41,8 @@ pub struct Archive {
     chain: Option<String>,
     /// All nodes that have been members since the followers began.
     members: BTreeSet<String>,
+    /// Whether a log was lost, or a table had one replica. For 65 s after that, about the length of a story, no node may be away.
+    needs_all_nodes: bool,
 }
 
 /// The facts in the names of a chunk and its volume (`docs/format/archive.md`).
@@ -67,6 +69,11 @@ impl Drill<'_> {
     pub fn note_moment(&mut self) {
         let moment = (now(), self.keyspace.clone());
         self.archive.iter_mut().for_each(|archive| archive.moments.push(moment.clone()));
+    }
+
+    /// Notes that a node departs. Its log is lost unless it is up and a follower reads it to the end.
+    pub fn note_departure(&mut self, is_up: bool) {
+        self.archive.iter_mut().for_each(|archive| archive.needs_all_nodes |= !is_up || archive.followers.is_empty());
     }
 
     fn archive(&mut self) -> &mut Archive {
@@ -180,11 +187,13 @@ fn look(drill: &mut Drill) -> Outcome {
     Ok(())
 }
 
-/// Whether marks must advance: a follower runs, and no keyspace has a quorum that is down.
+/// Whether marks must advance: a follower runs, and no more nodes are away than `docs/guarantees.md` allows.
 fn can_advance(drill: &mut Drill) -> bool {
     let has_one_copy = drill.keyspace.as_ref().is_some_and(|it| it.replication_factor == 1 && !it.tables.is_empty());
+    drill.archive().needs_all_nodes |= has_one_copy;
     !drill.archive().followers.is_empty()
-        && (drill.cluster.is_whole() || (!has_one_copy && drill.cluster.nodes.len() > 2 && drill.serves()))
+        && (drill.cluster.is_whole()
+            || (!drill.archive().needs_all_nodes && drill.cluster.nodes.len() > 2 && drill.serves()))
 }
 
 /// Waits for a mark that has everything so far.

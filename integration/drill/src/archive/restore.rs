@@ -88,7 +88,8 @@ pub fn table(drill: &mut Drill, written: Option<(String, i64)>) -> Outcome {
     let ended = drill.run(&format!("{} --table {KEYSPACE}.{name} --as {new_name}", line(asked, &target)))?;
     if ended.is(1) && asked != target.time {
         let is_changing = only_written(&states(drill, asked - PAUSE_MAX_MICROS, asked), &name).is_none();
-        let is_allowed = (is_changing && (ended.says("K0750") || ended.says("unfinished")))
+        let is_absent = ended.says("K0765") && (ended.says("has no table") || ended.says("there is no keyspace"));
+        let is_allowed = (is_changing && (is_absent || ended.says("unfinished")))
             || (ended.says("K0765") && !is_listed(drill, asked)?);
         drill.count("archive: times refused");
         return if is_allowed {
