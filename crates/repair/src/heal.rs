@@ -119,7 +119,7 @@ pub async fn on_command(
         }
         narrow(node);
     }
-    let attempted = attempt(node, only, accepts_loss).await;
+    let attempted = attempt_across_seals(node, only, accepts_loss).await;
     let mut given_up = BTreeSet::new();
     if let (true, Incomplete::Tables(tables)) = (accepts_loss, &*node.incomplete()) {
         match attempted {
@@ -144,6 +144,22 @@ pub async fn on_command(
     }
     let has_damage = await_shards(node).await.tables.iter().any(|table| only.is_none_or(|only| only == *table));
     Ok(Healed { given_up: given_up.len(), has_damage })
+}
+
+/// Repeats an attempt that a change of the schema has cut short. The command runs at all members, and each of them changes the
+/// seals once when it accepts its loss.
+async fn attempt_across_seals(node: &Node, only: Option<TableId>, is_last: bool) -> Result<(), Obstacle> {
+    let mut repeats = node.ring().nodes.len();
+    loop {
+        let before = node.schema().digest();
+        let attempted = attempt(node, only, is_last).await;
+        let is_overtaken =
+            attempted == Err(Obstacle::Failed(CompareError::OtherScope)) && node.schema().digest() != before;
+        if !is_overtaken || repeats == 0 {
+            return attempted;
+        }
+        repeats -= 1;
+    }
 }
 
 /// Notes in the tables' seals that this node may lack sealed values. Otherwise an owner that heals from it would take its own

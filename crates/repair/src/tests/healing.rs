@@ -2,6 +2,8 @@
 
 use super::{cluster::Cluster, fill, value};
 use crate::{CompareError, Heal, HealError, Healed, machine::Event};
+use futures::FutureExt;
+use kula_actor::Reply;
 use kula_storage::engine::sstable::{Component, ComponentFiles};
 use kula_storage::{StorageError, engine::Incomplete};
 use kula_wire::{
@@ -120,6 +122,27 @@ fn no_loss_is_accepted_while_an_owner_that_may_have_the_data_is_only_busy() {
     let refused = cluster.command(0, |reply| Event::Heal(Heal { table: None, accepts_loss: true, reply }));
     assert_eq!(refused, Err(HealError::Comparison(CompareError::Busy)));
     assert!(is_unknown(&cluster, 0, 1));
+}
+
+#[test]
+fn one_command_at_all_members_accepts_a_loss_at_each_whichever_ends_first() {
+    for (members, apart_ms) in [(2, 5), (3, 0), (3, 5), (3, 15), (3, 40), (5, 5), (5, 25)] {
+        let mut cluster = Cluster::with_config(members, 3, crate::RepairConfig::default());
+        (0..members).for_each(|member| cluster.restart(member, Incomplete::Everything));
+        cluster.round_trip = Duration::from_millis(20);
+        cluster.run_for(Duration::from_secs(2));
+        let ends = Vec::from_iter((0..members).map(|member| {
+            let (reply, end) = Reply::pair();
+            cluster.step(member, Event::Heal(Heal { table: None, accepts_loss: true, reply }));
+            cluster.run_for(Duration::from_millis(apart_ms));
+            end
+        }));
+        cluster.run_for(WHILE);
+        for (member, end) in ends.into_iter().enumerate() {
+            let end = end.now_or_never().unwrap().unwrap();
+            assert!(end.is_ok() && !is_unknown(&cluster, member, 1), "{members} members, {apart_ms} ms apart: {end:?}");
+        }
+    }
 }
 
 #[test]
