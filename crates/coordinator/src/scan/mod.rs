@@ -300,9 +300,9 @@ impl Scanning {
             return self.begin_anew(turn);
         }
         // A node that lacks one range refuses all of them, but may stand in for a silent node when the runs are asked one by one.
-        let run = &mut self.runs[0];
+        let (hedge_after, run) = (self.hedge_after(), &mut self.runs[0]);
         if run.count(|state| matches!(state, State::Refused(ReplicaError::Damaged))) > 0 {
-            run.hedge_at.get_or_insert(turn.view.now.after(limits::SCAN_HEDGE_AFTER));
+            run.hedge_at.get_or_insert(turn.view.now.after(hedge_after));
         }
         Some(self)
     }
@@ -452,11 +452,14 @@ impl Scanning {
         Some(Run::new(after, through, need, owners.into_iter().map(|node| (node, view.reaches(node)))))
     }
 
+    fn hedge_after(&self) -> Duration {
+        let is_ranked = matches!(&self.listing, Listing::Candidates(it) if it.is_ranked() && !it.is_of_view());
+        if is_ranked { limits::RANKED_HEDGE_AFTER } else { limits::SCAN_HEDGE_AFTER }
+    }
+
     /// Asks one more owner of a run for its page. False if no owner is left.
     fn ask_spare(&mut self, turn: &mut Turn<'_, '_>, index: usize) -> bool {
-        let width = self.width();
-        let is_ranked = matches!(&self.listing, Listing::Candidates(it) if it.is_ranked() && !it.is_of_view());
-        let hedge_after = if is_ranked { limits::RANKED_HEDGE_AFTER } else { limits::SCAN_HEDGE_AFTER };
+        let (width, hedge_after) = (self.width(), self.hedge_after());
         let run = &mut self.runs[index];
         let Some(spare) = run.spare() else {
             run.hedge_at = None;
@@ -603,11 +606,12 @@ impl Request for Scanning {
         }
         for index in 0..self.runs.len() {
             if self.runs[index].hedge_at.is_some_and(|at| at <= now) {
-                if self.cover.is_some() && self.runs[index].spares() == 0 {
-                    return self.begin_anew(turn);
-                }
+                let gives_cover_up = self.cover.is_some() && self.runs[index].spares() == 0;
                 self.runs[index].hedge_at = None;
                 self.hedge(turn, index);
+                if gives_cover_up {
+                    return self.begin_anew(turn);
+                }
             }
         }
         Some(self)
