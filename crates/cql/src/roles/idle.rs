@@ -52,7 +52,7 @@ impl Idle {
         }))
     }
 
-    /// A grant or revocation on a materialized view, whose table decides who reads it, as in Cassandra. None for any other change.
+    /// A grant or revocation on a materialized view, whose table decides who reads it. None for any other change.
     pub(crate) fn on_view(change: &Change, definitions: &Definitions) -> Option<Idle> {
         let (Change::Grant { privilege: Privilege::Permissions { on, .. }, role }
         | Change::Revoke { privilege: Privilege::Permissions { on, .. }, role }) = change

@@ -44,7 +44,7 @@ pub(in crate::engine) fn build(
 
 /// Writes the index file of a merge's new SSTable, before that is live. After a failure an `IndexJob` tries again.
 ///
-/// A stop does not end this, because the finished piece becomes live anyway, and searches would be refused until it is indexed.
+/// A stop does not end this, because the next start takes the finished piece back, and would refuse searches until it is indexed.
 pub(in crate::engine) fn build_for_piece(disk: &dyn Disk, piece: &Piece, indexes: &[Secondary], pace: Pace) {
     let directory = layout::shard_dir(piece.shard);
     if let Some(meta) = piece.added.filter(|_| !indexes.is_empty())
