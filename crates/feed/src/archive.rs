@@ -252,8 +252,7 @@ impl ArchiveFeed {
             Vec::from_iter(troubles.take(5).map(|(node, why)| format!("{}: {why}", self.feeds.names([node]))));
         // These causes hold nothing up by themselves, but explain why one absent node does.
         if !all.is_empty() {
-            let holes = self.feeds.names(self.progress.holes());
-            all.extend((!holes.is_empty()).then(|| format!("a part of the log of {holes} was not read")));
+            all.extend(self.feeds.unread_logs(&self.progress));
             all.extend(self.progress.had_fewer_replicas().then(|| "recent writes had fewer replicas".into()));
         }
         all.extend(self.progress.has_guests().then(|| "fallback nodes keep writes that their replicas lack".into()));

@@ -90,6 +90,12 @@ impl Feeds {
         Ok(())
     }
 
+    /// The sentence that names the logs with holes; None if there are none.
+    pub(crate) fn unread_logs(&self, progress: &Progress) -> Option<String> {
+        let holes = self.names(progress.holes());
+        (!holes.is_empty()).then(|| format!("a part of the log of {holes} was not read"))
+    }
+
     pub(crate) fn names(&self, nodes: impl IntoIterator<Item = NodeId>) -> String {
         let ring = self.parts().ring.load();
         let name = |node| ring.node(node).map_or_else(|| "a former member".into(), |node| node.name.clone());

@@ -204,10 +204,7 @@ impl Feed {
         if self.progress.has_guests() {
             reasons.push("fallback nodes keep writes that their replicas lack".into());
         }
-        let holes = self.feeds.names(self.progress.holes());
-        if !holes.is_empty() {
-            reasons.push(format!("a part of the log of {holes} was not read"));
-        }
+        reasons.extend(self.feeds.unread_logs(&self.progress));
         Some(if reasons.is_empty() { "the feed is catching up".into() } else { reasons.join("; ") })
     }
 }
