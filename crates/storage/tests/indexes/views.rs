@@ -4,7 +4,7 @@ use super::*;
 use kula_clock::Random;
 use kula_index::{
     Leading, Order, Secondary, TermRange, ViewKey,
-    view::{BaseKey, KeyPart, base_token},
+    view::{BaseKey, KeyPart, base_token, unordered_terms},
 };
 use kula_values::{KeyColumn, key::clustering_key};
 use std::ops::RangeInclusive;
@@ -58,9 +58,18 @@ fn first(
 
 #[test]
 fn the_first_terms_of_any_range_are_found_in_both_directions_before_and_after_a_flush() {
-    let (mut it, mut random) = (with_view(), Random::new(1));
+    finds_the_first_terms(with_view(), &(vec![0xfe]..vec![0xff]));
+}
+
+#[test]
+fn the_first_terms_without_a_key_in_the_view_are_found_too() {
+    finds_the_first_terms(with_unreadable_rows(), &unordered_terms());
+}
+
+fn finds_the_first_terms(mut it: Indexed, whole: &TermRange) {
+    let mut random = Random::new(1);
     it.write((0..ROWS).map(|row| (row, i32::try_from(row % 7).unwrap())));
-    let all = first(&it, &(vec![0xfe]..vec![0xff]), &(Token::MIN..=Token::MAX), Order::Ascending, 4_096);
+    let all = first(&it, whole, &(Token::MIN..=Token::MAX), Order::Ascending, 4_096);
     assert_eq!(all.len() as u64, ROWS);
     for _ in 0..2 {
         for _ in 0..200 {
