@@ -175,6 +175,11 @@ impl Ring {
         self.format >= 5
     }
 
+    /// Whether nodes forget what was dropped, and store and send a change in place of the whole state that it changes.
+    pub fn forgets_history(&self) -> bool {
+        self.format >= 6
+    }
+
     /// Whether all members know the request for some columns of a row.
     pub fn narrows_reads(&self) -> bool {
         self.format >= 5
