@@ -4,12 +4,14 @@
 //! payloads. `write_in_turn` needs no new space. `mend` restores a damaged copy. Each file must have one writer,
 //! because the temporary name is shared.
 
-use crate::{Access, Disk, DiskError, File, limits, name::parent_of};
+use crate::{Access, Disk, DiskError, File, journal, limits, name::parent_of};
 use kula_fault::{Mutant, planted};
+use std::ops::Range;
 
 const HEADER_BYTES: usize = 24;
 /// Each copy has its own blocks, so that one unreadable block does not damage both.
-const BLOCK_BYTES: usize = 4096;
+pub(crate) const BLOCK_BYTES: usize = 4096;
+const VERSION_AT: usize = 8;
 /// Offset of the checksum, which covers all other bytes.
 const CHECKSUM_AT: usize = 12;
 
@@ -45,7 +47,7 @@ pub fn write_atomic(disk: &dyn Disk, name: &str, format: Format, payload: &[u8])
     replace(disk, name, &twice(&encode(format, payload)))
 }
 
-fn replace(disk: &dyn Disk, name: &str, bytes: &[u8]) -> Result<(), DiskError> {
+pub(crate) fn replace(disk: &dyn Disk, name: &str, bytes: &[u8]) -> Result<(), DiskError> {
     let temporary = format!("{name}.tmp");
     if disk.exists(&temporary)? {
         disk.unlink(&temporary)?;
@@ -67,7 +69,7 @@ fn sync_name(disk: &dyn Disk, name: &str) -> Result<(), DiskError> {
     disk.sync_dir(parent_of(name))
 }
 
-fn sync_contents(file: &dyn File) -> Result<(), DiskError> {
+pub(crate) fn sync_contents(file: &dyn File) -> Result<(), DiskError> {
     if planted(Mutant::StateNotSynced) {
         return Ok(());
     }
@@ -147,34 +149,33 @@ pub struct Versioned {
 
 /// As `read_atomic`, for a file of any version from `oldest` to that of `format`.
 pub fn read_since(disk: &dyn Disk, name: &str, format: Format, oldest: u32) -> Result<Option<Versioned>, StateError> {
-    let Some(file) = open(disk, name)? else { return Ok(None) };
+    let Some(copies) = read_durable(disk, name, Access::Read)? else { return Ok(None) };
+    let version = copies.check_version(copies.version(), name, format, oldest)?;
+    Ok(Some(Versioned { version, payload: copies.into_payload() }))
+}
+
+pub(crate) fn read_durable(disk: &dyn Disk, name: &str, access: Access) -> Result<Option<Copies>, StateError> {
+    let Some(file) = open(disk, name, access)? else { return Ok(None) };
     // A killed process may have renamed the file without syncing the directory. A value that is used must survive a
     // later power loss.
     file.sync_all()?;
     disk.sync_dir(parent_of(name))?;
-    let mut copy = read_copies(&*file, name)?.copy;
-    match version_of(&copy, format) {
-        None => Err(StateError::Damaged { name: name.to_owned(), part: "magic" }),
-        Some(version) if (oldest..=format.version).contains(&version) => {
-            copy.drain(..HEADER_BYTES);
-            Ok(Some(Versioned { version, payload: copy }))
-        }
-        Some(found) if found > format.version => {
-            Err(StateError::Newer { name: name.to_owned(), found, known: format.version })
-        }
-        Some(found) => Err(StateError::Older { name: name.to_owned(), found, known: format.version }),
-    }
+    read_copies(&*file, name).map(Some)
 }
 
 /// Rewrites a state file if one of its copies is damaged, and returns whether one was. A file of an earlier release,
 /// which wrote a single copy, gets a second one.
 pub fn mend(disk: &dyn Disk, name: &str) -> Result<bool, StateError> {
-    let Some(file) = open(disk, name)? else { return Ok(false) };
-    let Copies { copy, state } = read_copies(&*file, name)?;
-    if state != CopyState::Both {
-        replace(disk, name, &twice(&copy))?;
+    let Some(file) = open(disk, name, Access::ReadUncached)? else { return Ok(false) };
+    let copies = read_copies(&*file, name)?;
+    if journal::is_in(&copies) {
+        return journal::mend(disk, name, &copies);
     }
-    Ok(state == CopyState::Damaged)
+    if is_twice(&copies.bytes, copies.whole()) {
+        return Ok(false);
+    }
+    replace(disk, name, &twice(copies.whole()))?;
+    Ok(copies.bytes != copies.whole())
 }
 
 /// Mends state files that were read before, and returns the names of the damaged ones. If one cannot be written, the
@@ -183,8 +184,8 @@ pub fn mend_all(disk: &dyn Disk, names: impl IntoIterator<Item = String>) -> Vec
     names.into_iter().filter(|name| mend(disk, name) == Ok(true)).collect()
 }
 
-fn open(disk: &dyn Disk, name: &str) -> Result<Option<Box<dyn File>>, DiskError> {
-    match disk.open(name, Access::Read) {
+fn open(disk: &dyn Disk, name: &str, access: Access) -> Result<Option<Box<dyn File>>, DiskError> {
+    match disk.open(name, access) {
         Ok(file) => Ok(Some(file)),
         Err(error) if error.is_not_found() => Ok(None),
         Err(error) => Err(error),
@@ -192,24 +193,47 @@ fn open(disk: &dyn Disk, name: &str) -> Result<Option<Box<dyn File>>, DiskError>
 }
 
 /// The copies in a state file.
-struct Copies {
-    /// Header and payload of a whole copy.
-    copy: Vec<u8>,
-    state: CopyState,
+pub(crate) struct Copies {
+    /// The whole file.
+    pub bytes: Vec<u8>,
+    /// Place of the header and payload of a whole copy.
+    whole: Range<usize>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum CopyState {
-    Both,
-    /// An earlier release wrote a single copy.
-    Single,
-    Damaged,
+impl Copies {
+    pub(crate) fn whole(&self) -> &[u8] {
+        &self.bytes[self.whole.clone()]
+    }
+
+    pub(crate) fn version(&self) -> u32 {
+        u32::from_le_bytes(std::array::from_fn(|byte| self.whole()[VERSION_AT + byte]))
+    }
+
+    /// Returns `found` if the file is of this kind, and `found` a version from `oldest` to that of `format`.
+    pub(crate) fn check_version(&self, found: u32, name: &str, format: Format, oldest: u32) -> Result<u32, StateError> {
+        let (name, known) = (name.to_owned(), format.version);
+        if !self.whole().starts_with(&format.magic) {
+            Err(StateError::Damaged { name, part: "magic" })
+        } else if found > known {
+            Err(StateError::Newer { name, found, known })
+        } else if found < oldest {
+            Err(StateError::Older { name, found, known })
+        } else {
+            Ok(found)
+        }
+    }
+
+    pub(crate) fn into_payload(mut self) -> Vec<u8> {
+        self.bytes.truncate(self.whole.end);
+        self.bytes.drain(..self.whole.start + HEADER_BYTES);
+        self.bytes
+    }
 }
 
 fn read_copies(file: &dyn File, name: &str) -> Result<Copies, StateError> {
     let damaged = |part| StateError::Damaged { name: name.to_owned(), part };
     let file_bytes = usize::try_from(file.len()?).map_err(|_| damaged("length"))?;
-    let most_bytes = 2 * (HEADER_BYTES + limits::STATE_BYTES_MAX).next_multiple_of(BLOCK_BYTES);
+    let most_bytes = 2 * journal::half_bytes(HEADER_BYTES + limits::STATE_BYTES_MAX);
     if !(HEADER_BYTES..=most_bytes).contains(&file_bytes) {
         return Err(damaged("length"));
     }
@@ -226,17 +250,8 @@ fn read_copies(file: &dyn File, name: &str) -> Result<Copies, StateError> {
             return Err(damaged(part));
         }
     };
-    let state = if is_twice(&bytes, copy) {
-        CopyState::Both
-    } else if bytes == copy {
-        CopyState::Single
-    } else {
-        CopyState::Damaged
-    };
-    let copy_bytes = copy.len();
-    bytes.drain(..at);
-    bytes.truncate(copy_bytes);
-    Ok(Copies { copy: bytes, state })
+    let whole = at..at + copy.len();
+    Ok(Copies { bytes, whole })
 }
 
 /// Two copies, each filled up with zeros to whole blocks.
@@ -257,7 +272,7 @@ fn is_twice(bytes: &[u8], copy: &[u8]) -> bool {
     bytes.len() == 2 * half && bytes.chunks_exact(half).all(is_one)
 }
 
-fn encode(format: Format, payload: &[u8]) -> Vec<u8> {
+pub(crate) fn encode(format: Format, payload: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(HEADER_BYTES + payload.len());
     bytes.extend_from_slice(&format.magic);
     bytes.extend_from_slice(&format.version.to_le_bytes());
@@ -282,13 +297,7 @@ fn whole_copy(bytes: &[u8]) -> Result<&[u8], &'static str> {
     if u32::from_le_bytes(*checksum) == checksum_of(copy) { Ok(copy) } else { Err("checksum") }
 }
 
-/// The layout version of a whole copy; `None` if it is of another kind.
-fn version_of(copy: &[u8], format: Format) -> Option<u32> {
-    let version = copy.strip_prefix(&format.magic)?.first_chunk::<4>()?;
-    Some(u32::from_le_bytes(*version))
-}
-
-fn checksum_of(bytes: &[u8]) -> u32 {
+pub(crate) fn checksum_of(bytes: &[u8]) -> u32 {
     let before = crc32c::crc32c(&bytes[..CHECKSUM_AT]);
     crc32c::crc32c_append(before, &bytes[CHECKSUM_AT + 4..])
 }

@@ -8,6 +8,7 @@ mod descriptor;
 mod direct;
 mod error;
 mod file_pool;
+pub mod journal;
 pub mod limits;
 pub mod log;
 mod name;

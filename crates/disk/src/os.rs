@@ -106,7 +106,11 @@ impl OsDisk {
         let direct = self.open_file(name, OFlags::RDONLY | OFlags::DIRECT).and_then(|file| {
             let file = OsFile { is_direct: true, ..OsFile::new(file, name) };
             // Some file systems take the flag and refuse the first read.
-            file.read_direct(&mut [0], 0).map(|_| file)
+            match file.read_direct(&mut [0], 0) {
+                // An unreadable first block leaves the others readable.
+                Ok(_) | Err(Errno::IO) => Ok(file),
+                Err(errno) => Err(errno),
+            }
         });
         match direct {
             Ok(file) => return Ok(file),

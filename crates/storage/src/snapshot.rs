@@ -141,7 +141,7 @@ pub fn seal(
 ) -> Result<(), StorageError> {
     let (disk, folder) = (identity.disk(), id.folder());
     for name in state_files {
-        match disk.link(name, &inside(&folder, name)) {
+        match kula_disk::journal::link_or_copy(&**disk, name, &inside(&folder, name)) {
             // A node that waits for its first ring has none.
             Err(error) if error.is_not_found() => {}
             linked => linked?,
