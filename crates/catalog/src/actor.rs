@@ -4,9 +4,8 @@
 //! the node.
 
 use crate::{
-    AdvanceSeals, AlterKeyspace, AlterTable, AlterType, CatalogError, Change, Changed, CreateKeyspace, CreateTable,
-    CreateType, DropKeyspace, DropTable, DropType, Effect, Event, Get, Machine, OperationId, Peer, PeerMessage, Pull,
-    Restore, SchemaChanged, SchemaHandle, StepContext, Subscribe, limits, machine::Live, peer_messages::Unanswered,
+    CatalogError, Changed, Effect, Event, Get, Machine, OperationId, Peer, PeerMessage, Pull, SchemaChanged,
+    SchemaHandle, StepContext, Submit, Subscribe, limits, machine::Live, peer_messages::Unanswered,
 };
 use actix::prelude::{Actor, AsyncContext, Handler};
 use kula_actor::{
@@ -18,10 +17,9 @@ use kula_disk::Disk;
 use kula_gossip::{FactKey, Gossip, GossipEvent, Membership};
 use kula_placement::Ring;
 use kula_ring::{Commit, RingActor, RingChange, RingHandle};
-use kula_schema::{Keyspace, Schema, SchemaDigest, Table};
+use kula_schema::{Schema, SchemaDigest};
 use kula_transport::{Inbound, InboundBatch, Peers, UnknownVerb};
 use kula_types::NodeId;
-use kula_values::UserType;
 use kula_wire::Service;
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -30,7 +28,7 @@ pub struct CatalogActor {
     parts: Parts,
     subscribers: Vec<Subscriber<SchemaChanged>>,
     before_store: Option<crate::messages::StoreHook>,
-    replies: BTreeMap<OperationId, SchemaReply>,
+    replies: BTreeMap<OperationId, Reply<Result<Changed, CatalogError>>>,
     operations: u64,
 }
 
@@ -46,14 +44,6 @@ struct Parts {
     gossip: Gossip,
     peers: Peers,
     log: slog::Logger,
-}
-
-/// The reply to an operation, by its type.
-enum SchemaReply {
-    Keyspace(Reply<Result<Keyspace, CatalogError>>),
-    Table(Reply<Result<Arc<Table>, CatalogError>>),
-    Type(Reply<Result<Arc<UserType>, CatalogError>>),
-    Done(Reply<Result<(), CatalogError>>),
 }
 
 /// The parts of a node that the catalogue actor needs.
@@ -109,16 +99,6 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> (ActorRef<CatalogActor>, Sche
 }
 
 impl CatalogActor {
-    fn ask(&mut self, change: Change, answer: SchemaReply, ctx: &mut KulaContext<Self>) {
-        let Ok(now) = self.parts.hlc.stamp(self.parts.clock.wall()) else {
-            return answer.send(Err(CatalogError::ClockLease));
-        };
-        let id = OperationId(self.operations);
-        self.operations += 1;
-        self.replies.insert(id, answer);
-        self.run(Event::Request { id, now, change }, ctx);
-    }
-
     fn run(&mut self, event: Event, ctx: &mut KulaContext<Self>) {
         let mut effects = Vec::new();
         let ring = self.parts.ring.load();
@@ -208,25 +188,6 @@ pub fn live(ring: &Ring, membership: &Membership) -> Live {
     .collect()
 }
 
-impl SchemaReply {
-    fn send(self, answer: Result<Changed, CatalogError>) {
-        match (self, answer) {
-            (SchemaReply::Keyspace(reply), Ok(Changed::Keyspace(keyspace))) => reply.send(Ok(keyspace)),
-            (SchemaReply::Table(reply), Ok(Changed::Table(table))) => reply.send(Ok(table)),
-            (SchemaReply::Type(reply), Ok(Changed::Type(ty))) => reply.send(Ok(ty)),
-            (
-                SchemaReply::Done(reply),
-                Ok(Changed::Altered | Changed::Dropped | Changed::Seals | Changed::Restored),
-            ) => reply.send(Ok(())),
-            (SchemaReply::Keyspace(reply), Err(error)) => reply.send(Err(error)),
-            (SchemaReply::Table(reply), Err(error)) => reply.send(Err(error)),
-            (SchemaReply::Type(reply), Err(error)) => reply.send(Err(error)),
-            (SchemaReply::Done(reply), Err(error)) => reply.send(Err(error)),
-            (_, Ok(changed)) => panic!("an answer of another shape: {changed:?}"),
-        }
-    }
-}
-
 impl Actor for CatalogActor {
     type Context = KulaContext<Self>;
 
@@ -239,92 +200,17 @@ impl Actor for CatalogActor {
 
 supervised!(CatalogActor);
 
-impl Handler<CreateKeyspace> for CatalogActor {
+impl Handler<Submit> for CatalogActor {
     type Result = ();
 
-    fn handle(&mut self, CreateKeyspace { name, settings, reply }: CreateKeyspace, ctx: &mut Self::Context) {
-        self.ask(Change::CreateKeyspace { name, settings }, SchemaReply::Keyspace(reply), ctx);
-    }
-}
-
-impl Handler<AlterKeyspace> for CatalogActor {
-    type Result = ();
-
-    fn handle(&mut self, AlterKeyspace { name, settings, reply }: AlterKeyspace, ctx: &mut Self::Context) {
-        self.ask(Change::AlterKeyspace { name, settings }, SchemaReply::Keyspace(reply), ctx);
-    }
-}
-
-impl Handler<DropKeyspace> for CatalogActor {
-    type Result = ();
-
-    fn handle(&mut self, DropKeyspace { name, reply }: DropKeyspace, ctx: &mut Self::Context) {
-        self.ask(Change::DropKeyspace { name }, SchemaReply::Done(reply), ctx);
-    }
-}
-
-impl Handler<CreateTable> for CatalogActor {
-    type Result = ();
-
-    fn handle(&mut self, message: CreateTable, ctx: &mut Self::Context) {
-        let CreateTable { keyspace, definition, reply } = message;
-        self.ask(Change::CreateTable { keyspace, definition }, SchemaReply::Table(reply), ctx);
-    }
-}
-
-impl Handler<AlterTable> for CatalogActor {
-    type Result = ();
-
-    fn handle(&mut self, AlterTable { keyspace, name, change, reply }: AlterTable, ctx: &mut Self::Context) {
-        self.ask(Change::AlterTable { keyspace, name, change }, SchemaReply::Table(reply), ctx);
-    }
-}
-
-impl Handler<DropTable> for CatalogActor {
-    type Result = ();
-
-    fn handle(&mut self, DropTable { keyspace, name, reply }: DropTable, ctx: &mut Self::Context) {
-        self.ask(Change::DropTable { keyspace, name }, SchemaReply::Done(reply), ctx);
-    }
-}
-
-impl Handler<CreateType> for CatalogActor {
-    type Result = ();
-
-    fn handle(&mut self, CreateType { keyspace, name, fields, reply }: CreateType, ctx: &mut Self::Context) {
-        self.ask(Change::CreateType { keyspace, name, fields }, SchemaReply::Type(reply), ctx);
-    }
-}
-
-impl Handler<AlterType> for CatalogActor {
-    type Result = ();
-
-    fn handle(&mut self, AlterType { keyspace, name, change, reply }: AlterType, ctx: &mut Self::Context) {
-        self.ask(Change::AlterType { keyspace, name, change }, SchemaReply::Done(reply), ctx);
-    }
-}
-
-impl Handler<DropType> for CatalogActor {
-    type Result = ();
-
-    fn handle(&mut self, DropType { keyspace, name, reply }: DropType, ctx: &mut Self::Context) {
-        self.ask(Change::DropType { keyspace, name }, SchemaReply::Done(reply), ctx);
-    }
-}
-
-impl Handler<AdvanceSeals> for CatalogActor {
-    type Result = ();
-
-    fn handle(&mut self, AdvanceSeals { tables, seal, reply }: AdvanceSeals, ctx: &mut Self::Context) {
-        self.ask(Change::AdvanceSeals { tables, seal }, SchemaReply::Done(reply), ctx);
-    }
-}
-
-impl Handler<Restore> for CatalogActor {
-    type Result = ();
-
-    fn handle(&mut self, Restore { schema, reply }: Restore, ctx: &mut Self::Context) {
-        self.ask(Change::Restore { schema }, SchemaReply::Done(reply), ctx);
+    fn handle(&mut self, Submit { command, reply }: Submit, ctx: &mut Self::Context) {
+        let Ok(now) = self.parts.hlc.stamp(self.parts.clock.wall()) else {
+            return reply.send(Err(CatalogError::ClockLease));
+        };
+        let id = OperationId(self.operations);
+        self.operations += 1;
+        self.replies.insert(id, reply);
+        self.run(Event::Request { id, now, change: command }, ctx);
     }
 }
 

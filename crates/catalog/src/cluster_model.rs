@@ -81,7 +81,7 @@ impl World {
 
     fn ask(&mut self, id: u64, node: u8, created: i64, change: Change) {
         let now = Timestamp::from_micros(created).unwrap();
-        self.step(node_id(node), Event::Request { id: OperationId(id), now, change });
+        self.step(node_id(node), Event::Request { id: OperationId(id), now, change: change.into() });
     }
 
     fn step(&mut self, at: NodeId, event: Event) {

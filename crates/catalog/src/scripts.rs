@@ -8,14 +8,18 @@
 //! node sends its status; `differs nN`; `pulled nN nothing|junk|KEYSPACE.TABLE...`: its schema, which has these causal
 //! tables.
 
-use crate::{CatalogError, Change, Changed, Effect, Event, Machine, OperationId, Peer, PeerMessage, StepContext};
+use crate::{
+    CatalogError, Change, Changed, Command, Effect, Event, Machine, NewMask, OperationId, Peer, PeerMessage,
+    StepContext,
+};
 use kula_disk::{DiskError, Operation};
 use kula_gossip::FactKey;
 use kula_lattice::Join;
 use kula_placement::{KeyspaceSettings, Partitioner, Ring, RingContextKey, RingFacts, RingNode, Secret};
 use kula_ring::{RingChange, RingError};
 use kula_schema::{
-    ColumnKind, NewColumn, Schema, SchemaDigest, TableChange, TableDefinition, TableKind, TableOptions, form,
+    ColumnKind, IndexedColumn, Mask, NewColumn, Schema, SchemaDigest, TableChange, TableDefinition, TableKind,
+    TableOptions, ViewCondition, ViewDefinition, form,
 };
 use kula_types::{ClusterId, Mono, NodeId, TableSettings, Timestamp};
 use kula_values::{Field, Type};
@@ -111,6 +115,26 @@ fn change(words: &[&str]) -> Change {
     }
 }
 
+/// `view TABLE NAME COLUMN BYTES` selects a column, with a condition of this size; `mask TABLE COLUMN TYPE`. Both are in `kv`.
+fn command(schema: &Schema, words: &[&str]) -> Command {
+    match words {
+        ["view", table, name, column, bytes] => {
+            let (table, key) = (schema.resolve("kv", table).unwrap(), IndexedColumn::PartitionKey(0));
+            let mut definition = ViewDefinition::new(vec![key], Vec::new(), "murmur3".into());
+            definition.selected = Some(vec![key, table.column_to_index(&column.parse().unwrap()).unwrap().0]);
+            definition.conditions.push(ViewCondition::new(vec![key], false, "x".repeat(bytes.parse().unwrap()), None));
+            Command::CreateView { table: table.id, name: name.parse().unwrap(), definition, options: options(&[]) }
+        }
+        ["mask", table, column, ty] => {
+            let mask = Some(Mask::new("mask_null".into(), Vec::new()));
+            let masks = vec![NewMask { column: column.parse().unwrap(), ty: Type::parse_plain(ty).unwrap(), mask }];
+            let change = TableChange::Options(options(&[]));
+            Command::AlterTable { keyspace: "kv".parse().unwrap(), name: table.parse().unwrap(), change, masks }
+        }
+        _ => change(words).into(),
+    }
+}
+
 fn broken() -> DiskError {
     DiskError::Io { operation: Operation::SyncAll, name: "state".into(), errno: 5 }
 }
@@ -155,7 +179,7 @@ fn effect_line(effect: &Effect) -> String {
             format!("announce {}", shown_digest(u128::from_le_bytes(value[..].try_into().unwrap())))
         }
         Effect::Answer { id, answer } => match answer {
-            Ok(Changed::Altered) => format!("answer {}: type altered", id.0),
+            Ok(Changed::Altered) => format!("answer {}: altered", id.0),
             Ok(Changed::Keyspace(keyspace)) => {
                 format!("answer {}: keyspace {} generation {}", id.0, keyspace.name, keyspace.generation)
             }
@@ -244,9 +268,15 @@ fn run(script: &str, mut ring: Ring) -> String {
                 live.get_mut(&id(who)).unwrap().digest = Some(SchemaDigest(digest(what)));
                 continue;
             }
-            ["ask", id, ..] => {
-                Event::Request { id: OperationId(id.parse().unwrap()), now, change: change(&words[2..]) }
+            ["format", format] => {
+                ring = Ring::new(RingFacts { format: format.parse().unwrap(), ..ring.facts().clone() }).unwrap();
+                continue;
             }
+            ["ask", id, ..] => Event::Request {
+                id: OperationId(id.parse().unwrap()),
+                now,
+                change: command(machine.schema(), &words[2..]),
+            },
             ["committed", "ok"] => {
                 ring = changed(&ring, asked_of_ring.take().unwrap());
                 Event::Committed { outcome: Ok(()) }
@@ -353,4 +383,9 @@ fn what_others_have_is_joined() {
 fn without_a_ring_nothing_is_made_or_heard() {
     let none = Ring::none("test".into(), Partitioner::Murmur3);
     insta::assert_snapshot!("no_ring", run(include_str!("../testdata/no_ring.txt"), none));
+}
+
+#[test]
+fn views_and_masks_are_checked_when_their_turn_comes() {
+    insta::assert_snapshot!("views", run(include_str!("../testdata/views.txt"), ring_of(1)));
 }

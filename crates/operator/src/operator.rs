@@ -6,6 +6,7 @@ use crate::{
     commands::{AlterKeyspace, AlterTable, CreateKeyspace, CreateTable, check_may_be_dropped, check_not_reserved},
     limits,
     samples::SampleLog,
+    schema_changes::submitting,
     stored::shown_cell,
     survey::{Survey, ViewAnswer},
     tasks::{self, TasksActor, TasksParts},
@@ -17,7 +18,7 @@ use crate::{
 };
 use futures::future::{join, join_all, join4};
 use kula_actor::{ActorRef, ActorThread, ChildSpec, Latencies, MailboxError, Registry, Reply, Subscriber};
-use kula_catalog::{CatalogActor, CatalogError, DropKeyspace, DropTable, SchemaHandle};
+use kula_catalog::{CatalogActor, CatalogError, Changed, Command, SchemaHandle};
 use kula_clock::{Clock, ClusterClock, Hlc};
 use kula_disk::Disk;
 use kula_gossip::{Gossip, Membership, PeerView};
@@ -447,9 +448,7 @@ impl Operator {
     ) -> Result<KeyspaceView, OperatorError> {
         let (name, settings) = command.checked()?;
         self.check_datacentres(&settings, &[])?;
-        let command = |catalog: &Catalog, reply| {
-            catalog.tell(kula_catalog::CreateKeyspace { name: name.clone(), settings, reply })
-        };
+        let command = submitting(Command::CreateKeyspace { name: name.clone(), settings });
         self.change(command, |schema| schema.keyspace(name.as_str()).is_some(), timeout).await?;
         self.keyspace(name.as_str())
     }
@@ -479,14 +478,7 @@ impl Operator {
             }
         }
         // The ring stores the settings, so the schema does not show whether they changed.
-        self.change(
-            |catalog: &Catalog, reply| {
-                catalog.tell(kula_catalog::AlterKeyspace { name: name.clone(), settings, reply })
-            },
-            |_| false,
-            timeout,
-        )
-        .await?;
+        self.change(submitting(Command::AlterKeyspace { name: name.clone(), settings }), |_| false, timeout).await?;
         self.keyspace(name.as_str())
     }
 
@@ -514,8 +506,8 @@ impl Operator {
     pub async fn drop_keyspace(&self, keyspace: &str, timeout: Duration) -> Result<(), OperatorError> {
         let name = self.keyspace_name(keyspace)?;
         check_may_be_dropped(&name)?;
-        let command = |catalog: &Catalog, reply| catalog.tell(DropKeyspace { name: name.clone(), reply });
-        self.change(command, |schema| schema.keyspace(name.as_str()).is_none(), timeout).await
+        let command = submitting(Command::DropKeyspace { name: name.clone() });
+        self.change(command, |schema| schema.keyspace(name.as_str()).is_none(), timeout).await.map(drop)
     }
 
     /// Creates a table. Answers when the change is durable here and every live node has it.
@@ -528,12 +520,15 @@ impl Operator {
         let definition = command.checked()?;
         let keyspace = self.keyspace_name(keyspace)?;
         check_not_reserved(&keyspace)?;
-        let command = |catalog: &Catalog, reply| {
-            let definition = definition.clone();
-            catalog.tell(kula_catalog::CreateTable { keyspace: keyspace.clone(), definition, reply })
-        };
+        let command = submitting(Command::CreateTable {
+            keyspace: keyspace.clone(),
+            definition: definition.clone(),
+            masks: Vec::new(),
+        });
         let is_there = |schema: &Schema| schema.resolve(keyspace.as_str(), definition.name.as_str()).is_ok();
-        let table = self.change(command, is_there, timeout).await?;
+        let Changed::Table(table) = self.change(command, is_there, timeout).await? else {
+            unreachable!("the catalog answers with the table")
+        };
         Ok(table_view(table.name.as_str(), &table))
     }
 
@@ -548,15 +543,15 @@ impl Operator {
         let options = command.checked()?;
         let (keyspace, name) = self.table_name::<Name>(keyspace, table)?;
         check_not_reserved(&keyspace)?;
-        let command = |catalog: &Catalog, reply| {
-            let change = TableChange::Options(options.clone());
-            catalog.tell(kula_catalog::AlterTable { keyspace: keyspace.clone(), name: name.clone(), change, reply })
-        };
+        let (change, masks) = (TableChange::Options(options.clone()), Vec::new());
+        let command = submitting(Command::AlterTable { keyspace: keyspace.clone(), name: name.clone(), change, masks });
         let is_done = |schema: &Schema| {
             let found = schema.resolve(keyspace.as_str(), name.as_str());
             found.is_ok_and(|table| options.hold_in(&table.options))
         };
-        let altered = self.change(command, is_done, timeout).await?;
+        let Changed::Table(altered) = self.change(command, is_done, timeout).await? else {
+            unreachable!("the catalog answers with the table")
+        };
         Ok(table_view(table, &altered))
     }
 
@@ -564,10 +559,10 @@ impl Operator {
     pub async fn drop_table(&self, keyspace: &str, table: &str, timeout: Duration) -> Result<(), OperatorError> {
         let (keyspace, name) = self.table_name::<kula_schema::ShownName>(keyspace, table)?;
         check_may_be_dropped(&keyspace)?;
-        let command = |catalog: &Catalog, reply| {
-            catalog.tell(DropTable { keyspace: keyspace.clone(), name: name.clone(), reply })
-        };
-        self.change(command, |schema| schema.resolve(keyspace.as_str(), name.as_str()).is_err(), timeout).await
+        let command = submitting(Command::DropTable { keyspace: keyspace.clone(), name: name.clone() });
+        self.change(command, |schema| schema.resolve(keyspace.as_str(), name.as_str()).is_err(), timeout)
+            .await
+            .map(drop)
     }
 
     /// The name of a keyspace. An invalid name gets the error of a missing keyspace.

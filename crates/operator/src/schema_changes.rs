@@ -3,10 +3,7 @@
 use crate::{Operator, OperatorError, limits};
 use futures::future::{join, try_join_all};
 use kula_actor::{ActorRef, MailboxError, Reply};
-use kula_catalog::{
-    AlterKeyspace, AlterTable, AlterType, CatalogActor, CatalogError, Change, CreateKeyspace, CreateTable, CreateType,
-    DropKeyspace, DropTable, DropType, Restore,
-};
+use kula_catalog::{CatalogActor, CatalogError, Change, Changed, Command, Submit};
 use kula_clock::{Clock, limits::CLIENT_AHEAD_MAX};
 use kula_placement::{KeyspaceSettings, Replication, Ring, StagedChange};
 use kula_ring::RingChange;
@@ -53,58 +50,36 @@ impl Operator {
     /// That is refused with `PlanConflict` while data moves, or while other changes are planned.
     /// Before format 4 a truncate gets its `newest` here, from all members that are up.
     pub async fn change_schema(&self, change: Change, timeout: Duration) -> Result<(), OperatorError> {
-        match change {
-            Change::CreateKeyspace { name, settings } => {
-                self.check_datacentres(&settings, &[])?;
-                self.ask_catalog(|catalog, reply| catalog.tell(CreateKeyspace { name, settings, reply }), timeout).await
+        self.submit(change.into(), timeout).await
+    }
+
+    /// As `change_schema`, for every command of the catalog.
+    #[doc(hidden)]
+    pub async fn submit(&self, mut command: Command, timeout: Duration) -> Result<(), OperatorError> {
+        let Catalog { schema, ring } = self.catalog();
+        match &mut command {
+            Command::CreateKeyspace { settings, .. } => self.check_datacentres(settings, &[])?,
+            Command::AlterKeyspace { name, settings } => {
+                return self.replace_settings(name.clone(), settings.clone(), timeout).await;
             }
-            Change::AlterKeyspace { name, settings } => self.replace_settings(name, settings, timeout).await,
-            Change::DropKeyspace { name } => {
-                self.ask_catalog(|catalog, reply| catalog.tell(DropKeyspace { name, reply }), timeout).await
+            Command::AlterTable { keyspace, name, change: TableChange::Truncate { .. }, .. } if ring.has_epochs() => {
+                return self.truncate(keyspace, name, timeout).await;
             }
-            Change::CreateTable { keyspace, definition } => {
-                self.ask_catalog(|catalog, reply| catalog.tell(CreateTable { keyspace, definition, reply }), timeout)
-                    .await
+            Command::AlterTable { keyspace, name, change: TableChange::Truncate { newest }, .. } => {
+                let table = schema.resolve(keyspace.as_str(), name.as_str())?;
+                let highest = self.parts().clock.wall().saturating_add(CLIENT_AHEAD_MAX);
+                *newest = self.newest_in_cluster(table.id, timeout).await?.min(Some(highest));
             }
-            Change::AlterTable { keyspace, name, change: TableChange::Truncate { .. } }
-                if self.parts().ring.load().has_epochs() =>
-            {
-                self.truncate(&keyspace, &name, timeout).await
+            Command::AlterTable { keyspace, name, change: TableChange::DropColumnsAt(_, at), .. } => {
+                let table = schema.resolve(keyspace.as_str(), name.as_str())?;
+                self.check_nothing_later(table.id, *at, timeout).await?;
             }
-            Change::AlterTable { keyspace, name, mut change } => {
-                if let TableChange::Truncate { newest } = &mut change {
-                    let table = self.parts().schema.load().resolve(keyspace.as_str(), name.as_str())?;
-                    let highest = self.parts().clock.wall().saturating_add(CLIENT_AHEAD_MAX);
-                    *newest = self.newest_in_cluster(table.id, timeout).await?.min(Some(highest));
-                }
-                if let TableChange::DropColumnsAt(_, at) = change {
-                    let table = self.parts().schema.load().resolve(keyspace.as_str(), name.as_str())?;
-                    self.check_nothing_later(table.id, at, timeout).await?;
-                }
-                self.ask_catalog(|catalog, reply| catalog.tell(AlterTable { keyspace, name, change, reply }), timeout)
-                    .await
+            Command::AdvanceSeals { .. } => {
+                return Err(OperatorError::Internal { what: "only a round may advance a seal".into() });
             }
-            Change::DropTable { keyspace, name } => {
-                self.ask_catalog(|catalog, reply| catalog.tell(DropTable { keyspace, name, reply }), timeout).await
-            }
-            Change::CreateType { keyspace, name, fields } => {
-                self.ask_catalog(|catalog, reply| catalog.tell(CreateType { keyspace, name, fields, reply }), timeout)
-                    .await
-            }
-            Change::Restore { schema } => {
-                self.ask_catalog(|catalog, reply| catalog.tell(Restore { schema, reply }), timeout).await
-            }
-            Change::AdvanceSeals { .. } => {
-                Err(OperatorError::Internal { what: "only a round may advance a seal".into() })
-            }
-            Change::AlterType { keyspace, name, change } => {
-                self.ask_catalog(|catalog, reply| catalog.tell(AlterType { keyspace, name, change, reply }), timeout)
-                    .await
-            }
-            Change::DropType { keyspace, name } => {
-                self.ask_catalog(|catalog, reply| catalog.tell(DropType { keyspace, name, reply }), timeout).await
-            }
+            _ => {}
         }
+        self.ask_catalog(submitting(command), timeout).await
     }
 
     /// Starts a new generation of a table. A node that has just missed a truncate may start one that exists already, and learns so
@@ -113,7 +88,7 @@ impl Operator {
         let began = self.parts().clock.wall();
         let once = || {
             let (keyspace, name, change) = (keyspace.clone(), name.clone(), TableChange::Truncate { newest: None });
-            self.ask_catalog(|catalog, reply| catalog.tell(AlterTable { keyspace, name, change, reply }), timeout)
+            self.ask_catalog(submitting(Command::AlterTable { keyspace, name, change, masks: Vec::new() }), timeout)
         };
         once().await?;
         let table = self.parts().schema.load().resolve(keyspace.as_str(), name.as_str())?;
@@ -178,8 +153,7 @@ impl Operator {
         }
         let at_once = if must_move || is_under_way { before.replication() } else { wanted.clone() };
         let settings = settings.with_replication(at_once);
-        self.ask_catalog(|catalog, reply| catalog.tell(AlterKeyspace { name: name.clone(), settings, reply }), timeout)
-            .await?;
+        self.ask_catalog(submitting(Command::AlterKeyspace { name: name.clone(), settings }), timeout).await?;
         if must_move { self.commit_replication(name, wanted, timeout).await } else { Ok(()) }
     }
 
@@ -204,6 +178,12 @@ impl Operator {
     ) -> Result<(), OperatorError> {
         self.change(tell, |_| false, timeout).await.map(drop)
     }
+}
+
+pub(crate) fn submitting(
+    command: Command,
+) -> impl FnOnce(&ActorRef<CatalogActor>, Reply<Result<Changed, CatalogError>>) -> Result<(), MailboxError> {
+    |catalog, reply| catalog.tell(Submit { command, reply })
 }
 
 /// Refuses to commit a keyspace's replication beside a transfer, or together with changes that an operator has only planned.

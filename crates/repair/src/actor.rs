@@ -187,7 +187,7 @@ impl RepairActor {
             // After a refusal the next round asks again.
             Effect::CleanUp => drop(parts.streaming.tell(CleanUpExactly)),
             // A refusal drops the reply, which ends the round.
-            Effect::AdvanceSeals(advance) => drop(parts.catalog.tell(advance)),
+            Effect::AdvanceSeals(advance) => drop(parts.catalog.tell(*advance)),
             Effect::Note(note) => self.note(note),
         }
     }

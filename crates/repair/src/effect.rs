@@ -3,7 +3,7 @@
 use crate::{CompareError, Totals};
 use bytes::Bytes;
 use kula_actor::Reply;
-use kula_catalog::AdvanceSeals;
+use kula_catalog::Submit;
 use kula_replica::Request;
 use kula_storage::{
     RepairRequest,
@@ -77,7 +77,7 @@ pub enum Effect {
     /// Ask streaming to drop all keys outside of this node's ranges.
     CleanUp,
     /// Send this to the catalogue.
-    AdvanceSeals(AdvanceSeals),
+    AdvanceSeals(Box<Submit>),
     Note(Note),
 }
 

@@ -9,7 +9,7 @@ use crate::{
 use bytes::Bytes;
 use futures::future::join_all;
 use kula_actor::Reply;
-use kula_catalog::{AdvanceSeals, CatalogError};
+use kula_catalog::{CatalogError, Command, Submit};
 use kula_lattice::{Mutation, Partition};
 use kula_placement::Ring;
 use kula_replica::{Origin, Outcome, SchemaState};
@@ -289,8 +289,9 @@ impl Node {
     /// Joins `seal` into the seals of these tables. Returns whether this node has stored that; others may lack it still.
     pub async fn advance_seals(&self, tables: &[TableId], seal: Seal) -> bool {
         let (reply, answer) = Reply::pair();
-        self.effect(Effect::AdvanceSeals(AdvanceSeals { tables: tables.to_vec(), seal, reply }));
-        matches!(answer.await, Ok(Ok(()) | Err(CatalogError::NotEverywhere { .. })))
+        let command = Command::AdvanceSeals { tables: tables.to_vec(), seal };
+        self.effect(Effect::AdvanceSeals(Box::new(Submit { command, reply })));
+        matches!(answer.await, Ok(Ok(_) | Err(CatalogError::NotEverywhere { .. })))
     }
 
     /// Lets a node store rows when its pace allows it, so that its clients notice little of them.

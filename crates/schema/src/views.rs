@@ -211,6 +211,9 @@ impl Table {
         if self.kind != TableKind::Lww || self.has_entries() {
             return impossible("counters, buckets and typed tables have no materialized views");
         }
+        if definition.named().any(|column| self.name_and_type(column).is_none()) {
+            return impossible("a column of the view is gone");
+        }
         let name = |column| self.name_and_type(column).map_or_else(String::new, |(name, _)| name.to_string());
         let is_cell = |column: &IndexedColumn| matches!(column, IndexedColumn::Cell(_));
         let is_selected = |column| definition.selected.as_ref().is_none_or(|selected| selected.contains(&column));
@@ -220,7 +223,6 @@ impl Table {
         }
         for (position, column) in definition.key().enumerate() {
             let problem = match self.name_and_type(column) {
-                None => return impossible("a column of the view is gone"),
                 Some(_) if !is_selected(column) => "must be among the selected columns",
                 Some(_) if definition.key().take(position).any(|earlier| earlier == column) => "stands there twice",
                 Some((_, ty)) if ty.is_multi_cell() => "must be frozen",
@@ -228,7 +230,7 @@ impl Table {
                 Some(_) if definition.conditions.iter().all(|it| !it.columns.contains(&column)) => {
                     "needs IS NOT NULL or another condition after WHERE"
                 }
-                Some(_) => continue,
+                Some(_) | None => continue,
             };
             return impossible(format!("column {} of the view's primary key {problem}", name(column)));
         }

@@ -17,7 +17,7 @@ use crate::{
 };
 use bytes::Bytes;
 use kula_actor::{Lost, Reply};
-use kula_catalog::{CatalogError, Change as SchemaChange, Changed};
+use kula_catalog::{CatalogError, Changed, Command as SchemaChange};
 use kula_clock::Random;
 use kula_coordinator::{Applied, CoordinatorError, machine::Event};
 use kula_kv::{Change, Found, KvError, Read, ReadAnswer, Scan, ScanAnswer, Target, Translator, Write, WriteAnswer};
@@ -465,7 +465,7 @@ impl Clients {
             world,
             index,
             machine,
-            SchemaChange::CreateTable { keyspace: name_of(KEYSPACE), definition },
+            SchemaChange::CreateTable { keyspace: name_of(KEYSPACE), definition, masks: Vec::new() },
         );
     }
 

@@ -20,7 +20,7 @@ use crate::{
     world::{FORMS_WITHIN, ScheduledEvent, World, found},
 };
 use kula_actor::Reply;
-use kula_catalog::{CatalogError, Change, Changed};
+use kula_catalog::{CatalogError, Changed, Command};
 use kula_coordinator::ReplicaReport;
 use kula_fault::inside;
 use kula_lattice::Partition;
@@ -214,8 +214,9 @@ impl Simulation {
         let (keyspaces, log_keyspace) = (self.keyspaces(), self.log_keyspace());
         let keyspace_of = |table: &Name| if table.as_str() == BATCH_LOG { log_keyspace } else { KEYSPACE };
         let tables: Vec<Name> = definitions.iter().map(|definition| definition.name.clone()).collect();
-        let keyspace = |name| Change::CreateKeyspace { name: name_of(name), settings: settings.clone() };
-        let table = |definition: TableDefinition| Change::CreateTable {
+        let keyspace = |name| Command::CreateKeyspace { name: name_of(name), settings: settings.clone() };
+        let table = |definition: TableDefinition| Command::CreateTable {
+            masks: Vec::new(),
             keyspace: name_of(keyspace_of(&definition.name)),
             definition,
         };
@@ -243,7 +244,7 @@ impl Simulation {
     }
 
     /// Asks a machine's catalogue, and waits.
-    fn change(&mut self, machine: usize, change: Change) -> SchemaAnswer {
+    fn change(&mut self, machine: usize, change: Command) -> SchemaAnswer {
         let answered: Arc<Mutex<Option<SchemaAnswer>>> = Arc::default();
         let place = Arc::clone(&answered);
         let reply = Reply::new(move |answer: Result<Result<Changed, CatalogError>, kula_actor::Lost>| {
@@ -382,7 +383,7 @@ impl Simulation {
         let mut altered = Err(None);
         for _ in 0..5 {
             altered =
-                self.change(machine, Change::AlterKeyspace { name: name_of(keyspace), settings: settings.clone() });
+                self.change(machine, Command::AlterKeyspace { name: name_of(keyspace), settings: settings.clone() });
             if altered.is_ok() || self.is_violated() {
                 break;
             }

@@ -1,7 +1,7 @@
 //! A node's side of the archive: the setting, the stream of frames that a follower reads, and the metrics.
 
 use super::chunk::{Catalog, put_field};
-use crate::{BackupError, Backups, format::Base64, limits, order::check_format, table::join_schema};
+use crate::{BackupError, Backups, format::Base64, limits, order::check_format, table::change_schema};
 use bytes::Bytes;
 use kula_actor::Gauge;
 use kula_clock::Clock;
@@ -94,7 +94,9 @@ impl Backups {
                 return Err(BackupError::refused(format!("there is no keyspace {name} with users' tables")));
             }
         }
-        join_schema(&self.operator, schema.change_archive(scope, self.operator.clock().wall())).await.map(|()| true)
+        change_schema(&self.operator, kula_catalog::Command::SetArchive { scope, at: self.operator.clock().wall() })
+            .await
+            .map(|()| true)
     }
 
     /// Takes a follower's word for the newest restorable time.

@@ -8,13 +8,14 @@ use super::{
     apply::{Applier, Share},
 };
 use crate::{Backup, BackupError, Job, Repository, SourceSet, limits, merge::Merge};
+use kula_catalog::Command;
 use kula_clock::Clock;
 use kula_disk::{
     Disk,
     atomic::{self, Format},
 };
 use kula_lattice::Join;
-use kula_operator::{Catalog, Operator, SchemaCommand};
+use kula_operator::{Catalog, Operator};
 use kula_placement::{KeyspaceSettings, Ring};
 use kula_ring::RingChange;
 use kula_schema::Schema;
@@ -151,8 +152,8 @@ fn restore_schema(context: &Context, job: &Job, backup: &Backup) -> Result<Arc<R
             // Restored rows may lie below the seal of a backup from before, so that backup's chain must end here.
             schema.join(schema.change_archive(schema.archive_scope().clone(), operator.clock().wall()));
         }
-        let change = SchemaCommand::Restore { schema: Arc::new(schema) };
-        waiting.until(operator.change_schema(change, limits::RESTORE_WAIT_MAX))?;
+        let change = Command::Join { schema: Arc::new(schema) };
+        waiting.until(operator.submit(change, limits::RESTORE_WAIT_MAX))?;
     }
     let has_both = || {
         let (Catalog { ring, schema }, mut joined) = (operator.catalog(), backup.schema.clone());

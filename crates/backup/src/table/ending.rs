@@ -2,15 +2,17 @@
 //!
 //! Each step may be repeated, and `follow` takes it up again after any failure.
 
-use super::{join_schema, ledger, source_of};
+use super::{change_schema, ledger, source_of};
 use crate::{BackupError, limits};
 use kula_actor::Reply;
+use kula_catalog::Command;
 use kula_clock::Clock;
 use kula_operator::Operator;
 use kula_repair::MarkIncomplete;
 use kula_schema::{Schema, Table};
 use kula_types::TableId;
 use kula_wire::verbs::backup::{AskTableRestore, TableRestoreId, TableRestoreState};
+use std::sync::Arc;
 
 /// Brings this node's ledger and the schema up to date with each other. `on_restored` is told each dropped table whose
 /// snapshot is no longer needed.
@@ -55,7 +57,11 @@ pub(crate) async fn conclude(operator: &Operator, restore: TableRestoreId) -> Re
     }
     // The schema from before the answers names the attempt that they are about.
     if record.is_some() {
-        join_schema(operator, catalog.schema.finish_restore(restore.target, source_of(restore))).await?;
+        change_schema(
+            operator,
+            Command::FinishRestore { seen: catalog.schema.clone(), target: restore.target, source: source_of(restore) },
+        )
+        .await?;
     }
     Ok(true)
 }
@@ -63,7 +69,7 @@ pub(crate) async fn conclude(operator: &Operator, restore: TableRestoreId) -> Re
 /// Marks a table whose restore this node has missed as incomplete. Until the schema says so, its replicas refuse reads.
 async fn catch_up(
     operator: &Operator,
-    schema: &Schema,
+    schema: &Arc<Schema>,
     table: &Table,
     settle: impl Fn(TableRestoreId) -> Result<(), BackupError>,
 ) -> Result<(), BackupError> {
@@ -74,7 +80,7 @@ async fn catch_up(
     }
     // The ledger may have an earlier attempt, in which this node took part.
     restores(table, true).try_for_each(settle)?;
-    join_schema(operator, schema.inform_of_restores(table.id, node.me)).await
+    change_schema(operator, Command::InformOfRestores { seen: schema.clone(), target: table.id, node: node.me }).await
 }
 
 fn restores(table: &Table, is_finished: bool) -> impl Iterator<Item = TableRestoreId> {

@@ -16,23 +16,19 @@ pub(crate) use conversion::Conversion;
 pub use request::{TableRequest, TableRestore};
 
 use crate::{BackupError, limits};
-use kula_operator::{Operator, OperatorError, SchemaCommand};
-use kula_schema::{RestoreSource, Schema};
+use kula_catalog::Command;
+use kula_operator::{Operator, OperatorError};
+use kula_schema::RestoreSource;
 use kula_wire::verbs::backup::TableRestoreId;
-use std::sync::Arc;
 
 /// The key of a restore's record in the schema of its target.
 pub(crate) const fn source_of(restore: TableRestoreId) -> RestoreSource {
     RestoreSource::new(restore.source, restore.backup)
 }
 
-pub(crate) async fn join_schema(operator: &Operator, delta: Schema) -> Result<(), BackupError> {
-    change_schema(operator, SchemaCommand::Restore { schema: Arc::new(delta) }).await
-}
-
 /// A member that lacks the change is no error, because one that has just gone down still counts as live.
-async fn change_schema(operator: &Operator, change: SchemaCommand) -> Result<(), BackupError> {
-    match operator.change_schema(change, limits::SCHEMA_TIMEOUT).await {
+pub(crate) async fn change_schema(operator: &Operator, change: Command) -> Result<(), BackupError> {
+    match operator.submit(change, limits::SCHEMA_TIMEOUT).await {
         Err(OperatorError::NotEverywhere { .. }) => Ok(()),
         changed => Ok(changed?),
     }

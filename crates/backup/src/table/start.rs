@@ -5,7 +5,7 @@ use super::{
     admission::{Admission, admit, admit_to_time},
     change_schema,
     find::Found,
-    join_schema, ledger,
+    ledger,
     reservation::Reservation,
     source_of,
 };
@@ -16,9 +16,10 @@ use crate::{
     limits::{self, MEMBER_TIMEOUT},
     order::{States, check_format, source_name, table_members},
 };
+use kula_catalog::{Command, RestoreAttempt};
 use kula_clock::Clock;
 use kula_lattice::Join;
-use kula_operator::{Catalog, SchemaCommand};
+use kula_operator::Catalog;
 use kula_placement::KeyspaceSettings;
 use kula_schema::{Schema, Table};
 use kula_types::{Name, NodeId};
@@ -172,12 +173,13 @@ impl Backups {
         if self.operator.catalog().schema.keyspace(keyspace.as_str()).is_none() {
             change_schema(
                 &self.operator,
-                SchemaCommand::CreateKeyspace { name: keyspace.clone(), settings: self.replication(found) },
+                Command::CreateKeyspace { name: keyspace.clone(), settings: self.replication(found) },
             )
             .await?;
         }
+        let (earlier, table) = (Arc::new(found.backup.schema.clone()), found.table.clone());
+        change_schema(&self.operator, Command::RecreateTable { earlier, table, name: name.clone() }).await?;
         let target = self.plan_target(found, name)?;
-        join_schema(&self.operator, target.schema.clone()).await?;
         self.agree(members).await.map(|()| target)
     }
 
@@ -215,14 +217,12 @@ impl Backups {
         absent: &BTreeSet<NodeId>,
     ) -> Result<(), BackupError> {
         self.restore_states(restore, true, members).await?;
-        let (schema, now) = (self.operator.catalog().schema, self.operator.clock().wall());
-        let mut delta = schema.unseal_for_restore(restore.target, table, now);
-        if let Some(sources) = sources {
-            // Other data is joined, so any copies will do for a repetition.
-            let recorded = table.has_entries().then(|| serde_json::to_string(sources)).transpose()?;
-            delta.join(schema.begin_restore(restore.target, source_of(restore), recorded.as_deref(), absent, now));
-        }
-        join_schema(&self.operator, delta).await?;
+        // Other data is joined, so any copies will do for a repetition.
+        let recorded = sources.filter(|_| table.has_entries()).map(serde_json::to_string).transpose()?;
+        let attempt =
+            sources.map(|_| RestoreAttempt { source: source_of(restore), sources: recorded, absent: absent.clone() });
+        let (source, at) = (Arc::new(table.clone()), self.operator.clock().wall());
+        change_schema(&self.operator, Command::BeginRestore { target: restore.target, source, attempt, at }).await?;
         self.agree(members).await
     }
 

@@ -9,41 +9,22 @@
 
 mod agreement;
 
-use crate::{CatalogError, limits};
+use crate::{CatalogError, Command, limits};
 use agreement::{Agreement, Known};
 use bytes::Bytes;
 use kula_gossip::FactKey;
 use kula_lattice::Join;
-use kula_placement::{KeyspaceSettings, Ring};
+use kula_placement::Ring;
 use kula_ring::{RingChange, RingError};
-use kula_schema::{
-    ChangeError, Keyspace, Schema, SchemaDigest, ShownName, TIMESTAMPS, Table, TableChange, TableDefinition,
-    TypeChange, form,
-};
-use kula_types::{Mono, Name, NodeId, Overload, Seal, TableId, Timestamp};
-use kula_values::{Field, Identifier, UserType};
+use kula_schema::{ChangeError, Keyspace, Schema, SchemaDigest, Table, form};
+use kula_types::{Mono, Name, NodeId, Overload, Timestamp};
+use kula_values::UserType;
 use kula_wire::verbs::catalog::SchemaStatus;
 use std::{
     collections::{BTreeMap, VecDeque},
     sync::Arc,
     time::Duration,
 };
-
-/// An operation on the schema.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Change {
-    CreateKeyspace { name: Name, settings: KeyspaceSettings },
-    AlterKeyspace { name: Name, settings: KeyspaceSettings },
-    DropKeyspace { name: Name },
-    CreateTable { keyspace: Name, definition: TableDefinition },
-    AlterTable { keyspace: Name, name: Name, change: TableChange },
-    DropTable { keyspace: Name, name: ShownName },
-    CreateType { keyspace: Name, name: Identifier, fields: Vec<Field> },
-    AlterType { keyspace: Name, name: Identifier, change: TypeChange },
-    DropType { keyspace: Name, name: Identifier },
-    AdvanceSeals { tables: Vec<TableId>, seal: Seal },
-    Restore { schema: Arc<Schema> },
-}
 
 /// The result of an operation.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -64,7 +45,7 @@ pub struct OperationId(pub u64);
 #[derive(Debug)]
 pub enum Event {
     /// A new operation. `now` becomes the timestamp of a creation or of changed options.
-    Request { id: OperationId, now: Timestamp, change: Change },
+    Request { id: OperationId, now: Timestamp, change: Command },
     /// The ring answered the last `Effect::Commit`.
     Committed { outcome: Result<(), RingError> },
     /// Whether the schema that was `to_store` is durable.
@@ -175,7 +156,7 @@ struct Waiting {
     id: OperationId,
     /// Timestamp of a creation or of changed options.
     now: Timestamp,
-    change: Change,
+    change: Command,
     /// The operation has waited for `limits::SETTLE` already.
     settled: bool,
 }
@@ -293,13 +274,13 @@ impl Machine {
 
     /// Whether the ring has other settings for a keyspace that does not exist in the schema. They are left over from a
     /// dropped keyspace, or another node is creating the keyspace right now.
-    fn is_half_made(&self, context: &StepContext, change: &Change) -> bool {
-        let Change::CreateKeyspace { name, settings } = change else { return false };
+    fn is_half_made(&self, context: &StepContext, change: &Command) -> bool {
+        let Command::CreateKeyspace { name, settings } = change else { return false };
         let others = context.ring.settings(name).is_some_and(|found| found != settings);
         others && self.schema.keyspace(name.as_str()).is_none() && !context.live.is_empty()
     }
 
-    fn enqueue(&mut self, id: OperationId, now: Timestamp, change: Change, effects: &mut Vec<Effect>) {
+    fn enqueue(&mut self, id: OperationId, now: Timestamp, change: Command, effects: &mut Vec<Effect>) {
         let waiting = self.waiting.len().max(self.agreeing.len());
         let max = limits::OPERATIONS_WAITING_MAX.min(limits::AGREEING_MAX);
         if waiting >= max {
@@ -310,83 +291,41 @@ impl Machine {
     }
 
     /// The actions of a change, and its result.
-    fn plan(&self, ring: &Ring, now: Timestamp, change: Change) -> Result<(Vec<Action>, Changed), CatalogError> {
+    fn plan(&self, ring: &Ring, now: Timestamp, change: Command) -> Result<(Vec<Action>, Changed), CatalogError> {
         if self.fenced {
             return Err(CatalogError::Fenced);
         }
         if ring.is_none() {
             return Err(RingError::NoRing.into());
         }
-        check_format(ring, &change)?;
-        match change {
-            Change::AlterTable { keyspace, name, change: TableChange::Truncate { .. } } if ring.has_epochs() => {
-                let (delta, table) = self.schema.truncate_table(&keyspace, &name, now)?;
-                Ok((vec![Action::Store(delta)], Changed::Table(table)))
-            }
-            Change::AdvanceSeals { tables, seal } if ring.has_epochs() => {
-                Ok((vec![Action::Store(self.schema.advance_seals_at(&tables, seal, now))], Changed::Seals))
-            }
-            Change::CreateKeyspace { name, settings } => {
-                settings.check()?;
-                let keyspace = match self.schema.create_keyspace(&name, now) {
-                    Err(ChangeError::KeyspaceExists { keyspace }) if ring.settings(&name) != Some(&settings) => {
-                        return Err(CatalogError::KeyspaceConflict { keyspace });
-                    }
-                    made => made?.1,
-                };
+        if let Command::CreateKeyspace { settings, .. } | Command::AlterKeyspace { settings, .. } = &change {
+            settings.check()?;
+        }
+        if let Command::CreateKeyspace { name, settings } = &change
+            && self.schema.keyspace(name.as_str()).is_some()
+            && ring.settings(name) != Some(settings)
+        {
+            return Err(CatalogError::KeyspaceConflict { keyspace: name.clone() });
+        }
+        let (delta, done) = change.delta(&self.schema, ring, now)?;
+        if change.needs_room() {
+            check_size(&self.joined(delta.clone()), limits::CREATED_BYTES_MAX)?;
+        }
+        let actions = match change {
+            Command::CreateKeyspace { name, settings } => {
                 let instead_of = ring.settings(&name).cloned();
                 let set = RingChange::CreateKeyspace { name: name.clone(), settings, instead_of };
-                Ok((vec![Action::Commit(set), Action::StoreName(name, now)], Changed::Keyspace(keyspace)))
+                vec![Action::Commit(set), Action::StoreName(name, now)]
             }
-            Change::AlterKeyspace { name, settings } => {
-                settings.check()?;
-                let Some(keyspace) = self.schema.keyspace(name.as_str()).cloned() else {
-                    return Err(CatalogError::UnknownKeyspace { keyspace: name });
-                };
-                let set = Action::Commit(RingChange::SetKeyspace { name, settings });
-                Ok((vec![set], Changed::Keyspace(keyspace)))
+            Command::AlterKeyspace { name, settings } => {
+                vec![Action::Commit(RingChange::SetKeyspace { name, settings })]
             }
-            Change::DropKeyspace { name } => {
-                let store = Action::Store(self.schema.drop_keyspace(&name)?);
-                let version = ring.version;
-                Ok((vec![store, Action::CleanUp(RingChange::DropKeyspace { name, version })], Changed::Dropped))
+            Command::DropKeyspace { name } => {
+                vec![Action::Store(delta), Action::CleanUp(RingChange::DropKeyspace { name, version: ring.version })]
             }
-            Change::CreateTable { keyspace, definition } => {
-                let (delta, table) = self.schema.create_table(&keyspace, &definition, now)?;
-                check_size(&self.joined(delta.clone()), limits::CREATED_BYTES_MAX)?;
-                Ok((vec![Action::Store(delta)], Changed::Table(table)))
-            }
-            Change::AlterTable { keyspace, name, change } => {
-                let recorded = |columns, at| self.schema.drop_columns(&keyspace, &name, columns, at);
-                let (delta, table) = match change {
-                    TableChange::DropColumns(columns) if ring.has_epochs() => recorded(columns, now)?,
-                    TableChange::DropColumnsAt(columns, at) if ring.has_epochs() => recorded(columns, at)?,
-                    change => self.schema.alter_table(&keyspace, &name, &change, now)?,
-                };
-                check_size(&self.joined(delta.clone()), limits::CREATED_BYTES_MAX)?;
-                Ok((vec![Action::Store(delta)], Changed::Table(table)))
-            }
-            Change::DropTable { keyspace, name } => {
-                Ok((vec![Action::Store(self.schema.drop_table(&keyspace, &name)?)], Changed::Dropped))
-            }
-            Change::CreateType { keyspace, name, fields } => {
-                let (delta, ty) = self.schema.create_type(&keyspace, &name, fields, now)?;
-                check_size(&self.joined(delta.clone()), limits::CREATED_BYTES_MAX)?;
-                Ok((vec![Action::Store(delta)], Changed::Type(ty)))
-            }
-            Change::Restore { schema } => Ok((vec![Action::Store(Arc::unwrap_or_clone(schema))], Changed::Restored)),
-            Change::AdvanceSeals { tables, seal } => {
-                Ok((vec![Action::Store(self.schema.advance_seals(&tables, seal))], Changed::Seals))
-            }
-            Change::AlterType { keyspace, name, change } => {
-                let delta = self.schema.alter_type(&keyspace, &name, &change, now)?;
-                check_size(&self.joined(delta.clone()), limits::CREATED_BYTES_MAX)?;
-                Ok((vec![Action::Store(delta)], Changed::Altered))
-            }
-            Change::DropType { keyspace, name } => {
-                Ok((vec![Action::Store(self.schema.drop_type(&keyspace, &name)?)], Changed::Dropped))
-            }
-        }
+            _ => vec![Action::Store(delta)],
+        };
+        Ok((actions, done))
     }
 
     /// The current schema joined with a delta.
@@ -483,31 +422,6 @@ impl Machine {
         let Some(mut operation) = self.running.take() else { panic!("nothing was asked") };
         let Some(action) = operation.actions.pop_front() else { panic!("an operation under way has an action") };
         (operation, action)
-    }
-}
-
-/// Refuses a definition that members of the cluster's format could not read.
-fn check_format(ring: &Ring, change: &Change) -> Result<(), ChangeError> {
-    let options = match change {
-        Change::CreateTable { definition, .. } => &definition.options,
-        Change::AlterTable { change: TableChange::Options(options), .. } => options,
-        Change::AlterTable { change: TableChange::CreateIndex(..), .. } if !ring.has_epochs() => {
-            return Err(ChangeError::FeatureNotFinalized { feature: "indexes" });
-        }
-        Change::AlterTable { change: TableChange::CreateIndex(_, index), .. }
-            if index.options.contains_key(kula_schema::SEARCH_MODE) && !ring.has_search_modes() =>
-        {
-            return Err(ChangeError::FeatureNotFinalized { feature: "search modes of indexes" });
-        }
-        Change::AlterType { .. } if !ring.has_epochs() => {
-            return Err(ChangeError::FeatureNotFinalized { feature: "changes of user types" });
-        }
-        _ => return Ok(()),
-    };
-    if options.has(&TIMESTAMPS) && !ring.has_epochs() {
-        Err(ChangeError::NotFinalized { option: TIMESTAMPS.name })
-    } else {
-        Ok(())
     }
 }
 

@@ -9,7 +9,8 @@ use crate::{
     refusal::{Reason, Refusal},
 };
 use kula_access::{Permission, Resource};
-use kula_operator::{Code, Operator, OperatorError, SchemaCommand};
+use kula_catalog::Command;
+use kula_operator::{Code, Operator, OperatorError};
 use kula_schema::TypeChange;
 
 /// The failure of a statement. `text` does not yet end with the error code.
@@ -59,7 +60,7 @@ impl Plan {
     ) -> Result<Outcome, ErrorMessage> {
         let outcome = match self.resolve_agreed(operator, arbiter).await? {
             Ok(Some(Resolved { command, warnings })) => {
-                let answer = operator.change_schema(command, self.timeout).await;
+                let answer = operator.submit(command, self.timeout).await;
                 self.outcome(answer, warnings, &operator.catalog())
             }
             Ok(None) => Ok(Outcome::default()),
@@ -80,7 +81,7 @@ impl Plan {
         for _ in 0..limits::FIELD_CLAIMS_MAX {
             let resolved = self.resolve_at(&operator.catalog(), kula_clock::Clock::wall(&**operator.clock()));
             let Ok(Some(Resolved {
-                command: SchemaCommand::AlterType { keyspace, name, change: TypeChange::Add(claim) },
+                command: Command::AlterType { keyspace, name, change: TypeChange::Add(claim) },
                 ..
             })) = &resolved
             else {
@@ -92,8 +93,8 @@ impl Plan {
                 return Ok(resolved.map_err(Failure::from));
             }
             let change = TypeChange::Add(claim.with_value(keyspace, &agreed).map_err(unreadable)?);
-            let theirs = SchemaCommand::AlterType { keyspace: keyspace.clone(), name: name.clone(), change };
-            match operator.change_schema(theirs, limits::SCHEMA_CHANGE_TIMEOUT).await {
+            let theirs = Command::AlterType { keyspace: keyspace.clone(), name: name.clone(), change };
+            match operator.submit(theirs, limits::SCHEMA_CHANGE_TIMEOUT).await {
                 Ok(()) | Err(OperatorError::NotEverywhere { .. }) => {}
                 Err(error) => return Ok(Err(error.into())),
             }
@@ -162,12 +163,6 @@ impl Plan {
                 self.action,
                 Action::DropIndex(_, None) | Action::DropView(_, None) | Action::AlterView(_, None, _)
             )
-    }
-
-    /// Whether the catalog takes the change without checking it again. No other statement of the node may run beside it then.
-    pub fn runs_alone(&self) -> bool {
-        !self.masks.is_empty()
-            || matches!(self.action, Action::CreateView(_) | Action::AlterView(..) | Action::DropView(..))
     }
 
     /// Whether the statement needs `UNMASK` on `resource` as well.

@@ -11,9 +11,9 @@ use crate::{
     syntax::{self, Statement, TermKind},
     term::{Context, Label, NoInputs, Preparer},
 };
+use kula_catalog::{Command, NewMask};
 use kula_lattice::Join;
-use kula_operator::SchemaCommand;
-use kula_schema::{Mask, Schema, TableChange};
+use kula_schema::{Mask, Schema, TableChange, TableOptions};
 use kula_types::Timestamp;
 use kula_values::Identifier;
 
@@ -32,15 +32,12 @@ impl Plan {
         now: Timestamp,
     ) -> Result<Option<Resolved>, Reason> {
         let (schema, mut masks) = (&catalog.schema, self.masks.clone());
-        let (mut delta, table) = match (&self.action, resolved.as_ref().map(|it| &it.command)) {
+        let (delta, table) = match (&self.action, resolved.as_ref().map(|it| &it.command)) {
             _ if masks.is_empty() => return Ok(resolved),
-            (_, Some(SchemaCommand::CreateTable { keyspace, definition })) => {
+            (_, Some(Command::CreateTable { keyspace, definition, .. })) => {
                 schema.create_table(keyspace, definition, now).map_err(impossible)?
             }
-            (
-                _,
-                Some(SchemaCommand::AlterTable { keyspace, name, change: change @ TableChange::AddColumns(added) }),
-            ) => {
+            (_, Some(Command::AlterTable { keyspace, name, change: change @ TableChange::AddColumns(added), .. })) => {
                 masks.retain(|(column, _)| added.iter().any(|(it, _)| it.name == *column));
                 schema.alter_table(keyspace, name, change, now).map_err(impossible)?
             }
@@ -58,23 +55,29 @@ impl Plan {
         if masks.is_empty() {
             return Ok(resolved);
         }
-        if !catalog.ring.has_views_and_masks() {
-            return Err(impossible(kula_schema::ChangeError::FeatureNotFinalized { feature: "masks of columns" }));
-        }
         let mut after = Schema::clone(schema);
-        after.join(delta.clone());
+        after.join(delta);
         let (keyspace, definitions) = (self.keyspace.as_str(), Definitions::of(&after));
         let scope = Scope { definitions: &definitions, keyspace: Some(keyspace) };
         let shown = Table::stored(keyspace, table.name.as_str(), after.table(table.id).unwrap_or(&table));
         let moment = Moment::new(now, 0, catalog.ring.partitioner);
         let checked = |(column, call): (Identifier, Option<String>)| {
             let mask = call.map(|call| mask(scope, &shown, &column, &call, &moment)).transpose();
-            Ok((column, mask.map_err(|refusal| *refusal.reason)?))
+            let mask = mask.map_err(|refusal| *refusal.reason)?;
+            let unknown = || impossible(format!("table {} has no column {column}", table.name));
+            let ty = table.column_to_index(&column).ok_or_else(unknown)?.1.clone();
+            Ok(NewMask { column, ty, mask })
         };
-        let masks = masks.into_iter().map(checked).collect::<Result<_, Reason>>()?;
-        delta.join(Schema::mask_columns(&table, masks).map_err(impossible)?);
-        let warnings = resolved.map(|it| it.warnings).unwrap_or_default();
-        Ok(Some(Resolved { command: super::views::addition(schema, delta)?, warnings }))
+        let checked = masks.into_iter().map(checked).collect::<Result<_, Reason>>()?;
+        let mut resolved = resolved.unwrap_or_else(|| {
+            let (keyspace, change) = (self.keyspace.clone(), TableChange::Options(TableOptions::default()));
+            Command::AlterTable { keyspace, name: table.name.clone(), change, masks: Vec::new() }.into()
+        });
+        if let Command::CreateTable { masks, .. } | Command::AlterTable { masks, .. } = &mut resolved.command {
+            *masks = checked;
+        }
+        resolved.command.delta(schema, &catalog.ring, now).map_err(impossible)?;
+        Ok(Some(resolved))
     }
 }
 

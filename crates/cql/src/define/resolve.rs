@@ -2,7 +2,7 @@
 
 use super::{Action, Alteration, Catalog, Declared, NewTable, Plan, impossible};
 use crate::refusal::Reason;
-use kula_operator::SchemaCommand;
+use kula_catalog::Command;
 use kula_schema::{ColumnKind, NewColumn, NewColumns, Schema, Table, TableChange, TableDefinition, TableKind};
 use kula_types::{Name, Timestamp};
 use kula_values::{Field, Identifier, Native, Type, TypeError};
@@ -10,12 +10,12 @@ use kula_values::{Field, Identifier, Native, Type, TypeError};
 /// A command that the schema takes, unless it changes meanwhile.
 #[derive(Debug)]
 pub struct Resolved {
-    pub command: SchemaCommand,
+    pub command: Command,
     pub warnings: Vec<String>,
 }
 
-impl From<SchemaCommand> for Resolved {
-    fn from(command: SchemaCommand) -> Resolved {
+impl From<Command> for Resolved {
+    fn from(command: Command) -> Resolved {
         Resolved { command, warnings: Vec::new() }
     }
 }
@@ -29,7 +29,7 @@ impl Plan {
         self.resolve_at(catalog, ANY_TIME)
     }
 
-    /// As `resolve`, for a command that is carried out: one with masks has the time of the change in it.
+    /// As `resolve`, for a command that is carried out: the arguments of masks may depend on the time.
     pub(super) fn resolve_at(&self, catalog: &Catalog, now: Timestamp) -> Result<Option<Resolved>, Reason> {
         self.with_masks(catalog, self.without_masks(catalog)?, now)
     }
@@ -46,7 +46,7 @@ impl Plan {
                     return self.unless_conditional(self.exists(""));
                 }
                 let warnings = options.warnings(&settings, ring);
-                Ok(Some(Resolved { command: SchemaCommand::CreateKeyspace { name: keyspace, settings }, warnings }))
+                Ok(Some(Resolved { command: Command::CreateKeyspace { name: keyspace, settings }, warnings }))
             }
             Action::CreateTable(..) | Action::CreateType(..) | Action::CreateIndex(..) | Action::CreateView(_)
                 if !has_keyspace =>
@@ -57,9 +57,9 @@ impl Plan {
             Action::AlterKeyspace(options) => {
                 let settings = options.settings(ring.settings(&keyspace), ring)?;
                 let warnings = options.warnings(&settings, ring);
-                Ok(Some(Resolved { command: SchemaCommand::AlterKeyspace { name: keyspace, settings }, warnings }))
+                Ok(Some(Resolved { command: Command::AlterKeyspace { name: keyspace, settings }, warnings }))
             }
-            Action::DropKeyspace => Ok(Some(SchemaCommand::DropKeyspace { name: keyspace }.into())),
+            Action::DropKeyspace => Ok(Some(Command::DropKeyspace { name: keyspace }.into())),
             Action::CreateTable(name, table) => self.create_table(schema, name, table),
             Action::AlterTable(name, alteration) => {
                 self.alter_table(schema, name, |table| self.table_change(schema, table, alteration))
@@ -72,7 +72,7 @@ impl Plan {
             Action::DropTable(name) if schema.resolve(keyspace.as_str(), name.as_str()).is_err() => {
                 self.unless_conditional(self.no_table(schema, name.as_str()))
             }
-            Action::DropTable(name) => Ok(Some(SchemaCommand::DropTable { keyspace, name: name.clone() }.into())),
+            Action::DropTable(name) => Ok(Some(Command::DropTable { keyspace, name: name.clone() }.into())),
             Action::CreateType(name, fields) => self.create_type(schema, name, fields),
             Action::AlterType(name, alteration) => self.alter_type(schema, name, alteration),
             Action::DropType(name) => self.drop_type(schema, name),
@@ -133,7 +133,7 @@ impl Plan {
         let (_, made) = schema.create_table(&keyspace, &definition, ANY_TIME).map_err(impossible)?;
         let other_id = table.id.filter(|id| *id.as_bytes() != made.id.0);
         let warning = other_id.map(|_| "the option id has no effect: a table's id follows from its definition".into());
-        let command = SchemaCommand::CreateTable { keyspace, definition };
+        let command = Command::CreateTable { keyspace, definition, masks: Vec::new() };
         Ok(Some(Resolved { command, warnings: warning.into_iter().collect() }))
     }
 
@@ -148,7 +148,10 @@ impl Plan {
         };
         let Some(change) = change(&table)? else { return Ok(None) };
         schema.alter_table(&self.keyspace, name, &change, ANY_TIME).map_err(impossible)?;
-        Ok(Some(SchemaCommand::AlterTable { keyspace: self.keyspace.clone(), name: name.clone(), change }.into()))
+        Ok(Some(
+            Command::AlterTable { keyspace: self.keyspace.clone(), name: name.clone(), change, masks: Vec::new() }
+                .into(),
+        ))
     }
 
     /// The change without the columns that its condition excludes; None if none is left.
@@ -200,7 +203,7 @@ impl Plan {
         let field = |field| self.column(schema, field).map(|NewColumn { name, ty }| Field { name, ty });
         let fields = fields.iter().map(field).collect::<Result<Vec<_>, _>>()?;
         schema.create_type(&self.keyspace, name, fields.clone(), ANY_TIME).map_err(impossible)?;
-        Ok(Some(SchemaCommand::CreateType { keyspace: self.keyspace.clone(), name: name.clone(), fields }.into()))
+        Ok(Some(Command::CreateType { keyspace: self.keyspace.clone(), name: name.clone(), fields }.into()))
     }
 
     pub(super) fn no_type(&self, schema: &Schema, name: &Identifier) -> Reason {
@@ -212,7 +215,7 @@ impl Plan {
             return self.unless_conditional(self.no_type(schema, name));
         }
         schema.drop_type(&self.keyspace, name).map_err(impossible)?;
-        Ok(Some(SchemaCommand::DropType { keyspace: self.keyspace.clone(), name: name.clone() }.into()))
+        Ok(Some(Command::DropType { keyspace: self.keyspace.clone(), name: name.clone() }.into()))
     }
 }
 

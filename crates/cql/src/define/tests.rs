@@ -9,8 +9,9 @@ use crate::{
     syntax::parse,
     system::fixture::{Cluster, cluster, node},
 };
+use kula_catalog::Command;
 use kula_lattice::Join;
-use kula_operator::{OperatorError, SchemaCommand};
+use kula_operator::OperatorError;
 use kula_placement::{Ring, RingFacts};
 use kula_schema::Schema;
 use kula_types::Timestamp;
@@ -49,37 +50,24 @@ impl Model {
         plan.outcome(Ok(()), resolved.warnings, &self.catalog())
     }
 
-    pub fn apply(&mut self, command: SchemaCommand) {
+    pub fn apply(&mut self, command: Command) {
         self.micros += 1;
         let now = Timestamp::from_micros(self.micros).unwrap();
         let Cluster { schema, ring, .. } = &mut self.cluster;
         let mut keyspaces = ring.keyspaces.clone();
         let delta = match command {
-            SchemaCommand::CreateKeyspace { name, settings } => {
+            Command::CreateKeyspace { name, settings } => {
                 keyspaces.insert(name.clone(), settings);
                 schema.create_keyspace(&name, now).unwrap().0
             }
-            SchemaCommand::AlterKeyspace { name, settings } => {
+            Command::AlterKeyspace { name, settings } => {
                 keyspaces.insert(name, settings);
                 Schema::default()
             }
-            SchemaCommand::DropKeyspace { name } => schema.drop_keyspace(&name).unwrap(),
-            SchemaCommand::CreateTable { keyspace, definition } => {
-                schema.create_table(&keyspace, &definition, now).unwrap().0
-            }
-            SchemaCommand::AlterTable { keyspace, name, change } => {
+            Command::AlterTable { keyspace, name, change, masks } if masks.is_empty() => {
                 schema.alter_table(&keyspace, &name, &change, now).unwrap().0
             }
-            SchemaCommand::DropTable { keyspace, name } => schema.drop_table(&keyspace, &name).unwrap(),
-            SchemaCommand::CreateType { keyspace, name, fields } => {
-                schema.create_type(&keyspace, &name, fields, now).unwrap().0
-            }
-            SchemaCommand::AlterType { keyspace, name, change } => {
-                schema.alter_type(&keyspace, &name, &change, now).unwrap()
-            }
-            SchemaCommand::Restore { schema } => Arc::unwrap_or_clone(schema),
-            SchemaCommand::AdvanceSeals { .. } => unreachable!("no statement advances a seal"),
-            SchemaCommand::DropType { keyspace, name } => schema.drop_type(&keyspace, &name).unwrap(),
+            command => command.delta(schema, ring, now).unwrap().0,
         };
         schema.join(delta);
         *ring = Ring::new(RingFacts { keyspaces, ..ring.facts().clone() }).unwrap();

@@ -9,7 +9,7 @@ use crate::{
     refusal::{Reason, Refusal},
     syntax,
 };
-use kula_operator::SchemaCommand;
+use kula_catalog::Command;
 use kula_schema::{NewColumn, Schema, TypeChange};
 use kula_values::{Field, Identifier};
 
@@ -63,6 +63,6 @@ impl Plan {
             }
         };
         schema.alter_type(&self.keyspace, name, &change, ANY_TIME).map_err(impossible)?;
-        Ok(Some(SchemaCommand::AlterType { keyspace: self.keyspace.clone(), name: name.clone(), change }.into()))
+        Ok(Some(Command::AlterType { keyspace: self.keyspace.clone(), name: name.clone(), change }.into()))
     }
 }

@@ -1,6 +1,11 @@
 //! `CREATE`, `ALTER` and `DROP MATERIALIZED VIEW`. Pure.
 
-use super::{Action, Catalog, Plan, impossible, options::table_options, prepare::parsed, resolve::Resolved};
+use super::{
+    Action, Catalog, Plan, impossible,
+    options::table_options,
+    prepare::parsed,
+    resolve::{ANY_TIME, Resolved},
+};
 use crate::{
     condition::{Condition, NamedColumns, shown},
     definitions::{Definitions, Source, Table},
@@ -12,8 +17,7 @@ use crate::{
     term::{Context, NoInputs, Preparer},
 };
 use bytes::Bytes;
-use kula_lattice::Join;
-use kula_operator::SchemaCommand;
+use kula_catalog::Command;
 use kula_placement::Partitioner;
 use kula_schema::{IndexedColumn, Schema, TableOptions, ViewCondition, ViewDefinition};
 use kula_types::Name;
@@ -80,16 +84,6 @@ pub(super) fn table_of(scope: Scope, keyspace: &str, view: &str) -> Option<Name>
     Some(view.stored.name.clone())
 }
 
-/// The command that adds to the schema. The catalog joins it unchecked, so its size is checked here.
-pub(super) fn addition(schema: &Schema, delta: Schema) -> Result<SchemaCommand, Reason> {
-    let (mut after, max) = (schema.clone(), kula_catalog::limits::CREATED_BYTES_MAX);
-    after.join(delta.clone());
-    match kula_schema::form::encode(&after).is_ok_and(|bytes| bytes.len() <= max) {
-        true => Ok(SchemaCommand::Restore { schema: Arc::new(delta) }),
-        false => Err(impossible(format!("a cluster has at most {max} bytes of definitions"))),
-    }
-}
-
 impl Plan {
     pub(super) fn create_view(
         &self,
@@ -102,14 +96,13 @@ impl Plan {
         if schema.views_of(keyspace).contains_key(&new.name) {
             return self.unless_conditional(self.exists(new.name.as_str()));
         }
-        if !ring.has_views_and_masks() {
-            return Err(impossible(kula_schema::ChangeError::FeatureNotFinalized { feature: "materialized views" }));
-        }
         let definition = define(schema, &table, &new.text, ring.partitioner).map_err(|refusal| *refusal.reason)?;
         let own_key = (0..table.partition_key.len()).map(IndexedColumn::PartitionKey);
         let warning = (!definition.partition_key.iter().copied().eq(own_key)).then(|| ASKS_ALL_RANGES.into());
-        let delta = schema.create_view(&table, &new.name, definition, &new.options).map_err(impossible)?;
-        Ok(Some(Resolved { command: addition(schema, delta)?, warnings: warning.into_iter().collect() }))
+        let command =
+            Command::CreateView { table: table.id, name: new.name.clone(), definition, options: new.options.clone() };
+        command.delta(schema, ring, ANY_TIME).map_err(impossible)?;
+        Ok(Some(Resolved { command, warnings: warning.into_iter().collect() }))
     }
 
     /// Sets options of a view, or without any drops it. `table` is the one for which the role's permission was checked.
@@ -121,12 +114,10 @@ impl Plan {
     ) -> Result<Option<Resolved>, Reason> {
         let views = schema.views_of(self.keyspace.as_str());
         match views.get(name).filter(|(found, _)| Some(&found.name) == table) {
-            Some((table, _)) if options.is_some() => {
-                Ok(Some(addition(schema, schema.change_view(table, name, options))?.into()))
-            }
-            Some((table, _)) => {
-                Ok(Some(SchemaCommand::Restore { schema: schema.change_view(table, name, None).into() }.into()))
-            }
+            Some((table, _)) => Ok(Some(Resolved::from(match options.cloned() {
+                Some(options) => Command::AlterView { table: table.id, name: name.clone(), options },
+                None => Command::DropView { table: table.id, name: name.clone() },
+            }))),
             None => self.unless_conditional(Reason::unknown(
                 "materialized view",
                 name.as_str(),

@@ -8,7 +8,7 @@ use crate::{
     scope::Scope,
     syntax::{Statement, parse},
 };
-use kula_operator::SchemaCommand;
+use kula_catalog::Command;
 use kula_schema::{TableChange, TableDefinition, TableKind, TableOptions};
 use kula_values::to_text;
 
@@ -34,7 +34,7 @@ fn all_forms() {
             PRIMARY KEY (customer, at, item)) WITH CLUSTERING ORDER BY (at DESC)",
     ]);
     let definition = TableDefinition::simple("carts".parse().unwrap(), TableKind::Causal, TableOptions::default());
-    model.apply(SchemaCommand::CreateTable { keyspace: "shop".parse().unwrap(), definition });
+    model.apply(Command::CreateTable { keyspace: "shop".parse().unwrap(), definition, masks: Vec::new() });
     let without = ["CLUSTER", "KEYSPACES", "TYPES", "FUNCTIONS", "SCHEMA", "system_virtual_schema.tables"];
     let refused = ["KEYSPACE", "TABLE orders", "shopp", "shop.ordrs", "TYPE shop.orders", "INDEX shop.i"];
     let within = ["CLUSTER", "TABLES", "ONLY KEYSPACE", "TYPE address", "nothing"];
@@ -101,7 +101,8 @@ fn settings_that_were_changed_by_another_door_are_described_with_their_effect() 
     for pairs in [[("scaling", "L10"), ("window", "90s")], [("compression", "zstd"), ("window", "2d")]] {
         let mut model = Model::after(&[SHOP, "CREATE TABLE t (k int PRIMARY KEY)"]);
         let change = TableChange::Options(TableOptions::parse(pairs).unwrap());
-        model.apply(SchemaCommand::AlterTable {
+        model.apply(Command::AlterTable {
+            masks: Vec::new(),
             keyspace: "shop".parse().unwrap(),
             name: "t".parse().unwrap(),
             change,

@@ -258,10 +258,7 @@ impl Request {
         }
         let cluster = Cluster::internal(&self.connection, protocol::Consistency::Quorum);
         let arbiter = ClusterArbiter { cluster, moment: self.moment() };
-        let lock = &self.shared().definitions;
-        let turn = if plan.runs_alone() { (Some(lock.write().await), None) } else { (None, Some(lock.read().await)) };
         let outcome = plan.carry_out_with(&self.shared().parts.operator, &arbiter, report).await?;
-        drop(turn);
         // A view has no permissions of its own.
         let created = outcome.created().filter(|_| plan.permission() == Permission::Create);
         if let (Some(Caller { access, principal, .. }), Some(resource)) = (&self.caller, created)

@@ -58,8 +58,6 @@ pub struct Shared {
     pub addresses: Snapshot<BTreeMap<NodeId, NodeAddress>>,
     pub scans: Semaphore,
     pub searches: Semaphore,
-    /// Held by each schema statement, and for writing by one that `runs_alone`.
-    pub definitions: tokio::sync::RwLock<()>,
     /// The memory of all pages that `SELECT`s are still reading rows for.
     pub pages: kula_resources::Account,
     pub slots: Mutex<Slots>,
@@ -91,7 +89,6 @@ impl Shared {
             addresses: Snapshot::new(Arc::default()),
             scans: Semaphore::new(limits::SCANS_AT_ONCE),
             searches: Semaphore::new(limits::SEARCHES_AT_ONCE),
-            definitions: tokio::sync::RwLock::default(),
             pages: registry.memory().cql_pages.clone(),
             slots: Mutex::new(Slots::new(u128::from_le_bytes(process))),
             client_clocks: Mutex::default(),

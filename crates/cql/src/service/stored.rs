@@ -6,7 +6,7 @@ use crate::{
     protocol::{ErrorKind, ErrorMessage},
     system::{ColumnRole, SystemTable, TRACES, system_tables},
 };
-use kula_catalog::{CreateKeyspace, CreateTable};
+use kula_catalog::Command;
 use kula_operator::{OperatorError, codes};
 use kula_placement::KeyspaceSettings;
 use kula_schema::{
@@ -59,18 +59,14 @@ async fn table(
         let operator = &shared.parts.operator;
         if schema().keyspace(keyspace).is_none() {
             let (name, settings) = (name(keyspace), KeyspaceSettings::default());
-            let created = operator
-                .ask_catalog(|catalog, reply| catalog.tell(CreateKeyspace { name, settings, reply }), timeout)
-                .await;
+            let created = operator.submit(Command::CreateKeyspace { name, settings }, timeout).await;
             if schema().keyspace(keyspace).is_none() {
                 created?;
             }
         }
         if schema().resolve(keyspace, table).is_err() {
             let (keyspace, definition) = (name(keyspace), definition());
-            operator
-                .ask_catalog(|catalog, reply| catalog.tell(CreateTable { keyspace, definition, reply }), timeout)
-                .await?;
+            operator.submit(Command::CreateTable { keyspace, definition, masks: Vec::new() }, timeout).await?;
         }
         Ok(())
     };

@@ -374,8 +374,11 @@ impl Cluster {
             Effect::FindOwed { reply } => reply.send(self.members[member].owed),
             Effect::CleanUp => self.members[member].is_cleaning_up = true,
             Effect::AdvanceSeals(advance) => {
-                self.advance_seals(&advance.tables, advance.seal);
-                advance.reply.send(Ok(()));
+                let kula_catalog::Command::AdvanceSeals { tables, seal } = &advance.command else {
+                    panic!("{advance:?}")
+                };
+                self.advance_seals(tables, *seal);
+                advance.reply.send(Ok(kula_catalog::Changed::Seals));
             }
             Effect::Note(note) => self.members[member].notes.push(note),
             Effect::StoreProgress(stored) => {

@@ -136,7 +136,7 @@ pub enum Message {
         from: NodeId,
     },
     CatalogAsk {
-        change: kula_catalog::Change,
+        change: kula_catalog::Command,
         reply: Reply<Result<kula_catalog::Changed, CatalogError>>,
     },
     SetTables {

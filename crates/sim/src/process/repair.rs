@@ -1,8 +1,7 @@
 //! The actor of anti-entropy (`repair/src/actor.rs`).
 
 use super::{Message, Observation, Out, Process, Step};
-use kula_actor::{FanIn, Lost, Reply};
-use kula_catalog::{AdvanceSeals, CatalogError, Change, Changed};
+use kula_actor::FanIn;
 use kula_repair::{
     incomplete, limits,
     machine::{Effect, Event, View},
@@ -71,13 +70,8 @@ impl Process {
             }
             Effect::FindOwed { reply } => step.later.push((0, Message::FindOwed { reply })),
             Effect::CleanUp => step.later.push((0, kula_streaming::machine::Event::CleanUpExactly.into())),
-            Effect::AdvanceSeals(AdvanceSeals { tables, seal, reply }) => {
-                let reply = Reply::new(move |answer: Result<Result<Changed, CatalogError>, Lost>| {
-                    if let Ok(answer) = answer {
-                        reply.send(answer.map(drop));
-                    }
-                });
-                step.later.push((0, Message::CatalogAsk { change: Change::AdvanceSeals { tables, seal }, reply }));
+            Effect::AdvanceSeals(advance) => {
+                step.later.push((0, Message::CatalogAsk { change: advance.command, reply: advance.reply }))
             }
             Effect::Note(note) => step.outs.push(Out::Observation(Observation::Repair(note))),
             // The run asks the machine for its ranges, and `hint_counts` shows repair no hints as not kept.

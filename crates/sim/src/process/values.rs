@@ -5,7 +5,7 @@ use super::{Message, Observation, Out, Process, Step, Timer, fence, roll};
 use crate::time::micros;
 use bytes::Bytes;
 use kula_actor::Reply;
-use kula_catalog::{CatalogError, Change, Changed, OperationId, StepContext};
+use kula_catalog::{CatalogError, Changed, Command, OperationId, StepContext};
 use kula_gossip::{
     FactKey,
     machine::{Effect as GossipEffect, Event as GossipEvent, Machine as Gossip},
@@ -176,7 +176,12 @@ impl Process {
 
     // Catalogue.
 
-    pub(super) fn catalog_ask(&mut self, change: Change, reply: Reply<Result<Changed, CatalogError>>, step: &mut Step) {
+    pub(super) fn catalog_ask(
+        &mut self,
+        change: Command,
+        reply: Reply<Result<Changed, CatalogError>>,
+        step: &mut Step,
+    ) {
         let Ok(now) = self.hlc.stamp(self.wall()) else { return reply.send(Err(CatalogError::ClockLease)) };
         self.values.numbers += 1;
         let id = OperationId(self.values.numbers);

@@ -16,7 +16,7 @@ use crate::{
 };
 use bytes::Bytes;
 use kula_actor::Reply;
-use kula_catalog::Change;
+use kula_catalog::Command;
 use kula_clock::Random;
 use kula_coordinator::{SearchAnswer, SearchRows, machine::Event};
 use kula_index::{Index, Place, Source};
@@ -67,7 +67,8 @@ pub(super) fn reindex(world: &mut World, machine: usize, random: &mut Random) {
     };
     world.trace.count(what);
     world.trace.line(world.now, || format!("{change:?} at n{}", machine + 1));
-    let change = Change::AlterTable { keyspace: table.keyspace.clone(), name: table.name.clone(), change };
+    let change =
+        Command::AlterTable { keyspace: table.keyspace.clone(), name: table.name.clone(), change, masks: Vec::new() };
     world.step(machine, |process, step| process.handle(Message::CatalogAsk { change, reply: Reply::new(drop) }, step));
 }
 

@@ -1,0 +1,264 @@
+//! The catalog's one request: each change of the schema, its checks, and the delta that makes it. Pure.
+
+use crate::Changed;
+use kula_lattice::Join;
+use kula_placement::{KeyspaceSettings, Ring};
+use kula_schema::{
+    ArchiveScope, ChangeError, Mask, RestoreSource, SEARCH_MODE, Schema, ShownName, TIMESTAMPS, Table, TableChange,
+    TableDefinition, TableOptions, TypeChange, ViewDefinition,
+};
+use kula_types::{Name, NodeId, Seal, TableId, Timestamp};
+use kula_values::{Field, Identifier, Type};
+use std::{collections::BTreeSet, sync::Arc};
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+#[doc(hidden)]
+pub enum Command {
+    CreateKeyspace {
+        name: Name,
+        settings: KeyspaceSettings,
+    },
+    AlterKeyspace {
+        name: Name,
+        settings: KeyspaceSettings,
+    },
+    DropKeyspace {
+        name: Name,
+    },
+    /// Table and masks are one change, so that no column is ever without its mask.
+    CreateTable {
+        keyspace: Name,
+        definition: TableDefinition,
+        masks: Vec<NewMask>,
+    },
+    AlterTable {
+        keyspace: Name,
+        name: Name,
+        change: TableChange,
+        masks: Vec<NewMask>,
+    },
+    DropTable {
+        keyspace: Name,
+        name: ShownName,
+    },
+    CreateType {
+        keyspace: Name,
+        name: Identifier,
+        fields: Vec<Field>,
+    },
+    AlterType {
+        keyspace: Name,
+        name: Identifier,
+        change: TypeChange,
+    },
+    DropType {
+        keyspace: Name,
+        name: Identifier,
+    },
+    CreateView {
+        table: TableId,
+        name: Name,
+        definition: ViewDefinition,
+        options: TableOptions,
+    },
+    AlterView {
+        table: TableId,
+        name: Name,
+        options: TableOptions,
+    },
+    DropView {
+        table: TableId,
+        name: Name,
+    },
+    AdvanceSeals {
+        tables: Vec<TableId>,
+        seal: Seal,
+    },
+    SetArchive {
+        scope: ArchiveScope,
+        at: Timestamp,
+    },
+    /// Creates an empty copy of a table of the schema `earlier`, unless there is a table called `name`.
+    RecreateTable {
+        earlier: Arc<Schema>,
+        table: Arc<Table>,
+        name: Name,
+    },
+    /// Prepares `target` for the rows of `source`. Clusters before format 5 record no attempt.
+    BeginRestore {
+        target: TableId,
+        source: Arc<Table>,
+        attempt: Option<RestoreAttempt>,
+        at: Timestamp,
+    },
+    /// Finishes the attempt that the schema `seen` has, and no later one.
+    FinishRestore {
+        seen: Arc<Schema>,
+        target: TableId,
+        source: RestoreSource,
+    },
+    /// Records that `node` knows of the restores that it has missed according to `seen`.
+    InformOfRestores {
+        seen: Arc<Schema>,
+        target: TableId,
+        node: NodeId,
+    },
+    /// Joins the schema of a backup. The ring must have the settings of its keyspaces.
+    Join {
+        schema: Arc<Schema>,
+    },
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[doc(hidden)]
+pub struct NewMask {
+    pub column: Identifier,
+    /// The column's type when the mask's arguments were checked.
+    pub ty: Type,
+    /// The new mask; `None` drops the present one.
+    pub mask: Option<Mask>,
+}
+
+/// The fields of a new `kula_schema::RestoreRecord`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[doc(hidden)]
+pub struct RestoreAttempt {
+    pub source: RestoreSource,
+    pub sources: Option<String>,
+    pub absent: BTreeSet<NodeId>,
+}
+
+impl Command {
+    /// The delta that makes the change in `schema`, and the result. The settings of keyspaces are the ring's part.
+    pub fn delta(&self, schema: &Schema, ring: &Ring, now: Timestamp) -> Result<(Schema, Changed), ChangeError> {
+        self.check_format(ring)?;
+        let current = |table: &TableId| schema.current(*table).ok_or_else(|| gone("the view's table"));
+        let change_view = |table, name, options| match current(table)? {
+            table if table.views().any(|(known, _)| known == name) => Ok(schema.change_view(table, name, options)),
+            _ => Err(gone(&format!("materialized view {name}"))),
+        };
+        Ok(match self {
+            Command::CreateKeyspace { name, .. } => {
+                let (delta, keyspace) = schema.create_keyspace(name, now)?;
+                (delta, Changed::Keyspace(keyspace))
+            }
+            Command::AlterKeyspace { name, .. } => {
+                let unknown = || ChangeError::UnknownKeyspace { keyspace: name.clone() };
+                (Schema::default(), Changed::Keyspace(schema.keyspace(name.as_str()).ok_or_else(unknown)?.clone()))
+            }
+            Command::DropKeyspace { name } => (schema.drop_keyspace(name)?, Changed::Dropped),
+            Command::CreateTable { keyspace, definition, masks } => {
+                masked(schema.create_table(keyspace, definition, now)?, masks)?
+            }
+            Command::AlterTable { keyspace, name, change, masks } => {
+                let recorded = |columns: &[Identifier], at| schema.drop_columns(keyspace, name, columns.to_vec(), at);
+                let altered = match change {
+                    TableChange::Truncate { .. } if ring.has_epochs() => schema.truncate_table(keyspace, name, now),
+                    TableChange::DropColumns(columns) if ring.has_epochs() => recorded(columns, now),
+                    TableChange::DropColumnsAt(columns, at) if ring.has_epochs() => recorded(columns, *at),
+                    change => schema.alter_table(keyspace, name, change, now),
+                };
+                masked(altered?, masks)?
+            }
+            Command::DropTable { keyspace, name } => (schema.drop_table(keyspace, name)?, Changed::Dropped),
+            Command::CreateType { keyspace, name, fields } => {
+                let (delta, ty) = schema.create_type(keyspace, name, fields.clone(), now)?;
+                (delta, Changed::Type(ty))
+            }
+            Command::AlterType { keyspace, name, change } => {
+                (schema.alter_type(keyspace, name, change, now)?, Changed::Altered)
+            }
+            Command::DropType { keyspace, name } => (schema.drop_type(keyspace, name)?, Changed::Dropped),
+            Command::CreateView { table, name, definition, options } => {
+                (schema.create_view(current(table)?, name, definition.clone(), options)?, Changed::Altered)
+            }
+            Command::AlterView { table, name, options } => (change_view(table, name, Some(options))?, Changed::Altered),
+            Command::DropView { table, name } => (change_view(table, name, None)?, Changed::Dropped),
+            Command::AdvanceSeals { tables, seal } if ring.has_epochs() => {
+                (schema.advance_seals_at(tables, *seal, now), Changed::Seals)
+            }
+            Command::AdvanceSeals { tables, seal } => (schema.advance_seals(tables, *seal), Changed::Seals),
+            Command::SetArchive { scope, at } => (schema.change_archive(scope.clone(), *at), Changed::Altered),
+            Command::RecreateTable { earlier, table, name } => {
+                match schema.resolve(table.keyspace.as_str(), name.as_str()) {
+                    Ok(_) => (Schema::default(), Changed::Restored),
+                    Err(_) => (schema.recreate_table(earlier, table, name, now)?, Changed::Restored),
+                }
+            }
+            Command::BeginRestore { target, source, attempt, at } => {
+                let mut delta = schema.unseal_for_restore(*target, source, *at);
+                if let Some(RestoreAttempt { source, sources, absent }) = attempt {
+                    delta.join(schema.begin_restore(*target, *source, sources.as_deref(), absent, *at));
+                }
+                (delta, Changed::Restored)
+            }
+            Command::FinishRestore { seen, target, source } => {
+                (seen.finish_restore(*target, *source), Changed::Restored)
+            }
+            Command::InformOfRestores { seen, target, node } => {
+                (seen.inform_of_restores(*target, *node), Changed::Restored)
+            }
+            Command::Join { schema: other } => (Schema::clone(other), Changed::Restored),
+        })
+    }
+
+    /// Whether a full schema refuses the command. Drops, seals and restores always pass, because they are the way back.
+    pub(crate) fn needs_room(&self) -> bool {
+        use TableChange::{AddColumns, CreateIndex, Options, RenameColumns};
+        matches!(
+            self,
+            Command::CreateTable { .. }
+                | Command::AlterTable { change: Options(_) | AddColumns(_) | RenameColumns(_) | CreateIndex(..), .. }
+                | Command::CreateType { .. }
+                | Command::AlterType { .. }
+                | Command::CreateView { .. }
+                | Command::AlterView { .. }
+        )
+    }
+
+    /// Refuses a definition that members of the cluster's format could not read.
+    fn check_format(&self, ring: &Ring) -> Result<(), ChangeError> {
+        let feature = match self {
+            Command::CreateTable { definition: TableDefinition { options, .. }, .. }
+            | Command::AlterTable { change: TableChange::Options(options), .. }
+                if options.has(&TIMESTAMPS) && !ring.has_epochs() =>
+            {
+                return Err(ChangeError::NotFinalized { option: TIMESTAMPS.name });
+            }
+            Command::CreateTable { masks, .. } | Command::AlterTable { masks, .. }
+                if !masks.is_empty() && !ring.has_views_and_masks() =>
+            {
+                "masks of columns"
+            }
+            Command::AlterTable { change: TableChange::CreateIndex(..), .. } if !ring.has_epochs() => "indexes",
+            Command::AlterTable { change: TableChange::CreateIndex(_, index), .. }
+                if index.options.contains_key(SEARCH_MODE) && !ring.has_search_modes() =>
+            {
+                "search modes of indexes"
+            }
+            Command::AlterType { .. } if !ring.has_epochs() => "changes of user types",
+            Command::CreateView { .. } if !ring.has_views_and_masks() => "materialized views",
+            Command::SetArchive { .. } if !ring.logs_changes() => "archives",
+            Command::BeginRestore { attempt: Some(_), .. } if !ring.records_restores() => "records of restores",
+            _ => return Ok(()),
+        };
+        Err(ChangeError::FeatureNotFinalized { feature })
+    }
+}
+
+/// Adds masks to the delta of a table.
+fn masked((delta, table): (Schema, Arc<Table>), masks: &[NewMask]) -> Result<(Schema, Changed), ChangeError> {
+    if masks.is_empty() {
+        return Ok((delta, Changed::Table(table)));
+    }
+    let checked = |NewMask { column, ty, mask }: &NewMask| match table.column_to_index(column) {
+        Some((_, present)) if present == ty => Ok((column.clone(), mask.clone())),
+        _ => Err(gone(&format!("column {column} of type {ty}"))),
+    };
+    Ok((Schema::mask_columns(&table, masks.iter().map(checked).collect::<Result<_, _>>()?)?, Changed::Table(table)))
+}
+
+fn gone(what: &str) -> ChangeError {
+    ChangeError::Impossible { problem: format!("{what} was dropped meanwhile") }
+}
