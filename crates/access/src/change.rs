@@ -153,10 +153,11 @@ impl Change {
         let ChangeContext { me, now, .. } = context;
         match self {
             Change::Create { role, options } => {
+                let now = roles.next_time(now);
                 let created = roles.by_name.get(role).map_or(now, |dropped| now.max(dropped.created.next()));
                 let mut new = Box::<Role>::default();
                 options.apply(&mut new, context.clone());
-                roles.by_name.insert(role.clone(), Entry { created, role: Some(new) });
+                roles.by_name.insert(role.clone(), Entry { created, added: None, role: Some(new) });
                 grant_to_creator(roles, Resource::Role(role.to_string()), &context)
             }
             Change::Alter { role, options } => find(roles, role).map(|role| options.apply(role, context)),

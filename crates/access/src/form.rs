@@ -2,6 +2,7 @@
 
 use crate::{
     PasswordHash, Permission, Resource, RoleName, Roles,
+    forget::Stamp,
     limits::{HASH_MEMORY_KIB_MAX, HASH_PASSES_MAX},
     roles::{Entry, Flag, Grant, Register, Revocation, Role},
 };
@@ -16,20 +17,26 @@ use std::collections::BTreeMap;
 /// Name of the file in the data directory.
 pub const FILE: &str = kula_operator::ROLES_FILE;
 
-const FORMAT: Format = Format { magic: *b"KULAROLE", version: 1 };
+const FORMAT: Format = Format { magic: *b"KULAROLE", version: 2 };
+const FORMAT_UNSTAMPED: Format = Format { version: 1, ..FORMAT };
+
+/// The start of a payload with stamps. No list has so many entries.
+const STAMPED: &[u8] = &[255; 4];
 
 /// In the place of a permission's number.
 const MEMBERSHIP: u8 = 255;
 
 /// The roles of a data directory; none if it has no such file.
 pub fn load(disk: &dyn Disk) -> Result<Roles, StateError> {
-    let Some(bytes) = atomic::read_atomic(disk, FILE, FORMAT)? else { return Ok(Roles::default()) };
-    decode(&bytes).ok_or_else(|| StateError::Damaged { name: FILE.into(), part: "content" })
+    let Some(file) = atomic::read_since(disk, FILE, FORMAT, FORMAT_UNSTAMPED.version)? else {
+        return Ok(Roles::default());
+    };
+    decode(&file.payload).ok_or_else(|| StateError::Damaged { name: FILE.into(), part: "content" })
 }
 
 /// Makes encoded roles durable. After an error the file holds the old roles or the new ones.
 pub fn store(disk: &dyn Disk, encoded: &[u8]) -> Result<(), DiskError> {
-    atomic::write_atomic(disk, FILE, FORMAT, encoded)
+    atomic::write_atomic(disk, FILE, if encoded.starts_with(STAMPED) { FORMAT } else { FORMAT_UNSTAMPED }, encoded)
 }
 
 pub(crate) fn digest(encoded: &[u8]) -> u128 {
@@ -37,18 +44,35 @@ pub(crate) fn digest(encoded: &[u8]) -> u128 {
     u128::from_le_bytes(std::array::from_fn(|at| hash.as_bytes()[at]))
 }
 
+/// The part of the encoded size that stamps take.
+pub(crate) fn stamp_bytes(roles: &Roles) -> usize {
+    let stamps = 2 + roles.by_name.len() + roles.iter().map(|(_, _, role)| role.grants.len()).sum::<usize>();
+    roles.latest.map_or(0, |_| STAMPED.len() + stamps * size_of::<i64>())
+}
+
 pub fn encode(roles: &Roles) -> Vec<u8> {
     let mut out = Vec::new();
+    let put_stamp = |out: &mut Vec<u8>, stamp: Stamp| {
+        if roles.latest.is_some() {
+            out.put_i64_le(stamp.unwrap_or(Timestamp::MIN).micros());
+        }
+    };
+    if roles.latest.is_some() {
+        out.put_slice(STAMPED);
+        put_stamp(&mut out, roles.latest);
+        put_stamp(&mut out, roles.horizon);
+    }
     put_list(&mut out, &roles.by_name, |out, name, entry| {
         put_text(out, name.as_str());
         out.put_i64_le(entry.created.micros());
+        put_stamp(out, entry.added);
         out.put_u8(entry.role.is_some().into());
-        entry.role.iter().for_each(|role| put_role(out, role));
+        entry.role.iter().for_each(|role| put_role(out, role, put_stamp));
     });
     out
 }
 
-fn put_role(out: &mut Vec<u8>, role: &Role) {
+fn put_role(out: &mut Vec<u8>, role: &Role, put_stamp: impl Fn(&mut Vec<u8>, Stamp)) {
     put_flag(out, &role.login);
     put_flag(out, &role.superuser);
     out.put_i64_le(role.password.at.micros());
@@ -76,6 +100,7 @@ fn put_role(out: &mut Vec<u8>, role: &Role) {
         names.iter().for_each(|name| put_text(out, name));
         out.put_u128_le(grant.id);
         out.put_u8(grant.permission.map_or(MEMBERSHIP, |permission| permission as u8));
+        put_stamp(out, flag.added);
         put_flag(out, flag);
     });
 }
@@ -103,26 +128,29 @@ fn put_text(out: &mut Vec<u8>, text: &str) {
 
 /// `None` unless `encode` makes exactly these bytes of some roles.
 pub fn decode(bytes: &[u8]) -> Option<Roles> {
-    let mut reader = Reader(Cursor::new(bytes));
+    let stamped = bytes.strip_prefix(STAMPED);
+    let mut reader = Reader(Cursor::new(stamped.unwrap_or(bytes)));
+    let latest = if stamped.is_some() { Some(reader.time().filter(|time| *time > Timestamp::MIN)?) } else { None };
+    let horizon = reader.stamp(latest)?;
     let by_name = reader.list(|reader| {
         let name = reader.text()?.parse::<RoleName>().ok().filter(|name| name.as_str() != RoleName::OPERATOR)?;
-        let created = reader.time()?;
-        let role = if reader.boolean()? { Some(Box::new(reader.role()?)) } else { None };
-        Some((name, Entry { created, role }))
+        let (created, added) = (reader.time()?, reader.stamp(latest)?);
+        let role = if reader.boolean()? { Some(Box::new(reader.role(latest)?)) } else { None };
+        Some((name, Entry { created, added, role }))
     })?;
-    reader.0.is_at_end().then_some(Roles { by_name })
+    reader.0.is_at_end().then_some(Roles { by_name, latest, horizon })
 }
 
 /// Reads the parts of roles. Bytes that end early or are invalid give `None`.
 struct Reader<'a>(Cursor<'a>);
 
 impl<'a> Reader<'a> {
-    fn role(&mut self) -> Option<Role> {
+    fn role(&mut self, latest: Stamp) -> Option<Role> {
         let (login, superuser) = (self.flag()?, self.flag()?);
         let password = Register { at: self.time()?, value: if self.boolean()? { Some(self.hash()?) } else { None } };
         let mut limit = || Some(Register { at: self.time()?, value: self.0.u64().ok()? });
         let limits = [limit()?, limit()?, limit()?];
-        let grants = self.list(|reader| Some((reader.grant()?, reader.flag()?)))?;
+        let grants = self.list(|reader| Some((reader.grant()?, reader.stamped_flag(latest)?)))?;
         Some(Role { login, superuser, password, limits, grants })
     }
 
@@ -156,7 +184,19 @@ impl<'a> Reader<'a> {
             let node = NodeId(uuid::Uuid::from_bytes(reader.0.array().ok()?));
             Some((node, Revocation { at: reader.time()?, is_lifted: reader.boolean()? }))
         })?;
-        Some(Flag { was_granted, revocations })
+        Some(Flag { added: None, was_granted, revocations })
+    }
+
+    fn stamped_flag(&mut self, latest: Stamp) -> Option<Flag> {
+        let added = self.stamp(latest)?;
+        Some(Flag { added, ..self.flag()? })
+    }
+
+    /// Takes no bytes in a payload without stamps, which has no `latest`.
+    fn stamp(&mut self, latest: Stamp) -> Option<Stamp> {
+        let Some(latest) = latest else { return Some(None) };
+        let time = self.time().filter(|time| *time <= latest)?;
+        Some((time > Timestamp::MIN).then_some(time))
     }
 
     /// The count reserves no memory.

@@ -8,6 +8,7 @@ mod actor;
 mod change;
 mod error;
 mod flood;
+mod forget;
 pub mod form;
 mod handle;
 pub mod limits;

@@ -64,6 +64,12 @@ pub const TICK: Duration = Duration::from_millis(250);
 /// Interval between comparisons with one member. Three may fail before `LEASE` ends.
 pub const COMPARE_EVERY: Duration = Duration::from_secs(4);
 
+/// Interval at which a node that has something to forget asks the members. The last attempt has ended by then.
+pub const FORGET_EVERY: Duration = COMPARE_EVERY;
+
+/// Share of `ROLES_MAX` or `ADDED_BYTES_MAX` from which each addition logs a warning.
+pub const WARNED_PERCENT: usize = 80;
+
 /// Longest wait for a member's answer.
 pub const COMPARE_TIMEOUT: Duration = Duration::from_secs(3);
 

@@ -4,7 +4,7 @@
 //! and a drop beats every other change of the role. The later of two passwords or limits stays. The later of two roles
 //! that were created under one name stays, without anything that was granted to the other.
 
-use crate::{Limit, PasswordHash, Permission, Resource, RoleName};
+use crate::{Limit, PasswordHash, Permission, Resource, RoleName, forget::Stamp};
 use kula_lattice::Join;
 use kula_schema::Schema;
 use kula_types::{NodeId, Timestamp};
@@ -13,6 +13,10 @@ use std::collections::BTreeMap;
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Roles {
     pub(crate) by_name: BTreeMap<RoleName, Entry>,
+    /// Invariant: no stamp is or was above this one.
+    pub(crate) latest: Stamp,
+    /// Whatever was added up to here and is not in `by_name` is forgotten. Invariant: horizon <= latest.
+    pub(crate) horizon: Stamp,
 }
 
 /// The latest role of a name.
@@ -20,6 +24,7 @@ pub struct Roles {
 pub(crate) struct Entry {
     /// Tells the role from earlier ones of its name.
     pub created: Timestamp,
+    pub added: Stamp,
     /// `None` once the role is dropped.
     pub role: Option<Box<Role>>,
 }
@@ -47,6 +52,8 @@ pub(crate) struct Grant {
 /// A disable-wins flag: set once it was granted, while every revocation has been seen by a later grant.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Flag {
+    /// Only the flag of a `Grant` has a stamp.
+    pub added: Stamp,
     pub was_granted: bool,
     /// The latest revocation of each node.
     pub revocations: BTreeMap<NodeId, Revocation>,
@@ -154,7 +161,10 @@ impl<T: Default> Default for Register<T> {
 }
 
 impl Join for Roles {
-    fn join(&mut self, other: Roles) {
+    fn join(&mut self, mut other: Roles) {
+        self.forget_as(&other);
+        other.forget_as(self);
+        (self.latest, self.horizon) = (self.latest.max(other.latest), self.horizon.max(other.horizon));
         join_maps(&mut self.by_name, other.by_name);
     }
 }
@@ -164,6 +174,7 @@ impl Join for Entry {
         if other.created > self.created {
             *self = other;
         } else if other.created == self.created {
+            self.added = self.added.max(other.added);
             match (&mut self.role, other.role) {
                 (Some(mine), Some(theirs)) => Role::join(mine, *theirs),
                 (None, _) | (_, None) => self.role = None,
@@ -184,6 +195,7 @@ impl Join for Role {
 
 impl Join for Flag {
     fn join(&mut self, other: Flag) {
+        self.added = self.added.max(other.added);
         self.was_granted |= other.was_granted;
         join_maps(&mut self.revocations, other.revocations);
     }
@@ -203,7 +215,7 @@ impl<T: Ord> Join for Register<T> {
     }
 }
 
-fn join_maps<K: Ord, V: Join>(mine: &mut BTreeMap<K, V>, theirs: BTreeMap<K, V>) {
+pub(crate) fn join_maps<K: Ord, V: Join>(mine: &mut BTreeMap<K, V>, theirs: BTreeMap<K, V>) {
     for (key, value) in theirs {
         match mine.get_mut(&key) {
             Some(known) => known.join(value),

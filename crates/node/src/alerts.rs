@@ -11,7 +11,7 @@ use std::{
 };
 
 /// `deploy/prometheus/alerts.yml` has a rule for each.
-const EVENTS: [&str; 34] = [
+const EVENTS: [&str; 35] = [
     "accept_failed",
     "actor_failed",
     "anti_entropy_repaired",
@@ -37,6 +37,7 @@ const EVENTS: [&str; 34] = [
     "peer_down",
     "peer_refused",
     "refused_by_cluster",
+    "roles_nearly_full",
     "roles_not_stored",
     "scrubbed",
     "state_mended",

@@ -638,6 +638,7 @@ pub fn access(
     let AccessParts { config, roles, operator } = parts;
     let serves_when_cut_off = config.serve_when_cut_off;
     let spawn = kula_access::Spawn {
+        is_restoring: kula_backup::is_restoring,
         config: config.roles.then(|| AccessConfig { serves_when_cut_off, thread: base.threads.start(c"passwords") }),
         roles,
         disk: base.disk.clone(),

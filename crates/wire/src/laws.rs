@@ -752,9 +752,10 @@ fn the_bytes_of_backups() {
 
 #[test]
 fn the_bytes_of_access() {
-    use crate::verbs::access::{CompareRoles, ComparedRoles};
+    use crate::verbs::access::{CompareRoles, ComparedRoles, WouldForget};
     let roles = Some(crate::Blob(bytes::Bytes::from_static(b"ab")));
     assert_eq!(crate::encode(&CompareRoles { digest: 7, roles }).unwrap()[..], [7, 1, 2, b'a', b'b']);
     assert_eq!(crate::encode(&ComparedRoles { digest: 7, roles: None }).unwrap()[..], [7, 0]);
+    assert_eq!(crate::encode(&WouldForget { before: 7, after: 8 }).unwrap()[..], [7, 8]);
     assert_eq!((CompareRoles::CODE, CompareRoles::SERVICE), (0x0a01, Service::Access));
 }

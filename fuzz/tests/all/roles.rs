@@ -46,7 +46,9 @@ fn stored_roles() -> Vec<Bytes> {
             .unwrap();
         Bytes::from(form::encode(&roles))
     };
-    changes.into_iter().map(stored).collect()
+    let time = &5i64.to_le_bytes()[..];
+    let stamped = [&[255; 4][..], time, time, &[1, 0, 0, 0, 1, b'a'], time, time, &[0]].concat();
+    changes.into_iter().map(stored).chain([stamped.into()]).collect()
 }
 
 fn roles(input: &Input, meter: &Meter) -> bool {

@@ -85,6 +85,8 @@ fn of_values(input: &Input, meter: &Meter) -> bool {
         catalog::PulledSchema,
         status::NodeView,
         kula_wire::verbs::access::CompareRoles,
+        kula_wire::verbs::access::WouldForget,
+        kula_wire::verbs::status::AskUnusedSettings,
         kula_wire::verbs::access::ComparedRoles,
         kula_wire::verbs::backup::AskDropped,
         kula_wire::verbs::backup::DroppedTables,

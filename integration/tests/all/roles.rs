@@ -125,6 +125,30 @@ fn a_revocation_holds_at_every_node_also_at_one_that_was_down_or_is_cut_off() {
     assert_no_mark(&cluster.0.directory);
 }
 
+#[test]
+fn dropped_roles_are_forgotten_and_a_node_with_its_roles_from_before_brings_none_back() {
+    let cluster = Secure::up("roles_forgotten", 3);
+    let file = |number: usize| cluster.0.directory.join(format!("kula-cluster/n{number}/data/roles.state"));
+    let stores = |number, role| String::from_utf8_lossy(&fs::read(file(number)).unwrap()).contains(role);
+    let all = |lines: &[&str]| lines.iter().for_each(|line| drop(succeeds(&mut cluster.kula(line))));
+    all(&["role create staying", "role create leaving", "grant leaving to staying"]);
+    succeeds(&mut cluster.local("cluster kill n3"));
+    let before = fs::read(file(3)).unwrap();
+    all(&["role drop leaving", "role create second"]);
+    succeeds(&mut cluster.local("cluster start n3"));
+    wait_for("all to forget the role", HANG, || (1..=3).all(|number| !stores(number, "leaving")));
+
+    succeeds(&mut cluster.local("cluster kill n3"));
+    fs::write(file(3), before).unwrap();
+    all(&["role create third"]);
+    succeeds(&mut cluster.local("cluster start n3"));
+    wait_for("n3 to catch up", HANG, || stores(3, "third"));
+    for number in 1..=3 {
+        let stored = ["leaving", "staying", "second", "third"].map(|role| stores(number, role));
+        assert_eq!(stored, [false, true, true, true], "n{number}");
+    }
+}
+
 // Promise: P21
 #[test]
 fn every_statement_needs_its_permission_when_it_runs() {

@@ -2,6 +2,7 @@
 //!
 //! Roles are synced inside the handler, so the actor runs on a thread where nothing urgent waits. A panic fences the node.
 
+mod forgetting;
 pub(crate) mod passwords;
 
 use crate::{
@@ -27,7 +28,7 @@ use kula_transport::{Inbound, InboundBatch, LinkEvent, Peers, TransportError};
 use kula_types::{Mono, Overload};
 use kula_wire::{
     Blob, Service,
-    verbs::access::{CompareRoles, ComparedRoles},
+    verbs::access::{CompareRoles, ComparedRoles, WouldForget},
 };
 use std::sync::Arc;
 
@@ -46,6 +47,8 @@ pub struct Spawn {
     /// The roles that `form::load` returned.
     pub roles: Roles,
     pub disk: Arc<dyn Disk>,
+    /// Whether the node has begun a restore and not finished it.
+    pub is_restoring: fn(&dyn Disk) -> bool,
     pub clock: Arc<dyn Clock>,
     pub entropy: Arc<dyn Entropy>,
     pub ring: RingHandle,
@@ -73,7 +76,7 @@ pub struct RoleStore(ActorRef<AccessActor>);
 #[derive(Message)]
 #[rtype(result = "()")]
 struct JoinRoles {
-    encoded: Blob,
+    restored: Roles,
     reply: Reply<bool>,
 }
 
@@ -94,7 +97,7 @@ impl RoleStore {
     /// Joins the roles of a backup into this node's. Returns whether the result is durable.
     pub async fn join(&self, roles: &Roles) -> bool {
         let (reply, is_stored) = Reply::pair();
-        drop(self.0.tell_forced(JoinRoles { encoded: Blob(form::encode(roles).into()), reply }));
+        drop(self.0.tell_forced(JoinRoles { restored: roles.clone(), reply }));
         is_stored.await == Ok(true)
     }
 }
@@ -107,6 +110,7 @@ pub(crate) struct AccessActor {
     state: State,
     /// False while the disk refuses roles that came from a peer. They are in force, and confirmed to nobody.
     is_stored: bool,
+    pruned: forgetting::Pruned,
 }
 
 /// The roles in force.
@@ -124,6 +128,7 @@ struct Parts {
     is_on: bool,
     serves_when_cut_off: bool,
     disk: Arc<dyn Disk>,
+    is_restoring: fn(&dyn Disk) -> bool,
     clock: Arc<dyn Clock>,
     ring: RingHandle,
     schema: SchemaHandle,
@@ -156,18 +161,50 @@ struct Compared {
 
 /// Creates the actors, and the handle for front ends if their clients log in. Call it before the actors run.
 pub fn spawn(spawn: Spawn, registry: &Registry) -> Result<(AccessHandles, Vec<ChildSpec>), EntropyError> {
-    let Spawn { config, roles, disk, clock, entropy, ring, schema, catalog, gossip, peers, operator, thread, log } =
-        spawn;
+    let Spawn {
+        config,
+        roles,
+        disk,
+        is_restoring,
+        clock,
+        entropy,
+        ring,
+        schema,
+        catalog,
+        gossip,
+        peers,
+        operator,
+        thread,
+        log,
+    } = spawn;
     let serves_when_cut_off = config.as_ref().is_some_and(|config| config.serves_when_cut_off);
     let published = Published {
         rights: Snapshot::new(Arc::new(Rights::new(&roles, &schema.load(), None))),
         lease: Snapshot::new(Arc::default()),
     };
     let (is_on, audit) = (config.is_some(), Arc::new(Audit::new(operator, registry)));
-    let parts = Parts { is_on, serves_when_cut_off, disk, clock, ring, schema, gossip, peers, published, audit, log };
+    let parts = Parts {
+        is_on,
+        serves_when_cut_off,
+        disk,
+        is_restoring,
+        clock,
+        ring,
+        schema,
+        gossip,
+        peers,
+        published,
+        audit,
+        log,
+    };
     let (own, state) = (parts.clone(), State::of(roles));
-    let factory =
-        move || AccessActor { parts: own.clone(), machine: Machine::new(), state: state.clone(), is_stored: true };
+    let factory = move || AccessActor {
+        parts: own.clone(),
+        machine: Machine::new(),
+        state: state.clone(),
+        is_stored: true,
+        pruned: Default::default(),
+    };
     let (actor, spec) =
         child(registry, "access", MailboxConfig { cap: limits::MAILBOX }, OnPanic::Fence, thread, factory);
     parts.peers.register(Service::Access, Subscriber::from(&actor));
@@ -185,6 +222,11 @@ impl State {
     fn of(roles: Roles) -> State {
         let encoded = Bytes::from(form::encode(&roles));
         State { roles, digest: form::digest(&encoded), encoded }
+    }
+
+    /// The size that the limits count. Stamps are left out, so that an upgrade takes no room away.
+    fn bytes(&self) -> usize {
+        self.encoded.len() - form::stamp_bytes(&self.roles)
     }
 }
 
@@ -207,7 +249,7 @@ impl AccessActor {
         let (me, now) = (self.parts.peers.me().node, self.parts.clock.wall());
         let knows_masks = self.parts.ring.load().has_views_and_masks();
         change.apply(&mut roles, ChangeContext { me, now, schema: &schema, by, hash, knows_masks })?;
-        let next = State::of(roles);
+        let next = self.stamped(roles);
         let entries = |roles: &Roles| roles.iter().map(|(_, _, role)| role.grants.len()).sum::<usize>();
         let granted =
             |roles: &Roles| roles.iter().flat_map(|(_, _, role)| role.grants.values()).filter(|it| it.is_set()).count();
@@ -220,13 +262,27 @@ impl AccessActor {
             Change::Create { .. } | Change::Grant { .. } | Change::Created { .. } => limits::ADDED_BYTES_MAX,
             Change::Alter { .. } | Change::Revoke { .. } | Change::Drop { .. } => 2 * limits::ADDED_BYTES_MAX,
         };
-        if next.encoded.len() > bytes_max.max(self.state.encoded.len()) {
+        if next.bytes() > bytes_max.max(self.state.bytes()) {
             return Err(AccessError::invalid("roles and grants take all the room there is for them; drop some roles"));
         }
         form::store(&*self.parts.disk, &next.encoded).map_err(|error| AccessError::Disk { why: error.to_string() })?;
         self.is_stored = true;
+        let percent =
+            (100 * next.bytes() / limits::ADDED_BYTES_MAX).max(100 * next.roles.iter().count() / limits::ROLES_MAX);
+        if percent >= limits::WARNED_PERCENT && next.bytes() > self.state.bytes() {
+            slog::warn!(self.parts.log, "roles and grants have reached {percent} % of their limit"; "event" => "roles_nearly_full");
+        }
         self.put_in_force(next);
         Ok(())
+    }
+
+    /// The state after this node has changed its roles to `roles`.
+    fn stamped(&self, mut roles: Roles) -> State {
+        // A peer's stamps can arrive before the ring that allows them.
+        if self.parts.ring.load().forgets_history() || roles.latest.is_some() {
+            roles.stamp_added(&self.state.roles, self.parts.clock.wall());
+        }
+        State::of(roles)
     }
 
     /// Joins a peer's roles. They are in force even if the disk refuses them, because they may revoke something. `None` if
@@ -234,7 +290,11 @@ impl AccessActor {
     fn join(&mut self, Blob(encoded): &Blob) -> Option<()> {
         let mut roles = form::decode(encoded)?;
         roles.join(self.state.roles.clone());
-        let next = State::of(roles);
+        self.adopt(State::of(roles))
+    }
+
+    /// `None` if the roles are too large to be sent.
+    fn adopt(&mut self, next: State) -> Option<()> {
         if next.encoded.len() > kula_wire::limits::BODY_BYTES_MAX {
             return None;
         }
@@ -266,6 +326,9 @@ impl AccessActor {
 
     /// Answers a peer's question. The dropped reply tells a peer whose roles are not stored here.
     fn compare(&mut self, inbound: Inbound) {
+        if let Ok(theirs) = inbound.read::<WouldForget>() {
+            return inbound.reply_of::<WouldForget>().send(self.would_forget().is_some_and(|(own, _)| own == theirs));
+        }
         let Ok(CompareRoles { digest, roles }) = inbound.read() else { return };
         if !self.is_stored {
             self.store();
@@ -319,6 +382,7 @@ impl Actor for AccessActor {
     fn started(&mut self, ctx: &mut Self::Context) {
         if self.parts.is_on {
             self.tick(ctx);
+            self.forget(ctx);
         }
     }
 }
@@ -340,11 +404,13 @@ impl Handler<MakeChange> for AccessActor {
 impl Handler<JoinRoles> for AccessActor {
     type Result = ();
 
-    fn handle(&mut self, JoinRoles { encoded, reply }: JoinRoles, _: &mut Self::Context) {
+    fn handle(&mut self, JoinRoles { restored, reply }: JoinRoles, _: &mut Self::Context) {
         if !self.is_stored {
             self.store();
         }
-        reply.send(self.join(&encoded).is_some() && self.is_stored);
+        let mut roles = self.state.roles.clone();
+        roles.add_restored(restored);
+        reply.send(self.adopt(self.stamped(roles)).is_some() && self.is_stored);
     }
 }
 

@@ -28,3 +28,18 @@ impl Verb for CompareRoles {
     const LANE: Lane = Lane::Request;
     type Answer = ComparedRoles;
 }
+
+/// Asks whether the receiver has stored the roles with the digest `before`, and would have those with the digest `after` once
+/// it has forgotten what was dropped. From cluster format 6 on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WouldForget {
+    pub before: u128,
+    pub after: u128,
+}
+
+impl Verb for WouldForget {
+    const CODE: u16 = 0x0a02;
+    const NAME: &'static str = "roles_would_forget";
+    const LANE: Lane = Lane::Request;
+    type Answer = bool;
+}

@@ -284,3 +284,17 @@ impl Verb for AskClients {
     const LANE: Lane = Lane::Request;
     type Answer = crate::Blob;
 }
+
+/// Asks whether the receiver has this ring, and neither has nor creates a keyspace of this name. From cluster format 6 on.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AskUnusedSettings {
+    pub keyspace: String,
+    pub ring_version: u64,
+}
+
+impl Verb for AskUnusedSettings {
+    const CODE: u16 = 0x0718;
+    const NAME: &'static str = "ask_unused_settings";
+    const LANE: Lane = Lane::Request;
+    type Answer = bool;
+}

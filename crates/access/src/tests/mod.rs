@@ -1,5 +1,7 @@
 //! Stories of changes, the laws of the join, and the agreement of several nodes under cuts.
 
+mod forgetting;
+
 use crate::{
     flood::Refusals,
     limits::{LEASE, REFUSALS_SHOWN_MAX, REFUSALS_WINDOW, TICK},
