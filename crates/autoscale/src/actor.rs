@@ -275,7 +275,7 @@ fn seen(ring: &Ring, membership: &Membership, me: NodeId, now: Mono, began: Mono
         ring: RingView {
             members: stays.map(member).collect(),
             copies: ring.keyspaces.values().map(|settings| settings.rf).max().unwrap_or(1),
-            datacentres: ring.datacentres.len(),
+            datacentres: ring.datacentres_in_use(),
             is_moving: ring.transfer.is_some(),
             rested: Duration::ZERO,
         },

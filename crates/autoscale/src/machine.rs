@@ -259,6 +259,8 @@ impl Machine {
         // The first name is kept, because the ring renames a node that is replaced by one of the same name.
         let names = seen.in_ring.iter().map(|(id, name)| (*id, self.in_ring.get(id).unwrap_or(name).clone()));
         self.in_ring = names.collect();
+        let is_member = |name: &String| seen.in_ring.values().any(|member| member == name);
+        self.peers.retain(|name, peer| is_member(name) || now.since(peer.at) <= limits::SILENT_AFTER);
         self.gone.retain(|id, gone| !seen.in_ring.contains_key(id) && now.since(gone.since) < limits::CARRY_ON);
         // A new node may have the name, and so the machine, of one that left.
         let (gone_ids, others) =

@@ -11,7 +11,7 @@ pub const NODES_MAX: usize = 1_024;
 /// Most members that a plan may lead to, with those that still leave: gossip knows no more nodes, and a member that it does not
 /// know gets no request.
 pub const MEMBERS_MAX: usize = 256;
-/// Most data centres that a ring ever had. Their ordinals shift tokens and are never reused. With 2^64 / Q data centres
+/// Most data centres of a ring, with closed ones whose place no other has taken. Their ordinals shift tokens. With 2^64 / Q data centres
 /// two would publish the same token.
 pub const DATACENTRES_MAX: usize = 64;
 /// Highest replication factor in one data centre.

@@ -256,16 +256,32 @@ impl Ring {
 
     /// The next version, with these members. Data centres whose nodes, racks and weights are unchanged keep their
     /// owners; for the others a new placement is computed that moves little. A data centre without nodes stays in the
-    /// list, because its ordinal must not be reused.
+    /// list, because the others keep their ordinals. From format 6 on a new one takes its place.
     pub fn with_nodes(&self, mut nodes: Vec<RingNode>) -> Result<Ring, RingValueError> {
         nodes.sort_by_key(|node| node.id);
         let mut facts = RingFacts { version: self.version + 1, nodes, owned_since: Vec::new(), ..self.facts.clone() };
         let mut names: Vec<&str> = self.datacentres.iter().map(|dc| dc.name.as_str()).collect();
         let new: BTreeSet<&str> = facts.nodes.iter().map(|node| node.dc.as_str()).collect();
-        names.extend(new.into_iter().filter(|name| self.datacentres.iter().all(|dc| dc.name != *name)));
+        let is_vacant = |name: &str| self.forgets_history() && !new.contains(name) && !self.is_in_use(name);
+        for name in new.iter().copied().filter(|name| self.datacentres.iter().all(|dc| dc.name != *name)) {
+            match names.iter().position(|known| is_vacant(known)) {
+                Some(ordinal) => names[ordinal] = name,
+                None => names.push(name),
+            }
+        }
         let place = |name: &&str| Ok(Datacentre { name: (*name).into(), owners: self.owners_of(name, &facts.nodes)? });
         facts.datacentres = names.iter().map(place).collect::<Result<_, PlacementError>>()?;
         Ring::new(facts)
+    }
+
+    /// The number of data centres, without those that were closed.
+    pub fn datacentres_in_use(&self) -> usize {
+        self.datacentres.iter().filter(|dc| self.is_in_use(&dc.name)).count()
+    }
+
+    fn is_in_use(&self, datacentre: &str) -> bool {
+        let before = self.transfer.iter().flat_map(|transfer| &transfer.before);
+        self.nodes.iter().chain(before).any(|node| node.dc == datacentre)
     }
 
     /// The owners of a data centre in a ring with these nodes.

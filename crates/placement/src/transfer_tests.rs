@@ -394,3 +394,15 @@ fn single_copies_that_go_to_a_lost_member_are_as_few_as_possible_and_named() {
         assert!(!forfeited.is_empty() && forfeited.is_subset(&given_up.unsure_partitions().unwrap()));
     }
 }
+
+#[test]
+fn a_new_data_centre_takes_the_place_of_a_closed_one() {
+    let mut ring = Ring::new(crate::RingFacts { format: 6, ..ring(1, 4, 1).facts().clone() }).unwrap();
+    for number in 2..2 * crate::limits::DATACENTRES_MAX as u128 {
+        let node = RingNode { dc: format!("dc{number}"), ..node(number, 0) };
+        let moving = begun(&ring, [StagedChange::Join { node }, StagedChange::Leave { node: id(number - 1) }]);
+        assert_eq!((moving.datacentres_in_use(), owners(&moving, 0).contains(&id(number - 1))), (2, true));
+        ring = moved(&moving);
+        assert_eq!((ring.datacentres.len(), ring.datacentres_in_use(), owners(&ring, 0)), (2, 1, [id(number)].into()));
+    }
+}

@@ -98,7 +98,7 @@ impl Proposer {
         if !(1..=KEY_BYTES_MAX).contains(&bytes) {
             return Err(CoordinatorError::KeyLength { bytes, max: KEY_BYTES_MAX });
         }
-        let has_one_datacentre = ring.datacentres.len() == 1;
+        let has_one_datacentre = ring.datacentres_in_use() == 1;
         let is_met = |level: &Consistency| match level {
             Consistency::Any | Consistency::One => true,
             Consistency::Quorum => has_one_datacentre || request.serial == Serial::Global,
