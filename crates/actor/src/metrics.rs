@@ -95,6 +95,12 @@ impl Metrics {
         family.series.entry(labels).or_insert_with(make).clone()
     }
 
+    pub fn retain(&mut self, name: &str, label: &str, stays: impl Fn(&str) -> bool) {
+        if let Some(family) = self.families.get_mut(name) {
+            family.series.retain(|labels, _| labels.iter().all(|(key, value)| *key != label || stays(value)));
+        }
+    }
+
     /// Renders all metrics, with the meters of these actors.
     pub fn render(&self, actors: Vec<(Counts, ActorReport)>) -> String {
         let families = self.families.iter();

@@ -145,6 +145,12 @@ impl Registry {
         self.metrics().histogram(name, help, labels, edges)
     }
 
+    /// Removes the series of a metric for whose value of `label` `stays` is false. No series is made meanwhile.
+    #[doc(hidden)]
+    pub fn retain_series(&self, name: &str, label: &str, stays: impl Fn(&str) -> bool) {
+        self.metrics().retain(name, label, stays);
+    }
+
     /// Everything, as OpenMetrics text; serve it as `METRICS_CONTENT_TYPE`.
     pub fn render_metrics(&self) -> String {
         self.shared.memory.get().into_iter().flat_map(Memory::report).for_each(|account| self.show_account(&account));

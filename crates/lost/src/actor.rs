@@ -73,6 +73,9 @@ impl Handler<WritesChecked> for LostActor {
     fn handle(&mut self, checked: WritesChecked, _: &mut Self::Context) {
         let counted = self.counts.take(checked);
         let schema = self.node.schema.load();
+        if !counted.is_empty() {
+            self.counts.retain_tables(|table| schema.table(table).is_some());
+        }
         for same in counted.chunk_by(|one, other| one == other) {
             let Some(table) = schema.table(same[0].table) else { continue };
             let table = format!("{}.{}", table.keyspace, table.name);

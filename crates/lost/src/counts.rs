@@ -80,6 +80,10 @@ impl Counts {
         Some(Counted { table, kind })
     }
 
+    pub fn retain_tables(&mut self, stays: impl Fn(TableId) -> bool) {
+        self.tables.retain(|table, _| stays(*table));
+    }
+
     /// The counts in the form that other nodes get.
     pub fn report(&self, since: Timestamp) -> LossesOfNode {
         let tables = self.tables.iter().map(|(table, kinds)| {

@@ -15,8 +15,8 @@ use kula_wire::{
     verbs::{
         seal::{AskRounds, Rounds},
         status::{
-            AskClients, AskFindings, AskIncomplete, AskNewest, AskOverdue, AskPlainBytes, AskSeries, AskUsage, AskView,
-            IncompleteRanges, Newest, NodeView,
+            AskClients, AskFindings, AskIncomplete, AskNewest, AskOverdue, AskPlainBytes, AskSeries, AskUnusedSettings,
+            AskUsage, AskView, IncompleteRanges, Newest, NodeView,
         },
         tasks::{AskSnapshots, AskTasks, RemoveSnapshot, StartTask, SteerTask},
     },
@@ -92,6 +92,9 @@ impl OperatorActor {
                 reply.send(kula_wire::Blob(json.into()));
             };
             ctx.spawn(answered.into_actor(self));
+        } else if let Ok(ask) = inbound.read::<AskUnusedSettings>() {
+            let (operator, reply) = (self.operator.clone(), inbound.reply_of::<AskUnusedSettings>());
+            ctx.spawn(async move { reply.send(operator.are_settings_unused(&ask).await) }.into_actor(self));
         } else if let Ok(ask) = inbound.read::<AskSeries>() {
             inbound.reply_of::<AskSeries>().send(gather::encoded(&self.operator.own_series(ask)));
         } else if inbound.read::<AskClients>().is_ok() {
@@ -120,6 +123,14 @@ impl OperatorActor {
         ctx.spawn(made);
     }
 
+    fn remove_unused_settings(&mut self, ctx: &mut KulaContext<Self>) {
+        let operator = self.operator.clone();
+        let removed = async move { operator.remove_unused_settings().await };
+        ctx.spawn(removed.into_actor(self).map(|(), _, ctx| {
+            ctx.run_later(limits::UNUSED_EVERY, Self::remove_unused_settings);
+        }));
+    }
+
     fn take_newcomers(&mut self, ctx: &mut KulaContext<Self>) {
         ctx.run_later(limits::NEWCOMERS_EVERY, Self::take_newcomers);
         if self.is_taking || !self.operator.has_newcomers_to_take() {
@@ -136,6 +147,7 @@ impl Actor for OperatorActor {
     type Context = KulaContext<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
+        ctx.run_later(limits::UNUSED_EVERY, Self::remove_unused_settings);
         if self.operator.parts().auto_commit {
             self.take_newcomers(ctx);
         }

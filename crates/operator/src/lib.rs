@@ -38,6 +38,7 @@ mod survey;
 mod table_sizes;
 mod tasks;
 mod tombstone;
+mod unused_settings;
 mod upgrade;
 pub mod usage;
 mod verdict;

@@ -90,3 +90,7 @@ pub const TRANSFER_STEPS_SECONDS: u64 = 3;
 pub const NEWEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// Token ranges that a sentence names. The plan's JSON has all of them.
 pub const RANGES_NAMED: usize = 4;
+
+/// Pause between two looks for settings that dropped keyspaces have left in the ring, and the time for each step of their removal.
+pub const UNUSED_EVERY: Duration = Duration::from_secs(10);
+pub const UNUSED_TIMEOUT: Duration = Duration::from_secs(5);

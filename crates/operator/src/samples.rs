@@ -138,6 +138,7 @@ impl Operator {
             };
             self.series_log().record(of_series);
             self.sample_log().record(at_ms, reading, gauges);
+            self.forget_dropped_tables();
             tokio::time::sleep(pause_after(at_ms)).await;
         }
     }

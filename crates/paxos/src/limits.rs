@@ -50,3 +50,6 @@ pub const BACKGROUND_TIMEOUT: Duration = Duration::from_secs(10);
 pub const SWEEP_RETRY: Duration = Duration::from_secs(1);
 /// Shortest time between two warnings of such sweeps.
 pub const WARN_EVERY: Duration = Duration::from_secs(60);
+
+/// Handles of metrics that an actor keeps. Past it they are looked up again, which leaves out those of dropped tables.
+pub const COUNTERS_CACHED_MAX: usize = 4_096;

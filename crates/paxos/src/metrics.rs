@@ -16,6 +16,9 @@ impl Metrics {
     }
 
     pub fn count(&mut self, table: &Table, count: Count) {
+        if self.counters.len() >= crate::limits::COUNTERS_CACHED_MAX {
+            self.counters.clear();
+        }
         self.counters.entry((table.identity(), count)).or_insert_with(|| counter(&self.registry, table, count)).inc();
     }
 }

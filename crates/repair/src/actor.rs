@@ -218,6 +218,7 @@ impl RepairActor {
                     return;
                 };
                 self.metrics.unfinished.inc();
+                self.failures.retain(|node, _| self.parts.ring.peek().node(*node).is_some());
                 if self.failures.insert(peer, failure) != Some(failure) {
                     slog::info!(log, "not everything is compared with {name}: {failure}"; "event" => "anti_entropy_unfinished");
                 }

@@ -19,7 +19,7 @@ pub enum RingChange {
     /// Sets the replication of a keyspace, whether or not it had settings before.
     SetKeyspace { name: Name, settings: KeyspaceSettings },
     /// Removes the settings of a dropped keyspace, unless the ring has changed since `version`: a new keyspace of that
-    /// name may have been created. Unused settings do no harm.
+    /// name may have been created. The crate `operator` removes settings that stay unused.
     DropKeyspace { name: Name, version: u64 },
     /// Sets a member's name and address. The member itself proposes it.
     UpdateMember { node: NodeId, name: String, address: String },

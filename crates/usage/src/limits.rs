@@ -14,7 +14,7 @@ pub const HOT_KEYS_MAX: usize = 16;
 pub const HOT_SAMPLES_MIN: u64 = 4;
 /// Bytes of a key that are kept.
 pub const KEY_BYTES_MAX: usize = 256;
-/// Meters from which the idle ones are forgotten. Each drop or truncate leaves one behind.
+/// Meters from which the idle ones are forgotten.
 pub const TABLES_MAX: usize = 4_096;
 /// Statements of a window. Past it the one with the least time goes.
 pub const STATEMENTS_MAX: usize = 256;

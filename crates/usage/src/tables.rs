@@ -57,6 +57,11 @@ impl Tables {
         lock(&self.0).get(&table).cloned()
     }
 
+    #[doc(hidden)]
+    pub fn retain(&self, stays: impl Fn(TableId) -> bool) {
+        lock(&self.0).retain(|table, _| stays(*table));
+    }
+
     fn get_or_add(&self, table: TableId, now: Mono) -> Arc<TableMeter> {
         let mut all = lock(&self.0);
         if all.len() >= limits::TABLES_MAX && !all.contains_key(&table) {

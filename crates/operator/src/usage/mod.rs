@@ -29,6 +29,15 @@ use std::{
     sync::{Arc, PoisonError},
 };
 
+/// The registry's metrics whose label `table` is `KEYSPACE.TABLE`.
+const METRICS_BY_TABLE: [&str; 5] = [
+    "kula_lost_writes",
+    "kula_paxos_contentions",
+    "kula_paxos_phases",
+    "kula_paxos_requests",
+    "kula_staleness_seconds",
+];
+
 type Footprints = BTreeMap<TableId, TableFootprint>;
 
 /// The last answer of each shard.
@@ -100,6 +109,17 @@ impl Operator {
     pub async fn metrics_with_tables(&self) -> String {
         let figures = self.own_usage(AskUsage { table: None }).await;
         metrics::inserted(&self.metrics(), &figures.tables)
+    }
+
+    /// Removes the meters and the metrics of dropped tables.
+    pub(crate) fn forget_dropped_tables(&self) {
+        // The schema is loaded under the locks of the meters, so it has every table that has got one.
+        let (registry, schema) = (&self.parts().registry, &self.parts().schema);
+        registry.usage().tables.retain(|table| schema.load().table(table).is_some());
+        let exists = |name: &str| {
+            name.split_once('.').is_some_and(|(keyspace, table)| schema.load().resolve(keyspace, table).is_ok())
+        };
+        METRICS_BY_TABLE.iter().for_each(|metric| registry.retain_series(metric, "table", exists));
     }
 
     pub(crate) async fn own_usage(&self, ask: AskUsage) -> Figures {

@@ -184,6 +184,8 @@ impl Handler<Sweep> for SweeperActor {
         let known = self.sweeps.get(&asker).filter(|(known, outcome)| *known == goal && outcome.peek() != Some(&false));
         let outcome =
             known.map_or_else(|| sweep(self.host.clone(), goal.clone()).boxed_local().shared(), |(_, it)| it.clone());
+        let ring = self.host.ring();
+        self.sweeps.retain(|asker, _| asker.is_none_or(|node| ring.node(node).is_some()));
         self.sweeps.insert(asker, (goal, outcome.clone()));
         self.host.spawn(Box::pin(outcome.map(|is_done| reply.send(is_done))));
     }

@@ -62,6 +62,13 @@ pub(crate) struct InboundActor {
 }
 
 impl InboundActor {
+    /// Drops the shares of nodes to which there is no link any more.
+    fn forget_departed(&mut self) {
+        let stays = |node: &NodeId, _: &mut Account| self.peers.link_state(*node).is_some();
+        self.of_peers.retain(stays);
+        self.answers.shares.lock().unwrap_or_else(PoisonError::into_inner).retain(stays);
+    }
+
     pub fn new(
         replicas: Replicas,
         peers: Peers,
@@ -128,6 +135,9 @@ impl Handler<InboundBatch> for InboundActor {
                 continue;
             }
             if [Read::CODE, ReadGuests::CODE, ReadColumns::CODE].contains(&inbound.verb) {
+                if !self.of_peers.contains_key(&inbound.from) {
+                    self.forget_departed();
+                }
                 let share = || self.answers.share_of(inbound.from);
                 inbound.reply = within(self.of_peers.entry(inbound.from).or_insert_with(share).clone(), inbound.reply);
             }
