@@ -90,7 +90,7 @@ def passes_checker(old: Crates, crate: str) -> bool:
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("commit", nargs="?", default="0ef3b95b", help="the release; 0.2.0 unless given")
+    parser.add_argument("commit", nargs="?", default="31a6729f", help="the release; 0.3.0 unless given")
     commit = parser.parse_args().commit
     install_checker()
     old = released(commit)

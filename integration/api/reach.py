@@ -10,6 +10,12 @@ from typing import Any
 Json = Any
 # A crate's name, and the id of an item in that crate's JSON.
 Place = tuple[str, int]
+# The hidden item that 0.2.0 had, and that programs reach through `supervised!`.
+PROMISED_THOUGH_HIDDEN = {"KulaContext::rebuild"}
+
+
+def is_hidden(item: Json) -> bool:
+    return "#[doc(hidden)]" in json.dumps(item["attrs"])
 
 
 def kind_of(item: Json) -> tuple[str, Json]:
@@ -80,7 +86,7 @@ class Crates:
         for number in kind_of(self.item(module))[1].get("items", []):
             item = self.item((crate, number))
             kind, details = kind_of(item)
-            if item["visibility"] != "public":
+            if item["visibility"] != "public" or is_hidden(item):
                 continue
             target = self.find(crate, details["id"] if kind == "use" else number)
             if kind == "use" and details["is_glob"]:
@@ -92,8 +98,9 @@ class Crates:
         waiting = [(place, "") for place in places]
         while waiting:
             place, owner = waiting.pop()
-            if place not in self.reached:
-                name = self.reached[place] = owner + self.item(place)["name"]
+            name = owner + self.item(place)["name"]
+            if place not in self.reached and (not is_hidden(self.item(place)) or name in PROMISED_THOUGH_HIDDEN):
+                self.reached[place] = name
                 waiting += [(member, f"{name}::") for member in self.members(place)]
                 waiting += [(mentioned, "") for mentioned in self.mentioned(place) if mentioned]
 
@@ -116,16 +123,17 @@ class Crates:
         return [(crate, member) for member in members]
 
     def blocks(self, place: Place) -> Iterator[Json]:
-        """The `impl` blocks that are written for a type and name no private item."""
+        """The `impl` blocks that are written for a type and name no private or hidden item."""
         crate, (kind, details) = place[0], kind_of(self.item(place))
         for number in details["impls"] if kind in ("struct", "enum") else []:
             block = kind_of(self.item((crate, number)))[1]
-            if block["blanket_impl"] or block["is_synthetic"]:
+            if block["blanket_impl"] or block["is_synthetic"] or is_hidden(self.item((crate, number))):
                 continue
             named = [self.find(crate, number) for number in ids_in([block["trait"], block["for"]])]
             # rustdoc also lists `impl From<A> for B` under A, and that does not make B reachable.
             is_own = self.find(crate, next(ids_in(block["for"]), None)) in (place, None)
-            if is_own and all(self.item(other)["visibility"] == "public" for other in named if other):
+            items = [self.item(other) for other in named if other]
+            if is_own and all(item["visibility"] == "public" and not is_hidden(item) for item in items):
                 yield block
 
     def traits(self, place: Place) -> Iterator[Json]:

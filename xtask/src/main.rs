@@ -87,7 +87,7 @@ enum Chore {
     /// Measure Kula beside other stores
     #[command(subcommand)]
     Bench(bench::Bench),
-    /// Compile the last release's actor template, example actors and client examples against this checkout
+    /// Compile each release's actor template, example actors and client examples against this checkout
     Released,
     /// Write docs/promises.md from the marks in tests
     Promises,

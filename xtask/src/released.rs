@@ -1,4 +1,4 @@
-//! `cargo xtask released`: compiles the last release's actor template, example actors and client examples against this
+//! `cargo xtask released`: compiles each release's actor template, example actors and client examples against this
 //! checkout (`docs/rust-api.md`).
 //!
 //! The old programs join a copy of the workspace whose other members are links to the checkout. Cargo then reuses the build of the
@@ -14,7 +14,8 @@ use crate::{
 use anyhow::{Context, ensure};
 use std::{fs, os::unix::fs::symlink, path::Path, process::Command};
 
-const RELEASE: &str = "0ef3b95b";
+/// The commits of 0.2.0 and 0.3.0.
+const RELEASES: [&str; 2] = ["0ef3b95b", "31a6729f"];
 const EXAMPLE_ACTORS: [&str; 2] = ["audit", "expiry"];
 /// Names for the template, one for each choice of its flags.
 const TEMPLATE_ACTORS: [(&str, Flags); 4] = [
@@ -38,11 +39,15 @@ tokio.workspace = true
 "#;
 
 pub fn run(root: &Path) -> anyhow::Result<()> {
+    RELEASES.iter().try_for_each(|release| compile(root, release))
+}
+
+fn compile(root: &Path, release: &str) -> anyhow::Result<()> {
     // Cargo finds the checkout's configuration only from a folder below it.
     let (workspace, target) = (root.join("target/released"), long::target(root));
     link_workspace(root, &workspace)?;
-    let (old, programs) = (workspace.join(RELEASE), workspace.join("programs"));
-    export(root, &old)?;
+    let (old, programs) = (workspace.join("old"), workspace.join("programs"));
+    export(root, release, &old)?;
     for name in EXAMPLE_ACTORS {
         move_folder(&old.join("crates").join(name), &programs.join(name))?;
         rename_package(&programs.join(name), name)?;
@@ -56,10 +61,10 @@ pub fn run(root: &Path) -> anyhow::Result<()> {
 
     let environment = [("CARGO_TARGET_DIR", target.display().to_string())];
     cargo(&workspace, &["build", "--offline", "--package", "released-*", "--lib", "--tests"], &environment)
-        .context("an actor of the last release no longer compiles")?;
+        .with_context(|| format!("an actor of {release} no longer compiles"))?;
     cargo(&workspace, &["test", "--offline", "--package", "released-client", "--doc"], &environment)
-        .context("a client example of the last release no longer compiles")?;
-    println!("{RELEASE}: the template in four forms, {}, and the client's examples compile", EXAMPLE_ACTORS.join(", "));
+        .with_context(|| format!("a client example of {release} no longer compiles"))?;
+    println!("{release}: the template in four forms, {}, and the client's examples compile", EXAMPLE_ACTORS.join(", "));
     Ok(())
 }
 
@@ -72,18 +77,18 @@ fn link_workspace(root: &Path, workspace: &Path) -> anyhow::Result<()> {
     write(&workspace.join("Cargo.toml"), &manifest)?;
     fs::copy(root.join("Cargo.lock"), workspace.join("Cargo.lock"))?;
     LINKED.iter().try_for_each(|folder| symlink(root.join(folder), workspace.join(folder)))?;
-    [RELEASE, "programs"].iter().try_for_each(|folder| fs::create_dir(workspace.join(folder)))?;
+    ["old", "programs"].iter().try_for_each(|folder| fs::create_dir(workspace.join(folder)))?;
     Ok(())
 }
 
 /// Writes the release's sources into `folder`.
-fn export(root: &Path, folder: &Path) -> anyhow::Result<()> {
+fn export(root: &Path, release: &str, folder: &Path) -> anyhow::Result<()> {
     let archive = folder.with_extension("tar");
     let archived =
-        Command::new("git").current_dir(root).args(["archive", RELEASE, "--output"]).arg(&archive).status()?;
+        Command::new("git").current_dir(root).args(["archive", release, "--output"]).arg(&archive).status()?;
     ensure!(
         archived.success(),
-        "this clone lacks the commit {RELEASE}; in a shallow clone, git fetch --unshallow brings it"
+        "this clone lacks the commit {release}; in a shallow clone, git fetch --unshallow brings it"
     );
     // The files get the present time, or cargo would take an earlier run's build for theirs.
     let unpacked = Command::new("tar").arg("-xmf").arg(&archive).arg("-C").arg(folder).status()?;

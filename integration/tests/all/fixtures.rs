@@ -1,4 +1,4 @@
-//! Data directories and a backup that earlier releases wrote are read whole (`integration/fixtures/README.md`).
+//! Data directories, backups, an archive and a cursor that earlier releases wrote are read whole (`integration/fixtures/README.md`).
 
 use crate::{
     cluster::{Cluster, Sandboxes, wait_for},
@@ -8,6 +8,7 @@ use crate::{
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::{
+    collections::BTreeSet,
     path::Path,
     process::{Command, Output},
     time::UNIX_EPOCH,
@@ -25,6 +26,8 @@ struct Read {
 
 /// A lifetime under which the fixtures' snapshots have not expired.
 const SNAPSHOTS_KEPT: &[&str] = &["--set", "storage.auto_snapshot=100years"];
+/// The same for their change logs too.
+const HISTORY_KEPT: &[&str] = &["--set", "storage.auto_snapshot=100years", "--set", "changes.keep=100years"];
 
 fn succeeded(output: Output) -> String {
     assert!(output.status.success(), "{output:?}");
@@ -133,6 +136,56 @@ fn directories_of_format_4_open_whole() {
 }
 
 #[test]
+fn directories_of_format_5_open_whole() {
+    assert_opens_whole("31a6729f", 5);
+}
+
+/// The events about rows, in an order that does not depend on which log answers first.
+fn row_events(feed: &str) -> BTreeSet<String> {
+    let events = feed.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
+    let of_rows = events.filter(|event| event["op"] != "mark" && event["op"] != "schema");
+    of_rows.map(|event| json!([event["op"], event["key"], event["row"], event["timestamp"]]).to_string()).collect()
+}
+
+#[test]
+fn the_cursor_the_snapshots_and_the_dropped_names_of_format_5_serve_before_and_after_the_upgrade_is_finalized() {
+    let sandboxes = Sandboxes::new("fixture_history", 2);
+    let home = &sandboxes.home.directory;
+    let mut reads = unpack("31a6729f", home);
+    // Only n1 has these rows until its hints arrive.
+    reads.retain(|read| read.query != "/kv/hinted/lww");
+    let [cursor, changes] = ["cursor", "changes.jsonl"].map(|name| std::fs::read_to_string(home.join(name)).unwrap());
+    let assert_serves = |node: &Client| {
+        assert_whole(node, &reads);
+        let feed = succeeded(node.kula(&["changes", "old.scores", "--once", "--cursor", &cursor]));
+        assert_eq!(row_events(&feed), row_events(&changes));
+    };
+    let mut cluster = Cluster::start_with(&sandboxes, HISTORY_KEPT);
+    cluster.wait_linked();
+    assert_serves(cluster.node(1));
+    succeeded(cluster.node(1).kula(&["upgrade", "finalize"]));
+    assert_serves(cluster.node(2));
+
+    for number in 1..=2 {
+        cluster.kill(number);
+        cluster.restart(number);
+    }
+    cluster.wait_linked();
+    assert_serves(cluster.node(1));
+
+    // A name that the old release has dropped gets none of its old rows.
+    let create = "CREATE KEYSPACE ended WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1};
+        CREATE TABLE ended.t (k int PRIMARY KEY, v text)";
+    succeeded(cluster.node(1).kula(&["cql", "-e", create]));
+    assert_whole(cluster.node(2), &[Read { query: "SELECT * FROM ended.t".into(), rows: Vec::new(), expires: None }]);
+    for table in ["old.gone", "old.emptied"] {
+        succeeded(cluster.node(1).kula(&["table", "restore", table]));
+    }
+    assert_whole(cluster.node(2), &recorded(&home.join("restored.json")));
+    cluster.assert_calm();
+}
+
+#[test]
 fn snapshots_and_paxos_state_of_format_4_serve_before_and_after_the_upgrade_is_finalized() {
     let sandboxes = Sandboxes::new("fixture_snapshots", 2);
     let reads = unpack("0ef3b95b", &sandboxes.home.directory);
@@ -186,12 +239,16 @@ fn an_index_of_vectors_from_before_the_upgrade_is_finalized_stays_exact_until_it
 fn assert_backup_is_restored_whole(commit: &str) {
     let sandbox = Sandbox::new(&format!("fixture_backup_{commit}"));
     let reads = unpack(commit, &sandbox.directory);
-    let node = Node::start(&sandbox, &[]);
-    let store = format!("file://{}", sandbox.directory.join("backup").display());
+    assert_restores(&sandbox, "backup", &[], &reads);
+}
+
+fn assert_restores(sandbox: &Sandbox, folder: &str, options: &[&str], reads: &[Read]) {
+    let node = Node::start(sandbox, &[]);
+    let store = format!("file://{}", sandbox.directory.join(folder).display());
     let mut restore = Command::new(binary());
-    restore.args(["--at", &node.url(), "backup", "restore", "--from", &store]);
+    restore.args(["--at", &node.url(), "backup", "restore", "--from", &store]).args(options);
     succeeded(restore.env("KULA_BACKUP_PASSPHRASE", "the passphrase of the fixture").output().unwrap());
-    assert_whole(&node, &reads);
+    assert_whole(&node, reads);
 }
 
 #[test]
@@ -200,6 +257,19 @@ fn a_backup_of_format_3_is_restored_whole() {
 }
 
 #[test]
-fn a_backup_of_the_last_release_is_restored_whole() {
+fn a_backup_of_format_4_is_restored_whole() {
     assert_backup_is_restored_whole("0ef3b95b");
+}
+
+#[test]
+fn a_backup_of_the_last_release_is_restored_whole() {
+    assert_backup_is_restored_whole("31a6729f");
+}
+
+#[test]
+fn an_archive_of_the_last_release_is_restored_to_its_time() {
+    let sandbox = Sandbox::new("fixture_archive");
+    unpack("31a6729f", &sandbox.directory);
+    let time = std::fs::read_to_string(sandbox.directory.join("archived.time")).unwrap();
+    assert_restores(&sandbox, "archive", &["--time", &time], &recorded(&sandbox.directory.join("archived.json")));
 }

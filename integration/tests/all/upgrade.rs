@@ -73,6 +73,14 @@ impl<'a> Rolling<'a> {
         self.acknowledged.extend(outcome.acknowledged);
         cluster.wait_drained(HANG);
         cluster.node(number).make_table(&tag, "lww", "lww");
+        // Each release drops what the other has created, and takes the name again.
+        if self.steps > 1 {
+            let dropped = cluster.node(number).ask("DELETE", "/v1/keyspaces/again", &[], b"");
+            assert!(dropped.status < 300, "{}", dropped.text());
+        }
+        cluster.node(number).make_table("again", "lww", "lww");
+        assert_eq!(cluster.node(number).get("/kv/again/lww/key").status, 404);
+        assert_eq!(cluster.node(number).put("/kv/again/lww/key", &tag).status, 204);
         run_task(cluster.node(number), if number == 2 { "repair" } else { "flush" });
     }
 
@@ -122,10 +130,20 @@ fn assert_upgrades(old: &Path, old_version: &str, end: impl FnOnce(&Rolling<'_>)
 // Promise: P18, R37, R38
 #[test]
 fn nodes_go_from_the_last_release_to_this_one_and_back_without_a_failed_request() {
-    let Some(old) = released("0ef3b95b", Level::Ci) else { return };
-    assert_upgrades(&old, "0.2.0", |rolling| {
+    assert_upgrades_with_conditional_writes("31a6729f", "0.3.0");
+}
+
+// Promise: P18, R37, R38
+#[test]
+fn nodes_go_from_format_4_to_this_release_and_back_without_a_failed_request() {
+    assert_upgrades_with_conditional_writes("0ef3b95b", "0.2.0");
+}
+
+fn assert_upgrades_with_conditional_writes(commit: &str, version: &str) {
+    let Some(old) = released(commit, Level::Ci) else { return };
+    assert_upgrades(&old, version, |rolling| {
         assert_eq!([rolling.claim("before").status, rolling.claim("before").status], [204, 412]);
-        assert!(rolling.finalize().unwrap().starts_with("the cluster writes format 5"));
+        assert!(rolling.finalize().unwrap().starts_with("the cluster writes format 6"));
         assert_eq!([rolling.claim("before").status, rolling.claim("after").status], [412, 204]);
     });
 }
@@ -133,10 +151,10 @@ fn nodes_go_from_the_last_release_to_this_one_and_back_without_a_failed_request(
 // Promise: P18, R37, R38
 #[test]
 fn nodes_go_from_format_3_to_this_release_and_back_without_a_failed_request() {
-    let Some(old) = released("615e5a7a", Level::Ci) else { return };
+    let Some(old) = released("615e5a7a", Level::All) else { return };
     assert_upgrades(&old, "0.1.0", |rolling| {
         assert_eq!(rolling.claim("claim").problem(), (501, "K0502".into()));
-        assert!(rolling.finalize().unwrap().starts_with("the cluster writes format 5"));
+        assert!(rolling.finalize().unwrap().starts_with("the cluster writes format 6"));
         assert_eq!([rolling.claim("claim").status, rolling.claim("claim").status], [204, 412]);
     });
 }
@@ -155,9 +173,9 @@ fn nodes_go_to_this_release_and_back_without_a_failed_request_until_the_upgrade_
     assert!(refusal.contains("K0414") && refusal.contains("n3 knows only format 2"), "{refusal}");
 
     rolling.restart(3, new);
-    assert!(rolling.finalize().unwrap().starts_with("the cluster writes format 5;"));
+    assert!(rolling.finalize().unwrap().starts_with("the cluster writes format 6;"));
     let Rolling { mut cluster, acknowledged, .. } = rolling;
-    wait_for("n3 to have the format", HANG, || cluster.node(3).get("/v1/upgrade").json()["format"] == 5);
+    wait_for("n3 to have the format", HANG, || cluster.node(3).get("/v1/upgrade").json()["format"] == 6);
     cluster.kill(3);
     release.set(&old);
     cluster.spawn(3);
