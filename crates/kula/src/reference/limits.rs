@@ -19,7 +19,7 @@ use std::{fmt::Display, time::Duration};
 const INTRODUCTION: &str = "# Limits
 
 These limits are compiled in; the adjustable ones are [settings](settings.md). Each value is a maximum, and Kula refuses
-what exceeds it unless the row says otherwise.
+what exceeds it unless the row says otherwise. [Growth](../mechanism/growth.md) says what frees the room below a limit.
 ";
 
 /// A description and its value.
@@ -135,7 +135,7 @@ fn merging_types() -> Vec<Limit> {
 fn cluster() -> Vec<Limit> {
     vec![
         ("Nodes, including those that are leaving", count(placement::MEMBERS_MAX)),
-        ("Data centres, including removed ones", count(placement::DATACENTRES_MAX)),
+        ("Data centres", count(placement::DATACENTRES_MAX)),
         ("Replication factor in one data centre", count(placement::RF_MAX)),
         ("Storage shards of a node", count(storage::SHARDS_MAX)),
         ("Overlapping SSTables before writes are slowed for compaction", count(storage::OVERLAP_SLOWS)),
@@ -148,11 +148,13 @@ fn cluster() -> Vec<Limit> {
 fn administration() -> Vec<Limit> {
     vec![
         ("Roles", count(access::ROLES_MAX)),
+        ("All roles and grants, at about 60 bytes for a permission", bytes(access::ADDED_BYTES_MAX)),
         ("Name of a role", bytes(access::NAME_BYTES_MAX)),
         ("Password", bytes(access::PASSWORD_BYTES_MAX)),
         ("Time for which a node that is cut off trusts its copy of the roles", time(access::LEASE)),
         ("Record of an imported file", bytes(records::RECORD_BYTES_MAX)),
         ("Fields of an imported record", count(records::FIELDS_MAX)),
+        ("Unfinished tasks of a node", count(kula_operator::limits::TASKS_MAX)),
         ("URL of a backup store", bytes(kula_backup::limits::URL_BYTES_MAX)),
         ("Operations pages and `kula log follow` sessions at a node", count(http::EVENT_STREAMS_MAX)),
         ("`kula actors --tap` sessions at a node", count(http::TAPS_MAX)),
