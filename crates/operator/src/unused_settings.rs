@@ -6,7 +6,7 @@
 
 use crate::{Operator, limits};
 use futures::future::join;
-use kula_catalog::AdvanceSeals;
+use kula_catalog::{Command, Submit};
 use kula_ring::RingChange;
 use kula_types::{Name, Set};
 use kula_wire::verbs::status::AskUnusedSettings;
@@ -38,8 +38,8 @@ impl Operator {
             return false;
         }
         // The catalog makes one change at a time, so this empty one ends after all earlier ones.
-        let empty = |reply| AdvanceSeals { tables: Vec::new(), seal: Default::default(), reply };
-        self.ask_catalog(|catalog, reply| catalog.tell(empty(reply)), limits::UNUSED_TIMEOUT).await.is_ok()
+        let command = Command::AdvanceSeals { tables: Vec::new(), seal: Default::default() };
+        self.ask_catalog(|catalog, reply| catalog.tell(Submit { command, reply }), limits::UNUSED_TIMEOUT).await.is_ok()
             && self.unused_settings().iter().any(|name| name.as_str() == ask.keyspace)
     }
 
