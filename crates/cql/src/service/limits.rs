@@ -10,6 +10,8 @@ pub const REQUESTS_PER_CONNECTION: usize = 256;
 pub const SCANS_AT_ONCE: usize = kula_coordinator::limits::SCANS_MAX - 2;
 /// Memory of prepared statements. Past it, those that were not used lately are dropped, and drivers prepare them again.
 pub const PREPARED_BYTES_MAX: usize = 64 << 20;
+/// Prepared statements from which each new one has two others checked against the schema, so that those of dropped tables go.
+pub const PREPARED_CHECKED_FROM: usize = 256;
 /// Estimated memory of a plan for each byte of its text, and beyond that.
 pub const PLAN_BYTES_PER_TEXT_BYTE: usize = 32;
 pub const PLAN_BYTES_MIN: usize = 1_024;
@@ -36,6 +38,8 @@ pub const SHOWN_TEXT_CHARS_MAX: usize = 400;
 pub const BATCH_SEARCH_EVERY: Duration = Duration::from_secs(30);
 /// Pause before the first search. A node that starts may be the owner for which a batch has waited.
 pub const BATCH_SEARCH_FIRST: Duration = Duration::from_secs(2);
+/// Unreadable ranges of the batch log that one warning names. It counts the others.
+pub const UNREAD_RANGES_NAMED_MAX: usize = 8;
 
 const _: () = assert!(PREPARED_TEXT_BYTES_MAX * PLAN_BYTES_PER_TEXT_BYTE <= PREPARED_BYTES_MAX / 8);
 

@@ -3,7 +3,8 @@
 //! Past the bound the oldest statement that was not used since it was last passed over is dropped (the CLOCK algorithm).
 
 use super::{
-    limits::{PLAN_BYTES_MIN, PLAN_BYTES_PER_TEXT_BYTE},
+    limits::{PLAN_BYTES_MIN, PLAN_BYTES_PER_TEXT_BYTE, PREPARED_CHECKED_FROM},
+    names::Names,
     statement::{Statement, StatementId},
 };
 use bytes::Bytes;
@@ -29,13 +30,15 @@ pub struct PreparedStatements {
     by_id: Map<StatementId, Arc<PreparedStatement>>,
     /// Invariant: each id of `by_id` once, the next to be looked at first.
     order: VecDeque<StatementId>,
+    /// The position in `order` that was last checked against the schema.
+    checked: usize,
     bytes: usize,
     bytes_max: usize,
 }
 
 impl PreparedStatements {
     pub fn new(bytes_max: usize) -> Self {
-        PreparedStatements { by_id: Map::default(), order: VecDeque::new(), bytes: 0, bytes_max }
+        PreparedStatements { by_id: Map::default(), order: VecDeque::new(), checked: 0, bytes: 0, bytes_max }
     }
 
     pub fn len(&self) -> usize {
@@ -72,6 +75,30 @@ impl PreparedStatements {
         prepared
     }
 
+    /// Checks two statements, and drops those that no longer fit the schema. Called for each insert, it keeps the outdated
+    /// ones in proportion to the others.
+    pub fn drop_some_outdated(&mut self, names: &Names) {
+        for _ in 0..2 {
+            if self.order.len() < PREPARED_CHECKED_FROM {
+                return;
+            }
+            // The walk goes towards the oldest, so new statements cannot keep it from them.
+            self.checked = self.checked.min(self.order.len()).checked_sub(1).unwrap_or(self.order.len() - 1);
+            let id = self.order[self.checked];
+            let known = self.by_id[&id].clone();
+            if known.statement.generation >= names.generation {
+                continue;
+            }
+            if let Ok(Some(statement)) = known.statement.planned_again(names) {
+                self.insert(statement).is_used.store(known.is_used.load(Relaxed), Relaxed);
+            } else {
+                self.order.remove(self.checked);
+                self.by_id.remove(&id);
+                self.bytes -= weight(&known.statement);
+            }
+        }
+    }
+
     fn make_room(&mut self, bytes: usize) {
         while self.bytes + bytes > self.bytes_max
             && let Some(id) = self.order.pop_front()
@@ -93,8 +120,21 @@ fn weight(statement: &Statement) -> usize {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::service::names::Names;
     use kula_schema::Schema;
+
+    #[test]
+    fn statements_of_dropped_tables_do_not_pile_up() {
+        let (before, after) = (Names::new(Arc::new(Schema::first()), 1), Names::new(Arc::new(Schema::default()), 2));
+        let statement = |text: String| Statement::new(text.into(), None, &before).unwrap();
+        let mut prepared = PreparedStatements::new(usize::MAX);
+        let valid = prepared.insert(statement("SELECT * FROM system.local".into())).statement.id();
+        for limit in 1..10 * PREPARED_CHECKED_FROM {
+            prepared.drop_some_outdated(&after);
+            prepared.insert(statement(format!("SELECT * FROM kv.\"default\" LIMIT {limit}")));
+            assert!(prepared.len() <= PREPARED_CHECKED_FROM);
+        }
+        assert!(prepared.get(&valid).is_some());
+    }
 
     #[test]
     fn a_flood_of_statements_stays_within_the_bound_and_leaves_those_in_use() {

@@ -152,7 +152,9 @@ impl Shared {
     }
 
     pub fn prepare(&self, statement: Statement) -> Arc<PreparedStatement> {
+        let names = self.names();
         let mut all = self.prepared.write().unwrap_or_else(PoisonError::into_inner);
+        all.drop_some_outdated(&names);
         let prepared = all.insert(statement);
         self.metrics.prepared_statements.set(i64::try_from(all.len()).unwrap_or(i64::MAX));
         prepared
