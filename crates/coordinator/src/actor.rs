@@ -240,10 +240,24 @@ impl Coordinators {
         key: &PartitionKey,
         level: kula_types::Consistency,
     ) -> Result<(), CoordinatorError> {
+        self.with_view(|view| crate::plan::Plan::strict(view, table.clone(), key.clone(), level).map(drop))
+    }
+
+    /// As `check_available`, with the fallbacks that a write may use.
+    #[doc(hidden)]
+    pub fn check_writable(
+        &self,
+        table: &Arc<Table>,
+        key: &PartitionKey,
+        level: kula_types::Consistency,
+    ) -> Result<(), CoordinatorError> {
+        self.with_view(|view| crate::plan::Plan::new(view, table.clone(), key.clone(), level).map(drop))
+    }
+
+    fn with_view<T>(&self, read: impl FnOnce(&View<'_>) -> T) -> T {
         let (ring, schema, reaches) = (self.ring.peek(), self.schema.peek(), |node| self.peers.reaches(node));
         let (now, wall) = (self.clock.mono(), self.clock.wall());
-        let view = View { now, wall, me: self.me, ring: &ring, schema: &schema, reaches: &reaches };
-        crate::plan::Plan::strict(&view, table.clone(), key.clone(), level).map(drop)
+        read(&View { now, wall, me: self.me, ring: &ring, schema: &schema, reaches: &reaches })
     }
 
     fn reaches_most(&self, table: &Table, key: &PartitionKey, counts: impl Fn(&NodeId) -> bool) -> bool {

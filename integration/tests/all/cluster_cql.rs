@@ -264,8 +264,10 @@ fn a_logged_batch_that_its_coordinator_left_half_done_is_finished_by_another_nod
     assert_eq!(kind(batch("never", &i64::MIN.to_string())), ErrorKind::Invalid);
     assert_eq!(cql.rows("SELECT count(*) FROM shop.t").unwrap(), [["0"]]);
 
-    cluster.kill(3);
+    // A node that hangs is not yet known to be away, so the batch begins.
+    cluster.node(3).signal(rustix::process::Signal::STOP);
     let kind = kind(batch("whole", "5"));
+    cluster.kill(3);
     assert!(matches!(kind, ErrorKind::WriteTimeout { write: WriteKind::Batch, .. }), "{kind:?}");
     // Others leave a record alone for two minutes, so a copy is dated back.
     let answer = cql.query("SELECT value FROM system_distributed.batches").unwrap();
@@ -286,4 +288,46 @@ fn a_logged_batch_that_its_coordinator_left_half_done_is_finished_by_another_nod
         || other.rows("SELECT key FROM system_distributed.batches WHERE key = 0x01").is_ok_and(|rows| rows.is_empty());
     wait_for("the batch to be finished", HANG, is_cleared);
     assert_eq!(other.rows("SELECT v FROM shop.t").unwrap(), [["whole"]; 40]);
+}
+
+#[test]
+fn with_nodes_down_no_logged_batch_begins_in_vain_and_the_readable_part_of_the_log_is_finished() {
+    let sandboxes = Sandboxes::new("cql_batch_ranges", 4);
+    let mut cluster = Cluster::start(&sandboxes);
+    let mut cql = sandboxes.cql(1, CLIENT);
+    create_table(&cql, 1);
+    [3, 4].into_iter().for_each(|number| assert!(cluster.stop(number).success()));
+    wait_for("two nodes to be down", HANG, || cluster.sees(1, 3, "down") && cluster.sees(1, 4, "down"));
+    let inserts: String = (0..40).map(|key| format!("INSERT INTO shop.t (k, c) VALUES ({key}, 0);")).collect();
+    let batch = format!("BEGIN BATCH {inserts} APPLY BATCH");
+    let shown = |cql: &Blocking| {
+        (0..40).flat_map(|key| cql.rows(&format!("SELECT k FROM shop.t WHERE k = {key}"))).flatten().count()
+    };
+    for level in [Consistency::One, Consistency::LocalQuorum, Consistency::All, Consistency::Quorum] {
+        cql.options.consistency = level;
+        let kind = kind(cql.query(&batch));
+        assert!(matches!(kind, ErrorKind::Unavailable { consistency, .. } if consistency == level), "{kind:?}");
+    }
+    assert_eq!(shown(&cql), 0);
+    cql.options.consistency = Consistency::Any;
+    cql.query(&batch).unwrap();
+    cql.options.consistency = Consistency::Quorum;
+    assert!(shown(&cql) > 0);
+
+    let old = Record { date: Timestamp::from_micros(5).unwrap(), writes: Vec::new() };
+    let hex: String = old.encode().iter().map(|byte| format!("{byte:02x}")).collect();
+    let log = "system_distributed.batches";
+    let store = |key: &u8| {
+        cql.query(&format!("INSERT INTO {log} (key, value) VALUES (0x{key:02x}, 0x{hex}) USING TIMESTAMP 5"))
+    };
+    let stored = Vec::from_iter((0..40).filter(|key| store(key).is_ok()));
+    assert!((5..35).contains(&stored.len()), "{stored:?}");
+    // A node searches the log soon after its start.
+    cluster.kill(2);
+    cluster.spawn(2);
+    let is_cleared = |key: &u8| {
+        cql.rows(&format!("SELECT key FROM {log} WHERE key = 0x{key:02x}")).is_ok_and(|rows| rows.is_empty())
+    };
+    wait_for("the records to be cleared", HANG, || stored.iter().all(is_cleared));
+    wait_for("the warning", HANG, || sandboxes.of(2).log().contains("ranges of the batch log cannot be read"));
 }

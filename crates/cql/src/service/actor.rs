@@ -10,7 +10,7 @@ use super::{
     limits,
     shared::{Parts, Shared},
     topology::{self, Topology},
-    write,
+    unfinished,
 };
 use crate::{
     connection::{self, Bounds, CqlServer},
@@ -29,7 +29,6 @@ use kula_ring::RingChanged;
 use kula_tls::NodeTls;
 use kula_transport::LinkEvent;
 use kula_types::{Map, NodeId};
-use slog::debug;
 use std::{
     collections::BTreeMap,
     net::SocketAddr,
@@ -177,12 +176,7 @@ impl ClusterActor {
                 return;
             }
             let connection = Connection::new(shared);
-            if let Err(error) =
-                write::finish_logged_batches(Cluster::internal(&connection, Consistency::LocalQuorum)).await
-            {
-                debug!(connection.shared.parts.log, "the log of batches cannot be read now: {}", error.text;
-                    "event" => "batch_unfinished");
-            }
+            unfinished::finish_logged_batches(Cluster::internal(&connection, Consistency::LocalQuorum)).await;
         };
         ctx.spawn(
             search.into_actor(self).map(|(), actor, ctx| actor.search_batches_after(limits::BATCH_SEARCH_EVERY, ctx)),

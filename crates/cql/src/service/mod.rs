@@ -26,6 +26,7 @@ mod stored;
 mod timing;
 mod topology;
 mod trace;
+mod unfinished;
 mod virtual_tables;
 mod write;
 

@@ -7,7 +7,7 @@ use super::{
     stored,
 };
 use crate::{
-    batch_log::{self, BatchError, Cluster as _, Record},
+    batch_log::{self, BatchError, Cluster as _},
     cells::Element,
     limits::BATCH_WARNING_BYTES,
     limits::PARTITIONS_AT_ONCE,
@@ -17,16 +17,15 @@ use crate::{
     moment::Moment,
     protocol::{Consistency, ErrorMessage, WriteKind},
     refusal::{Reason, Refusal},
-    select::{Reader, RowScan},
+    select::Reader,
     term::Context,
 };
 use futures::{StreamExt, TryStreamExt, stream};
-use kula_coordinator::{CoordinatorError, RowChange, RowSelection, ScanPosition, limits::ROWS_ANSWER_BYTES_MAX};
+use kula_coordinator::{CoordinatorError, RowChange, RowSelection, limits::ROWS_ANSWER_BYTES_MAX};
 use kula_crdt::Target;
 use kula_lattice::Slice;
 use kula_schema::Table;
-use kula_types::{PartitionKey, Timestamp, Token};
-use slog::{info, warn};
+use kula_types::Timestamp;
 use std::{
     cell::Cell,
     sync::{Arc, PoisonError},
@@ -212,6 +211,12 @@ async fn unlogged(
 }
 
 async fn logged(cluster: Cluster<'_>, mut writes: Vec<PartitionWrite>) -> Result<(), ErrorMessage> {
+    // A batch that has begun shows in part until the replicas of all its parts are back.
+    let check = |write: &PartitionWrite| cluster.coordinators().check_writable(&write.table, &write.key, cluster.level);
+    writes
+        .iter()
+        .try_for_each(check)
+        .map_err(|error| Failure::from(error).of_write(cluster.consistency, WriteKind::Batch))?;
     let shared = &cluster.connection.shared;
     let log = stored::batch_log(shared).await?;
     let slots = || shared.slots.lock().unwrap_or_else(PoisonError::into_inner);
@@ -242,59 +247,5 @@ async fn logged(cluster: Cluster<'_>, mut writes: Vec<PartitionWrite>) -> Result
         Err(BatchError::Refused(refusal)) => Err(failure::of_refusal(&refusal, "")),
         Err(BatchError::Log(failure)) => Err(failure.of_write(Consistency::LocalQuorum, WriteKind::BatchLog)),
         Err(BatchError::Late(failure)) => Err(failure.of_unfinished_write(cluster.consistency, WriteKind::Batch)),
-    }
-}
-
-/// Carries out the old batches in the log. A search that fails is repeated by the next one.
-pub async fn finish_logged_batches(cluster: Cluster<'_>) -> Result<(), ErrorMessage> {
-    const RECORDS_PER_PAGE: usize = 100;
-    let Some(log) = cluster.coordinators().schema().load().batch_log() else { return Ok(()) };
-    let mut next = Some(ScanPosition::From(Token::MIN));
-    while let Some(from) = next {
-        let scan = RowScan {
-            from,
-            through: Token::MAX,
-            rows_max: RECORDS_PER_PAGE,
-            rows_of_partition_max: 1,
-            bytes_max: ROWS_ANSWER_BYTES_MAX,
-            has_statics: false,
-        };
-        let page = cluster.scan_rows(&log, scan).await?;
-        for entry in &page.entries {
-            match batch_log::record_in(&log, &entry.partition, page.visible_at) {
-                Some(Ok(record)) if record.is_old(page.visible_at) => finish(cluster, &log, &entry.key, record).await,
-                Some(Ok(_)) | None => {}
-                Some(Err(error)) => {
-                    warn!(cluster.connection.shared.parts.log, "a logged batch cannot be read: {error}";
-                    "event" => "batch_unfinished")
-                }
-            }
-        }
-        next = page.next;
-    }
-    Ok(())
-}
-
-async fn finish(cluster: Cluster<'_>, log: &Arc<Table>, slot: &PartitionKey, record: Record) {
-    let (shared, partitions) = (&cluster.connection.shared, record.writes.len());
-    let schema = cluster.coordinators().schema().load();
-    // A table that is unknown here and not dropped was created elsewhere a moment ago, or behind a cut.
-    if record.writes.iter().any(|write| schema.table(write.table).is_none() && !schema.is_dropped(write.table)) {
-        return;
-    }
-    let now = cluster.coordinators().clock().wall();
-    // A coordinator that had not heard of a truncate logs the old id, and its changes go to the new generation.
-    let logged_at = Some(record.date);
-    let table = |id| schema.current(id).filter(|table| table.id == id || logged_at > table.emptied_at()).cloned();
-    match batch_log::carry_out_again(&cluster, log, (slot, record), table, now).await {
-        Ok(()) => {
-            shared.metrics.batches_finished.inc();
-            info!(shared.parts.log, "a logged batch that was left unfinished is carried out";
-                "event" => "batch_finished", "partitions" => partitions);
-        }
-        Err(BatchError::Log(Failure::Coordinator(CoordinatorError::Stopping))) => {}
-        Err(error) => {
-            warn!(shared.parts.log, "a logged batch waits for owners: {error}"; "event" => "batch_unfinished")
-        }
     }
 }
