@@ -49,12 +49,15 @@ pub struct Snapshot {
 
 /// All snapshots of a data directory.
 pub fn list(disk: &dyn Disk) -> Result<Vec<Snapshot>, DiskError> {
-    let names = match disk.list(layout::SNAPSHOTS) {
-        Err(error) if error.is_not_found() => return Ok(Vec::new()),
-        names => names?,
-    };
-    let ids = names.iter().filter_map(|name| name.parse().ok());
-    ids.map(|id: SnapshotId| Ok(Snapshot { id, about: read_about(disk, &id.folder())? })).collect()
+    ids(disk)?.into_iter().map(|id| Ok(Snapshot { id, about: read_about(disk, &id.folder())? })).collect()
+}
+
+/// The ids of `list`, by one call to the disk.
+pub fn ids(disk: &dyn Disk) -> Result<Vec<SnapshotId>, DiskError> {
+    match disk.list(layout::SNAPSHOTS) {
+        Err(error) if error.is_not_found() => Ok(Vec::new()),
+        names => Ok(names?.iter().filter_map(|name| name.parse().ok()).collect()),
+    }
 }
 
 /// Reads the description of the snapshot in a folder. None if it was not finished.

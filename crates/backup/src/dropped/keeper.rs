@@ -25,7 +25,7 @@ use kula_wire::{
     },
 };
 use std::{
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex, MutexGuard, PoisonError},
     time::Duration,
 };
@@ -44,6 +44,8 @@ struct Entry {
     dropped: Arc<Dropped>,
     /// Bytes of the SSTables; None until they are linked, and the shards spare them so long.
     bytes: Option<u64>,
+    /// The tables that somebody has tried to restore, as the folder has them; None if it could not be listed.
+    wanted: Option<Vec<TableId>>,
 }
 
 impl Keeper {
@@ -55,7 +57,8 @@ impl Keeper {
         }
         for (id, dropped, bytes) in folder::list(&*node.disk) {
             node.replicas.spare(dropped.ids().into_iter().filter(|_| bytes.is_none()));
-            snapshots.insert(id, Entry { dropped: Arc::new(dropped), bytes });
+            let wanted = folder::wanted(&*node.disk, id, &dropped);
+            snapshots.insert(id, Entry { dropped: Arc::new(dropped), bytes, wanted });
         }
         Keeper {
             operator: parts.operator.clone(),
@@ -82,7 +85,7 @@ impl Keeper {
     pub async fn finish(&self, id: SnapshotId, dropped: Arc<Dropped>) -> bool {
         let failed = |error: &BackupError| slog::warn!(self.log, "the snapshot {id} waits: {error}"; "event" => "auto_snapshot_failed");
         let Ok(bytes) = self.link(id, &dropped).await.inspect_err(failed) else { return false };
-        self.snapshots().insert(id, Entry { dropped: dropped.clone(), bytes: Some(bytes) });
+        self.snapshots().entry(id).and_modify(|entry| entry.bytes = Some(bytes));
         self.release(&dropped);
         slog::info!(self.log, "the snapshot {id} keeps {}", dropped.title(); "event" => "auto_snapshot_taken", "bytes" => bytes);
         true
@@ -90,7 +93,16 @@ impl Keeper {
 
     /// Deletes the snapshots that must go, but not the one whose links are being made.
     pub fn expire(&self, linking: Option<SnapshotId>) {
-        while self.next_to_go(linking).is_some_and(|(id, why)| self.remove(id, why)) {}
+        let mut known = Vec::from_iter(self.snapshots().keys().copied().filter(|id| Some(*id) != linking));
+        if known.is_empty() {
+            return;
+        }
+        // A removal that is still under way would fail if this one took its files, so only a missing folder counts.
+        let present = snapshot::ids(&*self.node().disk).ok().map(BTreeSet::from_iter);
+        known.retain(|id| present.as_ref().is_some_and(|present| !present.contains(id)));
+        if known.into_iter().all(|id| self.remove(id, "an operator has removed it")) {
+            while self.next_to_go(linking).is_some_and(|(id, why)| self.remove(id, why)) {}
+        }
     }
 
     pub fn node(&self) -> &OperatorParts {
@@ -124,7 +136,7 @@ impl Keeper {
         match folder::begin(node, id, &tables, tables.iter().all(|table| next.current(table.id).is_some())) {
             Ok(dropped) => {
                 node.replicas.spare(dropped.ids());
-                snapshots.insert(id, Entry { dropped: Arc::new(dropped), bytes: None });
+                snapshots.insert(id, Entry { dropped: Arc::new(dropped), bytes: None, wanted: Some(Vec::new()) });
                 true
             }
             Err(error) => {
@@ -179,7 +191,7 @@ impl Keeper {
     pub fn list(&self, AskDropped { name }: &AskDropped) -> DroppedTables {
         let (node, snapshots, mut found) = (self.node(), self.snapshots().clone(), Vec::new());
         let schema = node.schema.load();
-        for (id, Entry { dropped, bytes }) in snapshots {
+        for (id, Entry { dropped, bytes, .. }) in snapshots {
             let named = dropped.tables.iter().filter(|(table, called)| called == name && schema.is_dropped(*table));
             for &(table, _) in named.filter(|_| !folder::is_removed(&*node.disk, id)) {
                 let own =
@@ -195,10 +207,12 @@ impl Keeper {
     pub fn set_wanted(&self, table: TableId, is_wanted: bool) {
         let disk = &*self.node().disk;
         let is_wanted = is_wanted && !ledger::has_restored_snapshot(disk, table, &self.node().schema.load());
-        for (id, _) in self.snapshots().clone().into_iter().filter(|(_, it)| it.dropped.ids().contains(&table)) {
+        let snapshots = self.snapshots().clone();
+        for (id, entry) in snapshots.into_iter().filter(|(_, it)| it.dropped.ids().contains(&table)) {
             if let Err(error) = folder::set_wanted(disk, id, table, is_wanted) {
                 slog::warn!(self.log, "the lifetime of the snapshot {id} is unchanged: {error}"; "event" => "auto_snapshot_failed");
             }
+            self.snapshots().entry(id).and_modify(|it| it.wanted = folder::wanted(disk, id, &entry.dropped));
         }
     }
 
@@ -209,8 +223,8 @@ impl Keeper {
             return;
         }
         let deadline = node.clock.mono().after(limits::MEMBER_TIMEOUT);
-        for (id, entry) in self.snapshots().clone() {
-            for table in folder::wanted(&*node.disk, id, &entry.dropped).unwrap_or_default() {
+        for entry in self.snapshots().values() {
+            for &table in entry.wanted.iter().flatten() {
                 new.iter()
                     .for_each(|member| node.peers.ask(*member, &KeepDropped { table }, deadline, Reply::ignored()));
             }
@@ -244,24 +258,21 @@ impl Keeper {
         }
         let (schema, now, restored) = (node.schema.load(), node.clock.wall(), ledger::unsettled(&*node.disk));
         let mut candidates = Vec::new();
-        for (id, Entry { dropped, bytes }) in &snapshots {
+        for (id, Entry { dropped, bytes, wanted }) in &snapshots {
             let tables = || dropped.tables.iter().map(|(table, _)| *table);
-            // A removal that is still under way would fail if this one took its files.
-            if matches!(node.disk.exists(&id.folder()), Ok(false)) {
-                return Some((*id, "an operator has removed it"));
-            }
-            if !tables().all(|table| schema.is_dropped(table))
+            if bytes.is_none()
+                && !tables().all(|table| schema.is_dropped(table))
                 && dropped.at.saturating_add(limits::DROP_STORED_WITHIN) < now
             {
                 return Some((*id, "the drop did not take effect"));
             }
-            if !tables().any(|table| restored.iter().any(|restore| restore.source == table)) {
+            if !restored.iter().any(|restore| tables().any(|table| restore.source == table)) {
                 candidates.push(Candidate {
                     id: *id,
                     name: dropped.name(),
                     at: dropped.at,
                     is_empty: *bytes == Some(0),
-                    is_wanted: folder::wanted(&*node.disk, *id, dropped).is_none_or(|tables| !tables.is_empty()),
+                    is_wanted: wanted.as_ref().is_none_or(|tables| !tables.is_empty()),
                 });
             }
         }
@@ -290,7 +301,7 @@ impl Keeper {
         if snapshot::remove(&*self.node().disk, id).is_err() {
             return false;
         }
-        let Some(Entry { dropped, bytes }) = self.snapshots().remove(&id) else { return false };
+        let Some(Entry { dropped, bytes, .. }) = self.snapshots().remove(&id) else { return false };
         slog::info!(self.log, "the snapshot {id} of {} is deleted: {why}", dropped.title(); "event" => "auto_snapshot_removed");
         self.release(&dropped);
         bytes.is_some()

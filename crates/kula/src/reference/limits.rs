@@ -155,6 +155,8 @@ fn administration() -> Vec<Limit> {
         ("Record of an imported file", bytes(records::RECORD_BYTES_MAX)),
         ("Fields of an imported record", count(records::FIELDS_MAX)),
         ("Unfinished tasks of a node", count(kula_operator::limits::TASKS_MAX)),
+        ("Snapshots of dropped and truncated tables on a node", count(kula_backup::limits::AUTO_SNAPSHOTS_MAX)),
+        ("Backups in a store, times their nodes", count(kula_backup::limits::LISTED_MAX)),
         ("URL of a backup store", bytes(kula_backup::limits::URL_BYTES_MAX)),
         ("Operations pages and `kula log follow` sessions at a node", count(http::EVENT_STREAMS_MAX)),
         ("`kula actors --tap` sessions at a node", count(http::TAPS_MAX)),
