@@ -1,10 +1,36 @@
 //! The cluster that made each backup of a store. Every part of every release has its ring, and so its cluster's id.
 
-use crate::{BackupError, BackupName, Repository, order::States};
-use kula_fault::DrillMutant;
+use crate::{BackupError, BackupName, Repository};
 use kula_placement::Ring;
 use kula_types::{ClusterId, NodeId};
 use std::collections::BTreeMap;
+
+/// One cluster's use of a store.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Tenure {
+    pub cluster: ClusterId,
+    pub first: BackupName,
+    pub last: BackupName,
+}
+
+impl Tenure {
+    /// The tenures in the result of `Repository::clusters`, that with the latest backup first.
+    pub fn all(clusters: &BTreeMap<BackupName, ClusterId>) -> Vec<Tenure> {
+        let mut all = Vec::<Tenure>::new();
+        for (name, cluster) in clusters.iter().rev() {
+            match all.iter_mut().find(|it| it.cluster == *cluster) {
+                Some(known) => known.first = name.clone(),
+                None => all.push(Tenure { cluster: *cluster, first: name.clone(), last: name.clone() }),
+            }
+        }
+        all
+    }
+
+    /// Whether the two clusters ran side by side, so that neither has replaced the other.
+    pub fn overlaps(&self, other: &Tenure) -> bool {
+        self.first < other.last && other.first < self.last
+    }
+}
 
 impl Repository {
     /// Leaves out a backup whose cluster no readable part tells. A node belongs to one cluster, so few parts are read.
@@ -31,21 +57,5 @@ impl Repository {
             }
         }
         Ok(None)
-    }
-
-    /// Fails unless the store has no backups, this cluster made one of them, or it was restored from one. The nightly
-    /// backup of a lost cluster's empty successor would otherwise become the latest.
-    pub(crate) fn check_own(&self, ring: &Ring, states: &States) -> Result<(), BackupError> {
-        let parts = self.parts()?;
-        let Some((latest, _)) = parts.last() else { return Ok(()) };
-        let restored = states.values().filter_map(|state| state.restore.as_ref()).filter(|restore| restore.is_done);
-        let restored = Vec::from_iter(restored.map(|restore| &restore.backup));
-        let is_own = parts.iter().any(|(backup, node)| {
-            ring.node(*node).is_some() || restored.iter().any(|it| it.starts_with(&backup.to_string()))
-        }) || self.clusters()?.values().any(|cluster| *cluster == ring.cluster);
-        if DrillMutant::PruneIgnoresClusters.is_planted() {
-            return Ok(());
-        }
-        if is_own { Ok(()) } else { Err(BackupError::Foreign { latest: latest.clone() }) }
     }
 }

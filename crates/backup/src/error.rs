@@ -1,6 +1,5 @@
 //! Errors of backups and restores. No text holds a key or credentials.
 
-use crate::BackupName;
 use kula_operator::{Code, codes};
 use kula_wire::verbs::tasks::TaskId;
 use std::{error::Error, fmt::Display, sync::Arc};
@@ -39,9 +38,6 @@ pub enum BackupError {
     /// The archive does not have the time that was asked for. Nothing has changed.
     #[error("{why}")]
     NotRestorable { why: String },
-    /// The store belongs to another cluster.
-    #[error("this cluster neither made the backups in this store nor was restored from them; the latest is {latest}")]
-    Foreign { latest: BackupName },
     /// A member that the job needs is out of reach. A later attempt may succeed.
     #[error("{node} does not answer")]
     Away { node: String },
@@ -137,7 +133,6 @@ impl BackupError {
             BackupError::Busy { .. } => &codes::BACKUP_RUNNING,
             BackupError::Refused { .. } => &codes::BACKUP_REFUSED,
             BackupError::NotRestorable { .. } => &codes::NOT_RESTORABLE,
-            BackupError::Foreign { .. } => &codes::FOREIGN_STORE,
             BackupError::Away { .. } | BackupError::Node(_) | BackupError::Failed { .. } | BackupError::Cancelled => {
                 &codes::BACKUP_FAILED
             }
@@ -160,9 +155,6 @@ pub fn next_step(code: &Code) -> &'static str {
         codes::BACKUP_PASSPHRASE => "set KULA_BACKUP_PASSPHRASE to the passphrase of the first backup",
         codes::BACKUP_DAMAGED | codes::BACKUP_OBJECT_MISSING => {
             "for an object in data/, a restore reads the other copies and kula backup create sends it again; put any other back from a copy of the store, or use a new backup"
-        }
-        codes::FOREIGN_STORE => {
-            "kula backup restore brings that cluster's data back; to back this one up as it is, use another store, or add --new-cluster"
         }
         codes::BACKUP_REFUSED => "do what the reason advises, or remove its cause; kula status: the state of the nodes",
         codes::NOT_RESTORABLE => "kula backup list --from URL: the restorable times",

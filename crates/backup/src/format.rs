@@ -137,7 +137,7 @@ impl BackupName {
     }
 
     /// Whether the backup began before this time.
-    pub(crate) fn is_before(&self, time: Timestamp) -> bool {
+    pub fn is_before(&self, time: Timestamp) -> bool {
         *self < BackupName::new(time, TaskId(0))
     }
 

@@ -34,16 +34,8 @@ pub struct Backups {
 }
 
 impl Backups {
-    /// Starts a backup on the members that are up. Fails with `Foreign` if the store is that of another cluster.
+    /// Starts a backup on the members that are up.
     pub async fn create(&self, store: StoreAccess) -> Result<Job, BackupError> {
-        let (states, ring) = (self.states().await?, self.operator.catalog().ring);
-        let job = self.new_backup(states.clone())?;
-        self.with_store(store.clone(), move |repository| repository.check_own(&ring, &states)).await?;
-        self.start(Order { store, job, sources: None }).await
-    }
-
-    /// As `create`, whichever clusters have made the store's backups.
-    pub async fn create_in_any_store(&self, store: StoreAccess) -> Result<Job, BackupError> {
         let job = self.new_backup(self.states().await?)?;
         self.start(Order { store, job, sources: None }).await
     }

@@ -44,6 +44,7 @@ pub use archive::{
     Resume, Stored, Unstored, Uploader, Verified, shown_time,
 };
 pub use backup::Backup;
+pub use clusters::Tenure;
 pub use coverage::Gap;
 pub use error::{BackupError, Cause, next_step};
 pub use format::{BackupName, Manifest};

@@ -14,7 +14,7 @@ use crate::{
     survivor::{Spared, Survivors},
 };
 use kula_fault::DrillMutant;
-use kula_types::{Set, Timestamp};
+use kula_types::{ClusterId, Set, Timestamp};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,13 +22,13 @@ use std::collections::{BTreeMap, BTreeSet};
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub enum Removal {
-    /// Refused if a cluster would lose its last backup that can be restored.
+    /// These backups. Those that stay are verified, so that `Pruned::last` can warn.
     Named(BTreeSet<BackupName>),
-    /// As `Named`, whatever remains.
+    /// As `Named`, without that verification.
     NamedEvenIfLast(BTreeSet<BackupName>),
-    /// All that are older than both the `last` complete backups and the time `since`. Of each cluster, the last backup that
-    /// can be restored always stays.
-    Keeping { last: usize, since: Option<Timestamp> },
+    /// All that are older than both the `last` complete backups of their cluster and the time `since`. Of each cluster, the
+    /// last backup that can be restored always stays. With a `cluster`, the backups of all others stay too.
+    Keeping { last: usize, since: Option<Timestamp>, cluster: Option<ClusterId> },
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -41,14 +41,18 @@ pub struct Pruned {
     /// Number and stored bytes of the archive's chunks that no kept backup needs.
     pub chunks: u64,
     pub chunk_bytes: u64,
-    /// The backups among `kept` that only stay because their cluster has no newer one that can be restored.
+    /// The backups among `kept` that only stay because their cluster has too few newer ones that can be restored.
     pub spared: Vec<BackupName>,
+    /// The backups among `removed` that were the last of their cluster that could be restored.
+    pub last: Vec<BackupName>,
     /// The damage that was met on the way to that decision.
     pub findings: Vec<Finding>,
 }
 
 /// A backup, and the error that names one of its parts as damaged or missing.
 type LostPart = (BackupName, BackupError);
+
+type Clusters = BTreeMap<BackupName, ClusterId>;
 
 impl Removal {
     /// The chosen ones of `backups`, which says of each whether it is complete.
@@ -64,7 +68,7 @@ impl Removal {
                     None => Ok(names.clone()),
                 }
             }
-            Removal::Keeping { last, since } => {
+            Removal::Keeping { last, since, .. } => {
                 let complete = backups.iter().rev().filter(|(_, is_complete)| **is_complete).map(|(name, _)| name);
                 let oldest_kept = complete.take((*last).max(1)).last();
                 let is_old =
@@ -72,6 +76,30 @@ impl Removal {
                 Ok(backups.keys().filter(is_old).cloned().collect())
             }
         }
+    }
+
+    /// The backups among `chosen` that only those of other clusters would push out.
+    fn kept_by_own_count(
+        &self,
+        chosen: &BTreeSet<BackupName>,
+        backups: &BTreeMap<BackupName, bool>,
+        clusters: &Clusters,
+    ) -> Result<BTreeSet<BackupName>, BackupError> {
+        let mut kept = BTreeSet::new();
+        if !matches!(self, Removal::Keeping { .. }) {
+            return Ok(kept);
+        }
+        for cluster in BTreeSet::from_iter(clusters.values()) {
+            let mut own = backups.clone();
+            own.retain(|name, _| clusters.get(name) == Some(cluster));
+            let old = self.choose(&own)?;
+            kept.extend(own.into_keys().filter(|name| chosen.contains(name) && !old.contains(name)));
+        }
+        Ok(kept)
+    }
+
+    fn concerns(&self, cluster: Option<&ClusterId>) -> bool {
+        !matches!(self, Removal::Keeping { cluster: Some(only), .. } if Some(only) != cluster)
     }
 }
 
@@ -113,11 +141,17 @@ impl Repository {
     fn sweep(&self, removal: &Removal, lock: Option<&Lock>) -> Result<Pruned, BackupError> {
         let mut backups = self.manifests()?;
         let is_complete = |manifest: &Option<Manifest>| manifest.as_ref().is_some_and(|it| it.is_complete);
-        let mut removed =
-            removal.choose(&backups.iter().map(|(name, it)| (name.clone(), is_complete(it))).collect())?;
+        let clusters = if DrillMutant::PruneIgnoresClusters.is_planted() { Clusters::new() } else { self.clusters()? };
+        let concerned = backups.iter().filter(|(name, _)| removal.concerns(clusters.get(*name)));
+        let concerned = BTreeMap::from_iter(concerned.map(|(name, it)| (name.clone(), is_complete(it))));
+        let chosen = removal.choose(&concerned)?;
+        let mut spared = removal.kept_by_own_count(&chosen, &concerned, &clusters)?;
         let mut survivors = Survivors::new(self)?;
-        let spared = self.spared(removal, &removed, &mut survivors)?;
-        removed.retain(|name| !spared.contains(name));
+        let mut last = self.last_restorable(removal, &(&chosen - &spared), &clusters, &mut survivors)?;
+        if matches!(removal, Removal::Keeping { .. }) {
+            spared.extend(std::mem::take(&mut last));
+        }
+        let removed = &chosen - &spared;
         if lock.is_some() {
             self.mark_as_damaged(&survivors.findings)?;
         }
@@ -141,7 +175,7 @@ impl Repository {
         self.delete(removed.iter().map(BackupName::manifest), lock)?;
         self.delete(removed_parts.iter().map(|part| format!("{}/{part}", format::PARTS)), lock)?;
         backups.retain(|name, _| !removed.contains(name));
-        let (chunks, chunk_bytes) = self.sweep_archive(&backups, lock)?;
+        let (chunks, chunk_bytes) = self.sweep_archive(&backups, &clusters, lock)?;
         let kept = backups.into_keys().collect();
         let findings = BTreeSet::from_iter(survivors.findings.iter().map(Finding::from)).into_iter().collect();
         let mut pruned = Pruned {
@@ -149,7 +183,8 @@ impl Repository {
             kept,
             chunks,
             chunk_bytes,
-            spared,
+            spared: spared.into_iter().collect(),
+            last,
             findings,
             ..Pruned::default()
         };
@@ -174,12 +209,15 @@ impl Repository {
     fn sweep_archive(
         &self,
         kept: &BTreeMap<BackupName, Option<Manifest>>,
+        clusters: &Clusters,
         lock: Option<&Lock>,
     ) -> Result<(u64, u64), BackupError> {
         // A backup that runs now began after the newest one, and the parts of one without a manifest may have an anchor.
-        let unknown = kept.iter().filter(|(_, manifest)| manifest.is_none()).map(|(name, _)| name);
-        let Some(others_began) = unknown.chain(kept.keys().next_back()).filter_map(BackupName::began).min() else {
-            return Ok((0, 0));
+        let Some(newest) = kept.keys().next_back().and_then(BackupName::began) else { return Ok((0, 0)) };
+        let unknown = Vec::from_iter(kept.iter().filter(|(_, manifest)| manifest.is_none()).map(|(name, _)| name));
+        let others_began = |cluster: ClusterId| {
+            let own = unknown.iter().filter(|name| clusters.get(**name).is_none_or(|it| *it == cluster));
+            own.filter_map(|name| name.began()).fold(newest, Ord::min)
         };
         let bases = kept.iter().filter_map(|(name, manifest)| Base::new(name, manifest.as_ref()?.anchor.clone()));
         let Unneeded { chunks, others, volumes } = self.archive()?.unneeded(&Vec::from_iter(bases), others_began);
@@ -189,19 +227,20 @@ impl Repository {
         self.delete(volumes.into_iter(), lock).map(|()| amount)
     }
 
-    /// The backups among `removed` that must stay. Fails instead if an operator has named one.
-    fn spared(
+    /// The backups among `removed` without which their cluster cannot be restored.
+    fn last_restorable(
         &self,
         removal: &Removal,
         removed: &BTreeSet<BackupName>,
+        clusters: &Clusters,
         survivors: &mut Survivors<'_>,
     ) -> Result<Vec<BackupName>, BackupError> {
-        let mut spared = Vec::new();
-        if matches!(removal, Removal::NamedEvenIfLast(_)) || DrillMutant::PruneIgnoresClusters.is_planted() {
-            return Ok(spared);
+        let (mut last, is_named) = (Vec::new(), matches!(removal, Removal::Named(_)));
+        if matches!(removal, Removal::NamedEvenIfLast(_)) {
+            return Ok(last);
         }
-        let (clusters, mut by_cluster) = (self.clusters()?, BTreeMap::<_, Vec<BackupName>>::new());
-        for name in removed.iter().filter(|name| !clusters.contains_key(name)) {
+        let mut by_cluster = BTreeMap::<_, Vec<BackupName>>::new();
+        for name in removed.iter().filter(|name| !is_named && !clusters.contains_key(name)) {
             // An archived backup, or one of a later release, may be its cluster's last.
             match Backup::salvage(self, name) {
                 Ok(_)
@@ -209,21 +248,18 @@ impl Repository {
                 Err(error) => return Err(error),
             }
         }
-        clusters.into_iter().for_each(|(name, cluster)| by_cluster.entry(cluster).or_default().push(name));
+        clusters.iter().for_each(|(name, cluster)| by_cluster.entry(cluster).or_default().push(name.clone()));
         for names in by_cluster.into_values() {
             let (going, staying): (Vec<_>, Vec<_>) = names.into_iter().partition(|name| removed.contains(name));
-            match (survivors.spared(&going, &staying)?, matches!(removal, Removal::Named(_))) {
-                (Spared::Last(name), true) => {
-                    return Err(BackupError::refused(format!(
-                        "{name} is the last backup of its cluster that can be restored; --accept-loss removes it all the same"
-                    )));
-                }
-                (Spared::Last(name), false) => spared.push(name),
-                (Spared::All, false) => spared.extend(going),
-                (Spared::All, true) | (Spared::Nothing, _) => {}
+            match survivors.spared(&going, &staying) {
+                Ok(Spared::Last(name)) => last.push(name),
+                Ok(Spared::All) if !is_named => last.extend(going),
+                Ok(Spared::All | Spared::Nothing) => {}
+                Err(BackupError::Newer { .. }) if is_named => {}
+                Err(error) => return Err(error),
             }
         }
-        Ok(spared)
+        Ok(last)
     }
 
     /// Each backup with its manifest; None where that is missing or damaged.

@@ -13,8 +13,9 @@ use serde::{Deserialize, de::DeserializeOwned};
 #[serde(deny_unknown_fields)]
 struct Create {
     store: StoreAccess,
-    #[serde(default)]
-    new_cluster: bool,
+    /// Without effect: release 0.3.0 needed it for the store of another cluster.
+    #[serde(default, rename = "new_cluster")]
+    _new_cluster: bool,
 }
 
 #[derive(Deserialize)]
@@ -27,11 +28,9 @@ struct Restore {
 }
 
 pub async fn create(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
-    let Create { store, new_cluster } = read(front, &mut request, "store").await?;
+    let Create { store, .. } = read(front, &mut request, "store").await?;
     describe(&request, format!("BACKUP TO {}", store.location.url));
-    let job =
-        if new_cluster { front.backups.create_in_any_store(store).await } else { front.backups.create(store).await };
-    Ok(HttpResponse::Accepted().json(job?))
+    Ok(HttpResponse::Accepted().json(front.backups.create(store).await?))
 }
 
 pub async fn restore(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {

@@ -81,9 +81,9 @@ fn the_nightly_job_of_a_successor_neither_hides_nor_prunes_the_backups_of_the_lo
     node.kill();
 
     let stranger = Node::start(&other, &[]);
-    fails_with(&mut backup(&stranger, "create --to", &store), &["K0764", "--new-cluster"]);
-    for line in ["create --new-cluster --to", "create --to", "create --to"] {
-        assert!(succeeds(&mut backup(&stranger, line, &store)).contains("NO DATA"));
+    for (line, warns) in [("create --to", true), ("create --new-cluster --to", false), ("create --to", true)] {
+        let said = succeeds(&mut backup(&stranger, line, &store));
+        assert!(said.contains("NO DATA") && said.contains("K0764") == warns, "{said}");
     }
     let pruned = json_of(&mut backup(&stranger, "prune --keep-last 2 --from", &store));
     assert_eq!((&pruned["spared"], pruned["removed"].as_array().unwrap().len()), (&json!([real]), 1));
@@ -98,4 +98,30 @@ fn the_nightly_job_of_a_successor_neither_hides_nor_prunes_the_backups_of_the_lo
         "a restore writes nothing there"
     );
     succeeds(&mut backup(&heir, "create --to", &store));
+}
+
+#[test]
+fn a_staging_copy_that_backs_up_into_the_store_of_production_is_kept_apart() {
+    let sandboxes = ["shared_production", "shared_staging", "shared_new"].map(Sandbox::new);
+    let ([production, staging, new], store) =
+        (sandboxes.each_ref().map(|it| Node::start(it, &[])), store_in(&sandboxes[0]));
+    let said = |node: &Client, line: &str| succeeds(&mut backup(node, line, &store));
+    fill(&production);
+    let id = json_of(&mut backup(&production, "create --to", &store))["cluster_id"].as_str().unwrap()[..8].to_owned();
+    said(&staging, "restore --from");
+    write(&staging, "PUT", "/kv/shop/t/1", &[], "staging");
+    assert!(said(&staging, "create --to").contains("first backup of this cluster"));
+    for node in [&production, &staging] {
+        assert!(said(node, "create --to").contains("still writing"));
+    }
+    said(&production, "restore --table shop.t --as old --from");
+    assert_eq!(count(&production, "old"), KEYS);
+    fails_with(&mut backup(&new, "restore --from", &store), &["K0760", "--cluster", &id]);
+    said(&new, &format!("restore --cluster {id} --from"));
+    assert_eq!(count(&new, "t"), KEYS);
+
+    assert!(said(&production, "prune --keep-last 2 --from").contains("backups kept: 4"));
+    let pruned = json_of(&mut backup(&production, &format!("prune --keep-last 1 --cluster {id} --from"), &store));
+    let removed = said(&production, &format!("remove {} --from", pruned["kept"][1].as_str().unwrap()));
+    assert!(removed.contains("was the last restorable backup") && removed.contains("backups kept: 2"), "{removed}");
 }

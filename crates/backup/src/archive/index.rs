@@ -133,6 +133,17 @@ impl Archive {
         self.chunks().next().is_none()
     }
 
+    /// The clusters whose writes it has.
+    pub fn clusters(&self) -> BTreeSet<ClusterId> {
+        self.newest().into_keys().collect()
+    }
+
+    /// The part that one cluster has written; all of it for None.
+    pub fn of_cluster(mut self, cluster: Option<ClusterId>) -> Archive {
+        self.volumes.retain(|_, volume| cluster.is_none_or(|it| it == volume.name.cluster));
+        self
+    }
+
     /// Stored bytes of all chunks.
     pub fn bytes(&self) -> u64 {
         self.volumes.values().flat_map(|volume| volume.chunks.values()).map(|(_, bytes)| bytes).sum()
@@ -355,7 +366,9 @@ impl Archive {
             (Some(before), Some(after)) => format!("the nearest restorable times are {before} and {after}"),
             (Some(before), None) => format!("the latest restorable time is {before}"),
             (None, Some(after)) => format!("the earliest restorable time is {after}"),
-            (None, None) if self.is_empty() => "the store has no archive, which `kula backup follow` writes".into(),
+            (None, None) if self.is_empty() => {
+                "the store has no archive of the cluster, which `kula backup follow` writes".into()
+            }
             (None, None) => {
                 "no time is restorable, because no complete backup was made while the archive went on".into()
             }
@@ -392,12 +405,12 @@ impl Archive {
     }
 
     /// The objects that no backup needs. `kept` are the backups that stay and have an anchor. Any other that stays, or runs, or
-    /// will be made, began at `others_began` or later.
-    pub(crate) fn unneeded(&self, kept: &[Base], others_began: Timestamp) -> Unneeded {
+    /// will be made, began at `others_began` of its cluster or later.
+    pub(crate) fn unneeded(&self, kept: &[Base], others_began: impl Fn(ClusterId) -> Timestamp) -> Unneeded {
         let overlap = self.volumes.values().map(|volume| volume.name.overlap).max().unwrap_or_default();
         let start_of = |volume: &Volume| {
             let starts = kept.iter().filter_map(|base| Start::of(base, &VolumeName { overlap, ..volume.name }));
-            let of_others = Start { count: u64::MAX, time: others_began.saturating_sub(overlap) };
+            let of_others = Start { count: u64::MAX, time: others_began(volume.name.cluster).saturating_sub(overlap) };
             starts.fold(of_others, |one, other| Start {
                 count: one.count.min(other.count),
                 time: one.time.min(other.time),

@@ -29,7 +29,11 @@ pub(crate) struct Replay {
 impl Repository {
     /// The backup and the archive that restore a time. Without `named` it takes the latest complete backup before that time.
     pub fn at_time(&self, time: Timestamp, named: Option<Backup>) -> Result<Backup, BackupError> {
-        let archive = self.archive()?;
+        self.at_time_in(self.archive()?, time, named)
+    }
+
+    /// As `at_time`, from this part of the archive.
+    pub fn at_time_in(&self, archive: Archive, time: Timestamp, named: Option<Backup>) -> Result<Backup, BackupError> {
         let bases = match &named {
             Some(backup) => vec![backup.base().ok_or_else(|| backup.without_anchor())?],
             None => self.bases()?,

@@ -91,7 +91,7 @@ impl World {
     }
 
     fn prune(&mut self, last: usize) -> u64 {
-        let pruned = self.repository.prune(&Removal::Keeping { last, since: None }, || ()).unwrap();
+        let pruned = self.repository.prune(&Removal::Keeping { last, since: None, cluster: None }, || ()).unwrap();
         self.backups.retain(|name, _| pruned.kept.contains(name));
         pruned.chunks
     }

@@ -36,7 +36,7 @@ fn five() -> SimDisk {
 }
 
 fn keeping(last: usize) -> Removal {
-    Removal::Keeping { last, since: None }
+    Removal::Keeping { last, since: None, cluster: None }
 }
 
 fn data_count(disk: &SimDisk) -> usize {
@@ -52,7 +52,10 @@ fn a_backup_stays_if_any_rule_keeps_it_and_a_dry_run_writes_nothing() {
     let disk = five();
     let (before, repository) = (disk.files(), repository(&disk));
     let removed = |last, since: Option<i64>| {
-        repository.dry_run(&Removal::Keeping { last, since: since.map(|day| at(day * DAY)) }).unwrap().removed
+        repository
+            .dry_run(&Removal::Keeping { last, since: since.map(|day| at(day * DAY)), cluster: None })
+            .unwrap()
+            .removed
     };
     assert_eq!(removed(2, None), [1, 2].map(of_day), "an unfinished backup does not count");
     assert_eq!(removed(1, Some(2)), [of_day(1)]);
@@ -116,17 +119,36 @@ fn damage_own_sstable(disk: &SimDisk, day: u8) {
 }
 
 #[test]
-fn the_backups_of_another_cluster_never_push_out_the_last_one_of_a_lost_cluster() {
+fn the_backups_of_another_cluster_never_push_out_those_of_a_lost_cluster() {
     let repository = repository(&five());
     add_successor(&repository, &[6, 7, 8]);
     for _ in 0..2 {
         let pruned = repository.prune(&keeping(2), || ()).unwrap();
-        assert_eq!((pruned.kept, pruned.spared), ([5, 7, 8].map(of_day).into(), vec![of_day(5)]));
+        assert_eq!((pruned.kept, pruned.spared), ([3, 4, 5, 7, 8].map(of_day).into(), [3, 4, 5].map(of_day).into()));
     }
     assert_whole(&repository, 5);
-    let last = || [of_day(5)].into();
-    assert!(matches!(repository.prune(&Removal::Named(last()), || ()), Err(BackupError::Refused { .. })));
-    assert_eq!(repository.prune(&Removal::NamedEvenIfLast(last()), || ()).unwrap().objects, 2);
+    let remove =
+        |days: &[u8]| repository.prune(&Removal::Named(days.iter().copied().map(of_day).collect()), || ()).unwrap();
+    assert_eq!(remove(&[3, 4]).last, []);
+    let pruned = remove(&[5]);
+    assert_eq!((pruned.last, pruned.objects), (vec![of_day(5)], 2));
+}
+
+#[test]
+fn a_prune_takes_from_each_cluster_what_it_would_take_in_a_store_of_its_own() {
+    let alone = repository(&five());
+    for days in [&[0][..], &[0, 6], &[0, 6, 7, 8]] {
+        let shared = repository(&five());
+        add_successor(&shared, days);
+        for last in 1..=4 {
+            let of_other = Vec::from_iter(days[..days.len().saturating_sub(last)].iter().copied().map(of_day));
+            let mut expected = [alone.dry_run(&keeping(last)).unwrap().removed, of_other.clone()].concat();
+            expected.sort();
+            assert_eq!(shared.dry_run(&keeping(last)).unwrap().removed, expected, "{days:?} {last}");
+            let cluster = Some(ClusterId(Uuid::from_u128(100)));
+            assert_eq!(shared.dry_run(&Removal::Keeping { last, since: None, cluster }).unwrap().removed, of_other);
+        }
+    }
 }
 
 #[test]
@@ -145,7 +167,7 @@ fn a_backup_whose_cluster_only_a_later_release_can_tell_is_not_deleted() {
     let repository = repository(&five());
     repository.put_document(&of_day(0).part(member(8, "dc1").id), &"of a later release").unwrap();
     assert!(matches!(repository.prune(&keeping(1), || ()), Err(BackupError::Newer { .. })));
-    assert_eq!(repository.prune(&Removal::NamedEvenIfLast([of_day(0)].into()), || ()).unwrap().removed, [of_day(0)]);
+    assert_eq!(repository.prune(&Removal::Named([of_day(0)].into()), || ()).unwrap().removed, [of_day(0)]);
 }
 
 #[test]

@@ -22,7 +22,7 @@ pub enum Backup {
         /// How long to wait for a node that stops answering, before the backup ends without it
         #[arg(long, value_name = "SPAN", default_value = "60s", value_parser = humantime::parse_duration)]
         wait: Duration,
-        /// Use a store although this cluster neither made its backups nor was restored from them
+        /// Do not warn if this is the cluster's first backup in the store of another
         #[arg(long)]
         new_cluster: bool,
     },
@@ -71,7 +71,7 @@ pub enum Backup {
         /// The backups, as `kula backup list` names them
         #[arg(value_name = "NAME", required = true)]
         backups: Vec<String>,
-        /// Also delete a cluster's last backup that can be restored
+        /// Do not check whether a cluster loses its last backup that can be restored
         #[arg(long)]
         accept_loss: bool,
         /// Only show what would be deleted
@@ -86,12 +86,15 @@ pub enum Backup {
         /// The store
         #[arg(long, value_name = "URL")]
         from: String,
-        /// Keep this many complete backups, and all that are newer
+        /// Keep this many complete backups of each cluster, and all that are newer
         #[arg(long, value_name = "N", required_unless_present = "keep_within", value_parser = clap::value_parser!(u32).range(1..))]
         keep_last: Option<u32>,
         /// Keep the backups of this last span, such as 30d
         #[arg(long, value_name = "SPAN", value_parser = humantime::parse_duration)]
         keep_within: Option<Duration>,
+        /// Delete only backups of this cluster, by the id that `kula backup list` shows
+        #[arg(long, value_name = "ID")]
+        cluster: Option<String>,
         /// Only show what would be deleted
         #[arg(long)]
         dry_run: bool,
@@ -155,6 +158,9 @@ pub struct KeyChanges {
     /// Read the archive only up to this time
     #[arg(long, value_name = "TIME", value_parser = time)]
     pub until: Option<Timestamp>,
+    /// Read only the writes of this cluster, by the id that `kula backup list` shows
+    #[arg(long, value_name = "ID")]
+    pub cluster: Option<String>,
     #[command(flatten)]
     pub store: StoreOptions,
 }
@@ -178,9 +184,12 @@ pub struct OfBackup {
     /// The store
     #[arg(long, value_name = "URL")]
     pub from: String,
-    /// The backup, as `kula backup list` names it; the latest by default
+    /// The backup, as `kula backup list` names it; the latest by default, and for a restore the cluster's own latest
     #[arg(long, value_name = "NAME")]
     pub backup: Option<String>,
+    /// Take the backup from those of this cluster, by the id that `kula backup list` shows
+    #[arg(long, value_name = "ID", conflicts_with = "backup")]
+    pub cluster: Option<String>,
     #[command(flatten)]
     pub store: StoreOptions,
 }

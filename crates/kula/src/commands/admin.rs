@@ -104,7 +104,7 @@ pub fn table(command: &Table, global: &Global) -> Result<Verdict, Failure> {
 
 /// Asks the person at a terminal, unless `--yes` was given. A script has thought about it.
 pub(super) fn confirm(global: &Global, what: &str) -> Result<(), Failure> {
-    if global.yes || !std::io::stdin().is_terminal() {
+    if !asks(global) {
         return Ok(());
     }
     errln!("{what}? [y/N]");
@@ -112,6 +112,11 @@ pub(super) fn confirm(global: &Global, what: &str) -> Result<(), Failure> {
     let is_read = std::io::stdin().read_line(&mut answer).is_ok();
     let is_yes = is_read && matches!(answer.trim(), "y" | "Y" | "yes");
     if is_yes { Ok(()) } else { Err(Failure::Usage("nothing was changed".into())) }
+}
+
+/// Whether `confirm` asks a person.
+pub(super) fn asks(global: &Global) -> bool {
+    !global.yes && std::io::stdin().is_terminal()
 }
 
 fn keyspace_path(name: &str) -> Result<String, Failure> {

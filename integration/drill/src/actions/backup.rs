@@ -43,6 +43,14 @@ pub fn create(drill: &mut Drill, flags: &str) -> Outcome {
     drill.count("backups");
     drill.count_if(!drill.cluster.is_whole(), "backups with a node down");
     let new = &drill.store.backups() - &names;
+    let own = drill.cluster.number;
+    let is_first = new.len() == 1 && drill.backups.iter().all(|it| it.cluster != own);
+    if is_first && flags.is_empty() && has_other_cluster(drill, own) && !ended.says("K0764") {
+        return wrong(format!("a first backup in the store of another cluster must warn, and ended with {ended}"));
+    }
+    if own == 0 && ended.says("K0764") {
+        return wrong(format!("the store has no other cluster, but the backup ended with {ended}"));
+    }
     let own_objects = if new.len() == 1 { &drill.store.objects("data/") - &objects } else { BTreeSet::new() };
     for made in new {
         // The job of a killed command has the same rows, but may have ended anywhere.
@@ -60,6 +68,11 @@ pub fn create(drill: &mut Drill, flags: &str) -> Outcome {
         });
     }
     Ok(())
+}
+
+/// Whether a backup that can be read tells of another cluster than this one.
+pub fn has_other_cluster(drill: &Drill, cluster: usize) -> bool {
+    drill.backups.iter().any(|it| it.cluster != cluster && !coverage(drill, it).may_be_gone)
 }
 
 fn verify(drill: &mut Drill) -> Outcome {

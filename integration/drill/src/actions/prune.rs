@@ -1,4 +1,4 @@
-//! `backup prune` and `backup remove`, neither of which may take a cluster's last restorable backup.
+//! `backup prune`, which counts for each cluster and spares its last restorable backup, and `backup remove`, which warns of that.
 
 use super::{
     Action,
@@ -23,8 +23,9 @@ pub fn prune(drill: &mut Drill) -> Outcome {
     let line = format!("backup prune --from STORE {PATIENCE} --keep-last {keep}");
     let is_sure = |backup: &Backup| backup::coverage(drill, backup).is_short == Known::No;
     let sure = BTreeSet::from_iter(drill.backups.iter().filter(|it| is_sure(it)).map(|it| it.name.clone()));
-    let newest =
-        drill.backups.iter().rev().take(keep).filter(|it| backup::damage(drill, it) == Known::No && is_sure(it));
+    let of_cluster = |cluster| drill.backups.iter().rev().filter(move |it| it.cluster == cluster).take(keep);
+    let newest = (0..=drill.cluster.number).flat_map(of_cluster);
+    let newest = newest.filter(|it| backup::damage(drill, it) == Known::No && is_sure(it));
     let due = Vec::from_iter(newest.map(|backup| backup.name.clone()));
     // The lock of a killed prune holds up the next backup for half a minute, so few seeds have one.
     if drill.dice.percent(5) && !may_refuse(drill) {
@@ -39,7 +40,7 @@ pub fn prune(drill: &mut Drill) -> Outcome {
     }
     let kept = drill.store.backups();
     if let Some(name) = due.iter().find(|name| !kept.contains(*name)) {
-        return wrong(format!("the prune has deleted {name}, one of the last {keep}: {ended}"));
+        return wrong(format!("the prune has deleted {name}, one of its cluster's last {keep}: {ended}"));
     }
     for cluster in 0..=drill.cluster.number {
         let Some(last) = drill.backups.iter().rfind(|it| it.cluster == cluster && sure.contains(&it.name)) else {
@@ -78,12 +79,14 @@ fn remove(drill: &mut Drill) -> Outcome {
     let flag = if accepts_loss { "--accept-loss" } else { "" };
     let before = drill.store.contents();
     let ended = drill.run(&format!("backup remove {} --from STORE {PATIENCE} --yes {flag}", backup.name))?;
-    let is_protected = if accepts_loss { Known::No } else { is_last };
     if !ended.is(0) {
-        return check_refusal(drill, &before, &ended, is_protected != Known::No || may_refuse(drill));
+        return check_refusal(drill, &before, &ended, may_refuse(drill));
     }
-    if is_protected == Known::Yes {
-        return wrong(format!("{} was its cluster's last restorable backup, but is removed", backup.name));
+    let must_warn = if accepts_loss { Known::No } else { is_last };
+    if must_warn == Known::from(!ended.says("the last restorable backup")) {
+        return wrong(format!(
+            "a warning of the last backup is due: {must_warn:?}, but the removal ended with {ended}"
+        ));
     }
     let kept = drill.store.backups();
     drill.count("backups removed");

@@ -49,18 +49,13 @@ fn lose_and_restore(drill: &mut Drill) -> Outcome {
     Ok(())
 }
 
-/// The job of the lost cluster runs on its empty successor, whose operator may even insist.
+/// The job of the lost cluster runs on its empty successor.
 fn nightly_job(drill: &mut Drill) -> Outcome {
     drill.count("successors that ran the nightly job first");
-    let before = drill.store.contents();
-    let ended = drill.run("backup create --to STORE")?;
-    if !ended.is_refusal("K0764") || drill.store.contents() != before {
-        return wrong(format!("a stranger's backup must be refused and leave nothing, and ended with {ended}"));
-    }
     if drill.dice.percent(70) {
-        backup::create(drill, "--new-cluster")?;
+        backup::create(drill, "")?;
         if drill.dice.percent(40) {
-            backup::create(drill, "")?;
+            backup::create(drill, "--new-cluster")?;
         }
     }
     prune::prune(drill)?;
@@ -102,6 +97,13 @@ fn restore(drill: &mut Drill, index: usize, accepts_loss: bool) -> Outcome<bool>
     }
     if !is_short && (!job.is_done() || coverage.is_short == Known::Yes) {
         return wrong(format!("copies are short: {:?}, but the restore ended with {ended}", coverage.is_short));
+    }
+    if choice.is_empty()
+        && ended.is(0)
+        && backup::has_other_cluster(drill, chosen.cluster)
+        && !ended.says("another cluster")
+    {
+        return wrong(format!("the restore has chosen among clusters in silence: {ended}"));
     }
     drill.count_if(backup::damage(drill, &chosen) != Known::No, "cluster restores from a damaged backup");
     drill.count_if(chosen.copies.members.len() != drill.cluster.nodes.len(), "cluster restores into another size");

@@ -1,6 +1,6 @@
 //! `kula backup changes`: when a partition was changed, and the time to restore for the state before each change.
 
-use super::{ProgressLine, outcome, store, table};
+use super::{ProgressLine, choice, outcome, store, table};
 use crate::{
     cli::{Global, KeyChanges, Output},
     client::Failure,
@@ -24,6 +24,13 @@ pub fn run(wanted: &KeyChanges, global: &Global) -> Result<Verdict, Failure> {
         return Err(Failure::Usage("--since lies after --until".into()));
     }
     let repository = store::open(&wanted.from, &wanted.store)?;
+    let archive = repository.archive()?;
+    let cluster = wanted.cluster.as_deref().map(|given| choice::cluster(given, archive.clusters())).transpose()?;
+    let archive = archive.of_cluster(cluster);
+    let ids = Vec::from_iter(archive.clusters().into_iter().map(choice::short));
+    if ids.len() > 1 {
+        errln!("WARNING: the changes of several clusters are listed: {}; --cluster ID chooses", ids.join(", "));
+    }
     let query = KeyQuery { keyspace, table, key: &|table| stored_key(table, &wanted.key), times };
     let (line, mut done, mut count) = (RefCell::new(ProgressLine::new()), 0, 0_u64);
     let advance = |bytes| {
@@ -39,7 +46,7 @@ pub fn run(wanted: &KeyChanges, global: &Global) -> Result<Verdict, Failure> {
         print_change(&change, global.output);
     };
     let KeyHistory { searched, was_left_out, findings, unfit, .. } =
-        repository.key_history(&repository.archive()?, &query, advance, found)?;
+        repository.key_history(&archive, &query, advance, found)?;
     drop(line);
     if let Some((first, last)) = searched {
         errln!("changes of that key between {} and {}: {count}", shown_time(first), shown_time(last));

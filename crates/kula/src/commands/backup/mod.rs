@@ -1,6 +1,7 @@
 //! `kula backup`. The nodes move the data; this command opens the store, watches their tasks, and judges the result.
 
 mod archive;
+mod choice;
 mod follow;
 mod follower;
 mod key_changes;
@@ -12,17 +13,16 @@ pub mod table;
 mod whole;
 
 use crate::{
-    cli::{self, Global, OfBackup, Output},
+    cli::{self, Global, Output},
     client::{Client, Failure},
     exit::Verdict,
     print,
 };
 pub use follow::ProgressLine;
-use kula_backup::{AnyOrder, Backup, BackupError, BackupName, Repository, TableRequest};
+use kula_backup::{AnyOrder, Backup, BackupError, Repository, TableRequest};
 use kula_operator::{Code, codes};
-use kula_types::Timestamp;
 use serde_json::{Value, json};
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 pub use whole::restore;
 
 /// The start of a job waits for members that hang, for their snapshots, and for changes of the schema. That can take longer
@@ -34,7 +34,9 @@ pub fn run(command: &cli::Backup, global: &Global) -> Result<Verdict, Failure> {
     match command {
         cli::Backup::Create { to, store, wait, new_cluster } => {
             let options = if *new_cluster { json!({ "new_cluster": true }) } else { json!({}) };
-            let backup = create_with(&client(global)?, &store::open_or_create(to, store)?, options, *wait)?;
+            let (client, repository) = (client(global)?, store::open_or_create(to, store)?);
+            let backup = create_with(&client, &repository, options, *wait)?;
+            choice::warn_if_shared(&repository, &backup, *new_cluster);
             let sent = print::bytes(backup.manifest().sent_bytes);
             Ok(outcome::of_backup(&backup, &format!("created, {sent} sent"), json!({}), global))
         }
@@ -44,7 +46,7 @@ pub fn run(command: &cli::Backup, global: &Global) -> Result<Verdict, Failure> {
         cli::Backup::List { from, store } => list(&store::open(from, store)?, global),
         cli::Backup::Verify { of, restore } => {
             let repository = store::open(&of.from, &of.store)?;
-            let backup = chosen(&repository, of)?;
+            let backup = choice::to_verify(&repository, of)?;
             // Both are read even if one is damaged, so that the operator learns of all damage at once.
             let of_backup = verify(&repository, &backup);
             let chunks = archive::verify(&repository, of.backup.is_some().then_some(&backup));
@@ -64,13 +66,13 @@ pub fn run(command: &cli::Backup, global: &Global) -> Result<Verdict, Failure> {
         cli::Backup::Remove { from, backups, accept_loss, dry_run, store } => {
             prune::remove(from, backups, *accept_loss, *dry_run, store, global)
         }
-        cli::Backup::Prune { from, keep_last, keep_within, dry_run, store } => {
-            prune::keep(&store::open(from, store)?, *keep_last, *keep_within, *dry_run, global)
+        cli::Backup::Prune { from, keep_last, keep_within, cluster, dry_run, store } => {
+            prune::keep(&store::open(from, store)?, *keep_last, *keep_within, cluster.as_deref(), *dry_run, global)
         }
         cli::Backup::Restore { of, time, table: Some(name), target, accept_loss, wait, .. } => {
             let (request, client) = (table::request(name, target.as_deref(), *accept_loss)?, client(global)?);
             let repository = store::open(&of.from, &of.store)?;
-            let chosen = chosen_at(&repository, of, *time)?;
+            let chosen = choice::to_restore(&client, &repository, of, *time, global)?;
             let sources = chosen.cut().map(|_| chosen.source_set());
             let backup = Some((repository.access.clone(), chosen.name));
             table::restore(&client, &TableRequest { backup, sources, ..request }, *wait, global)
@@ -78,7 +80,7 @@ pub fn run(command: &cli::Backup, global: &Global) -> Result<Verdict, Failure> {
         cli::Backup::Restore { of, time, table: None, accept_loss, skip_verify, wait, .. } => {
             let (client, repository) = (&client(global)?, &store::open(&of.from, &of.store)?);
             let restore = whole::Restore { client, repository, accepts_loss: *accept_loss, wait: *wait, global };
-            restore.run(chosen_at(repository, of, *time)?, *skip_verify && time.is_none())
+            restore.run(choice::to_restore(client, repository, of, *time, global)?, *skip_verify && time.is_none())
         }
     }
 }
@@ -130,55 +132,6 @@ pub fn verify(repository: &Repository, backup: &Backup) -> Result<(), Failure> {
     }
     outcome::print_some(others, |finding| format!("also {}: {finding}", finding.code().code));
     Err(first.clone().into())
-}
-
-/// The source of a restore: a backup, or with a time a backup and the archive after it.
-fn chosen_at(repository: &Repository, of: &OfBackup, time: Option<Timestamp>) -> Result<Backup, Failure> {
-    let Some(time) = time else { return chosen_to_restore(repository, of) };
-    let backup = repository.at_time(time, of.backup.as_ref().map(|_| chosen(repository, of)).transpose()?)?;
-    backup.cut().into_iter().for_each(|cut| archive::warn_if_early(cut, time));
-    Ok(backup)
-}
-
-/// As `chosen`. By default it does not take the empty backup of a new cluster for that of the lost one.
-fn chosen_to_restore(repository: &Repository, of: &OfBackup) -> Result<Backup, Failure> {
-    let backup = chosen(repository, of)?;
-    if of.backup.is_some() {
-        return Ok(backup);
-    }
-    let mut last: BTreeMap<_, _> = repository.clusters()?.into_iter().map(|(name, cluster)| (cluster, name)).collect();
-    last.remove(&backup.cluster());
-    let mut others = Vec::from_iter(last.into_values());
-    others.sort();
-    for other in others.iter().rev() {
-        let bytes = repository.manifest(other).ok().flatten().map(|manifest| manifest.bytes);
-        let size = bytes.map_or_else(|| "of unknown size".into(), print::bytes);
-        if backup.bytes() == 0 && bytes != Some(0) {
-            let why = format!(
-                "the latest backup, {}, holds no data, and the last one of another cluster is {other} ({size}); choose with --backup NAME",
-                backup.name
-            );
-            return Err(BackupError::Refused { why }.into());
-        }
-        errln!("note: the store also holds backups of another cluster, whose last is {other} ({size})");
-    }
-    Ok(backup)
-}
-
-/// The latest backup is the default also if it is unfinished: an older one is never taken silently.
-fn chosen(repository: &Repository, of: &OfBackup) -> Result<Backup, Failure> {
-    let name = match &of.backup {
-        Some(name) => BackupName::try_from(name.clone()).map_err(|accepts| Failure::Usage(accepts.into()))?,
-        None => {
-            repository.names()?.pop_last().ok_or(BackupError::NotFound { what: "the store has no backups".into() })?
-        }
-    };
-    Backup::salvage(repository, &name).map_err(|error| match error {
-        BackupError::NotFound { what } => {
-            BackupError::NotFound { what: format!("{what}; --backup NAME takes another") }.into()
-        }
-        error => error.into(),
-    })
 }
 
 fn list(repository: &Repository, global: &Global) -> Result<Verdict, Failure> {

@@ -1,10 +1,10 @@
 //! `kula backup remove` and `kula backup prune`.
 
-use super::{outcome, store};
+use super::{choice, outcome, store};
 use crate::{
     cli::{Global, Output, StoreOptions},
     client::Failure,
-    commands::admin::confirm,
+    commands::admin::{asks, confirm},
     exit::Verdict,
     print,
 };
@@ -25,7 +25,9 @@ pub fn remove(
     let parsed = parsed.map_err(|accepts| Failure::Usage(accepts.into()))?;
     let removal = if accepts_loss { Removal::NamedEvenIfLast(parsed) } else { Removal::Named(parsed) };
     let repository = store::open(url, options)?;
-    if !is_dry {
+    if !is_dry && asks(global) {
+        // The removal itself reports a failure.
+        warn_of_last(&repository.dry_run(&removal).unwrap_or_default().last, "is");
         confirm(global, &format!("delete {} for good", names.join(", ")))?;
     }
     run(&repository, &removal, is_dry, global)
@@ -35,11 +37,19 @@ pub fn keep(
     repository: &Repository,
     last: Option<u32>,
     within: Option<Duration>,
+    cluster: Option<&str>,
     is_dry: bool,
     global: &Global,
 ) -> Result<Verdict, Failure> {
     let since = within.map(|span| SystemClock::new().wall().saturating_sub(span));
-    run(repository, &Removal::Keeping { last: last.unwrap_or(1) as usize, since }, is_dry, global)
+    let cluster = cluster.map(|given| choice::cluster(given, repository.clusters()?.into_values())).transpose()?;
+    run(repository, &Removal::Keeping { last: last.unwrap_or(1) as usize, since, cluster }, is_dry, global)
+}
+
+fn warn_of_last(names: &[BackupName], verb: &str) {
+    for name in names {
+        errln!("WARNING: {name} {verb} the last restorable backup of its cluster");
+    }
 }
 
 fn run(repository: &Repository, removal: &Removal, is_dry: bool, global: &Global) -> Result<Verdict, Failure> {
@@ -49,13 +59,14 @@ fn run(repository: &Repository, removal: &Removal, is_dry: bool, global: &Global
     let pruned = if is_dry { repository.dry_run(removal) } else { repository.prune(removal, on_wait) };
     let pruned = pruned.inspect_err(|error| {
         if error.is_damage() {
-            errln!("note: nothing was deleted. The object's name begins with that of its backup: put the object back, or delete that backup with `kula backup remove NAME --accept-loss`");
+            errln!("note: nothing was deleted. The object's name begins with that of its backup: put the object back, or delete that backup with `kula backup remove NAME`");
         }
     })?;
     outcome::of_findings(&pruned.findings);
     for name in &pruned.spared {
-        errln!("note: {name} stays, because its cluster has no newer backup that can be restored");
+        errln!("note: {name} stays, because its cluster has too few newer backups that can be restored");
     }
+    warn_of_last(&pruned.last, if is_dry { "is" } else { "was" });
     if global.output == Output::Json {
         let mut facts = json!(pruned);
         facts["dry_run"] = json!(is_dry);

@@ -1,0 +1,189 @@
+//! The backup that a command takes, in a store that several clusters may share (ADR 0048).
+
+use super::archive;
+use crate::{
+    cli::{Global, OfBackup},
+    client::{Client, Failure},
+    commands::admin::confirm,
+    print,
+};
+use kula_backup::{Backup, BackupError, BackupName, Repository, Tenure};
+use kula_operator::codes;
+use kula_types::{ClusterId, Timestamp};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A store, and the clusters that have backups in it.
+struct Store<'a> {
+    repository: &'a Repository,
+    clusters: BTreeMap<BackupName, ClusterId>,
+    tenures: Vec<Tenure>,
+}
+
+/// An id as `kula backup list` shows it.
+pub fn short(cluster: ClusterId) -> String {
+    format!("{:.8}", cluster.0.to_string())
+}
+
+/// The one of these clusters whose id begins as `--cluster` says.
+pub fn cluster(given: &str, all: impl IntoIterator<Item = ClusterId>) -> Result<ClusterId, Failure> {
+    let all = BTreeSet::from_iter(all);
+    match Vec::from_iter(all.iter().filter(|it| !given.is_empty() && it.0.to_string().starts_with(given)))[..] {
+        [only] => Ok(*only),
+        _ => {
+            let ids = Vec::from_iter(all.iter().copied().map(short)).join(", ");
+            Err(Failure::Usage(format!("--cluster takes one of the store's clusters ({ids}), not {given:?}")))
+        }
+    }
+}
+
+pub fn to_verify(repository: &Repository, of: &OfBackup) -> Result<Backup, Failure> {
+    if let Some(backup) = named(repository, of)? {
+        return Ok(backup);
+    }
+    let store = Store::read(repository)?;
+    let backup = store.latest(store.asked(of)?)?;
+    store.note_others(&backup);
+    Ok(backup)
+}
+
+/// The source of a restore: a backup, or with a time a backup and the archive after it.
+pub fn to_restore(
+    client: &Client,
+    repository: &Repository,
+    of: &OfBackup,
+    time: Option<Timestamp>,
+    global: &Global,
+) -> Result<Backup, Failure> {
+    let backup = match (named(repository, of)?, time) {
+        (Some(backup), None) => backup,
+        (Some(backup), Some(time)) => repository.at_time(time, Some(backup))?,
+        (None, _) => Store::read(repository)?.by_default(client, of, time, global)?,
+    };
+    backup.cut().zip(time).into_iter().for_each(|(cut, time)| archive::warn_if_early(cut, time));
+    Ok(backup)
+}
+
+/// Warns after a backup if its cluster is new in the store of another, is still empty, or has company that still writes.
+pub fn warn_if_shared(repository: &Repository, backup: &Backup, is_meant: bool) {
+    let store = match Store::read(repository) {
+        Ok(store) => store,
+        Err(failure) => return errln!("note: whether other clusters use this store is unknown: {failure}"),
+    };
+    let Some(other) = store.others(backup).next() else { return };
+    let previous = store.clusters.iter().rfind(|(name, it)| **it == backup.cluster() && **name < backup.name);
+    let what = match previous {
+        Some((previous, _)) if other.last > *previous => "another cluster is still writing to this store",
+        _ if is_meant => return,
+        _ if backup.bytes() == 0 => "this cluster is empty, and the store holds backups of another cluster",
+        None => "this is the first backup of this cluster, and the store holds backups of another cluster",
+        Some(_) => return,
+    };
+    errln!("WARNING: {what}: {}; see `kula explain {}`", store.describe(other), codes::FOREIGN_STORE.code);
+}
+
+fn named(repository: &Repository, of: &OfBackup) -> Result<Option<Backup>, Failure> {
+    let Some(name) = &of.backup else { return Ok(None) };
+    load(repository, &BackupName::try_from(name.clone()).map_err(|accepts| Failure::Usage(accepts.into()))?).map(Some)
+}
+
+fn load(repository: &Repository, name: &BackupName) -> Result<Backup, Failure> {
+    Backup::salvage(repository, name).map_err(|error| match error {
+        BackupError::NotFound { what } => {
+            BackupError::NotFound { what: format!("{what}; --backup NAME takes another") }.into()
+        }
+        error => error.into(),
+    })
+}
+
+impl<'a> Store<'a> {
+    fn read(repository: &'a Repository) -> Result<Self, Failure> {
+        let clusters = repository.clusters()?;
+        Ok(Store { repository, tenures: Tenure::all(&clusters), clusters })
+    }
+
+    fn asked(&self, of: &OfBackup) -> Result<Option<ClusterId>, Failure> {
+        of.cluster.as_deref().map(|given| cluster(given, self.clusters.values().copied())).transpose()
+    }
+
+    /// The latest backup counts also if it is unfinished or cannot be read: an older one is never taken silently.
+    fn latest(&self, cluster: Option<ClusterId>) -> Result<Backup, Failure> {
+        let may_be_its = |name: &BackupName| cluster.zip(self.clusters.get(name)).is_none_or(|(one, its)| one == *its);
+        let name = self.repository.names()?.into_iter().rfind(may_be_its);
+        load(self.repository, &name.ok_or(BackupError::NotFound { what: "the store has no backups".into() })?)
+    }
+
+    fn by_default(
+        &self,
+        client: &Client,
+        of: &OfBackup,
+        time: Option<Timestamp>,
+        global: &Global,
+    ) -> Result<Backup, Failure> {
+        let ring = client.expect("GET", "/v1/ring", &[], b"")?.json(&client.at)?;
+        let own = self.tenures.iter().find(|it| ring["cluster_id"] == serde_json::json!(it.cluster));
+        // A time before the cluster's first backup may be one of the cluster that it has replaced.
+        let has_time = |own: &&Tenure| time.is_none_or(|time| own.first.is_before(time));
+        let cluster = self.asked(of)?.or(own.filter(has_time).map(|own| own.cluster));
+        let (backup, archived) = match time {
+            None => (self.latest(cluster)?, None),
+            Some(time) => {
+                let archive = self.repository.archive()?.of_cluster(cluster);
+                let archived = archive.clusters();
+                (self.repository.at_time_in(archive, time, None)?, Some(archived))
+            }
+        };
+        let is_empty_by_default = backup.bytes() == 0 && time.is_none() && of.cluster.is_none();
+        if let Some(other) = self.others(&backup).find(|it| is_empty_by_default && self.bytes(it) != Some(0)) {
+            return Err(self.question(&backup, "holds no data, unlike", other));
+        }
+        let Some(other) = self.others(&backup).next().filter(|_| cluster.is_none()) else {
+            self.note_others(&backup);
+            return Ok(backup);
+        };
+        let taken = self.tenures.iter().find(|it| it.cluster == backup.cluster());
+        let may_be_meant =
+            |it: &&Tenure| own == Some(*it) || archived.as_ref().is_none_or(|all| all.contains(&it.cluster));
+        let mut rivals = self.others(&backup).filter(may_be_meant);
+        if let Some(rival) = rivals.find(|it| taken.is_some_and(|taken| taken.overlaps(it))) {
+            return Err(self.question(
+                &backup,
+                "may be the wrong one, because the store was also used at that time by",
+                rival,
+            ));
+        }
+        errln!(
+            "WARNING: {} of cluster {} is taken, but the store also holds backups of another cluster: {}; --cluster ID chooses",
+            backup.name,
+            short(backup.cluster()),
+            self.describe(other)
+        );
+        confirm(global, &format!("restore {}", backup.name)).map(|()| backup)
+    }
+
+    fn question(&self, backup: &Backup, doubt: &str, other: &Tenure) -> Failure {
+        let (name, cluster, other) = (&backup.name, short(backup.cluster()), self.describe(other));
+        let why = format!(
+            "backup {name} of cluster {cluster} {doubt} cluster {other}; choose with --cluster ID or --backup NAME"
+        );
+        BackupError::Refused { why }.into()
+    }
+
+    fn note_others(&self, backup: &Backup) {
+        for other in self.others(backup) {
+            errln!("note: the store also holds backups of another cluster: {}", self.describe(other));
+        }
+    }
+
+    fn others(&self, backup: &Backup) -> std::vec::IntoIter<&Tenure> {
+        Vec::from_iter(self.tenures.iter().filter(|it| it.cluster != backup.cluster())).into_iter()
+    }
+
+    fn bytes(&self, tenure: &Tenure) -> Option<u64> {
+        self.repository.manifest(&tenure.last).ok().flatten().map(|manifest| manifest.bytes)
+    }
+
+    fn describe(&self, tenure: &Tenure) -> String {
+        let size = self.bytes(tenure).map_or_else(|| "of unknown size".into(), print::bytes);
+        format!("{}, whose last backup is {} ({size})", short(tenure.cluster), tenure.last)
+    }
+}
