@@ -61,7 +61,17 @@ pub fn ring(front: &Front, query: &str) -> Result<HttpResponse, Problem> {
             other => return Err(route::parameter(other, "the ring's route knows keyspace").into()),
         }
     }
-    Ok(answer::json(&front.operator.ring(keyspace.as_deref())?))
+    let ring = front.operator.ring(keyspace.as_deref())?;
+    Ok(answer::json(&RingAtNode { ring, node_id: front.operator.parts().me, cql_port: front.cql_port }))
+}
+
+/// A ring, and the facts by which a client finds and recognises the CQL service of the node that answers.
+#[derive(serde::Serialize)]
+struct RingAtNode<R> {
+    #[serde(flatten)]
+    ring: R,
+    node_id: kula_types::NodeId,
+    cql_port: Option<u16>,
 }
 
 /// The cluster's time, for clients that date their own writes.

@@ -32,6 +32,8 @@ pub struct NodeHandles {
     pub routes: Routes,
     /// `None` if clients do not log in.
     pub access: Option<Access>,
+    /// The port that the CQL service has taken.
+    pub cql_port: Option<u16>,
 }
 
 /// The fields of `NodeHandles`, the open streams, and the source of trace ids.
@@ -44,6 +46,7 @@ pub struct Front {
     pub routes: Routes,
     pub access: Option<Access>,
     pub log: Arc<LiveLog>,
+    pub cql_port: Option<u16>,
     pub event_streams: Streams,
     pub taps: Streams,
     pub feed_streams: Streams,
@@ -59,11 +62,25 @@ pub struct Traces {
 
 impl Front {
     pub fn new(node: NodeHandles, traces: Arc<Traces>, stopping: &CancellationToken) -> Front {
-        let NodeHandles { keys, crdts, backups, feeds, operator, log, routes, access } = node;
+        let NodeHandles { keys, crdts, backups, feeds, operator, log, routes, access, cql_port } = node;
         let event_streams = Streams::new("http/events", limits::EVENT_STREAMS_MAX, stopping.clone());
         let taps = Streams::new("http/taps", limits::TAPS_MAX, stopping.clone());
         let feed_streams = Streams::new("http/changes", limits::FEEDS_MAX, stopping.clone());
-        Front { keys, crdts, backups, feeds, operator, routes, access, log, event_streams, taps, feed_streams, traces }
+        Front {
+            keys,
+            crdts,
+            backups,
+            feeds,
+            operator,
+            routes,
+            access,
+            log,
+            cql_port,
+            event_streams,
+            taps,
+            feed_streams,
+            traces,
+        }
     }
 
     pub fn clock(&self) -> &dyn Clock {

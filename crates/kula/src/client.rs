@@ -223,6 +223,11 @@ impl Client {
         Client { agent: agent(at, deadline + more, &credentials), at: at.to_string(), credentials, timeout: deadline }
     }
 
+    /// A client of another node, with the same login and deadline.
+    pub fn at_url(&self, at: &str) -> Self {
+        Client::with_timeout(at, self.timeout, self.credentials.clone())
+    }
+
     /// One request; any status is an answer.
     pub fn ask(&self, method: &str, path: &str, headers: &[(&str, &str)], body: &[u8]) -> Result<Response, Failure> {
         let request = self.request(method, path, headers, body)?;

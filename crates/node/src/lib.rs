@@ -138,6 +138,7 @@ async fn until_stopped(
         log: logging.live.clone(),
         routes: assembled.routes.clone(),
         access: assembled.access.clone(),
+        cql_port: assembled.cql_port,
     });
     let rpc = kula_rpc::open(kula_rpc::RpcConfig {
         http: common,

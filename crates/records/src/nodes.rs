@@ -2,9 +2,10 @@
 //!
 //! All nodes have the same HTTP port (docs/cluster.md), so the URL of a member is its address with the port of the
 //! caller's URL. If no member can be reached in this way, as behind a tunnel, all requests go through the caller's URL.
+//! A member's URL gets requests only after the same cluster has answered there.
 
 use crate::{
-    TableName,
+    Identity, TableName,
     http::{Http, NodeClient, RequestError, get_json, strange},
     limits::{BACKOFF_FIRST, BACKOFF_MOST, BATCH_DEADLINE, GRACE, PROBE_TIMEOUT},
     rows::Link,
@@ -13,17 +14,19 @@ use kula_client::{ClientError, Credentials, OnRetry, Options};
 use kula_clock::stopwatch::now;
 use serde_json::Value;
 use std::{
-    sync::{Mutex, MutexGuard, OnceLock, PoisonError},
+    sync::{
+        Mutex, MutexGuard, OnceLock, PoisonError,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
     time::{Duration, Instant},
 };
-
-/// The default of `listen.cql`.
-const CQL_PORT_DEFAULT: u16 = 9042;
 
 /// One node.
 pub struct Node {
     pub name: String,
     pub url: String,
+    /// Whether the right cluster has answered at the URL.
+    is_proven: AtomicBool,
     backoff: Mutex<Backoff>,
 }
 
@@ -50,8 +53,9 @@ pub struct Nodes<'a> {
     seed: Box<dyn NodeClient>,
     /// Asked for when a table with columns needs it.
     cql_port: OnceLock<u16>,
-    /// Identifies the cluster: an import's state is valid only for its own cluster.
-    pub cluster_id: String,
+    /// The `host:port` for CQL that the caller gave.
+    cql_address: Option<String>,
+    pub(crate) identity: Identity,
     pub all: Vec<Node>,
     /// Whether all requests go through the caller's URL, because no node can be reached at its own address.
     pub by_seed_only: bool,
@@ -60,17 +64,39 @@ pub struct Nodes<'a> {
 impl<'a> Nodes<'a> {
     /// Asks the node at `url` for the members of its cluster. `timeout` is the deadline of every request.
     pub fn find(http: &'a dyn Http, url: &str, timeout: Duration) -> Result<Self, RequestError> {
+        Nodes::find_with_cql(http, url, None, timeout)
+    }
+
+    /// As `find`. With a `host:port` for CQL, only that and `url` are used.
+    pub fn find_with_cql(
+        http: &'a dyn Http,
+        url: &str,
+        cql_address: Option<String>,
+        timeout: Duration,
+    ) -> Result<Self, RequestError> {
         let seed = http.client(url, timeout, GRACE);
         let ring = get_json(&*seed, "/v1/ring")?;
-        let cluster_id = ring["cluster_id"].as_str().unwrap_or_default().to_string();
-        let mut all = members(&ring, url);
+        let identity = Identity::new(&ring, url);
+        let mut all = if cql_address.is_some() { Vec::new() } else { members(&ring, url) };
         all.sort_by(|one, other| (one.name.len(), &one.name).cmp(&(other.name.len(), &other.name)));
-        let mut nodes = Nodes { http, timeout, seed, cql_port: OnceLock::new(), cluster_id, all, by_seed_only: false };
-        if !nodes.all.iter().any(|node| nodes.probe(node)) {
+        let mut nodes =
+            Nodes { http, timeout, seed, cql_port: OnceLock::new(), cql_address, identity, all, by_seed_only: false };
+        std::thread::scope(|scope| {
+            let nodes = &nodes;
+            for node in &nodes.all {
+                scope.spawn(move || nodes.probe(node));
+            }
+        });
+        if nodes.proven().next().is_none() {
             nodes.all = vec![Node::new(authority(url).to_string(), url.to_string())];
+            nodes.all[0].is_proven.store(true, Relaxed);
             nodes.by_seed_only = true;
         }
         Ok(nodes)
+    }
+
+    fn proven(&self) -> impl Iterator<Item = &Node> {
+        self.all.iter().filter(|node| node.is_proven.load(Relaxed))
     }
 
     pub(crate) fn credentials(&self) -> Credentials {
@@ -93,31 +119,21 @@ impl<'a> Nodes<'a> {
         // Batches and scans go over HTTP, so binary connections would only delay the start.
         let options =
             Options { proxy, credentials, uses_binary: false, on_retry: Some(on_retry), ..Options::default() };
-        let client = kula_client::Client::with_options(self.all.iter().map(|node| &node.url), options)?;
+        // The client trusts the addresses that it is given, and checks those that it learns.
+        let client = kula_client::Client::with_options(self.proven().map(|node| &node.url), options)?;
         Ok(client.table(&table.to_string())?.within(self.timeout.min(BATCH_DEADLINE)))
     }
 
     /// A connection for CQL that asks the node at index `home` first.
-    pub(crate) fn link(&self, home: usize, timeout: Duration) -> Result<Link<'_>, RequestError> {
-        Ok(Link::new(&self.all, home, self.cql_port()?, timeout, self.credentials()))
+    pub(crate) fn link(&self, home: usize, timeout: Duration) -> Link<'_> {
+        self.link_among(&self.all, home, timeout)
     }
 
-    /// The port at which all nodes serve CQL.
-    pub(crate) fn cql_port(&self) -> Result<u16, RequestError> {
-        if let Some(port) = self.cql_port.get() {
-            return Ok(*port);
-        }
-        let config = match get_json(self.seed(), "/v1/config") {
-            // A role that may import need not be permitted to read the configuration.
-            Err(RequestError::Problem(problem)) if problem["status"] == 403 => {
-                return Ok(*self.cql_port.get_or_init(|| CQL_PORT_DEFAULT));
-            }
-            config => config?,
-        };
-        let setting = config.as_array().into_iter().flatten().find(|setting| setting["key"] == "listen.cql");
-        let port = setting.and_then(|setting| setting["value"].as_str()?.parse().ok()).filter(|&port| port > 0);
-        let port = port.ok_or_else(|| strange(self.seed(), "its listen.cql names no port for CQL".into()))?;
-        Ok(*self.cql_port.get_or_init(|| port))
+    /// As `link`, to only these nodes.
+    pub(crate) fn link_among(&self, nodes: &[Node], home: usize, timeout: Duration) -> Link<'_> {
+        let port = || self.cql_port.get_or_init(|| self.identity.cql_port(self.seed()));
+        let address = |node: &Node| self.cql_address.clone().unwrap_or_else(|| format!("{}:{}", node.host(), port()));
+        Link::new(nodes.iter().map(address).collect(), home, &self.identity, timeout, self.credentials())
     }
 
     /// Longest wait for the answer to a statement.
@@ -130,23 +146,28 @@ impl<'a> Nodes<'a> {
         self.all.iter().map(|node| self.http.client(&node.url, self.timeout, GRACE)).collect()
     }
 
-    /// Index of the first node from `home` on that gets requests; `home` if none does. A node whose pause is over is
+    /// Index of the first node from `home` on that gets requests, or else of the first proven one. A node whose pause is over is
     /// probed first, so that only the probe waits if the node still hangs.
     pub(crate) fn choose(&self, home: usize) -> usize {
         let mut indices = (0..self.all.len()).map(|step| (home + step) % self.all.len());
-        let found = indices.find(|&index| match self.all[index].availability() {
+        let found = indices.clone().find(|&index| match self.all[index].availability() {
             Availability::Available => true,
             Availability::BackingOff => false,
             Availability::ProbeDue => self.probe(&self.all[index]),
         });
-        found.unwrap_or(home % self.all.len())
+        found
+            .or_else(|| indices.find(|index| self.all[*index].is_proven.load(Relaxed)))
+            .unwrap_or(home % self.all.len())
     }
 
-    /// Whether the node answers and takes requests. Records the result.
+    /// Whether a node of this cluster answers and takes requests. Records the result.
     pub(crate) fn probe(&self, node: &Node) -> bool {
         let client = self.http.client(&node.url, PROBE_TIMEOUT, Duration::ZERO);
         let is_ready = client.send("GET", "/healthz/ready", &[], b"").is_ok_and(|response| response.status == 200);
+        let is_own = || self.identity.answers_http(&*self.http.client(&node.url, self.timeout, GRACE));
+        let is_ready = is_ready && (node.is_proven.load(Relaxed) || is_own());
         if is_ready {
+            node.is_proven.store(true, Relaxed);
             node.answered()
         } else {
             node.was_silent()
@@ -157,7 +178,7 @@ impl<'a> Nodes<'a> {
 
 impl Node {
     pub(crate) fn new(name: String, url: String) -> Self {
-        Node { name, url, backoff: Mutex::new(Backoff::default()) }
+        Node { name, url, is_proven: AtomicBool::new(false), backoff: Mutex::new(Backoff::default()) }
     }
 
     /// The URL without scheme and port.
@@ -264,7 +285,8 @@ mod tests {
             timeout: Duration::from_secs(5),
             seed: Clocks.client(url, Duration::ZERO, Duration::ZERO),
             cql_port: OnceLock::new(),
-            cluster_id: String::new(),
+            cql_address: None,
+            identity: Identity::default(),
             all: members(&ring, url),
             by_seed_only: false,
         }

@@ -7,7 +7,7 @@ use crate::{
     http::{NodeClient, RequestError, Response, get, strange},
     limits::{PAGE_ENTRIES, PAGE_TIMEOUT, RETRY_FIRST, RETRY_MOST},
     retries::Retries,
-    rows::{Link, RowPages},
+    rows::RowPages,
 };
 use base64::{
     Engine,
@@ -132,7 +132,7 @@ impl<'a> Pages<'a> {
         let asked = through.map_or(0..nodes.all.len(), |index| index..index + 1);
         let form = match &scan.table.columns {
             Some(columns) => {
-                let link = Link::new(&nodes.all[asked], 0, nodes.cql_port()?, nodes.cql_timeout(), nodes.credentials());
+                let link = nodes.link_among(&nodes.all[asked], 0, nodes.cql_timeout());
                 Form::Rows(Box::new(RowPages::new(scan, columns, link)?))
             }
             None => Form::Values(ValuePages::new(scan, nodes, nodes.clients().drain(asked).collect())),

@@ -21,10 +21,14 @@ fn dev(sandbox: &Sandbox, options: &[&str]) -> Command {
 
 /// The command, and the node's address for CQL.
 fn started(command: &mut Command) -> (Child, String) {
+    let (child, node) = announced(command);
+    (child, format!("{}:{}", node["host"].as_str().unwrap(), node["cql_port"]))
+}
+
+fn announced(command: &mut Command) -> (Child, Value) {
     let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
     let line = BufReader::new(child.stdout.as_mut().unwrap()).lines().next().unwrap().unwrap();
-    let node: Value = serde_json::from_str(&line).unwrap();
-    (child, format!("{}:{}", node["host"].as_str().unwrap(), node["cql_port"]))
+    (child, serde_json::from_str(&line).unwrap())
 }
 
 fn directories(sandbox: &Sandbox) -> usize {
@@ -72,4 +76,19 @@ fn a_kill_ends_the_node_and_the_next_run_removes_its_data_even_if_that_run_is_re
         assert!(String::from_utf8_lossy(&output.stderr).contains(words), "{output:?}");
     }
     assert_eq!(directories(&sandbox), 0);
+}
+
+#[test]
+fn import_export_and_the_shell_need_only_its_url() {
+    let sandbox = Sandbox::new("dev_url");
+    let (mut child, node) = announced(&mut dev(&sandbox, &["--watch-stdin"]));
+    let kula = |words: &[&str]| {
+        let at = ["--timeout=60s", "--at", node["url"].as_str().unwrap()];
+        crate::tls::succeeds(program().args(at).args(words).current_dir(&sandbox.directory))
+    };
+    fs::write(sandbox.directory.join("a.csv"), "id\n7\n").unwrap();
+    kula(&["cql", "-e", "CREATE TABLE kv.t (id int PRIMARY KEY)"]);
+    kula(&["import", "a.csv", "-t", "kv.t", "--verify"]);
+    assert!(kula(&["export", "-", "-t", "kv.t"]).contains("{\"id\":7}"));
+    assert!(child.wait().unwrap().success());
 }

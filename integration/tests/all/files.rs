@@ -13,6 +13,7 @@ use std::{
 
 const TABLE: &str =
     "CREATE TABLE kv.t (id int PRIMARY KEY, day date, name text, paid boolean, qty int, seen timestamp)";
+const DOE: &str = r#"{"id":7,"name":"Doe, Jane"}"#;
 const TEA: &str = r#"{"id":7,"name":"Tea","qty":2}"#;
 
 /// A file's name with the command's options, its content, the rows afterwards, and a word of the message.
@@ -44,7 +45,12 @@ const IMPORTS: &[(&str, &str, &str, &str)] = &[
         "{\"id\":7}\n{\"id\":8,\"name\":\"NA\"}",
         "in quotes",
     ),
-    ("a.tsv", "id\tname\n6\tok\n7\t\"Big\n8\tRice\n9\tnail, 7\"\n", "", "--quote none"),
+    (
+        "a.tsv",
+        "id\tname\n6\tok\n7\t\"Big\n8\tRice\n9\tnail, 7\"\n",
+        "{\"id\":6,\"name\":\"ok\"}\n{\"id\":7,\"name\":\"Big\\n8\\tRice\\n9\\tnail, 7\"}",
+        "look like records; --quote none",
+    ),
     (
         "a.tsv --quote none",
         "id\tname\n7\t\"Big\n8\t7\"\n",
@@ -53,7 +59,14 @@ const IMPORTS: &[(&str, &str, &str, &str)] = &[
     ),
     ("a.tsv --quote double", "id\tname\n7\t\"a\n8\tb\"\n", r#"{"id":7,"name":"a\n8\tb"}"#, ""),
     ("a.tsv", "id\tname\n7\t\"Tea\"\n", r#"{"id":7,"name":"Tea"}"#, "--quote none keeps them"),
-    ("a.tsv", "id\tname\n6\tok\n7\ta\\tb\n", "", "--escapes backslash"),
+    ("a.tsv", "id\tname\n7\tC:\\temp\\new\n", r#"{"id":7,"name":"C:\\temp\\new"}"#, "--escapes backslash"),
+    ("a.csv", "id;name\n7;DOMAIN\\tom\n", r#"{"id":7,"name":"DOMAIN\\tom"}"#, "backslashes are stored"),
+    ("a.tsv --names id,name", "7\tDoe, Jane\n", DOE, "--delimiter ',' may fit"),
+    ("a.TAB --names id,name --format csv", "7\tDoe, Jane\t\r\n", DOE, ""),
+    ("a.txt --names id,name --format tsv", "7\tDoe, Jane\n", DOE, ""),
+    ("a.tsv --names id,name,qty", "7,Tea,2\n", TEA, ""),
+    ("a.csv --names id,name", "7,a;b\n", r#"{"id":7,"name":"a;b"}"#, "--delimiter ';' may fit"),
+    ("a.tsv", "id\tname\n7,Tea\n", "", "columns: 2, delimiter: tab"),
     ("a.tsv", "id\tname\n7\tC:\\temp\\x\n", r#"{"id":7,"name":"C:\\temp\\x"}"#, ""),
     ("a.tsv --escapes none", "id\tname\n7\tC:\\temp\n", r#"{"id":7,"name":"C:\\temp"}"#, ""),
     (
@@ -62,7 +75,7 @@ const IMPORTS: &[(&str, &str, &str, &str)] = &[
         r#"{"id":7,"name":"\"a\tb\nc\\n"}"#,
         "",
     ),
-    ("a.csv", "id,name\r\n7,a\\\\nb\r\n", "", "--format cqlsh"),
+    ("a.csv", "id,name\r\n7,a\\\\nb\r\n", r#"{"id":7,"name":"a\\\\nb"}"#, "--format cqlsh"),
     ("a.csv", "id,name\n7,a\\\\nb\n", r#"{"id":7,"name":"a\\\\nb"}"#, "backslashes are stored"),
     (
         "a.csv",
@@ -131,6 +144,12 @@ fn an_import_stores_what_the_file_means_or_says_why_not() {
         import("a.csv", &exported("csv"));
         assert_eq!(cql.rows("SELECT name FROM kv.t").unwrap(), [[text]]);
     }
+    // Release 0.2.0 took these files.
+    cql.query("ALTER TABLE kv.t ADD size double").unwrap();
+    import("a.csv", "id,size\n7,-9.0e+999\n");
+    assert_eq!(cql.rows("SELECT size FROM kv.t").unwrap(), [["-Infinity"]]);
+    import("a.csv --format cqlsh --columns", "id,town\r\n7,Rome\r\n");
+    assert_eq!(cql.rows("SELECT town FROM kv.t").unwrap(), [["Rome"]]);
 }
 
 #[test]

@@ -80,6 +80,7 @@ mod terminal;
 mod tls;
 mod tls_tutorial;
 mod top;
+mod tunnel;
 mod upgrade;
 mod usage;
 mod views;

@@ -15,7 +15,7 @@ use std::path::PathBuf;
     kula cql --output json -e 'SELECT * FROM demo.packages' | head      one object a row\n\n\
     More: docs/cql.md")]
 pub struct Cql {
-    /// The node [default: the host of --at, port 9042]
+    /// The node [default: the node of --at]
     #[arg(value_name = "HOST[:PORT]")]
     pub address: Option<String>,
     /// Run these statements and end

@@ -33,8 +33,9 @@ pub enum InputFormat {
     /// An array of JSON objects
     Json,
     /// A line of column names, then a line a record; separated by commas, tabs, semicolons or bars
-    #[value(alias = "tsv")]
     Csv,
+    /// As csv, with tabs where several delimiters fit
+    Tsv,
     /// The output of cqlsh's COPY TO
     Cqlsh,
     /// Stanzas of `Field: value`, as Debian's package index has them
@@ -47,6 +48,7 @@ impl From<InputFormat> for (Format, Dialect) {
             InputFormat::Jsonl => (Format::Jsonl, Dialect::Plain),
             InputFormat::Json => (Format::Jsonl, Dialect::Json),
             InputFormat::Csv => (Format::Csv, Dialect::Plain),
+            InputFormat::Tsv => (Format::Csv, Dialect::Tabs),
             InputFormat::Cqlsh => (Format::Csv, Dialect::Cqlsh),
             InputFormat::Deb822 => (Format::Deb822, Dialect::Plain),
         }
@@ -104,6 +106,9 @@ pub struct Import {
     /// In a bucket: do not read first; every record becomes one more sibling
     #[arg(long)]
     pub blind: bool,
+    /// The address for CQL, which a table with columns needs; only it and --at are then used [default: the nodes' own]
+    #[arg(long, value_name = "HOST[:PORT]")]
+    pub cql: Option<String>,
     #[command(flatten)]
     pub conventions: FileConventions,
 }
@@ -208,4 +213,7 @@ pub struct Export {
     /// Write the timestamp and expiry of each cell too, which an import then keeps; for tables with columns
     #[arg(long)]
     pub timestamps: bool,
+    /// The address for CQL, which a table with columns needs; only it and --at are then used [default: the nodes' own]
+    #[arg(long, value_name = "HOST[:PORT]")]
+    pub cql: Option<String>,
 }

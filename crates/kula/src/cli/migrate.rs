@@ -94,7 +94,7 @@ pub struct Between {
 
 #[derive(Args, Debug)]
 pub struct Clusters {
-    /// A node of Kula with its CQL port [default: the host of --at, port 9042]
+    /// A node of Kula with its CQL port [default: the node of --at]
     #[arg(long, value_name = "HOST[:PORT]")]
     pub kula: Option<String>,
     /// Log in to the other cluster as this role; the password is KULA_REMOTE_PASSWORD, or is asked for

@@ -86,7 +86,7 @@ pub fn run(wanted: &Changes, global: &Global) -> Result<Verdict, Failure> {
                 failure.why().unwrap_or_else(|| failure.to_string())
             );
         }
-        members.turn_to_next();
+        members.turn_to_next(&client);
         thread::sleep(RETRY_AFTER);
     }
 }

@@ -6,6 +6,7 @@
 
 use super::{
     Dialect, ReadError, Record,
+    csv_delimiter::shown,
     csv_doubts::Doubts,
     csv_row::{Cell, Escapes, Row, Syntax},
     formula,
@@ -53,7 +54,12 @@ pub fn next<R: BufRead>(
     // Commas at the end of a line only add empty cells.
     let filled = cells.iter().rposition(Option::is_some).map_or(0, |last| last + 1);
     if cells.len() < header.named || filled > header.names.len() {
-        let what = format!("cells: {}, columns: {}", cells.len(), header.names.len());
+        let what = format!(
+            "cells: {}, columns: {}, delimiter: {}",
+            cells.len(),
+            header.names.len(),
+            shown(header.delimiter())
+        );
         return Err(ReadError::Malformed { line, what });
     }
     let fields = header.names.iter().zip(cells).filter_map(|(name, cell)| Some((name.clone(), cell?))).collect();
@@ -81,10 +87,12 @@ impl Header {
         let Some(first) = Row::read(source, None).map_err(unusable)? else { return Ok(None) };
         let (columns, names) = (&source.columns, &source.conventions.names);
         let is_column = |cell: &&str| columns.contains(&cell.to_string()) || columns.contains(&column_name(cell));
-        let is_header = 2 * first.filled().filter(is_column).count() > first.cells.len();
+        // Where columns are added, half of the names may be new.
+        let is_header =
+            2 * first.filled().filter(is_column).count() + usize::from(source.adds_columns) > first.cells.len();
         let has_default_order =
             names.is_empty() && source.dialect == Dialect::Cqlsh && !columns.is_empty() && !is_header;
-        let (header, line) = if has_default_order || !names.is_empty() {
+        let (mut header, line) = if has_default_order || !names.is_empty() {
             let mut header =
                 Header::new((if has_default_order { columns } else { names }).iter().cloned().map(Some).collect());
             header.ignored.extend((0..names.len()).filter(|at| names[*at].is_empty()));
@@ -96,13 +104,13 @@ impl Header {
             header.notes.extend(has_default_order.then_some(note));
             let repeats =
                 first.filled().map(|name| column_name(name.trim())).eq(names.iter().map(|name| column_name(name)));
-            let (line, doubts) = (first.line, Doubts::new(&first, source.text(), &source.conventions));
+            let (line, doubts) = (first.line, Doubts::new(&first, &source.conventions));
             header.notes.extend(repeats.then(|| format!("line {line} has the names of --names, and is not imported")));
             (Header { syntax: first.syntax, doubts, unread: (!repeats).then_some(first), ..header }, line)
         } else {
             let title = first.line;
             let row = below_titles(source, first)?;
-            let (line, syntax, doubts) = (row.line, row.syntax, Doubts::new(&row, source.text(), &source.conventions));
+            let (line, syntax, doubts) = (row.line, row.syntax, Doubts::new(&row, &source.conventions));
             let mut header = Header { syntax, doubts, ..Header::new(row.cells) };
             header.notes.extend(syntax.is_padded.then(|| {
                 "the header has spaces behind its delimiters, so those around cells are not stored; --delimiter keeps them".into()
@@ -114,6 +122,12 @@ impl Header {
             header.notes.extend((line > title).then_some(above));
             (header, line)
         };
+        if let Some(other) = header.syntax.other_delimiter.map(shown) {
+            let taken = shown(header.delimiter());
+            header.notes.push(format!(
+                "line {line}: the delimiter is taken to be {taken}, which --delimiter {taken} confirms; --delimiter {other} may fit too"
+            ));
+        }
         if source.is_of_rows { Ok(Some(header)) } else { header.with_key(source.key(), line).map(Some) }
     }
 
@@ -129,7 +143,6 @@ impl Header {
                 row.filled().eq(&self.names).then_some("the header stands here again, and is read as a record");
             let (line, given) = (row.line, &source.conventions);
             let doubts = self.doubts.of(&row, source.text(), self.named, given);
-            let doubts = doubts.map_err(|what| ReadError::Header { line, what: what.into() })?;
             for remark in doubts.into_iter().chain([repeats]).flatten() {
                 if !self.notes.iter().any(|note| note.ends_with(remark)) {
                     self.notes.push(format!("line {line}: {remark}"));
@@ -209,7 +222,8 @@ fn below_titles<R: BufRead>(source: &mut RecordSource<R>, first: Row) -> Result<
     let key = (!source.is_of_rows).then(|| source.key().unwrap_or(value::KEY));
     let known: Set<String> = source.columns.iter().map(String::as_str).chain(key).map(column_name).collect();
     let is_header = |row: &Row| row.filled().any(|name| known.contains(&column_name(name.trim())));
-    if source.columns.len() > 1 && first.filled().count() > 1 && !is_header(&first) {
+    let has_unnamed_column = || Header::new(first.cells.clone()).names.iter().any(|name| known.contains(name));
+    if source.columns.len() > 1 && first.filled().count() > 1 && !is_header(&first) && !has_unnamed_column() {
         let what = format!(
             "it names no column of the table; a file without a header needs --names, as in --names {}",
             source.columns.join(",")

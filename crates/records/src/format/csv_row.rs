@@ -1,7 +1,7 @@
 //! One row of a csv as cells, in the syntax that the file's header shows or its user names.
 
 use super::{
-    Dialect, NOT_UTF8, ReadError, formula,
+    Dialect, NOT_UTF8, ReadError, csv_delimiter, formula,
     limits::{FIELDS_MAX, RECORD_BYTES_MAX},
     lines::Next,
     record_source::{RecordSource, too_large},
@@ -16,6 +16,8 @@ pub type Cell = Option<String>;
 #[derive(Clone, Copy, Default)]
 pub struct Syntax {
     pub delimiter: u8,
+    /// Another delimiter that the first line suggests.
+    pub other_delimiter: Option<u8>,
     /// Whether spaces around cells are layout, as in `id, name`.
     pub is_padded: bool,
     has_quotes: bool,
@@ -25,7 +27,7 @@ pub struct Syntax {
 
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub enum Escapes {
-    /// Nobody has said what a backslash means. It is stored, with a note or a refusal if it looks like an escape.
+    /// Nobody has said what a backslash means. It is stored, with a note if it looks like an escape.
     #[default]
     Unknown,
     None,
@@ -35,28 +37,33 @@ pub enum Escapes {
 }
 
 impl Syntax {
-    /// The delimiter is the candidate that gives a cell for each given name, or else the most frequent one outside quotes.
     fn of(first: &[u8], dialect: Dialect, given: &Conventions) -> Syntax {
         let escapes = match (given.has_escapes, dialect) {
             (Some(true), _) => Escapes::Backslash,
             (Some(false), _) => Escapes::None,
             (None, Dialect::Cqlsh) => Escapes::Cqlsh,
-            (None, Dialect::Plain | Dialect::Json) => Escapes::Unknown,
+            (None, Dialect::Plain | Dialect::Json | Dialect::Tabs) => Escapes::Unknown,
         };
         let has_quotes = given.has_quotes.unwrap_or(escapes != Escapes::Backslash);
         let outside = first.split(|byte| *byte == b'"').step_by(if has_quotes { 2 } else { 1 });
         let unquoted: Vec<u8> = Vec::from_iter(outside).join(&b'"');
-        let count = |delimiter: &u8| unquoted.split(|byte| byte == delimiter).count();
         let is_known = dialect == Dialect::Cqlsh || first.starts_with(b"_key,");
-        let delimiter = (given.delimiter.or(is_known.then_some(b',')))
-            .or_else(|| b",\t;|".iter().copied().find(|delimiter| count(delimiter) == given.names.len()))
-            .or_else(|| b"|;\t,".iter().copied().max_by_key(count))
-            .unwrap_or(b',');
+        let (delimiter, other_delimiter) = match given.delimiter.or(is_known.then_some(b',')) {
+            Some(delimiter) => (delimiter, None),
+            None => csv_delimiter::choose(&unquoted, given.names.len(), dialect == Dialect::Tabs),
+        };
         let mut later = unquoted.split(|byte| *byte == delimiter).skip(1).peekable();
         let is_padded = later.peek().is_some() && later.all(|name| name.starts_with(b" "));
         let is_exact = is_known || given.delimiter.is_some() || !given.names.is_empty();
         let is_padded = is_padded && !is_exact && !first.starts_with(value::KEY.as_bytes());
-        Syntax { delimiter, is_padded, has_quotes, keeps_apostrophes: given.keeps_apostrophes, escapes }
+        Syntax {
+            delimiter,
+            other_delimiter,
+            is_padded,
+            has_quotes,
+            keeps_apostrophes: given.keeps_apostrophes,
+            escapes,
+        }
     }
 }
 

@@ -5,6 +5,7 @@
 //! memory for any input: a line without end is skipped, not held.
 
 mod csv;
+mod csv_delimiter;
 mod csv_doubts;
 mod csv_row;
 mod deb822;
@@ -54,6 +55,8 @@ pub enum Dialect {
     Json,
     /// Of csv: the output of cqlsh's `COPY TO`, with backslash escapes and perhaps without a header.
     Cqlsh,
+    /// Of csv: a file that is called a TSV, so that the tab is its delimiter where several fit.
+    Tabs,
 }
 
 impl Format {
@@ -62,7 +65,7 @@ impl Format {
         let name = file.file_name()?.to_str()?.to_ascii_lowercase();
         let name = name.strip_suffix(".gz").unwrap_or(&name);
         match name.rsplit('.').next()? {
-            "tsv" | "tab" => Some((Format::Csv, Dialect::Plain)),
+            "tsv" | "tab" => Some((Format::Csv, Dialect::Tabs)),
             "json" => Some((Format::Jsonl, Dialect::Json)),
             _ => Some((Format::of(Path::new(name))?, Dialect::Plain)),
         }
@@ -138,7 +141,7 @@ pub struct Sibling {
 pub enum ReadError {
     #[error("{0}")]
     Io(#[from] io::Error),
-    /// The header, the dialect or the end of a record cannot be found, so the rest of the file has no meaning.
+    /// The header or the end of a record cannot be found, so the rest of the file has no meaning.
     #[error("line {line}: {what}")]
     Header { line: u64, what: String },
     /// No column holds the key. `field` is a column that could.
@@ -214,6 +217,11 @@ impl<R: BufRead> Reader<R> {
             self.form = Form::Json(json::Splitter::default());
         }
         (self.source.dialect, self.source.columns) = (dialect, columns);
+        self
+    }
+
+    pub(crate) fn adding_columns(mut self) -> Self {
+        self.source.adds_columns = true;
         self
     }
 

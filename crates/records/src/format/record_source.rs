@@ -14,6 +14,8 @@ pub struct RecordSource<R> {
     key: Option<String>,
     /// Whether records are rows: all their fields are columns, and the table knows which are the key.
     pub is_of_rows: bool,
+    /// Whether the table gets a column for each field that has none.
+    pub adds_columns: bool,
     pub dialect: Dialect,
     pub conventions: Conventions,
     /// As in `Reader::expecting`; empty if they are unknown.
@@ -28,6 +30,7 @@ impl<R: BufRead> RecordSource<R> {
             lines: Lines::new(source),
             key: key.map(str::to_string),
             is_of_rows: false,
+            adds_columns: false,
             dialect: Dialect::Plain,
             conventions: Conventions::default(),
             columns: Vec::new(),

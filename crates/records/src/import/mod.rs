@@ -197,7 +197,7 @@ impl<'a> Import<'a> {
     pub fn start(self) -> Result<Importing<'a>, TransferError> {
         self.table.check_key(self.key.as_deref())?;
         let Table { name, id, .. } = self.table;
-        let mut subject = Subject::new(&self.nodes.cluster_id, name, id, self.format, self.key.as_deref());
+        let mut subject = Subject::new(&self.nodes.identity.cluster_id, name, id, self.format, self.key.as_deref());
         if self.source.conventions != Conventions::default() {
             subject.format += &format!(" {:?}", self.source.conventions);
         }
@@ -214,7 +214,7 @@ impl<'a> Import<'a> {
         Ok(Importing { import: self, begun, window, state_file })
     }
 
-    /// Reads the start of a file, so that its notes and a refusal of its dialect come before the first write. Returns those
+    /// Reads the start of a file, so that its notes and a refusal of its header or quotes come before the first write. Returns those
     /// notes as `Input::told` has them; None for a pipe, which is not held up for this.
     fn survey(&self) -> Result<Option<BTreeMap<String, usize>>, TransferError> {
         if self.source.length().is_none() {

@@ -37,7 +37,7 @@ impl Columns {
         let text = |column: &Value, member: &str| column[member].as_str().unwrap_or_default().to_string();
         let names: Vec<String> = listed.iter().map(|(column, _)| Quoted(&text(column, "name")).to_string()).collect();
         let select = format!("SELECT {} FROM {}", names.join(", "), name.quoted());
-        let typed = nodes.link(0, DEFINE_TIMEOUT)?.ask_any(|cql| Ok(cql.prepare(&select)?.columns()))?;
+        let typed = nodes.link(0, DEFINE_TIMEOUT).ask_any(|cql| Ok(cql.prepare(&select)?.columns()))?;
         if typed.len() != listed.len() {
             return Err(strange(nodes.seed(), format!("{name} has other columns in CQL")));
         }
@@ -94,7 +94,7 @@ pub fn define_columns_skipping(
     // A file of cqlsh for a new table must have a header.
     let of_new_table = || Vec::from_iter(key.filter(|_| source.dialect != crate::Dialect::Cqlsh).map(String::from));
     let names = known.map_or_else(of_new_table, Columns::names);
-    let reader = || source.reader(format, None, Some(names.clone()));
+    let reader = || source.reader(format, None, Some(names.clone())).map(Reader::adding_columns);
     let fields = fields(reader()?, left_out_max).map_err(|error| unreadable(source, error))?;
     let unknown = fields
         .iter()
@@ -122,7 +122,7 @@ pub fn define_columns_skipping(
             find_row(reader()?, &Columns::new(planned), Remarks::new(format, &source.conventions), left_out_max);
         checked.map_err(|error| unreadable(source, error))?;
         keyspace?;
-        nodes.link(0, DEFINE_TIMEOUT)?.ask_any(|cql| cql.query(&statement))?;
+        nodes.link(0, DEFINE_TIMEOUT).ask_any(|cql| cql.query(&statement))?;
     }
     let added = added.into_iter().map(String::from).collect();
     Ok(Defined { table: Table::find(nodes, name)?, is_new: found.is_none(), added })

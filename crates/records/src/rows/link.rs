@@ -1,6 +1,6 @@
 //! A CQL connection to one of several nodes, which moves to the next node when its own fails.
 
-use crate::{Node, RequestError};
+use crate::{Identity, RequestError};
 use kula_client::Credentials;
 use kula_cql_protocol::{
     client::{Blocking, ClientError, Config},
@@ -12,10 +12,11 @@ use std::time::Duration;
 
 /// The code of a name that a node does not know, or not yet.
 const UNKNOWN_NAME: &str = "K1201";
+const OPTION: &str = "--cql HOST:PORT";
 
 pub struct Link<'a> {
-    nodes: &'a [Node],
-    port: u16,
+    addresses: Vec<String>,
+    identity: &'a Identity,
     timeout: Duration,
     credentials: Credentials,
     /// Index of the node that is asked, modulo their number.
@@ -24,35 +25,57 @@ pub struct Link<'a> {
 }
 
 impl<'a> Link<'a> {
-    /// Connects with the first request. `nodes` is not empty.
-    pub fn new(nodes: &'a [Node], home: usize, port: u16, timeout: Duration, credentials: Credentials) -> Self {
-        Link { nodes, port, timeout, credentials, home, connection: None }
+    /// Connects with the first request. `addresses` is not empty.
+    pub fn new(
+        addresses: Vec<String>,
+        home: usize,
+        identity: &'a Identity,
+        timeout: Duration,
+        credentials: Credentials,
+    ) -> Self {
+        Link { addresses, identity, timeout, credentials, home, connection: None }
     }
 
     /// Makes requests at the present node. After a failure the next call asks the next node.
     pub fn ask<T>(&mut self, requests: impl FnOnce(&Blocking) -> Result<T, ClientError>) -> Result<T, RequestError> {
-        let config = Config { timeout: self.timeout, ..Config::default() };
-        let connection = self
-            .connection
-            .take()
-            .map_or_else(|| Blocking::connect_with(&self.address(), config, &self.credentials), Ok);
-        let answer = connection.and_then(|connection| requests(self.connection.insert(connection)));
-        answer.map_err(|error| {
-            let error = self.error(error);
+        let connection = self.connection.take().map_or_else(|| self.connect(), Ok)?;
+        requests(self.connection.insert(connection)).map_err(|error| self.fail(error))
+    }
+
+    /// Connects to the present node, and passes over addresses at which another cluster answers.
+    fn connect(&mut self) -> Result<Blocking, RequestError> {
+        for _ in 0..self.addresses.len() {
+            let config = Config { timeout: self.timeout, ..Config::default() };
+            let connection =
+                Blocking::connect_with(&self.address(), config, &self.credentials).map_err(|error| self.fail(error))?;
+            if self.identity.answers_cql(&connection).map_err(|error| self.fail(error))? {
+                return Ok(connection);
+            }
             self.move_on();
-            error
-        })
+        }
+        Err(self.identity.refusal(&self.address(), OPTION))
+    }
+
+    fn fail(&mut self, error: ClientError) -> RequestError {
+        let error = self.error(error);
+        self.move_on();
+        error
     }
 
     /// As `ask`, at one node after the other until one answers.
     pub fn ask_any<T>(&mut self, requests: impl Fn(&Blocking) -> Result<T, ClientError>) -> Result<T, RequestError> {
-        for _ in 1..self.nodes.len() {
+        for _ in 1..self.addresses.len() {
             match self.ask(&requests) {
                 Err(RequestError::Unreachable { .. }) => {}
                 answered => return answered,
             }
         }
-        self.ask(requests)
+        self.ask(requests).map_err(|error| match error {
+            RequestError::Unreachable { url, why } => {
+                RequestError::Unreachable { url, why: format!("{why}; {OPTION} names another address for CQL") }
+            }
+            other => other,
+        })
     }
 
     pub fn move_on(&mut self) {
@@ -81,7 +104,7 @@ impl<'a> Link<'a> {
     }
 
     fn address(&self) -> String {
-        format!("{}:{}", self.nodes[self.home % self.nodes.len()].host(), self.port)
+        self.addresses[self.home % self.addresses.len()].clone()
     }
 }
 

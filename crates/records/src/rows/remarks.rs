@@ -21,6 +21,7 @@ const COMMA: &str =
     "the comma is read as the decimal point, as is a lone point: 2.500 is not 2500; --decimal-mark names one";
 const POINT: &str = "a lone point is read as the decimal point: 2.500 is not 2500; --decimal-mark names the mark";
 const ROUNDED: &str = "a number has more digits than its type holds, and is rounded; a decimal column keeps them";
+const INFINITE: &str = "a number such as 1e999 is read as Infinity";
 const MERGED: &str = "a set or map has an element or key twice, and the last one is stored";
 const ZEROS: &str = "a decimal in a key or set is stored without its trailing zeros";
 
@@ -167,7 +168,13 @@ impl Remarks {
             _ => return Ok(value),
         };
         if number.is_infinite() && text.contains(|letter: char| letter.is_ascii_digit()) {
-            return Err(refused("a number within the range of that type"));
+            // SQLite, and JSON writers that lack a word for it, spell infinity as 1e999 or 9.0e+999.
+            let exponent = text.rsplit_once(['e', 'E']).and_then(|(_, exponent)| exponent.parse::<u32>().ok());
+            if exponent.is_none_or(|exponent| exponent < 999) {
+                return Err(refused("a number within the range of that type"));
+            }
+            doubts.push(INFINITE);
+            return Ok(value);
         }
         let is_short = text.len() <= 6 && !text.contains(['e', 'E']);
         let shortest = || kula_values::to_text(ty, &value).unwrap_or_default();

@@ -23,7 +23,6 @@ use kula_types::Consistency;
 pub struct RowWriter<'a> {
     columns: &'a Columns,
     nodes: &'a Nodes<'a>,
-    port: u16,
     /// The statement that replaces or updates a row; None for a table with counters.
     replace: Option<Statement>,
     is_partial: bool,
@@ -67,7 +66,7 @@ impl<'a> RowWriter<'a> {
         let replace = if is_partial { insert(|_| true) } else { replace };
         let has_statics = columns.all.iter().any(|column| column.kind == Kind::Static);
         let set_statics = (has_statics && !columns.has_counters()).then(|| insert(|column| is_of_partition(column)));
-        let mut link = nodes.link(0, nodes.cql_timeout())?;
+        let mut link = nodes.link(0, nodes.cql_timeout());
         let shape = columns
             .shape(table.clone(), link.ask_any(|cql| cql.rows(&default_ttl))?.concat().concat().parse().unwrap_or(0));
         let cells = link.ask_any(|cql| cql.run(async |client| Writer::prepare(client, shape.clone()).await))?;
@@ -75,7 +74,6 @@ impl<'a> RowWriter<'a> {
         Ok(RowWriter {
             columns,
             nodes,
-            port: nodes.cql_port()?,
             replace: (!columns.has_counters()).then(|| prepare(replace)).transpose()?,
             is_partial,
             cells,
@@ -86,7 +84,7 @@ impl<'a> RowWriter<'a> {
 
     /// The connection of the lane with this number. Lanes are spread over the nodes.
     pub fn link(&self, lane: usize) -> Link<'a> {
-        Link::new(&self.nodes.all, lane, self.port, self.nodes.cql_timeout(), self.nodes.credentials())
+        self.nodes.link(lane, self.nodes.cql_timeout())
     }
 
     /// Sends all records at once, and returns the outcome of each.

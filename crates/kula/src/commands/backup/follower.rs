@@ -270,7 +270,7 @@ impl Reader<'_> {
                         ),
                     );
                 }
-                self.members.turn_to_next();
+                self.members.turn_to_next(&client);
                 self.members.current().clone_into(&mut follower.at());
             } else {
                 ended = Err(failure);

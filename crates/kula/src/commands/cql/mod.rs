@@ -1,5 +1,6 @@
 //! `kula cql`: statements from a terminal, a file or a pipe, sent to one node (`docs/cql.md`).
 
+pub(super) mod address;
 mod complete;
 mod failure;
 mod page;
@@ -26,7 +27,6 @@ use session::{Flow, Session};
 use std::{
     fs::File,
     io::{self, BufRead, BufReader, IsTerminal, Read},
-    net::Ipv6Addr,
     path::{Path, PathBuf},
 };
 use terminal::{Terminal, Typed};
@@ -38,7 +38,7 @@ pub const PORT: u16 = 9042;
 const SOURCE_DEPTH_MAX: usize = 16;
 
 pub fn run(wanted: &Cql, global: &Global) -> Result<Verdict, Failure> {
-    let address = address(wanted.address.as_deref(), &Client::new(global)?.at)?;
+    let address = address::find(wanted.address.as_deref(), "HOST:PORT", &Client::new(global)?, global)?;
     let mut failed = 0;
     let mut run_all = |input: &mut dyn BufRead, name| {
         let mut session = Session::open(&address, wanted, global)?;
@@ -55,21 +55,6 @@ pub fn run(wanted: &Cql, global: &Global) -> Result<Verdict, Failure> {
         return Ok(Verdict::Error);
     }
     Ok(Verdict::Ok)
-}
-
-/// `host:port` from the argument, or else from the URL of `--at`.
-pub(super) fn address(given: Option<&str>, at: &str) -> Result<String, Failure> {
-    let of_url = at.parse::<ureq::http::Uri>().ok().and_then(|url| Some(url.host()?.to_string()));
-    let given = given.or(of_url.as_deref()).unwrap_or_default();
-    if given.parse::<Ipv6Addr>().is_ok() {
-        return Ok(format!("[{given}]:{PORT}"));
-    }
-    let (host, port) = match given.rsplit_once(':').filter(|_| !given.ends_with(']')) {
-        Some((host, port)) => (host, port.parse().ok().filter(|&port: &u16| port > 0)),
-        None => (given, Some(PORT)),
-    };
-    let address = port.filter(|_| !host.is_empty() && !host.contains('/')).map(|port| format!("{host}:{port}"));
-    address.ok_or_else(|| Failure::Usage(format!("a node is named as in 127.0.0.1 or db1:{PORT}, not {given:?}")))
 }
 
 fn open(path: &Path) -> Result<BufReader<File>, Failure> {
@@ -154,26 +139,6 @@ fn converse(mut session: Session<'_>, global: &Global) -> Result<(), Failure> {
         if script.pending().is_empty() {
             // Lines are counted from the prompt.
             script = Script::default();
-        }
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_node_is_named_by_its_host_and_perhaps_a_port() {
-        let named = |given| address(given, "http://db9:7080").ok();
-        assert_eq!(named(None).as_deref(), Some("db9:9042"));
-        assert_eq!(address(None, "http://[::1]:7080").ok().as_deref(), Some("[::1]:9042"));
-        for (given, expected) in
-            [("db1", "db1:9042"), ("db1:7", "db1:7"), ("::1", "[::1]:9042"), ("[::1]:7", "[::1]:7")]
-        {
-            assert_eq!(named(Some(given)).as_deref(), Some(expected));
-        }
-        for wrong in ["", ":7", "db1:", "db1:0", "db1:99999", "http://db1:9042"] {
-            assert_eq!(named(Some(wrong)), None, "{wrong}");
         }
     }
 }

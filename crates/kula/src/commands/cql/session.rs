@@ -258,6 +258,6 @@ impl<'a> Session<'a> {
     }
 }
 
-fn connect(address: &str, global: &Global, credentials: &Credentials) -> Result<Blocking, ClientError> {
+pub fn connect(address: &str, global: &Global, credentials: &Credentials) -> Result<Blocking, ClientError> {
     Blocking::connect_with(address, Config { timeout: global.timeout + GRACE, ..Config::default() }, credentials)
 }

@@ -7,7 +7,7 @@ use crate::{
     cli::{Global, Output},
     client::{Client, Failure},
     cluster::log,
-    commands::cql::escaped,
+    commands::{cql::escaped, members::OwnCluster},
     exit::Verdict,
     sse, streams,
 };
@@ -37,6 +37,7 @@ struct Cluster {
     /// The client of `--at`, and the name of the node that answered there.
     seed: Client,
     seed_name: String,
+    own: OwnCluster,
     timeout: Duration,
     /// The URL of each node, by name.
     members: Mutex<BTreeMap<String, String>>,
@@ -50,7 +51,15 @@ pub fn run(seed: Client, global: &Global) -> Result<Verdict, Failure> {
     let seed_name = actors["node"].as_str().unwrap_or_default().to_owned();
     let members = Mutex::new(BTreeMap::from([(seed_name.clone(), seed.at.clone())]));
     let (lines, waiting) = sync_channel(LINES_WAITING_MAX);
-    Arc::new(Cluster { seed, seed_name, timeout: global.timeout, members, lines }).spawn(Cluster::watch_ring)?;
+    Arc::new(Cluster {
+        own: OwnCluster::new(seed.at.clone()),
+        seed,
+        seed_name,
+        timeout: global.timeout,
+        members,
+        lines,
+    })
+    .spawn(Cluster::watch_ring)?;
     while streams::is_read()
         && let Ok(first) = waiting.recv()
     {
@@ -107,7 +116,7 @@ impl Cluster {
     /// Takes the members from the first node that has a ring. Without one, the known members stay.
     fn read_ring(&self) {
         let ask = |client: &Client| {
-            let ring = client.expect("GET", "/v1/ring", &[], b"").ok()?.json(&client.at).ok()?;
+            let ring = self.own.ring(client).ok()?;
             Some(kula_records::members(&ring, &client.at)).filter(|members| !members.is_empty())
         };
         let known = self.members().clone();
@@ -158,6 +167,7 @@ impl Follower {
     /// Passes on the lines of one connection, and returns why it ended.
     fn read(&mut self, cluster: &Cluster, url: &str) -> Result<Infallible, Failure> {
         let client = cluster.client(url);
+        cluster.own.check(&client)?;
         let mut stream = client.stream("/v1/events", self.last_id.as_deref())?;
         // A quiet node may send no line for hours, so its own address counts as proof.
         if self.last_id.is_some() && cluster.members().get(&self.name).is_some_and(|own| own == url) {

@@ -1,6 +1,6 @@
 //! `kula migrate check`: the findings of each keyspace, and the `copy` command that works for it.
 
-use super::{kula, printable, problem, remote, show};
+use super::{printable, problem, remote, show};
 use crate::{
     cli::{Clusters, Global},
     client::Failure,
@@ -16,13 +16,18 @@ pub async fn run(
     from: &[String],
     keyspace: Option<&str>,
     choice: &Choice,
+    kula: Result<kula_migrate::Contact, Failure>,
     clusters: &Clusters,
     global: &Global,
 ) -> Result<Verdict, Failure> {
-    let (of_source, of_target) = (remote(from, clusters)?, kula(clusters, global)?);
-    let (source, target) = (Cluster::connect(of_source).await?, Cluster::connect(of_target).await);
+    let source = Cluster::connect(remote(from, clusters)?).await?;
+    let target = match kula {
+        Ok(kula) => Cluster::connect(kula).await.map_err(|error| error.to_string()),
+        Err(failure @ (Failure::Usage(_) | Failure::Certificate(_))) => return Err(failure),
+        Err(failure) => Err(failure.why().unwrap_or_else(|| failure.to_string())),
+    };
     let other = |target: Cluster| if target.is_same_as(&source) { Err("it is the source".into()) } else { Ok(target) };
-    let target = target.map_err(|error| printable(&error.to_string())).and_then(other);
+    let target = target.map_err(|why| printable(&why)).and_then(other);
     let target = target.inspect_err(|why| errln!("note: Kula's data centres and tables are not checked: {why}")).ok();
     let datacentres = clusters.datacentres.iter().cloned().collect();
     let reports = check_choice(&source, target.as_ref(), keyspace, &datacentres, choice).await?;

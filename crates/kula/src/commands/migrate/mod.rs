@@ -24,14 +24,20 @@ const PASSWORD: &str = "KULA_REMOTE_PASSWORD";
 pub fn run(command: &Migrate, global: &Global) -> Result<Verdict, Failure> {
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().context("cannot start a runtime")?;
+    let clusters = match command {
+        Migrate::Check { clusters, .. } => clusters,
+        Migrate::Copy { of, .. } | Migrate::Verify { of, .. } => &of.clusters,
+    };
+    // The search for the address blocks, so it stays outside the runtime.
+    let kula = kula(clusters, global);
     runtime.block_on(async {
         match command {
             Migrate::Check { from, keyspace, tables, unmasked, clusters } => {
                 let choice = Choice { tables: tables.clone(), is_unmasked: *unmasked };
-                check::run(from, keyspace.as_deref(), &choice, clusters, global).await
+                check::run(from, keyspace.as_deref(), &choice, kula, clusters, global).await
             }
             Migrate::Copy { of, schema_only } => {
-                between(of, global, async |migration| copy(migration, of, *schema_only, global).await).await
+                between(of, kula?, async |migration| copy(migration, of, *schema_only, global).await).await
             }
             Migrate::Verify { of, fix, overwrite } => {
                 if *overwrite {
@@ -44,7 +50,7 @@ pub fn run(command: &Migrate, global: &Global) -> Result<Verdict, Failure> {
                 }
                 let mend =
                     [(*overwrite, Mend::Overwrite), (*fix, Mend::Copy)].into_iter().find(|(is_asked, _)| *is_asked);
-                between(of, global, async |migration| {
+                between(of, kula?, async |migration| {
                     verify(migration, of, mend.map_or(Mend::Nothing, |it| it.1), global).await
                 })
                 .await
@@ -55,12 +61,11 @@ pub fn run(command: &Migrate, global: &Global) -> Result<Verdict, Failure> {
 
 async fn between(
     of: &Between,
-    global: &Global,
+    kula: Contact,
     work: impl AsyncFnOnce(Migration<'_>) -> Result<(), Failure>,
 ) -> Result<Verdict, Failure> {
-    let contacts =
-        (remote(if of.to.is_empty() { &of.from } else { &of.to }, &of.clusters)?, kula(&of.clusters, global)?);
-    let (remote, kula) = (Cluster::connect(contacts.0).await?, Cluster::connect(contacts.1).await?);
+    let remote = remote(if of.to.is_empty() { &of.from } else { &of.to }, &of.clusters)?;
+    let (remote, kula) = (Cluster::connect(remote).await?, Cluster::connect(kula).await?);
     let (source, target) = if of.to.is_empty() { (&remote, &kula) } else { (&kula, &remote) };
     let migration = Migration {
         source,
@@ -156,12 +161,16 @@ fn remote(hosts: &[String], clusters: &Clusters) -> Result<Contact, Failure> {
     // Cassandra may ask for a certificate and for a password.
     let tls = Credentials::load(clusters.remote_certs.as_deref(), None)?.tls;
     let credentials = Credentials { tls, login: clusters.remote_user.as_ref().map(login).transpose()? };
-    Ok(contact(hosts.iter().map(|host| address(Some(host), "")).collect::<Result<_, _>>()?, credentials, clusters))
+    Ok(contact(hosts.iter().map(|host| address::parse(host)).collect::<Result<_, _>>()?, credentials, clusters))
 }
 
 fn kula(clusters: &Clusters, global: &Global) -> Result<Contact, Failure> {
     let client = Client::new(global)?;
-    Ok(contact(vec![address(clusters.kula.as_deref(), &client.at)?], client.credentials, clusters))
+    Ok(contact(
+        vec![address::find(clusters.kula.as_deref(), "--kula HOST:PORT", &client, global)?],
+        client.credentials,
+        clusters,
+    ))
 }
 
 fn contact(addresses: Vec<String>, credentials: Credentials, clusters: &Clusters) -> Contact {

@@ -10,7 +10,10 @@ use super::{
     sample::{Account, Counters, FORMAT, Mailbox, Node, Sample},
     terminal::background,
 };
-use crate::client::{Client, Failure};
+use crate::{
+    client::{Client, Failure},
+    commands::members::OwnCluster,
+};
 use kula_clock::stopwatch::now;
 use kula_operator::usage::UsageView;
 use kula_tls::Credentials;
@@ -26,6 +29,7 @@ use std::{
 #[derive(Clone)]
 pub struct Monitor {
     readings: Arc<Mutex<Readings>>,
+    cluster: Arc<OwnCluster>,
     credentials: Credentials,
     timeout: Duration,
 }
@@ -71,7 +75,7 @@ impl Monitor {
     /// Begins to read the cluster of the node at `url`, which need not run yet.
     pub fn start(url: &str, credentials: Credentials, timeout: Duration) -> Result<Monitor, Failure> {
         let readings = Arc::new(Mutex::new(Readings { source: url.into(), ..Readings::default() }));
-        let monitor = Monitor { readings, credentials, timeout };
+        let monitor = Monitor { readings, cluster: Arc::new(OwnCluster::new(url.into())), credentials, timeout };
         let (own, client) = (monitor.clone(), monitor.client(url));
         background("status", move || own.follow_status(client))?;
         Ok(monitor)
@@ -189,7 +193,7 @@ impl Monitor {
     }
 
     fn read_status(&self, client: &Client) -> Result<(), Failure> {
-        let (ring, status): (serde_json::Value, Sample) = (get(client, "/v1/ring")?, get(client, "/v1/status")?);
+        let (ring, status): (serde_json::Value, Sample) = (self.cluster.ring(client)?, get(client, "/v1/status")?);
         let mut readings = self.lock();
         (readings.status, readings.status_at) = (Sample { source: client.at.clone(), ..status }, Some(now()));
         readings.nodes.values_mut().for_each(|node| node.url = None);
@@ -240,9 +244,10 @@ impl Monitor {
     fn follow_node(&self, name: &str) {
         let (mut failures, mut connected, mut earlier) = (0, None::<Client>, None::<Counters>);
         while let Some(url) = self.url_of(name, failures) {
-            let client = connected.take().filter(|client| client.at == url).unwrap_or_else(|| self.client(&url));
-            let (began, figures) = (now(), figures_of(&client, name));
-            connected = Some(client);
+            let (began, checked) = (now(), || Some(self.client(&url)).filter(|new| self.cluster.check(new).is_ok()));
+            let client = connected.take().filter(|client| client.at == url).or_else(checked);
+            let figures = client.as_ref().and_then(|client| figures_of(client, name));
+            connected = client.filter(|_| figures.is_some());
             failures += usize::from(figures.is_none());
             let mut readings = self.lock();
             let is_first = earlier.is_none() && (figures.is_some() || readings.history.is_empty());

@@ -24,7 +24,7 @@ pub fn run(wanted: &cli::Export, global: &Global) -> Result<Verdict, Failure> {
     let table = table_name(&wanted.table)?;
     let client = Client::new(global)?;
     let http = HttpClients(client.credentials.clone());
-    let nodes = kula_records::Nodes::find(&http, &client.at, global.timeout)?;
+    let nodes = super::nodes(&http, &client.at, wanted.cql.as_deref(), global)?;
     let table = Table::find(&nodes, table)?;
     if table.columns.is_some() {
         check_unmasked(&client, &table_name(&wanted.table)?)?;

@@ -23,8 +23,8 @@ pub fn run(wanted: &Import, global: &Global) -> Result<Verdict, Failure> {
     wanted.conventions.apply_to(&mut source.conventions);
     let client = Client::new(global)?;
     let http = HttpClients(client.credentials.clone());
-    let nodes = kula_records::Nodes::find(&http, &client.at, global.timeout)?;
-    if nodes.by_seed_only && global.output == Output::Human {
+    let nodes = super::nodes(&http, &client.at, wanted.cql.as_deref(), global)?;
+    if nodes.by_seed_only && wanted.cql.is_none() && global.output == Output::Human {
         errln!("note: no member answers at its own address; everything goes through {}", client.at);
     }
     let table = match wanted.columns {

@@ -13,18 +13,28 @@ pub use export::run as export;
 pub use import::run as import;
 pub use progress::{grouped, many};
 
-use crate::{cli::Import, client::Failure};
-use kula_records::{Dialect, Format, TableName};
+use crate::{
+    cli::{Global, Import},
+    client::{Failure, HttpClients},
+};
+use kula_records::{Dialect, Format, Nodes, TableName};
 use kula_types::Consistency;
 use std::path::Path;
 
 /// The format of a file, by what was said or by its name.
 fn format_of(Import { file, format, .. }: &Import) -> Result<(Format, Dialect), Failure> {
-    let found = format.map(Into::into).or_else(|| Format::of_input(file));
+    let found = match (format.map(Into::into), Format::of_input(file)) {
+        (Some((Format::Csv, Dialect::Plain)), of_name @ Some((Format::Csv, _))) => of_name,
+        (given, of_name) => given.or(of_name),
+    };
     found.ok_or_else(|| {
         let file = if is_standard(file) { "standard input".to_string() } else { file.display().to_string() };
         Failure::UnknownFormat { file }
     })
+}
+
+fn nodes<'a>(http: &'a HttpClients, at: &str, cql: Option<&str>, global: &Global) -> Result<Nodes<'a>, Failure> {
+    Ok(Nodes::find_with_cql(http, at, cql.map(super::cql::address::parse).transpose()?, global.timeout)?)
 }
 
 /// Whether this stands for standard input or output.

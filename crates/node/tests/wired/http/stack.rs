@@ -278,6 +278,7 @@ async fn wire(disk: Arc<dyn Disk>, wiring: Wiring) -> Wired {
             log: log.clone(),
             routes,
             access: access.clone(),
+            cql_port: None,
         });
     }
     Wired { tree: base.into_tree(Intensity::default()).0, server, peer_address, access, log }
