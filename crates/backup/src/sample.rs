@@ -30,9 +30,9 @@ fn compare_all(node: &Operator, repository: &Repository, backup: &Backup) -> Res
             let pieces = merge.read(table, *range, &sources)?.take(limits::SAMPLED_PER_RANGE);
             let mut pieces = pieces.collect::<Result<Vec<_>, _>>()?;
             pieces.dedup_by_key(|(key, _)| key.clone());
-            let dropped = node.catalog().schema.columns_to_forget().remove(&table.id).unwrap_or_default();
+            let dropped = node.catalog().schema.dropped_columns().remove(&table.id).unwrap_or_default();
             for (key, mut piece) in pieces {
-                piece.forget_columns(&dropped);
+                piece.forget(&dropped);
                 waiting.until(compare(node.parts(), table, key, piece))?;
                 count += 1;
             }

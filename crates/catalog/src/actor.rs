@@ -25,6 +25,7 @@ use std::{collections::BTreeMap, sync::Arc};
 
 pub struct CatalogActor {
     machine: Machine,
+    file: crate::StateFile,
     parts: Parts,
     subscribers: Vec<Subscriber<SchemaChanged>>,
     before_store: Option<crate::messages::StoreHook>,
@@ -85,6 +86,7 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> (ActorRef<CatalogActor>, Sche
     };
     let factory = move || CatalogActor {
         machine: Machine::new(parts.handle.load()),
+        file: crate::StateFile::default(),
         parts: parts.clone(),
         subscribers: Vec::new(),
         before_store: None,
@@ -103,7 +105,8 @@ impl CatalogActor {
         let mut effects = Vec::new();
         let ring = self.parts.ring.load();
         let live = live(&ring, &self.parts.gossip.membership().load());
-        let context = StepContext { now: self.parts.clock.mono(), ring: &ring, live: &live };
+        let context =
+            StepContext { now: self.parts.clock.mono(), me: self.parts.peers.me().node, ring: &ring, live: &live };
         self.machine.step(&context, event, &mut effects);
         for effect in effects {
             match effect {
@@ -128,7 +131,7 @@ impl CatalogActor {
         if let Some((hook, next)) = self.before_store.as_ref().zip(self.machine.to_store()) {
             hook(&self.parts.handle.load(), next);
         }
-        if let Some(stored) = self.machine.make_durable(&*self.parts.disk) {
+        if let Some(stored) = self.file.store(&*self.parts.disk, &self.machine) {
             self.run(stored, ctx);
         }
     }

@@ -2,15 +2,16 @@
 //! one schema that contains every acknowledged change.
 
 use crate::{
-    CatalogError, Change, Changed, Effect, Event, Machine, OperationId, Peer, PeerMessage, StepContext,
+    CatalogError, Change, Changed, Effect, Event, Machine, OperationId, Peer, PeerMessage, StateFile, StepContext,
     scripts::{changed, node_id, ring_of},
 };
-use kula_placement::{KeyspaceSettings, Ring};
+use kula_disk::SimDisk;
+use kula_placement::{KeyspaceSettings, Ring, RingFacts};
 use kula_ring::{RingChange, RingError};
 use kula_schema::{Schema, SchemaDigest, TableDefinition, TableKind, TableOptions, form};
 use kula_testkit::Random;
 use kula_types::{Mono, Name, NodeId, TableId, Timestamp};
-use kula_wire::verbs::catalog::SchemaStatus;
+use kula_wire::verbs::catalog::{PullChanges, PulledChanges, SchemaStatus};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 const MEMBERS: u8 = 3;
@@ -19,36 +20,42 @@ const MEMBERS: u8 = 3;
 enum Message {
     Tell { from: NodeId, status: SchemaStatus },
     Pull { from: NodeId, digest: SchemaDigest },
+    PullChanges { from: NodeId, pull: PullChanges },
     Deliver(Event),
 }
 
-struct World {
-    random: Random,
+pub(crate) struct World {
+    pub random: Random,
     now: Mono,
     ring: Ring,
-    machines: BTreeMap<NodeId, Machine>,
+    pub machines: BTreeMap<NodeId, Machine>,
     mail: BTreeMap<(Mono, u64), (NodeId, Message)>,
     posted: u64,
-    loss_percent: u64,
-    answers: BTreeMap<OperationId, Result<Changed, CatalogError>>,
+    pub loss_percent: u64,
+    pub answers: BTreeMap<OperationId, Result<Changed, CatalogError>>,
+    /// The nodes that reach no other.
+    pub cut_off: Vec<NodeId>,
+    pub disks: BTreeMap<NodeId, (SimDisk, StateFile)>,
+    /// Bytes of all patches and schemas in the answers of cluster format 6.
+    pub sent_bytes: usize,
 }
 
-fn name(text: &str) -> Name {
+pub fn name(text: &str) -> Name {
     text.parse().unwrap()
 }
 
-fn create_table(keyspace: &str, table: &str, kind: TableKind) -> Change {
+pub fn create_table(keyspace: &str, table: &str, kind: TableKind) -> Change {
     let definition = TableDefinition::simple(name(table), kind, TableOptions::default());
     Change::CreateTable { keyspace: name(keyspace), definition }
 }
 
-fn create_keyspace(keyspace: &str, rf: u32) -> Change {
+pub fn create_keyspace(keyspace: &str, rf: u32) -> Change {
     let settings = KeyspaceSettings { rf, ..KeyspaceSettings::default() };
     Change::CreateKeyspace { name: name(keyspace), settings }
 }
 
 impl World {
-    fn new(seed: u64, loss_percent: u64) -> World {
+    pub fn new(seed: u64, loss_percent: u64) -> World {
         let machine = |number| (node_id(number), Machine::new(Arc::new(Schema::first())));
         let mut world = World {
             random: Random::new(seed),
@@ -59,6 +66,9 @@ impl World {
             posted: 0,
             loss_percent,
             answers: BTreeMap::new(),
+            cut_off: Vec::new(),
+            disks: BTreeMap::new(),
+            sent_bytes: 0,
         };
         let nodes: Vec<NodeId> = world.machines.keys().copied().collect();
         for node in nodes {
@@ -79,22 +89,35 @@ impl World {
         }
     }
 
-    fn ask(&mut self, id: u64, node: u8, created: i64, change: Change) {
+    pub fn ask(&mut self, id: u64, node: u8, created: i64, change: Change) {
         let now = Timestamp::from_micros(created).unwrap();
         self.step(node_id(node), Event::Request { id: OperationId(id), now, change: change.into() });
     }
 
     fn step(&mut self, at: NodeId, event: Event) {
-        let others = self.machines.iter().filter(|(id, _)| **id != at);
+        let others = self.machines.iter().filter(|(id, _)| **id != at && self.is_linked(at, **id));
         let peer = |machine: &Machine| Peer { name: "peer".into(), digest: Some(machine.digest()) };
         let live = others.map(|(id, machine)| (*id, peer(machine))).collect();
         let mut effects = Vec::new();
-        let context = StepContext { now: self.now, ring: &self.ring, live: &live };
+        let context = StepContext { now: self.now, me: at, ring: &self.ring, live: &live };
         self.machines.get_mut(&at).unwrap().step(&context, event, &mut effects);
         for effect in effects {
             match effect {
                 Effect::Publish { .. } | Effect::Announce { .. } | Effect::Notice { .. } | Effect::PullRing { .. } => {}
                 Effect::Answer { id, answer } => drop(self.answers.insert(id, answer)),
+                Effect::Send { to, message: PeerMessage::PullChanges(pull) } => {
+                    // Transport gives exactly one answer, which is None at the deadline.
+                    if !self.is_linked(at, to) || self.random.percent(self.loss_percent) {
+                        self.post(
+                            at,
+                            crate::limits::REQUEST_TIMEOUT,
+                            Message::Deliver(Event::PulledChanges { from: to, answer: None }),
+                        );
+                    } else {
+                        let after = Duration::from_millis(self.random.below(20) as u64);
+                        self.post(to, after, Message::PullChanges { from: at, pull });
+                    }
+                }
                 Effect::Send { to, message: PeerMessage::Status(status) } => {
                     self.send(to, Message::Tell { from: at, status });
                 }
@@ -116,9 +139,21 @@ impl World {
                 Effect::Fence { cause } => panic!("{cause}"),
             }
         }
-        if self.machines[&at].to_store().is_some() {
-            self.step(at, Event::Stored { outcome: Ok(()) });
+        let (disk, file) = self.disks.entry(at).or_insert_with(|| (SimDisk::new(1), StateFile::default()));
+        if let Some(stored) = file.store(disk, &self.machines[&at]) {
+            self.step(at, stored);
         }
+    }
+
+    fn is_linked(&self, one: NodeId, other: NodeId) -> bool {
+        !self.cut_off.contains(&one) && !self.cut_off.contains(&other)
+    }
+
+    /// The cluster in format 6, with this threshold of tombstones.
+    pub fn finalized(mut self, threshold: usize) -> World {
+        self.ring = Ring::new(RingFacts { format: 6, ..self.ring.facts().clone() }).unwrap();
+        self.machines = self.machines.into_iter().map(|(node, it)| (node, it.forgetting_at(threshold))).collect();
+        self
     }
 
     /// The ring applies changes one after another.
@@ -146,6 +181,14 @@ impl World {
                 let schema = (digest != mine).then(|| schema.into());
                 self.send(from, Message::Deliver(Event::Pulled { from: at, schema }));
             }
+            Message::PullChanges { from, pull } => {
+                let answer = self.machines.get_mut(&at).unwrap().changes_for(&pull).unwrap();
+                if let PulledChanges::Page { bytes, .. } = &answer {
+                    self.sent_bytes += bytes.0.len();
+                }
+                let after = Duration::from_millis(self.random.below(20) as u64);
+                self.post(from, after, Message::Deliver(Event::PulledChanges { from: at, answer: Some(answer) }));
+            }
             Message::Deliver(event) => {
                 if matches!(event, Event::Tick) {
                     self.post(at, crate::limits::TICK, Message::Deliver(Event::Tick));
@@ -155,7 +198,7 @@ impl World {
         }
     }
 
-    fn run_for(&mut self, span: Duration) {
+    pub fn run_for(&mut self, span: Duration) {
         let end = self.now.after(span);
         while let Some(entry) = self.mail.first_entry()
             && entry.key().0 <= end
@@ -167,14 +210,14 @@ impl World {
         self.now = end;
     }
 
-    fn schema(&self) -> &Schema {
+    pub fn schema(&self) -> &Schema {
         let mut schemas = self.machines.values().map(Machine::schema);
         let first = schemas.next().unwrap();
         assert!(schemas.all(|other| other == first), "nodes have different schemas");
         first
     }
 
-    fn table(&self, id: u64) -> TableId {
+    pub fn table(&self, id: u64) -> TableId {
         match &self.answers[&OperationId(id)] {
             Ok(Changed::Table(table)) => table.id,
             Err(CatalogError::TableExists { existing }) => existing.id,
@@ -183,10 +226,15 @@ impl World {
     }
 }
 
+/// Clusters that send whole schemas, and clusters that send patches and forget every tombstone.
+fn worlds(loss_percent: u64) -> impl Iterator<Item = (u64, World)> {
+    let of = move |seed| World::new(seed, loss_percent);
+    (0..150).map(move |seed| (seed, if seed < 100 { of(seed) } else { of(seed).finalized(1) }))
+}
+
 #[test]
 fn a_keyspace_and_a_table_made_at_once_are_one_everywhere() {
-    for seed in 0..100 {
-        let mut world = World::new(seed, 0);
+    for (seed, mut world) in worlds(0) {
         (1..=MEMBERS).for_each(|node| world.ask(node.into(), node, node.into(), create_keyspace("shop", 2)));
         world.run_for(Duration::from_secs(1));
         (1..=MEMBERS).for_each(|node| {
@@ -213,8 +261,7 @@ fn a_keyspace_and_a_table_made_at_once_are_one_everywhere() {
 
 #[test]
 fn made_at_once_and_otherwise_one_wins_everywhere_and_the_others_are_told() {
-    for seed in 0..100 {
-        let mut world = World::new(seed, 0);
+    for (seed, mut world) in worlds(0) {
         world.ask(1, 1, 1, create_keyspace("shop", 1));
         world.ask(2, 2, 1, create_keyspace("shop", 3));
         world.ask(3, 1, 5, create_table("kv", "t", TableKind::Lww));
@@ -241,8 +288,7 @@ fn made_at_once_and_otherwise_one_wins_everywhere_and_the_others_are_told() {
 
 #[test]
 fn over_a_network_that_loses_what_is_answered_is_everywhere() {
-    for seed in 0..100 {
-        let mut world = World::new(seed, 30);
+    for (seed, mut world) in worlds(30) {
         for id in 1..=12u64 {
             let node = 1 + u8::try_from(world.random.below(MEMBERS.into())).unwrap();
             let table = format!("t{}", world.random.below(6));

@@ -199,6 +199,10 @@ impl Command {
             Command::InformOfRestores { seen, target, node } => {
                 (seen.inform_of_restores(*target, *node), Changed::Restored)
             }
+            Command::Join { schema: other } if other.lacks_closed_definition_of(schema) => {
+                let problem = "the schema is another cluster's, and would drop definitions of this one".into();
+                return Err(ChangeError::Impossible { problem });
+            }
             Command::Join { schema: other } => (Schema::clone(other), Changed::Restored),
         })
     }

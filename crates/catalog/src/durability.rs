@@ -117,3 +117,23 @@ fn a_directory_that_lost_its_schema_does_not_pretend_it_never_had_tables() {
     assert!(matches!(state::open(&disk, cluster()), Err(CatalogError::Missing { .. })));
     assert_eq!(disk.list("").unwrap(), Vec::<String>::new());
 }
+
+#[test]
+fn every_crash_image_of_appended_patches_has_the_acknowledged_schema_or_the_next() {
+    let (disk, mut file) = (SimDisk::recording(1), state::StateFile::default());
+    let mut schemas = vec![state::open(&disk, None).unwrap()];
+    for mark in 1..=16u64 {
+        let last = schemas.last().unwrap();
+        let mut next = if mark % 2 == 1 { last.forget(1) } else { with_a_table(last, &format!("t{mark}")) };
+        if mark == 12 {
+            next.join(next.drop_table(&"kv".parse().unwrap(), &"t6".parse().unwrap()).unwrap());
+        }
+        file.write(&disk, &next, &next.patch([&next.touched_since(last)])).unwrap();
+        disk.mark(mark);
+        schemas.push(next);
+    }
+    for image in CrashImages::of(&disk.journal(), 7) {
+        let found = state::open(&image.disk(), None).unwrap();
+        assert!(schemas.iter().skip(image.mark().try_into().unwrap()).take(2).any(|it| *it == found), "{image}");
+    }
+}

@@ -7,6 +7,8 @@
 
 mod actor;
 #[cfg(test)]
+mod ageing;
+#[cfg(test)]
 mod cluster_model;
 mod command;
 #[cfg(test)]
@@ -31,4 +33,4 @@ pub use released::{
     AdvanceSeals, AlterKeyspace, AlterTable, AlterType, Change, CreateKeyspace, CreateTable, CreateType, DropKeyspace,
     DropTable, DropType, Restore,
 };
-pub use state::{FILE as STATE_FILE, load, load_in, open, store};
+pub use state::{FILE as STATE_FILE, StateFile, load, load_in, open, store, store_in};

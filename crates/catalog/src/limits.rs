@@ -22,12 +22,43 @@ pub const TICK: Duration = Duration::from_secs(1);
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// Schemas that are pulled at once. The next tick pulls further ones.
 pub const PULLS_MAX: usize = 4;
-/// Encoded size of a schema, which must fit one frame.
+/// Encoded size of a schema before cluster format 6, which must fit one frame.
 pub const SCHEMA_BYTES_MAX: usize = BODY_BYTES_MAX - (1 << 10);
-/// Encoded size up to which tables can be created: about 20,000 tables. Half of the maximum, so that two nodes can
+/// Encoded size up to which tables can be created before cluster format 6. Half of the maximum, so that two nodes can
 /// create tables at the same time and still join their schemas.
 pub const CREATED_BYTES_MAX: usize = SCHEMA_BYTES_MAX / 2;
 /// Time that the creation of a keyspace waits if the ring already has other settings under its name. Either they are
 /// left over from a dropped keyspace, or another node is creating the keyspace right now and has done only the first of
 /// its two steps. The steps are several disk syncs apart.
 pub const SETTLE: Duration = Duration::from_secs(1);
+/// `Schema::bytes` up to which definitions can be added from cluster format 6 on: 4 KiB for each of the most tables.
+pub const DEFINED_BYTES_MAX: usize = 64 << 20;
+/// The same for a join, because two nodes may have added definitions at the same time.
+pub const JOINED_BYTES_MAX: usize = 72 << 20;
+/// Tombstones that start a new era. An era costs two small changes, and this many tombstones take about 10 kB.
+pub const TOMBSTONES_PER_ERA: usize = 64;
+/// Changes of which a node can send a patch. A peer that is further behind gets the whole schema.
+pub const CHANGES_KEPT: usize = 256;
+/// Ids in those changes, at 16 bytes each: a seal round of the most tables, and as many again.
+pub const CHANGED_IDS_KEPT: usize = 6 * kula_schema::limits::TABLES_MAX;
+/// Versions that a pull names, so that one is usually common to two nodes that change the schema at the same time.
+pub const DIGESTS_PER_PULL: usize = 8;
+/// Bytes of a page, which crosses a link of 2 Mbit/s within `REQUEST_TIMEOUT`.
+pub const PAGE_BYTES: usize = if cfg!(test) { 4 << 10 } else { 256 << 10 };
+/// Answers of several pages that a node keeps at once. Peers that ask for the same changes share one.
+pub const LONG_ANSWERS_MAX: usize = 4;
+/// Time for which such an answer outlasts the last request for it, so that a peer's next attempt finds it.
+pub const LONG_ANSWER_KEPT: Duration = Duration::from_secs(5);
+/// Time without an answer after which another peer is asked for the same version.
+pub const PULL_ELSEWHERE: Duration = Duration::from_millis(500);
+/// Time for which a peer's schema may differ, with neither changing, before it is pulled whole.
+pub const APART_MAX: Duration = Duration::from_secs(30);
+
+/// The size up to which definitions can be added in a cluster with this ring.
+pub fn defined_bytes_max(ring: &kula_placement::Ring) -> usize {
+    if ring.forgets_history() { DEFINED_BYTES_MAX } else { CREATED_BYTES_MAX }
+}
+
+// A table's seal and remembered rounds take up to 1 KiB, which `Schema::bytes` leaves out.
+const _: () = assert!(JOINED_BYTES_MAX + (kula_schema::limits::TABLES_MAX << 10) < kula_schema::limits::FORM_BYTES_MAX);
+const _: () = assert!(kula_schema::limits::FORM_BYTES_MAX <= kula_disk::limits::STATE_BYTES_MAX);

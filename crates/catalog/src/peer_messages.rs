@@ -12,7 +12,7 @@ use kula_transport::{EncodedMessage, Inbound, UnknownVerb};
 use kula_types::NodeId;
 use kula_wire::{
     Verb,
-    verbs::catalog::{PullSchema, PulledSchema, SchemaStatus},
+    verbs::catalog::{PullChanges, PullSchema, PulledSchema, SchemaStatus},
 };
 use std::sync::Arc;
 
@@ -29,7 +29,7 @@ pub enum Unanswered {
 impl Machine {
     /// Answers a peer's message, and returns the event for the machine, if there is one. A message that cannot be read
     /// is dropped with its reply, which tells the peer that there will be no answer.
-    pub fn receive(&self, ring_version: u64, inbound: Inbound) -> Result<Option<Event>, Unanswered> {
+    pub fn receive(&mut self, ring_version: u64, inbound: Inbound) -> Result<Option<Event>, Unanswered> {
         let from = inbound.from;
         match inbound.verb {
             SchemaStatus::CODE => {
@@ -44,6 +44,13 @@ impl Machine {
                 }
                 Ok(None)
             }
+            PullChanges::CODE => {
+                if let Ok(pull) = inbound.read::<PullChanges>() {
+                    let answer = self.changes_for(&pull).map_err(Unanswered::Schema)?;
+                    inbound.reply_of::<PullChanges>().send(answer);
+                }
+                Ok(None)
+            }
             verb => Err(UnknownVerb(verb).into()),
         }
     }
@@ -52,7 +59,13 @@ impl Machine {
         if digest == self.digest().0 {
             return Ok(PulledSchema::Same);
         }
-        Ok(PulledSchema::Schema(Bytes::from(form::encode(self.schema())?).into()))
+        // A larger schema has cluster format 6, and the peer asks for its pages once it has that ring.
+        match form::encode(self.schema())? {
+            bytes if bytes.len() <= limits::SCHEMA_BYTES_MAX => Ok(PulledSchema::Schema(Bytes::from(bytes).into())),
+            _ => {
+                Err(CatalogError::Limit { what: "bytes of definitions in one message", max: limits::SCHEMA_BYTES_MAX })
+            }
+        }
     }
 }
 
@@ -62,6 +75,9 @@ impl PeerMessage {
         match self {
             PeerMessage::Status(status) => EncodedMessage::request(to, &status, within, move |answer| {
                 Some(Event::Status { from: to, status: answer.ok()?, is_answer: true })
+            }),
+            PeerMessage::PullChanges(pull) => EncodedMessage::request(to, &pull, within, move |answer| {
+                Some(Event::PulledChanges { from: to, answer: answer.ok() })
             }),
             PeerMessage::Pull { digest } => {
                 EncodedMessage::request(to, &PullSchema { digest: digest.0 }, within, move |answer| {

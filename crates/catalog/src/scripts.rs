@@ -203,6 +203,7 @@ fn effect_line(effect: &Effect) -> String {
         Effect::Send { to, message: PeerMessage::Pull { digest } } => {
             format!("{} <- pull unless {}", name(to), shown_digest(digest.0))
         }
+        Effect::Send { to, message: PeerMessage::PullChanges(_) } => format!("{} <- pull changes", name(to)),
         Effect::PullRing { from } => format!("pull the ring of {}", name(from)),
         Effect::Wake { after } => format!("wake after {} ms", after.as_millis()),
         Effect::Notice { notice } => format!("notice: {notice}"),
@@ -307,7 +308,7 @@ fn run(script: &str, mut ring: Ring) -> String {
         };
         let mut effects = Vec::new();
         let is_new = matches!(event, Event::Stored { .. }) || machine.to_store().is_none();
-        machine.step(&StepContext { now: mono, ring: &ring, live: &live }, event, &mut effects);
+        machine.step(&StepContext { now: mono, me: node_id(1), ring: &ring, live: &live }, event, &mut effects);
         for effect in effects {
             writeln!(out, "    {}", effect_line(&effect)).unwrap();
             if let Effect::Commit { change } = effect {

@@ -1,15 +1,16 @@
 //! The file `schema.state`, and the schema that a node starts with.
 //!
-//! The file is replaced atomically, before the schema is published. The first schema is made only together with the
-//! first ring, so a directory that lost its schema does not start without its tables.
+//! A change is stored atomically, before it is published. The first schema is made only together with the first
+//! ring, so a directory that lost its schema does not start without its tables.
 
 use crate::{CatalogError, Event, Machine};
 use kula_disk::{
-    Disk,
+    Disk, DiskError,
     atomic::{self, Format},
+    journal::{self, Journal},
 };
 use kula_fault::{Mutant, planted};
-use kula_schema::{Schema, form};
+use kula_schema::{Patch, Schema, form};
 use kula_types::ClusterId;
 
 /// Name of the file in the data directory.
@@ -20,8 +21,8 @@ const FORMAT: Format = Format { magic: *b"KULASCHM", version: form::VERSION };
 /// `bound` is the cluster that the directory belongs to. The caller sets that only after the ring and the schema are
 /// stored, so a bound directory without a schema is damaged.
 pub fn open(disk: &dyn Disk, bound: Option<ClusterId>) -> Result<Schema, CatalogError> {
-    match (atomic::read_atomic(disk, FILE, FORMAT)?, bound) {
-        (Some(bytes), _) => Ok(form::decode(&bytes)?),
+    match (load(disk)?, bound) {
+        (Some(schema), _) => Ok(schema),
         (None, Some(cluster)) => Err(CatalogError::Missing { cluster }),
         (None, None) => {
             let schema = Schema::first();
@@ -42,13 +43,58 @@ pub fn load_in(disk: &dyn Disk, folder: &str) -> Result<Option<Schema>, CatalogE
 }
 
 fn read(disk: &dyn Disk, file: &str) -> Result<Option<Schema>, CatalogError> {
-    atomic::read_atomic(disk, file, FORMAT)?.map(|bytes| Ok(form::decode(&bytes)?)).transpose()
+    let Some(stored) = journal::read(disk, file, FORMAT, FORMAT.version)? else { return Ok(None) };
+    let mut schema = form::decode(&stored.checkpoint)?;
+    let mut failure = None;
+    schema.apply(
+        stored.records.iter().map_while(|record| form::decode_patch(record).map_err(|it| failure = Some(it)).ok()),
+    );
+    failure.map_or(Ok(Some(schema)), |error| Err(error.into()))
 }
 
-impl Machine {
+/// Writes the schema of a snapshot into its folder.
+pub fn store_in(disk: &dyn Disk, folder: &str, schema: &Schema) -> Result<(), CatalogError> {
+    Ok(atomic::write_atomic(disk, &format!("{folder}/{FILE}"), FORMAT, &form::encode(schema)?)?)
+}
+
+/// The writer of a running node's schema. From cluster format 6 on it appends patches.
+pub struct StateFile {
+    journal: Journal,
+    /// `Schema::bytes` at the last checkpoint.
+    checkpoint_bytes: usize,
+}
+
+impl Default for StateFile {
+    fn default() -> Self {
+        StateFile { journal: Journal::new(FILE, FORMAT), checkpoint_bytes: 0 }
+    }
+}
+
+impl StateFile {
     /// Stores the schema that is `to_store`, and returns the machine's next event; None if it waits for nothing.
-    pub fn make_durable(&self, disk: &dyn Disk) -> Option<Event> {
-        self.to_store().map(|schema| Event::Stored { outcome: store(disk, schema) })
+    pub fn store(&mut self, disk: &dyn Disk, machine: &Machine) -> Option<Event> {
+        Some(Event::Stored { outcome: self.write(disk, machine.to_store()?, &machine.patch_to_store()?) })
+    }
+
+    pub(crate) fn write(&mut self, disk: &dyn Disk, next: &Schema, patch: &Patch) -> Result<(), CatalogError> {
+        if next.eras().is_none() || planted(Mutant::SchemaNotStored) {
+            return store(disk, next);
+        }
+        // An append that fails for room may have written the first of its two copies.
+        let uncertain = |error| match error {
+            DiskError::Full { .. } => CatalogError::NotSynced(error),
+            error => error.into(),
+        };
+        let is_appended = self.journal.append(disk, &form::encode_patch(patch)?).map_err(uncertain)?;
+        if is_appended && next.bytes() >= self.checkpoint_bytes / 2 {
+            return Ok(());
+        }
+        self.checkpoint_bytes = next.bytes();
+        match self.journal.checkpoint(disk, &form::encode(next)?).map_err(CatalogError::from) {
+            // The checkpoint was only to free space, and both the old file and the new one have the change.
+            Err(error) if is_appended && !error.fences() => Ok(()),
+            outcome => outcome,
+        }
     }
 }
 

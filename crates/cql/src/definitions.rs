@@ -267,10 +267,19 @@ fn tests_masked(table: &kula_schema::Table, view: &kula_schema::ViewDefinition) 
 impl Definitions {
     /// The definitions of the schema, without virtual tables.
     pub fn of(schema: &Schema) -> Definitions {
+        Definitions::default().renewed(schema)
+    }
+
+    /// The definitions of a later schema, which share the tables that have not changed.
+    pub fn renewed(&self, schema: &Schema) -> Definitions {
         let mut definitions = Definitions::default();
         for (keyspace, _) in schema.keyspaces() {
-            let tables = schema.tables_of(keyspace);
-            let tables = tables.map(|(name, table)| (name.into(), Arc::new(Table::stored(keyspace, name, table))));
+            let earlier = self.keyspace(keyspace);
+            let tables = schema.tables_of(keyspace).map(|(name, table)| {
+let is_same = |it: &&Arc<Table>| matches!(&it.source, Source::Rows(it) | Source::Bucket(it) | Source::Typed(it) if Arc::ptr_eq(it, table));
+let same = earlier.and_then(|it| it.tables.get(name)).filter(is_same).cloned();
+(name.into(), same.unwrap_or_else(|| Arc::new(Table::stored(keyspace, name, table))))
+});
             let types = schema.types_of(keyspace).map(|ty| (ty.name.as_str().into(), ty.clone()));
             let mut tables: Map<String, Arc<Table>> = tables.collect();
             for (shown, stored) in schema.tables_of(keyspace) {

@@ -3,7 +3,7 @@
 /// Longest name below a root, far under PATH_MAX.
 pub const NAME_BYTES_MAX: usize = 512;
 /// Payload of one state file. It is read into memory at the start, so a damaged length must be bounded.
-pub const STATE_BYTES_MAX: usize = 64 << 20;
+pub const STATE_BYTES_MAX: usize = 90 << 20;
 /// Default number of spare segments that a log keeps for reuse.
 pub const LOG_SPARES_DEFAULT: usize = 2;
 /// Default size of a log segment: the largest mutation fits.

@@ -7,6 +7,7 @@
 
 mod cell;
 pub mod codec;
+mod column_set;
 mod columns;
 mod compact;
 pub mod context;
@@ -39,6 +40,7 @@ mod weight;
 
 pub use cell::{Cell, CellId, NewSibling};
 pub use codec::DecodeError;
+pub use column_set::ColumnSet;
 pub use columns::Columns;
 pub use context::{Context, ContextError, ContextKey};
 pub use digest::{Digest, RowDigest, RowDigests};

@@ -57,15 +57,21 @@ impl Partition {
 
     /// Removes all traces of dropped columns, given in order. This needs no seal, because their ids never return.
     pub fn forget_columns(&mut self, dropped: &[ColumnId]) {
+        self.forget(&crate::ColumnSet::of(dropped));
+    }
+
+    /// As `forget_columns`, for any set of ids.
+    #[doc(hidden)]
+    pub fn forget(&mut self, dropped: &crate::ColumnSet) {
         if dropped.is_empty() {
             return;
         }
-        let is_dropped = |column| dropped.binary_search(&column).is_ok();
+        let is_dropped = |column| dropped.contains(column);
         let has_dropped = !self.rows.are_encoded_without(|part| part.slot.column().is_some_and(is_dropped));
         let rows = has_dropped.then(|| self.rows.iter_mut().map(|(_, row)| row));
         for row in self.statics.as_deref_mut().into_iter().chain(rows.into_iter().flatten()) {
-            row.cells.retain(|id, _| dropped.binary_search(&id.column).is_err());
-            row.collections.retain(|column, _| dropped.binary_search(column).is_err());
+            row.cells.retain(|id, _| !is_dropped(id.column));
+            row.collections.retain(|column, _| !is_dropped(*column));
         }
         self.prune();
     }

@@ -187,7 +187,7 @@ impl From<CatalogError> for OperatorError {
                 conflict(format!("kula table show {}.{}", existing.keyspace, existing.name))
             }
             CatalogError::Refused(_) => conflict("kula table list: what exists".into()),
-            CatalogError::Limit { .. } => conflict("kula table list: what can be dropped".into()),
+            CatalogError::Limit { .. } => conflict("kula status: which bound is near, and what frees it".into()),
             CatalogError::Settings(error) => OperatorError::Setting { name: "rf", accepts: error.to_string() },
             CatalogError::Overloaded(overload) => OperatorError::Overloaded(overload.clone()),
             CatalogError::DiskFull | CatalogError::TooManyFiles => disk_refuses(&error, false),

@@ -209,6 +209,7 @@ impl Operator {
                 crate::certificates::warnings(&membership, now),
                 crate::client_clocks::warnings(&membership, parts.clock.wall()),
                 Vec::from_iter(overdue),
+                schema.warnings(kula_catalog::limits::defined_bytes_max(&ring)),
             ]
             .concat(),
             auto_snapshot_bytes: crate::findings::auto_snapshot_bytes(&ring, &membership),
@@ -584,6 +585,7 @@ impl Operator {
         is_done: impl Fn(&Schema) -> bool,
         timeout: Duration,
     ) -> Result<T, OperatorError> {
+        self.await_confirmed_schema(timeout).await?;
         // The creator of an object gets permissions on it, so an earlier change must not pass for this one.
         let was_done = is_done(&self.parts.schema.load());
         let (reply, answer) = Reply::pair();

@@ -108,20 +108,27 @@ impl Joined {
 
 /// The epochs of guests as a shard knows them. It drops the tables of those that have ended.
 #[derive(Default)]
-pub(crate) struct KnownEpochs(GuestEpochs);
+pub(crate) struct KnownEpochs {
+    epochs: GuestEpochs,
+    /// The tables that may have guests in a current epoch. The schema may forget a dropped one before that ends.
+    pub hosted: std::collections::BTreeSet<TableId>,
+}
 
 impl KnownEpochs {
     /// Tables of the epochs that ended since the last call.
     pub fn ended(&mut self, now: &GuestEpochs, schema: &Schema) -> Vec<TableId> {
-        if self.0 == *now {
+        if self.epochs == *now {
             return Vec::new();
         }
-        let before = mem::replace(&mut self.0, now.clone());
+        let before = mem::replace(&mut self.epochs, now.clone());
         let ended = now.iter().flat_map(|(owner, epochs)| {
             let known = before.get(owner).map_or(&[][..], |known| &known.ended);
             epochs.ended.iter().filter(|ended| !known.contains(ended)).map(|ended| (*owner, *ended))
         });
-        let tables = || schema.tables().map(|table| table.id).chain(schema.dropped_tables());
+        self.hosted.extend(schema.tables().map(|table| table.id).chain(schema.dropped_tables()));
+        let has_current = now.values().any(|epochs| epochs.current.is_some());
+        let hosted = if has_current { self.hosted.clone() } else { mem::take(&mut self.hosted) };
+        let tables = || hosted.iter().copied();
         ended.flat_map(|(owner, epoch): (NodeId, Epoch)| tables().map(move |table| epoch.table(table, owner))).collect()
     }
 }

@@ -21,6 +21,14 @@ pub enum SchemaState {
     Restored,
 }
 
+impl SchemaState {
+    /// Whether the node may change the schema. One that went back may not know the open era (ADR 0045).
+    #[doc(hidden)]
+    pub fn allows_changes(self, ring: &kula_placement::Ring) -> bool {
+        self != SchemaState::Restored || !ring.forgets_history()
+    }
+}
+
 /// Whether the mutation's table may have a fence that this node does not know.
 pub fn may_lack_fence(view: View<'_>, mutation: &Mutation) -> bool {
     match view.schema_state {

@@ -60,8 +60,8 @@ impl Schema {
             TableChange::CreateIndex(index, _) if self.table_of_index(keyspace.as_str(), index.as_str()).is_some() => {
                 return crate::change::impossible(format!("keyspace {keyspace} has an index {index} already"));
             }
-            TableChange::CreateIndex(index, definition) => table.create_index(index, definition, now)?,
-            TableChange::DropIndex(index) => table.drop_index(index, now)?,
+            TableChange::CreateIndex(index, definition) => table.create_index(index, definition, self.era(), now)?,
+            TableChange::DropIndex(index) => table.drop_index(index, self.era(), now)?,
             TableChange::Truncate { .. } if table.truncation.is_some() => {
                 return self.truncate_table(keyspace, name, now);
             }
@@ -114,11 +114,17 @@ impl Table {
         column.check_user_types(schema, keyspace)?;
         column.check_cells()?;
         check_count("columns in a table", self.columns.len() + 1, limits::COLUMNS_MAX)?;
-        let known = self.columns.len() + self.dropped_columns.len();
+        let known = self.column_facts(schema.era());
         check_count("columns in a table, dropped ones included", known + 1, limits::COLUMN_FACTS_MAX)?;
         let dropped = self.dropped_columns.values().filter(|dropped| dropped.name == column.name);
-        let generation = dropped.map(|dropped| dropped.generation + 1).max().unwrap_or(0);
-        self.columns.push(Column::new(self.identity(), column.name.clone(), generation, kind, column.ty.clone()));
+        let mut generation =
+            crate::eras::generation_after(dropped.map(|dropped| dropped.generation).max(), schema.era());
+        let new = |generation| Column::new(self.identity(), column.name.clone(), generation, kind, column.ty.clone());
+        // An id with an era has only 32 bits of its hash.
+        while self.knows(new(generation).id) {
+            generation += 1;
+        }
+        self.columns.push(new(generation));
         self.columns.sort_unstable_by_key(|column| column.id);
         check_counters(self.columns.iter().map(|column| (&column.name, &column.ty)))
     }

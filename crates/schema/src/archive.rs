@@ -45,17 +45,17 @@ impl Table {
 
 impl Schema {
     pub fn archive_scope(&self) -> &ArchiveScope {
-        self.archive.as_ref().map_or(&ArchiveScope::Off, |setting| &setting.scope)
+        self.facts.archive.as_ref().map_or(&ArchiveScope::Off, |setting| &setting.scope)
     }
 
     /// The time of the change that set the present scope; None while it is `Off`.
     pub fn archive_since(&self) -> Option<Timestamp> {
-        self.archive.as_ref().filter(|setting| setting.scope != ArchiveScope::Off).map(|setting| setting.changed)
+        self.facts.archive.as_ref().filter(|setting| setting.scope != ArchiveScope::Off).map(|setting| setting.changed)
     }
 
     /// The time of the latest change of the setting, also of one to `Off`.
     pub fn archive_changed(&self) -> Option<Timestamp> {
-        self.archive.as_ref().map(|setting| setting.changed)
+        self.facts.archive.as_ref().map(|setting| setting.changed)
     }
 
     pub fn archives(&self, table: &Table) -> bool {
@@ -69,17 +69,17 @@ impl Schema {
     /// The delta that sets the scope. It wins over every change that is known here, and ends the archive's chain even if
     /// the scope stays the same.
     pub fn change_archive(&self, scope: ArchiveScope, now: Timestamp) -> Schema {
-        let changed = self.archive.as_ref().map_or(now, |known| now.max(known.changed.next()));
+        let changed = self.facts.archive.as_ref().map_or(now, |known| now.max(known.changed.next()));
         Schema::default().with_archive(Some(ArchiveSetting { changed, scope }))
     }
 
     /// The schema that has this one's setting and no definitions.
     pub fn archive_alone(&self) -> Schema {
-        Schema::default().with_archive(self.archive.clone())
+        Schema::default().with_archive(self.facts.archive.clone())
     }
 
     pub(crate) fn with_archive(mut self, archive: Option<ArchiveSetting>) -> Schema {
-        self.archive = archive;
+        self.facts.archive = archive;
         self
     }
 }

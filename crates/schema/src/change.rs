@@ -2,9 +2,11 @@
 //! arguments.
 
 use crate::{
-    ColumnError, ShownName, TableDefinition, limits,
+    ColumnError, ShownName, TableDefinition,
+    facts::name_key,
+    limits,
     options::TableOptions,
-    schema::{DroppedTable, Keyspace, KeyspaceFact, KeyspaceId, Schema, TableFact},
+    schema::{Keyspace, KeyspaceFact, KeyspaceId, Schema, TableFact},
     table::{Table, TableKind, built_in},
 };
 use kula_types::{Name, Timestamp};
@@ -72,8 +74,7 @@ impl Schema {
             return Err(ChangeError::KeyspaceExists { keyspace: name.clone() });
         }
         self.check_count("keyspaces", self.keyspaces().count(), limits::KEYSPACES_MAX)?;
-        let of_this_name = self.keyspaces.values().filter(|fact| fact.keyspace.name == *name);
-        let generation = of_this_name.map(|fact| fact.keyspace.generation + 1).max().unwrap_or(0);
+        let generation = self.generation_for(name_key("keyspace", None, name.as_str()));
         let keyspace = Keyspace { id: KeyspaceId::of(name, generation), name: name.clone(), generation, created };
         Ok((Schema::of_keyspace(KeyspaceFact { keyspace: keyspace.clone(), dropped: false }), keyspace))
     }
@@ -102,7 +103,7 @@ impl Schema {
             });
         }
         self.check_no_view_named(keyspace, &definition.name)?;
-        self.check_count("tables", self.tables().count(), limits::TABLES_MAX)?;
+        self.check_count("tables", self.derived.alive.len(), limits::TABLES_MAX)?;
         let generation = self.next_generation(home, &definition.name);
         let table = Arc::new(definition.table(self, home, generation, created)?);
         let fact = BTreeMap::from([(table.id, TableFact::Alive(table.clone()))]);
@@ -110,21 +111,14 @@ impl Schema {
     }
 
     pub(crate) fn next_generation(&self, home: &Keyspace, name: &Name) -> u64 {
-        let of_this_name = |fact: &&TableFact| fact.keyspace_id() == home.id && fact.name().0 == name;
-        self.tables.values().filter(of_this_name).map(|fact| fact.name().1 + 1).max().unwrap_or(0)
+        self.generation_for(name_key("table", Some(home.id), name.as_str()))
     }
 
     /// The delta that drops a table.
     pub fn drop_table(&self, keyspace: &Name, name: &ShownName) -> Result<Schema, ChangeError> {
         let table = self.existing_table(keyspace, name)?;
         self.check_no_views(&table)?;
-        let dropped = DroppedTable {
-            keyspace: table.keyspace_id(),
-            name: table.name.clone(),
-            generation: table.generation,
-            truncation: table.truncation.clone(),
-        };
-        let fact = BTreeMap::from([(table.identity(), TableFact::Dropped(dropped))]);
+        let fact = BTreeMap::from([(table.identity(), table.tombstone())]);
         Ok(Schema::from_facts(BTreeMap::new(), fact))
     }
 
@@ -146,7 +140,7 @@ impl Schema {
         if alive >= max {
             return Err(ChangeError::Limit { what, max });
         }
-        match self.fact_count() >= limits::FACTS_MAX {
+        match self.facts.count() >= limits::FACTS_MAX {
             true => {
                 Err(ChangeError::Limit { what: "keyspaces and tables, dropped ones included", max: limits::FACTS_MAX })
             }

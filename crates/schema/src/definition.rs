@@ -212,6 +212,7 @@ impl TableDefinition {
             views: BTreeMap::new(),
             masks: BTreeMap::new(),
             restores: BTreeMap::new(),
+            forgotten: Default::default(),
             seal: kula_types::Seal::default(),
         };
         table.id = table.expected_id();

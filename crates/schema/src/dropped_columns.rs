@@ -39,9 +39,20 @@ impl Schema {
     /// The dropped columns whose cells storage may forget. Earlier releases would repair them back, so a table must show
     /// by a recorded drop or a seal round that the cluster has format 4.
     pub fn columns_to_forget(&self) -> BTreeMap<TableId, Arc<[ColumnId]>> {
+        self.tables_that_forget_columns()
+            .map(|table| (table.id, table.dropped_columns.keys().copied().collect()))
+            .collect()
+    }
+
+    /// As `columns_to_forget`, with the columns that the schema no longer lists.
+    #[doc(hidden)]
+    pub fn dropped_columns(&self) -> BTreeMap<TableId, kula_lattice::ColumnSet> {
+        self.tables_that_forget_columns().map(|table| (table.id, table.dropped_ids())).collect()
+    }
+
+    fn tables_that_forget_columns(&self) -> impl Iterator<Item = &Arc<Table>> {
         let tables = self.tables().filter(|table| table.has_dropped_columns());
-        let tables = tables.filter(|table| table.retention.is_some() || !table.column_drops().is_empty());
-        tables.map(|table| (table.id, table.dropped_columns.keys().copied().collect())).collect()
+        tables.filter(|table| self.eras().is_some() || table.retention.is_some() || !table.column_drops().is_empty())
     }
 }
 

@@ -4,6 +4,7 @@
 use crate::{
     ColumnKind, Table, TableKind,
     canonical::Canonical,
+    eras::{era_of, last_bits, with_era},
     table::{KeyColumn, ROW_MARKER},
 };
 use kula_types::{ColumnId, Name, TableId};
@@ -49,7 +50,10 @@ impl Table {
             None => hash,
             Some(Shape(shape)) => hash.text("shape").bytes(&shape.to_le_bytes()),
         };
-        TableId(hash.hash_128().to_be_bytes())
+        let mut id = TableId(hash.hash_128().to_be_bytes());
+        let last = with_era(last_bits(id), era_of(self.generation));
+        id.0[8..].copy_from_slice(&last.to_be_bytes());
+        id
     }
 }
 
@@ -72,7 +76,7 @@ impl Shape {
 
 pub(crate) fn column_id(table: TableId, name: &str, generation: u64, ty: &Type, kind: ColumnKind) -> ColumnId {
     let hash = Canonical::of("kula.column").bytes(&table.0).text(name).number(generation);
-    let hash = hash_type(hash, ty).number(code_of_column_kind(kind)).hash_64();
+    let hash = with_era(hash_type(hash, ty).number(code_of_column_kind(kind)).hash_64(), era_of(generation));
     // The row marker's id is reserved. A column whose hash is that id, one in 2^64, gets the next one.
     ColumnId(if hash == ROW_MARKER.0 { 1 } else { hash })
 }

@@ -63,14 +63,22 @@ pub enum IndexPart {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct IndexRegister {
+    /// The era of the change. It comes first, so that a forgotten drop ranks below all later changes.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(crate) era: u32,
     changed: Timestamp,
     /// The index of this name; None after a drop.
-    definition: Option<IndexDefinition>,
+    pub(crate) definition: Option<IndexDefinition>,
+}
+
+fn is_zero(era: &u32) -> bool {
+    *era == 0
 }
 
 impl IndexRegister {
     pub(crate) fn hashed(&self, hash: Canonical) -> Canonical {
         let definition = serde_json::to_string(&self.definition).unwrap_or_default();
+        let hash = if self.era == 0 { hash } else { hash.text("era").number(self.era.into()) };
         hash.number(self.changed.micros().cast_unsigned()).text(&definition)
     }
 }
@@ -255,6 +263,7 @@ impl Table {
         &mut self,
         name: &Identifier,
         definition: &IndexDefinition,
+        era: u32,
         now: Timestamp,
     ) -> Result<(), ChangeError> {
         if self.kind != TableKind::Lww || self.has_entries() {
@@ -274,22 +283,22 @@ impl Table {
         if self.indexes.len() >= limits::INDEX_FACTS_MAX && !self.indexes.contains_key(name) {
             return impossible(format!("a table's indexes have at most {} names; reuse one", limits::INDEX_FACTS_MAX));
         }
-        self.set_index(name, Some(definition.clone()), now);
+        self.set_index(name, Some(definition.clone()), era, now);
         Ok(())
     }
 
-    pub(crate) fn drop_index(&mut self, name: &Identifier, now: Timestamp) -> Result<(), ChangeError> {
+    pub(crate) fn drop_index(&mut self, name: &Identifier, era: u32, now: Timestamp) -> Result<(), ChangeError> {
         if self.indexes().all(|(known, _)| known != name) {
             return impossible(format!("table {} has no index {name}", self.name));
         }
-        self.set_index(name, None, now);
+        self.set_index(name, None, era, now);
         Ok(())
     }
 
     /// The change wins over the known one, even if that came from a clock that was ahead.
-    fn set_index(&mut self, name: &Identifier, definition: Option<IndexDefinition>, now: Timestamp) {
+    fn set_index(&mut self, name: &Identifier, definition: Option<IndexDefinition>, era: u32, now: Timestamp) {
         let changed = self.indexes.get(name).map_or(now, |known| now.max(known.changed.next()));
-        self.indexes.insert(name.clone(), IndexRegister { changed, definition });
+        self.indexes.insert(name.clone(), IndexRegister { era, changed, definition });
     }
 
     /// Refuses the drop or the rename of a column that has an index.

@@ -117,7 +117,7 @@ proptest! {
         // definitions.
         if let Ok(read) = form::decode(&stored) {
             let lies = |(id, fact): (&TableId, &TableFact)| matches!(fact, TableFact::Alive(table) if table.expected_id() != *id);
-            prop_assert!(!read.tables.iter().any(lies));
+            prop_assert!(!read.facts.tables.iter().any(lies));
         }
     }
 
@@ -132,7 +132,7 @@ proptest! {
             }
         }
         shown.sort_unstable();
-        let alive: Vec<_> = a.tables.keys().copied().filter(|id| a.table(*id).is_some()).collect();
+        let alive: Vec<_> = a.facts.tables.keys().copied().filter(|id| a.table(*id).is_some()).collect();
         prop_assert_eq!(shown, alive);
     }
 }
@@ -389,7 +389,10 @@ fn a_table_with_options_is_stored_readably_and_read_back() {
     // Pinned: this form is in data directories, and is sent to peers.
     let options = r#""options":{"scaling":{"changed":7,"value":"L10"},"window":{"changed":7,"value":"1d"},"compression":{"changed":7,"value":"none"},"lww_collapse":{"changed":7,"value":"on"}}"#;
     assert!(stored.contains(options), "{stored}");
-    assert_eq!(form::decode(stored.as_bytes()).unwrap().tables[&table.id], TableFact::Alive(table));
+    assert_eq!(
+        form::decode(stored.as_bytes()).unwrap().facts.tables.get(&table.id).cloned(),
+        Some(TableFact::Alive(table))
+    );
     for (text, other) in [("1d", "1s"), ("L10", "L99"), ("scaling", "speed"), ("changed", "charged")] {
         assert!(form::decode(stored.replace(text, other).as_bytes()).is_err(), "{other}");
     }

@@ -4,8 +4,7 @@
 pub const KEYSPACES_MAX: usize = 1_024;
 /// Tables alive at once: each costs every shard of every node a memtable and files.
 pub const TABLES_MAX: usize = 16_384;
-/// Stored definitions, dropped ones included. A dropped id stays in the schema so that it is never used again, and the
-/// schema is sent, stored and compared as a whole.
+/// Stored definitions with the tombstones of dropped ones, which stay until every member has heard of them.
 pub const FACTS_MAX: usize = 4 * (KEYSPACES_MAX + TABLES_MAX);
 /// As above, for the join of two schemas: two nodes that could not reach each other may each have reached the bound.
 pub const FACTS_JOINED_MAX: usize = 2 * FACTS_MAX;
@@ -13,14 +12,15 @@ pub const FACTS_JOINED_MAX: usize = 2 * FACTS_MAX;
 pub const CLUSTERING_MAX: usize = 32;
 /// Columns of a table, and fields of a user type.
 pub const COLUMNS_MAX: usize = 1_024;
-/// Columns of a table with the dropped ones, which stay as facts so that their ids are never used again.
+/// Columns of a table with the dropped ones, until those are forgotten.
 pub const COLUMN_FACTS_MAX: usize = 4 * COLUMNS_MAX;
-/// User types, dropped ones included.
+/// Dropped columns of a stored table: those of era 0, and those of two nodes that have each reached the bound.
+pub const COLUMN_FACTS_JOINED_MAX: usize = 3 * COLUMN_FACTS_MAX;
+/// User types alive at once.
 pub const TYPES_MAX: usize = 16_384;
-/// Size of a stored schema, which must fit one state file. The largest number of definitions, about 400 bytes each,
-/// takes half of it.
-pub const FORM_BYTES_MAX: usize = 64 << 20;
-/// Generations that a table lists, for storage to delete. A node that misses more truncates keeps its old files, unread.
+/// Size of a stored schema, which must fit one state file, and in Base64 the head of an archive's batch.
+pub const FORM_BYTES_MAX: usize = 90 << 20;
+/// Ended generations that a table lists, by which their guests and Paxos state are found.
 pub const GENERATIONS_KEPT: usize = 1_024;
 /// Rounds that a table remembers within its grace. A tombstone stays for up to this fraction of the grace longer.
 pub const ROUNDS_PER_GRACE: u32 = 4;
@@ -30,7 +30,7 @@ pub const ROUNDS_MAX: usize = 16;
 /// Indexes of a table. Each costs every write an entry in memory.
 pub const INDEXES_MAX: usize = 64;
 
-/// Names of a table's indexes, with the dropped ones, which stay so that a join does not bring them back.
+/// Names of a table's indexes, with the dropped ones, until those are forgotten. The same holds for views.
 pub const INDEX_FACTS_MAX: usize = 4_096;
 
 /// Materialized views of a table. Each costs every write an entry in memory.

@@ -52,11 +52,15 @@ impl Schema {
             indexes: BTreeMap::new(),
             views: BTreeMap::new(),
             restores: BTreeMap::new(),
+            forgotten: Default::default(),
             ..Table::clone(&with_types(table.clone(), &|ty, _| replaced(ty, &types)))
         };
         copy.id = copy.expected_id();
         let mut columns = BTreeMap::new();
         for column in &mut copy.columns {
+            // The eras of the earlier table may be another cluster's.
+            let is_earlier = |it: &&crate::Column| it.name == column.name && it.generation < column.generation;
+            column.generation = table.columns.iter().filter(is_earlier).count() as u64;
             let id = column_id(copy.id, column.name.as_str(), column.generation, &column.ty, column.kind);
             columns.insert(std::mem::replace(&mut column.id, id), id);
         }
@@ -66,7 +70,7 @@ impl Schema {
             if let IndexedColumn::Cell(id) = &mut definition.column {
                 *id = columns[&ColumnId(*id)].0;
             }
-            copy.create_index(&self.free_index_name(&copy, index)?, &definition, now)?;
+            copy.create_index(&self.free_index_name(&copy, index)?, &definition, self.era(), now)?;
         }
         copy.masks = table.masks_at(|column| match column {
             IndexedColumn::Cell(id) => Some(IndexedColumn::Cell(columns.get(&ColumnId(id))?.0)),

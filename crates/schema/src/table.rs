@@ -107,7 +107,7 @@ pub struct KeyColumn {
 pub struct Column {
     pub id: ColumnId,
     pub name: Identifier,
-    /// Number of columns of this name that were dropped before this one was created.
+    /// A number that is higher than in every earlier column of this name.
     pub generation: u64,
     pub kind: ColumnKind,
     pub ty: Type,
@@ -131,7 +131,7 @@ pub struct Table {
     pub keyspace_generation: u64,
     pub name: Name,
     pub kind: TableKind,
-    /// Number of tables of this name that were dropped in the keyspace before this one was created.
+    /// A number that is higher than in every earlier table of this name in the keyspace.
     pub generation: u64,
     /// Time of creation; if several nodes created the same id, the latest time. The latest of several tables with one
     /// name keeps the name.
@@ -156,6 +156,7 @@ pub struct Table {
     pub(crate) views: crate::views::Views,
     pub(crate) masks: crate::masks::Masks,
     pub(crate) restores: Restores,
+    pub(crate) forgotten: crate::table_eras::Forgotten,
 }
 
 /// The key column of a simple table.
@@ -252,17 +253,17 @@ impl Table {
 
     /// Whether stored rows may have cells of columns that the table no longer has.
     pub fn has_dropped_columns(&self) -> bool {
-        !self.dropped_columns.is_empty()
+        !self.dropped_columns.is_empty() || self.forgotten.columns > 0
     }
 
     /// Whether a column of this id was dropped.
     pub fn has_dropped(&self, column: ColumnId) -> bool {
-        self.dropped_columns.contains_key(&column)
+        self.dropped_columns.contains_key(&column) || self.has_forgotten(column)
     }
 
     /// A number that rises with each column that is added or dropped.
     pub fn columns_revision(&self) -> u64 {
-        (self.columns.len() + 2 * self.dropped_columns.len()) as u64
+        (self.columns.len() + 2 * self.dropped_columns.len()) as u64 + 2 * u64::from(self.forgotten.columns)
     }
 
     /// A table that is defined by its kind alone: (key, value), and in an LWW table the content type too.
@@ -295,6 +296,7 @@ impl Table {
             views: BTreeMap::new(),
             masks: BTreeMap::new(),
             restores: BTreeMap::new(),
+            forgotten: Default::default(),
             seal: Seal::default(),
         };
         table.id = table.expected_id();
@@ -339,6 +341,10 @@ impl Table {
         let hash = self.retention.iter().fold(hash, |hash, retention| retention.hashed(hash));
         let hash = self.indexes.iter().fold(hash, |hash, (name, it)| it.hashed(hash.text("index").text(name.as_str())));
         let hash = self.hashed_restores(self.hashed_masks(self.hashed_views(hash)));
+        let hash = match self.forgotten.era {
+            0 => hash,
+            era => hash.text("forgotten").number(era.into()).number(self.forgotten.columns.into()),
+        };
         let horizons = [self.seal.opened, self.seal.fenced, self.seal.sealed].into_iter().flatten();
         horizons.fold(hash, |hash, horizon| {
             hash.text("horizon").number(u64::from(horizon.epoch)).number(horizon.date.micros().cast_unsigned())
@@ -352,7 +358,10 @@ impl Table {
 
     /// Joins another definition of the same table. The two can differ only in fields that the id does not cover: time
     /// of creation, names of key columns, other columns, options, indexes, the latest truncate and the seal.
-    pub(crate) fn join(&mut self, theirs: &Table) {
+    pub(crate) fn join(&mut self, mut theirs: Table) {
+        theirs.remove_forgotten_by(self);
+        self.remove_forgotten_by(&theirs);
+        self.forgotten = self.forgotten.max(theirs.forgotten);
         self.created = self.created.max(theirs.created);
         let theirs_of_key = theirs.partition_key.iter().chain(&theirs.clustering);
         for (mine, theirs) in self.partition_key.iter_mut().chain(&mut self.clustering).zip(theirs_of_key) {

@@ -3,7 +3,14 @@
 //! The generation is a part of the id under which data is stored and sent. Earlier generations count as dropped tables, so
 //! their files, hints and batches go whatever their timestamps are. The definition stays under the first id, its *identity*.
 
-use crate::{ChangeError, Schema, Table, canonical::Canonical, limits, restores::Restores, schema::TableFact};
+use crate::{
+    ChangeError, Schema, Table,
+    canonical::Canonical,
+    fact_map::{FactMap, Key},
+    limits,
+    restores::Restores,
+    schema::TableFact,
+};
 use kula_types::{Name, TableId, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::{cmp::Reverse, collections::BTreeSet, sync::Arc};
@@ -17,6 +24,9 @@ pub(crate) struct Truncation {
     generations: BTreeSet<u32>,
     /// The cluster's time at the start of the highest. Of two nodes that start the same one, the earlier counts.
     at: Timestamp,
+    /// The generation below which none is listed any more, from cluster format 6 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    listed_from: Option<u32>,
 }
 
 impl Truncation {
@@ -31,14 +41,24 @@ impl Truncation {
     pub fn joined(one: Option<&Truncation>, other: Option<&Truncation>) -> Option<Box<Truncation>> {
         let both = || one.into_iter().chain(other);
         let at = both().max_by_key(|it| (it.generation(), Reverse(it.at)))?.at;
-        let all: BTreeSet<u32> = both().flat_map(Truncation::generations).collect();
-        Some(Box::new(Truncation { generations: all.into_iter().rev().take(limits::GENERATIONS_KEPT).collect(), at }))
+        let listed_from = both().filter_map(|it| it.listed_from).max();
+        let all: BTreeSet<u32> =
+            both().flat_map(Truncation::generations).filter(|it| Some(*it) >= listed_from).collect();
+        Some(Box::new(Truncation {
+            generations: all.into_iter().rev().take(limits::GENERATIONS_KEPT).collect(),
+            at,
+            listed_from,
+        }))
+    }
+
+    pub fn forget_ended(&mut self) {
+        (self.listed_from, self.generations) = (Some(self.generation()), [self.generation()].into());
     }
 
     pub fn hashed(&self, hash: Canonical) -> Canonical {
         let hash =
             hash.text("truncation").number(self.at.micros().cast_unsigned()).number(self.generations.len() as u64);
-        self.generations().fold(hash, |hash, generation| hash.number(generation.into()))
+        self.generations().chain(self.listed_from).fold(hash, |hash, generation| hash.number(generation.into()))
     }
 }
 
@@ -94,7 +114,7 @@ impl Schema {
             return Err(ChangeError::Limit { what: "generations of one table", max: u32::MAX as usize });
         };
         let second = u32::try_from(now.micros() / 1_000_000).unwrap_or(0);
-        table.join_truncation(Some(&Truncation { generations: [next.max(second)].into(), at: now }));
+        table.join_truncation(Some(&Truncation { generations: [next.max(second)].into(), at: now, listed_from: None }));
         let table = Arc::new(table);
         Ok((Schema::of_tables([table.clone()]), table))
     }
@@ -114,11 +134,19 @@ impl Schema {
 
     /// The definition to which an id belongs, and the id's generation. The first 96 bits of a hash tell definitions apart.
     pub(crate) fn fact_of(&self, id: TableId) -> Option<(&TableFact, u32)> {
-        let number = u128::from_be_bytes(id.0);
-        let last = TableId((number | u128::from(u32::MAX)).to_be_bytes());
-        let (identity, fact) = self.tables.range(..=last).next_back()?;
-        Some((fact, u32::try_from(u128::from_be_bytes(identity.0) ^ number).ok()?))
+        entry_of(&self.facts.tables, id, |it| it)
     }
+}
+
+/// The entry for the identity of a table, and the generation that `id` has.
+pub(crate) fn entry_of<K: Key, V: Clone + PartialEq>(
+    map: &FactMap<K, V>,
+    id: TableId,
+    key: fn(TableId) -> K,
+) -> Option<(&V, u32)> {
+    let number = u128::from_be_bytes(id.0);
+    let (identity, value) = map.at_or_before(key(TableId((number | u128::from(u32::MAX)).to_be_bytes())))?;
+    Some((value, u32::try_from(u128::from_be_bytes(identity.bytes()) ^ number).ok()?))
 }
 
 #[cfg(test)]

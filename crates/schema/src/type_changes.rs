@@ -73,8 +73,11 @@ impl Alterations {
 pub(crate) struct AlteredTypes<'a>(Vec<&'a TypeDefinition>);
 
 impl<'a> AlteredTypes<'a> {
-    pub fn among(definitions: &'a [TypeDefinition]) -> Self {
-        AlteredTypes(definitions.iter().filter(|it| it.alterations != Alterations::default()).collect())
+    pub fn among(definitions: impl Iterator<Item = &'a TypeDefinition>) -> Self {
+        let mut altered = Vec::from_iter(definitions.filter(|it| it.alterations != Alterations::default()));
+        // Types of one name must be tried in the same order on every node.
+        altered.sort_unstable_by_key(|it| it.id);
+        AlteredTypes(altered)
     }
 
     /// The table with the present types.

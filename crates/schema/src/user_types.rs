@@ -6,6 +6,7 @@
 use crate::{
     ChangeError, ColumnError, Keyspace, Schema,
     definition::{NewColumn, check_count},
+    facts::{Facts, name_key},
     ids::{TypeId, type_id},
     limits,
     schema::KeyspaceId,
@@ -13,7 +14,7 @@ use crate::{
 };
 use kula_types::{Name, Timestamp};
 use kula_values::{Field, Identifier, Native, Type, UserType};
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
 
 /// The definition of a user type. Its keyspace's name is in `ty`.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -63,12 +64,14 @@ impl TypeDefinition {
 }
 
 impl TypeFact {
-    fn is_named(&self, keyspace: KeyspaceId, name: &Identifier) -> Option<u64> {
-        let (of, known, generation) = match self {
-            TypeFact::Alive(definition) => (definition.keyspace_id(), &definition.ty.name, definition.generation),
-            TypeFact::Dropped(dropped) => (dropped.keyspace, &dropped.name, dropped.generation),
-        };
-        (of == keyspace && known == name).then_some(generation)
+    /// The part of the fact that outlasts a drop.
+    pub(crate) fn remains(&self) -> DroppedType {
+        match self {
+            TypeFact::Alive(it) => {
+                DroppedType { keyspace: it.keyspace_id(), name: it.ty.name.clone(), generation: it.generation }
+            }
+            TypeFact::Dropped(dropped) => dropped.clone(),
+        }
     }
 
     pub(crate) fn join(&mut self, other: TypeFact) {
@@ -97,7 +100,7 @@ impl Schema {
             return Err(ChangeError::TypeExists { existing: existing.clone() });
         }
         self.check_fields(home, name, &fields)?;
-        self.check_count("types", self.types.len(), limits::TYPES_MAX)?;
+        self.check_count("types", self.type_count(), limits::TYPES_MAX)?;
         let generation = self.next_type_generation(home, name);
         let fields = fields.into_iter().map(|field| Field { ty: field.ty.redeclared(), ..field }).collect();
         let ty = UserType { keyspace: keyspace.clone(), name: name.clone(), fields };
@@ -120,13 +123,16 @@ impl Schema {
         Ok(Schema::of_type(definition.id, TypeFact::Dropped(dropped)))
     }
 
+    pub(crate) fn type_count(&self) -> usize {
+        self.derived.names.values().map(|home| home.types.len()).sum()
+    }
+
     pub(crate) fn next_type_generation(&self, home: &Keyspace, name: &Identifier) -> u64 {
-        let generations = self.types.values().filter_map(|fact| fact.is_named(home.id, name));
-        generations.map(|generation| generation + 1).max().unwrap_or(0)
+        self.generation_for(name_key("type", Some(home.id), name.as_str()))
     }
 
     pub(crate) fn of_type(id: TypeId, fact: TypeFact) -> Schema {
-        Schema::default().with_types(BTreeMap::from([(id, fact)]))
+        Schema::of(Facts { types: [(id, fact)].into_iter().collect(), ..Facts::default() })
     }
 
     pub(crate) fn check_fields(

@@ -47,7 +47,7 @@ pub struct ViewCondition {
 #[non_exhaustive]
 pub struct View {
     pub definition: ViewDefinition,
-    /// The number of earlier views of its name.
+    /// A number that is higher than in every earlier view of its name.
     generation: u64,
     options: OptionRegisters,
 }
@@ -56,11 +56,11 @@ pub struct View {
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ViewRegister {
-    generation: u64,
+    pub(crate) generation: u64,
     /// The number of changes of options in this generation.
     version: u64,
     /// The view of this name; None after a drop.
-    view: Option<View>,
+    pub(crate) view: Option<View>,
 }
 
 pub(crate) type Views = BTreeMap<Name, ViewRegister>;
@@ -168,6 +168,7 @@ impl Table {
             truncation: None,
             indexes: BTreeMap::new(),
             views: Views::new(),
+            forgotten: Default::default(),
             masks: self.masks_at(|column| {
                 let in_partition_key = definition.partition_key.iter().position(|it| *it == column);
                 let in_clustering = definition.clustering.iter().position(|(it, _)| *it == column);
@@ -266,6 +267,7 @@ impl Table {
         name: &Name,
         definition: ViewDefinition,
         options: OptionRegisters,
+        era: u32,
     ) -> Result<(), ChangeError> {
         if self.views().count() >= limits::VIEWS_MAX {
             return impossible(format!("a table has at most {} materialized views", limits::VIEWS_MAX));
@@ -273,7 +275,7 @@ impl Table {
         if self.views.len() >= limits::INDEX_FACTS_MAX && !self.views.contains_key(name) {
             return impossible(format!("a table's views have at most {} names; reuse one", limits::INDEX_FACTS_MAX));
         }
-        let generation = self.views.get(name).map_or(0, |known| known.generation.saturating_add(1));
+        let generation = crate::eras::generation_after(self.views.get(name).map(|known| known.generation), era);
         let view = Some(View { definition, generation, options });
         self.views.insert(name.clone(), ViewRegister { generation, version: 0, view });
         Ok(())
@@ -312,7 +314,7 @@ impl Schema {
     /// has it, and else to the view of the first table.
     pub fn views_of(&self, keyspace: &str) -> BTreeMap<&Name, (&Arc<Table>, &View)> {
         let mut views = BTreeMap::new();
-        for (_, table) in self.tables_of(keyspace) {
+        for (_, table) in self.tables_of(keyspace).filter(|(_, table)| !table.views.is_empty()) {
             for (name, view) in table.views().filter(|(name, _)| self.resolve(keyspace, name.as_str()).is_err()) {
                 views.entry(name).or_insert((table, view));
             }
@@ -354,7 +356,7 @@ impl Schema {
         }
         table.check_view(&definition)?;
         let mut table = table.clone();
-        table.add_view(name, definition, OptionRegisters::default().changed(options, Timestamp::MIN))?;
+        table.add_view(name, definition, OptionRegisters::default().changed(options, Timestamp::MIN), self.era())?;
         Ok(Schema::of_tables([Arc::new(table)]))
     }
 
@@ -393,7 +395,7 @@ impl Schema {
             let Some(free) = names.find(is_free) else {
                 return impossible(format!("keyspace {} has a materialized view {name} already", copy.keyspace));
             };
-            copy.add_view(&free, definition, options.clone())?;
+            copy.add_view(&free, definition, options.clone(), self.era())?;
         }
         Ok(())
     }

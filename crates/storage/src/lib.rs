@@ -32,10 +32,10 @@ pub use kula_types::Compression;
 pub use messages::{
     Apply, ApplyChanges, ApplyOp, BindCluster, CleanUp, Command, CommandEnd, Drain, DropColumns, DropTables,
     ExtendLease, FindSstables, Flush, FlushReport, GetFootprints, GetIdentity, GetLarge, GetNewest, GetTableSizes,
-    IndexSize, Inspect, Inspected, RangePage, Read, ReadColumns, ReadOp, ReadRange, ReadTogether, RepairRequest,
-    RunCommand, ScrubReport, SealSnapshot, SearchIndex, SearchUntil, SetIndexes, SetSecondaries, SetTables, Settle,
-    ShardStatistics, SnapshotPart, SnapshotTables, Statistics, Steer, SteerCommand, TableSize, TakeSnapshot,
-    UnsealedRequest, UseNewestFormat, WritesChecked,
+    IndexSize, Inspect, Inspected, IsDropped, RangePage, Read, ReadColumns, ReadOp, ReadRange, ReadTogether,
+    RepairRequest, RunCommand, ScrubReport, SealSnapshot, SearchIndex, SearchUntil, SetDropped, SetIndexes,
+    SetSecondaries, SetTables, Settle, ShardStatistics, SnapshotPart, SnapshotTables, Statistics, Steer, SteerCommand,
+    TableSize, TakeSnapshot, UnsealedRequest, UseNewestFormat, WritesChecked,
 };
 pub use open::{OpenedStorage, open, open_with_progress, renew_identity};
 pub use progress::{Progress, ProgressReport};

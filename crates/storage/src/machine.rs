@@ -302,6 +302,17 @@ impl ShardMachine {
         self.next_job(lowest_clock, effects);
     }
 
+    /// Marks the data that a new schema has dropped, for the jobs that `set_tables` starts next. Dropped tables of which
+    /// nothing is left are forgotten.
+    pub fn set_dropped(&mut self, crate::SetDropped { is_dropped, columns }: crate::SetDropped) {
+        self.drop_columns(columns);
+        let mut held = self.shard.held_tables();
+        held.retain(|table| self.jobs.dropped.contains(table) || is_dropped(*table));
+        held.iter().for_each(|table| self.shard.drop_tree(*table));
+        self.jobs.dropped = held;
+        self.jobs.is_dropped = Some(is_dropped);
+    }
+
     /// Drops the data outside of these tokens from the SSTables of before.
     pub fn clean_up(&mut self, owned: OwnedTokens, lowest_clock: Option<Timestamp>, effects: &mut Vec<Effect>) {
         self.shard.keep_owned(owned);

@@ -396,6 +396,19 @@ pub struct DropTables {
     pub tables: Vec<TableId>,
 }
 
+/// Deletes the tables and columns that a schema has dropped. A schema forgets their ids, so the shard asks it about
+/// those that it holds.
+#[derive(Clone, kula_actor::Message)]
+#[rtype(result = "()")]
+#[doc(hidden)]
+pub struct SetDropped {
+    pub is_dropped: IsDropped,
+    pub columns: Arc<crate::engine::ColumnsByTable>,
+}
+
+#[doc(hidden)]
+pub type IsDropped = Arc<dyn Fn(TableId) -> bool + Send + Sync>;
+
 /// Drops the data of ranges that this node gave up, from SSTables of before: with the merges to come, and by rewriting
 /// those of which it is a good part. Takes the place of the last one.
 #[derive(Debug)]

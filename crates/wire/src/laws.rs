@@ -3,7 +3,7 @@
 use crate::{
     Blob, Frame, FrameDecoder, FrameError, Kind, Lane, MessageError, Service, Verb, decode, encode, limits,
     verbs::{
-        catalog::{PullSchema, PulledSchema, SchemaStatus},
+        catalog::{ChangesPlace, PullChanges, PullSchema, PulledChanges, PulledSchema, SchemaStatus},
         gossip::{About, Ack, Delta, Digest, IndirectProbe, Probe, Push, StateEntry, Suspicion, Syn},
         link::{Fault, Hello, Introduction, Ping, Refusal, Welcome},
         replica::{
@@ -581,6 +581,12 @@ fn the_bytes_of_the_ring_and_the_catalogue() {
     golden(&mut out, "pull_schema", &PullSchema { digest: u128::MAX });
     for pulled in [PulledSchema::Same, PulledSchema::Schema(Blob(Bytes::from_static(b"schema")))] {
         golden(&mut out, "pulled_schema", &pulled);
+    }
+    let place = ChangesPlace { digest: 1, since: Some(2), offset: 3 };
+    golden(&mut out, "schema_changes", &PullChanges { included: vec![2, 4], resume: Some(place) });
+    let page = PulledChanges::Page { place, bytes: Blob(Bytes::from_static(b"patch")), is_last: true };
+    for pulled in [PulledChanges::Included { digest: 4 }, page] {
+        golden(&mut out, "pulled_changes", &pulled);
     }
     let services = [
         Prepare::SERVICE,

@@ -92,7 +92,8 @@ fn schemas() -> Vec<Bytes> {
     let empty = joined(&dropped, dropped.drop_keyspace(&named("shop")).unwrap());
     // With a table of columns of its own, a user type, and what was dropped of them.
     let columns = include_bytes!("../../../crates/schema/testdata/columns_schema.json").trim_ascii_end();
-    let made = [Schema::default(), first, shop, long, dropped, empty];
+    let forgetful = (0..3).fold(dropped.clone(), |schema, _| schema.forget(1));
+    let made = [Schema::default(), forgetful, first, shop, long, dropped, empty];
     made.iter().map(encoded).chain([Bytes::from_static(columns)]).collect()
 }
 
@@ -109,5 +110,21 @@ fn schema(input: &Input, meter: &Meter) -> bool {
     true
 }
 
+fn patches() -> Vec<Bytes> {
+    let patch = |bytes: Bytes| {
+        let schema = form::decode(&bytes).unwrap();
+        form::encode_patch(&schema.patch([&schema.touched_since(&Schema::first())])).unwrap().into()
+    };
+    schemas().into_iter().map(patch).collect()
+}
+
+fn patch(input: &Input, meter: &Meter) -> bool {
+    let Ok(patch) = meter.bounded(input.bytes.len(), FACTOR, || form::decode_patch(&input.bytes)) else { return false };
+    assert_eq!(form::decode_patch(&form::encode_patch(&patch).unwrap()).unwrap(), patch);
+    Schema::first().apply([patch]);
+    true
+}
+
+target!(a_schema_patch_of_any_bytes, 1, patches(), patch);
 target!(a_ring_of_any_bytes, 1, rings(), ring);
 target!(a_schema_of_any_bytes, 1, schemas(), schema);

@@ -82,6 +82,7 @@ fn of_values(input: &Input, meter: &Meter) -> bool {
         ring::PulledRing,
         catalog::SchemaStatus,
         catalog::PullSchema,
+        catalog::PullChanges,
         catalog::PulledSchema,
         status::NodeView,
         kula_wire::verbs::access::CompareRoles,

@@ -76,6 +76,7 @@ pub(super) fn id_of(table: TableId) -> SnapshotId {
 pub(super) fn begin(
     node: &OperatorParts,
     id: SnapshotId,
+    stored: &kula_schema::Schema,
     tables: &[&Arc<Table>],
     is_truncate: bool,
 ) -> Result<Dropped, BackupError> {
@@ -90,11 +91,8 @@ pub(super) fn begin(
         lacking.extend(lacked.iter().map(|span| Lack { table, first: span.first, last: span.last }));
     }
     let record = Record { dropped, ring: (&*node.ring.load()).into(), lacking, has_no_guests: guests(node).is_empty() };
-    let make_folder = || {
-        snapshot::make_folder(disk, id)?;
-        disk.link(kula_catalog::STATE_FILE, &format!("{folder}/{}", kula_catalog::STATE_FILE))
-    };
-    make_folder()?;
+    snapshot::make_folder(disk, id)?;
+    kula_catalog::store_in(disk, &folder, &stored.excerpt(tables))?;
     let json = serde_json::to_vec(&record)?;
     atomic::write_atomic(disk, &file_of(id), FORMAT, &json)?;
     Ok(record.dropped)

@@ -117,14 +117,14 @@ impl Keeper {
     /// drop, which may be the operator's way to free a full disk.
     pub fn record(&self, stored: &Schema, next: &Schema) -> bool {
         let node = self.node();
+        let mut tables = stored.tables_ended_by(next);
         // The record of a restore ends with its table, perhaps before `ending::follow` has seen it finished.
-        for (source, record) in stored.tables().filter(|table| next.is_dropped(table.id)).flat_map(|it| it.restores()) {
+        for (source, record) in tables.iter().flat_map(|it| it.restores()) {
             if record.is_finished && source.backup == 0 {
                 self.set_wanted(source.table, false);
             }
         }
-        let is_ended = |table: &&Arc<kula_schema::Table>| next.is_dropped(table.id) && table.allows_auto_snapshot();
-        let tables = Vec::from_iter(stored.tables().filter(is_ended));
+        tables.retain(|table| table.allows_auto_snapshot());
         let Some(first) = tables.first().filter(|_| self.lifetime.is_some() && node.ring.load().has_epochs()) else {
             return false;
         };
@@ -133,7 +133,7 @@ impl Keeper {
         while snapshots.contains_key(&id) || matches!(node.disk.exists(&id.folder()), Ok(true)) {
             id.0 = id.0.wrapping_add(1);
         }
-        match folder::begin(node, id, &tables, tables.iter().all(|table| next.current(table.id).is_some())) {
+        match folder::begin(node, id, stored, &tables, tables.iter().all(|table| next.current(table.id).is_some())) {
             Ok(dropped) => {
                 node.replicas.spare(dropped.ids());
                 snapshots.insert(id, Entry { dropped: Arc::new(dropped), bytes: None, wanted: Some(Vec::new()) });

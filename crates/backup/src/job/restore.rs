@@ -93,6 +93,9 @@ pub async fn is_new(operator: &Operator) -> bool {
     let Some(table) = schema.tables().next() else { return false };
     first.join(first.advance_seals(&[table.id], table.seal));
     first.join(schema.archive_alone());
+    if schema.eras().is_some() {
+        first.join(Schema::with_eras());
+    }
     first == *schema && matches!(operator.own_newest(table.id, limits::MEMBER_TIMEOUT / 2).await, Ok(None))
 }
 

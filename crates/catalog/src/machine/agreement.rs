@@ -6,16 +6,13 @@
 //! that node reports this node's digest. No change waits for a node that is down or suspected; such a node pulls the
 //! schema when it is back.
 
-use super::{Changed, Effect, Machine, Notice, OperationId, PeerMessage, StepContext, Storing, check_size};
+use super::{Changed, Effect, Machine, Notice, OperationId, Origin, PeerMessage, StepContext, check_size};
 use crate::{CatalogError, limits};
 use bytes::Bytes;
-use kula_schema::{ChangeError, Schema, form};
+use kula_schema::{ChangeError, Schema, SchemaDigest, form};
 use kula_types::{Mono, NodeId};
 use kula_wire::verbs::catalog::SchemaStatus;
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// A change that is durable on this node, and waits until the others have it.
 pub(super) struct Agreement {
@@ -31,7 +28,7 @@ pub(super) struct Agreement {
 #[derive(Default)]
 pub(super) struct Known {
     /// Last status that each member sent.
-    statuses: BTreeMap<NodeId, SchemaStatus>,
+    pub statuses: BTreeMap<NodeId, SchemaStatus>,
     /// Nodes whose schema is being pulled; true if it must be pulled again, because it changed since the request.
     pulling: BTreeMap<NodeId, bool>,
     /// Time at which nodes that lack a change are notified again.
@@ -100,7 +97,13 @@ impl Machine {
         }
     }
 
-    fn mine(&self, context: &StepContext) -> SchemaStatus {
+    /// Whether a node has reported the version that this node has just reached, or a change of this node waits for it.
+    pub(super) fn awaits_status(&self, node: NodeId) -> bool {
+        self.known.statuses.get(&node).is_some_and(|status| status.digest == self.digest.0)
+            || self.agreeing.iter().any(|it| it.lacking.contains(&node))
+    }
+
+    pub(super) fn mine(&self, context: &StepContext) -> SchemaStatus {
         SchemaStatus { digest: self.digest.0, ring_version: context.ring.version }
     }
 
@@ -133,8 +136,11 @@ impl Machine {
         self.known.statuses.retain(|node, _| context.ring.node(*node).is_some());
         let mine = self.digest;
         let others = context.live.iter().filter(|(_, peer)| peer.digest.is_some_and(|digest| digest != mine));
-        for (from, _) in others {
-            self.pull(context, *from, effects);
+        for (from, peer) in others {
+            self.pull(context, *from, peer.digest, effects);
+        }
+        if context.ring.forgets_history() {
+            self.pull_from_apart(context, effects);
         }
     }
 
@@ -153,16 +159,26 @@ impl Machine {
         if status.ring_version > context.ring.version {
             effects.push(Effect::PullRing { from });
         }
-        // No pull after an answer to this node's status: the other node pulls this schema itself, and sends its new
-        // status after the join.
-        if !is_answer && status.digest != self.digest.0 {
-            self.pull(context, from, effects);
+        // No pull of a whole schema after an answer to this node's status: the other node pulls this schema itself, and
+        // sends its new status after the join.
+        if context.ring.forgets_history() || (!is_answer && status.digest != self.digest.0) {
+            self.pull(context, from, Some(SchemaDigest(status.digest)), effects);
         }
     }
 
-    /// Pulls the schema of a member.
-    pub(super) fn pull(&mut self, context: &StepContext, from: NodeId, effects: &mut Vec<Effect>) {
-        if let Some(again) = self.known.pulling.get_mut(&from) {
+    /// Pulls the schema of a member, which has this digest if that is known.
+    pub(super) fn pull(
+        &mut self,
+        context: &StepContext,
+        from: NodeId,
+        digest: Option<SchemaDigest>,
+        effects: &mut Vec<Effect>,
+    ) {
+        if context.ring.forgets_history() {
+            if context.ring.node(from).is_some() {
+                self.want(from, digest);
+            }
+        } else if let Some(again) = self.known.pulling.get_mut(&from) {
             *again = true;
         } else if context.ring.node(from).is_some() && self.known.pulling.len() < limits::PULLS_MAX && !self.fenced {
             self.known.pulling.insert(from, false);
@@ -179,20 +195,20 @@ impl Machine {
     ) {
         let again = self.known.pulling.remove(&from).unwrap_or(false);
         if let Some(bytes) = schema {
-            match self.join_of(&bytes) {
+            match self.join_of(context, &bytes) {
                 Ok(None) => (),
-                Ok(Some(schema)) => self.storing = Some(Storing::Joined { from, schema }),
+                Ok(Some(schema)) => self.store(Origin::Peer { from, digest: None }, schema),
                 Err(why) => effects.push(Effect::Notice { notice: Notice::NotJoined { from, why } }),
             }
         }
         if again {
-            self.pull(context, from, effects);
+            self.pull(context, from, None, effects);
         }
     }
 
     /// The current schema joined with the encoded one; None if the join adds nothing.
-    fn join_of(&self, bytes: &[u8]) -> Result<Option<Arc<Schema>>, CatalogError> {
-        let joined = self.joined(form::decode(bytes)?);
+    fn join_of(&self, context: &StepContext, bytes: &[u8]) -> Result<Option<Schema>, CatalogError> {
+        let joined = self.joined(context.ring, form::decode(bytes)?);
         if self.fenced || joined == *self.schema {
             return Ok(None);
         }
@@ -200,6 +216,6 @@ impl Machine {
         // The join of two valid schemas may exceed the bounds. Decoding checks them now, because a stored schema that
         // exceeds them could not be read at the next start.
         form::decode(&form::encode(&joined)?)?;
-        Ok(Some(Arc::new(joined)))
+        Ok(Some(joined))
     }
 }

@@ -8,6 +8,9 @@
 //! schema, the machine accepts only `Event::Stored` and new requests.
 
 mod agreement;
+mod forgetting;
+mod history;
+mod pulls;
 
 use crate::{CatalogError, Command, limits};
 use agreement::{Agreement, Known};
@@ -16,10 +19,10 @@ use kula_gossip::FactKey;
 use kula_lattice::Join;
 use kula_placement::Ring;
 use kula_ring::{RingChange, RingError};
-use kula_schema::{ChangeError, Keyspace, Schema, SchemaDigest, Table, form};
+use kula_schema::{ChangeError, Keyspace, Patch, Schema, SchemaDigest, Table, Touched};
 use kula_types::{Mono, Name, NodeId, Overload, Timestamp};
 use kula_values::UserType;
-use kula_wire::verbs::catalog::SchemaStatus;
+use kula_wire::verbs::catalog::{PullChanges, PulledChanges, SchemaStatus};
 use std::{
     collections::{BTreeMap, VecDeque},
     sync::Arc,
@@ -60,6 +63,8 @@ pub enum Event {
     Differs { from: NodeId },
     /// The answer to a `PeerMessage::Pull`: an encoded schema; None if it is the same or there was no answer.
     Pulled { from: NodeId, schema: Option<Bytes> },
+    /// The answer to a `PeerMessage::PullChanges`; None if there was none.
+    PulledChanges { from: NodeId, answer: Option<PulledChanges> },
 }
 
 /// The other members that are up.
@@ -75,6 +80,7 @@ pub struct Peer {
 /// The time and the other nodes at one step of the machine.
 pub struct StepContext<'a> {
     pub now: Mono,
+    pub me: NodeId,
     /// This node's current ring.
     pub ring: &'a Ring,
     pub live: &'a Live,
@@ -126,6 +132,8 @@ pub enum PeerMessage {
     Status(SchemaStatus),
     /// Asks for the peer's schema unless it has this digest. Answered by `Event::Pulled`.
     Pull { digest: SchemaDigest },
+    /// The pull from cluster format 6 on. Answered by `Event::PulledChanges`.
+    PullChanges(PullChanges),
 }
 
 /// A warning for the log.
@@ -133,6 +141,8 @@ pub enum PeerMessage {
 pub enum Notice {
     #[error("the schema of node {from} is not joined: {why}")]
     NotJoined { from: NodeId, why: CatalogError },
+    #[error("dropped definitions are not forgotten yet: {why}")]
+    NotForgotten { why: CatalogError },
 }
 
 pub struct Machine {
@@ -141,6 +151,8 @@ pub struct Machine {
     /// Digest of `schema`.
     digest: SchemaDigest,
     running: Option<Operation>,
+    /// An operation whose next action waits while an era is turning.
+    held: Option<Operation>,
     waiting: VecDeque<Waiting>,
     /// A creation that waits until this time, because another node may be creating the same keyspace.
     settling: Option<(Waiting, Mono)>,
@@ -148,6 +160,9 @@ pub struct Machine {
     /// Changes that are made here and wait for other nodes.
     agreeing: Vec<Agreement>,
     known: Known,
+    history: history::History,
+    pulls: pulls::Pulls,
+    forgetting: forgetting::Forgetting,
     /// The disk failed: this node changes nothing any more and is about to stop.
     fenced: bool,
 }
@@ -171,11 +186,22 @@ struct Operation {
 }
 
 /// The schema that is being stored.
-enum Storing {
+struct Storing {
+    schema: Arc<Schema>,
+    touched: Touched,
+    origin: Origin,
+}
+
+#[derive(Clone, Copy)]
+enum Origin {
     /// The result of the running operation.
-    Operation(Arc<Schema>),
-    /// The join with another node's schema.
-    Joined { from: NodeId, schema: Arc<Schema> },
+    Operation,
+    /// The join with another node's schema, whose digest is known from cluster format 6 on.
+    Peer {
+        from: NodeId,
+        digest: Option<SchemaDigest>,
+    },
+    Forgetting,
 }
 
 enum Action {
@@ -185,8 +211,8 @@ enum Action {
     CleanUp(RingChange),
     /// Stores the name of a keyspace whose settings are committed.
     StoreName(Name, Timestamp),
-    /// Joins a delta into the schema and stores it.
-    Store(Schema),
+    /// Joins a delta into the schema and stores it, unless it would exceed `bytes_max`.
+    Store { delta: Schema, bytes_max: Option<usize> },
 }
 
 impl Machine {
@@ -195,11 +221,15 @@ impl Machine {
             digest: schema.digest(),
             schema,
             running: None,
+            held: None,
             waiting: VecDeque::new(),
             settling: None,
             storing: None,
             agreeing: Vec::new(),
             known: Known::default(),
+            history: history::History::default(),
+            pulls: pulls::Pulls::default(),
+            forgetting: forgetting::Forgetting::default(),
             fenced: false,
         }
     }
@@ -218,11 +248,22 @@ impl Machine {
     }
 
     /// The schema that must become durable before the machine goes on. The caller carries out the effects of the step
-    /// first, and then calls `make_durable`.
+    /// first, and then calls `StateFile::store`.
     pub fn to_store(&self) -> Option<&Schema> {
-        self.storing.as_ref().map(|storing| match storing {
-            Storing::Operation(schema) | Storing::Joined { schema, .. } => &**schema,
-        })
+        self.storing.as_ref().map(|storing| &*storing.schema)
+    }
+
+    /// The difference between the schema in force and `to_store`.
+    pub(crate) fn patch_to_store(&self) -> Option<Patch> {
+        self.storing.as_ref().map(|storing| storing.schema.patch([&storing.touched]))
+    }
+
+    pub(crate) fn changes_for(&mut self, pull: &PullChanges) -> Result<PulledChanges, CatalogError> {
+        Ok(self.history.answer(&self.schema, pull)?)
+    }
+
+    fn store(&mut self, origin: Origin, next: Schema) {
+        self.storing = Some(Storing { touched: next.touched_since(&self.schema), schema: Arc::new(next), origin });
     }
 
     pub fn step(&mut self, context: &StepContext, event: Event, effects: &mut Vec<Effect>) {
@@ -234,27 +275,40 @@ impl Machine {
             Event::Stored { outcome } => self.stored(context, outcome, effects),
             Event::Tick => {
                 self.compare(context, effects);
+                self.history.tick(context.now);
+                self.ask_to_forget(context, effects);
                 self.notify_again(context, effects);
             }
             Event::Woken => self.notify_again(context, effects),
             Event::Status { from, status, is_answer } => {
                 self.status_received(context, from, status, is_answer, effects)
             }
-            Event::Differs { from } => self.pull(context, from, effects),
+            Event::Differs { from } => self.pull(context, from, None, effects),
             Event::Pulled { from, schema } => self.pulled(context, from, schema, effects),
+            Event::PulledChanges { from, answer } => self.pulled_changes(context, from, answer, effects),
         }
         if self.settling.as_ref().is_some_and(|(_, until)| context.now >= *until)
             && let Some((settled, _)) = self.settling.take()
         {
             self.waiting.push_front(Waiting { settled: true, ..settled });
         }
-        while self.running.is_none()
+        self.forget(context);
+        let is_free = !self.is_held(context);
+        if is_free
+            && self.storing.is_none()
+            && let Some(operation) = self.held.take()
+        {
+            self.go_on(context, operation, effects);
+        }
+        while is_free
+            && self.running.is_none()
             && self.settling.is_none()
             && self.storing.is_none()
             && let Some(next) = self.waiting.pop_front()
         {
             self.begin(context, next, effects);
         }
+        self.pull_changes(context, effects);
         self.check_agreements(context, effects);
     }
 
@@ -262,7 +316,7 @@ impl Machine {
         if !next.settled && self.is_half_made(context, &next.change) {
             self.settling = Some((next, context.now.after(limits::SETTLE)));
             effects.push(Effect::Wake { after: limits::SETTLE });
-            context.live.keys().for_each(|node| self.pull(context, *node, effects));
+            context.live.keys().for_each(|node| self.pull(context, *node, None, effects));
             return;
         }
         let Waiting { id, now, change, .. } = next;
@@ -308,9 +362,7 @@ impl Machine {
             return Err(CatalogError::KeyspaceConflict { keyspace: name.clone() });
         }
         let (delta, done) = change.delta(&self.schema, ring, now)?;
-        if change.needs_room() {
-            check_size(&self.joined(delta.clone()), limits::CREATED_BYTES_MAX)?;
-        }
+        let bytes_max = change.needs_room().then(|| limits::defined_bytes_max(ring));
         let actions = match change {
             Command::CreateKeyspace { name, settings } => {
                 let instead_of = ring.settings(&name).cloned();
@@ -321,45 +373,57 @@ impl Machine {
                 vec![Action::Commit(RingChange::SetKeyspace { name, settings })]
             }
             Command::DropKeyspace { name } => {
-                vec![Action::Store(delta), Action::CleanUp(RingChange::DropKeyspace { name, version: ring.version })]
+                vec![
+                    Action::Store { delta, bytes_max },
+                    Action::CleanUp(RingChange::DropKeyspace { name, version: ring.version }),
+                ]
             }
-            _ => vec![Action::Store(delta)],
+            _ => vec![Action::Store { delta, bytes_max }],
         };
         Ok((actions, done))
     }
 
     /// The current schema joined with a delta.
-    fn joined(&self, delta: Schema) -> Schema {
+    fn joined(&self, ring: &Ring, delta: Schema) -> Schema {
         let mut next = Schema::clone(&self.schema);
+        if ring.forgets_history() {
+            next.join(Schema::with_eras());
+        }
         next.join(delta);
         next
     }
 
     /// Begins the next action. After the last one, waits for the other nodes.
     fn go_on(&mut self, context: &StepContext, mut operation: Operation, effects: &mut Vec<Effect>) {
-        let delta = match operation.actions.front() {
+        let next = match operation.actions.front() {
             Some(Action::Commit(change) | Action::CleanUp(change)) => {
                 effects.push(Effect::Commit { change: change.clone() });
                 self.running = Some(operation);
                 return;
             }
+            Some(Action::StoreName(..)) if self.is_held(context) => {
+                self.held = Some(operation);
+                return;
+            }
             Some(Action::StoreName(name, now)) => match self.schema.create_keyspace(name, *now) {
                 Ok((delta, keyspace)) => {
                     operation.done = Changed::Keyspace(keyspace);
-                    Ok(delta)
+                    Ok(self.joined(context.ring, delta))
                 }
                 // Another node created the keyspace meanwhile. Its settings are the same, or the ring would have
                 // refused this node's.
-                Err(ChangeError::KeyspaceExists { .. }) => Ok(Schema::default()),
+                Err(ChangeError::KeyspaceExists { .. }) => Ok(Schema::clone(&self.schema)),
                 Err(error) => Err(error.into()),
             },
-            Some(Action::Store(delta)) => Ok(delta.clone()),
+            Some(Action::Store { delta, bytes_max }) => {
+                let next = self.joined(context.ring, delta.clone());
+                bytes_max.map_or(Ok(()), |max| check_size(&next, max)).map(|()| next)
+            }
             None => return self.agree(context, operation.id, operation.done, effects),
         };
-        match delta {
-            Ok(delta) => {
-                let schema = Arc::new(self.joined(delta));
-                self.storing = Some(Storing::Operation(schema));
+        match next {
+            Ok(next) => {
+                self.store(Origin::Operation, next);
                 self.running = Some(operation);
             }
             Err(error) => effects.push(Effect::Answer { id: operation.id, answer: Err(error) }),
@@ -375,7 +439,7 @@ impl Machine {
                 effects.push(Effect::Answer { id, answer: Err(CatalogError::KeyspaceConflict { keyspace }) });
             }
             (Action::Commit(_), Err(error)) => effects.push(Effect::Answer { id, answer: Err(error.into()) }),
-            (Action::StoreName(..) | Action::Store(_), _) => panic!("the ring answered what the disk was asked"),
+            (Action::StoreName(..) | Action::Store { .. }, _) => panic!("the ring answered what the disk was asked"),
         }
     }
 
@@ -387,34 +451,48 @@ impl Machine {
             self.fenced = true;
             effects.push(Effect::Fence { cause: cause.clone() });
         }
-        match (storing, outcome) {
-            (Storing::Operation(schema), Ok(())) => {
-                self.publish(context, schema, effects);
+        match (storing.origin, outcome) {
+            (Origin::Operation, Ok(())) => {
+                self.publish(context, storing, effects);
                 let (operation, _) = self.done();
                 self.go_on(context, operation, effects);
             }
-            (Storing::Operation(_), Err(error)) => {
+            (Origin::Operation, Err(error)) => {
                 let (Operation { id, .. }, _) = self.done();
                 effects.push(Effect::Answer { id, answer: Err(error) });
             }
-            (Storing::Joined { schema, .. }, Ok(())) => self.publish(context, schema, effects),
+            (Origin::Peer { .. } | Origin::Forgetting, Ok(())) => self.publish(context, storing, effects),
+            (Origin::Forgetting, Err(why)) => {
+                self.forgetting.retry_at = context.now.after(limits::AGREE_TIMEOUT);
+                effects.push(Effect::Notice { notice: Notice::NotForgotten { why } });
+            }
             // The next tick pulls it again.
-            (Storing::Joined { from, .. }, Err(why)) => {
+            (Origin::Peer { from, .. }, Err(why)) => {
                 effects.push(Effect::Notice { notice: Notice::NotJoined { from, why } });
             }
         }
     }
 
-    /// Puts a durable schema into force, and sends the new status to all.
-    fn publish(&mut self, context: &StepContext, schema: Arc<Schema>, effects: &mut Vec<Effect>) {
+    /// Puts a durable schema into force, and sends the new status.
+    fn publish(&mut self, context: &StepContext, storing: Storing, effects: &mut Vec<Effect>) {
+        let (Storing { schema, touched, origin }, eras) = (storing, self.schema.eras());
         if *schema == *self.schema {
             return;
         }
+        self.history.push(self.digest, touched);
         (self.schema, self.digest) = (schema.clone(), schema.digest());
         effects.push(Effect::Publish { schema });
         let (key, value) = self.announcement();
         effects.push(Effect::Announce { key, value });
-        self.send_status(context, context.live.keys().copied(), effects);
+        self.follow_eras(context, eras, effects);
+        // The node that has made a version tells all others, so a node that only catches up answers those that wait.
+        let mut is_new_version = true;
+        if let Origin::Peer { from, digest: Some(digest) } = origin {
+            self.pulls.included.insert(from, digest);
+            is_new_version = digest != self.digest;
+        }
+        let told = context.live.keys().copied().filter(|node| is_new_version || self.awaits_status(*node));
+        self.send_status(context, told, effects);
     }
 
     /// Takes the running operation, and removes its finished action.
@@ -425,9 +503,9 @@ impl Machine {
     }
 }
 
-/// Refuses a schema that is too large to be sent to other nodes.
+/// Refuses a schema that is too large to be stored or sent to other nodes.
 fn check_size(schema: &Schema, max: usize) -> Result<(), CatalogError> {
-    if form::encode(schema)?.len() > max {
+    if schema.bytes() > max {
         return Err(CatalogError::Limit { what: "bytes of definitions", max });
     }
     Ok(())

@@ -57,7 +57,7 @@ impl Plan {
         }
         let mut after = Schema::clone(schema);
         after.join(delta);
-        let (keyspace, definitions) = (self.keyspace.as_str(), Definitions::of(&after));
+        let (keyspace, definitions) = (self.keyspace.as_str(), Definitions::of(&after.excerpt(&[&table])));
         let scope = Scope { definitions: &definitions, keyspace: Some(keyspace) };
         let shown = Table::stored(keyspace, table.name.as_str(), after.table(table.id).unwrap_or(&table));
         let moment = Moment::new(now, 0, catalog.ring.partitioner);

@@ -154,7 +154,7 @@ pub(crate) fn define(
     let Ok(Statement::CreateView(create)) = syntax::parse(text).map(|parsed| parsed.statement) else {
         return Err(impossible("the definition of the view is too long").into());
     };
-    let (keyspace, definitions) = (stored.keyspace.as_str(), Definitions::of(schema));
+    let (keyspace, definitions) = (stored.keyspace.as_str(), Definitions::of(&schema.excerpt(&[stored])));
     let (scope, table) = (
         Scope { definitions: &definitions, keyspace: Some(keyspace) },
         Table::stored(keyspace, stored.name.as_str(), stored),

@@ -23,7 +23,15 @@ pub struct Names {
 impl Names {
     /// The tables of `system_traces` are virtual and empty until the first trace creates them in the schema.
     pub fn new(schema: Arc<Schema>, generation: u64) -> Names {
-        let mut definitions = Definitions::of(&schema);
+        Names::with(Definitions::of(&schema), schema, generation)
+    }
+
+    /// The names of the next schema.
+    pub fn renewed(&self, schema: Arc<Schema>) -> Names {
+        Names::with(self.definitions.renewed(&schema), schema, self.generation + 1)
+    }
+
+    fn with(mut definitions: Definitions, schema: Arc<Schema>, generation: u64) -> Names {
         VIRTUAL_TABLES.iter().cloned().for_each(|table| definitions.add_missing(table));
         Names { digest: schema.digest(), schema, definitions, generation }
     }

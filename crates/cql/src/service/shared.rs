@@ -146,7 +146,7 @@ impl Shared {
         let _renaming = self.renaming.lock().unwrap_or_else(PoisonError::into_inner);
         let (known, schema) = (self.names.load(), schema.load());
         if !Arc::ptr_eq(&known.schema, &schema) {
-            self.names.store(Arc::new(Names::new(schema, known.generation + 1)));
+            self.names.store(Arc::new(known.renewed(schema)));
         }
         self.names.load()
     }

@@ -177,8 +177,9 @@ impl Replicas {
     /// Passes the options of tables to the shards, which also delete the files of dropped tables. The schema must be published.
     pub fn tell_shards(&self, schema: &Schema) {
         let spared = self.spared().clone();
-        for (handle, mut commands) in self.handles.iter().zip(SchemaCommands::for_shards(schema, self.handles.len())) {
-            commands.drop.iter_mut().for_each(|drop| drop.tables.retain(|table| !spared.contains(table)));
+        for (handle, commands) in
+            self.handles.iter().zip(SchemaCommands::for_shards(schema, spared, self.handles.len()))
+        {
             // Forced past the mailbox's bound, because changes of the schema are rare. Fails only if the node is ending.
             drop(handle.tell_forced(commands));
         }
@@ -338,12 +339,9 @@ impl Handler<SchemaCommands> for ReplicaActor {
     fn handle(&mut self, commands: SchemaCommands, ctx: &mut Self::Context) {
         // Gathered writes may have been checked against an older seal.
         self.flush(ctx);
-        drop(self.shard.tell_forced(commands.drop_columns));
+        drop(self.shard.tell_forced(commands.dropped));
         drop(self.shard.tell_forced(commands.set_indexes));
         drop(self.shard.tell_forced(commands.set));
-        if let Some(tables) = commands.drop {
-            drop(self.shard.tell_forced(tables));
-        }
     }
 }
 

@@ -6,9 +6,13 @@
 #![doc = include_str!("../../../../docs/format/schema.md")]
 
 mod alterations;
+mod patch;
 mod types;
 
 use crate::{
+    Eras,
+    fact_map::FactId,
+    facts::{Fact, Facts},
     ids::{Shape, TypeId},
     indexes::IndexRegister,
     limits,
@@ -17,6 +21,7 @@ use crate::{
     retention::Retention,
     schema::{DroppedTable, Keyspace, KeyspaceFact, KeyspaceId, Schema, TableFact},
     table::{Column, ColumnKind, DroppedColumn, KeyColumn, Table, TableKind, built_in},
+    table_eras::Forgotten,
     truncation::Truncation,
     user_types::{DroppedType, TypeDefinition, TypeFact},
 };
@@ -26,6 +31,8 @@ use kula_values::{Identifier, Order, Type, TypeError, UserType};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, sync::Arc};
 use types::TypeForm;
+
+pub use patch::{decode_patch, encode_patch};
 
 /// The version of this form; the state file that holds it carries it in its frame.
 pub const VERSION: u32 = 1;
@@ -55,6 +62,19 @@ struct SchemaForm<T> {
     dropped_types: Vec<DroppedTypeForm>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     archive: Option<crate::archive::ArchiveSetting>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    eras: Option<Eras>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    retired: Vec<Hex>,
+}
+
+/// A table that is converted as it is written, for the reason of `ReadTable`.
+struct WriteTable<'a>(&'a Table);
+
+impl Serialize for WriteTable<'_> {
+    fn serialize<S: serde::Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        table_form(self.0).serialize(to)
+    }
 }
 
 /// A table that is converted as it is parsed, so that the large forms of all tables are never in memory together.
@@ -118,6 +138,8 @@ struct TableForm {
     masks: Vec<(crate::IndexedColumn, crate::masks::MaskRegister)>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     restores: Vec<(RestoreSource, RestoreRecord)>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    forgotten: Option<Forgotten>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -201,7 +223,30 @@ struct ShortHex(u64);
 
 /// The bytes to store.
 pub fn encode(schema: &Schema) -> Result<Vec<u8>, SchemaFormError> {
+    to_bytes(&form_of(&schema.facts))
+}
+
+/// The stored size of a fact. Seals are left out, because no round may be refused for its size.
+pub(crate) fn bytes_of(id: FactId, fact: Fact) -> usize {
+    let bytes = match fact {
+        Fact::Table(TableFact::Alive(table)) => {
+            serde_json::to_vec(&TableForm { seal: None, retention: None, ..table_form(table) })
+        }
+        Fact::Retired => serde_json::to_vec(&Hex(id)),
+        Fact::Table(TableFact::Dropped(_)) | Fact::Keyspace(_) | Fact::Type(_) => {
+            let mut alone = Facts::default();
+            alone.add(id, fact);
+            let SchemaForm { keyspaces, dropped_tables, types, dropped_types, .. } = form_of(&alone);
+            serde_json::to_vec(&(keyspaces, dropped_tables, types, dropped_types))
+        }
+    };
+    bytes.map_or(0, |bytes| bytes.len())
+}
+
+fn form_of(schema: &Facts) -> SchemaForm<WriteTable<'_>> {
     let mut form = SchemaForm {
+        eras: schema.eras,
+        retired: schema.retired.keys().copied().map(Hex).collect(),
         keyspaces: Vec::new(),
         tables: Vec::new(),
         dropped_tables: Vec::new(),
@@ -219,9 +264,9 @@ pub fn encode(schema: &Schema) -> Result<Vec<u8>, SchemaFormError> {
             dropped: *dropped,
         });
     }
-    for (id, fact) in &schema.tables {
+    for (id, fact) in schema.tables.iter() {
         match fact {
-            TableFact::Alive(table) => form.tables.push(table_form(table)),
+            TableFact::Alive(table) => form.tables.push(WriteTable(table)),
             TableFact::Dropped(DroppedTable { keyspace, name, generation, truncation }) => {
                 form.dropped_tables.push(DroppedForm {
                     truncation: truncation.clone(),
@@ -233,7 +278,7 @@ pub fn encode(schema: &Schema) -> Result<Vec<u8>, SchemaFormError> {
             }
         }
     }
-    for (id, fact) in &schema.types {
+    for (id, fact) in schema.types.iter() {
         match fact {
             TypeFact::Alive(definition) => form.types.push(TypeDefinitionForm {
                 id: Hex(id.0),
@@ -252,7 +297,11 @@ pub fn encode(schema: &Schema) -> Result<Vec<u8>, SchemaFormError> {
             }),
         }
     }
-    let bytes = serde_json::to_vec(&form)?;
+    form
+}
+
+fn to_bytes(form: &impl Serialize) -> Result<Vec<u8>, SchemaFormError> {
+    let bytes = serde_json::to_vec(form)?;
     match bytes.len() {
         ..=limits::FORM_BYTES_MAX => Ok(bytes),
         bytes => Err(SchemaFormError::TooLarge { bytes }),
@@ -261,10 +310,17 @@ pub fn encode(schema: &Schema) -> Result<Vec<u8>, SchemaFormError> {
 
 /// The schema in stored bytes.
 pub fn decode(bytes: &[u8]) -> Result<Schema, SchemaFormError> {
+    facts_of(parse(bytes)?).map(Schema::of)
+}
+
+fn parse<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Result<T, SchemaFormError> {
     if bytes.len() > limits::FORM_BYTES_MAX {
         return Err(SchemaFormError::TooLarge { bytes: bytes.len() });
     }
-    let form: SchemaForm<ReadTable> = serde_json::from_slice(bytes)?;
+    Ok(serde_json::from_slice(bytes)?)
+}
+
+fn facts_of(form: SchemaForm<ReadTable>) -> Result<Facts, SchemaFormError> {
     let (mut keyspaces, mut tables) = (BTreeMap::new(), BTreeMap::new());
     for keyspace in form.keyspaces {
         let dropped = keyspace.dropped;
@@ -287,7 +343,17 @@ pub fn decode(bytes: &[u8]) -> Result<Schema, SchemaFormError> {
         "there are more definitions than a schema keeps",
         keyspaces.len() + tables.len() + types.len() <= limits::FACTS_JOINED_MAX,
     )?;
-    Ok(Schema::from_facts(keyspaces, tables).with_types(types).with_archive(form.archive))
+    check("the eras are out of order", form.eras.map_or(form.retired.is_empty(), Eras::is_valid))?;
+    let facts = Facts {
+        keyspaces: keyspaces.into_iter().collect(),
+        tables: tables.into_iter().collect(),
+        types: types.into_iter().collect(),
+        retired: form.retired.into_iter().map(|id| (id.0, ())).collect(),
+        archive: form.archive,
+        eras: form.eras,
+    };
+    check("a forgotten id has a definition", facts.definitions().all(|(id, _)| !facts.retired.contains_key(&id)))?;
+    Ok(facts)
 }
 
 fn types_of(
@@ -364,6 +430,7 @@ fn table_form(table: &Table) -> TableForm {
         views: table.views.clone(),
         masks: table.masks.clone().into_iter().collect(),
         restores: table.restores.clone().into_iter().collect(),
+        forgotten: (table.forgotten != Forgotten::default()).then_some(table.forgotten),
     }
 }
 
@@ -375,7 +442,7 @@ fn keyspace_of(form: KeyspaceForm) -> Result<Keyspace, SchemaFormError> {
 
 fn table_of(form: TableForm) -> Result<Table, SchemaFormError> {
     check("a table has too many columns", form.columns.len() <= limits::COLUMNS_MAX)?;
-    check("a table has too many dropped columns", form.dropped_columns.len() <= limits::COLUMN_FACTS_MAX)?;
+    check("a table has too many dropped columns", form.dropped_columns.len() <= limits::COLUMN_FACTS_JOINED_MAX)?;
     check("an option has a value that it cannot have", form.options.are_valid())?;
     let id = TableId(form.id.0);
     let mut columns = Vec::with_capacity(form.columns.len());
@@ -418,6 +485,7 @@ fn table_of(form: TableForm) -> Result<Table, SchemaFormError> {
         views: form.views,
         masks: form.masks.into_iter().collect(),
         restores: form.restores.into_iter().collect(),
+        forgotten: form.forgotten.unwrap_or_default(),
     };
     table.join_truncation(form.truncation.as_deref());
     check("a purge horizon is not sealed", table.retention.iter().all(|it| it.is_within(table.seal)))?;
@@ -452,7 +520,7 @@ fn check(what: &'static str, holds: bool) -> Result<(), SchemaFormError> {
 
 impl From<Hex> for String {
     fn from(hex: Hex) -> String {
-        TableId(hex.0).to_string()
+        format!("{:032x}", u128::from_be_bytes(hex.0))
     }
 }
 

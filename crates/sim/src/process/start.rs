@@ -184,7 +184,8 @@ pub fn start(
                 ring: Arc::clone(&ring),
                 acceptor: acceptor.clone(),
             }),
-            kula_catalog::Machine::new(schema),
+            // A run has few drops, so each one starts an era.
+            kula_catalog::Machine::new(schema).forgetting_at(1),
         ),
         handoff: HandoffHost::new(dispatcher),
         streaming: StreamingHost::new(

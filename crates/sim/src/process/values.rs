@@ -27,6 +27,7 @@ pub struct Values {
     commits: BTreeMap<CommitId, Reply<Result<Arc<Ring>, RingError>>>,
     ring_requests: kula_ring::PeerRequests,
     pub catalog: kula_catalog::Machine,
+    schema_file: kula_catalog::StateFile,
     replies: BTreeMap<OperationId, Reply<Result<Changed, CatalogError>>>,
     numbers: u64,
     /// Whether a schema of this process has had a sealed table.
@@ -47,6 +48,7 @@ impl Values {
             commits: BTreeMap::new(),
             ring_requests,
             catalog,
+            schema_file: kula_catalog::StateFile::default(),
             replies: BTreeMap::new(),
             numbers: 0,
             has_sealed: false,
@@ -182,6 +184,10 @@ impl Process {
         reply: Reply<Result<Changed, CatalogError>>,
         step: &mut Step,
     ) {
+        // The operator holds such a change back, and its client gives up.
+        if self.repair.as_ref().is_some_and(|it| !it.schema_state().allows_changes(&self.ring)) {
+            return;
+        }
         let Ok(now) = self.hlc.stamp(self.wall()) else { return reply.send(Err(CatalogError::ClockLease)) };
         self.values.numbers += 1;
         let id = OperationId(self.values.numbers);
@@ -194,7 +200,7 @@ impl Process {
         let mut effects = Vec::new();
         let ring = Arc::clone(&self.ring);
         let live = kula_catalog::live(&ring, &self.membership);
-        let context = StepContext { now: self.now(), ring: &ring, live: &live };
+        let context = StepContext { now: self.now(), me: self.membership.me, ring: &ring, live: &live };
         self.values.catalog.step(&context, event, &mut effects);
         for effect in effects {
             match effect {
@@ -221,7 +227,7 @@ impl Process {
                 Effect::Fence { cause } => fence(step, cause),
             }
         }
-        if let Some(stored) = self.values.catalog.make_durable(&self.storage.disk) {
+        if let Some(stored) = self.values.schema_file.store(&self.storage.disk, &self.values.catalog) {
             self.catalog(stored, step);
         }
     }
@@ -240,7 +246,7 @@ impl Process {
     // The wiring.
 
     fn tell_shards(&mut self, step: &mut Step) {
-        let commands = SchemaCommands::for_shards(&self.schema, self.storage.shards.len());
+        let commands = SchemaCommands::for_shards(&self.schema, Default::default(), self.storage.shards.len());
         for (shard, commands) in commands.into_iter().enumerate() {
             // A seal waits behind the writes that the replica has checked without it. Nothing else depends on that order.
             self.values.has_sealed |= commands.set.settings.values().any(|settings| settings.sealed.is_some());
@@ -254,12 +260,9 @@ impl Process {
 
     pub(super) fn set_tables(&mut self, shard: usize, commands: SchemaCommands, step: &mut Step) {
         self.shard(shard, step, |machine, lowest, effects| {
-            machine.drop_columns(commands.drop_columns.columns);
+            machine.set_dropped(commands.dropped);
             machine.set_secondaries(commands.set_indexes.secondaries, effects);
             machine.set_tables(commands.set.settings, lowest, effects);
-            if let Some(dropped) = commands.drop {
-                machine.drop_tables(dropped.tables, lowest, effects);
-            }
         });
     }
 

@@ -12,7 +12,7 @@ use super::{
 use crate::engine::sstable::BlockTerms;
 use crate::{
     Apply, CleanUp, Drain, DropColumns, DropTables, FindSstables, Flush, GetFootprints, GetLarge, GetNewest,
-    GetTableSizes, Read, ReadRange, RepairRequest, RunCommand, SearchIndex, SetIndexes, SetTables, Settle,
+    GetTableSizes, Read, ReadRange, RepairRequest, RunCommand, SearchIndex, SetDropped, SetIndexes, SetTables, Settle,
     SnapshotTables, Statistics, SteerCommand, StorageError, TakeSnapshot, UseNewestFormat, WritesChecked,
     engine::{Job, LossSearch, PageRead, SpaceStatus},
     limits,
@@ -533,7 +533,8 @@ impl Handler<DropColumns> for ShardActor {
     type Result = ();
 
     fn handle(&mut self, DropColumns { columns }: DropColumns, _: &mut Self::Context) {
-        self.machine.drop_columns(columns);
+        let sets = columns.iter().map(|(table, ids)| (*table, kula_lattice::ColumnSet::of(ids)));
+        self.machine.drop_columns(Arc::new(sets.collect()));
     }
 }
 
@@ -614,6 +615,14 @@ impl Handler<DropTables> for ShardActor {
     fn handle(&mut self, DropTables { tables }: DropTables, ctx: &mut Self::Context) {
         let lowest_clock = self.clock.lowest();
         self.step(ctx, |machine, effects| machine.drop_tables(tables, lowest_clock, effects));
+    }
+}
+
+impl Handler<SetDropped> for ShardActor {
+    type Result = ();
+
+    fn handle(&mut self, dropped: SetDropped, _: &mut Self::Context) {
+        self.machine.set_dropped(dropped);
     }
 }
 

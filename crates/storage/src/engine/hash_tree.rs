@@ -137,6 +137,10 @@ impl HashTrees {
         self.trees.values().map(|tree| tree.leaves.len()).sum()
     }
 
+    pub fn tables(&self) -> impl Iterator<Item = TableId> {
+        self.trees.keys().copied()
+    }
+
     /// Marks the leaf of a token that was written.
     pub fn mark(&mut self, table: TableId, token: Token) {
         if planted(Mutant::LeafNotMarked) {

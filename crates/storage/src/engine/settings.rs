@@ -2,7 +2,7 @@
 
 use super::SecondariesByTable;
 use kula_index::Secondary;
-use kula_lattice::Partition;
+use kula_lattice::{ColumnSet, Partition};
 use kula_types::{ColumnId, Compression, Horizon, Key, TableCompression, TableId, TableSettings, Timestamp};
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -12,18 +12,21 @@ pub type Seals = BTreeMap<TableId, Horizon>;
 /// The ids of each table's dropped columns, in order.
 pub type DroppedColumns = BTreeMap<TableId, Arc<[ColumnId]>>;
 
+/// The dropped columns of each table, with those that the schema has forgotten.
+pub type ColumnsByTable = BTreeMap<TableId, ColumnSet>;
+
 /// The parts that reads leave out, so that no answer depends on whether a merge has dropped them yet.
 #[derive(Clone, Debug)]
 pub(crate) struct ReadPurge {
     table_floor: Option<Key>,
     sealed: Option<Horizon>,
-    dropped_columns: Option<Arc<[ColumnId]>>,
+    dropped_columns: ColumnSet,
 }
 
 impl ReadPurge {
     /// `joined` must be the join of all sources of its rows.
     pub fn apply(&self, joined: &mut Partition) {
-        joined.forget_columns(self.dropped_columns.as_deref().unwrap_or_default());
+        joined.forget(&self.dropped_columns);
         if let Some(sealed) = self.sealed {
             joined.purge(self.table_floor, sealed);
         }
@@ -37,7 +40,7 @@ pub struct SettingsByTable {
     configured: Compression,
     /// Tables that are missing have the default.
     tables: Arc<BTreeMap<TableId, TableSettings>>,
-    pub(super) dropped_columns: Arc<DroppedColumns>,
+    pub(super) dropped_columns: Arc<ColumnsByTable>,
     pub(super) indexes: Arc<SecondariesByTable>,
     /// The format of new SSTables.
     pub(super) format: u16,
@@ -73,13 +76,13 @@ impl SettingsByTable {
 
     /// The purge for reads of a table; None if the table has no seal and no dropped column.
     pub(super) fn read_purge(&self, table: TableId) -> Option<ReadPurge> {
-        let (sealed, dropped_columns) = (self.of(table).sealed, self.dropped_columns.get(&table).cloned());
-        let has_any = sealed.is_some() || dropped_columns.is_some();
+        let (sealed, dropped_columns) = (self.of(table).sealed, self.dropped_columns(table));
+        let has_any = sealed.is_some() || !dropped_columns.is_empty();
         has_any.then(|| ReadPurge { table_floor: self.floor(table), sealed, dropped_columns })
     }
 
-    pub(super) fn dropped_columns(&self, table: TableId) -> &[ColumnId] {
-        self.dropped_columns.get(&table).map_or(&[], |columns| columns)
+    pub(super) fn dropped_columns(&self, table: TableId) -> ColumnSet {
+        self.dropped_columns.get(&table).cloned().unwrap_or_default()
     }
 
     pub(super) fn indexes(&self, table: TableId) -> &[Secondary] {
@@ -88,7 +91,7 @@ impl SettingsByTable {
 
     /// Drops what a merge drops without a seal.
     pub(super) fn drop_dead(&self, table: TableId, partition: &mut Partition, lowest_clock: Option<Timestamp>) {
-        partition.forget_columns(self.dropped_columns(table));
+        partition.forget(&self.dropped_columns(table));
         partition.compact(lowest_clock, self.floor(table));
     }
 

@@ -204,6 +204,9 @@ impl ShardMachine {
     fn flushed(&mut self, flushed: Flushed, effects: &mut Vec<Effect>) {
         let report = flushed.report;
         self.keep_flushed_sizes();
+        if let Some(is_dropped) = &self.jobs.is_dropped {
+            self.jobs.dropped.extend(self.shard.tables_in_memory().filter(|table| is_dropped(*table)));
+        }
         let until = self.shard.install(flushed);
         // This shard may get no further write, and the others need the memory.
         self.shard.count_memory(self.writes.pending_bytes);

@@ -56,6 +56,8 @@ pub(super) struct Jobs {
     pub is_indexing: bool,
     /// Tables that were dropped from the schema and whose files must be deleted.
     pub dropped: BTreeSet<TableId>,
+    /// The latest schema's test for further ones, whose first write was still on its way to a memtable.
+    pub is_dropped: Option<crate::IsDropped>,
     /// The node is stopping and its merges were told first. No merge begins any more.
     pub merges_end: bool,
 }
@@ -86,6 +88,7 @@ impl Default for Jobs {
             scarce_flush_at: None,
             is_indexing: false,
             dropped: BTreeSet::new(),
+            is_dropped: None,
             merges_end: false,
         }
     }

@@ -3,7 +3,7 @@
 use super::{ShardMachine, effect::Effect};
 use crate::{
     engine::{
-        Circumstances, DroppedColumns, Job, Sizes, Surveyed, add_sizes,
+        Circumstances, ColumnsByTable, Job, Sizes, Surveyed, add_sizes,
         compaction::{Merge, MergeBounds, Plan},
         sstable::FileId,
     },
@@ -32,7 +32,7 @@ struct LastSurvey {
 
 impl ShardMachine {
     /// Leaves these columns out of reads. Surveys then find their cells dead.
-    pub fn drop_columns(&mut self, dropped: Arc<DroppedColumns>) {
+    pub fn drop_columns(&mut self, dropped: Arc<ColumnsByTable>) {
         self.shard.drop_columns(dropped);
     }
 

@@ -81,7 +81,7 @@ fn a_few_lasting_rows_keep_no_expired_ones() {
 #[test]
 fn a_dropped_column_leaves_reads_at_once_and_then_the_disk() {
     let (mut storage, _) = filled(&SimDisk::new(1), None);
-    storage.first_shard().drop_columns(Arc::new([(TABLE, [ColumnId(1)].into())].into()));
+    storage.first_shard().drop_columns(Arc::new([(TABLE, kula_lattice::ColumnSet::of(&[ColumnId(1)]))].into()));
     assert!(storage.read(TABLE, &key(3)).unwrap().is_empty() && storage.scan(TABLE, 7).is_empty());
     storage.survey(at(0)).unwrap();
     assert_eq!(storage.sstable_bytes(), 0);

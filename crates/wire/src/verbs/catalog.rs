@@ -28,6 +28,45 @@ pub enum PulledSchema {
     Schema(Blob),
 }
 
+/// Asks for the changes of the receiver's schema, from cluster format 6 on.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PullChanges {
+    /// Digests of schemas that the sender's includes.
+    pub included: Vec<u128>,
+    /// The next page of an answer. A receiver that no longer has that answer begins another.
+    pub resume: Option<ChangesPlace>,
+}
+
+/// The start of a page within the stored form of a patch or of a schema.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ChangesPlace {
+    /// Digest of the schema that the answer leads to.
+    pub digest: u128,
+    /// Digest of the schema from which the patch starts; `None` for a whole schema.
+    pub since: Option<u128>,
+    pub offset: u64,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PulledChanges {
+    /// The receiver's schema is one of those that the sender includes.
+    Included {
+        digest: u128,
+    },
+    Page {
+        place: ChangesPlace,
+        bytes: Blob,
+        is_last: bool,
+    },
+}
+
+impl Verb for PullChanges {
+    const CODE: u16 = 0x0403;
+    const NAME: &'static str = "schema_changes";
+    const LANE: Lane = Lane::Bulk;
+    type Answer = PulledChanges;
+}
+
 impl Verb for SchemaStatus {
     const CODE: u16 = 0x0401;
     const NAME: &'static str = "schema_is";

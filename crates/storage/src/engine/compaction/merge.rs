@@ -26,8 +26,8 @@ use crate::{
 };
 use kula_disk::{Disk, DiskError};
 use kula_fault::{Mutant, planted};
-use kula_lattice::{Partition, idempotency};
-use kula_types::{ColumnId, DecoratedKey, Horizon, Key, TableId, Timestamp, Token};
+use kula_lattice::{ColumnSet, Partition, idempotency};
+use kula_types::{DecoratedKey, Horizon, Key, TableId, Timestamp, Token};
 use std::ops::{Bound, ControlFlow};
 
 /// A merge and its progress.
@@ -50,7 +50,7 @@ pub struct Merge {
     lowest_clock: Option<Timestamp>,
     /// Floor of the table's latest truncate.
     table_floor: Option<Key>,
-    dropped_columns: Vec<ColumnId>,
+    dropped_columns: ColumnSet,
     /// The secondary indexes of the next piece.
     pub(in crate::engine) indexes: Vec<kula_index::Secondary>,
     owned: OwnedTokens,
@@ -195,7 +195,7 @@ impl Merge {
             generation: 0,
             lowest_clock: None,
             table_floor: None,
-            dropped_columns: Vec::new(),
+            dropped_columns: ColumnSet::default(),
             indexes: Vec::new(),
             owned: OwnedTokens::default(),
             is_clean_up: false,
@@ -218,8 +218,8 @@ impl Merge {
 
     /// A merge that drops the cells of these columns, given in order.
     #[must_use]
-    pub fn without_columns(self, dropped: &[ColumnId]) -> Merge {
-        Merge { dropped_columns: dropped.to_vec(), ..self }
+    pub fn without_columns(self, dropped_columns: ColumnSet) -> Merge {
+        Merge { dropped_columns, ..self }
     }
 
     /// A rewrite of the only input that drops what this node gave up.
@@ -491,7 +491,7 @@ impl Merge {
     /// Drops what may be dropped from a part of the open partition. Returns the number of purged tombstones.
     fn reduce(&self, part: &mut Partition, open: &OpenPartition, is_first_part: bool) -> u64 {
         part.floor = open.floor;
-        part.forget_columns(&self.dropped_columns);
+        part.forget(&self.dropped_columns);
         part.compact(self.lowest_clock, self.table_floor);
         if self.table == idempotency::TABLE {
             part.forget_expired();

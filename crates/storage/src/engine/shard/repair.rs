@@ -80,6 +80,17 @@ impl Shard {
         self.unsealed_trees.remove(table);
     }
 
+    /// The tables of which this shard has rows, damage or hash trees.
+    pub fn held_tables(&self) -> std::collections::BTreeSet<TableId> {
+        let on_disk =
+            self.manifest.tables.iter().map(|meta| meta.table).chain(self.manifest.damaged.iter().map(|it| it.table));
+        on_disk.chain(self.tables_in_memory()).chain(self.trees.tables()).chain(self.unsealed_trees.tables()).collect()
+    }
+
+    pub fn tables_in_memory(&self) -> impl Iterator<Item = TableId> {
+        self.memtables().flat_map(|memtable| memtable.tables())
+    }
+
     pub fn tree_leaves(&self) -> usize {
         self.trees.leaves()
     }

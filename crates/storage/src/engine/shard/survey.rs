@@ -3,7 +3,7 @@
 use super::Shard;
 use crate::{
     engine::{
-        DroppedColumns, Item, Scope, Sizes, SurveyJob,
+        ColumnsByTable, Item, Scope, Sizes, SurveyJob,
         compaction::{Merge, Plan},
         memtable::Memtable,
         sstable::{FileId, Sstable},
@@ -20,7 +20,7 @@ use std::sync::Arc;
 pub(crate) struct Circumstances {
     /// Generation of the table's newest SSTable.
     generation: Option<u64>,
-    dropped_columns: usize,
+    dropped_columns: u64,
     truncated: Option<Timestamp>,
     /// Minute up to which the SSTable's expired values may lose their bytes; `None` before the first.
     expired_minute: Option<i64>,
@@ -28,9 +28,9 @@ pub(crate) struct Circumstances {
 
 impl Shard {
     /// Leaves these columns out of all later reads and merges.
-    pub fn drop_columns(&mut self, dropped: Arc<DroppedColumns>) {
+    pub fn drop_columns(&mut self, dropped: Arc<ColumnsByTable>) {
         for (table, columns) in dropped.iter() {
-            if **columns != *self.settings.dropped_columns(*table) {
+            if *columns != self.settings.dropped_columns(*table) {
                 self.trees.remove(*table);
                 self.unsealed_trees.remove(*table);
             }
@@ -43,7 +43,7 @@ impl Shard {
         self.tables.iter().flat_map(move |(table, sstables)| {
             let of_table = Circumstances {
                 generation: sstables.iter().map(|sstable| sstable.meta().generation).max(),
-                dropped_columns: self.settings.dropped_columns(*table).len(),
+                dropped_columns: self.settings.dropped_columns(*table).count(),
                 truncated: self.settings.of(*table).truncated,
                 expired_minute: None,
             };

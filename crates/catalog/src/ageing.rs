@@ -1,0 +1,173 @@
+//! The cluster of `cluster_model` over a long history: what it forgets, what a returning node changes, what a change costs.
+
+use crate::{
+    Change, Changed, Machine, OperationId, StateFile,
+    cluster_model::{World, create_keyspace, create_table, name},
+    limits::APART_MAX,
+    scripts::node_id,
+};
+use kula_disk::sim::Survivors;
+use kula_lattice::Join;
+use kula_schema::{Schema, TableKind, form};
+use kula_types::{Horizon, Seal, Timestamp};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
+
+fn table(called: &str) -> Change {
+    create_table("kv", called, TableKind::Lww)
+}
+
+fn drop_table(called: &str) -> Change {
+    Change::DropTable { keyspace: name("kv"), name: name(called).into() }
+}
+
+impl World {
+    fn of(&self, node: u8) -> Arc<Schema> {
+        self.machines[&node_id(node)].schema().clone()
+    }
+
+    /// Makes a change and waits for its answer; None if it failed.
+    fn change(&mut self, node: u8, change: Change) -> Option<Changed> {
+        let id = self.answers.len() as u64 + 1;
+        self.ask(id, node, id.cast_signed(), change);
+        for _ in 0..10_000 {
+            match self.answers.get(&OperationId(id)) {
+                Some(answer) => return answer.clone().ok(),
+                None => self.run_for(Duration::from_millis(5)),
+            }
+        }
+        panic!("change {id} has no answer")
+    }
+
+    fn restart(&mut self, node: u8, schema: Arc<Schema>) {
+        self.machines.insert(node_id(node), Machine::new(schema).forgetting_at(1));
+        self.disks.get_mut(&node_id(node)).unwrap().1 = StateFile::default();
+    }
+
+    fn suite(&mut self, runs: usize) {
+        for _ in 0..runs {
+            self.change(1, create_keyspace("test", 1)).unwrap();
+            (0..3).for_each(|it| _ = self.change(2, create_table("test", &format!("t{it}"), TableKind::Lww)).unwrap());
+            self.change(1, Change::DropKeyspace { name: name("test") }).unwrap();
+        }
+        self.run_for(Duration::from_secs(3));
+    }
+}
+
+#[test]
+fn a_node_that_returns_brings_no_dropped_table_back_and_loses_no_newer_one() {
+    for seed in 0..40 {
+        let mut world = World::new(seed, seed % 2 * 10).finalized(1);
+        let (mut created, mut dropped) = (BTreeSet::new(), BTreeSet::new());
+        for step in 0..40 {
+            let node = 1 + u8::try_from(world.random.below(3)).unwrap();
+            match world.random.below(10) {
+                0 => world.cut_off = vec![node_id(node)],
+                1 | 2 => world.cut_off.clear(),
+                3 if step > 0 && world.disks.contains_key(&node_id(node)) => {
+                    let disk = world.disks[&node_id(node)].0.crash(Survivors::None);
+                    assert_eq!(crate::open(&disk, None).unwrap(), *world.of(node), "seed {seed}");
+                    world.restart(node, world.of(node));
+                }
+                4..=6 => {
+                    let Some(victim) = world.of(node).tables().last().cloned() else { continue };
+                    world.change(node, drop_table(victim.name.as_str()));
+                    dropped.insert(victim.id);
+                }
+                _ => {
+                    let Some(Changed::Table(made)) = world.change(node, table(&format!("t{step}"))) else {
+                        panic!("seed {seed}")
+                    };
+                    created.insert(made.id);
+                }
+            }
+        }
+        world.cut_off.clear();
+        world.run_for(Duration::from_secs(15));
+        let schema = world.schema();
+        assert_eq!(schema.tombstones(), 0, "seed {seed}");
+        assert!(dropped.iter().all(|id| schema.is_dropped(*id) && schema.table(*id).is_none()), "seed {seed}");
+        assert!(created.difference(&dropped).all(|id| schema.table(*id).is_some()), "seed {seed}");
+    }
+}
+
+#[test]
+fn a_directory_from_before_a_forgotten_drop_ends_with_the_schema_of_the_others() {
+    let mut world = World::new(1, 0).finalized(1);
+    world.suite(1);
+    world.change(1, table("old")).unwrap();
+    let mut before = Schema::clone(&world.of(3));
+    world.change(1, drop_table("old")).unwrap();
+    world.change(1, table("new")).unwrap();
+    world.suite(2);
+    let expected = world.schema().clone();
+    world.restart(3, Arc::new(before.clone()));
+    world.run_for(Duration::from_secs(3));
+    assert_eq!(*world.schema(), expected);
+
+    // The copy has a table that no other member has ever known, so no patch mentions it.
+    world.cut_off = vec![node_id(3)];
+    world.restart(3, Arc::new(before.clone()));
+    world.change(3, table("stray")).unwrap();
+    before.join(Schema::clone(&world.of(3)));
+    world.cut_off.clear();
+    world.run_for(2 * APART_MAX);
+    before.join(expected);
+    assert_eq!(*world.schema(), before);
+}
+
+#[test]
+fn definitions_made_at_once_are_one_at_any_moment_of_an_era() {
+    for seed in 0..120 {
+        let mut world = World::new(seed, 0).finalized(1);
+        world.change(1, table("t")).unwrap();
+        world.run_for(Duration::from_secs(1));
+        world.ask(10, 1, 10, drop_table("t"));
+        world.run_for(Duration::from_millis(seed));
+        for node in 1..=3 {
+            world.ask(20 + u64::from(node), node, 20, if seed % 2 == 0 { table("u") } else { create_keyspace("k", 1) });
+        }
+        world.run_for(Duration::from_secs(3));
+        assert_eq!(world.schema().keyspaces().count() + world.schema().tables().count(), 3, "seed {seed}");
+    }
+}
+
+#[test]
+fn finalizing_frees_the_schema_and_later_runs_leave_nothing() {
+    let mut world = World::new(1, 0);
+    world.suite(10);
+    let size = |world: &World| form::encode(world.schema()).unwrap().len();
+    let full = size(&world);
+    world = world.finalized(4);
+    world.run_for(Duration::from_secs(3));
+    let freed = size(&world);
+    assert!(freed < full / 5, "{freed} of {full}");
+    world.suite(30);
+    assert!(size(&world) <= freed + 2, "only the digits of the era grow");
+}
+
+#[test]
+fn a_change_is_sent_at_its_own_size_beside_tables_and_beside_tombstones() {
+    let mut world = World::new(1, 0).finalized(1);
+    let cost = |world: &mut World, change| {
+        world.run_for(Duration::from_secs(3));
+        world.sent_bytes = 0;
+        world.change(1, change).unwrap();
+        world.run_for(Duration::from_secs(3));
+        world.sent_bytes
+    };
+    let first = cost(&mut world, table("a"));
+    (0..100).for_each(|it| _ = world.change(2, table(&format!("t{it}"))).unwrap());
+    assert!(cost(&mut world, table("b")) < first + 10);
+    let seal = Seal { sealed: Some(Horizon { epoch: 1, date: Timestamp::MIN }), ..Seal::default() };
+    let tables = world.schema().tables().map(|table| table.id).collect();
+    assert!(cost(&mut world, Change::AdvanceSeals { tables, seal }) < 2 * 100 * 50, "an id for each table and peer");
+
+    world.cut_off = vec![node_id(3)];
+    world.suite(60);
+    assert_eq!(world.of(1).tombstones(), 240);
+    assert!(cost(&mut world, table("c")) < first / 2 + 10);
+    // The absent node is further behind than patches reach, and gets the whole schema in pages.
+    world.cut_off.clear();
+    world.run_for(Duration::from_secs(5));
+    assert_eq!(world.schema().tombstones(), 0);
+}
