@@ -127,6 +127,7 @@ pub struct RestoreAttempt {
     pub source: RestoreSource,
     pub sources: Option<String>,
     pub absent: BTreeSet<NodeId>,
+    pub epoch: u32,
 }
 
 impl Command {
@@ -188,8 +189,8 @@ impl Command {
             }
             Command::BeginRestore { target, source, attempt, at } => {
                 let mut delta = schema.unseal_for_restore(*target, source, *at);
-                if let Some(RestoreAttempt { source, sources, absent }) = attempt {
-                    delta.join(schema.begin_restore(*target, *source, sources.as_deref(), absent, *at));
+                if let Some(RestoreAttempt { source, sources, absent, epoch }) = attempt {
+                    delta.join(schema.begin_restore_in(*epoch, *target, *source, sources.as_deref(), absent, *at));
                 }
                 (delta, Changed::Restored)
             }

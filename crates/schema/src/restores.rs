@@ -35,6 +35,13 @@ pub struct RestoreRecord {
     pub absent: BTreeSet<NodeId>,
     /// The absent members that have marked the table as incomplete since. The join unites the sets of one attempt.
     informed: BTreeSet<NodeId>,
+    /// The epoch of restored additions, which no watermark of the table covers (ADR 0047). 0 before cluster format 6.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub epoch: u32,
+}
+
+fn is_zero(epoch: &u32) -> bool {
+    *epoch == 0
 }
 
 pub(crate) type Restores = BTreeMap<RestoreSource, RestoreRecord>;
@@ -62,6 +69,7 @@ impl RestoreRecord {
 
     fn hashed(&self, hash: Canonical) -> Canonical {
         let hash = hash.number(self.is_finished.into()).number(self.began.micros().cast_unsigned());
+        let hash = if self.epoch == 0 { hash } else { hash.text("epoch").number(self.epoch.into()) };
         [&self.absent, &self.informed].into_iter().fold(
             hash.text(self.sources.as_deref().unwrap_or("")),
             |hash, nodes| {
@@ -122,6 +130,19 @@ impl Schema {
         absent: &BTreeSet<NodeId>,
         now: Timestamp,
     ) -> Schema {
+        self.begin_restore_in(0, target, source, sources, absent, now)
+    }
+
+    /// As `begin_restore`. A first attempt records `epoch`, and repetitions keep that one, so that they make the same dots.
+    pub fn begin_restore_in(
+        &self,
+        epoch: u32,
+        target: TableId,
+        source: RestoreSource,
+        sources: Option<&str>,
+        absent: &BTreeSet<NodeId>,
+        now: Timestamp,
+    ) -> Schema {
         self.changing(&[target], |table| {
             let record = RestoreRecord {
                 generation: table.storage_generation(),
@@ -130,6 +151,7 @@ impl Schema {
                 sources: sources.map(Into::into),
                 absent: absent.clone(),
                 informed: BTreeSet::new(),
+                epoch: table.restore(source).map_or(epoch, |earlier| earlier.epoch),
             };
             table.join_restores(&[(source, record)].into());
         })

@@ -154,3 +154,28 @@ fn a_snapshot_is_not_taken_if_it_is_off_and_goes_by_command_or_age() {
         || crate::backup::files(&sandbox.data()).iter().any(|file| file.to_string_lossy().ends_with("Data.db"));
     wait_for("the files to go", HANG, || snapshot_ids(&node).is_empty() && !holds_data());
 }
+
+#[test]
+fn a_counter_that_has_counted_on_for_some_seal_rounds_gets_its_old_sum_back() {
+    let sandboxes = Sandboxes::new("restore_watermark", 1);
+    let cluster = Cluster::start_with(&sandboxes, &["--set", "repair.seal_every=1s", "--set", "storage.reserve=0"]);
+    let cql = sandboxes.cql(1, Config::default());
+    script(&cql, &SHOP.replace("'replication_factor': 3", "'replication_factor': 1"));
+    script(&cql, "TRUNCATE shop.n");
+    let mut added = 0;
+    // A fold writes a watermark once two rounds have passed the first addition.
+    for (metric, more) in [("kula_repair_seal_rounds_total ", 3), ("kula_counter_folds_total{outcome=\"folded\"} ", 2)]
+    {
+        let count = || -> u64 {
+            cluster.node(1).get("/metrics").text().lines().find_map(|it| it.strip_prefix(metric)?.parse().ok()).unwrap()
+        };
+        let goal = count() + more;
+        wait_for(metric, HANG, || {
+            (0..10).for_each(|_| script(&cql, "UPDATE shop.n SET n = n + 1 WHERE k = 1"));
+            added += 10;
+            count() >= goal
+        });
+    }
+    succeeds(&mut kula(cluster.node(1), "table restore shop.n"));
+    assert_eq!(counter(&cql, "n"), (10 + added).to_string());
+}

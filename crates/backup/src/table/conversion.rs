@@ -2,7 +2,7 @@
 //!
 //! Cells get the ids of that table's columns, and keys the form of its user types. A counter becomes one addition of its sum: its folds would compete with those of
 //! additions made since, and the later fold would win. The addition's dot depends only on the restore, so every replica and
-//! every repetition stores the same one.
+//! every repetition stores the same one. Additions get the epoch that the restore has recorded, because a watermark may cover their own.
 
 use crate::BackupError;
 use bytes::Bytes;
@@ -27,6 +27,7 @@ pub(crate) struct Conversion {
     paths: BTreeMap<ColumnId, [Type; 2]>,
     has_entries: bool,
     actor: Actor,
+    epoch: u32,
 }
 
 impl Conversion {
@@ -59,6 +60,7 @@ impl Conversion {
             paths,
             has_entries: source.has_entries(),
             actor: Actor(u64::from_le_bytes([a, b, c, d, e, f, g, h])),
+            epoch: target.restore(super::source_of(restore)).map_or(0, |record| record.epoch),
         })
     }
 
@@ -81,6 +83,12 @@ impl Conversion {
             let Some(column) = self.columns.get(&id.column) else { continue };
             if self.has_entries && EntryCell::of(&id) == Some(EntryCell::Counter) {
                 cell = self.sum_of(&cell)?;
+            } else if self.epoch > 0 && EntryCell::of(&id) == Some(EntryCell::Quantity) {
+                cell.dots = cell
+                    .dots
+                    .map(|dots| self.renewed(&dots).map(Box::new))
+                    .transpose()?
+                    .filter(|dots| !dots.is_empty());
             }
             if let Some([old, new]) = self.paths.get(&id.column) {
                 id.path = element_path(new, &element_value(old, &id.path)?)?.into();
@@ -89,6 +97,29 @@ impl Conversion {
         }
         row.cells = cells.into_iter().collect();
         Ok(())
+    }
+
+    /// The entries of a cart's item under new dots, and no dead dots but those to which a retry yields.
+    fn renewed(&self, item: &Dots) -> Result<Dots, BackupError> {
+        // The old actor may have intervals in that epoch which reach back over these sequences.
+        let renew = |dot: Dot| {
+            Dot::new(Actor(dot.actor().0 ^ (self.actor.0 >> 16)), self.epoch, dot.seq()).map_err(BackupError::failed)
+        };
+        let mut dots = Dots::default();
+        for (dot, live) in item.live.iter() {
+            let mut entry = live.entry().map_err(BackupError::failed)?;
+            if let Entry::Retry { rivals, .. } = &mut entry {
+                for rival in rivals {
+                    if item.seen.contains(std::mem::replace(rival, renew(*rival)?)) {
+                        dots.seen.insert(*rival, rival.seq() - 1);
+                    }
+                }
+            }
+            let dot = renew(*dot)?;
+            dots.seen.insert(dot, live.prev);
+            dots.live.insert(dot, Live { body: Body::Full(entry.encode()), ..live.clone() });
+        }
+        Ok(dots)
     }
 
     fn sum_of(&self, counter: &Cell) -> Result<Cell, BackupError> {
@@ -100,7 +131,7 @@ impl Conversion {
         for seq in 1..=kula_lattice::limits::ENTRIES_MAX as u64 {
             let amount = i64::try_from(rest).unwrap_or(if rest < 0 { i64::MIN } else { i64::MAX });
             let body = Body::Full(Entry::Sole(Effect::Add(amount)).encode());
-            let dot = Dot::new(self.actor, 0, seq).map_err(BackupError::failed)?;
+            let dot = Dot::new(self.actor, self.epoch, seq).map_err(BackupError::failed)?;
             dots.join(Dots::one(dot, Live { hlc, op_id: None, exp: None, body, prev: seq - 1 }));
             rest -= i128::from(amount);
             if rest == 0 {

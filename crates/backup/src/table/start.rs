@@ -219,8 +219,15 @@ impl Backups {
         self.restore_states(restore, true, members).await?;
         // Other data is joined, so any copies will do for a repetition.
         let recorded = sources.filter(|_| table.has_entries()).map(serde_json::to_string).transpose()?;
-        let attempt =
-            sources.map(|_| RestoreAttempt { source: source_of(restore), sources: recorded, absent: absent.clone() });
+        let Catalog { ring, schema } = self.operator.catalog();
+        let with_watermarks = schema.table(restore.target).filter(|_| table.has_entries() && ring.forgets_history());
+        let epoch = with_watermarks.map_or(0, |target| target.seal.epoch().max(table.seal.epoch()));
+        let attempt = sources.map(|_| RestoreAttempt {
+            source: source_of(restore),
+            sources: recorded,
+            absent: absent.clone(),
+            epoch,
+        });
         let (source, at) = (Arc::new(table.clone()), self.operator.clock().wall());
         change_schema(&self.operator, Command::BeginRestore { target: restore.target, source, attempt, at }).await?;
         self.agree(members).await

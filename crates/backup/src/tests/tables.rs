@@ -18,8 +18,8 @@ use kula_disk::{
     sim::{Fault, Target},
 };
 use kula_lattice::{
-    Body, Dots, Join, Live, Tally,
-    entry::{Entry, EntryCell, Total},
+    Body, Dots, Join, Live, OpId, Seen, Tally,
+    entry::{Effect, Entry, EntryCell, Total},
 };
 use kula_schema::TableKind;
 use kula_storage::{SnapshotId, snapshot};
@@ -116,6 +116,41 @@ fn a_restored_counter_adds_to_a_folded_one_once() {
         live.join(restored);
         let cell = live.cell(&ClusteringKey::default(), &EntryCell::Counter.id(ColumnId(7))).unwrap();
         assert_eq!(Tally::of(cell.dots.as_ref().unwrap()).unwrap().sum(), Some(sum + 5));
+    }
+}
+
+#[test]
+fn restored_additions_count_once_beside_a_watermark() {
+    for (kind, cell) in [(TableKind::Counter, EntryCell::Counter), (TableKind::Cart, EntryCell::Quantity)] {
+        let mut schema = Schema::first();
+        let definition = kula_schema::TableDefinition::simple("t".parse().unwrap(), kind, Default::default());
+        let (delta, table) = schema.create_table(&"kv".parse().unwrap(), &definition, at(1)).unwrap();
+        schema.join(delta);
+        let (id, dot) = (cell.id(table.columns[0].id), |epoch, seq| Dot::new(Actor(1), epoch, seq).unwrap());
+        let value = |dot: Dot, entry: Entry, (dead, prev): (Dot, u64)| {
+            let body = Body::Full(entry.encode());
+            let mut dots = Dots::one(dot, Live { hlc: at(2), op_id: None, exp: None, body, prev: dot.seq() - 1 });
+            dots.seen.insert(dead, prev);
+            Partition::of_cell(
+                ClusteringKey::default(),
+                id.clone(),
+                Cell { dots: Some(Box::new(dots)), ..Cell::default() },
+            )
+        };
+        let yielding = Entry::Retry { op_id: OpId([1; 16]), rivals: vec![dot(2, 1)], effect: Effect::Add(100) };
+        let mut old = value(dot(2, 3), Entry::Sole(Effect::Add(10)), Seen::all_below(1).unwrap());
+        old.join(value(dot(2, 2), yielding, (dot(2, 1), 0)));
+        let mut live = value(dot(7, 9), Entry::Sole(Effect::Add(5)), Seen::all_below(6).unwrap());
+        let restore = TableRestoreId { source: table.id, backup: 0, target: table.id };
+        for epoch in [7, 8] {
+            let (source, mut restored) = (crate::table::source_of(restore), old.clone());
+            schema.join(schema.begin_restore_in(epoch, table.id, source, None, &Default::default(), at(3)));
+            let target = schema.table(table.id).unwrap();
+            Conversion::new((&schema, &table), (&schema, target), restore).unwrap().apply(&mut restored).unwrap();
+            live.join(restored);
+        }
+        let dots = live.dots(Some(&ClusteringKey::default()), &id).unwrap();
+        assert_eq!(Tally::of(dots).unwrap().sum(), Some(15), "{kind:?}");
     }
 }
 
