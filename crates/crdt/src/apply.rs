@@ -9,7 +9,7 @@ use crate::{
     limits,
     mint::Minter,
     operation::{Operation, Removal},
-    path,
+    path, watermark,
 };
 use futures::future::try_join_all;
 use kula_coordinator::{Delta, DeltaKind, RowSelection, RowsAnswer, WriteAnswer, above_truncates};
@@ -40,7 +40,7 @@ pub struct Request {
 pub struct Written {
     /// If there was nothing to remove or to add, it names the owners that a read has found so.
     pub answer: WriteAnswer,
-    /// Counters whose turn it is to be folded.
+    /// Counters and quantities whose turn it is to be folded.
     pub to_fold: Vec<CellAt>,
 }
 
@@ -126,7 +126,7 @@ impl<C: Cluster> Applying<'_, C> {
         }
         let minted = self.mint(changes);
         let to_fold =
-            minted.cells.iter().map(|cell| &cell.at).filter(|at| is_fold_due(at, minted.dot)).cloned().collect();
+            minted.cells.iter().filter(|cell| is_fold_due(cell, minted.dot)).map(|cell| cell.at.clone()).collect();
         let delta = match op_id {
             // A try that finds nothing to remove is announced too: its retry must not take what is added meanwhile.
             Some(op_id) => self.announced_delta(minted, op_id, context.is_some()).await?,
@@ -241,19 +241,26 @@ impl<C: Cluster> Applying<'_, C> {
         let may_revive = |cell: &MintedCell| {
             has_round_begun && cell.change.effect.is_some() && cell.at.kind() != Some(EntryCell::Counter)
         };
+        let named = watermark::named_rivals(&rivals, self.table.seal);
         let (mut partition, mut kind) = (Partition::default(), DeltaKind::New);
         for (mut cell, mut dots) in cells.into_iter().zip(stored) {
             // The removal must not take the first try's own addition, even if only its read has seen that.
             dots.join(cell.change.as_read.take().unwrap_or_default());
+            // The watermark of an element comes with a later addition, which would have replaced the first try.
+            let is_summed = cell.at.kind() != Some(EntryCell::Element);
+            if is_summed && rivals.iter().any(|rival| watermark::covers(&dots.seen, rival.epoch())) {
+                return Err(CrdtError::RetryTooLate { first });
+            }
             if rivals.iter().any(|rival| dots.seen.contains(*rival)) {
                 kind = DeltaKind::WithState(self.table.seal.version());
                 cell.at.put(dots, &mut partition);
-            } else if is_sealed || may_revive(&cell) {
+            } else if is_sealed || may_revive(&cell) || (named.is_none() && cell.change.effect.is_some()) {
                 return Err(CrdtError::RetryTooLate { first });
             } else {
                 // A newer context may name a first try that the read has missed. The retry yields to that try, so the try is not removed.
                 cell.change.removed = cell.change.removed.without(rivals.iter().map(|rival| (*rival, rival.seq() - 1)));
-                let dots = cell.dots(dot, date, |effect| Entry::Retry { op_id, rivals: rivals.clone(), effect });
+                let rivals = named.clone().unwrap_or_default();
+                let dots = cell.dots(dot, date, |effect| Entry::Retry { op_id, rivals, effect });
                 cell.at.put(dots, &mut partition);
             }
         }
@@ -262,9 +269,12 @@ impl<C: Cluster> Applying<'_, C> {
 }
 
 /// Whether this addition is the one in `FOLD_ONE_IN` that starts a fold. Each counter of an operation draws for itself.
-fn is_fold_due(at: &CellAt, dot: Dot) -> bool {
+fn is_fold_due(MintedCell { at, change, .. }: &MintedCell, dot: Dot) -> bool {
     let row = at.row.as_ref().map_or(&[][..], |row| row.as_bytes());
-    at.kind() == Some(EntryCell::Counter) && xxh3_64_with_seed(row, dot.seq()).is_multiple_of(limits::FOLD_ONE_IN)
+    // Without the actor every process would draw alike, and short-lived ones might never fold.
+    let draw = xxh3_64_with_seed(row, dot.actor().0.wrapping_add(dot.seq()));
+    (change.reset.is_some() || matches!(change.effect, Some(Effect::Add(_))))
+        && draw.is_multiple_of(limits::FOLD_ONE_IN)
 }
 
 /// The change that removes what the context, or without one the read, has seen of a cell. None if that is nothing.
@@ -320,7 +330,9 @@ impl Minted {
 
 impl MintedCell {
     fn dots(&self, dot: Dot, date: Timestamp, entry: impl FnOnce(Effect) -> Entry) -> Dots {
-        let mut dots = Dots { seen: self.change.removed.clone(), ..Dots::default() };
+        // Only a write from below a seal can have read such a watermark, and the fence refuses that write.
+        let removed = Some(&self.change.removed).filter(|removed| !watermark::covers(removed, dot.epoch()));
+        let mut dots = Dots { seen: removed.cloned().unwrap_or_default(), ..Dots::default() };
         dots.seen.insert(dot, self.prev);
         if let Some(effect) = &self.change.effect {
             dots.live.insert(dot, live(&entry(effect.clone()), date, self.prev));

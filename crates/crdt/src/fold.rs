@@ -13,10 +13,14 @@ use crate::{
     limits,
     mint::is_private,
     subtotal::{self, foldable, released_epoch},
+    watermark::{self, Watermark},
 };
 use kula_coordinator::{Delta, DeltaKind, above_truncates};
 use kula_fault::{Mutant, planted};
-use kula_lattice::{Dots, Live, Partition, Seen, Tally, entry::Entry};
+use kula_lattice::{
+    Dots, Live, Partition, Seen, Tally,
+    entry::{Entry, EntryCell},
+};
 use kula_schema::Table;
 use kula_types::{Consistency, Dot, Key, Timestamp};
 use std::{sync::Arc, time::Duration};
@@ -41,11 +45,18 @@ struct Folding<'a, C> {
     table: Arc<Table>,
 }
 
-/// Whether the counter has many entries and no recent addition. No addition will start the fold of such a counter.
-pub(crate) fn is_left_unfolded(dots: &Dots, table: &Table, now: Timestamp) -> bool {
-    dots.live.len() >= limits::FOLD_ENTRIES_MIN
+/// Whether the counter is large and has no recent addition. No addition will start the fold of such a counter.
+pub(crate) fn is_left_unfolded(cluster: &impl Cluster, dots: &Dots, table: &Table, now: Timestamp) -> bool {
+    (dots.live.len() >= limits::FOLD_ENTRIES_MIN || dots.seen.len() >= limits::OLD_INTERVALS_MIN)
         && dots.live.values().all(|live| live.hlc.saturating_add(limits::FOLD_IDLE) < now)
-        && foldable(dots, table).live.len() >= limits::FOLD_ENTRIES_MIN
+        && is_worth_folding(cluster, dots, table)
+}
+
+/// Whether a fold would replace many entries or many dead dots. It never gives an entry to a counter that is deleted.
+fn is_worth_folding(cluster: &impl Cluster, dots: &Dots, table: &Table) -> bool {
+    let taken = foldable(dots, table).live;
+    let is_old = || Watermark::of(cluster, table, dots, |dot| !taken.contains(dot)).saves_much(&dots.seen);
+    taken.len() >= limits::FOLD_ENTRIES_MIN || (!taken.is_empty() && is_old())
 }
 
 /// Folds a counter whose additions have ended.
@@ -58,28 +69,36 @@ pub(crate) async fn fold_if_idle(
         return fold(cluster, target, at).await;
     }
     let read = cluster.read(target, at.selection(), Consistency::Quorum).await?;
-    if at.dots_in(&read.partition).is_some_and(|dots| is_left_unfolded(dots, &target.table, cluster.now())) {
+    if at.dots_in(&read.partition).is_some_and(|dots| is_left_unfolded(cluster, dots, &target.table, cluster.now())) {
         return fold(cluster, target, at).await;
     }
     Ok(FoldOutcome::NotNeeded)
 }
 
 /// Folds a counter, or without a quorum only the additions of this process. A fold that fails or is dropped at any point changes no value.
+/// The quantity of a cart's item keeps its entries, and only loses old dead dots.
 pub async fn fold(cluster: &impl Cluster, target: &Target, at: &CellAt) -> Result<FoldOutcome, CrdtError> {
+    let folding = Folding { cluster, target, at, table: cluster.current(&target.table) };
+    if at.kind() != Some(EntryCell::Counter) {
+        return folding.shorten().await.map(|()| FoldOutcome::NotNeeded);
+    }
     if !cluster.reaches_quorum(target) {
         return subtotal::without_quorum(cluster, target, at).await;
     }
-    let folding = Folding { cluster, target, at, table: cluster.current(&target.table) };
     let Some(mut state) = folding.read().await? else { return Ok(FoldOutcome::NoQuorum) };
     let as_known = Target { table: Arc::clone(&folding.table), key: target.key.clone() };
     subtotal::sum_up(cluster, &as_known, at, &state, Consistency::Quorum).await?;
-    if foldable(&state, &folding.table).live.len() < limits::FOLD_ENTRIES_MIN {
+    if !is_worth_folding(cluster, &state, &folding.table) {
         return Ok(FoldOutcome::NotNeeded);
     }
     if state.live.values().any(|live| is_young_proposal(live, cluster.now())) {
         return Ok(FoldOutcome::Yielded);
     }
     for _ in 0..limits::FOLD_PROPOSALS_MAX {
+        // Rounds have overtaken this fold, so its dots would be dead.
+        if watermark::covers(&state.seen, folding.table.seal.epoch()) {
+            break;
+        }
         let (own, date) = folding.propose(&mut state);
         let kind = DeltaKind::WithState(folding.table.seal.version());
         if !folding.write(state.clone(), kind).await? {
@@ -129,6 +148,17 @@ impl<C: Cluster> Folding<'_, C> {
         Ok(self.cluster.write(self.target, Delta { partition, kind }, Consistency::Quorum).await?.guests == 0)
     }
 
+    /// Writes the cell back with a watermark below all its entries.
+    async fn shorten(&self) -> Result<(), CrdtError> {
+        let Some(mut state) = self.read().await? else { return Ok(()) };
+        let watermark = Watermark::of(self.cluster, &self.table, &state, |_| true);
+        if watermark.saves_much(&state.seen) {
+            watermark.put_into(&mut state.seen);
+            self.write(state, DeltaKind::WithState(self.table.seal.version())).await?;
+        }
+        Ok(())
+    }
+
     /// Adds an entry to `dots`, under a new dot.
     fn add(&self, dots: &mut Dots, entry: &Entry, date: Timestamp) -> Dot {
         let (dot, prev) = self.cluster.with_minter(|minter| {
@@ -155,16 +185,23 @@ impl<C: Cluster> Folding<'_, C> {
         (self.add(state, &Entry::Proposal { at: self.cluster.now() }, date), date)
     }
 
-    /// The delta that replaces all of `state` by its total, except the reset that counts and the private entries.
+    /// The delta that replaces all of `state` by its total and the reset that counts, except the private entries.
     fn commit(&self, whole: &Dots, date: Timestamp) -> Result<Dots, CrdtError> {
         let state = &foldable(whole, &self.table);
         let Tally { mut total, reset, .. } = Tally::of(state)?;
-        let kept = state.live.iter().filter(|(dot, _)| reset.is_some_and(|(_, reset)| reset == **dot));
+        let reset = reset.map(|(removed, _)| Entry::Reset(removed));
+        // A reset under its old dot would hold the watermark back. Its twins die only with a new one, or folds that
+        // each keep another twin could kill them all.
+        let renewed = reset.as_ref().filter(|_| self.cluster.forgets_history());
+        let is_kept = |live: &Live| renewed.is_none() && live.entry().ok() == reset;
+        let kept = state.live.iter().filter(|(_, live)| is_kept(live));
         let mut seen = state.seen.without(kept.map(|(dot, live)| (*dot, live.prev)));
         for live in state.live.values() {
             // A rival that arrives later is the same addition, so it must be dead on arrival.
             live.entry()?.rivals().iter().for_each(|rival| seen.insert(*rival, rival.seq() - 1));
         }
+        Watermark::of(self.cluster, &self.table, whole, |dot| state.live.get(dot).is_none_or(is_kept))
+            .put_into(&mut seen);
         if planted(Mutant::FoldKeepsAdditions) {
             seen = Seen::new();
         }
@@ -180,6 +217,9 @@ impl<C: Cluster> Folding<'_, C> {
                 delta.seen.insert(*dot, live.prev);
                 delta.live.insert(*dot, live.clone());
             }
+        }
+        if let Some(reset) = renewed {
+            self.add(&mut delta, reset, date);
         }
         self.add(&mut delta, &Entry::Folded(total), date);
         Ok(delta)

@@ -210,8 +210,11 @@ impl Crdts {
 
     /// Starts the folds of the idle counters among these rows.
     pub fn fold_what_was_read(&self, target: &Target, rows: &Partition, now: Timestamp) {
-        let due = cells(rows)
-            .filter(|(at, dots)| at.kind() == Some(EntryCell::Counter) && is_left_unfolded(dots, &target.table, now));
+        // The choice sends no request, so it needs no deadline.
+        let cluster = TimedCluster { shared: &self.shared, deadline: Mono::default() };
+        let due = cells(rows).filter(|(at, dots)| {
+            at.kind() == Some(EntryCell::Counter) && is_left_unfolded(&cluster, dots, &target.table, now)
+        });
         let due: Vec<CellAt> = due.map(|(at, _)| at).collect();
         // Without a quorum these entries stay, and every read would start another fold.
         if !due.is_empty() && self.shared.coordinators.reaches_quorum(&target.table, &target.key) {
@@ -262,6 +265,10 @@ impl Cluster for TimedCluster<'_> {
 
     fn has_epochs(&self) -> bool {
         self.shared.coordinators.ring().peek().has_epochs()
+    }
+
+    fn forgets_history(&self) -> bool {
+        self.shared.coordinators.ring().peek().forgets_history()
     }
 
     fn reaches_quorum(&self, target: &Target) -> bool {

@@ -18,6 +18,7 @@ mod operation;
 mod path;
 mod subtotal;
 mod value;
+mod watermark;
 
 pub use actor::{Spawn, spawn};
 pub use apply::{Request, Written, apply};

@@ -23,8 +23,11 @@ pub(crate) const REMOVED_AT_ONCE: usize = 4_096;
 pub(crate) const REMOVED_RUNS_MAX: usize = 1 << 18;
 /// Reads that one retry has under way.
 pub(crate) const READS_AT_ONCE: usize = 32;
-/// Slots in which a minter remembers its last dots: 512 KiB. A collision costs a few bytes in a cell's `seen`.
-pub(crate) const REMEMBERED_CHAINS: usize = 1 << 16;
+/// Counters and keys of one epoch whose last dot a minter remembers: up to 17 MiB. An addition to a forgotten one costs a
+/// few bytes in its cell, until a watermark covers them.
+pub(crate) const REMEMBERED_CHAINS: usize = 7 << 17;
+/// Intervals of dead dots from which a cell gets a watermark although it has few entries.
+pub(crate) const OLD_INTERVALS_MIN: usize = 8;
 /// Average number of additions between two folds. A fold costs two reads and two writes, and an addition keeps some 40
 /// bytes.
 pub(crate) const FOLD_ONE_IN: u64 = 64;

@@ -8,6 +8,7 @@ use crate::{
     limits::REMEMBERED_CHAINS,
     subtotal::Subtotals,
 };
+use kula_lattice::Chains;
 use kula_types::{Actor, Dot};
 use xxhash_rust::xxh3::Xxh3Default;
 
@@ -23,8 +24,7 @@ pub(crate) fn is_private(dot: Dot) -> bool {
 pub struct Minter {
     actor: Actor,
     last: u64,
-    /// By slot: the last sequence of any chain that hashes to it. Allocated at the first use.
-    chains: Vec<u64>,
+    chains: Chains,
     /// Absent until this process first misses a quorum.
     private: Option<Box<Private>>,
 }
@@ -38,7 +38,7 @@ pub(crate) struct Private {
 impl Minter {
     /// `actor` must never have been used before.
     pub const fn new(actor: Actor) -> Self {
-        Minter { actor, last: 0, chains: Vec::new(), private: None }
+        Minter { actor, last: 0, chains: Chains::new(REMEMBERED_CHAINS), private: None }
     }
 
     pub(crate) fn private(&mut self) -> &mut Private {
@@ -68,14 +68,13 @@ impl Minter {
         let mut hasher = Xxh3Default::new();
         // An addition may follow a truncate into the next generation, so its chain must go on there.
         hasher.update(&target.table.identity().0);
+        // Without the length, row "23" of key "1" would share the chain of row "3" of key "12".
+        hasher.update(&target.key.as_bytes().len().to_le_bytes());
         hasher.update(target.key.as_bytes());
         if let Some(CellAt { row, id }) = counter {
             hasher.update(row.as_ref().map_or(&[], |row| row.as_bytes()));
             hasher.update(&id.column.0.to_le_bytes());
         }
-        self.chains.resize(REMEMBERED_CHAINS, 0);
-        let slot = usize::try_from(hasher.digest() % REMEMBERED_CHAINS as u64).unwrap_or(0);
-        // Two chains of one dot may share the slot.
-        std::mem::replace(&mut self.chains[slot], dot.seq()).min(dot.seq() - 1)
+        self.chains.link(hasher.digest(), dot)
     }
 }

@@ -6,6 +6,7 @@
 //! pure; only `view` decides what a reader sees.
 
 mod cell;
+mod chains;
 pub mod codec;
 mod column_set;
 mod columns;
@@ -39,6 +40,7 @@ mod view;
 mod weight;
 
 pub use cell::{Cell, CellId, NewSibling};
+pub use chains::Chains;
 pub use codec::DecodeError;
 pub use column_set::ColumnSet;
 pub use columns::Columns;

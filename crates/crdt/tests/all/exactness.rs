@@ -1,7 +1,7 @@
 //! Counters under retries, folds and crashes, in schedules that a seed chooses step by step.
 
 use crate::replicas::{Node, Replicas, block_on};
-use kula_crdt::{Cluster, FoldOutcome, apply, fold};
+use kula_crdt::{Cluster, CrdtError, FoldOutcome, apply, fold};
 use kula_lattice::Join;
 use kula_schema::TableKind;
 use kula_types::{Horizon, Seal, Timestamp};
@@ -17,6 +17,7 @@ const ADDITIONS: u32 = 30;
 
 enum Ended {
     Added(u32),
+    TooLate,
     Folded(FoldOutcome),
 }
 
@@ -25,8 +26,10 @@ type Task = Pin<Box<dyn Future<Output = Ended>>>;
 fn addition(node: Rc<Node>, number: u32) -> Task {
     Box::pin(async move {
         let request = node.request(&json!({"add": 4_i64.pow(number)}), None, Some("key")).unwrap();
-        apply(&*node, request).await.unwrap();
-        Ended::Added(number)
+        match apply(&*node, request).await {
+            Err(CrdtError::RetryTooLate { .. }) if node.seal.get().epoch() >= 2 => Ended::TooLate,
+            applied => applied.map(|_| Ended::Added(number)).unwrap(),
+        }
     })
 }
 
@@ -53,27 +56,40 @@ fn disturb(nodes: &[Rc<Node>], tasks: &mut Vec<Task>) {
         0..10 => node.feels_cut_off.set(replicas.below(3) > 0),
         10..15 => node.with_minter(|minter| minter.forget_subtotals()),
         15..19 => node.seal.update(|seal| Seal { sealed: seal.opened, ..seal }),
-        19 => {
-            // A round waits for older requests, fences their late messages, and leaves the replicas equal.
-            tasks.clear();
-            replicas.sent.take();
-            replicas.heal();
-            let opened = Some(Horizon { epoch: node.seal.get().epoch() + 1, date: Timestamp::MIN });
-            nodes.iter().for_each(|node| node.seal.update(|seal| Seal { opened, fenced: opened, ..seal }));
-        }
+        19 => run_round(nodes, tasks),
         _ => {}
     }
 }
 
+/// Runs rounds so often that many tries meet watermarks. One round in three fails before its seal.
+fn age(nodes: &[Rc<Node>], tasks: &mut Vec<Task>) {
+    let replicas = &nodes[0].replicas;
+    if replicas.below(120) == 0 {
+        run_round(nodes, tasks);
+        if replicas.below(3) > 0 {
+            let informed = nodes.iter().filter(|_| replicas.below(3) > 0);
+            informed.for_each(|node| node.seal.update(|seal| Seal { sealed: seal.opened, ..seal }));
+        }
+    }
+    disturb(nodes, tasks);
+}
+
+/// A round waits for older requests, fences their late messages, and leaves the replicas equal.
+fn run_round(nodes: &[Rc<Node>], tasks: &mut Vec<Task>) {
+    tasks.clear();
+    nodes[0].replicas.sent.take();
+    nodes[0].replicas.heal();
+    let opened = Some(Horizon { epoch: nodes[0].seal.get().epoch() + 1, date: Timestamp::MIN });
+    nodes.iter().for_each(|node| node.seal.update(|seal| Seal { opened, fenced: opened, ..seal }));
+}
+
 /// Returns the number of folds that were committed.
-fn run(seed: u64, has_absences: bool) -> usize {
+fn run(seed: u64, disturb: fn(&[Rc<Node>], &mut Vec<Task>)) -> usize {
     let replicas = Replicas::new(TableKind::Counter, seed);
     let nodes: Vec<Rc<Node>> = (0..3).map(|_| Rc::new(replicas.node(None))).collect();
     let (mut tasks, mut acknowledged, mut folds): (Vec<Task>, Vec<bool>, _) = (Vec::new(), Vec::new(), 0);
     for _ in 0..2_000 {
-        if has_absences {
-            disturb(&nodes, &mut tasks);
-        }
+        disturb(&nodes, &mut tasks);
         let node = Rc::clone(&nodes[replicas.below(3)]);
         let begun = u32::try_from(acknowledged.len()).unwrap();
         match replicas.below(100) {
@@ -107,6 +123,7 @@ fn run(seed: u64, has_absences: bool) -> usize {
                 drop(tasks.swap_remove(place));
                 match ended {
                     Ended::Added(number) => acknowledged[number as usize] = true,
+                    Ended::TooLate => {}
                     Ended::Folded(outcome) => folds += usize::from(matches!(outcome, FoldOutcome::Folded { .. })),
                 }
             }
@@ -122,14 +139,21 @@ fn run(seed: u64, has_absences: bool) -> usize {
 #[test]
 fn an_acknowledged_addition_counts_once_and_any_other_at_most_once() {
     let seeds = std::env::var("KULA_COUNTER_SEEDS").map_or(500, |seeds| seeds.parse().unwrap());
-    let folds: usize = (0..seeds).map(|seed| run(seed, false)).sum();
+    let folds: usize = (0..seeds).map(|seed| run(seed, |_, _| {})).sum();
     assert!(folds as u64 >= seeds, "only {folds} folds were committed");
 }
 
 #[test]
 fn subtotals_at_single_replicas_keep_each_addition_exact_beside_folds_and_seals() {
     let seeds = std::env::var("KULA_COUNTER_SEEDS").map_or(500, |seeds| seeds.parse().unwrap());
-    let folds: usize = (0..seeds).map(|seed| run(seed, true)).sum();
+    let folds: usize = (0..seeds).map(|seed| run(seed, disturb)).sum();
+    assert!(folds as u64 >= seeds, "only {folds} folds were committed");
+}
+
+#[test]
+fn watermarks_keep_each_addition_exact_beside_late_retries() {
+    let seeds = std::env::var("KULA_COUNTER_SEEDS").map_or(500, |seeds| seeds.parse().unwrap());
+    let folds: usize = (0..seeds).map(|seed| run(seed, age)).sum();
     assert!(folds as u64 >= seeds, "only {folds} folds were committed");
 }
 

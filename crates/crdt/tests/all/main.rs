@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test")]
 
+mod age;
 mod exactness;
 mod laws;
 mod replicas;

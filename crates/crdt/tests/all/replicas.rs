@@ -39,6 +39,7 @@ pub struct Node {
     /// Whether the node believes that it reaches no quorum.
     pub feels_cut_off: Cell<bool>,
     pub seal: Cell<Seal>,
+    pub is_finalized: Cell<bool>,
 }
 
 impl Replicas {
@@ -64,6 +65,7 @@ impl Replicas {
             alone_with,
             feels_cut_off: Cell::new(false),
             seal: Cell::default(),
+            is_finalized: Cell::new(true),
         }
     }
 
@@ -174,6 +176,10 @@ impl Cluster for Node {
 
     fn has_epochs(&self) -> bool {
         true
+    }
+
+    fn forgets_history(&self) -> bool {
+        self.is_finalized.get()
     }
 
     fn current(&self, table: &Arc<Table>) -> Arc<Table> {

@@ -3,7 +3,7 @@
 
 use super::{
     CoordinatorAnswer, CoordinatorResult, Request, RowClients, TYPED, table,
-    typed_oracle::{COLLECTIONS, COUNTERS, Change, ELEMENTS, History, Span},
+    typed_oracle::{CART, COLLECTIONS, COUNTERS, Change, ELEMENTS, History, Span},
 };
 use crate::{net::ProcessId, time::stamp, world::World};
 use kula_clock::Random;
@@ -13,7 +13,7 @@ use kula_coordinator::{
 };
 use kula_crdt::{Cluster, Context, CrdtError, FoldOutcome, Minter, Operation, Page, Target};
 use kula_fault::inside;
-use kula_lattice::Mutation;
+use kula_lattice::{Mutation, entry::EntryCell};
 use kula_placement::Mode;
 use kula_schema::Table;
 use kula_types::{Actor, Consistency, Dot, PartitionKey, Timestamp};
@@ -76,6 +76,10 @@ impl Cluster for Node {
     }
 
     fn has_epochs(&self) -> bool {
+        true
+    }
+
+    fn forgets_history(&self) -> bool {
         true
     }
 
@@ -195,9 +199,9 @@ impl Typed {
         }
     }
 
-    fn begin_fold(&mut self, world: &World, machine: usize, counter: usize) {
+    fn begin_fold(&mut self, world: &World, machine: usize, addition: Change) {
         let target = target(world);
-        let addition = operation(&target.table, &Change::Count { counter, amount: 0 });
+        let addition = operation(&target.table, &addition);
         let Some(at) = addition.added_cells().next().cloned() else { return };
         self.start(world, machine, None, async move |node| Ended::Folded(kula_crdt::fold(&*node, &target, &at).await));
     }
@@ -286,10 +290,15 @@ impl RowClients {
             7..10 => {
                 for _ in 0..3 {
                     typed.begin_change(world, any_server(world, machine, random), count(random), None, random);
-                    typed.begin_fold(world, any_server(world, machine, random), counter);
+                    typed.begin_fold(world, any_server(world, machine, random), Change::Count { counter, amount: 0 });
                 }
             }
-            10..13 => typed.begin_change(world, machine, Change::Add { collection, element }, None, random),
+            10..13 => {
+                typed.begin_change(world, machine, Change::Add { collection, element }, None, random);
+                if collection == CART {
+                    typed.begin_fold(world, machine, Change::Add { collection, element });
+                }
+            }
             13..16 if !typed.contexts.is_empty() => {
                 let (read, context) = typed.contexts[random.below(typed.contexts.len())].clone();
                 typed.begin_change(world, machine, Change::Remove { collection, element, read }, Some(context), random);
@@ -359,6 +368,11 @@ impl RowClients {
                 });
             }
             Asked::Write(delta, slot) => {
+                let cells = delta.partition.rows.values().flat_map(|row| row.cells.iter());
+                let summed = cells.filter(|(id, _)| EntryCell::of(id) != Some(EntryCell::Element));
+                if summed.flat_map(|(_, cell)| &cell.dots).any(|dots| dots.seen.watermark().is_some()) {
+                    world.trace.count("counters and carts written with a watermark");
+                }
                 if let (DeltaKind::WithState(_), Ok(mid)) = (delta.kind, Dot::new(Actor(0), 0, number as u64)) {
                     // Such a delta travels as a repair, of which the oracle would not know that a client has sent it.
                     let (token, delta) = (kula_types::Token::MIN, delta.partition.clone());

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 pub const COUNTERS: usize = 2;
 /// A set, a cart, and a map with a flag for each element.
 pub const COLLECTIONS: usize = 3;
+pub const CART: usize = 1;
 pub const ELEMENTS: usize = 3;
 /// Additions that a read may or may not show, up to which every subset of them is tried.
 const OPTIONAL_MAX: usize = 14;

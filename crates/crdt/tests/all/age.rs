@@ -1,0 +1,126 @@
+//! The size of a value does not follow the additions, rounds and restarts that it has seen.
+
+use crate::replicas::{Node, Replicas, block_on};
+use kula_crdt::{CrdtError, apply, fold};
+use kula_lattice::{Dots, Join};
+use kula_schema::TableKind;
+use kula_types::{Horizon, Key, Seal, Timestamp};
+use serde_json::{Value, json};
+use std::rc::Rc;
+
+/// A process that starts after this round.
+fn after_round(replicas: &Rc<Replicas>, epoch: u32) -> Node {
+    replicas.heal();
+    let (node, sealed) = (replicas.node(None), Some(Horizon { epoch, date: Timestamp::MIN }));
+    node.seal.set(Seal { opened: sealed, fenced: sealed, sealed, ..Seal::default() });
+    node
+}
+
+fn add_and_fold(node: &Node, addition: &Value, times: usize) {
+    (0..times).for_each(|_| node.change(addition.clone(), None));
+    let request = node.request(addition, None, None).unwrap();
+    block_on(fold(node, &request.target, request.operation.added_cells().next().unwrap())).unwrap();
+}
+
+fn first_cell(replicas: &Replicas) -> Dots {
+    *replicas.heal().rows.values().next().unwrap().cells.values().next().unwrap().dots.clone().unwrap()
+}
+
+#[test]
+fn each_of_many_counters_that_are_written_in_turn_has_one_interval_without_a_seal() {
+    let replicas = Replicas::new(TableKind::Map, 1);
+    let node = replicas.node(Some(0));
+    for number in (0..3).flat_map(|_| 0..2_000) {
+        node.change(json!({"update": {format!("page{number}"): {"counter": {"add": 1}}}}), None);
+    }
+    let state = replicas.heal();
+    let cells = state.rows.values().flat_map(|row| row.cells.values());
+    assert_eq!(cells.map(|cell| cell.dots.as_ref().unwrap().seen.len()).sum::<usize>(), 2_000);
+}
+
+#[test]
+fn a_counter_with_an_old_reset_loses_its_history_once_the_upgrade_is_finalized() {
+    let (replicas, addition) = (Replicas::new(TableKind::Counter, 1), json!({"add": 1}));
+    replicas.node(None).change(json!({"add": 1_000}), None);
+    replicas.node(None).change(Value::Null, None);
+    for epoch in 1..60 {
+        let node = after_round(&replicas, epoch);
+        node.is_finalized.set(epoch >= 30);
+        add_and_fold(&node, &addition, 10);
+        let cell = first_cell(&replicas);
+        assert_eq!((cell.live.len(), cell.seen.len()), (2, if epoch < 30 { epoch as usize + 2 } else { 3 }));
+        assert_eq!(node.get().value, json!(10 * epoch));
+    }
+}
+
+#[test]
+fn a_counter_that_cql_deletes_before_it_has_many_entries_stays_small() {
+    let replicas = Replicas::new(TableKind::Counter, 1);
+    for epoch in 1..60 {
+        let node = after_round(&replicas, epoch);
+        add_and_fold(&node, &json!({"add": 1}), 2);
+        assert_eq!(node.get().value, json!(2));
+        let floor = Some(Key::delete_at(kula_crdt::Cluster::now(&node)));
+        for replica in replicas.all.borrow_mut().iter_mut() {
+            replica.state.rows.iter_mut().for_each(|(_, row)| row.floor = floor);
+        }
+        assert!(first_cell(&replicas).seen.len() <= 10, "round {epoch}");
+    }
+}
+
+#[test]
+fn an_item_that_enters_and_leaves_a_cart_in_every_round_stays_small() {
+    let (replicas, milk) = (Replicas::new(TableKind::Cart, 1), json!({"add": {"milk": 1}}));
+    for epoch in 1..60 {
+        let node = after_round(&replicas, epoch);
+        add_and_fold(&node, &milk, 1);
+        assert_eq!(node.get().value, json!({"milk": 1}));
+        node.change(json!({"remove": ["milk"]}), Some(node.get().context).filter(|_| epoch % 2 == 0));
+        assert!(first_cell(&replicas).seen.len() <= 10, "round {epoch}");
+    }
+    (60..90).for_each(|epoch| add_and_fold(&after_round(&replicas, epoch), &milk, 1));
+    assert_eq!(replicas.value(&replicas.heal()), json!({"milk": 30}));
+}
+
+#[test]
+fn a_retry_whose_first_try_was_lost_counts_or_is_refused() {
+    // The rounds between the tries, the last one whose seal the retry knows, and whether it counts.
+    for (rounds, known, counts) in [(&[1][..], 0, true), (&[9], 9, true), (&[1, 2], 0, false), (&[1, 2, 3], 3, false)] {
+        let (replicas, one) = (Replicas::new(TableKind::Counter, 1), json!({"add": 1}));
+        let mut node = replicas.node(None);
+        let request = node.request(&json!({"add": 100}), None, Some("key")).unwrap();
+        block_on(apply(&node, request.clone())).unwrap();
+        replicas.all.borrow_mut().iter_mut().for_each(|replica| replica.state = Default::default());
+        for epoch in rounds {
+            add_and_fold(&node, &one, 10);
+            node = after_round(&replicas, *epoch);
+        }
+        let late = replicas.node(None);
+        late.seal.set(Seal { sealed: Some(Horizon { epoch: known, date: Timestamp::MIN }), ..node.seal.get() });
+        let before = replicas.all.borrow().clone();
+        let retried = block_on(apply(&late, request));
+        assert_eq!(matches!(retried, Err(CrdtError::RetryTooLate { .. })), !counts, "{rounds:?}");
+        // The fold has read before the retry arrives.
+        let mut all = replicas.heal();
+        replicas.all.replace(before);
+        add_and_fold(&node, &one, 10);
+        all.join(replicas.heal());
+        assert_eq!(replicas.value(&all), json!(10 * rounds.len() + 10 + 100 * usize::from(counts)), "{rounds:?}");
+    }
+}
+
+#[test]
+fn a_request_that_rounds_have_overtaken_sends_no_entry_below_a_watermark() {
+    for (kind, addition, late) in [
+        (TableKind::Counter, json!({"add": 1}), json!({"add": 1})),
+        (TableKind::Set, json!({"add": ["x"]}), json!({"add": ["x"], "remove": ["x"]})),
+    ] {
+        let replicas = Replicas::new(kind, 1);
+        (1..5).for_each(|epoch| add_and_fold(&after_round(&replicas, epoch), &addition, 10));
+        (0..10).for_each(|_| after_round(&replicas, 4).change(addition.clone(), None));
+        add_and_fold(&replicas.node(None), &late, 1);
+        let sent = replicas.sent.take();
+        let mut cells = sent.iter().flat_map(|delta| delta.rows.values()).flat_map(|row| row.cells.values());
+        assert!(cells.all(|cell| cell.dots.as_ref().unwrap().unseen().is_none()));
+    }
+}
