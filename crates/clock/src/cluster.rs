@@ -12,7 +12,7 @@
 
 use crate::{
     Clock,
-    hlc::limits::{LEASE, READINGS_KEPT},
+    hlc::limits::{AHEAD_MAX, LEASE, LEASE_GRACE, READINGS_KEPT},
 };
 use kula_fault::{Mutant, planted};
 use kula_types::{Map, Mono, NodeId, Timestamp, span::signed_micros};
@@ -109,10 +109,12 @@ impl ClusterClock {
         self.own.wall()
     }
 
-    /// Sets the other members, whose clocks count beside this node's own.
+    /// Sets the other members, whose clocks count beside this node's own. Other nodes are forgotten once they are silent.
     pub fn set_members(&self, others: impl IntoIterator<Item = NodeId>) {
         let mut members = self.members();
-        members.others = Some(others.into_iter().collect());
+        let (others, now): (Vec<NodeId>, _) = (others.into_iter().collect(), self.own.mono());
+        members.heard.retain(|node, readings| now.since(readings.heard_at) < ABSENT_AFTER || others.contains(node));
+        members.others = Some(others);
         self.settle(&members);
     }
 
@@ -143,16 +145,18 @@ impl ClusterClock {
     /// and that time is past the last process's lease (ADR 0009), or at the latest after the length of a lease. Call
     /// this method again after the returned time, until it is zero.
     pub fn settles_in(&self) -> Duration {
-        let left = LEASE.saturating_sub(self.mono().since(self.started));
-        let lease = self.leased.unwrap_or(Timestamp::MIN).micros().saturating_sub(self.wall().micros()).max(0);
-        let ahead = Duration::from_micros(lease.unsigned_abs());
+        let (waited, wall) = (self.mono().since(self.started), self.wall());
+        let (left, leased) = (LEASE.saturating_sub(waited), self.leased.unwrap_or(Timestamp::MIN));
+        let ahead = Duration::from_micros(leased.micros().saturating_sub(wall.micros()).max(0).unsigned_abs());
         if self.awaits_clocks() {
             left.min(SETTLE_LOOK)
         } else if ahead > LEASE {
             // A lease this far ahead was made by a wrong clock, and waiting for it would take too long.
             Duration::ZERO
         } else {
-            left.min(ahead)
+            // A timestamp from the lease's grace was at most `AHEAD_MAX` ahead of a time before this start.
+            let is_in_grace = wall <= leased.saturating_add(LEASE_GRACE + AHEAD_MAX);
+            left.min(ahead).max(if is_in_grace { AHEAD_MAX.saturating_sub(waited) } else { Duration::ZERO })
         }
     }
 
@@ -422,7 +426,8 @@ mod tests {
             ClusterClock::new(machine, leased.map(|leased| at(NOON + leased))).settles_in()
         };
         assert_eq!(settles_in(None), Duration::ZERO);
-        assert_eq!(settles_in(Some(-1)), Duration::ZERO);
+        assert_eq!(settles_in(Some(-5 * SECOND)), Duration::ZERO);
+        assert_eq!(settles_in(Some(-1)), AHEAD_MAX);
         assert_eq!(settles_in(Some(SECOND / 2)), Duration::from_millis(500));
         assert_eq!(settles_in(Some(2 * SECOND)), LEASE);
         assert_eq!(settles_in(Some(2 * SECOND + 1)), Duration::ZERO);
@@ -441,6 +446,17 @@ mod tests {
         clock.set_members([node(0), node(1)]);
         clock.heard(node(1), clock.own());
         assert_eq!(clock.settles_in(), Duration::ZERO);
+    }
+
+    #[test]
+    fn the_clock_of_a_new_member_counts_after_any_number_of_replacements() {
+        let (machine, clock) = cluster(0, &[]);
+        for number in 0..2 * STRANGERS_MAX {
+            machine.advance(ABSENT_AFTER);
+            clock.set_members([node(number)]);
+            clock.heard(node(number), clock.own());
+            assert!(clock.is_known(), "replacement {number}");
+        }
     }
 
     #[test]

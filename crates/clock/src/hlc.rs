@@ -4,9 +4,8 @@
 //! The clock orders the writes of one node. The order between nodes is kept by the owners of a key, which refuse a
 //! write whose timestamp is too low (ADR 0013). For this reason a clock that ran ahead may safely be set back.
 //!
-//! No timestamp is later than the end of a durable lease. A starting node takes no requests until the cluster's time
-//! has passed the lease of its last process, so its timestamps are higher than all earlier ones (ADR 0009). Lock-free,
-//! and shared by all coordinators of a node.
+//! No timestamp is later than the end of a durable lease with its grace. A starting node waits until its timestamps are
+//! higher than those of its last process (ADR 0009). Lock-free, and shared by all coordinators of a node.
 
 use kula_fault::{Site, buggify};
 use kula_types::Timestamp;
@@ -18,6 +17,9 @@ pub mod limits {
 
     /// Length of the durable lease. A start after a crash waits at most this long.
     pub const LEASE: Duration = Duration::from_secs(2);
+    /// Time past the stored lease in which the clock still gives timestamps. A lease must outlast its own two syncs and
+    /// those of the next one, so each sync may take 1.4 s.
+    pub const LEASE_GRACE: Duration = Duration::from_secs(4);
     /// The lease is extended when less than this is left: about once per second.
     pub const LEASE_RENEW_BELOW: Duration = Duration::from_millis(1_000);
     /// Largest lead of the last timestamp over the cluster's time. A larger lead means that some clock was wrong, and
@@ -39,7 +41,7 @@ pub mod limits {
 pub struct Hlc {
     /// The last timestamp given.
     last: AtomicI64,
-    /// End of the durable lease.
+    /// End of the durable lease's grace.
     bound: AtomicI64,
 }
 
@@ -77,14 +79,24 @@ impl Hlc {
     /// End of the next lease, if one must be made durable now: `LEASE` after the cluster's time. A lease that reaches
     /// too far ahead, because a clock was wrong, is replaced by a shorter one.
     pub fn lease_due(&self, wall: Timestamp) -> Option<Timestamp> {
-        let bound = known(self.bound.load(Ordering::Acquire));
+        let bound = known(self.bound.load(Ordering::Acquire)).saturating_sub(limits::LEASE_GRACE);
         let lease = wall.saturating_add(limits::LEASE);
         let is_short = bound < wall.saturating_add(limits::LEASE_RENEW_BELOW);
         let is_far_ahead = bound > lease.saturating_add(limits::LEASE);
         (is_short || is_far_ahead || buggify(Site::LeaseExtendedEarly)).then_some(lease)
     }
 
-    /// Notes that the durable lease now ends at `bound`.
+    /// Notes that this lease is durable.
+    pub fn renewed(&self, lease: Timestamp) {
+        self.extend(lease.saturating_add(limits::LEASE_GRACE));
+    }
+
+    /// Whether the lease and its grace are over, so that writes get no timestamps.
+    pub fn has_run_out(&self, wall: Timestamp) -> bool {
+        wall.micros() > self.bound.load(Ordering::Acquire)
+    }
+
+    /// Allows timestamps up to `bound`.
     pub fn extend(&self, bound: Timestamp) {
         self.bound.store(bound.micros(), Ordering::Release);
     }
@@ -131,13 +143,26 @@ mod tests {
     fn a_clock_that_ran_ahead_comes_back_and_so_does_its_lease() {
         let clock = Hlc::starting_above(None);
         let year = 365 * 24 * 3_600 * 1_000_000;
-        clock.extend(clock.lease_due(at(year)).unwrap());
+        clock.renewed(clock.lease_due(at(year)).unwrap());
         assert_eq!(clock.stamp(at(year)), Ok(at(year)));
         assert_eq!(clock.lease_due(at(7)), Some(at(2_000_007)));
-        clock.extend(at(2_000_007));
+        clock.renewed(at(2_000_007));
         assert_eq!(clock.stamp(at(7)), Ok(at(7)));
         assert_eq!(clock.stamp(at(7)), Ok(at(8)));
         assert_eq!(clock.lease_due(at(7)), None);
+    }
+
+    #[test]
+    fn syncs_of_a_second_never_let_the_lease_run_out_and_a_stall_does() {
+        let (clock, mut now) = (Hlc::starting_above(None), 1_250_000);
+        clock.renewed(clock.lease_due(at(0)).unwrap());
+        for _ in 0..10 {
+            let lease = clock.lease_due(at(now)).unwrap();
+            now += 2_250_000;
+            assert_eq!((clock.stamp(at(now)), clock.has_run_out(at(now))), (Ok(at(now)), false));
+            clock.renewed(lease);
+        }
+        assert!(clock.has_run_out(at(now + 4_000_000)) && clock.stamp(at(now + 4_000_000)).is_err());
     }
 
     proptest! {
@@ -157,16 +182,16 @@ mod tests {
                 match action {
                     0 => {
                         clock = Hlc::starting_above(durable);
-                        // A start waits until the old lease has passed (`ClusterClock::settles_in`).
-                        now = now.max(durable.map_or(i64::MIN, Timestamp::micros).saturating_add(back));
+                        let machine = std::sync::Arc::new(crate::ManualClock::at(at(now)));
+                        now += i64::try_from(crate::ClusterClock::new(machine, durable).settles_in().as_micros()).unwrap();
                     }
                     1..=3 => if let Some(lease) = clock.lease_due(wall) {
                         durable = Some(lease);
-                        clock.extend(lease);
+                        clock.renewed(lease);
                     },
                     _ => if let Ok(stamp) = clock.stamp(wall) {
                         prop_assert!(stamp > given);
-                        prop_assert!(Some(stamp) <= durable);
+                        prop_assert!(Some(stamp.saturating_sub(limits::LEASE_GRACE)) <= durable);
                         given = stamp;
                     },
                 }

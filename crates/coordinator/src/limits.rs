@@ -5,9 +5,11 @@ use std::time::Duration;
 /// Open client requests of a coordinator. Further ones are answered `Overloaded`, and nothing is sent. At 100,000
 /// requests a second, 8,192 open requests mean that the replicas have already stalled for 80 ms.
 pub const IN_FLIGHT_MAX: usize = 8_192;
-/// Slots of the table with the last sequence minted for a key. A dot's interval stays whole as long as fewer keys than
-/// slots are written at a time; with more keys, chains of intervals grow.
-pub const REMEMBERED_KEYS: usize = 1 << 16;
+/// Keys of buckets whose last dot of this epoch a coordinator remembers: up to 4 MiB. A write to a forgotten key adds an
+/// interval to its context, until a watermark covers it.
+pub const REMEMBERED_KEYS: usize = 7 << 15;
+/// Interval at which a waiting write looks for a new lease of the clock.
+pub const LEASE_LOOK: Duration = Duration::from_millis(50);
 /// A coordinator draws a new actor id when fewer sequences than this are left: more than one request can use.
 pub const SEQUENCES_SPARE: u64 = 1 << 20;
 /// First wait before a retry where two nodes know different rings or schemas, because one of them is fetching the newer
@@ -103,6 +105,5 @@ pub const DEADLINE_MAX: Duration = Duration::from_millis(kula_types::limits::DEA
 /// Shortest interval between log lines about keys with many siblings. A counter has all of them.
 pub const SIBLING_WARNING_EVERY: Duration = Duration::from_secs(10);
 
-const _: () = assert!(REMEMBERED_KEYS.is_power_of_two());
 const _: () = assert!(HEDGE_MIN.as_nanos() < HEDGE_FIRST.as_nanos() && HEDGE_FIRST.as_nanos() < HEDGE_MAX.as_nanos());
 const _: () = assert!(kula_types::limits::MUTATION_BYTES_MAX <= STRAGGLERS_BYTES_MAX);

@@ -372,9 +372,20 @@ impl Machine {
         effects: &mut Vec<Effect>,
         act: impl FnOnce(&mut Turn<'_, '_>) -> Option<Pending>,
     ) {
+        let has_room_to_wait = self.in_flight() < self.bounds.in_flight / 2;
         let (hlc, minter, speeds) = (&*self.hlc, &mut self.minter, &mut self.speeds);
         let (sibling_log_at, pull_ring_at) = (&mut self.sibling_log_at, &mut self.pull_ring_at);
-        let pending = act(&mut Turn { view, hlc, minter, speeds, request, effects, sibling_log_at, pull_ring_at });
+        let pending = act(&mut Turn {
+            view,
+            hlc,
+            minter,
+            speeds,
+            request,
+            has_room_to_wait,
+            effects,
+            sibling_log_at,
+            pull_ring_at,
+        });
         if let Some(pending) = pending {
             if pending.is_answered() {
                 self.stragglers.insert(request);
@@ -582,13 +593,47 @@ mod tests {
         assert_eq!((effects.len(), refusals(&effects)), (1, vec![Load::Late]));
     }
 
-    #[test]
-    fn without_a_lease_of_the_clock_nothing_is_minted() {
+    fn without_a_lease() -> Coordinator {
         let mut coordinator = Coordinator::new(1, 1, 0, ring(1, 3, 3, ReadRepair::Blocking));
         coordinator.machine.hlc = Arc::new(Hlc::starting_above(None));
-        let (_, effects) = coordinator.write(put("default", "k", "v"));
-        let [Effect::AnswerWrite { answer: Err(CoordinatorError::ClockLease), .. }] = &effects[..] else {
-            panic!("{effects:?}");
+        coordinator
+    }
+
+    #[test]
+    fn without_a_lease_of_the_clock_nothing_is_minted_and_reads_keep_their_room() {
+        let mut coordinator = without_a_lease();
+        coordinator.machine = coordinator.machine.with_bounds(Bounds { in_flight: 2, ..Bounds::default() });
+        let is_refused = |effects: &[Effect]| {
+            matches!(effects, [Effect::AnswerWrite { answer: Err(CoordinatorError::ClockLease), .. }])
         };
+        assert!(coordinator.write(put("default", "k", "v")).1.is_empty());
+        assert!(is_refused(&coordinator.write(put("default", "other", "v")).1));
+        coordinator.advance(limits::DEADLINE_MAX);
+        assert!(is_refused(&coordinator.wake()));
+    }
+
+    #[test]
+    fn each_kind_of_write_waits_for_the_next_lease() {
+        let key = Some(kula_lattice::OpId([1; 16]));
+        for (table, op_id) in [("default", None), ("default", key), ("lww", None), ("lww", key)] {
+            let (mut coordinator, mut owners, mut answers) = (without_a_lease(), Double::default(), Vec::new());
+            let mut effects = coordinator.write(Write { op_id, ..put(table, "k", "v") }).1;
+            for look in 0..5 {
+                while let Some(effect) = effects.pop() {
+                    if let Effect::AnswerWrite { answer, .. } = &effect {
+                        answers.push((look, answer.is_ok()));
+                    } else if matches!(effect, Effect::Send { .. }) {
+                        let (tag, answer) = serve(&mut owners, &effect);
+                        effects.extend(coordinator.step(Event::Replied { tag, answer }));
+                    }
+                }
+                if look == 3 {
+                    coordinator.machine.hlc.extend(kula_types::Timestamp::MAX);
+                }
+                coordinator.advance(limits::LEASE_LOOK);
+                effects = coordinator.wake();
+            }
+            assert_eq!(answers, [(4, true)], "{table} {op_id:?}");
+        }
     }
 }

@@ -1,14 +1,14 @@
 //! The minter gives mutations their ids: dots of one actor, each with the sequence of the one before it
 //! (`docs/mechanism/cell.md`).
 //!
-//! A dot claims that its actor minted no other dot of the same key in the interval (prev, seq]. A remembered `prev` may
-//! therefore be too high, never too low. So a table of fixed size without keys is enough: a slot holds the last
-//! sequence minted for *any* key that hashes to it, and a collision only shortens an interval. 0 stands for no earlier
-//! dot.
+//! A dot claims that its actor minted no other dot of the same key in the interval (prev, seq]. Only the dots of
+//! siblings are kept in such intervals, so only the keys of buckets are remembered.
 
 use crate::limits::{REMEMBERED_KEYS, SEQUENCES_SPARE};
 use kula_fault::{Mutant, Site, buggify, planted};
-use kula_types::{Actor, Dot, TableId, Token};
+use kula_lattice::Chains;
+use kula_schema::{Table, TableKind};
+use kula_types::{Actor, Dot, Token};
 
 pub(crate) struct Minter {
     actor: Actor,
@@ -16,8 +16,7 @@ pub(crate) struct Minter {
     last: u64,
     /// By ring partition: the last sequence minted for it.
     partitions: Vec<u64>,
-    /// By slot: the last sequence minted for any of its keys. Allocated at the first mint.
-    keys: Vec<u64>,
+    keys: Chains,
 }
 
 /// A new mutation id, with links to earlier ones of the same actor.
@@ -26,21 +25,13 @@ pub(crate) struct Minted {
     pub mid: Dot,
     /// The last sequence before it in the same ring partition.
     pub previous: u64,
-    /// Upper bound of the key's previous sequence number. It is higher if another key shares the slot.
+    /// Upper bound of the key's previous sequence number. It is higher if the key is not remembered.
     pub key_previous: u64,
-}
-
-impl Minted {
-    /// Moves this id into an epoch of its table's seal.
-    pub fn in_epoch(self, epoch: u32) -> Minted {
-        let mid = Dot::new(self.mid.actor(), epoch, self.mid.seq());
-        Minted { mid: mid.unwrap_or_else(|error| unreachable!("a schema's epochs are valid: {error}")), ..self }
-    }
 }
 
 impl Minter {
     pub fn new(actor: Actor) -> Self {
-        Minter { actor, last: 0, partitions: Vec::new(), keys: Vec::new() }
+        Minter { actor, last: 0, partitions: Vec::new(), keys: Chains::new(REMEMBERED_KEYS) }
     }
 
     /// Whether a new actor is needed, because the 40 bits of sequences are nearly used up.
@@ -50,20 +41,18 @@ impl Minter {
 
     /// Mints the id of a client's mutation. The token lies in ring partition `partition`, and the ring has `partitions`
     /// of them.
-    pub fn mint(&mut self, table: TableId, token: Token, partition: u32, partitions: u32) -> Minted {
+    pub fn mint(&mut self, table: &Table, epoch: u32, token: Token, partition: u32, partitions: u32) -> Minted {
         let before = self.last;
-        let mid = self.next();
+        let mid = self.next(epoch);
         if self.partitions.len() != partitions as usize {
             // The number of ring partitions changed, so each one's last mutation is only known to be at most the last
             // of all.
             self.partitions.clear();
             self.partitions.resize(partitions as usize, before);
         }
-        if self.keys.is_empty() {
-            self.keys.resize(REMEMBERED_KEYS, 0);
-        }
         let previous = std::mem::replace(&mut self.partitions[partition as usize], mid.seq());
-        let mut key_previous = std::mem::replace(&mut self.keys[slot(table, token)], mid.seq());
+        let mut key_previous =
+            if table.kind == TableKind::Causal { self.keys.link(chain(table, token), mid) } else { before };
         if planted(Mutant::PrevTooLow) {
             return Minted { mid, previous, key_previous: 0 };
         }
@@ -78,21 +67,20 @@ impl Minter {
     /// only mutations that are in a chain already.
     pub fn mint_repair(&mut self) -> (Dot, u64) {
         let before = self.last;
-        (self.next(), before)
+        (self.next(0), before)
     }
 
-    fn next(&mut self) -> Dot {
+    fn next(&mut self, epoch: u32) -> Dot {
         self.last += 1;
-        // The shell replaces a spent minter long before the last sequence.
-        Dot::new(self.actor, 0, self.last).unwrap_or_else(|error| unreachable!("{error}"))
+        // The shell replaces a spent minter long before the last sequence, and a schema's epochs are valid.
+        Dot::new(self.actor, epoch, self.last).unwrap_or_else(|error| unreachable!("{error}"))
     }
 }
 
-/// Slot of a key. Token and table id are hashes already.
-fn slot(table: TableId, token: Token) -> usize {
-    let table = u128::from_le_bytes(table.0);
-    let mixed = (u128::from(token.to_unsigned()) ^ (table >> 64)) % REMEMBERED_KEYS as u128;
-    usize::try_from(mixed).unwrap_or_else(|_| unreachable!("below the number of slots"))
+/// Hash of a key's chain. Token and table id are hashes already.
+fn chain(table: &Table, token: Token) -> u64 {
+    let id = table.identity().0;
+    id.as_chunks::<8>().0.iter().fold(token.to_unsigned(), |hash, half| hash.wrapping_add(u64::from_le_bytes(*half)))
 }
 
 #[cfg(test)]
@@ -101,7 +89,9 @@ mod tests {
     use proptest::prelude::*;
     use std::collections::BTreeMap;
 
-    const TABLE: TableId = TableId([7; 16]);
+    fn bucket() -> Table {
+        Table::unnamed(kula_types::TableId([7; 16]), TableKind::Causal)
+    }
 
     proptest! {
         /// The interval of a dot holds no other dot of its key or of its partition, in any order of minting.
@@ -119,10 +109,9 @@ mod tests {
                         of_partition.clear();
                     }
                     _ => {
-                        // Keys 0 and 4 share a slot.
-                        let token = Token::from_unsigned((key.unsigned_abs() % 4) + (key.unsigned_abs() / 4) * REMEMBERED_KEYS as u64);
+                        let token = Token(key);
                         let partition = u32::try_from(key.unsigned_abs()).unwrap() % partitions;
-                        let minted = minter.mint(TABLE, token, partition, partitions);
+                        let minted = minter.mint(&bucket(), 0, token, partition, partitions);
                         let seq = minted.mid.seq();
                         prop_assert!(of_key.insert(key, seq).unwrap_or(0) <= minted.key_previous);
                         prop_assert!(of_partition.insert(partition, seq).unwrap_or(0) <= minted.previous);
@@ -134,12 +123,11 @@ mod tests {
     }
 
     #[test]
-    fn a_key_written_alone_has_one_chain() {
-        let mut minter = Minter::new(Actor(1));
-        let mut mint = |token| minter.mint(TABLE, Token(token), 0, 1);
-        assert_eq!(
-            (mint(5).key_previous, mint(9).key_previous, mint(5).key_previous, mint(9).key_previous),
-            (0, 0, 1, 2)
-        );
+    fn each_of_many_keys_that_are_written_in_turn_has_one_chain() {
+        let (mut minter, table, keys) = (Minter::new(Actor(1)), bucket(), 70_000);
+        for seq in 1..=2 * keys {
+            let minted = minter.mint(&table, 0, Token::from_unsigned(seq % keys), 0, 1);
+            assert_eq!(minted.key_previous, seq.saturating_sub(keys));
+        }
     }
 }

@@ -44,7 +44,7 @@ impl Speeds {
         let (step, slower) = (self.hedge_after / 256, took > self.hedge_after);
         let next = if slower { self.hedge_after + step * 19 } else { self.hedge_after.saturating_sub(step) };
         self.hedge_after = next.clamp(limits::HEDGE_MIN, limits::HEDGE_MAX);
-        if let Some(speed) = self.entry(node, took) {
+        if let Some(speed) = self.entry(now, node, took) {
             speed.answers_in = if speed.on_trial { took } else { speed.answers_in - speed.answers_in / 8 + took / 8 };
             (speed.on_trial, speed.believed_until) = (false, now.after(limits::SPEED_BELIEVED));
         }
@@ -52,7 +52,7 @@ impl Speeds {
 
     /// Records that an owner had not answered after `waited`, when another was asked.
     pub fn outwaited(&mut self, now: Mono, node: NodeId, waited: Duration) {
-        if let Some(speed) = self.entry(node, waited) {
+        if let Some(speed) = self.entry(now, node, waited) {
             speed.answers_in = speed.answers_in.max(waited);
             (speed.on_trial, speed.believed_until) = (false, now.after(limits::SPEED_BELIEVED));
         }
@@ -84,8 +84,10 @@ impl Speeds {
         left.is_some()
     }
 
-    fn entry(&mut self, node: NodeId, first: Duration) -> Option<&mut Speed> {
+    fn entry(&mut self, now: Mono, node: NodeId, first: Duration) -> Option<&mut Speed> {
         if self.nodes.len() >= limits::SPEEDS_MAX && !self.nodes.contains_key(&node) {
+            // Nodes that have left the cluster make room for the next answer.
+            self.nodes.retain(|_, speed| now < speed.believed_until);
             return None;
         }
         Some(self.nodes.entry(node).or_insert(Speed {
@@ -117,6 +119,17 @@ mod tests {
 
     fn order(speeds: &mut Speeds, now: Mono) -> Vec<usize> {
         speeds.order(now, node(1), (1..=3).map(node))
+    }
+
+    #[test]
+    fn a_slow_owner_is_noticed_after_any_number_of_replacements() {
+        let (mut speeds, now) = (Speeds::new(RetryBudget::default()), Mono::default());
+        for gone in 0..limits::SPEEDS_MAX {
+            speeds.answered(now, NodeId(format!("f{gone:031x}").parse().unwrap()), Duration::ZERO);
+        }
+        let later = now.after(limits::SPEED_BELIEVED);
+        (0..2).for_each(|_| speeds.outwaited(later, node(2), Duration::from_millis(20)));
+        assert_eq!(order(&mut speeds, later), [0, 2, 1]);
     }
 
     #[test]

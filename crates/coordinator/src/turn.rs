@@ -57,6 +57,8 @@ pub(crate) struct Turn<'a, 'v> {
     pub minter: &'a mut Minter,
     pub speeds: &'a mut Speeds,
     pub request: u64,
+    /// Whether the request may wait for the clock's lease. Half of the places stay free for requests that need none.
+    pub has_room_to_wait: bool,
     pub effects: &'a mut Vec<Effect>,
     /// Time from which a key with many siblings may be logged again. Shared by all requests.
     pub sibling_log_at: &'a mut Mono,

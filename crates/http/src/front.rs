@@ -87,13 +87,14 @@ impl Front {
         &**self.operator.clock()
     }
 
-    /// Refuses a balancer's probe unless the node is ready, trusts its roles, and reaches enough members for `level`.
+    /// Refuses a balancer's probe unless the node is ready, trusts its roles, gives timestamps, and reaches enough members for `level`.
     pub(crate) fn check_serving(&self, level: kula_types::Consistency) -> Result<(), Refusal> {
         self.open()?;
         let stale = || self.access.as_ref()?.check_lease().err().map(|error| error.to_string());
         self.operator
             .lacks_members_for(level)
             .or_else(stale)
+            .or_else(|| self.operator.lacks_lease())
             .map_or(Ok(()), |sentence| Err(Refusal::NotServing { sentence }))
     }
 

@@ -1,6 +1,6 @@
 //! Tells the other actors who belongs to the cluster. The ring's members and the nodes that gossip knows determine whom
 //! transport admits and whose suspicions gossip counts. The first ring binds the data directory to its cluster. The
-//! node becomes ready once its clock is past the dates of its last run.
+//! node becomes ready once its clock is past the dates of its last run, and logs when that clock has no lease.
 //!
 //! Lower crates cannot receive events of higher ones, so this actor turns such events into commands (`CONTRIBUTING.md`,
 //! "Layers").
@@ -10,7 +10,7 @@ use kula_actor::{
     ActorRef, ActorThread, ChildSpec, KulaContext, MailboxConfig, OnPanic, Registry, Reply, child, supervised,
 };
 use kula_catalog::{SchemaChanged, SchemaHandle};
-use kula_clock::{Clock, ClusterClock};
+use kula_clock::{Clock, ClusterClock, Hlc};
 use kula_fault::{Site, buggify};
 use kula_gossip::{Gossip, GossipEvent};
 use kula_operator::Readiness;
@@ -23,6 +23,8 @@ use std::{sync::Arc, time::Duration};
 
 /// Interval at which a starting node checks whether a member has admitted it.
 const MEETING: Duration = Duration::from_millis(20);
+/// Interval at which the clock's lease is looked at: two tries of its renewal.
+const LEASE_WATCH: Duration = Duration::from_millis(500);
 /// Rings and members change seldom.
 const MAILBOX: usize = 256;
 
@@ -51,6 +53,8 @@ pub(crate) struct Parts {
     pub clock: Arc<ClusterClock>,
     /// Time from which the node no longer waits for members that might refuse it.
     pub met_by: Mono,
+    pub hlc: Arc<Hlc>,
+    pub log: slog::Logger,
 }
 
 /// The actor at path `membership`.
@@ -109,6 +113,21 @@ impl MembershipActor {
         }
     }
 
+    /// Logs the beginning and the end of a time without a lease. The actor that renews it cannot, while it hangs in a sync.
+    fn watch_lease(&mut self, misses: u32, ctx: &mut KulaContext<Self>) {
+        let Parts { hlc, clock, log, .. } = &self.parts;
+        let has_run_out = hlc.has_run_out(clock.wall());
+        // A single miss may follow a jump of the clock or a pause of the process.
+        match (has_run_out, misses) {
+            (true, 1) => slog::warn!(log, "the clock's lease has run out: writes wait for the disk";
+                "event" => "lease_ran_out", "code" => "K0306"),
+            (false, 2..) => slog::info!(log, "the clock has a lease again"; "event" => "lease_renewed"),
+            _ => {}
+        }
+        let misses = if has_run_out { misses.saturating_add(1) } else { 0 };
+        ctx.run_later(clock.mono().until_tick(LEASE_WATCH), move |actor, ctx| actor.watch_lease(misses, ctx));
+    }
+
     /// Whether the schema of some member within reach is unknown or another one. A table that was dropped meanwhile would take
     /// writes that vanish with it.
     fn is_catching_up(&self) -> bool {
@@ -125,6 +144,7 @@ impl Actor for MembershipActor {
 
     fn started(&mut self, ctx: &mut Self::Context) {
         self.look(ctx);
+        self.watch_lease(0, ctx);
     }
 }
 

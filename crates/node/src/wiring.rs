@@ -285,6 +285,8 @@ fn membership(base: &mut Base, cluster: &Cluster, data: &Data, readiness: Readin
         readiness,
         clock: base.clock.clone(),
         met_by: base.clock.mono().after(kula_transport::limits::CONNECT_TIMEOUT),
+        hlc: cluster.hlc.clone(),
+        log: base.log_of("membership"),
     };
     let (membership, child) = membership::spawn(parts, base.talking.clone(), &base.registry);
     base.add_outer([child]);

@@ -1,14 +1,22 @@
-//! Decides whether a node reaches enough members to serve requests at a consistency level (`/healthz/serving`).
+//! Decides whether a node reaches enough members to serve requests at a consistency level (`/healthz/serving`), and
+//! whether it can give timestamps.
 //!
 //! The rule counts members and not the replicas of each range. Two nodes that are down take the quorum of some range from
 //! all coordinators alike, and a balancer that dropped them all would turn that into an outage of every range.
 
 use crate::Operator;
+use kula_clock::Clock;
 use kula_placement::Ring;
 use kula_types::{Consistency, NodeId};
 use std::collections::BTreeSet;
 
 impl Operator {
+    /// The reason why this node gives no timestamps, as a sentence; None while its clock has a lease.
+    pub fn lacks_lease(&self) -> Option<String> {
+        let has_run_out = self.parts().hlc.has_run_out(self.clock().wall());
+        has_run_out.then(|| "the clock's lease has run out, because the disk has not stored the next one".into())
+    }
+
     /// The reason why this node cannot serve a level, as a sentence; None if it reaches enough members.
     pub fn lacks_members_for(&self, level: Consistency) -> Option<String> {
         let (parts, membership) = (self.parts(), self.parts().gossip.membership().load());

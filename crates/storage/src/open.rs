@@ -66,7 +66,7 @@ pub fn open_with_progress(
         // Either this lease or the machine's clock is wrong. The lease is shortened later if the cluster's clocks show
         // that it is too long.
         Some(lease) if lease > clock.wall().saturating_add(kula_clock::limits::LEASE) => {
-            hlc.extend(lease);
+            hlc.renewed(lease);
             let next = ages.next();
             identity.renew(None, next.clone()).map(|()| ages.stored(&next, clock.mono()))
         }
@@ -97,7 +97,7 @@ pub fn renew_identity(
     identity.renew(lease, next.clone())?;
     ages.stored(&next, now);
     if let Some(lease) = lease {
-        hlc.extend(lease);
+        hlc.renewed(lease);
     }
     Ok(true)
 }

@@ -73,6 +73,7 @@ mod roles;
 mod scale;
 mod scylla_bench;
 mod serving;
+mod slow_disk;
 mod start;
 mod start_and_stop;
 mod storage_tasks;

@@ -56,6 +56,11 @@ impl Client {
     fn search(self, turn: &mut Turn<'_, '_>, plan: Plan, mut intent: Intent, is_first: bool) -> Option<Pending> {
         let Some(id) = intent.op_id else { return self.write(turn, plan, intent) };
         intent.searched_at = turn.hlc.stamp(turn.view.wall).ok();
+        if intent.searched_at.is_none() {
+            return self.await_lease(turn, plan, intent, move |client, turn, plan, intent| {
+                client.search(turn, plan, intent, is_first)
+            });
+        }
         let (began, purpose) = (turn.view.now, |then| Purpose::FindRecord { id, then });
         self.read(turn, plan, purpose, move |client, turn, plan, found| match idempotency::find(&found.partition, id) {
             Some(recorded) => {

@@ -32,15 +32,15 @@ impl Stamp {
         // A context, which CQL never has, asks to replace the version that it names, whoever gave the timestamp.
         let timestamp = exceeding(timestamp, seen.map(Key::ts))?;
         let ring = turn.view.ring;
-        let minted = turn.minter.mint(plan.table.identity(), plan.token, ring.partition(plan.token), ring.partitions);
         let epoch = match turn.seal(plan).epoch() {
             epoch if plan.table.kind == TableKind::Causal => epoch,
             // Rows of epoch 0 are judged by their timestamps.
             epoch if ring.has_epochs() && plan.table.takes_timestamps() => epoch.max(1),
             _ => 0,
         };
+        let minted = turn.minter.mint(&plan.table, epoch, plan.token, ring.partition(plan.token), ring.partitions);
         let expires = intent.ttl.map(|ttl| turn.view.wall.saturating_add(ttl));
-        Ok(Stamp { timestamp, expires, minted: minted.in_epoch(epoch) })
+        Ok(Stamp { timestamp, expires, minted })
     }
 
     /// The stamp of an earlier attempt. The id before it in the ring partition is unknown, so the highest possible one is used.
@@ -60,7 +60,9 @@ impl Stamp {
 
 /// The clock's timestamp, or the next one above all that the write must follow. A raised timestamp moves no clock.
 fn of_cluster(turn: &Turn<'_, '_>, plan: &Plan, intent: &Intent) -> Result<Timestamp, CoordinatorError> {
-    let clock = intent.searched_at.map_or_else(|| turn.hlc.stamp(turn.view.wall), Ok);
+    // A delta has its timestamps already, so it needs no lease.
+    let unused = matches!(intent.change, Change::Delta(_)).then_some(turn.view.wall);
+    let clock = intent.searched_at.or(unused).map_or_else(|| turn.hlc.stamp(turn.view.wall), Ok);
     exceeding(clock.map_err(|_| CoordinatorError::ClockLease)?, intent.above.max(too_old(&plan.table, turn.seal(plan))))
 }
 

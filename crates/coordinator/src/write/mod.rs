@@ -7,6 +7,7 @@ mod bucket;
 mod client;
 mod date;
 mod delta;
+mod lease;
 mod once;
 mod rows;
 mod stamper;
@@ -94,6 +95,7 @@ impl Client {
     fn write(self, turn: &mut Turn<'_, '_>, plan: Plan, intent: Intent) -> Option<Pending> {
         let stamp = match Stamp::next(turn, &plan, &intent) {
             Ok(stamp) => stamp,
+            Err(CoordinatorError::ClockLease) => return self.await_lease(turn, plan, intent, Client::write),
             Err(error) => return self.refuse(turn, error),
         };
         let terms = match &intent.change {

@@ -64,6 +64,11 @@ impl Client {
     fn announce_timestamp(self, turn: &mut Turn<'_, '_>, plan: Plan, intent: Intent, id: OpId) -> Option<Pending> {
         let own = match Stamp::next(turn, &plan, &intent) {
             Ok(stamp) => stamp,
+            Err(CoordinatorError::ClockLease) => {
+                return self.await_lease(turn, plan, intent, move |client, turn, plan, intent| {
+                    client.announce_timestamp(turn, plan, intent, id)
+                });
+            }
             Err(error) => return self.refuse(turn, error),
         };
         let announcement = own.mutation(&plan, idempotency::announcement(own.key(), id));

@@ -56,8 +56,8 @@ impl Stamper {
         if let (Some(context), Some(sealed)) = (&mut context, table.seal.agreed()) {
             bucket::shorten_if_long(context, stored, table, sealed);
         }
-        let minted = self.minter.mint(table.identity(), *token, ring.partition(*token), ring.partitions);
-        let minted = minted.in_epoch(table.seal.epoch().max(u32::from(!is_bucket)));
+        let epoch = table.seal.epoch().max(u32::from(!is_bucket));
+        let minted = self.minter.mint(table, epoch, *token, ring.partition(*token), ring.partitions);
         let stamp = Stamp { timestamp, expires: ttl.map(|ttl| wall.saturating_add(ttl)), minted };
         let delta = delta::of(table, Intent::new(change, context, ttl, None), stamp, wall);
         Ok(Mutation {
