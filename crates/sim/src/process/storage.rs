@@ -213,6 +213,9 @@ impl Process {
     // The identity actor.
 
     pub(super) fn lease_tick(&mut self, step: &mut Step) {
+        if let Some(wait) = self.storage.stall(self.now()) {
+            return step.later.push((wait, Message::LeaseTick));
+        }
         let renewed = renew_identity(&mut self.identity, &self.hlc, &self.peers.ages, &*self.time);
         if let Ok(true) = renewed {
             self.post.seen(Observation::AgesStored);
