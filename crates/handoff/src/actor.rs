@@ -17,7 +17,7 @@ use crate::{
     outcome,
     record::Hint,
     request::{Request, request},
-    route::{FirstStep, NextStep, OwnHint, route_from},
+    route::{FirstStep, NextStep, OwnHint, has_left, route_from},
     service::{Committed, HintReply, HintService, View, reaches, target_of},
     step::{Outcome, Ticket},
     store::HintStore,
@@ -262,6 +262,11 @@ impl HandoffActor {
 
     fn tick(&mut self, ctx: &mut KulaContext<Self>) {
         self.count_shed(ctx);
+        let ring = self.ring.load();
+        match self.service.dispatcher.forget_departed(|node| has_left(&ring, node)) {
+            Ok(has_changed) => self.is_published &= !has_changed,
+            Err(failure) => return ctx.fence(failure.to_string()),
+        }
         if !self.is_published {
             self.publish();
         }

@@ -105,14 +105,27 @@ impl Dispatcher {
     pub fn keep(&mut self, hints: Vec<(NodeId, Hint)>) -> Result<Kept, LogFailure> {
         let is_full = self.store.targets().count() >= limits::TARGETS_MAX;
         if is_full && hints.iter().any(|(target, _)| self.store.target(*target).is_none()) {
-            self.forget_idle_targets()?;
+            // Targets that are owed nothing must not use up the limit on logs.
+            self.forget_idle_targets(|_| true)?;
         }
         self.store.keep(hints)
     }
 
-    /// Nodes come and go, so targets that are owed nothing must not use up the limit on logs.
-    fn forget_idle_targets(&mut self) -> Result<(), LogFailure> {
-        let targets: Vec<NodeId> = self.store.targets().map(|(target, _)| target).collect();
+    /// Deletes what is kept for nodes that have left the ring, once their hints are passed on. Returns whether a count of
+    /// hints that were not kept went with it.
+    pub fn forget_departed(&mut self, has_left: impl Fn(NodeId) -> bool) -> Result<bool, LogFailure> {
+        unless_full(self.forget_idle_targets(&has_left))?;
+        let mut lacking = Vec::from_iter(self.not_kept().map(|(target, _)| target).filter(|target| has_left(*target)));
+        // Guests whose hints were lost may be the last copies of their writes, so an operator decides about them.
+        lacking.retain(|target| {
+            self.store.target(*target).is_none() && self.guests().get(target).is_none_or(|it| it.current.is_none())
+        });
+        unless_full(lacking.iter().try_for_each(|target| self.store.not_kept().forget(*target)))?;
+        Ok(!lacking.is_empty())
+    }
+
+    fn forget_idle_targets(&mut self, is_one: impl Fn(NodeId) -> bool) -> Result<(), LogFailure> {
+        let targets = Vec::from_iter(self.store.targets().map(|(target, _)| target).filter(|target| is_one(*target)));
         for target in targets {
             if self.deliveries.get(&target).is_none_or(Delivery::is_idle) && self.store.forget(target)? {
                 let next = self.deliveries.remove(&target).map(|delivery| delivery.next_ticket());

@@ -134,6 +134,9 @@ impl EventLog {
     /// lines that were suppressed since the last one.
     fn due(&mut self, now: Mono, target: NodeId, kind: Frequent, hints: u64) -> Option<u64> {
         let Some(last) = self.written.get_mut(&(target, kind)) else {
+            if self.written.len() >= 6 * limits::TARGETS_MAX {
+                self.written.retain(|_, last| now.since(last.at) < limits::LOG_EVERY);
+            }
             // Capacity for three kinds of lines, both for the targets with a log and for as many targets that were
             // refused one.
             if self.written.len() < 6 * limits::TARGETS_MAX {

@@ -34,7 +34,7 @@ pub struct Epochs {
     pub ended: Vec<Epoch>,
 }
 
-/// The epochs of all owners that this node ever kept guests for.
+/// The epochs of all owners of whose guests something may be left.
 pub type GuestEpochs = BTreeMap<NodeId, Epochs>;
 
 impl Epoch {
@@ -97,6 +97,24 @@ impl Guests {
             Ok(()) | Err(_) => Ok(()),
         }
     }
+}
+
+/// Forgets the ended epochs of which storage holds nothing, and the owners that have no other. Must be called between the
+/// replay of the commit log and `spawn`, because only then can no guest of such an epoch return.
+pub fn forget_dropped_guests(disk: &Arc<dyn Disk>, is_held: impl Fn(NodeId, Epoch) -> bool) -> Result<(), DiskError> {
+    if !disk.exists(HINTS)? {
+        return Ok(());
+    }
+    for (owner, mut epochs) in Guests::open(Arc::clone(disk))?.epochs {
+        let known = epochs.ended.len();
+        epochs.ended.retain(|epoch| is_held(owner, *epoch));
+        if epochs == Epochs::default() {
+            disk.unlink(&name_of(owner))?;
+        } else if epochs.ended.len() < known {
+            write_atomic(&**disk, &name_of(owner), FORMAT, &encode(&epochs))?;
+        }
+    }
+    Ok(())
 }
 
 /// The current epoch, or 0 for none, then those that ended.
@@ -173,5 +191,19 @@ mod tests {
         let mut guests = open(&disk);
         assert!(guests.epochs().is_empty());
         guests.epoch_for(node(1)).unwrap();
+    }
+
+    #[test]
+    fn a_start_forgets_the_epochs_and_owners_of_which_nothing_is_left() {
+        let disk = SimDisk::new(1);
+        let mut guests = open(&disk);
+        let [_, held, _] = [1, 2, 3].map(|owner| guests.epoch_for(node(owner)).unwrap());
+        (1..=3).for_each(|owner| guests.delivered(node(owner)).unwrap());
+        let current = guests.epoch_for(node(3)).ok();
+        forget_dropped_guests(&guests.disk, |_, epoch| epoch == held).unwrap();
+        let left =
+            [(node(2), Epochs { current: None, ended: vec![held] }), (node(3), Epochs { current, ended: Vec::new() })];
+        assert_eq!(*open(&disk).epochs(), GuestEpochs::from(left));
+        assert_eq!(disk.files().len(), 2);
     }
 }

@@ -20,7 +20,12 @@ pub enum Route {
 
 /// Whether this member will never answer again: it was removed from the ring, or another one takes its place.
 pub(crate) fn is_gone(ring: &Ring, target: NodeId) -> bool {
-    !ring.is_none() && (ring.node(target).is_none() || ring.is_lost(target))
+    has_left(ring, target) || (!ring.is_none() && ring.is_lost(target))
+}
+
+/// Whether the node is no member any more, so that no further write is meant for it.
+pub fn has_left(ring: &Ring, target: NodeId) -> bool {
+    !ring.is_none() && ring.node(target).is_none()
 }
 
 pub fn route(ring: &Ring, schema: &Schema, target: NodeId, hint: &Hint) -> Route {

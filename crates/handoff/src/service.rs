@@ -318,8 +318,32 @@ mod tests {
         };
         let never = Outcome::Never("it cannot be applied");
         service.answered(NOW, node(1), ticket, never, &mut Vec::new()).unwrap();
+        assert_eq!(service.dispatcher.forget_departed(|_| true), Ok(false));
         assert!(service.dispatcher.guests()[&node(1)].current.is_some());
         service.dispatcher.healed(node(1)).unwrap();
         assert_eq!(service.dispatcher.guests()[&node(1)].current, None);
+    }
+
+    #[test]
+    fn nothing_stays_of_a_node_that_left_once_its_hints_are_passed_on() {
+        let disk = Arc::new(SimDisk::new(1));
+        let mut service = service_on(Arc::clone(&disk));
+        let has_files = |target| disk.files().iter().any(|(name, _)| name.contains(&node(target).to_string()));
+        service.store(vec![hint(1, 100), hint(2, 100)]);
+        service.commit(Timestamp::from_micros(1).unwrap()).unwrap();
+        (1..=2).for_each(|target| service.dispatcher.refused(node(target), 3).unwrap());
+        let mut orders = Vec::new();
+        service.deliver(View { now: NOW, reaches: &|_| true }, &mut orders).unwrap();
+        assert_eq!(service.dispatcher.forget_departed(|target| target == node(1)), Ok(false));
+        assert_eq!(service.dispatcher.owed_to(node(1)).count, 1);
+        for order in orders {
+            if let Order::Send { target, ticket, .. } = order {
+                service.answered(NOW, target, ticket, Outcome::Applied, &mut Vec::new()).unwrap();
+            }
+        }
+        assert_eq!(service.dispatcher.forget_departed(|target| target == node(1)), Ok(true));
+        assert_eq!([1, 2].map(has_files), [false, true]);
+        assert_eq!(Vec::from_iter(service.dispatcher.not_kept()), [(node(2), 3)]);
+        assert_eq!(service.dispatcher.targets(), [node(2)]);
     }
 }

@@ -13,7 +13,7 @@ use kula_ring::{FoundingRandoms, Join, OpenOptions, RingError};
 use kula_schema::Schema;
 use kula_storage::{OpenedStorage, StorageError, engine::Incomplete};
 use slog::Logger;
-use std::sync::Arc;
+use std::{collections::BTreeSet, sync::Arc};
 
 /// The contents of the state files beside storage.
 pub(crate) struct StateFiles {
@@ -53,6 +53,10 @@ pub(crate) fn open_state_files(
     base.clock.set_members(ring.nodes.iter().map(|node| node.id).filter(|node| *node != me.id));
     let roles = open_roles(disk, accept_loss).map_err(StartError::Roles)?;
     mend_state_files(disk, storage, &base.log);
+    // After a loss the schema may lack tables that have guests.
+    if !accept_loss {
+        forget_dropped_guests(&base.disk, storage, &schema);
+    }
     let join = Join { seeds: config.join.seeds.clone(), expect: config.join.expect, is_bound };
     let control = ControlParts { ring, schema, me, join, drawn, hlc: storage.hlc.clone() };
     Ok(StateFiles { control, repair: RepairState { incomplete, accepts_alone }, roles })
@@ -178,4 +182,12 @@ fn mend_state_files(disk: &dyn Disk, storage: &OpenedStorage, log: &Logger) {
         slog::warn!(log, "a copy of {name} was damaged and is written anew from the other: check the disk";
             "actor" => "node", "event" => "state_mended", "file" => &name);
     }
+}
+
+fn forget_dropped_guests(disk: &Arc<dyn Disk>, storage: &OpenedStorage, schema: &Schema) {
+    let held = BTreeSet::from_iter(storage.engine.shards.iter().flat_map(|shard| shard.table_sizes().into_keys()));
+    let tables = || schema.tables().map(|table| table.id).chain(schema.dropped_tables());
+    let is_held = |owner, epoch: kula_handoff::Epoch| tables().any(|table| held.contains(&epoch.table(table, owner)));
+    // After a failure the next start tries again.
+    drop(kula_handoff::forget_dropped_guests(disk, is_held));
 }
