@@ -33,6 +33,8 @@ pub(crate) struct MembershipActor {
     member_tracker: MemberTracker,
     /// Whether the shards were told so.
     is_format_newest: bool,
+    /// Whether the shards were told that they may append to their manifests.
+    shards_append: bool,
     /// Whether a timer is set that checks again if the node is ready.
     is_settling: bool,
     /// Whether the node had no ring when it last looked.
@@ -66,6 +68,7 @@ pub(crate) fn spawn(parts: Parts, thread: ActorThread, registry: &Registry) -> (
         is_settling: false,
         lacked_ring: false,
         is_format_newest: false,
+        shards_append: false,
     })
 }
 
@@ -75,6 +78,9 @@ impl MembershipActor {
         let ring = self.parts.ring.load();
         if ring.has_epochs() && !std::mem::replace(&mut self.is_format_newest, true) {
             self.parts.replicas.use_newest_format();
+        }
+        if ring.forgets_history() && !std::mem::replace(&mut self.shards_append, true) {
+            self.parts.replicas.append_to_manifests();
         }
         let membership = self.parts.gossip.membership().load();
         let Changes { admission, members, bind } = self.member_tracker.look(&ring, &membership);

@@ -29,6 +29,8 @@ pub use identity::{
     Identity, IdentityFile, check_unlocked, has_identity, has_lock_file, read_identity, remake_identity,
 };
 pub use kula_types::Compression;
+#[doc(hidden)]
+pub use messages::AppendToManifest;
 pub use messages::{
     Apply, ApplyChanges, ApplyOp, BindCluster, CleanUp, Command, CommandEnd, Drain, DropColumns, DropTables,
     ExtendLease, FindSstables, Flush, FlushReport, GetFootprints, GetIdentity, GetLarge, GetNewest, GetTableSizes,

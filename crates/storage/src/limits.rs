@@ -72,7 +72,7 @@ pub const SPARES_SHARE_MAX: u64 = 16;
 /// Interval at which the identity actor checks whether the clock's lease must be renewed.
 pub const LEASE_CHECK: Duration = Duration::from_millis(250);
 
-/// Most damaged blocks that a shard logs. Each is logged once.
+/// Most damaged blocks that a shard logs until its damage is mended. Each is logged once.
 pub const DAMAGE_SAID_MAX: usize = 64;
 
 /// Most damaged blocks that a scrub of a shard reports. The next scrub reports the others.
@@ -91,6 +91,18 @@ pub const MERGE_INPUTS_MAX: usize = 32;
 pub const SMALL_SSTABLE_BYTES: u64 = 1 << 20;
 /// SSTables below that size, of one table and time window, that a shard keeps although they do not overlap.
 pub const SMALL_SSTABLES_MAX: usize = 4;
+/// Size below which an SSTable counts against the next bound, as a multiple of a small one. Four fit into a merge's piece.
+pub const MEDIUM_SSTABLE_FACTOR: u64 = 16;
+/// SSTables below that size that a shard keeps of one table, in all time windows: as many as may overlap.
+pub const MEDIUM_SSTABLES_MAX: usize = OVERLAP_MAX;
+/// SSTables of a shard from which each table keeps only its equal share of this number in small ones.
+pub const SSTABLES_SHARED: usize = 1 << 15;
+/// SSTables of a shard above which the log and the status warn. Releases before 0.4.0 open a third more.
+pub const SSTABLES_WARNS: usize = 3 << 14;
+/// SSTables of a shard from which writes are refused, so that the manifest has room for the flushes that are left.
+pub const SSTABLES_REFUSES: usize = 1 << 19;
+/// SSTables after which a plan takes no further table, if a merge is due: enough to fill a change of the manifest.
+pub const PLAN_SSTABLES: usize = 8 * EDIT_SSTABLES_MAX;
 /// Input up to which a merge shares its change of the manifest with those of other tables.
 pub const SMALL_MERGE_BYTES: u64 = 4 << 20;
 /// SSTables that such a change removes, or one for dropped data. Each of them holds its descriptors meanwhile.
@@ -188,8 +200,8 @@ pub const POOL_THREADS_MAX: usize = 256;
 pub const WORKER_MAILBOX: usize = 2 * SHARDS_MAX as usize;
 pub const IDENTITY_MAILBOX: usize = 256;
 
-/// Most tables in a manifest. The decoder checks it; compaction keeps the number far below.
-pub const MANIFEST_TABLES_MAX: usize = 1 << 16;
+/// Most SSTables in a manifest, so that it fits a state file. Writes are refused long before (`SSTABLES_REFUSES`).
+pub const MANIFEST_TABLES_MAX: usize = 700_000;
 /// Most damaged ranges in a manifest. A start that finds more is refused, because the disk is at its end.
 pub const MANIFEST_DAMAGED_MAX: usize = 1 << 12;
 /// Most ring partitions with fences in a manifest.

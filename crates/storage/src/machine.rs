@@ -329,7 +329,7 @@ impl ShardMachine {
     pub fn statistics(&self) -> ShardStatistics {
         let pending_bytes = u64::try_from(self.writes.pending_bytes).unwrap_or(u64::MAX);
         let statistics = self.shard.statistics();
-        let live = self.shard.live().iter().filter(|meta| self.is_damaged(meta.file)).count();
+        let live = self.damaged_sstables().count();
         ShardStatistics { pending_bytes, damaged_sstables: statistics.damaged_sstables + live, ..statistics }
     }
 
@@ -339,7 +339,7 @@ impl ShardMachine {
             self.shard.detach_index(*file);
         }
         if let StorageError::Damaged { file: Some(file), .. } = error {
-            self.misread.retain(|file| self.shard.live().iter().any(|meta| meta.file == *file));
+            self.misread.retain(|file| self.shard.is_live(*file));
             self.misread.insert(*file);
         }
     }

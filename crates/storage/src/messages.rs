@@ -377,8 +377,7 @@ pub struct SnapshotPart {
 pub struct SealSnapshot {
     pub id: SnapshotId,
     pub about: SnapshotAbout,
-    /// Files in the root of the data directory that belong to other parts of the node. They are replaced and never
-    /// changed, so that a link keeps them as they are.
+    /// Files in the root of the data directory that belong to other parts of the node.
     pub state_files: Vec<&'static str>,
     pub reply: Reply<Result<(), StorageError>>,
 }
@@ -495,6 +494,13 @@ pub struct Drain {
 #[derive(Debug, kula_actor::Message)]
 #[rtype(result = "()")]
 pub struct UseNewestFormat;
+
+/// The cluster has format 6, so a shard may append its edits to the manifest.
+#[derive(Debug, Default, kula_actor::Message)]
+#[rtype(result = "()")]
+#[non_exhaustive]
+#[doc(hidden)]
+pub struct AppendToManifest {}
 
 /// The dropped columns of all tables, whose cells reads and merges leave out.
 #[derive(Debug, kula_actor::Message)]

@@ -209,6 +209,12 @@ impl Replicas {
         self.shards.iter().for_each(|shard| drop(shard.tell_forced(UseNewestFormat)));
     }
 
+    /// Lets the shards append to their manifests, on the terms of `use_newest_format`.
+    #[doc(hidden)]
+    pub fn append_to_manifests(&self) {
+        self.shards.iter().for_each(|shard| drop(shard.tell_forced(kula_storage::AppendToManifest::default())));
+    }
+
     pub fn votes(&self) -> &dyn Votes {
         self.votes.get().map_or(&NoVotes, Box::as_ref)
     }

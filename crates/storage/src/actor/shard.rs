@@ -47,6 +47,8 @@ pub struct ShardActor {
     metrics: ShardMetrics,
     meters: TableMeters,
     is_disk_tight: bool,
+    /// Whether the last count of SSTables was above `limits::SSTABLES_WARNS`.
+    has_many_sstables: bool,
     /// Whether the pacer counts this shard among those whose compaction is behind.
     is_behind: bool,
     logger: Logger,
@@ -177,6 +179,7 @@ impl ShardActor {
             machine,
             meters,
             is_disk_tight: false,
+            has_many_sstables: false,
             is_behind: false,
             clock,
             actors,
@@ -222,8 +225,7 @@ impl ShardActor {
                 let shard = self.machine.shard().index();
                 drop(self.actors.log.tell_forced(ShardFlushed { shard, until }));
                 self.metrics.flushed(report.bytes);
-                self.watch_filters();
-                self.metrics.holds(&self.machine.statistics());
+                self.watch_sstables();
                 slog::info!(self.logger, "flushed"; "event" => "flushed", "tables" => report.tables, "bytes" => report.bytes);
             }
             Effect::Checked { checked } => self.actors.losses.publish(checked),
@@ -231,8 +233,7 @@ impl ShardActor {
             Effect::Free { flushed } => drop(self.actors.flush.tell_forced(Free { flushed })),
             Effect::Merged { tables, bytes, purged } => {
                 self.metrics.merged(bytes, purged);
-                self.watch_filters();
-                self.metrics.holds(&self.machine.statistics());
+                self.watch_sstables();
                 slog::debug!(self.logger, "merged"; "event" => "merged", "tables" => tables, "bytes" => bytes);
             }
             Effect::CleanUpBegan => {
@@ -333,6 +334,21 @@ impl ShardActor {
         }
     }
 
+    /// Updates metrics and warnings after the set of SSTables has changed.
+    fn watch_sstables(&mut self) {
+        self.watch_filters();
+        let statistics = self.machine.statistics();
+        self.metrics.holds(&statistics);
+        let has_many = statistics.sstables > limits::SSTABLES_WARNS;
+        if !mem::replace(&mut self.has_many_sstables, has_many) && has_many {
+            slog::warn!(self.logger, "this shard has very many SSTables; `kula explain K0628` says what to do";
+                "event" => "many_sstables", "sstables" => statistics.sstables, "max" => limits::SSTABLES_REFUSES);
+        }
+        if statistics.damaged_sstables == 0 && self.damage_said.len() >= limits::DAMAGE_SAID_MAX {
+            self.damage_said.clear();
+        }
+    }
+
     /// Warns when the first SSTable goes without its filter.
     fn watch_filters(&self) {
         let count = i64::try_from(self.machine.shard().sstables_without_filter()).unwrap_or(i64::MAX);
@@ -369,7 +385,7 @@ impl Actor for ShardActor {
         }
         let lowest_clock = self.clock.lowest();
         self.step(ctx, |machine, effects| machine.start(lowest_clock, effects));
-        self.watch_filters();
+        self.watch_sstables();
         ctx.run_interval(limits::SURVEY_EVERY, |actor, ctx| {
             let (now, lowest_clock) = (actor.clock.mono(), actor.clock.lowest());
             actor.step(ctx, |machine, effects| machine.survey(now, lowest_clock, effects));
@@ -598,6 +614,14 @@ impl Handler<UseNewestFormat> for ShardActor {
 
     fn handle(&mut self, _: UseNewestFormat, _: &mut Self::Context) {
         self.machine.use_newest_format();
+    }
+}
+
+impl Handler<crate::AppendToManifest> for ShardActor {
+    type Result = ();
+
+    fn handle(&mut self, _: crate::AppendToManifest, _: &mut Self::Context) {
+        self.machine.append_to_manifest();
     }
 }
 

@@ -7,7 +7,7 @@ use super::{
     damaged_range::DamageChange,
     flush::FlushError,
     layout,
-    manifest::Manifest,
+    manifest_log::{LiveManifest, ManifestEdit, ManifestWriter},
     secondary::IndexFile,
     sstable::{self, FileId, Sstable, SstableMeta},
     tables,
@@ -18,11 +18,10 @@ use std::{collections::BTreeSet, sync::Arc};
 
 /// Makes a piece live. After an error the job can be repeated.
 pub struct EditJob {
-    /// The new manifest.
-    manifest: Manifest,
+    writer: ManifestWriter,
+    edit: ManifestEdit,
     added: Option<SstableMeta>,
     also_added: Vec<SstableMeta>,
-    removed: Vec<FileId>,
     partly_merged: Vec<SstableMeta>,
     /// Removed SSTables that may have the only copy of a damaged block.
     set_aside: BTreeSet<FileId>,
@@ -30,7 +29,7 @@ pub struct EditJob {
     restored: BTreeSet<FileId>,
     has_given_up: bool,
     purged: u64,
-    /// Whether a table of the shard has a seal.
+    /// Whether a table of the shard has a seal, or the shard has ever purged.
     has_seals: bool,
     /// Whether the new SSTable may have an index file.
     has_indexes: bool,
@@ -40,12 +39,11 @@ pub struct EditJob {
 
 /// The result of an edit, which is durable.
 pub struct Edited {
-    pub manifest: Manifest,
+    pub(crate) edit: ManifestEdit,
     /// The new table, open.
     pub added: Option<Sstable>,
     /// As in `Piece`, open.
     pub also_added: Vec<Sstable>,
-    pub removed: Vec<FileId>,
     /// New manifest entries of the SSTables whose beginning a merge has used up.
     pub partly_merged: Vec<SstableMeta>,
     /// Whether damaged blocks were given up, so that the new SSTable lacks data of the removed ones.
@@ -55,46 +53,44 @@ pub struct Edited {
 }
 
 impl EditJob {
-    pub fn new(manifest: &Manifest, piece: &Piece, has_seals: bool) -> EditJob {
-        let mut manifest = Manifest { generation: manifest.generation + 1, ..manifest.clone() };
-        manifest.tables.retain(|meta| !piece.used_up.contains(&meta.file));
+    pub(super) fn new(manifest: &LiveManifest, writer: ManifestWriter, piece: &Piece, has_seals: bool) -> EditJob {
         let mut partly_merged = Vec::new();
         if let Some(PartlyMerged { files, through }) = &piece.partly_merged {
-            for meta in &mut manifest.tables {
-                if files.contains(&meta.file) && meta.first <= *through {
-                    meta.first = Token(through.0 + 1);
-                    partly_merged.push(*meta);
-                }
-            }
+            let begun = files.iter().filter_map(|file| manifest.get(*file)).filter(|meta| meta.first <= *through);
+            partly_merged.extend(begun.map(|meta| SstableMeta { first: Token(through.0 + 1), ..*meta }));
         }
-        manifest.tables.extend(piece.added.iter().chain(&piece.also_added));
-        if piece.purged > 0 {
-            manifest.purged_through = Some(manifest.generation);
-        }
+        let mut damaged = manifest.damaged.clone();
         let (mut set_aside, mut restored, mut has_given_up) = (BTreeSet::new(), BTreeSet::new(), false);
         for change in &piece.damage {
             match change {
                 DamageChange::Isolated(range) => {
-                    manifest.damaged.push(*range);
+                    damaged.push(*range);
                     set_aside.insert(range.block.file);
                 }
                 DamageChange::Restored(block) => {
-                    manifest.damaged.retain(|range| range.block != *block);
+                    damaged.retain(|range| range.block != *block);
                     restored.insert(block.file);
                 }
                 DamageChange::GivenUp(block) => {
-                    manifest.damaged.retain(|range| range.block != *block);
+                    damaged.retain(|range| range.block != *block);
                     has_given_up = true;
                 }
             }
         }
-        restored.retain(|file| manifest.damaged.iter().all(|range| range.block.file != *file));
-        let (added, removed) = (piece.added, piece.used_up.clone());
+        restored.retain(|file| damaged.iter().all(|range| range.block.file != *file));
+        let edit = ManifestEdit {
+            has_purged: piece.purged > 0,
+            removed: piece.used_up.clone(),
+            put: partly_merged.iter().chain(&piece.added).chain(&piece.also_added).copied().collect(),
+            damaged: (damaged != manifest.damaged).then_some(damaged),
+            ..ManifestEdit::after(manifest)
+        };
+        let has_seals = has_seals || edit.has_purged || manifest.purged_through.is_some();
         EditJob {
-            manifest,
-            added,
+            writer,
+            edit,
+            added: piece.added,
             also_added: piece.also_added.clone(),
-            removed,
             partly_merged,
             set_aside,
             restored,
@@ -111,11 +107,11 @@ impl EditJob {
     }
 
     pub fn shard(&self) -> u16 {
-        self.manifest.shard
+        self.writer.shard
     }
 
     pub fn run(&self, disk: &dyn Disk) -> Result<Edited, FlushError> {
-        let directory = layout::shard_dir(self.manifest.shard);
+        let directory = layout::shard_dir(self.writer.shard);
         // The new SSTable is opened before the manifest names it, because it might be unreadable or exceed the limit of
         // open files.
         let open = |meta: &SstableMeta| -> Result<Sstable, FlushError> {
@@ -127,14 +123,12 @@ impl EditJob {
         };
         let added = self.added.as_ref().map(open).transpose()?;
         let also_added = self.also_added.iter().map(open).collect::<Result<_, _>>()?;
-        self.manifest.write(disk)?;
+        self.writer.write(disk, &self.edit)?;
         self.remove(disk, &directory);
-        let (manifest, removed) = (self.manifest.clone(), self.removed.clone());
         Ok(Edited {
-            manifest,
+            edit: self.edit.clone(),
             added,
             also_added,
-            removed,
             partly_merged: self.partly_merged.clone(),
             has_given_up: self.has_given_up,
             purged: self.purged,
@@ -143,7 +137,7 @@ impl EditJob {
 
     /// Deletes the replaced files. Readers that have a file open can go on. The next start deletes files that remain.
     fn remove(&self, disk: &dyn Disk, directory: &str) {
-        for file in &self.removed {
+        for file in &self.edit.removed {
             if self.set_aside.contains(file) {
                 drop(tables::set_aside(disk, directory, *file));
             } else {
@@ -151,7 +145,7 @@ impl EditJob {
             }
         }
         self.restored.iter().for_each(|file| tables::remove_set_aside(disk, directory, *file));
-        if self.has_seals || self.manifest.purged_through.is_some() {
+        if self.has_seals {
             // A file that returns after a crash could have deleted values of a range that this node has got back (ADR 0024).
             // After a purge it is set aside instead, and takes space until an operator deletes it.
             drop(disk.sync_dir(directory));

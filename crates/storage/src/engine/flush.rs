@@ -8,6 +8,7 @@
 use super::{
     layout,
     manifest::Manifest,
+    manifest_log::{ManifestEdit, ManifestWriter},
     memtable::Memtable,
     secondary::{self, MemoryIndexes},
     settings::SettingsByTable,
@@ -27,8 +28,9 @@ const FILES_OF_A_TABLE: usize = 2;
 
 pub struct FlushJob {
     memtable: Arc<Memtable>,
-    /// The current manifest. No other job changes it while this one runs.
-    manifest: Manifest,
+    writer: ManifestWriter,
+    /// An empty edit of the current manifest. No other job changes that while this one runs.
+    edit: ManifestEdit,
     settings: SettingsByTable,
     /// SSTables of an earlier attempt whose manifest may have reached the disk. The next attempt must reuse them.
     written: Option<Vec<SstableMeta>>,
@@ -38,7 +40,8 @@ pub struct FlushJob {
 
 /// The durable result of a flush.
 pub struct Flushed {
-    pub manifest: Manifest,
+    pub shard: u16,
+    pub(crate) edit: ManifestEdit,
     /// The new SSTables, open.
     pub tables: Vec<Sstable>,
     pub report: FlushReport,
@@ -71,8 +74,20 @@ impl From<DiskError> for FlushError {
 }
 
 impl FlushJob {
-    pub fn new(memtable: Arc<Memtable>, manifest: Manifest, settings: SettingsByTable) -> Self {
-        FlushJob { memtable, manifest, settings, written: None, _indexes: Arc::default() }
+    pub(super) fn new(
+        memtable: Arc<Memtable>,
+        manifest: &Manifest,
+        writer: ManifestWriter,
+        settings: SettingsByTable,
+    ) -> Self {
+        FlushJob {
+            memtable,
+            writer,
+            edit: ManifestEdit::after(manifest),
+            settings,
+            written: None,
+            _indexes: Arc::default(),
+        }
     }
 
     pub(super) fn holding(self, indexes: Arc<MemoryIndexes>) -> Self {
@@ -80,7 +95,7 @@ impl FlushJob {
     }
 
     pub fn shard(&self) -> u16 {
-        self.manifest.shard
+        self.writer.shard
     }
 
     /// Whether the manifest on disk is certainly the old one, so that other jobs may change it.
@@ -89,9 +104,9 @@ impl FlushJob {
     }
 
     /// Bases the next attempt on a newer manifest.
-    pub fn rebase(&mut self, manifest: Manifest) {
+    pub fn rebase(&mut self, manifest: &Manifest) {
         assert!(self.has_written_nothing(), "tables belong to the manifest that they were written for");
-        self.manifest = manifest;
+        self.edit = ManifestEdit::after(manifest);
     }
 
     pub fn run(&mut self, disk: &dyn Disk) -> Result<Flushed, FlushError> {
@@ -100,8 +115,8 @@ impl FlushJob {
 
     /// As `run`. `pace` gets the bytes of each partition.
     pub(super) fn run_paced(&mut self, disk: &dyn Disk, pace: &mut dyn FnMut(usize)) -> Result<Flushed, FlushError> {
-        let directory = layout::shard_dir(self.manifest.shard);
-        let generation = self.manifest.generation + 1;
+        let directory = layout::shard_dir(self.writer.shard);
+        let generation = self.edit.generation;
         let (new, may_be_named) = match self.written.take() {
             Some(written) => (written, true),
             None => (self.write_tables(disk, &directory, generation, pace)?, false),
@@ -117,13 +132,12 @@ impl FlushJob {
                 return Err(error.into());
             }
         };
-        let mut manifest = Manifest { generation, ..self.manifest.clone() };
-        manifest.tables.extend(&new);
+        let mut edit = ManifestEdit { put: new.clone(), ..self.edit.clone() };
         if let Some(until) = self.memtable.until() {
-            assert!(until >= manifest.flushed, "a memtable starts where the last flush ended");
-            manifest.flushed = until;
+            assert!(until >= edit.flushed, "a memtable starts where the last flush ended");
+            edit.flushed = until;
         }
-        if let Err(error) = manifest.write(disk) {
+        if let Err(error) = self.writer.write(disk, &edit) {
             // The new manifest may be on disk despite the error, so the SSTables that it names must stay for the next
             // attempt.
             self.written = Some(new);
@@ -131,7 +145,7 @@ impl FlushJob {
         }
         tables.iter_mut().for_each(|sstable| self.attach_indexes(disk, &directory, sstable, pace));
         let report = FlushReport { tables: new.len(), bytes: new.iter().map(SstableMeta::bytes).sum(), generation };
-        Ok(Flushed { manifest, tables, report })
+        Ok(Flushed { shard: self.shard(), edit, tables, report })
     }
 
     /// A failure is left to an `IndexJob`, because writes wait for the flush.
@@ -148,7 +162,7 @@ impl FlushJob {
 
     /// Deletes the SSTables of earlier attempts, unless the manifest on disk names them or cannot be read.
     pub fn abandon(self, disk: &dyn Disk) {
-        let shard = self.manifest.shard;
+        let shard = self.writer.shard;
         let Ok(Some(durable)) = Manifest::read(disk, shard) else { return };
         let is_named = |file: FileId| durable.tables.iter().any(|meta| meta.file == file);
         let written = self.written.iter().flatten().map(|meta| meta.file);
@@ -204,7 +218,7 @@ impl FlushJob {
         file: FileId,
         pace: &mut dyn FnMut(usize),
     ) -> Result<Option<SstableMeta>, FlushError> {
-        let log = self.memtable.until().map(|until| LogSpan { first: self.manifest.flushed, last: until });
+        let log = self.memtable.until().map(|until| LogSpan { first: self.edit.flushed, last: until });
         let options = WriteOptions {
             log,
             format: self.settings.format,

@@ -166,7 +166,11 @@ impl HashTrees {
     }
 
     pub fn remove(&mut self, table: TableId) {
-        self.trees.remove(&table);
+        let freed = self.trees.remove(&table).map_or(0, |tree| tree.leaves.len());
+        if freed > 0 && self.leaf_bytes > limits::TREE_LEAF_BYTES_MIN && freed > self.leaves() {
+            // The leaves had grown for this table's data.
+            self.leaf_bytes = limits::TREE_LEAF_BYTES_MIN;
+        }
         self.claims.retain(|claim| claim.table != table);
     }
 

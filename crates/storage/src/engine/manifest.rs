@@ -1,17 +1,17 @@
-//! The manifest of a shard: its live tables, and the position up to which they hold the log. One small file, replaced
-//! atomically.
+//! The manifest of a shard: its live tables, and the position up to which they hold the log.
 //!
 #![doc = include_str!("../../../../docs/format/manifest.md")]
 //!
-//! The set of tables changes by one rename, so a crash leaves the old set or the new one; the next start checks files
+//! The set of tables changes by one rename or record, so a crash leaves the old set or the new one; the next start checks files
 //! that neither names (`tables`). Each table has the generation of its manifest, by which a stale block with a valid
 //! checksum is recognized.
 
-use super::{damaged_range::DamagedRange, layout, sstable::SstableMeta};
+use super::{damaged_range::DamagedRange, layout, manifest_log, sstable::SstableMeta};
 use crate::{StorageError, limits};
 use kula_disk::{
-    Disk, DiskError,
-    atomic::{self, Format, StateError, Versioned},
+    Disk, DiskError, Operation,
+    atomic::{self, Format, StateError},
+    journal::{self, Journaled},
     log::Position,
 };
 use kula_types::{Cursor, Truncated};
@@ -21,6 +21,10 @@ const FORMAT: Format = Format { magic: *b"KULAMANI", version: 3 };
 /// The format with damaged ranges.
 const FORMAT_2: Format = Format { version: 2, ..FORMAT };
 const FORMAT_1: Format = Format { version: 1, ..FORMAT };
+
+// The other fields take little more than 1 MiB.
+const _: () =
+    assert!(limits::MANIFEST_TABLES_MAX * SstableMeta::ENCODED_BYTES + (2 << 20) <= kula_disk::limits::STATE_BYTES_MAX);
 
 /// A shard's live tables.
 #[derive(Clone, Debug, PartialEq)]
@@ -52,7 +56,7 @@ pub struct PartitionFence {
 
 /// Errors of decoding a manifest.
 #[derive(Debug, thiserror::Error)]
-enum Invalid {
+pub(super) enum Invalid {
     #[error("it ends too early")]
     Truncated,
     #[error("{0} bytes are left over")]
@@ -67,6 +71,8 @@ enum Invalid {
     Range,
     #[error("it has room for damaged ranges and none")]
     NoRange,
+    #[error("the edit of generation {0} does not fit it")]
+    Edit(u64),
 }
 
 impl Manifest {
@@ -91,7 +97,7 @@ impl Manifest {
     pub fn read_in(disk: &dyn Disk, directory: &str, shard: u16) -> Result<Option<Self>, StorageError> {
         let damaged = |what: String| StorageError::ManifestDamaged { shard, what: what.into() };
         let name = layout::manifest_in(directory, shard);
-        let read = match atomic::read_since(disk, &name, FORMAT, FORMAT_1.version) {
+        let read = match journal::read(disk, &name, FORMAT, FORMAT_1.version) {
             Ok(read) => read,
             Err(StateError::Disk(error)) => return Err(error.into()),
             Err(error @ StateError::Newer { .. }) => {
@@ -101,10 +107,10 @@ impl Manifest {
                 return Err(damaged(error.to_string()));
             }
         };
-        let Some(Versioned { version, payload }) = read else { return Ok(None) };
+        let Some(Journaled { version, checkpoint, records, .. }) = read else { return Ok(None) };
         let format = Format { version, ..FORMAT };
-        let manifest = Manifest::decode(&payload, shard, format).map_err(|invalid| damaged(invalid.to_string()))?;
-        Ok(Some(manifest))
+        let manifest = Manifest::decode(&checkpoint, shard, format).and_then(|it| manifest_log::replay(it, &records));
+        manifest.map(Some).map_err(|invalid| damaged(invalid.to_string()))
     }
 
     /// Makes the manifest durable. After an error the file holds either the old one or this one.
@@ -114,12 +120,19 @@ impl Manifest {
 
     /// As `write`, in another data directory.
     pub fn write_in(&self, disk: &dyn Disk, directory: &str) -> Result<(), DiskError> {
-        assert!(self.tables.len() <= limits::MANIFEST_TABLES_MAX, "compaction bounds the number of tables");
-        assert!(self.damaged.len() <= limits::MANIFEST_DAMAGED_MAX, "a start bounds the number of damaged ranges");
-        atomic::write_atomic(disk, &layout::manifest_in(directory, self.shard), self.format(), &self.encode())
+        atomic::write_atomic(disk, &layout::manifest_in(directory, self.shard), self.format(), &self.payload()?)
     }
 
-    fn format(&self) -> Format {
+    /// The encoded manifest, unless it has no room in a state file.
+    pub(super) fn payload(&self) -> Result<Vec<u8>, DiskError> {
+        assert!(self.damaged.len() <= limits::MANIFEST_DAMAGED_MAX, "a start bounds the number of damaged ranges");
+        if self.tables.len() > limits::MANIFEST_TABLES_MAX {
+            return Err(DiskError::too_many_files(Operation::Write, &layout::manifest(self.shard)));
+        }
+        Ok(self.encode())
+    }
+
+    pub(super) fn format(&self) -> Format {
         match self.purged_through {
             Some(_) => FORMAT,
             None if self.damaged.is_empty() => FORMAT_1,
@@ -139,13 +152,9 @@ impl Manifest {
                 out.extend_from_slice(&number.to_le_bytes());
             }
         }
-        put_length(&mut out, self.tables.len());
-        for meta in &self.tables {
-            out.extend_from_slice(&meta.to_bytes());
-        }
+        put_sstables(&mut out, &self.tables);
         if self.format() != FORMAT_1 {
-            put_length(&mut out, self.damaged.len());
-            self.damaged.iter().for_each(|range| out.extend_from_slice(&range.to_bytes()));
+            put_damaged(&mut out, &self.damaged);
         }
         out.extend(self.purged_through.into_iter().flat_map(u64::to_le_bytes));
         out
@@ -163,18 +172,10 @@ impl Manifest {
         for _ in 0..count(&mut fields, limits::MANIFEST_FENCES_MAX)? {
             fences.push(PartitionFence { partition: fields.u32()?, fence: fields.u32()?, done: fields.u32()? });
         }
-        let mut tables = Vec::new();
-        for _ in 0..count(&mut fields, limits::MANIFEST_TABLES_MAX)? {
-            tables.push(SstableMeta::from_bytes(&fields.array()?).ok_or(Invalid::Meta)?);
-        }
-        let mut damaged = Vec::new();
-        if format != FORMAT_1 {
-            for _ in 0..count(&mut fields, limits::MANIFEST_DAMAGED_MAX)? {
-                damaged.push(DamagedRange::read(&mut fields)?.ok_or(Invalid::Range)?);
-            }
-            if damaged.is_empty() && format == FORMAT_2 {
-                return Err(Invalid::NoRange);
-            }
+        let tables = read_sstables(&mut fields)?;
+        let damaged = if format == FORMAT_1 { Vec::new() } else { read_damaged(&mut fields)? };
+        if damaged.is_empty() && format == FORMAT_2 {
+            return Err(Invalid::NoRange);
         }
         let purged_through = if format == FORMAT { Some(fields.u64()?) } else { None };
         match fields.rest().len() {
@@ -184,12 +185,32 @@ impl Manifest {
     }
 }
 
-fn put_length(out: &mut Vec<u8>, length: usize) {
+pub(super) fn put_sstables(out: &mut Vec<u8>, sstables: &[SstableMeta]) {
+    put_length(out, sstables.len());
+    sstables.iter().for_each(|meta| out.extend_from_slice(&meta.to_bytes()));
+}
+
+pub(super) fn read_sstables(fields: &mut Cursor<'_>) -> Result<Vec<SstableMeta>, Invalid> {
+    let all = 0..count(fields, limits::MANIFEST_TABLES_MAX)?;
+    all.map(|_| SstableMeta::from_bytes(&fields.array()?).ok_or(Invalid::Meta)).collect()
+}
+
+pub(super) fn put_damaged(out: &mut Vec<u8>, damaged: &[DamagedRange]) {
+    put_length(out, damaged.len());
+    damaged.iter().for_each(|range| out.extend_from_slice(&range.to_bytes()));
+}
+
+pub(super) fn read_damaged(fields: &mut Cursor<'_>) -> Result<Vec<DamagedRange>, Invalid> {
+    let all = 0..count(fields, limits::MANIFEST_DAMAGED_MAX)?;
+    all.map(|_| DamagedRange::read(fields)?.ok_or(Invalid::Range)).collect()
+}
+
+pub(super) fn put_length(out: &mut Vec<u8>, length: usize) {
     let length = u32::try_from(length).unwrap_or_else(|_| unreachable!("bounded far below 4 Gi"));
     out.extend_from_slice(&length.to_le_bytes());
 }
 
-fn count(fields: &mut Cursor<'_>, most: usize) -> Result<usize, Invalid> {
+pub(super) fn count(fields: &mut Cursor<'_>, most: usize) -> Result<usize, Invalid> {
     let count = usize::try_from(fields.u32()?).unwrap_or(usize::MAX);
     if count > most { Err(Invalid::TooMany(count)) } else { Ok(count) }
 }
@@ -205,6 +226,7 @@ mod tests {
     use super::*;
     use crate::engine::{
         BlockId,
+        manifest_log::{LiveManifest, ManifestEdit, ManifestWriter},
         sstable::{FileId, TokenSpan},
     };
     use kula_types::{TableId, Timestamp, Token};
@@ -318,5 +340,54 @@ mod tests {
             let format = Format { version, ..FORMAT };
             assert!(atomic::read_atomic(&disk, "shard-002/manifest", format).is_ok());
         }
+    }
+
+    fn numbered(number: u128) -> SstableMeta {
+        SstableMeta { file: FileId(number.to_le_bytes()), ..meta(0) }
+    }
+
+    #[test]
+    fn golden_bytes_of_an_edit_stay_readable_and_fit_one_generation() {
+        let (removed, put, damaged) = (vec![meta(1).file], vec![meta(0)], Some(Vec::new()));
+        let before = Manifest { tables: vec![meta(1)], ..with_damage(1) };
+        let record = ManifestEdit { has_purged: true, removed, put, damaged, ..ManifestEdit::after(&before) }.encode();
+        insta::assert_snapshot!(record.iter().map(|byte| format!("{byte:02x}")).collect::<String>(), @"0a0000000000000003000000000000000010000003010000000101010101010101010101010101010101000000000000000000000000000000000000000000000000000000ffffffffffffffffffffffffffffffffe803000000000000640000000000000032000000000000002800000000000000efbeadde7ffffffffffffffb800000000000000700000000");
+        let records = [record];
+        let after = manifest_log::replay(before, &records).unwrap();
+        assert_eq!(after, Manifest { generation: 10, purged_through: Some(10), ..manifest(1, 0) });
+        assert!(matches!(manifest_log::replay(after, &records), Err(Invalid::Edit(10))));
+    }
+
+    #[test]
+    fn more_sstables_than_earlier_releases_took_are_stored_and_no_number_panics() {
+        let disk = kula_disk::SimDisk::new(1);
+        disk.create_dir("shard-002").unwrap();
+        let many = Manifest { tables: (0..65_600).map(numbered).collect(), ..manifest(0, 0) };
+        many.write(&disk).unwrap();
+        let too_many = Manifest { tables: vec![meta(0); limits::MANIFEST_TABLES_MAX + 1], ..manifest(0, 0) };
+        assert!(too_many.write(&disk).unwrap_err().is_temporary());
+        assert!(Manifest::read(&disk, 2).unwrap() == Some(many));
+    }
+
+    #[test]
+    fn edits_are_appended_only_in_format_6_and_a_shrunken_manifest_frees_its_room() {
+        let disk = kula_disk::SimDisk::new(1);
+        disk.create_dir("shard-002").unwrap();
+        let mut live = LiveManifest::new(Manifest { tables: (0..500).map(numbered).collect(), ..manifest(0, 0) });
+        let mut writer = ManifestWriter::new(&live);
+        for number in 0..40_u8 {
+            writer.appends = number >= 5;
+            let (old, new) = (numbered(number.into()), numbered(500 + u128::from(number)));
+            let edit = ManifestEdit { removed: vec![old.file], put: vec![new], ..ManifestEdit::after(&live) };
+            writer.write(&disk, &edit).unwrap();
+            live.apply(&edit);
+            assert_eq!((live.get(old.file), live.get(new.file), live.tables.len()), (None, Some(&new), 500));
+            assert_eq!(Manifest::read(&disk, 2).unwrap().unwrap(), *live);
+            let file = journal::read(&disk, "shard-002/manifest", FORMAT_1, 1).unwrap().unwrap();
+            assert_eq!((file.has_journal, file.records.len()), (writer.appends, number.saturating_sub(5).into()));
+        }
+        let removed = live.tables.iter().map(|meta| meta.file).collect();
+        writer.write(&disk, &ManifestEdit { removed, ..ManifestEdit::after(&live) }).unwrap();
+        assert_eq!(disk.files(), [("shard-002/manifest".to_owned(), 8_192)]);
     }
 }

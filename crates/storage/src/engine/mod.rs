@@ -20,6 +20,7 @@ pub(crate) mod layout;
 mod link;
 mod loss;
 mod manifest;
+mod manifest_log;
 mod memtable;
 mod owned;
 mod reading;

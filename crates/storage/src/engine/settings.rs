@@ -74,6 +74,10 @@ impl SettingsByTable {
         self.tables.iter().filter_map(|(table, settings)| Some((*table, settings.sealed?))).collect()
     }
 
+    pub(super) fn has_seals(&self) -> bool {
+        self.tables.values().any(|settings| settings.sealed.is_some())
+    }
+
     /// The purge for reads of a table; None if the table has no seal and no dropped column.
     pub(super) fn read_purge(&self, table: TableId) -> Option<ReadPurge> {
         let (sealed, dropped_columns) = (self.of(table).sealed, self.dropped_columns(table));

@@ -8,18 +8,20 @@
 mod entries;
 mod footprint;
 mod indexes;
+mod merges;
 mod outranking;
 mod purge;
 mod reads;
 mod repair;
 mod survey;
+mod totals;
 mod unsealed;
 
 pub use footprint::{Footprint, TableFootprint};
 pub(crate) use survey::Circumstances;
 
 use super::{
-    compaction::{self, Candidate, Merge, MergeBounds, MergeSpace, MergeSpaceShare, Piece, Plan, RunStep},
+    compaction::{MergeSpace, MergeSpaceShare, Piece, SmallRule},
     damaged_range::{DamageChange, DamagedRange},
     edit::{EditJob, Edited},
     flush::{FlushJob, Flushed},
@@ -28,14 +30,14 @@ use super::{
     layout,
     link::LinkJob,
     loss::{self, LossSearch, LossStep},
-    manifest::Manifest,
+    manifest_log::{LiveManifest, ManifestWriter},
     memtable::Memtable,
     owned::OwnedTokens,
     reading::SliceRead,
     scrub::{BlockId, ScrubJob},
     settings::{Seals, SettingsByTable},
     siblings::{self, Siblings},
-    sstable::{BlockCache, BlockTerms, FileId, Format, Sstable, SstableMeta},
+    sstable::{BlockCache, BlockTerms, FileId, Sstable, SstableMeta},
     tables::{ShardStart, ShardTables, TableFinding},
 };
 use crate::{ShardStatistics, SnapshotId, StorageError, limits};
@@ -45,7 +47,6 @@ use kula_lattice::{Basis, Join, Mutation, Partition, Slice, SliceLimit, SlicePag
 use kula_resources::{Account, Grant, Memory, Size};
 use kula_types::{DecoratedKey, Mono, Overload, TableId, TableSettings, Timestamp, Token};
 use std::{
-    cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
     mem,
     sync::Arc,
@@ -85,6 +86,10 @@ pub struct Shard {
     flush_aside: Option<FlushJob>,
     /// Live SSTables of each table of the schema, sorted by their highest timestamp, newest first.
     tables: BTreeMap<TableId, Vec<Arc<Sstable>>>,
+    totals: totals::Totals,
+    /// The rule of the last plan, and the last table that it looked at.
+    small_rule: SmallRule,
+    last_planned: TableId,
     /// Largest number of live SSTables that share a token, over all tables of the schema.
     overlap: usize,
     /// Upper bound for the siblings that a cell has in all live SSTables together.
@@ -96,7 +101,8 @@ pub struct Shard {
     merge_space: MergeSpaceShare,
     /// Size at which the active memtable is flushed even if there is memory left: a small disk needs small SSTables.
     flush_at_most: usize,
-    manifest: Manifest,
+    manifest: LiveManifest,
+    writer: ManifestWriter,
     owned: OwnedTokens,
     trees: HashTrees,
     /// The horizons below which all owners hold the same, as repair last told them.
@@ -134,6 +140,7 @@ impl Shard {
             disk.sync_dir("")?;
         }
         let ShardTables { manifest, tables, findings } = start.run_with(shared.cache)?;
+        let manifest = LiveManifest::new(manifest);
         let mut shard = Shard {
             index,
             budget,
@@ -143,12 +150,16 @@ impl Shard {
             frozen: None,
             flush_aside: None,
             tables: BTreeMap::new(),
+            totals: totals::Totals::default(),
+            small_rule: SmallRule::default(),
+            last_planned: TableId([0; 16]),
             overlap: 0,
             siblings_max: Siblings::default(),
             cache: Arc::clone(shared.cache),
             memory: shared.pool.empty_grant(Size::Small),
             merge_space: MergeSpaceShare::new(shared.merge_space),
             flush_at_most: usize::MAX,
+            writer: ManifestWriter::new(&manifest),
             manifest,
             owned: OwnedTokens::default(),
             trees: HashTrees::default(),
@@ -158,10 +169,13 @@ impl Shard {
             incomplete: Arc::default(),
             is_editing: false,
         };
+        let mut by_table: BTreeMap<TableId, Vec<Arc<Sstable>>> = BTreeMap::new();
         for sstable in tables {
-            shard.tables.entry(sstable.meta().table).or_default().push(Arc::new(sstable));
+            by_table.entry(sstable.meta().table).or_default().push(Arc::new(sstable));
         }
-        shard.sort_tables();
+        for (table, opened) in by_table {
+            shard.change_sstables(table, |sstables| *sstables = opened);
+        }
         Ok((shard, findings))
     }
 
@@ -400,7 +414,8 @@ impl Shard {
         let memtable = Arc::new(mem::take(&mut self.active));
         self.frozen = Some(memtable.clone());
         self.indexes.frozen = Arc::new(mem::take(&mut self.indexes.active));
-        Some(FlushJob::new(memtable, self.manifest.clone(), self.settings.clone()).holding(self.indexes.frozen.clone()))
+        let flush = FlushJob::new(memtable, &self.manifest, self.writer.clone(), self.settings.clone());
+        Some(flush.holding(self.indexes.frozen.clone()))
     }
 
     /// Undoes the last `freeze`, whose job was dropped. No write may have arrived since.
@@ -414,116 +429,16 @@ impl Shard {
 
     /// Makes the flushed SSTables live. Returns the log position before which this shard needs no record.
     pub fn install(&mut self, flushed: Flushed) -> Position {
-        let Flushed { manifest, tables, .. } = flushed;
+        let Flushed { edit, tables, .. } = flushed;
         assert!(self.frozen.is_some(), "one flush at a time");
-        assert_eq!(manifest.generation, self.manifest.generation + 1, "nobody else changes the manifest");
         self.frozen = None;
         self.indexes.frozen = Arc::default();
-        self.manifest = manifest;
+        self.manifest.apply(&edit);
         for sstable in tables {
-            self.tables.entry(sstable.meta().table).or_default().push(Arc::new(sstable.with_cache(&self.cache)));
+            let sstable = Arc::new(sstable.with_cache(&self.cache));
+            self.change_sstables(sstable.meta().table, |sstables| sstables.push(sstable));
         }
-        self.sort_tables();
         self.manifest.flushed
-    }
-
-    /// Merge that frees the most disk space with at most `bytes_max` of input; None if no merge promises to free any.
-    /// Only SSTables for which `free` holds take part.
-    pub fn plan_relief(&self, bytes_max: u64, free: impl Fn(FileId) -> bool) -> Option<Merge> {
-        compaction::plan_relief(&self.candidates(free), bytes_max).map(|plan| self.merge_of(&plan))
-    }
-
-    /// Merge that saves reads the most, if one is due. Only SSTables for which `free` holds take part.
-    pub fn plan_merge(&self, level_bytes: u64, bounds: MergeBounds, free: impl Fn(FileId) -> bool) -> Option<Merge> {
-        self.due_merges(level_bytes, 0, bounds, free).first().map(|plan| self.merge_of(plan))
-    }
-
-    /// As `plan_merge`. A small merge takes those of other tables along, because with many tables a change of the manifest
-    /// costs more than the merge. Each keeps `keep_free_bytes` of the disk free.
-    pub(crate) fn plan_merges(
-        &self,
-        level_bytes: u64,
-        small_bytes: u64,
-        bounds: MergeBounds,
-        keep_free_bytes: u64,
-        free: impl Fn(FileId) -> bool,
-    ) -> Option<Merge> {
-        let plans = self.due_merges(level_bytes, small_bytes, bounds, free);
-        let (first, others) = plans.split_first()?;
-        let merge_of = |plan| self.merge_of(plan).keeping_free(keep_free_bytes);
-        let is_small = |plan: &Plan| plan.bytes <= limits::SMALL_MERGE_BYTES;
-        let (mut merge, mut inputs, mut bytes) = (merge_of(first), first.inputs.len(), first.bytes);
-        for plan in others.iter().filter(|plan| is_small(first) && is_small(plan)) {
-            (inputs, bytes) = (inputs + plan.inputs.len(), bytes + plan.bytes);
-            if inputs > limits::EDIT_SSTABLES_MAX || bytes > bounds.input_bytes_max.min(bounds.extra_bytes_max) {
-                break;
-            }
-            merge.companions.push(merge_of(plan));
-        }
-        Some(merge)
-    }
-
-    fn due_merges(
-        &self,
-        level_bytes: u64,
-        small_bytes: u64,
-        bounds: MergeBounds,
-        free: impl Fn(FileId) -> bool,
-    ) -> Vec<Plan> {
-        let is_sealed = |candidate: &Candidate| {
-            let Some(sealed) = self.agreed_seals.get(&candidate.table) else { return false };
-            self.sstables(candidate.table).iter().any(|it| it.meta().file == candidate.file && it.is_below(*sealed))
-        };
-        compaction::plans(
-            &self.candidates(free),
-            level_bytes,
-            small_bytes,
-            bounds,
-            |table| self.settings.of(table),
-            is_sealed,
-        )
-    }
-
-    /// Next merge on the way to one run (SSTables that do not overlap) for each table of the schema, and whether its
-    /// result already is the run. None if no SSTable of `files` is live. `extra_bytes_max` is as in `MergeBounds`.
-    pub fn plan_run(&self, files: &BTreeSet<FileId>, extra_bytes_max: u64) -> Option<(Merge, bool)> {
-        let candidates = self.candidates(|file| files.contains(&file));
-        let RunStep { plan, is_run } = compaction::plan_run(&candidates, extra_bytes_max)?;
-        Some((self.merge_of(&plan), is_run))
-    }
-
-    /// Estimated size of what merges have used up in SSTables for which `is_one` holds.
-    pub fn used_up_bytes(&self, is_one: impl Fn(FileId) -> bool) -> u64 {
-        let sstables = self.tables.values().flatten().filter(|sstable| is_one(sstable.meta().file));
-        sstables.map(|sstable| sstable.meta().bytes() - sstable.unmerged(sstable.meta().bytes())).sum()
-    }
-
-    /// Publishes the disk space that this shard's merges take beside their inputs.
-    pub fn count_merge_space(&mut self, extra_bytes: u64) {
-        self.merge_space.set_extra(extra_bytes);
-    }
-
-    /// Disk space that one more merge may take beside its inputs: what the merges of all shards leave of `base_bytes` and a
-    /// tenth of the data.
-    pub fn merge_space_left(&self, base_bytes: u64) -> u64 {
-        self.merge_space.left(base_bytes)
-    }
-
-    /// Among the SSTables in which every value expires, the one whose last value expires first, with that time. Only
-    /// SSTables for which `free` holds are considered.
-    pub fn expires_first(&self, free: impl Fn(FileId) -> bool) -> Option<(Timestamp, FileId)> {
-        let last_expiry = |sstable: &Arc<Sstable>| match &sstable.statistics().format {
-            Format::V2 { contents, .. } if contents.lasting_bodies == 0 => contents.expiries.map(|span| span.highest),
-            Format::V1 { .. } | Format::V2 { .. } => None,
-        };
-        let sstables = self.tables.values().flatten().filter(|sstable| free(sstable.meta().file));
-        sstables.filter_map(|sstable| Some((last_expiry(sstable)?, sstable.meta().file))).min()
-    }
-
-    /// A merge with a single input: rewrites the SSTable without the data that may be dropped.
-    pub fn rewrite(&self, file: FileId) -> Option<Merge> {
-        let candidate = self.candidates(|other| other == file).pop()?;
-        Some(self.merge_of(&Plan { table: candidate.table, inputs: vec![file], bytes: candidate.bytes }))
     }
 
     /// Lets merges drop the data of ranges that this node gave up.
@@ -545,30 +460,10 @@ impl Shard {
         (!used_up.is_empty()).then(|| Piece { used_up, ..Piece::of_nothing(self.index) })
     }
 
-    fn candidates(&self, is_one: impl Fn(FileId) -> bool) -> Vec<Candidate> {
-        let candidate = |sstable: &Arc<Sstable>| {
-            let meta = sstable.meta();
-            let SstableMeta { file, table, first, last, .. } = *meta;
-            let (bytes, partitions) =
-                (sstable.unmerged(meta.bytes()), sstable.unmerged(sstable.statistics().partitions));
-            Candidate { file, table, bytes, partitions, first, last, highest: sstable.highest_timestamp() }
-        };
-        self.tables.values().flatten().filter(|sstable| is_one(sstable.meta().file)).map(candidate).collect()
-    }
-
-    fn merge_of(&self, plan: &Plan) -> Merge {
-        let inputs = self.sstables(plan.table).iter().filter(|sstable| plan.inputs.contains(&sstable.meta().file));
-        let inputs = inputs.map(|sstable| (&**sstable).into()).collect();
-        Merge::new(self.index, plan.table, inputs, self.settings.compression(plan.table))
-            .above(self.settings.floor(plan.table))
-            .in_format(self.settings.format)
-            .without_columns(self.settings.dropped_columns(plan.table))
-    }
-
     /// Job that verifies a live SSTable. If the file must be rewritten, the blocks in `given_up` may be missing from
     /// it.
     pub fn scrub(&self, file: FileId, given_up: BTreeSet<BlockId>) -> Option<ScrubJob> {
-        let meta = *self.manifest.tables.iter().find(|meta| meta.file == file)?;
+        let meta = *self.manifest.get(file)?;
         let (generation, compression) = (self.next_generation(), self.settings.compression(meta.table));
         let format = self.settings.format;
         Some(ScrubJob { shard: self.index, meta, generation, compression, format, given_up, isolates: false })
@@ -578,10 +473,17 @@ impl Shard {
         &self.manifest.tables
     }
 
+    pub(crate) fn is_live(&self, file: FileId) -> bool {
+        self.manifest.get(file).is_some()
+    }
+
     /// Replaces the settings of all tables of the schema; a missing table has the defaults. Existing files keep their
     /// format until they are merged.
     pub fn set_tables(&mut self, tables: Arc<BTreeMap<TableId, TableSettings>>) {
+        let is_changed = |table: &TableId| tables.get(table).copied().unwrap_or_default() != self.settings.of(*table);
+        let changed = Vec::from_iter(self.tables.keys().copied().filter(is_changed));
         self.settings.set(tables);
+        changed.into_iter().for_each(|table| self.change_sstables(table, |_| ()));
         self.trees.set_seals(|table| self.settings.of(table).sealed);
     }
 
@@ -590,9 +492,14 @@ impl Shard {
         self.settings.format = super::sstable::FORMAT_VERSION;
     }
 
+    /// Lets flushes and merges append their edits to the manifest, which needs cluster format 6.
+    pub fn append_to_manifest(&mut self) {
+        self.writer.appends = true;
+    }
+
     /// Number of live SSTables whose filter is not in memory.
     pub fn sstables_without_filter(&self) -> usize {
-        self.tables.values().flatten().filter(|sstable| !sstable.has_filter()).count()
+        usize::try_from(self.totals.without_filter).unwrap_or(usize::MAX)
     }
 
     /// Largest number of live SSTables that share a token.
@@ -620,8 +527,9 @@ impl Shard {
     /// Manifest change that removes SSTables and damaged ranges of dropped tables, and SSTables that a truncate
     /// hides; None if there are none.
     pub fn piece_without(&self, dropped: &BTreeSet<TableId>) -> Option<Piece> {
-        let gone = self.manifest.tables.iter().filter(|meta| dropped.contains(&meta.table));
-        let truncated = self.tables.values().flatten().filter(|sstable| self.is_truncated(sstable));
+        let gone = dropped.iter().flat_map(|table| self.sstables(*table)).map(|sstable| sstable.meta());
+        let truncated = self.totals.truncated.iter().flat_map(|table| self.sstables(*table));
+        let truncated = truncated.filter(|sstable| self.is_truncated(sstable));
         let truncated = truncated.map(|sstable| sstable.meta()).filter(|meta| !dropped.contains(&meta.table));
         let used_up: Vec<FileId> =
             gone.chain(truncated).map(|meta| meta.file).take(limits::EDIT_SSTABLES_MAX).collect();
@@ -661,7 +569,7 @@ impl Shard {
     /// manifest.
     pub fn resume_flush(&mut self) -> Option<FlushJob> {
         let mut flush = self.flush_aside.take_if(|_| !self.is_editing)?;
-        flush.rebase(self.manifest.clone());
+        flush.rebase(&self.manifest);
         Some(flush)
     }
 
@@ -676,8 +584,8 @@ impl Shard {
             return None;
         }
         self.is_editing = true;
-
-        Some(EditJob::new(&self.manifest, piece, !self.seals().is_empty()).with_indexes(self.indexes.were_any))
+        let edit = EditJob::new(&self.manifest, self.writer.clone(), piece, self.settings.has_seals());
+        Some(edit.with_indexes(self.indexes.were_any))
     }
 
     /// Adopts the manifest and the SSTables that the last `edit` made durable.
@@ -687,30 +595,30 @@ impl Shard {
 
     /// As `install_edit`. Returns the SSTables that were removed, which are still open.
     pub(crate) fn replace_sstables(&mut self, edited: Edited) -> Vec<Arc<Sstable>> {
-        let Edited { manifest, added, also_added, removed, partly_merged, has_given_up, purged } = edited;
+        let Edited { edit, added, also_added, partly_merged, has_given_up, purged } = edited;
         assert!(self.is_editing, "an edit was begun");
-        assert_eq!(manifest.generation, self.manifest.generation + 1, "nobody else changes the manifest");
         self.is_editing = false;
-        self.mark_dropped(&manifest, has_given_up || purged > 0);
-        self.manifest = manifest;
-        let mut gone = Vec::new();
-        for sstables in self.tables.values_mut() {
-            gone.extend(sstables.extract_if(.., |sstable| removed.contains(&sstable.meta().file)));
+        self.mark_dropped(&edit, has_given_up || purged > 0);
+        let removed = BTreeSet::from_iter(&edit.removed);
+        let changed = removed.iter().filter_map(|file| self.manifest.get(**file)).chain(&edit.put);
+        let changed: BTreeSet<TableId> = changed.map(|meta| meta.table).collect();
+        self.manifest.apply(&edit);
+        let added = added.into_iter().chain(also_added).map(|sstable| Arc::new(sstable.with_cache(&self.cache)));
+        let (mut added, mut gone) = (Vec::from_iter(added), Vec::new());
+        for table in changed {
+            self.change_sstables(table, |sstables| {
+                gone.extend(sstables.extract_if(.., |sstable| removed.contains(&sstable.meta().file)));
+                for sstable in sstables.iter_mut() {
+                    if let Some(meta) = partly_merged.iter().find(|meta| meta.file == sstable.meta().file) {
+                        *sstable = Arc::new(sstable.with_meta(meta));
+                    }
+                }
+                sstables.extend(added.extract_if(.., |sstable| sstable.meta().table == table));
+            });
         }
         self.indexes
             .needless
             .extend(gone.iter().filter(|sstable| sstable.secondary.is_some()).map(|it| it.meta().file));
-        for meta in partly_merged {
-            let sstables = self.tables.get_mut(&meta.table).into_iter().flatten();
-            sstables.filter(|sstable| sstable.meta().file == meta.file).for_each(|sstable| {
-                *sstable = Arc::new(sstable.with_meta(&meta));
-            });
-        }
-        self.tables.retain(|_, sstables| !sstables.is_empty());
-        for sstable in added.into_iter().chain(also_added) {
-            self.tables.entry(sstable.meta().table).or_default().push(Arc::new(sstable.with_cache(&self.cache)));
-        }
-        self.sort_tables();
         gone
     }
 
@@ -762,34 +670,18 @@ impl Shard {
     pub fn statistics(&self) -> ShardStatistics {
         let bytes = |count: usize| u64::try_from(count).unwrap_or(u64::MAX);
         let in_memory = self.active.tables().chain(self.frozen.iter().flat_map(|frozen| frozen.tables()));
-        let tables: BTreeSet<TableId> = self.tables.keys().copied().chain(in_memory).collect();
-        let in_sstables: u64 = self.tables.values().flatten().map(|sstable| sstable.statistics().plain_bytes).sum();
+        let only_in_memory: BTreeSet<TableId> = in_memory.filter(|table| !self.tables.contains_key(table)).collect();
         let in_memtables = self.active.plain_bytes() + self.frozen.as_ref().map_or(0, |frozen| frozen.plain_bytes());
         ShardStatistics {
-            plain_bytes: in_sstables + bytes(in_memtables),
+            plain_bytes: self.totals.plain_bytes + bytes(in_memtables),
             memtable_bytes: bytes(self.active.heap_bytes()),
             frozen_bytes: bytes(self.frozen.as_ref().map_or(0, |frozen| frozen.heap_bytes())),
             pending_bytes: 0,
             sstables: self.manifest.tables.len(),
-            sstable_bytes: self.manifest.tables.iter().map(SstableMeta::bytes).sum(),
-            tables: tables.len(),
+            sstable_bytes: self.totals.bytes,
+            tables: self.tables.len() + only_in_memory.len(),
             damaged_sstables: self.manifest.damaged.iter().map(|range| range.block.file).collect::<BTreeSet<_>>().len(),
         }
-    }
-
-    /// Restores the order of `tables` and recomputes `overlap` and `siblings_max`. Required after each change of the set
-    /// of SSTables.
-    fn sort_tables(&mut self) {
-        self.overlap = 0;
-        let most = self.tables.values().flatten().map(|sstable| sstable.statistics().siblings_max());
-        let most = most.fold(Siblings::default(), Siblings::max);
-        for sstables in self.tables.values_mut() {
-            sstables.sort_by_key(|sstable| Reverse(sstable.highest_timestamp()));
-            let spans = sstables.iter().map(|sstable| (sstable.meta().first, sstable.meta().last));
-            self.overlap = self.overlap.max(largest_overlap(spans));
-        }
-        self.siblings_max = most.times(self.overlap);
-        self.merge_space.set_data(self.manifest.tables.iter().map(SstableMeta::bytes).sum());
     }
 }
 

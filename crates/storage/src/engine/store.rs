@@ -357,7 +357,7 @@ impl Engine {
     }
 
     fn take_over(&mut self, flushed: Flushed) -> FlushReport {
-        let (index, report) = (flushed.manifest.shard, flushed.report);
+        let (index, report) = (flushed.shard, flushed.report);
         let until = self.shards[usize::from(index)].install(flushed);
         self.commit_log.flushed(index, until);
         report

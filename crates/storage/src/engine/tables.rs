@@ -16,7 +16,11 @@ use super::{
 };
 use crate::{StorageError, limits};
 use kula_disk::{Disk, DiskError, log::Loss};
-use std::{collections::BTreeSet, fmt, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    sync::Arc,
+};
 
 /// Parameters for opening a shard.
 #[derive(Clone, Copy)]
@@ -343,10 +347,11 @@ impl Finder<'_> {
     /// Opens the index files of live SSTables, and deletes all others. An index is built again where its file is missing.
     fn attach_indexes(&mut self, names: &[String]) {
         let (disk, directory) = (self.start.disk, &self.directory);
+        let mut live = BTreeMap::from_iter(self.tables.iter_mut().map(|sstable| (sstable.meta().file, sstable)));
         for (name, (file, is_finished)) in
             names.iter().filter_map(|name| Some((name, secondary::parse_file_name(name)?)))
         {
-            let sstable = self.tables.iter_mut().find(|sstable| is_finished && sstable.meta().file == file);
+            let sstable = live.get_mut(&file).filter(|_| is_finished);
             match sstable.and_then(|sstable| Some((sstable, IndexFile::open(disk, directory, file).ok()?))) {
                 Some((sstable, opened)) => sstable.secondary = Some(Arc::new(opened)),
                 None => drop(disk.unlink(&format!("{directory}/{name}"))),

@@ -131,8 +131,7 @@ impl RunningCommand {
         if self.is_working {
             return false;
         }
-        let live = SstableMeta::files(shard.live());
-        self.left.retain(|file| live.contains(file));
+        self.left.retain(|file| shard.is_live(*file));
         let has_ranges = matches!(&self.work, Work::Scrub { ranges, .. } if !ranges.is_empty());
         self.is_cancelled || (self.left.is_empty() && !has_ranges && !self.awaits_merge)
     }

@@ -43,7 +43,7 @@ impl ShardMachine {
                 self.jobs.retry = limits::FLUSH_RETRY_MIN;
                 self.jobs.flush_waits = None;
                 let added = edited.added.as_ref().map(|table| *table.meta());
-                let removed = edited.removed.clone();
+                let removed = edited.edit.removed.clone();
                 let also_added: Vec<_> = edited.also_added.iter().map(|table| *table.meta()).collect();
                 let bytes = added.iter().chain(&also_added).map(|meta| meta.data_bytes).sum();
                 effects.push(Effect::Merged { tables: removed.len(), bytes, purged: edited.purged });
@@ -55,6 +55,11 @@ impl ShardMachine {
                     self.jobs.command.iter_mut().for_each(|command| command.took_other(Some(meta), false));
                 }
                 let replaced = self.shard.replace_sstables(*edited);
+                for file in &removed {
+                    self.damaged.remove(file);
+                    self.misread.remove(file);
+                    self.seals.forget(*file);
+                }
                 if let Job::Edit(mut edit) = job {
                     edit.replaced = replaced;
                     effects.push(Effect::Free { flushed: Job::Edit(edit) });

@@ -139,7 +139,7 @@ impl ShardMachine {
 
     /// Whether merges must run at full speed, because writes would otherwise soon be slowed or lack disk space.
     pub fn is_behind(&self) -> bool {
-        self.shard.overlap() > limits::OVERLAP_MAX_DEFAULT || self.space.is_tight || self.jobs.flush_waits.is_some()
+        self.shard.is_behind() || self.space.is_tight || self.jobs.flush_waits.is_some()
     }
 
     /// Manifest change that removes SSTables without reading them: of dropped or truncated tables, or of ranges that were given up.
@@ -248,7 +248,7 @@ impl ShardMachine {
         if let Some(merge) = self.next_reclaim(bounds, is_free) {
             return Some(merge.keeping_free(self.keep_free_bytes()));
         }
-        if let Some(merge) = self.next_purge(bounds, is_free) {
+        if let Some(merge) = self.shard.plan_purge(bounds, is_free, |file| self.seals.is_examined(file)) {
             self.begin_purge(&merge);
             return Some(merge.keeping_free(self.keep_free_bytes()));
         }

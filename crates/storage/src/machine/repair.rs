@@ -106,12 +106,12 @@ impl ShardMachine {
             let has_one_copy = live.iter().any(|meta| meta.file == **file && !replicated.contains(&meta.table));
             has_one_copy && !scrubber.is_running && !scrubber.postponed.contains_key(file)
         }));
-        scrubber.due.retain(|file| live.iter().any(|meta| meta.file == *file));
+        scrubber.due.retain(|file| self.shard.is_live(*file));
         scrubber.postponed.retain(|_, until| now < *until);
         scrubber.replicated = replicated;
         let statistics = self.shard.statistics();
         let is_editing = matches!(self.jobs.merge, MergeState::Written { .. } | MergeState::Editing { .. });
-        let of_sstables = self.shard.live().iter().filter(|meta| self.is_damaged(meta.file)).map(|meta| meta.table);
+        let of_sstables = self.damaged_sstables().map(|meta| meta.table);
         Inspected {
             damaged_tables: self.shard.damaged_ranges().iter().map(|range| range.table).chain(of_sstables).collect(),
             damaged: self.shard.damaged_ranges().to_vec(),
@@ -130,16 +130,19 @@ impl ShardMachine {
             || self.jobs.known_damage.iter().any(|block| block.file == file)
     }
 
+    /// The live SSTables for which `is_damaged` holds.
+    pub(super) fn damaged_sstables(&self) -> impl Iterator<Item = &SstableMeta> {
+        let has_none = self.misread.is_empty() && self.damaged.is_empty() && self.jobs.known_damage.is_empty();
+        self.shard.live().iter().take_while(move |_| !has_none).filter(|meta| self.is_damaged(meta.file))
+    }
+
     fn next_to_isolate(&self) -> Option<&SstableMeta> {
         let Scrubber { replicated, postponed, .. } = &self.scrubber;
-        if self.misread.is_empty() && self.damaged.is_empty() && self.jobs.known_damage.is_empty() {
-            return None;
-        }
         // The new SSTable needs as much room as the old one, which stays until its blocks are restored.
         let has_room = |meta: &SstableMeta| !self.space.is_tight || meta.bytes() < self.space.free_bytes / 4;
-        self.shard.live().iter().find(|meta| {
+        self.damaged_sstables().find(|meta| {
             let may_try = replicated.contains(&meta.table) && !postponed.contains_key(&meta.file);
-            may_try && self.is_damaged(meta.file) && has_room(meta)
+            may_try && has_room(meta)
         })
     }
 

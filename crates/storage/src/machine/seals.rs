@@ -9,8 +9,8 @@ use crate::{
     StorageError,
     engine::{
         Seals,
-        compaction::{Merge, MergeBounds, Piece},
-        sstable::{FileId, SstableMeta},
+        compaction::{Merge, Piece},
+        sstable::FileId,
     },
 };
 use kula_disk::log::Position;
@@ -62,6 +62,16 @@ impl SealState {
         }
     }
 
+    /// Each SSTable causes at most one merge for its tombstones under a seal, and the output causes none, so these merges
+    /// end even if nothing can be dropped.
+    pub fn is_examined(&self, file: FileId) -> bool {
+        self.examined.contains_key(&file)
+    }
+
+    pub fn forget(&mut self, file: FileId) {
+        self.examined.remove(&file);
+    }
+
     /// A piece of a merge is written.
     pub fn written(&mut self, piece: &Piece, merge: &Merge) {
         if let Some(added) = piece.added.filter(|_| merge.purge_cause().is_some()) {
@@ -98,16 +108,8 @@ impl ShardMachine {
         self.seals.examined.retain(|_, table| epoch(&before, table) == epoch(&self.seals.known, table));
     }
 
-    /// The next merge that is run for its tombstones alone. Each SSTable causes at most one under a seal, and the output
-    /// causes none, so these merges end even if nothing can be dropped.
-    pub(super) fn next_purge(&self, bounds: MergeBounds, is_free: impl Fn(FileId) -> bool) -> Option<Merge> {
-        self.shard.plan_purge(bounds, is_free, |file| self.seals.examined.contains_key(&file))
-    }
-
-    /// Records that a merge from `next_purge` begins.
+    /// Records that a merge begins which is run for its tombstones alone.
     pub(super) fn begin_purge(&mut self, merge: &Merge) {
-        let live = SstableMeta::files(self.shard.live());
-        self.seals.examined.retain(|file, _| live.contains(file));
         self.seals.examined.extend(merge.purge_cause().map(|file| (file, merge.table)));
     }
 }

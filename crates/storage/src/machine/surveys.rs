@@ -41,6 +41,11 @@ impl ShardMachine {
         self.shard.use_newest_format();
     }
 
+    /// As `Shard::append_to_manifest`.
+    pub fn append_to_manifest(&mut self) {
+        self.shard.append_to_manifest();
+    }
+
     /// Begins the surveys that are due. The caller repeats this every `limits::SURVEY_EVERY`.
     pub fn survey(&mut self, now: Mono, lowest_clock: Option<Timestamp>, effects: &mut Vec<Effect>) {
         self.row_sizes.tick(now, lowest_clock);

@@ -124,10 +124,10 @@ impl ShardMachine {
         if is_full && op.mutation.delta.has_values() {
             return Some(StorageError::DiskFull { wrote: false });
         }
-        let overlap = self.shard.overlap();
-        if overlap >= limits::OVERLAP_REFUSES {
-            let full = Overload::count(&"storage/compaction".into(), overlap, limits::OVERLAP_REFUSES);
-            return Some(StorageError::Overloaded(full));
+        let counts =
+            [(self.shard.overlap(), limits::OVERLAP_REFUSES), (self.shard.live().len(), limits::SSTABLES_REFUSES)];
+        if let Some((count, max)) = counts.into_iter().find(|(count, max)| count >= max) {
+            return Some(StorageError::Overloaded(Overload::count(&"storage/compaction".into(), count, max)));
         }
         let why = (&self.path, self.jobs.flush_waits.as_ref());
         let refusal =

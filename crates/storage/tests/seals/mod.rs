@@ -2,6 +2,7 @@
 
 mod dead_data;
 mod model;
+mod windows;
 
 use crate::{
     one_thread::OneThread,
@@ -42,6 +43,7 @@ fn started(disk: &SimDisk, sealed: Option<Horizon>, piece_bytes: u64) -> OneThre
     let config = StorageConfig { shards: Some(1), memtable_heap, commitlog_total, commitlog_segment, ..tiny() };
     let mut opened = open(Arc::new(disk.clone()), &config, &clock(), Loss::Refuse).unwrap();
     opened.engine.set_tables(&settings(sealed));
+    opened.engine.shards[0].append_to_manifest();
     OneThread::start_with_pieces(disk, opened, piece_bytes).unwrap()
 }
 

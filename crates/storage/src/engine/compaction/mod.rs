@@ -10,14 +10,18 @@ mod extra;
 mod merge;
 #[cfg(test)]
 mod model;
+mod neighbours;
 mod plan;
 mod purge;
 mod relief;
 mod run;
+#[cfg(test)]
+mod years;
 
 pub use extra::{MergeSpace, MergeSpaceShare};
 pub use merge::{Merge, MergeError, MergeInput, PartlyMerged, Piece};
-pub use plan::{Candidate, MergeBounds, Plan, plan, plans};
+pub use neighbours::Lifetime;
+pub use plan::{Candidate, MergeBounds, Plan, SmallRule, plan, plans};
 pub use purge::{Purge, PurgePlan, plan_purge};
 pub use relief::plan_relief;
 pub use run::{RunStep, plan_run};

@@ -63,6 +63,7 @@ impl Model {
             first: Token(token(first)),
             last: Token(token(last).wrapping_add((1 << 56) - 1)),
             highest,
+            lifetime: super::Lifetime::Unlimited,
         };
         self.live.insert(file.0, (candidate, slots));
     }

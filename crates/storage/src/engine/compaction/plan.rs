@@ -8,9 +8,13 @@
 //!
 //! With the option `window`, an SSTable belongs to the time window of its highest timestamp, and only SSTables of one
 //! window are merged. Once a window is over, its SSTables become one run. Late data is merged into that run only when
-//! it amounts to a quarter of it, so that the run is not rewritten again and again.
+//! it amounts to a quarter of it, so that the run is not rewritten again and again. Windows are mixed only in a
+//! table that has too many SSTables (`neighbours`).
 
-use super::extra::{InputSize, extra_bytes};
+use super::{
+    extra::{InputSize, extra_bytes},
+    neighbours::{self, Lifetime},
+};
 use crate::{engine::sstable::FileId, limits};
 use kula_types::{TableId, TableSettings, Timestamp, Token, Window};
 use std::{
@@ -18,7 +22,7 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
-/// Number of SSTables that are merged at a time when too many share a token. A larger number would be cheaper, but
+/// Number of SSTables that are merged at a time when a table has too many. A larger number would be cheaper, but
 /// would mix more windows.
 const NEIGHBOURS: usize = 4;
 
@@ -34,6 +38,7 @@ pub struct Candidate {
     pub last: Token,
     /// Highest timestamp in the SSTable; None if nothing in it has a timestamp.
     pub highest: Option<Timestamp>,
+    pub lifetime: Lifetime,
 }
 
 /// SSTables to merge into one run.
@@ -61,6 +66,15 @@ impl MergeBounds {
     pub const ANY: MergeBounds = MergeBounds { input_bytes_max: u64::MAX, extra_bytes_max: u64::MAX };
 }
 
+/// The SSTables that are merged for their number, also if they do not overlap. The default merges none.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct SmallRule {
+    /// Size below which an SSTable is small.
+    pub bytes: u64,
+    /// Small SSTables that each table may keep while its shard has too many.
+    pub share: Option<usize>,
+}
+
 /// A possible merge.
 struct Choice<'a> {
     /// Number of overlapping SSTables beyond the threshold: the urgency of the merge.
@@ -79,16 +93,15 @@ pub fn plan(
     bounds: MergeBounds,
     settings: impl Fn(TableId) -> TableSettings,
 ) -> Option<Plan> {
-    plans(candidates, level_bytes, 0, bounds, settings, |_| false).into_iter().next()
+    plans(candidates, level_bytes, SmallRule::default(), bounds, settings, |_| false).into_iter().next()
 }
 
 /// As `plan`: one merge for each table of the schema that needs one, the most urgent first. Above the lowest level,
-/// sealed SSTables are merged only with each other, so that seal rounds need not read their data again. SSTables below
-/// `small_bytes` are merged once there are many, also if they do not overlap.
+/// sealed SSTables are merged only with each other, so that seal rounds need not read their data again.
 pub fn plans(
     candidates: &[Candidate],
     level_bytes: u64,
-    small_bytes: u64,
+    small: SmallRule,
     bounds: MergeBounds,
     settings: impl Fn(TableId) -> TableSettings,
     is_sealed: impl Fn(&Candidate) -> bool,
@@ -106,8 +119,11 @@ pub fn plans(
         match ranked.filter(|(_, plan)| fits(plan)).max_by_key(|(rank, _)| *rank) {
             Some(best) => due.push(best),
             None => {
-                let choice = smallest_neighbours(candidates, settings(*table));
-                let choice = choice.or_else(|| many_small_ones(candidates, small_bytes, settings(*table)));
+                let (settings, medium_bytes) = (settings(*table), small.bytes * limits::MEDIUM_SSTABLE_FACTOR);
+                let choice = overlapping_neighbours(candidates, settings)
+                    .or_else(|| many_small_ones(candidates, small.bytes, settings))
+                    .or_else(|| surplus_neighbours(candidates, medium_bytes, limits::MEDIUM_SSTABLES_MAX, settings))
+                    .or_else(|| surplus_neighbours(candidates, small.bytes, small.share?, settings));
                 crowded.extend(choice.map(|choice| choice.plan(bounds)));
             }
         }
@@ -134,7 +150,7 @@ fn choices<'a>(
     }
     let newest = windows.last_key_value().map(|(window, _)| *window);
     let mut choices = Vec::new();
-    for (window, candidates) in windows {
+    for (window, candidates) in windows.into_iter().filter(|(_, candidates)| candidates.len() > 1) {
         if Some(window) != newest {
             choices.extend(best_crowd(&candidates, 2, is_worth_a_run));
         }
@@ -184,25 +200,38 @@ fn each_crowd<'a>(candidates: &[&'a Candidate], mut visit: impl FnMut(&[&'a Cand
     }
 }
 
-/// If more SSTables share a token than a read should ask, chooses some that are neighbours in time and density and the
-/// smallest together. This bounds the overlap for any number of windows and levels. The newest window is not mixed with
-/// older ones.
-fn smallest_neighbours<'a>(candidates: &[&'a Candidate], settings: TableSettings) -> Option<Choice<'a>> {
+/// If more SSTables share a token than a read should ask, chooses some that are neighbours in time and density. This
+/// bounds the overlap for any number of windows and levels. The newest window is not mixed with older ones.
+fn overlapping_neighbours<'a>(candidates: &[&'a Candidate], settings: TableSettings) -> Option<Choice<'a>> {
     let four_levels = 4 * (settings.scaling.threshold() - 1);
     let max = match settings.window {
         Window::NONE => four_levels.clamp(limits::OVERLAP_MAX_DEFAULT, limits::OVERLAP_MAX),
         _ => limits::OVERLAP_MAX,
     };
-    let order = |table: &Candidate| (window_of(table, settings), density(table));
-    let mut crowd = best_crowd(candidates, max + 1, |_| true)?.crowd;
-    crowd.sort_by_key(|table| (order(table), table.file));
-    let newest = crowd.last().map(|table| window_of(table, settings));
-    let is_new = |table: &Candidate| Some(window_of(table, settings)) == newest;
-    let neighbours = crowd.windows(NEIGHBOURS).filter(|some| is_new(some[0]) == is_new(some[NEIGHBOURS - 1]));
-    let smallest = neighbours.min_by_key(|neighbours| density_of(neighbours))?;
-    let between = order(smallest[0])..=order(smallest[NEIGHBOURS - 1]);
+    let crowd = best_crowd(candidates, max + 1, |_| true)?.crowd;
+    let place = neighbours::places(&crowd, settings);
+    let order = |table: &Candidate| (place(table), density(table));
+    let crowd = neighbours::choose(&crowd, NEIGHBOURS, order)?;
+    let between = order(crowd[0])..=order(crowd[NEIGHBOURS - 1]);
     let others = candidates.iter().filter(|table| between.contains(&order(table))).copied().collect();
-    Some(Choice { past: 0, crowd: smallest.to_vec(), others })
+    Some(Choice { past: 0, crowd, others })
+}
+
+/// If more than `max` SSTables are below `bytes`, chooses some that are neighbours in time and size. So the number of a
+/// table's SSTables follows its data, and not the calendar.
+fn surplus_neighbours<'a>(
+    candidates: &[&'a Candidate],
+    bytes: u64,
+    max: usize,
+    settings: TableSettings,
+) -> Option<Choice<'a>> {
+    let below = Vec::from_iter(candidates.iter().copied().filter(|candidate| candidate.bytes < bytes));
+    let surplus = below.len().checked_sub(max + 1)?;
+    // A backlog goes in larger steps.
+    let count = (surplus / NEIGHBOURS).clamp(NEIGHBOURS, limits::MERGE_INPUTS_MAX).min(below.len());
+    let place = neighbours::places(candidates, settings);
+    let crowd = neighbours::choose(&below, count, |table| (place(table), table.bytes.into()))?;
+    Some(Choice { past: 0, crowd, others: Vec::new() })
 }
 
 /// The small SSTables of a window that has too many. A quiet table flushes a few keys at a time, which seldom overlap.
@@ -251,7 +280,7 @@ pub(super) fn inputs_that_fit<'a, 'b>(inputs: &'b [&'a Candidate], extra_bytes_m
     &inputs[..count.min(inputs.len())]
 }
 
-fn window_of(candidate: &Candidate, settings: TableSettings) -> i64 {
+pub(super) fn window_of(candidate: &Candidate, settings: TableSettings) -> i64 {
     settings.window.number_of(candidate.highest.unwrap_or(Timestamp::MIN))
 }
 
@@ -298,7 +327,16 @@ mod tests {
         let token = |slot: u64| Token(i64::MIN.wrapping_add((slot << 56).cast_signed()));
         let last = Token(token(slots.end).0.wrapping_sub(1));
         let (file, table) = (FileId([number; 16]), TableId([7; 16]));
-        Candidate { file, table, bytes, partitions: 0, first: token(slots.start), last, highest: None }
+        Candidate {
+            file,
+            table,
+            bytes,
+            partitions: 0,
+            first: token(slots.start),
+            last,
+            highest: None,
+            lifetime: Lifetime::Unlimited,
+        }
     }
 
     #[test]
@@ -306,7 +344,14 @@ mod tests {
         let inputs = |bytes, sealed: u8| {
             let candidates = [1, 2, 3, 4].map(|number| table(number, bytes, 0..256));
             let is_sealed = |candidate: &Candidate| candidate.file.0[0] <= sealed;
-            let plans = plans(&candidates, 1_000, 0, MergeBounds::ANY, |_| TableSettings::default(), is_sealed);
+            let plans = plans(
+                &candidates,
+                1_000,
+                SmallRule::default(),
+                MergeBounds::ANY,
+                |_| TableSettings::default(),
+                is_sealed,
+            );
             plans.first().map_or(0, |plan| plan.inputs.len())
         };
         assert_eq!([0, 3, 4].map(|sealed| inputs(1 << 20, sealed)), [4, 0, 4]);
@@ -317,7 +362,14 @@ mod tests {
     fn many_small_sstables_are_merged_although_none_overlaps_another() {
         let inputs = |count: u8, bytes| {
             let apart: Vec<_> = (0..count).map(|it| table(it, bytes, it.into()..u64::from(it) + 1)).collect();
-            let plans = plans(&apart, LEVEL, 500, MergeBounds::ANY, |_| TableSettings::default(), |_| false);
+            let plans = plans(
+                &apart,
+                LEVEL,
+                SmallRule { bytes: 500, share: None },
+                MergeBounds::ANY,
+                |_| TableSettings::default(),
+                |_| false,
+            );
             plans.first().map_or(0, |plan| plan.inputs.len())
         };
         assert_eq!([inputs(4, 499), inputs(5, 499), inputs(5, 500)], [0, 5, 0]);

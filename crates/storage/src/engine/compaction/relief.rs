@@ -40,7 +40,7 @@ pub fn plan_relief(candidates: &[Candidate], bytes_max: u64) -> Option<Plan> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::sstable::FileId;
+    use crate::engine::{compaction::Lifetime, sstable::FileId};
     use kula_types::Token;
 
     fn candidate(number: u8, partitions: u64, tokens: (i64, i64)) -> Candidate {
@@ -52,6 +52,7 @@ mod tests {
             first: Token(tokens.0),
             last: Token(tokens.1),
             highest: None,
+            lifetime: Lifetime::Unlimited,
         }
     }
 

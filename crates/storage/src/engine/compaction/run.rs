@@ -32,12 +32,21 @@ pub fn plan_run(candidates: &[Candidate], extra_bytes_max: u64) -> Option<RunSte
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::sstable::FileId;
+    use crate::engine::{compaction::Lifetime, sstable::FileId};
     use kula_types::Token;
 
     fn candidate(number: u8, table: u8, bytes: u64, first: i64, last: i64) -> Candidate {
         let (file, table) = (FileId([number; 16]), TableId([table; 16]));
-        Candidate { file, table, bytes, partitions: 1, first: Token(first), last: Token(last), highest: None }
+        Candidate {
+            file,
+            table,
+            bytes,
+            partitions: 1,
+            first: Token(first),
+            last: Token(last),
+            highest: None,
+            lifetime: Lifetime::Unlimited,
+        }
     }
 
     #[test]

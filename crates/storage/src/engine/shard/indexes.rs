@@ -12,7 +12,12 @@ use crate::{
 use kula_index::{IndexId, Search, SearchMode, Secondary, limits::APPROXIMATE_VECTORS_MIN};
 use kula_lattice::Mutation;
 use kula_types::TableId;
-use std::{collections::BTreeMap, mem, ops::Bound, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem,
+    ops::Bound,
+    sync::Arc,
+};
 
 /// Invariant: `active` and `frozen` have each index of `SettingsByTable::indexes` for all of their memtable.
 #[derive(Default)]
@@ -54,6 +59,7 @@ impl Shard {
             return;
         }
         let known = mem::replace(&mut self.settings.indexes, Arc::clone(&wanted));
+        self.totals.unindexed.extend(self.tables.keys().filter(|table| known.get(table) != wanted.get(table)));
         let is_in = |all: &SecondariesByTable, table, id| {
             all.get(&table).is_some_and(|of| of.iter().any(|index| index.id() == id))
         };
@@ -84,7 +90,9 @@ impl Shard {
     /// The job for the next SSTable that lacks an index, or else for one that has a dropped index; None if all is in order.
     pub fn next_index_job(&mut self) -> Option<IndexJob> {
         let mut outdated: Vec<(bool, Arc<Sstable>)> = Vec::new();
-        for (table, sstables) in self.tables.iter().filter(|_| self.indexes.is_told) {
+        let unindexed = if self.indexes.is_told { mem::take(&mut self.totals.unindexed) } else { BTreeSet::new() };
+        for table in &unindexed {
+            let sstables = self.sstables(*table);
             let wanted = || self.settings.indexes(*table).iter().map(|index| index.id());
             let differs = |it: &&Arc<Sstable>| !it.secondary.iter().flat_map(|file| file.ids()).eq(wanted());
             outdated.extend(sstables.iter().filter(differs).map(|it| (wanted().all(|id| has(it, id)), it.clone())));
@@ -94,6 +102,7 @@ impl Shard {
         {
             self.detach_index(sstable.meta().file);
         }
+        self.totals.unindexed.extend(outdated.iter().map(|(_, sstable)| sstable.meta().table));
         outdated.retain(|(_, sstable)| !self.indexes.failed.contains_key(&sstable.meta().file));
         // Small SSTables come first, so that a small table does not wait for a large one.
         let next = outdated.into_iter().min_by_key(|(is_complete, sstable)| (*is_complete, sstable.meta().bytes()));
@@ -114,16 +123,23 @@ impl Shard {
         })?;
         // The new file has taken the name of a needless one.
         self.indexes.needless.retain(|needless| *needless != file);
-        match self.tables.values_mut().flatten().find(|sstable| sstable.meta().file == file) {
+        match self.sstable_to_reindex(file) {
             Some(sstable) => Arc::make_mut(sstable).secondary = Some(Arc::new(built)),
             None => self.indexes.needless.push(file),
         }
         Ok(())
     }
 
+    /// A live SSTable whose index file is about to change.
+    fn sstable_to_reindex(&mut self, file: FileId) -> Option<&mut Arc<Sstable>> {
+        let table = self.manifest.get(file)?.table;
+        self.totals.unindexed.insert(table);
+        self.tables.get_mut(&table)?.iter_mut().find(|sstable| sstable.meta().file == file)
+    }
+
     /// Gives up an SSTable's index file, because it is damaged or needless.
     pub fn detach_index(&mut self, file: FileId) {
-        let sstable = self.tables.values_mut().flatten().find(|sstable| sstable.meta().file == file);
+        let sstable = self.sstable_to_reindex(file);
         if sstable.and_then(|sstable| Arc::make_mut(sstable).secondary.take()).is_some() {
             self.indexes.needless.push(file);
         }

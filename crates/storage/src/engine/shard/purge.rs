@@ -8,7 +8,7 @@ use crate::engine::{
     sstable::FileId,
 };
 use kula_disk::log::Position;
-use kula_types::Timestamp;
+use kula_types::{TableId, Timestamp};
 
 impl Shard {
     /// The seals that reads obey.
@@ -19,6 +19,8 @@ impl Shard {
     /// Lets merges purge under these seals. Everything that the shard accepted before it learned them must be flushed.
     /// Returns the seals of before.
     pub fn purge_under(&mut self, seals: Seals) -> Seals {
+        let is_new = |table: &&TableId| seals.get(table) != self.flushed_seals.get(table);
+        self.totals.unpurged.extend(self.tables.keys().filter(is_new));
         std::mem::replace(&mut self.flushed_seals, seals)
     }
 
@@ -45,15 +47,22 @@ impl Shard {
     /// A merge that is worth running for the tombstones that it drops. Only SSTables for which `is_free` holds take part.
     /// `is_examined` holds for those that are no reason for such a merge any more.
     pub fn plan_purge(
-        &self,
+        &mut self,
         bounds: MergeBounds,
         is_free: impl Fn(FileId) -> bool,
         is_examined: impl Fn(FileId) -> bool,
     ) -> Option<Merge> {
-        self.flushed_seals.iter().find_map(|(table, sealed)| {
-            let free: Vec<_> = self.sstables(*table).iter().filter(|sstable| is_free(sstable.meta().file)).collect();
-            let PurgePlan { plan, cause } = plan_purge(&free, *sealed, bounds, &is_examined)?;
-            Some(self.merge_of(&plan).for_purge_of(cause))
-        })
+        let plan_for = |table: TableId| {
+            let sealed = *self.flushed_seals.get(&table)?;
+            let free: Vec<_> = self.sstables(table).iter().filter(|sstable| is_free(sstable.meta().file)).collect();
+            plan_purge(&free, sealed, bounds, &is_examined)
+        };
+        let found = self.totals.unpurged.iter().copied().find_map(plan_for);
+        let due = found.as_ref().map(|found| found.plan.table);
+        let passed = self.totals.unpurged.iter().copied().take_while(|table| Some(*table) != due);
+        for table in Vec::from_iter(passed.filter(|table| !self.is_held_up(*table, bounds, &is_free))) {
+            self.totals.unpurged.remove(&table);
+        }
+        found.map(|PurgePlan { plan, cause }| self.merge_of(&plan).for_purge_of(cause))
     }
 }

@@ -7,7 +7,7 @@ use crate::{
         hash_tree::{ClaimId, HashTrees, Leaf, TreeRead, TreeStep},
         incomplete::{Incomplete, IncompleteReads},
         layout,
-        manifest::Manifest,
+        manifest_log::ManifestEdit,
         sstable::TokenSpan,
     },
     limits,
@@ -98,13 +98,13 @@ impl Shard {
     /// Marks the leaves whose data changes with the next manifest: where blocks are lost, and in ranges that were given up.
     /// `has_lost_parts` is set if blocks were given up or tombstones purged. Reads still show the sealed dead dots of a cell
     /// with later dots, which a merge without these drops.
-    pub(super) fn mark_dropped(&mut self, next: &Manifest, has_lost_parts: bool) {
-        let kept: kula_types::Map<_, _> = next.tables.iter().map(|meta| (meta.file, meta)).collect();
+    pub(super) fn mark_dropped(&mut self, edit: &ManifestEdit, has_lost_parts: bool) {
+        let changed = edit.removed.iter().copied().chain(edit.put.iter().map(|meta| meta.file));
         for trees in [&mut self.trees, &mut self.unsealed_trees] {
-            for range in next.damaged.iter().filter(|range| !self.manifest.damaged.contains(range)) {
+            for range in edit.damaged.iter().flatten().filter(|range| !self.manifest.damaged.contains(range)) {
                 trees.mark_where(range.table, |leaf| leaf.overlaps(range.tokens));
             }
-            for meta in self.manifest.tables.iter().filter(|meta| kept.get(&meta.file) != Some(meta)) {
+            for meta in changed.clone().filter_map(|file| self.manifest.get(file)) {
                 if has_lost_parts {
                     trees.mark_where(meta.table, |leaf| leaf.overlaps(meta.tokens()));
                 } else if let Some(owned) = self.owned.of(meta).filter(|owned| !owned.covers(meta.tokens())) {

@@ -16,6 +16,8 @@ impl Shard {
     /// Sets the horizons below which all owners hold the same.
     pub(crate) fn set_agreed_seals(&mut self, seals: Arc<Seals>) {
         self.unsealed_trees.set_seals(|table| seals.get(&table).copied());
+        let is_new = |table: &&TableId| seals.get(table) != self.agreed_seals.get(table);
+        self.totals.unplanned.extend(self.tables.keys().filter(is_new));
         self.agreed_seals = seals;
     }
 
