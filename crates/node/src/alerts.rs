@@ -11,7 +11,7 @@ use std::{
 };
 
 /// `deploy/prometheus/alerts.yml` has a rule for each.
-const EVENTS: [&str; 35] = [
+const EVENTS: [&str; 36] = [
     "accept_failed",
     "actor_failed",
     "anti_entropy_repaired",
@@ -34,6 +34,7 @@ const EVENTS: [&str; 35] = [
     "log_full",
     "loss_accepted",
     "mailbox",
+    "many_sstables",
     "peer_down",
     "peer_refused",
     "refused_by_cluster",

@@ -15,8 +15,8 @@ use kula_wire::{
     verbs::{
         seal::{AskRounds, Rounds},
         status::{
-            AskClients, AskFindings, AskIncomplete, AskNewest, AskOverdue, AskPlainBytes, AskSeries, AskUnusedSettings,
-            AskUsage, AskView, IncompleteRanges, Newest, NodeView,
+            AskClients, AskFindings, AskIncomplete, AskNewest, AskOverdue, AskPlainBytes, AskSeries, AskSstables,
+            AskUnusedSettings, AskUsage, AskView, IncompleteRanges, Newest, NodeView,
         },
         tasks::{AskSnapshots, AskTasks, RemoveSnapshot, StartTask, SteerTask},
     },
@@ -82,6 +82,9 @@ impl OperatorActor {
         } else if inbound.read::<AskFindings>().is_ok() {
             let (operator, reply) = (self.operator.clone(), inbound.reply_of::<AskFindings>());
             ctx.spawn(async move { reply.send(operator.own_findings().await) }.into_actor(self));
+        } else if inbound.read::<AskSstables>().is_ok() {
+            let (operator, reply) = (self.operator.clone(), inbound.reply_of::<AskSstables>());
+            ctx.spawn(async move { reply.send(operator.own_sstables().await) }.into_actor(self));
         } else if inbound.read::<AskOverdue>().is_ok() {
             let (operator, reply) = (self.operator.clone(), inbound.reply_of::<AskOverdue>());
             ctx.spawn(async move { reply.send(operator.own_overdue().await) }.into_actor(self));

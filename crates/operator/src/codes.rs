@@ -177,6 +177,7 @@ codes! {
     CERTIFICATE_EXPIRES_SOON = "K0625", None, "certificate-expires-soon", "A certificate expires soon";
     AUTHORITY_REFUSED = "K0626", None, "authority-refused", "The certificate authority refuses the command";
     HANDSHAKE_FAILED = "K0627", None, "handshake-failed", "The TLS handshake was not finished";
+    MANY_SSTABLES = "K0628", None, "many-sstables", "A shard has very many SSTables";
     HOST_UNKNOWN = "K0640", None, "host-unknown", "A host name cannot be resolved";
     SEED_FOREIGN = "K0641", None, "seed-foreign", "A seed does not answer as a node";
     CLOCK_WENT_BACK = "K0642", None, "clock-went-back", "The clock is behind the last run";

@@ -30,6 +30,7 @@ mod schema_changes;
 pub mod series;
 mod serving;
 mod sources;
+mod sstables;
 mod status;
 mod stored;
 #[cfg(test)]

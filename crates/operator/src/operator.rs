@@ -177,11 +177,11 @@ impl Operator {
         let ring = parts.ring.load();
         let membership = parts.gossip.membership().load();
         let views = join(parts.view(limits::PART_TIMEOUT), self.ask_all(&ring, &membership));
-        let ((mine, others), tasks, incomplete, (findings, overdue)) = join4(
+        let ((mine, others), tasks, incomplete, ((findings, many_sstables), overdue)) = join4(
             views,
             self.unfinished_tasks(),
             self.incomplete_ranges(),
-            join(self.findings(), self.overdue_warning()),
+            join(join(self.findings(), self.sstable_warnings()), self.overdue_warning()),
         )
         .await;
         let schema = parts.schema.load();
@@ -218,6 +218,7 @@ impl Operator {
             ..survey.status()
         };
         self.add_findings(&mut status, findings);
+        status.warnings.extend(many_sstables);
         if status.verdict == crate::Level::Ok && crate::certificates::has_expired(&membership, now) {
             let sentence = "a node's certificate has expired: it is cut off once its links break".into();
             let code = Some(crate::codes::CERTIFICATE_EXPIRED.code);

@@ -745,6 +745,11 @@ fn the_bytes_of_questions_for_series_and_clients() {
 }
 
 #[test]
+fn the_bytes_of_the_question_for_sstables() {
+    assert_eq!((crate::encode(&status::AskSstables).unwrap().len(), status::AskSstables::CODE), (0, 0x0719));
+}
+
+#[test]
 fn the_bytes_of_backups() {
     use crate::verbs::backup::{AskBackupState, BackupState, Busy, RestoreState, StartBackupJob};
     let restore = Some(RestoreState { backup: "b".into(), is_done: true });

@@ -153,6 +153,8 @@ fn cluster() -> Vec<Limit> {
         ("Storage shards of a node", count(storage::SHARDS_MAX)),
         ("Overlapping SSTables before writes are slowed for compaction", count(storage::OVERLAP_SLOWS)),
         ("Overlapping SSTables before writes are refused", count(storage::OVERLAP_REFUSES)),
+        ("SSTables of a shard before the status warns", count(storage::SSTABLES_WARNS)),
+        ("SSTables of a shard before writes are refused", count(storage::SSTABLES_REFUSES)),
         ("Requests in flight at each of a node's coordinators", count(coordinator::IN_FLIGHT_MAX)),
         ("Scans in flight at each of a node's coordinators", count(coordinator::SCANS_MAX)),
     ]

@@ -234,6 +234,17 @@ impl Verb for AskUsage {
     type Answer = crate::Blob;
 }
 
+/// Asks for the number of SSTables in the receiver's fullest shard. From cluster format 6 on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AskSstables;
+
+impl Verb for AskSstables {
+    const CODE: u16 = 0x0719;
+    const NAME: &'static str = "ask_sstables";
+    const LANE: Lane = Lane::Request;
+    type Answer = u64;
+}
+
 impl Verb for AskFindings {
     const CODE: u16 = 0x070b;
     const NAME: &'static str = "ask_findings";
