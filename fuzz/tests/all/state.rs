@@ -14,6 +14,7 @@ use kula_clock::{PeerAge, StoredAges};
 use kula_disk::{
     Disk, SimDisk,
     atomic::{Format, mend, read_atomic, write_atomic},
+    journal::{self, Journal},
     log::Position,
 };
 use kula_storage::{
@@ -25,7 +26,7 @@ use kula_storage::{
 };
 use kula_testkit::Random;
 use kula_types::{ClusterId, DirectoryAge, NodeId, TableId, Timestamp, Token};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 const ANY: Format = Format { magic: *b"KulaFuzz", version: 3 };
 const MANIFEST: Format = Format { magic: *b"KULAMANI", version: 1 };
@@ -165,6 +166,51 @@ fn manifest_of(format: Format, input: &Input, meter: &Meter) -> bool {
     true
 }
 
+fn journals() -> Vec<Bytes> {
+    let written = |records: u8| {
+        let (disk, mut journal) = (SimDisk::new(1), Journal::new("state", ANY));
+        (0..=records).for_each(|number| journal.write(&disk, &[number; 90], || vec![7; 30]).unwrap());
+        get(&disk, "state")
+    };
+    [0, 1, 5, 41].map(written).into()
+}
+
+fn journal_file(input: &Input, meter: &Meter) -> bool {
+    let disk = SimDisk::new(1);
+    put(&disk, "state", &input.bytes);
+    let read = || journal::read(&disk, "state", ANY, ANY.version);
+    let Ok(found) = meter.bounded(input.bytes.len(), FACTOR, read) else { return false };
+    mend(&disk, "state").unwrap();
+    assert_eq!((read(), mend(&disk, "state")), (Ok(found), Ok(false)));
+    true
+}
+
+/// Edits of generation 10 that remove an SSTable, and have the SSTables and damaged ranges of a manifest without fences.
+fn manifest_edits() -> Vec<Bytes> {
+    let edit = |flags: u8, manifest: &Bytes| {
+        Bytes::from(
+            [&10_u64.to_le_bytes()[..], &manifest[10..22], &[flags, 1, 0, 0, 0], &[7; 16], &manifest[26..]].concat(),
+        )
+    };
+    (0..4_u8).flat_map(|flags| manifests(flags & 2, None).into_iter().take(3).map(move |it| edit(flags, &it))).collect()
+}
+
+fn manifest_edit(input: &Input, meter: &Meter) -> bool {
+    static CHECKPOINT: LazyLock<Bytes> = LazyLock::new(|| manifests(0, None).swap_remove(1));
+    let (disk, mut journal) = (holding(MANIFEST_FILE, MANIFEST, &[]), Journal::new(MANIFEST_FILE, MANIFEST));
+    journal.checkpoint(&disk, &CHECKPOINT).unwrap();
+    if !journal.append(&disk, &input.bytes).unwrap() {
+        return false;
+    }
+    let Ok(Some(manifest)) = meter.bounded(input.bytes.len(), FACTOR, || Manifest::read(&disk, 0)) else {
+        return false;
+    };
+    assert_eq!(manifest.generation, 10);
+    manifest.write(&disk).unwrap();
+    assert_eq!(Manifest::read(&disk, 0).unwrap(), Some(manifest));
+    true
+}
+
 fn identities() -> Vec<Bytes> {
     let identity = |shards, bound, leased: Option<i64>| {
         let disk = SimDisk::new(u64::from(shards));
@@ -202,4 +248,6 @@ target!(a_state_file_of_any_bytes_with_a_right_checksum, 4, state_files(), refra
 target!(a_manifest_of_any_bytes, 4, manifests(0, None), manifest);
 target!(a_manifest_with_damaged_ranges_of_any_bytes, 4, manifests(3, None), damaged_manifest);
 target!(a_manifest_after_a_purge_of_any_bytes, 4, purged_manifests(), purged_manifest);
+target!(a_state_file_with_a_journal_of_any_bytes, 4, journals(), journal_file);
+target!(an_edit_of_a_manifest_of_any_bytes, 4, manifest_edits(), manifest_edit);
 target!(an_identity_of_any_bytes, 4, identities(), identity);
