@@ -75,8 +75,10 @@ impl Roles {
             role.grants.retain(|grant, _| self.is_of_use(grant, whole, schema));
             Some((name.clone(), Entry { role: Some(role), ..*entry }))
         });
-        let latest = self.latest.or(Some(Timestamp::MIN.next()));
-        Some(Roles { by_name: kept.collect(), latest, horizon: latest }).filter(|it| it.by_name != self.by_name)
+        let horizon = self.latest.or(Some(Timestamp::MIN.next()));
+        // A role's time of creation is its id, so a later role must not get that of a forgotten one.
+        let latest = horizon.max(self.by_name.values().map(|entry| entry.created).max());
+        Some(Roles { by_name: kept.collect(), latest, horizon }).filter(|it| it.by_name != self.by_name)
     }
 
     /// Whether the grant's object exists. It is looked up by its id, because one that has lost its name can regain it.

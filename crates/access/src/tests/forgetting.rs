@@ -71,6 +71,16 @@ fn a_node_from_before_a_drop_brings_no_role_back_and_loses_no_newer_one() {
 }
 
 #[test]
+fn a_role_never_gets_the_id_of_a_forgotten_one() {
+    let stale = Node::new(&["create ann", "grant SELECT on kv to ann", "drop ann"]);
+    let mut node = Node { micros: 1_000, ..stale.clone() };
+    node.forget();
+    node.stamped(&["create ann"]);
+    node.roles.join(stale.roles);
+    assert!(node.rights().get("ann").is_some());
+}
+
+#[test]
 fn the_member_that_knows_a_table_does_not_agree_to_forget_its_grants() {
     let mut node = Node::new(&["create ann", "create bob", "drop bob"]);
     node.create_table("new");
