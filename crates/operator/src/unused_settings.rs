@@ -5,14 +5,13 @@
 //! the ring, which voids the removal.
 
 use crate::{Operator, limits};
-use futures::future::join;
 use kula_catalog::{Command, Submit};
 use kula_ring::RingChange;
 use kula_types::{Name, Set};
 use kula_wire::verbs::status::AskUnusedSettings;
 
 impl Operator {
-    /// Removes unused settings one by one, if this node is the first member, until a member disagrees or is silent.
+    /// Removes unused settings one by one, if this node is the first member. A silent member ends the attempt.
     pub(crate) async fn remove_unused_settings(&self) {
         for name in self.unused_settings() {
             let ring = self.parts().ring.load();
@@ -20,12 +19,15 @@ impl Operator {
                 return;
             }
             let ask = AskUnusedSettings { keyspace: name.to_string(), ring_version: ring.version };
-            let (here, others) =
-                join(self.are_settings_unused(&ask), self.ask_members(&ask, limits::UNUSED_TIMEOUT)).await;
-            let agrees = |node| matches!(others.get(node), Some(Ok(true)));
-            let is_unused = here && ring.nodes.iter().skip(1).all(|node| agrees(&node.id));
+            // This also waits until the others have the ring, without which they would disagree.
+            if !self.are_settings_unused(&ask).await {
+                continue;
+            }
+            let answers = self.ask_members(&ask, limits::UNUSED_TIMEOUT).await;
+            let is_unused = ring.nodes.iter().skip(1).all(|node| matches!(answers.get(&node.id), Some(Ok(true))));
             let removal = RingChange::DropKeyspace { name, version: ring.version };
-            if !is_unused || self.change_ring(removal, limits::UNUSED_TIMEOUT).await.is_err() {
+            let has_failed = is_unused && self.change_ring(removal, limits::UNUSED_TIMEOUT).await.is_err();
+            if has_failed || answers.values().any(Result::is_err) {
                 return;
             }
         }
