@@ -34,6 +34,8 @@ CYCLIC = {
     "commitlog": (2048 * KIB, 8, "segments are kept for reuse"),
     "changes": (2048 * KIB, 8, "writes stay for changes.keep, in whole segments"),
     "hints": (4096 * KIB, 2, "delivered hints stay until their segment is full"),
+    "round": (8 * KIB, 2, "an open seal round lists the tables"),
+    "schema": (112 * KIB, 2, "tombstones go 64 at a time, and a journal grows as large as the schema"),
     "shard-000": (256 * KIB, 150, "each time window adds a row"),
     "manifest": (64 * KIB, 2, "it lists the SSTables of time windows"),
 }
@@ -51,9 +53,9 @@ def counts(cluster: Cluster) -> Figures:
         for path in (Path(folder, name) for name in names):
             with suppress(FileNotFoundError):
                 part = part_of(path.relative_to(node.data))
-                # State files and logs are padded with zeros, which would hide a slow growth.
+                # State files and logs are padded with these bytes, which would hide a slow growth.
                 content = path.read_bytes()
-                sizes[part] += len(content) - content.count(0)
+                sizes[part] += len(content) - content.count(0) - content.count(0xA5)
                 files[part] += 1
     figures = {}
     for part in sorted(sizes):

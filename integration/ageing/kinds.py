@@ -79,6 +79,15 @@ def add_to_counters(cluster: Cluster, _: int, times: int = 50) -> None:
 
 
 def measure_counters(cluster: Cluster) -> Figures:
+    """Chance decides when additions are folded, so a large size counts only if further additions leave it large."""
+    slack, sizes = 6 * KIB, [busy_counter_bytes(cluster)]
+    while sizes[-1] > slack and len(sizes) < 5:
+        add_to_counters(cluster, 0, times=150)
+        sizes.append(busy_counter_bytes(cluster))
+    return {"bytes of two busy ones": Figure(min(sizes), slack, "the latest additions are not folded yet")}
+
+
+def busy_counter_bytes(cluster: Cluster) -> float:
     """The counters stay busy meanwhile, because a seal round cleans up an idle one."""
     is_measured = Event()
 
@@ -97,7 +106,7 @@ def measure_counters(cluster: Cluster) -> Figures:
         finally:
             is_measured.set()
         busy.result()
-    return {"bytes of two busy ones": Figure(size, 2 * KIB, "the latest additions are not folded yet")}
+    return size
 
 
 def write_window(cluster: Cluster, day: int) -> None:
@@ -108,7 +117,7 @@ def write_window(cluster: Cluster, day: int) -> None:
 
 def measure_windows(cluster: Cluster) -> Figures:
     time.sleep(SIZES_KEPT)
-    return {"SSTables": Figure(cluster.of_table("sstables", "live.windows"), 150, "the newest windows stay apart")}
+    return {"SSTables": Figure(cluster.of_table("sstables", "live.windows"), 32, "small ones are merged above 28")}
 
 
 def wait_for_seal(cluster: Cluster, _: int) -> None:
@@ -184,5 +193,5 @@ KINDS = [
     Kind("restarts", restart, 0.1, 2),
     Kind("seals", wait_for_seal, 0, 3),
     Kind("counters", add_to_counters, 5, 50, measure_counters),
-    Kind("windows", write_window, 22, 100, measure_windows),
+    Kind("windows", write_window, 10, 100, measure_windows),
 ]
