@@ -59,12 +59,14 @@ fn act(seed: u64, sandbox: &Sandbox, record: &mut Record) -> Outcome {
         consumers: Vec::new(),
         archive: Archive::of_seed(seed, sandbox),
     };
+    actions::forget::take_turn(&mut drill, seed, 0)?;
     actions::open(&mut drill)?;
     let (mut step, mut spent) = (0, 0);
     while spent < BUDGET {
         consumer::take_turn(&mut drill, seed, step, false)?;
         archive::take_turn(&mut drill, seed, step)?;
         step += 1;
+        actions::forget::take_turn(&mut drill, seed, step)?;
         let ring = (drill.cluster.number, drill.cluster.names());
         drill.dice = Dice::new(seed, step);
         drill.coordinator = drill.dice.below(12);

@@ -20,6 +20,7 @@ mod cluster_cql_schema;
 mod cluster_cuts;
 mod cluster_datacentres;
 mod cluster_faults;
+mod cluster_forgets;
 mod cluster_forming;
 mod cluster_grows;
 mod cluster_lost;

@@ -7,6 +7,7 @@ pub mod backup;
 mod create;
 mod damage;
 mod end_table;
+pub mod forget;
 mod interrupt;
 mod maintain;
 mod members;
