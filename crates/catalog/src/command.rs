@@ -200,8 +200,10 @@ impl Command {
             Command::InformOfRestores { seen, target, node } => {
                 (seen.inform_of_restores(*target, *node), Changed::Restored)
             }
-            Command::Join { schema: other } if other.lacks_closed_definition_of(schema) => {
-                let problem = "the schema is another cluster's, and would drop definitions of this one".into();
+            Command::Join { schema: other }
+                if other.lacks_closed_definition_of(schema) || schema.lacks_closed_definition_of(other) =>
+            {
+                let problem = "the schema is outdated or another cluster's, so the join would drop definitions".into();
                 return Err(ChangeError::Impossible { problem });
             }
             Command::Join { schema: other } => (Schema::clone(other), Changed::Restored),

@@ -73,7 +73,10 @@ impl Default for StateFile {
 impl StateFile {
     /// Stores the schema that is `to_store`, and returns the machine's next event; None if it waits for nothing.
     pub fn store(&mut self, disk: &dyn Disk, machine: &Machine) -> Option<Event> {
-        Some(Event::Stored { outcome: self.write(disk, machine.to_store()?, &machine.patch_to_store()?) })
+        let (next, patch) = (machine.to_store()?, machine.patch_to_store()?);
+        Some(Event::Stored {
+            outcome: if *next == **machine.schema() { Ok(()) } else { self.write(disk, next, &patch) },
+        })
     }
 
     pub(crate) fn write(&mut self, disk: &dyn Disk, next: &Schema, patch: &Patch) -> Result<(), CatalogError> {

@@ -120,6 +120,13 @@ pub enum ColumnLocation {
     ContentType,
 }
 
+impl Source {
+    /// Whether the rows are those of exactly this version of a table.
+    fn is_stored(&self, table: &Arc<kula_schema::Table>) -> bool {
+        matches!(self, Source::Rows(own) | Source::Bucket(own) | Source::Typed(own) if Arc::ptr_eq(own, table))
+    }
+}
+
 impl Column {
     pub const fn is_static(&self) -> bool {
         matches!(self.location, ColumnLocation::Static(_))
@@ -276,10 +283,9 @@ impl Definitions {
         for (keyspace, _) in schema.keyspaces() {
             let earlier = self.keyspace(keyspace);
             let tables = schema.tables_of(keyspace).map(|(name, table)| {
-let is_same = |it: &&Arc<Table>| matches!(&it.source, Source::Rows(it) | Source::Bucket(it) | Source::Typed(it) if Arc::ptr_eq(it, table));
-let same = earlier.and_then(|it| it.tables.get(name)).filter(is_same).cloned();
-(name.into(), same.unwrap_or_else(|| Arc::new(Table::stored(keyspace, name, table))))
-});
+                let same = earlier.and_then(|it| it.tables.get(name)).filter(|it| it.source.is_stored(table)).cloned();
+                (name.into(), same.unwrap_or_else(|| Arc::new(Table::stored(keyspace, name, table))))
+            });
             let types = schema.types_of(keyspace).map(|ty| (ty.name.as_str().into(), ty.clone()));
             let mut tables: Map<String, Arc<Table>> = tables.collect();
             for (shown, stored) in schema.tables_of(keyspace) {

@@ -144,7 +144,7 @@ fn found_cluster(
     };
     let schema = match kula_catalog::open(disk, bound) {
         // A member of a cluster gets the lost tables from the others. On a single node, a table that is created again
-        // in the same way has its data again.
+        // in the same way has its data again, if it was of era 0 (ADR 0045).
         Err(error) if accept_loss && error.is_lost_schema() => {
             let schema = Schema::first();
             kula_catalog::store(disk, &schema)?;

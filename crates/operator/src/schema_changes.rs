@@ -44,14 +44,20 @@ impl Operator {
         }
     }
 
-    /// Waits until other members have confirmed the schema of a node that has accepted a loss. That schema may be in an
-    /// era that the others have closed, where a new definition would count as dropped.
+    /// Waits until other members have confirmed the schema of a node that is new or has accepted a loss. That schema may
+    /// be in an era that the others have closed, where a new definition would count as dropped.
     pub(crate) async fn await_confirmed_schema(&self, timeout: Duration) -> Result<(), OperatorError> {
         let until = self.clock().mono().after(timeout.min(limits::SCHEMA_MAJORITY_TIMEOUT));
-        while !self.parts().replicas.schema_state().allows_changes(&self.parts().ring.load()) {
+        while !self
+            .parts()
+            .replicas
+            .schema_state()
+            .allows_changes(&self.parts().ring.load(), &self.parts().schema.load())
+        {
             if self.clock().mono() >= until {
                 return Err(OperatorError::Conflict {
-                    why: "this node has accepted a loss, and too few members have confirmed its schema since".into(),
+                    why: "this node is new or has accepted a loss, and too few members have confirmed its schema"
+                        .into(),
                     next: "send the change to another node, or start the members that are down".into(),
                 });
             }

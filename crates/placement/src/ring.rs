@@ -256,13 +256,15 @@ impl Ring {
 
     /// The next version, with these members. Data centres whose nodes, racks and weights are unchanged keep their
     /// owners; for the others a new placement is computed that moves little. A data centre without nodes stays in the
-    /// list, because the others keep their ordinals. From format 6 on a new one takes its place.
+    /// list, because the others keep their ordinals. From format 6 on a new one takes its place, once no keyspace names it.
     pub fn with_nodes(&self, mut nodes: Vec<RingNode>) -> Result<Ring, RingValueError> {
         nodes.sort_by_key(|node| node.id);
         let mut facts = RingFacts { version: self.version + 1, nodes, owned_since: Vec::new(), ..self.facts.clone() };
         let mut names: Vec<&str> = self.datacentres.iter().map(|dc| dc.name.as_str()).collect();
         let new: BTreeSet<&str> = facts.nodes.iter().map(|node| node.dc.as_str()).collect();
-        let is_vacant = |name: &str| self.forgets_history() && !new.contains(name) && !self.is_in_use(name);
+        let is_named = |name: &str| self.keyspaces.values().any(|settings| settings.rf_by_dc.contains_key(name));
+        let is_vacant =
+            |name: &str| self.forgets_history() && !is_named(name) && !new.contains(name) && !self.is_in_use(name);
         for name in new.iter().copied().filter(|name| self.datacentres.iter().all(|dc| dc.name != *name)) {
             match names.iter().position(|known| is_vacant(known)) {
                 Some(ordinal) => names[ordinal] = name,

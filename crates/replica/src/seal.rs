@@ -22,10 +22,16 @@ pub enum SchemaState {
 }
 
 impl SchemaState {
-    /// Whether the node may change the schema. One that went back may not know the open era (ADR 0045).
+    /// Whether the node may change the schema, for which it must know the open era (ADR 0045).
     #[doc(hidden)]
-    pub fn allows_changes(self, ring: &kula_placement::Ring) -> bool {
-        self != SchemaState::Restored || !ring.forgets_history()
+    pub fn allows_changes(self, ring: &kula_placement::Ring, schema: &Schema) -> bool {
+        match self {
+            _ if ring.is_none() || !ring.forgets_history() => true,
+            SchemaState::Confirmed => true,
+            // No era has closed without the members of the first ring, and a later node has its eras from a member.
+            SchemaState::New => ring.version == 1 || schema.eras().is_some(),
+            SchemaState::Restored => false,
+        }
     }
 }
 

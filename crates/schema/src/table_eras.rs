@@ -51,6 +51,7 @@ impl Table {
         let columns = self.forgotten.columns.saturating_add(columns);
         table.forgotten = Forgotten { era, columns };
         table.truncation.iter_mut().for_each(|it| it.forget_ended());
+        // The masks of the columns must go by the rule of the join, or a join with this table would change it.
         table.remove_forgotten_by(&table.clone());
         table
     }

@@ -207,7 +207,7 @@ enum Origin {
 enum Action {
     /// Changes settings in the ring. A failure ends the operation.
     Commit(RingChange),
-    /// Removes settings that no keyspace uses any more. A failure is ignored: unused settings do no harm.
+    /// Removes settings that no keyspace uses any more. A failure is ignored: the operator removes unused settings later.
     CleanUp(RingChange),
     /// Stores the name of a keyspace whose settings are committed.
     StoreName(Name, Timestamp),

@@ -185,7 +185,7 @@ impl Process {
         step: &mut Step,
     ) {
         // The operator holds such a change back, and its client gives up.
-        if self.repair.as_ref().is_some_and(|it| !it.schema_state().allows_changes(&self.ring)) {
+        if self.repair.as_ref().is_some_and(|it| !it.schema_state().allows_changes(&self.ring, &self.schema)) {
             return;
         }
         let Ok(now) = self.hlc.stamp(self.wall()) else { return reply.send(Err(CatalogError::ClockLease)) };
