@@ -229,7 +229,7 @@ impl<C: Cluster> Applying<'_, C> {
         for some in cells.chunks(limits::READS_AT_ONCE) {
             let read = async |cell: &MintedCell| {
                 let answer = self.cluster.read(&self.target, cell.at.selection(), self.level).await?;
-                Ok::<_, CrdtError>(cell.at.dots_in(&answer.partition).cloned().unwrap_or_default())
+                Ok::<_, CrdtError>((cell.at.dots_in(&answer.partition).cloned().unwrap_or_default(), answer.has_guests))
             };
             stored.extend(try_join_all(some.iter().map(read)).await?);
         }
@@ -241,9 +241,12 @@ impl<C: Cluster> Applying<'_, C> {
         let may_revive = |cell: &MintedCell| {
             has_round_begun && cell.change.effect.is_some() && cell.at.kind() != Some(EntryCell::Counter)
         };
-        let named = watermark::named_rivals(&rivals, self.table.seal);
+        // A fallback lacks sealed entries, so its answer proves no rival absent.
+        let is_from_owners = stored.iter().all(|(_, has_guests)| !has_guests);
+        let named = watermark::named_rivals(&rivals, self.table.seal)
+            .filter(|named| is_from_owners || named.len() == rivals.len());
         let (mut partition, mut kind) = (Partition::default(), DeltaKind::New);
-        for (mut cell, mut dots) in cells.into_iter().zip(stored) {
+        for (mut cell, (mut dots, _)) in cells.into_iter().zip(stored) {
             // The removal must not take the first try's own addition, even if only its read has seen that.
             dots.join(cell.change.as_read.take().unwrap_or_default());
             // The watermark of an element comes with a later addition, which would have replaced the first try.

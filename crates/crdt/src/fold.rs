@@ -150,6 +150,12 @@ impl<C: Cluster> Folding<'_, C> {
 
     /// Writes the cell back with a watermark below all its entries.
     async fn shorten(&self) -> Result<(), CrdtError> {
+        if !(self.cluster.forgets_history()
+            && self.table.seal.agreed().is_some()
+            && self.cluster.reaches_quorum(self.target))
+        {
+            return Ok(());
+        }
         let Some(mut state) = self.read().await? else { return Ok(()) };
         let watermark = Watermark::of(self.cluster, &self.table, &state, |_| true);
         if watermark.saves_much(&state.seen) {

@@ -23,11 +23,11 @@ enum Ended {
 
 type Task = Pin<Box<dyn Future<Output = Ended>>>;
 
-fn addition(node: Rc<Node>, number: u32) -> Task {
+fn addition(node: Rc<Node>, number: u32, first_epoch: u32) -> Task {
     Box::pin(async move {
         let request = node.request(&json!({"add": 4_i64.pow(number)}), None, Some("key")).unwrap();
         match apply(&*node, request).await {
-            Err(CrdtError::RetryTooLate { .. }) if node.seal.get().epoch() >= 2 => Ended::TooLate,
+            Err(CrdtError::RetryTooLate { .. }) if node.seal.get().epoch() >= first_epoch + 2 => Ended::TooLate,
             applied => applied.map(|_| Ended::Added(number)).unwrap(),
         }
     })
@@ -88,6 +88,7 @@ fn run(seed: u64, disturb: fn(&[Rc<Node>], &mut Vec<Task>)) -> usize {
     let replicas = Replicas::new(TableKind::Counter, seed);
     let nodes: Vec<Rc<Node>> = (0..3).map(|_| Rc::new(replicas.node(None))).collect();
     let (mut tasks, mut acknowledged, mut folds): (Vec<Task>, Vec<bool>, _) = (Vec::new(), Vec::new(), 0);
+    let mut epochs = Vec::new();
     for _ in 0..2_000 {
         disturb(&nodes, &mut tasks);
         let node = Rc::clone(&nodes[replicas.below(3)]);
@@ -95,12 +96,13 @@ fn run(seed: u64, disturb: fn(&[Rc<Node>], &mut Vec<Task>)) -> usize {
         match replicas.below(100) {
             0..2 if begun < ADDITIONS => {
                 acknowledged.push(false);
-                tasks.push(addition(node, begun));
+                epochs.push(node.seal.get().epoch());
+                tasks.push(addition(node, begun, epochs[epochs.len() - 1]));
             }
             // A retry, at any time: beside the first try, or long after its fold.
             2..4 if begun > 0 => {
                 let back = replicas.below(acknowledged.len()).min(replicas.below(8));
-                tasks.push(addition(node, begun - 1 - u32::try_from(back).unwrap()));
+                tasks.push(addition(node, begun - 1 - u32::try_from(back).unwrap(), epochs[epochs.len() - 1 - back]));
             }
             4..7 => {
                 // No proposal is young enough to keep this fold from colliding with it.
