@@ -259,7 +259,11 @@ impl Process {
     }
 
     pub(super) fn set_tables(&mut self, shard: usize, commands: SchemaCommands, step: &mut Step) {
+        let appends = self.ring.forgets_history();
         self.shard(shard, step, |machine, lowest, effects| {
+            if appends {
+                machine.append_to_manifest();
+            }
             machine.set_dropped(commands.dropped);
             machine.set_secondaries(commands.set_indexes.secondaries, effects);
             machine.set_tables(commands.set.settings, lowest, effects);

@@ -1,4 +1,4 @@
-//! Changes of a manifest, in memory and on disk, at a cost that does not depend on the number of its SSTables.
+//! Changes of a manifest, in memory and on disk. From cluster format 6 on, their cost does not depend on its size.
 //!
 //! A shard and its `ManifestWriter` each keep a copy of the manifest and apply the same edits, so no job copies it. The
 //! bytes of an edit are in `docs/format/manifest.md`.

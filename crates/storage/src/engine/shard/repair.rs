@@ -82,8 +82,7 @@ impl Shard {
 
     /// The tables of which this shard has rows, damage or hash trees.
     pub fn held_tables(&self) -> std::collections::BTreeSet<TableId> {
-        let on_disk =
-            self.manifest.tables.iter().map(|meta| meta.table).chain(self.manifest.damaged.iter().map(|it| it.table));
+        let on_disk = self.tables.keys().copied().chain(self.manifest.damaged.iter().map(|it| it.table));
         on_disk.chain(self.tables_in_memory()).chain(self.trees.tables()).chain(self.unsealed_trees.tables()).collect()
     }
 
