@@ -13,6 +13,7 @@ from indexes import EXECUTE, QUORUM, listed
 from nodes import Node
 
 GROWTH_MAX = 1.2
+TURNS = 5
 
 
 class Counters:
@@ -70,7 +71,9 @@ def main() -> int:
             counters.add_up_to(each)
             unread = counters.bytes_each()
             counters.read_until_folded()
-            size, micros = counters.bytes_each(), counters.read_micros(given.reads)
+            size = counters.bytes_each()
+            # Other work on the machine only adds to a turn.
+            micros = min(counters.read_micros(given.reads // TURNS) for _ in range(TURNS))
             print(f"{each} additions each: {size:.0f} B ({unread:.0f} B before a read), {micros:.0f} µs of CPU a read")
             figures.append((size, micros))
     size, micros = (after / before for before, after in zip(*figures, strict=True))
