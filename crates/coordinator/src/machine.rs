@@ -142,6 +142,11 @@ impl Machine {
         self.requests.len() - self.stragglers.len()
     }
 
+    /// The id that the next request gets.
+    pub const fn upcoming_request(&self) -> u64 {
+        self.next_request
+    }
+
     /// Number of answered requests that are not complete on all owners.
     pub fn straggling(&self) -> usize {
         self.stragglers.len()

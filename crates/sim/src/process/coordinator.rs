@@ -19,7 +19,12 @@ impl Process {
         let mut machine = self.coordinators.swap_remove(index);
         let reaches = |node| self.reaches(node);
         let view = View { now, wall, me: self.node, ring: &ring, schema: &schema, reaches: &reaches };
+        let request = machine.upcoming_request();
         machine.step(&view, event, &mut effects);
+        // A write that waits for the clock's lease sends nothing yet, and the oracle must learn now whose it is.
+        if effects.is_empty() && machine.upcoming_request() != request {
+            step.outs.push(Out::Observation(Observation::Sent { coordinator: index, request, mutation: None }));
+        }
         machine.renew_if_spent(|| Actor(step.random.next()));
         let wake_at = machine.wake_at();
         self.coordinators.push(machine);
