@@ -37,6 +37,7 @@ const IMPORTS: &[(&str, &str, &str, &str)] = &[
     ("a.csv", "7,Tea,2\n", "", "needs --names"),
     ("a.csv --names id,name,qty", "7,Tea,2\n", TEA, ""),
     ("a.csv --names id,name,qty --skip-lines 1 --delimiter :", "Nr:Ware:Zahl\n7:Tea:2\n", TEA, ""),
+    ("a.tsv --names name,id", "nail, 7\"\t7\n", r#"{"id":7,"name":"nail, 7\""}"#, ""),
     ("a.tsv --names id,name,qty", "7\ta,b,c,d\t2\n", r#"{"id":7,"name":"a,b,c,d","qty":2}"#, ""),
     ("a.csv", "id,name\n7,NA\n", r#"{"id":7,"name":"NA"}"#, "--null WORD"),
     (
@@ -150,6 +151,15 @@ fn an_import_stores_what_the_file_means_or_says_why_not() {
     assert_eq!(cql.rows("SELECT size FROM kv.t").unwrap(), [["-Infinity"]]);
     import("a.csv --format cqlsh --columns", "id,town\r\n7,Rome\r\n");
     assert_eq!(cql.rows("SELECT town FROM kv.t").unwrap(), [["Rome"]]);
+    for (key, content, row, note) in [
+        ("text", "name,Kula\r\n", &["name", "Kula"][..], "--names"),
+        ("int", "name,town\r\n7,Rome\r\n", &["7", "Rome", "null"], ""),
+    ] {
+        cql.query("DROP TABLE kv.t").unwrap();
+        cql.query(&format!("CREATE TABLE kv.t (name {key} PRIMARY KEY, value text)")).unwrap();
+        assert!(said(&import("a.csv --format cqlsh --columns", content)).contains(note));
+        assert_eq!(cql.rows("SELECT * FROM kv.t").unwrap(), [row]);
+    }
 }
 
 #[test]

@@ -23,6 +23,22 @@ pub fn choose(line: &[u8], names: usize, is_tsv: bool) -> (u8, Option<u8>) {
     (delimiter, fitting.into_iter().chain(has_tabs.then_some(b'\t')).find(|it| *it != delimiter && line.contains(it)))
 }
 
+/// The line without the text of its quoted cells. A quote opens only where a cell may start, and is text elsewhere.
+pub fn outside_quotes(mut rest: &[u8]) -> Vec<u8> {
+    let (mut outside, mut may_open) = (Vec::new(), true);
+    while let Some((&byte, after)) = rest.split_first() {
+        outside.push(byte);
+        rest = after;
+        if byte == b'"' && may_open {
+            // A doubled quote closes the cell and opens it again.
+            rest = after.splitn(2, |it| *it == b'"').nth(1).unwrap_or_default();
+        } else {
+            may_open = CANDIDATES.contains(&byte) || (may_open && byte == b' ');
+        }
+    }
+    outside
+}
+
 /// A delimiter as `--delimiter` takes it in a shell.
 pub fn shown(delimiter: u8) -> String {
     if delimiter == b'\t' { "tab".into() } else { format!("'{}'", delimiter.escape_ascii()) }
@@ -36,13 +52,13 @@ mod tests {
     proptest! {
         #[test]
         fn the_true_delimiter_is_taken_if_the_name_says_it_and_is_never_passed_over_in_silence(
-            cells in prop::collection::vec("[a,;|\t]{0,3}x", 2..5),
+            cells in prop::collection::vec("[a,;|\t]{0,3}x\"?|\"(a|,|;|\t|\"\"){0,3}\"", 2..5),
             delimiter in prop::sample::select(CANDIDATES.to_vec()),
             is_tsv: bool,
         ) {
             let between = char::from(delimiter).to_string();
             let line = Vec::from_iter(cells.iter().map(|cell| cell.replace(&between, ""))).join(&between);
-            let (taken, other) = choose(line.as_bytes(), cells.len(), is_tsv);
+            let (taken, other) = choose(&outside_quotes(line.as_bytes()), cells.len(), is_tsv);
             let is_named = delimiter == if is_tsv { b'\t' } else { b',' };
             prop_assert!(taken == delimiter || (!is_named && other.is_some()), "{line:?}");
         }

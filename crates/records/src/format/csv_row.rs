@@ -45,8 +45,7 @@ impl Syntax {
             (None, Dialect::Plain | Dialect::Json | Dialect::Tabs) => Escapes::Unknown,
         };
         let has_quotes = given.has_quotes.unwrap_or(escapes != Escapes::Backslash);
-        let outside = first.split(|byte| *byte == b'"').step_by(if has_quotes { 2 } else { 1 });
-        let unquoted: Vec<u8> = Vec::from_iter(outside).join(&b'"');
+        let unquoted = if has_quotes { csv_delimiter::outside_quotes(first) } else { first.to_vec() };
         let is_known = dialect == Dialect::Cqlsh || first.starts_with(b"_key,");
         let (delimiter, other_delimiter) = match given.delimiter.or(is_known.then_some(b',')) {
             Some(delimiter) => (delimiter, None),

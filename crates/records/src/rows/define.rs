@@ -94,7 +94,13 @@ pub fn define_columns_skipping(
     // A file of cqlsh for a new table must have a header.
     let of_new_table = || Vec::from_iter(key.filter(|_| source.dialect != crate::Dialect::Cqlsh).map(String::from));
     let names = known.map_or_else(of_new_table, Columns::names);
-    let reader = || source.reader(format, None, Some(names.clone())).map(Reader::adding_columns);
+    let plain = || source.reader(format, None, Some(names.clone()));
+    // A first line of cqlsh in which half of the cells name columns is a header only if the table cannot store it.
+    let starts_with_row = match known.filter(|_| source.dialect == crate::Dialect::Cqlsh) {
+        Some(columns) => find_row(plain()?, columns, Remarks::new(format, &source.conventions), 0).is_ok(),
+        None => false,
+    };
+    let reader = || plain().map(|reader| if starts_with_row { reader } else { reader.adding_columns() });
     let fields = fields(reader()?, left_out_max).map_err(|error| unreadable(source, error))?;
     let unknown = fields
         .iter()
