@@ -3,9 +3,10 @@
 use super::{cluster::Cluster, failure::Failure, limits};
 use crate::{
     batch_log::{self, BatchError, Record},
-    protocol::ErrorMessage,
+    protocol::{ErrorKind, ErrorMessage},
     select::{Reader, RowScan},
 };
+use futures::{StreamExt, stream};
 use kula_coordinator::{CoordinatorError, ScanPosition, limits::ROWS_ANSWER_BYTES_MAX};
 use kula_schema::Table;
 use kula_types::{PartitionKey, Token};
@@ -16,16 +17,28 @@ use std::{ops::RangeInclusive, sync::Arc};
 pub async fn finish_logged_batches(cluster: Cluster<'_>) {
     let Some(log) = cluster.coordinators().schema().load().batch_log() else { return };
     let Err(cause) = search(cluster, &log, Token::MIN..=Token::MAX).await else { return };
-    // A page fails as a whole, so only a scan of each range finds the records beside an unreadable one.
     let (shared, ring) = (&cluster.connection.shared, cluster.coordinators().ring().load());
+    // Other causes, such as overload, are not those of one range, and more scans would add to them.
+    if !matches!(
+        cause.kind,
+        ErrorKind::Unavailable { .. } | ErrorKind::ReadTimeout { .. } | ErrorKind::ReadFailure { .. }
+    ) {
+        if shared.check_serving().is_ok() {
+            warn!(shared.parts.log, "the batch log cannot be read now: {}", cause.text; "event" => "batch_unfinished");
+        }
+        return;
+    }
+    // A page fails as a whole, so only a scan of each range finds the records beside an unreadable one.
     let segments = (0..ring.facts().partitions).flat_map(|partition| ring.segments(partition));
     let (ranges, mut unread) = (Vec::from_iter(segments.flat_map(|segment| segment.spans())), Vec::new());
+    let searches = stream::iter(ranges.clone()).map(|range| search(cluster, &log, range));
+    let mut searches = searches.buffered(limits::BATCH_RANGES_AT_ONCE);
     for range in &ranges {
+        if let Some(Err(_)) = searches.next().await {
+            unread.push(range);
+        }
         if shared.check_serving().is_err() {
             return;
-        }
-        if search(cluster, &log, range.clone()).await.is_err() {
-            unread.push(range);
         }
     }
     if !unread.is_empty() {
