@@ -62,3 +62,12 @@ fn a_command_through_a_tunnel_never_uses_the_cluster_on_the_near_side() {
         |node: &Node<'_>| (cql(node).rows("SELECT v FROM kv.t").unwrap().len(), node.get("/kv/shop/values/1").status);
     assert_eq!([holds(&laptop), holds(&staging)], [(0, 404), (1, 200)]);
 }
+
+#[test]
+fn the_shell_says_that_its_cluster_is_unchecked_if_only_cql_answers() {
+    let sandbox = Sandbox::new("tunnel_no_http");
+    let _node = Node::start(&sandbox, &[]);
+    let at = format!("--at=http://{}:7099", sandbox.address);
+    let output = program().args([&at, "cql", "-e", "SELECT key FROM system.local"]).output().unwrap();
+    assert!(output.status.success() && said(&output).contains("unchecked"), "{}", said(&output));
+}

@@ -8,23 +8,25 @@ use crate::{
 use kula_records::Identity;
 use std::net::Ipv6Addr;
 
-/// `host:port`. One that is not given must lead to the cluster of `--at`; `option` is the command's way to give one.
+/// `host:port`. One that is not given must lead to the cluster of `--at`, if that answers; `option` is the command's way to give one.
 pub fn find(given: Option<&str>, option: &str, client: &Client, global: &Global) -> Result<String, Failure> {
     if let Some(given) = given {
         return parse(given);
     }
-    let (host, http_port) = host_and_port(&client.at);
+    let host = host(&client.at);
     let usual = format!("{host}:{PORT}");
     let identity = match client.expect("GET", "/v1/ring", &[], b"").and_then(|answer| answer.json(&client.at)) {
         Ok(ring) => Identity::new(&ring, &client.at),
-        Err(Failure::Unreachable { .. }) if [AT, AT_WITH_TLS].contains(&client.at.as_str()) => return Ok(usual),
         Err(Failure::Problem(problem)) if problem["status"] == 401 => return Err(Failure::Problem(problem)),
-        // A firewall may let only CQL through. Any other port may be a tunnel that is down.
-        Err(failure) if http_port == host_and_port(AT).1 => {
-            errln!("note: {failure}; {usual} is taken for the same node without a check");
+        // A firewall may let only CQL through.
+        Err(failure) => {
+            // Without any local node, the error of the connection says it all.
+            let is_local = [AT, AT_WITH_TLS].contains(&client.at.as_str());
+            if !is_local || connect(&usual, global, &client.credentials).is_ok() {
+                errln!("note: {failure}; {usual} is used, and its cluster is unchecked; {option} names the node");
+            }
             return Ok(usual);
         }
-        Err(failure) => return Err(failure),
     };
     let checked = |address: String| -> Result<String, Failure> {
         let is_own = connect(&address, global, &client.credentials).and_then(|cql| identity.answers_cql(&cql));
@@ -41,9 +43,8 @@ pub fn find(given: Option<&str>, option: &str, client: &Client, global: &Global)
     }
 }
 
-fn host_and_port(url: &str) -> (String, Option<u16>) {
-    let url = url.parse::<ureq::http::Uri>().unwrap_or_default();
-    (url.host().unwrap_or_default().into(), url.port_u16())
+fn host(url: &str) -> String {
+    url.parse::<ureq::http::Uri>().unwrap_or_default().host().unwrap_or_default().into()
 }
 
 /// `host:port` from a host and perhaps a port.
@@ -66,8 +67,8 @@ mod tests {
     #[test]
     fn a_node_is_named_by_its_host_and_perhaps_a_port() {
         let named = |given| parse(given).ok();
-        assert_eq!(host_and_port("http://db9:7080"), ("db9".into(), Some(7080)));
-        assert_eq!(host_and_port("http://[::1]"), ("[::1]".into(), None));
+        assert_eq!(host("http://db9:7080"), "db9");
+        assert_eq!(host("http://[::1]"), "[::1]");
         for (given, expected) in
             [("db1", "db1:9042"), ("db1:7", "db1:7"), ("::1", "[::1]:9042"), ("[::1]:7", "[::1]:7")]
         {
