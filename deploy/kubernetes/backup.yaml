@@ -34,8 +34,9 @@ spec:
           containers:
             - name: prune
               image: kula:0.4.0
-              args: [backup, prune, --from, $(STORE), --keep-last, "7", --keep-within, 14d]
+              args: [backup, prune, --from, $(STORE), --keep-last, "7", --keep-within, 14d, --at, "https://kula-clients:7080", --certs, /certs]
               envFrom: [{secretRef: {name: kula-backup}}]
+              volumeMounts: [{name: certs, mountPath: /certs, readOnly: true}]
               securityContext: *confined
           volumes:
             - name: certs

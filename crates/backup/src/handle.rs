@@ -40,6 +40,13 @@ impl Backups {
         self.start(Order { store, job, sources: None }).await
     }
 
+    /// The source of the restore that filled this node, in words that begin with the backup's name; None if it knows of none.
+    pub async fn restored_from(&self) -> Option<String> {
+        let (reply, state) = Reply::pair();
+        self.actor.tell(GetState { reply }).ok()?;
+        state.await.ok()?.restore.filter(|restore| restore.is_done).map(|restore| restore.backup)
+    }
+
     fn new_backup(&self, states: States) -> Result<Job, BackupError> {
         let task = self.operator.new_task_id()?;
         let backup = BackupName::new(self.operator.clock().wall(), task);

@@ -78,6 +78,8 @@ pub const SAMPLED_PER_RANGE: usize = 4;
 
 /// Snapshots of dropped and truncated tables on a node. Past it, the oldest of the table that has most of them goes.
 pub const AUTO_SNAPSHOTS_MAX: usize = 512;
+/// Their number at which a node warns of that.
+pub const AUTO_SNAPSHOTS_WARNED: usize = AUTO_SNAPSHOTS_MAX / 4 * 3;
 /// Interval at which a node checks their ages and its free space.
 pub const AUTO_SNAPSHOT_TICK: Duration = Duration::from_secs(1);
 /// Age of its links to a majority from which a node lets snapshots expire. By then it has heard which of them are wanted.

@@ -141,16 +141,16 @@ impl Repository {
     fn sweep(&self, removal: &Removal, lock: Option<&Lock>) -> Result<Pruned, BackupError> {
         let mut backups = self.manifests()?;
         let is_complete = |manifest: &Option<Manifest>| manifest.as_ref().is_some_and(|it| it.is_complete);
-        let clusters = if DrillMutant::PruneIgnoresClusters.is_planted() { Clusters::new() } else { self.clusters()? };
-        let concerned = backups.iter().filter(|(name, _)| removal.concerns(clusters.get(*name)));
+        let ignores_clusters = DrillMutant::PruneIgnoresClusters.is_planted();
+        let clusters = if ignores_clusters { Clusters::new() } else { self.clusters()? };
+        let concerned = backups.iter().filter(|(name, _)| ignores_clusters || removal.concerns(clusters.get(*name)));
         let concerned = BTreeMap::from_iter(concerned.map(|(name, it)| (name.clone(), is_complete(it))));
         let chosen = removal.choose(&concerned)?;
-        let mut spared = removal.kept_by_own_count(&chosen, &concerned, &clusters)?;
+        let counted = removal.kept_by_own_count(&chosen, &concerned, &clusters)?;
         let mut survivors = Survivors::new(self)?;
-        let mut last = self.last_restorable(removal, &(&chosen - &spared), &clusters, &mut survivors)?;
-        if matches!(removal, Removal::Keeping { .. }) {
-            spared.extend(std::mem::take(&mut last));
-        }
+        let mut last = self.last_restorable(removal, &(&chosen - &counted), &clusters, &mut survivors)?;
+        let stand_ins = if matches!(removal, Removal::Keeping { .. }) { std::mem::take(&mut last) } else { Vec::new() };
+        let spared = BTreeSet::from_iter(counted.into_iter().chain(stand_ins.iter().cloned()));
         let removed = &chosen - &spared;
         if lock.is_some() {
             self.mark_as_damaged(&survivors.findings)?;
@@ -167,7 +167,7 @@ impl Repository {
         }
         for (name, finding) in lost_parts {
             // A backup that cannot be restored must not take the place of an older one.
-            if !spared.contains(&name) && survivors.complete(&name)?.is_none() {
+            if !stand_ins.contains(&name) && survivors.complete(&name)?.is_none() {
                 return Err(finding);
             }
             survivors.findings.push(finding);

@@ -101,6 +101,11 @@ impl Repository {
         Ok(self.store.list(format::PARTS)?.iter().filter_map(|object| BackupName::of_part(object)).collect())
     }
 
+    /// The names in the fullest directory that is listed whole: one for each node of each backup.
+    pub fn part_count(&self) -> Result<usize, BackupError> {
+        Ok(self.store.listed(format::PARTS)?.len())
+    }
+
     pub(crate) fn part(&self, backup: &BackupName, node: NodeId) -> Result<Part, BackupError> {
         let object = backup.part(node);
         self.document(&object)?.ok_or(BackupError::Missing { object })

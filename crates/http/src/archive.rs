@@ -63,8 +63,9 @@ pub async fn scope(front: &Front, mut request: Request<'_>) -> Result<HttpRespon
         has_changed = front.backups.set_archive_scope(scope).await?;
     }
     let cluster = front.operator.catalog().ring.cluster;
+    let (scope, source) = (front.backups.archive_scope(), front.backups.restored_from().await);
     Ok(HttpResponse::Ok()
-        .json(json!({ "scope": front.backups.archive_scope(), "changed": has_changed, "cluster_id": cluster })))
+        .json(json!({ "scope": scope, "changed": has_changed, "cluster_id": cluster, "restored_from": source })))
 }
 
 pub async fn restorable(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {

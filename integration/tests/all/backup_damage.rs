@@ -120,8 +120,31 @@ fn a_staging_copy_that_backs_up_into_the_store_of_production_is_kept_apart() {
     said(&new, &format!("restore --cluster {id} --from"));
     assert_eq!(count(&new, "t"), KEYS);
 
+    let pruned = said(&staging, "prune --keep-last 1 --dry-run --from");
+    assert!(
+        pruned.contains("backups kept: 3") && pruned.contains(&format!("{id} is left alone (backups: 2)")),
+        "{pruned}"
+    );
+    assert!(said(&new, "prune --keep-last 1 --from").contains("backups kept: 4"));
     assert!(said(&production, "prune --keep-last 2 --from").contains("backups kept: 4"));
     let pruned = json_of(&mut backup(&production, &format!("prune --keep-last 1 --cluster {id} --from"), &store));
     let removed = said(&production, &format!("remove {} --from", pruned["kept"][1].as_str().unwrap()));
     assert!(removed.contains("was the last restorable backup") && removed.contains("backups kept: 2"), "{removed}");
+}
+
+#[test]
+fn an_old_stray_backup_stops_neither_a_restore_nor_a_prune_without_a_cluster() {
+    let sandboxes = ["stray_production", "stray_staging", "stray_new"].map(Sandbox::new);
+    let [production, staging] = [0, 1].map(|at| Node::start(&sandboxes[at], &[]));
+    let (store, absent) = (store_in(&sandboxes[0]), Client::new(&sandboxes[2].address));
+    let said = |node: &Client, line: &str| succeeds(&mut backup(node, line, &store));
+    fill(&production);
+    for (node, kept) in [(&production, 1), (&staging, 2), (&production, 3), (&production, 2)] {
+        said(node, "create --to");
+        let pruned = said(&absent, "prune --keep-last 1 --dry-run --from");
+        assert!(pruned.contains(&format!("backups kept: {kept}")), "{pruned}");
+    }
+    let new = Node::start(&sandboxes[2], &[]);
+    assert!(said(&new, "restore --from").contains("another cluster"));
+    assert_eq!(count(&new, "t"), KEYS);
 }

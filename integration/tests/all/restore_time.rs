@@ -283,3 +283,28 @@ fn only_a_superuser_follows_and_the_roles_are_those_of_the_time() {
     succeeds(&mut command_at(&new, &format!("restore --time {asked} --from")));
     succeeds(&mut as_annabel(new.kula("put key value")));
 }
+
+#[test]
+fn the_archive_of_another_cluster_is_restored_and_verified_only_on_request() {
+    let sandboxes = ["time_staging", "time_production", "time_heir"].map(Sandbox::new);
+    let ([staging, production, heir], store) =
+        (sandboxes.each_ref().map(|it| Node::start(it, &[])), store_in(&sandboxes[0]));
+    let (other, own) = (|line: &str| backup(&staging, line, &store), |line: &str| backup(&production, line, &store));
+    let created = |command: Commands| json_of(&mut command("create --to"))["cluster_id"].as_str().unwrap().to_owned();
+    succeeds(&mut kula(&staging, "backup archive --all"));
+    let _follower = Follower::start(&sandboxes[0], "follower", &other);
+    let other_id = created(&other);
+    write(&staging, "PUT", "/kv/kv/default/key", &[], "staging");
+    let time = settled(&other, &staging);
+    let own_id = created(&own);
+    let restore = format!("restore --table kv.default --as old --time {time}");
+    fails_with(&mut own(&format!("{restore} --from")), &["K0760", "--cluster"]);
+    succeeds(&mut own(&format!("{restore} --cluster {other_id} --from")));
+    assert_eq!(production.get("/kv/kv/old/key").text(), "staging");
+    for line in [format!("restore --cluster {other_id} --from"), "create --to".into(), format!("{restore} --from")] {
+        succeeds(&mut backup(&heir, &line, &store));
+    }
+    assert_eq!(heir.get("/kv/kv/old/key").text(), "staging");
+    let has_chunks = |id| json_of(&mut own(&format!("verify --cluster {id} --from")))["chunks"] != 0;
+    assert_eq!([own_id, other_id].map(has_chunks), [false, true]);
+}

@@ -137,6 +137,11 @@ impl Keeper {
             Ok(dropped) => {
                 node.replicas.spare(dropped.ids());
                 snapshots.insert(id, Entry { dropped: Arc::new(dropped), bytes: None, wanted: Some(Vec::new()) });
+                if [limits::AUTO_SNAPSHOTS_WARNED, limits::AUTO_SNAPSHOTS_MAX].contains(&snapshots.len()) {
+                    slog::warn!(self.log,
+                        "{} snapshots of dropped and truncated tables are kept; past {}, the table with the most loses its oldest",
+                        snapshots.len(), limits::AUTO_SNAPSHOTS_MAX; "event" => "auto_snapshots_many");
+                }
                 true
             }
             Err(error) => {

@@ -152,6 +152,19 @@ fn a_prune_takes_from_each_cluster_what_it_would_take_in_a_store_of_its_own() {
 }
 
 #[test]
+fn a_kept_backup_that_has_lost_its_part_stops_a_prune_in_a_shared_store_too() {
+    let disk = five();
+    let repository = repository(&disk);
+    add_successor(&repository, &[6, 7]);
+    disk.flip_bit(&of_day(3).part(member(1, "dc1").id), 20, 0).unwrap();
+    for cluster in [None, Some(repository.clusters().unwrap()[&of_day(5)])] {
+        let pruned = repository.prune(&Removal::Keeping { last: 2, since: None, cluster }, || ());
+        assert!(matches!(pruned, Err(BackupError::Damaged { .. })), "{pruned:?}");
+        assert_eq!((repository.names().unwrap().len(), data_count(&disk)), (7, 6));
+    }
+}
+
+#[test]
 fn a_damaged_part_does_not_stop_a_prune_while_the_other_parts_are_enough() {
     let disk = five();
     let (repository, all) = (repository(&disk), snapshots(&ring(3, 3, Mode::Strict)));

@@ -86,13 +86,13 @@ pub enum Backup {
         /// The store
         #[arg(long, value_name = "URL")]
         from: String,
-        /// Keep this many complete backups of each cluster, and all that are newer
+        /// Keep this many complete backups of the cluster, and all that are newer
         #[arg(long, value_name = "N", required_unless_present = "keep_within", value_parser = clap::value_parser!(u32).range(1..))]
         keep_last: Option<u32>,
         /// Keep the backups of this last span, such as 30d
         #[arg(long, value_name = "SPAN", value_parser = humantime::parse_duration)]
         keep_within: Option<Duration>,
-        /// Delete only backups of this cluster, by the id that `kula backup list` shows
+        /// Delete only backups of this cluster, by the id that `kula backup list` shows; among several, that of --at unless given
         #[arg(long, value_name = "ID")]
         cluster: Option<String>,
         /// Only show what would be deleted

@@ -40,8 +40,9 @@ spec:
           containers:
             - name: prune
               {{- include "kula.container" . | nindent 14 }}
-              args: {{ concat (list "backup" "prune" "--from=$(STORE)" (print "--keep-last=" (int $backup.keepLast)) (print "--keep-within=" $backup.keepWithin)) $backup.options | toJson }}
+              args: {{ concat (list "backup" "prune" "--from=$(STORE)" (print "--keep-last=" (int $backup.keepLast)) (print "--keep-within=" $backup.keepWithin) (print "--at=https://" $name "-clients:7080") "--certs=/own/certs") $backup.options | toJson }}
               envFrom: [{secretRef: {name: {{ quote $secret }}}}]
+              volumeMounts: [{name: own, mountPath: /own, readOnly: true}]
           volumes:
             {{- include "kula.caVolume" . | nindent 12 }}
             - name: own

@@ -1,4 +1,4 @@
-//! `backup prune`, which counts for each cluster and spares its last restorable backup, and `backup remove`, which warns of that.
+//! `backup prune`, which stays in its cluster and spares the last restorable backup, and `backup remove`, which warns of that.
 
 use super::{
     Action,
@@ -27,6 +27,10 @@ pub fn prune(drill: &mut Drill) -> Outcome {
     let newest = (0..=drill.cluster.number).flat_map(of_cluster);
     let newest = newest.filter(|it| backup::damage(drill, it) == Known::No && is_sure(it));
     let due = Vec::from_iter(newest.map(|backup| backup.name.clone()));
+    let readable = drill.backups.iter().filter(|it| !backup::coverage(drill, it).may_be_gone);
+    let foreign =
+        readable.filter(|it| it.cluster != drill.cluster.number && backup::has_other_cluster(drill, it.cluster));
+    let foreign = &BTreeSet::from_iter(foreign.map(|it| it.name.clone())) & &drill.store.backups();
     // The lock of a killed prune holds up the next backup for half a minute, so few seeds have one.
     if drill.dice.percent(5) && !may_refuse(drill) {
         let mut running = drill.start(&line);
@@ -41,6 +45,9 @@ pub fn prune(drill: &mut Drill) -> Outcome {
     let kept = drill.store.backups();
     if let Some(name) = due.iter().find(|name| !kept.contains(*name)) {
         return wrong(format!("the prune has deleted {name}, one of its cluster's last {keep}: {ended}"));
+    }
+    if let Some(name) = foreign.difference(&kept).next() {
+        return wrong(format!("the prune has deleted {name}, a backup of another cluster: {ended}"));
     }
     for cluster in 0..=drill.cluster.number {
         let Some(last) = drill.backups.iter().rfind(|it| it.cluster == cluster && sure.contains(&it.name)) else {

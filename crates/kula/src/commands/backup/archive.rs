@@ -22,6 +22,7 @@ pub struct Setting {
     pub scope: ArchiveScope,
     changed: bool,
     pub cluster_id: ClusterId,
+    pub restored_from: Option<String>,
 }
 
 /// The times that a store can restore.
@@ -111,8 +112,8 @@ impl Times {
 }
 
 /// Reads the archive, or its part after one backup, and returns the number of chunks. Fails if any is damaged or missing.
-pub fn verify(repository: &Repository, after: Option<&Backup>) -> Result<u64, Failure> {
-    let (archive, mut line, mut done) = (repository.archive()?, ProgressLine::new(), 0);
+pub fn verify(repository: &Repository, after: Option<&Backup>, cluster: Option<ClusterId>) -> Result<u64, Failure> {
+    let (archive, mut line, mut done) = (repository.archive()?.of_cluster(cluster), ProgressLine::new(), 0);
     let verified = repository.verify_archive(&archive, after, move |bytes| {
         done += bytes;
         line.show(&format!("verify  {} of the archive", print::bytes(done)));

@@ -63,6 +63,21 @@ pub fn to_restore(
     Ok(backup)
 }
 
+/// The cluster of a prune in a store of several; None if the caller cannot be told or has no backups there.
+pub fn to_prune(clusters: &BTreeMap<BackupName, ClusterId>, global: &Global) -> Option<ClusterId> {
+    let mut newest = clusters.values().rev().copied();
+    match Client::new(global).and_then(|client| client.expect("GET", "/v1/ring", &[], b"")?.json(&client.at)) {
+        Ok(ring) => newest.find(|it| ring["cluster_id"] == serde_json::json!(it)),
+        Err(failure) => {
+            errln!(
+                "note: the cluster of --at is unknown, so only one that made both of the latest backups is pruned: {failure}"
+            );
+            // A nightly job prunes just after its own backup, but one of another cluster may have come between.
+            newest.next().filter(|latest| newest.next() == Some(*latest))
+        }
+    }
+}
+
 /// Warns after a backup if its cluster is new in the store of another, is still empty, or has company that still writes.
 pub fn warn_if_shared(repository: &Repository, backup: &Backup, is_meant: bool) {
     let store = match Store::read(repository) {
@@ -70,9 +85,8 @@ pub fn warn_if_shared(repository: &Repository, backup: &Backup, is_meant: bool) 
         Err(failure) => return errln!("note: whether other clusters use this store is unknown: {failure}"),
     };
     let Some(other) = store.others(backup).next() else { return };
-    let previous = store.clusters.iter().rfind(|(name, it)| **it == backup.cluster() && **name < backup.name);
-    let what = match previous {
-        Some((previous, _)) if other.last > *previous => "another cluster is still writing to this store",
+    let what = match store.previous(backup) {
+        Some(previous) if other.last > *previous => "another cluster is still writing to this store",
         _ if is_meant => return,
         _ if backup.bytes() == 0 => "this cluster is empty, and the store holds backups of another cluster",
         None => "this is the first backup of this cluster, and the store holds backups of another cluster",
@@ -140,10 +154,15 @@ impl<'a> Store<'a> {
             self.note_others(&backup);
             return Ok(backup);
         };
+        if let Some(own) =
+            own.filter(|own| own.cluster != backup.cluster() && self.origin(client) != Some(backup.cluster()))
+        {
+            return Err(self.question(&backup, "has that time, but --at leads to", own));
+        }
         let taken = self.tenures.iter().find(|it| it.cluster == backup.cluster());
         let may_be_meant =
             |it: &&Tenure| own == Some(*it) || archived.as_ref().is_none_or(|all| all.contains(&it.cluster));
-        let mut rivals = self.others(&backup).filter(may_be_meant);
+        let mut rivals = self.others(&backup).filter(may_be_meant).filter(|it| Some(&it.last) > self.previous(&backup));
         if let Some(rival) = rivals.find(|it| taken.is_some_and(|taken| taken.overlaps(it))) {
             return Err(self.question(
                 &backup,
@@ -158,6 +177,17 @@ impl<'a> Store<'a> {
             self.describe(other)
         );
         confirm(global, &format!("restore {}", backup.name)).map(|()| backup)
+    }
+
+    /// The cluster from whose backup the node of `--at` was restored, if the node and the store still tell.
+    fn origin(&self, client: &Client) -> Option<ClusterId> {
+        let source = archive::Setting::of(client).ok()?.restored_from?;
+        self.clusters.iter().find(|(name, _)| source.starts_with(&name.to_string())).map(|(_, cluster)| *cluster)
+    }
+
+    /// The backup that the same cluster made before this one.
+    fn previous(&self, backup: &Backup) -> Option<&BackupName> {
+        self.clusters.iter().rfind(|(name, it)| **it == backup.cluster() && **name < backup.name).map(|(name, _)| name)
     }
 
     fn question(&self, backup: &Backup, doubt: &str, other: &Tenure) -> Failure {

@@ -37,6 +37,7 @@ pub fn run(command: &cli::Backup, global: &Global) -> Result<Verdict, Failure> {
             let (client, repository) = (client(global)?, store::open_or_create(to, store)?);
             let backup = create_with(&client, &repository, options, *wait)?;
             choice::warn_if_shared(&repository, &backup, *new_cluster);
+            warn_if_crowded(&repository);
             let sent = print::bytes(backup.manifest().sent_bytes);
             Ok(outcome::of_backup(&backup, &format!("created, {sent} sent"), json!({}), global))
         }
@@ -49,7 +50,8 @@ pub fn run(command: &cli::Backup, global: &Global) -> Result<Verdict, Failure> {
             let backup = choice::to_verify(&repository, of)?;
             // Both are read even if one is damaged, so that the operator learns of all damage at once.
             let of_backup = verify(&repository, &backup);
-            let chunks = archive::verify(&repository, of.backup.is_some().then_some(&backup));
+            let cluster = of.cluster.is_some().then(|| backup.cluster());
+            let chunks = archive::verify(&repository, of.backup.is_some().then_some(&backup), cluster);
             let chunks = match (of_backup, chunks) {
                 (Err(failure), Err(also)) => {
                     errln!("  also in the archive: {}", also.why().unwrap_or_else(|| also.to_string()));
@@ -98,7 +100,14 @@ pub fn create(client: &Client, repository: &Repository, wait: Duration) -> Resul
 }
 
 fn create_with(client: &Client, repository: &Repository, options: Value, wait: Duration) -> Result<Backup, Failure> {
-    let order = follow::start(client, "create", options, repository, None)?;
+    let start = |options| follow::start(client, "create", options, repository, None);
+    let order = match start(options) {
+        // A node of 0.3.0 needs this field for another cluster's store, and earlier ones refuse it.
+        Err(Failure::Problem(problem)) if problem["code"] == codes::FOREIGN_STORE.code => {
+            start(json!({ "new_cluster": true }))
+        }
+        started => started,
+    }?;
     let failures = follow::until_over(client, &AnyOrder::Whole(order.clone()), wait)?;
     let name = &order.job.backup;
     let finished =
@@ -111,6 +120,15 @@ fn create_with(client: &Client, repository: &Repository, options: Value, wait: D
         Err(_) => {}
     }
     Err(failure)
+}
+
+fn warn_if_crowded(repository: &Repository) {
+    let most = kula_backup::limits::LISTED_MAX;
+    if let Some(count) = repository.part_count().ok().filter(|count| *count > most / 2) {
+        errln!(
+            "WARNING: the store has {count} parts of backups, and cannot be used with more than {most}; run `kula backup prune`"
+        );
+    }
 }
 
 /// Fails if any object is damaged. The error then says whether the other copies would serve a restore.

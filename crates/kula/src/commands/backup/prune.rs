@@ -11,7 +11,7 @@ use crate::{
 use kula_backup::{BackupName, Removal, Repository};
 use kula_clock::{Clock, SystemClock};
 use serde_json::json;
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 pub fn remove(
     url: &str,
@@ -30,7 +30,7 @@ pub fn remove(
         warn_of_last(&repository.dry_run(&removal).unwrap_or_default().last, "is");
         confirm(global, &format!("delete {} for good", names.join(", ")))?;
     }
-    run(&repository, &removal, is_dry, global)
+    run(&repository, &removal, Vec::new(), is_dry, global)
 }
 
 pub fn keep(
@@ -42,8 +42,26 @@ pub fn keep(
     global: &Global,
 ) -> Result<Verdict, Failure> {
     let since = within.map(|span| SystemClock::new().wall().saturating_sub(span));
-    let cluster = cluster.map(|given| choice::cluster(given, repository.clusters()?.into_values())).transpose()?;
-    run(repository, &Removal::Keeping { last: last.unwrap_or(1) as usize, since, cluster }, is_dry, global)
+    let keeping = |cluster| Removal::Keeping { last: last.unwrap_or(1) as usize, since, cluster };
+    let mut clusters = repository.clusters()?;
+    let all = BTreeSet::from_iter(clusters.values().copied());
+    let own = match cluster {
+        Some(given) => Some(choice::cluster(given, all.clone())?),
+        None if all.len() > 1 => choice::to_prune(&clusters, global),
+        None => return run(repository, &keeping(None), Vec::new(), is_dry, global),
+    };
+    if own.is_none() {
+        errln!(
+            "WARNING: no backup is deleted, because the store has several clusters and neither --at nor --cluster names one"
+        );
+    }
+    clusters.retain(|_, it| Some(*it) != own);
+    for other in all.into_iter().filter(|it| Some(*it) != own) {
+        let (id, count) = (choice::short(other), clusters.values().filter(|it| **it == other).count());
+        errln!("note: cluster {id} is left alone (backups: {count}); --cluster {id} prunes it");
+    }
+    let removal = if own.is_some() { keeping(own) } else { Removal::NamedEvenIfLast(BTreeSet::new()) };
+    run(repository, &removal, clusters.into_keys().collect(), is_dry, global)
 }
 
 fn warn_of_last(names: &[BackupName], verb: &str) {
@@ -52,7 +70,13 @@ fn warn_of_last(names: &[BackupName], verb: &str) {
     }
 }
 
-fn run(repository: &Repository, removal: &Removal, is_dry: bool, global: &Global) -> Result<Verdict, Failure> {
+fn run(
+    repository: &Repository,
+    removal: &Removal,
+    left_alone: Vec<BackupName>,
+    is_dry: bool,
+    global: &Global,
+) -> Result<Verdict, Failure> {
     let on_wait = || {
         errln!("note: waiting for a backup to end; the lock of a killed one lapses after three of its --store-timeout")
     };
@@ -69,6 +93,7 @@ fn run(repository: &Repository, removal: &Removal, is_dry: bool, global: &Global
     warn_of_last(&pruned.last, if is_dry { "is" } else { "was" });
     if global.output == Output::Json {
         let mut facts = json!(pruned);
+        facts["spared"] = json!(BTreeSet::from_iter(pruned.spared.into_iter().chain(left_alone)));
         facts["dry_run"] = json!(is_dry);
         outln!("{facts}");
         return Ok(Verdict::Ok);
