@@ -3,6 +3,8 @@
 //! A change is synced inside the handler, so the actor must run on a thread where nothing urgent waits. A panic fences
 //! the node.
 
+pub(crate) mod released;
+
 use crate::{
     CatalogError, Changed, Effect, Event, Get, Machine, OperationId, Peer, PeerMessage, Pull, SchemaChanged,
     SchemaHandle, StepContext, Submit, Subscribe, limits, machine::Live, peer_messages::Unanswered,

@@ -18,19 +18,18 @@ pub mod limits;
 mod machine;
 mod messages;
 mod peer_messages;
-mod released;
 #[cfg(test)]
 mod scripts;
 mod state;
 
+pub use actor::released::{
+    AdvanceSeals, AlterKeyspace, AlterTable, AlterType, Change, CreateKeyspace, CreateTable, CreateType, DropKeyspace,
+    DropTable, DropType, Restore,
+};
 pub use actor::{CatalogActor, Spawn, live, spawn};
 pub use command::{Command, NewMask, RestoreAttempt};
 pub use error::CatalogError;
 pub use machine::{Changed, Effect, Event, Live, Machine, Notice, OperationId, Peer, PeerMessage, StepContext};
 pub use messages::{BeforeStore, Get, Pull, SchemaChanged, SchemaHandle, Submit, Subscribe};
 pub use peer_messages::Unanswered;
-pub use released::{
-    AdvanceSeals, AlterKeyspace, AlterTable, AlterType, Change, CreateKeyspace, CreateTable, CreateType, DropKeyspace,
-    DropTable, DropType, Restore,
-};
 pub use state::{FILE as STATE_FILE, StateFile, load, load_in, open, store, store_in};

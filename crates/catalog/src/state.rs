@@ -80,7 +80,10 @@ impl StateFile {
     }
 
     pub(crate) fn write(&mut self, disk: &dyn Disk, next: &Schema, patch: &Patch) -> Result<(), CatalogError> {
-        if next.eras().is_none() || planted(Mutant::SchemaNotStored) {
+        if planted(Mutant::SchemaNotStored) {
+            return Ok(());
+        }
+        if next.eras().is_none() {
             return store(disk, next);
         }
         // An append that fails for room may have written the first of its two copies.
