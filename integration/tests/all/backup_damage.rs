@@ -133,15 +133,21 @@ fn a_staging_copy_that_backs_up_into_the_store_of_production_is_kept_apart() {
 }
 
 #[test]
-fn an_old_stray_backup_stops_neither_a_restore_nor_a_prune_without_a_cluster() {
+fn an_old_stray_backup_stops_no_restore_and_no_prune_guesses_its_cluster() {
     let sandboxes = ["stray_production", "stray_staging", "stray_new"].map(Sandbox::new);
     let [production, staging] = [0, 1].map(|at| Node::start(&sandboxes[at], &[]));
     let (store, absent) = (store_in(&sandboxes[0]), Client::new(&sandboxes[2].address));
     let said = |node: &Client, line: &str| succeeds(&mut backup(node, line, &store));
     fill(&production);
-    for (node, kept) in [(&production, 1), (&staging, 2), (&production, 3), (&production, 2)] {
+    for (node, kept) in [(&production, 1), (&staging, 2), (&production, 3), (&production, 4)] {
         said(node, "create --to");
         let pruned = said(&absent, "prune --keep-last 1 --dry-run --from");
+        assert!(pruned.contains(&format!("backups kept: {kept}")), "{pruned}");
+    }
+    let own = format!("{store}-own");
+    (0..2).for_each(|_| _ = succeeds(&mut backup(&production, "create --to", &own)));
+    for (node, kept) in [(&*staging, 2), (&absent, 1)] {
+        let pruned = succeeds(&mut backup(node, "prune --keep-last 1 --from", &own));
         assert!(pruned.contains(&format!("backups kept: {kept}")), "{pruned}");
     }
     let new = Node::start(&sandboxes[2], &[]);

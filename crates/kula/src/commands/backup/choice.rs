@@ -2,7 +2,7 @@
 
 use super::archive;
 use crate::{
-    cli::{Global, OfBackup},
+    cli::{AT, AT_WITH_TLS, Global, OfBackup},
     client::{Client, Failure},
     commands::admin::confirm,
     print,
@@ -63,17 +63,17 @@ pub fn to_restore(
     Ok(backup)
 }
 
-/// The cluster of a prune in a store of several; None if the caller cannot be told or has no backups there.
+/// The cluster of a prune; None if the caller cannot be told or has no backups in the store.
 pub fn to_prune(clusters: &BTreeMap<BackupName, ClusterId>, global: &Global) -> Option<ClusterId> {
-    let mut newest = clusters.values().rev().copied();
-    match Client::new(global).and_then(|client| client.expect("GET", "/v1/ring", &[], b"")?.json(&client.at)) {
+    let (mut newest, client) = (clusters.values().rev().copied(), Client::new(global));
+    let is_default = client.as_ref().is_ok_and(|client| [AT, AT_WITH_TLS].contains(&client.at.as_str()));
+    match client.and_then(|client| client.expect("GET", "/v1/ring", &[], b"")?.json(&client.at)) {
         Ok(ring) => newest.find(|it| ring["cluster_id"] == serde_json::json!(it)),
+        Err(_) if newest.clone().min() == newest.clone().max() => newest.next(),
         Err(failure) => {
-            errln!(
-                "note: the cluster of --at is unknown, so only one that made both of the latest backups is pruned: {failure}"
-            );
-            // A nightly job prunes just after its own backup, but one of another cluster may have come between.
-            newest.next().filter(|latest| newest.next() == Some(*latest))
+            errln!("note: the cluster of --at is unknown: {failure}");
+            // A nightly job without an address prunes just after its own backup, but one of another cluster may have come between.
+            newest.next().filter(|latest| is_default && newest.next() == Some(*latest))
         }
     }
 }

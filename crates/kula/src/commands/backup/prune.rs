@@ -47,13 +47,13 @@ pub fn keep(
     let all = BTreeSet::from_iter(clusters.values().copied());
     let own = match cluster {
         Some(given) => Some(choice::cluster(given, all.clone())?),
-        None if all.len() > 1 => choice::to_prune(&clusters, global),
-        None => return run(repository, &keeping(None), Vec::new(), is_dry, global),
+        None => choice::to_prune(&clusters, global),
     };
+    if cluster.is_none() && all.iter().all(|it| Some(*it) == own) {
+        return run(repository, &keeping(None), Vec::new(), is_dry, global);
+    }
     if own.is_none() {
-        errln!(
-            "WARNING: no backup is deleted, because the store has several clusters and neither --at nor --cluster names one"
-        );
+        errln!("WARNING: no backup is deleted, because neither --at nor --cluster names a cluster of this store");
     }
     clusters.retain(|_, it| Some(*it) != own);
     for other in all.into_iter().filter(|it| Some(*it) != own) {
