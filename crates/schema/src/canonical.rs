@@ -2,14 +2,15 @@
 //! definitions have different bytes. Tests pin some ids, because a change of this encoding would change every table's
 //! id, and its data would no longer be found.
 
+use smallvec::SmallVec;
 use xxhash_rust::xxh3::{xxh3_64, xxh3_128};
 
-pub(crate) struct Canonical(Vec<u8>);
+pub(crate) struct Canonical(SmallVec<[u8; 128]>);
 
 impl Canonical {
     /// `domain` names the kind of object, so that a keyspace and a table never get the same id.
     pub(crate) fn of(domain: &str) -> Self {
-        Canonical(Vec::with_capacity(128)).text(domain)
+        Canonical(SmallVec::new()).text(domain)
     }
 
     pub(crate) fn number(mut self, number: u64) -> Self {

@@ -83,6 +83,7 @@ fn of_values(input: &Input, meter: &Meter) -> bool {
         catalog::SchemaStatus,
         catalog::PullSchema,
         catalog::PullChanges,
+        catalog::PulledChanges,
         catalog::PulledSchema,
         status::NodeView,
         kula_wire::verbs::access::CompareRoles,

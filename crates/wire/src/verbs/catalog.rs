@@ -32,6 +32,7 @@ pub enum PulledSchema {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PullChanges {
     /// Digests of schemas that the sender's includes.
+    #[serde(deserialize_with = "crate::list::grown")]
     pub included: Vec<u128>,
     /// The next page of an answer. A receiver that no longer has that answer begins another.
     pub resume: Option<ChangesPlace>,
