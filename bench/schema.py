@@ -56,7 +56,7 @@ class Cluster:
 
 
 def state(node: Node) -> str:
-    return f"schema.state has {(node.data / 'schema.state').stat().st_size:,} bytes, the node {node.mebibytes():.0f} MiB"
+    return f"schema.state has {(node.data / 'schema.state').stat().st_size:,} B, the node {node.mebibytes():.0f} MiB"
 
 
 def suite(options: argparse.Namespace) -> None:

@@ -92,7 +92,7 @@ groups:
       - record: kula:log_events:recent
         expr: increase(kula_log_events_total[15m]) > 0 or (kula_log_events_total > 0 unless kula_log_events_total offset 15m)
       - alert: KulaCriticalEvent
-        expr: kula:log_events:recent{event=~"cut_off|refused_by_cluster|hints_not_kept|log_full|flush_waits|escalated|loss_accepted|roles_nearly_full|roles_not_stored|table_damaged|table_cut"}
+        expr: kula:log_events:recent{event=~"cut_off|refused_by_cluster|hints_not_kept|lease_ran_out|log_full|flush_waits|escalated|loss_accepted|roles_nearly_full|roles_not_stored|table_damaged|table_cut"}
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has logged {{ $labels.event }}"

@@ -11,7 +11,7 @@ use std::{
 };
 
 /// `deploy/prometheus/alerts.yml` has a rule for each.
-const EVENTS: [&str; 36] = [
+const EVENTS: [&str; 37] = [
     "accept_failed",
     "actor_failed",
     "anti_entropy_repaired",
@@ -31,6 +31,7 @@ const EVENTS: [&str; 36] = [
     "hints_not_kept",
     "incomplete",
     "index_unusable",
+    "lease_ran_out",
     "log_full",
     "loss_accepted",
     "mailbox",

@@ -1,6 +1,6 @@
 //! The signs that a csv has another dialect than RFC 4180. Pure.
 //!
-//! They give notes and no refusals: the plain reading may be the right one, and a nightly job must not fail by one night's data.
+//! Doubts give notes and no refusals: the plain reading may be the right one, and a nightly job must not fail by one night's data.
 
 use super::csv_row::{Escapes, Row, without_backslashes};
 use crate::Conventions;

@@ -1,7 +1,7 @@
 //! Chooses the SSTables to merge when a table has too many, although no level and no time window is due. Pure.
 //!
 //! The inputs are neighbours in the order in which their data leaves the disk, so the result can still be dropped whole.
-//! They are also of about one size, so a byte is rewritten a logarithmic number of times. The smallest ones alone would
+//! The inputs are also of about one size, so a byte is rewritten a logarithmic number of times. The smallest ones alone would
 //! not do: every new window would be merged into the same growing SSTable.
 
 use super::plan::{Candidate, window_of};
