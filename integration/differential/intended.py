@@ -1,4 +1,4 @@
-"""The differences between two results that `docs/cql.md` lists. `listed.py` has those between errors."""
+"""The differences between two results that the manual lists. `listed.py` has those between errors."""
 
 import re
 import struct

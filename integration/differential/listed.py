@@ -1,4 +1,4 @@
-"""Differences in whether or how a statement is refused. Each rule quotes its line in `docs/cql.md`."""
+"""Differences in whether or how a statement is refused. Each rule quotes its line in the manual."""
 
 from __future__ import annotations
 
@@ -137,7 +137,6 @@ REFUSED = [
     Listed(SYSTEM, (UNAUTHORIZED,), (None, INVALID, SYNTAX), "belongs to the system"),
     refused("`cdc` on a materialized view", "a view has no change feed"),
     refused("`c = null` in a view's filter", "of the key and cannot be null", "^CREATE MATERIALIZED VIEW .* = null "),
-    refused("a grant on a view", "there is no table differential.qv", "^GRANT .* ON qv "),
     Listed("other algorithms of `mask_hash`", (INVALID,), (None,), "takes the algorithms", "",
            r"mask_hash\(.*'(MD2|SHA-224|SHA-512/224|SHA3-256|nothing)'"),
     Listed("a test of a masked column", (UNAUTHORIZED,), (None,), "d_plain lacks the permission SELECT_MASKED", "",
@@ -259,5 +258,6 @@ def line_of(statement: Any, kula: Any, cassandra: Any) -> str | None:
 
 
 def undocumented(lines: Iterable[str]) -> set[str]:
-    text = (Path(__file__).parents[2] / "docs" / "cql.md").read_text(encoding="utf-8")
+    docs = Path(__file__).parents[2] / "docs"
+    text = "".join((docs / page).read_text(encoding="utf-8") for page in ("cql.md", "cql-differences.md"))
     return {line for line in lines if line not in text}
