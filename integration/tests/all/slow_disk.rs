@@ -18,7 +18,7 @@ const SERVING: &str = "/healthz/serving";
 struct Delay(Child);
 
 impl Delay {
-    /// None if strace is missing or may not attach.
+    /// The result is `None` if strace is missing or may not attach.
     fn of(node: &Node<'_>, seconds: u32) -> Option<Delay> {
         let (pid, inject) = (node.child.id().to_string(), format!("inject=fdatasync,fsync:delay_enter={seconds}s"));
         let arguments = ["-f", "-qq", "-o", "/dev/null", "-e", "trace=fdatasync,fsync", "-e", &inject, "-p", &pid];
