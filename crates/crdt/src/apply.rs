@@ -83,13 +83,21 @@ struct Applying<'a, C> {
     read_from: Option<WriteAnswer>,
     /// Whether a part of a large removal is stored.
     has_written: bool,
+    to_fold: Vec<CellAt>,
 }
 
 /// Carries out an operation. With an op-id it takes effect once, however often and through whichever nodes it is sent.
 pub async fn apply(cluster: &impl Cluster, request: Request) -> Result<Written, CrdtError> {
     let Request { target, operation, context, op_id, level } = request;
-    let mut applying =
-        Applying { cluster, table: cluster.current(&target.table), target, level, read_from: None, has_written: false };
+    let mut applying = Applying {
+        cluster,
+        table: cluster.current(&target.table),
+        target,
+        level,
+        read_from: None,
+        has_written: false,
+        to_fold: Vec::new(),
+    };
     let written = applying.run(operation, context.as_ref(), op_id).await;
     written.map_err(|error| if applying.has_written { error.after_a_write() } else { error })
 }
@@ -125,8 +133,7 @@ impl<C: Cluster> Applying<'_, C> {
             }
         }
         let minted = self.mint(changes);
-        let to_fold =
-            minted.cells.iter().filter(|cell| is_fold_due(cell, minted.dot)).map(|cell| cell.at.clone()).collect();
+        let to_fold = std::mem::take(&mut self.to_fold);
         let delta = match op_id {
             // A try that finds nothing to remove is announced too: its retry must not take what is added meanwhile.
             Some(op_id) => self.announced_delta(minted, op_id, context.is_some()).await?,
@@ -173,7 +180,8 @@ impl<C: Cluster> Applying<'_, C> {
         if self.level == Consistency::Any { Consistency::One } else { self.level }
     }
 
-    fn mint(&self, changes: Changes) -> Minted {
+    /// Gives the changes their dots, and notes the folds that they make due.
+    fn mint(&mut self, changes: Changes) -> Minted {
         let (target, epoch) = (&self.target, self.table.seal.epoch());
         let date = above_truncates(self.cluster.now(), [&*self.table]);
         let sealed =
@@ -181,7 +189,7 @@ impl<C: Cluster> Applying<'_, C> {
         let is_private = changes.keys().any(|at| at.kind() == Some(EntryCell::Counter))
             && self.cluster.has_epochs()
             && !self.cluster.reaches_quorum(target);
-        self.cluster.with_minter(|minter: &mut Minter| {
+        let minted = self.cluster.with_minter(|minter: &mut Minter| {
             let minter = if is_private { &mut minter.private().minter } else { minter };
             let (dot, mut key_prev) = (minter.next(epoch), None);
             let mut cells = Vec::with_capacity(changes.len());
@@ -197,7 +205,10 @@ impl<C: Cluster> Applying<'_, C> {
                 cell.reset_dot = Some((dot, minter.link(target, Some(&cell.at), dot)));
             }
             Minted { dot, date, cells, sealed }
-        })
+        });
+        let due = minted.cells.iter().filter(|cell| is_fold_due(cell, minted.dot)).map(|cell| cell.at.clone());
+        self.to_fold.extend(due.take(limits::FOLDS_OF_OPERATION_MAX - self.to_fold.len()));
+        minted
     }
 
     /// Announces the try, and makes its delta from what is known of other tries.
@@ -271,8 +282,12 @@ impl<C: Cluster> Applying<'_, C> {
     }
 }
 
-/// Whether this addition is the one in `FOLD_ONE_IN` that starts a fold. Each counter of an operation draws for itself.
+/// Whether this change starts a fold, as one addition in `FOLD_ONE_IN` does. Each counter of an operation draws for itself.
 fn is_fold_due(MintedCell { at, change, .. }: &MintedCell, dot: Dot) -> bool {
+    // A removed counter may never be written or read again, and would keep its additions.
+    if change.reset.is_some() && change.as_read.as_ref().is_some_and(|it| it.live.len() >= limits::FOLD_ENTRIES_MIN) {
+        return true;
+    }
     let row = at.row.as_ref().map_or(&[][..], |row| row.as_bytes());
     // Without the actor every process would draw alike, and short-lived ones might never fold.
     let draw = xxh3_64_with_seed(row, dot.actor().0.wrapping_add(dot.seq()));

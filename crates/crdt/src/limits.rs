@@ -43,6 +43,8 @@ pub(crate) const FOLD_PROPOSALS_MAX: usize = 3;
 pub(crate) const FOLDS_MAX: usize = 32;
 /// Memory of the folds that wait or run: room for all counters of the largest operation. Others are left to later additions.
 pub(crate) const FOLDS_BYTES_MAX: usize = 16 << 20;
+/// Folds that one removal of a large map asks for: about what `FOLDS_BYTES_MAX` holds. Others wait for a read.
+pub(crate) const FOLDS_OF_OPERATION_MAX: usize = 1 << 16;
 /// Counters that are looked at once more after their fold, in case their additions have ended. Others wait for a read.
 pub(crate) const SECOND_LOOKS_MAX: usize = 256;
 /// Time for one fold.

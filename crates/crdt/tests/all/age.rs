@@ -54,6 +54,25 @@ fn a_counter_with_an_old_reset_loses_its_history_once_the_upgrade_is_finalized()
 }
 
 #[test]
+fn a_removed_counter_keeps_only_the_total_and_the_reset_that_an_old_context_needs() {
+    let replicas = Replicas::new(TableKind::Counter, 1);
+    let node = replicas.node(None);
+    (0..40).for_each(|_| node.change(json!({"add": 1}), None));
+    let old = node.get().context;
+    for at in block_on(apply(&node, node.request(&Value::Null, None, None).unwrap())).unwrap().to_fold {
+        block_on(fold(&node, &replicas.target, &at)).unwrap();
+    }
+    replicas.heal();
+    let sealed = Horizon { epoch: 1, date: kula_crdt::Cluster::now(&node) };
+    replicas.all.borrow_mut().iter_mut().for_each(|replica| replica.state.purge(None, sealed));
+    assert_eq!(first_cell(&replicas).live.len(), 2);
+    let node = after_round(&replicas, 1);
+    node.change(json!({"add": 7}), None);
+    node.change(Value::Null, Some(old));
+    assert_eq!(node.get().value, json!(7));
+}
+
+#[test]
 fn a_counter_that_cql_deletes_before_it_has_many_entries_stays_small() {
     let replicas = Replicas::new(TableKind::Counter, 1);
     for epoch in 1..60 {
