@@ -14,6 +14,8 @@ from nodes import Node
 
 GROWTH_MAX = 1.2
 TURNS = 5
+# Folds are drawn at random, so the mean size of fewer unread counters is mostly chance.
+UNREAD_COUNTERS_MIN = 500
 
 
 class Counters:
@@ -32,9 +34,12 @@ class Counters:
             if not answer.endswith(ending):
                 raise ValueError(f"a counter does not show {self.each}")
 
-    def add_up_to(self, each: int) -> None:
-        self.run("UPDATE a.c SET n = n + 1 WHERE k = ?", each - self.each)
+    def add_up_to(self, each: int) -> float:
+        """Returns the microseconds of CPU for an addition, with its share of the folds."""
+        times, before = each - self.each, self.cql.cpu()
+        self.run("UPDATE a.c SET n = n + 1 WHERE k = ?", times)
         self.each = each
+        return (self.cql.cpu() - before) * 1e6 / (times * len(self.keys))
 
     def read_micros(self, reads: int) -> float:
         times, before = max(1, reads // len(self.keys)), self.cql.cpu()
@@ -57,8 +62,8 @@ class Counters:
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("binary", type=Path)
-    parser.add_argument("--counters", type=int, default=100_000)
-    parser.add_argument("--additions", type=int, default=20, help="to each counter, before the first measurement")
+    parser.add_argument("--counters", type=int, default=1_000)
+    parser.add_argument("--additions", type=int, default=200, help="to each counter, before the first measurement")
     parser.add_argument("--reads", type=int, default=200_000)
     parser.add_argument("--seal-every", default="off", help="off stands for a node that is down")
     parser.add_argument("--host", default="127.0.79.1")
@@ -68,17 +73,21 @@ def main() -> int:
         node.start()
         counters, figures = Counters(node, given.counters), []
         for each in (given.additions, 10 * given.additions):
-            counters.add_up_to(each)
+            adding = counters.add_up_to(each)
             unread = counters.bytes_each()
             counters.read_until_folded()
             size = counters.bytes_each()
             # Other work on the machine only adds to a turn.
             micros = min(counters.read_micros(given.reads // TURNS) for _ in range(TURNS))
-            print(f"{each} additions each: {size:.0f} B ({unread:.0f} B before a read), {micros:.0f} µs of CPU a read")
-            figures.append((size, micros))
-    size, micros = (after / before for before, after in zip(*figures, strict=True))
-    print(f"growth: bytes {size:.2f}, CPU {micros:.2f}")
-    return int(max(size, micros) > GROWTH_MAX)
+            print(f"{each} additions each: {unread:.0f} B unread, {size:.0f} B after a read", end="; ")
+            print(f"CPU: {micros:.0f} µs a later read, {adding:.0f} µs an addition")
+            figures.append((unread, size, micros))
+    unread, size, micros = (after / before for before, after in zip(*figures, strict=True))
+    print(f"growth: bytes unread {unread:.2f}, bytes after a read {size:.2f}, CPU of a read {micros:.2f}")
+    if given.counters < UNREAD_COUNTERS_MIN:
+        print(f"the unread bytes of fewer than {UNREAD_COUNTERS_MIN} counters are not judged")
+        return int(max(size, micros) > GROWTH_MAX)
+    return int(max(unread, size, micros) > GROWTH_MAX)
 
 
 if __name__ == "__main__":
