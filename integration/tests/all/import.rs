@@ -192,6 +192,9 @@ fn what_cannot_be_imported_is_told_by_its_line() {
     expect(run(&["--key", "id"], good), 0, &["imported 2 records", "2 distinct keys", "demo.packages"]);
     expect(node.kula(&["get", "2", "-t", "demo.packages"]), 0, &["{\"id\":\"2\",\"n\":\"b\"}"]);
     expect(run(&[], good), 1, &["K0902", "line 1", "id, n", "--key id"]);
+    let (mixed, named) = ("id\tlast, first\n1\ta, b\n", ["K0902", "taken to be ','", "--delimiter tab"]);
+    expect(run(&["--key", "id"], mixed), 1, &named);
+    expect(run(&["--key", "id", "--columns", "-t", "demo.mixed"], mixed), 1, &named);
     expect(run(&["--key", "id"], "id,n\n1,a\n2\n3,c\n"), 1, &["K0901", "line 3", "--skip-bad"]);
     // Records before the fault are stored. Once the file is corrected, the import resumes there.
     expect(run(&["--key", "id"], "id,n\n1,a\n2,z\n3,c\n"), 0, &["resuming: 1 record", "imported 3 records"]);

@@ -213,7 +213,7 @@ impl Header {
             None => self.names.first().is_some_and(|name| name == value::KEY),
             Some(key) => self.names.iter().any(|name| name == key),
         };
-        if has_key { Ok(self) } else { Err(value::no_key_column(line, key, &self.names)) }
+        if has_key { Ok(self) } else { Err(value::no_key_column(line, key, &self.names, Some(self.delimiter()))) }
     }
 }
 
@@ -249,7 +249,7 @@ fn below_titles<R: BufRead>(source: &mut RecordSource<R>, first: Row) -> Result<
             );
             ReadError::Header { line: first.line, what }
         }
-        false => value::no_key_column(first.line, source.key(), &names),
+        false => value::no_key_column(first.line, source.key(), &names, Some(first.syntax.delimiter)),
     })
 }
 

@@ -39,6 +39,13 @@ pub fn outside_quotes(mut rest: &[u8]) -> Vec<u8> {
     outside
 }
 
+/// The end of an error about the header, if its names contain another delimiter.
+pub fn doubt(taken: u8, names: &[String]) -> Option<String> {
+    let is_in_names = |it: &u8| *it != taken && names.iter().any(|name| name.as_bytes().contains(it));
+    let other = CANDIDATES.into_iter().find(is_in_names)?;
+    Some(format!("; the delimiter is taken to be {}, and --delimiter {} gives other names", shown(taken), shown(other)))
+}
+
 /// A delimiter as `--delimiter` takes it in a shell.
 pub fn shown(delimiter: u8) -> String {
     if delimiter == b'\t' { "tab".into() } else { format!("'{}'", delimiter.escape_ascii()) }

@@ -247,6 +247,11 @@ impl<R: BufRead> Reader<R> {
         }
     }
 
+    /// The delimiter of a csv whose header has been read.
+    pub(crate) fn delimiter(&self) -> Option<u8> {
+        if let Form::Csv(Some(header)) = &self.form { Some(header.delimiter()) } else { None }
+    }
+
     /// The fields of all records, if the file names them at its start, and its delimiter.
     pub(crate) fn header(&self) -> Option<(&[String], u8)> {
         if let Form::Csv(Some(header)) = &self.form { Some((header.names(), header.delimiter())) } else { None }

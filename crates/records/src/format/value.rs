@@ -177,10 +177,11 @@ pub fn no_key<'a>(line: u64, key: Option<&str>, names: impl Iterator<Item = &'a 
 }
 
 /// The error of a file in which no record can have a key.
-pub fn no_key_column(line: u64, key: Option<&str>, names: &[String]) -> ReadError {
+pub fn no_key_column(line: u64, key: Option<&str>, names: &[String], delimiter: Option<u8>) -> ReadError {
+    let doubt = delimiter.and_then(|taken| super::csv_delimiter::doubt(taken, names)).unwrap_or_default();
     match no_key(line, key, names.iter().map(String::as_str)) {
         ReadError::NoKey { line, what, field } => {
-            ReadError::NoKeyColumn { line, what: what.replacen("the record", "the file", 1), field }
+            ReadError::NoKeyColumn { line, what: what.replacen("the record", "the file", 1) + &doubt, field }
         }
         other => other,
     }

@@ -101,7 +101,8 @@ pub fn define_columns_skipping(
         None => false,
     };
     let reader = || plain().map(|reader| if starts_with_row { reader } else { reader.adding_columns() });
-    let fields = fields(reader()?, left_out_max).map_err(|error| unreadable(source, error))?;
+    let mut first_pass = reader()?;
+    let fields = fields(&mut first_pass, left_out_max).map_err(|error| unreadable(source, error))?;
     let unknown = fields
         .iter()
         .filter(|field| *field != super::stamps::MEMBER)
@@ -113,7 +114,8 @@ pub fn define_columns_skipping(
     } else {
         let column = key_column.as_ref().and_then(|key| key.parse::<Identifier>().ok());
         let column = column.filter(|column| fields.is_empty() || added.contains(column));
-        let column = column.ok_or_else(|| unreadable(source, no_key_column(1, key, &fields)))?;
+        let column =
+            column.ok_or_else(|| unreadable(source, no_key_column(1, key, &fields, first_pass.delimiter())))?;
         added.insert(column.clone());
         format!("CREATE TABLE IF NOT EXISTS {} ({}, PRIMARY KEY ({column}))", name.quoted(), declared(&added))
     };
@@ -174,7 +176,7 @@ fn declared(columns: &BTreeSet<Identifier>) -> String {
 
 /// The names of all fields, in the order in which they are first seen. Records that cannot be read are the import's to
 /// report, and the search ends where the import will.
-fn fields(mut reader: Reader<impl std::io::BufRead>, mut skips: u64) -> Result<Vec<String>, ReadError> {
+fn fields(reader: &mut Reader<impl std::io::BufRead>, mut skips: u64) -> Result<Vec<String>, ReadError> {
     let (mut fields, mut seen) = (Vec::new(), BTreeSet::new());
     loop {
         let record = match reader.next_record() {
