@@ -406,3 +406,16 @@ fn a_new_data_centre_takes_the_place_of_a_closed_one() {
         assert_eq!((ring.datacentres.len(), ring.datacentres_in_use(), owners(&ring, 0)), (2, 1, [id(number)].into()));
     }
 }
+
+#[test]
+fn a_closed_data_centre_keeps_its_place_while_a_keyspace_names_it_and_before_format_6() {
+    let member = |number| RingNode { dc: format!("dc{number}"), ..node(number, 0) };
+    let closed = ring(1, 4, 1).with_nodes(vec![member(2)]).unwrap();
+    for (format, named, expected) in [(6, "dc1 dc2", "dc1 dc2 dc3"), (5, "dc2", "dc1 dc2 dc3"), (6, "dc2", "dc3 dc2")] {
+        let mut facts = crate::RingFacts { format, ..closed.facts().clone() };
+        facts.keyspaces.values_mut().for_each(|it| it.rf_by_dc = named.split(' ').map(|dc| (dc.into(), 1)).collect());
+        let next = Ring::new(facts).unwrap().with_nodes(vec![member(2), member(3)]).unwrap();
+        assert_eq!(Vec::from_iter(next.datacentres.iter().map(|dc| dc.name.as_str())).join(" "), expected);
+        assert_eq!(owners(&next, 0), [id(2)].into());
+    }
+}
