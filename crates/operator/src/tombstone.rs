@@ -37,7 +37,7 @@ impl Operator {
         let why = if let Some(key) = key.filter(|_| is_kept == Some(false)) {
             on_disk_in_words(&table, &self.sstables_with(&table, key, deadline).await?)
         } else if !kula_repair::is_in_rounds(&ring, &schema, &table) {
-            "the table is in no round: anti_entropy is off in its keyspace, or it is the batch log".into()
+            "the table is in no round: anti_entropy is off in its keyspace, or it is the batch log before `kula upgrade finalize`".into()
         } else {
             self.rounds_in_words(&ring, &table).await
         };

@@ -2,11 +2,14 @@
 
 use crate::{
     cluster::{Cluster, Sandboxes, wait_for},
+    cluster_cql_schema::{CLIENT, replicate},
     cluster_grows::{commit, wait_moved},
     harness::{Client, HANG, Node, Sandbox, binary},
     level::sized,
     storage_tasks::run_task,
 };
+use kula_cql::batch_log::Record;
+use kula_types::Timestamp;
 use serde_json::json;
 use std::{
     fs,
@@ -198,4 +201,32 @@ fn sealed_deletes_stay_when_a_node_gets_back_ranges_of_which_it_has_old_values()
     keys("deleted").for_each(|key| assert_eq!(status(&key), 404, "{key}"));
     keys("stays").for_each(|key| assert!(matches!(status(&key), 200 | 300), "{key}"));
     cluster.assert_calm();
+}
+
+#[test]
+fn the_slots_of_an_earlier_process_leave_the_batch_log_and_a_record_with_an_old_date_is_still_cleared() {
+    let sandboxes = Sandboxes::new("cluster_seal_batches", 1);
+    let mut cluster = Cluster::start_with(&sandboxes, SETTINGS);
+    let (cql, log) = (sandboxes.cql(1, CLIENT), "system_distributed.batches");
+    replicate(&cql, "CREATE", 1);
+    cql.query("CREATE TABLE shop.t (k int PRIMARY KEY)").unwrap();
+    cql.query("BEGIN BATCH INSERT INTO shop.t (k) VALUES (1); INSERT INTO shop.t (k) VALUES (2) APPLY BATCH").unwrap();
+    wait_for("a seal of the log", HANG, || {
+        cluster.node(1).get("/v1/tombstone/system_distributed/batches/any").json()["sealed_until"].is_string()
+    });
+    let old = Record { date: Timestamp::from_micros(5).unwrap(), writes: Vec::new() };
+    let hex: String = old.encode().iter().map(|byte| format!("{byte:02x}")).collect();
+    cql.query(&format!("INSERT INTO {log} (key, value) VALUES (textAsBlob('old-slot'), 0x{hex}) USING TIMESTAMP 5"))
+        .unwrap();
+    compact(cluster.node(1));
+    assert!(is_on_disk(sandboxes.of(1), "old-slot"));
+
+    // A node searches the log soon after its start.
+    cluster.kill(1);
+    cluster.restart(1);
+    wait_for("the slot to leave the disk", HANG, || {
+        compact(cluster.node(1));
+        !is_on_disk(sandboxes.of(1), "old-slot")
+    });
+    assert!(sandboxes.of(1).log().contains("left unfinished is carried out"));
 }

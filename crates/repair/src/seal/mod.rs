@@ -48,10 +48,9 @@ pub fn schema_state_at_start(me: NodeId, ring: &Ring, incomplete: &Incomplete) -
     }
 }
 
-/// Whether rounds seal the table. The batch log is left out: its records are cleared with their old dates, and it reuses its
-/// keys.
+/// Whether rounds seal the table. The batch log is left out before format 6, so that members of all releases agree on that.
 pub fn is_in_rounds(ring: &Ring, schema: &Schema, table: &Table) -> bool {
-    has_anti_entropy(ring, table) && schema.batch_log().is_none_or(|log| log.id != table.id)
+    has_anti_entropy(ring, table) && (ring.forgets_history() || schema.batch_log().is_none_or(|log| log.id != table.id))
 }
 
 /// A sentence for operators, with the names of nodes.

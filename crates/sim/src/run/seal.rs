@@ -2,7 +2,6 @@
 
 use super::Simulation;
 use crate::{
-    row_clients::BATCH_LOG,
     seals::sealed_at,
     time::{Micros, SECOND, WALL_START, stamp},
     world::World,
@@ -22,7 +21,7 @@ impl Simulation {
         self.give_up_lost_hints();
         let date = stamp(WALL_START + i64::try_from(self.world.now).unwrap_or(0));
         let next = |table: TableId| (table, Horizon { epoch: self.world.oracle.seals.of(table).epoch() + 1, date });
-        let tables = self.world.oracle.tables.values().filter(|table| table.name.as_str() != BATCH_LOG);
+        let tables = self.world.oracle.tables.values();
         let wanted: Vec<(TableId, Horizon)> = tables.map(|table| next(table.id)).collect();
         let lagging = |world: &World| wanted.iter().find(|(table, horizon)| lags(world, *table, *horizon)).copied();
         // Most clocks were ahead when a round opened. A horizon never falls, so later rounds wait for its date.
