@@ -161,6 +161,7 @@ impl HandoffActor {
     /// Commits the batch, answers its hints, continues delivery, and sets the timer.
     fn settle(&mut self, ctx: &mut KulaContext<Self>) {
         let began = self.clock.mono();
+        self.service.dispatcher.follow_format(&self.ring.peek());
         match self.service.commit(self.clock.wall()) {
             Ok(committed) => self.answer(began, committed),
             Err(failure) => return ctx.fence(failure.to_string()),

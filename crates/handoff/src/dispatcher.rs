@@ -135,6 +135,11 @@ impl Dispatcher {
         Ok(())
     }
 
+    /// Lets new epochs of guests have the form of the ring's cluster format.
+    pub fn follow_format(&mut self, ring: &kula_placement::Ring) {
+        self.store.guests().tags_epochs = !ring.is_none() && ring.forgets_history();
+    }
+
     /// Epoch for a guest whose hint was just kept. None if the disk has no room to store a new epoch.
     pub fn guest_epoch(&mut self, owner: NodeId) -> Result<Option<Epoch>, LogFailure> {
         unless_full(self.store.guests().epoch_for(owner))

@@ -12,14 +12,19 @@ use kula_disk::{
     log::LogError,
 };
 use kula_types::{NodeId, TableId};
-use std::{collections::BTreeMap, sync::Arc};
-use xxhash_rust::xxh3::xxh3_128;
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
+use xxhash_rust::xxh3::{xxh3_64_with_seed, xxh3_128};
 
 const FORMAT: Format = Format { magic: *b"KulaGues", version: 1 };
 const SUFFIX: &str = ".guests";
 /// Ended epochs that are remembered for each owner. The commit log may still have their guests, which a replay after a crash
 /// brings back.
 const ENDED_MAX: usize = 256;
+/// The upper half of an epoch that began in cluster format 6 or later. The ids of its tables end with its tag.
+const TAGGED: u64 = 0x4775_6573;
 
 /// A period in which this node keeps guests for one owner, identified by a random number that is not reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -41,13 +46,31 @@ impl Epoch {
     /// Id of the table that stores this owner's guests of `table`.
     pub fn table(self, table: TableId, owner: NodeId) -> TableId {
         let named = [&b"guests"[..], &table.0, owner.0.as_bytes(), &self.0.to_le_bytes()].concat();
-        TableId(xxh3_128(&named).to_le_bytes())
+        let mut id = xxh3_128(&named).to_le_bytes();
+        if let Some(tag) = self.tag(owner) {
+            id[8..].copy_from_slice(&tag);
+        }
+        TableId(id)
     }
+
+    /// The highest bit is clear, which keeps the ids out of the schema's eras.
+    fn tag(self, owner: NodeId) -> Option<[u8; 8]> {
+        (self.0 >> 32 == TAGGED).then(|| (xxh3_64_with_seed(owner.0.as_bytes(), self.0) >> 1).to_be_bytes())
+    }
+}
+
+/// The test for the tables of these epochs. It needs no schema, which may have forgotten a table that has guests. It finds no
+/// table of an epoch from before cluster format 6.
+pub fn tables_of_epochs(epochs: &[(NodeId, Epoch)]) -> impl Fn(TableId) -> bool + use<> {
+    let tags = BTreeSet::from_iter(epochs.iter().filter_map(|(owner, epoch)| epoch.tag(*owner)));
+    move |table| tags.contains(&table.0[8..])
 }
 
 pub(crate) struct Guests {
     disk: Arc<dyn Disk>,
     epochs: GuestEpochs,
+    /// Whether the cluster format allows new epochs a tag.
+    pub tags_epochs: bool,
 }
 
 impl Guests {
@@ -62,7 +85,7 @@ impl Guests {
                 Err(_) => {}
             }
         }
-        Ok(Guests { disk, epochs })
+        Ok(Guests { disk, epochs, tags_epochs: false })
     }
 
     pub fn epochs(&self) -> &GuestEpochs {
@@ -75,7 +98,11 @@ impl Guests {
         if let Some(current) = epochs.current {
             return Ok(current);
         }
-        let begun = self.disk.salt().map(Epoch).and_then(|epoch| {
+        let begun = self.disk.salt().and_then(|salt| {
+            let mut epoch = Epoch(if self.tags_epochs { TAGGED << 32 | salt >> 33 } else { salt });
+            while epochs.ended.contains(&epoch) {
+                epoch.0 = epoch.0.wrapping_add(1);
+            }
             let epochs = Epochs { current: Some(epoch), ended: epochs.ended.clone() };
             write_atomic(&*self.disk, &name_of(owner), FORMAT, &encode(&epochs)).map(|()| (epoch, epochs))
         });
@@ -205,5 +232,21 @@ mod tests {
             [(node(2), Epochs { current: None, ended: vec![held] }), (node(3), Epochs { current, ended: Vec::new() })];
         assert_eq!(*open(&disk).epochs(), GuestEpochs::from(left));
         assert_eq!(disk.files().len(), 2);
+    }
+
+    #[test]
+    fn from_format_6_on_the_tables_of_an_epoch_are_known_without_a_schema() {
+        let (disk, table, owner) = (SimDisk::new(1), TableId([7; 16]), node(1));
+        let mut guests = open(&disk);
+        let old = guests.epoch_for(owner).unwrap();
+        guests.tags_epochs = true;
+        assert_eq!((guests.epoch_for(owner), old.tag(owner)), (Ok(old), None));
+        let [ended, current] =
+            [(); 2].map(|()| guests.delivered(owner).and_then(|()| guests.epoch_for(owner)).unwrap());
+        let is_ended = tables_of_epochs(&[(owner, open(&disk).epochs()[&owner].ended[1])]);
+        let ids = [ended.table(table, owner), current.table(table, owner), ended.table(table, node(2)), table];
+        assert_eq!(ids.map(is_ended), [true, false, false, false]);
+        assert_ne!(ended.table(TableId([8; 16]), owner), ids[0]);
+        assert_eq!(Epoch(TAGGED << 32 | 1).table(table, owner).to_string(), "02b5a025f64b5f1651834f5c1b8a3599");
     }
 }

@@ -34,7 +34,7 @@ mod target_log;
 pub use actor::{HandoffActor, Spawn, spawn};
 pub use config::{ConfigError, HandoffConfig};
 pub use error::HandoffError;
-pub use guests::{Epoch, Epochs, GuestEpochs, forget_dropped_guests};
+pub use guests::{Epoch, Epochs, GuestEpochs, forget_dropped_guests, tables_of_epochs};
 pub use handle::{Handoff, refuse};
 pub use messages::{HintCounts, Kept, StoreHint, TargetHints};
 pub use target_log::{LogFailure, Sizes};

@@ -187,7 +187,10 @@ fn mend_state_files(disk: &dyn Disk, storage: &OpenedStorage, log: &Logger) {
 fn forget_dropped_guests(disk: &Arc<dyn Disk>, storage: &OpenedStorage, schema: &Schema) {
     let held = BTreeSet::from_iter(storage.engine.shards.iter().flat_map(|shard| shard.table_sizes().into_keys()));
     let tables = || schema.tables().map(|table| table.id).chain(schema.dropped_tables());
-    let is_held = |owner, epoch: kula_handoff::Epoch| tables().any(|table| held.contains(&epoch.table(table, owner)));
+    let is_held = |owner, epoch: kula_handoff::Epoch| {
+        held.iter().copied().any(kula_handoff::tables_of_epochs(&[(owner, epoch)]))
+            || tables().any(|table| held.contains(&epoch.table(table, owner)))
+    };
     // After a failure the next start tries again.
     drop(kula_handoff::forget_dropped_guests(disk, is_held));
 }

@@ -3,10 +3,10 @@
 use crate::{Outcome, OutcomeReply, ReplicaError};
 use bytes::Bytes;
 use kula_actor::{Lost, Reply};
-use kula_handoff::{Epoch, GuestEpochs, HandoffError, Kept, StoreHint};
+use kula_handoff::{Epoch, GuestEpochs, HandoffError, Kept, StoreHint, tables_of_epochs};
 use kula_lattice::{Join, Mutation, Partition, SlicePage};
 use kula_schema::Schema;
-use kula_storage::{ApplyOp, StorageError};
+use kula_storage::{ApplyOp, SetDropped, StorageError};
 use kula_types::{NodeId, Overload, TableId};
 use std::{
     mem,
@@ -110,12 +110,10 @@ impl Joined {
 #[derive(Default)]
 pub(crate) struct KnownEpochs {
     epochs: GuestEpochs,
-    /// The tables that may have guests in a current epoch. The schema may forget a dropped one before that ends.
-    pub hosted: std::collections::BTreeSet<TableId>,
 }
 
 impl KnownEpochs {
-    /// Tables of the epochs that ended since the last call.
+    /// Tables of the epochs that ended since the last call, as far as the schema lists them.
     pub fn ended(&mut self, now: &GuestEpochs, schema: &Schema) -> Vec<TableId> {
         if self.epochs == *now {
             return Vec::new();
@@ -125,12 +123,16 @@ impl KnownEpochs {
             let known = before.get(owner).map_or(&[][..], |known| &known.ended);
             epochs.ended.iter().filter(|ended| !known.contains(ended)).map(|ended| (*owner, *ended))
         });
-        self.hosted.extend(schema.tables().map(|table| table.id).chain(schema.dropped_tables()));
-        let has_current = now.values().any(|epochs| epochs.current.is_some());
-        let hosted = if has_current { self.hosted.clone() } else { mem::take(&mut self.hosted) };
-        let tables = || hosted.iter().copied();
+        let tables = || schema.tables().map(|table| table.id).chain(schema.dropped_tables());
         ended.flat_map(|(owner, epoch): (NodeId, Epoch)| tables().map(move |table| epoch.table(table, owner))).collect()
     }
+}
+
+/// The command that also drops the guests of ended epochs, even those of tables that the schema has forgotten.
+pub(crate) fn with_ended_guests(SetDropped { is_dropped, columns }: SetDropped, guests: &GuestEpochs) -> SetDropped {
+    let ended = guests.iter().flat_map(|(owner, epochs)| epochs.ended.iter().map(|epoch| (*owner, *epoch)));
+    let is_ended = tables_of_epochs(&Vec::from_iter(ended));
+    SetDropped { is_dropped: Arc::new(move |table| is_ended(table) || is_dropped(table)), columns }
 }
 
 #[cfg(test)]
@@ -152,5 +154,15 @@ mod tests {
             assert!(!dropped.contains(&Epoch(4).table(table.id, owner)));
         }
         assert_eq!(known.ended(&epochs, &schema), []);
+    }
+
+    #[test]
+    fn the_guests_of_a_forgotten_table_go_with_their_epoch() {
+        let (owner, forgotten) = (NodeId("00000000-0000-0000-0000-000000000007".parse().unwrap()), TableId([7; 16]));
+        let [ended, current, unknown] = [1, 2, 3].map(|number| Epoch(0x4775_6573_0000_0000 + number));
+        let epochs = GuestEpochs::from([(owner, Epochs { current: Some(current), ended: vec![ended] })]);
+        let commands = crate::SchemaCommands::for_shards(&Schema::first(), Default::default(), 1).remove(0);
+        let is_dropped = with_ended_guests(commands.dropped, &epochs).is_dropped;
+        assert_eq!([ended, current, unknown].map(|it| is_dropped(it.table(forgotten, owner))), [true, false, false]);
     }
 }

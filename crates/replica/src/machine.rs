@@ -192,7 +192,6 @@ impl Machine {
             Op::KeepGuest { owner, mutation: encoded } => match self.check_apply(view, &encoded, Origin::Hint) {
                 Ok(mutation) if seal::is_late_guest(view.schema, &mutation) => Err((reply, ReplicaError::StaleSeal)),
                 Ok(mutation) => {
-                    self.epochs.hosted.insert(mutation.table);
                     effects.guests.push(GuestWrite { owner, mutation, encoded, reply });
                     Ok(())
                 }

@@ -39,18 +39,14 @@ impl SchemaCommands {
 
 /// The test for the tables of a shard. An id that the schema has never known is not dropped: it may be a newer table's.
 fn dropped_in(schema: Schema, spared: BTreeSet<TableId>) -> IsDropped {
-    let (live, listed) = (OnceLock::new(), OnceLock::new());
+    let live = OnceLock::new();
     Arc::new(move |id| {
         if !votes::is_table(id) {
             return schema.is_dropped(id) && !spared.contains(&id);
         }
-        // The id of votes lacks the first bytes of its table's id, and ends with the generation, which may be a newer one.
-        let definition = |TableId([first @ .., _, _, _, _]): TableId| first;
         let live = live.get_or_init(|| BTreeSet::from_iter(schema.tables().map(|table| votes::table_of(table.id))));
-        let is_forgotten = || schema.has_closed_era_of(id) && live.iter().all(|it| definition(*it) != definition(id));
-        let is_listed =
-            || listed.get_or_init(|| Vec::from_iter(schema.dropped_tables().map(votes::table_of))).contains(&id);
-        !live.contains(&id) && (is_forgotten() || is_listed())
+        // A shard remembers a yes, so the votes of a dropped table cost one search.
+        !live.contains(&id) && schema.is_dropped_by_tail(id)
     })
 }
 
@@ -63,7 +59,13 @@ mod tests {
 
     #[test]
     fn a_forgotten_table_goes_with_its_votes_and_every_other_id_stays() {
-        let (kv, mut schema) = ("kv".parse().unwrap(), (0..3).fold(Schema::first(), |it, _| it.forget(1)));
+        let era_0 = Schema::first().forget(1);
+        check_drops(era_0.forget(1).forget(1));
+        check_drops(era_0);
+    }
+
+    fn check_drops(mut schema: Schema) {
+        let kv = "kv".parse().unwrap();
         let create = |schema: &mut Schema, name: &str| {
             let definition = TableDefinition::simple(name.parse().unwrap(), TableKind::Lww, TableOptions::default());
             let (delta, table) = schema.create_table(&kv, &definition, Timestamp::MIN).unwrap();
@@ -71,13 +73,19 @@ mod tests {
             table.id
         };
         let (gone, live) = (create(&mut schema, "gone"), create(&mut schema, "live"));
+        let mut truncate = |name: &str| {
+            let (delta, table) = schema.truncate_table(&kv, &name.parse().unwrap(), Timestamp::MIN).unwrap();
+            schema.join(delta);
+            table.id
+        };
+        let (ended, live) = ([gone, truncate("gone"), live, truncate("live")], truncate("live"));
         schema.join(schema.drop_table(&kv, &"gone".parse().unwrap()).unwrap());
         for schema in [schema.clone(), schema.forget(1).forget(1)] {
             let newer = create(&mut schema.clone(), "gone");
             let truncated = schema.truncate_table(&kv, &"live".parse().unwrap(), Timestamp::MIN).unwrap().1.id;
             assert!(!dropped_in(schema.clone(), [gone].into())(gone));
             let is_dropped = dropped_in(schema, BTreeSet::new());
-            assert!(is_dropped(gone) && is_dropped(votes::table_of(gone)));
+            assert_eq!(ended.map(|id| is_dropped(id) && is_dropped(votes::table_of(id))), [true; 4]);
             for id in [live, newer, truncated, idempotency::TABLE, TableId([0; 16])] {
                 assert!(!is_dropped(id) && !is_dropped(votes::table_of(id)), "{id}");
             }

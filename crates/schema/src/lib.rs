@@ -11,6 +11,7 @@ mod change;
 mod columns_laws;
 mod cql_options;
 mod definition;
+mod dependents;
 mod derived;
 mod dropped_columns;
 mod eras;

@@ -7,6 +7,7 @@ use crate::{
     ChangeError, Schema, Table,
     canonical::Canonical,
     change::impossible,
+    eras::era_of,
     ids::TypeId,
     user_types::{TypeDefinition, TypeFact},
 };
@@ -27,14 +28,15 @@ pub enum TypeChange {
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct FieldClaim {
     pub(crate) ty: TypeId,
+    pub(crate) era: u32,
     pub(crate) position: usize,
     pub(crate) field: Field,
 }
 
 impl FieldClaim {
-    /// Equal for the claims that compete for one position.
+    /// Equal for the claims that compete for one position. It has the era of the type, which the id lacks.
     pub fn key(&self) -> Vec<u8> {
-        [&self.ty.0[..], &(self.position as u64).to_be_bytes()].concat()
+        [&self.ty.0[..], &(u64::from(self.era) << 32 | self.position as u64).to_be_bytes()].concat()
     }
 }
 
@@ -178,7 +180,8 @@ impl Schema {
         let fields = [&present.fields[..], std::slice::from_ref(&field)].concat();
         self.check_fields(self.existing(keyspace)?, name, &fields)?;
         let field = Field { ty: field.ty.redeclared(), ..field };
-        let claim = FieldClaim { ty: definition.id, position: present.fields.len(), field };
+        let claim =
+            FieldClaim { ty: definition.id, era: era_of(definition.generation), position: present.fields.len(), field };
 
         let mut next = self.clone();
         next.join(self.alter_type(keyspace, name, &TypeChange::Add(claim.clone()), Timestamp::MIN)?);

@@ -1,10 +1,11 @@
 //! `ClusterActor` (`cql/cluster`): tells drivers what changes in the cluster, tells the other nodes that this one takes
-//! requests, and finishes logged batches that were left behind.
+//! requests, finishes logged batches that were left behind, and deletes the claims of dropped types.
 //!
 //! The actor owns no data. After a restart it sends the events that it has missed, because what drivers were last told is
 //! kept outside of it.
 
 use super::{
+    arbiter,
     cluster::Cluster,
     connection::{Connection, StatementService},
     limits,
@@ -26,6 +27,7 @@ use kula_clock::EntropyError;
 use kula_gossip::{FactKey, GossipEvent};
 use kula_net::Listener;
 use kula_ring::RingChanged;
+use kula_schema::Eras;
 use kula_tls::NodeTls;
 use kula_transport::LinkEvent;
 use kula_types::{Map, NodeId};
@@ -55,6 +57,8 @@ pub struct ClusterActor {
     /// Addresses of members that are known by a host name, by `host:port`.
     resolved: Map<String, SocketAddr>,
     is_resolving: bool,
+    /// The eras of the schema by which claims were last deleted.
+    claims_freed_in: Option<Eras>,
 }
 
 /// The state of the cluster as of the last events.
@@ -80,7 +84,15 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> Result<(ActorRef<ClusterActor
     }));
     let (actor, spec) = child(registry, "cql/cluster", MailboxConfig::default(), OnPanic::Restart, thread, move || {
         let (shared, server, published) = (shared.clone(), server.clone(), published.clone());
-        ClusterActor { shared, server, port, published, resolved: Map::default(), is_resolving: false }
+        ClusterActor {
+            shared,
+            server,
+            port,
+            published,
+            resolved: Map::default(),
+            is_resolving: false,
+            claims_freed_in: None,
+        }
     });
     Ok((actor, [spec].into_iter().chain(workers).collect()))
 }
@@ -162,9 +174,29 @@ impl ClusterActor {
             self.shared.parts.gossip.announce(FactKey::CQL, Bytes::copy_from_slice(&self.port.to_le_bytes()));
             self.publish(ctx);
             self.search_batches_after(limits::BATCH_SEARCH_FIRST, ctx);
+            self.free_claims_after(limits::BATCH_SEARCH_FIRST, ctx);
         } else {
             ctx.run_later(limits::READY_CHECK_EVERY, Self::announce);
         }
+    }
+
+    /// Deletes the claims of dropped types once in each era. A failed attempt is repeated at the pace of the search for batches.
+    fn free_claims_after(&mut self, pause: Duration, ctx: &mut KulaContext<Self>) {
+        let (shared, freed_in) = (self.shared.clone(), self.claims_freed_in);
+        let free = async move {
+            tokio::time::sleep(pause.mul_f64(0.5 + shared.parts.entropy.roll())).await;
+            let schema = shared.parts.coordinators.schema().load();
+            if schema.eras() == freed_in || shared.check_serving().is_err() {
+                return freed_in;
+            }
+            let connection = Connection::new(shared);
+            let freed = arbiter::free_claims(Cluster::internal(&connection, Consistency::Quorum), &schema).await;
+            freed.map_or(freed_in, |()| schema.eras())
+        };
+        ctx.spawn(free.into_actor(self).map(|freed_in, actor, ctx| {
+            actor.claims_freed_in = freed_in;
+            actor.free_claims_after(limits::BATCH_SEARCH_EVERY, ctx);
+        }));
     }
 
     /// Searches the log of batches after a pause. The pauses differ, so that nodes seldom search at once.

@@ -1,4 +1,5 @@
-//! Agrees on the positions of new fields by a conditional write to `system_distributed.type_fields`.
+//! Agrees on the positions of new fields by a conditional write to `system_distributed.type_fields`, and deletes the
+//! claims of dropped types.
 
 use super::{
     cluster::Cluster,
@@ -9,12 +10,16 @@ use super::{
 use crate::{
     define::Arbiter,
     markers::Datum,
+    modify::PartitionWrite,
     moment::Moment,
     protocol::{ErrorKind, ErrorMessage, QueryResult, WriteKind},
     refusal::{Reason, Refusal},
+    select::{Reader, RowScan},
 };
+use kula_coordinator::{RowAction, RowChange, ScanPosition, limits::ROWS_ANSWER_BYTES_MAX};
 use kula_operator::codes;
-use kula_schema::ChangeError;
+use kula_schema::{BATCH_LOG_KEYSPACE, ChangeError, Schema};
+use kula_types::Token;
 
 pub struct ClusterArbiter<'a> {
     pub cluster: Cluster<'a>,
@@ -49,4 +54,33 @@ impl Arbiter for ClusterArbiter<'_> {
         agreed
             .ok_or_else(|| failure::error(ErrorKind::Server, "the claim of a field has no value", &codes::SYSTEM_TABLE))
     }
+}
+
+/// Deletes the claims of dropped types. A node that has missed the drop may then win a position a second time, which does no
+/// harm: the drop wins over every change of the type.
+pub async fn free_claims(cluster: Cluster<'_>, schema: &Schema) -> Result<(), ErrorMessage> {
+    const CLAIMS_PER_PAGE: usize = 100;
+    let Ok(table) = schema.resolve(BATCH_LOG_KEYSPACE, stored::TYPE_FIELDS) else { return Ok(()) };
+    let mut next = Some(ScanPosition::From(Token::MIN));
+    while let Some(from) = next {
+        let scan = RowScan {
+            from,
+            through: Token::MAX,
+            rows_max: CLAIMS_PER_PAGE,
+            rows_of_partition_max: 1,
+            bytes_max: ROWS_ANSWER_BYTES_MAX,
+            has_statics: false,
+        };
+        let page = cluster.scan_rows(&table, scan).await?;
+        for entry in
+            page.entries.iter().filter(|it| it.partition.has_values() && schema.is_claim_of_dropped_type(&it.key.0))
+        {
+            let changes = vec![RowChange { timestamp: None, ttl: None, action: RowAction::DeletePartition }];
+            let delete = PartitionWrite { table: table.clone(), key: entry.key.clone(), changes };
+            let deleted = cluster.write_at(delete, cluster.level).await;
+            deleted.map_err(|failure| failure.of_write(cluster.consistency, WriteKind::Simple))?;
+        }
+        next = page.next;
+    }
+    Ok(())
 }

@@ -16,6 +16,8 @@ use kula_types::Name;
 use kula_values::Order;
 use std::{fmt::Display, str::FromStr, sync::Arc};
 
+pub const TYPE_FIELDS: &str = "type_fields";
+
 pub async fn batch_log(shared: &Shared) -> Result<Arc<Table>, ErrorMessage> {
     table(shared, BATCH_LOG_KEYSPACE, BATCH_LOG_TABLE, || {
         TableDefinition::simple(name(BATCH_LOG_TABLE), TableKind::Lww, TableOptions::default())
@@ -24,9 +26,8 @@ pub async fn batch_log(shared: &Shared) -> Result<Arc<Table>, ErrorMessage> {
 }
 
 pub async fn type_fields(shared: &Shared) -> Result<Arc<Table>, ErrorMessage> {
-    const TABLE: &str = "type_fields";
-    table(shared, BATCH_LOG_KEYSPACE, TABLE, || {
-        TableDefinition::simple(name(TABLE), TableKind::Lww, TableOptions::default())
+    table(shared, BATCH_LOG_KEYSPACE, TYPE_FIELDS, || {
+        TableDefinition::simple(name(TYPE_FIELDS), TableKind::Lww, TableOptions::default())
     })
     .await
 }

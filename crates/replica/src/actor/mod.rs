@@ -7,7 +7,9 @@
 mod inbound;
 
 use crate::{
-    GuestWrite, Request, SchemaCommands, SchemaState, limits,
+    GuestWrite, Request, SchemaCommands, SchemaState,
+    guest::with_ended_guests,
+    limits,
     machine::{Effects, Machine, ShardOf, View},
     messages::{ColumnBatch, ReplicaBatch, Settle},
     metrics::Metrics,
@@ -48,6 +50,8 @@ pub struct ReplicaActor {
     catalog_actor: ActorRef<CatalogActor>,
     handoff: Handoff,
     guests: Snapshot<GuestEpochs>,
+    /// The drops of the latest schema; None before the first.
+    dropped: Option<kula_storage::SetDropped>,
     /// Effects gathered during this poll of the mailbox.
     effects: Effects,
     metrics: Metrics,
@@ -118,6 +122,7 @@ pub fn spawn_with(spawn: Spawn, more_inbound: Vec<ActorThread>, registry: &Regis
             catalog_actor: catalog_actor.clone(),
             guests: handoff.guests(),
             handoff: handoff.clone(),
+            dropped: None,
             effects: Effects::default(),
             metrics: metrics.clone(),
         })
@@ -261,6 +266,12 @@ impl ReplicaActor {
         ctx.after_drain(Self::flush);
     }
 
+    fn tell_dropped(&self) {
+        if let Some(dropped) = self.dropped.clone() {
+            drop(self.shard.tell_forced(with_ended_guests(dropped, &self.guests.peek())));
+        }
+    }
+
     /// Sends the gathered effects once the mailbox is empty: one message of each kind to the shard.
     fn flush(&mut self, _: &mut KulaContext<Self>) {
         self.metrics.count(&self.effects);
@@ -286,6 +297,7 @@ impl ReplicaActor {
             drop(self.catalog_actor.tell(kula_catalog::Pull { from }));
         }
         if !dropped.is_empty() {
+            self.tell_dropped();
             // Such messages are rare, so the mailbox's bound is ignored. If the shard is gone, the node is stopping.
             drop(self.shard.tell_forced(DropTables { tables: dropped }));
         }
@@ -345,7 +357,8 @@ impl Handler<SchemaCommands> for ReplicaActor {
     fn handle(&mut self, commands: SchemaCommands, ctx: &mut Self::Context) {
         // Gathered writes may have been checked against an older seal.
         self.flush(ctx);
-        drop(self.shard.tell_forced(commands.dropped));
+        self.dropped = Some(commands.dropped);
+        self.tell_dropped();
         drop(self.shard.tell_forced(commands.set_indexes));
         drop(self.shard.tell_forced(commands.set));
     }
