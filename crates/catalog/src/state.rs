@@ -73,18 +73,17 @@ impl Default for StateFile {
 impl StateFile {
     /// Stores the schema that is `to_store`, and returns the machine's next event; None if it waits for nothing.
     pub fn store(&mut self, disk: &dyn Disk, machine: &Machine) -> Option<Event> {
-        let (next, patch) = (machine.to_store()?, machine.patch_to_store()?);
-        Some(Event::Stored {
-            outcome: if *next == **machine.schema() { Ok(()) } else { self.write(disk, next, &patch) },
-        })
+        let outcome = match machine.to_store()? {
+            next if *next == **machine.schema() => Ok(()),
+            next if next.eras().is_none() => store(disk, next),
+            next => self.write(disk, next, &machine.patch_to_store()?),
+        };
+        Some(Event::Stored { outcome })
     }
 
     pub(crate) fn write(&mut self, disk: &dyn Disk, next: &Schema, patch: &Patch) -> Result<(), CatalogError> {
         if planted(Mutant::SchemaNotStored) {
             return Ok(());
-        }
-        if next.eras().is_none() {
-            return store(disk, next);
         }
         // An append that fails for room may have written the first of its two copies.
         let uncertain = |error| match error {

@@ -79,7 +79,7 @@ impl Schema {
     }
 
     pub(crate) fn with_archive(mut self, archive: Option<ArchiveSetting>) -> Schema {
-        self.facts.archive = archive;
+        self.change(|facts| facts.archive = archive);
         self
     }
 }

@@ -8,7 +8,9 @@ impl Schema {
     pub fn bytes(&self) -> usize {
         match self.facts.eras {
             Some(_) => self.derived.bytes,
-            None => form::encode(self).map_or(limits::FORM_BYTES_MAX, |bytes| bytes.len()),
+            None => {
+                *self.encoded_bytes.get_or_init(|| form::encode(self).map_or(limits::FORM_BYTES_MAX, |it| it.len()))
+            }
         }
     }
 

@@ -76,6 +76,8 @@ pub(crate) enum TableFact {
 pub struct Schema {
     pub(crate) facts: Facts,
     pub(crate) derived: Arc<Derived>,
+    /// The result of `bytes` before cluster format 6, which every status asks for.
+    pub(crate) encoded_bytes: std::sync::OnceLock<usize>,
 }
 
 impl KeyspaceId {
@@ -154,6 +156,7 @@ impl Schema {
     pub(crate) fn change(&mut self, change: impl FnOnce(&mut Facts)) {
         let mut before = self.facts.clone();
         change(&mut self.facts);
+        self.encoded_bytes.take();
         if self.facts.eras.is_some() {
             // Earlier formats keep no totals, and keep the definitions of a dropped keyspace.
             if before.eras.is_none() {
