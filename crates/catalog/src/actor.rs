@@ -7,7 +7,7 @@ pub(crate) mod released;
 
 use crate::{
     CatalogError, Changed, Effect, Event, Get, Machine, OperationId, Peer, PeerMessage, Pull, SchemaChanged,
-    SchemaHandle, StepContext, Submit, Subscribe, limits, machine::Live, peer_messages::Unanswered,
+    SchemaHandle, SetState, StepContext, Submit, Subscribe, limits, machine::Live, peer_messages::Unanswered,
 };
 use actix::prelude::{Actor, AsyncContext, Handler};
 use kula_actor::{
@@ -250,6 +250,15 @@ impl Handler<Pull> for CatalogActor {
 
     fn handle(&mut self, pull: Pull, ctx: &mut Self::Context) {
         self.run(pull.into(), ctx);
+    }
+}
+
+impl Handler<SetState> for CatalogActor {
+    type Result = ();
+
+    fn handle(&mut self, SetState(state): SetState, ctx: &mut Self::Context) {
+        self.machine.set_state(state);
+        self.run(Event::Woken, ctx);
     }
 }
 

@@ -171,3 +171,45 @@ fn a_change_is_sent_at_its_own_size_beside_tables_and_beside_tombstones() {
     world.run_for(Duration::from_secs(5));
     assert_eq!(world.schema().tombstones(), 0);
 }
+
+#[test]
+fn a_node_that_may_not_know_the_open_era_changes_nothing_until_it_is_confirmed() {
+    use crate::SchemaState::*;
+    let set = |world: &mut World, state| world.machines.get_mut(&node_id(3)).unwrap().set_state(state);
+    let mut world = World::new(1, 0);
+    set(&mut world, Restored);
+    assert!(world.change(3, table("before_eras")).is_some());
+    world = world.finalized(1);
+    world.suite(1);
+    set(&mut world, New);
+    assert!(world.change(3, table("with_eras")).is_some());
+
+    world.cut_off = vec![node_id(3)];
+    world.restart(3, Arc::new(Schema::first()));
+    for state in [New, Restored] {
+        set(&mut world, state);
+        assert_eq!((world.change(3, table("refused")), world.of(3)), (None, Arc::new(Schema::first())));
+    }
+    world.ask(100, 3, 100, table("waits"));
+    world.cut_off.clear();
+    world.run_for(Duration::from_millis(2500));
+    assert!(!world.answers.contains_key(&OperationId(100)));
+    set(&mut world, Confirmed);
+    world.run_for(2 * APART_MAX);
+    assert!(world.schema().resolve("kv", "waits").is_ok());
+}
+
+#[test]
+fn the_join_of_a_schema_that_would_drop_a_table_is_refused() {
+    let [mut world, other] = ["ours", "theirs"].map(|called| {
+        let mut world = World::new(1, 0).finalized(1);
+        world.suite(1);
+        world.change(1, table(called)).unwrap();
+        world.suite(1);
+        world
+    });
+    let before = world.of(1);
+    assert_eq!(world.change(1, Change::Restore { schema: other.of(1) }), None);
+    assert_eq!(world.change(1, Change::Restore { schema: before.clone() }), Some(Changed::Restored));
+    assert_eq!(world.of(1), before);
+}

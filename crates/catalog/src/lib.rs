@@ -29,7 +29,9 @@ pub use actor::released::{
 pub use actor::{CatalogActor, Spawn, live, spawn};
 pub use command::{Command, NewMask, RestoreAttempt};
 pub use error::CatalogError;
-pub use machine::{Changed, Effect, Event, Live, Machine, Notice, OperationId, Peer, PeerMessage, StepContext};
-pub use messages::{BeforeStore, Get, Pull, SchemaChanged, SchemaHandle, Submit, Subscribe};
+pub use machine::{
+    Changed, Effect, Event, Live, Machine, Notice, OperationId, Peer, PeerMessage, SchemaState, StepContext,
+};
+pub use messages::{BeforeStore, Get, Pull, SchemaChanged, SchemaHandle, SetState, Submit, Subscribe};
 pub use peer_messages::Unanswered;
 pub use state::{FILE as STATE_FILE, StateFile, load, load_in, open, store, store_in};

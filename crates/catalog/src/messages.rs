@@ -20,6 +20,12 @@ pub struct Submit {
     pub reply: Reply<Result<Changed, CatalogError>>,
 }
 
+/// Says whether members have confirmed this node's schema. Changes wait until they have.
+#[derive(Debug, Message)]
+#[rtype(result = "()")]
+#[doc(hidden)]
+pub struct SetState(pub crate::SchemaState);
+
 /// Pulls the schema of a node that uses an unknown table.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Message)]
 #[rtype(result = "()")]

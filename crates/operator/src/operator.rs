@@ -586,7 +586,6 @@ impl Operator {
         is_done: impl Fn(&Schema) -> bool,
         timeout: Duration,
     ) -> Result<T, OperatorError> {
-        self.await_confirmed_schema(timeout).await?;
         // The creator of an object gets permissions on it, so an earlier change must not pass for this one.
         let was_done = is_done(&self.parts.schema.load());
         let (reply, answer) = Reply::pair();

@@ -44,28 +44,6 @@ impl Operator {
         }
     }
 
-    /// Waits until other members have confirmed the schema of a node that is new or has accepted a loss. That schema may
-    /// be in an era that the others have closed, where a new definition would count as dropped.
-    pub(crate) async fn await_confirmed_schema(&self, timeout: Duration) -> Result<(), OperatorError> {
-        let until = self.clock().mono().after(timeout.min(limits::SCHEMA_MAJORITY_TIMEOUT));
-        while !self
-            .parts()
-            .replicas
-            .schema_state()
-            .allows_changes(&self.parts().ring.load(), &self.parts().schema.load())
-        {
-            if self.clock().mono() >= until {
-                return Err(OperatorError::Conflict {
-                    why: "this node is new or has accepted a loss, and too few members have confirmed its schema"
-                        .into(),
-                    next: "send the change to another node, or start the members that are down".into(),
-                });
-            }
-            tokio::time::sleep(limits::SCHEMA_MAJORITY_PAUSE).await;
-        }
-        Ok(())
-    }
-
     /// Makes a change. Answers when it is durable here and every live node has it.
     ///
     /// A replication that gives keys to other owners is planned and committed at once; its data moves after the answer.

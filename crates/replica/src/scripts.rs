@@ -402,18 +402,6 @@ fn a_node_that_may_lack_a_fence_takes_only_streamed_data() {
     assert_eq!([Confirmed, New, Restored].map(|state| refused(&founded, state)), [0, 0, 4]);
 }
 
-#[test]
-fn a_node_that_may_not_know_the_open_era_changes_no_schema() {
-    use crate::SchemaState::{Confirmed, New, Restored};
-    let allowed = |format, schema: Schema| {
-        let ring = Ring::new(kula_placement::RingFacts { format, ..ring().facts().clone() }).unwrap();
-        [Confirmed, New, Restored].map(|state| state.allows_changes(&ring, &schema))
-    };
-    assert_eq!(allowed(5, Schema::first()), [true; 3]);
-    assert_eq!(allowed(6, Schema::first()), [true, false, false]);
-    assert_eq!(allowed(6, Schema::with_eras()), [true, true, false]);
-}
-
 /// Scans and guests were refused at each new ring, although the owners of their keys were the same.
 #[test]
 fn only_requests_for_keys_that_have_moved_need_the_newest_ring() {

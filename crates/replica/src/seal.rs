@@ -2,38 +2,13 @@
 
 use crate::{Origin, machine::View};
 use kula_actor::Reply;
+pub use kula_catalog::SchemaState;
 use kula_lattice::{Join, Mutation, Partition, SlicePage};
 use kula_schema::Schema;
 use kula_storage::StorageError;
 use kula_types::{Seal, TableId};
 
 type PageReply = Reply<Result<SlicePage, StorageError>>;
-
-/// Whether this node's schema is sure to have every fence that a round counts on.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub enum SchemaState {
-    /// The schema has been on this disk since, or members have confirmed it. A node without rounds is always in this state.
-    #[default]
-    Confirmed,
-    /// The node has started outside of the ring, or as a joining member.
-    New,
-    /// The node has accepted a loss, so its schema may have gone back.
-    Restored,
-}
-
-impl SchemaState {
-    /// Whether the node may change the schema, for which it must know the open era (ADR 0045).
-    #[doc(hidden)]
-    pub fn allows_changes(self, ring: &kula_placement::Ring, schema: &Schema) -> bool {
-        match self {
-            _ if ring.is_none() || !ring.forgets_history() => true,
-            SchemaState::Confirmed => true,
-            // No era has closed without the members of the first ring, and a later node has its eras from a member.
-            SchemaState::New => ring.version == 1 || schema.eras().is_some(),
-            SchemaState::Restored => false,
-        }
-    }
-}
 
 /// Whether the mutation's table may have a fence that this node does not know.
 pub fn may_lack_fence(view: View<'_>, mutation: &Mutation) -> bool {

@@ -112,3 +112,27 @@ fn a_schema_that_the_last_release_has_filled_is_freed_by_finalizing() {
     wait_for("a small file", HANG, || fs::metadata(sandbox.data().join("schema.state")).unwrap().len() < 100_000);
     assert!(run(&cql) && !warnings().contains("schema"));
 }
+
+/// The advice of K0613.
+#[test]
+fn a_single_node_gets_a_lost_schema_of_a_later_era_from_a_snapshot() {
+    let sandboxes = Sandboxes::new("forgets_lost", 1);
+    let (sandbox, create) = (sandboxes.of(1), |name| format!("CREATE TABLE shop.{name} {TABLE}"));
+    let node = Node::start(sandbox, &[]);
+    let cql = sandboxes.cql(1, CLIENT);
+    replicate(&cql, "CREATE", 1);
+    often(&cql, "CREATE TYPE shop.u (n int); DROP TYPE shop.u");
+    script(&cql, &create("early"));
+    succeeds(&mut kula(&node, "snapshot"));
+    script(&cql, &create("late"));
+    script(&cql, "INSERT INTO shop.early (k, v) VALUES (1, 'a'); INSERT INTO shop.late (k, v) VALUES (1, 'b')");
+    assert!(node.stop().success());
+
+    let snapshot = fs::read_dir(sandbox.data().join("snapshots")).unwrap().next().unwrap().unwrap().path();
+    fs::copy(snapshot.join("schema.state"), sandbox.data().join("schema.state")).unwrap();
+    let _node = Node::start(sandbox, &["--accept-loss"]);
+    let cql = sandboxes.cql(1, CLIENT);
+    script(&cql, &create("late"));
+    let value = |name| read(&cql, Consistency::One, &format!("SELECT v FROM shop.{name}")).unwrap();
+    assert_eq!([value("early"), value("late")], [["a"], ["b"]]);
+}

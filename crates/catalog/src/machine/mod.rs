@@ -8,6 +8,7 @@
 //! schema, the machine accepts only `Event::Stored` and new requests.
 
 mod agreement;
+mod confirmation;
 mod forgetting;
 mod history;
 mod pulls;
@@ -15,6 +16,7 @@ mod pulls;
 use crate::{CatalogError, Command, limits};
 use agreement::{Agreement, Known};
 use bytes::Bytes;
+pub use confirmation::SchemaState;
 use kula_gossip::FactKey;
 use kula_lattice::Join;
 use kula_placement::Ring;
@@ -150,6 +152,7 @@ pub struct Machine {
     schema: Arc<Schema>,
     /// Digest of `schema`.
     digest: SchemaDigest,
+    state: SchemaState,
     running: Option<Operation>,
     /// An operation whose next action waits while an era is turning.
     held: Option<Operation>,
@@ -172,6 +175,7 @@ struct Waiting {
     /// Timestamp of a creation or of changed options.
     now: Timestamp,
     change: Command,
+    asked: Mono,
     /// The operation has waited for `limits::SETTLE` already.
     settled: bool,
 }
@@ -220,6 +224,7 @@ impl Machine {
         Machine {
             digest: schema.digest(),
             schema,
+            state: SchemaState::Confirmed,
             running: None,
             held: None,
             waiting: VecDeque::new(),
@@ -270,7 +275,9 @@ impl Machine {
         let awaited = matches!(event, Event::Stored { .. } | Event::Request { .. });
         assert!(awaited || self.storing.is_none(), "the disk's outcome comes before other events");
         match event {
-            Event::Request { id, now, change } => self.enqueue(id, now, change, effects),
+            Event::Request { id, now, change } => {
+                self.enqueue(Waiting { id, now, change, asked: context.now, settled: false }, effects)
+            }
             Event::Committed { outcome } => self.committed(context, outcome, effects),
             Event::Stored { outcome } => self.stored(context, outcome, effects),
             Event::Tick => {
@@ -293,7 +300,11 @@ impl Machine {
             self.waiting.push_front(Waiting { settled: true, ..settled });
         }
         self.forget(context);
-        let is_free = !self.is_held(context);
+        let knows_era = self.knows_open_era(context.ring);
+        if !knows_era {
+            self.refuse_unconfirmed(context, effects);
+        }
+        let is_free = knows_era && !self.is_held(context);
         if is_free
             && self.storing.is_none()
             && let Some(operation) = self.held.take()
@@ -334,14 +345,14 @@ impl Machine {
         others && self.schema.keyspace(name.as_str()).is_none() && !context.live.is_empty()
     }
 
-    fn enqueue(&mut self, id: OperationId, now: Timestamp, change: Command, effects: &mut Vec<Effect>) {
+    fn enqueue(&mut self, request: Waiting, effects: &mut Vec<Effect>) {
         let waiting = self.waiting.len().max(self.agreeing.len());
         let max = limits::OPERATIONS_WAITING_MAX.min(limits::AGREEING_MAX);
         if waiting >= max {
             let full = Overload::count(&"catalog".into(), waiting, max);
-            return effects.push(Effect::Answer { id, answer: Err(CatalogError::Overloaded(full)) });
+            return effects.push(Effect::Answer { id: request.id, answer: Err(CatalogError::Overloaded(full)) });
         }
-        self.waiting.push_back(Waiting { id, now, change, settled: false });
+        self.waiting.push_back(request);
     }
 
     /// The actions of a change, and its result.

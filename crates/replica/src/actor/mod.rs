@@ -84,6 +84,7 @@ pub struct Replicas {
     shards: Arc<[ActorRef<ShardActor>]>,
     shard_of: ShardOf,
     schema_state: Snapshot<SchemaState>,
+    catalog: ActorRef<CatalogActor>,
     votes: Arc<OnceLock<Box<dyn Votes>>>,
     /// Dropped tables whose files stay until they are in a snapshot.
     spared: Arc<Mutex<BTreeSet<TableId>>>,
@@ -133,6 +134,7 @@ pub fn spawn_with(spawn: Spawn, more_inbound: Vec<ActorThread>, registry: &Regis
         shards: storage.shards.into(),
         shard_of,
         schema_state,
+        catalog: catalog_actor.clone(),
         votes: Arc::default(),
         spared: Arc::default(),
     };
@@ -234,10 +236,12 @@ impl Replicas {
         **self.schema_state.peek()
     }
 
-    /// Tells the replicas whether they can rely on the fences of the published schema.
+    /// Tells the replicas and the catalog whether they can rely on the published schema.
     pub fn set_schema_state(&self, state: SchemaState) {
         if **self.schema_state.peek() != state {
             self.schema_state.store(Arc::new(state));
+            // Delivery fails only while the node stops.
+            drop(self.catalog.tell_forced(kula_catalog::SetState(state)));
         }
     }
 

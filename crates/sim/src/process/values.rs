@@ -184,10 +184,6 @@ impl Process {
         reply: Reply<Result<Changed, CatalogError>>,
         step: &mut Step,
     ) {
-        // The operator holds such a change back, and its client gives up.
-        if self.repair.as_ref().is_some_and(|it| !it.schema_state().allows_changes(&self.ring, &self.schema)) {
-            return;
-        }
         let Ok(now) = self.hlc.stamp(self.wall()) else { return reply.send(Err(CatalogError::ClockLease)) };
         self.values.numbers += 1;
         let id = OperationId(self.values.numbers);
@@ -201,6 +197,7 @@ impl Process {
         let ring = Arc::clone(&self.ring);
         let live = kula_catalog::live(&ring, &self.membership);
         let context = StepContext { now: self.now(), me: self.membership.me, ring: &ring, live: &live };
+        self.values.catalog.set_state(self.repair.as_ref().map(|it| it.schema_state()).unwrap_or_default());
         self.values.catalog.step(&context, event, &mut effects);
         for effect in effects {
             match effect {
