@@ -176,6 +176,9 @@ impl Command {
             }
             Command::AlterView { table, name, options } => (change_view(table, name, Some(options))?, Changed::Altered),
             Command::DropView { table, name } => (change_view(table, name, None)?, Changed::Dropped),
+            Command::AdvanceSeals { tables, seal } if ring.forgets_history() && seal.sealed.is_none() => {
+                (schema.open_round(tables, *seal), Changed::Seals)
+            }
             Command::AdvanceSeals { tables, seal } if ring.has_epochs() => {
                 (schema.advance_seals_at(tables, *seal, now), Changed::Seals)
             }

@@ -252,23 +252,19 @@ impl<C: Cluster> Applying<'_, C> {
         let may_revive = |cell: &MintedCell| {
             has_round_begun && cell.change.effect.is_some() && cell.at.kind() != Some(EntryCell::Counter)
         };
-        // A fallback lacks sealed entries, so its answer proves no rival absent.
-        let is_from_owners = stored.iter().all(|(_, has_guests)| !has_guests);
-        let named = watermark::named_rivals(&rivals, self.table.seal)
-            .filter(|named| is_from_owners || named.len() == rivals.len());
+        let named = watermark::named_rivals(&rivals, &self.table, stored.iter().any(|(_, has_guests)| *has_guests));
         let (mut partition, mut kind) = (Partition::default(), DeltaKind::New);
         for (mut cell, (mut dots, _)) in cells.into_iter().zip(stored) {
             // The removal must not take the first try's own addition, even if only its read has seen that.
             dots.join(cell.change.as_read.take().unwrap_or_default());
             // The watermark of an element comes with a later addition, which would have replaced the first try.
             let is_summed = cell.at.kind() != Some(EntryCell::Element);
-            if is_summed && rivals.iter().any(|rival| watermark::covers(&dots.seen, rival.epoch())) {
-                return Err(CrdtError::RetryTooLate { first });
-            }
-            if rivals.iter().any(|rival| dots.seen.contains(*rival)) {
+            let is_forgotten = |rival: &Dot| is_summed && watermark::covers(&dots.seen, rival.epoch());
+            let is_unknown = rivals.iter().any(is_forgotten) || (named.is_none() && cell.change.effect.is_some());
+            if rivals.iter().any(|rival| dots.seen.contains(*rival) && !is_forgotten(rival)) {
                 kind = DeltaKind::WithState(self.table.seal.version());
                 cell.at.put(dots, &mut partition);
-            } else if is_sealed || may_revive(&cell) || (named.is_none() && cell.change.effect.is_some()) {
+            } else if is_sealed || may_revive(&cell) || is_unknown {
                 return Err(CrdtError::RetryTooLate { first });
             } else {
                 // A newer context may name a first try that the read has missed. The retry yields to that try, so the try is not removed.

@@ -3,14 +3,14 @@
 //! A read after a seal has every sealed entry, so any other sealed dot may be called dead. But a retry takes a dead rival
 //! for counted. Two rules keep it from judging by a watermark:
 //!
-//! 1. An entry names no rival from more than one epoch before its own, and a watermark spares the last sealed epoch. So
-//!    the writer of a watermark has read all entries that name a dot below it.
-//! 2. A retry that finds a rival below the watermark is refused.
+//! 1. An entry names no rival below the prior seal of its round (`Table::prior_seal`), and a watermark ends at the prior seal
+//!    of a round that is sealed itself. So the writer of a watermark has read all entries that name a dot below it.
+//! 2. A retry that finds a rival below the watermark, and none above it, is refused.
 
 use crate::{cluster::Cluster, limits};
 use kula_lattice::{Dots, Live, Seen};
 use kula_schema::Table;
-use kula_types::{Dot, Seal};
+use kula_types::Dot;
 
 /// Stands for all dots of the epochs before `below`.
 #[derive(Clone, Copy)]
@@ -21,13 +21,14 @@ pub(crate) struct Watermark {
 impl Watermark {
     /// The highest watermark for a cell that was read after `table` was known. It spares the entries that stay, and their rivals.
     pub fn of(cluster: &impl Cluster, table: &Table, cell: &Dots, stays: impl Fn(&Dot) -> bool) -> Watermark {
-        let sealed = table.seal.agreed().filter(|_| cluster.forgets_history()).map_or(0, |sealed| sealed.epoch);
-        // A table's epochs have gaps, so the cell shows which was the last one.
-        let last = cell.seen.iter().map(|run| run.epoch).filter(|epoch| *epoch < sealed).max().unwrap_or(0);
+        let is_round_sealed = table.seal.agreed() == table.seal.opened;
+        let prior = table.prior_seal.filter(|_| is_round_sealed && cluster.forgets_history()).unwrap_or(0);
+        // A young cell has no old dots, and needs no watermark.
+        let end = cell.seen.iter().map(|run| run.epoch + 1).filter(|end| *end <= prior).max().unwrap_or(0);
         let oldest = |(dot, live): (&Dot, &Live)| {
             live.entry().map_or(0, |entry| entry.rivals().iter().map(|rival| rival.epoch()).fold(dot.epoch(), u32::min))
         };
-        Watermark { below: cell.live.iter().filter(|(dot, _)| stays(dot)).map(oldest).fold(last, u32::min) }
+        Watermark { below: cell.live.iter().filter(|(dot, _)| stays(dot)).map(oldest).fold(end, u32::min) }
     }
 
     /// Whether the watermark alone is worth a write.
@@ -40,11 +41,13 @@ impl Watermark {
     }
 }
 
-/// The rivals that a retry's entry names, if a read under `seal` has found none of them. A sealed one will never come, and
-/// needs no name. None if rule 1 allows no entry.
-pub(crate) fn named_rivals(rivals: &[Dot], seal: Seal) -> Option<Vec<Dot>> {
-    let (near, far): (Vec<Dot>, Vec<Dot>) = rivals.iter().partition(|rival| rival.epoch() + 1 >= seal.epoch());
-    far.iter().all(|rival| seal.agreed().is_some_and(|sealed| rival.epoch() < sealed.epoch)).then_some(near)
+/// The rivals that a retry's entry names, if a read after `table` was known has found none of them. One below the prior seal
+/// will never come, and needs no name. None if the read cannot prove such a rival absent.
+pub(crate) fn named_rivals(rivals: &[Dot], table: &Table, has_guests: bool) -> Option<Vec<Dot>> {
+    let named: Vec<Dot> = rivals.iter().copied().filter(|rival| Some(rival.epoch()) >= table.prior_seal).collect();
+    // A fallback lacks sealed entries, and so may an owner after an accepted loss.
+    let has_all_sealed = !has_guests && table.seal.agreed().is_some();
+    (has_all_sealed || named.len() == rivals.len()).then_some(named)
 }
 
 /// Whether the set cannot tell the dots of this epoch apart any more.

@@ -208,6 +208,7 @@ impl TableDefinition {
             truncated: None,
             truncation: None,
             retention: None,
+            prior_seal: None,
             indexes: BTreeMap::new(),
             views: BTreeMap::new(),
             masks: BTreeMap::new(),

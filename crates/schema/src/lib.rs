@@ -30,6 +30,7 @@ pub mod limits;
 mod masks;
 mod options;
 mod patch;
+mod prior_seal;
 mod recreate;
 mod restores;
 mod retention;

@@ -37,6 +37,7 @@ pub struct Patch {
 pub(crate) struct SharedSeal {
     pub seal: Seal,
     pub retention: Option<Box<Retention>>,
+    pub prior_seal: Option<u32>,
     pub tables: Vec<FactId>,
 }
 
@@ -48,7 +49,13 @@ impl Touched {
 
 pub(crate) fn differ_in_seals_only(old: Option<Fact>, new: Option<Fact>) -> bool {
     live_table(old).zip(live_table(new)).is_some_and(|(old, new)| {
-        **old == Table { seal: old.seal, retention: old.retention.clone(), ..Table::clone(new) }
+        **old
+            == Table {
+                seal: old.seal,
+                retention: old.retention.clone(),
+                prior_seal: old.prior_seal,
+                ..Table::clone(new)
+            }
     })
 }
 
@@ -75,11 +82,13 @@ impl Schema {
         }
         for table in seals.difference(&whole).filter_map(|id| live_table(self.facts.get(*id))) {
             let id = table.identity().0;
-            match patch.seals.iter_mut().find(|it| it.seal == table.seal && it.retention == table.retention) {
+            let state = (table.seal, &table.retention, table.prior_seal);
+            match patch.seals.iter_mut().find(|it| (it.seal, &it.retention, it.prior_seal) == state) {
                 Some(shared) => shared.tables.push(id),
                 None => patch.seals.push(SharedSeal {
                     seal: table.seal,
                     retention: table.retention.clone(),
+                    prior_seal: table.prior_seal,
                     tables: vec![id],
                 }),
             }
@@ -122,10 +131,11 @@ impl Patch {
     fn apply_to(self, facts: &mut Facts) {
         facts.add_all(&self.facts);
         self.forgotten.into_iter().for_each(|id| facts.remove(id));
-        for SharedSeal { seal, retention, tables } in self.seals {
+        for SharedSeal { seal, retention, prior_seal, tables } in self.seals {
             for id in tables {
                 let Some(mut table) = live_table(facts.get(id)).map(|table| Table::clone(table)) else { continue };
                 table.seal.join(seal);
+                table.prior_seal = table.prior_seal.max(prior_seal);
                 table.retention = table.retention.max(retention.clone());
                 facts.tables.insert(TableId(id), TableFact::Alive(Arc::new(table)));
             }

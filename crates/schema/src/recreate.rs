@@ -49,6 +49,7 @@ impl Schema {
             dropped_columns: BTreeMap::new(),
             truncation: None,
             retention: None,
+            prior_seal: None,
             indexes: BTreeMap::new(),
             views: BTreeMap::new(),
             restores: BTreeMap::new(),

@@ -150,6 +150,9 @@ pub struct Table {
     pub truncated: Option<Timestamp>,
     /// The table's seal: the horizons that decide which of its tombstones may be dropped.
     pub seal: Seal,
+    /// The epoch that was sealed when the latest round was opened. Only tables with entries record it.
+    #[doc(hidden)]
+    pub prior_seal: Option<u32>,
     pub(crate) truncation: Option<Box<Truncation>>,
     pub(crate) retention: Option<Box<Retention>>,
     pub(crate) indexes: BTreeMap<Identifier, IndexRegister>,
@@ -292,6 +295,7 @@ impl Table {
             truncated: None,
             truncation: None,
             retention: None,
+            prior_seal: None,
             indexes: BTreeMap::new(),
             views: BTreeMap::new(),
             masks: BTreeMap::new(),
@@ -339,6 +343,7 @@ impl Table {
         };
         let hash = self.truncation.iter().fold(hash, |hash, truncation| truncation.hashed(hash));
         let hash = self.retention.iter().fold(hash, |hash, retention| retention.hashed(hash));
+        let hash = self.prior_seal.into_iter().fold(hash, |hash, epoch| hash.text("prior seal").number(epoch.into()));
         let hash = self.indexes.iter().fold(hash, |hash, (name, it)| it.hashed(hash.text("index").text(name.as_str())));
         let hash = self.hashed_restores(self.hashed_masks(self.hashed_views(hash)));
         let hash = match self.forgotten.era {
@@ -376,6 +381,7 @@ impl Table {
         self.join_views(&theirs.views);
         self.join_masks(&theirs.masks);
         self.seal.join(theirs.seal);
+        self.prior_seal = self.prior_seal.max(theirs.prior_seal);
         if theirs.retention > self.retention {
             self.retention.clone_from(&theirs.retention);
         }

@@ -1,8 +1,8 @@
 //! The size of a value does not follow the additions, rounds and restarts that it has seen.
 
 use crate::replicas::{Node, Replicas, block_on};
-use kula_crdt::{CrdtError, apply, fold};
-use kula_lattice::{Dots, Join};
+use kula_crdt::{apply, fold};
+use kula_lattice::Dots;
 use kula_schema::TableKind;
 use kula_types::{Horizon, Key, Seal, Timestamp};
 use serde_json::{Value, json};
@@ -13,10 +13,11 @@ fn after_round(replicas: &Rc<Replicas>, epoch: u32) -> Node {
     replicas.heal();
     let (node, sealed) = (replicas.node(None), Some(Horizon { epoch, date: Timestamp::MIN }));
     node.seal.set(Seal { opened: sealed, fenced: sealed, sealed, ..Seal::default() });
+    node.prior_seal.set(Some(epoch - 1));
     node
 }
 
-fn add_and_fold(node: &Node, addition: &Value, times: usize) {
+pub fn add_and_fold(node: &Node, addition: &Value, times: usize) {
     (0..times).for_each(|_| node.change(addition.clone(), None));
     let request = node.request(addition, None, None).unwrap();
     block_on(fold(node, &request.target, request.operation.added_cells().next().unwrap())).unwrap();
@@ -99,33 +100,6 @@ fn an_item_that_enters_and_leaves_a_cart_in_every_round_stays_small() {
     }
     (60..90).for_each(|epoch| add_and_fold(&after_round(&replicas, epoch), &milk, 1));
     assert_eq!(replicas.value(&replicas.heal()), json!({"milk": 30}));
-}
-
-#[test]
-fn a_retry_whose_first_try_was_lost_counts_or_is_refused() {
-    // The rounds between the tries, the last one whose seal the retry knows, and whether it counts.
-    for (rounds, known, counts) in [(&[1][..], 0, true), (&[9], 9, true), (&[1, 2], 0, false), (&[1, 2, 3], 3, false)] {
-        let (replicas, one) = (Replicas::new(TableKind::Counter, 1), json!({"add": 1}));
-        let mut node = replicas.node(None);
-        let request = node.request(&json!({"add": 100}), None, Some("key")).unwrap();
-        block_on(apply(&node, request.clone())).unwrap();
-        replicas.all.borrow_mut().iter_mut().for_each(|replica| replica.state = Default::default());
-        for epoch in rounds {
-            add_and_fold(&node, &one, 10);
-            node = after_round(&replicas, *epoch);
-        }
-        let late = replicas.node(None);
-        late.seal.set(Seal { sealed: Some(Horizon { epoch: known, date: Timestamp::MIN }), ..node.seal.get() });
-        let before = replicas.all.borrow().clone();
-        let retried = block_on(apply(&late, request));
-        assert_eq!(matches!(retried, Err(CrdtError::RetryTooLate { .. })), !counts, "{rounds:?}");
-        // The fold has read before the retry arrives.
-        let mut all = replicas.heal();
-        replicas.all.replace(before);
-        add_and_fold(&node, &one, 10);
-        all.join(replicas.heal());
-        assert_eq!(replicas.value(&all), json!(10 * rounds.len() + 10 + 100 * usize::from(counts)), "{rounds:?}");
-    }
 }
 
 #[test]

@@ -27,7 +27,7 @@ fn addition(node: Rc<Node>, number: u32, first_epoch: u32) -> Task {
     Box::pin(async move {
         let request = node.request(&json!({"add": 4_i64.pow(number)}), None, Some("key")).unwrap();
         match apply(&*node, request).await {
-            Err(CrdtError::RetryTooLate { .. }) if node.seal.get().epoch() >= first_epoch + 2 => Ended::TooLate,
+            Err(CrdtError::RetryTooLate { .. }) if node.prior_seal.get() > Some(first_epoch) => Ended::TooLate,
             applied => applied.map(|_| Ended::Added(number)).unwrap(),
         }
     })
@@ -79,8 +79,13 @@ fn run_round(nodes: &[Rc<Node>], tasks: &mut Vec<Task>) {
     tasks.clear();
     nodes[0].replicas.sent.take();
     nodes[0].replicas.heal();
-    let opened = Some(Horizon { epoch: nodes[0].seal.get().epoch() + 1, date: Timestamp::MIN });
-    nodes.iter().for_each(|node| node.seal.update(|seal| Seal { opened, fenced: opened, ..seal }));
+    // A table skips the rounds that it is not in. The leader may not know the last seal.
+    let leader = nodes[0].seal.get();
+    let opened = Some(Horizon { epoch: leader.epoch() + [1, 1, 9][nodes[0].replicas.below(3)], date: Timestamp::MIN });
+    for node in nodes {
+        node.seal.update(|seal| Seal { opened, fenced: opened, sealed: seal.sealed.max(leader.sealed), ..seal });
+        node.prior_seal.set(leader.sealed.map(|sealed| sealed.epoch));
+    }
 }
 
 /// Returns the number of folds that were committed.

@@ -4,6 +4,7 @@
 
 mod age;
 mod exactness;
+mod late_retries;
 mod laws;
 mod replicas;
 mod stories;

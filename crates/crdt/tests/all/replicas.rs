@@ -39,7 +39,10 @@ pub struct Node {
     /// Whether the node believes that it reaches no quorum.
     pub feels_cut_off: Cell<bool>,
     pub seal: Cell<Seal>,
+    pub prior_seal: Cell<Option<u32>>,
     pub is_finalized: Cell<bool>,
+    /// Whether fallbacks, which hold no rows, answer the node's reads.
+    pub reads_fallbacks: Cell<bool>,
 }
 
 impl Replicas {
@@ -65,7 +68,9 @@ impl Replicas {
             alone_with,
             feels_cut_off: Cell::new(false),
             seal: Cell::default(),
+            prior_seal: Cell::default(),
             is_finalized: Cell::new(true),
+            reads_fallbacks: Cell::new(false),
         }
     }
 
@@ -152,11 +157,12 @@ impl Cluster for Node {
             joined.rows.join(rows.iter().cloned().collect());
         })
         .await;
-        let mut partition = joined.visible(self.now());
+        let has_guests = self.reads_fallbacks.get();
+        let mut partition = if has_guests { Partition::default() } else { joined.visible(self.now()) };
         let last = partition.rows.keys().nth(selection.rows_max - 1).filter(|_| !slice.is_row()).cloned();
         partition.rows.retain(|row, _| last.as_ref().is_none_or(|last| row <= last));
         let (next, visible_at, timing) = (last.map(Bound::Excluded), self.now(), Timing::default());
-        Ok(RowsAnswer { partition, visible_at, next, acked: 2, rf: 3, has_guests: false, replicas: Vec::new(), timing })
+        Ok(RowsAnswer { partition, visible_at, next, acked: 2, rf: 3, has_guests, replicas: Vec::new(), timing })
     }
 
     async fn write(&self, _: &Target, delta: Delta, level: Consistency) -> Result<WriteAnswer, CoordinatorError> {
@@ -185,6 +191,7 @@ impl Cluster for Node {
     fn current(&self, table: &Arc<Table>) -> Arc<Table> {
         let mut table = Table::clone(table);
         table.seal.join(self.seal.get());
+        table.prior_seal = self.prior_seal.get();
         Arc::new(table)
     }
 

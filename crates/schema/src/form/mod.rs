@@ -130,6 +130,8 @@ struct TableForm {
     truncation: Option<Box<Truncation>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     retention: Option<Box<Retention>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    prior_seal: Option<u32>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     indexes: BTreeMap<Identifier, IndexRegister>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -230,7 +232,7 @@ pub fn encode(schema: &Schema) -> Result<Vec<u8>, SchemaFormError> {
 pub(crate) fn bytes_of(id: FactId, fact: Fact) -> usize {
     let bytes = match fact {
         Fact::Table(TableFact::Alive(table)) => {
-            serde_json::to_vec(&TableForm { seal: None, retention: None, ..table_form(table) })
+            serde_json::to_vec(&TableForm { seal: None, retention: None, prior_seal: None, ..table_form(table) })
         }
         Fact::Retired => serde_json::to_vec(&Hex(id)),
         Fact::Table(TableFact::Dropped(_)) | Fact::Keyspace(_) | Fact::Type(_) => {
@@ -426,6 +428,7 @@ fn table_form(table: &Table) -> TableForm {
         seal: (table.seal != Seal::default()).then(|| Box::new(table.seal)),
         truncation: table.truncation.clone(),
         retention: table.retention.clone(),
+        prior_seal: table.prior_seal,
         indexes: table.indexes.clone(),
         views: table.views.clone(),
         masks: table.masks.clone().into_iter().collect(),
@@ -481,6 +484,7 @@ fn table_of(form: TableForm) -> Result<Table, SchemaFormError> {
         seal: form.seal.map(|seal| *seal).unwrap_or_default(),
         truncation: None,
         retention: form.retention,
+        prior_seal: form.prior_seal,
         indexes: form.indexes,
         views: form.views,
         masks: form.masks.into_iter().collect(),
@@ -489,6 +493,7 @@ fn table_of(form: TableForm) -> Result<Table, SchemaFormError> {
     };
     table.join_truncation(form.truncation.as_deref());
     check("a purge horizon is not sealed", table.retention.iter().all(|it| it.is_within(table.seal)))?;
+    check("a prior seal is no earlier seal", crate::prior_seal::is_within(table.prior_seal, table.seal))?;
     check("the phases of a seal are out of order", table.seal.is_valid())?;
     check("a table has not the id of its definition", table.expected_id() == id)?;
     Ok(table)
