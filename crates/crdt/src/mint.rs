@@ -8,6 +8,7 @@ use crate::{
     limits::REMEMBERED_CHAINS,
     subtotal::Subtotals,
 };
+use kula_fault::AgeingMutant;
 use kula_lattice::Chains;
 use kula_types::{Actor, Dot};
 use xxhash_rust::xxh3::Xxh3Default;
@@ -65,6 +66,9 @@ impl Minter {
 
     /// Appends the latest dot to the chain of a counter, or with None to that of the key. Returns the dot's `prev`.
     pub(crate) fn link(&mut self, target: &Target, counter: Option<&CellAt>, dot: Dot) -> u64 {
+        if AgeingMutant::CountersKeepHistory.is_planted() {
+            return self.chains.link(0, dot);
+        }
         let mut hasher = Xxh3Default::new();
         // An addition may follow a truncate into the next generation, so its chain must go on there.
         hasher.update(&target.table.identity().0);

@@ -8,6 +8,7 @@
 //! 2. A retry that finds a rival below the watermark, and none above it, is refused.
 
 use crate::{cluster::Cluster, limits};
+use kula_fault::AgeingMutant;
 use kula_lattice::{Dots, Live, Seen};
 use kula_schema::Table;
 use kula_types::Dot;
@@ -21,6 +22,9 @@ pub(crate) struct Watermark {
 impl Watermark {
     /// The highest watermark for a cell that was read after `table` was known. It spares the entries that stay, and their rivals.
     pub fn of(cluster: &impl Cluster, table: &Table, cell: &Dots, stays: impl Fn(&Dot) -> bool) -> Watermark {
+        if AgeingMutant::CountersKeepHistory.is_planted() {
+            return Watermark { below: 0 };
+        }
         let is_round_sealed = table.seal.agreed() == table.seal.opened;
         let prior = table.prior_seal.filter(|_| is_round_sealed && cluster.forgets_history()).unwrap_or(0);
         // A young cell has no old dots, and needs no watermark.

@@ -6,6 +6,7 @@
 //! `mutants` have both, so the tests and the simulator share one build. In a release they are constants, and the compiler
 //! removes them.
 
+mod ageing;
 #[cfg(any(debug_assertions, feature = "mutants"))]
 mod armed;
 mod drill;
@@ -15,6 +16,7 @@ mod site;
 #[cfg(not(any(debug_assertions, feature = "mutants")))]
 mod unarmed;
 
+pub use ageing::AgeingMutant;
 #[cfg(any(debug_assertions, feature = "mutants"))]
 pub use armed::{Armed, IS_BUILT_IN, arm, buggify, inside, planted};
 pub use drill::DrillMutant;

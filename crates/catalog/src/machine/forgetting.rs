@@ -4,6 +4,7 @@
 
 use super::{Effect, Machine, Origin, StepContext};
 use crate::limits;
+use kula_fault::AgeingMutant;
 use kula_schema::Eras;
 use kula_types::{Mono, NodeId};
 
@@ -59,6 +60,9 @@ impl Machine {
     }
 
     fn may_forget(&self, StepContext { now, ring, live, me }: &StepContext) -> bool {
+        if AgeingMutant::SchemaKeepsHistory.is_planted() {
+            return false;
+        }
         ring.forgets_history()
             && !self.fenced
             && *now >= self.forgetting.retry_at

@@ -16,6 +16,7 @@ use super::{
     neighbours::{self, Lifetime},
 };
 use crate::{engine::sstable::FileId, limits};
+use kula_fault::AgeingMutant;
 use kula_types::{TableId, TableSettings, Timestamp, Token, Window};
 use std::{
     cmp::Reverse,
@@ -225,6 +226,9 @@ fn surplus_neighbours<'a>(
     max: usize,
     settings: TableSettings,
 ) -> Option<Choice<'a>> {
+    if AgeingMutant::WindowsStayApart.is_planted() {
+        return None;
+    }
     let below = Vec::from_iter(candidates.iter().copied().filter(|candidate| candidate.bytes < bytes));
     let surplus = below.len().checked_sub(max + 1)?;
     // A backlog goes in larger steps.
