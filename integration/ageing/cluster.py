@@ -57,7 +57,7 @@ class Cluster:
     def __init__(self, binary: str, stack: ExitStack) -> None:
         self.binary, self.stack = binary, stack
         self.home = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="kula-ageing-")))
-        self.certs = self.home / "certs"
+        self.certs, self.store = self.home / "certs", self.home / "store"
         self.hosts = [f"127.79.{os.getpid() % 256}.{number}" for number in (1, 2, 3)]
         self.kula("cert", "init")
         self.tls = ssl.create_default_context(cafile=self.certs / "ca.crt")

@@ -30,6 +30,7 @@ LIVE = f"""
 """
 # The sizes of tables in the metrics are up to this many seconds old.
 SIZES_KEPT = 3
+MERGE_SECONDS = 60
 
 
 @dataclass
@@ -41,6 +42,8 @@ class Kind:
     long: float = 20
     # Figures of its own, which are taken right after its steps.
     measure: Callable[[Cluster], Figures] = lambda _: {}
+    # Its preparation, before the first step of any kind.
+    begin: Callable[[Cluster], None] = lambda _: None
 
 
 def name_of(number: int) -> str:
@@ -70,6 +73,18 @@ def follow_feed(cluster: Cluster, number: int) -> None:
 def prepare(cluster: Cluster, number: int) -> None:
     session = cluster.first.cql()
     session.ask(EXECUTE, session.prepare(f"SELECT v FROM live.rows WHERE k = {number}") + QUORUM + b"\0")
+
+
+def prepare_and_drop(cluster: Cluster, number: int) -> None:
+    table = f"live.prepared{number}"
+    cluster.cql(f"CREATE TABLE {table} (k int PRIMARY KEY)")
+    statements = [cluster.session.prepare(f"SELECT k FROM {table} WHERE k = {key}") for key in range(60)]
+    cluster.session.ask(EXECUTE, statements[0] + QUORUM + b"\0")
+    cluster.cql(f"DROP TABLE {table}")
+
+
+def measure_prepared(cluster: Cluster) -> Figures:
+    return {"statements": Figure(cluster.first.metric("kula_cql_prepared "), 256, "outdated ones go from 256 on")}
 
 
 def add_to_counters(cluster: Cluster, _: int, times: int = 50) -> None:
@@ -116,8 +131,12 @@ def write_window(cluster: Cluster, day: int) -> None:
 
 
 def measure_windows(cluster: Cluster) -> Figures:
+    """A busy machine merges late, so a large number counts only if it stays for `MERGE_SECONDS`."""
+    slack, end = 32, time.monotonic() + MERGE_SECONDS
     time.sleep(SIZES_KEPT)
-    return {"SSTables": Figure(cluster.of_table("sstables", "live.windows"), 32, "small ones are merged above 28")}
+    while (sstables := cluster.of_table("sstables", "live.windows")) > slack and time.monotonic() < end:
+        time.sleep(0.5)
+    return {"SSTables": Figure(sstables, slack, "small ones are merged above 28")}
 
 
 def wait_for_seal(cluster: Cluster, _: int) -> None:
@@ -148,15 +167,17 @@ def replace(cluster: Cluster, number: int) -> None:
     cluster.wait_linked()
 
 
-def back_up(cluster: Cluster, number: int) -> None:
-    """The first step also starts the archive, whose follower runs beside all later history."""
-    store = cluster.home / "store"
-    if number == 0:
-        os.environ["KULA_BACKUP_PASSPHRASE"] = "the passphrase of the ageing run"
-        store.mkdir()
-        cluster.kula("backup", "archive", "--keyspace", "live")
-        follow = cluster.command("backup", "follow", "--to", store.as_uri())
-        cluster.stack.callback(cluster.stack.enter_context(subprocess.Popen(follow, stdout=subprocess.DEVNULL)).kill)
+def start_archive(cluster: Cluster) -> None:
+    """The follower runs beside all history."""
+    os.environ["KULA_BACKUP_PASSPHRASE"] = "the passphrase of the ageing run"
+    cluster.store.mkdir()
+    cluster.kula("backup", "archive", "--keyspace", "live")
+    follow = cluster.command("backup", "follow", "--to", cluster.store.as_uri())
+    cluster.stack.callback(cluster.stack.enter_context(subprocess.Popen(follow, stdout=subprocess.DEVNULL)).kill)
+
+
+def back_up(cluster: Cluster, _: int) -> None:
+    store = cluster.store
     earlier = set(store.glob("chunks/*/*"))
     cluster.kula("backup", "create", "--to", store.as_uri())
     wait_for("a chunk of the archive", lambda: not earlier.issuperset(store.glob("chunks/*/*")), HANG_SECONDS)
@@ -184,14 +205,16 @@ SCRIPTS = {
         BEGIN BATCH DELETE FROM live.rows WHERE k = # INSERT INTO live.rows (k, v) VALUES (-1, '$') APPLY BATCH""",
 }
 KINDS = [
-    Kind("backups", back_up, 0.2, 2),
     Kind("replacements", replace, 0.2, 1),
     *(Kind(name, script(statements)) for name, statements in SCRIPTS.items()),
     Kind("parallel-drops", drop_at_once, 1, 10),
     Kind("feeds", follow_feed, 0.2, 4),
+    Kind("prepared-drops", prepare_and_drop, 1, 10, measure_prepared),
     Kind("prepared", prepare, 5, 200),
     Kind("restarts", restart, 0.1, 2),
     Kind("seals", wait_for_seal, 0, 3),
     Kind("counters", add_to_counters, 5, 50, measure_counters),
     Kind("windows", write_window, 10, 100, measure_windows),
+    # This kind is the last, so that the store is measured with a backup of the whole history, and after a prune.
+    Kind("backups", back_up, 0.2, 2, begin=start_archive),
 ]

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import math
+import os
 import sys
 import time
 from contextlib import ExitStack
@@ -11,6 +12,13 @@ from contextlib import ExitStack
 from cluster import Cluster
 from figures import Figure, Figures, costs, counts, cpu_ms
 from kinds import KINDS, LIVE, Kind
+
+# The faults of `kula_fault::AgeingMutant`: the kind of history that shows each, and the figure that must grow.
+MUTANTS = {
+    "WindowsStayApart": ("windows", "windows: SSTables"),
+    "CountersKeepHistory": ("counters", "counters: bytes of two busy ones"),
+    "SchemaKeepsHistory": ("keyspaces", "first, schema: bytes"),
+}
 
 
 def age(cluster: Cluster, kind: Kind, is_long: bool, since: int, until: int) -> Figures:
@@ -54,13 +62,21 @@ def main() -> int:
     parser.add_argument("--long", action="store_true", help="a longer history, and also memory, CPU and time to start")
     parser.add_argument("--only", nargs="+", choices=[kind.name for kind in KINDS], help="only these kinds of history")
     parser.add_argument("--patience", type=float, default=120, help="seconds that the nodes get to free things")
+    parser.add_argument("--mutant", choices=MUTANTS, help="plants a fault in a debug build; succeeds if it is found")
     given = parser.parse_args()
+    if given.mutant:
+        os.environ["KULA_AGEING_MUTANT"] = given.mutant
+        given.only = given.only or [MUTANTS[given.mutant][0]]
+        # A tombstone is small, so it takes the drops of the long form to outgrow the slack.
+        given.long |= given.mutant == "SchemaKeepsHistory"
     kinds = [kind for kind in KINDS if not given.only or kind.name in given.only]
     early: Figures = {}
     late: Figures = {}
     with ExitStack() as stack:
         cluster = Cluster(given.binary, stack)
         cluster.cql(LIVE)
+        for kind in kinds:
+            kind.begin(cluster)
         for figures, since, until in [(early, 0, 1), (late, 1, 10)]:
             for kind in kinds:
                 figures |= age(cluster, kind, given.long, since, until)
@@ -70,6 +86,10 @@ def main() -> int:
     report(early, late)
     faults = grown(early, late)
     print(f"{len(faults)} of {len(late)} figures grow with the history", *faults, sep="\n  ")
+    if given.mutant:
+        is_found = MUTANTS[given.mutant][1] in faults
+        print(f"{given.mutant} was", "found" if is_found else "not found; only a debug build has mutants")
+        return 0 if is_found else 1
     return 1 if faults else 0
 
 
