@@ -98,7 +98,7 @@ pub const CHUNK_BYTES: usize = 8 << 20;
 pub const CHUNK_BYTES_MAX: usize = 48 << 20;
 /// Size of a mark on its way to the follower, with the largest schema in base64.
 pub const BATCH_HEAD_BYTES_MAX: usize = 128 << 20;
-/// Chunks of a volume. With its catalogs they fit into one page of S3's lists.
+/// Chunks of a volume. With up to 100 catalogs they fit into one page of S3's lists.
 pub const VOLUME_CHUNKS: u64 = 900;
 /// Stored bytes of the chunks that are read ahead.
 pub const CHUNKS_AHEAD_BYTES: u64 = 32 << 20;

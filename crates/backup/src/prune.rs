@@ -220,7 +220,14 @@ impl Repository {
             own.filter_map(|name| name.began()).fold(newest, Ord::min)
         };
         let bases = kept.iter().filter_map(|(name, manifest)| Base::new(name, manifest.as_ref()?.anchor.clone()));
-        let Unneeded { chunks, others, volumes } = self.archive()?.unneeded(&Vec::from_iter(bases), others_began);
+        let archive = self.archive()?;
+        let Unneeded { chunks, mut others, volumes, new_starts } =
+            archive.unneeded(&Vec::from_iter(bases), others_began);
+        for start in new_starts {
+            // A chunk that cannot be read, as in a cold storage class, leaves the catalogs to go with their volume.
+            let first = self.chunk(start).ok().and_then(|chunk| Some(chunk.head.marks.first()?.catalog));
+            others.extend(archive.catalogs_before(start.volume, first.unwrap_or(0)));
+        }
         let amount = (chunks.len() as u64, chunks.iter().chain(&others).map(|(_, bytes)| bytes).sum());
         self.delete(chunks.into_iter().map(|(object, _)| object), lock)?;
         self.delete(others.into_iter().map(|(object, _)| object), lock)?;

@@ -73,6 +73,8 @@ pub(crate) struct Unneeded {
     pub chunks: Vec<(String, u64)>,
     pub others: Vec<(String, u64)>,
     pub volumes: Vec<String>,
+    /// The first remaining chunk of each volume that has lost its beginning. Only the catalogs before its own are deleted.
+    pub new_starts: Vec<ChunkName>,
 }
 
 /// A chunk with the earliest one from which the path to it is unbroken.
@@ -435,8 +437,18 @@ impl Archive {
                 unneeded.volumes.push(volume.name.object());
             }
             unneeded.chunks.extend(old);
+            let first = volume.chunks.values().map(|(chunk, _)| *chunk).find(|it| needed.contains(&(*id, it.number)));
+            unneeded.new_starts.extend(first.filter(|it| it.number > volume.name.first));
         }
         unneeded
+    }
+
+    /// The catalogs of a volume with a number below `first`, each with its bytes.
+    pub(crate) fn catalogs_before(&self, id: VolumeId, first: u32) -> impl Iterator<Item = (String, u64)> {
+        self.volumes.get(&id).into_iter().flat_map(|volume| &volume.others).filter_map(move |other| {
+            let number = VolumeId::catalog_number(&other.name).filter(|number| *number < first)?;
+            Some((id.catalog(number), other.bytes))
+        })
     }
 }
 

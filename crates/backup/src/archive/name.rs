@@ -121,6 +121,10 @@ impl VolumeId {
         format!("{}/catalog.{number}", self.directory())
     }
 
+    pub(crate) fn catalog_number(name: &str) -> Option<u32> {
+        name.strip_prefix("catalog.")?.parse().ok()
+    }
+
     pub fn note(self, note: Note, chunk: u64) -> String {
         format!("{}/{}{chunk}", self.directory(), note.prefix())
     }

@@ -385,3 +385,21 @@ fn the_names_and_the_plain_bytes_of_an_archive_stay_as_they_are() {
         [repository.store.list("volumes").unwrap(), vec![chunk, plain, serde_json::to_string(&(anchor, cut)).unwrap()]];
     insta::assert_snapshot!(lines.concat().join("\n"));
 }
+
+#[test]
+fn a_prune_leaves_exactly_the_catalogs_of_the_chunks_that_stay() {
+    let mut world = World::new();
+    world.start(0);
+    for _ in 0..3 {
+        world.ticks(60);
+        world.back_up();
+    }
+    assert!(world.prune(1) > 0);
+    let (archive, mut used, mut stored) = (world.repository.archive().unwrap(), BTreeSet::new(), BTreeSet::new());
+    for name in archive.chunks() {
+        used.extend(world.repository.chunk(name).unwrap().head.marks.iter().map(|it| name.volume.catalog(it.catalog)));
+        stored.extend(archive.catalogs_before(name.volume, u32::MAX).map(|(object, _)| object));
+    }
+    assert_eq!(stored, used);
+    assert!(!used.contains(&archive.chunks().next().unwrap().volume.catalog(0)), "an old catalog was there to delete");
+}
