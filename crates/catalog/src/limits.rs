@@ -63,5 +63,5 @@ pub fn defined_bytes_max(ring: &kula_placement::Ring) -> usize {
 const _: () = assert!(JOINED_BYTES_MAX + (kula_schema::limits::TABLES_MAX << 10) < kula_schema::limits::FORM_BYTES_MAX);
 const _: () = assert!(kula_schema::limits::FORM_BYTES_MAX <= kula_disk::limits::STATE_BYTES_MAX);
 
-/// The wait of a change for members to confirm this node's schema. It is refused at the next `TICK` after that.
+/// The wait of a change for members to confirm this node's schema. The change is refused at the next `TICK` after that.
 pub const CONFIRM_TIMEOUT: Duration = Duration::from_secs(3);

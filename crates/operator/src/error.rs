@@ -186,6 +186,9 @@ impl From<CatalogError> for OperatorError {
             CatalogError::TableConflict { existing } => {
                 conflict(format!("kula table show {}.{}", existing.keyspace, existing.name))
             }
+            CatalogError::Refused(kula_schema::ChangeError::Impossible { .. }) => {
+                conflict("kula status: which members are up; kula table list: what exists".into())
+            }
             CatalogError::Refused(_) => conflict("kula table list: what exists".into()),
             CatalogError::Limit { .. } => conflict("kula status: which bound is near, and what frees it".into()),
             CatalogError::Settings(error) => OperatorError::Setting { name: "rf", accepts: error.to_string() },

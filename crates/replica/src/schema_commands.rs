@@ -45,7 +45,7 @@ fn dropped_in(schema: Schema, spared: BTreeSet<TableId>) -> IsDropped {
             return schema.is_dropped(id) && !spared.contains(&id);
         }
         let live = live.get_or_init(|| BTreeSet::from_iter(schema.tables().map(|table| votes::table_of(table.id))));
-        // A shard remembers a yes, so the votes of a dropped table cost one search.
+        // The search reads every id of the schema, so the votes of live tables are spared it.
         !live.contains(&id) && schema.is_dropped_by_tail(id)
     })
 }

@@ -27,7 +27,7 @@ impl Schema {
         if self.has_closed_era_of(tail) {
             return candidates.all(|(id, ..)| self.is_dropped(id));
         }
-        // An era takes four of the seven bytes, so an unknown table of an open era may fit too. Its generation tells it apart.
+        // An era takes four of the seven compared bytes, so an unknown table of an open era may fit too. Its generation tells it apart.
         let is_certain = |id, identity, fact: &TableFact| {
             let mut generations = fact.truncation().into_iter().flat_map(Truncation::generations).chain([0]);
             era_of(Fact::Table(fact).generation()) == 0 || generations.any(|it| in_generation(identity, it) == id)

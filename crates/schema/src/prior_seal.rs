@@ -7,7 +7,7 @@ use crate::Schema;
 use kula_types::{Seal, TableId};
 
 impl Schema {
-    /// As `advance_seals`, for the opening of a round from cluster format 6 on.
+    /// As `advance_seals`, from cluster format 6 on. Only a rising epoch, which opens a round, moves the prior seal.
     #[doc(hidden)]
     pub fn open_round(&self, tables: &[TableId], seal: Seal) -> Schema {
         self.changing(tables, |table| {

@@ -4,7 +4,7 @@ use crate::{
     age::add_and_fold,
     replicas::{Node, Replicas, block_on},
 };
-use Step::{Open, Sealed};
+use Step::{GiveUp, Open, Sealed};
 use kula_crdt::{CrdtError, apply};
 use kula_lattice::{Join, Partition};
 use kula_schema::TableKind;
@@ -15,6 +15,7 @@ use serde_json::json;
 enum Step {
     Open(u32),
     Sealed,
+    GiveUp,
 }
 
 /// Whether a try of the addition is acknowledged.
@@ -44,6 +45,7 @@ fn pass(node: &Node, steps: &[Step]) {
                 node.prior_seal.set(seal.sealed.map(|sealed| sealed.epoch).filter(|_| node.is_finalized.get()));
                 node.seal.set(Seal { opened: Some(Horizon { epoch, date: Timestamp::MIN }), ..seal });
             }
+            GiveUp => node.seal.set(Seal { given_up: Some(Timestamp::MIN), ..seal }),
             Sealed => node.seal.set(Seal { sealed: seal.opened, ..seal }),
         }
         add_and_fold(node, &json!({"add": 0}), 10);
@@ -103,4 +105,14 @@ fn a_third_try_knows_the_second_although_the_first_is_below_the_watermark() {
     pass(&node, &[Open(2), Sealed]);
     assert!(tries(&node));
     assert_eq!(node.get().value, json!(1));
+}
+
+#[test]
+fn after_an_accepted_loss_no_read_proves_that_a_sealed_first_try_is_absent() {
+    for steps in [&[][..], &[GiveUp]] {
+        let node = after_first_try(false);
+        pass(&node, &[Open(1), Sealed, Open(2)]);
+        pass(&node, steps);
+        assert_eq!(tries(&node), steps.is_empty());
+    }
 }
