@@ -123,7 +123,8 @@ fn a_single_node_gets_a_lost_schema_of_a_later_era_from_a_snapshot() {
     replicate(&cql, "CREATE", 1);
     often(&cql, "CREATE TYPE shop.u (n int); DROP TYPE shop.u");
     script(&cql, &create("early"));
-    succeeds(&mut kula(&node, "snapshot"));
+    let task = succeeds(&mut kula(&node, "snapshot"));
+    succeeds(&mut kula(&node, &format!("task wait {}", task.trim())));
     script(&cql, &create("late"));
     script(&cql, "INSERT INTO shop.early (k, v) VALUES (1, 'a'); INSERT INTO shop.late (k, v) VALUES (1, 'b')");
     assert!(node.stop().success());
