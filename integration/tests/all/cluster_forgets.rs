@@ -124,7 +124,7 @@ fn a_single_node_gets_a_lost_schema_of_a_later_era_from_a_snapshot() {
     often(&cql, "CREATE TYPE shop.u (n int); DROP TYPE shop.u");
     script(&cql, &create("early"));
     let task = succeeds(&mut kula(&node, "snapshot"));
-    succeeds(&mut kula(&node, &format!("task wait {}", task.trim())));
+    succeeds(&mut kula(&node, &format!("task watch {}", task.trim())));
     script(&cql, &create("late"));
     script(&cql, "INSERT INTO shop.early (k, v) VALUES (1, 'a'); INSERT INTO shop.late (k, v) VALUES (1, 'b')");
     assert!(node.stop().success());
