@@ -1,8 +1,8 @@
 #!/usr/bin/env python3
 """Compares the Rust API that docs/rust-api.md names with that of a release. Exits with 1 if a program could break.
 
-cargo-semver-checks judges whole crates, so the checker gets only the release's items that the API reaches. This script
-compares what the checker ignores: the types of parameters, results and fields, written traits, and re-exports.
+cargo-semver-checks judges one whole crate, so it gets the items that the API reaches as one crate. This script compares
+what the checker ignores: the types of parameters, results and fields, written traits, and the item behind each path.
 """
 
 from __future__ import annotations
@@ -18,7 +18,8 @@ import sys
 import tempfile
 from pathlib import Path
 
-from reach import Crates
+from link import Linker
+from reach import Crates, read
 
 ROOT = Path(__file__).resolve().parents[2]
 WORK = ROOT / "target/api"
@@ -64,7 +65,7 @@ def released(commit: str) -> Crates:
             subprocess.run(["tar", "-xf", "-", "-C", sources], input=archive, check=True)
             shutil.copy(ROOT / "rust-toolchain.toml", sources)
             document(Path(sources), folder)
-    return Crates(folder, roots())
+    return Crates(read(folder), roots())
 
 
 def install_checker() -> None:
@@ -76,16 +77,26 @@ def install_checker() -> None:
         subprocess.run([*command, "--root", CHECKER.parents[1], f"cargo-semver-checks@{CHECKER_VERSION}"], check=True)
 
 
-def passes_checker(old: Crates, crate: str) -> bool:
-    baseline = WORK / "baseline.json"
-    baseline.write_text(json.dumps(old.pruned(crate)))
+def passes_checker(old: Crates, new: Crates) -> bool:
     # By the version numbers alone, a step from 0.2 to 0.3 may break anything, and nothing would be checked.
-    command = [str(CHECKER), "semver-checks", "--release-type=minor", f"--baseline-rustdoc={baseline}"]
-    command.append(f"--current-rustdoc={WORK}/current/{crate}.json")
+    command = [str(CHECKER), "semver-checks", "--release-type=minor"]
+    for side, crates in ("baseline", old), ("current", new):
+        (WORK / f"{side}.json").write_text(json.dumps(Linker(crates).linked()))
+        command.append(f"--{side}-rustdoc={WORK}/{side}.json")
     checked = subprocess.run(command, capture_output=True, text=True)
     if checked.returncode != 0:
-        print(f"== {crate}\n{checked.stdout}{checked.stderr}", flush=True)
+        print(checked.stdout, checked.stderr, flush=True)
     return checked.returncode == 0
+
+
+def faults_between(old: Crates, new: Crates) -> list[str]:
+    paths = {path for (path, _), _ in old.promised_paths().items() - new.promised_paths().items()}
+    paths |= old.exported_roots - new.exported_roots
+    changed = {name for name, _ in old.signatures() - new.signatures()}
+    faults = [f"{name}: docs/rust-api.md names it, and it does not exist" for name in new.missing_roots]
+    faults += [f"{path}: this path is gone or hidden, or leads to another item" for path in sorted(paths)]
+    faults += [f"{name}: it is gone or hidden, or its type differs" for name in sorted(changed - paths)]
+    return faults if passes_checker(old, new) else [*faults, "cargo-semver-checks fails"]
 
 
 def main() -> int:
@@ -95,12 +106,8 @@ def main() -> int:
     install_checker()
     old = released(commit)
     document(ROOT, WORK / "current")
-    new = Crates(WORK / "current", roots())
-    crates = sorted({crate for crate, _ in old.reached})
-    faults = [f"{name}: docs/rust-api.md names it, and it does not exist" for name in new.missing_roots]
-    faults += [f"{name}: it is no longer exported" for name in sorted(old.exported_roots - new.exported_roots)]
-    faults += sorted({f"{name}: it is gone, or its type differs" for name, _ in old.signatures() - new.signatures()})
-    faults += [f"{crate}: cargo-semver-checks fails" for crate in crates if not passes_checker(old, crate)]
+    faults = faults_between(old, Crates(read(WORK / "current"), roots(), old))
+    crates = {crate for crate, _ in old.reached}
     print(*faults, f"{len(old.reached)} items in {len(crates)} crates of {commit}: {len(faults)} faults", sep="\n")
     return 1 if faults else 0
 
