@@ -2,7 +2,7 @@
 
 use crate::{Limit, Permission, Resource, RoleName, limits, name::shown};
 use kula_actor::MailboxError;
-use kula_operator::codes::{self, Code};
+use kula_codes::{self as codes, Code};
 use kula_types::{Load, Overload};
 
 /// Nothing was done, unless `may_have_changed` says so.

@@ -15,7 +15,7 @@ use kula_types::{Cursor, NodeId, Timestamp};
 use std::collections::BTreeMap;
 
 /// Name of the file in the data directory.
-pub const FILE: &str = kula_operator::ROLES_FILE;
+pub const FILE: &str = "roles.state";
 
 const FORMAT: Format = Format { magic: *b"KULAROLE", version: 2 };
 const FORMAT_UNSTAMPED: Format = Format { version: 1, ..FORMAT };

@@ -8,9 +8,11 @@ use crate::{
     flood::Refusals,
     limits,
 };
+use futures::future::BoxFuture;
 use kula_actor::{ActorRef, Counter, Registry, Reply, Snapshot};
+use kula_catalog::SchemaHandle;
 use kula_clock::Clock;
-use kula_operator::{CommandDone, Operator};
+use kula_codes::CommandDone;
 use kula_types::Mono;
 use std::{
     net::IpAddr,
@@ -22,7 +24,15 @@ use std::{
 #[derive(Clone)]
 pub struct Access(Arc<Parts>);
 
+/// Passes an event to the audit.
+pub type Report = Box<dyn Fn(&CommandDone) + Send + Sync>;
+
+/// Finds out whether more than half of the members have this node's schema.
+pub type HasSchemaOfMajority = Box<dyn Fn() -> BoxFuture<'static, bool> + Send + Sync>;
+
 struct Parts {
+    schema: SchemaHandle,
+    has_schema_of_majority: HasSchemaOfMajority,
     published: Published,
     audit: Arc<Audit>,
     clock: Arc<dyn Clock>,
@@ -40,7 +50,7 @@ pub(crate) struct Published {
 
 /// The way to the audit, with the bound on refusals.
 pub(crate) struct Audit {
-    operator: Operator,
+    report: Report,
     refusals: Mutex<Refusals>,
     refused: Counter,
 }
@@ -63,8 +73,10 @@ impl Access {
         clock: Arc<dyn Clock>,
         actor: ActorRef<AccessActor>,
         passwords: Passwords,
+        schema: SchemaHandle,
+        has_schema_of_majority: HasSchemaOfMajority,
     ) -> Access {
-        Access(Arc::new(Parts { published, audit, clock, actor, passwords }))
+        Access(Arc::new(Parts { schema, has_schema_of_majority, published, audit, clock, actor, passwords }))
     }
 
     pub fn rights(&self) -> Arc<Rights> {
@@ -128,7 +140,7 @@ impl Access {
         if permission != Permission::Select || by.holds(Permission::Unmask, resource) {
             return Ok(());
         }
-        let schema = self.0.audit.operator.catalog().schema;
+        let schema = self.0.schema.load();
         let check = |table: &kula_schema::Table| match table.has_masks() {
             true => by.decide(
                 Permission::Unmask,
@@ -176,7 +188,7 @@ impl Access {
     /// Refuses a creation at a node whose schema may be out of date. The name may be taken already, and the creator
     /// would get all permissions on what somebody else has stored under it.
     pub async fn check_creation(&self, by: &Principal) -> Result<(), AccessError> {
-        if by.is_superuser || self.0.audit.operator.has_schema_of_majority().await {
+        if by.is_superuser || (self.0.has_schema_of_majority)().await {
             return Ok(());
         }
         Err(AccessError::Stale)
@@ -218,16 +230,16 @@ impl Access {
         audit.refused.inc();
         let is_shown = audit.refusals().count(self.0.clock.mono());
         if is_shown {
-            audit.operator.report(&done());
+            (audit.report)(&done());
         }
     }
 }
 
 impl Audit {
-    pub fn new(operator: Operator, registry: &Registry) -> Audit {
+    pub fn new(report: Report, registry: &Registry) -> Audit {
         let refused =
             registry.counter("kula_access_refused", "Logins, requests and commands that a role was refused", &[]);
-        Audit { operator, refusals: Mutex::default(), refused }
+        Audit { report, refusals: Mutex::default(), refused }
     }
 
     /// Reports the number of refusals that got no line of their own, once their window is over.
@@ -235,7 +247,7 @@ impl Audit {
         let hidden = self.refusals().close(now);
         if let Some(count) = hidden {
             let command = format!("{count} further refusals within {} s", limits::REFUSALS_WINDOW.as_secs());
-            self.operator.report(&CommandDone { command, status: 401, ..CommandDone::default() });
+            (self.report)(&CommandDone { command, status: 401, ..CommandDone::default() });
         }
     }
 

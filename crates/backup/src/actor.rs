@@ -3,7 +3,7 @@
 //! A job blocks on the disk and on the store, so it has a thread of its own. It is cancelled when this actor ends.
 
 use crate::{
-    AnyOrder, BackupError, Backups,
+    AnyOrder, BackupError, Backups, Node,
     archive::{Gauges, remove_scratch},
     background::unblocked,
     dropped::{self, Kept, Serve},
@@ -19,7 +19,7 @@ use kula_actor::{
     ActorThread, ChildSpec, KulaContext, MailboxConfig, Message, OnPanic, Reply, Subscriber, child, supervised,
 };
 use kula_clock::{Clock, Entropy};
-use kula_operator::{Operator, Steer, TaskOutcome};
+use kula_operator::{Steer, TaskOutcome};
 use kula_storage::StorageConfig;
 use kula_transport::{Inbound, InboundBatch};
 use kula_wire::{
@@ -37,7 +37,7 @@ use std::sync::Arc;
 /// The parts of a node that backups need.
 #[derive(Clone)]
 pub struct Spawn {
-    pub operator: Operator,
+    pub node: Arc<Node>,
     pub roles: RoleStore,
     pub entropy: Arc<dyn Entropy>,
     /// The thread of the actor, which reads a small file.
@@ -100,10 +100,10 @@ pub(crate) struct GetReport {
 /// Creates the actors at the paths `backup` and `backup/snapshots`. Call it before the actors run.
 pub fn spawn(parts: Spawn) -> (Backups, [ChildSpec; 2]) {
     let (kept, of_snapshots) = dropped::spawn(&parts);
-    let (own_kept, entropy, newest) = (kept.clone(), parts.entropy.clone(), NewestBackup::load(&parts.operator));
-    let (operator, thread) = (parts.operator.clone(), parts.thread.clone());
-    let (job_lock, roles, gauges) = (Arc::new(Mutex::new(())), parts.roles.clone(), Gauges::new(&operator));
-    let own_gauges = gauges.clone();
+    let (own_kept, entropy, newest) = (kept.clone(), parts.entropy.clone(), NewestBackup::load(&parts.node));
+    let (node, thread) = (parts.node.clone(), parts.thread.clone());
+    let (job_lock, roles, gauges) = (Arc::new(Mutex::new(())), parts.roles.clone(), Gauges::new(&node));
+    let (own_gauges, newest_seconds) = (gauges.clone(), newest.0.clone());
     let factory = move || BackupActor {
         parts: parts.clone(),
         kept: own_kept.clone(),
@@ -116,9 +116,9 @@ pub fn spawn(parts: Spawn) -> (Backups, [ChildSpec; 2]) {
         report: None,
     };
     let mailbox = MailboxConfig { cap: limits::MAILBOX };
-    let (actor, spec) = child(&operator.parts().registry, "backup", mailbox, OnPanic::Restart, thread, factory);
-    operator.parts().peers.register(Service::Backup, Subscriber::from(&actor));
-    (Backups { operator, actor, kept, entropy, roles, gauges }, [of_snapshots, spec])
+    let (actor, spec) = child(&node.registry, "backup", mailbox, OnPanic::Restart, thread, factory);
+    node.peers.register(Service::Backup, Subscriber::from(&actor));
+    (Backups { node, actor, kept, entropy, roles, gauges, newest_seconds }, [of_snapshots, spec])
 }
 
 impl BackupActor {
@@ -130,12 +130,11 @@ impl BackupActor {
         if let Some(running) = &self.running {
             return Err(Busy(running.task));
         }
-        self.reserved.change(Hold { task, is_held: false }, self.parts.operator.clock().mono())?;
-        let (parts, pacer) =
-            (self.parts.clone(), Pacer::new(self.parts.operator.clock().clone(), self.pacer().clone()));
+        self.reserved.change(Hold { task, is_held: false }, self.parts.node.clock.mono())?;
+        let (parts, pacer) = (self.parts.clone(), Pacer::new(self.parts.node.clock.clone(), self.pacer().clone()));
         (self.latest, self.running) = (Some(task), Some(Running { task, pacer: pacer.clone() }));
         self.report = None;
-        let tracked = parts.operator.track_task(task, kind.of_task(), pacer.control.clone());
+        let tracked = parts.node.operator.track_task(task, kind.of_task(), pacer.control.clone());
         let backup = order.backup().map(|(_, name)| name.to_string()).unwrap_or_default();
         let log = parts.log.new(slog::o!("kind" => kind.of_task().name(), "backup" => backup));
         slog::info!(log, "task {task} begins with {}", order.source(); "event" => "backup_begun");
@@ -159,13 +158,13 @@ impl BackupActor {
     fn reserve(&mut self, hold: Hold) -> Result<(), Busy> {
         match &self.running {
             Some(running) if hold.is_held => Err(Busy(running.task)),
-            _ => self.reserved.change(hold, self.parts.operator.clock().mono()),
+            _ => self.reserved.change(hold, self.parts.node.clock.mono()),
         }
     }
 
     fn answer_state(&mut self, reply: Reply<BackupState>, ctx: &mut KulaContext<Self>) {
-        let (operator, running) = (self.parts.operator.clone(), self.running.as_ref().map(|running| running.task));
-        ctx.spawn(async move { reply.send(job::state(&operator, running).await) }.into_actor(self));
+        let (node, running) = (self.parts.node.clone(), self.running.as_ref().map(|running| running.task));
+        ctx.spawn(async move { reply.send(job::state(&node, running).await) }.into_actor(self));
     }
 
     fn report_of(&self, task: TaskId) -> Option<Blob> {
@@ -186,13 +185,13 @@ impl BackupActor {
     }
 
     fn pacer(&self) -> &kula_resources::Pacer {
-        self.parts.operator.parts().registry.pacer()
+        self.parts.node.registry.pacer()
     }
 
     /// Frees the disk space of a backup that a kill interrupted, and nobody has continued.
     fn remove_stale_snapshot(&mut self, _: &mut KulaContext<Self>) {
         if self.running.is_none() {
-            let disk = self.parts.operator.parts().disk.clone();
+            let disk = self.parts.node.disk.clone();
             self.parts.job_thread.spawn(move || async move { drop(job::remove_snapshot(&*disk)) });
         }
     }
@@ -227,10 +226,8 @@ impl Actor for BackupActor {
 
     fn started(&mut self, ctx: &mut Self::Context) {
         ctx.run_later(limits::SNAPSHOT_KEPT, Self::remove_stale_snapshot);
-        ctx.run_interval(limits::AUTO_SNAPSHOT_TICK, |actor, _| {
-            actor.gauges.follow(&actor.parts.operator.catalog().schema)
-        });
-        let (disk, job_lock) = (self.parts.operator.parts().disk.clone(), Arc::clone(&self.job_lock));
+        ctx.run_interval(limits::AUTO_SNAPSHOT_TICK, |actor, _| actor.gauges.follow(&actor.parts.node.schema.load()));
+        let (disk, job_lock) = (self.parts.node.disk.clone(), Arc::clone(&self.job_lock));
         self.parts.job_thread.spawn(move || async move {
             let _held = job_lock.lock().await;
             drop(remove_scratch(&*disk));
@@ -279,7 +276,7 @@ impl Handler<InboundBatch> for BackupActor {
         for inbound in frames {
             if inbound.read::<AskBackupStrain>().is_ok() {
                 // Only nodes of an earlier release ask here.
-                self.pacer().asked(self.parts.operator.clock().mono());
+                self.pacer().asked(self.parts.node.clock.mono());
                 inbound.reply_of::<AskBackupStrain>().send(self.pacer().foreground());
             } else if inbound.read::<AskBackupState>().is_ok() {
                 self.answer_state(inbound.reply_of::<AskBackupState>(), ctx);

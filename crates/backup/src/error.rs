@@ -1,6 +1,6 @@
 //! Errors of backups and restores. No text holds a key or credentials.
 
-use kula_operator::{Code, codes};
+use kula_codes::{self as codes, Code};
 use kula_wire::verbs::tasks::TaskId;
 use std::{error::Error, fmt::Display, sync::Arc};
 

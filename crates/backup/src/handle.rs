@@ -1,8 +1,8 @@
 //! `Backups`: the handle through which a front end starts a job on all members.
 
 use crate::{
-    AnyOrder, BackupError, BackupName, Cut, Job, JobKind, Order, Report, Repository, SourceSet, Started, StoreAccess,
-    TableSource, Work,
+    AnyOrder, BackupError, BackupName, Cut, Job, JobKind, Node, Order, Report, Repository, SourceSet, Started,
+    StoreAccess, TableSource, Work,
     actor::{BackupActor, GetReport, GetState, Start},
     archive::Gauges,
     background::unblocked,
@@ -11,9 +11,9 @@ use crate::{
     order::{States, all_members, check_format},
 };
 use futures::future::join_all;
-use kula_actor::{ActorRef, Reply};
+use kula_actor::{ActorRef, Gauge, Reply};
 use kula_clock::{Clock, Entropy};
-use kula_operator::{Operator, Steer, TaskControl};
+use kula_operator::{Steer, TaskControl};
 use kula_transport::TransportError;
 use kula_types::NodeId;
 use kula_wire::{
@@ -25,12 +25,14 @@ use std::sync::Arc;
 /// Cheap to clone, usable from any thread. A started job is a task of each member, whose cause tells of any later error.
 #[derive(Clone)]
 pub struct Backups {
-    pub(crate) operator: Operator,
+    pub(crate) node: Arc<Node>,
     pub(crate) actor: ActorRef<BackupActor>,
     pub(crate) kept: Kept,
     pub(crate) entropy: Arc<dyn Entropy>,
     pub(crate) roles: kula_access::RoleStore,
     pub(crate) gauges: Gauges,
+    /// The start of this node's newest backup, in seconds since 1970, or 0.
+    pub newest_seconds: Gauge,
 }
 
 impl Backups {
@@ -48,9 +50,9 @@ impl Backups {
     }
 
     fn new_backup(&self, states: States) -> Result<Job, BackupError> {
-        let task = self.operator.new_task_id()?;
-        let backup = BackupName::new(self.operator.clock().wall(), task);
-        Job::new(JobKind::Backup, task, (backup, None), &self.operator.catalog().ring, states)
+        let task = self.node.operator.new_task_id()?;
+        let backup = BackupName::new(self.node.clock.wall(), task);
+        Job::new(JobKind::Backup, task, (backup, None), &self.node.ring.load(), states)
     }
 
     /// Starts a restore. `Refused` unless all members are up, and the cluster is new or partly restored from this backup.
@@ -65,7 +67,7 @@ impl Backups {
         backup: BackupName,
         sources: Option<SourceSet>,
     ) -> Result<Job, BackupError> {
-        let (task, ring) = (self.operator.new_task_id()?, self.operator.catalog().ring);
+        let (task, ring) = (self.node.operator.new_task_id()?, self.node.ring.load());
         check_format(sources.is_none() || ring.records_restores())?;
         let job = Job::new(
             JobKind::Restore,
@@ -95,13 +97,13 @@ impl Backups {
         backup: BackupName,
         sources: SourceSet,
     ) -> Result<Started, BackupError> {
-        check_format(self.operator.catalog().ring.records_restores())?;
+        check_format(self.node.ring.load().records_restores())?;
         let source = TableSource::Backup { store, backup: backup.clone() };
         self.before_restore((backup, sources.cut), Work::Survey { source, table: None, sources }).await
     }
 
     async fn before_restore(&self, source: (BackupName, Option<Cut>), work: Work) -> Result<Started, BackupError> {
-        let (ring, states, task) = (self.operator.catalog().ring, self.states().await?, self.operator.new_task_id()?);
+        let (ring, states, task) = (self.node.ring.load(), self.states().await?, self.node.operator.new_task_id()?);
         Job::new(JobKind::Restore, task, source, &ring, states.clone())?;
         let started = Started { task, members: all_members(&ring, &states)? };
         self.send(&started.with(work)).await.map(|()| started)
@@ -116,7 +118,7 @@ impl Backups {
         for (node, answer) in answers.await {
             match answer.flatten() {
                 Some(Blob(json)) => sum.add(serde_json::from_slice(&json)?),
-                None => sum.unreported.push(self.operator.catalog().ring.name_of(node)),
+                None => sum.unreported.push(self.node.ring.load().name_of(node)),
             }
         }
         Ok(sum)
@@ -129,7 +131,7 @@ impl Backups {
         verb: V,
         own: impl Fn(V, Reply<V::Answer>),
     ) -> Vec<(NodeId, Option<V::Answer>)> {
-        let parts = self.operator.parts();
+        let parts = &self.node;
         let ask = async |node: &NodeId| {
             let answer = if *node == parts.me {
                 let (reply, answer) = Reply::pair();
@@ -164,7 +166,7 @@ impl Backups {
         self.start_at(first.id, order).await?;
         let answers = join_all(others.iter().map(|member| self.start_at(member.id, order))).await;
         if let Some(refusal) = answers.into_iter().find_map(Result::err) {
-            drop(self.operator.steer_task(&order.task().to_string(), Steer::Cancel).await);
+            drop(self.node.operator.steer_task(&order.task().to_string(), Steer::Cancel).await);
             return Err(refusal);
         }
         Ok(())
@@ -175,19 +177,19 @@ impl Backups {
         let verb = StartBackupJob { order: Blob(serde_json::to_vec(order)?.into()) };
         let own = |_, reply| drop(self.actor.tell(Start { order: order.clone(), reply }));
         let answer = self.ask(&[node], verb, own).await.pop().and_then(|(_, answer)| answer);
-        let busy = |Busy(task)| BackupError::Busy { node: self.operator.catalog().ring.name_of(node), task };
+        let busy = |Busy(task)| BackupError::Busy { node: self.node.ring.load().name_of(node), task };
         answer.unwrap_or(Ok(())).map_err(busy)
     }
 
     pub(crate) async fn states(&self) -> Result<States, BackupError> {
-        let (me, ring) = (self.operator.parts().me, self.operator.catalog().ring);
+        let (me, ring) = (self.node.me, self.node.ring.load());
         let mut states = States::new();
         if ring.node(me).is_some() {
             let (reply, own) = Reply::pair();
             self.actor.tell(GetState { reply })?;
             states.insert(me, own.await?);
         }
-        for (node, answer) in self.operator.ask_members(&AskBackupState, MEMBER_TIMEOUT).await {
+        for (node, answer) in self.node.operator.ask_members(&AskBackupState, MEMBER_TIMEOUT).await {
             // Such a node could not read a list of tasks with a backup in it either.
             if matches!(answer, Err(TransportError::UnknownVerb { .. })) {
                 return Err(BackupError::refused(format!("{} runs a release without backups", ring.name_of(node))));

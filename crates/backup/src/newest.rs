@@ -1,28 +1,26 @@
 //! The time of the newest backup to which this node has sent all of its data, as a metric that survives restarts.
 
+use crate::Node;
 use kula_actor::Gauge;
 use kula_disk::atomic::{self, Format};
-use kula_operator::{Operator, OperatorParts};
 use kula_types::Timestamp;
 
 const FILE: &str = "backup.state";
 const FORMAT: Format = Format { magic: *b"KULANEWB", version: 1 };
 
 #[derive(Clone)]
-pub(crate) struct NewestBackup(Gauge);
+pub(crate) struct NewestBackup(pub Gauge);
 
 impl NewestBackup {
-    pub fn load(operator: &Operator) -> NewestBackup {
-        let node = operator.parts();
+    pub fn load(node: &Node) -> NewestBackup {
         let help = "Start of the newest backup to which this node has sent all of its data, in seconds since 1970; 0 if there is none.";
         let gauge = node.registry.gauge("kula_backup_newest_timestamp_seconds", help, &[]);
         let stored = atomic::read_atomic(&*node.disk, FILE, FORMAT).ok().flatten();
         gauge.set(stored.and_then(|bytes| bytes.try_into().ok()).map_or(0, i64::from_le_bytes));
-        kula_operator::watch_backups(operator, gauge.clone());
         NewestBackup(gauge)
     }
 
-    pub fn record(&self, node: &OperatorParts, began: Timestamp) {
+    pub fn record(&self, node: &Node, began: Timestamp) {
         let seconds = began.micros() / 1_000_000;
         self.0.set(seconds);
         if node.ring.load().has_epochs() {

@@ -1,7 +1,7 @@
 //! The proof that a restored node serves what the backup holds, for some keys of every table and range.
 
 use crate::{
-    Backup, BackupError, Repository,
+    Backup, BackupError, Backups, Node, Repository,
     background::{Waiting, unblocked},
     limits,
     merge::Merge,
@@ -9,7 +9,6 @@ use crate::{
 use kula_actor::Reply;
 use kula_clock::Clock;
 use kula_lattice::{Digest, Partition, Slice};
-use kula_operator::{Operator, OperatorParts};
 use kula_replica::{Fence, Op, Outcome, Request, Wanted};
 use kula_schema::Table;
 use kula_types::DecoratedKey;
@@ -17,12 +16,12 @@ use std::ops::Bound;
 
 /// Compares partitions of the backup with the answers of a single node that was restored from it, and has had no
 /// clients. Of a wide partition the first piece is compared. Returns their number; fails at the first difference.
-pub async fn read_sample(node: &Operator, repository: &Repository, backup: &Backup) -> Result<u64, BackupError> {
-    let (node, repository, backup) = (node.clone(), repository.clone(), backup.clone());
+pub async fn read_sample(restored: &Backups, repository: &Repository, backup: &Backup) -> Result<u64, BackupError> {
+    let (node, repository, backup) = (restored.node.clone(), repository.clone(), backup.clone());
     unblocked(move || compare_all(&node, &repository, &backup)).await
 }
 
-fn compare_all(node: &Operator, repository: &Repository, backup: &Backup) -> Result<u64, BackupError> {
+fn compare_all(node: &Node, repository: &Repository, backup: &Backup) -> Result<u64, BackupError> {
     let (waiting, mut merge, ranges, mut count) = (Waiting::new()?, Merge::new(repository), backup.ranges(), 0);
     for table in backup.schema.tables() {
         for range in &backup.cut_at_lacks(table, &ranges) {
@@ -30,10 +29,10 @@ fn compare_all(node: &Operator, repository: &Repository, backup: &Backup) -> Res
             let pieces = merge.read(table, *range, &sources)?.take(limits::SAMPLED_PER_RANGE);
             let mut pieces = pieces.collect::<Result<Vec<_>, _>>()?;
             pieces.dedup_by_key(|(key, _)| key.clone());
-            let dropped = node.catalog().schema.dropped_columns().remove(&table.id).unwrap_or_default();
+            let dropped = node.schema.load().dropped_columns().remove(&table.id).unwrap_or_default();
             for (key, mut piece) in pieces {
                 piece.forget(&dropped);
-                waiting.until(compare(node.parts(), table, key, piece))?;
+                waiting.until(compare(node, table, key, piece))?;
                 count += 1;
             }
         }
@@ -41,7 +40,7 @@ fn compare_all(node: &Operator, repository: &Repository, backup: &Backup) -> Res
     Ok(count)
 }
 
-async fn compare(node: &OperatorParts, table: &Table, key: DecoratedKey, piece: Partition) -> Result<(), BackupError> {
+async fn compare(node: &Node, table: &Table, key: DecoratedKey, piece: Partition) -> Result<(), BackupError> {
     let last = piece.rows.keys().next_back().cloned().unwrap_or_default();
     let slice = Slice { from: Bound::Unbounded, to: Bound::Included(last) };
     let expected = digest_as_served(table, piece.clip(&slice));

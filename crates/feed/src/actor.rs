@@ -15,7 +15,7 @@ struct ChangesActor {
 
 /// Creates the actor. Must be called before the supervisor tree runs.
 pub fn spawn(feeds: &Feeds, thread: ActorThread) -> ChildSpec {
-    let (parts, feeds) = (feeds.parts(), feeds.clone());
+    let (parts, feeds) = (&feeds.node, feeds.clone());
     let actor = move || ChangesActor { feeds: feeds.clone() };
     let (handle, child) = child(&parts.registry, "changes", MailboxConfig::default(), OnPanic::Restart, thread, actor);
     parts.peers.register(ReadLog::SERVICE, Subscriber::from(&handle));
@@ -38,7 +38,7 @@ impl Handler<InboundBatch> for ChangesActor {
             } else if let Ok(read) = inbound.read::<ReadArchived>() {
                 self.feeds.serve_archived(read, inbound.reply_of::<ReadArchived>());
             } else if let Ok(AskLogStatus) = inbound.read() {
-                inbound.reply_of::<AskLogStatus>().send(self.feeds.parts().storage.change_log());
+                inbound.reply_of::<AskLogStatus>().send(self.feeds.node.storage.change_log());
             }
         }
     }

@@ -75,7 +75,7 @@ impl Lane {
 impl ArchiveFeed {
     /// Opens the feed after a cursor. Without one it has every write that is acknowledged after this returns.
     pub async fn open(feeds: Feeds, cursor: Option<&str>) -> Result<ArchiveFeed, FeedError> {
-        let (ring, archived) = (feeds.parts().ring.load(), feeds.archived_schema());
+        let (ring, archived) = (feeds.node.ring.load(), feeds.archived_schema());
         if !ring.logs_changes() {
             return Err(FeedError::NotFinalized);
         }
@@ -90,7 +90,7 @@ impl ArchiveFeed {
             }
         }
         let (since, keyspaces) = (archived.schema.archive_since().ok_or(FeedError::ArchiveOff)?, keyspaces(&archived));
-        let id = feeds.parts().disk.salt().unwrap_or(feeds.wall().micros().cast_unsigned());
+        let id = feeds.node.disk.salt().unwrap_or(feeds.wall().micros().cast_unsigned());
         let (since, progress) = match cursor {
             Some(cursor) => (cursor.since, Progress::resume(cursor.places)),
             None => {
@@ -162,8 +162,8 @@ impl ArchiveFeed {
     /// Follows the schema and the ring, and fails at a gap.
     fn follow_cluster(&mut self) -> Result<(), FeedError> {
         let archived = self.feeds.archived_schema();
-        self.ring = self.feeds.parts().ring.load();
-        if self.ring.node(self.feeds.parts().me).is_none() {
+        self.ring = self.feeds.node.ring.load();
+        if self.ring.node(self.feeds.node.me).is_none() {
             return Err(FeedError::Unavailable { why: "this node has left the cluster".into() });
         }
         if archived.schema.archive_since().ok_or(FeedError::ArchiveOff)? != self.since {

@@ -29,7 +29,7 @@ impl Feeds {
         read: V,
         serve: fn(&Feeds, V, Reply<V::Answer>),
     ) -> Asked {
-        let (parts, asked) = (self.parts(), self.wall());
+        let (parts, asked) = (&self.node, self.wall());
         let answered = if node == parts.me {
             let (reply, answer) = Reply::pair();
             serve(self, read, reply);
@@ -97,7 +97,7 @@ impl Feeds {
     }
 
     pub(crate) fn names(&self, nodes: impl IntoIterator<Item = NodeId>) -> String {
-        let ring = self.parts().ring.load();
+        let ring = self.node.ring.load();
         let name = |node| ring.node(node).map_or_else(|| "a former member".into(), |node| node.name.clone());
         nodes.into_iter().map(name).collect::<Vec<_>>().join(", ")
     }

@@ -1,9 +1,8 @@
 //! The handle with which front ends and added actors open feeds.
 
-use crate::{Feed, FeedError, limits, machine::Readers, verbs::AskLogStatus};
+use crate::{Feed, FeedError, Node, limits, machine::Readers, verbs::AskLogStatus};
 use kula_clock::Clock;
 use kula_coordinator::Coordinators;
-use kula_operator::{Operator, OperatorParts};
 use kula_types::{Mono, Timestamp, Token};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
@@ -56,7 +55,7 @@ impl Default for FeedOptions {
 /// The change feeds of a node. Cheap to clone.
 #[derive(Clone)]
 pub struct Feeds {
-    operator: Operator,
+    pub(crate) node: Arc<Node>,
     pub(crate) coordinators: Coordinators,
     readers: Arc<Mutex<Readers>>,
     pub(crate) definitions: Arc<crate::serve::Definitions>,
@@ -66,9 +65,10 @@ pub struct Feeds {
 }
 
 impl Feeds {
-    pub fn new(operator: Operator, coordinators: Coordinators) -> Feeds {
+    #[doc(hidden)]
+    pub fn of_node(node: Node, coordinators: Coordinators) -> Feeds {
         Feeds {
-            operator,
+            node: Arc::new(node),
             coordinators,
             readers: Arc::default(),
             definitions: Arc::default(),
@@ -84,7 +84,7 @@ impl Feeds {
 
     /// The tables with `cdc = true`, and the time that each member's log covers.
     pub async fn status(&self) -> Value {
-        let OperatorParts { me, ring, schema, peers, storage, .. } = self.parts();
+        let Node { me, ring, schema, peers, storage, .. } = &*self.node;
         let ring = ring.load();
         let others =
             ring.nodes.iter().map(|node| node.id).filter(|node| node != me && self.coordinators.reaches(*node));
@@ -115,12 +115,8 @@ impl Feeds {
 
     /// Whether this node, which has handed its data over, should stay a little longer for feeds that still read its log.
     pub fn holds_leave(&self) -> bool {
-        let begun = self.parts().ring.load().transfer.as_ref().map(|transfer| transfer.begun);
+        let begun = self.node.ring.load().transfer.as_ref().map(|transfer| transfer.begun);
         begun.is_some_and(|begun| self.readers().hold(begun, self.mono()))
-    }
-
-    pub(crate) fn parts(&self) -> &OperatorParts {
-        self.operator.parts()
     }
 
     pub(crate) fn readers(&self) -> MutexGuard<'_, Readers> {
@@ -128,10 +124,10 @@ impl Feeds {
     }
 
     pub(crate) fn mono(&self) -> Mono {
-        self.parts().clock.mono()
+        self.node.clock.mono()
     }
 
     pub(crate) fn wall(&self) -> Timestamp {
-        self.parts().clock.wall()
+        self.node.clock.wall()
     }
 }

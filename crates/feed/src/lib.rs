@@ -12,6 +12,8 @@ mod follow;
 mod handle;
 pub mod limits;
 mod machine;
+mod node;
+mod released;
 mod render;
 mod serve;
 #[cfg(test)]
@@ -23,4 +25,5 @@ pub use archive::{ArchiveBatch, ArchiveFeed};
 pub use error::FeedError;
 pub use follow::Feed;
 pub use handle::{FeedOptions, Feeds, Form};
+pub use node::Node;
 pub use render::write_event;

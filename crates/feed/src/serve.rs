@@ -53,14 +53,14 @@ impl Feeds {
         let ArchivedSchema { digest, tables, .. } = self.archived_schema();
         let query = ChangeQuery::of_tables(read.from, tables, limits::PAGES_BYTES.min(read.bytes_max as usize));
         let agrees = move |feeds: &Feeds| {
-            feeds.parts().ring.load().logs_changes() && [digest, feeds.archived_schema().digest] == [read.schema; 2]
+            feeds.node.ring.load().logs_changes() && [digest, feeds.archived_schema().digest] == [read.schema; 2]
         };
         self.serve_page(query, agrees, reply);
     }
 
     pub(crate) fn archived_schema(&self) -> ArchivedSchema {
         let mut known = self.archived.lock().unwrap_or_else(PoisonError::into_inner);
-        let schema = self.parts().schema.load();
+        let schema = self.node.schema.load();
         known.take_if(|known| !Arc::ptr_eq(&known.schema, &schema));
         let derived = || {
             let tables = schema.tables().filter(|table| schema.archives(table)).map(|table| table.id).collect();
@@ -76,7 +76,7 @@ impl Feeds {
         agrees: impl Fn(&Feeds) -> bool + Send + 'static,
         reply: Reply<Result<LogPage, NoPage>>,
     ) {
-        let parts = self.parts();
+        let parts = &self.node;
         if !agrees(self) {
             return reply.send(Err(NoPage::OtherSchema));
         }
@@ -95,7 +95,7 @@ impl Feeds {
                 // The page would lack the writes of a generation that began meanwhile.
                 Ok(_) if !agrees(&feeds) => Err(NoPage::OtherSchema),
                 Ok(ChangePage { changes, last, head, time, has_hole, .. }) => {
-                    let ring_version = feeds.parts().ring.load().version;
+                    let ring_version = feeds.node.ring.load().version;
                     let about = PageFacts { last, head, time, has_hole, ring_version, has_guests, handed_over };
                     Ok(LogPage { about, changes: changes.into_iter().map(Blob).collect() })
                 }
@@ -115,7 +115,7 @@ impl Feeds {
 
     /// Whether this node logs the table, and defines it as the reader does.
     fn has_table_of(&self, read: &ReadLog) -> bool {
-        let parts = self.parts();
+        let parts = &self.node;
         parts.ring.load().logs_changes()
             && parts.schema.load().table(read.table.id).and_then(|table| self.definitions.of(table)) == Some(read.table)
     }

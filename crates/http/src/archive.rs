@@ -1,10 +1,10 @@
-//! Routes for the archive: its setting, and the stream that `kula backup follow` reads.
+//! The stream of the archive, which `kula backup follow` reads.
 //!
-//! These routes need a superuser, as those of backups do. The stream has every write, and the hashes of all passwords.
+//! The route needs a superuser, as those of backups do. The stream has every write, and the hashes of all passwords.
 
 use crate::{
-    backups::{describe, read},
     changes::error_members,
+    command::{BACKUP_ACTION, describe, read_order},
     front::Front,
     problem::Problem,
     refusal::Refusal,
@@ -14,35 +14,20 @@ use actix_web::{HttpResponse, http::header::CACHE_CONTROL};
 use bytes::Bytes;
 use futures::stream;
 use kula_access::{Access, Principal, need_superuser};
-use kula_backup::{ArchiveScope, ArchiveSource, Frame};
-use kula_types::Timestamp;
+use kula_backup::{ArchiveSource, Frame};
 use serde::Deserialize;
-use serde_json::json;
 use std::{convert::Infallible, sync::Arc};
 use tokio::sync::OwnedSemaphorePermit;
 use tokio_util::sync::CancellationToken;
 
 /// The route by which a follower sets a metric every few seconds. The audit leaves it out.
 pub const RESTORABLE: &str = "/v1/backups/restorable";
-const ACTION: &str = "back up or restore";
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct SetScope {
-    scope: ArchiveScope,
-}
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 struct Follow {
     #[serde(default)]
     cursor: Option<String>,
-}
-
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
-struct Restorable {
-    time: Timestamp,
 }
 
 struct OpenSource {
@@ -53,29 +38,8 @@ struct OpenSource {
     _permit: OwnedSemaphorePermit,
 }
 
-pub async fn scope(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
-    let mut has_changed = false;
-    if request.method.is_safe() {
-        request.caller.iter().try_for_each(|caller| need_superuser(&caller.principal, ACTION))?;
-    } else {
-        let SetScope { scope } = read(front, &mut request, "scope").await?;
-        describe(&request, format!("ARCHIVE {}", json!(scope)));
-        has_changed = front.backups.set_archive_scope(scope).await?;
-    }
-    let cluster = front.operator.catalog().ring.cluster;
-    let (scope, source) = (front.backups.archive_scope(), front.backups.restored_from().await);
-    Ok(HttpResponse::Ok()
-        .json(json!({ "scope": scope, "changed": has_changed, "cluster_id": cluster, "restored_from": source })))
-}
-
-pub async fn restorable(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
-    let Restorable { time } = read(front, &mut request, "time").await?;
-    front.backups.note_restorable(time);
-    Ok(HttpResponse::Ok().json(json!({})))
-}
-
 pub async fn follow(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
-    let Follow { cursor } = read(front, &mut request, "cursor").await?;
+    let Follow { cursor } = read_order(front, &mut request, "cursor").await?;
     describe(&request, "FOLLOW THE ARCHIVE".into());
     let open = OpenSource {
         _permit: front.feed_streams.admit()?,
@@ -99,7 +63,7 @@ impl OpenSource {
     async fn next_frame(&mut self) -> Result<Bytes, Problem> {
         let frame = self.stopping.run_until_cancelled(self.source.next()).await.ok_or(Refusal::Stopping)??;
         if let Some((access, principal)) = &self.login {
-            need_superuser(&*access.resume(principal)?, ACTION)?;
+            need_superuser(&*access.resume(principal)?, BACKUP_ACTION)?;
         }
         Ok(frame)
     }

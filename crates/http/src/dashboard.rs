@@ -1,17 +1,8 @@
-//! The operations page (`docs/operations-page.md`): its files, which are part of the binary, and the figures it plots.
+//! The operations page (`docs/operations-page.md`): its files, which are part of the binary.
 
-use crate::{
-    answer,
-    front::Front,
-    head::Head,
-    limits,
-    problem::Problem,
-    refusal::Refusal,
-    route::{self, Parameter},
-};
+use crate::{head::Head, limits, problem::Problem, refusal::Refusal};
 use actix_web::{HttpResponse, http::header};
 use flate2::{Compression, write::GzEncoder};
-use kula_operator::series::Range;
 use std::{io::Write, sync::LazyLock};
 
 /// The page may load only its own files and ask only its own node. Trusted Types forbid its scripts to turn text into
@@ -108,28 +99,4 @@ fn accepts_gzip(codings: &str) -> bool {
 fn gzip(text: &str) -> Option<Vec<u8>> {
     let mut encoder = GzEncoder::new(Vec::new(), Compression::default());
     encoder.write_all(text.as_bytes()).and_then(|()| encoder.finish()).ok()
-}
-
-pub fn samples(front: &Front, query: &str) -> Result<HttpResponse, Problem> {
-    let mut after_ms = 0;
-    for Parameter { name, value } in route::parameters(query) {
-        after_ms = match (name.as_ref(), value.text().parse()) {
-            ("after_ms", Ok(after_ms)) => after_ms,
-            _ => return Err(route::parameter(&name, "the samples' route knows after_ms, in ms since 1970").into()),
-        };
-    }
-    Ok(answer::json(&front.operator.samples(after_ms)))
-}
-
-pub async fn series(front: &Front, query: &str) -> Result<HttpResponse, Problem> {
-    let (mut range, mut after_ms) = (Range::named("1h"), 0);
-    for Parameter { name, value } in route::parameters(query) {
-        match (name.as_ref(), value.text().parse()) {
-            ("range", _) => range = Range::named(&value.text()),
-            ("after_ms", Ok(ms)) => after_ms = ms,
-            _ => return Err(route::parameter(&name, "the route knows range, and after_ms in ms since 1970").into()),
-        }
-    }
-    let range = range.ok_or_else(|| route::parameter("range", "it is 10m, 1h, 6h, 24h or 7d"))?;
-    Ok(answer::json(&front.operator.cluster_series(range, after_ms).await))
 }

@@ -1,22 +1,21 @@
 //! The path of every request: parse the head, find the route, send the response or the problem.
 
 use crate::{
-    actors, admin, answer, archive,
+    answer, archive,
     audit::{self, AuditRecord},
-    backups, batch, body,
+    batch, body,
     caller::Caller,
     connection_slots::HeldSlot,
     dashboard, data,
     front::{Front, NodeHandles, Traces},
     head::Head,
-    history, limits, log,
+    history, limits,
     origin::HostNames,
     outgoing,
     permission::Need,
     problem::{Applied, KULA_CONTEXT, Problem},
     refusal::Refusal,
     request::Request,
-    roles,
     route::{Route, TableName},
     scan, translate,
     turns::Turns,
@@ -298,7 +297,7 @@ async fn serve_key(
 }
 
 async fn dispatch(front: &Front, route: Route<'_>, request: Request<'_>) -> Result<HttpResponse, Problem> {
-    let Request { method, query, head, .. } = request;
+    let Request { query, head, .. } = request;
     head.check_not_serial()?;
     match route {
         Route::Key { table, key } => serve_key(front, &table, key, request).await,
@@ -310,82 +309,18 @@ async fn dispatch(front: &Front, route: Route<'_>, request: Request<'_>) -> Resu
         Route::Batch { table } => batch::run(front, &table, request).await,
         Route::Scan { table } => scan::page(front, &table, request).await,
         Route::Changes { table } => crate::changes::follow(front, &table, &request).await,
-        Route::ChangeLogs => Ok(answer::json(&front.feeds.status().await)),
-        Route::Events => log::events(front, &request),
         Route::Dashboard => Ok(dashboard::index(head)),
         Route::DashboardFile(name) => dashboard::file(name, head),
-        Route::Samples => dashboard::samples(front, query),
-        Route::Replica { table, key } => admin::replica(front, data::Keyed::parse(&table, key, query)?, head).await,
         Route::History { table, key } => history::get(front, data::Keyed::parse(&table, key, query)?, head).await,
-        Route::Tombstone { table, key } => admin::tombstone(front, data::Keyed::parse(&table, key, query)?, head).await,
-        Route::Keyspaces if *method == Method::POST => admin::create_keyspace(front, request).await,
-        Route::Tables { keyspace } => admin::create_table(front, &keyspace, request).await,
-        Route::Keyspace { keyspace } => match *method {
-            Method::PATCH => admin::alter_keyspace(front, &keyspace, request).await,
-            Method::DELETE => admin::drop_keyspace(front, &keyspace, head).await,
-            _ => admin::keyspace(front, &keyspace),
-        },
-        Route::Table { table } => match *method {
-            Method::PATCH => admin::alter_table(front, &table, request).await,
-            Method::DELETE => admin::drop_table(front, &table, head).await,
-            _ => admin::table(front, &table).await,
-        },
-        Route::Keyspaces => Ok(answer::json(&front.operator.keyspaces())),
-        Route::Status => Ok(answer::json(&front.operator.status().await)),
-        Route::Ring => admin::ring(front, query),
-        Route::Hints => Ok(answer::json(&front.operator.hints())),
-        Route::NotKept { target } => admin::healed(front, &target, head).await,
-        Route::Actors => Ok(answer::json(&front.operator.actors())),
-        Route::Tap { actor } => actors::tap(front, &actor, &request),
-        Route::Restart { actor } => actors::restart(front, &actor, head).await,
-        Route::LogLevels if *method == Method::POST => log::set_level(front, request).await,
-        Route::LogLevels => Ok(log::levels(front)),
-        Route::Rates if *method == Method::POST => crate::rates::set(front, request).await,
-        Route::Rates => Ok(crate::rates::show(front)),
-        Route::Tasks if *method == Method::POST => admin::start_task(front, request).await,
-        Route::Tasks => Ok(answer::json(&front.operator.tasks().await)),
-        Route::Task { task, steer } => admin::steer_task(front, &task, steer).await,
-        Route::Upgrade => Ok(answer::json(&front.operator.upgrade())),
-        Route::FinalizeUpgrade => admin::finalize_upgrade(front, request.head).await,
-        Route::Plan if *method == Method::POST => admin::plan_change(front, request).await,
-        Route::Plan => Ok(answer::json(&front.operator.plan().await)),
-        Route::CommitPlan => admin::commit_plan(front, request).await,
-        Route::AbortPlan => admin::abort_plan(front, request.head).await,
-        Route::RecoverRing => admin::recover_ring(front, request).await,
-        Route::CreateBackup => backups::create(front, request).await,
-        Route::RestoreBackup => backups::restore(front, request).await,
-        Route::ResumeBackup => backups::resume(front, request).await,
-        Route::VerifyBackup => backups::verify(front, request).await,
-        Route::RestoreTable => backups::restore_table(front, request).await,
-        Route::BackupReport => backups::report(front, request).await,
-        Route::ArchiveScope => archive::scope(front, request).await,
         Route::FollowArchive => archive::follow(front, request).await,
-        Route::Restorable => archive::restorable(front, request).await,
-        Route::Snapshots => Ok(answer::json(&front.operator.snapshots().await)),
-        Route::Snapshot { snapshot } => admin::remove_snapshot(front, &snapshot).await,
-        Route::Roles if *method == Method::POST => roles::create(front, request).await,
-        Route::Roles => roles::list(&request),
-        Route::Role { role } => match *method {
-            Method::PATCH => roles::alter(front, &role, request).await,
-            Method::DELETE => roles::drop(front, &role, request).await,
-            _ => roles::show(&role, &request),
-        },
-        Route::Grant { role } => roles::grant(front, &role, request).await,
-        Route::Revoke { role } => roles::revoke(front, &role, request).await,
-        Route::Config => Ok(answer::json(front.operator.config())),
-        Route::Time => admin::time(front),
         Route::Live => Ok(answer::text(LIVE)),
         Route::Ready => {
             front.open()?;
             Ok(answer::text("ready\n"))
         }
         Route::Serving => Ok(answer::text("serving\n")),
-        Route::Metrics => Ok(admin::metrics(front).await),
-        Route::ClusterSeries => dashboard::series(front, query).await,
-        Route::ClusterClients => Ok(answer::json(&front.operator.cluster_clients().await)),
-        Route::Usage => admin::usage(front, &request).await,
-        Route::OpenApi => Ok(admin::openapi()),
-        Route::Added { actor } => admin::added(front, &actor, request).await,
+        // `kula_http_admin` lists every route, so a new one does not compile without a handler.
+        route => (front.admin)(front, route, request).await,
     }
 }
 

@@ -1,15 +1,19 @@
 //! The parts of the node that handlers use: its data, its operator and its added actors.
 
-use crate::{head::Head, limits, problem::Problem, refusal::Refusal, sse::Streams, translate};
+use crate::{
+    head::Head, limits, problem::Problem, refusal::Refusal, request::Request, route::Route, sse::Streams, translate,
+};
+use actix_web::HttpResponse;
+use futures::future::LocalBoxFuture;
 use kula_access::Access;
-use kula_actor::{LiveLog, Lost, Pending};
+use kula_actor::{LiveLog, Lost, Pending, Rates};
 use kula_backup::Backups;
 use kula_clock::Clock;
 use kula_crdt::Crdts;
 use kula_extension::Routes;
 use kula_kv::{KeyValues, KvError};
 use kula_operator::{Operator, Stage};
-use kula_types::Mono;
+use kula_types::{Mono, NodeId};
 use std::{
     fmt::Write,
     sync::{
@@ -20,8 +24,16 @@ use std::{
 };
 use tokio_util::sync::CancellationToken;
 
+pub type PendingResponse<'a> = LocalBoxFuture<'a, Result<HttpResponse, Problem>>;
+
+/// The handler of the routes for operators, which `kula_http_admin` provides.
+pub type AdminRoutes = for<'a> fn(&'a Front, Route<'a>, Request<'a>) -> PendingResponse<'a>;
+
 /// The handles with which `HttpServer::admit` connects the server to its node.
 pub struct NodeHandles {
+    pub me: NodeId,
+    pub rates: Arc<Rates>,
+    pub admin: AdminRoutes,
     pub keys: KeyValues,
     pub crdts: Crdts,
     pub backups: Backups,
@@ -38,6 +50,9 @@ pub struct NodeHandles {
 
 /// The fields of `NodeHandles`, the open streams, and the source of trace ids.
 pub struct Front {
+    pub me: NodeId,
+    pub rates: Arc<Rates>,
+    pub admin: AdminRoutes,
     pub keys: KeyValues,
     pub crdts: Crdts,
     pub backups: Backups,
@@ -62,11 +77,15 @@ pub struct Traces {
 
 impl Front {
     pub fn new(node: NodeHandles, traces: Arc<Traces>, stopping: &CancellationToken) -> Front {
-        let NodeHandles { keys, crdts, backups, feeds, operator, log, routes, access, cql_port } = node;
+        let NodeHandles { me, rates, admin, keys, crdts, backups, feeds, operator, log, routes, access, cql_port } =
+            node;
         let event_streams = Streams::new("http/events", limits::EVENT_STREAMS_MAX, stopping.clone());
         let taps = Streams::new("http/taps", limits::TAPS_MAX, stopping.clone());
         let feed_streams = Streams::new("http/changes", limits::FEEDS_MAX, stopping.clone());
         Front {
+            me,
+            rates,
+            admin,
             keys,
             crdts,
             backups,

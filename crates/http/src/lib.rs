@@ -6,43 +6,38 @@
 
 #![allow(clippy::result_large_err, reason = "a problem is made once, for an answer that is about to be written")]
 
-mod actors;
-mod admin;
-mod answer;
+pub mod answer;
 mod archive;
 mod audit;
-mod backups;
 mod batch;
-mod body;
-mod caller;
+pub mod body;
+pub mod caller;
 mod changes;
+pub mod command;
 pub mod common;
 mod conditional;
 mod connection_slots;
 mod dashboard;
-mod data;
+pub mod data;
 mod endpoint;
 mod error;
-mod front;
-mod head;
+pub mod front;
+pub mod head;
 mod history;
 pub mod limits;
-mod log;
 mod origin;
 mod outgoing;
 mod permission;
-mod problem;
-mod rates;
-mod refusal;
-mod request;
-mod roles;
-mod route;
+pub mod problem;
+pub mod refusal;
+pub mod request;
+pub mod route;
 mod scan;
 mod server;
 mod share;
-mod sse;
+pub mod sse;
 mod tls;
-mod translate;
+pub mod translate;
 mod turns;
 mod typed;
 

@@ -185,6 +185,19 @@ pub struct AccessParts {
     pub operator: Operator,
 }
 
+// The operator's snapshots copy the file of `access`, and neither crate knows the other.
+const _: () = assert!(kula_operator::ROLES_FILE.eq_ignore_ascii_case(kula_access::form::FILE));
+
+/// The parts that only backups need.
+pub struct BackupParts {
+    pub handoff: Handoff,
+    pub repair: Repair,
+    pub operator: Operator,
+    pub roles: RoleStore,
+    /// The lifetime of the snapshots of dropped tables, and the disk's reserve.
+    pub storage: kula_storage::StorageConfig,
+}
+
 /// The parts that only the CQL front end needs.
 pub struct CqlParts {
     pub me: NodeId,
@@ -621,8 +634,27 @@ pub fn operation(base: &mut Base, control: &Control, data: &Data, parts: Operati
 }
 
 /// Creates the change feeds, and the actor that serves this node's change log to other nodes.
-pub fn feeds(base: &mut Base, operator: Operator, coordinators: Coordinators) -> kula_feed::Feeds {
-    let feeds = base.feeds.get_or_init(|| kula_feed::Feeds::new(operator, coordinators)).clone();
+pub fn feeds(
+    base: &mut Base,
+    peers: &Peers,
+    control: &Control,
+    data: &Data,
+    handoff: Handoff,
+    coordinators: Coordinators,
+) -> kula_feed::Feeds {
+    let node = kula_feed::Node {
+        me: peers.me().node,
+        clock: base.clock.clone(),
+        disk: base.disk.clone(),
+        registry: base.registry.clone(),
+        ring: control.ring.clone(),
+        schema: control.schema.clone(),
+        peers: peers.clone(),
+        storage: data.storage.clone(),
+        replicas: data.replicas.clone(),
+        handoff,
+    };
+    let feeds = base.feeds.get_or_init(|| kula_feed::Feeds::of_node(node, coordinators)).clone();
     base.add([kula_feed::spawn(&feeds, base.talking.clone())]);
     feeds
 }
@@ -636,7 +668,7 @@ pub fn access(
     parts: AccessParts,
 ) -> Result<AccessHandles, EntropyError> {
     let AccessParts { config, roles, operator } = parts;
-    let serves_when_cut_off = config.serve_when_cut_off;
+    let (serves_when_cut_off, audit) = (config.serve_when_cut_off, operator.clone());
     let spawn = kula_access::Spawn {
         is_restoring: kula_backup::is_restoring,
         config: config.roles.then(|| AccessConfig { serves_when_cut_off, thread: base.threads.start(c"passwords") }),
@@ -649,7 +681,11 @@ pub fn access(
         catalog: control.catalog.clone(),
         gossip: gossip.clone(),
         peers: peers.clone(),
-        operator,
+        report: Box::new(move |done| audit.report(done)),
+        has_schema_of_majority: Box::new(move || {
+            let operator = operator.clone();
+            Box::pin(async move { operator.has_schema_of_majority().await })
+        }),
         thread: base.syncing.clone(),
         log: base.log_of("access"),
     };
@@ -659,19 +695,33 @@ pub fn access(
 }
 
 /// Creates the actor for backups and restores.
-pub fn backup(base: &mut Base, operator: Operator, roles: RoleStore) -> Backups {
-    backup_with(base, operator, roles, kula_storage::StorageConfig::default())
-}
-
-/// As `backup`, with the lifetime of the snapshots of dropped tables and the disk's reserve.
-pub fn backup_with(
+pub fn backup(
     base: &mut Base,
-    operator: Operator,
-    roles: RoleStore,
-    storage: kula_storage::StorageConfig,
+    peers: &Peers,
+    gossip: &Gossip,
+    control: &Control,
+    data: &Data,
+    parts: BackupParts,
 ) -> Backups {
+    let BackupParts { handoff, repair, operator, roles, storage } = parts;
+    let node = kula_backup::Node {
+        me: peers.me().node,
+        clock: base.clock.clone(),
+        disk: base.disk.clone(),
+        registry: base.registry.clone(),
+        ring: control.ring.clone(),
+        schema: control.schema.clone(),
+        peers: peers.clone(),
+        storage: data.storage.clone(),
+        replicas: data.replicas.clone(),
+        handoff,
+        gossip: gossip.clone(),
+        repair,
+        catalog: control.catalog.clone(),
+        operator: operator.clone(),
+    };
     let spawn = kula_backup::Spawn {
-        operator,
+        node: Arc::new(node),
         roles,
         entropy: base.entropy.clone(),
         thread: base.syncing.clone(),
@@ -681,6 +731,7 @@ pub fn backup_with(
         log: base.log_of("backup"),
     };
     let (backups, children) = kula_backup::spawn(spawn);
+    kula_operator::watch_backups(&operator, backups.newest_seconds.clone());
     base.add(children);
     backups
 }
@@ -708,7 +759,8 @@ pub fn cql(
         coordinators,
         crdts,
         paxos,
-        operator,
+        operator: operator.clone(),
+        usage: base.registry.usage().clone(),
         access,
         gossip: gossip.clone(),
         net: base.net.clone(),
@@ -717,7 +769,8 @@ pub fn cql(
     };
     let threads = base.threads.for_requests().to_vec();
     let spawn = kula_cql::service::Spawn { parts, listener, port, tls: base.tls.clone(), bounds, threads };
-    let (cluster, children) = kula_cql::service::spawn(spawn, &base.registry)?;
+    let (kula_cql::service::Handles { cluster, clients }, children) = kula_cql::service::spawn(spawn, &base.registry)?;
+    kula_operator::watch_clients(&operator, clients);
     peers.listen(Subscriber::from(&cluster));
     gossip.subscribe(Subscriber::from(&cluster));
     let subscribed = control.ring_actor.tell(kula_ring::Subscribe(Subscriber::from(&cluster)));

@@ -130,6 +130,9 @@ async fn until_stopped(
     };
     let assembled = assemble(loaded, &options, world, log).await?;
     let common = server.admit(NodeHandles {
+        me: assembled.me,
+        rates: assembled.registry.rates().clone(),
+        admin: kula_http_admin::serve,
         keys: assembled.keys.clone(),
         crdts: assembled.crdts.clone(),
         backups: assembled.backups.clone(),
@@ -142,6 +145,7 @@ async fn until_stopped(
     });
     let rpc = kula_rpc::open(kula_rpc::RpcConfig {
         http: common,
+        peers: assembled.peers.clone(),
         threads: http.threads,
         tls: http.tls,
         registry: assembled.registry.clone(),

@@ -29,13 +29,13 @@ use crate::{
     directory::{self, RepairState},
     extensions,
     layers::{
-        self, AccessParts, Base, Control, ControlParts, CoordinationParts, CqlParts, Data, GossipParts, NetworkParts,
-        OperationParts, RepairParts,
+        self, AccessParts, BackupParts, Base, Control, ControlParts, CoordinationParts, CqlParts, Data, GossipParts,
+        NetworkParts, OperationParts, RepairParts,
     },
     membership,
     port::{OpenPort, Port},
 };
-use kula_access::{Access, AccessHandles, Roles};
+use kula_access::{Access, AccessHandles, RoleStore, Roles};
 use kula_actor::{Escalation, Observer, ObserverConfig, Subscriber, Supervisor};
 use kula_backup::Backups;
 use kula_catalog::SchemaHandle;
@@ -83,6 +83,8 @@ pub struct StartOptions {
 
 /// A node whose actors are created and not started yet.
 pub struct Assembled {
+    pub me: NodeId,
+    pub peers: Peers,
     pub keys: KeyValues,
     pub crdts: Crdts,
     pub backups: Backups,
@@ -136,8 +138,8 @@ pub async fn assemble(
     membership(&mut base, &cluster, &replication.data, readiness.clone());
     let operator = operation(&mut base, loaded, &cluster, &replication, readiness.clone());
     let AccessHandles { access, store } = access(&mut base, config, &cluster, files.roles, operator.clone())?;
-    let backups = layers::backup_with(&mut base, operator.clone(), store, config.storage.clone());
-    let feeds = layers::feeds(&mut base, operator.clone(), replication.coordinators.clone());
+    let backups = backups(&mut base, config, &cluster, &replication, store, operator.clone());
+    let feeds = feeds(&mut base, &cluster, &replication);
     let services = Services { replication, operator, access };
     let cql_port = cql(&mut base, config, options.cql_connections, &cluster, &services).await?;
     let routes = extensions(&mut base, &cluster, &services, &config.actors.off);
@@ -147,6 +149,8 @@ pub async fn assemble(
     let Services { replication: Replication { keys, crdts, .. }, operator, access } = services;
     let Control { ring, join, schema, .. } = cluster.control;
     Ok(Assembled {
+        me: cluster.me,
+        peers: cluster.peers,
         keys,
         crdts,
         backups,
@@ -330,6 +334,24 @@ fn access(
     let Cluster { peers, gossip, control, .. } = cluster;
     let parts = AccessParts { config: config.auth.clone(), roles, operator };
     Ok(layers::access(base, peers, gossip, control, parts).map_err(|_| RingError::Entropy)?)
+}
+
+fn backups(
+    base: &mut Base,
+    config: &Config,
+    cluster: &Cluster,
+    replication: &Replication,
+    roles: RoleStore,
+    operator: Operator,
+) -> Backups {
+    let (handoff, repair) = (replication.handoff.clone(), replication.repair.clone());
+    let parts = BackupParts { handoff, repair, operator, roles, storage: config.storage.clone() };
+    layers::backup(base, &cluster.peers, &cluster.gossip, &cluster.control, &replication.data, parts)
+}
+
+fn feeds(base: &mut Base, cluster: &Cluster, replication: &Replication) -> kula_feed::Feeds {
+    let Replication { data, handoff, coordinators, .. } = replication;
+    layers::feeds(base, &cluster.peers, &cluster.control, data, handoff.clone(), coordinators.clone())
 }
 
 /// Opens the CQL port and creates its front end, unless `connections` is 0. Returns the number of the port.

@@ -1,4 +1,4 @@
-//! Views and commands for operators, and the catalogue of error codes.
+//! Views and commands for operators.
 //!
 //! The crate reads what other crates publish, asks other nodes for their views, and passes commands to the crates that
 //! carry them out. Decisions about data, rings and schemas belong to those crates. Every answer is a value that
@@ -11,7 +11,6 @@ mod certificates;
 pub mod client_clocks;
 pub mod clients;
 pub mod codes;
-mod command_done;
 mod commands;
 mod differences;
 mod error;
@@ -49,10 +48,9 @@ pub mod views;
 
 pub use actor::OperatorActor;
 pub use build_info::Build;
-pub use codes::Code;
-pub use command_done::CommandDone;
 pub use commands::{AlterKeyspace, AlterTable, CreateKeyspace, CreateTable, SYSTEM_KEYSPACES};
 pub use error::OperatorError;
+pub use kula_codes::{Code, CommandDone};
 pub use kula_storage::TableSize;
 pub use operator::{Operator, OperatorParts, ReplicaCell};
 pub use plan::{CommitPlan, PlanChange, PlanView, RecoverRing};
@@ -74,5 +72,5 @@ pub use kula_catalog::Change as SchemaCommand;
 pub use kula_wire::verbs::tasks::Steer;
 pub use stored::shown_cell;
 
-/// The state file of `kula_access`. Named in this lower crate, because snapshots copy it.
+/// The state file of `kula_access`. Snapshots copy it without knowing roles.
 pub const ROLES_FILE: &str = "roles.state";

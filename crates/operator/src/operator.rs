@@ -140,7 +140,7 @@ impl Operator {
         Operator { build, ..self.clone() }
     }
 
-    /// The parts of the node, also for a higher crate that carries out a command.
+    /// The parts of the node, for added actors. Kula's own crates get their handles from the node's wiring.
     pub fn parts(&self) -> &OperatorParts {
         &self.parts
     }
@@ -160,6 +160,11 @@ impl Operator {
             // Forced past the mailbox's bound, because an audit must not miss a command, and commands are few.
             drop(subscriber.publish_forced(done.clone()));
         }
+    }
+
+    /// Reports a change that this node has decided by itself.
+    pub fn report_own(&self, command: String) {
+        self.report(&CommandDone { command, status: 200, ..CommandDone::default() });
     }
 
     pub fn readiness(&self) -> &Readiness {
@@ -732,12 +737,13 @@ fn table_view(shown: &str, table: &Table) -> TableView {
         order,
     };
     let order = |column: &KeyColumn| if column.order == Order::Ascending { "asc" } else { "desc" };
+    let cdc = ("cdc", table.options.cdc_since().is_some().to_string());
     TableView {
         name: shown.to_string(),
         keyspace: table.keyspace.to_string(),
         id: table.id.to_string(),
         kind: table.kind.as_str(),
-        options: table.settings().words().into(),
+        options: table.settings().words().into_iter().chain([cdc]).collect(),
         holds: if row::holds_rows(table) { "rows" } else { "values" },
         partition_key: table.partition_key.iter().map(|column| key(column, None)).collect(),
         clustering: table.clustering.iter().map(|column| key(column, Some(order(column)))).collect(),

@@ -1,7 +1,7 @@
 //! Typed changes of the schema, for front ends whose commands are not the JSON of `commands`.
 
 use crate::{Operator, OperatorError, limits};
-use futures::future::{join, try_join_all};
+use futures::future::{BoxFuture, join, try_join_all};
 use kula_actor::{ActorRef, MailboxError, Reply};
 use kula_catalog::{CatalogActor, CatalogError, Change, Changed, Command, Submit};
 use kula_clock::{Clock, limits::CLIENT_AHEAD_MAX};
@@ -53,9 +53,13 @@ impl Operator {
         self.submit(change.into(), timeout).await
     }
 
-    /// As `change_schema`, for every command of the catalog.
+    /// As `change_schema`, for every command of the catalog. The box keeps its code out of the optimised callers (ADR 0025).
     #[doc(hidden)]
-    pub async fn submit(&self, mut command: Command, timeout: Duration) -> Result<(), OperatorError> {
+    pub fn submit(&self, command: Command, timeout: Duration) -> BoxFuture<'_, Result<(), OperatorError>> {
+        Box::pin(self.carry_out(command, timeout))
+    }
+
+    async fn carry_out(&self, mut command: Command, timeout: Duration) -> Result<(), OperatorError> {
         let Catalog { schema, ring } = self.catalog();
         match &mut command {
             Command::CreateKeyspace { settings, .. } => self.check_datacentres(settings, &[])?,

@@ -1,5 +1,5 @@
-//! Figures that only higher crates know: those of the process, of CQL clients and of backups. Each is registered once,
-//! and is unknown until then.
+//! Figures that only higher crates know: those of the process, of CQL clients and of backups. Their owners start after the
+//! operator, so the node's wiring connects each figure later. It is unknown until then.
 
 use crate::{Operator, clients::ClientGroup};
 use kula_actor::Gauge;

@@ -51,7 +51,7 @@ pub async fn handshake(
     let login = hello.message.login;
     let mut caller = Caller { shared, slot, address, principal: None, has_sent_password: login.is_some() };
     let answer: <Hello as Verb>::Answer = match caller.log_in(login, certificate).await {
-        Ok(()) => Ok(caller.front().operator.parts().ring.load().cluster),
+        Ok(()) => Ok(caller.front().keys.coordinators().ring().load().cluster),
         Err(problem) => Err(caller.report(&problem, "login")),
     };
     let mut bytes = BytesMut::new();

@@ -8,6 +8,7 @@ use kula_actor::{ActorThread, Counter, Gauge, Registry};
 use kula_http::common::Common;
 use kula_net::Socket;
 use kula_tls::NodeTls;
+use kula_transport::Peers;
 use std::{
     net::{IpAddr, SocketAddr},
     sync::{
@@ -28,6 +29,8 @@ pub struct RpcConfig {
     pub threads: Vec<ActorThread>,
     /// With it, clients must speak TLS after their preface.
     pub tls: Option<NodeTls>,
+    /// The owner of the peer port, which passes on the sockets of clients.
+    pub peers: Peers,
     pub registry: Registry,
     pub log: slog::Logger,
 }
@@ -63,7 +66,7 @@ pub fn open(config: RpcConfig) -> RpcServer {
     });
     // Transport outlives the server, and must not keep it from ending.
     let weak = Arc::downgrade(&shared);
-    shared.config.http.front.operator.parts().peers.serve_clients(Arc::new(move |socket, from: &str| {
+    shared.config.peers.serve_clients(Arc::new(move |socket, from: &str| {
         if let (Some(shared), Ok(from)) = (weak.upgrade(), from.parse::<SocketAddr>()) {
             shared.accept(socket, from.ip());
         }

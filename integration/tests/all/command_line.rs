@@ -103,7 +103,7 @@ fn options_of_a_table_are_set_shown_and_refused_by_name() {
     let made = node.kula(&["table", "create", "kv.events", "--option", "window=1d", "--option", "scaling=L10"]);
     assert_eq!(code(&made), Some(0), "{}", text(&made.stderr));
     let altered = node.kula(&["table", "alter", "kv.events", "--option", "window=none"]);
-    let said = "altered table kv.events: compression=default lww_collapse=off scaling=L10 window=none\n";
+    let said = "altered table kv.events: cdc=false compression=default lww_collapse=off scaling=L10 window=none\n";
     assert_eq!((code(&altered), text(&altered.stdout).as_str()), (Some(0), said), "{}", text(&altered.stderr));
     let shown = text(&node.kula(&["table", "show", "kv.events"]).stdout);
     assert!(shown.contains("\"scaling\": \"L10\"") && shown.contains("\"window\": \"none\""), "{shown}");

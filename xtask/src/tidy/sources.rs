@@ -23,6 +23,7 @@ const RULES: &[Rule] = &[
     Rule { pattern: "unbounded_channel", why: "every queue has a bound", holds: outside_actor },
     Rule { pattern: "mpsc::unbounded", why: "every queue has a bound", holds: outside_actor },
     Rule { pattern: "std::sync::mpsc::channel", why: "every queue has a bound", holds: outside_actor },
+    Rule { pattern: "operator.parts()", why: "take the handle from the node's wiring", holds: wired },
     Rule { pattern: "dbg!(", why: "left behind", holds: everywhere },
     Rule { pattern: "todo!(", why: "what is not there is not mentioned as if it were", holds: everywhere },
     Rule { pattern: "unimplemented!(", why: "what is not there is not mentioned as if it were", holds: everywhere },
@@ -52,6 +53,12 @@ fn in_crates(name: &str) -> bool {
 
 fn outside_actor(name: &str) -> bool {
     !name.starts_with("crates/actor/")
+}
+
+/// Services and front ends, apart from the edge of their released API.
+fn wired(name: &str) -> bool {
+    let crates = ["feed", "backup", "http", "http-admin", "rpc", "cql"];
+    !name.ends_with("/released.rs") && crates.iter().any(|krate| name.starts_with(&format!("crates/{krate}/src/")))
 }
 
 /// Machines, and whatever the house declares free of threads, clocks and actix.

@@ -7,7 +7,7 @@ pub(crate) mod passwords;
 
 use crate::{
     Access, AccessError, Change, ChangeContext, PasswordHash, Principal, Rights, Roles, form,
-    handle::{Audit, Published},
+    handle::{Audit, HasSchemaOfMajority, Published, Report},
     limits,
     machine::{FOR_EVER, Finished, Machine, Member, MemberAnswer, Members, Question},
 };
@@ -22,7 +22,6 @@ use kula_clock::{Clock, Entropy, EntropyError};
 use kula_disk::Disk;
 use kula_gossip::Gossip;
 use kula_lattice::Join;
-use kula_operator::Operator;
 use kula_ring::RingHandle;
 use kula_transport::{Inbound, InboundBatch, LinkEvent, Peers, TransportError};
 use kula_types::{Mono, Overload};
@@ -56,8 +55,8 @@ pub struct Spawn {
     pub catalog: ActorRef<CatalogActor>,
     pub gossip: Gossip,
     pub peers: Peers,
-    /// Takes the reports for the audit.
-    pub operator: Operator,
+    pub report: Report,
+    pub has_schema_of_majority: HasSchemaOfMajority,
     pub thread: ActorThread,
     pub log: slog::Logger,
 }
@@ -173,7 +172,8 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> Result<(AccessHandles, Vec<Ch
         catalog,
         gossip,
         peers,
-        operator,
+        report,
+        has_schema_of_majority,
         thread,
         log,
     } = spawn;
@@ -182,7 +182,7 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> Result<(AccessHandles, Vec<Ch
         rights: Snapshot::new(Arc::new(Rights::new(&roles, &schema.load(), None))),
         lease: Snapshot::new(Arc::default()),
     };
-    let (is_on, audit) = (config.is_some(), Arc::new(Audit::new(operator, registry)));
+    let (is_on, audit) = (config.is_some(), Arc::new(Audit::new(report, registry)));
     let parts = Parts {
         is_on,
         serves_when_cut_off,
@@ -214,7 +214,8 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> Result<(AccessHandles, Vec<Ch
     let subscribed = catalog.tell(kula_catalog::Subscribe(Subscriber::from(&actor)));
     assert!(subscribed.is_ok(), "a catalog that does not run yet takes a message");
     let (passwords, passwords_spec) = passwords::spawn(entropy, config.thread, registry)?;
-    let access = Access::new(parts.published, parts.audit, parts.clock, actor, passwords);
+    let access =
+        Access::new(parts.published, parts.audit, parts.clock, actor, passwords, parts.schema, has_schema_of_majority);
     Ok((AccessHandles { access: Some(access), store }, vec![spec, passwords_spec]))
 }
 

@@ -1,12 +1,11 @@
 //! A node's side of the archive: the setting, the stream of frames that a follower reads, and the metrics.
 
 use super::chunk::{Catalog, put_field};
-use crate::{BackupError, Backups, format::Base64, limits, order::check_format, table::change_schema};
+use crate::{BackupError, Backups, Node, format::Base64, limits, order::check_format, table::change_schema};
 use bytes::Bytes;
 use kula_actor::Gauge;
 use kula_clock::Clock;
 use kula_feed::{ArchiveBatch, ArchiveFeed, FeedError, Feeds};
-use kula_operator::Operator;
 use kula_schema::{ArchiveScope, Schema};
 use kula_types::{ClusterId, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -56,8 +55,8 @@ pub(crate) struct Gauges {
 }
 
 impl Gauges {
-    pub fn new(operator: &Operator) -> Gauges {
-        let gauge = |name, help| operator.parts().registry.gauge(name, help, &[]);
+    pub fn new(node: &Node) -> Gauges {
+        let gauge = |name, help| node.registry.gauge(name, help, &[]);
         Gauges {
             is_on: gauge("kula_backup_archive_on", "1 if the nodes log writes for the archive of kula backup follow."),
             restorable: gauge(
@@ -74,12 +73,12 @@ impl Gauges {
 
 impl Backups {
     pub fn archive_scope(&self) -> ArchiveScope {
-        self.operator.catalog().schema.archive_scope().clone()
+        self.node.schema.load().archive_scope().clone()
     }
 
     /// Sets the keyspaces that are archived. Returns whether that was a change, which ends the archive's chain.
     pub async fn set_archive_scope(&self, scope: ArchiveScope) -> Result<bool, BackupError> {
-        let kula_operator::Catalog { ring, schema } = self.operator.catalog();
+        let kula_operator::Catalog { ring, schema } = self.node.catalog();
         if *schema.archive_scope() == scope {
             return Ok(false);
         }
@@ -94,7 +93,7 @@ impl Backups {
                 return Err(BackupError::refused(format!("there is no keyspace {name} with users' tables")));
             }
         }
-        change_schema(&self.operator, kula_catalog::Command::SetArchive { scope, at: self.operator.clock().wall() })
+        change_schema(&self.node, kula_catalog::Command::SetArchive { scope, at: self.node.clock.wall() })
             .await
             .map(|()| true)
     }
@@ -117,7 +116,7 @@ impl ArchiveSource {
         let unavailable = |why: &dyn ToString| FeedError::Unavailable { why: why.to_string() };
         let roles = self.backups.roles.encoded().await.map_err(|error| unavailable(&error))?;
         // Nothing in the batch or its catalog began after this.
-        let nothing_after = self.backups.operator.clock().wall();
+        let nothing_after = self.backups.node.clock.wall();
         let is_sent = |(version, known, of_roles): &(_, _, _)| {
             *version == ring.version && Arc::ptr_eq(known, &schema) && *of_roles == roles
         };

@@ -47,7 +47,7 @@ pub(crate) struct SnapshotsActor {
 
 /// Creates the actor. Call it before the actors run, so that no shard deletes what a killed process has not linked.
 pub(crate) fn spawn(parts: &Spawn) -> (Kept, ChildSpec) {
-    let (node, keeper) = (parts.operator.parts(), Arc::new(Keeper::open(parts)));
+    let (node, keeper) = (&parts.node, Arc::new(Keeper::open(parts)));
     let bytes =
         node.registry.gauge("kula_auto_snapshot_bytes", "Bytes of the snapshots of dropped and truncated tables.", &[]);
     let own = keeper.clone();
@@ -79,8 +79,7 @@ impl SnapshotsActor {
         ledger::forget_abandoned(&*self.keeper.node().disk, &self.keeper.node().schema);
         if !std::mem::replace(&mut self.is_following, true) {
             let keeper = self.keeper.clone();
-            let followed =
-                async move { ending::follow(&keeper.operator, |table| keeper.set_wanted(table, false)).await };
+            let followed = async move { ending::follow(&keeper.node, |table| keeper.set_wanted(table, false)).await };
             ctx.spawn(followed.into_actor(self).map(|(), actor, _| actor.is_following = false));
         }
         self.keeper.spread_wanted();
@@ -147,9 +146,8 @@ impl Handler<Serve> for SnapshotsActor {
                 reply.send(());
             }
             Serve::Restore(ask, reply) => {
-                let operator = self.keeper.operator.clone();
-                let answer =
-                    async move { reply.send(ledger::answer(&operator, ask).await.map_err(|it| it.to_string())) };
+                let node = self.keeper.node.clone();
+                let answer = async move { reply.send(ledger::answer(&node, ask).await.map_err(|it| it.to_string())) };
                 ctx.spawn(answer.into_actor(self));
             }
         }

@@ -1,7 +1,7 @@
 //! The folder of a snapshot of dropped tables: its record, and its reading as a part of a backup.
 
 use crate::{
-    BackupError,
+    BackupError, Node,
     format::{Base64, FILES, Lack, Part},
     job::snapshot::{add_shards, guests},
     limits::SEGMENT_BYTES,
@@ -12,7 +12,6 @@ use kula_disk::{
     Disk, DiskError, File,
     atomic::{self, Format},
 };
-use kula_operator::OperatorParts;
 use kula_placement::form::RingForm;
 use kula_schema::Table;
 use kula_storage::{
@@ -74,7 +73,7 @@ pub(super) fn id_of(table: TableId) -> SnapshotId {
 
 /// Records durably that these tables of the stored schema are about to be dropped.
 pub(super) fn begin(
-    node: &OperatorParts,
+    node: &Node,
     id: SnapshotId,
     stored: &kula_schema::Schema,
     tables: &[&Arc<Table>],
@@ -125,7 +124,7 @@ pub(super) fn wanted(disk: &dyn Disk, id: SnapshotId, dropped: &Dropped) -> Opti
 }
 
 /// One table of a finished snapshot, as the part of a backup.
-pub(super) fn part(node: &OperatorParts, id: SnapshotId, table: TableId) -> Result<Part, BackupError> {
+pub(super) fn part(node: &Node, id: SnapshotId, table: TableId) -> Result<Part, BackupError> {
     let Record { ring, lacking, has_no_guests, .. } = read(&*node.disk, id)?;
     let schema = kula_catalog::load_in(&*node.disk, &id.folder())?;
     let schema = schema.ok_or_else(|| BackupError::failed(format!("the snapshot {id} has no schema")))?;

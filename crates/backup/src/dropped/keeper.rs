@@ -4,11 +4,10 @@ use super::{
     folder::{self, Dropped},
     retention::{Candidate, Circumstances, next_to_go},
 };
-use crate::{BackupError, Spawn, limits, table::ledger};
+use crate::{BackupError, Node, Spawn, limits, table::ledger};
 use futures::future::join_all;
 use kula_actor::Reply;
 use kula_clock::Clock;
-use kula_operator::{Operator, OperatorParts};
 use kula_schema::Schema;
 use kula_storage::{
     SealSnapshot, SnapshotId, SnapshotTables,
@@ -32,7 +31,7 @@ use std::{
 
 /// The state that the catalog's thread shares with the actor.
 pub(super) struct Keeper {
-    pub operator: Operator,
+    pub node: Arc<Node>,
     lifetime: Option<Duration>,
     space: SpaceRule,
     snapshots: Mutex<BTreeMap<SnapshotId, Entry>>,
@@ -51,7 +50,7 @@ struct Entry {
 impl Keeper {
     /// Spares the files that a killed process has not linked, and finishes its removals.
     pub fn open(parts: &Spawn) -> Keeper {
-        let (node, mut snapshots) = (parts.operator.parts(), BTreeMap::new());
+        let (node, mut snapshots) = (&parts.node, BTreeMap::new());
         if let Err(error) = snapshot::finish_removals(&*node.disk) {
             slog::warn!(parts.log, "a snapshot is only partly deleted: {error}"; "event" => "auto_snapshot_failed");
         }
@@ -61,7 +60,7 @@ impl Keeper {
             snapshots.insert(id, Entry { dropped: Arc::new(dropped), bytes, wanted });
         }
         Keeper {
-            operator: parts.operator.clone(),
+            node: parts.node.clone(),
             lifetime: parts.storage.auto_snapshot,
             space: SpaceRule::new(parts.storage.reserve, parts.storage.commitlog_segment),
             snapshots: Mutex::new(snapshots),
@@ -105,8 +104,8 @@ impl Keeper {
         }
     }
 
-    pub fn node(&self) -> &OperatorParts {
-        self.operator.parts()
+    pub fn node(&self) -> &Node {
+        &self.node
     }
 
     fn snapshots(&self) -> MutexGuard<'_, BTreeMap<SnapshotId, Entry>> {
@@ -162,8 +161,8 @@ impl Keeper {
             return Err(BackupError::failed("the node is stopping"));
         }
         for table in tables.iter() {
-            if !matches!(self.operator.own_newest(*table, limits::MEMBER_TIMEOUT).await, Ok(None)) {
-                self.operator.flush_own().await.map_err(BackupError::failed)?;
+            if !matches!(self.node.operator.own_newest(*table, limits::MEMBER_TIMEOUT).await, Ok(None)) {
+                self.node.operator.flush_own().await.map_err(BackupError::failed)?;
                 break;
             }
         }

@@ -2,31 +2,31 @@
 
 use super::{Kept, Serve};
 use crate::{
-    Backup, BackupError, BackupName, SourceSet, backup::NodeSnapshot, format::StoredSstable, limits,
+    Backup, BackupError, BackupName, Node, SourceSet, backup::NodeSnapshot, format::StoredSstable, limits,
     stored_files::Segments,
 };
 use bytes::Bytes;
 use kula_actor::{Lost, Reply};
 use kula_clock::Clock;
-use kula_operator::{Operator, TaskControl};
+use kula_operator::TaskControl;
 use kula_placement::Ring;
 use kula_types::{NodeId, TableId};
 use kula_wire::verbs::{
     backup::{DroppedBytes, ReadDropped, SstableSegment},
     tasks::TaskId,
 };
-use std::sync::mpsc::sync_channel;
+use std::sync::{Arc, mpsc::sync_channel};
 
 #[derive(Clone)]
 pub(crate) struct Members {
-    operator: Operator,
+    node: Arc<Node>,
     own: Kept,
     control: TaskControl,
 }
 
 impl Members {
-    pub fn new(operator: Operator, own: Kept, control: TaskControl) -> Members {
-        Members { operator, own, control }
+    pub fn new(node: Arc<Node>, own: Kept, control: TaskControl) -> Members {
+        Members { node, own, control }
     }
 
     /// The snapshots that can be read. A damaged one counts as that of an absent member. Fails if none can.
@@ -59,11 +59,11 @@ impl Members {
 
     /// This node's snapshot alone, for a survey of its files.
     pub fn own(&self, table: TableId) -> Result<Backup, BackupError> {
-        self.backup_of(vec![self.snapshot(self.operator.parts().me, table)?])
+        self.backup_of(vec![self.snapshot(self.node.me, table)?])
     }
 
     fn backup_of(&self, snapshots: Vec<NodeSnapshot>) -> Result<Backup, BackupError> {
-        Backup::new(BackupName::new(self.operator.clock().wall(), TaskId(0)), snapshots)
+        Backup::new(BackupName::new(self.node.clock.wall(), TaskId(0)), snapshots)
     }
 
     fn snapshot(&self, node: NodeId, table: TableId) -> Result<NodeSnapshot, BackupError> {
@@ -74,7 +74,7 @@ impl Members {
 
     /// Repeats the request while the member is away, as it is during a restart.
     fn read(&self, node: NodeId, read: ReadDropped) -> Result<Bytes, BackupError> {
-        let (clock, object) = (self.operator.clock(), || format!("snapshot of {}", self.node_name(node)));
+        let (clock, object) = (&self.node.clock, || format!("snapshot of {}", self.node_name(node)));
         let until = clock.mono().after(limits::SEGMENT_TIMEOUT);
         while !self.control.is_cancelled() {
             match self.ask(node, read) {
@@ -91,7 +91,7 @@ impl Members {
     }
 
     fn ask(&self, node: NodeId, read: ReadDropped) -> Option<DroppedBytes> {
-        let (parts, (sender, answer)) = (self.operator.parts(), sync_channel(1));
+        let (parts, (sender, answer)) = (&self.node, sync_channel(1));
         if node == parts.me {
             self.own
                 .serve(Serve::Read(read, Reply::new(move |answer: Result<_, Lost>| drop(sender.send(answer.ok())))));
@@ -105,7 +105,7 @@ impl Members {
     }
 
     fn node_name(&self, node: NodeId) -> String {
-        self.operator.catalog().ring.name_of(node)
+        self.node.ring.load().name_of(node)
     }
 }
 

@@ -2,7 +2,7 @@
 
 use super::{Context, Done};
 use crate::{
-    Amount, Backup, BackupError, Report,
+    Amount, Backup, BackupError, Node, Report,
     archive::Sorted,
     coverage::{Source, ranges_of},
     limits,
@@ -12,7 +12,6 @@ use bytes::Bytes;
 use kula_actor::{Pending, Reply};
 use kula_clock::Clock;
 use kula_lattice::Partition;
-use kula_operator::OperatorParts;
 use kula_placement::Ring;
 use kula_replica::{Origin, Outcome, ReplicaError};
 use kula_schema::Table;
@@ -25,7 +24,7 @@ use std::{
 };
 
 pub(super) struct Applier<'a> {
-    node: &'a OperatorParts,
+    node: &'a Node,
     context: &'a Context,
     /// The ring by which this node chose its ranges.
     ring: Arc<Ring>,
@@ -55,7 +54,7 @@ struct Sent {
 
 impl<'a> Applier<'a> {
     pub fn new(context: &'a Context, ring: Arc<Ring>) -> Result<Self, BackupError> {
-        let node = context.operator.parts();
+        let node = &context.node;
         let ids = MutationIds::new(Actor::of(node.me, context.entropy.draw()?));
         Ok(Applier { node, context, ring, ids, batch: Vec::new(), batch_bytes: 0, in_flight: VecDeque::new() })
     }

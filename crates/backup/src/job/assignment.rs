@@ -32,12 +32,12 @@ pub(super) fn run(context: &Context, order: Assignment) -> Result<Done, BackupEr
             Ok(Done { note, report: Some(Report { findings, left_out, ..Report::default() }) })
         }
         Work::RestoreTable { source, restore, sources } => {
-            let done = match ledger::state(&*context.operator.parts().disk, restore)? {
+            let done = match ledger::state(&*context.node.disk, restore)? {
                 Some(TableRestoreState::Done) => Done::already(),
                 _ => restore_table(context, source, restore, sources.as_ref(), &members)?,
             };
             // The command ends after the absent members are told. After a failure `ending::follow` tries again.
-            drop(context.waiting.until(ending::conclude(&context.operator, restore)));
+            drop(context.waiting.until(ending::conclude(&context.node, restore)));
             Ok(done)
         }
     }
@@ -51,7 +51,7 @@ fn survey(
     sources: Option<&SourceSet>,
     members: &[NodeId],
 ) -> Result<(usize, Survey), BackupError> {
-    let (me, pacer) = (context.operator.parts().me, &context.pacer);
+    let (me, pacer) = (context.node.me, &context.pacer);
     let mut advance = |bytes| {
         pacer.control.progress.advance(bytes);
         pacer.proceed()
@@ -83,7 +83,7 @@ fn survey(
 }
 
 fn snapshots(context: &Context) -> Members {
-    Members::new(context.operator.clone(), context.kept.clone(), context.pacer.control.clone())
+    Members::new(context.node.clone(), context.kept.clone(), context.pacer.control.clone())
 }
 
 fn restore_table(
@@ -111,7 +111,7 @@ fn restore_table(
     if !backup.has_data_of(table.id) {
         return Ok(Done { note: "partitions restored: 0".into(), report: Some(Report::default()) });
     }
-    let (node, catalog) = (context.operator.parts(), context.operator.catalog());
+    let (node, catalog) = (&context.node, context.node.catalog());
     let dropped = || BackupError::refused("the table was dropped or truncated during the restore");
     // Replicas acknowledge streamed data of a dropped table.
     let check_target = || if node.schema.load().is_dropped(restore.target) { Err(dropped()) } else { Ok(()) };
@@ -137,7 +137,7 @@ fn restore_table(
         convert,
     )?;
     check_target()?;
-    ledger::record(&*node.disk, restore, true, &context.operator.catalog().schema)?;
+    ledger::record(&*node.disk, restore, true, &context.node.schema.load())?;
     Ok(done)
 }
 

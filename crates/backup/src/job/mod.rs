@@ -13,7 +13,7 @@ pub use pacer::Pacer;
 pub use snapshot::remove as remove_snapshot;
 
 use crate::{
-    AnyOrder, Backup, BackupError, JobKind, Order, Report, Repository, Spawn, StoreAccess,
+    AnyOrder, Backup, BackupError, JobKind, Node, Order, Report, Repository, Spawn, StoreAccess,
     archive::{Sorted, Sorter},
     background::Waiting,
     dropped::Kept,
@@ -23,14 +23,13 @@ use crate::{
 use kula_access::RoleStore;
 use kula_clock::{Clock, Entropy};
 use kula_lattice::Mutation;
-use kula_operator::Operator;
 use kula_storage::engine::SpaceRule;
 use kula_wire::verbs::{backup::BackupState, tasks::TaskId};
 use std::{collections::BTreeMap, sync::Arc};
 
 /// The surroundings of a job.
 struct Context {
-    operator: Operator,
+    node: Arc<Node>,
     roles: RoleStore,
     entropy: Arc<dyn Entropy>,
     kept: Kept,
@@ -55,9 +54,9 @@ pub(crate) fn run(
     order: AnyOrder,
     pacer: Pacer,
 ) -> Result<Done, BackupError> {
-    let Spawn { operator, roles, entropy, storage, .. } = parts;
+    let Spawn { node, roles, entropy, storage, .. } = parts;
     let space = SpaceRule::new(storage.reserve, storage.commitlog_segment);
-    let context = Context { operator, roles, entropy, kept, pacer, waiting: Waiting::new()?, space };
+    let context = Context { node, roles, entropy, kept, pacer, waiting: Waiting::new()?, space };
     let end = match order {
         AnyOrder::Whole(Order { store, job, sources }) => context.open(store).and_then(|repository| match job.kind {
             JobKind::Backup => send::run(&context, &repository, &job, newest).map(|note| Done { note, report: None }),
@@ -70,9 +69,9 @@ pub(crate) fn run(
 }
 
 /// This node's answer to the member that wants to start a job.
-pub async fn state(operator: &Operator, running: Option<TaskId>) -> BackupState {
-    let (guests, restore) = (snapshot::guests(operator.parts()), restore::load_state(&*operator.parts().disk));
-    BackupState { running, guests, restore, is_new: restore::is_new(operator).await }
+pub async fn state(node: &Node, running: Option<TaskId>) -> BackupState {
+    let (guests, restore) = (snapshot::guests(node), restore::load_state(&*node.disk));
+    BackupState { running, guests, restore, is_new: restore::is_new(node).await }
 }
 
 impl Context {
@@ -94,7 +93,7 @@ impl Context {
             Mutation::address_of(write)
                 .is_none_or(|(table, token)| owned.get(&table).is_some_and(|it| it.contains(token)))
         };
-        let mut sorter = Sorter::new(self.operator.parts().disk.clone(), self.space, limits::SORT_BYTES)?;
+        let mut sorter = Sorter::new(self.node.disk.clone(), self.space, limits::SORT_BYTES)?;
         let progress = &self.pacer.control.progress;
         progress.expect(replay.stored_bytes(&replay.chunks));
         replay.read(repository, &replay.chunks, |bytes, writes| {
@@ -107,13 +106,13 @@ impl Context {
 
     /// Makes restored data durable. A commit log that is synced by periods acknowledges data before it is.
     fn flush(&self) -> Result<(), BackupError> {
-        self.waiting.until(self.operator.flush_own()).map_err(BackupError::failed)
+        self.waiting.until(self.node.operator.flush_own()).map_err(BackupError::failed)
     }
 
     fn wait_until(&self, what: &str, holds: impl Fn() -> bool) -> Result<(), BackupError> {
-        let until = self.operator.clock().mono().after(limits::RESTORE_WAIT_MAX);
+        let until = self.node.clock.mono().after(limits::RESTORE_WAIT_MAX);
         while !holds() {
-            if self.operator.clock().mono() >= until {
+            if self.node.clock.mono() >= until {
                 return Err(BackupError::failed(format!("the node waited in vain for {what}")));
             }
             self.pacer.wait_for(&format!("waits for {what}"))?;

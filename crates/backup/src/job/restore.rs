@@ -7,7 +7,7 @@ use super::{
     Context, Done,
     apply::{Applier, Share},
 };
-use crate::{Backup, BackupError, Job, Repository, SourceSet, limits, merge::Merge};
+use crate::{Backup, BackupError, Job, Node, Repository, SourceSet, limits, merge::Merge};
 use kula_catalog::Command;
 use kula_clock::Clock;
 use kula_disk::{
@@ -15,7 +15,7 @@ use kula_disk::{
     atomic::{self, Format},
 };
 use kula_lattice::Join;
-use kula_operator::{Catalog, Operator};
+use kula_operator::Catalog;
 use kula_placement::{KeyspaceSettings, Ring};
 use kula_ring::RingChange;
 use kula_schema::Schema;
@@ -59,17 +59,14 @@ pub(super) fn run(
     job: &Job,
     sources: Option<&SourceSet>,
 ) -> Result<Done, BackupError> {
-    let Context { operator, waiting, .. } = context;
-    let node = operator.parts();
+    let Context { node, waiting, .. } = context;
     // The cluster may serve by now. A second pass would reset its keyspaces, and bring back values whose tombstones are purged.
     if has_finished(&*node.disk, job) {
         return Ok(Done::already());
     }
     let backup = Backup::of_order(repository, &job.backup, sources)?;
     check_fit(&backup, &node.ring.load())?;
-    if !is_begun(load_state(&*node.disk).as_ref(), job)
-        && !waiting.until(is_new(operator))
-        && !is_unfinished(context, job)
+    if !is_begun(load_state(&*node.disk).as_ref(), job) && !waiting.until(is_new(node)) && !is_unfinished(context, job)
     {
         return Err(BackupError::refused("a restore needs a new cluster, and this node has data or a changed schema"));
     }
@@ -88,15 +85,15 @@ pub(super) fn run(
 }
 
 /// Whether this node has no data and the first schema, whose seal may have advanced and whose archive may be on.
-pub async fn is_new(operator: &Operator) -> bool {
-    let (schema, mut first) = (operator.catalog().schema, Schema::first());
+pub async fn is_new(node: &Node) -> bool {
+    let (schema, mut first) = (node.schema.load(), Schema::first());
     let Some(table) = schema.tables().next() else { return false };
     first.join(first.advance_seals(&[table.id], table.seal));
     first.join(schema.archive_alone());
     if schema.eras().is_some() {
         first.join(Schema::with_eras());
     }
-    first == *schema && matches!(operator.own_newest(table.id, limits::MEMBER_TIMEOUT / 2).await, Ok(None))
+    first == *schema && matches!(node.operator.own_newest(table.id, limits::MEMBER_TIMEOUT / 2).await, Ok(None))
 }
 
 /// The last restore that this node began. A file that cannot be read allows no restore.
@@ -130,7 +127,7 @@ fn is_begun(state: Option<&RestoreState>, job: &Job) -> bool {
 
 /// The states of the other members; None for one that does not answer.
 fn other_states(context: &Context) -> Vec<Option<RestoreState>> {
-    let answers = context.waiting.until(context.operator.ask_members(&AskBackupState, limits::MEMBER_TIMEOUT));
+    let answers = context.waiting.until(context.node.operator.ask_members(&AskBackupState, limits::MEMBER_TIMEOUT));
     answers.into_values().map(|answer| answer.ok().and_then(|state: BackupState| state.restore)).collect()
 }
 
@@ -141,31 +138,31 @@ fn is_unfinished(context: &Context, job: &Job) -> bool {
 
 /// The first member changes ring and schema, and all wait for both. Returns the ring under which data is restored.
 fn restore_schema(context: &Context, job: &Job, backup: &Backup) -> Result<Arc<Ring>, BackupError> {
-    let Context { operator, waiting, .. } = context;
-    let (keyspaces, context_keys) = (keyspaces(backup, &operator.catalog().ring), &backup.latest_ring().context_keys);
-    if job.nodes().first() == Some(&operator.parts().me) {
+    let Context { node, waiting, .. } = context;
+    let (keyspaces, context_keys) = (keyspaces(backup, &node.ring.load()), &backup.latest_ring().context_keys);
+    if job.nodes().first() == Some(&node.me) {
         // A member without its state file could not tell later that the restore is unfinished.
         let all_have_begun = || other_states(context).iter().all(|state| is_begun(state.as_ref(), job));
         context.wait_until("the other members to begin", all_have_begun)?;
         let change = RingChange::Restore { keyspaces: keyspaces.clone(), context_keys: context_keys.clone() };
-        waiting.until(operator.change_ring(change, limits::RESTORE_WAIT_MAX))?;
+        waiting.until(node.operator.change_ring(change, limits::RESTORE_WAIT_MAX))?;
         let mut schema = backup.schema.clone();
-        schema.join(operator.catalog().schema.archive_alone());
+        schema.join(node.schema.load().archive_alone());
         if schema.archive_since().is_some() {
             // Restored rows may lie below the seal of a backup from before, so that backup's chain must end here.
-            schema.join(schema.change_archive(schema.archive_scope().clone(), operator.clock().wall()));
+            schema.join(schema.change_archive(schema.archive_scope().clone(), node.clock.wall()));
         }
         let change = Command::Join { schema: Arc::new(schema) };
-        waiting.until(operator.submit(change, limits::RESTORE_WAIT_MAX))?;
+        waiting.until(node.operator.submit(change, limits::RESTORE_WAIT_MAX))?;
     }
     let has_both = || {
-        let (Catalog { ring, schema }, mut joined) = (operator.catalog(), backup.schema.clone());
+        let (Catalog { ring, schema }, mut joined) = (node.catalog(), backup.schema.clone());
         joined.join(Schema::clone(&schema));
         let has_settings = keyspaces.iter().all(|(name, settings)| ring.settings(name) == Some(settings));
         joined == *schema && has_settings && ring.context_keys == *context_keys
     };
     context.wait_until("the schema of the backup", has_both)?;
-    let ring = operator.catalog().ring;
+    let ring = node.ring.load();
     if !ring.nodes.iter().map(|node| node.id).eq(job.nodes()) {
         return Err(BackupError::refused("the members changed during the restore"));
     }

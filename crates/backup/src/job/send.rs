@@ -26,7 +26,7 @@ pub(super) fn run(
     newest: &NewestBackup,
 ) -> Result<String, BackupError> {
     let sent = send_part(context, repository, job, newest);
-    let removed = snapshot::remove(&*context.operator.parts().disk);
+    let removed = snapshot::remove(&*context.node.disk);
     let note = sent?;
     let nodes = job.nodes();
     if repository.senders(&job.backup, &nodes)? == nodes {
@@ -41,8 +41,8 @@ fn send_part(
     job: &Job,
     newest: &NewestBackup,
 ) -> Result<String, BackupError> {
-    let Context { operator, pacer, .. } = context;
-    let (node, began) = (operator.parts(), operator.clock().wall());
+    let Context { node, pacer, .. } = context;
+    let began = node.clock.wall();
     if !repository.senders(&job.backup, &[node.me])?.is_empty() {
         return Ok("sent before the restart".into());
     }

@@ -2,7 +2,7 @@
 
 use super::Context;
 use crate::{
-    Anchor, BackupError, BackupName, Job, Repository,
+    Anchor, BackupError, BackupName, Job, Node, Repository,
     format::{Base64, Content, Part, StoredSstable},
     limits,
     table::ledger,
@@ -13,7 +13,7 @@ use kula_disk::{
     atomic::{self, Format},
 };
 use kula_handoff::Epoch;
-use kula_operator::{Catalog, OperatorParts};
+use kula_operator::Catalog;
 use kula_placement::Ring;
 use kula_schema::Schema;
 use kula_storage::{
@@ -42,19 +42,19 @@ struct Draft {
 
 /// Makes the snapshot, unless an earlier process has made it for this backup. The part's SSTables have no content yet.
 pub(super) fn take(context: &Context, repository: &Repository, job: &Job) -> Result<Part, BackupError> {
-    let (disk, file) = (&*context.operator.parts().disk, format!("{}/backup", ID.folder()));
+    let (disk, file) = (&*context.node.disk, format!("{}/backup", ID.folder()));
     let stored = atomic::read_atomic(disk, &file, FORMAT).ok().flatten();
     let earlier = stored.and_then(|json| serde_json::from_slice::<Draft>(&json).ok());
     if let Some(draft) = earlier.filter(|draft| draft.backup == job.backup) {
         return Ok(draft.part);
     }
     // The archive is listed first, so no clock has to tell that its chains began before the snapshot.
-    let ring = context.operator.catalog().ring;
+    let ring = context.node.ring.load();
     let chains = if ring.logs_changes() { repository.archive()?.chains(ring.cluster) } else { BTreeMap::new() };
     for _ in 0..limits::SNAPSHOT_ATTEMPTS_MAX {
         context.pacer.proceed()?;
         let Some(part) = attempt(context, job)? else { continue };
-        let anchor = Anchor::new(chains, context.operator.clock().wall());
+        let anchor = Anchor::new(chains, context.node.clock.wall());
         let draft = Draft { backup: job.backup.clone(), part: Part { anchor, ..part } };
         let json = serde_json::to_vec(&draft)?;
         // Without the file a restarted node makes a new snapshot, which is as good.
@@ -71,21 +71,20 @@ pub fn remove(disk: &dyn Disk) -> Result<(), BackupError> {
 }
 
 /// The guests that this node keeps now.
-pub fn guests(node: &OperatorParts) -> Vec<GuestEpoch> {
+pub fn guests(node: &Node) -> Vec<GuestEpoch> {
     let epochs = node.handoff.guests().load();
     epochs.iter().filter_map(|(owner, epochs)| Some(GuestEpoch { owner: *owner, epoch: epochs.current?.0 })).collect()
 }
 
 /// This node's part; None if data may have been cleaned up or purged under a newer ring or seal than the one at the flush.
-fn attempt(Context { operator, waiting, .. }: &Context, job: &Job) -> Result<Option<Part>, BackupError> {
-    let node = operator.parts();
+fn attempt(Context { node, waiting, .. }: &Context, job: &Job) -> Result<Option<Part>, BackupError> {
     remove(&*node.disk)?;
     // A range that becomes whole after the flush is still incomplete in the snapshot.
     let half_restored = ledger::half_restored(node);
     let incomplete = kula_repair::incomplete::load(&*node.disk)?;
-    let before = operator.catalog();
-    waiting.until(operator.snapshot_own(ID)).map_err(BackupError::failed)?;
-    let Catalog { ring, schema } = operator.catalog();
+    let before = node.catalog();
+    waiting.until(node.operator.snapshot_own(ID)).map_err(BackupError::failed)?;
+    let Catalog { ring, schema } = node.catalog();
     if !keeps_data(&before.ring, &ring) || !has_same_seals(&before.schema, &schema) {
         return Ok(None);
     }
@@ -133,7 +132,7 @@ fn tables_by_stored_id(schema: &Schema, guests: &[GuestEpoch]) -> BTreeMap<Table
 
 pub(crate) fn add_shards(
     part: &mut Part,
-    node: &OperatorParts,
+    node: &Node,
     id: SnapshotId,
     tables: &BTreeMap<TableId, TableId>,
 ) -> Result<(), BackupError> {

@@ -3,11 +3,10 @@
 //! Each step may be repeated, and `follow` takes it up again after any failure.
 
 use super::{change_schema, ledger, source_of};
-use crate::{BackupError, limits};
+use crate::{BackupError, Node, limits};
 use kula_actor::Reply;
 use kula_catalog::Command;
 use kula_clock::Clock;
-use kula_operator::Operator;
 use kula_repair::MarkIncomplete;
 use kula_schema::{Schema, Table};
 use kula_types::TableId;
@@ -16,22 +15,22 @@ use std::sync::Arc;
 
 /// Brings this node's ledger and the schema up to date with each other. `on_restored` is told each dropped table whose
 /// snapshot is no longer needed.
-pub(crate) async fn follow(operator: &Operator, on_restored: impl Fn(TableId)) {
-    let (node, schema) = (operator.parts(), operator.catalog().schema);
+pub(crate) async fn follow(node: &Node, on_restored: impl Fn(TableId)) {
+    let schema = node.schema.load();
     let settle = |restore: TableRestoreId| {
         (restore.backup == 0).then_some(restore.source).into_iter().for_each(&on_restored);
-        ledger::settle(&*node.disk, restore, &operator.catalog().schema)
+        ledger::settle(&*node.disk, restore, &node.schema.load())
     };
     for table in schema.tables().filter(|table| table.has_restore_missed_by(node.me)) {
-        drop(catch_up(operator, &schema, table, &settle).await);
+        drop(catch_up(node, &schema, table, &settle).await);
     }
     for restore in schema.tables().flat_map(|table| restores(table, false)) {
-        drop(conclude(operator, restore).await);
+        drop(conclude(node, restore).await);
     }
     for restore in ledger::done_but_unsettled(&*node.disk) {
         // A new attempt may begin while the members are asked.
         let is_still_done = || ledger::state(&*node.disk, restore) == Ok(Some(TableRestoreState::Done));
-        if conclude(operator, restore).await == Ok(true) && is_still_done() {
+        if conclude(node, restore).await == Ok(true) && is_still_done() {
             drop(settle(restore));
         }
     }
@@ -39,8 +38,8 @@ pub(crate) async fn follow(operator: &Operator, on_restored: impl Fn(TableId)) {
 
 /// Whether no member that took part is unfinished. The schema then records that, if it has the restore. An operator who
 /// deletes the ledgers ends a restore in the same way.
-pub(crate) async fn conclude(operator: &Operator, restore: TableRestoreId) -> Result<bool, BackupError> {
-    let (node, catalog) = (operator.parts(), operator.catalog());
+pub(crate) async fn conclude(node: &Node, restore: TableRestoreId) -> Result<bool, BackupError> {
+    let catalog = node.catalog();
     let record = catalog.schema.table(restore.target).and_then(|table| table.restore(source_of(restore)));
     let takes_part = |member: &_| record.is_none_or(|record| !record.absent.contains(member));
     if takes_part(&node.me) && ledger::state(&*node.disk, restore)? == Some(TableRestoreState::Unfinished) {
@@ -58,7 +57,7 @@ pub(crate) async fn conclude(operator: &Operator, restore: TableRestoreId) -> Re
     // The schema from before the answers names the attempt that they are about.
     if record.is_some() {
         change_schema(
-            operator,
+            node,
             Command::FinishRestore { seen: catalog.schema.clone(), target: restore.target, source: source_of(restore) },
         )
         .await?;
@@ -68,19 +67,19 @@ pub(crate) async fn conclude(operator: &Operator, restore: TableRestoreId) -> Re
 
 /// Marks a table whose restore this node has missed as incomplete. Until the schema says so, its replicas refuse reads.
 async fn catch_up(
-    operator: &Operator,
+    node: &Node,
     schema: &Arc<Schema>,
     table: &Table,
     settle: impl Fn(TableRestoreId) -> Result<(), BackupError>,
 ) -> Result<(), BackupError> {
-    let (node, (reply, is_marked)) = (operator.parts(), Reply::pair());
+    let (reply, is_marked) = Reply::pair();
     node.repair.actor.tell(MarkIncomplete { table: table.id, reply })?;
     if !is_marked.await? {
         return Err(BackupError::failed("the incomplete ranges cannot be stored"));
     }
     // The ledger may have an earlier attempt, in which this node took part.
     restores(table, true).try_for_each(settle)?;
-    change_schema(operator, Command::InformOfRestores { seen: schema.clone(), target: table.id, node: node.me }).await
+    change_schema(node, Command::InformOfRestores { seen: schema.clone(), target: table.id, node: node.me }).await
 }
 
 fn restores(table: &Table, is_finished: bool) -> impl Iterator<Item = TableRestoreId> {

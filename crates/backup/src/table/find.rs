@@ -61,7 +61,7 @@ impl Backups {
     ) -> Result<Found, BackupError> {
         let cut = request.sources.as_ref().and_then(|sources| sources.cut);
         let from = format!("backup {}", crate::order::source_name(&name, cut));
-        let load = if self.operator.catalog().ring.records_restores() { Backup::salvage } else { Backup::load };
+        let load = if self.node.ring.load().records_restores() { Backup::salvage } else { Backup::load };
         let backup = self
             .with_store(store, move |repository| {
                 let mut backup = load(repository, &name)?;
@@ -91,7 +91,7 @@ impl Backups {
             self.ask(&holders, KeepDropped { table: first.table }, |it, reply| self.kept.serve(Serve::Keep(it, reply)))
                 .await;
         }
-        let members = Members::new(self.operator.clone(), self.kept.clone(), TaskControl::default());
+        let members = Members::new(self.node.clone(), self.kept.clone(), TaskControl::default());
         let backup = unblocked(move || members.salvage(first.table, &holders)).await?;
         Ok(Found {
             table: backup.schema.table(first.table).ok_or_else(none)?.clone(),
@@ -104,14 +104,14 @@ impl Backups {
 
     /// As `generations`, after the snapshots that are being made.
     async fn finished_generations(&self, name: &str, up: &[NodeId]) -> Result<Vec<Generation>, BackupError> {
-        let until = self.operator.clock().mono().after(limits::SNAPSHOT_WAIT_MAX);
+        let until = self.node.clock.mono().after(limits::SNAPSHOT_WAIT_MAX);
         loop {
             let generations = self.generations(name, up).await;
             let Some((node, _)) = generations.iter().flatten().find(|(_, it)| it.bytes.is_none()) else {
                 return Ok(generations);
             };
-            if self.operator.clock().mono() >= until {
-                let node = self.operator.catalog().ring.name_of(*node);
+            if self.node.clock.mono() >= until {
+                let node = self.node.ring.load().name_of(*node);
                 return Err(BackupError::refused(format!("{node} is still making its snapshot; try again later")));
             }
             tokio::time::sleep(limits::POLL).await;

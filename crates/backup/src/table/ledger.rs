@@ -3,14 +3,13 @@
 //! An unfinished one holds up seal rounds, so a repetition meets the dots of its first attempt and adds no counter twice. A
 //! finished one is not repeated. A record ends with the table that took the data.
 
-use crate::{BackupError, limits};
+use crate::{BackupError, Node, limits};
 use kula_actor::Reply;
 use kula_catalog::SchemaHandle;
 use kula_disk::{
     Disk,
     atomic::{self, Format},
 };
-use kula_operator::{Operator, OperatorParts};
 use kula_repair::EndRound;
 use kula_schema::{RestoreSource, Schema, Table};
 use kula_types::TableId;
@@ -65,7 +64,7 @@ pub(crate) fn has_restored_snapshot(disk: &dyn Disk, table: TableId, schema: &Sc
 }
 
 /// The tables of which this node lacks restored rows, without having them marked as incomplete.
-pub(crate) fn half_restored(node: &OperatorParts) -> BTreeSet<TableId> {
+pub(crate) fn half_restored(node: &Node) -> BTreeSet<TableId> {
     let is_absent = |table: &Table| table.restores().any(|(_, it)| !it.is_finished && it.absent.contains(&node.me));
     let schema = node.schema.load();
     let missed = schema.tables().filter(|table| is_absent(table) || table.has_restore_missed_by(node.me));
@@ -100,18 +99,18 @@ pub(crate) fn forget_abandoned(disk: &dyn Disk, schema: &SchemaHandle) {
     }
 }
 
-pub(crate) async fn answer(operator: &Operator, ask: AskTableRestore) -> Result<TableRestoreState, BackupError> {
-    let (AskTableRestore { restore, begins }, disk) = (ask, &*operator.parts().disk);
+pub(crate) async fn answer(node: &Node, ask: AskTableRestore) -> Result<TableRestoreState, BackupError> {
+    let (AskTableRestore { restore, begins }, disk) = (ask, &*node.disk);
     if begins {
-        record(disk, restore, false, &operator.catalog().schema)?;
+        record(disk, restore, false, &node.schema.load())?;
         let (reply, ended) = Reply::pair();
-        operator.parts().repair.actor.tell(EndRound { reply })?;
+        node.repair.actor.tell(EndRound { reply })?;
         ended.await?;
     }
     if let Some(state) = state(disk, restore)? {
         return Ok(state);
     }
-    let newest = operator.own_newest(restore.target, limits::MEMBER_TIMEOUT / 2).await?;
+    let newest = node.operator.own_newest(restore.target, limits::MEMBER_TIMEOUT / 2).await?;
     let target_was_restored = read(disk)?.iter().any(|record| record.restore.target == restore.target);
     Ok(TableRestoreState::NotBegun { target_has_data: newest.is_some(), target_was_restored })
 }

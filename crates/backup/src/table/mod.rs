@@ -15,9 +15,9 @@ mod start;
 pub(crate) use conversion::Conversion;
 pub use request::{TableRequest, TableRestore};
 
-use crate::{BackupError, limits};
+use crate::{BackupError, Node, limits};
 use kula_catalog::Command;
-use kula_operator::{Operator, OperatorError};
+use kula_operator::OperatorError;
 use kula_schema::RestoreSource;
 use kula_wire::verbs::backup::TableRestoreId;
 
@@ -27,8 +27,8 @@ pub(crate) const fn source_of(restore: TableRestoreId) -> RestoreSource {
 }
 
 /// A member that lacks the change is no error, because one that has just gone down still counts as live.
-pub(crate) async fn change_schema(operator: &Operator, change: Command) -> Result<(), BackupError> {
-    match operator.submit(change, limits::SCHEMA_TIMEOUT).await {
+pub(crate) async fn change_schema(node: &Node, change: Command) -> Result<(), BackupError> {
+    match node.operator.submit(change, limits::SCHEMA_TIMEOUT).await {
         Err(OperatorError::NotEverywhere { .. }) => Ok(()),
         changed => Ok(changed?),
     }

@@ -50,13 +50,13 @@ pub(super) struct Reservation<'a> {
 impl<'a> Reservation<'a> {
     /// Fails with `Busy` if a member has another job or reservation.
     pub async fn take(backups: &'a Backups, task: TaskId, members: &'a [NodeId]) -> Result<Self, BackupError> {
-        let until = backups.operator.clock().mono().after(limits::RESERVED_FOR);
+        let until = backups.node.clock.mono().after(limits::RESERVED_FOR);
         let (reservation, hold) = (Reservation { backups, task, members, until }, Hold { task, is_held: true });
         // Of two commands at the same time, the first member lets one go on.
         for group in <[_; 2]>::from(members.split_at(members.len().min(1))) {
             let own = |_, reply| drop(backups.actor.tell(Reserve { hold, reply }));
             for (node, answer) in backups.ask(group, verb(hold)?, own).await {
-                let node = backups.operator.catalog().ring.name_of(node);
+                let node = backups.node.ring.load().name_of(node);
                 match answer {
                     Some(Ok(())) => {}
                     Some(Err(Busy(task))) => return Err(BackupError::Busy { node, task }),
@@ -69,7 +69,7 @@ impl<'a> Reservation<'a> {
 
     /// Fails once a member may have let another command in.
     pub fn check(&self) -> Result<(), BackupError> {
-        let is_held = self.backups.operator.clock().mono() < self.until;
+        let is_held = self.backups.node.clock.mono() < self.until;
         is_held
             .then_some(())
             .ok_or_else(|| BackupError::failed("the members took too long for the checks of the restore"))
@@ -78,7 +78,7 @@ impl<'a> Reservation<'a> {
 
 impl Drop for Reservation<'_> {
     fn drop(&mut self) {
-        let (node, hold) = (self.backups.operator.parts(), Hold { task: self.task, is_held: false });
+        let (node, hold) = (&self.backups.node, Hold { task: self.task, is_held: false });
         drop(self.backups.actor.tell(Reserve { hold, reply: Reply::ignored() }));
         let (Ok(verb), deadline) = (verb(hold), node.clock.mono().after(limits::MEMBER_TIMEOUT)) else { return };
         for member in self.members.iter().filter(|member| **member != node.me) {

@@ -41,13 +41,13 @@ impl Backups {
     /// Starts to restore one table, or continues such a restore. `Refused` unless a quorum of each range's replicas is up.
     /// A refusal changes nothing, except that a snapshot which was asked for no longer expires.
     pub async fn restore_table(&self, request: TableRequest) -> Result<TableRestore, BackupError> {
-        let ring = self.operator.catalog().ring;
+        let ring = self.node.ring.load();
         check_format(
             ring.has_epochs() && (ring.records_restores() || !(request.surveys || request.sources.is_some())),
         )?;
         let states = self.states().await?;
         let found = self.find(&request, &Vec::from_iter(states.keys().copied())).await?;
-        let node = self.operator.parts();
+        let node = &self.node;
         let was_restored = ledger::has_restored_snapshot(&*node.disk, found.table.id, &node.schema.load());
         let kept = found.snapshot.clone().filter(|_| found.backup.bytes() > 0 && !was_restored);
         self.start_table(&request, found, &states).await.map_err(|error| match (error, kept) {
@@ -64,11 +64,11 @@ impl Backups {
         mut found: Found,
         states: &States,
     ) -> Result<TableRestore, BackupError> {
-        let (ring, name) = (self.operator.catalog().ring, request.new_name.as_ref().unwrap_or(&request.table));
+        let (ring, name) = (self.node.ring.load(), request.new_name.as_ref().unwrap_or(&request.table));
         let members = table_members(&ring, states, &self.replication(&found))?;
         let nodes = Vec::from_iter(members.iter().map(|member| member.id));
         check_fit(&found.backup, &ring)?;
-        let task = self.operator.new_task_id()?;
+        let task = self.node.operator.new_task_id()?;
         let reservation =
             if ring.records_restores() { Some(Reservation::take(self, task, &nodes).await?) } else { None };
         // A member that has just returned may not know of an earlier attempt.
@@ -141,7 +141,7 @@ impl Backups {
 
     /// The settings of the table's keyspace, or those with which it would be created.
     fn replication(&self, Found { backup, table, .. }: &Found) -> KeyspaceSettings {
-        let Catalog { ring, schema } = self.operator.catalog();
+        let Catalog { ring, schema } = self.node.catalog();
         let present = ring.settings(&table.keyspace).filter(|_| schema.keyspace(table.keyspace.as_str()).is_some());
         present.cloned().unwrap_or_else(|| {
             fitted(backup.latest_ring().settings(&table.keyspace).cloned().unwrap_or_default(), &ring)
@@ -150,7 +150,7 @@ impl Backups {
 
     /// The table of this name, or the one that would be created. Changes nothing.
     fn plan_target(&self, Found { backup, table, .. }: &Found, name: &Name) -> Result<Target, BackupError> {
-        let (mut schema, now) = (Schema::clone(&self.operator.catalog().schema), self.operator.clock().wall());
+        let (mut schema, now) = (Schema::clone(&self.node.schema.load()), self.node.clock.wall());
         let (keyspace, refused) = (table.keyspace.as_str(), BackupError::refused);
         let exists = schema.resolve(keyspace, name.as_str()).is_ok();
         if schema.keyspace(keyspace).is_none() {
@@ -170,15 +170,15 @@ impl Backups {
 
     async fn create_target(&self, found: &Found, name: &Name, members: &[NodeId]) -> Result<Target, BackupError> {
         let keyspace = &found.table.keyspace;
-        if self.operator.catalog().schema.keyspace(keyspace.as_str()).is_none() {
+        if self.node.schema.load().keyspace(keyspace.as_str()).is_none() {
             change_schema(
-                &self.operator,
+                &self.node,
                 Command::CreateKeyspace { name: keyspace.clone(), settings: self.replication(found) },
             )
             .await?;
         }
         let (earlier, table) = (Arc::new(found.backup.schema.clone()), found.table.clone());
-        change_schema(&self.operator, Command::RecreateTable { earlier, table, name: name.clone() }).await?;
+        change_schema(&self.node, Command::RecreateTable { earlier, table, name: name.clone() }).await?;
         let target = self.plan_target(found, name)?;
         self.agree(members).await.map(|()| target)
     }
@@ -219,7 +219,7 @@ impl Backups {
         self.restore_states(restore, true, members).await?;
         // Other data is joined, so any copies will do for a repetition.
         let recorded = sources.filter(|_| table.has_entries()).map(serde_json::to_string).transpose()?;
-        let Catalog { ring, schema } = self.operator.catalog();
+        let Catalog { ring, schema } = self.node.catalog();
         let with_watermarks = schema.table(restore.target).filter(|_| table.has_entries() && ring.forgets_history());
         let epoch = with_watermarks.map_or(0, |target| target.seal.epoch().max(table.seal.epoch()));
         let attempt = sources.map(|_| RestoreAttempt {
@@ -228,8 +228,8 @@ impl Backups {
             absent: absent.clone(),
             epoch,
         });
-        let (source, at) = (Arc::new(table.clone()), self.operator.clock().wall());
-        change_schema(&self.operator, Command::BeginRestore { target: restore.target, source, attempt, at }).await?;
+        let (source, at) = (Arc::new(table.clone()), self.node.clock.wall());
+        change_schema(&self.node, Command::BeginRestore { target: restore.target, source, attempt, at }).await?;
         self.agree(members).await
     }
 
@@ -241,7 +241,7 @@ impl Backups {
     ) -> Result<Vec<TableRestoreState>, BackupError> {
         let own = |ask, reply| self.kept.serve(Serve::Restore(ask, reply));
         let state = |(node, answer): (NodeId, Option<Result<_, String>>)| {
-            let node = self.operator.catalog().ring.name_of(node);
+            let node = self.node.ring.load().name_of(node);
             answer
                 .ok_or_else(|| BackupError::Away { node: node.clone() })?
                 .map_err(|it| BackupError::failed(format!("on {node}: {it}")))
@@ -251,11 +251,11 @@ impl Backups {
 
     /// Waits until each of these members has had the same schema as this node.
     async fn agree(&self, members: &[NodeId]) -> Result<(), BackupError> {
-        let (me, until) = (self.operator.parts().me, self.operator.clock().mono().after(MEMBER_TIMEOUT));
+        let (me, until) = (self.node.me, self.node.clock.mono().after(MEMBER_TIMEOUT));
         let mut left = Vec::from_iter(members.iter().copied().filter(|member| *member != me));
         loop {
             let answers = self.ask(&left, AskVersions, |_, _| ()).await;
-            let Catalog { ring, schema } = self.operator.catalog();
+            let Catalog { ring, schema } = self.node.catalog();
             let own = schema.digest().0;
             left = answers
                 .into_iter()
@@ -263,7 +263,7 @@ impl Backups {
                 .map(|(node, _)| node)
                 .collect();
             let Some(node) = left.first() else { return Ok(()) };
-            if self.operator.clock().mono() >= until {
+            if self.node.clock.mono() >= until {
                 return Err(BackupError::failed(format!("{} has another schema", ring.name_of(*node))));
             }
             tokio::time::sleep(limits::POLL).await;

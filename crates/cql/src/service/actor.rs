@@ -69,11 +69,19 @@ struct Published {
     linked: Map<NodeId, u64>,
 }
 
-/// Creates the CQL front end. The caller subscribes the actor to changes of ring, schema, membership and links.
-pub fn spawn(spawn: Spawn, registry: &Registry) -> Result<(ActorRef<ClusterActor>, Vec<ChildSpec>), EntropyError> {
+/// The handles that the node's wiring connects.
+pub struct Handles {
+    /// The subscriber to changes of ring, schema, membership and links.
+    pub cluster: ActorRef<ClusterActor>,
+    pub clients: Arc<dyn kula_operator::CqlClients>,
+}
+
+/// Creates the CQL front end.
+pub fn spawn(spawn: Spawn, registry: &Registry) -> Result<(Handles, Vec<ChildSpec>), EntropyError> {
     let Spawn { parts, listener, port, tls, bounds, threads } = spawn;
     let (thread, log) = (threads[0].clone(), parts.log.clone());
     let shared = Arc::new(Shared::new(parts, tls.is_some(), registry)?);
+    let clients = shared.clients.clone();
     let service = Arc::new(StatementService(shared.clone()));
     let (server, workers) =
         connection::spawn(connection::Spawn { listener, tls, bounds, service, threads, log }, registry);
@@ -94,7 +102,7 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> Result<(ActorRef<ClusterActor
             claims_freed_in: None,
         }
     });
-    Ok((actor, [spec].into_iter().chain(workers).collect()))
+    Ok((Handles { cluster: actor, clients }, [spec].into_iter().chain(workers).collect()))
 }
 
 fn catalog(shared: &Shared) -> Catalog {

@@ -30,5 +30,5 @@ mod unfinished;
 mod virtual_tables;
 mod write;
 
-pub use actor::{ClusterActor, Spawn, spawn};
+pub use actor::{ClusterActor, Handles, Spawn, spawn};
 pub use shared::Parts;

@@ -338,10 +338,7 @@ impl Request {
         if tombstones.get() > crate::limits::TOMBSTONES_WARNED_ABOVE
             && let Source::Rows(table) | Source::Typed(table) = &plan.table.source
         {
-            let (meter, now) = (
-                &self.shared().parts.operator.parts().registry.usage().statements,
-                cluster.coordinators().clock().mono(),
-            );
+            let (meter, now) = (&self.shared().parts.usage.statements, cluster.coordinators().clock().mono());
             meter.record_tombstones(table.id, timing::shown(statement), tombstones.get() as u64, now);
         }
         Ok(self.finish(page.rows, &query, page.next.as_deref()))

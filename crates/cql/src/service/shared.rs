@@ -39,7 +39,9 @@ pub struct Parts {
     pub coordinators: Coordinators,
     pub crdts: kula_crdt::Crdts,
     pub paxos: kula_paxos::Paxos,
+    /// The operator changes the schema, takes the reports for the audit, and knows whether the node serves.
     pub operator: Operator,
+    pub usage: Arc<kula_usage::Usage>,
     /// `None` if clients do not log in.
     pub access: Option<Access>,
     /// Creates the tables of traces and logged batches.
@@ -82,7 +84,6 @@ impl Shared {
         parts.entropy.fill(&mut process)?;
         parts.entropy.fill(&mut seed)?;
         let clients = Arc::new(Clients::new(is_encrypted, parts.access.is_some()));
-        kula_operator::watch_clients(&parts.operator, clients.clone());
         Ok(Shared {
             metrics: Metrics::new(registry),
             clients,

@@ -68,7 +68,7 @@ impl<S: Deref<Target = Statement>> Drop for Timed<'_, S> {
     fn drop(&mut self) {
         let (parts, now) = (&self.shared.parts, self.shared.parts.coordinators.clock().mono());
         let took = now.since(self.began);
-        let meter = &parts.operator.parts().registry.usage().statements;
+        let meter = &parts.usage.statements;
         if let Some(text) = meter.record_on(took, now, || (self.table(), self.text()))
             && self.shared.slow_lines.lock().unwrap_or_else(PoisonError::into_inner).admits(now)
         {

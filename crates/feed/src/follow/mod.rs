@@ -112,7 +112,7 @@ impl Feed {
 
     /// Follows the schema and the ring, and fails at a gap.
     fn follow_cluster(&mut self) -> Result<(), FeedError> {
-        let parts = self.feeds.parts();
+        let parts = &self.feeds.node;
         let (schema, ring) = (parts.schema.load(), parts.ring.load());
         let Some(table) = schema.current(self.table.id).cloned() else {
             Object::event("drop").end_line(&mut self.out);

@@ -24,7 +24,7 @@ impl Feed {
         table: &str,
         options: FeedOptions,
     ) -> Result<Feed, FeedError> {
-        let parts = feeds.parts();
+        let parts = &feeds.node;
         let (ring, schema, opened) = (parts.ring.load(), parts.schema.load(), feeds.wall());
         let cursor = options.cursor.as_deref().map(Cursor::decode).transpose()?;
         let table = schema.resolve(keyspace, table);

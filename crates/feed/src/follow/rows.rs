@@ -209,7 +209,7 @@ impl Reader {
         witness: Option<NodeId>,
     ) -> Result<(Rows, Grant), String> {
         let (done, answer) = Reply::pair();
-        let account = self.feeds.parts().registry.memory().http_answers.clone();
+        let account = self.feeds.node.registry.memory().http_answers.clone();
         let finish = move |rows: Result<Result<Rows, CoordinatorError>, Lost>| {
             let rows = rows.map_err(|lost| lost.to_string()).and_then(|rows| rows.map_err(|error| error.to_string()));
             done.send(rows.and_then(|rows| {

@@ -59,7 +59,7 @@ impl Feed {
             Some((batch, _)) => self.reader.advance(batch, &mut self.out).await,
             None => self.list_keys(snapshot.from.clone()).await.map(|page| snapshot.page = Some(page)),
         };
-        let (parts, now) = (self.feeds.parts(), self.feeds.mono());
+        let (parts, now) = (&self.feeds.node, self.feeds.mono());
         // A snapshot reads a whole table, so it yields to clients as a backup does.
         let pacer = parts.registry.pacer();
         pacer.spend(Work::Backup, now, (self.out.len() - before) as u64);

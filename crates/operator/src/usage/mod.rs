@@ -15,7 +15,7 @@ use crate::{
     limits,
 };
 use figures::{Figures, Load, TableFigures};
-use futures::future::{join, join_all};
+use futures::future::{BoxFuture, join, join_all};
 use kula_actor::Reply;
 use kula_clock::Clock;
 use kula_schema::Table;
@@ -83,7 +83,11 @@ impl Operator {
 
     /// This node's figures of every table, without keys.
     pub async fn local_tables(&self) -> Vec<LocalTable> {
-        let (footprints, parts, none) = (self.footprints().await, self.parts(), TableFootprint::default());
+        self.local_tables_with(&self.footprints().await)
+    }
+
+    fn local_tables_with(&self, footprints: &Footprints) -> Vec<LocalTable> {
+        let (parts, none) = (self.parts(), TableFootprint::default());
         let (schema, now) = (parts.schema.load(), parts.clock.mono());
         let mut tables = Vec::new();
         for (keyspace, _) in schema.keyspaces() {
@@ -147,7 +151,12 @@ impl Operator {
     }
 
     /// The sum over the shards. One that does not answer in time counts with its last answer.
-    async fn footprints(&self) -> Footprints {
+    fn footprints(&self) -> BoxFuture<'_, Footprints> {
+        // The box keeps this code out of the optimised callers (ADR 0025).
+        Box::pin(self.gather_footprints())
+    }
+
+    async fn gather_footprints(&self) -> Footprints {
         let (known, now) = (|| self.footprints.lock().unwrap_or_else(PoisonError::into_inner), self.clock().mono());
         if known().asked.is_none_or(|asked| now.since(asked) >= limits::FOOTPRINTS_KEPT) {
             let asked = self.parts().storage.shards.iter().enumerate().map(|(index, shard)| async move {

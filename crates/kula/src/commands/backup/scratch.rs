@@ -39,7 +39,7 @@ async fn run(node: &Handles, repository: &Repository, backup: &Backup) -> Result
         match node.operator.tasks().await.tasks.pop() {
             Some(task) if task.state == "running" => line.show(&summary(&[&json!(task)], &[])),
             Some(task) if task.state == "done" => {
-                return Ok(kula_backup::read_sample(&node.operator, repository, backup).await?);
+                return Ok(kula_backup::read_sample(&node.backups, repository, backup).await?);
             }
             task => return Err(of_cause("the scratch node", &task.and_then(|task| task.cause).unwrap_or_default())),
         }

@@ -116,7 +116,7 @@ fn options_of_a_table_are_given_altered_and_shown() {
     let ask = |method: &str, path: &str, body: &str| Client::to(node.address).ask(method, path, &[], body.as_bytes());
     let (tables, table) = ("/v1/keyspaces/kv/tables", "/v1/keyspaces/kv/tables/events");
     let made = ask("POST", tables, r#"{"name":"events","options":{"scaling":"L10"}}"#);
-    let options = |scaling, window| json!({ "scaling": scaling, "window": window, "compression": "default", "lww_collapse": "off" });
+    let options = |scaling, window| json!({ "scaling": scaling, "window": window, "compression": "default", "lww_collapse": "off", "cdc": "false" });
     assert_eq!((made.status, &made.json()["options"]), (201, &options("L10", "none")));
     let altered = ask("PATCH", table, r#"{"window":"24h","scaling":null}"#);
     assert_eq!((altered.status, &altered.json()["options"]), (200, &options("L10", "1d")));
@@ -134,6 +134,13 @@ fn options_of_a_table_are_given_altered_and_shown() {
     assert_eq!(ask("PATCH", "/v1/keyspaces/kv/tables/nothing", "{}").problem(), "404 K0402");
     assert_eq!(ask("PATCH", "/v1/keyspaces/nowhere/tables/t", "{}").problem(), "404 K0401");
     assert_eq!(ask("GET", table, "").json()["options"], options("T4", "none"));
+
+    let cdc = |method, path, body| ask(method, path, body).json()["options"]["cdc"].clone();
+    let logged = "/v1/keyspaces/kv/tables/logged";
+    assert_eq!(cdc("POST", tables, r#"{"name":"logged","options":{"cdc":"true"}}"#), "true");
+    assert_eq!(cdc("GET", logged, ""), "true");
+    assert_eq!(cdc("PATCH", logged, r#"{"cdc":"false"}"#), "false");
+    assert_eq!(cdc("PATCH", table, r#"{"cdc":"true"}"#), "true");
 }
 
 #[test]

@@ -18,7 +18,7 @@ use kula_net::{Net, OsNet};
 use kula_node::{
     Threads, World,
     config::AuthSection,
-    layers::{self, AccessParts, Alone, Base, ControlParts, CoordinationParts, OperationParts},
+    layers::{self, AccessParts, Alone, BackupParts, Base, ControlParts, CoordinationParts, OperationParts},
 };
 use kula_operator::Readiness;
 use kula_placement::{Partitioner, RingNode};
@@ -234,7 +234,7 @@ async fn wire(disk: Arc<dyn Disk>, wiring: Wiring) -> Wired {
         handoff: Handoff::none(),
         readiness,
         transfer: Snapshot::new(Arc::default()),
-        repair,
+        repair: repair.clone(),
         config: serde_json::json!({ "cluster": { "value": "test", "origin": "default" } }),
         auto_commit: false,
     };
@@ -244,7 +244,14 @@ async fn wire(disk: Arc<dyn Disk>, wiring: Wiring) -> Wired {
         AccessParts { config, roles: kula_access::form::load(&*base.disk).unwrap(), operator: operator.clone() };
     let kula_access::AccessHandles { access, store } =
         layers::access(&mut base, &peers, &gossip, &control, parts).unwrap();
-    let backups = layers::backup(&mut base, operator.clone(), store);
+    let parts = BackupParts {
+        handoff: Handoff::none(),
+        repair,
+        operator: operator.clone(),
+        roles: store,
+        storage: Default::default(),
+    };
+    let backups = layers::backup(&mut base, &peers, &gossip, &control, &data, parts);
     let (echo, child) =
         child(&base.registry, "echo", MailboxConfig::default(), OnPanic::Restart, ActorThread::Local, || Echo);
     base.add([child]);
@@ -267,9 +274,12 @@ async fn wire(disk: Arc<dyn Disk>, wiring: Wiring) -> Wired {
     let server = kula_http::open(&config, base.clock.clone(), log);
     let log = Arc::new(LiveLog::new(slog::Level::Info));
     if let Ok(server) = &server {
-        let feeds = layers::feeds(&mut base, operator.clone(), coordinators.clone());
+        let feeds = layers::feeds(&mut base, &peers, &control, &data, Handoff::none(), coordinators.clone());
         let keys = KeyValues::new(coordinators);
         server.admit(NodeHandles {
+            me: identity.node,
+            rates: base.registry.rates().clone(),
+            admin: kula_http_admin::serve,
             keys,
             crdts,
             backups,

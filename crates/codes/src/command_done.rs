@@ -18,10 +18,3 @@ pub struct CommandDone {
     pub role: Option<String>,
     pub trace: Option<String>,
 }
-
-impl crate::Operator {
-    /// Reports a change that this node has decided by itself.
-    pub fn report_own(&self, command: String) {
-        self.report(&CommandDone { command, status: 200, ..CommandDone::default() });
-    }
-}

@@ -3,11 +3,15 @@
 //! These routes need a superuser. A backup sends all data and password hashes to a place that the caller chooses, under the
 //! caller's key, and a restore can create superusers.
 
-use crate::{front::Front, problem::Problem, request::Request, roles::read_secret_within};
 use actix_web::HttpResponse;
-use kula_access::need_superuser;
-use kula_backup::{AnyOrder, Assignment, BackupError, BackupName, SourceSet, Started, StoreAccess, TableRequest};
-use serde::{Deserialize, de::DeserializeOwned};
+use kula_backup::{AnyOrder, Assignment, BackupName, SourceSet, Started, StoreAccess, TableRequest};
+use kula_http::{
+    command::{describe, read_order},
+    front::Front,
+    problem::Problem,
+    request::Request,
+};
+use serde::Deserialize;
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -28,19 +32,19 @@ struct Restore {
 }
 
 pub async fn create(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
-    let Create { store, .. } = read(front, &mut request, "store").await?;
+    let Create { store, .. } = read_order(front, &mut request, "store").await?;
     describe(&request, format!("BACKUP TO {}", store.location.url));
     Ok(HttpResponse::Accepted().json(front.backups.create(store).await?))
 }
 
 pub async fn restore(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
-    let Restore { store, backup, sources } = read(front, &mut request, "store and backup").await?;
+    let Restore { store, backup, sources } = read_order(front, &mut request, "store and backup").await?;
     describe(&request, format!("RESTORE {backup}{} FROM {}", until(sources.as_ref()), store.location.url));
     Ok(HttpResponse::Accepted().json(front.backups.restore_from(store, backup, sources).await?))
 }
 
 pub async fn resume(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
-    let order: AnyOrder = read(front, &mut request, "store and job").await?;
+    let order: AnyOrder = read_order(front, &mut request, "store and job").await?;
     describe(&request, format!("RESUME {} WITH {}", order.task(), order.source()));
     front.backups.send(&order).await?;
     Ok(match order {
@@ -52,7 +56,7 @@ pub async fn resume(front: &Front, mut request: Request<'_>) -> Result<HttpRespo
 }
 
 pub async fn verify(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
-    let Restore { store, backup, sources } = read(front, &mut request, "store and backup").await?;
+    let Restore { store, backup, sources } = read_order(front, &mut request, "store and backup").await?;
     describe(&request, format!("VERIFY {backup} FROM {}", store.location.url));
     let started = match sources {
         Some(sources) => front.backups.survey(store, backup, sources).await,
@@ -62,13 +66,13 @@ pub async fn verify(front: &Front, mut request: Request<'_>) -> Result<HttpRespo
 }
 
 pub async fn report(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
-    let started: Started = read(front, &mut request, "task and members").await?;
+    let started: Started = read_order(front, &mut request, "task and members").await?;
     describe(&request, format!("REPORT {}", started.task));
     Ok(HttpResponse::Ok().json(front.backups.report(&started).await?))
 }
 
 pub async fn restore_table(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
-    let asked: TableRequest = read(front, &mut request, "keyspace and table").await?;
+    let asked: TableRequest = read_order(front, &mut request, "keyspace and table").await?;
     let from = asked
         .backup
         .as_ref()
@@ -80,29 +84,8 @@ pub async fn restore_table(front: &Front, mut request: Request<'_>) -> Result<Ht
     Ok(HttpResponse::Accepted().json(front.backups.restore_table(asked).await?))
 }
 
-pub async fn read<T: DeserializeOwned>(front: &Front, request: &mut Request<'_>, fields: &str) -> Result<T, Problem> {
-    if let Some(caller) = request.caller {
-        need_superuser(&caller.principal, "back up or restore")?;
-    }
-    front.open()?;
-    read_secret_within(front, request, fields, kula_backup::limits::ORDER_BYTES_MAX).await
-}
-
 /// The time of a restore, for the audit.
 fn until(sources: Option<&SourceSet>) -> String {
     let cut = sources.and_then(|sources| sources.cut);
     cut.map(|cut| format!(" UNTIL {}", kula_backup::shown_time(cut.nothing_after))).unwrap_or_default()
-}
-
-/// Sets the text for the audit.
-pub fn describe(request: &Request<'_>, command: String) {
-    if let Some(caller) = request.caller {
-        caller.command.get_or_init(|| command);
-    }
-}
-
-impl From<BackupError> for Problem {
-    fn from(error: BackupError) -> Problem {
-        Problem::new(error.code(), error.to_string(), kula_backup::next_step(error.code()))
-    }
 }

@@ -1,8 +1,9 @@
 //! The route of the rates of this node's background work (`docs/slow-requests.md`).
 
-use crate::{admin, answer, front::Front, problem::Problem, request::Request};
+use crate::admin;
 use actix_web::HttpResponse;
 use kula_actor::Rate;
+use kula_http::{answer, front::Front, problem::Problem, request::Request};
 use kula_operator::codes;
 use serde::Deserialize;
 use serde_json::json;
@@ -17,7 +18,7 @@ struct SetRates {
 }
 
 pub fn show(front: &Front) -> HttpResponse {
-    let (node, rates) = (front.operator.node_name(), front.operator.parts().registry.rates());
+    let (node, rates) = (front.operator.node_name(), &front.rates);
     let [compaction, repair, streaming] =
         [&rates.compaction, &rates.repair, &rates.streaming].map(|it| it.get().unwrap_or(0));
     answer::json(&json!({ "node": node, "compaction": compaction, "repair": repair, "streaming": streaming }))
@@ -25,7 +26,7 @@ pub fn show(front: &Front) -> HttpResponse {
 
 pub async fn set(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
     let SetRates { compaction, repair, streaming } = admin::read_command(front, &mut request).await?;
-    let rates = front.operator.parts().registry.rates();
+    let rates = &front.rates;
     let wanted = [
         ("compaction", &rates.compaction, compaction),
         ("repair", &rates.repair, repair),

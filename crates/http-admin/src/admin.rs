@@ -1,6 +1,12 @@
 //! Routes for operators: status, ring and schema as JSON, commands, metrics, the list of routes.
 
-use crate::{
+use actix_web::{
+    HttpResponse,
+    http::{Method, header::ContentType},
+};
+use kula_access::{Permission, Resource};
+use kula_actor::METRICS_CONTENT_TYPE;
+use kula_http::{
     answer::{self, GetResponse},
     body::SizeLimit,
     caller::Caller,
@@ -14,13 +20,6 @@ use crate::{
     route::{self, Parameter, TableName},
     translate,
 };
-use actix_web::{
-    HttpResponse,
-    http::{Method, header::ContentType},
-};
-use bytes::Bytes;
-use kula_access::{Permission, Resource};
-use kula_actor::METRICS_CONTENT_TYPE;
 use kula_kv::Found;
 use kula_operator::{
     AlterKeyspace, AlterTable, CommitPlan, CreateKeyspace, CreateTable, OperatorError, PlanChange, RecoverRing,
@@ -62,7 +61,7 @@ pub fn ring(front: &Front, query: &str) -> Result<HttpResponse, Problem> {
         }
     }
     let ring = front.operator.ring(keyspace.as_deref())?;
-    Ok(answer::json(&RingAtNode { ring, node_id: front.operator.parts().me, cql_port: front.cql_port }))
+    Ok(answer::json(&RingAtNode { ring, node_id: front.me, cql_port: front.cql_port }))
 }
 
 /// A ring, and the facts by which a client finds and recognises the CQL service of the node that answers.
@@ -267,6 +266,6 @@ pub async fn read_command<T: DeserializeOwned>(front: &Front, request: &mut Requ
 }
 
 /// Strict JSON: the refusal names line and column.
-pub fn parse<T: DeserializeOwned>(body: &Bytes) -> Result<T, Refusal> {
+fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refusal> {
     serde_json::from_slice(body).map_err(|error| Refusal::Json { what: error.to_string() })
 }

@@ -1,9 +1,10 @@
 //! Routes about this node's log: its stream of events, and its levels (`docs/logs.md`).
 
-use crate::{actors, admin, answer, front::Front, limits, problem::Problem, request::Request, route, sse::Source};
+use crate::{actors, admin};
 use actix_web::HttpResponse;
 use kula_actor::LiveLog;
 use kula_clock::Clock;
+use kula_http::{answer, front::Front, limits, problem::Problem, request::Request, route, sse::Source};
 use kula_operator::{Operator, codes};
 use kula_types::span;
 use serde::Deserialize;

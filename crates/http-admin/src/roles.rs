@@ -1,11 +1,11 @@
 //! Routes for roles and grants. `kula_access` decides who may see and change which role.
 
-use crate::{
-    admin, answer, body::SizeLimit, caller::Caller, front::Front, limits, problem::Problem, refusal::Refusal,
-    request::Request,
-};
+use crate::admin;
 use actix_web::HttpResponse;
 use kula_access::{AccessError, Change, Limit, Password, Permissions, Privilege, Resource, RoleName, RoleOptions};
+use kula_http::{
+    answer, caller::Caller, command::read_secret, front::Front, limits, problem::Problem, request::Request,
+};
 use serde::{Deserialize, de::DeserializeOwned};
 use serde_json::json;
 use std::collections::BTreeMap;
@@ -99,32 +99,7 @@ async fn make(front: &Front, request: &Request<'_>, change: Change) -> Result<Ht
 
 async fn read<T: DeserializeOwned>(front: &Front, request: &mut Request<'_>, fields: &str) -> Result<T, Problem> {
     caller(request)?;
-    read_secret(front, request, fields).await
-}
-
-/// Unlike other refusals of JSON, this one quotes nothing of the body, which may hold a password or a key.
-pub async fn read_secret<T: DeserializeOwned>(
-    front: &Front,
-    request: &mut Request<'_>,
-    fields: &str,
-) -> Result<T, Problem> {
-    read_secret_within(front, request, fields, limits::COMMAND_BYTES_MAX).await
-}
-
-/// As `read_secret`, for a body of at most `bytes_max`.
-pub async fn read_secret_within<T: DeserializeOwned>(
-    front: &Front,
-    request: &mut Request<'_>,
-    fields: &str,
-    bytes_max: usize,
-) -> Result<T, Problem> {
-    request.head.check_json()?;
-    let past = |max| Refusal::Json { what: format!("a command has at most {max} bytes") };
-    let (body, _) = request.body(SizeLimit { bytes_max, past }, front.clock()).await?;
-    serde_json::from_slice(&body).map_err(|error| {
-        let what = format!("at line {} column {}: expected an object with {fields}", error.line(), error.column());
-        Refusal::Json { what }.into()
-    })
+    read_secret(front, request, fields, limits::COMMAND_BYTES_MAX).await
 }
 
 impl RoleBody {

@@ -1,6 +1,9 @@
 //! Routes about one actor of this node: its tap and its restart (`docs/mechanism/actors.md`).
 
-use crate::{
+use actix_web::HttpResponse;
+use kula_actor::{RestartError, Stats, Tap, TappedMessage};
+use kula_clock::Clock;
+use kula_http::{
     answer,
     front::Front,
     head::Head,
@@ -8,9 +11,6 @@ use crate::{
     request::Request,
     sse::Source,
 };
-use actix_web::HttpResponse;
-use kula_actor::{RestartError, Stats, Tap, TappedMessage};
-use kula_clock::Clock;
 use kula_operator::{Operator, codes};
 use kula_types::span::micros;
 use serde_json::json;
