@@ -4,8 +4,10 @@
 //! A connection is an ordered byte stream that may stall, break or lose an unknown part at its end.
 
 mod os;
+mod output;
 
 pub use os::{OsNet, move_to_this_thread};
+pub use output::Output;
 
 use bytes::BytesMut;
 use futures::future::BoxFuture;

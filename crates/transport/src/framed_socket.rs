@@ -6,15 +6,13 @@
 
 use crate::{
     error::Disconnect,
-    limits::{COPIED_BELOW, OUTPUT_BYTES, PIECES_MAX, READ_BYTES, READ_BYTES_HANDSHAKE},
+    limits::{COPIED_BELOW, OUTPUT_BYTES, READ_BYTES, READ_BYTES_HANDSHAKE},
 };
-use bytes::{Buf, Bytes, BytesMut};
-use kula_net::Socket;
+use bytes::BytesMut;
+use kula_net::{Output, Socket};
 use kula_types::Timestamp;
 use kula_wire::{Frame, FrameDecoder, limits::HANDSHAKE_FRAME_BYTES_MAX};
 use std::{
-    collections::VecDeque,
-    io::IoSlice,
     pin::Pin,
     task::{Context, Poll, ready},
 };
@@ -27,9 +25,8 @@ pub(crate) struct FramedSocket {
     input: BytesMut,
     read_bytes: usize,
     /// Complete pieces of output, oldest first. `tail` follows them and gathers small frames.
-    pieces: VecDeque<Bytes>,
+    pieces: Output,
     tail: BytesMut,
-    output_bytes: usize,
     /// Whether the socket may still hold bytes that it has taken, as TLS does.
     is_unflushed: bool,
     /// Number of bytes that the socket has taken so far. The number stands still if the peer does not read.
@@ -44,9 +41,8 @@ impl FramedSocket {
             decoder: FrameDecoder::new(HANDSHAKE_FRAME_BYTES_MAX),
             input: BytesMut::new(),
             read_bytes: READ_BYTES_HANDSHAKE,
-            pieces: VecDeque::new(),
+            pieces: Output::default(),
             tail: BytesMut::new(),
-            output_bytes: 0,
             is_unflushed: false,
             written: 0,
         }
@@ -75,38 +71,30 @@ impl FramedSocket {
 
     /// Whether another frame may be pushed.
     pub fn wants(&self) -> bool {
-        self.output_bytes < OUTPUT_BYTES
+        self.pieces.len() + self.tail.len() < OUTPUT_BYTES
     }
 
     pub fn has_output(&self) -> bool {
-        self.output_bytes > 0 || self.is_unflushed
+        !self.pieces.is_empty() || !self.tail.is_empty() || self.is_unflushed
     }
 
     pub fn push(&mut self, frame: &Frame, clock: Timestamp) {
-        self.output_bytes += frame.wire_bytes();
         if frame.body.len() < COPIED_BELOW {
             frame.write(clock, &mut self.tail);
             return;
         }
         self.tail.extend_from_slice(&frame.head(clock));
-        self.pieces.push_back(self.tail.split().freeze());
-        self.pieces.push_back(frame.body.clone());
+        self.pieces.push(self.tail.split().freeze());
+        self.pieces.push(frame.body.clone());
     }
 
     /// Writes until the socket takes no more. Ready when everything is written and flushed.
     pub fn poll_write(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Disconnect>> {
         if !self.tail.is_empty() {
-            self.pieces.push_back(self.tail.split().freeze());
+            self.pieces.push(self.tail.split().freeze());
         }
-        while self.output_bytes > 0 {
-            let mut slices = [IoSlice::new(&[]); PIECES_MAX];
-            let mut count = 0;
-            for (slice, piece) in slices.iter_mut().zip(&self.pieces) {
-                *slice = IoSlice::new(piece);
-                count += 1;
-            }
-            let written = ready!(Pin::new(&mut self.socket).poll_write_vectored(cx, &slices[..count]));
-            match written {
+        while !self.pieces.is_empty() {
+            match ready!(self.pieces.poll_write(&mut self.socket, cx)) {
                 Ok(0) => return Poll::Ready(Err(Disconnect::Closed)),
                 Ok(bytes) => self.took(bytes),
                 Err(error) => return Poll::Ready(Err(Disconnect::Broken(error.to_string()))),
@@ -117,25 +105,16 @@ impl FramedSocket {
         Poll::Ready(Ok(()))
     }
 
-    fn took(&mut self, mut bytes: usize) {
+    fn took(&mut self, bytes: usize) {
         self.is_unflushed = true;
         self.written += u64::try_from(bytes).unwrap_or(u64::MAX);
-        self.output_bytes -= bytes;
-        while let Some(piece) = self.pieces.front_mut() {
-            let part = bytes.min(piece.len());
-            piece.advance(part);
-            bytes -= part;
-            if !piece.is_empty() {
-                break;
-            }
-            self.pieces.pop_front();
-        }
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use bytes::Bytes;
     use futures::future::poll_fn;
     use kula_wire::{Kind, Lane, limits::FRAME_BYTES_MAX};
     use tokio::io::AsyncWriteExt;

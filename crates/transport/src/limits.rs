@@ -68,8 +68,6 @@ pub const BULK_ONE_IN: u32 = 8;
 pub const OUTPUT_BYTES: usize = 128 << 10;
 /// Bodies shorter than this are copied behind their header. Longer ones are written without a copy.
 pub const COPIED_BELOW: usize = 4 << 10;
-/// Pieces of one vectored write.
-pub const PIECES_MAX: usize = 64;
 /// Buffer size of one read.
 pub const READ_BYTES: usize = 64 << 10;
 /// Buffer size of one read before the handshake is finished.

@@ -85,12 +85,12 @@ impl EnvelopeEncoder {
     }
 
     /// As `take`, without a copy. Appends pieces that are not empty.
-    pub fn take_pieces(&mut self, out: &mut VecDeque<Bytes>) {
+    pub fn take_pieces(&mut self, out: &mut impl Extend<Bytes>) {
         self.close(true);
         out.extend(self.pieces.drain(..));
         self.pieces_bytes = 0;
         if !self.buffer.is_empty() {
-            out.push_back(self.buffer.split().freeze());
+            out.extend([self.buffer.split().freeze()]);
         }
     }
 

@@ -28,8 +28,6 @@ pub const STOP_TIME_MAX: Duration = Duration::from_secs(10);
 pub const SMALL_BYTES: usize = kula_resources::limits::SMALL_BYTES;
 /// Encoded bytes that wait for the socket. Past them nothing more is encoded, and nothing more is read.
 pub const OUTPUT_BYTES: usize = 256 << 10;
-/// Pieces of one vectored write: `OUTPUT_BYTES` of the smallest pages that are not copied, with their headers.
-pub const PIECES_MAX: usize = 64;
 /// Bytes of one read.
 pub const READ_BYTES: usize = 16 << 10;
 /// Reads of one connection before others of its thread run.

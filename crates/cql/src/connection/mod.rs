@@ -10,7 +10,6 @@ mod disconnect;
 pub mod limits;
 mod machine;
 mod outbox;
-mod output;
 mod server;
 mod service;
 mod share;

@@ -8,7 +8,6 @@ use super::{
     limits,
     machine::{Machine, Reaction},
     outbox::{Outbox, OutboxState, Outgoing},
-    output::Output,
     service::{RequestHandler, Service, Session},
     share::Share,
 };
@@ -18,7 +17,7 @@ use crate::protocol::{
 };
 use futures::future::{BoxFuture, MaybeDone};
 use kula_actor::Reply;
-use kula_net::Socket;
+use kula_net::{Output, Socket};
 use kula_resources::{Full, Grant, Slot};
 use kula_tls::ClientCertificate;
 use std::{
@@ -255,7 +254,7 @@ impl ConnectionTask {
                 let answer = if needs_password { self.machine.ask_for_password() } else { Message::Ready };
                 self.respond(stream, &answer.into());
                 // This answer still travels as everything before it.
-                self.output.take_from(&mut self.encoder);
+                self.encoder.take_pieces(&mut self.output);
                 self.encoder.set_framing(framing);
                 self.decoder.set_framing(framing);
             }
@@ -331,7 +330,7 @@ impl ConnectionTask {
                 self.encode_answers()?;
             }
             if self.output.is_empty() {
-                self.output.take_from(&mut self.encoder);
+                self.encoder.take_pieces(&mut self.output);
                 self.sending = mem::take(&mut self.encoded);
                 self.has_large_buffers |= self.output.len() > limits::SMALL_BYTES;
                 if self.output.is_empty() && mem::take(&mut self.has_large_buffers) {
