@@ -21,7 +21,7 @@ use kula_actor::{ActorRef, ActorThread, Backoff, NurseryRef, Registry, Snapshot,
 use kula_clock::{Clock, ClusterClock, DirectoryAges};
 use kula_net::Net;
 use kula_tls::{NodeTls, PeerName};
-use kula_types::{Map, NodeId};
+use kula_types::{Map, NodeId, Timestamp};
 use kula_wire::{Service, verbs::link::Introduction};
 use slog::{Logger, info, warn};
 use std::{
@@ -291,6 +291,15 @@ pub(crate) struct Registration {
 impl Registration {
     pub fn taken(node: NodeId, shared: &Arc<Shared>) -> Self {
         Registration { node, shared: Arc::clone(shared) }
+    }
+
+    /// Passes the time in a frame on to the cluster's clock, unless it is `last`, that of the frame before it in this read.
+    /// The frames of one write carry the same time, and the clock has one lock for the whole node.
+    #[inline]
+    pub fn hear_clock(&self, time: Timestamp, last: &mut Option<Timestamp>) {
+        if last.replace(time) != Some(time) {
+            self.shared.clock.heard(self.node, time);
+        }
     }
 }
 

@@ -208,11 +208,8 @@ impl LinkActor {
         while let Some(socket) = &mut self.socket {
             match socket.next_frame() {
                 Ok(Some((frame, clock))) => {
-                    // The frames of one write carry the same time, and the clock has one lock for the whole node.
-                    if let Some(registration) = &self.registration
-                        && last_clock.replace(clock) != Some(clock)
-                    {
-                        self.shared.clock.heard(registration.node, clock);
+                    if let Some(registration) = &self.registration {
+                        registration.hear_clock(clock, &mut last_clock);
                     }
                     self.step(Event::Received(frame));
                 }

@@ -170,11 +170,8 @@ impl SessionActor {
     fn take_frames(&mut self, ctx: &mut KulaContext<Self>) -> Result<(), Disconnect> {
         let (now, mut last_clock) = (self.shared.clock.mono(), None);
         while let Some((frame, clock)) = self.socket.next_frame()? {
-            // The frames of one write carry the same time, and the clock has one lock for the whole node.
-            if let Some(registration) = &self.registration
-                && last_clock.replace(clock) != Some(clock)
-            {
-                self.shared.clock.heard(registration.node, clock);
+            if let Some(registration) = &self.registration {
+                registration.hear_clock(clock, &mut last_clock);
             }
             assert!(!buggify(Site::SessionPanics), "a planted panic");
             match self.machine.hear(now, frame)? {
