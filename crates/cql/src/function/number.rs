@@ -20,8 +20,23 @@ const QUOTIENT_DIGITS: i32 = 32;
 /// Cassandra's greatest number of digits after the point in such a quotient.
 const QUOTIENT_SCALE_MAX: i32 = 1_000;
 
-const DIVISION_BY_ZERO: &str = "a number cannot be divided by zero";
-const TOO_LONG: &str = "the result would have too many digits";
+/// The cause for which an operation has no result.
+#[derive(Clone, Copy)]
+enum NoResult {
+    TooLong,
+    DivisionByZero,
+    InfiniteDecimal,
+}
+
+impl NoResult {
+    fn reason(self, operation: &'static str) -> Reason {
+        match self {
+            NoResult::TooLong => Reason::Arithmetic { operation, problem: "the result would have too many digits" },
+            NoResult::DivisionByZero => Reason::Undefined { operation, problem: "a number cannot be divided by zero" },
+            NoResult::InfiniteDecimal => Reason::Undefined { operation, problem: "infinity is no decimal" },
+        }
+    }
+}
 
 pub(crate) fn is_number(native: Native) -> bool {
     use Native::{Bigint, Counter, Decimal, Double, Float, Int, Smallint, Tinyint, Varint};
@@ -96,7 +111,7 @@ impl Number {
                 }
             }
         };
-        check(ty, &value).map_err(|_| error(TOO_LONG))?;
+        check(ty, &value).map_err(|_| NoResult::TooLong.reason(operation))?;
         Ok(value)
     }
 
@@ -133,10 +148,7 @@ impl Number {
 
     pub(crate) fn compute(&self, operator: ArithmeticOperator, other: &Number, ty: &Type) -> Result<Number, Reason> {
         use ArithmeticOperator::{Add, Divide, Multiply, Remainder, Subtract};
-        let error = |problem| match problem {
-            TOO_LONG => Reason::Arithmetic { operation: name(operator), problem },
-            _ => Reason::Undefined { operation: name(operator), problem },
-        };
+        let error = |cause: NoResult| cause.reason(name(operator));
         match ty.thawed() {
             Type::Native(Native::Double | Native::Float) => {
                 let (a, b) = (self.float(), other.float());
@@ -150,13 +162,15 @@ impl Number {
             }
             Type::Native(Native::Decimal) => {
                 let (a, b) = (self.decimal(), other.decimal());
-                let (Some(a), Some(b)) = (a, b) else { return Err(error("infinity is no decimal")) };
+                let (Some(a), Some(b)) = (a, b) else { return Err(error(NoResult::InfiniteDecimal)) };
                 of_decimals(&a, operator, &b).map(Number::Decimal).map_err(error)
             }
             _ => {
-                let (Some(a), Some(b)) = (self.integer(), other.integer()) else { return Err(error(TOO_LONG)) };
+                let (Some(a), Some(b)) = (self.integer(), other.integer()) else {
+                    return Err(error(NoResult::TooLong));
+                };
                 Ok(Number::Integer(match operator {
-                    Divide | Remainder if b == BigInt::ZERO => return Err(error(DIVISION_BY_ZERO)),
+                    Divide | Remainder if b == BigInt::ZERO => return Err(error(NoResult::DivisionByZero)),
                     Add => a + b,
                     Subtract => a - b,
                     Multiply => a * b,
@@ -174,19 +188,19 @@ fn power_of_ten(exponent: u32) -> Option<BigInt> {
     (u64::from(exponent) * 3 <= 8 * NUMBER_BYTES_MAX as u64).then(|| BigInt::from(10).pow(exponent))
 }
 
-fn of_decimals(a: &Decimal, operator: ArithmeticOperator, b: &Decimal) -> Result<Decimal, &'static str> {
+fn of_decimals(a: &Decimal, operator: ArithmeticOperator, b: &Decimal) -> Result<Decimal, NoResult> {
     use ArithmeticOperator::{Add, Divide, Multiply, Remainder, Subtract};
     if matches!(operator, Divide | Remainder) && b.unscaled == BigInt::ZERO {
-        return Err(DIVISION_BY_ZERO);
+        return Err(NoResult::DivisionByZero);
     }
     if operator == Multiply {
-        let scale = a.scale.checked_add(b.scale).ok_or(TOO_LONG)?;
+        let scale = a.scale.checked_add(b.scale).ok_or(NoResult::TooLong)?;
         return Ok(Decimal { unscaled: &a.unscaled * &b.unscaled, scale });
     }
     let scale = a.scale.max(b.scale);
     let at_scale = |decimal: &Decimal| {
-        let power = power_of_ten(scale.abs_diff(decimal.scale)).ok_or(TOO_LONG)?;
-        Ok::<_, &'static str>(&decimal.unscaled * power)
+        let power = power_of_ten(scale.abs_diff(decimal.scale)).ok_or(NoResult::TooLong)?;
+        Ok::<_, NoResult>(&decimal.unscaled * power)
     };
     let (left, right) = (at_scale(a)?, at_scale(b)?);
     Ok(match operator {
@@ -195,7 +209,7 @@ fn of_decimals(a: &Decimal, operator: ArithmeticOperator, b: &Decimal) -> Result
         Remainder => {
             // Java's remainder drops a digit for each trailing zero of the whole quotient, down to the dividend's scale.
             let zeros = trailing_zeros(&(&left / &right)).min(scale.abs_diff(a.scale));
-            let unscaled = left % right / power_of_ten(zeros).ok_or(TOO_LONG)?;
+            let unscaled = left % right / power_of_ten(zeros).ok_or(NoResult::TooLong)?;
             Decimal { unscaled, scale: scale.saturating_sub_unsigned(zeros) }
         }
         Divide | Multiply => quotient(&left, &right, scale),
