@@ -1,26 +1,15 @@
 //! The level of checking (`docs/testing.md`), which decides how large a test is and whether it runs.
 
-use std::io::Write;
+#[path = "../../../xtask/src/test/level.rs"]
+mod of_run;
 
-#[derive(Clone, Copy, PartialEq, PartialOrd)]
-pub enum Level {
-    /// `deploy/test` and a plain `cargo test`.
-    Test,
-    /// `.ci/run`
-    Ci,
-    /// `deploy/test --all`
-    All,
-}
+pub use of_run::Level;
+use std::io::Write;
 
 impl Level {
     /// Whether this run is of this level or a higher one.
     pub fn is_on(self) -> bool {
-        self <= match std::env::var("KULA_TEST_LEVEL").as_deref() {
-            Err(_) | Ok("test") => Level::Test,
-            Ok("ci") => Level::Ci,
-            Ok("all") => Level::All,
-            Ok(other) => panic!("KULA_TEST_LEVEL is test, ci or all, not {other:?}"),
-        }
+        self <= Level::of_this_run().unwrap()
     }
 
     /// Whether a test of this level must return at once. The summary then lists it with the reason `why`.

@@ -1,11 +1,13 @@
 //! `cargo xtask test`: the tests of `cargo test --workspace`, two binaries at a time, with one summary (ADR 0025).
 
 pub mod deferred;
+mod level;
 mod summary;
 
 use crate::{cargo_command, figures, long, tidy};
 use anyhow::{Context, ensure};
 use deferred::Deferred;
+use level::Level;
 use serde_json::Value;
 use std::{
     fs::File,
@@ -35,12 +37,13 @@ struct Suite {
 }
 
 pub fn run(root: &Path) -> anyhow::Result<()> {
+    let level = Level::of_this_run().map_err(anyhow::Error::msg)?;
     let mut suites = build(root)?;
     let place = |suite: &Suite| LONGEST.iter().position(|name| *name == suite.name).unwrap_or(LONGEST.len());
     suites.sort_by_key(|suite| (place(suite), suite.name.clone()));
     let mut command = cargo_command(root);
     command.args(["test", "--locked", "--doc", "--no-fail-fast"]);
-    if std::env::var("KULA_TEST_LEVEL").is_ok_and(|level| level != "test") {
+    if level > Level::Test {
         command.arg("--workspace");
     } else {
         command.args(WITH_EXAMPLES);

@@ -102,7 +102,7 @@ fn moto() -> Option<(Server, String)> {
 fn a_bucket_fulfils_the_contract() {
     let other = std::env::var("KULA_TEST_S3").ok().map(|url| (None, url));
     let Some((_server, endpoint)) = other.or_else(|| moto().map(|(server, url)| (Some(server), url))) else {
-        let is_optional = std::env::var("KULA_TEST_LEVEL").ok().is_none_or(|level| level == "test");
+        let is_optional = level::Level::of_this_run().unwrap() == level::Level::Test;
         assert!(is_optional, "only a plain deploy/test may skip: moto is missing");
         return std::io::stderr().write_all(b"SKIPPED: a bucket's contract: run integration/s3/install\n").unwrap();
     };

@@ -4,6 +4,8 @@ mod archive;
 mod contract;
 mod coverage;
 mod damage;
+#[path = "../../../../xtask/src/test/level.rs"]
+mod level;
 mod objects;
 mod prune;
 mod restored;
