@@ -16,6 +16,7 @@ use std::{
     fs,
     io::{BufRead, BufReader, Lines},
     process::{Child, ChildStdout, Command, Stdio},
+    time::Instant,
 };
 
 const CLIENT: Config = Config { version: Version::V5, timeout: HANG };
@@ -139,7 +140,9 @@ impl Follower {
     /// Applies events up to the first mark of which this holds.
     fn until(&mut self, mirror: &mut Mirror, is_wanted: impl Fn(&Value) -> bool) -> Value {
         let mut events = self.lines.by_ref().map(|line| serde_json::from_str::<Value>(&line.unwrap()).unwrap());
+        let began = Instant::now();
         let is_last = |event: &Value| {
+            assert!(began.elapsed() < HANG, "the wanted mark does not come: {event}");
             mirror.apply(event);
             event["op"] == "mark" && is_wanted(event)
         };
@@ -202,7 +205,11 @@ fn a_mirror_ends_equal_to_its_table_through_kills_and_a_truncate_and_each_mark_s
     let mut follower = Follower::start(cluster.node(1), &[]);
     follower.until(&mut mirror, |_| true);
     cql.query("DROP TABLE shop.t").unwrap();
-    assert_eq!(follower.lines.by_ref().last().unwrap().unwrap(), r#"{"op":"drop"}"#);
+    let began = Instant::now();
+    assert_eq!(
+        follower.lines.by_ref().take_while(|_| began.elapsed() < HANG).last().unwrap().unwrap(),
+        r#"{"op":"drop"}"#
+    );
     assert!(follower.process.wait().unwrap().success());
     assert_eq!(mirror.catch_up(cluster.node(1)), [json!({ "op": "drop" }), json!({ "op": "end" })]);
 }
@@ -400,11 +407,17 @@ fn the_rust_client_resumes_after_a_kill_and_reports_a_gap() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let table = kula_client::Client::new([cluster.node(1).url()]).unwrap().table("shop.t").unwrap();
     let mut changes = table.changes(kula_client::ChangeOptions::default());
-    let mut next = |op: &str| loop {
-        match runtime.block_on(changes.next()) {
-            Ok(change) if change.as_ref().unwrap().op != op => {}
-            found => break found.map(|change| change.unwrap().event),
-        }
+    let mut next = |op: &str| {
+        let found = async {
+            loop {
+                match changes.next().await {
+                    Ok(change) if change.as_ref().unwrap().op != op => {}
+                    found => break found.map(|change| change.unwrap().event),
+                }
+            }
+        };
+        let in_time = runtime.block_on(async { tokio::time::timeout(HANG, found).await });
+        in_time.unwrap_or_else(|_| panic!("the feed brings neither {op} nor an error"))
     };
     next("mark").unwrap();
     cluster.kill(1);

@@ -76,6 +76,15 @@ fn assert_whole(node: &Client, reads: &[Read]) {
     }
 }
 
+fn run_task(node: &Client, task: &str) {
+    let id = succeeded(node.kula(&[task]));
+    wait_for(&format!("the {task} on both nodes"), HANG, || {
+        let all = node.get("/v1/tasks").json();
+        let parts = all["tasks"].as_array().unwrap().iter();
+        parts.filter(|part| part["id"] == id.trim() && part["state"] == "done").count() == 2
+    });
+}
+
 fn assert_opens_whole(commit: &str, format: u8) {
     let sandboxes = Sandboxes::new(&format!("fixture_{commit}"), 2);
     let reads = unpack(commit, &sandboxes.home.directory);
@@ -91,12 +100,7 @@ fn assert_opens_whole(commit: &str, format: u8) {
 
     // A scrub reads every byte, and a compaction merges the old SSTables with new ones.
     for task in ["scrub", "flush", "compact"] {
-        let id = succeeded(cluster.node(1).kula(&[task]));
-        wait_for(&format!("the {task} on both nodes"), HANG, || {
-            let all = cluster.node(1).get("/v1/tasks").json();
-            let parts = all["tasks"].as_array().unwrap().iter();
-            parts.filter(|part| part["id"] == id.trim() && part["state"] == "done").count() == 2
-        });
+        run_task(cluster.node(1), task);
     }
     for number in 1..=2 {
         assert!(cluster.stop(number).success());
@@ -232,8 +236,28 @@ fn an_index_of_vectors_from_before_the_upgrade_is_finalized_stays_exact_until_it
     succeeded(node.kula(&["upgrade", "finalize"]));
     succeeded(run(&format!("{create}; CREATE INDEX IF NOT EXISTS ON old.fresh (v) USING 'sai'")));
     assert!(!has_mode("old.people") && !has_mode("old.fresh"));
+
+    // The cosine to the first vector falls as the key rises.
+    let vector = |key: usize| format!("[40, {key}{}]", ", 0".repeat(126));
+    let insert = |key| format!("INSERT INTO old.fresh (k, v) VALUES ({key}, {});", vector(key));
+    succeeded(run(&String::from_iter((0..40).map(insert))));
+    run_task(node, "flush");
+    let query = format!("SELECT k FROM old.fresh ORDER BY v ANN OF {} LIMIT 10", vector(0));
+    let nearest = [Read { query, rows: (0..10).map(|key| json!({ "k": key })).collect(), expires: None }];
+    let searched_bytes = || {
+        let index = |node: &Client| {
+            let shown = succeeded(node.kula(&["table", "show", "old.fresh", "--output", "json"]));
+            serde_json::from_str::<Value>(&shown).unwrap()["indexes"][0].clone()
+        };
+        wait_for("the index", HANG, || (1..=2).all(|number| index(cluster.node(number))["state"] == "ready"));
+        assert_whole(node, &nearest);
+        index(node)["disk_bytes"].as_u64().unwrap()
+    };
+    let exact_bytes = searched_bytes();
+    // So few vectors are searched exactly in either mode. An index without codes must be, whatever its size.
     succeeded(run(&format!("DROP INDEX old.i; {create}")));
     assert!(has_mode("old.fresh"));
+    assert!((1..searched_bytes()).contains(&exact_bytes), "only the new index has codes");
 }
 
 fn assert_backup_is_restored_whole(commit: &str) {

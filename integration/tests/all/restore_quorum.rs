@@ -31,7 +31,7 @@ fn sums(sandboxes: &Sandboxes, node: usize, level: Consistency) -> Option<[usize
 }
 
 #[test]
-fn a_node_that_missed_a_restore_never_serves_the_table_without_its_rows_and_copies_them() {
+fn a_node_that_learns_of_a_missed_restore_never_serves_the_table_without_its_rows_and_copies_them() {
     let sandboxes = Sandboxes::new("restore_quorum", 3);
     let settings = ["--set", "storage.reserve=0", "--set", "repair.seal_every=1s", "--set", "hints.max_bytes=0"];
     let mut cluster = Cluster::start_with(&sandboxes, &settings);
@@ -55,10 +55,29 @@ fn a_node_that_missed_a_restore_never_serves_the_table_without_its_rows_and_copi
     let all = Some([ROWS, 2 * ROWS]);
     assert_eq!(sums(&sandboxes, 2, Consistency::Quorum), all);
 
+    // The copy needs both other replicas, so without n2 it stays unfinished.
+    cluster.kill(2);
     cluster.restart(3);
+    wait_for("n3 to learn of the restore", HANG, || {
+        assert!([None, all].contains(&sums(&sandboxes, 3, Consistency::Quorum)));
+        cluster.sentence(3).contains("incomplete")
+    });
+    wait_for("n3 to pass reads on to n1", HANG, || {
+        sums(&sandboxes, 3, Consistency::One).inspect(|found| assert_eq!(Some(*found), all)).is_some()
+    });
+    cluster.kill(1);
+    let mut cql = sandboxes.cql(3, Config::default());
+    cql.options.consistency = Consistency::One;
+    for query in ["SELECT * FROM a.t", "SELECT * FROM a.t WHERE k = 1", "SELECT * FROM a.c WHERE k = 1"] {
+        assert_eq!(cql.rows(query).ok(), None, "{query}");
+    }
+
+    [1, 2].into_iter().for_each(|number| cluster.restart(number));
     cluster.wait_linked();
     wait_for("n3 to serve the tables", HANG, || {
-        assert!([None, all].contains(&sums(&sandboxes, 3, Consistency::Quorum)));
+        for level in [Consistency::One, Consistency::Quorum] {
+            assert!([None, all].contains(&sums(&sandboxes, 3, level)), "{level:?}");
+        }
         sums(&sandboxes, 3, Consistency::All) == all
     });
     cluster.wait_complete();
