@@ -11,6 +11,7 @@ mod consumer;
 mod dice;
 mod draw;
 mod drill;
+mod excuse;
 mod failure;
 mod model;
 mod mutants;

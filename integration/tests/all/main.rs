@@ -49,6 +49,8 @@ mod demo;
 mod deploy;
 mod dev;
 mod doctor;
+#[path = "../../drill/src/excuse.rs"]
+mod drill_excuse;
 mod durability;
 mod events;
 mod faults;

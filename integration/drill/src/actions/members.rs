@@ -44,11 +44,11 @@ fn join(drill: &mut Drill) -> Outcome {
 
 fn depart(drill: &mut Drill, index: usize, change: &str) -> Outcome {
     let node = drill.cluster.nodes.remove(index);
-    drill.note_departure(change == "leave");
     commit(drill, &format!("{change} {}", node.name))?;
     wait_moved(drill)?;
     drill.snapshots.iter_mut().for_each(|snapshot| _ = snapshot.copies.lost.insert(node.name.clone()));
     drill.keyspace_mut().tables.values_mut().for_each(|table| table.end_outage());
+    drill.note_departure(change == "leave");
     drop(node);
     settle(drill)
 }

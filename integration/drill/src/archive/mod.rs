@@ -12,6 +12,7 @@ use crate::{
     consumer::now,
     dice::Dice,
     drill::Drill,
+    excuse::Excuse,
     failure::{Outcome, wrong},
     model::keyspace::Keyspace,
     world::{command::Running, sandbox::Sandbox, wait_for},
@@ -39,10 +40,14 @@ pub struct Archive {
     /// The cluster's backups, each with a time after it and the chain that was the newest before it.
     bases: BTreeMap<String, (i64, Option<String>)>,
     chain: Option<String>,
-    /// All nodes that have been members since the followers began.
+    /// The members at the last look, and the gaps that the running followers had printed by then.
     members: BTreeSet<String>,
-    /// Whether a log was lost, or a table had one replica. For 65 s after that, about the length of a story, no node may be away.
-    needs_all_nodes: bool,
+    gaps: usize,
+    /// The excuse for a gap: a node has departed, and a log is lost only with its node.
+    departure: Excuse,
+    /// The excuse for marks that wait for one absent node: a log was lost, or a table had one replica.
+    needs_all_nodes: Excuse,
+    had_one_copy: bool,
 }
 
 /// The facts in the names of a chunk and its volume (`docs/format/archive.md`).
@@ -71,9 +76,11 @@ impl Drill<'_> {
         self.archive.iter_mut().for_each(|archive| archive.moments.push(moment.clone()));
     }
 
-    /// Notes that a node departs. Its log is lost unless it is up and a follower reads it to the end.
+    /// Notes that a node has departed. Its log is lost unless it was up and a follower read it to the end.
     pub fn note_departure(&mut self, is_up: bool) {
-        self.archive.iter_mut().for_each(|archive| archive.needs_all_nodes |= !is_up || archive.followers.is_empty());
+        if let Some(archive) = self.archive.as_mut().filter(|archive| !is_up || archive.followers.is_empty()) {
+            archive.needs_all_nodes = Excuse::Caused(now());
+        }
     }
 
     fn archive(&mut self) -> &mut Archive {
@@ -93,6 +100,7 @@ pub fn take_turn(drill: &mut Drill, seed: u64, step: u64) -> Outcome {
         0 => {
             drill.tell("the followers are killed");
             drill.archive().followers.clear();
+            drill.archive().gaps = 0;
             drill.count("archive: followers killed");
         }
         1 if drill.archive().followers.len() == 1 => {
@@ -172,15 +180,22 @@ fn start_follower(drill: &mut Drill) {
 /// Notes what the last step has done, and checks that the followers have gone on.
 fn look(drill: &mut Drill) -> Outcome {
     drill.note_moment();
-    let (members, chain) = (drill.cluster.names(), newest(drill).map(|chunk| chunk.chain));
+    let (members, chunk) = (drill.cluster.names(), newest(drill));
     let own = drill.backups.iter().filter(|backup| backup.cluster == drill.cluster.number);
     let (names, archive) = (Vec::from_iter(own.map(|backup| backup.name.clone())), drill.archive());
-    let before = std::mem::replace(&mut archive.chain, chain);
+    let before = std::mem::replace(&mut archive.chain, chunk.as_ref().map(|chunk| chunk.chain.clone()));
     names.into_iter().for_each(|name| _ = archive.bases.entry(name).or_insert((now(), before.clone())));
-    archive.members.extend(members.iter().cloned());
+    if !std::mem::replace(&mut archive.members, members).is_subset(&archive.members) {
+        archive.departure = Excuse::Caused(now());
+    }
+    let gaps = archive.followers.iter().map(|follower| follower.printed().matches("GAP").count()).sum();
+    let has_wrong_gap = std::mem::replace(&mut archive.gaps, gaps) < gaps && !archive.departure.holds();
+    if let Some(Chunk { complete_until, .. }) = chunk {
+        archive.departure.take_mark(complete_until, now());
+        archive.needs_all_nodes.take_mark(complete_until, now());
+    }
     for follower in &mut archive.followers {
-        // A log is lost only with its node.
-        if follower.has_ended() || (follower.printed().contains("GAP") && archive.members == members) {
+        if follower.has_ended() || (has_wrong_gap && follower.printed().contains("GAP")) {
             return wrong(format!("a follower has ended or met a gap: {}{}", follower.printed(), follower.said()));
         }
     }
@@ -190,10 +205,13 @@ fn look(drill: &mut Drill) -> Outcome {
 /// Whether marks must advance: a follower runs, and no more nodes are away than `docs/guarantees.md` allows.
 fn can_advance(drill: &mut Drill) -> bool {
     let has_one_copy = drill.keyspace.as_ref().is_some_and(|it| it.replication_factor == 1 && !it.tables.is_empty());
-    drill.archive().needs_all_nodes |= has_one_copy;
+    // The step that took the last such table away has ended only now.
+    if std::mem::replace(&mut drill.archive().had_one_copy, has_one_copy) || has_one_copy {
+        drill.archive().needs_all_nodes = Excuse::Caused(now());
+    }
     !drill.archive().followers.is_empty()
         && (drill.cluster.is_whole()
-            || (!drill.archive().needs_all_nodes && drill.cluster.nodes.len() > 2 && drill.serves()))
+            || (!drill.archive().needs_all_nodes.holds() && drill.cluster.nodes.len() > 2 && drill.serves()))
 }
 
 /// Waits for a mark that has everything so far.

@@ -12,6 +12,7 @@ pub use history::Passage;
 use crate::{
     dice::Dice,
     drill::Drill,
+    excuse::Excuse,
     failure::{Outcome, wrong},
     model::{keyspace::Table, schema::KEYSPACE},
     world::{HANG, pause, text},
@@ -59,8 +60,10 @@ struct Feed {
     down: BTreeSet<String>,
     /// The nodes whose logs may count as lost.
     lost: BTreeSet<String>,
-    /// The fewest logs that it could do without at any time.
+    /// The fewest logs that it could do without since `excuse` began, and those that the present replicas allow.
     tolerance: usize,
+    present_tolerance: usize,
+    excuse: Excuse,
 }
 
 /// The consumers' turn after a step of the story. After the last step each must catch up.
@@ -109,10 +112,22 @@ impl Feed {
     fn follow_members(&mut self, drill: &Drill, was_reading: bool) {
         let members = drill.cluster.names();
         let gone = self.members.difference(&members).filter(|node| !was_reading || self.down.contains(*node));
-        self.lost.extend(gone.cloned());
+        let gone = Vec::from_iter(gone.cloned());
         let replicas = drill.keyspace.as_ref().map_or(1, |it| it.replication_factor).min(members.len());
-        self.tolerance = self.tolerance.min((replicas - 1) / 2);
+        let tolerance = replicas / 2;
+        if !gone.is_empty() || !self.lost.is_disjoint(&self.down) || tolerance != self.present_tolerance {
+            self.excuse = Excuse::Caused(now());
+        }
+        self.lost.extend(gone);
+        (self.tolerance, self.present_tolerance) = (self.tolerance.min(tolerance), tolerance);
         (self.members, self.down) = (members, drill.cluster.down());
+    }
+
+    fn forget_covered_losses(&mut self, complete_until: i64, arrived: i64) {
+        self.excuse.take_mark(complete_until, arrived);
+        if !self.excuse.holds() && self.lost.is_disjoint(&self.down) {
+            (self.lost, self.tolerance) = (BTreeSet::new(), self.present_tolerance);
+        }
     }
 }
 
@@ -278,6 +293,7 @@ impl Consumer {
             Ok(is_exact) => is_exact,
             Err(why) => return wrong(format!("the mirror of {name} through {} at {mark}:\n    {why}", self.node)),
         };
+        complete_until.into_iter().for_each(|until| self.feed.forget_covered_losses(until, line.arrived));
         self.cursor = Some(text(&mark["cursor"]));
         drill.count("feed: marks checked");
         drill.count_if(is_promise, "feed: marks with a time");
