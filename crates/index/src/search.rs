@@ -1,6 +1,6 @@
 //! A request to an index, and the best candidates of a search for vectors.
 
-use crate::{IndexId, Score};
+use crate::{IndexId, Order, Score};
 use kula_types::{DecoratedKey, PartitionKey};
 use std::{collections::BTreeSet, ops::Range};
 
@@ -8,17 +8,57 @@ use std::{collections::BTreeSet, ops::Range};
 pub type TermRange = Range<Vec<u8>>;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub struct Search {
+#[non_exhaustive]
+#[doc(hidden)]
+pub struct IndexQuery {
     pub index: IndexId,
-    pub wanted: Wanted,
+    pub sought: Sought,
 }
 
+impl IndexQuery {
+    pub fn new(index: IndexId, sought: Sought) -> IndexQuery {
+        IndexQuery { index, sought }
+    }
+}
+
+/// The candidates that a search wants, and the order in which it chooses them.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub enum Wanted {
-    /// The first candidates with a term in one of the ranges. Each is the key of a `Place`.
+#[doc(hidden)]
+pub enum Sought {
+    /// The first rows in token order with a term in one of the ranges. Each candidate is the key of a `Place`.
     Terms(Vec<TermRange>),
-    /// The candidates nearest to a vector, which has the bytes of CQL. Each is a key of `Nearest::into_keys`.
+    /// The first terms of a view in `order`. The ranges ascend in either order, and none is empty. Each candidate is a key of
+    /// `Leading::into_keys`.
+    View { ranges: Vec<TermRange>, order: Order },
+    /// The rows nearest to a vector, which has the bytes of CQL. Each candidate is a key of `Nearest::into_keys`.
     Nearest(Vec<u8>),
+}
+
+/// The answer of a shard or a replica to a search.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+#[doc(hidden)]
+pub struct CandidatePage {
+    /// Ascending keys, as `Sought` describes them.
+    pub keys: Vec<DecoratedKey>,
+    /// The last key that the page covers; None if it covers its whole range, as it always does for a view or a vector.
+    pub resume: Option<DecoratedKey>,
+}
+
+impl CandidatePage {
+    pub fn new(keys: Vec<DecoratedKey>, resume: Option<DecoratedKey>) -> CandidatePage {
+        CandidatePage { keys, resume }
+    }
+
+    /// The candidates of several pages, as far as all of them have looked.
+    pub fn union(pages: Vec<CandidatePage>) -> CandidatePage {
+        let resume = pages.iter().filter_map(|page| page.resume.as_ref()).min().cloned();
+        let keys = pages.into_iter().flat_map(|page| page.keys);
+        let mut keys = Vec::from_iter(keys.filter(|key| resume.as_ref().is_none_or(|end| key <= end)));
+        keys.sort_unstable();
+        keys.dedup();
+        CandidatePage { keys, resume }
+    }
 }
 
 /// The best pairs of a score and a place. Versions of a row with different vectors are different pairs.

@@ -1,7 +1,7 @@
 //! Terms: bytes that sort as values do, within a bound of length. The ranges of terms that conditions ask for.
 
 use crate::{
-    Analyzer, Form, Index, Search, Source, TermRange, Wanted,
+    Analyzer, Form, Index, IndexQuery, Sought, Source, TermRange,
     limits::{RANGES_MAX, TERM_PREFIX_BYTES},
 };
 use kula_values::{Native, Type, ValueError, key::put_sortable};
@@ -54,38 +54,42 @@ impl Index {
     }
 
     /// The search for any of these values.
-    pub fn one_of<'a>(&self, values: impl Iterator<Item = &'a [u8]>) -> Search {
+    #[doc(hidden)]
+    pub fn query_one_of<'a>(&self, values: impl Iterator<Item = &'a [u8]>) -> IndexQuery {
         self.of_forms(values.map(|value| self.form_of(value)))
     }
 
     /// The search for an entry of a map.
-    pub fn entry(&self, key: &[u8], value: &[u8]) -> Search {
+    #[doc(hidden)]
+    pub fn query_entry(&self, key: &[u8], value: &[u8]) -> IndexQuery {
         let mut form = Vec::new();
         let has_key = matches!(&self.ty, Type::Map(ty, _) if put_sortable(ty, key, &mut form).is_ok());
         self.of_forms([self.form_of(value).filter(|_| has_key).map(|value| [form, value].concat())].into_iter())
     }
 
     /// The search for the values between two bounds. It is complete only without an analyzer, which changes their order.
-    pub fn between(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Search {
+    #[doc(hidden)]
+    pub fn query_between(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> IndexQuery {
         let edge = |bound: Bound<&[u8]>, is_above: bool| {
             let (Bound::Included(value) | Bound::Excluded(value)) = bound else { return None };
             self.form_of(value).map(|form| if is_above { only(form).end } else { form })
         };
         let start = edge(from, matches!(from, Bound::Excluded(_))).unwrap_or_default();
         let end = edge(to, matches!(to, Bound::Included(_))).unwrap_or_else(|| UNSORTABLE.to_vec());
-        self.search(vec![covering(start, end)])
+        self.of_ranges(vec![covering(start, end)])
     }
 
     /// The search for the texts with a prefix, which is not empty.
-    pub fn with_prefix(&self, prefix: &[u8]) -> Search {
+    #[doc(hidden)]
+    pub fn query_prefix(&self, prefix: &[u8]) -> IndexQuery {
         // The form of a text ends with two zeros, and UTF-8 has no byte FF.
         let start = self.form_of(prefix).and_then(|form| form.strip_suffix(&[0, 0]).map(<[u8]>::to_vec));
         let start = start.unwrap_or_default();
         let end = [&start[..], &[0xff]].concat();
-        self.search(vec![covering(start, end)])
+        self.of_ranges(vec![covering(start, end)])
     }
 
-    fn of_forms(&self, forms: impl Iterator<Item = Option<Vec<u8>>>) -> Search {
+    fn of_forms(&self, forms: impl Iterator<Item = Option<Vec<u8>>>) -> IndexQuery {
         let range = |form: Option<Vec<u8>>| {
             let (is_sortable, mut term) = (form.is_some(), form.unwrap_or_default());
             finish(is_sortable, &mut term);
@@ -97,16 +101,16 @@ impl Index {
         if let ([first, .., last], RANGES_MAX..) = (&ranges[..], ranges.len()) {
             ranges = vec![first.start.clone()..last.end.clone()];
         }
-        self.search(ranges)
+        self.of_ranges(ranges)
     }
 
-    fn search(&self, mut ranges: Vec<TermRange>) -> Search {
+    fn of_ranges(&self, mut ranges: Vec<TermRange>) -> IndexQuery {
         ranges.retain(|range| range.start < range.end);
         let is_in_key_with_fields = matches!(&self.source, Source::Clustering { columns, .. } if columns.iter().any(|it| !is_always_sortable(&it.ty)));
         if is_in_key_with_fields || !is_always_sortable(self.term_type()) {
             ranges.push(only(UNSORTABLE.to_vec()));
         }
-        Search { index: self.id, wanted: Wanted::Terms(ranges) }
+        IndexQuery { index: self.id, sought: Sought::Terms(ranges) }
     }
 }
 

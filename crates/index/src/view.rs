@@ -4,7 +4,7 @@
 //! search needs no data block to name a row, or to tell whether its range has it.
 
 use crate::{
-    Entry, IndexId, Place, Search, TermRange, Wanted,
+    Entry, IndexId, IndexQuery, Place, Sought, TermRange,
     place::{AFTER, AT, BEFORE, WITHIN, put, put_place, take},
 };
 use kula_types::{ClusteringKey, ColumnId, DecoratedKey, PartitionKey, Token};
@@ -14,9 +14,9 @@ use kula_values::{
 };
 use std::ops::{Bound, Range};
 
-/// First bytes of terms. No term of an index begins with either, so a search tells by itself that it is of a view.
-const UNORDERED: u8 = 0xfd;
-const ORDERED: u8 = 0xfe;
+/// First bytes of terms. No term of an index begins with either, which `encoded_ranges` relies on.
+pub(crate) const UNORDERED: u8 = 0xfd;
+pub(crate) const ORDERED: u8 = 0xfe;
 
 /// The way from a row of a table to its key in one view.
 #[derive(Clone, Debug)]
@@ -168,22 +168,10 @@ impl ViewKey {
         }
     }
 
-    /// The search for the first terms of these ranges, or for the last. The ranges ascend, and are not empty.
-    pub fn search(&self, ranges: &[TermRange], is_reverse: bool) -> Search {
-        let directed =
-            |range: &TermRange| if is_reverse { range.end.clone()..range.start.clone() } else { range.clone() };
-        Search { index: self.id, wanted: Wanted::Terms(ranges.iter().map(directed).collect()) }
-    }
-}
-
-impl Search {
-    /// The order in which a view's terms are wanted; None for a search of an index.
-    pub fn view_order(&self) -> Option<Order> {
-        let Wanted::Terms(ranges) = &self.wanted else { return None };
-        let first = ranges
-            .first()
-            .filter(|range| matches!((&range.start).min(&range.end).first(), Some(&(UNORDERED | ORDERED))))?;
-        Some(if first.start > first.end { Order::Descending } else { Order::Ascending })
+    /// The search for the first terms of these ranges in `order`. The ranges ascend, and are not empty.
+    #[doc(hidden)]
+    pub fn query(&self, ranges: &[TermRange], order: Order) -> IndexQuery {
+        IndexQuery::new(self.id, Sought::View { ranges: ranges.to_vec(), order })
     }
 }
 
