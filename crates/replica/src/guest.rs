@@ -6,7 +6,7 @@ use kula_actor::{Lost, Reply};
 use kula_handoff::{Epoch, GuestEpochs, HandoffError, Kept, StoreHint, tables_of_epochs};
 use kula_lattice::{Join, Mutation, Partition, SlicePage};
 use kula_schema::Schema;
-use kula_storage::{ApplyOp, SetDropped, StorageError};
+use kula_storage::{SetDropped, ShardWrite, StorageError};
 use kula_types::{NodeId, Overload, TableId};
 use std::{
     mem,
@@ -26,7 +26,7 @@ impl GuestWrite {
     /// Hint that will bring the write to its owner. Once the hint is durable, `apply` gets the write for the guests'
     /// table. The request is answered as `Applied` when both are durable. If only the hint is, the outcome is
     /// *unknown*.
-    pub fn into_hint(self, apply: impl FnOnce(ApplyOp) + Send + 'static) -> StoreHint {
+    pub fn into_hint(self, apply: impl FnOnce(ShardWrite) + Send + 'static) -> StoreHint {
         let GuestWrite { owner, mut mutation, encoded, reply } = self;
         let (token, hint) = (mutation.token, encoded);
         let kept = move |answer: Result<Result<Kept, HandoffError>, Lost>| {
@@ -43,7 +43,7 @@ impl GuestWrite {
                     reply.send(Ok(Outcome::Applied));
                 }
             });
-            apply(ApplyOp::new(mutation, encoded, reply));
+            apply(ShardWrite::new(mutation, encoded, reply));
         };
         StoreHint { is_guest: true, target: owner, token, mutation: hint, reply: Reply::new(kept) }
     }

@@ -21,7 +21,7 @@ use kula_handoff::GuestEpochs;
 use kula_lattice::{Columns, Mutation, SliceLimit, SlicePage, idempotency};
 use kula_placement::Ring;
 use kula_schema::Schema;
-use kula_storage::{ApplyOp, ReadOp, StorageError};
+use kula_storage::{ShardRead, ShardWrite, StorageError};
 use kula_types::{DecoratedKey, Key, Mono, NodeId, Overload, TableId, Token};
 use std::sync::Arc;
 
@@ -40,14 +40,11 @@ pub struct View<'a> {
 /// Storage operations and answers that a batch leads to.
 #[derive(Default)]
 pub struct Effects {
-    pub apply: Vec<ApplyOp>,
-    /// Writes that the change log gets too.
-    pub apply_changes: Vec<ApplyOp>,
+    pub apply: Vec<ShardWrite>,
     pub guests: Vec<GuestWrite>,
     /// Tables of guests that can be dropped, because their owners have all of them.
     pub drop: Vec<TableId>,
-    pub read: Vec<ReadOp>,
-    pub read_columns: Vec<(ReadOp, Columns)>,
+    pub read: Vec<ShardRead>,
     pub ranges: Vec<RangeOp>,
     pub searches: Vec<SearchOp>,
     pub refused: Vec<(OutcomeReply, ReplicaError)>,
@@ -110,7 +107,7 @@ impl Machine {
         for (index, (request, columns)) in requests.into_iter().enumerate() {
             let whole = effects.read.len();
             self.take(view, index, request, effects);
-            effects.read_columns.extend(effects.read.drain(whole..).map(|op| (op, columns.clone())));
+            effects.read[whole..].iter_mut().for_each(|read| read.columns = Some(columns.clone()));
         }
     }
 
@@ -170,14 +167,12 @@ impl Machine {
                     Ok(())
                 }
                 Ok(decoded) => {
-                    let sibling_cap = matches!(origin, Origin::Client { .. });
-                    let (began, basis) = (origin.began(), origin.basis());
-                    let (encoded, reply) = (mutation, applied(reply));
-                    let (is_repair, is_hint) = (matches!(origin, Origin::Repair(_)), origin == Origin::Hint);
-                    let mutation = decoded;
-                    let is_change = is_change(view, mutation.table, origin);
-                    let ops = if is_change { &mut effects.apply_changes } else { &mut effects.apply };
-                    ops.push(ApplyOp { mutation, encoded, sibling_cap, began, basis, is_repair, is_hint, reply });
+                    let mut write = ShardWrite::new(decoded, mutation, applied(reply));
+                    write.sibling_cap = matches!(origin, Origin::Client { .. });
+                    (write.began, write.basis) = (origin.began(), origin.basis());
+                    (write.is_repair, write.is_hint) = (matches!(origin, Origin::Repair(_)), origin == Origin::Hint);
+                    write.is_change = is_change(view, write.mutation.table, origin);
+                    effects.apply.push(write);
                     Ok(())
                 }
                 Err(ReplicaError::UnknownTable { table })
@@ -211,14 +206,18 @@ impl Machine {
                     Ok(()) => {
                         let (key, limit) = (DecoratedKey::new(token, key), limit_of(&wanted));
                         let reply = read(wanted, table_floor(view.schema, table), reply);
+                        let of_shard = |table, key, slice, reply| {
+                            let mut read = ShardRead::new(table, key, slice, limit, reply);
+                            read.deadline = Some(deadline);
+                            read
+                        };
                         if of_guests {
                             let reply = seal::without_delivered_guests(view.schema, table, reply);
                             let tables = guest_tables(view, table, token);
-                            let read =
-                                |(table, reply)| ReadOp { table, key: key.clone(), slice: slice.clone(), limit, reply };
+                            let read = |(table, reply)| of_shard(table, key.clone(), slice.clone(), reply);
                             effects.read.extend(join_pages(tables, reply).map(read));
                         } else {
-                            effects.read.push(ReadOp { table, key, slice, limit, reply });
+                            effects.read.push(of_shard(table, key, slice, reply));
                         }
                         Ok(())
                     }
@@ -228,7 +227,7 @@ impl Machine {
             Op::Search(search) => {
                 let (search, span) = *search;
                 match self.check_readable(view.schema, span.table) {
-                    Ok(()) => effects.searches.push(SearchOp { search, span, deadline, reply }),
+                    Ok(()) => effects.searches.push(SearchOp { query: search.into(), span, deadline, reply }),
                     Err(refusal) => return Err((reply, refusal)),
                 }
                 Ok(())

@@ -48,12 +48,8 @@ impl Metrics {
     }
 
     pub fn count(&self, effects: &Effects) {
-        let reads = effects.read.len() + effects.read_columns.len();
-        let counts = [
-            (&self.applies, effects.apply.len() + effects.apply_changes.len()),
-            (&self.reads, reads),
-            (&self.ranges, effects.ranges.len()),
-        ];
+        let reads = effects.read.len();
+        let counts = [(&self.applies, effects.apply.len()), (&self.reads, reads), (&self.ranges, effects.ranges.len())];
         // All threads share these counters, and adding zero would still take their cache line.
         for (counter, count) in counts.into_iter().filter(|(_, count)| *count > 0) {
             counter.inc_by(count as u64);

@@ -141,7 +141,7 @@ impl Gather {
 }
 
 /// Merges the pages of several shards. The result is complete only up to the lowest key at which a shard stopped.
-pub(crate) fn merge(pages: Vec<RangePage>) -> RangePage {
+fn merge(pages: Vec<RangePage>) -> RangePage {
     let resume = pages.iter().filter_map(|page| page.resume.clone()).min();
     let rest = pages.iter().find(|page| page.resume == resume).and_then(|page| page.rest.clone());
     let rows = pages.into_iter().flat_map(|page| page.rows);

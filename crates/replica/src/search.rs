@@ -3,13 +3,11 @@
 use crate::{
     ReplicaError,
     messages::{Outcome, OutcomeReply},
-    range::merge,
 };
 use kula_actor::{Lost, Reply};
-use kula_index::{Leading, Nearest, Search, Wanted, limits::CANDIDATES_MAX};
-use kula_lattice::Partition;
+use kula_index::{CandidatePage, IndexQuery, Leading, Nearest, Sought, limits::CANDIDATES_MAX};
 use kula_storage::{
-    RangePage, SearchIndex, StorageError, StorageHandles,
+    ShardSearch, StorageError, StorageHandles,
     engine::{SearchSpan, Sharding},
     limits::RANGE_BYTES_MAX,
 };
@@ -17,7 +15,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 /// A search that passed the replica's checks.
 pub struct SearchOp {
-    pub(crate) search: Search,
+    pub(crate) query: IndexQuery,
     pub(crate) span: SearchSpan,
     pub(crate) deadline: kula_types::Mono,
     pub(crate) reply: OutcomeReply,
@@ -25,18 +23,15 @@ pub struct SearchOp {
 
 /// The answers so far. The thread that delivers the last one answers the request.
 struct Gathering {
-    answers: Vec<Result<RangePage, StorageError>>,
+    answers: Vec<Result<CandidatePage, StorageError>>,
     /// The request's reply. A lost answer drops it, which makes the outcome *unknown*.
     reply: Option<OutcomeReply>,
 }
 
 pub(crate) fn begin(storage: &StorageHandles, op: SearchOp) {
-    let deadline = op.deadline;
-    let ask = |shard: u16, question: SearchIndex| {
-        if let Err(back) =
-            storage.shards[usize::from(shard)].try_tell(kula_storage::SearchUntil::new(question, deadline))
-        {
-            back.message.search.reply.send(Err((&back.error).into()));
+    let ask = |shard: u16, question: ShardSearch| {
+        if let Err(back) = storage.shards[usize::from(shard)].try_tell(question) {
+            back.message.reply.send(Err((&back.error).into()));
         }
     };
     begin_over(storage.sharding(), ask, op);
@@ -45,18 +40,18 @@ pub(crate) fn begin(storage: &StorageHandles, op: SearchOp) {
 /// Like `begin`, with any way to reach the shards. For simulations.
 pub fn begin_over(
     sharding: Sharding,
-    mut ask: impl FnMut(u16, SearchIndex),
-    SearchOp { search, span, reply, deadline: _ }: SearchOp,
+    mut ask: impl FnMut(u16, ShardSearch),
+    SearchOp { query, span, reply, deadline }: SearchOp,
 ) {
     let shards = sharding.shards_of(span.after.token, span.through);
     if shards.is_empty() {
-        return reply.send(Ok(Outcome::Range(RangePage::default())));
+        return reply.send(Ok(Outcome::Range(CandidatePage::default().into())));
     }
     let (asked, count_max) = (shards.len(), span.count_max.clamp(1, CANDIDATES_MAX));
-    let (is_ranked, view_order) = (matches!(search.wanted, Wanted::Nearest(_)), search.view_order());
+    let query = Arc::new(query);
     let gathering = Arc::new(Mutex::new(Gathering { answers: Vec::new(), reply: Some(reply) }));
     for shard in shards {
-        let gathering = Arc::clone(&gathering);
+        let (gathering, asked_for) = (Arc::clone(&gathering), Arc::clone(&query));
         let reply = Reply::new(move |answer: Result<_, Lost>| {
             let mut state = gathering.lock().unwrap_or_else(PoisonError::into_inner);
             let Ok(answer) = answer else { return state.reply = None };
@@ -64,21 +59,17 @@ pub fn begin_over(
             let is_last = state.answers.len() == asked;
             if let Some(reply) = state.reply.take_if(|_| is_last) {
                 let pages = pages(std::mem::take(&mut state.answers));
-                reply.send(pages.map(|pages| {
-                    Outcome::Range(match view_order {
-                        Some(order) => leading(pages, Leading::new(count_max, order)),
-                        None if is_ranked => best(pages, count_max),
-                        None => first(pages, count_max),
-                    })
-                }));
+                reply.send(pages.map(|pages| Outcome::Range(join(pages, &asked_for.sought, count_max).into())));
             }
         });
-        ask(shard, SearchIndex { search: search.clone(), span: span.clone(), reply });
+        let mut search = ShardSearch::new(IndexQuery::clone(&query), span.clone(), reply);
+        search.deadline = Some(deadline);
+        ask(shard, search);
     }
 }
 
 /// The pages of all shards. While shards build the index, the refusal has the progress of these together.
-fn pages(answers: Vec<Result<RangePage, StorageError>>) -> Result<Vec<RangePage>, ReplicaError> {
+fn pages(answers: Vec<Result<CandidatePage, StorageError>>) -> Result<Vec<CandidatePage>, ReplicaError> {
     let (mut pages, mut building) = (Vec::new(), None);
     for answer in answers {
         match answer.map_err(ReplicaError::from) {
@@ -93,32 +84,34 @@ fn pages(answers: Vec<Result<RangePage, StorageError>>) -> Result<Vec<RangePage>
     building.map_or(Ok(pages), |(left_bytes, total_bytes)| Err(ReplicaError::IndexBuilding { left_bytes, total_bytes }))
 }
 
-fn first(pages: Vec<RangePage>, count_max: usize) -> RangePage {
-    let (mut page, mut bytes) = (merge(pages), 0);
-    let fits = |(key, _): &&(kula_types::DecoratedKey, Partition)| {
+/// The candidates of all shards that come first in the search's order.
+fn join(pages: Vec<CandidatePage>, sought: &Sought, count_max: usize) -> CandidatePage {
+    match sought {
+        Sought::Terms(_) => first(CandidatePage::union(pages), count_max),
+        Sought::View { order, .. } => {
+            let mut leading = Leading::new(count_max, *order);
+            pages.iter().flat_map(|page| &page.keys).for_each(|key| leading.add(key.key.as_bytes()));
+            CandidatePage::new(leading.into_keys(), None)
+        }
+        Sought::Nearest(_) => {
+            let mut nearest = Nearest::new(count_max);
+            pages.into_iter().flat_map(|page| page.keys).for_each(|key| nearest.add_key(key));
+            CandidatePage::new(nearest.into_keys(), None)
+        }
+    }
+}
+
+fn first(mut page: CandidatePage, count_max: usize) -> CandidatePage {
+    let mut bytes = 0;
+    let fits = |key: &&kula_types::DecoratedKey| {
         let before = bytes;
         bytes += key.key.as_bytes().len();
         before < RANGE_BYTES_MAX
     };
-    let count = page.rows.iter().take(count_max).take_while(fits).count();
-    if count < page.rows.len() {
-        page.rows.truncate(count);
-        page.resume = page.rows.last().map(|(key, _)| key.clone());
+    let count = page.keys.iter().take(count_max).take_while(fits).count();
+    if count < page.keys.len() {
+        page.keys.truncate(count);
+        page.resume = page.keys.last().cloned();
     }
     page
-}
-
-fn best(pages: Vec<RangePage>, count_max: usize) -> RangePage {
-    let mut nearest = Nearest::new(count_max);
-    pages.into_iter().flat_map(|page| page.rows).for_each(|(key, _)| nearest.add_key(key));
-    of_keys(nearest.into_keys())
-}
-
-fn leading(pages: Vec<RangePage>, mut leading: Leading) -> RangePage {
-    pages.iter().flat_map(|page| &page.rows).for_each(|(key, _)| leading.add(key.key.as_bytes()));
-    of_keys(leading.into_keys())
-}
-
-fn of_keys(keys: Vec<kula_types::DecoratedKey>) -> RangePage {
-    RangePage { rows: keys.into_iter().map(|key| (key, Partition::default())).collect(), ..RangePage::default() }
 }

@@ -7,7 +7,7 @@ use kula_actor::{ActorThread, Backoff, Intensity, Registry, Reply, Strategy, Sup
 use kula_clock::SystemClock;
 use kula_disk::{Access, Disk, DiskError, DiskLock, File, SimDisk, Space, log::Loss};
 use kula_lattice::{Cell, CellId, Mutation, Partition, Slice, SliceLimit};
-use kula_storage::{Read, ReadOp, StorageConfig, StorageHandles, StorageThreads, limits, open, spawn};
+use kula_storage::{ShardRead, ShardReads, StorageConfig, StorageHandles, StorageThreads, limits, open, spawn};
 use kula_testkit::Random;
 use kula_types::{Actor, ClusteringKey, ColumnId, DecoratedKey, Dot, Key, PartitionKey, TableId, Timestamp, Token};
 use std::{error::Error, sync::Arc, time::Duration};
@@ -115,8 +115,8 @@ async fn client(handles: &StorageHandles, seed: u64, until: Instant) -> Outcome<
     while Instant::now() < until {
         let (key, (reply, answer)) = (key_of(random.below(KEYS)), Reply::pair());
         let shard = &handles.shards[handles.shard_of(key.token)];
-        let op = ReadOp { table: TABLE, key, slice: Slice::all(), limit: SliceLimit::NONE, reply };
-        shard.tell(Read { ops: vec![op] })?;
+        let op = ShardRead::new(TABLE, key, Slice::all(), SliceLimit::NONE, reply);
+        shard.tell(ShardReads::new(vec![op]))?;
         count += answer.await??.partition.rows.len() as u64;
     }
     Ok(count)

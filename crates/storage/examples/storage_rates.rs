@@ -13,7 +13,8 @@ use kula_disk::{
 };
 use kula_lattice::{Cell, CellId, Mutation, Partition, Slice, SliceLimit};
 use kula_storage::{
-    Apply, ApplyOp, OpenedStorage, Read, ReadOp, StorageConfig, StorageHandles, StorageThreads, open, spawn,
+    OpenedStorage, ShardRead, ShardReads, ShardWrite, ShardWrites, StorageConfig, StorageHandles, StorageThreads, open,
+    spawn,
 };
 use kula_testkit::Random;
 use kula_types::{Actor, ClusteringKey, ColumnId, DecoratedKey, Dot, Key, PartitionKey, TableId, Timestamp, Token};
@@ -137,7 +138,7 @@ async fn writer(handles: StorageHandles, number: usize, until: tokio::time::Inst
         let (reply, answer) = Reply::pair();
         let began = tokio::time::Instant::now();
         let handle = &handles.shards[handles.shard_of(mutation.token)];
-        handle.tell(Apply { ops: vec![ApplyOp::new(mutation, encoded, reply)] })?;
+        handle.tell(ShardWrites::new(vec![ShardWrite::new(mutation, encoded, reply)]))?;
         answer.await??;
         waits.push(began.elapsed());
     }
@@ -152,14 +153,8 @@ async fn reader(handles: StorageHandles, number: usize, until: tokio::time::Inst
         let (reply, answer) = Reply::pair();
         let key = PartitionKey(Bytes::from(format!("key-{number:010}")));
         let token = token_of(number);
-        let op = ReadOp {
-            table: TableId([1; 16]),
-            key: DecoratedKey::new(token, key),
-            slice: Slice::all(),
-            limit: SliceLimit::NONE,
-            reply,
-        };
-        handles.shards[handles.shard_of(token)].tell(Read { ops: vec![op] })?;
+        let op = ShardRead::new(TableId([1; 16]), DecoratedKey::new(token, key), Slice::all(), SliceLimit::NONE, reply);
+        handles.shards[handles.shard_of(token)].tell(ShardReads::new(vec![op]))?;
         drop(answer.await??);
         count += 1;
     }

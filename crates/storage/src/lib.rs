@@ -1,7 +1,7 @@
 //! The storage engine: commit log, memtable, SSTables, manifest, identity; and the actors that own them.
 //!
 //! `engine` is synchronous over `&dyn Disk`, free of threads and actors; `actor` gives each of its parts a thread. Data
-//! enters by one message, `Apply`, a join. The rules for dropping data: `docs/mechanism/storage.md`.
+//! enters by one message, `ShardWrites`, a join. The rules for dropping data: `docs/mechanism/storage.md`.
 
 mod actor;
 pub mod config;
@@ -18,6 +18,10 @@ mod progress;
 pub mod snapshot;
 pub mod votes;
 
+pub use actor::released::{
+    Apply, ApplyChanges, ApplyOp, DropColumns, Read, ReadColumns, ReadOp, ReadTogether, SearchIndex, SearchUntil,
+    SetIndexes, TakeSnapshot,
+};
 pub use actor::{
     CommitLogActor, IdentityActor, Losses, MoreThreads, ShardActor, StorageHandles, StorageThreads, WorkerActor, spawn,
     spawn_with,
@@ -30,14 +34,13 @@ pub use identity::{
 };
 pub use kula_types::Compression;
 #[doc(hidden)]
-pub use messages::AppendToManifest;
+pub use messages::{AppendToManifest, ShardRead, ShardReads, ShardSearch, ShardWrite, ShardWrites};
 pub use messages::{
-    Apply, ApplyChanges, ApplyOp, BindCluster, CleanUp, Command, CommandEnd, Drain, DropColumns, DropTables,
-    ExtendLease, FindSstables, Flush, FlushReport, GetFootprints, GetIdentity, GetLarge, GetNewest, GetTableSizes,
-    IndexSize, Inspect, Inspected, IsDropped, RangePage, Read, ReadColumns, ReadOp, ReadRange, ReadTogether,
-    RepairRequest, RunCommand, ScrubReport, SealSnapshot, SearchIndex, SearchUntil, SetDropped, SetIndexes,
-    SetSecondaries, SetTables, Settle, ShardStatistics, SnapshotPart, SnapshotTables, Statistics, Steer, SteerCommand,
-    TableSize, TakeSnapshot, UnsealedRequest, UseNewestFormat, WritesChecked,
+    BindCluster, CleanUp, Command, CommandEnd, Drain, DropTables, ExtendLease, FindSstables, Flush, FlushReport,
+    GetFootprints, GetIdentity, GetLarge, GetNewest, GetTableSizes, IndexSize, Inspect, Inspected, IsDropped,
+    RangePage, ReadRange, RepairRequest, RunCommand, ScrubReport, SealSnapshot, SetDropped, SetSecondaries, SetTables,
+    Settle, ShardStatistics, SnapshotPart, SnapshotTables, Statistics, Steer, SteerCommand, TableSize, UnsealedRequest,
+    UseNewestFormat, WritesChecked,
 };
 pub use open::{OpenedStorage, open, open_with_progress, renew_identity};
 pub use progress::{Progress, ProgressReport};

@@ -31,7 +31,7 @@ mod waiting_siblings;
 mod writes;
 
 use crate::{
-    FlushReport, ReadOp, ReadRange, RunCommand, ShardStatistics, SnapshotTables, Steer, StorageError,
+    FlushReport, ReadRange, RunCommand, ShardRead, ShardStatistics, SnapshotTables, Steer, StorageError,
     engine::{
         IncompleteReads, Job, OwnedTokens, PageBudget, PageRead, ReadStep, Shard, SpaceStatus,
         sstable::{BlockTerms, FileId},
@@ -176,13 +176,11 @@ impl ShardMachine {
 
     /// Answers a read from memory and cached blocks. Returns the read if it must wait for the device. An error has
     /// been answered and remembered already, and is returned for the log.
-    pub fn read(&mut self, op: ReadOp) -> Result<Option<WaitingRead>, StorageError> {
-        self.read_on(op, BlockTerms::counted(None))
-    }
-
-    /// As `read`, on these terms for large rows.
-    pub fn read_on(&mut self, op: ReadOp, terms: BlockTerms) -> Result<Option<WaitingRead>, StorageError> {
-        let ReadOp { table, key, slice, limit, reply } = op;
+    /// Reads that belong together pass the same `shared` terms.
+    pub fn read(&mut self, read: ShardRead, shared: Option<&BlockTerms>) -> Result<Option<WaitingRead>, StorageError> {
+        let ShardRead { table, key, slice, limit, columns, deadline: _, reply } = read;
+        let mut terms = shared.map_or_else(|| BlockTerms::counted(None), BlockTerms::clone);
+        terms.columns = columns;
         match self.shard.begin_read_on(table, &key, &slice, limit, terms) {
             Ok(ReadStep::Done(page)) => reply.send(Ok(page)),
             Ok(ReadStep::Waits(read)) => return Ok(Some(WaitingRead::Slice { read, reply })),
@@ -262,13 +260,7 @@ impl ShardMachine {
     }
 
     /// Adds the live SSTables to a snapshot as soon as no other job holds the manifest.
-    pub fn take_snapshot(
-        &mut self,
-        take: impl Into<SnapshotTables>,
-        lowest_clock: Option<Timestamp>,
-        effects: &mut Vec<Effect>,
-    ) {
-        let take = take.into();
+    pub fn take_snapshot(&mut self, take: SnapshotTables, lowest_clock: Option<Timestamp>, effects: &mut Vec<Effect>) {
         if self.is_stopping {
             return take.reply.send(Err(StorageError::ShuttingDown));
         }

@@ -3,15 +3,15 @@
 use crate::{
     Identity, Progress, SnapshotId, StorageError,
     engine::{
-        BlockId, ClaimId, DamagedBlock, DamagedRange, Incoming, Incomplete, IncompleteReads, IndexesByTable,
-        KeyFinding, Leaf, OwnedTokens, SearchSpan, TreeRead, TreeStep,
+        BlockId, ClaimId, DamagedBlock, DamagedRange, Incoming, Incomplete, IncompleteReads, KeyFinding, Leaf,
+        OwnedTokens, SearchSpan, TreeRead, TreeStep,
     },
     snapshot::SnapshotAbout,
 };
 use bytes::Bytes;
 use kula_actor::{MailboxError, Reply};
-use kula_index::{IndexId, Search};
-use kula_lattice::{Basis, Mutation, Partition, Slice, SliceLimit, SlicePage};
+use kula_index::{CandidatePage, IndexId, IndexQuery};
+use kula_lattice::{Basis, Columns, Mutation, Partition, Slice, SliceLimit, SlicePage};
 use kula_types::{ClusterId, ClusteringKey, DecoratedKey, Mono, TableId, TableSettings, Timestamp, Token};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -20,25 +20,29 @@ use std::{
 
 /// Joins mutations, all of which must belong to this shard. Each is answered when it is as durable as the log's mode
 /// promises.
-#[derive(Debug)]
-pub struct Apply {
-    pub ops: Vec<ApplyOp>,
+#[derive(Debug, kula_actor::Message)]
+#[rtype(result = "()")]
+#[non_exhaustive]
+#[doc(hidden)]
+pub struct ShardWrites {
+    pub writes: Vec<ShardWrite>,
 }
 
-impl Apply {
-    /// Answers all requests after a mailbox refused the message.
+impl ShardWrites {
+    pub fn new(writes: Vec<ShardWrite>) -> Self {
+        ShardWrites { writes }
+    }
+
+    /// Answers all writes after a mailbox refused the message.
     pub fn refuse(self, error: &MailboxError) {
-        self.ops.into_iter().for_each(|op| op.reply.send(Err(error.into())));
+        self.writes.into_iter().for_each(|write| write.reply.send(Err(error.into())));
     }
 }
 
-/// As `Apply`, for mutations that the change log gets too.
-#[derive(Debug, kula_actor::Message)]
-#[rtype(result = "()")]
-pub struct ApplyChanges(pub Apply);
-
 #[derive(Debug)]
-pub struct ApplyOp {
+#[non_exhaustive]
+#[doc(hidden)]
+pub struct ShardWrite {
     pub mutation: Mutation,
     /// The encoded mutation, for the log.
     pub encoded: Bytes,
@@ -54,13 +58,16 @@ pub struct ApplyOp {
     pub is_repair: bool,
     /// Whether the mutation is a hint, which no owner refuses for its date.
     pub is_hint: bool,
+    /// Whether the change log gets the mutation too.
+    pub is_change: bool,
     pub reply: Reply<Result<(), StorageError>>,
 }
 
-impl ApplyOp {
+impl ShardWrite {
     /// A write that is joined whatever else is there.
+    #[inline]
     pub fn new(mutation: Mutation, encoded: Bytes, reply: Reply<Result<(), StorageError>>) -> Self {
-        ApplyOp {
+        ShardWrite {
             mutation,
             encoded,
             sibling_cap: false,
@@ -68,6 +75,7 @@ impl ApplyOp {
             basis: None,
             is_repair: false,
             is_hint: false,
+            is_change: false,
             reply,
         }
     }
@@ -76,12 +84,11 @@ impl ApplyOp {
     #[must_use]
     pub fn without_operation(self) -> Self {
         let mutation = self.mutation.without_operation();
-        ApplyOp { encoded: mutation.encode(), mutation, ..self }
+        ShardWrite { encoded: mutation.encode(), mutation, ..self }
     }
 
     pub fn incoming(&self) -> Incoming<'_> {
-        let ApplyOp { mutation, encoded, sibling_cap: _, began, basis: _, is_repair: _, is_hint: _, reply: _ } = self;
-        Incoming { mutation, bytes: encoded.len(), began: *began }
+        Incoming { mutation: &self.mutation, bytes: self.encoded.len(), began: self.began }
     }
 }
 
@@ -102,53 +109,53 @@ pub struct Settle {
 }
 
 /// Reads a slice of each of these partitions, or a page of it.
-#[derive(Debug)]
-pub struct Read {
-    pub ops: Vec<ReadOp>,
+#[derive(Debug, kula_actor::Message)]
+#[rtype(result = "()")]
+#[non_exhaustive]
+#[doc(hidden)]
+pub struct ShardReads {
+    pub reads: Vec<ShardRead>,
+    /// Whether one request needs all pages at once. They then count as one message in `storage/reads`.
+    pub are_together: bool,
 }
 
-impl Read {
-    /// Answers in place of the shard, whose mailbox did not take the message.
+impl ShardReads {
+    pub fn new(reads: Vec<ShardRead>) -> Self {
+        ShardReads { reads, are_together: false }
+    }
+
+    /// Answers all reads after a mailbox refused the message.
     pub fn refuse(self, error: &MailboxError) {
-        self.ops.into_iter().for_each(|op| op.reply.send(Err(error.into())));
-    }
-}
-
-/// As `Read`, for one request that needs all pages at once. They count as one message in `storage/reads`.
-#[derive(Debug, kula_actor::Message)]
-#[rtype(result = "()")]
-#[non_exhaustive]
-pub struct ReadTogether {
-    pub read: Read,
-}
-
-impl ReadTogether {
-    pub fn new(read: Read) -> Self {
-        ReadTogether { read }
-    }
-}
-
-/// As `Read`, where large rows are narrowed to some columns.
-#[derive(Debug, kula_actor::Message)]
-#[rtype(result = "()")]
-#[non_exhaustive]
-pub struct ReadColumns {
-    pub ops: Vec<(ReadOp, kula_lattice::Columns)>,
-}
-
-impl ReadColumns {
-    pub fn new(ops: Vec<(ReadOp, kula_lattice::Columns)>) -> Self {
-        ReadColumns { ops }
+        self.reads.into_iter().for_each(|read| read.reply.send(Err(error.into())));
     }
 }
 
 #[derive(Debug)]
-pub struct ReadOp {
+#[non_exhaustive]
+#[doc(hidden)]
+pub struct ShardRead {
     pub table: TableId,
     pub key: DecoratedKey,
     pub slice: Slice,
     pub limit: SliceLimit,
+    /// The columns to which large rows are narrowed; None for all.
+    pub columns: Option<Columns>,
+    /// The time from which nobody waits for the answer.
+    pub deadline: Option<Mono>,
     pub reply: Reply<Result<SlicePage, StorageError>>,
+}
+
+impl ShardRead {
+    #[inline]
+    pub fn new(
+        table: TableId,
+        key: DecoratedKey,
+        slice: Slice,
+        limit: SliceLimit,
+        reply: Reply<Result<SlicePage, StorageError>>,
+    ) -> Self {
+        ShardRead { table, key, slice, limit, columns: None, deadline: None, reply }
+    }
 }
 
 /// Reads a page of whole partitions of a table in this shard, in the order of tokens and keys, or the next part of a wide
@@ -341,15 +348,6 @@ pub enum Steer {
 }
 
 /// Adds the shard's SSTables to a snapshot as hard links. Data in memory is left out, so a flush should come first.
-#[derive(Debug)]
-pub struct TakeSnapshot {
-    pub id: SnapshotId,
-    /// The table; None for all tables.
-    pub table: Option<TableId>,
-    pub reply: Reply<Result<SnapshotPart, StorageError>>,
-}
-
-/// As `TakeSnapshot`, for any set of tables.
 #[derive(Debug, kula_actor::Message)]
 #[rtype(result = "()")]
 pub struct SnapshotTables {
@@ -357,12 +355,6 @@ pub struct SnapshotTables {
     /// The tables; None for all.
     pub tables: Option<Arc<BTreeSet<TableId>>>,
     pub reply: Reply<Result<SnapshotPart, StorageError>>,
-}
-
-impl From<TakeSnapshot> for SnapshotTables {
-    fn from(TakeSnapshot { id, table, reply }: TakeSnapshot) -> Self {
-        SnapshotTables { id, tables: table.map(|table| Arc::new([table].into())), reply }
-    }
 }
 
 /// Size of the part that one shard added to a snapshot.
@@ -383,7 +375,7 @@ pub struct SealSnapshot {
 }
 
 /// Sets how the files of the schema's tables are merged and stored from now on. Tables that are missing have the default.
-/// A seal must follow every `Apply` that was checked without it, so only `replica` sends this message.
+/// A seal must follow every write that was checked without it, so only `replica` sends this message.
 #[derive(Debug)]
 pub struct SetTables {
     pub settings: Arc<BTreeMap<TableId, TableSettings>>,
@@ -502,13 +494,6 @@ pub struct UseNewestFormat;
 #[doc(hidden)]
 pub struct AppendToManifest {}
 
-/// The dropped columns of all tables, whose cells reads and merges leave out.
-#[derive(Debug, kula_actor::Message)]
-#[rtype(result = "()")]
-pub struct DropColumns {
-    pub columns: Arc<crate::engine::DroppedColumns>,
-}
-
 /// Asks for the very large rows and partitions of a shard.
 #[derive(Debug, kula_actor::Message)]
 #[rtype(result = "()")]
@@ -516,14 +501,7 @@ pub struct GetLarge {
     pub reply: Reply<crate::engine::Sizes>,
 }
 
-/// The secondary indexes of all tables. Those that are missing are dropped.
-#[derive(Debug, kula_actor::Message)]
-#[rtype(result = "()")]
-pub struct SetIndexes {
-    pub indexes: Arc<IndexesByTable>,
-}
-
-/// As `SetIndexes`, with the tables' materialized views.
+/// The indexes and materialized views of all tables. Those that are missing are dropped.
 #[derive(Debug, kula_actor::Message)]
 #[rtype(result = "()")]
 #[non_exhaustive]
@@ -537,27 +515,22 @@ impl SetSecondaries {
     }
 }
 
-/// Finds candidates by an index in this shard. They are the keys of a page whose partitions are empty.
+/// Finds candidates by an index or a view in this shard.
 #[derive(Debug, kula_actor::Message)]
 #[rtype(result = "()")]
-pub struct SearchIndex {
-    pub search: Search,
-    pub span: SearchSpan,
-    pub reply: Reply<Result<RangePage, StorageError>>,
-}
-
-/// As `SearchIndex`, for a search that stops at its deadline.
-#[derive(kula_actor::Message, Debug)]
-#[rtype(result = "()")]
 #[non_exhaustive]
-pub struct SearchUntil {
-    pub search: SearchIndex,
-    pub deadline: kula_types::Mono,
+#[doc(hidden)]
+pub struct ShardSearch {
+    pub query: IndexQuery,
+    pub span: SearchSpan,
+    /// The time at which the search stops.
+    pub deadline: Option<Mono>,
+    pub reply: Reply<Result<CandidatePage, StorageError>>,
 }
 
-impl SearchUntil {
-    pub fn new(search: SearchIndex, deadline: kula_types::Mono) -> Self {
-        SearchUntil { search, deadline }
+impl ShardSearch {
+    pub fn new(query: IndexQuery, span: SearchSpan, reply: Reply<Result<CandidatePage, StorageError>>) -> Self {
+        ShardSearch { query, span, deadline: None, reply }
     }
 }
 

@@ -6,7 +6,7 @@ use futures::future::join_all;
 use kula_actor::Reply;
 use kula_disk::{Disk, DiskError};
 use kula_storage::{
-    Progress, SealSnapshot, SnapshotId, StorageHandles, TakeSnapshot,
+    Progress, SealSnapshot, SnapshotId, SnapshotTables, StorageHandles,
     snapshot::{self, Snapshot, SnapshotAbout},
 };
 use kula_types::{TableId, Timestamp};
@@ -64,7 +64,8 @@ impl NewSnapshot {
         let id = SnapshotId(self.id.0);
         let parts = storage.shards.iter().map(|shard| {
             let (reply, part) = Reply::pair();
-            drop(shard.tell_forced(TakeSnapshot { id, table: self.table, reply }));
+            let tables = self.table.map(|table| std::sync::Arc::new([table].into()));
+            drop(shard.tell_forced(SnapshotTables { id, tables, reply }));
             async move {
                 let part = part.await.map_err(|lost| lost.to_string())?.map_err(|error| error.to_string())?;
                 progress.expect(part.bytes);

@@ -18,7 +18,7 @@ use kula_placement::Ring;
 use kula_replica::{Fence, Op, Origin, RangePage, ReplicaError, Request, SchemaState};
 use kula_schema::{Schema, Table};
 use kula_storage::{
-    Apply, ApplyOp, Read, ReadOp, ReadRange, Settle, SyncMode,
+    ReadRange, Settle, ShardRead, ShardReads, ShardWrite, ShardWrites, SyncMode,
     limits::{RANGE_BYTES_MAX, RANGE_PARTITIONS_MAX},
 };
 use kula_transport::{Outbound, TransportError};
@@ -205,11 +205,13 @@ impl Host for NodeHost {
     ) -> Later<Result<Vec<SlicePage>, Refusal>> {
         let op = |(slice, limit)| {
             let (reply, page) = Reply::pair();
-            (ReadOp { table, key: key.clone(), slice, limit, reply }, page)
+            (ShardRead::new(table, key.clone(), slice, limit, reply), page)
         };
         let (ops, pending): (Vec<_>, Vec<_>) = slices.into_iter().map(op).unzip();
-        if let Err(refused) = self.shard(key.token).try_tell(kula_storage::ReadTogether::new(Read { ops })) {
-            refused.message.read.refuse(&refused.error);
+        let mut reads = ShardReads::new(ops);
+        reads.are_together = true;
+        if let Err(refused) = self.shard(key.token).try_tell(reads) {
+            refused.message.refuse(&refused.error);
         }
         Box::pin(async move {
             let mut pages = Vec::with_capacity(pending.len());
@@ -222,8 +224,9 @@ impl Host for NodeHost {
 
     fn store(&self, mutation: Mutation, takes_reserve: bool) -> Later<Result<(), Refusal>> {
         let (shard, encoded, (reply, stored)) = (self.shard(mutation.token), mutation.encode(), Reply::pair());
-        let ops = vec![ApplyOp { is_repair: takes_reserve, ..ApplyOp::new(mutation, encoded, reply) }];
-        if let Err(refused) = shard.try_tell(Apply { ops }) {
+        let mut write = ShardWrite::new(mutation, encoded, reply);
+        write.is_repair = takes_reserve;
+        if let Err(refused) = shard.try_tell(ShardWrites::new(vec![write])) {
             refused.message.refuse(&refused.error);
         }
         Box::pin(stored.map(served))

@@ -18,7 +18,7 @@ use kula_placement::{KeyspaceSettings, Partitioner, Ring, RingContextKey, RingNo
 use kula_replica::{Op, Outcome};
 use kula_schema::Schema;
 use kula_storage::{
-    ApplyOp, Progress, RepairRequest, StorageConfig, StorageError, SyncMode,
+    Progress, RepairRequest, ShardWrite, StorageConfig, StorageError, SyncMode,
     engine::{Incomplete, Sharding},
     machine::{self as storage, MergeConfig, ShardMachine},
 };
@@ -394,7 +394,7 @@ impl Member {
         let mutation = Mutation::decode(&encoded).unwrap();
         let shard = usize::from(self.sharding.shard_of(mutation.token));
         let (reply, applied) = Reply::pair();
-        let op = ApplyOp::new(mutation, encoded, reply);
+        let op = ShardWrite::new(mutation, encoded, reply);
         self.in_shard(shard, |machine, effects| assert_eq!(machine.apply(vec![op], effects), 0));
         assert!(matches!(applied.now_or_never(), Some(Ok(Ok(())))));
     }
@@ -425,7 +425,7 @@ impl Member {
         let answer = event(machine, &mut effects);
         while let Some(effect) = effects.pop() {
             match effect {
-                storage::Effect::Append { .. } | storage::Effect::AppendChanges { .. } => {
+                storage::Effect::Append { .. } => {
                     self.logged += 1;
                     machine.logged(1, &Ok(Position { segment: 0, offset: self.logged }), Mono::default(), &mut effects);
                 }

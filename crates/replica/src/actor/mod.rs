@@ -1,7 +1,7 @@
 //! The replica's actor: passes batches to the machine, and its effects to the shard. Decides nothing.
 //!
 //! The replica runs on the thread of its shard, so a request changes threads only on its way from and to the
-//! coordinator. The batches that one mailbox poll delivers become one `Apply` and one `Read`, which gives the commit
+//! coordinator. The batches that one mailbox poll delivers become one `ShardWrites` and one `ShardReads`, which gives the commit
 //! log larger groups. A panic fences the node, because it may concern data.
 
 mod inbound;
@@ -27,7 +27,7 @@ use kula_clock::Clock;
 use kula_handoff::{GuestEpochs, Handoff};
 use kula_ring::{RingActor, RingHandle};
 use kula_schema::Schema;
-use kula_storage::{Apply, ApplyOp, DropTables, Read, ShardActor, StorageHandles, UseNewestFormat};
+use kula_storage::{DropTables, ShardActor, ShardReads, ShardWrite, ShardWrites, StorageHandles, UseNewestFormat};
 use kula_transport::Peers;
 use kula_types::{TableId, Token};
 use kula_wire::Service;
@@ -280,19 +280,8 @@ impl ReplicaActor {
     fn flush(&mut self, _: &mut KulaContext<Self>) {
         self.metrics.count(&self.effects);
         self.effects.answer();
-        let Effects {
-            apply,
-            apply_changes,
-            guests,
-            drop: dropped,
-            read,
-            read_columns,
-            ranges,
-            searches,
-            pull_ring,
-            pull_schema,
-            ..
-        } = mem::take(&mut self.effects);
+        let Effects { apply, guests, drop: dropped, read, ranges, searches, pull_ring, pull_schema, .. } =
+            mem::take(&mut self.effects);
         // A busy actor may refuse the message. The next request that reveals the gap sends it again.
         if let Some(from) = pull_ring {
             drop(self.ring_actor.tell(kula_ring::Pull { from }));
@@ -308,33 +297,23 @@ impl ReplicaActor {
         if !apply.is_empty() {
             apply_to(&self.shard, apply);
         }
-        if !apply_changes.is_empty()
-            && let Err(back) = self.shard.try_tell(kula_storage::ApplyChanges(Apply { ops: apply_changes }))
-        {
-            back.message.0.refuse(&back.error);
-        }
         let hint = |guest: GuestWrite| {
             let shard = self.shard.clone();
             guest.into_hint(move |op| apply_to(&shard, vec![op]))
         };
         self.handoff.store(guests.into_iter().map(hint).collect());
         if !read.is_empty()
-            && let Err(back) = self.shard.try_tell(Read { ops: read })
+            && let Err(back) = self.shard.try_tell(ShardReads::new(read))
         {
             back.message.refuse(&back.error);
-        }
-        if !read_columns.is_empty()
-            && let Err(back) = self.shard.try_tell(kula_storage::ReadColumns::new(read_columns))
-        {
-            Read { ops: back.message.ops.into_iter().map(|(op, _)| op).collect() }.refuse(&back.error);
         }
         ranges.into_iter().for_each(|op| range::begin(&self.storage, op));
         searches.into_iter().for_each(|op| search::begin(&self.storage, op));
     }
 }
 
-fn apply_to(shard: &ActorRef<ShardActor>, ops: Vec<ApplyOp>) {
-    if let Err(back) = shard.try_tell(Apply { ops }) {
+fn apply_to(shard: &ActorRef<ShardActor>, ops: Vec<ShardWrite>) {
+    if let Err(back) = shard.try_tell(ShardWrites::new(ops)) {
         back.message.refuse(&back.error);
     }
 }

@@ -5,7 +5,7 @@
 use super::{Message, Process};
 use kula_actor::MailboxError;
 use kula_handoff::HandoffError;
-use kula_storage::{Apply, Read, StorageError, machine::commit_log::CommitLogEvent};
+use kula_storage::{ShardReads, ShardWrites, StorageError, machine::commit_log::CommitLogEvent};
 use kula_types::Overload;
 use std::sync::Arc;
 
@@ -16,8 +16,8 @@ impl Process {
         let full = MailboxError::Overloaded(Overload::count(&path, depth, cap));
         match message {
             Message::Replica { batch, .. } => batch.refuse(&full),
-            Message::Apply { ops, .. } => Apply { ops }.refuse(&full),
-            Message::Read { ops, .. } => Read { ops }.refuse(&full),
+            Message::Apply { ops, .. } => ShardWrites::new(ops).refuse(&full),
+            Message::Read { ops, .. } => ShardReads::new(ops).refuse(&full),
             Message::ReadRange { question, .. } => question.refuse(&full),
             Message::Search { question, .. } => question.reply.send(Err((&full).into())),
             Message::RunRead { read } => read.refuse(&full),

@@ -34,7 +34,7 @@ use kula_replica::{ReplicaBatch, Request};
 use kula_ring::{MemberTracker, RingChange, RingError};
 use kula_schema::Schema;
 use kula_storage::{
-    ApplyOp, IdentityFile, ReadOp, ReadRange, SearchIndex, StorageError,
+    IdentityFile, ReadRange, ShardRead, ShardSearch, ShardWrite, StorageError,
     engine::{Done, Job, JobError, Sharding, SpaceStatus},
     machine::{WaitingRead, Wake, commit_log::CommitLogEvent},
 };
@@ -51,11 +51,11 @@ pub enum Message {
     // Storage.
     Apply {
         shard: usize,
-        ops: Vec<ApplyOp>,
+        ops: Vec<ShardWrite>,
     },
     Read {
         shard: usize,
-        ops: Vec<ReadOp>,
+        ops: Vec<ShardRead>,
     },
     ReadRange {
         shard: usize,
@@ -63,7 +63,7 @@ pub enum Message {
     },
     Search {
         shard: usize,
-        question: Box<SearchIndex>,
+        question: Box<ShardSearch>,
     },
     Log {
         event: CommitLogEvent,

@@ -24,7 +24,6 @@ impl Process {
         let mut effects = Effects::default();
         self.replicas[shard].step(view, ReplicaBatch { requests }, &mut effects);
         effects.answer();
-        effects.apply.append(&mut effects.apply_changes);
         let Effects { apply, guests, drop: dropped, read, ranges, searches, pull_ring, pull_schema, .. } = effects;
         step.later.extend(pull_ring.map(|from| (0, Message::RingPull { from })));
         step.later.extend(pull_schema.map(|from| (0, Message::CatalogPull { from })));

@@ -9,7 +9,7 @@ use kula_clock::{Clock, Random};
 use kula_disk::{Disk, SimDisk};
 use kula_fault::{Mutant, planted};
 use kula_storage::{
-    ReadOp, StorageError, SyncMode,
+    ShardRead, StorageError, SyncMode,
     engine::{CommitLog, Job, Shard},
     limits,
     machine::{
@@ -92,8 +92,8 @@ impl Process {
         event(&mut self.storage.shards[shard], lowest, &mut effects);
         for effect in effects {
             match effect {
-                Effect::Append { encoded } | Effect::AppendChanges { encoded } => {
-                    let event = CommitLogEvent::Append { shard: number(shard), encoded };
+                Effect::Append { encoded, .. } => {
+                    let event = CommitLogEvent::Append { shard: number(shard), encoded, changes: Vec::new() };
                     step.later.push((0, Message::Log { event }));
                 }
                 Effect::Run { job, after } => step.later.push((micros(after), Message::RunJob { job: Box::new(job) })),
@@ -114,13 +114,13 @@ impl Process {
         }
     }
 
-    pub(super) fn shard_read(&mut self, shard: usize, ops: Vec<ReadOp>, step: &mut Step) {
+    pub(super) fn shard_read(&mut self, shard: usize, ops: Vec<ShardRead>, step: &mut Step) {
         for op in ops {
             if planted(Mutant::NotFoundAfterStart) && micros(self.now().0) < self.born + 3 * SECOND {
                 op.reply.send(Ok(kula_lattice::SlicePage::empty(op.slice)));
                 continue;
             }
-            if let Ok(Some(read)) = self.storage.shards[shard].read(op) {
+            if let Ok(Some(read)) = self.storage.shards[shard].read(op, None) {
                 step.later.push((step.random.next() % (5 * MILLISECOND), Message::RunRead { read: Box::new(read) }));
             }
         }

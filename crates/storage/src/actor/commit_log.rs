@@ -38,8 +38,8 @@ pub(super) struct Attach {
 pub(super) struct Append {
     pub shard: u16,
     pub encoded: Vec<Bytes>,
-    /// Whether the change log gets them too.
-    pub are_changes: bool,
+    /// Positions in `encoded` of the mutations that the change log gets too.
+    pub changes: Vec<usize>,
 }
 
 /// The change log has durable copies of its records before `until`.
@@ -165,12 +165,8 @@ impl Handler<Attach> for CommitLogActor {
 impl Handler<Append> for CommitLogActor {
     type Result = ();
 
-    fn handle(&mut self, Append { shard, encoded, are_changes }: Append, ctx: &mut Self::Context) {
-        let event = match are_changes {
-            true => CommitLogEvent::AppendChanges { shard, encoded },
-            false => CommitLogEvent::Append { shard, encoded },
-        };
-        self.step(event, ctx);
+    fn handle(&mut self, Append { shard, encoded, changes }: Append, ctx: &mut Self::Context) {
+        self.step(CommitLogEvent::Append { shard, encoded, changes }, ctx);
     }
 }
 

@@ -10,6 +10,7 @@ mod courtesy;
 mod identity;
 mod losses;
 mod read_costs;
+pub(crate) mod released;
 mod shard;
 mod worker;
 

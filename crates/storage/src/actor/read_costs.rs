@@ -1,13 +1,13 @@
 //! Measures the SSTables and tombstones of sampled reads, by table.
 
 use crate::{
-    RangePage, ReadOp, ReadRange,
+    RangePage, ReadRange, ShardRead,
     engine::{Shard, sstable::TokenSpan},
 };
 use kula_types::Mono;
 use kula_usage::TableMeters;
 
-pub(super) fn watch_read(meters: &mut TableMeters, shard: &Shard, mut op: ReadOp, now: Mono) -> ReadOp {
+pub(super) fn watch_read(meters: &mut TableMeters, shard: &Shard, mut op: ShardRead, now: Mono) -> ShardRead {
     let meter = meters.of(op.table, now);
     if let Some(weight) = meter.reading(now) {
         let (meter, sstables) = (meter.clone(), shard.sstables_with(op.table, &op.key).len() as u64);

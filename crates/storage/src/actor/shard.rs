@@ -11,10 +11,10 @@ use super::{
 };
 use crate::engine::sstable::BlockTerms;
 use crate::{
-    Apply, CleanUp, Drain, DropColumns, DropTables, FindSstables, Flush, GetFootprints, GetLarge, GetNewest,
-    GetTableSizes, Read, ReadRange, RepairRequest, RunCommand, SearchIndex, SetDropped, SetIndexes, SetTables, Settle,
-    SnapshotTables, Statistics, SteerCommand, StorageError, TakeSnapshot, UseNewestFormat, WritesChecked,
-    engine::{Job, LossSearch, PageRead, SpaceStatus},
+    CleanUp, Drain, DropTables, FindSstables, Flush, GetFootprints, GetLarge, GetNewest, GetTableSizes, ReadRange,
+    RepairRequest, RunCommand, SetDropped, SetTables, Settle, ShardReads, ShardSearch, ShardWrites, SnapshotTables,
+    Statistics, SteerCommand, StorageError, UseNewestFormat, WritesChecked,
+    engine::{Job, LossSearch, SpaceStatus},
     limits,
     machine::{Effect, ShardMachine, WaitingRead},
     metrics::ShardMetrics,
@@ -37,7 +37,7 @@ use std::{
 };
 
 pub struct ShardActor {
-    machine: ShardMachine,
+    pub(super) machine: ShardMachine,
     clock: Arc<dyn Clock>,
     actors: Actors,
     /// Set when the node stops: replies that wait until all writes are answered.
@@ -98,14 +98,6 @@ pub(super) struct SpaceChanged {
     pub space: SpaceStatus,
 }
 
-impl Message for Apply {
-    type Result = ();
-}
-
-impl Message for Read {
-    type Result = ();
-}
-
 impl Message for ReadRange {
     type Result = ();
 }
@@ -135,10 +127,6 @@ impl Message for RunCommand {
 }
 
 impl Message for SteerCommand {
-    type Result = ();
-}
-
-impl Message for TakeSnapshot {
     type Result = ();
 }
 
@@ -208,8 +196,7 @@ impl ShardActor {
 
     fn run(&mut self, effect: Effect, ctx: &mut KulaContext<Self>) {
         match effect {
-            Effect::Append { encoded } => self.append(encoded, false),
-            Effect::AppendChanges { encoded } => self.append(encoded, true),
+            Effect::Append { encoded, changes } => self.append(encoded, changes),
             Effect::Run { job, after } if after.is_zero() => self.hand_over(job, ctx),
             Effect::Run { job, after } => {
                 ctx.run_later(after, |actor, ctx| actor.hand_over(job, ctx));
@@ -255,21 +242,8 @@ impl ShardActor {
         }
     }
 
-    fn read(&mut self, ops: impl Iterator<Item = (crate::ReadOp, BlockTerms)>, ctx: &mut KulaContext<Self>) {
-        let now = self.clock.mono();
-        for (op, terms) in ops {
-            self.metrics.read();
-            let op = watch_read(&mut self.meters, self.machine.shard(), op, now);
-            match self.machine.read_on(op, terms) {
-                Ok(None) => {}
-                Ok(Some(read)) => self.read_elsewhere(read, ctx),
-                Err(error) => self.say_damage(&error),
-            }
-        }
-    }
-
-    fn append(&mut self, encoded: Vec<Bytes>, are_changes: bool) {
-        let append = Append { shard: self.machine.shard().index(), encoded, are_changes };
+    fn append(&mut self, encoded: Vec<Bytes>, changes: Vec<usize>) {
+        let append = Append { shard: self.machine.shard().index(), encoded, changes };
         if let Err(error) = self.actors.log.tell(append) {
             self.metrics.refused(self.machine.append_refused(&StorageError::from(&error)));
         }
@@ -289,10 +263,10 @@ impl ShardActor {
     /// is free.
     fn read_elsewhere(&mut self, read: WaitingRead, ctx: &KulaContext<Self>) {
         let unfinished = |reader: &&Reader| reader.unfinished.load(Ordering::Relaxed);
-        let is_linear = matches!(&read, WaitingRead::Range { read: PageRead::Index(search), .. } if search.is_linear());
+        let is_linear = matches!(&read, WaitingRead::Search { read, .. } if read.is_linear());
         // A scan cannot know the size of its rows beforehand, so those that may meet a large one take turns at one thread.
         let may_be_large = matches!(&read, WaitingRead::Range { read, .. }
-            if read.table().is_some_and(|table| self.machine.has_large_rows(table)));
+            if self.machine.has_large_rows(read.table()));
         let readers = self.actors.readers.iter().rev().take(if may_be_large {
             1
         } else if is_linear {
@@ -395,20 +369,11 @@ impl Actor for ShardActor {
 
 kula_actor::supervised!(ShardActor);
 
-impl Handler<Apply> for ShardActor {
+impl Handler<ShardWrites> for ShardActor {
     type Result = ();
 
-    fn handle(&mut self, Apply { ops }: Apply, ctx: &mut Self::Context) {
-        let refused = self.step(ctx, |machine, effects| machine.apply(ops, effects));
-        self.metrics.refused(refused);
-    }
-}
-
-impl Handler<crate::ApplyChanges> for ShardActor {
-    type Result = ();
-
-    fn handle(&mut self, crate::ApplyChanges(Apply { ops }): crate::ApplyChanges, ctx: &mut Self::Context) {
-        let refused = self.step(ctx, |machine, effects| machine.apply_changes(ops, effects));
+    fn handle(&mut self, ShardWrites { writes }: ShardWrites, ctx: &mut Self::Context) {
+        let refused = self.step(ctx, |machine, effects| machine.apply(writes, effects));
         self.metrics.refused(refused);
     }
 }
@@ -435,28 +400,20 @@ impl Handler<Logged> for ShardActor {
     }
 }
 
-impl Handler<Read> for ShardActor {
+impl Handler<ShardReads> for ShardActor {
     type Result = ();
 
-    fn handle(&mut self, Read { ops }: Read, ctx: &mut Self::Context) {
-        self.read(ops.into_iter().map(|op| (op, BlockTerms::counted(None))), ctx);
-    }
-}
-
-impl Handler<crate::ReadTogether> for ShardActor {
-    type Result = ();
-
-    fn handle(&mut self, together: crate::ReadTogether, ctx: &mut Self::Context) {
-        let terms = if together.read.ops.len() > 1 { BlockTerms::shared() } else { BlockTerms::counted(None) };
-        self.read(together.read.ops.into_iter().map(|op| (op, terms.clone())), ctx);
-    }
-}
-
-impl Handler<crate::ReadColumns> for ShardActor {
-    type Result = ();
-
-    fn handle(&mut self, read: crate::ReadColumns, ctx: &mut Self::Context) {
-        self.read(read.ops.into_iter().map(|(op, columns)| (op, BlockTerms::counted(Some(columns)))), ctx);
+    fn handle(&mut self, ShardReads { reads, are_together }: ShardReads, ctx: &mut Self::Context) {
+        let (now, shared) = (self.clock.mono(), (are_together && reads.len() > 1).then(BlockTerms::shared));
+        for read in reads {
+            self.metrics.read();
+            let read = watch_read(&mut self.meters, self.machine.shard(), read, now);
+            match self.machine.read(read, shared.as_ref()) {
+                Ok(None) => {}
+                Ok(Some(read)) => self.read_elsewhere(read, ctx),
+                Err(error) => self.say_damage(&error),
+            }
+        }
     }
 }
 
@@ -545,15 +502,6 @@ impl Handler<SetTables> for ShardActor {
     }
 }
 
-impl Handler<DropColumns> for ShardActor {
-    type Result = ();
-
-    fn handle(&mut self, DropColumns { columns }: DropColumns, _: &mut Self::Context) {
-        let sets = columns.iter().map(|(table, ids)| (*table, kula_lattice::ColumnSet::of(ids)));
-        self.machine.drop_columns(Arc::new(sets.collect()));
-    }
-}
-
 impl Handler<crate::SetSecondaries> for ShardActor {
     type Result = ();
 
@@ -562,34 +510,17 @@ impl Handler<crate::SetSecondaries> for ShardActor {
     }
 }
 
-impl Handler<SetIndexes> for ShardActor {
+impl Handler<ShardSearch> for ShardActor {
     type Result = ();
 
-    fn handle(&mut self, SetIndexes { indexes }: SetIndexes, ctx: &mut Self::Context) {
-        self.step(ctx, |machine, effects| machine.set_indexes(indexes, effects));
-    }
-}
-
-impl Handler<SearchIndex> for ShardActor {
-    type Result = ();
-
-    fn handle(&mut self, search: SearchIndex, ctx: &mut Self::Context) {
-        if let Some(read) = self.machine.search(search) {
-            self.read_elsewhere(read, ctx);
-        }
-    }
-}
-
-impl Handler<crate::SearchUntil> for ShardActor {
-    type Result = ();
-
-    fn handle(&mut self, crate::SearchUntil { search, deadline }: crate::SearchUntil, ctx: &mut Self::Context) {
-        let Some(mut read) = self.machine.search(search) else { return };
-        if let WaitingRead::Range { read: PageRead::Index(search), .. } = &mut read {
+    fn handle(&mut self, search: ShardSearch, ctx: &mut Self::Context) {
+        let deadline = search.deadline;
+        let Some(mut waiting) = self.machine.search(search) else { return };
+        if let (WaitingRead::Search { read, .. }, Some(deadline)) = (&mut waiting, deadline) {
             let clock = self.clock.clone();
-            search.is_late = Box::new(move || clock.mono() >= deadline);
+            read.is_late = Box::new(move || clock.mono() >= deadline);
         }
-        self.read_elsewhere(read, ctx);
+        self.read_elsewhere(waiting, ctx);
     }
 }
 
@@ -681,15 +612,6 @@ impl Handler<SnapshotTables> for ShardActor {
     type Result = ();
 
     fn handle(&mut self, take: SnapshotTables, ctx: &mut Self::Context) {
-        let lowest_clock = self.clock.lowest();
-        self.step(ctx, |machine, effects| machine.take_snapshot(take, lowest_clock, effects));
-    }
-}
-
-impl Handler<TakeSnapshot> for ShardActor {
-    type Result = ();
-
-    fn handle(&mut self, take: TakeSnapshot, ctx: &mut Self::Context) {
         let lowest_clock = self.clock.lowest();
         self.step(ctx, |machine, effects| machine.take_snapshot(take, lowest_clock, effects));
     }

@@ -4,7 +4,6 @@
 
 use super::{
     scan::{PageBudget, Scan, ScanOptions},
-    secondary::IndexRead,
     settings::ReadPurge,
     sstable::{BlockTerms, Contents, Sstable, SstableError},
 };
@@ -62,20 +61,17 @@ pub struct PartRead {
     pub(crate) read: SliceRead,
 }
 
-/// A read that answers a `ReadRange` or a `SearchIndex`.
+/// A read that answers a `ReadRange`.
 pub enum PageRead {
     Whole(RangeRead),
     Part(PartRead),
-    Index(IndexRead),
 }
 
 impl PageRead {
-    /// The table of a read of partitions; None for a search.
-    pub(crate) fn table(&self) -> Option<TableId> {
+    pub(crate) fn table(&self) -> TableId {
         match self {
-            PageRead::Whole(read) => Some(read.table),
-            PageRead::Part(part) => Some(part.read.table),
-            PageRead::Index(_) => None,
+            PageRead::Whole(read) => read.table,
+            PageRead::Part(part) => part.read.table,
         }
     }
 
@@ -84,7 +80,6 @@ impl PageRead {
         match self {
             PageRead::Whole(read) => read.run(),
             PageRead::Part(read) => read.run(),
-            PageRead::Index(read) => read.run(),
         }
     }
 }

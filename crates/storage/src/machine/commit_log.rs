@@ -21,10 +21,8 @@ use std::{collections::BTreeMap, mem, time::Duration};
 pub enum CommitLogEvent {
     /// A shard has started. Precedes the shard's first append.
     Attached { shard: u16 },
-    /// Encoded mutations of a shard, answered by one `Logged`.
-    Append { shard: u16, encoded: Vec<Bytes> },
-    /// As `Append`, for mutations that the change log gets too.
-    AppendChanges { shard: u16, encoded: Vec<Bytes> },
+    /// Encoded mutations of a shard, answered by one `Logged`. The change log also gets those at the positions `changes`.
+    Append { shard: u16, encoded: Vec<Bytes>, changes: Vec<usize> },
     /// A reader has come: pass on all changes that were acknowledged. Begins a change log if there is none.
     PassOnChanges,
     /// The change log has durable copies of its records before `until`.
@@ -166,10 +164,11 @@ impl CommitLogMachine {
                 self.ask_to_flush(effects);
                 Ok(())
             }
-            CommitLogEvent::Append { shard, encoded } => self.append(now, shard, encoded, effects),
-            CommitLogEvent::AppendChanges { shard, encoded } => {
-                if let Some(Gathered { encoded: before, changes, .. }) = self.shards.get_mut(&shard) {
-                    changes.extend(before.len()..before.len() + encoded.len());
+            CommitLogEvent::Append { shard, encoded, changes } => {
+                if !changes.is_empty()
+                    && let Some(gathered) = self.shards.get_mut(&shard)
+                {
+                    gathered.changes.extend(changes.into_iter().map(|position| gathered.encoded.len() + position));
                 }
                 self.append(now, shard, encoded, effects)
             }

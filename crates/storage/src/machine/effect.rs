@@ -11,9 +11,8 @@ use std::time::Duration;
 /// An instruction to the actor.
 pub enum Effect {
     /// Append these mutations to the commit log. The answer is `logged`, or `append_refused` if the log took none.
-    Append { encoded: Vec<Bytes> },
-    /// As `Append`, for mutations that the change log gets too.
-    AppendChanges { encoded: Vec<Bytes> },
+    /// The change log also gets those at the positions `changes`.
+    Append { encoded: Vec<Bytes>, changes: Vec<usize> },
     /// Run this job after a delay. The answer is `ended`.
     Run { job: Job, after: Duration },
     /// Tell the commit log that this shard no longer needs its records before `until`.

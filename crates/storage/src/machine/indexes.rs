@@ -2,18 +2,12 @@
 
 use super::{ShardMachine, WaitingRead, effect::Effect};
 use crate::{
-    SearchIndex, StorageError,
-    engine::{Indexed, IndexesByTable, Job, PageRead, SecondariesByTable},
+    ShardSearch, StorageError,
+    engine::{Indexed, Job, SecondariesByTable},
 };
-use kula_index::{Index, Secondary};
 use std::{sync::Arc, time::Duration};
 
 impl ShardMachine {
-    pub fn set_indexes(&mut self, indexes: Arc<IndexesByTable>, effects: &mut Vec<Effect>) {
-        let wrapped = |of: &Arc<[Index]>| of.iter().cloned().map(Secondary::Index).collect();
-        self.set_secondaries(Arc::new(indexes.iter().map(|(table, of)| (*table, wrapped(of))).collect()), effects);
-    }
-
     pub fn set_secondaries(&mut self, secondaries: Arc<SecondariesByTable>, effects: &mut Vec<Effect>) {
         self.shard.set_indexes(secondaries);
         self.shard.count_memory(self.writes.pending_bytes);
@@ -21,10 +15,10 @@ impl ShardMachine {
     }
 
     /// Answers a search from memory. Returns it if it needs a thread that may wait for the device.
-    pub fn search(&self, SearchIndex { search, span, reply }: SearchIndex) -> Option<WaitingRead> {
-        match self.shard.begin_search(search, span) {
+    pub fn search(&self, ShardSearch { query, span, reply, .. }: ShardSearch) -> Option<WaitingRead> {
+        match self.shard.begin_search(query, span) {
             Ok(read) if read.is_quick() => reply.send(read.run()),
-            Ok(read) => return Some(WaitingRead::Range { read: PageRead::Index(read), reply }),
+            Ok(read) => return Some(WaitingRead::Search { read, reply }),
             Err(error) => reply.send(Err(error)),
         }
         None

@@ -33,7 +33,7 @@ fn event(machine: &CommitLogMachine, words: &[&str]) -> CommitLogEvent {
         ["attach", number] => CommitLogEvent::Attached { shard: shard(number) },
         ["append", number, sizes @ ..] => {
             let encoded = sizes.iter().map(|bytes| Bytes::from(vec![0; bytes.parse().unwrap()])).collect();
-            CommitLogEvent::Append { shard: shard(number), encoded }
+            CommitLogEvent::Append { shard: shard(number), encoded, changes: Vec::new() }
         }
         ["write"] => CommitLogEvent::Write,
         ["sync"] => CommitLogEvent::Sync,

@@ -8,8 +8,8 @@
 
 use super::{Effect, MergeConfig, ShardMachine, Wake};
 use crate::{
-    ApplyOp, Command, CommandEnd, FlushReport, Inspect, Progress, RepairRequest, RunCommand, ScrubReport, SnapshotId,
-    SnapshotPart, Steer, StorageConfig, StorageError, TakeSnapshot,
+    Command, CommandEnd, FlushReport, Inspect, Progress, RepairRequest, RunCommand, ScrubReport, ShardWrite,
+    SnapshotId, SnapshotPart, SnapshotTables, Steer, StorageConfig, StorageError,
     engine::{
         Job, layout,
         sstable::{Component, SstableMeta},
@@ -124,7 +124,7 @@ impl Script {
                 self.snapshots.push(answer);
                 let id = SnapshotId(self.writes + u32::try_from(self.snapshots.len()).unwrap());
                 self.event(|machine, lowest, effects| {
-                    machine.take_snapshot(TakeSnapshot { id, table: None, reply }, lowest, effects);
+                    machine.take_snapshot(SnapshotTables { id, tables: None, reply }, lowest, effects);
                 });
             }
             ["pause"] => self.steer(Steer::Pause),
@@ -172,7 +172,7 @@ impl Script {
 
     fn apply(&mut self, mutation: Mutation, is_hint: bool) {
         let encoded = mutation.encode();
-        let op = ApplyOp { is_hint, ..ApplyOp::new(mutation, encoded, Reply::ignored()) };
+        let op = ShardWrite { is_hint, ..ShardWrite::new(mutation, encoded, Reply::ignored()) };
         let mut effects = Vec::new();
         self.machine.apply(vec![op], &mut effects);
         let until = Position { segment: 1, offset: self.writes };
@@ -211,7 +211,7 @@ impl Script {
                 Effect::CleanUpBegan => "clean-up begun".into(),
                 Effect::CleanUpEnded { .. } => "clean-up ended".into(),
                 Effect::Scrubbed { found } => without_ids(&found),
-                Effect::Append { .. } | Effect::AppendChanges { .. } => "append".into(),
+                Effect::Append { .. } => "append".into(),
                 Effect::IndexFailed { error } => format!("index failed: {error}"),
                 Effect::Wake { wake, .. } => format!("wake later: {wake:?}"),
                 Effect::Waits { cause, .. } => format!("waits: {cause}"),
@@ -403,7 +403,7 @@ fn a_second_try_of_a_request_makes_no_second_sibling() {
     script.apply(sibling(1, 7), false);
     for (write, refused) in [(sibling(2, 7), 1), (sibling(1, 7), 0), (sibling(3, 8), 0)] {
         let encoded = write.encode();
-        let op = ApplyOp { began: Some(Mono::default()), ..ApplyOp::new(write, encoded, Reply::ignored()) };
+        let op = ShardWrite { began: Some(Mono::default()), ..ShardWrite::new(write, encoded, Reply::ignored()) };
         assert_eq!(script.machine.apply(vec![op], &mut Vec::new()), refused);
     }
 }

@@ -2,14 +2,16 @@
 
 use crate::{
     RangePage, StorageError,
-    engine::{PageRead, PartRead, SliceRead},
+    engine::{IndexRead, PageRead, PartRead, SliceRead},
 };
 use kula_actor::{MailboxError, Reply};
+use kula_index::CandidatePage;
 use kula_lattice::SlicePage;
 
 pub enum WaitingRead {
     Slice { read: SliceRead, reply: Reply<Result<SlicePage, StorageError>> },
     Range { read: PageRead, reply: Reply<Result<RangePage, StorageError>> },
+    Search { read: IndexRead, reply: Reply<Result<CandidatePage, StorageError>> },
 }
 
 impl WaitingRead {
@@ -19,7 +21,7 @@ impl WaitingRead {
             WaitingRead::Slice { read, .. }
             | WaitingRead::Range { read: PageRead::Part(PartRead { read, .. }), .. } => read.purge = None,
             WaitingRead::Range { read: PageRead::Whole(read), .. } => read.purge = None,
-            WaitingRead::Range { read: PageRead::Index(_), .. } => {}
+            WaitingRead::Search { .. } => {}
         }
         self
     }
@@ -30,7 +32,7 @@ impl WaitingRead {
             WaitingRead::Slice { read, .. }
             | WaitingRead::Range { read: PageRead::Part(PartRead { read, .. }), .. } => read.leave_out_sealed(sealed),
             WaitingRead::Range { read: PageRead::Whole(read), .. } => read.leave_out_sealed(sealed),
-            WaitingRead::Range { read: PageRead::Index(_), .. } => {}
+            WaitingRead::Search { .. } => {}
         }
         self
     }
@@ -50,6 +52,12 @@ impl WaitingRead {
                 reply.send(page);
                 ended
             }
+            WaitingRead::Search { read, reply } => {
+                let page = read.run();
+                let ended = page.as_ref().map(|page| Some(page.keys.len())).map_err(Clone::clone);
+                reply.send(page);
+                ended
+            }
         }
     }
 
@@ -57,6 +65,7 @@ impl WaitingRead {
     pub fn refuse(self, error: &MailboxError) {
         match self {
             WaitingRead::Slice { reply, .. } => reply.send(Err(error.into())),
+            WaitingRead::Search { reply, .. } => reply.send(Err(error.into())),
             WaitingRead::Range { reply, .. } => reply.send(Err(error.into())),
         }
     }

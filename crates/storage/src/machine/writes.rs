@@ -6,7 +6,7 @@ use super::{
     waiting_siblings::WaitingSiblings,
 };
 use crate::{
-    ApplyOp, StorageError, WritesChecked,
+    ShardWrite, StorageError, WritesChecked,
     engine::{LossStep, Siblings},
     limits,
 };
@@ -66,18 +66,9 @@ impl Writes {
 
 impl ShardMachine {
     /// Accepts or refuses each write. Returns the number of refusals.
-    pub fn apply(&mut self, ops: Vec<ApplyOp>, effects: &mut Vec<Effect>) -> usize {
-        self.accept(ops, |encoded| effects.push(Effect::Append { encoded }))
-    }
-
-    /// As `apply`, for writes that the change log gets too.
-    pub fn apply_changes(&mut self, ops: Vec<ApplyOp>, effects: &mut Vec<Effect>) -> usize {
-        self.accept(ops, |encoded| effects.push(Effect::AppendChanges { encoded }))
-    }
-
-    fn accept(&mut self, ops: Vec<ApplyOp>, append: impl FnOnce(Vec<bytes::Bytes>)) -> usize {
+    pub fn apply(&mut self, ops: Vec<ShardWrite>, effects: &mut Vec<Effect>) -> usize {
         let (mut batch, mut encoded) = (Vec::with_capacity(ops.len()), Vec::with_capacity(ops.len()));
-        let mut refused = 0;
+        let (mut refused, mut changes) = (0, Vec::new());
         for op in ops {
             let siblings = Siblings::most_in(&op.mutation.delta);
             let refusal = self.refusal(&op, siblings, &batch);
@@ -94,14 +85,17 @@ impl ShardMachine {
             self.writes.pending_bytes += op.encoded.len();
             self.writes.waiting_siblings.add(op.mutation.token, siblings);
             let is_blind = op.began.is_none() && op.basis == Some(Basis::Nothing);
-            let ApplyOp { mutation, basis, reply, .. } = op;
+            let ShardWrite { mutation, basis, reply, .. } = op;
             batch.push(Pending { mutation, encoded_bytes: op.encoded.len(), siblings, basis, is_blind, reply });
+            if op.is_change {
+                changes.push(encoded.len());
+            }
             encoded.push(op.encoded);
         }
         self.shard.count_memory(self.writes.pending_bytes);
         if !batch.is_empty() {
             self.writes.pending.push_back(batch);
-            append(encoded);
+            effects.push(Effect::Append { encoded, changes });
         }
         refused
     }
@@ -116,7 +110,7 @@ impl ShardMachine {
 
     /// The error, if any, that refuses a write which adds up to `siblings` to a cell. `batch` holds the writes accepted
     /// before it in the same message.
-    fn refusal(&self, op: &ApplyOp, siblings: Siblings, batch: &[Pending]) -> Option<StorageError> {
+    fn refusal(&self, op: &ShardWrite, siblings: Siblings, batch: &[Pending]) -> Option<StorageError> {
         if self.is_stopping {
             return Some(StorageError::ShuttingDown);
         }

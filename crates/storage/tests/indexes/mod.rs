@@ -8,7 +8,7 @@ use crate::{
     workload::{clock, tiny},
 };
 use kula_disk::{SimDisk, log::Loss, sim::Survivors};
-use kula_index::{Analyzer, Form, Index, IndexId, Part, Place, Source};
+use kula_index::{Analyzer, Form, Index, IndexId, Part, Place, Secondary, Source};
 use kula_lattice::{Cell, CellId, Join, Mutation, Partition};
 use kula_storage::{
     StorageConfig, StorageError,
@@ -58,9 +58,10 @@ impl Indexed {
     }
 
     fn set_indexed(&mut self, is_indexed: bool) {
-        let indexes = Arc::new(BTreeMap::from_iter(is_indexed.then(|| (TABLE, Arc::from([index()])))));
+        let indexes =
+            Arc::new(BTreeMap::from_iter(is_indexed.then(|| (TABLE, Arc::from([Secondary::Index(index())])))));
         self.is_indexed = is_indexed;
-        self.storage.each_shard(|machine, effects| machine.set_indexes(Arc::clone(&indexes), effects)).unwrap();
+        self.storage.each_shard(|machine, effects| machine.set_secondaries(Arc::clone(&indexes), effects)).unwrap();
     }
 
     fn write(&mut self, rows: impl Iterator<Item = (u64, i32)>) {
@@ -112,8 +113,8 @@ impl Indexed {
 
     /// All pages of all shards.
     fn search(&self, values: &Range<i32>, count_max: usize) -> Result<BTreeSet<DecoratedKey>, StorageError> {
-        let search =
-            index().between(Bound::Included(&values.start.to_be_bytes()), Bound::Excluded(&values.end.to_be_bytes()));
+        let search = index()
+            .query_between(Bound::Included(&values.start.to_be_bytes()), Bound::Excluded(&values.end.to_be_bytes()));
         let mut found = BTreeSet::new();
         for machine in self.storage.shards() {
             let mut resume = Some(Place::Token.at(Token::MIN));
@@ -123,8 +124,8 @@ impl Indexed {
                 late.is_late = Box::new(|| true);
                 assert!(matches!(late.run(), Err(StorageError::Overloaded(_))), "a search goes on past its deadline");
                 let page = machine.shard().begin_search(search.clone(), span)?.run()?;
-                assert!(page.rows.len() <= count_max && page.rows.is_sorted_by_key(|(key, _)| key));
-                assert!(page.rows.into_iter().all(|(key, _)| found.insert(key)), "a candidate comes twice");
+                assert!(page.keys.len() <= count_max && page.keys.is_sorted());
+                assert!(page.keys.into_iter().all(|key| found.insert(key)), "a candidate comes twice");
                 resume = page.resume;
             }
         }
@@ -292,8 +293,8 @@ fn a_memtable_is_searched_exactly_in_all_its_runs() {
 fn the_elements_of_a_collection_share_their_long_key_in_memory() {
     let mut it = Indexed::new();
     let of_list = Index { ty: Type::List(Type::from(Native::Int).into()), part: Part::Values, ..index() };
-    let indexes = Arc::new(BTreeMap::from([(TABLE, Arc::from([of_list]))]));
-    it.storage.each_shard(|machine, effects| machine.set_indexes(Arc::clone(&indexes), effects)).unwrap();
+    let indexes = Arc::new(BTreeMap::from([(TABLE, Arc::from([Secondary::Index(of_list)]))]));
+    it.storage.each_shard(|machine, effects| machine.set_secondaries(Arc::clone(&indexes), effects)).unwrap();
     let (mid, mut delta) = (Dot::new(Actor(9), 0, 1).unwrap(), Partition::default());
     for number in 0..3_000_i32 {
         let (value, written) =

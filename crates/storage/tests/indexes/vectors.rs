@@ -2,7 +2,7 @@
 
 use super::*;
 use kula_clock::Random;
-use kula_index::{Nearest, Probe, Score, Search, SearchMode, Secondary, Similarity, Wanted};
+use kula_index::{IndexQuery, Nearest, Probe, Score, SearchMode, Secondary, Similarity, Sought};
 use std::ops::RangeInclusive;
 
 const ELEMENTS: u16 = 130;
@@ -60,10 +60,9 @@ impl Vectors {
         for machine in self.it.storage.shards() {
             let span =
                 SearchSpan { table: TABLE, after: Place::Token.at(*tokens.start()), through: *tokens.end(), count_max };
-            let read = machine
-                .shard()
-                .begin_search(Search { index: index().id, wanted: Wanted::Nearest(vector.into()) }, span)?;
-            read.run()?.rows.into_iter().for_each(|(key, _)| nearest.add_key(key));
+            let read =
+                machine.shard().begin_search(IndexQuery::new(index().id, Sought::Nearest(vector.into())), span)?;
+            read.run()?.keys.into_iter().for_each(|key| nearest.add_key(key));
         }
         Ok(nearest.into_ranking())
     }

@@ -49,9 +49,9 @@ fn first(
     for machine in it.storage.shards() {
         let span =
             SearchSpan { table: TABLE, after: Place::Token.at(*tokens.start()), through: *tokens.end(), count_max };
-        let search = view().search(std::slice::from_ref(range), order == Order::Descending);
+        let search = view().query(std::slice::from_ref(range), order);
         let page = machine.shard().begin_search(search, span).unwrap().run().unwrap();
-        page.rows.iter().for_each(|(key, _)| leading.add(key.key.as_bytes()));
+        page.keys.iter().for_each(|key| leading.add(key.key.as_bytes()));
     }
     leading.into_terms()
 }

@@ -7,8 +7,8 @@ use kula_actor::{Pending, Reply};
 use kula_disk::SimDisk;
 use kula_lattice::{Partition, Slice};
 use kula_storage::{
-    ApplyOp, Command, IdentityFile, OpenedStorage, Progress, RangePage, ReadRange, RepairRequest, RunCommand,
-    SnapshotId, Steer, StorageError, TakeSnapshot,
+    Command, IdentityFile, OpenedStorage, Progress, RangePage, ReadRange, RepairRequest, RunCommand, ShardWrite,
+    SnapshotId, SnapshotTables, Steer, StorageError,
     engine::{CommitLog, Job, OwnedTokens, PageBudget, Sharding, TokenSet, sstable::SstableMeta},
     machine::{
         Effect, MergeConfig, ShardMachine, Wake,
@@ -107,13 +107,13 @@ impl OneThread {
 
     /// Leaves the mutations on their way to the log, until the next job ends or a second passes.
     pub fn accept(&mut self, batch: Batch) -> Result<Vec<Pending<Result<(), StorageError>>>, StorageError> {
-        let mut of_shard: Vec<Vec<ApplyOp>> = self.shards.iter().map(|_| Vec::new()).collect();
+        let mut of_shard: Vec<Vec<ShardWrite>> = self.shards.iter().map(|_| Vec::new()).collect();
         let mut answers = Vec::new();
         for (mutation, encoded) in batch {
             let (reply, answer) = Reply::pair();
             answers.push(answer);
             let ops = &mut of_shard[usize::from(self.sharding.shard_of(mutation.token))];
-            ops.push(ApplyOp::new(mutation, encoded, reply));
+            ops.push(ShardWrite::new(mutation, encoded, reply));
         }
         for (shard, ops) in (0..).zip(of_shard) {
             self.shard(shard, |machine, effects| {
@@ -208,7 +208,7 @@ impl OneThread {
         for shard in 0..self.sharding.shards() {
             let (reply, part) = Reply::pair();
             parts.push(part);
-            let take = TakeSnapshot { id, table: None, reply };
+            let take = SnapshotTables { id, tables: None, reply };
             self.shard(shard, |machine, effects| machine.take_snapshot(take, None, effects))?;
         }
         self.run_jobs()?;
@@ -317,8 +317,8 @@ impl OneThread {
         event(&mut self.shards[usize::from(shard)], &mut effects);
         for effect in effects {
             match effect {
-                Effect::Append { encoded } | Effect::AppendChanges { encoded } => {
-                    self.events.push_back(CommitLogEvent::Append { shard, encoded })
+                Effect::Append { encoded, .. } => {
+                    self.events.push_back(CommitLogEvent::Append { shard, encoded, changes: Vec::new() })
                 }
                 Effect::Flushed { until, .. } => self.events.push_back(CommitLogEvent::Flushed { shard, until }),
                 Effect::Run { job, after } if after.is_zero() => self.jobs.push_back(job),

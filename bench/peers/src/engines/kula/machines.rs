@@ -130,7 +130,7 @@ impl Machines {
     fn carry_out(&mut self, effects: Vec<Effect>) -> anyhow::Result<()> {
         for effect in effects {
             match effect {
-                Effect::Append { encoded } | Effect::AppendChanges { encoded } => self.events.push_back(CommitLogEvent::Append { shard: 0, encoded }),
+                Effect::Append { encoded, .. } => self.events.push_back(CommitLogEvent::Append { shard: 0, encoded, changes: Vec::new() }),
                 Effect::Flushed { until, .. } => {
                     self.events.push_back(CommitLogEvent::Flushed { shard: 0, until });
                 }

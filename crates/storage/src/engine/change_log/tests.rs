@@ -66,7 +66,7 @@ impl Node {
     }
 
     fn write(&mut self, number: u64) {
-        self.step(CommitLogEvent::AppendChanges { shard: 0, encoded: vec![mutation(number)] });
+        self.step(CommitLogEvent::Append { shard: 0, encoded: vec![mutation(number)], changes: vec![0] });
     }
 
     /// The turn of the change log's thread.
@@ -128,7 +128,11 @@ fn a_reader_gets_each_acknowledged_change_in_order_and_twice_only_after_a_power_
                     (disk, has_crashed) = (disk.crash(Survivors::Torn(random.next())), true);
                     node = Node::start(&disk, SyncMode::Group {}, Loss::Refuse);
                 }
-                4 | 5 => node.step(CommitLogEvent::Append { shard: 0, encoded: vec![mutation(number); 3] }),
+                4 | 5 => node.step(CommitLogEvent::Append {
+                    shard: 0,
+                    encoded: vec![mutation(number); 3],
+                    changes: Vec::new(),
+                }),
                 _ => {
                     node.write(number);
                     written.push(number);

@@ -6,10 +6,11 @@ use super::{
     memory::{self, Run},
     terms, views,
 };
-use crate::{RangePage, StorageError, engine::sstable::Sstable, limits};
+use crate::{StorageError, engine::sstable::Sstable, limits};
 use kula_fault::{Mutant, planted};
-use kula_index::{Form, IndexId, Leading, Nearest, Order, Place, Probe, Search, Secondary, TermRange, Wanted};
-use kula_lattice::Partition;
+use kula_index::{
+    CandidatePage, Form, IndexId, IndexQuery, Leading, Nearest, Order, Place, Probe, Secondary, Sought, TermRange,
+};
 use kula_types::{DecoratedKey, TableId, Token};
 use std::{collections::VecDeque, iter::Peekable, ops::Range, sync::Arc};
 
@@ -50,25 +51,29 @@ impl IndexRead {
     /// Searches the memtables' open runs. A search that does not fit the index finds nothing.
     pub(in crate::engine) fn begin(
         (shard, index): (u16, &Secondary),
-        search: Search,
+        query: IndexQuery,
         mut span: SearchSpan,
         memtables: [&MemoryIndexes; 2],
         sstables: Vec<Arc<Sstable>>,
     ) -> IndexRead {
         span.count_max = span.count_max.clamp(1, kula_index::limits::CANDIDATES_MAX);
-        let (order, id) = (search.view_order(), index.id());
-        let goal = match (search.wanted, index.form()) {
-            (Wanted::Terms(ranges), Some(Form::Terms(_))) => Some(Goal::Terms(ranges)),
-            (Wanted::Terms(ranges), None) if order == Some(Order::Descending) => Some(Goal::View(
-                ranges.into_iter().rev().map(|range| range.end..range.start).collect(),
-                Order::Descending,
-            )),
-            (Wanted::Terms(ranges), None) => Some(Goal::View(ranges, Order::Ascending)),
-            (Wanted::Nearest(vector), Some(Form::Vectors(similarity))) => {
+        let id = index.id();
+        let goal = match (query.sought, index.form()) {
+            (Sought::Terms(ranges), Some(Form::Terms(_))) => Some(Goal::Terms(ranges)),
+            (Sought::View { mut ranges, order }, None) => {
+                if order == Order::Descending {
+                    ranges.reverse();
+                }
+                Some(Goal::View(ranges, order))
+            }
+            (Sought::Terms(ranges), None) => Some(Goal::View(ranges, Order::Ascending)),
+            (Sought::Nearest(vector), Some(Form::Vectors(similarity))) => {
                 let probe = Probe::new(similarity, &vector);
                 probe.filter(|probe| Some(probe.bytes()) == index.vector_bytes()).map(Goal::Vectors)
             }
-            (Wanted::Terms(_), Some(Form::Vectors(_))) | (Wanted::Nearest(_), Some(Form::Terms(_)) | None) => None,
+            (Sought::Terms(_), Some(Form::Vectors(_)))
+            | (Sought::View { .. }, Some(_))
+            | (Sought::Nearest(_), Some(Form::Terms(_)) | None) => None,
         };
         let goal = goal.unwrap_or(Goal::Terms(Vec::new()));
         let in_memory = || memtables.into_iter().filter_map(|it| it.get(span.table, id));
@@ -101,8 +106,8 @@ impl IndexRead {
         matches!(self.goal, Goal::Vectors(_))
     }
 
-    /// The candidates as a page of partitions without contents. May wait for the device.
-    pub fn run(self) -> Result<RangePage, StorageError> {
+    /// Finds the candidates. May wait for the device.
+    pub fn run(self) -> Result<CandidatePage, StorageError> {
         self.check_time()?;
         let (keys, has_more) = match &self.goal {
             Goal::Terms(ranges) => self.first(ranges)?,
@@ -112,7 +117,7 @@ impl IndexRead {
         // A search for vectors or of a view that stopped early has only some of the best.
         self.check_time()?;
         let resume = keys.last().filter(|_| has_more).cloned();
-        Ok(RangePage { rows: keys.into_iter().map(|key| (key, Partition::default())).collect(), resume, rest: None })
+        Ok(CandidatePage::new(keys, resume))
     }
 
     pub(super) fn check_time(&self) -> Result<(), StorageError> {

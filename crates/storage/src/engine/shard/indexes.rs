@@ -9,7 +9,7 @@ use crate::{
     },
     limits,
 };
-use kula_index::{IndexId, Search, SearchMode, Secondary, limits::APPROXIMATE_VECTORS_MIN};
+use kula_index::{IndexId, IndexQuery, SearchMode, Secondary, limits::APPROXIMATE_VECTORS_MIN};
 use kula_lattice::Mutation;
 use kula_types::TableId;
 use std::{
@@ -151,13 +151,13 @@ impl Shard {
     }
 
     /// The part of a search that needs no disk. It is refused unless the index covers all data of the span.
-    pub fn begin_search(&self, search: Search, span: SearchSpan) -> Result<IndexRead, StorageError> {
+    pub fn begin_search(&self, query: IndexQuery, span: SearchSpan) -> Result<IndexRead, StorageError> {
         let tokens = TokenSpan { first: span.after.token, last: span.through };
         if let Some(unknown) = self.first_unknown(span.table, tokens) {
             return Err(unknown.error);
         }
         // An unknown index is on its way here with the schema.
-        let index = self.settings.indexes(span.table).iter().find(|index| index.id() == search.index);
+        let index = self.settings.indexes(span.table).iter().find(|index| index.id() == query.index);
         let index = index.ok_or(StorageError::IndexBuilding { left_bytes: 0, total_bytes: 0 })?;
         let is_within = |it: &&Arc<Sstable>| it.meta().tokens().overlaps(tokens) && !self.is_truncated(it);
         let sstables: Vec<Arc<Sstable>> = self.sstables(span.table).iter().filter(is_within).cloned().collect();
@@ -176,7 +176,7 @@ impl Shard {
             index => index.codes().is_some(),
         };
         let memtables = [&self.indexes.active, &*self.indexes.frozen];
-        let mut read = IndexRead::begin((self.index, index), search, span, memtables, sstables);
+        let mut read = IndexRead::begin((self.index, index), query, span, memtables, sstables);
         read.is_approximate = is_approximate;
         Ok(read)
     }
