@@ -9,7 +9,7 @@ use crate::{
 use kula_actor::Reply;
 use kula_clock::Clock;
 use kula_lattice::{Digest, Partition, Slice};
-use kula_replica::{Fence, Op, Outcome, Request, Wanted};
+use kula_replica::{Fence, ReplicaOp, ReplicaRead, ReplicaRequest, Response, Wanted};
 use kula_schema::Table;
 use kula_types::DecoratedKey;
 use std::ops::Bound;
@@ -45,13 +45,12 @@ async fn compare(node: &Node, table: &Table, key: DecoratedKey, piece: Partition
     let slice = Slice { from: Bound::Unbounded, to: Bound::Included(last) };
     let expected = digest_as_served(table, piece.clip(&slice));
     let DecoratedKey { token, key } = key;
-    let op = Op::Read { of_guests: false, table: table.id, key, slice, wanted: Wanted::Digest, now: node.clock.wall() };
+    let op = ReplicaOp::Read(ReplicaRead::new(table.id, key, slice, Wanted::Digest, node.clock.wall()));
     let (fence, deadline) = (Fence::of(node.ring.load().version), node.clock.mono().after(limits::RESTORE_WAIT_MAX));
     let (reply, answer) = Reply::pair();
-    node.replicas
-        .send_or_refuse(node.replicas.index_of(token), vec![Request { from: None, fence, deadline, op, reply }]);
+    node.replicas.submit(node.replicas.index_of(token), vec![ReplicaRequest::new(fence, deadline, op, reply)]);
     let served = answer.await??;
-    if matches!(served, Outcome::Digest { digest } if digest == expected) {
+    if matches!(served, Response::Digest { digest } if digest == expected) {
         return Ok(());
     }
     let Table { keyspace, name, .. } = table;

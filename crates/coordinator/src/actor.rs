@@ -31,7 +31,7 @@ use kula_fault::{Site, buggify};
 use kula_gossip::{Gossip, GossipEvent};
 use kula_handoff::{Handoff, HandoffError, Kept, StoreHint};
 use kula_lattice::Columns;
-use kula_replica::{OutcomeReply, Replicas, Request};
+use kula_replica::{ReplicaRequest, Replicas, ResponseReply};
 use kula_ring::{RingActor, RingHandle};
 use kula_schema::Table;
 use kula_types::{Actor as Minting, Map, Mono, NodeId, PartitionKey, Timestamp, Token};
@@ -50,10 +50,8 @@ pub struct CoordinatorActor {
     spare_answers: Vec<Event>,
     effects: Vec<Effect>,
     /// By replica: the batch of the current mailbox poll.
-    batches: Vec<Vec<Request>>,
-    /// The same for reads of some columns.
-    column_reads: Vec<Vec<(Request, Columns)>>,
-    to_peers: Map<NodeId, Vec<(Token, Request)>>,
+    batches: Vec<Vec<ReplicaRequest>>,
+    to_peers: Map<NodeId, Vec<(Token, ReplicaRequest)>>,
     to_handoff: Vec<StoreHint>,
     /// The only timer, and the time at which it fires.
     timer: Option<(Mono, SpawnHandle)>,
@@ -177,7 +175,6 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> (Coordinators, Vec<ChildSpec>
             .with_retry_budget(parts.retry_budget)
             .within(&meters.memory().coordinator)
             .with_bounds(bounds),
-            column_reads: (0..parts.replicas.count()).map(|_| Vec::new()).collect(),
             batches: (0..parts.replicas.count()).map(|_| Vec::new()).collect(),
             parts: parts.clone(),
             inbox: Arc::new(Inbox::new(meters.memory().coordinator_answers.clone())),
@@ -426,12 +423,9 @@ impl CoordinatorActor {
     fn run(&mut self, effect: Effect, ctx: &mut KulaContext<Self>) {
         self.parts.metrics.count(&effect, self.parts.me);
         match effect {
-            Effect::Send { to, token, tag, fence, deadline, op, columns } => {
-                let request = Request { from: None, fence, deadline, op, reply: self.reply(tag, ctx) };
-                match columns {
-                    None => self.queue(to, token, request),
-                    Some(columns) => self.queue_with_columns(to, token, request, columns),
-                }
+            Effect::Send { to, token, tag, fence, deadline, op } => {
+                let request = ReplicaRequest::new(fence, deadline, op, self.reply(tag, ctx));
+                self.queue(to, token, request);
             }
             Effect::StoreHint { request, target, token, mutation } => {
                 let reply = self.hint_reply(request, target, ctx);
@@ -465,7 +459,7 @@ impl CoordinatorActor {
         }
     }
 
-    fn reply(&self, tag: Tag, ctx: &KulaContext<Self>) -> OutcomeReply {
+    fn reply(&self, tag: Tag, ctx: &KulaContext<Self>) -> ResponseReply {
         self.event_reply(ctx, move |answer| Event::Replied { tag, answer: ReplicaAnswer::from(answer) })
     }
 
@@ -487,7 +481,7 @@ impl CoordinatorActor {
         })
     }
 
-    fn queue(&mut self, to: NodeId, token: Token, request: Request) {
+    fn queue(&mut self, to: NodeId, token: Token, request: ReplicaRequest) {
         if to != self.parts.me {
             return self.to_peers.entry(to).or_default().push((token, request));
         }
@@ -499,20 +493,9 @@ impl CoordinatorActor {
         }
     }
 
-    fn queue_with_columns(&mut self, to: NodeId, token: Token, read: Request, columns: Columns) {
-        if to != self.parts.me {
-            return self.parts.peers.send_with_columns(to, token, read, &columns);
-        }
-        let index = self.parts.replicas.index_of(token);
-        self.column_reads[index].push((read, columns));
-        if self.column_reads[index].len() >= kula_replica::limits::BATCH_REQUESTS_MAX {
-            self.parts.replicas.read_columns(index, mem::take(&mut self.column_reads[index]));
-        }
-    }
-
     fn send(&mut self, index: usize) {
         let requests = mem::take(&mut self.batches[index]);
-        self.parts.replicas.send_or_refuse(index, requests);
+        self.parts.replicas.submit(index, requests);
     }
 
     /// Sends hints in batches, because hand-off accepts or refuses each message as a whole.
@@ -536,9 +519,6 @@ impl CoordinatorActor {
         for index in 0..self.batches.len() {
             if !self.batches[index].is_empty() {
                 self.send(index);
-            }
-            if !self.column_reads[index].is_empty() {
-                self.parts.replicas.read_columns(index, mem::take(&mut self.column_reads[index]));
             }
         }
         self.parts.peers.send_all(&mut self.to_peers);

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use kula_actor::{Lost, Reply};
 use kula_handoff::{HandoffError, Kept};
 use kula_placement::Ring;
-use kula_replica::{Fence, Op, Outcome, ReplicaError};
+use kula_replica::{Fence, ReplicaError, ReplicaOp, Response};
 use kula_schema::{Schema, Table};
 use kula_types::{Mono, NodeId, PartitionKey, Timestamp, Token};
 use std::{sync::Arc, time::Duration};
@@ -48,7 +48,7 @@ pub struct Tag {
 /// An owner's answer to one send.
 #[derive(Debug)]
 pub enum ReplicaAnswer {
-    Served(Outcome),
+    Served(Response),
     Refused(ReplicaError),
     /// No answer came, so whether the request was served is unknown.
     Lost,
@@ -58,8 +58,8 @@ impl ReplicaAnswer {
     /// Bytes of the data of one partition, or 0 if they are too few to be refused. Scans have their own bounds.
     pub(crate) fn counted_bytes(&self) -> usize {
         let bytes = match self {
-            ReplicaAnswer::Served(Outcome::Data(partition)) => partition.heap_bytes(),
-            ReplicaAnswer::Served(Outcome::Page(page)) => page.partition.heap_bytes(),
+            ReplicaAnswer::Served(Response::Data(partition)) => partition.heap_bytes(),
+            ReplicaAnswer::Served(Response::Page(page)) => page.partition.heap_bytes(),
             ReplicaAnswer::Served(_) | ReplicaAnswer::Refused(_) | ReplicaAnswer::Lost => 0,
         };
         if bytes > kula_replica::limits::UNCOUNTED_ANSWER_BYTES { bytes } else { 0 }
@@ -72,8 +72,8 @@ impl From<kula_types::Overload> for ReplicaAnswer {
     }
 }
 
-impl From<Result<Result<Outcome, ReplicaError>, Lost>> for ReplicaAnswer {
-    fn from(answer: Result<Result<Outcome, ReplicaError>, Lost>) -> Self {
+impl From<Result<Result<Response, ReplicaError>, Lost>> for ReplicaAnswer {
+    fn from(answer: Result<Result<Response, ReplicaError>, Lost>) -> Self {
         match answer {
             Ok(Ok(outcome)) => ReplicaAnswer::Served(outcome),
             Ok(Err(error)) => ReplicaAnswer::Refused(error),
@@ -185,9 +185,7 @@ pub enum Effect {
         tag: Tag,
         fence: Fence,
         deadline: Mono,
-        op: Op,
-        /// The columns to which a read may narrow large rows. A replica that sends them whole is right too.
-        columns: Option<kula_lattice::Columns>,
+        op: ReplicaOp,
     },
     AnswerWrite {
         operation: Operation,

@@ -16,7 +16,9 @@ use kula_lattice::{CellId, Context, Join, Lww, Mutation, Partition, SliceLimit, 
 use kula_placement::{
     Datacentre, KeyspaceSettings, Partitioner, ReadRepair, Ring, RingContextKey, RingFacts, RingNode, Secret,
 };
-use kula_replica::{Fence, Op, Outcome, RangePage, ReplicaError, Wanted, limits::BODIES_BYTES_MAX};
+use kula_replica::{
+    Fence, RangePage, ReplicaError, ReplicaOp, ReplicaRead, Response, Wanted, limits::BODIES_BYTES_MAX,
+};
 use kula_schema::{Schema, Table, TableDefinition, TableKind, TableOptions};
 use kula_types::{
     Actor, ClusterId, ClusteringKey, Consistency, DecoratedKey, Mono, Name, NodeId, Overload, PartitionKey, TableId,
@@ -249,8 +251,6 @@ impl Shown {
 /// A replica as simple as can be.
 #[derive(Default)]
 pub(crate) struct Double {
-    /// The columns to which reads narrow large rows.
-    pub columns: Option<kula_lattice::Columns>,
     pub partitions: BTreeMap<(TableId, PartitionKey), Partition>,
     /// The writes that it keeps as a fallback, by owner.
     pub guests: BTreeMap<NodeId, BTreeMap<(TableId, PartitionKey), Partition>>,
@@ -266,7 +266,7 @@ pub(crate) struct Double {
 }
 
 impl Double {
-    pub fn serve(&mut self, fence: Fence, op: &Op) -> Result<Outcome, ReplicaError> {
+    pub fn serve(&mut self, fence: Fence, op: &ReplicaOp) -> Result<Response, ReplicaError> {
         match self.ring_version {
             Some(have) if fence.ring_version < have => return Err(ReplicaError::StaleRing { have }),
             Some(have) if fence.ring_version > have => return Err(ReplicaError::Behind),
@@ -274,47 +274,47 @@ impl Double {
         }
         match (op, &self.refuses) {
             (_, Some(error)) => Err(error.clone()),
-            (Op::Apply { mutation, origin }, None) => {
+            (ReplicaOp::Apply { mutation, origin }, None) => {
                 let mutation = Mutation::decode(mutation).unwrap();
                 if origin.began().is_some() && self.has_other_try(&mutation) {
                     return Err(ReplicaError::TriedBefore);
                 }
                 self.join(mutation);
-                Ok(Outcome::Applied)
+                Ok(Response::Applied)
             }
-            (Op::KeepGuest { owner, mutation }, None) => {
+            (ReplicaOp::KeepGuest { owner, mutation }, None) => {
                 let mutation = Mutation::decode(mutation).unwrap();
                 mutation.records().into_iter().for_each(|records| self.join(records));
                 let Mutation { table, key, delta, .. } = mutation;
                 self.guests.entry(*owner).or_default().entry((table, key)).or_default().join(delta);
-                Ok(Outcome::Applied)
+                Ok(Response::Applied)
             }
-            (Op::Search(_), None) => unreachable!("the simulator tests searches"),
-            (Op::ReadRange { table, after, through, partitions_max, .. }, None) => {
-                Ok(Outcome::Range(self.page(*table, after, *through, *partitions_max)))
+            (ReplicaOp::Search(_), None) => unreachable!("the simulator tests searches"),
+            (ReplicaOp::ReadRange { table, after, through, partitions_max, .. }, None) => {
+                Ok(Response::Range(self.page(*table, after, *through, *partitions_max)))
             }
-            (Op::Read { of_guests, table, key, wanted, slice, .. }, None) => {
+            (ReplicaOp::Read(ReplicaRead { of_guests, table, key, wanted, slice, columns, .. }), None) => {
                 let of_guests = *of_guests && *table != idempotency::TABLE;
                 let places: Vec<_> = if of_guests { self.guests.values().collect() } else { vec![&self.partitions] };
                 let mut partition = Partition::default();
                 for held in places.into_iter().filter_map(|held| held.get(&(*table, key.clone()))) {
                     partition.join(held.clone().clip(slice));
                 }
-                self.columns.iter().for_each(|columns| partition.narrow(columns));
+                columns.iter().for_each(|columns| partition.narrow(columns));
                 let room = self.bodies_max.unwrap_or(BODIES_BYTES_MAX);
                 Ok(match wanted {
                     Wanted::Data => {
                         partition.outline(room);
-                        Outcome::Data(partition)
+                        Response::Data(partition)
                     }
-                    Wanted::Part(named) => Outcome::Data(partition.part(named, room)),
+                    Wanted::Part(named) => Response::Data(partition.part(named, room)),
                     Wanted::Page(limit) => {
                         let mut page = SlicePage { partition, covers: slice.clone() };
                         let rows = limit.rows.min(self.page_max.unwrap_or(usize::MAX));
                         page.trim(SliceLimit { rows, ..*limit });
-                        Outcome::Page(page)
+                        Response::Page(page)
                     }
-                    Wanted::Digest => Outcome::Digest { digest: partition.digest(None) },
+                    Wanted::Digest => Response::Digest { digest: partition.digest(None) },
                 })
             }
         }
@@ -362,7 +362,7 @@ pub(crate) struct Sent {
     pub to: NodeId,
     pub tag: Tag,
     pub fence: Fence,
-    pub op: Op,
+    pub op: ReplicaOp,
 }
 
 /// One coordinator and its view of the world.
@@ -467,7 +467,7 @@ impl Coordinator {
     }
 }
 
-pub(crate) fn answered(served: Result<Outcome, ReplicaError>) -> ReplicaAnswer {
+pub(crate) fn answered(served: Result<Response, ReplicaError>) -> ReplicaAnswer {
     match served {
         Ok(outcome) => ReplicaAnswer::Served(outcome),
         Err(error) => ReplicaAnswer::Refused(error),

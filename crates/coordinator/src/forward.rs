@@ -6,7 +6,7 @@
 
 use kula_actor::{Lost, Reply};
 use kula_replica::{
-    Outcome, ReplicaError, Request,
+    ReplicaError, ReplicaRequest, Response,
     forward::{Delivery, mutation_of},
 };
 use kula_types::{Map, NodeId, Token};
@@ -16,7 +16,7 @@ use kula_types::{Map, NodeId, Token};
 pub(crate) struct Addressed {
     pub owner: NodeId,
     pub token: Token,
-    pub request: Request,
+    pub request: ReplicaRequest,
 }
 
 /// The requests of one write for the owners of one data centre. There are at least two.
@@ -120,7 +120,7 @@ pub(crate) fn conclude(mut addressed: Addressed, delivery: Delivery) -> Option<A
             let reply = addressed.request.reply;
             // A refusal says that the owner lacks the write, but the first send may reach it. So only an acknowledgement
             // is passed on; a dropped reply means *unknown*.
-            addressed.request.reply = Reply::new(move |answer: Result<Result<Outcome, ReplicaError>, Lost>| {
+            addressed.request.reply = Reply::new(move |answer: Result<Result<Response, ReplicaError>, Lost>| {
                 if let Ok(Ok(outcome)) = answer {
                     reply.send(Ok(outcome));
                 }
@@ -135,15 +135,15 @@ mod tests {
     use super::*;
     use crate::fixture::node;
     use bytes::Bytes;
-    use kula_replica::{Fence, Op, Origin};
+    use kula_replica::{Fence, Origin, ReplicaOp};
     use kula_types::Mono;
     use std::sync::mpsc;
 
     const CLIENT: Origin = Origin::Client { began: None, basis: None };
 
     fn addressed(owner: usize, token: i64, mutation: &Bytes, origin: Origin) -> Addressed {
-        let (op, reply) = (Op::Apply { mutation: mutation.clone(), origin }, Reply::ignored());
-        let request = Request { from: None, fence: Fence::of(1), deadline: Mono::default(), op, reply };
+        let (op, reply) = (ReplicaOp::Apply { mutation: mutation.clone(), origin }, Reply::ignored());
+        let request = ReplicaRequest::new(Fence::of(1), Mono::default(), op, reply);
         Addressed { owner: node(owner), token: Token(token), request }
     }
 
@@ -172,7 +172,7 @@ mod tests {
     }
 
     /// The answer that a write gets after this result of forwarding, if the owner gives `direct` when it is asked again.
-    fn answer(delivery: Delivery, direct: Result<Outcome, ReplicaError>) -> String {
+    fn answer(delivery: Delivery, direct: Result<Response, ReplicaError>) -> String {
         let (sender, answers) = mpsc::channel();
         let mut sent = addressed(2, 0, &Bytes::new(), CLIENT);
         sent.request.reply = Reply::new(move |answer| sender.send(format!("{answer:?}")).unwrap());
@@ -184,9 +184,9 @@ mod tests {
 
     #[test]
     fn an_owner_that_a_dead_forwarder_may_have_reached_never_counts_as_refusing() {
-        assert_eq!(answer(Delivery::Answered(Err(ReplicaError::Behind)), Ok(Outcome::Applied)), "Ok(Err(Behind))");
+        assert_eq!(answer(Delivery::Answered(Err(ReplicaError::Behind)), Ok(Response::Applied)), "Ok(Err(Behind))");
         assert_eq!(answer(Delivery::NotSent, Err(ReplicaError::Unreachable)), "Ok(Err(Unreachable))");
-        assert_eq!(answer(Delivery::Unknown, Ok(Outcome::Applied)), "Ok(Ok(Applied))");
+        assert_eq!(answer(Delivery::Unknown, Ok(Response::Applied)), "Ok(Ok(Applied))");
         assert_eq!(answer(Delivery::Unknown, Err(ReplicaError::Unreachable)), "Err(Lost)");
     }
 

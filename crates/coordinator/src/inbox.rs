@@ -64,13 +64,13 @@ mod tests {
     use super::*;
     use crate::machine::{ReplicaAnswer, Tag};
     use kula_lattice::{Cell, CellId, Partition, Row};
-    use kula_replica::{Outcome, ReplicaError};
+    use kula_replica::{ReplicaError, Response};
     use kula_types::{Actor, ClusteringKey, ColumnId, Dot, Key, Timestamp};
 
     fn data(bytes: usize) -> Event {
         let key = Key::of(Timestamp::MIN, Dot::new(Actor(1), 0, 1).unwrap());
         let row = Row::of_cell(CellId::simple(ColumnId(1)), Cell::put(key, None, vec![7; bytes].into()));
-        let answer = ReplicaAnswer::Served(Outcome::Data(Partition::of_row(ClusteringKey::copy_from(b""), row)));
+        let answer = ReplicaAnswer::Served(Response::Data(Partition::of_row(ClusteringKey::copy_from(b""), row)));
         Event::Replied { tag: Tag { request: 1, owner: 0, attempt: 0 }, answer }
     }
 

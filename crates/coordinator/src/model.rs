@@ -16,7 +16,7 @@ use bytes::Bytes;
 use kula_actor::Reply;
 use kula_lattice::{Context, Join, Mutation, Partition};
 use kula_placement::ReadRepair;
-use kula_replica::{Fence, Op, Origin, ReplicaError};
+use kula_replica::{Fence, Origin, ReplicaError, ReplicaOp};
 use kula_types::{Consistency, Dot, Mono, Overload};
 use proptest::prelude::*;
 use std::{
@@ -212,7 +212,7 @@ impl World {
         for effect in effects {
             match effect {
                 Effect::Send { to, tag, fence, op, .. } => {
-                    if let Op::Apply { mutation, origin: Origin::Client { .. } } = &op {
+                    if let ReplicaOp::Apply { mutation, origin: Origin::Client { .. } } = &op {
                         let operation = self.by_request[&(at, self.life[at], tag.request)];
                         self.operations[operation].mutation = Some(Mutation::decode(mutation).unwrap());
                     }
@@ -297,7 +297,7 @@ impl World {
         let (at, life) = (*at, *life);
         let replica = (1..=3).find(|replica| node(*replica) == sent.to).unwrap();
         let served = self.replicas.get_mut(&replica).unwrap().serve(sent.fence, &sent.op);
-        if let Op::Apply { origin: Origin::Client { .. }, .. } = &sent.op {
+        if let ReplicaOp::Apply { origin: Origin::Client { .. }, .. } = &sent.op {
             let done = &mut self.operations[self.by_request[&(at, life, sent.tag.request)]];
             done.doubled |= twice;
             if served.is_ok() {
@@ -348,7 +348,7 @@ impl World {
             let (target, mutation) = self.hints_kept.swap_remove(pick % self.hints_kept.len());
             let replica = self.replicas.get_mut(&target).unwrap();
             let fence = Fence { ring_version: replica.ring_version.unwrap(), since: 0 };
-            let hint = Op::Apply { mutation: mutation.clone(), origin: Origin::Hint };
+            let hint = ReplicaOp::Apply { mutation: mutation.clone(), origin: Origin::Hint };
             if replica.serve(fence, &hint).is_err() {
                 self.hints_kept.push((target, mutation));
             }

@@ -13,7 +13,7 @@ use kula_actor::{Reply, Snapshot};
 use kula_clock::Clock;
 use kula_gossip::{GossipEvent, Membership, PeerView, State};
 use kula_replica::{
-    Request,
+    ReplicaRequest,
     forward::{self, Delivery, Position},
     verbs,
 };
@@ -36,7 +36,7 @@ impl RemoteReplicas {
         RemoteReplicas { peers, membership, clock, awaited }
     }
 
-    fn send_one(&self, node: NodeId, name: &Arc<str>, now: Mono, token: Token, request: Request) {
+    fn send_one(&self, node: NodeId, name: &Arc<str>, now: Mono, token: Token, request: ReplicaRequest) {
         if let Some(outbound) = verbs::outbound(request, token, Arc::clone(name), now) {
             self.peers.send_by_token(node, token, outbound);
         }
@@ -97,14 +97,14 @@ impl PeerSender for RemoteReplicas {
         reaches(&self.membership.peek(), node, self.peers.link_state(node).as_ref())
     }
 
-    fn send(&self, node: NodeId, requests: Vec<(Token, Request)>) {
+    fn send(&self, node: NodeId, requests: Vec<(Token, ReplicaRequest)>) {
         // The other node's name, for paths in its refusals.
         let name: Arc<str> = self.membership.peek().name_of(node).into();
         let now = self.clock.mono();
         requests.into_iter().for_each(|(token, request)| self.send_one(node, &name, now, token, request));
     }
 
-    fn send_all(&self, requests: &mut Map<NodeId, Vec<(Token, Request)>>) {
+    fn send_all(&self, requests: &mut Map<NodeId, Vec<(Token, ReplicaRequest)>>) {
         if requests.is_empty() {
             return;
         }
@@ -122,13 +122,6 @@ impl PeerSender for RemoteReplicas {
         let Routes { direct, forwarded } = route(far);
         direct.into_iter().for_each(|addressed| self.send_directly(addressed));
         forwarded.into_iter().for_each(|group| self.forward(group));
-    }
-
-    fn send_with_columns(&self, node: NodeId, token: Token, read: Request, columns: &kula_lattice::Columns) {
-        let name = self.membership.peek().name_of(node).into();
-        if let Some(outbound) = verbs::outbound_with_columns(read, Some(columns), token, name, self.clock.mono()) {
-            self.peers.send_by_token(node, token, outbound);
-        }
     }
 
     fn suspected(&self, node: NodeId) {

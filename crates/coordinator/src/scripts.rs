@@ -35,7 +35,7 @@ use crate::{
 use kula_actor::Reply;
 use kula_lattice::{Body, Cell, Context, Mutation, OpId, Partition};
 use kula_placement::{KeyspaceSettings, Mode, ReadRepair};
-use kula_replica::{Op, Origin, Wanted};
+use kula_replica::{Origin, ReplicaOp, ReplicaRead, Wanted};
 use kula_schema::{Schema, Table};
 use kula_types::{NodeId, Timestamp};
 use std::{
@@ -209,7 +209,7 @@ impl Script {
     fn effects(&mut self, effects: Vec<Effect>) {
         for effect in effects {
             let line = match effect {
-                Effect::Send { to, tag, fence, deadline: _, token: _, op, columns: _ } => {
+                Effect::Send { to, tag, fence, deadline: _, token: _, op } => {
                     let name = &self.names[&tag.request];
                     let line = format!("{name} → {} {}", self.name_of(to), show_op(&op));
                     let line =
@@ -327,14 +327,14 @@ fn show_guests(guests: u32) -> String {
     if guests == 0 { String::new() } else { format!(" guests {guests}") }
 }
 
-pub(crate) fn show_op(op: &Op) -> String {
+pub(crate) fn show_op(op: &ReplicaOp) -> String {
     match op {
-        Op::KeepGuest { owner, mutation } => {
+        ReplicaOp::KeepGuest { owner, mutation } => {
             let mutation = Mutation::decode(mutation).unwrap();
             format!("keep for {} {:?}: {}", short(*owner), mutation.mid, show_partition(&mutation.delta))
         }
-        Op::Read { of_guests: true, wanted, .. } => format!("read guests: {wanted:?}"),
-        Op::Apply { mutation, origin } => {
+        ReplicaOp::Read(ReplicaRead { of_guests: true, wanted, .. }) => format!("read guests: {wanted:?}"),
+        ReplicaOp::Apply { mutation, origin } => {
             let mutation = Mutation::decode(mutation).unwrap();
             let origin = match origin {
                 Origin::Client { began: Some(_), .. } => "apply fresh",
@@ -344,12 +344,12 @@ pub(crate) fn show_op(op: &Op) -> String {
             };
             format!("{origin} {:?} after {}: {}", mutation.mid, mutation.previous, show_partition(&mutation.delta))
         }
-        Op::Read { wanted: Wanted::Data, .. } => "read data".into(),
-        Op::Read { wanted: Wanted::Digest, .. } => "read digest".into(),
-        Op::Read { wanted: Wanted::Part(named), .. } => format!("read {} siblings", named.len()),
-        Op::Read { wanted: Wanted::Page(limit), .. } => format!("read {} rows", limit.rows),
-        Op::ReadRange { .. } => "read range".into(),
-        Op::Search(_) => "search".into(),
+        ReplicaOp::Read(ReplicaRead { wanted: Wanted::Data, .. }) => "read data".into(),
+        ReplicaOp::Read(ReplicaRead { wanted: Wanted::Digest, .. }) => "read digest".into(),
+        ReplicaOp::Read(ReplicaRead { wanted: Wanted::Part(named), .. }) => format!("read {} siblings", named.len()),
+        ReplicaOp::Read(ReplicaRead { wanted: Wanted::Page(limit), .. }) => format!("read {} rows", limit.rows),
+        ReplicaOp::ReadRange { .. } => "read range".into(),
+        ReplicaOp::Search(_) => "search".into(),
     }
 }
 

@@ -11,7 +11,7 @@ use crate::{
 };
 use kula_lattice::OpId;
 use kula_placement::ReadRepair;
-use kula_replica::Op;
+use kula_replica::ReplicaOp;
 use kula_types::{Consistency, Mono, NodeId};
 use proptest::prelude::*;
 use std::{
@@ -240,7 +240,7 @@ impl Moody {
                     let at = (1..=5).find(|index| node(*index) == to).unwrap() - 1;
                     let (millis, is_served) = match self.moods[at] {
                         OwnerBehaviour::Serves(millis) => (millis, true),
-                        OwnerBehaviour::ReadsOnly(millis) if !matches!(op, Op::Apply { .. }) => (millis, true),
+                        OwnerBehaviour::ReadsOnly(millis) if !matches!(op, ReplicaOp::Apply { .. }) => (millis, true),
                         OwnerBehaviour::Behind(_) | OwnerBehaviour::Ahead => (1, true),
                         OwnerBehaviour::Loses(millis) => (millis, false),
                         OwnerBehaviour::ReadsOnly(_) | OwnerBehaviour::StandsStill => continue,

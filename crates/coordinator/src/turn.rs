@@ -9,7 +9,7 @@ use crate::{
 };
 use bytes::Bytes;
 use kula_clock::Hlc;
-use kula_replica::{Op, ReplicaError};
+use kula_replica::{ReplicaError, ReplicaOp};
 use kula_types::{Mono, NodeId, Seal, Token, limits::SIBLINGS_WARN};
 use std::sync::Arc;
 
@@ -68,24 +68,12 @@ pub(crate) struct Turn<'a, 'v> {
 
 impl Turn<'_, '_> {
     /// Sends one request to one owner.
-    pub fn send(&mut self, plan: &mut Plan, owner: usize, deadline: Mono, op: Op) {
-        self.send_with_columns(plan, owner, deadline, op, None);
-    }
-
-    /// As `send`, for a read whose large rows may be narrowed.
-    pub fn send_with_columns(
-        &mut self,
-        plan: &mut Plan,
-        owner: usize,
-        deadline: Mono,
-        op: Op,
-        columns: Option<kula_lattice::Columns>,
-    ) {
+    pub fn send(&mut self, plan: &mut Plan, owner: usize, deadline: Mono, op: ReplicaOp) {
         let (fence, token) = (plan.fence(), plan.token);
         let asked = &mut plan.owners[owner];
         asked.ask(self.view.now);
         let tag = Tag { request: self.request, owner, attempt: asked.attempt };
-        self.effects.push(Effect::Send { to: asked.node, token, tag, fence, deadline, op, columns });
+        self.effects.push(Effect::Send { to: asked.node, token, tag, fence, deadline, op });
     }
 
     /// Handles a refusal because of another ring. If the owner's ring is newer, it is requested from that owner, once

@@ -8,7 +8,7 @@ use crate::{
 };
 use kula_lattice::{Join, Mutation, OpId, Partition};
 use kula_placement::ReadRepair;
-use kula_replica::Op;
+use kula_replica::ReplicaOp;
 use kula_types::Timestamp;
 use std::{collections::VecDeque, time::Duration};
 
@@ -99,7 +99,7 @@ fn a_sibling_that_its_node_held_up_does_not_return_beside_what_replaced_the_retr
     let (_, effects) = held_up.write(request("default"));
     let found_nothing = owners.answers(effects);
     let late = deliver(&mut held_up, found_nothing);
-    let is_write = |effect: &Effect| matches!(effect, Effect::Send { op: Op::Apply { .. }, .. });
+    let is_write = |effect: &Effect| matches!(effect, Effect::Send { op: ReplicaOp::Apply { .. }, .. });
     assert_eq!(late.iter().filter(|effect| is_write(effect)).count(), 3, "the write is about to be sent");
     owners.retry_and_replace("default");
     owners.serve(&mut held_up, late);
@@ -156,7 +156,7 @@ fn no_mutation_of_an_attempt_lies_below_an_acknowledged_write() {
     let (_, mut effects) = coordinator.write(request("lww"));
     while !effects.is_empty() {
         for effect in &effects {
-            if let Effect::Send { op: Op::Apply { mutation, .. }, .. } = effect {
+            if let Effect::Send { op: ReplicaOp::Apply { mutation, .. }, .. } = effect {
                 assert!(Mutation::decode(mutation).unwrap().delta.date() > Some(ahead));
             }
         }

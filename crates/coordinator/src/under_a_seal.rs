@@ -8,7 +8,7 @@ use crate::{
 use kula_actor::Reply;
 use kula_lattice::{Context, Join, Mutation, OpId};
 use kula_placement::{ReadRepair, Ring, RingFacts};
-use kula_replica::{Op, Origin, ReplicaError};
+use kula_replica::{Origin, ReplicaError, ReplicaOp};
 use kula_types::{Horizon, Seal, SealVersion, Timestamp};
 use std::{collections::VecDeque, time::Duration};
 
@@ -54,10 +54,10 @@ impl Cluster {
             };
             let owner = (0..3).find(|index| node(index + 1) == to).unwrap();
             let served = match &op {
-                Op::Apply { origin: Origin::Repair(known), .. } if *known < self.owners_know => {
+                ReplicaOp::Apply { origin: Origin::Repair(known), .. } if *known < self.owners_know => {
                     Err(ReplicaError::StaleSeal)
                 }
-                Op::Apply { mutation, origin } => {
+                ReplicaOp::Apply { mutation, origin } => {
                     self.applied.push((Mutation::decode(mutation).unwrap(), *origin));
                     self.owners[owner].serve(fence, &op)
                 }

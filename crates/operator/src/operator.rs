@@ -27,7 +27,7 @@ use kula_kv::{Found, Target, row};
 use kula_lattice::{Join, Partition, Slice};
 use kula_placement::{Datacentre, KeyspaceSettings, Replication, Ring, StagedChange};
 use kula_repair::Repair;
-use kula_replica::{Fence, Op, Outcome, Replicas, Request, Wanted};
+use kula_replica::{Fence, ReplicaOp, ReplicaRead, ReplicaRequest, Replicas, Response, Wanted};
 use kula_ring::{JoinHandle, RingActor, RingHandle};
 use kula_schema::{ColumnKind, KeyColumn, Schema, Table, TableChange};
 use kula_storage::StorageHandles;
@@ -629,8 +629,7 @@ impl Operator {
         self.check_owner(&ring, &table, &key)?;
         let now = parts.clock.wall();
         let fence = Fence::of(ring.version);
-        let read =
-            |wanted| Op::Read { of_guests: false, table: table.id, key: key.clone(), slice: Slice::all(), wanted, now };
+        let read = |wanted| ReplicaOp::Read(ReplicaRead::new(table.id, key.clone(), Slice::all(), wanted, now));
         let token = ring.token(&key);
         let mut partition = self.read_own(token, fence, read(Wanted::Data), deadline).await?;
         let shown = loop {
@@ -657,19 +656,23 @@ impl Operator {
         &self,
         token: Token,
         fence: Fence,
-        op: Op,
+        op: ReplicaOp,
         deadline: Mono,
     ) -> Result<Partition, OperatorError> {
         let parts = &self.parts;
         let (reply, answer) = Reply::pair();
-        let request = Request { from: None, fence, deadline, op, reply };
+        let request = ReplicaRequest::new(fence, deadline, op, reply);
         let index = parts.replicas.index_of(token);
-        parts.replicas.send(index, vec![request]).map_err(|(_, error)| error)?;
+        parts.replicas.submit(index, vec![request]);
         let timeout = deadline.since(parts.clock.mono());
         let outcome = tokio::time::timeout(timeout, answer).await.map_err(|_| OperatorError::TimedOut)?;
         match outcome.map_err(|_| OperatorError::Lost)?? {
-            Outcome::Data(partition) => Ok(partition),
-            Outcome::Applied | Outcome::Page(_) | Outcome::Digest { .. } | Outcome::Range(_) => {
+            Response::Data(partition) => Ok(partition),
+            Response::Applied
+            | Response::Page(_)
+            | Response::Digest { .. }
+            | Response::Range(_)
+            | Response::Candidates(_) => {
                 Err(OperatorError::Internal { what: "a read was not answered with data".into() })
             }
         }

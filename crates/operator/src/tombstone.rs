@@ -7,7 +7,7 @@ use kula_kv::{Target, row};
 use kula_lattice::{Partition, Slice, limits::STUB_AFTER};
 use kula_placement::Ring;
 use kula_repair::limits::CLOCK_STEADY_MAX;
-use kula_replica::{Fence, Op, Wanted};
+use kula_replica::{Fence, ReplicaOp, ReplicaRead, Wanted};
 use kula_schema::Table;
 use kula_storage::{FindSstables, engine::sstable::FileId};
 use kula_types::{DecoratedKey, Horizon, Mono, Timestamp};
@@ -54,7 +54,7 @@ impl Operator {
     ) -> Option<bool> {
         let (DecoratedKey { token, key }, now) = (key?, self.parts().clock.wall());
         self.check_owner(ring, table, &key).ok()?;
-        let read = Op::Read { of_guests: false, table: table.id, key, slice: Slice::all(), wanted: Wanted::Data, now };
+        let read = ReplicaOp::Read(ReplicaRead::new(table.id, key, Slice::all(), Wanted::Data, now));
         let partition = self.read_own(token, Fence::of(ring.version), read, deadline).await.ok()?;
         Some(has_tombstone(partition, table, now))
     }

@@ -158,7 +158,7 @@ impl RepairActor {
             }
             // Fails only while the node stops.
             Effect::Shard { shard, request } => drop(parts.storage.shards[usize::from(shard)].tell_forced(request)),
-            Effect::Apply { shard, requests } => parts.replicas.send_or_refuse(usize::from(shard), requests),
+            Effect::Apply { shard, requests } => parts.replicas.submit(usize::from(shard), requests),
             Effect::Wake { after, reply } => drop(ctx.run_later(after, |_, _| reply.send(()))),
             Effect::Store(state) => {
                 if let Err(error) = incomplete::store(&*parts.disk, &state) {

@@ -4,7 +4,7 @@ use crate::{CompareError, Totals};
 use bytes::Bytes;
 use kula_actor::Reply;
 use kula_catalog::Submit;
-use kula_replica::Request;
+use kula_replica::ReplicaRequest;
 use kula_storage::{
     RepairRequest,
     engine::{Incomplete, TokenSet},
@@ -32,7 +32,7 @@ pub enum Effect {
     /// Send writes to the replica of a shard.
     Apply {
         shard: u16,
-        requests: Vec<Request>,
+        requests: Vec<ReplicaRequest>,
     },
     /// Answer after this time.
     Wake {

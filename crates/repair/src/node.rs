@@ -12,7 +12,7 @@ use kula_actor::Reply;
 use kula_catalog::{CatalogError, Command, Submit};
 use kula_lattice::{Mutation, Partition};
 use kula_placement::Ring;
-use kula_replica::{Origin, Outcome, SchemaState};
+use kula_replica::{Origin, Response, SchemaState};
 use kula_resources::{Pacer, RateLimiter};
 use kula_schema::{Schema, Table};
 use kula_storage::{
@@ -249,7 +249,7 @@ impl Node {
         }
         let batches = by_shard(requests, |token| self.sharding.shard_of(token));
         batches.into_iter().for_each(|(shard, requests)| self.effect(Effect::Apply { shard, requests }));
-        let is_durable = join_all(answers).await.iter().all(|answer| matches!(answer, Ok(Ok(Outcome::Applied))));
+        let is_durable = join_all(answers).await.iter().all(|answer| matches!(answer, Ok(Ok(Response::Applied))));
         if is_durable { Ok(()) } else { Err(Refused::Storage) }
     }
 

@@ -4,7 +4,7 @@
 //! Each owner has a request and an answer of its own, so a slow owner delays no other one, and an acknowledgement is
 //! always that of the owner itself. The requests share nothing but the bytes of the mutation.
 
-use crate::{Fence, Op, Origin, Outcome, ReplicaError, Request, limits, verbs};
+use crate::{Fence, Origin, ReplicaError, ReplicaOp, ReplicaRequest, Response, limits, verbs};
 use bytes::Bytes;
 use kula_actor::{Lost, Reply};
 use kula_transport::{Inbound, TransportError};
@@ -26,7 +26,7 @@ pub struct Position {
 #[derive(Debug)]
 pub enum Delivery {
     /// The owner's answer.
-    Answered(Result<Outcome, ReplicaError>),
+    Answered(Result<Response, ReplicaError>),
     /// The owner certainly was not asked.
     NotSent,
     /// The owner may have the write.
@@ -34,16 +34,20 @@ pub enum Delivery {
 }
 
 /// The mutation of a request that may be forwarded, which is a client's write.
-pub fn mutation_of(request: &Request) -> Option<&Bytes> {
+pub fn mutation_of(request: &ReplicaRequest) -> Option<&Bytes> {
     match &request.op {
-        Op::Apply { mutation, origin: Origin::Client { .. } } => Some(mutation),
-        Op::Apply { .. } | Op::KeepGuest { .. } | Op::Read { .. } | Op::ReadRange { .. } | Op::Search(_) => None,
+        ReplicaOp::Apply { mutation, origin: Origin::Client { .. } } => Some(mutation),
+        ReplicaOp::Apply { .. }
+        | ReplicaOp::KeepGuest { .. }
+        | ReplicaOp::Read(_)
+        | ReplicaOp::ReadRange { .. }
+        | ReplicaOp::Search(_) => None,
     }
 }
 
 /// The verb that brings a request to `owner` by way of another node. None if the request is no write.
-pub fn verb(request: &Request, token: Token, owner: NodeId, position: Position, now: Mono) -> Option<Forward> {
-    let Op::Apply { mutation, origin } = &request.op else { return None };
+pub fn verb(request: &ReplicaRequest, token: Token, owner: NodeId, position: Position, now: Mono) -> Option<Forward> {
+    let ReplicaOp::Apply { mutation, origin } = &request.op else { return None };
     let Position { write, is_first, following } = position;
     let mutation = if is_first { mutation.clone() } else { Bytes::new() };
     let (fence, mutation) = (request.fence.into(), mutation.into());
@@ -68,7 +72,7 @@ pub fn delivery(owner: &str, answer: Result<Result<Forwarded, TransportError>, L
 pub struct ForOwner {
     pub owner: NodeId,
     pub token: Token,
-    pub request: Request,
+    pub request: ReplicaRequest,
 }
 
 /// The forwarder's state: mutations whose further requests have not arrived yet, the oldest first.
@@ -95,7 +99,7 @@ impl Forwarder {
             back.send(Forwarded::NotSent);
             return None;
         };
-        let reply = Reply::new(move |served: Result<Result<Outcome, ReplicaError>, Lost>| match served {
+        let reply = Reply::new(move |served: Result<Result<Response, ReplicaError>, Lost>| match served {
             // The coordinator may have a link that this node lacks.
             Ok(Err(ReplicaError::Unreachable)) => back.send(Forwarded::NotSent),
             Ok(served) => back.send(Forwarded::Answered(verbs::answer_of(served))),
@@ -103,10 +107,14 @@ impl Forwarder {
             Err(Lost) => drop(back),
         });
         let fence = Fence { ring_version: apply.fence.ring_version, since: apply.fence.since };
-        Some(ForOwner { owner, token: apply.token, request: Request { from: Some(from), fence, deadline, op, reply } })
+        Some(ForOwner {
+            owner,
+            token: apply.token,
+            request: ReplicaRequest { from: Some(from), fence, deadline, op, reply },
+        })
     }
 
-    fn op_of(&mut self, from: NodeId, forward: &Forward, now: Mono) -> Option<Op> {
+    fn op_of(&mut self, from: NodeId, forward: &Forward, now: Mono) -> Option<ReplicaOp> {
         let sent = &forward.apply.mutation.0;
         let mutation = if sent.is_empty() { self.take(from, forward.write)? } else { sent.clone() };
         if forward.following > 0 {
@@ -116,7 +124,7 @@ impl Forwarder {
             Some(read) => Some(verbs::basis_of(read)?),
             None => None,
         };
-        Some(Op::Apply { mutation, origin: verbs::origin_of(forward.apply.origin, basis, now) })
+        Some(ReplicaOp::Apply { mutation, origin: verbs::origin_of(forward.apply.origin, basis, now) })
     }
 
     fn take(&mut self, from: NodeId, write: u64) -> Option<Bytes> {
@@ -148,11 +156,11 @@ mod tests {
         NodeId(format!("00000000-0000-0000-0000-0000000000{number:02x}").parse().unwrap())
     }
 
-    fn request() -> Request {
+    fn request() -> ReplicaRequest {
         let origin = Origin::Client { began: Some(Mono::from_millis(70)), basis: Some(Basis::Nothing) };
-        let op = Op::Apply { mutation: Bytes::from(vec![7; 8_192]), origin };
+        let op = ReplicaOp::Apply { mutation: Bytes::from(vec![7; 8_192]), origin };
         let fence = Fence { ring_version: 6, since: 2 };
-        Request { from: None, fence, deadline: Mono::from_millis(2_000), op, reply: Reply::ignored() }
+        ReplicaRequest { from: None, fence, deadline: Mono::from_millis(2_000), op, reply: Reply::ignored() }
     }
 
     /// The request with this index of three for a write of node `from`, and the result that the coordinator gets.
@@ -182,8 +190,8 @@ mod tests {
         away.0.send(Err(ReplicaError::Unreachable));
         assert!(matches!(away.1.try_recv(), Ok(Delivery::NotSent)));
         assert!(applied.1.try_recv().is_err(), "nothing is acknowledged before the owner did");
-        applied.0.send(Ok(Outcome::Applied));
-        assert!(matches!(applied.1.try_recv(), Ok(Delivery::Answered(Ok(Outcome::Applied)))));
+        applied.0.send(Ok(Response::Applied));
+        assert!(matches!(applied.1.try_recv(), Ok(Delivery::Answered(Ok(Response::Applied)))));
         drop(lost.0);
         assert!(matches!(lost.1.try_recv(), Ok(Delivery::Unknown)));
         assert_eq!((forwarder.kept.len(), forwarder.bytes), (0, 0));

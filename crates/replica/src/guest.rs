@@ -1,6 +1,6 @@
 //! Writes that this node keeps as guests, in place of an owner that is down (`kula_handoff::Epoch`).
 
-use crate::{Outcome, OutcomeReply, ReplicaError};
+use crate::{ReplicaError, Response, ResponseReply};
 use bytes::Bytes;
 use kula_actor::{Lost, Reply};
 use kula_handoff::{Epoch, GuestEpochs, HandoffError, Kept, StoreHint, tables_of_epochs};
@@ -19,7 +19,7 @@ pub struct GuestWrite {
     pub owner: NodeId,
     pub mutation: Mutation,
     pub encoded: Bytes,
-    pub reply: OutcomeReply,
+    pub reply: ResponseReply,
 }
 
 impl GuestWrite {
@@ -40,7 +40,7 @@ impl GuestWrite {
             let encoded = mutation.encode();
             let reply = Reply::new(move |stored: Result<Result<(), StorageError>, Lost>| {
                 if let Ok(Ok(())) = stored {
-                    reply.send(Ok(Outcome::Applied));
+                    reply.send(Ok(Response::Applied));
                 }
             });
             apply(ShardWrite::new(mutation, encoded, reply));

@@ -1,8 +1,8 @@
 //! The replica: serves the requests of local and remote coordinators from this node's storage.
 //!
 //! Each request is checked before it touches storage, because peers may be faulty and rings out of date: its fence, its
-//! deadline, its bytes, its token, its table and its timestamp. A valid request becomes an ordinary `Apply` or `Read`
-//! of the shard on the same thread, and the answer returns through the request's `Reply`. No other crate sends `Apply`,
+//! deadline, its bytes, its token, its table and its timestamp. A valid request becomes an ordinary write or read
+//! of the shard on the same thread, and the answer returns through the request's `Reply`. No other crate writes to tables,
 //! so no data bypasses these checks. The replica knows nothing of quorums and clients.
 
 mod actor;
@@ -22,11 +22,14 @@ pub mod search;
 pub mod verbs;
 mod votes;
 
+pub use actor::released::{Op, Outcome, OutcomeReply, Request};
 pub use actor::{ReplicaActor, Replicas, Spawn, spawn, spawn_with};
 pub use error::ReplicaError;
 pub use guest::GuestWrite;
 pub use kula_storage::{RangePage, engine::SearchSpan};
-pub use messages::{Fence, Op, Origin, Outcome, OutcomeReply, ReplicaBatch, Request, Wanted};
+pub use messages::{
+    Fence, Origin, ReplicaBatch, ReplicaOp, ReplicaRead, ReplicaRequest, Response, ResponseReply, Wanted,
+};
 pub use schema_commands::SchemaCommands;
 pub use seal::SchemaState;
 pub use votes::Votes;

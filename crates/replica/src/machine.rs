@@ -9,7 +9,7 @@ use crate::{
     ReplicaError,
     guest::{GuestWrite, KnownEpochs, join_pages},
     limits,
-    messages::{Fence, Op, Origin, Outcome, OutcomeReply, ReplicaBatch, Request, Wanted},
+    messages::{Fence, Origin, ReplicaBatch, ReplicaOp, ReplicaRead, ReplicaRequest, Response, ResponseReply, Wanted},
     range::{Range, RangeOp},
     seal::{self, SchemaState},
     search::SearchOp,
@@ -18,7 +18,7 @@ use bytes::Bytes;
 use kula_actor::Reply;
 use kula_fault::{Mutant, Site, buggify, planted};
 use kula_handoff::GuestEpochs;
-use kula_lattice::{Columns, Mutation, SliceLimit, SlicePage, idempotency};
+use kula_lattice::{Mutation, SliceLimit, SlicePage, idempotency};
 use kula_placement::Ring;
 use kula_schema::Schema;
 use kula_storage::{ShardRead, ShardWrite, StorageError};
@@ -47,9 +47,9 @@ pub struct Effects {
     pub read: Vec<ShardRead>,
     pub ranges: Vec<RangeOp>,
     pub searches: Vec<SearchOp>,
-    pub refused: Vec<(OutcomeReply, ReplicaError)>,
+    pub refused: Vec<(ResponseReply, ReplicaError)>,
     /// Hints for dropped tables, or below a fence. There is nothing to apply, so they are answered as applied.
-    pub settled: Vec<OutcomeReply>,
+    pub settled: Vec<ResponseReply>,
     /// A peer that planned with a newer ring than this node has. The ring is fetched from it.
     pub pull_ring: Option<NodeId>,
     /// A peer that asked for a table that this node does not know. The schema is fetched from it.
@@ -59,7 +59,7 @@ pub struct Effects {
 impl Effects {
     /// Answers the requests that do not involve storage.
     pub fn answer(&mut self) {
-        self.settled.drain(..).for_each(|reply| reply.send(Ok(Outcome::Applied)));
+        self.settled.drain(..).for_each(|reply| reply.send(Ok(Response::Applied)));
         self.refused.drain(..).for_each(|(reply, refusal)| reply.send(Err(refusal)));
     }
 }
@@ -95,25 +95,16 @@ impl Machine {
 
     pub fn step(&mut self, view: View<'_>, batch: ReplicaBatch, effects: &mut Effects) {
         effects.drop.append(&mut self.epochs.ended(view.guests, view.schema));
-        let count = |is_one: fn(&Op) -> bool| batch.requests.iter().filter(|request| is_one(&request.op)).count();
-        effects.apply.reserve(count(|op| matches!(op, Op::Apply { .. })));
-        effects.read.reserve(count(|op| matches!(op, Op::Read { .. })));
+        let count =
+            |is_one: fn(&ReplicaOp) -> bool| batch.requests.iter().filter(|request| is_one(&request.op)).count();
+        effects.apply.reserve(count(|op| matches!(op, ReplicaOp::Apply { .. })));
+        effects.read.reserve(count(|op| matches!(op, ReplicaOp::Read(_))));
         batch.requests.into_iter().enumerate().for_each(|(index, request)| self.take(view, index, request, effects));
     }
 
-    /// As `step`, for reads of some columns.
-    pub fn step_columns(&mut self, view: View<'_>, requests: Vec<(Request, Columns)>, effects: &mut Effects) {
-        effects.drop.append(&mut self.epochs.ended(view.guests, view.schema));
-        for (index, (request, columns)) in requests.into_iter().enumerate() {
-            let whole = effects.read.len();
-            self.take(view, index, request, effects);
-            effects.read[whole..].iter_mut().for_each(|read| read.columns = Some(columns.clone()));
-        }
-    }
-
     /// Checks the request at this index of its batch, and serves or refuses it.
-    fn take(&mut self, view: View<'_>, index: usize, request: Request, effects: &mut Effects) {
-        let Request { from, fence, deadline, op, reply } = request;
+    fn take(&mut self, view: View<'_>, index: usize, request: ReplicaRequest, effects: &mut Effects) {
+        let ReplicaRequest { from, fence, deadline, op, reply } = request;
         let checked = match index {
             0..limits::BATCH_REQUESTS_MAX if !buggify(Site::ReplicaOverloaded) => {
                 check_fence(view.ring, fence, &op).and_then(|()| check_deadline(view, deadline))
@@ -151,13 +142,13 @@ impl Machine {
     fn serve(
         &mut self,
         view: View<'_>,
-        op: Op,
+        op: ReplicaOp,
         deadline: Mono,
-        reply: OutcomeReply,
+        reply: ResponseReply,
         effects: &mut Effects,
-    ) -> Result<(), (OutcomeReply, ReplicaError)> {
+    ) -> Result<(), (ResponseReply, ReplicaError)> {
         match op {
-            Op::Apply { mutation, origin } => match self.check_apply(view, &mutation, origin) {
+            ReplicaOp::Apply { mutation, origin } => match self.check_apply(view, &mutation, origin) {
                 Ok(decoded) if seal::is_stale(view.schema, &decoded, origin) => {
                     if origin != Origin::Hint {
                         return Err((reply, ReplicaError::StaleSeal));
@@ -184,7 +175,7 @@ impl Machine {
                 }
                 Err(refusal) => Err((reply, refusal)),
             },
-            Op::KeepGuest { owner, mutation: encoded } => match self.check_apply(view, &encoded, Origin::Hint) {
+            ReplicaOp::KeepGuest { owner, mutation: encoded } => match self.check_apply(view, &encoded, Origin::Hint) {
                 Ok(mutation) if seal::is_late_guest(view.schema, &mutation) => Err((reply, ReplicaError::StaleSeal)),
                 Ok(mutation) => {
                     effects.guests.push(GuestWrite { owner, mutation, encoded, reply });
@@ -193,7 +184,7 @@ impl Machine {
                 Err(refusal) => Err((reply, refusal)),
             },
             // The time of visibility is the coordinator's business: whole partitions go back to it.
-            Op::Read { of_guests, table, key, slice, wanted, now: _ } => {
+            ReplicaOp::Read(ReplicaRead { of_guests, table, key, slice, wanted, columns, now: _ }) => {
                 let token = view.ring.token(&key);
                 // A node has one table of records, for its own writes and for those of its guests.
                 let of_guests = of_guests && table != idempotency::TABLE;
@@ -206,34 +197,35 @@ impl Machine {
                     Ok(()) => {
                         let (key, limit) = (DecoratedKey::new(token, key), limit_of(&wanted));
                         let reply = read(wanted, table_floor(view.schema, table), reply);
-                        let of_shard = |table, key, slice, reply| {
+                        let of_shard = |table, key, slice, columns, reply| {
                             let mut read = ShardRead::new(table, key, slice, limit, reply);
-                            read.deadline = Some(deadline);
+                            (read.columns, read.deadline) = (columns, Some(deadline));
                             read
                         };
                         if of_guests {
                             let reply = seal::without_delivered_guests(view.schema, table, reply);
                             let tables = guest_tables(view, table, token);
-                            let read = |(table, reply)| of_shard(table, key.clone(), slice.clone(), reply);
+                            let read =
+                                |(table, reply)| of_shard(table, key.clone(), slice.clone(), columns.clone(), reply);
                             effects.read.extend(join_pages(tables, reply).map(read));
                         } else {
-                            effects.read.push(of_shard(table, key, slice, reply));
+                            effects.read.push(of_shard(table, key, slice, columns, reply));
                         }
                         Ok(())
                     }
                     Err(refusal) => Err((reply, refusal)),
                 }
             }
-            Op::Search(search) => {
-                let (search, span) = *search;
+            ReplicaOp::Search(search) => {
+                let (query, span) = *search;
                 match self.check_readable(view.schema, span.table) {
-                    Ok(()) => effects.searches.push(SearchOp { query: search.into(), span, deadline, reply }),
+                    Ok(()) => effects.searches.push(SearchOp { query, span, deadline, reply }),
                     Err(refusal) => return Err((reply, refusal)),
                 }
                 Ok(())
             }
             // A range is read from all shards, so there is no shard to check.
-            Op::ReadRange { table, after, through, partitions_max, bytes_max } => {
+            ReplicaOp::ReadRange { table, after, through, partitions_max, bytes_max } => {
                 match self.check_readable(view.schema, table) {
                     Ok(()) => {
                         let range = Range { table, after, through, partitions_max, bytes_max };
@@ -321,7 +313,7 @@ fn check_table(schema: &Schema, table: TableId) -> Result<(), ReplicaError> {
 }
 
 /// Accepts requests that were planned under a ring in which their keys have the owners of today.
-fn check_fence(ring: &Ring, fence: Fence, op: &Op) -> Result<(), ReplicaError> {
+fn check_fence(ring: &Ring, fence: Fence, op: &ReplicaOp) -> Result<(), ReplicaError> {
     if planted(Mutant::StaleRingServed) && fence.ring_version < ring.version {
         return Ok(());
     }
@@ -331,12 +323,12 @@ fn check_fence(ring: &Ring, fence: Fence, op: &Op) -> Result<(), ReplicaError> {
     }
     let of_mutation = |bytes| Mutation::token_of(bytes).map_or(ring.version, |token| ring.owned_since(token));
     let owned_since = match op {
-        Op::Apply { mutation, .. } => of_mutation(mutation),
-        Op::Read { key, .. } => ring.owned_since(ring.token(key)),
-        Op::ReadRange { after, through, .. } => ring.all_owned_since(after.token, *through),
-        Op::Search(search) => ring.all_owned_since(search.1.after.token, search.1.through),
+        ReplicaOp::Apply { mutation, .. } => of_mutation(mutation),
+        ReplicaOp::Read(ReplicaRead { key, .. }) => ring.owned_since(ring.token(key)),
+        ReplicaOp::ReadRange { after, through, .. } => ring.all_owned_since(after.token, *through),
+        ReplicaOp::Search(search) => ring.all_owned_since(search.1.after.token, search.1.through),
         // A ring from before the transfer may name a fallback that is leaving now, and would take the write with it.
-        Op::KeepGuest { mutation, .. } => {
+        ReplicaOp::KeepGuest { mutation, .. } => {
             of_mutation(mutation).max(ring.transfer.as_ref().map_or(0, |transfer| transfer.begun))
         }
     };
@@ -355,11 +347,11 @@ pub(crate) fn bodies_bytes_max() -> usize {
     if buggify(Site::BodiesLeftOut) { 0 } else { limits::BODIES_BYTES_MAX }
 }
 
-fn applied(reply: OutcomeReply) -> Reply<Result<(), StorageError>> {
+fn applied(reply: ResponseReply) -> Reply<Result<(), StorageError>> {
     Reply::new(move |answer: Result<Result<(), StorageError>, _>| {
         // If storage's answer is lost, the coordinator's reply is dropped too, which means *unknown*.
         if let Ok(answer) = answer {
-            reply.send(answer.map(|()| Outcome::Applied).map_err(ReplicaError::from));
+            reply.send(answer.map(|()| Response::Applied).map_err(ReplicaError::from));
         }
     })
 }
@@ -377,19 +369,19 @@ fn limit_of(wanted: &Wanted) -> SliceLimit {
 
 /// The floor of a truncate is answered as a delete of the partition. So it also hides what an owner sends that has not heard
 /// of the truncate, and states that differ only below it have one digest.
-fn read(wanted: Wanted, table_floor: Option<Key>, reply: OutcomeReply) -> Reply<Result<SlicePage, StorageError>> {
+fn read(wanted: Wanted, table_floor: Option<Key>, reply: ResponseReply) -> Reply<Result<SlicePage, StorageError>> {
     Reply::new(move |read: Result<Result<SlicePage, StorageError>, _>| {
         let outcome = |SlicePage { mut partition, covers }| match wanted {
             Wanted::Data => {
                 partition.outline(bodies_bytes_max());
-                Outcome::Data(partition)
+                Response::Data(partition)
             }
             Wanted::Page(_) => {
                 partition.outline(bodies_bytes_max());
-                Outcome::Page(SlicePage { partition, covers })
+                Response::Page(SlicePage { partition, covers })
             }
-            Wanted::Part(named) => Outcome::Data(partition.part(&named, bodies_bytes_max())),
-            Wanted::Digest => Outcome::Digest { digest: partition.digest(None) },
+            Wanted::Part(named) => Response::Data(partition.part(&named, bodies_bytes_max())),
+            Wanted::Digest => Response::Digest { digest: partition.digest(None) },
         };
         if let Ok(mut read) = read {
             if let Ok(page) = &mut read {

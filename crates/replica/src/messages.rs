@@ -3,8 +3,8 @@
 use crate::ReplicaError;
 use bytes::Bytes;
 use kula_actor::{MailboxError, Reply};
-use kula_index::Search;
-use kula_lattice::{Basis, Digest, Partition, Slice, SliceLimit, SlicePage};
+use kula_index::{CandidatePage, IndexQuery};
+use kula_lattice::{Basis, Columns, Digest, Partition, Slice, SliceLimit, SlicePage};
 use kula_storage::{RangePage, engine::SearchSpan};
 use kula_types::{DecoratedKey, Dot, Mono, NodeId, PartitionKey, SealVersion, TableId, Timestamp, Token};
 
@@ -29,7 +29,7 @@ impl Fence {
 #[derive(Debug, kula_actor::Message)]
 #[rtype(result = "()")]
 pub struct ReplicaBatch {
-    pub requests: Vec<Request>,
+    pub requests: Vec<ReplicaRequest>,
 }
 
 impl ReplicaBatch {
@@ -37,13 +37,6 @@ impl ReplicaBatch {
     pub fn refuse(self, error: &MailboxError) {
         self.requests.into_iter().for_each(|request| request.reply.send(Err(error.into())));
     }
-}
-
-/// Reads whose large rows are narrowed to some columns. The columns travel beside a `Request`, which cannot gain a field.
-#[derive(Debug, kula_actor::Message)]
-#[rtype(result = "()")]
-pub(crate) struct ColumnBatch {
-    pub requests: Vec<(Request, kula_lattice::Columns)>,
 }
 
 /// Answered once every write that this replica accepted before is in the shard's tables, or refused.
@@ -55,41 +48,43 @@ pub(crate) struct Settle {
 
 /// One request. A reply that is dropped without an answer means *unknown*.
 #[derive(Debug)]
-pub struct Request {
+#[non_exhaustive]
+#[doc(hidden)]
+pub struct ReplicaRequest {
     /// The peer whose coordinator sent the request; None for this node's own coordinators.
     pub from: Option<NodeId>,
     pub fence: Fence,
     /// Time from which the request is answered `Expired` instead of being served.
     pub deadline: Mono,
-    pub op: Op,
-    pub reply: OutcomeReply,
+    pub op: ReplicaOp,
+    pub reply: ResponseReply,
+}
+
+impl ReplicaRequest {
+    /// A request from this node.
+    #[inline]
+    pub fn new(fence: Fence, deadline: Mono, op: ReplicaOp, reply: ResponseReply) -> Self {
+        ReplicaRequest { from: None, fence, deadline, op, reply }
+    }
 }
 
 #[derive(Debug)]
-pub enum Op {
-    /// Join this mutation. Answered as `Outcome::Applied` once it is durable.
+#[doc(hidden)]
+pub enum ReplicaOp {
+    /// Join this mutation. Answered as `Response::Applied` once it is durable.
     Apply {
         /// Encoded by `Mutation::encode`.
         mutation: Bytes,
         origin: Origin,
     },
     /// Keep this mutation for an owner that is down, and show it to reads of its guests until the owner has it.
-    /// Answered as `Outcome::Applied` once it is durable.
+    /// Answered as `Response::Applied` once it is durable.
     KeepGuest {
         owner: NodeId,
         /// Encoded by `Mutation::encode`.
         mutation: Bytes,
     },
-    Read {
-        /// Whether this node is asked in the place of an owner: only what it keeps for the key's owners is read.
-        of_guests: bool,
-        table: TableId,
-        key: PartitionKey,
-        slice: Slice,
-        wanted: Wanted,
-        /// The coordinator's time for deciding visibility. A replica never uses its own clock for that.
-        now: Timestamp,
-    },
+    Read(ReplicaRead),
     /// A page of a table's partitions, in (token, key) order, from all shards of this replica's node.
     ReadRange {
         table: TableId,
@@ -101,8 +96,32 @@ pub enum Op {
         partitions_max: usize,
         bytes_max: usize,
     },
-    /// Candidates of an index, from all shards of this replica's node. Answered as `Outcome::Range`.
-    Search(Box<(Search, SearchSpan)>),
+    /// Candidates of an index, from all shards of this replica's node. Answered as `Response::Candidates`.
+    Search(Box<(IndexQuery, SearchSpan)>),
+}
+
+/// A read of a slice of one partition.
+#[derive(Debug)]
+#[non_exhaustive]
+#[doc(hidden)]
+pub struct ReplicaRead {
+    /// Whether this node is asked in the place of an owner: only what it keeps for the key's owners is read.
+    pub of_guests: bool,
+    pub table: TableId,
+    pub key: PartitionKey,
+    pub slice: Slice,
+    pub wanted: Wanted,
+    /// The coordinator's time for deciding visibility. A replica never uses its own clock for that.
+    pub now: Timestamp,
+    /// The columns to which large rows may be narrowed; None for all. A replica that sends them whole is right too.
+    pub columns: Option<Columns>,
+}
+
+impl ReplicaRead {
+    #[inline]
+    pub fn new(table: TableId, key: PartitionKey, slice: Slice, wanted: Wanted, now: Timestamp) -> Self {
+        ReplicaRead { of_guests: false, table, key, slice, wanted, now, columns: None }
+    }
 }
 
 /// Source of a mutation. Only a client's write may be refused for its timestamp or for too many siblings.
@@ -154,11 +173,13 @@ pub enum Wanted {
 }
 
 /// Carries a replica's answer to the coordinator.
-pub type OutcomeReply = Reply<Result<Outcome, ReplicaError>>;
+#[doc(hidden)]
+pub type ResponseReply = Reply<Result<Response, ReplicaError>>;
 
 /// Answer to a request that was served.
 #[derive(Debug)]
-pub enum Outcome {
+#[doc(hidden)]
+pub enum Response {
     Applied,
     /// An outline or a part, as requested by `Wanted`.
     Data(Partition),
@@ -169,4 +190,5 @@ pub enum Outcome {
         digest: Digest,
     },
     Range(RangePage),
+    Candidates(CandidatePage),
 }

@@ -8,7 +8,7 @@
 
 use crate::{
     machine::bodies_bytes_max,
-    messages::{Outcome, OutcomeReply},
+    messages::{Response, ResponseReply},
 };
 use kula_actor::{Lost, Reply};
 use kula_storage::{
@@ -22,7 +22,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 /// A request for a page that passed the replica's checks.
 pub struct RangeOp {
     pub(crate) range: Range,
-    pub(crate) reply: OutcomeReply,
+    pub(crate) reply: ResponseReply,
 }
 
 /// Range and size limits of a page.
@@ -154,7 +154,7 @@ fn merge(pages: Vec<RangePage>) -> RangePage {
 struct Gathering {
     shards: Shards,
     /// The progress and the reply; None once the request is answered.
-    state: Mutex<Option<(Gather, OutcomeReply)>>,
+    state: Mutex<Option<(Gather, ResponseReply)>>,
 }
 
 /// Sends a request to a shard. A refusal comes through the request's reply.
@@ -179,7 +179,7 @@ pub fn begin_over(sharding: Sharding, shards: Shards, RangeOp { range, reply }: 
             let state = Mutex::new(Some((gather, reply)));
             ask(&Arc::new(Gathering { shards, state }), &round);
         }
-        Step::Done(page) => reply.send(Ok(Outcome::Range(page))),
+        Step::Done(page) => reply.send(Ok(Response::Range(page))),
         Step::Wait => unreachable!("nothing was asked yet"),
     }
 }
@@ -212,7 +212,7 @@ fn answered(gathering: &Arc<Gathering>, answer: Result<Result<RangePage, Storage
     match step {
         Step::Done(page) => {
             drop(state);
-            reply.send(Ok(Outcome::Range(page)));
+            reply.send(Ok(Response::Range(page)));
         }
         Step::Wait => *state = Some((gather, reply)),
         Step::Ask(round) => {

@@ -10,7 +10,7 @@
 //! `token` claims another key's token, `garbage` cuts the bytes; `peer`: another node asks.
 
 use crate::{
-    Fence, Op, Origin, Outcome, ReplicaBatch, ReplicaError, Request, Wanted,
+    Fence, Origin, ReplicaBatch, ReplicaError, ReplicaOp, ReplicaRead, ReplicaRequest, Response, Wanted,
     machine::{Effects, Machine, View},
 };
 use bytes::Bytes;
@@ -82,17 +82,17 @@ impl<'a> Line<'a> {
         self.words.contains(&word)
     }
 
-    fn op(&self, ring: &Ring, (schema, gone): &(Schema, TableId)) -> Op {
+    fn op(&self, ring: &Ring, (schema, gone): &(Schema, TableId)) -> ReplicaOp {
         let nobodys = if self.words[1] == "gone" { *gone } else { TableId([0; 16]) };
         let table = schema.resolve("kv", self.words[1]).map_or(nobodys, |table| table.id);
         let key = PartitionKey::copy_from(self.words[2].as_bytes());
         if self.words[0] == "read" {
             let wanted = if self.has("digest") { Wanted::Digest } else { Wanted::Data };
-            return Op::Read { of_guests: false, table, key, slice: Slice::all(), wanted, now: at(0) };
+            return ReplicaOp::Read(ReplicaRead::new(table, key, Slice::all(), wanted, at(0)));
         }
         if self.words[0] == "range" {
             let after = DecoratedKey::new(ring.token(&key), key);
-            return Op::ReadRange { table, after, through: Token::MAX, partitions_max: 10, bytes_max: 1_000 };
+            return ReplicaOp::ReadRange { table, after, through: Token::MAX, partitions_max: 10, bytes_max: 1_000 };
         }
         let dot = Dot::new(Actor(1), 0, 1).unwrap();
         let cell = Cell::put(Key::of(at(0), dot), None, Bytes::from_static(b"v"));
@@ -110,7 +110,7 @@ impl<'a> Line<'a> {
             "stream" => Origin::Stream,
             other => panic!("no such origin: {other}"),
         };
-        Op::Apply { mutation, origin }
+        ReplicaOp::Apply { mutation, origin }
     }
 }
 
@@ -130,7 +130,7 @@ fn check(script: &str, text: &str) {
         let fence = Fence { ring_version: unsigned("ring", 3), since: unsigned("since", 3) };
         let deadline = Mono::from_millis(unsigned("deadline", 11_000));
         let from = line.has("peer").then(|| NodeId("00000000-0000-0000-0000-000000000002".parse().unwrap()));
-        let request = Request { from, fence, deadline, op: line.op(&ring, &schema), reply: Reply::ignored() };
+        let request = ReplicaRequest { from, fence, deadline, op: line.op(&ring, &schema), reply: Reply::ignored() };
         let now = Mono::from_millis(unsigned("now", 10_000));
         let view = View {
             now,
@@ -193,14 +193,14 @@ fn a_batch_past_its_bound_is_refused_from_there_on() {
     let (ring, schema) = (ring(), schema());
     let mut machine = Machine::new("replica/0".into(), 0, Arc::new(|_| 0));
     let line = Line { words: vec!["read", "default", "k"] };
-    let request = || Request {
+    let request = || ReplicaRequest {
         from: None,
         fence: Fence::of(3),
         deadline: Mono::from_millis(1),
         op: line.op(&ring, &schema),
         reply: Reply::ignored(),
     };
-    let requests: Vec<Request> = (0..crate::limits::BATCH_REQUESTS_MAX + 3).map(|_| request()).collect();
+    let requests: Vec<ReplicaRequest> = (0..crate::limits::BATCH_REQUESTS_MAX + 3).map(|_| request()).collect();
     let view = View {
         now: Mono::default(),
         ring: &ring,
@@ -223,7 +223,7 @@ fn a_guest_lies_in_a_table_of_its_owners_epoch_until_the_epoch_ends() {
     let mut step = |op, epochs| {
         let (fence, deadline) = (Fence::of(3), Mono::from_millis(1));
         let (reply, answer) = Reply::pair();
-        let requests = vec![Request { from: None, fence, deadline, op, reply }];
+        let requests = vec![ReplicaRequest { from: None, fence, deadline, op, reply }];
         let guests = GuestEpochs::from([(owner, epochs)]);
         let view = View {
             now: Mono::default(),
@@ -237,11 +237,13 @@ fn a_guest_lies_in_a_table_of_its_owners_epoch_until_the_epoch_ends() {
         (effects, answer)
     };
     let line = |words| Line { words }.op(&ring, &schema);
-    let Op::Apply { mutation, .. } = line(vec!["write", "lww", "k"]) else { unreachable!() };
-    let Op::Read { key, slice, wanted, now, .. } = line(vec!["read", "lww", "k"]) else { unreachable!() };
-    let read = Op::Read { of_guests: true, table, key, slice, wanted, now };
+    let ReplicaOp::Apply { mutation, .. } = line(vec!["write", "lww", "k"]) else { unreachable!() };
+    let ReplicaOp::Read(ReplicaRead { key, slice, wanted, now, .. }) = line(vec!["read", "lww", "k"]) else {
+        unreachable!()
+    };
+    let read = ReplicaOp::Read(ReplicaRead { of_guests: true, ..ReplicaRead::new(table, key, slice, wanted, now) });
 
-    let (mut effects, answer) = step(Op::KeepGuest { owner, mutation: mutation.clone() }, Epochs::default());
+    let (mut effects, answer) = step(ReplicaOp::KeepGuest { owner, mutation: mutation.clone() }, Epochs::default());
     let (sender, applied) = std::sync::mpsc::sync_channel(1);
     let hint = effects.guests.pop().unwrap().into_hint(move |op| sender.send(op).unwrap());
     assert_eq!((hint.is_guest, hint.target, &hint.mutation), (true, owner, &mutation));
@@ -252,7 +254,7 @@ fn a_guest_lies_in_a_table_of_its_owners_epoch_until_the_epoch_ends() {
     assert_eq!(op.mutation.table, epoch.table(table, owner));
     assert_eq!(Mutation::decode(&op.encoded).unwrap(), op.mutation);
     op.reply.send(Ok(()));
-    assert!(matches!(answer.now_or_never(), Some(Ok(Ok(Outcome::Applied)))));
+    assert!(matches!(answer.now_or_never(), Some(Ok(Ok(Response::Applied)))));
 
     let (effects, _) = step(read, Epochs { current: Some(epoch), ended: Vec::new() });
     assert_eq!(effects.read[0].table, epoch.table(table, owner));
@@ -263,17 +265,17 @@ fn a_guest_lies_in_a_table_of_its_owners_epoch_until_the_epoch_ends() {
 }
 
 /// The effects of one request after `kv.lww` was truncated, and the request's answer.
-fn after_truncate(truncated: Timestamp, words: Vec<&str>) -> (Effects, impl Future<Output = Option<Outcome>> + use<>) {
+fn after_truncate(truncated: Timestamp, words: Vec<&str>) -> (Effects, impl Future<Output = Option<Response>> + use<>) {
     op_after_truncate(truncated, Line { words }.op(&ring(), &schema()))
 }
 
-fn op_after_truncate(truncated: Timestamp, op: Op) -> (Effects, impl Future<Output = Option<Outcome>> + use<>) {
+fn op_after_truncate(truncated: Timestamp, op: ReplicaOp) -> (Effects, impl Future<Output = Option<Response>> + use<>) {
     let (ring, mut schema) = (ring(), schema());
     let (names, change) =
         (["kv", "lww"].map(|name| name.parse().unwrap()), kula_schema::TableChange::Truncate { newest: None });
     schema.0.join(schema.0.alter_table(&names[0], &names[1], &change, truncated).unwrap().0);
     let (reply, answer) = Reply::pair();
-    let requests = vec![Request { from: None, fence: Fence::of(3), deadline: Mono::from_millis(1), op, reply }];
+    let requests = vec![ReplicaRequest { from: None, fence: Fence::of(3), deadline: Mono::from_millis(1), op, reply }];
     let view = View {
         now: Mono::default(),
         ring: &ring,
@@ -298,16 +300,16 @@ fn a_new_write_must_be_dated_above_a_truncate_and_a_hint_keeps_its_date() {
 #[test]
 fn a_batch_with_a_date_on_each_side_of_a_truncate_is_checked_by_storage() {
     let line = Line { words: vec!["write", "lww", "k", "began=0"] };
-    let Op::Apply { mutation, origin } = line.op(&ring(), &schema()) else { unreachable!() };
+    let ReplicaOp::Apply { mutation, origin } = line.op(&ring(), &schema()) else { unreachable!() };
     let mut batch = Mutation::decode(&mutation).unwrap();
     batch.delta.floor = Some(kula_types::Key::delete_at(at(-5)));
-    let (effects, _) = op_after_truncate(at(-1), Op::Apply { mutation: batch.encode(), origin });
+    let (effects, _) = op_after_truncate(at(-1), ReplicaOp::Apply { mutation: batch.encode(), origin });
     assert!(matches!(&effects.apply[..], [apply] if apply.began.is_some()));
 }
 
 #[test]
 fn a_read_hides_what_storage_still_has_from_before_a_truncate() {
-    let Op::Apply { mutation, .. } = Line { words: vec!["write", "lww", "k"] }.op(&ring(), &schema()) else {
+    let ReplicaOp::Apply { mutation, .. } = Line { words: vec!["write", "lww", "k"] }.op(&ring(), &schema()) else {
         unreachable!()
     };
     let stored = Mutation::decode(&mutation).unwrap().delta;
@@ -318,22 +320,22 @@ fn a_read_hides_what_storage_still_has_from_before_a_truncate() {
         answer.now_or_never().flatten().unwrap()
     };
     for (truncated, rows) in [(at(-1), 1), (at(0), 0)] {
-        let Outcome::Data(partition) = answer(truncated, "data", &stored) else { panic!("data was asked for") };
+        let Response::Data(partition) = answer(truncated, "data", &stored) else { panic!("data was asked for") };
         assert_eq!(partition.view(at(1), None).rows.len(), rows);
     }
     let digests = [&stored, &Partition::default()].map(|partition| match answer(at(0), "digest", partition) {
-        Outcome::Digest { digest, .. } => digest,
+        Response::Digest { digest, .. } => digest,
         _ => panic!("a digest was asked for"),
     });
     assert_eq!(digests[0], digests[1]);
 }
 
 /// The effects of one request while the seal of `kv.lww` is in this phase, at the date of the scripts' writes.
-fn under(seal: kula_types::Seal, op: Op) -> Effects {
+fn under(seal: kula_types::Seal, op: ReplicaOp) -> Effects {
     let (ring, mut schema) = (ring(), schema());
     schema.0.join(schema.0.advance_seals(&[schema.0.resolve("kv", "lww").unwrap().id], seal));
     let reply = Reply::ignored();
-    let requests = vec![Request { from: None, fence: Fence::of(3), deadline: Mono::from_millis(1), op, reply }];
+    let requests = vec![ReplicaRequest { from: None, fence: Fence::of(3), deadline: Mono::from_millis(1), op, reply }];
     let view = View {
         now: Mono::default(),
         ring: &ring,
@@ -350,7 +352,8 @@ fn under(seal: kula_types::Seal, op: Op) -> Effects {
 #[test]
 fn below_a_fence_only_state_that_was_read_under_it_is_applied() {
     use kula_types::{Horizon, Seal, SealVersion};
-    let Op::Apply { mutation, origin: client } = Line { words: vec!["write", "lww", "k"] }.op(&ring(), &schema())
+    let ReplicaOp::Apply { mutation, origin: client } =
+        Line { words: vec!["write", "lww", "k"] }.op(&ring(), &schema())
     else {
         unreachable!()
     };
@@ -365,8 +368,8 @@ fn below_a_fence_only_state_that_was_read_under_it_is_applied() {
     };
     let fates = |seal| {
         let origins = [client, Origin::Hint, Origin::Repair(SealVersion(0)), Origin::Comparison(SealVersion(1))];
-        let mut ops = Vec::from(origins.map(|origin| Op::Apply { mutation: mutation.clone(), origin }));
-        ops.push(Op::KeepGuest { owner: ring().nodes[0].id, mutation: mutation.clone() });
+        let mut ops = Vec::from(origins.map(|origin| ReplicaOp::Apply { mutation: mutation.clone(), origin }));
+        ops.push(ReplicaOp::KeepGuest { owner: ring().nodes[0].id, mutation: mutation.clone() });
         ops.into_iter().map(|op| fate(seal, op)).collect::<Vec<_>>().join(" ")
     };
     let horizon = |micros| Some(Horizon { epoch: 1, date: at(micros) });
@@ -383,15 +386,17 @@ fn a_node_that_may_lack_a_fence_takes_only_streamed_data() {
     let founded =
         kula_placement::RingFacts { owned_since: vec![1; moved.partitions as usize], ..moved.facts().clone() };
     let founded = Ring::new(founded).unwrap();
-    let Op::Apply { mutation, origin: client } = Line { words: vec!["write", "lww", "k"] }.op(&moved, &schema) else {
+    let ReplicaOp::Apply { mutation, origin: client } = Line { words: vec!["write", "lww", "k"] }.op(&moved, &schema)
+    else {
         unreachable!()
     };
     let refused = |ring, schema_state| {
         let origins = [client, Origin::Hint, Origin::Repair(kula_types::SealVersion(0)), Origin::Stream];
-        let mut ops = Vec::from(origins.map(|origin| Op::Apply { mutation: mutation.clone(), origin }));
-        ops.push(Op::KeepGuest { owner: moved.nodes[0].id, mutation: mutation.clone() });
+        let mut ops = Vec::from(origins.map(|origin| ReplicaOp::Apply { mutation: mutation.clone(), origin }));
+        ops.push(ReplicaOp::KeepGuest { owner: moved.nodes[0].id, mutation: mutation.clone() });
         let (fence, deadline) = (Fence::of(3), Mono::from_millis(1));
-        let requests = ops.into_iter().map(|op| Request { from: None, fence, deadline, op, reply: Reply::ignored() });
+        let requests =
+            ops.into_iter().map(|op| ReplicaRequest { from: None, fence, deadline, op, reply: Reply::ignored() });
         let view = View { now: Mono::default(), ring, schema: &schema.0, schema_state, guests: &GuestEpochs::new() };
         let (batch, mut effects) = (ReplicaBatch { requests: requests.collect() }, Effects::default());
         Machine::new("replica/0".into(), 0, Arc::new(|_| 0)).step(view, batch, &mut effects);
@@ -414,19 +419,22 @@ fn only_requests_for_keys_that_have_moved_need_the_newest_ring() {
         let (guests, schema_state) = (&GuestEpochs::default(), crate::SchemaState::Confirmed);
         let view = View { now: Mono::default(), ring: &ring, schema: &schema.0, schema_state, guests };
         let (fence, deadline, reply) = (Fence::of(first.version), Mono::from_millis(1), Reply::ignored());
-        let (requests, mut effects) = (vec![Request { from: None, fence, deadline, op, reply }], Effects::default());
+        let (requests, mut effects) =
+            (vec![ReplicaRequest { from: None, fence, deadline, op, reply }], Effects::default());
         Machine::new("replica/0".into(), 0, Arc::new(|_| 0)).step(view, ReplicaBatch { requests }, &mut effects);
         matches!(effects.refused[..], [(_, ReplicaError::StaleRing { .. })])
     };
     let guest = |key| {
-        let Op::Apply { mutation, .. } = Line { words: vec!["write", "lww", key] }.op(&ring, &schema) else { panic!() };
-        Op::KeepGuest { owner: ring.nodes[0].id, mutation }
+        let ReplicaOp::Apply { mutation, .. } = Line { words: vec!["write", "lww", key] }.op(&ring, &schema) else {
+            panic!()
+        };
+        ReplicaOp::KeepGuest { owner: ring.nodes[0].id, mutation }
     };
     let partition_of = |key: &str| ring.partition(ring.token(&PartitionKey::copy_from(key.as_bytes())));
     let other = ["a", "b", "c"].into_iter().find(|key| partition_of(key) != partition_of("k")).unwrap();
     assert_eq!([guest("k"), guest(other)].map(is_stale), [true, false]);
     let table = schema.0.resolve("kv", "lww").unwrap().id;
-    let range = |first, through| Op::ReadRange {
+    let range = |first, through| ReplicaOp::ReadRange {
         table,
         after: DecoratedKey::before(first),
         through,

@@ -2,7 +2,7 @@
 
 use crate::{
     ReplicaError,
-    messages::{Outcome, OutcomeReply},
+    messages::{Response, ResponseReply},
 };
 use kula_actor::{Lost, Reply};
 use kula_index::{CandidatePage, IndexQuery, Leading, Nearest, Sought, limits::CANDIDATES_MAX};
@@ -18,14 +18,14 @@ pub struct SearchOp {
     pub(crate) query: IndexQuery,
     pub(crate) span: SearchSpan,
     pub(crate) deadline: kula_types::Mono,
-    pub(crate) reply: OutcomeReply,
+    pub(crate) reply: ResponseReply,
 }
 
 /// The answers so far. The thread that delivers the last one answers the request.
 struct Gathering {
     answers: Vec<Result<CandidatePage, StorageError>>,
     /// The request's reply. A lost answer drops it, which makes the outcome *unknown*.
-    reply: Option<OutcomeReply>,
+    reply: Option<ResponseReply>,
 }
 
 pub(crate) fn begin(storage: &StorageHandles, op: SearchOp) {
@@ -45,7 +45,7 @@ pub fn begin_over(
 ) {
     let shards = sharding.shards_of(span.after.token, span.through);
     if shards.is_empty() {
-        return reply.send(Ok(Outcome::Range(CandidatePage::default().into())));
+        return reply.send(Ok(Response::Candidates(CandidatePage::default())));
     }
     let (asked, count_max) = (shards.len(), span.count_max.clamp(1, CANDIDATES_MAX));
     let query = Arc::new(query);
@@ -59,7 +59,7 @@ pub fn begin_over(
             let is_last = state.answers.len() == asked;
             if let Some(reply) = state.reply.take_if(|_| is_last) {
                 let pages = pages(std::mem::take(&mut state.answers));
-                reply.send(pages.map(|pages| Outcome::Range(join(pages, &asked_for.sought, count_max).into())));
+                reply.send(pages.map(|pages| Response::Candidates(join(pages, &asked_for.sought, count_max))));
             }
         });
         let mut search = ShardSearch::new(IndexQuery::clone(&query), span.clone(), reply);

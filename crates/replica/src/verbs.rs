@@ -3,10 +3,12 @@
 //! The bytes of a mutation are copied out of the peer's frame once (`kula_wire::Blob`). Otherwise a small value kept by
 //! storage would hold the whole read buffer in memory.
 
-use crate::{Fence, Op, Origin, Outcome, OutcomeReply, RangePage, ReplicaError, Request, Wanted};
+use crate::{
+    Fence, Origin, RangePage, ReplicaError, ReplicaOp, ReplicaRead, ReplicaRequest, Response, ResponseReply, Wanted,
+};
 use bytes::Bytes;
 use kula_actor::{Lost, Reply};
-use kula_index::{IndexId, Search};
+use kula_index::{CandidatePage, IndexId, IndexQuery, Sought, TermRange, encoded_ranges};
 use kula_lattice::{
     Basis, Columns, Digest, Partition, Slice, SliceLimit, SlicePage,
     codec::{Input, decode_partition, encode_partition},
@@ -30,25 +32,15 @@ struct Encoded {
 /// Encodes a request for the replica named `peer`. None if the request cannot be sent; then it is already answered with
 /// the reason. If a sent request is lost, it is answered as refused only if the peer certainly did nothing. Otherwise
 /// its reply is dropped, which means *unknown*.
-pub fn outbound(request: Request, token: Token, peer: Arc<str>, now: Mono) -> Option<Outbound<BodyReply>> {
-    outbound_with_columns(request, None, token, peer, now)
-}
-
-/// As `outbound`, for a read whose large rows may be narrowed.
-pub fn outbound_with_columns(
-    request: Request,
-    columns: Option<&Columns>,
-    token: Token,
-    peer: Arc<str>,
-    now: Mono,
-) -> Option<Outbound<BodyReply>> {
-    let Request { from: _, fence, deadline, op, reply } = request;
+pub fn outbound(request: ReplicaRequest, token: Token, peer: Arc<str>, now: Mono) -> Option<Outbound<BodyReply>> {
+    let ReplicaRequest { from: _, fence, deadline, op, reply } = request;
     let refused = if deadline <= now {
         ReplicaError::Expired
     } else {
-        match encode_op(fence, token, &op, columns, now) {
+        match encode_op(fence, token, &op, now) {
             Ok(Encoded { verb, lane, body }) => {
-                let (deadline, reply) = (Some(deadline), Some(outcome_reply(peer, reply)));
+                let is_search = matches!(op, ReplicaOp::Search(_));
+                let (deadline, reply) = (Some(deadline), Some(outcome_reply(peer, is_search, reply)));
                 return Some(Outbound { lane, verb, body, deadline, trace: 0, reply });
             }
             Err(MessageError::TooLarge { bytes, max }) => ReplicaError::TooLarge { bytes, max },
@@ -61,10 +53,13 @@ pub fn outbound_with_columns(
 }
 
 /// Decodes the peer's answer and passes the outcome on.
-fn outcome_reply(peer: Arc<str>, reply: OutcomeReply) -> BodyReply {
+fn outcome_reply(peer: Arc<str>, is_search: bool, reply: ResponseReply) -> BodyReply {
     Reply::new(move |answer: Result<Result<Bytes, TransportError>, Lost>| {
         let served = match answer {
-            Ok(Ok(body)) => decode_answer(&body).ok().and_then(|answer| outcome_of(&peer, answer)),
+            Ok(Ok(body)) => decode_answer(&body).ok().and_then(|answer: verbs::ReplicaResult| match answer {
+                Ok(Served::Range(page)) if is_search => Some(Ok(Response::Candidates(candidates_of(page)))),
+                answer => outcome_of(&peer, answer),
+            }),
             Ok(Err(error)) => not_begun(error).map(Err),
             Err(Lost) => None,
         };
@@ -76,15 +71,9 @@ fn outcome_reply(peer: Arc<str>, reply: OutcomeReply) -> BodyReply {
 }
 
 /// The verb for another node's replica, for `op` of a key with this token.
-fn encode_op(
-    fence: Fence,
-    token: Token,
-    op: &Op,
-    columns: Option<&Columns>,
-    now: Mono,
-) -> Result<Encoded, MessageError> {
+fn encode_op(fence: Fence, token: Token, op: &ReplicaOp, now: Mono) -> Result<Encoded, MessageError> {
     match op {
-        Op::Apply { mutation, origin } => {
+        ReplicaOp::Apply { mutation, origin } => {
             let (fence, mutation) = (fence.into(), mutation.clone().into());
             let apply = verbs::Apply { fence, token, mutation, origin: origin_sent(*origin, now) };
             match origin.basis() {
@@ -92,10 +81,10 @@ fn encode_op(
                 Some(basis) => encoded(&verbs::ApplyWatched { apply, read: basis_sent(basis) }),
             }
         }
-        Op::KeepGuest { owner, mutation } => {
+        ReplicaOp::KeepGuest { owner, mutation } => {
             encoded(&verbs::KeepGuest { fence: fence.into(), owner: *owner, token, mutation: mutation.clone().into() })
         }
-        Op::Read { of_guests, table, key, slice, wanted, now } => {
+        ReplicaOp::Read(ReplicaRead { of_guests, table, key, slice, wanted, now, columns }) => {
             let read = verbs::Read {
                 fence: fence.into(),
                 table: *table,
@@ -115,8 +104,8 @@ fn encode_op(
                 None => encoded(&read),
             }
         }
-        Op::Search(search) => encoded(&search_sent(fence, &search.0, &search.1)),
-        Op::ReadRange { table, after, through, partitions_max, bytes_max } => encoded(&verbs::ReadRange {
+        ReplicaOp::Search(search) => encoded(&search_sent(fence, &search.0, &search.1)),
+        ReplicaOp::ReadRange { table, after, through, partitions_max, bytes_max } => encoded(&verbs::ReadRange {
             fence: fence.into(),
             table: *table,
             after: (after.token, Blob(after.key.0.clone())),
@@ -127,18 +116,19 @@ fn encode_op(
     }
 }
 
-fn search_sent(fence: Fence, search: &Search, span: &SearchSpan) -> verbs::SearchIndex {
+fn search_sent(fence: Fence, query: &IndexQuery, span: &SearchSpan) -> verbs::SearchIndex {
     let blob = |bytes: &[u8]| Blob(Bytes::copy_from_slice(bytes));
-    let sought = match &search.wanted {
-        kula_index::Wanted::Terms(ranges) => {
-            verbs::Sought::Terms(ranges.iter().map(|it| (blob(&it.start), blob(&it.end))).collect())
-        }
-        kula_index::Wanted::Nearest(vector) => verbs::Sought::Nearest(blob(vector)),
+    let terms =
+        |ranges: &[TermRange]| verbs::Sought::Terms(ranges.iter().map(|it| (blob(&it.start), blob(&it.end))).collect());
+    let sought = match &query.sought {
+        Sought::Terms(ranges) => terms(ranges),
+        Sought::View { ranges, order } => terms(&encoded_ranges::encode(ranges.clone(), *order)),
+        Sought::Nearest(vector) => verbs::Sought::Nearest(blob(vector)),
     };
     verbs::SearchIndex {
         fence: fence.into(),
         table: span.table,
-        index: search.index.0,
+        index: query.index.0,
         sought,
         after: (span.after.token, Blob(span.after.key.0.clone())),
         through: span.through,
@@ -148,15 +138,18 @@ fn search_sent(fence: Fence, search: &Search, span: &SearchSpan) -> verbs::Searc
 
 fn search_of(
     verbs::SearchIndex { table, index, sought, after, through, candidates_max, .. }: verbs::SearchIndex,
-) -> Op {
-    let wanted = match sought {
+) -> ReplicaOp {
+    let sought = match sought {
         verbs::Sought::Terms(ranges) => {
-            kula_index::Wanted::Terms(ranges.iter().map(|(start, end)| start.0.to_vec()..end.0.to_vec()).collect())
+            encoded_ranges::decode(ranges.iter().map(|(start, end)| start.0.to_vec()..end.0.to_vec()).collect())
         }
-        verbs::Sought::Nearest(vector) => kula_index::Wanted::Nearest(vector.0.into()),
+        verbs::Sought::Nearest(vector) => Sought::Nearest(vector.0.into()),
     };
     let (after, count_max) = (DecoratedKey::new(after.0, PartitionKey(after.1.0)), narrow(candidates_max));
-    Op::Search(Box::new((Search { index: IndexId(index), wanted }, SearchSpan { table, after, through, count_max })))
+    ReplicaOp::Search(Box::new((
+        IndexQuery::new(IndexId(index), sought),
+        SearchSpan { table, after, through, count_max },
+    )))
 }
 
 fn wanted_sent(wanted: &Wanted) -> verbs::Wanted {
@@ -185,7 +178,7 @@ fn slice_of(from: Bound<Blob>, to: Bound<Blob>) -> Slice {
 
 /// Decodes a peer's request that arrived at `now`, and returns the token that determines its shard. An expired request
 /// is not decoded, because nobody waits for it. After an error the peer has already been answered.
-pub fn receive(inbound: Inbound, now: Mono) -> Result<(Token, Request), ReplicaError> {
+pub fn receive(inbound: Inbound, now: Mono) -> Result<(Token, ReplicaRequest), ReplicaError> {
     let (inbound, error) = if inbound.deadline <= now {
         (inbound, ReplicaError::Expired)
     } else {
@@ -198,22 +191,12 @@ pub fn receive(inbound: Inbound, now: Mono) -> Result<(Token, Request), ReplicaE
     Err(error)
 }
 
-/// As `receive`, which also knows reads of some columns.
-pub fn receive_with_columns(inbound: Inbound, now: Mono) -> Result<(Token, Request, Option<Columns>), ReplicaError> {
-    let is_wanted = inbound.verb == verbs::ReadColumns::CODE && inbound.deadline > now;
-    let Some(Ok(verbs::ReadColumns { read, columns, whole_bytes_max })) = is_wanted.then(|| inbound.read()) else {
-        return receive(inbound, now).map(|(token, request)| (token, request, None));
-    };
-    let (token, columns) = (read.token, Columns::above(columns, narrow(whole_bytes_max)));
-    Ok((token, request::<verbs::ReadColumns>(inbound, read.fence, read_of(read, false)), Some(columns)))
-}
-
 /// The request with its token; or the message back if it cannot be read.
-fn request_of(inbound: Inbound, now: Mono) -> Result<(Token, Request), Inbound> {
+fn request_of(inbound: Inbound, now: Mono) -> Result<(Token, ReplicaRequest), Inbound> {
     match inbound.verb {
         verbs::Apply::CODE => match inbound.read::<verbs::Apply>() {
             Ok(verbs::Apply { fence, token, mutation, origin }) => {
-                let op = Op::Apply { mutation: mutation.0, origin: origin_of(origin, None, now) };
+                let op = ReplicaOp::Apply { mutation: mutation.0, origin: origin_of(origin, None, now) };
                 Ok((token, request::<verbs::Apply>(inbound, fence, op)))
             }
             Err(_) => Err(inbound),
@@ -222,7 +205,7 @@ fn request_of(inbound: Inbound, now: Mono) -> Result<(Token, Request), Inbound> 
             match inbound.read().map(|watched: verbs::ApplyWatched| (basis_of(watched.read), watched)) {
                 Ok((Some(basis), verbs::ApplyWatched { apply, .. })) => {
                     let verbs::Apply { fence, token, mutation, origin } = apply;
-                    let op = Op::Apply { mutation: mutation.0, origin: origin_of(origin, Some(basis), now) };
+                    let op = ReplicaOp::Apply { mutation: mutation.0, origin: origin_of(origin, Some(basis), now) };
                     Ok((token, request::<verbs::ApplyWatched>(inbound, fence, op)))
                 }
                 Ok((None, _)) | Err(_) => Err(inbound),
@@ -230,7 +213,7 @@ fn request_of(inbound: Inbound, now: Mono) -> Result<(Token, Request), Inbound> 
         }
         verbs::KeepGuest::CODE => match inbound.read::<verbs::KeepGuest>() {
             Ok(verbs::KeepGuest { fence, owner, token, mutation }) => {
-                let op = Op::KeepGuest { owner, mutation: mutation.0 };
+                let op = ReplicaOp::KeepGuest { owner, mutation: mutation.0 };
                 Ok((token, request::<verbs::KeepGuest>(inbound, fence, op)))
             }
             Err(_) => Err(inbound),
@@ -238,14 +221,24 @@ fn request_of(inbound: Inbound, now: Mono) -> Result<(Token, Request), Inbound> 
         verbs::Read::CODE => match inbound.read::<verbs::Read>() {
             Ok(read) => {
                 let (fence, token) = (read.fence, read.token);
-                Ok((token, request::<verbs::Read>(inbound, fence, read_of(read, false))))
+                Ok((token, request::<verbs::Read>(inbound, fence, ReplicaOp::Read(read_of(read)))))
+            }
+            Err(_) => Err(inbound),
+        },
+        verbs::ReadColumns::CODE => match inbound.read::<verbs::ReadColumns>() {
+            Ok(verbs::ReadColumns { read, columns, whole_bytes_max }) => {
+                let (fence, token) = (read.fence, read.token);
+                let columns = Some(Columns::above(columns, narrow(whole_bytes_max)));
+                let op = ReplicaOp::Read(ReplicaRead { columns, ..read_of(read) });
+                Ok((token, request::<verbs::ReadColumns>(inbound, fence, op)))
             }
             Err(_) => Err(inbound),
         },
         verbs::ReadGuests::CODE => match inbound.read::<verbs::ReadGuests>() {
             Ok(verbs::ReadGuests { read }) => {
                 let (fence, token) = (read.fence, read.token);
-                Ok((token, request::<verbs::ReadGuests>(inbound, fence, read_of(read, true))))
+                let op = ReplicaOp::Read(ReplicaRead { of_guests: true, ..read_of(read) });
+                Ok((token, request::<verbs::ReadGuests>(inbound, fence, op)))
             }
             Err(_) => Err(inbound),
         },
@@ -257,7 +250,7 @@ fn request_of(inbound: Inbound, now: Mono) -> Result<(Token, Request), Inbound> 
             Ok(verbs::ReadRange { fence, table, after: (token, key), through, partitions_max, bytes_max }) => {
                 let after = DecoratedKey::new(token, PartitionKey(key.0));
                 let (partitions_max, bytes_max) = (narrow(partitions_max), narrow(bytes_max));
-                let op = Op::ReadRange { table, after, through, partitions_max, bytes_max };
+                let op = ReplicaOp::ReadRange { table, after, through, partitions_max, bytes_max };
                 Ok((token, request::<verbs::ReadRange>(inbound, fence, op)))
             }
             Err(_) => Err(inbound),
@@ -266,7 +259,7 @@ fn request_of(inbound: Inbound, now: Mono) -> Result<(Token, Request), Inbound> 
     }
 }
 
-fn read_of(read: verbs::Read, of_guests: bool) -> Op {
+fn read_of(read: verbs::Read) -> ReplicaRead {
     let verbs::Read { fence: _, table, token: _, key, from, to, answer, now } = read;
     let wanted = match answer {
         verbs::Wanted::Data => Wanted::Data,
@@ -276,19 +269,23 @@ fn read_of(read: verbs::Read, of_guests: bool) -> Op {
             Wanted::Page(SliceLimit { rows: narrow(rows_max), bytes: narrow(bytes_max), is_reverse })
         }
     };
-    Op::Read { of_guests, table, key: PartitionKey(key.0), slice: slice_of(from, to), wanted, now }
+    ReplicaRead::new(table, PartitionKey(key.0), slice_of(from, to), wanted, now)
 }
 
-fn request<V: Verb<Answer = verbs::ReplicaResult>>(inbound: Inbound, fence: verbs::Fence, op: Op) -> Request {
+fn request<V: Verb<Answer = verbs::ReplicaResult>>(
+    inbound: Inbound,
+    fence: verbs::Fence,
+    op: ReplicaOp,
+) -> ReplicaRequest {
     let (from, deadline) = (Some(inbound.from), inbound.deadline);
     let back = inbound.reply_of::<V>();
     // If the outcome is lost, the peer's reply is dropped too, which means *unknown*.
-    let reply = kula_actor::Reply::new(move |served: Result<Result<Outcome, ReplicaError>, kula_actor::Lost>| {
+    let reply = kula_actor::Reply::new(move |served: Result<Result<Response, ReplicaError>, kula_actor::Lost>| {
         if let Ok(served) = served {
             back.send(answer_of(served));
         }
     });
-    Request { from, fence: Fence { ring_version: fence.ring_version, since: fence.since }, deadline, op, reply }
+    ReplicaRequest { from, fence: Fence { ring_version: fence.ring_version, since: fence.since }, deadline, op, reply }
 }
 
 /// Answers a message that could not become a request. A verb of a later version gets no answer, because the form of its
@@ -308,16 +305,16 @@ fn refuse(inbound: Inbound, error: ReplicaError) {
 }
 
 /// Wire form of an outcome.
-pub(crate) fn answer_of(served: Result<Outcome, ReplicaError>) -> verbs::ReplicaResult {
+pub(crate) fn answer_of(served: Result<Response, ReplicaError>) -> verbs::ReplicaResult {
     match served {
-        Ok(Outcome::Applied) => Ok(Served::Applied),
-        Ok(Outcome::Data(partition)) => Ok(Served::Data(blob_of(&partition))),
-        Ok(Outcome::Page(SlicePage { partition, covers })) => {
+        Ok(Response::Applied) => Ok(Served::Applied),
+        Ok(Response::Data(partition)) => Ok(Served::Data(blob_of(&partition))),
+        Ok(Response::Page(SlicePage { partition, covers })) => {
             let (from, to) = (bound(&covers.from), bound(&covers.to));
             Ok(Served::Page(verbs::SlicePage { partition: blob_of(&partition), from, to }))
         }
-        Ok(Outcome::Digest { digest }) => Ok(Served::Digest { digest: digest.0, seal: 0 }),
-        Ok(Outcome::Range(RangePage { rows, resume, rest })) => {
+        Ok(Response::Digest { digest }) => Ok(Served::Digest { digest: digest.0, seal: 0 }),
+        Ok(Response::Range(RangePage { rows, resume, rest })) => {
             let row = |(DecoratedKey { token, key }, partition): (DecoratedKey, Partition)| verbs::RangeRow {
                 token,
                 key: key.0.into(),
@@ -327,8 +324,21 @@ pub(crate) fn answer_of(served: Result<Outcome, ReplicaError>) -> verbs::Replica
             let page = verbs::RangePage { rows: rows.into_iter().map(row).collect(), resume };
             Ok(if rest.is_some() { Served::RangeUntilWide(page) } else { Served::Range(page) })
         }
+        Ok(Response::Candidates(page)) => Ok(Served::Range(candidates_sent(page))),
         Err(error) => Err(refused_of(error)),
     }
+}
+
+/// The wire has no form for candidates, so each travels as the key of an empty partition.
+fn candidates_sent(CandidatePage { keys, resume, .. }: CandidatePage) -> verbs::RangePage {
+    let empty = blob_of(&Partition::default());
+    let row = |DecoratedKey { token, key }| verbs::RangeRow { token, key: key.0.into(), partition: empty.clone() };
+    verbs::RangePage { rows: keys.into_iter().map(row).collect(), resume: resume.map(|at| (at.token, at.key.0.into())) }
+}
+
+fn candidates_of(verbs::RangePage { rows, resume }: verbs::RangePage) -> CandidatePage {
+    let key_of = |(token, key): (Token, Blob)| DecoratedKey::new(token, PartitionKey(key.0));
+    CandidatePage::new(rows.into_iter().map(|row| key_of((row.token, row.key))).collect(), resume.map(key_of))
 }
 
 fn blob_of(partition: &Partition) -> Blob {
@@ -373,16 +383,16 @@ fn range_of(verbs::RangePage { rows, resume }: verbs::RangePage, rest: Option<Cl
 }
 
 /// The outcome in an answer of the peer named `peer`; none for bytes that are no answer: the outcome is *unknown* then.
-pub(crate) fn outcome_of(peer: &str, answer: verbs::ReplicaResult) -> Option<Result<Outcome, ReplicaError>> {
+pub(crate) fn outcome_of(peer: &str, answer: verbs::ReplicaResult) -> Option<Result<Response, ReplicaError>> {
     Some(match answer {
-        Ok(Served::Applied) => Ok(Outcome::Applied),
-        Ok(Served::Data(bytes)) => Ok(Outcome::Data(partition_of(&bytes.0)?)),
+        Ok(Served::Applied) => Ok(Response::Applied),
+        Ok(Served::Data(bytes)) => Ok(Response::Data(partition_of(&bytes.0)?)),
         Ok(Served::Page(verbs::SlicePage { partition, from, to })) => {
-            Ok(Outcome::Page(SlicePage { partition: partition_of(&partition.0)?, covers: slice_of(from, to) }))
+            Ok(Response::Page(SlicePage { partition: partition_of(&partition.0)?, covers: slice_of(from, to) }))
         }
-        Ok(Served::Digest { digest, seal: _ }) => Ok(Outcome::Digest { digest: Digest(digest) }),
-        Ok(Served::Range(page)) => Ok(Outcome::Range(range_of(page, None)?)),
-        Ok(Served::RangeUntilWide(page)) => Ok(Outcome::Range(range_of(page, Some(ClusteringKey::default()))?)),
+        Ok(Served::Digest { digest, seal: _ }) => Ok(Response::Digest { digest: Digest(digest) }),
+        Ok(Served::Range(page)) => Ok(Response::Range(range_of(page, None)?)),
+        Ok(Served::RangeUntilWide(page)) => Ok(Response::Range(range_of(page, Some(ClusteringKey::default()))?)),
         Err(refused) => Err(error_of(peer, refused)),
     })
 }
@@ -494,6 +504,7 @@ pub(crate) fn origin_of(origin: verbs::Origin, basis: Option<Basis>, now: Mono) 
 mod tests {
     use super::*;
     use kula_actor::Reply;
+    use kula_index::Order;
     use kula_lattice::{Cell, CellId};
     use kula_types::{Actor, ColumnId, Dot, Key, Mono, NodeId, TableId, Timestamp};
     use std::{fmt::Debug, sync::mpsc};
@@ -518,6 +529,36 @@ mod tests {
         format!("{value:?}")
     }
 
+    fn of_view(order: Order) -> Sought {
+        Sought::View { ranges: vec![vec![0xfe, 1]..vec![0xfe, 2], vec![0xfe, 3]..vec![0xff]], order }
+    }
+
+    fn search(sought: Sought) -> ReplicaOp {
+        let after = DecoratedKey::before(Token(-5));
+        let span = SearchSpan { table: TableId([3; 16]), after, through: Token::MAX, count_max: 9 };
+        ReplicaOp::Search(Box::new((IndexQuery::new(IndexId(5), sought), span)))
+    }
+
+    #[test]
+    fn a_search_and_its_candidates_have_the_bytes_of_earlier_releases() {
+        let (sender, answers) = mpsc::channel();
+        let reply = Reply::new(move |answer| sender.send(answer).unwrap());
+        let request =
+            ReplicaRequest::new(Fence::of(1), Mono::from_millis(7), search(of_view(Order::Descending)), reply);
+        let sent = outbound(request, Token(-5), "n2".into(), Mono::default()).unwrap();
+        let blob = |bytes| Blob(Bytes::from_static(bytes));
+        let swapped = vec![(blob(&[0xfe, 2]), blob(&[0xfe, 1])), (blob(&[0xff]), blob(&[0xfe, 3]))];
+        assert_eq!(kula_wire::decode::<verbs::SearchIndex>(&sent.body).unwrap().sought, verbs::Sought::Terms(swapped));
+
+        let key = DecoratedKey::new(Token(1), PartitionKey::copy_from(b"term"));
+        let page = CandidatePage::new(vec![key.clone()], Some(key.clone()));
+        let partitions = RangePage { rows: vec![(key.clone(), Partition::default())], resume: Some(key), rest: None };
+        let answer = answer_of(Ok(Response::Range(partitions)));
+        assert_eq!(answer_of(Ok(Response::Candidates(page.clone()))), answer);
+        sent.reply.unwrap().send(Ok(encode(&answer).unwrap()));
+        assert!(matches!(answers.recv().unwrap(), Ok(Ok(Response::Candidates(arrived))) if arrived == page));
+    }
+
     #[test]
     fn a_request_arrives_as_it_was_sent() {
         let (table, key) = (TableId([3; 16]), PartitionKey::copy_from(b"key"));
@@ -525,9 +566,10 @@ mod tests {
             from: Bound::Excluded(ClusteringKey::copy_from(b"a")),
             to: Bound::Included(ClusteringKey::copy_from(b"b")),
         };
-        let read = |slice, wanted| Op::Read { of_guests: false, table, key: key.clone(), slice, wanted, now: at(4) };
+        let read = |slice, wanted| ReplicaOp::Read(ReplicaRead::new(table, key.clone(), slice, wanted, at(4)));
         let owner = NodeId("00000000-0000-0000-0000-000000000003".parse().unwrap());
-        let apply = |origin| Op::Apply { mutation: Bytes::from_static(b"mutation"), origin };
+        let apply = |origin| ReplicaOp::Apply { mutation: Bytes::from_static(b"mutation"), origin };
+        let digest = || ReplicaRead::new(table, key.clone(), Slice::all(), Wanted::Digest, at(4));
         let ops = [
             apply(Origin::Client { began: Some(Mono::from_millis(70)), basis: None }),
             apply(Origin::Client { began: None, basis: None }),
@@ -542,16 +584,14 @@ mod tests {
             read(slice.clone(), Wanted::Page(SliceLimit { rows: 5, bytes: 6, is_reverse: true })),
             read(slice, Wanted::Digest),
             read(Slice::all(), Wanted::Part(vec![Dot::new(Actor(1), 0, 2).unwrap()])),
-            Op::KeepGuest { owner, mutation: Bytes::from_static(b"mutation") },
-            Op::Read {
-                of_guests: true,
-                table,
-                key: key.clone(),
-                slice: Slice::all(),
-                wanted: Wanted::Digest,
-                now: at(4),
-            },
-            Op::ReadRange {
+            ReplicaOp::KeepGuest { owner, mutation: Bytes::from_static(b"mutation") },
+            ReplicaOp::Read(ReplicaRead { of_guests: true, ..digest() }),
+            ReplicaOp::Read(ReplicaRead { columns: Some(Columns::above(vec![ColumnId(9)], 7)), ..digest() }),
+            search(Sought::Terms(vec![vec![1]..vec![2], vec![0xff]..vec![0xff, 0]])),
+            search(of_view(Order::Ascending)),
+            search(of_view(Order::Descending)),
+            search(Sought::Nearest(vec![0xfe; 4])),
+            ReplicaOp::ReadRange {
                 table,
                 after: DecoratedKey::new(Token(-5), key.clone()),
                 through: Token::MAX,
@@ -562,7 +602,7 @@ mod tests {
         for op in ops {
             let (fence, token) = (Fence { ring_version: 6, since: 1 }, Token(-5));
             let now = Mono::from_millis(100);
-            let frame = inbound(encode_op(fence, token, &op, None, now).unwrap(), Reply::ignored());
+            let frame = inbound(encode_op(fence, token, &op, now).unwrap(), Reply::ignored());
             let (named, request) = request_of(frame, now).unwrap();
             assert_eq!((named, request.fence, shown(&request.op)), (token, fence, shown(&op)));
             assert!(request.from.is_some() && request.deadline == Mono::from_millis(7));
@@ -573,16 +613,19 @@ mod tests {
     fn an_answer_arrives_as_it_was_given_and_a_refusal_names_its_node() {
         let overloaded = |path: &str| ReplicaError::Overloaded(Overload::count(&path.into(), 1, 2));
         let given = [
-            Ok(Outcome::Applied),
-            Ok(Outcome::Data(partition())),
-            Ok(Outcome::Page(SlicePage { partition: partition(), covers: Slice::row(ClusteringKey::copy_from(b"a")) })),
-            Ok(Outcome::Digest { digest: Digest(11) }),
-            Ok(Outcome::Range(RangePage {
+            Ok(Response::Applied),
+            Ok(Response::Data(partition())),
+            Ok(Response::Page(SlicePage {
+                partition: partition(),
+                covers: Slice::row(ClusteringKey::copy_from(b"a")),
+            })),
+            Ok(Response::Digest { digest: Digest(11) }),
+            Ok(Response::Range(RangePage {
                 rest: Some(ClusteringKey::default()),
                 rows: vec![(DecoratedKey::new(Token(-5), PartitionKey::copy_from(b"key")), partition())],
                 resume: Some(DecoratedKey::before(Token(7))),
             })),
-            Ok(Outcome::Range(RangePage::default())),
+            Ok(Response::Range(RangePage::default())),
             Err(ReplicaError::StaleRing { have: 4 }),
             Err(ReplicaError::Behind),
             Err(ReplicaError::UnknownTable { table: TableId([3; 16]) }),
@@ -600,7 +643,7 @@ mod tests {
         ];
         for answer in given {
             let expected = match &answer {
-                Err(ReplicaError::Overloaded { .. }) => shown(&Err::<Outcome, _>(overloaded("n2:replica/0"))),
+                Err(ReplicaError::Overloaded { .. }) => shown(&Err::<Response, _>(overloaded("n2:replica/0"))),
                 answer => shown(answer),
             };
             let unapplied = answer.as_ref().err().map(ReplicaError::refused_before_applying);

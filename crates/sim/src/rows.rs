@@ -14,14 +14,16 @@ use bytes::Bytes;
 use kula_actor::{Lost, Reply};
 use kula_clock::Random;
 use kula_lattice::{Cell, CellId, Mutation, Partition, Row, Slice, SliceLimit, SlicePage};
-use kula_replica::{Fence, Op, Origin, Outcome, ReplicaBatch, ReplicaError, Request, Wanted};
+use kula_replica::{
+    Fence, Origin, ReplicaBatch, ReplicaError, ReplicaOp, ReplicaRead, ReplicaRequest, Response, Wanted,
+};
 use kula_schema::Table;
 use kula_storage::RangePage;
 use kula_types::{Actor, ClusteringKey, ColumnId, DecoratedKey, Dot, Key, PartitionKey, TableId, Token};
 use std::{ops::Bound, sync::Arc, time::Duration};
 
 /// A machine's answer.
-pub type Served = Result<Result<Outcome, ReplicaError>, Lost>;
+pub type Served = Result<Result<Response, ReplicaError>, Lost>;
 
 /// One row operation, drawn from a seed when it happens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -108,11 +110,11 @@ fn delta(mid: Dot, operation: usize, earliest_micros: i64, random: &mut Random) 
 }
 
 /// Hands a question to the replica of a machine that it belongs to.
-fn ask(world: &mut World, machine: usize, token: Token, op: Op, reply: impl FnOnce(Served) + Send + 'static) {
+fn ask(world: &mut World, machine: usize, token: Token, op: ReplicaOp, reply: impl FnOnce(Served) + Send + 'static) {
     world.step(machine, |process: &mut Process, step| {
         let fence = Fence::of(process.ring.version);
         let deadline = process.now().after(Duration::from_micros(5 * SECOND));
-        let request = Request { from: None, fence, deadline, op, reply: Reply::new(reply) };
+        let request = ReplicaRequest::new(fence, deadline, op, Reply::new(reply));
         let shard = usize::from(process.sharding.shard_of(token));
         process.handle(Message::Replica { shard, batch: ReplicaBatch { requests: vec![request] } }, step);
     });
@@ -130,7 +132,7 @@ pub fn write(world: &mut World, machine: usize, mutation: &Mutation, operation: 
     let bytes = mutation.encode();
     for owner in world.owners(machine, mutation.table, &mutation.key) {
         if listens(world, owner) && random.percent(80) {
-            let op = Op::Apply { mutation: bytes.clone(), origin: Origin::Stream };
+            let op = ReplicaOp::Apply { mutation: bytes.clone(), origin: Origin::Stream };
             ask(world, owner, mutation.token, op, drop);
         }
     }
@@ -159,7 +161,7 @@ pub fn read(
     } else {
         Wanted::Data
     };
-    let op = Op::Read { of_guests: false, table, key, slice: slice.clone(), wanted, now: stamp(WALL_START) };
+    let op = ReplicaOp::Read(ReplicaRead::new(table, key, slice.clone(), wanted, stamp(WALL_START)));
     ask(world, machine, token, op, reply);
     Some(Question { machine, slice, ledgers, after: DecoratedKey::before(Token::MIN) })
 }
@@ -181,24 +183,27 @@ pub fn page(
     let keys: Vec<KeyId> = world.oracle.keys.keys().filter(|(of, _)| *of == table.id).cloned().collect();
     let ledgers = keys.into_iter().map(|id| (id.clone(), world.oracle.ledger(machine, &id))).collect();
     let (partitions_max, bytes_max) = (1 + random.below(6), 200 << random.below(8));
-    let op = Op::ReadRange { table: table.id, after: after.clone(), through: Token::MAX, partitions_max, bytes_max };
+    let op =
+        ReplicaOp::ReadRange { table: table.id, after: after.clone(), through: Token::MAX, partitions_max, bytes_max };
     ask(world, machine, after.token, op, reply);
     Some(Question { machine, slice: Slice::all(), ledgers, after })
 }
 
 /// The fault in an answer, if there is one.
-pub fn judge(world: &World, question: &Question, outcome: &Outcome) -> Option<String> {
+pub fn judge(world: &World, question: &Question, outcome: &Response) -> Option<String> {
     match outcome {
-        Outcome::Data(partition) => {
+        Response::Data(partition) => {
             let (id, ledger) = question.ledgers.first()?;
             judge_one(world, id, ledger.clone().clip(&question.slice), partition, &question.slice)
         }
-        Outcome::Page(SlicePage { partition, covers }) => {
+        Response::Page(SlicePage { partition, covers }) => {
             let (id, ledger) = question.ledgers.first()?;
             judge_one(world, id, ledger.clone().clip(covers), partition, covers)
         }
-        Outcome::Range(page) => judge_page(world, question, page),
-        Outcome::Applied | Outcome::Digest { .. } => Some("it answers something else than it was asked".into()),
+        Response::Range(page) => judge_page(world, question, page),
+        Response::Applied | Response::Digest { .. } | Response::Candidates(_) => {
+            Some("it answers something else than it was asked".into())
+        }
     }
 }
 

@@ -26,7 +26,7 @@ use kula_disk::{Disk, atomic::StateError};
 use kula_gossip::{Gossip, Membership, PeerView};
 use kula_handoff::{Handoff, HintCounts, route::OwnHint};
 use kula_placement::Phase;
-use kula_replica::{Replicas, Request};
+use kula_replica::{ReplicaRequest, Replicas};
 use kula_ring::{Commit, Pull, RingActor, RingChanged, RingHandle};
 use kula_storage::{CleanUp, Flush, FlushReport, RangePage, StorageError, StorageHandles};
 use kula_transport::{InboundBatch, LinkState, Peers, TransportError};
@@ -318,9 +318,9 @@ impl StreamingActor {
         self.parts.peers.ask(from, fetch, self.parts.clock.mono().after(limits::FETCH_TIMEOUT), reply);
     }
 
-    fn apply(&self, requests: Vec<(Token, Request)>) {
+    fn apply(&self, requests: Vec<(Token, ReplicaRequest)>) {
         let batches = bulk::by_shard(requests, |token| self.parts.replicas.index_of(token));
-        batches.into_iter().for_each(|(index, requests)| self.parts.replicas.send_or_refuse(index, requests));
+        batches.into_iter().for_each(|(index, requests)| self.parts.replicas.submit(index, requests));
     }
 
     fn read(&self, page: PageId, read: ShardRead, ctx: &KulaContext<Self>) {

@@ -8,7 +8,7 @@ use crate::{
 use kula_actor::{FanIn, Lost, Reply};
 use kula_handoff::route::OwnHint;
 use kula_lattice::codec::{Input, decode_partition};
-use kula_replica::{Origin, Outcome, ReplicaError, Request};
+use kula_replica::{Origin, ReplicaError, ReplicaRequest, Response};
 use kula_types::{DecoratedKey, Dot, Mono, PartitionKey, Token};
 use kula_wire::verbs::streaming::FetchedRow;
 
@@ -21,7 +21,7 @@ pub fn requests(
     deadline: Mono,
     mut mint: impl FnMut() -> Dot,
     done: Reply<(Ticket, bool)>,
-) -> Vec<(Token, Request)> {
+) -> Vec<(Token, ReplicaRequest)> {
     let all = FanIn::new(Reply::new(move |is_durable| done.send((ticket, is_durable == Ok(true)))));
     let mut requests = Vec::with_capacity(rows.len());
     let write = BulkWrite { origin: Origin::Stream, ring_version, deadline };
@@ -38,12 +38,12 @@ pub fn requests(
 }
 
 /// The request that applies a hint which this node kept for a former owner, whose keys it owns now.
-pub fn own_request(OwnHint { hint, reply }: OwnHint, ring_version: u64, now: Mono) -> (Token, Request) {
+pub fn own_request(OwnHint { hint, reply }: OwnHint, ring_version: u64, now: Mono) -> (Token, ReplicaRequest) {
     let reply = Reply::new(move |answer: Result<_, Lost>| reply.send(answer.is_ok_and(is_applied)));
     let write = BulkWrite { origin: Origin::Hint, ring_version, deadline: now.after(limits::FETCH_TIMEOUT) };
     (hint.token, write.request(hint.mutation, reply))
 }
 
-fn is_applied(answer: Result<Outcome, ReplicaError>) -> bool {
-    matches!(answer, Ok(Outcome::Applied))
+fn is_applied(answer: Result<Response, ReplicaError>) -> bool {
+    matches!(answer, Ok(Response::Applied))
 }

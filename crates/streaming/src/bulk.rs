@@ -6,7 +6,7 @@ use crate::parts::parts;
 use bytes::Bytes;
 use kula_actor::Reply;
 use kula_lattice::{Mutation, Partition};
-use kula_replica::{Fence, Op, Origin, Outcome, ReplicaError, Request};
+use kula_replica::{Fence, Origin, ReplicaError, ReplicaOp, ReplicaRequest, Response};
 use kula_storage::{RangePage, ReadRange, StorageError};
 use kula_types::{Actor, ClusteringKey, DecoratedKey, Dot, Mono, TableId, Token};
 use std::collections::BTreeMap;
@@ -67,18 +67,18 @@ pub struct BulkWrite {
 }
 
 impl BulkWrite {
-    pub fn request(self, mutation: Bytes, reply: Reply<Result<Outcome, ReplicaError>>) -> Request {
-        let (fence, op) = (Fence::of(self.ring_version), Op::Apply { mutation, origin: self.origin });
-        Request { from: None, fence, deadline: self.deadline, op, reply }
+    pub fn request(self, mutation: Bytes, reply: Reply<Result<Response, ReplicaError>>) -> ReplicaRequest {
+        let (fence, op) = (Fence::of(self.ring_version), ReplicaOp::Apply { mutation, origin: self.origin });
+        ReplicaRequest::new(fence, self.deadline, op, reply)
     }
 }
 
 /// The requests of each shard in one message, so that they share a sync of the commit log.
 pub fn by_shard<S: Ord>(
-    requests: impl IntoIterator<Item = (Token, Request)>,
+    requests: impl IntoIterator<Item = (Token, ReplicaRequest)>,
     shard_of: impl Fn(Token) -> S,
-) -> BTreeMap<S, Vec<Request>> {
-    let mut batches = BTreeMap::<S, Vec<Request>>::new();
+) -> BTreeMap<S, Vec<ReplicaRequest>> {
+    let mut batches = BTreeMap::<S, Vec<ReplicaRequest>>::new();
     requests.into_iter().for_each(|(token, request)| batches.entry(shard_of(token)).or_default().push(request));
     batches
 }

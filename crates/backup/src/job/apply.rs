@@ -13,7 +13,7 @@ use kula_actor::{Pending, Reply};
 use kula_clock::Clock;
 use kula_lattice::Partition;
 use kula_placement::Ring;
-use kula_replica::{Origin, Outcome, ReplicaError};
+use kula_replica::{Origin, ReplicaError, Response};
 use kula_schema::Table;
 use kula_storage::engine::{TokenSet, sstable::TokenSpan};
 use kula_streaming::bulk::{BulkWrite, MutationIds, by_shard};
@@ -49,7 +49,7 @@ struct Encoded {
 
 struct Sent {
     encoded: Encoded,
-    answer: Pending<Result<Outcome, ReplicaError>>,
+    answer: Pending<Result<Response, ReplicaError>>,
 }
 
 impl<'a> Applier<'a> {
@@ -162,7 +162,7 @@ impl<'a> Applier<'a> {
             sent.push(Sent { encoded, answer });
         }
         let batches = by_shard(requests, |token| self.node.replicas.index_of(token));
-        batches.into_iter().for_each(|(shard, requests)| self.node.replicas.send_or_refuse(shard, requests));
+        batches.into_iter().for_each(|(shard, requests)| self.node.replicas.submit(shard, requests));
         Ok(sent)
     }
 

@@ -25,7 +25,7 @@ use kula_actor::Reply;
 use kula_fault::{Mutant, Site, buggify, planted};
 use kula_lattice::{Digest, Join, Partition, Slice, SliceLimit, idempotency};
 use kula_placement::ReadRepair;
-use kula_replica::{Op, Origin, Outcome, ReplicaError, Wanted};
+use kula_replica::{Origin, ReplicaError, ReplicaOp, ReplicaRead, Response, Wanted};
 use kula_schema::TableKind;
 use kula_types::{Dot, Mono, NodeId, Seal, Timestamp};
 pub(crate) use purpose::{Continuation, EntryRead, Found, Narrowing, Purpose, RowsOptions, RowsPage};
@@ -426,7 +426,7 @@ impl Reading {
             &mut self.plan,
             owner,
             self.times.deadline,
-            Op::Apply { mutation, origin: Origin::Repair(self.seal.version()) },
+            ReplicaOp::Apply { mutation, origin: Origin::Repair(self.seal.version()) },
         );
     }
 
@@ -439,10 +439,10 @@ impl Reading {
             (wanted, _) => wanted,
         };
         let (key, now) = (self.plan.key.clone(), self.visible_at);
-        let of_guests = self.plan.owners[owner].stands_for.is_some();
-        let columns = self.purpose.narrowing().filter(|_| !self.plan.has_fallbacks()).map(|it| it.columns.clone());
-        let read = Op::Read { of_guests, table, key, slice, wanted, now };
-        turn.send_with_columns(&mut self.plan, owner, self.times.deadline, read, columns);
+        let mut read = ReplicaRead::new(table, key, slice, wanted, now);
+        read.of_guests = self.plan.owners[owner].stands_for.is_some();
+        read.columns = self.purpose.narrowing().filter(|_| !self.plan.has_fallbacks()).map(|it| it.columns.clone());
+        turn.send(&mut self.plan, owner, self.times.deadline, ReplicaOp::Read(read));
     }
 
     /// The next node in order that can be asked, and whose answer would help.
@@ -794,7 +794,7 @@ impl Request for Reading {
         let answer = match answer {
             // A node of an earlier version keeps no records.
             ReplicaAnswer::Refused(ReplicaError::UnknownTable { table: idempotency::TABLE }) => {
-                ReplicaAnswer::Served(Outcome::Data(Partition::default()))
+                ReplicaAnswer::Served(Response::Data(Partition::default()))
             }
             // This coordinator had no room for the data, and would have none for that of another owner.
             ReplicaAnswer::Refused(ReplicaError::Overloaded(overload))
@@ -805,17 +805,17 @@ impl Request for Reading {
             answer => answer,
         };
         let (outcome, held) = match (self.stage, answer) {
-            (Stage::Asking | Stage::Widened | Stage::Fetching, ReplicaAnswer::Served(Outcome::Data(partition))) => {
+            (Stage::Asking | Stage::Widened | Stage::Fetching, ReplicaAnswer::Served(Response::Data(partition))) => {
                 (ReplicaOutcome::Data, Some(Held::Data(partition)))
             }
-            (Stage::Widened, ReplicaAnswer::Served(Outcome::Page(page))) if self.is_sound(&page.covers) => {
+            (Stage::Widened, ReplicaAnswer::Served(Response::Page(page))) if self.is_sound(&page.covers) => {
                 self.covers = self.covers.common(&page.covers);
                 (ReplicaOutcome::Data, Some(Held::Data(page.partition)))
             }
-            (Stage::Asking, ReplicaAnswer::Served(Outcome::Digest { digest })) => {
+            (Stage::Asking, ReplicaAnswer::Served(Response::Digest { digest })) => {
                 (ReplicaOutcome::Digest, Some(Held::Digest(digest)))
             }
-            (Stage::Repairing, ReplicaAnswer::Served(Outcome::Applied)) => (ReplicaOutcome::Applied, None),
+            (Stage::Repairing, ReplicaAnswer::Served(Response::Applied)) => (ReplicaOutcome::Applied, None),
             (_, ReplicaAnswer::Refused(error)) => (ReplicaOutcome::Refused(error), None),
             // An answer of the wrong kind counts as lost.
             (_, ReplicaAnswer::Served(_) | ReplicaAnswer::Lost) => (ReplicaOutcome::Lost, None),

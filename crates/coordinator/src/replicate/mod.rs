@@ -17,7 +17,7 @@ use crate::{
 use bytes::Bytes;
 use kula_fault::{DrillMutant, Mutant, planted};
 use kula_lattice::{Basis, Mutation};
-use kula_replica::{Op, Origin, Outcome, ReplicaError};
+use kula_replica::{Origin, ReplicaError, ReplicaOp, Response};
 use kula_types::{Mono, NodeId, SealVersion, Timestamp};
 use verdict::Verdict;
 
@@ -154,12 +154,12 @@ impl Replication {
     fn send(&mut self, turn: &mut Turn<'_, '_>, owner: usize, terms: Terms) {
         let (mutation, to) = (self.outgoing.mutation.clone(), &self.plan.owners[owner]);
         let op = match (to.stands_for, terms) {
-            (Some(away), _) => Op::KeepGuest { owner: away, mutation },
-            (None, Terms::State(version)) => Op::Apply { mutation, origin: Origin::Repair(version) },
+            (Some(away), _) => ReplicaOp::KeepGuest { owner: away, mutation },
+            (None, Terms::State(version)) => ReplicaOp::Apply { mutation, origin: Origin::Repair(version) },
             (None, Terms::Final | Terms::Unhinted | Terms::UnlessOutranked(_) | Terms::UnlessTried(_)) => {
                 let began = terms.allow_objection().then_some(self.times.submitted);
                 let basis = self.outgoing.basis.filter(|_| self.plan.counts_losses == Some(to.node));
-                Op::Apply { mutation, origin: Origin::Client { began, basis } }
+                ReplicaOp::Apply { mutation, origin: Origin::Client { began, basis } }
             }
         };
         turn.send(&mut self.plan, owner, self.times.deadline, op);
@@ -262,12 +262,18 @@ impl Request for Replication {
 
     fn replied(mut self: Box<Self>, turn: &mut Turn<'_, '_>, tag: Tag, mut answer: ReplicaAnswer) -> Option<Pending> {
         if planted(Mutant::LostIsAck) && matches!(answer, ReplicaAnswer::Lost) {
-            answer = ReplicaAnswer::Served(Outcome::Applied);
+            answer = ReplicaAnswer::Served(Response::Applied);
         }
         let outcome = match answer {
-            ReplicaAnswer::Served(Outcome::Applied) => ReplicaOutcome::Applied,
+            ReplicaAnswer::Served(Response::Applied) => ReplicaOutcome::Applied,
             // No valid answer to a write, so nothing says that the write is stored.
-            ReplicaAnswer::Served(Outcome::Data(_) | Outcome::Page(_) | Outcome::Digest { .. } | Outcome::Range(_))
+            ReplicaAnswer::Served(
+                Response::Data(_)
+                | Response::Page(_)
+                | Response::Digest { .. }
+                | Response::Range(_)
+                | Response::Candidates(_),
+            )
             | ReplicaAnswer::Lost => ReplicaOutcome::Lost,
             ReplicaAnswer::Refused(error) => ReplicaOutcome::Refused(error),
         };

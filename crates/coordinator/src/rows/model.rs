@@ -13,7 +13,7 @@ use bytes::Bytes;
 use kula_actor::Reply;
 use kula_lattice::{CellId, Columns, Join, Mutation, Partition, Slice};
 use kula_placement::ReadRepair;
-use kula_replica::{Op, ReplicaError};
+use kula_replica::{ReplicaError, ReplicaOp, ReplicaRead};
 use kula_types::{ClusteringKey, ColumnId, Consistency, Mono, PartitionKey, Timestamp, Token};
 use proptest::prelude::*;
 use std::{collections::BTreeMap, ops::Bound, time::Duration};
@@ -72,7 +72,7 @@ impl World {
         let (_, effects) = self.writer.write(write);
         let without = node(1 + self.roll(3));
         for effect in effects {
-            if let Effect::Send { to, op: Op::Apply { mutation, .. }, .. } = effect
+            if let Effect::Send { to, op: ReplicaOp::Apply { mutation, .. }, .. } = effect
                 && to != without
             {
                 let Mutation { table, key, delta, .. } = Mutation::decode(&mutation).unwrap();
@@ -138,8 +138,8 @@ impl World {
                     Ok(answer) => return answer,
                     Err(other) => other,
                 };
-                if let Effect::Send { to, tag, fence, op, columns, .. } = *other {
-                    network.push((Sent { to, tag, fence, op }, columns));
+                if let Effect::Send { to, tag, fence, op, .. } = *other {
+                    network.push(Sent { to, tag, fence, op });
                 }
             }
             if network.is_empty() {
@@ -148,13 +148,15 @@ impl World {
                 continue;
             }
             let pick = self.roll(network.len());
-            let (Sent { to, tag, fence, op }, columns) = network.swap_remove(pick);
+            let Sent { to, tag, fence, mut op } = network.swap_remove(pick);
             let is_trouble = troubles == 0 && self.roll(8) == 0;
             troubles += usize::from(is_trouble);
             let index = (0..3).find(|index| node(index + 1) == to).unwrap();
             self.replicas[index].page_max = Some(1 + self.roll(6));
             // A replica may send whole rows, as one of an earlier release does.
-            self.replicas[index].columns = columns.filter(|_| self.roll(8) > 0);
+            if let ReplicaOp::Read(read) = &mut op {
+                read.columns.take_if(|_| self.roll(8) == 0);
+            }
             let answer = match is_trouble {
                 true if self.roll(2) == 0 => ReplicaAnswer::Lost,
                 true => ReplicaAnswer::Refused(ReplicaError::Damaged),
@@ -328,7 +330,7 @@ fn one_row_and_the_static_cells_alone_take_one_answer_and_a_digest() {
             submitted: Mono::default(),
         });
         let wanted = effects.iter().filter_map(|effect| match effect {
-            Effect::Send { op: Op::Read { wanted, .. }, .. } => Some(format!("{wanted:?}")),
+            Effect::Send { op: ReplicaOp::Read(ReplicaRead { wanted, .. }), .. } => Some(format!("{wanted:?}")),
             _ => None,
         });
         assert_eq!(wanted.collect::<Vec<_>>(), ["Data", "Digest"]);

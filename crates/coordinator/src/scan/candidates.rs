@@ -3,7 +3,6 @@
 //! An owner reports a row if any version that it has matches one condition. An acknowledged cell is at one of the R owners,
 //! so the union lacks no row, whichever parts of it the others lack.
 
-use super::listing::OfferOutcome;
 use crate::{
     error::CoordinatorError,
     events::Effect,
@@ -11,12 +10,12 @@ use crate::{
     messages::{SearchAnswer, Timing},
 };
 use kula_actor::Reply;
-use kula_index::{Leading, Nearest, Search, Wanted, limits::CANDIDATES_MAX};
+use kula_index::{IndexQuery, Leading, Nearest, Sought, limits::CANDIDATES_MAX};
 use kula_types::DecoratedKey;
 
 pub(super) struct Candidates {
     pub reply: Reply<Result<SearchAnswer, CoordinatorError>>,
-    pub search: Search,
+    pub query: IndexQuery,
     count_max: usize,
     found: Found,
 }
@@ -28,14 +27,18 @@ enum Found {
 }
 
 impl Candidates {
-    pub fn new(reply: Reply<Result<SearchAnswer, CoordinatorError>>, search: Search, count_max: usize) -> Candidates {
+    pub fn new(
+        reply: Reply<Result<SearchAnswer, CoordinatorError>>,
+        query: IndexQuery,
+        count_max: usize,
+    ) -> Candidates {
         let count_max = count_max.clamp(1, CANDIDATES_MAX);
-        let found = match search.wanted {
-            _ if let Some(order) = search.view_order() => Found::OfView(Leading::new(count_max, order)),
-            Wanted::Terms(_) => Found::First { keys: Vec::new(), bytes: 0 },
-            Wanted::Nearest(_) => Found::Best(Nearest::new(count_max)),
+        let found = match query.sought {
+            Sought::View { order, .. } => Found::OfView(Leading::new(count_max, order)),
+            Sought::Terms(_) => Found::First { keys: Vec::new(), bytes: 0 },
+            Sought::Nearest(_) => Found::Best(Nearest::new(count_max)),
         };
-        Candidates { reply, search, count_max, found }
+        Candidates { reply, query, count_max, found }
     }
 
     /// Whether the page is worthless unless it covers the whole range.
@@ -59,10 +62,8 @@ impl Candidates {
         }
     }
 
-    pub fn take(&mut self, key: &DecoratedKey) -> OfferOutcome {
-        if self.is_full() {
-            return OfferOutcome::Full;
-        }
+    /// Adds a candidate to a page that is not full.
+    pub fn add(&mut self, key: &DecoratedKey) {
         match &mut self.found {
             Found::First { keys, bytes } => {
                 *bytes += key.key.as_bytes().len();
@@ -71,7 +72,6 @@ impl Candidates {
             Found::Best(nearest) => nearest.add_key(key.clone()),
             Found::OfView(leading) => leading.add(key.key.as_bytes()),
         }
-        OfferOutcome::Yes
     }
 
     pub fn answer(self, timing: Timing, next: Option<DecoratedKey>) -> Effect {

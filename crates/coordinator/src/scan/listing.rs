@@ -72,7 +72,7 @@ impl Listing {
     ) -> OfferOutcome {
         match self {
             Listing::Keys(keys) => keys.take(id, partition, is_apart, table, now),
-            Listing::Candidates(candidates) => candidates.take(id),
+            Listing::Candidates(_) => unreachable!("a search takes no page of partitions"),
             Listing::Rows(rows) if rows.is_full() => OfferOutcome::Full,
             Listing::Rows(_) if is_apart => OfferOutcome::Apart,
             Listing::Rows(rows) => rows.take(id, partition, now),

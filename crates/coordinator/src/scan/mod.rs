@@ -33,14 +33,15 @@ use crate::{
 };
 use candidates::Candidates;
 use cover::Cover;
+use kula_index::Sought;
 use kula_placement::ReadRepair;
-use kula_replica::{Fence, Op, Outcome, ReplicaError, SearchSpan};
+use kula_replica::{Fence, ReplicaError, ReplicaOp, Response, SearchSpan};
 use kula_schema::Table;
 use kula_types::{
     ClusteringKey, Consistency, DecoratedKey, Mono, NodeId, PartitionKey, Timestamp, Token, limits::KEY_BYTES_MAX,
 };
 use listing::{Keys, Listing, OfferOutcome, Rows};
-use run::{OwnerRange, Part, Run, State, owner_range};
+use run::{OwnerPage, OwnerRange, Part, Run, State, owner_range};
 use std::{collections::VecDeque, ops::Bound, sync::Arc, time::Duration};
 
 pub(crate) struct Scanning {
@@ -131,10 +132,14 @@ impl Scanning {
 
     pub fn begin_search(turn: &mut Turn<'_, '_>, search: SearchRows, times: Times) -> Option<Pending> {
         let SearchRows { table, search, after, through, count_max, consistency, deadline: _, reply } = search;
-        // An exact search for vectors would read each of them on all its owners.
-        let wants_cover = search.view_order().is_some()
-            || (matches!(search.wanted, kula_index::Wanted::Nearest(_)) && table.keeps_codes(search.index));
-        let listing = Listing::Candidates(Candidates::new(reply, search, count_max));
+        let query = kula_index::IndexQuery::from(search);
+        let wants_cover = match query.sought {
+            Sought::Terms(_) => false,
+            Sought::View { .. } => true,
+            // An exact search for vectors would read each of them on all its owners.
+            Sought::Nearest(_) => table.keeps_codes(query.index),
+        };
+        let listing = Listing::Candidates(Candidates::new(reply, query, count_max));
         let mut scanning = Scanning::new(listing, (table, after, through), consistency, times, turn.view.wall);
         scanning.wants_cover = wants_cover;
         match check_read(consistency) {
@@ -310,6 +315,16 @@ impl Scanning {
     /// Moves the available partitions of the first run into the page.
     fn show(&mut self) -> StopReason {
         let Some(run) = self.runs.front_mut() else { return StopReason::All };
+        while let Listing::Candidates(page) = &mut self.listing
+            && let Some(id) = run.candidates.pop_front()
+        {
+            if page.is_full() {
+                return StopReason::Full;
+            }
+            page.add(&id);
+            self.last = Some(id.key.clone());
+            self.reached = id;
+        }
         while let Some((id, mut partition)) = run.ready.pop_front() {
             // Pages of owners may still have rows from before a truncate.
             partition.floor = partition.floor.max(self.table.floor());
@@ -350,11 +365,7 @@ impl Scanning {
                 });
                 Reading::ask(turn, plan, times, Purpose::Entry { entry, then })
             }
-            Listing::Candidates(_) => {
-                // Only a faulty peer calls a candidate wide.
-                let error = self.damaged(turn.view, self.need);
-                self.fail(turn, error)
-            }
+            Listing::Candidates(_) => unreachable!("a search reads no partition"),
             Listing::Rows(rows) => {
                 let gathered = rows.gathering(from);
                 let id = DecoratedKey::new(plan.token, plan.key.clone());
@@ -422,7 +433,7 @@ impl Scanning {
         for index in 0..self.runs.len() {
             let run = &self.runs[index];
             // A run that is read ahead gets one page. A run with too few owners left is not begun.
-            if run.complete || !run.ready.is_empty() || run.answers() + run.spares() < run.need {
+            if run.complete || run.has_ready() || run.answers() + run.spares() < run.need {
                 continue;
             }
             while self.runs[index].answers() < self.runs[index].need && self.ask_spare(turn, index) {}
@@ -476,9 +487,9 @@ impl Scanning {
             (self.listing.partitions_wanted(), self.table.id, run.after.clone(), run.through);
         let op = match &self.listing {
             Listing::Candidates(it) => {
-                Op::Search(Box::new((it.search.clone(), SearchSpan { table, after, through, count_max: wanted })))
+                ReplicaOp::Search(Box::new((it.query.clone(), SearchSpan { table, after, through, count_max: wanted })))
             }
-            Listing::Keys(_) | Listing::Rows(_) => Op::ReadRange {
+            Listing::Keys(_) | Listing::Rows(_) => ReplicaOp::ReadRange {
                 table,
                 after,
                 through,
@@ -489,7 +500,6 @@ impl Scanning {
         // A hedge may be sent before the scan is planned anew under a newer ring.
         let since = turn.view.ring.all_owned_since(run.after.token, run.through).min(self.ring_version);
         turn.effects.push(Effect::Send {
-            columns: None,
             to: run.parts[spare].node,
             token: run.after.token,
             tag: Tag { request: turn.request, owner: question, attempt: 0 },
@@ -628,6 +638,7 @@ impl Request for Scanning {
     }
 
     fn replied(mut self: Box<Self>, turn: &mut Turn<'_, '_>, tag: Tag, answer: ReplicaAnswer) -> Option<Pending> {
+        let is_search = self.is_search();
         // Requests of a scan have attempt 0. Any other attempt belongs to a key that was read by itself, whose `owner` is
         // an index.
         let asked = |run: &'_ Run| run.asked(tag.owner).filter(|_| tag.attempt == 0);
@@ -637,7 +648,16 @@ impl Request for Scanning {
         };
         let node = run.parts[at].node;
         let state = match answer {
-            ReplicaAnswer::Served(Outcome::Range(page)) if run.is_sound(&page) => State::Page(page),
+            ReplicaAnswer::Served(Response::Range(page))
+                if !is_search && run.is_sound(page.rows.iter().map(|(key, _)| key), page.resume.as_ref()) =>
+            {
+                State::Page(OwnerPage::Partitions(page))
+            }
+            ReplicaAnswer::Served(Response::Candidates(page))
+                if is_search && run.is_sound(page.keys.iter(), page.resume.as_ref()) =>
+            {
+                State::Page(OwnerPage::Candidates(page))
+            }
             // An answer of the wrong kind counts as lost.
             ReplicaAnswer::Served(_) | ReplicaAnswer::Lost => State::Lost,
             ReplicaAnswer::Refused(error) => {

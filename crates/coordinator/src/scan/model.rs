@@ -12,7 +12,7 @@ use crate::{
 };
 use kula_lattice::{Join, Mutation, Partition};
 use kula_placement::ReadRepair;
-use kula_replica::{Op, RangePage, ReplicaError};
+use kula_replica::{RangePage, ReplicaError, ReplicaOp};
 use kula_types::{Consistency, DecoratedKey, Mono, Overload, PartitionKey, Timestamp, Token};
 use proptest::prelude::*;
 use std::{
@@ -80,7 +80,7 @@ impl World {
         let (_, effects) = self.writer.write(write);
         let mut sends: Vec<_> = (effects.into_iter())
             .filter_map(|effect| match effect {
-                Effect::Send { to, op: Op::Apply { mutation, .. }, .. } => Some((to, mutation)),
+                Effect::Send { to, op: ReplicaOp::Apply { mutation, .. }, .. } => Some((to, mutation)),
                 _ => None,
             })
             .collect();

@@ -9,6 +9,7 @@ use crate::{
     level::{Level, LevelRule},
 };
 use kula_fault::{Mutant, planted};
+use kula_index::CandidatePage;
 use kula_lattice::{Digest, Join, Partition};
 use kula_placement::Ring;
 use kula_replica::{RangePage, ReplicaError};
@@ -82,6 +83,8 @@ pub(super) struct Run {
     pub complete: bool,
     pub parts: Vec<Part>,
     pub ready: VecDeque<Row>,
+    /// As `ready`, for a search.
+    pub candidates: VecDeque<DecoratedKey>,
     /// Keys of `ready`, in order, that must be read by themselves: their owners hold different states, or one of them has
     /// left the partition out because it is wide.
     pub apart: VecDeque<DecoratedKey>,
@@ -108,11 +111,18 @@ pub(super) enum State {
     Unreachable,
     Waiting,
     /// The owner has sent its page of this round.
-    Page(RangePage),
+    Page(OwnerPage),
     /// The owner has answered in an earlier round.
     Served,
     Refused(ReplicaError),
     Lost,
+}
+
+/// The answer of one owner. All pages of a run are of one kind.
+#[derive(Debug)]
+pub(super) enum OwnerPage {
+    Partitions(RangePage),
+    Candidates(CandidatePage),
 }
 
 impl Run {
@@ -137,6 +147,7 @@ impl Run {
             complete: false,
             parts,
             ready: VecDeque::new(),
+            candidates: VecDeque::new(),
             apart: VecDeque::new(),
             rounds: 0,
             hedge_at: None,
@@ -145,6 +156,11 @@ impl Run {
 
     pub fn count(&self, of: impl Fn(&State) -> bool) -> u32 {
         u32::try_from(self.parts.iter().filter(|part| of(&part.state)).count()).unwrap_or(u32::MAX)
+    }
+
+    /// Whether the result of a round waits to be shown.
+    pub fn has_ready(&self) -> bool {
+        !(self.ready.is_empty() && self.candidates.is_empty())
     }
 
     pub fn pages(&self) -> u32 {
@@ -204,14 +220,17 @@ impl Run {
     }
 
     /// Whether a page matches its request. Protects the scan from a faulty peer whose pages never end or go back.
-    pub fn is_sound(&self, page: &RangePage) -> bool {
-        let keys = || page.rows.iter().map(|(key, _)| key);
-        let after = &self.after;
-        let last = keys().next_back().unwrap_or(after);
-        if !std::iter::once(after).chain(keys()).is_sorted_by(|left, right| left < right) || last.token > self.through {
-            return last == after && page.rows.is_empty();
+    pub fn is_sound<'a>(
+        &'a self,
+        keys: impl DoubleEndedIterator<Item = &'a DecoratedKey> + Clone,
+        resume: Option<&DecoratedKey>,
+    ) -> bool {
+        let (after, last) = (&self.after, keys.clone().next_back());
+        let (is_empty, last) = (last.is_none(), last.unwrap_or(after));
+        if !std::iter::once(after).chain(keys).is_sorted_by(|left, right| left < right) || last.token > self.through {
+            return is_empty;
         }
-        match &page.resume {
+        match resume {
             None => true,
             Some(resume) => after < resume && last <= resume && resume.token <= self.through,
         }
@@ -228,11 +247,30 @@ impl Run {
 
     /// Joins the pages of this round once there are enough. With `is_compared`, records the keys in which they differ.
     pub fn join(&mut self, is_compared: bool) {
-        let pages = self.parts.iter_mut().filter_map(|part| match &mut part.state {
-            State::Page(page) => Some(std::mem::take(page)),
-            _ => None,
-        });
-        let pages: Vec<RangePage> = pages.collect();
+        let (mut partitions, mut candidates) = (Vec::new(), Vec::new());
+        for part in &mut self.parts {
+            match &mut part.state {
+                State::Page(OwnerPage::Partitions(page)) => partitions.push(std::mem::take(page)),
+                State::Page(OwnerPage::Candidates(page)) => candidates.push(std::mem::take(page)),
+                _ => {}
+            }
+        }
+        let resume = if candidates.is_empty() {
+            self.join_partitions(partitions, is_compared)
+        } else {
+            let CandidatePage { keys, resume, .. } = CandidatePage::union(candidates);
+            self.candidates.extend(keys);
+            resume
+        };
+        match resume {
+            Some(resume) => self.after = resume,
+            None => self.complete = true,
+        }
+        self.end_round();
+    }
+
+    /// Returns the last key that all pages cover; None at the end of the run.
+    fn join_partitions(&mut self, pages: Vec<RangePage>, is_compared: bool) -> Option<DecoratedKey> {
         let mut apart = if is_compared { differing(&pages) } else { BTreeSet::new() };
         let mut joined = join_pages(pages);
         if planted(Mutant::ScanSkipsWidePartition) {
@@ -245,11 +283,7 @@ impl Run {
         }
         self.apart.extend(joined.rows.iter().map(|(key, _)| key).filter(|key| apart.contains(*key)).cloned());
         self.ready.extend(joined.rows);
-        match joined.resume {
-            Some(resume) => self.after = resume,
-            None => self.complete = true,
-        }
-        self.end_round();
+        joined.resume
     }
 }
 

@@ -29,7 +29,7 @@ use crate::{
 };
 use kula_lattice::{Join, Mutation};
 use kula_placement::ReadRepair;
-use kula_replica::Op;
+use kula_replica::ReplicaOp;
 use kula_types::{DecoratedKey, NodeId, PartitionKey, Timestamp, Token};
 use std::{collections::BTreeMap, fmt::Write, time::Duration};
 
@@ -135,7 +135,7 @@ impl Script {
         write.timestamp = Some(ClientDate::Fixed(Timestamp::from_micros(at.parse().unwrap()).unwrap()));
         let (_, effects) = self.writer.write(write);
         let mutation = effects.into_iter().find_map(|effect| match effect {
-            Effect::Send { op: Op::Apply { mutation, .. }, .. } => Some(Mutation::decode(&mutation).unwrap()),
+            Effect::Send { op: ReplicaOp::Apply { mutation, .. }, .. } => Some(Mutation::decode(&mutation).unwrap()),
             _ => None,
         });
         let Mutation { table, key, delta, .. } = mutation.unwrap();
@@ -169,7 +169,7 @@ impl Script {
             let line = match effect {
                 Effect::Send { to, tag, fence, op, .. } => {
                     let what = match &op {
-                        Op::ReadRange { after, through, partitions_max, bytes_max, .. } => {
+                        ReplicaOp::ReadRange { after, through, partitions_max, bytes_max, .. } => {
                             let through = if *through == Token::MAX { "the end".into() } else { through.to_string() };
                             let behind = show_place(after);
                             format!("behind {behind} through {through}: {partitions_max} partitions, {bytes_max} bytes")

@@ -146,7 +146,7 @@ mod tests {
         machine::Effect,
         messages::Write,
     };
-    use kula_replica::Op;
+    use kula_replica::ReplicaOp;
     use kula_types::Consistency;
     use std::sync::Arc;
 
@@ -164,7 +164,7 @@ mod tests {
         let (mut effects, mut date) = (coordinator.write(write).1, None);
         while let Some(effect) = effects.pop() {
             let Effect::Send { tag, fence, op, .. } = effect else { continue };
-            if let Op::Apply { mutation, .. } = &op {
+            if let ReplicaOp::Apply { mutation, .. } = &op {
                 date = Mutation::decode(mutation).unwrap().delta.date();
             }
             effects.extend(coordinator.step(replied(tag, answered(owners.serve(fence, &op)))));

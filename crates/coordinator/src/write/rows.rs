@@ -408,12 +408,13 @@ mod tests {
     #[test]
     fn a_batch_is_not_dated_anew_for_what_hides_only_old_dates() {
         use crate::{Change, Write, fixture, machine::Effect};
-        use kula_replica::{Op, Origin, ReplicaError};
+        use kula_replica::{Origin, ReplicaError, ReplicaOp};
         let old = RowChange { timestamp: Some(at(5)), ..update("a", vec![put(cell(1), "old")]) };
         let change = Change::Rows(vec![old, update("a", vec![put(cell(2), "new")])]);
         let mut coordinator = fixture::Coordinator::new(1, 1, 0, fixture::ring(1, 3, 3, Default::default()));
         let (_, sends) = coordinator.write(Write { change, ..fixture::put("lww", "k", "") });
-        let Some(Effect::Send { tag, op: Op::Apply { mutation: first, .. }, .. }) = sends.into_iter().next() else {
+        let Some(Effect::Send { tag, op: ReplicaOp::Apply { mutation: first, .. }, .. }) = sends.into_iter().next()
+        else {
             panic!()
         };
         let mut refuse = |tag, date| {
@@ -421,7 +422,9 @@ mod tests {
             coordinator.step(fixture::replied(tag, answer))
         };
         let again = refuse(tag, 900);
-        let [Effect::Send { tag, op: Op::Apply { mutation, origin }, .. }] = &again[..] else { panic!("{again:?}") };
+        let [Effect::Send { tag, op: ReplicaOp::Apply { mutation, origin }, .. }] = &again[..] else {
+            panic!("{again:?}")
+        };
         assert_eq!((mutation, *origin), (&first, Origin::Client { began: None, basis: None }));
         let anew = refuse(*tag, fixture::WALL_START + 9);
         assert!(matches!(anew[0], Effect::Redated), "{anew:?}");

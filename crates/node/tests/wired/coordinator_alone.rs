@@ -17,7 +17,7 @@ use kula_node::{
     layers::{self, Alone, Base, ControlParts, CoordinationParts},
 };
 use kula_placement::{KeyspaceSettings, Partitioner, Ring, RingContextKey, RingNode, Secret};
-use kula_replica::{Outcome, Request};
+use kula_replica::{ReplicaRequest, Response};
 use kula_schema::{Schema, TableDefinition, TableKind, TableOptions};
 use kula_storage::{StorageConfig, SyncMode, engine::Manifest};
 use kula_types::{ClusterId, Consistency, Mono, NodeId, PartitionKey, Timestamp, Token, limits::SIBLINGS_MAX};
@@ -68,7 +68,7 @@ fn ring(nodes: usize) -> Ring {
 /// Peers that are within reach and answer when the test says so.
 #[derive(Default)]
 struct HeldPeers {
-    held: Mutex<Vec<(NodeId, Request)>>,
+    held: Mutex<Vec<(NodeId, ReplicaRequest)>>,
 }
 
 impl PeerSender for HeldPeers {
@@ -76,7 +76,7 @@ impl PeerSender for HeldPeers {
         true
     }
 
-    fn send(&self, node: NodeId, requests: Vec<(Token, Request)>) {
+    fn send(&self, node: NodeId, requests: Vec<(Token, ReplicaRequest)>) {
         self.held.lock().unwrap().extend(requests.into_iter().map(|(_, request)| (node, request)));
     }
 }
@@ -454,7 +454,7 @@ fn owners_elsewhere_are_asked_and_one_that_stays_silent_ends_with_the_deadline()
         // The local owner and one other make a quorum.
         let mut sent = held(2).await;
         let (one, request) = sent.remove(0);
-        request.reply.send(Ok(Outcome::Applied));
+        request.reply.send(Ok(Response::Applied));
         let answer = pending.await.unwrap().unwrap();
         assert_eq!((answer.acked, answer.rf), (2, 3));
         let applied = |report: &&kula_coordinator::ReplicaReport| matches!(report.outcome, ReplicaOutcome::Applied);

@@ -15,7 +15,7 @@ use kula_actor::{FanIn, Lost, Reply};
 use kula_coordinator::{Change, CoordinatorError, Delta, DeltaKind, Write};
 use kula_lattice::{Mutation, Slice, SliceLimit, SlicePage};
 use kula_placement::Ring;
-use kula_replica::{Fence, Op, Origin, RangePage, ReplicaError, Request, SchemaState};
+use kula_replica::{Fence, Origin, RangePage, ReplicaError, ReplicaOp, ReplicaRequest, SchemaState};
 use kula_schema::{Schema, Table};
 use kula_storage::{
     ReadRange, Settle, ShardRead, ShardReads, ShardWrite, ShardWrites, SyncMode,
@@ -235,10 +235,10 @@ impl Host for NodeHost {
     fn apply(&self, mutation: Bytes, token: Token, ring_version: u64) -> Later<Result<(), Refusal>> {
         let (replicas, (reply, applied)) = (&self.parts().replicas, Reply::pair());
         // A repair is refused for no size or timestamp, and one of the lowest version never passes a fence.
-        let op = Op::Apply { mutation, origin: Origin::Repair(SealVersion(0)) };
+        let op = ReplicaOp::Apply { mutation, origin: Origin::Repair(SealVersion(0)) };
         let deadline = self.now().after(limits::BACKGROUND_TIMEOUT);
-        let request = Request { from: None, fence: Fence::of(ring_version), deadline, op, reply };
-        replicas.send_or_refuse(replicas.index_of(token), vec![request]);
+        let request = ReplicaRequest::new(Fence::of(ring_version), deadline, op, reply);
+        replicas.submit(replicas.index_of(token), vec![request]);
         Box::pin(applied.map(|applied| match applied {
             Ok(Err(ReplicaError::StaleSeal)) => Ok(()),
             applied => served(applied).map(drop),

@@ -15,7 +15,7 @@ use kula_disk::{
 use kula_handoff::HintCounts;
 use kula_lattice::{Cell, CellId, Join, Mutation, Partition, Slice};
 use kula_placement::{KeyspaceSettings, Partitioner, Ring, RingContextKey, RingNode, Secret};
-use kula_replica::{Op, Outcome};
+use kula_replica::{ReplicaOp, Response};
 use kula_schema::Schema;
 use kula_storage::{
     Progress, RepairRequest, ShardWrite, StorageConfig, StorageError, SyncMode,
@@ -358,9 +358,9 @@ impl Cluster {
             Effect::Shard { shard, request } => self.members[member].serve(usize::from(shard), request),
             Effect::Apply { requests, .. } => {
                 for request in requests {
-                    let Op::Apply { mutation, .. } = request.op else { panic!("repair only writes") };
+                    let ReplicaOp::Apply { mutation, .. } = request.op else { panic!("repair only writes") };
                     self.members[member].apply(mutation);
-                    request.reply.send(Ok(Outcome::Applied));
+                    request.reply.send(Ok(Response::Applied));
                 }
             }
             Effect::Wake { after, reply } => {

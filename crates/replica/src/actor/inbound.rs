@@ -5,7 +5,7 @@
 //! actor is restarted.
 
 use crate::{
-    ReplicaError, Replicas, Request,
+    ReplicaError, ReplicaRequest, Replicas,
     forward::{ForOwner, Forwarder},
     limits,
     metrics::Metrics,
@@ -15,7 +15,6 @@ use actix::prelude::{Actor, Handler};
 use bytes::Bytes;
 use kula_actor::{KulaContext, Lost, Reply, supervised};
 use kula_clock::Clock;
-use kula_lattice::Columns;
 use kula_resources::Account;
 use kula_transport::{Inbound, InboundBatch, Peers};
 use kula_types::{Map, Mono, NodeId};
@@ -56,8 +55,7 @@ pub(crate) struct InboundActor {
     of_peers: Map<NodeId, Account>,
     clock: Arc<dyn Clock>,
     /// Requests decoded from the current batch of frames, by shard.
-    batches: Vec<Vec<Request>>,
-    column_reads: Vec<Vec<(Request, Columns)>>,
+    batches: Vec<Vec<ReplicaRequest>>,
     metrics: Metrics,
 }
 
@@ -78,7 +76,6 @@ impl InboundActor {
     ) -> Self {
         let batches = (0..replicas.count()).map(|_| Vec::new()).collect();
         InboundActor {
-            column_reads: (0..replicas.count()).map(|_| Vec::new()).collect(),
             replicas,
             peers,
             forwarder: Forwarder::default(),
@@ -141,21 +138,15 @@ impl Handler<InboundBatch> for InboundActor {
                 let share = || self.answers.share_of(inbound.from);
                 inbound.reply = within(self.of_peers.entry(inbound.from).or_insert_with(share).clone(), inbound.reply);
             }
-            match verbs::receive_with_columns(inbound, now) {
-                Ok((token, request, None)) => self.batches[self.replicas.index_of(token)].push(request),
-                Ok((token, request, Some(columns))) => {
-                    self.column_reads[self.replicas.index_of(token)].push((request, columns));
-                }
+            match verbs::receive(inbound, now) {
+                Ok((token, request)) => self.batches[self.replicas.index_of(token)].push(request),
                 Err(ReplicaError::Expired) => drop(self.metrics.inbound_expired.inc()),
                 Err(_) => drop(self.metrics.inbound_malformed.inc()),
             }
         }
         for index in 0..self.batches.len() {
             if !self.batches[index].is_empty() {
-                self.replicas.send_or_refuse(index, mem::take(&mut self.batches[index]));
-            }
-            if !self.column_reads[index].is_empty() {
-                self.replicas.read_columns(index, mem::take(&mut self.column_reads[index]));
+                self.replicas.submit(index, mem::take(&mut self.batches[index]));
             }
         }
     }

@@ -5,13 +5,14 @@
 //! log larger groups. A panic fences the node, because it may concern data.
 
 mod inbound;
+pub(crate) mod released;
 
 use crate::{
-    GuestWrite, Request, SchemaCommands, SchemaState,
+    GuestWrite, ReplicaRequest, SchemaCommands, SchemaState,
     guest::with_ended_guests,
     limits,
     machine::{Effects, Machine, ShardOf, View},
-    messages::{ColumnBatch, ReplicaBatch, Settle},
+    messages::{ReplicaBatch, Settle},
     metrics::Metrics,
     range, search,
     votes::{NoVotes, Votes},
@@ -19,8 +20,8 @@ use crate::{
 use actix::prelude::{Actor, Handler};
 use inbound::{AnswerMemory, InboundActor};
 use kula_actor::{
-    ActorRef, ActorThread, ChildSpec, FanIn, KulaContext, MailboxConfig, MailboxError, OnPanic, Registry, Reply,
-    Snapshot, Subscriber, child, supervised,
+    ActorRef, ActorThread, ChildSpec, FanIn, KulaContext, MailboxConfig, OnPanic, Registry, Reply, Snapshot,
+    Subscriber, child, supervised,
 };
 use kula_catalog::{CatalogActor, SchemaHandle};
 use kula_clock::Clock;
@@ -165,10 +166,12 @@ impl Replicas {
         (self.shard_of)(token)
     }
 
-    /// Sends a batch to the replica with this index. If its mailbox refuses, returns the requests and the reason.
-    pub fn send(&self, index: usize, requests: Vec<Request>) -> Result<(), (Vec<Request>, MailboxError)> {
-        let sent = self.handles[index].try_tell(ReplicaBatch { requests });
-        sent.map_err(|refused| (refused.message.requests, refused.error))
+    /// Sends a batch to the replica with this index. If its mailbox refuses, each request is answered `Overloaded` or `Closed`.
+    #[doc(hidden)]
+    pub fn submit(&self, index: usize, requests: Vec<ReplicaRequest>) {
+        if let Err(refused) = self.handles[index].try_tell(ReplicaBatch { requests }) {
+            refused.message.refuse(&refused.error);
+        }
     }
 
     /// Answers `true` once every write that the replicas accepted before is in the tables, or refused; `false` if a replica
@@ -244,32 +247,9 @@ impl Replicas {
             drop(self.catalog.tell_forced(kula_catalog::SetState(state)));
         }
     }
-
-    /// Like `send`, but answers refused requests with `Overloaded` or `Closed`.
-    pub fn send_or_refuse(&self, index: usize, requests: Vec<Request>) {
-        if let Err((requests, error)) = self.send(index, requests) {
-            ReplicaBatch { requests }.refuse(&error);
-        }
-    }
-
-    /// As `send_or_refuse`, for reads whose large rows are narrowed to some columns.
-    pub fn read_columns(&self, index: usize, requests: Vec<(Request, kula_lattice::Columns)>) {
-        if let Err(back) = self.handles[index].try_tell(ColumnBatch { requests }) {
-            let requests = back.message.requests.into_iter().map(|(request, _)| request).collect();
-            ReplicaBatch { requests }.refuse(&back.error);
-        }
-    }
 }
 
 impl ReplicaActor {
-    fn step(&mut self, ctx: &mut KulaContext<Self>, step: impl FnOnce(&mut Machine, View<'_>, &mut Effects)) {
-        let schema_state = **self.schema_state.peek();
-        let (ring, schema, guests) = (self.ring.peek(), self.schema.peek(), self.guests.peek());
-        let view = View { now: self.clock.mono(), ring: &ring, schema: &schema, schema_state, guests: &guests };
-        step(&mut self.machine, view, &mut self.effects);
-        ctx.after_drain(Self::flush);
-    }
-
     fn tell_dropped(&self) {
         if let Some(dropped) = self.dropped.clone() {
             drop(self.shard.tell_forced(with_ended_guests(dropped, &self.guests.peek())));
@@ -351,14 +331,10 @@ impl Handler<ReplicaBatch> for ReplicaActor {
     type Result = ();
 
     fn handle(&mut self, batch: ReplicaBatch, ctx: &mut Self::Context) {
-        self.step(ctx, |machine, view, effects| machine.step(view, batch, effects));
-    }
-}
-
-impl Handler<ColumnBatch> for ReplicaActor {
-    type Result = ();
-
-    fn handle(&mut self, ColumnBatch { requests }: ColumnBatch, ctx: &mut Self::Context) {
-        self.step(ctx, |machine, view, effects| machine.step_columns(view, requests, effects));
+        let schema_state = **self.schema_state.peek();
+        let (ring, schema, guests) = (self.ring.peek(), self.schema.peek(), self.guests.peek());
+        let view = View { now: self.clock.mono(), ring: &ring, schema: &schema, schema_state, guests: &guests };
+        self.machine.step(view, batch, &mut self.effects);
+        ctx.after_drain(Self::flush);
     }
 }

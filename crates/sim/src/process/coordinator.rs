@@ -6,7 +6,7 @@ use super::{Message, Observation, Out, Process, Step, Timer};
 use kula_actor::{FanIn, Reply};
 use kula_coordinator::machine::{Effect, Event, HintAnswer, ReplicaAnswer, Tag, View};
 use kula_handoff::{HandoffError, StoreHint};
-use kula_replica::{Op, Origin, OutcomeReply, Request, verbs};
+use kula_replica::{Origin, ReplicaOp, ReplicaRequest, ResponseReply, verbs};
 use kula_types::{Actor, NodeId, Token};
 use std::sync::Arc;
 
@@ -49,10 +49,10 @@ impl Process {
 
     fn coordinate(&mut self, index: usize, effect: Effect, step: &mut Step) {
         match effect {
-            Effect::Send { to, token, tag, fence, deadline, op, columns: _ } => {
+            Effect::Send { to, token, tag, fence, deadline, op } => {
                 step.outs.push(Out::Observation(seen(index, tag, &op)));
                 let reply = self.reply(index, tag);
-                let request = Request { from: None, fence, deadline, op, reply };
+                let request = ReplicaRequest::new(fence, deadline, op, reply);
                 if to == self.node {
                     step.later.push((0, self.request_for_shard(token, request)));
                 } else {
@@ -95,7 +95,7 @@ impl Process {
         }
     }
 
-    fn reply(&self, index: usize, tag: Tag) -> OutcomeReply {
+    fn reply(&self, index: usize, tag: Tag) -> ResponseReply {
         let post = self.post.clone();
         Reply::new(move |answer| {
             if let Ok(Err(error)) = &answer {
@@ -106,7 +106,7 @@ impl Process {
         })
     }
 
-    fn send_remote(&mut self, to: NodeId, token: Token, request: Request, step: &mut Step) {
+    fn send_remote(&mut self, to: NodeId, token: Token, request: ReplicaRequest, step: &mut Step) {
         let name = self.membership.name_of(to).into();
         if let Some(outbound) = verbs::outbound(request, token, name, self.now()) {
             self.send(to, outbound, step);
@@ -114,16 +114,17 @@ impl Process {
     }
 }
 
-fn seen(coordinator: usize, tag: Tag, op: &Op) -> Observation {
+fn seen(coordinator: usize, tag: Tag, op: &ReplicaOp) -> Observation {
     let request = tag.request;
     match op {
-        Op::Apply { mutation, origin: Origin::Client { .. } } | Op::KeepGuest { mutation, .. } => {
+        ReplicaOp::Apply { mutation, origin: Origin::Client { .. } } | ReplicaOp::KeepGuest { mutation, .. } => {
             Observation::Sent { coordinator, request, mutation: Some(mutation.clone()) }
         }
-        Op::Apply { mutation, origin: Origin::Hint | Origin::Repair(_) | Origin::Comparison(_) | Origin::Stream } => {
-            Observation::Repaired { mutation: mutation.clone() }
-        }
-        Op::Read { .. } | Op::ReadRange { .. } | Op::Search(_) => {
+        ReplicaOp::Apply {
+            mutation,
+            origin: Origin::Hint | Origin::Repair(_) | Origin::Comparison(_) | Origin::Stream,
+        } => Observation::Repaired { mutation: mutation.clone() },
+        ReplicaOp::Read(_) | ReplicaOp::ReadRange { .. } | ReplicaOp::Search(_) => {
             Observation::Sent { coordinator, request, mutation: None }
         }
     }

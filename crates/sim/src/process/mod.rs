@@ -30,7 +30,7 @@ use kula_disk::log::Position;
 use kula_gossip::{GossipEvent, Membership};
 use kula_handoff::{StoreHint, step};
 use kula_placement::{Ring, RingNode};
-use kula_replica::{ReplicaBatch, Request};
+use kula_replica::{ReplicaBatch, ReplicaRequest};
 use kula_ring::{MemberTracker, RingChange, RingError};
 use kula_schema::Schema;
 use kula_storage::{
@@ -709,7 +709,7 @@ impl Process {
         kula_coordinator::reaches(&self.membership, node, self.peers.link_state(node).as_ref())
     }
 
-    fn request_for_shard(&self, token: kula_types::Token, request: Request) -> Message {
+    fn request_for_shard(&self, token: kula_types::Token, request: ReplicaRequest) -> Message {
         let shard = usize::from(self.sharding.shard_of(token));
         Message::Replica { shard, batch: ReplicaBatch { requests: vec![request] } }
     }

@@ -5,7 +5,7 @@ use kula_actor::Reply;
 use kula_lattice::Mutation;
 use kula_placement::Ring;
 use kula_replica::{
-    GuestWrite, Op, Origin, Outcome, ReplicaBatch, ReplicaError, Request,
+    GuestWrite, Origin, ReplicaBatch, ReplicaError, ReplicaOp, ReplicaRequest, Response,
     machine::{Effects, View},
     range, search, verbs,
 };
@@ -68,8 +68,8 @@ impl Process {
 
 /// A hint below the fence is acknowledged and not stored. That of a fold, which carries old entries, can be one at any time
 /// (`--types --seals --seed 700033`).
-fn is_dropped_hint(op: &Op, schema: &Schema) -> bool {
-    let Op::Apply { mutation, origin: Origin::Hint } = op else { return false };
+fn is_dropped_hint(op: &ReplicaOp, schema: &Schema) -> bool {
+    let ReplicaOp::Apply { mutation, origin: Origin::Hint } = op else { return false };
     Mutation::decode(mutation).is_ok_and(|hint| {
         let fenced = schema.table(hint.table).and_then(|table| table.seal.fenced);
         fenced.is_some_and(|fenced| hint.delta.reaches_below(fenced))
@@ -77,20 +77,21 @@ fn is_dropped_hint(op: &Op, schema: &Schema) -> bool {
 }
 
 /// Tells the oracle the answer to an apply before anybody else hears of it.
-fn watched(request: Request, ring: &Ring, schema: &Schema, post: &Post) -> Request {
+fn watched(mut request: ReplicaRequest, ring: &Ring, schema: &Schema, post: &Post) -> ReplicaRequest {
     if is_dropped_hint(&request.op, schema) {
         return request;
     }
-    let (Op::Apply { mutation, .. } | Op::KeepGuest { mutation, .. }) = &request.op else { return request };
-    let is_guest = matches!(&request.op, Op::KeepGuest { .. });
+    let (ReplicaOp::Apply { mutation, .. } | ReplicaOp::KeepGuest { mutation, .. }) = &request.op else {
+        return request;
+    };
+    let is_guest = matches!(&request.op, ReplicaOp::KeepGuest { .. });
     let token = Mutation::token_of(mutation);
     let have = token.map_or(ring.version, |token| ring.owned_since(token));
     let (mutation, post) = (mutation.clone(), post.clone());
-    let Request { from, fence, deadline, op, reply } = request;
-    let planned = fence.ring_version;
-    let reply = Reply::new(move |answer: Result<Result<Outcome, ReplicaError>, kula_actor::Lost>| {
+    let (planned, reply) = (request.fence.ring_version, request.reply);
+    request.reply = Reply::new(move |answer: Result<Result<Response, ReplicaError>, kula_actor::Lost>| {
         if let Ok(answer) = answer {
-            if matches!(answer, Ok(Outcome::Applied)) {
+            if matches!(answer, Ok(Response::Applied)) {
                 post.seen(if is_guest {
                     Observation::GuestKept { mutation }
                 } else {
@@ -103,5 +104,5 @@ fn watched(request: Request, ring: &Ring, schema: &Schema, post: &Post) -> Reque
             reply.send(answer);
         }
     });
-    Request { from, fence, deadline, op, reply }
+    request
 }

@@ -9,10 +9,9 @@ use crate::{
 };
 use kula_actor::Reply;
 use kula_clock::Random;
-use kula_index::{IndexId, Search, Wanted};
-use kula_lattice::Partition;
+use kula_index::{CandidatePage, IndexId, Search, Wanted};
 use kula_placement::ReadRepair;
-use kula_replica::{Op, Outcome, RangePage, SearchSpan};
+use kula_replica::{ReplicaOp, Response, SearchSpan};
 use kula_types::{Consistency, DecoratedKey, Map, NodeId, PartitionKey, Token};
 use std::{
     collections::{BTreeSet, VecDeque},
@@ -45,8 +44,8 @@ fn term(of: NodeId, token: Token) -> DecoratedKey {
 
 fn page(of: NodeId, span: &SearchSpan) -> ReplicaAnswer {
     let own = tokens().filter(|token| (span.after.token..=span.through).contains(token));
-    let rows = own.map(|token| (term(of, token), Partition::default())).collect();
-    ReplicaAnswer::Served(Outcome::Range(RangePage { rows, ..RangePage::default() }))
+    let keys = own.map(|token| term(of, token)).collect();
+    ReplicaAnswer::Served(Response::Candidates(CandidatePage::new(keys, None)))
 }
 
 /// The candidates, unless the search has failed, and the number of its requests.
@@ -74,7 +73,7 @@ fn search(
                 return (None, requests);
             }
             Some(Effect::AnswerSearch { answer, .. }) => return (answer.ok().map(|it| it.candidates), requests),
-            Some(Effect::Send { to, tag, op: Op::Search(search), .. }) => {
+            Some(Effect::Send { to, tag, op: ReplicaOp::Search(search), .. }) => {
                 requests += 1;
                 let answer = match fates[&to] {
                     Fate::Lacks(token) if (search.1.after.token..=search.1.through).contains(&token) => {

@@ -18,7 +18,7 @@ use kula_node::{
 use kula_placement::{
     Datacentre, KeyspaceSettings, Partitioner, ReadRepair, Ring, RingContextKey, RingFacts, RingNode, Secret,
 };
-use kula_replica::Request;
+use kula_replica::ReplicaRequest;
 use kula_ring::{RingActor, RingHandle};
 use kula_schema::{Schema, TableDefinition, TableKind, TableOptions};
 use kula_storage::{StorageConfig, SyncMode};
@@ -88,7 +88,7 @@ pub fn schema() -> Schema {
 pub struct Way {
     inner: RemoteReplicas,
     still: Mutex<BTreeSet<NodeId>>,
-    held: Mutex<Vec<Request>>,
+    held: Mutex<Vec<ReplicaRequest>>,
 }
 
 impl Way {
@@ -108,7 +108,7 @@ impl PeerSender for Way {
         self.inner.reaches(node)
     }
 
-    fn send(&self, node: NodeId, requests: Vec<(Token, Request)>) {
+    fn send(&self, node: NodeId, requests: Vec<(Token, ReplicaRequest)>) {
         if self.still.lock().unwrap().contains(&node) {
             self.held.lock().unwrap().extend(requests.into_iter().map(|(_, request)| request));
         } else {
