@@ -6,14 +6,13 @@
 //! one batch for each shard and peer.
 
 use crate::{
-    TombstoneCount,
     config::{CoordinatorConfig, RetryBudget},
     error::CoordinatorError,
     events::Operation,
     inbox::Inbox,
     limits,
     machine::{Effect, Event, HintAnswer, Machine, ReplicaAnswer, Tag, View, coordinator_of, index_of},
-    messages::{Read, ReadRows, Scan, ScanPosition, ScanRows, SearchRows, Write},
+    messages::{IndexSearch, KeyRead, KeyWrite, KeysScan, ReadForm, RowsScan, ScanPosition},
     metrics::Metrics,
     peers::PeerSender,
     remote::suspect_of,
@@ -30,7 +29,6 @@ use kula_clock::{Clock, Entropy, Hlc};
 use kula_fault::{Site, buggify};
 use kula_gossip::{Gossip, GossipEvent};
 use kula_handoff::{Handoff, HandoffError, Kept, StoreHint};
-use kula_lattice::Columns;
 use kula_replica::{ReplicaRequest, Replicas, ResponseReply};
 use kula_ring::{RingActor, RingHandle};
 use kula_schema::Table;
@@ -283,57 +281,26 @@ impl Coordinators {
     }
 
     /// Hands a write to the coordinator of its key. The write's reply carries the answer or the refusal.
-    pub fn write(&self, write: Write) {
+    #[doc(hidden)]
+    pub fn write_key(&self, write: KeyWrite) {
         let message = submitted::Write { at: self.clock.mono(), write };
         if let Err(refused) = self.handle_of(&message.write.key).try_tell(message) {
             refused.message.write.reply.send(Err(refusal(refused.error)));
         }
     }
 
-    /// As `write`.
-    pub fn read(&self, read: Read) {
+    /// As `write_key`.
+    #[doc(hidden)]
+    pub fn read_key(&self, read: KeyRead) {
         let message = submitted::Read { at: self.clock.mono(), read };
         if let Err(refused) = self.handle_of(&message.read.key).try_tell(message) {
-            refused.message.read.reply.send(Err(refusal(refused.error)));
+            refused.message.read.refuse(refusal(refused.error));
         }
     }
 
-    /// As `write`.
-    pub fn read_rows(&self, read: ReadRows) {
-        self.read_rows_counting(read, TombstoneCount::default());
-    }
-
-    /// As `read_rows`. The count has the tombstones that the read has passed by the time of its answer.
-    pub fn read_rows_counting(&self, read: ReadRows, tombstones: TombstoneCount) {
-        self.read_columns(read, None, tombstones);
-    }
-
-    /// As `read_rows_counting`, for a reader that needs only these columns. Large rows of the answer lack the others.
-    pub fn read_columns(&self, read: ReadRows, columns: Option<Columns>, tombstones: TombstoneCount) {
-        let message = submitted::ReadRows { at: self.clock.mono(), read, columns, tombstones };
-        if let Err(refused) = self.handle_of(&message.read.key).try_tell(message) {
-            refused.message.read.reply.send(Err(refusal(refused.error)));
-        }
-    }
-
-    /// As `read`, on these terms.
-    pub fn read_monotonic(&self, read: Read, terms: crate::Monotonic) {
-        let message = submitted::ReadMonotonic { at: self.clock.mono(), read, terms };
-        if let Err(refused) = self.handle_of(&message.read.key).try_tell(message) {
-            refused.message.read.reply.send(Err(refusal(refused.error)));
-        }
-    }
-
-    /// As `read_rows`, on these terms.
-    pub fn read_rows_monotonic(&self, read: ReadRows, terms: crate::Monotonic) {
-        let message = submitted::ReadRowsMonotonic { at: self.clock.mono(), read, terms };
-        if let Err(refused) = self.handle_of(&message.read.key).try_tell(message) {
-            refused.message.read.reply.send(Err(refusal(refused.error)));
-        }
-    }
-
-    /// As `write`. First pages of a table are spread over the coordinators by submission time.
-    pub fn scan(&self, scan: Scan) {
+    /// As `write_key`. First pages of a table are spread over the coordinators by submission time.
+    #[doc(hidden)]
+    pub fn list_keys(&self, scan: KeysScan) {
         let message = submitted::Scan { at: self.clock.mono(), scan };
         let handle = message.scan.after.as_ref().map_or_else(|| self.handle_at(message.at), |key| self.handle_of(key));
         if let Err(refused) = handle.try_tell(message) {
@@ -341,14 +308,10 @@ impl Coordinators {
         }
     }
 
-    /// As `scan`.
-    pub fn scan_rows(&self, scan: ScanRows) {
-        self.scan_rows_counting(scan, TombstoneCount::default());
-    }
-
-    /// As `read_rows_counting`, for a scan.
-    pub fn scan_rows_counting(&self, scan: ScanRows, tombstones: TombstoneCount) {
-        let message = submitted::ScanRows { at: self.clock.mono(), scan, tombstones };
+    /// As `list_keys`.
+    #[doc(hidden)]
+    pub fn list_rows(&self, scan: RowsScan) {
+        let message = submitted::ScanRows { at: self.clock.mono(), scan };
         let handle = match &message.scan.from {
             ScanPosition::From(_) => self.handle_at(message.at),
             ScanPosition::After(key) | ScanPosition::Within { key, .. } => self.handle_of(key),
@@ -358,8 +321,9 @@ impl Coordinators {
         }
     }
 
-    /// As `scan`.
-    pub fn search_rows(&self, search: SearchRows) {
+    /// As `list_keys`.
+    #[doc(hidden)]
+    pub fn search(&self, search: IndexSearch) {
         let message = submitted::SearchRows { at: self.clock.mono(), search };
         if let Err(refused) = self.handle_at(message.at).try_tell(message) {
             refused.message.search.reply.send(Err(refusal(refused.error)));
@@ -565,39 +529,16 @@ impl Handler<submitted::Read> for CoordinatorActor {
     type Result = ();
 
     fn handle(&mut self, submitted::Read { mut read, at }: submitted::Read, ctx: &mut Self::Context) {
-        read.reply = self.usage.watch(read.table.id, Access::Read, Some(read.key.as_bytes()), at, read.reply);
+        if read.is_metered {
+            let (table, key) = (read.table.id, Some(read.key.as_bytes()));
+            read.form = match read.form {
+                ReadForm::Whole(reply) => ReadForm::Whole(self.usage.watch(table, Access::Read, key, at, reply)),
+                ReadForm::Rows(rows, reply) => {
+                    ReadForm::Rows(rows, self.usage.watch(table, Access::Read, key, at, reply))
+                }
+            };
+        }
         self.step(Event::Read { read, submitted: at }, ctx);
-    }
-}
-
-impl Handler<submitted::ReadRows> for CoordinatorActor {
-    type Result = ();
-
-    fn handle(
-        &mut self,
-        submitted::ReadRows { mut read, columns, tombstones, at }: submitted::ReadRows,
-        ctx: &mut Self::Context,
-    ) {
-        read.reply = self.usage.watch(read.table.id, Access::Read, Some(read.key.as_bytes()), at, read.reply);
-        self.step(Event::ReadRows { read, columns, tombstones, submitted: at }, ctx);
-    }
-}
-
-impl Handler<submitted::ReadMonotonic> for CoordinatorActor {
-    type Result = ();
-
-    fn handle(&mut self, message: submitted::ReadMonotonic, ctx: &mut Self::Context) {
-        let submitted::ReadMonotonic { read, terms, at } = message;
-        self.step(Event::ReadMonotonic { read, terms, submitted: at }, ctx);
-    }
-}
-
-impl Handler<submitted::ReadRowsMonotonic> for CoordinatorActor {
-    type Result = ();
-
-    fn handle(&mut self, message: submitted::ReadRowsMonotonic, ctx: &mut Self::Context) {
-        let submitted::ReadRowsMonotonic { read, terms, at } = message;
-        self.step(Event::ReadRowsMonotonic { read, terms, submitted: at }, ctx);
     }
 }
 
@@ -622,13 +563,9 @@ impl Handler<submitted::SearchRows> for CoordinatorActor {
 impl Handler<submitted::ScanRows> for CoordinatorActor {
     type Result = ();
 
-    fn handle(
-        &mut self,
-        submitted::ScanRows { mut scan, tombstones, at }: submitted::ScanRows,
-        ctx: &mut Self::Context,
-    ) {
+    fn handle(&mut self, submitted::ScanRows { mut scan, at }: submitted::ScanRows, ctx: &mut Self::Context) {
         scan.reply = self.usage.watch(scan.table.id, Access::Read, None, at, scan.reply);
-        self.step(Event::ScanRows { scan, tombstones, submitted: at }, ctx);
+        self.step(Event::ScanRows { scan, submitted: at }, ctx);
     }
 }
 

@@ -4,8 +4,8 @@ use crate::{
     error::CoordinatorError,
     limits,
     messages::{
-        Change, Read, ReadAnswer, ReadRows, RowsAnswer, Scan, ScanAnswer, ScanRows, ScanRowsAnswer, SearchAnswer,
-        SearchRows, Timing, Write, WriteAnswer,
+        Change, Counted, IndexSearch, KeyRead, KeyWrite, KeysScan, ReadAnswer, ReadForm, RowsAnswer, RowsScan,
+        ScanAnswer, ScanRowsAnswer, SearchAnswer, Timing, WriteAnswer,
     },
 };
 use bytes::Bytes;
@@ -105,41 +105,23 @@ impl From<Result<Result<Kept, HandoffError>, Lost>> for HintAnswer {
 #[derive(Debug)]
 pub enum Event {
     Write {
-        write: Write,
+        write: KeyWrite,
         submitted: Mono,
     },
     Read {
-        read: Read,
-        submitted: Mono,
-    },
-    ReadRows {
-        read: ReadRows,
-        /// The columns that the reader needs; None for all.
-        columns: Option<kula_lattice::Columns>,
-        tombstones: crate::TombstoneCount,
-        submitted: Mono,
-    },
-    ReadMonotonic {
-        read: Read,
-        terms: crate::Monotonic,
-        submitted: Mono,
-    },
-    ReadRowsMonotonic {
-        read: ReadRows,
-        terms: crate::Monotonic,
+        read: KeyRead,
         submitted: Mono,
     },
     Scan {
-        scan: Scan,
+        scan: KeysScan,
         submitted: Mono,
     },
     ScanRows {
-        scan: ScanRows,
-        tombstones: crate::TombstoneCount,
+        scan: RowsScan,
         submitted: Mono,
     },
     SearchRows {
-        search: SearchRows,
+        search: IndexSearch,
         submitted: Mono,
     },
     Replied {
@@ -200,8 +182,8 @@ pub enum Effect {
     },
     AnswerRows {
         timing: Timing,
-        reply: Reply<Result<RowsAnswer, CoordinatorError>>,
-        answer: Result<RowsAnswer, CoordinatorError>,
+        reply: Reply<Result<Counted<RowsAnswer>, CoordinatorError>>,
+        answer: Result<Counted<RowsAnswer>, CoordinatorError>,
     },
     AnswerScan {
         timing: Timing,
@@ -210,8 +192,8 @@ pub enum Effect {
     },
     AnswerScanRows {
         timing: Timing,
-        reply: Reply<Result<ScanRowsAnswer, CoordinatorError>>,
-        answer: Result<ScanRowsAnswer, CoordinatorError>,
+        reply: Reply<Result<Counted<ScanRowsAnswer>, CoordinatorError>>,
+        answer: Result<Counted<ScanRowsAnswer>, CoordinatorError>,
     },
     AnswerSearch {
         timing: Timing,
@@ -283,6 +265,13 @@ impl Times {
 }
 
 impl Effect {
+    pub(crate) fn refuse_read(form: ReadForm, timing: Timing, error: CoordinatorError) -> Effect {
+        match form {
+            ReadForm::Whole(reply) => Effect::AnswerRead { timing, reply, answer: Err(error) },
+            ReadForm::Rows(_, reply) => Effect::AnswerRows { timing, reply, answer: Err(error) },
+        }
+    }
+
     pub(crate) fn refuse_write(
         operation: Operation,
         now: Mono,

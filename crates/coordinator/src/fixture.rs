@@ -5,7 +5,7 @@
 
 use crate::{
     machine::{Effect, Event, Machine, ReplicaAnswer, Tag, View},
-    messages::{Change, Read, Scan, ScanPosition, ScanRows, Write},
+    messages::{Change, KeyRead, KeyWrite, KeysScan, ReadForm, RowsScan, ScanPosition},
     row_change::{CellChange, RowAction, RowChange},
     siblings::{ShownSibling, context_of_register, shown_siblings},
 };
@@ -144,7 +144,7 @@ pub(crate) fn key(text: &str) -> PartitionKey {
 }
 
 /// A plain put; tests change what they are about.
-pub(crate) fn put(table: &str, key: &str, value: &str) -> Write {
+pub(crate) fn put(table: &str, key: &str, value: &str) -> KeyWrite {
     let table = self::table(table);
     let change = match table.kind {
         // The values of buckets begin with the length of their content type: none.
@@ -158,7 +158,7 @@ pub(crate) fn put(table: &str, key: &str, value: &str) -> Write {
             Change::Rows(vec![RowChange::new(insert)])
         }
     };
-    Write {
+    KeyWrite {
         table,
         key: self::key(key),
         change,
@@ -172,30 +172,28 @@ pub(crate) fn put(table: &str, key: &str, value: &str) -> Write {
     }
 }
 
-pub(crate) fn delete(table: &str, key: &str) -> Write {
+pub(crate) fn delete(table: &str, key: &str) -> KeyWrite {
     let put = put(table, key, "");
     let change = match put.table.kind {
         TableKind::Causal => Change::DeleteSiblings,
         _ => Change::Rows(vec![RowChange::new(RowAction::DeletePartition)]),
     };
-    Write { change, ..put }
+    KeyWrite { change, ..put }
 }
 
-pub(crate) fn get(table: &str, key: &str) -> Read {
-    Read {
-        table: self::table(table),
-        key: self::key(key),
-        context: None,
-        resolve_lww: false,
-        consistency: Consistency::Quorum,
-        deadline: Mono::default(),
-        reply: Reply::ignored(),
-    }
+pub(crate) fn get(table: &str, key: &str) -> KeyRead {
+    KeyRead::new(
+        self::table(table),
+        self::key(key),
+        ReadForm::Whole(Reply::ignored()),
+        Consistency::Quorum,
+        Mono::default(),
+    )
 }
 
 /// The first page of a table; tests change what they are about.
-pub(crate) fn list(table: &str, limit: u32) -> Scan {
-    Scan {
+pub(crate) fn list(table: &str, limit: u32) -> KeysScan {
+    KeysScan {
         table: self::table(table),
         after: None,
         limit,
@@ -410,24 +408,24 @@ impl Coordinator {
     }
 
     /// Returns the request's number and its effects. A deadline of zero stands for `DEADLINE` from now.
-    pub fn write(&mut self, mut write: Write) -> (u64, Vec<Effect>) {
+    pub fn write(&mut self, mut write: KeyWrite) -> (u64, Vec<Effect>) {
         write.deadline = self.deadline(write.deadline);
         self.begin(|now| Event::Write { write, submitted: now })
     }
 
-    pub fn read(&mut self, mut read: Read) -> (u64, Vec<Effect>) {
+    pub fn read(&mut self, mut read: KeyRead) -> (u64, Vec<Effect>) {
         read.deadline = self.deadline(read.deadline);
         self.begin(|now| Event::Read { read, submitted: now })
     }
 
-    pub fn scan(&mut self, mut scan: Scan) -> (u64, Vec<Effect>) {
+    pub fn scan(&mut self, mut scan: KeysScan) -> (u64, Vec<Effect>) {
         scan.deadline = self.deadline(scan.deadline);
         self.begin(|now| Event::Scan { scan, submitted: now })
     }
 
     /// The first page of a table's rows.
     pub fn scan_rows(&mut self, table: Arc<Table>) -> (u64, Vec<Effect>) {
-        let scan = ScanRows {
+        let scan = RowsScan {
             table,
             from: ScanPosition::From(Token::MIN),
             through: Token::MAX,
@@ -435,11 +433,12 @@ impl Coordinator {
             rows_of_partition_max: 100,
             bytes_max: 1 << 20,
             has_statics: false,
+            tombstones: Default::default(),
             consistency: Consistency::Quorum,
             deadline: self.now.after(DEADLINE),
             reply: Reply::ignored(),
         };
-        self.begin(|now| Event::ScanRows { tombstones: Default::default(), scan, submitted: now })
+        self.begin(|now| Event::ScanRows { scan, submitted: now })
     }
 
     pub fn advance(&mut self, span: Duration) {

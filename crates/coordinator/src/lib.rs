@@ -27,6 +27,7 @@ mod model;
 mod peers;
 mod plan;
 mod read;
+mod released;
 mod remote;
 mod replicate;
 mod report;
@@ -42,7 +43,6 @@ mod speed;
 mod standing_still;
 mod submitted;
 mod table_usage;
-mod tombstones;
 mod turn;
 #[cfg(test)]
 mod two_tries;
@@ -55,16 +55,17 @@ pub use config::{ConfigError, CoordinatorConfig, RetryBudget};
 pub use error::{Applied, CoordinatorError};
 pub use events::Operation;
 pub use messages::{
-    Change, ClientDate, Delta, DeltaKind, Read, ReadAnswer, ReadRows, RowSelection, RowsAnswer, Scan, ScanAnswer,
-    ScanEntry, ScanPosition, ScanRows, ScanRowsAnswer, SearchAnswer, SearchRows, Timing, Write, WriteAnswer,
+    Change, ClientDate, Counted, Delta, DeltaKind, IndexSearch, KeyRead, KeyWrite, KeysScan, ReadAnswer, ReadForm,
+    RowSelection, RowsAnswer, RowsScan, ScanAnswer, ScanEntry, ScanPosition, ScanRowsAnswer, SearchAnswer, Timing,
+    Tombstones, WriteAnswer,
 };
 pub use metrics::RequestCounts;
 pub use peers::{NoPeers, PeerSender};
 pub use plan::Monotonic;
+pub use released::{Read, ReadRows, Scan, ScanRows, SearchRows, TombstoneCount, Write};
 pub use remote::{RemoteReplicas, reaches, suspect_of};
 pub use report::{ReplicaOutcome, ReplicaReport};
 pub use row_change::{CellChange, RowAction, RowChange};
 pub use rows::Gathered;
 pub use siblings::{ForeignKey, ShownSibling, ShownSiblings, context_of_register, shown_siblings};
-pub use tombstones::TombstoneCount;
 pub use write::{Stamper, Stamping, above_truncates, check_rows, check_sizes, check_truncate};

@@ -11,10 +11,8 @@ use crate::{
     events::{Operation, Times},
     holdings::Holdings,
     limits,
-    messages::{Read, ReadRows, Scan, ScanRows, SearchRows, Write},
+    messages::{IndexSearch, KeyRead, KeyWrite, KeysScan, RowsScan},
     mint::Minter,
-    read::Reading,
-    rows::{RowTerms, RowsReading},
     scan::Scanning,
     speed::Speeds,
     turn::{Pending, Turn},
@@ -56,6 +54,18 @@ pub struct Machine {
 struct Barrier {
     requests: Vec<u64>,
     reply: Reply<()>,
+}
+
+/// The room that a request needs before it begins.
+#[derive(Clone, Copy)]
+enum Demand<'a> {
+    /// A read by key holds nothing before its answers are checked, so an empty pool does not stop it.
+    Read,
+    /// A search holds only keys, so it does not count among the scans.
+    Search,
+    Scan,
+    /// The size of a write is looked at only while the account is short of room.
+    Write(&'a KeyWrite),
 }
 
 /// Bounds of one coordinator: `limits`, or less in tests.
@@ -167,24 +177,9 @@ impl Machine {
     pub fn step(&mut self, view: &View<'_>, event: Event, effects: &mut Vec<Effect>) {
         match event {
             Event::Write { write, submitted } => self.begin_write(view, write, submitted, effects),
-            Event::Read { read, submitted } => self.begin_read(view, read, None, submitted, effects),
-            Event::ReadMonotonic { read, terms, submitted } => {
-                self.begin_read(view, read, Some(terms), submitted, effects)
-            }
-            Event::ReadRowsMonotonic { read, terms, submitted } => self.begin_read_rows(
-                view,
-                read,
-                RowTerms { monotonic: Some(terms), ..RowTerms::default() },
-                submitted,
-                effects,
-            ),
-            Event::ReadRows { read, tombstones, columns, submitted } => {
-                self.begin_read_rows(view, read, RowTerms { tombstones, columns, monotonic: None }, submitted, effects)
-            }
+            Event::Read { read, submitted } => self.begin_read(view, read, submitted, effects),
             Event::Scan { scan, submitted } => self.begin_scan(view, scan, submitted, effects),
-            Event::ScanRows { scan, tombstones, submitted } => {
-                self.begin_scan_rows(view, scan, tombstones, submitted, effects)
-            }
+            Event::ScanRows { scan, submitted } => self.begin_scan_rows(view, scan, submitted, effects),
             Event::SearchRows { search, submitted } => self.begin_search(view, search, submitted, effects),
             Event::Replied { tag, answer } => match self.take(tag.request) {
                 None => effects.push(Effect::Late),
@@ -250,10 +245,10 @@ impl Machine {
         }
     }
 
-    fn begin_write(&mut self, view: &View<'_>, write: Write, submitted: Mono, effects: &mut Vec<Effect>) {
+    fn begin_write(&mut self, view: &View<'_>, write: KeyWrite, submitted: Mono, effects: &mut Vec<Effect>) {
         let times = Times::new(view.now, submitted, write.deadline);
         let leaving = view.ring.has_handed_over(view.me).then_some(crate::CoordinatorError::Stopping);
-        match leaving.or_else(|| self.write_overload(&write, times).map(Into::into)) {
+        match leaving.or_else(|| self.overload(times, Demand::Write(&write)).map(Into::into)) {
             Some(refusal) => {
                 let operation = Operation::of(&write.change);
                 effects.push(Effect::refuse_write(operation, view.now, times, write.reply, refusal));
@@ -265,54 +260,20 @@ impl Machine {
         }
     }
 
-    fn begin_read(
-        &mut self,
-        view: &View<'_>,
-        read: Read,
-        monotonic: Option<crate::Monotonic>,
-        submitted: Mono,
-        effects: &mut Vec<Effect>,
-    ) {
+    fn begin_read(&mut self, view: &View<'_>, read: KeyRead, submitted: Mono, effects: &mut Vec<Effect>) {
         let times = Times::new(view.now, submitted, read.deadline);
-        match self.overload(times) {
-            Some(overload) => {
-                effects.push(Effect::AnswerRead {
-                    timing: times.timing(view.now),
-                    reply: read.reply,
-                    answer: Err(overload.into()),
-                });
-            }
+        match self.overload(times, Demand::Read) {
+            Some(overload) => effects.push(Effect::refuse_read(read.form, times.timing(view.now), overload.into())),
             None => {
                 let request = self.next_request();
-                self.turn(view, request, effects, |turn| Reading::begin(turn, read, monotonic, times));
+                self.turn(view, request, effects, |turn| crate::read::begin(turn, read, times));
             }
         }
     }
 
-    fn begin_read_rows(
-        &mut self,
-        view: &View<'_>,
-        read: ReadRows,
-        terms: RowTerms,
-        submitted: Mono,
-        effects: &mut Vec<Effect>,
-    ) {
-        let times = Times::new(view.now, submitted, read.deadline);
-        match self.overload(times) {
-            Some(overload) => {
-                let timing = times.timing(view.now);
-                effects.push(Effect::AnswerRows { timing, reply: read.reply, answer: Err(overload.into()) });
-            }
-            None => {
-                let request = self.next_request();
-                self.turn(view, request, effects, |turn| RowsReading::begin(turn, read, terms, times));
-            }
-        }
-    }
-
-    fn begin_scan(&mut self, view: &View<'_>, scan: Scan, submitted: Mono, effects: &mut Vec<Effect>) {
+    fn begin_scan(&mut self, view: &View<'_>, scan: KeysScan, submitted: Mono, effects: &mut Vec<Effect>) {
         let times = Times::new(view.now, submitted, scan.deadline);
-        match self.scan_overload(times) {
+        match self.overload(times, Demand::Scan) {
             Some(overload) => {
                 let timing = times.timing(view.now);
                 effects.push(Effect::AnswerScan { timing, reply: scan.reply, answer: Err(overload.into()) });
@@ -324,31 +285,23 @@ impl Machine {
         }
     }
 
-    fn begin_scan_rows(
-        &mut self,
-        view: &View<'_>,
-        scan: ScanRows,
-        tombstones: crate::TombstoneCount,
-        submitted: Mono,
-        effects: &mut Vec<Effect>,
-    ) {
+    fn begin_scan_rows(&mut self, view: &View<'_>, scan: RowsScan, submitted: Mono, effects: &mut Vec<Effect>) {
         let times = Times::new(view.now, submitted, scan.deadline);
-        match self.scan_overload(times) {
+        match self.overload(times, Demand::Scan) {
             Some(overload) => {
                 let timing = times.timing(view.now);
                 effects.push(Effect::AnswerScanRows { timing, reply: scan.reply, answer: Err(overload.into()) });
             }
             None => {
                 let request = self.next_request();
-                self.turn(view, request, effects, |turn| Scanning::begin_rows(turn, scan, tombstones, times));
+                self.turn(view, request, effects, |turn| Scanning::begin_rows(turn, scan, times));
             }
         }
     }
 
-    /// A search holds only keys, so it counts as an ordinary request and not among the scans.
-    fn begin_search(&mut self, view: &View<'_>, search: SearchRows, submitted: Mono, effects: &mut Vec<Effect>) {
+    fn begin_search(&mut self, view: &View<'_>, search: IndexSearch, submitted: Mono, effects: &mut Vec<Effect>) {
         let times = Times::new(view.now, submitted, search.deadline);
-        match self.pool_overload(times) {
+        match self.overload(times, Demand::Search) {
             Some(overload) => {
                 let timing = times.timing(view.now);
                 effects.push(Effect::AnswerSearch { timing, reply: search.reply, answer: Err(overload.into()) });
@@ -431,29 +384,10 @@ impl Machine {
         }
     }
 
-    /// As `overload`, for a write. Its size is looked at only while the account is short of room.
-    fn write_overload(&self, write: &Write, times: Times) -> Option<Overload> {
-        let account = self.memory.account();
-        let lacks_room = |(size, above)| !account.has_room(size, above + 1) && write.change.value_bytes() > above;
-        let is_refused = || [(Size::Large, SMALL_BYTES), (Size::Small, UNCOUNTED_BYTES)].into_iter().any(lacks_room);
-        self.pool_overload(times).or_else(|| is_refused().then(|| account.refuse()))
-    }
-
-    /// As `overload`, for a scan.
-    fn scan_overload(&self, times: Times) -> Option<Overload> {
-        let is_full = self.scans >= limits::SCANS_MAX;
-        self.pool_overload(times)
-            .or_else(|| is_full.then(|| Overload::count(&self.path, self.scans, limits::SCANS_MAX)))
-    }
-
-    /// As `overload`, for a request that is no read by key: its memory is not checked again once it has begun.
-    fn pool_overload(&self, times: Times) -> Option<Overload> {
-        self.overload(times).or_else(|| self.memory.account().check(Size::Small, 1, 0).err())
-    }
-
-    /// The reason to refuse a new request: too many requests are open, small ones alone fill the account, or its deadline
-    /// passed in the mailbox. An empty pool stops no read by key, which holds nothing before its answers are checked.
-    fn overload(&self, times: Times) -> Option<Overload> {
+    /// The reason to refuse a new request: too many requests are open, its deadline passed in the mailbox, or
+    /// there is no room for what it demands.
+    #[inline]
+    fn overload(&self, times: Times, demand: Demand<'_>) -> Option<Overload> {
         if self.in_flight() >= self.bounds.in_flight || buggify(Site::CoordinatorOverloaded) {
             return Some(Overload::count(&self.path, self.in_flight(), self.bounds.in_flight));
         }
@@ -461,7 +395,23 @@ impl Machine {
             return Some(Overload { what: Arc::clone(&self.path), load: Load::Late });
         }
         let account = self.memory.account();
-        (account.held_by(Size::Small) >= account.bytes_max()).then(|| account.refuse())
+        if account.held_by(Size::Small) >= account.bytes_max() {
+            return Some(account.refuse());
+        }
+        let empty_pool = || account.check(Size::Small, 1, 0).err();
+        match demand {
+            Demand::Read => None,
+            Demand::Search => empty_pool(),
+            Demand::Scan => empty_pool().or_else(|| {
+                (self.scans >= limits::SCANS_MAX).then(|| Overload::count(&self.path, self.scans, limits::SCANS_MAX))
+            }),
+            Demand::Write(write) => empty_pool().or_else(|| {
+                let lacks_room =
+                    |(size, above)| !account.has_room(size, above + 1) && write.change.value_bytes() > above;
+                let sizes = [(Size::Large, SMALL_BYTES), (Size::Small, UNCOUNTED_BYTES)];
+                sizes.into_iter().any(lacks_room).then(|| account.refuse())
+            }),
+        }
     }
 }
 
@@ -591,10 +541,10 @@ mod tests {
     fn a_deadline_too_far_is_brought_forward_and_one_that_passed_is_not_served() {
         let mut coordinator = Coordinator::new(1, 1, 0, ring(1, 3, 3, ReadRepair::Blocking));
         let now = coordinator.now;
-        let far = crate::Write { deadline: now.after(10 * limits::DEADLINE_MAX), ..put("default", "k", "v") };
+        let far = crate::KeyWrite { deadline: now.after(10 * limits::DEADLINE_MAX), ..put("default", "k", "v") };
         coordinator.write(far);
         assert_eq!(coordinator.machine.wake_at(), Some(now.after(limits::DEADLINE_MAX)));
-        let (_, effects) = coordinator.write(crate::Write { deadline: now, ..put("default", "k", "v") });
+        let (_, effects) = coordinator.write(crate::KeyWrite { deadline: now, ..put("default", "k", "v") });
         assert_eq!((effects.len(), refusals(&effects)), (1, vec![Load::Late]));
     }
 
@@ -622,7 +572,7 @@ mod tests {
         let key = Some(kula_lattice::OpId([1; 16]));
         for (table, op_id) in [("default", None), ("default", key), ("lww", None), ("lww", key)] {
             let (mut coordinator, mut owners, mut answers) = (without_a_lease(), Double::default(), Vec::new());
-            let mut effects = coordinator.write(Write { op_id, ..put(table, "k", "v") }).1;
+            let mut effects = coordinator.write(KeyWrite { op_id, ..put(table, "k", "v") }).1;
             for look in 0..5 {
                 while let Some(effect) = effects.pop() {
                     if let Effect::AnswerWrite { answer, .. } = &effect {

@@ -1,17 +1,19 @@
 //! The requests that a coordinator takes, and its answers.
 
-use crate::{error::CoordinatorError, report::ReplicaReport, row_change::RowChange};
+use crate::{error::CoordinatorError, plan::Monotonic, report::ReplicaReport, row_change::RowChange};
 use bytes::Bytes;
 use kula_actor::Reply;
-use kula_index::Search;
-use kula_lattice::{Context, OpId, Partition, Slice};
+use kula_index::IndexQuery;
+use kula_lattice::{Columns, Context, OpId, Partition, Slice};
 use kula_schema::Table;
 use kula_types::{ClusteringKey, Consistency, DecoratedKey, Key, Mono, PartitionKey, SealVersion, Timestamp, Token};
 use std::{ops::Bound, sync::Arc, time::Duration};
 
 /// Change one partition.
 #[derive(Debug)]
-pub struct Write {
+#[non_exhaustive]
+#[doc(hidden)]
+pub struct KeyWrite {
     pub table: Arc<Table>,
     /// 1 to `kula_types::limits::KEY_BYTES_MAX` bytes.
     pub key: PartitionKey,
@@ -28,6 +30,32 @@ pub struct Write {
     /// At most `kula_types::limits::DEADLINE_MS_MAX` from now; a later deadline is shortened to that.
     pub deadline: Mono,
     pub reply: Reply<Result<WriteAnswer, CoordinatorError>>,
+}
+
+impl KeyWrite {
+    /// A write without a context, at the cluster's time.
+    #[inline]
+    pub fn new(
+        table: Arc<Table>,
+        key: PartitionKey,
+        change: Change,
+        consistency: Consistency,
+        deadline: Mono,
+        reply: Reply<Result<WriteAnswer, CoordinatorError>>,
+    ) -> Self {
+        KeyWrite {
+            table,
+            key,
+            change,
+            context: None,
+            timestamp: None,
+            ttl: None,
+            op_id: None,
+            consistency,
+            deadline,
+            reply,
+        }
+    }
 }
 
 /// A change of one partition. The coordinator adds the id and the date, which makes it a mutation.
@@ -114,21 +142,95 @@ pub struct WriteAnswer {
     pub timing: Timing,
 }
 
-/// Read one partition.
+/// Read one partition, or some of its rows.
 #[derive(Debug)]
-pub struct Read {
+#[non_exhaustive]
+#[doc(hidden)]
+pub struct KeyRead {
     pub table: Arc<Table>,
-    /// As in `Write`.
+    /// As in `KeyWrite`.
     pub key: PartitionKey,
-    /// The context of an earlier answer, of a read or a write: this answer shows no less. If the owners that the level
-    /// asks for lack something of it, others are asked as well.
-    pub context: Option<Context>,
-    /// Whether only the newest sibling is shown.
-    pub resolve_lww: bool,
+    pub form: ReadForm,
     pub consistency: Consistency,
-    /// As in `Write`.
+    /// As in `KeyWrite`. At the deadline a page of rows ends with what was found.
     pub deadline: Mono,
-    pub reply: Reply<Result<ReadAnswer, CoordinatorError>>,
+    /// Set for a read that must be monotonic, whatever the keyspace allows.
+    pub monotonic: Option<Monotonic>,
+    /// Whether the read counts in the table's usage, as those of clients do.
+    pub is_metered: bool,
+    /// For a whole partition: the context of an earlier answer, of a read or a write. This answer shows no less. If the owners
+    /// that the level asks for lack something of it, others are asked as well.
+    pub context: Option<Context>,
+    /// For a whole partition: whether only the newest sibling is shown.
+    pub resolve_lww: bool,
+    /// For rows: the columns that the reader needs; None for all. Large rows of the answer may lack the others.
+    pub columns: Option<Columns>,
+    /// For rows. A whole partition keeps its tombstones.
+    pub tombstones: Tombstones,
+}
+
+/// The part of a partition that a read wants, with the reply for an answer of that form.
+#[derive(Debug)]
+#[doc(hidden)]
+pub enum ReadForm {
+    Whole(Reply<Result<ReadAnswer, CoordinatorError>>),
+    /// A page of the rows of an LWW table.
+    Rows(RowSelection, Reply<Result<Counted<RowsAnswer>, CoordinatorError>>),
+}
+
+impl KeyRead {
+    #[inline]
+    pub fn new(table: Arc<Table>, key: PartitionKey, form: ReadForm, consistency: Consistency, deadline: Mono) -> Self {
+        KeyRead {
+            table,
+            key,
+            form,
+            consistency,
+            deadline,
+            monotonic: None,
+            is_metered: true,
+            context: None,
+            resolve_lww: false,
+            columns: None,
+            tombstones: Tombstones::Dropped,
+        }
+    }
+
+    /// Answers a read that no coordinator took.
+    pub fn refuse(self, error: CoordinatorError) {
+        match self.form {
+            ReadForm::Whole(reply) => reply.send(Err(error)),
+            ReadForm::Rows(_, reply) => reply.send(Err(error)),
+        }
+    }
+}
+
+/// The treatment of the tombstones that a read of rows passes.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+#[doc(hidden)]
+pub enum Tombstones {
+    #[default]
+    Dropped,
+    /// The answer has only their number. An expired row counts as one.
+    Counted,
+    /// The answer has them, and expired values too, for a reader that merges it into a copy.
+    Kept,
+}
+
+/// A page of rows, with the figures of its read.
+#[derive(Debug)]
+#[non_exhaustive]
+#[doc(hidden)]
+pub struct Counted<T> {
+    pub page: T,
+    /// The tombstones that the read has passed; 0 without `Tombstones::Counted`.
+    pub tombstones: usize,
+}
+
+impl<T> Counted<T> {
+    pub fn new(page: T, tombstones: usize) -> Self {
+        Counted { page, tombstones }
+    }
 }
 
 #[derive(Debug)]
@@ -144,19 +246,6 @@ pub struct ReadAnswer {
     pub rf: u32,
     pub replicas: Vec<ReplicaReport>,
     pub timing: Timing,
-}
-
-/// Read rows of one partition of an LWW table.
-#[derive(Debug)]
-pub struct ReadRows {
-    pub table: Arc<Table>,
-    /// As in `Write`.
-    pub key: PartitionKey,
-    pub selection: RowSelection,
-    pub consistency: Consistency,
-    /// As in `Write`. At the deadline the page ends with what was found.
-    pub deadline: Mono,
-    pub reply: Reply<Result<RowsAnswer, CoordinatorError>>,
 }
 
 /// The rows of a partition that a page may have, and their number.
@@ -198,19 +287,36 @@ pub struct RowsAnswer {
 
 /// List a table's partitions in the order of (token, key).
 #[derive(Debug)]
-pub struct Scan {
+#[non_exhaustive]
+#[doc(hidden)]
+pub struct KeysScan {
     pub table: Arc<Table>,
     /// The last key of the previous page, which need not exist any more. None for the first page.
     pub after: Option<PartitionKey>,
     /// Most entries of the page, 1 to `limits::SCAN_ENTRIES_MAX`.
     pub limit: u32,
-    /// As in `Read`.
+    /// As in `KeyRead`.
     pub resolve_lww: bool,
     /// Number of owners of each key that must answer.
     pub consistency: Consistency,
-    /// As in `Write`. At the deadline the page ends with what was found.
+    /// As in `KeyWrite`. At the deadline the page ends with what was found.
     pub deadline: Mono,
     pub reply: Reply<Result<ScanAnswer, CoordinatorError>>,
+}
+
+impl KeysScan {
+    /// A page with all siblings.
+    #[inline]
+    pub fn new(
+        table: Arc<Table>,
+        after: Option<PartitionKey>,
+        limit: u32,
+        consistency: Consistency,
+        deadline: Mono,
+        reply: Reply<Result<ScanAnswer, CoordinatorError>>,
+    ) -> Self {
+        KeysScan { table, after, limit, resolve_lww: false, consistency, deadline, reply }
+    }
 }
 
 #[derive(Debug)]
@@ -235,7 +341,9 @@ pub struct ScanEntry {
 
 /// List the rows of an LWW table between two tokens, in the order of (token, key), and of clustering.
 #[derive(Debug)]
-pub struct ScanRows {
+#[non_exhaustive]
+#[doc(hidden)]
+pub struct RowsScan {
     pub table: Arc<Table>,
     pub from: ScanPosition,
     /// Last token.
@@ -250,9 +358,37 @@ pub struct ScanRows {
     pub has_statics: bool,
     /// Number of owners of each key that must answer.
     pub consistency: Consistency,
-    /// As in `Write`. At the deadline the page ends with what was found.
+    /// As in `KeyWrite`. At the deadline the page ends with what was found.
     pub deadline: Mono,
-    pub reply: Reply<Result<ScanRowsAnswer, CoordinatorError>>,
+    pub tombstones: Tombstones,
+    pub reply: Reply<Result<Counted<ScanRowsAnswer>, CoordinatorError>>,
+}
+
+impl RowsScan {
+    /// A page of the largest size, without static cells.
+    #[inline]
+    pub fn new(
+        table: Arc<Table>,
+        from: ScanPosition,
+        through: Token,
+        consistency: Consistency,
+        deadline: Mono,
+        reply: Reply<Result<Counted<ScanRowsAnswer>, CoordinatorError>>,
+    ) -> Self {
+        RowsScan {
+            table,
+            from,
+            through,
+            rows_max: usize::MAX,
+            rows_of_partition_max: usize::MAX,
+            bytes_max: usize::MAX,
+            has_statics: false,
+            consistency,
+            deadline,
+            tombstones: Tombstones::Dropped,
+            reply,
+        }
+    }
 }
 
 /// The start of a page of rows.
@@ -279,9 +415,11 @@ pub struct ScanRowsAnswer {
 
 /// Find the candidates of an index up to a token: the union of those that the owners report. The caller reads their rows.
 #[derive(Debug)]
-pub struct SearchRows {
+#[non_exhaustive]
+#[doc(hidden)]
+pub struct IndexSearch {
     pub table: Arc<Table>,
-    pub search: Search,
+    pub query: IndexQuery,
     /// The key of a `kula_index::Place`. A search for vectors begins with a whole token.
     pub after: DecoratedKey,
     /// Last token.
@@ -290,9 +428,33 @@ pub struct SearchRows {
     pub count_max: usize,
     /// Number of owners of each key that must answer.
     pub consistency: Consistency,
-    /// As in `Write`. At the deadline a search for terms ends with what was found.
+    /// As in `KeyWrite`. At the deadline a search for terms ends with what was found.
     pub deadline: Mono,
     pub reply: Reply<Result<SearchAnswer, CoordinatorError>>,
+}
+
+impl IndexSearch {
+    /// A search of the whole table.
+    #[inline]
+    pub fn new(
+        table: Arc<Table>,
+        query: IndexQuery,
+        count_max: usize,
+        consistency: Consistency,
+        deadline: Mono,
+        reply: Reply<Result<SearchAnswer, CoordinatorError>>,
+    ) -> Self {
+        IndexSearch {
+            table,
+            query,
+            after: DecoratedKey::before(Token::MIN),
+            through: Token::MAX,
+            count_max,
+            consistency,
+            deadline,
+            reply,
+        }
+    }
 }
 
 #[derive(Debug)]

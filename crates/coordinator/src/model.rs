@@ -10,7 +10,7 @@ use crate::{
     fixture::{Coordinator, DEADLINE, Double, Sent, answered, delete, get, node, put, ring, shown, table},
     limits,
     machine::{Effect, Event, HintAnswer, ReplicaAnswer, Tag},
-    messages::Write,
+    messages::KeyWrite,
 };
 use bytes::Bytes;
 use kula_actor::Reply;
@@ -170,7 +170,7 @@ impl World {
         contexts.get(pick / 3 % contexts.len().max(1)).copied().filter(|_| !pick.is_multiple_of(3))
     }
 
-    fn begin_write(&mut self, at: usize, mut write: Write, value: Option<String>, pick: usize) {
+    fn begin_write(&mut self, at: usize, mut write: KeyWrite, value: Option<String>, pick: usize) {
         let quorum = !pick.is_multiple_of(5);
         write.consistency = if quorum { Consistency::Quorum } else { Consistency::One };
         let followed = self.followed(pick);
@@ -193,7 +193,7 @@ impl World {
         let mut read = get(self.table, "k");
         let quorum = !pick.is_multiple_of(7);
         read.consistency = if quorum { Consistency::Quorum } else { Consistency::One };
-        read.reply = self.reply();
+        read.form = crate::ReadForm::Whole(self.reply());
         let follows = self.followed(pick);
         read.context = follows.and_then(|followed| self.operations[followed].context.clone());
         self.operations.push(Done { quorum, began: self.step, follows, ..Done::default() });

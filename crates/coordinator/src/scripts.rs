@@ -29,7 +29,7 @@ use crate::{
         ring_of,
     },
     machine::{Effect, Event, HintAnswer, ReplicaAnswer, Tag},
-    messages::{ClientDate, Write},
+    messages::{ClientDate, KeyWrite},
     report::{ReplicaOutcome, ReplicaReport},
 };
 use kula_actor::Reply;
@@ -116,7 +116,7 @@ impl Script {
                 read.consistency = option(rest, "c").map_or(read.consistency, |level| level.parse().unwrap());
                 read.context = option(rest, "context").map(|of| self.contexts[of].clone());
                 read.resolve_lww = rest.contains(&"lww");
-                read.reply = self.reply(name);
+                read.form = crate::ReadForm::Whole(self.reply(name));
                 self.reads.insert(name.to_string(), (Arc::clone(&read.table), read.resolve_lww));
                 let (request, effects) = self.coordinator.read(read);
                 self.begun(name, request, effects);
@@ -156,7 +156,7 @@ impl Script {
         }
     }
 
-    fn write(&mut self, name: &str, mut write: Write, rest: &[&str]) {
+    fn write(&mut self, name: &str, mut write: KeyWrite, rest: &[&str]) {
         write.consistency = option(rest, "c").map_or(write.consistency, |level| level.parse().unwrap());
         write.context = option(rest, "context").map(|of| self.contexts[of].clone());
         let date = |name| option(rest, name).map(|ts| Timestamp::from_micros(ts.parse().unwrap()).unwrap());

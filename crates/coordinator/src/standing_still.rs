@@ -312,7 +312,7 @@ proptest! {
         for (number, owner) in held_by.into_iter().enumerate() {
             let mut writer = Coordinator::new(1, 9 + number as u64, 0, ring(2, 5, 5, ReadRepair::Blocking));
             writer.advance(Duration::from_millis(u64::try_from(number).unwrap()));
-            let (_, effects) = writer.write(crate::Write { op_id, ..put(table, "k", &number.to_string()) });
+            let (_, effects) = writer.write(crate::KeyWrite { op_id, ..put(table, "k", &number.to_string()) });
             for effect in effects {
                 if let Effect::Send { to, fence, op, .. } = effect && to == node(owner + 1) {
                     world.replicas[owner].serve(fence, &op).unwrap();
@@ -323,10 +323,10 @@ proptest! {
             world.coordinator.machine.spend_all_hedges();
         }
         let (_, effects) = match kind {
-            0 | 4 => world.coordinator.write(crate::Write { consistency: level, op_id, ..put(table, "k", "v") }),
-            1 => world.coordinator.read(crate::Read { consistency: level, ..get(table, "k") }),
-            3 => world.coordinator.write(crate::Write { consistency: level, ..delete(table, "k") }),
-            _ => world.coordinator.scan(crate::Scan { consistency: level, ..list(table, 10) }),
+            0 | 4 => world.coordinator.write(crate::KeyWrite { consistency: level, op_id, ..put(table, "k", "v") }),
+            1 => world.coordinator.read(crate::KeyRead { consistency: level, ..get(table, "k") }),
+            3 => world.coordinator.write(crate::KeyWrite { consistency: level, ..delete(table, "k") }),
+            _ => world.coordinator.scan(crate::KeysScan { consistency: level, ..list(table, 10) }),
         };
         world.run(effects);
         (0..4_000).for_each(|_| if world.answer.is_none() { world.pass_a_millisecond() });

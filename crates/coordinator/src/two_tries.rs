@@ -2,7 +2,7 @@
 //! n2 meanwhile.
 
 use crate::{
-    ClientDate, CoordinatorError, Write, WriteAnswer,
+    ClientDate, CoordinatorError, KeyWrite, WriteAnswer,
     fixture::{Coordinator, Double, answered, node, put, ring, shown, table},
     machine::{Effect, Event, HintAnswer},
 };
@@ -73,7 +73,7 @@ impl Owners {
         other.advance(Duration::from_millis(60));
         let (_, effects) = other.write(request(table));
         let WriteAnswer { context, .. } = self.serve(&mut other, effects);
-        let (_, effects) = other.write(Write {
+        let (_, effects) = other.write(KeyWrite {
             context: context.filter(|_| table != "lww"),
             op_id: Some(OpId([9; 16])),
             ..put(table, "k", "new")
@@ -87,8 +87,8 @@ fn deliver(coordinator: &mut Coordinator, answers: Vec<Event>) -> Vec<Effect> {
     answers.into_iter().flat_map(|answer| coordinator.step(answer)).collect()
 }
 
-fn request(table: &str) -> Write {
-    Write { op_id: Some(OpId([7; 16])), ..put(table, "k", "old") }
+fn request(table: &str) -> KeyWrite {
+    KeyWrite { op_id: Some(OpId([7; 16])), ..put(table, "k", "old") }
 }
 
 // Promise: P2
@@ -149,7 +149,7 @@ fn no_mutation_of_an_attempt_lies_below_an_acknowledged_write() {
     let mut coordinator = Coordinator::new(1, 1, 0, ring(1, 3, 3, ReadRepair::Blocking));
     let (mut owners, ahead) = (Owners::default(), Timestamp::from_micros(coordinator.wall + 9_000_000).unwrap());
     let (_, effects) =
-        coordinator.write(Write { timestamp: Some(ClientDate::Fixed(ahead)), ..put("lww", "k", "ahead") });
+        coordinator.write(KeyWrite { timestamp: Some(ClientDate::Fixed(ahead)), ..put("lww", "k", "ahead") });
     owners.serve(&mut coordinator, effects);
     owners.replicas[0].partitions.clear();
     coordinator.unreachable.insert(node(3));

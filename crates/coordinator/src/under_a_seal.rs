@@ -1,7 +1,7 @@
 //! Writes and reads of a table that has a seal (`docs/mechanism/seal.md`, rules 1 and 4).
 
 use crate::{
-    ClientDate, CoordinatorError, Read, Write,
+    ClientDate, CoordinatorError, KeyRead, KeyWrite,
     fixture::{Coordinator, Double, WALL_START, answered, delete, get, key, node, put, ring, shown, table},
     machine::{Effect, Event},
 };
@@ -68,14 +68,14 @@ impl Cluster {
         others
     }
 
-    fn write(&mut self, write: Write) -> Result<crate::WriteAnswer, CoordinatorError> {
+    fn write(&mut self, write: KeyWrite) -> Result<crate::WriteAnswer, CoordinatorError> {
         self.applied.clear();
         let (_, effects) = self.coordinator.write(write);
         let answer = |effect| if let Effect::AnswerWrite { answer, .. } = effect { Some(answer) } else { None };
         self.serve(effects).into_iter().find_map(answer).unwrap()
     }
 
-    fn read(&mut self, read: Read) -> Vec<Effect> {
+    fn read(&mut self, read: KeyRead) -> Vec<Effect> {
         self.applied.clear();
         let (_, effects) = self.coordinator.read(read);
         self.serve(effects)
@@ -102,20 +102,20 @@ fn any_timestamp_is_taken_as_given_and_lies_above_the_fence() {
     cluster.advance(Seal { sealed: horizon(), ..Seal::default() });
     for given in [Timestamp::MIN, at(5), at(1_700_000_000_000), Timestamp::MAX] {
         for write in [put("lww", "k", "v"), delete("lww", "k")] {
-            cluster.write(Write { timestamp: Some(ClientDate::OfRequest(given)), ..write }).unwrap();
+            cluster.write(KeyWrite { timestamp: Some(ClientDate::OfRequest(given)), ..write }).unwrap();
             let delta = &cluster.applied[0].0.delta;
             assert!(delta.date() == Some(given) && !delta.reaches_below(horizon().unwrap()), "{delta:?}");
             assert!(delta.reaches_below(Horizon { epoch: 8, date: Timestamp::MIN }), "{delta:?}");
         }
     }
-    let above_all = cluster.write(Write { op_id: Some(OpId([1; 16])), ..put("lww", "k", "v") });
+    let above_all = cluster.write(KeyWrite { op_id: Some(OpId([1; 16])), ..put("lww", "k", "v") });
     assert!(matches!(above_all, Err(CoordinatorError::NoHigherTimestamp)), "{above_all:?}");
 }
 
 #[test]
 fn a_write_that_meets_a_truncate_goes_to_the_new_generation_and_the_retry_of_an_earlier_one_does_not() {
     let mut cluster = Cluster::new();
-    let keyed = || Write { op_id: Some(OpId([1; 16])), ..put("lww", "earlier", "v") };
+    let keyed = || KeyWrite { op_id: Some(OpId([1; 16])), ..put("lww", "earlier", "v") };
     cluster.write(keyed()).unwrap();
     let old = table("lww");
     cluster.owners[1..].iter_mut().for_each(|owner| owner.refuses = Some(ReplicaError::UnknownTable { table: old.id }));
@@ -148,7 +148,7 @@ fn an_addition_goes_to_the_new_generation_only_if_no_owner_can_have_it_in_the_ol
         let partition =
             Partition::of_cell(Default::default(), CellId::simple(old.value_column()), Cell::delete(at(DATE)));
         let change = crate::Change::Delta(crate::Delta { partition, kind: crate::DeltaKind::New }.into());
-        let (_, sends) = cluster.coordinator.write(Write { table: old.clone(), change, ..put("lww", "k", "v") });
+        let (_, sends) = cluster.coordinator.write(KeyWrite { table: old.clone(), change, ..put("lww", "k", "v") });
         cluster.serve(sends);
 
         let (delta, new) = cluster.coordinator.schema.truncate_table(&keyspace, &old.name, at(DATE)).unwrap();
@@ -167,9 +167,9 @@ fn an_addition_goes_to_the_new_generation_only_if_no_owner_can_have_it_in_the_ol
 fn before_format_4_a_clients_own_date_is_refused_from_the_fence_on_and_nothing_is_sent() {
     let mut cluster = Cluster::new();
     cluster.coordinator.ring = Ring::new(RingFacts { format: 3, ..cluster.coordinator.ring.facts().clone() }).unwrap();
-    let ahead = Write { timestamp: Some(ClientDate::OfRequest(Timestamp::MAX)), ..put("lww", "k", "v") };
+    let ahead = KeyWrite { timestamp: Some(ClientDate::OfRequest(Timestamp::MAX)), ..put("lww", "k", "v") };
     assert!(matches!(cluster.write(ahead), Err(CoordinatorError::ClockAhead { .. })));
-    let dated = |micros| Write { timestamp: Some(ClientDate::Fixed(at(micros))), ..put("lww", "k", "v") };
+    let dated = |micros| KeyWrite { timestamp: Some(ClientDate::Fixed(at(micros))), ..put("lww", "k", "v") };
     cluster.advance(Seal { opened: horizon(), ..Seal::default() });
     assert!(cluster.write(dated(DATE)).is_ok(), "logged batches from before the round must still end");
     cluster.advance(Seal { fenced: horizon(), ..Seal::default() });
@@ -181,7 +181,7 @@ fn before_format_4_a_clients_own_date_is_refused_from_the_fence_on_and_nothing_i
 #[test]
 fn a_retry_from_before_the_fence_is_never_sent_and_done_once_enough_owners_have_the_first_try() {
     let mut cluster = Cluster::new();
-    let request = || Write { op_id: Some(OpId([1; 16])), ..put("default", "k", "v") };
+    let request = || KeyWrite { op_id: Some(OpId([1; 16])), ..put("default", "k", "v") };
     cluster.write(request()).unwrap();
     cluster.advance(Seal { fenced: horizon(), ..Seal::default() });
     assert!(cluster.write(request()).is_ok() && cluster.applied.is_empty());
@@ -194,7 +194,7 @@ fn a_retry_from_before_the_fence_is_never_sent_and_done_once_enough_owners_have_
 #[test]
 fn a_retry_that_finds_only_an_announcement_from_before_a_round_is_unknown() {
     let mut cluster = Cluster::new();
-    let request = || Write { op_id: Some(OpId([1; 16])), ..put("lww", "k", "v") };
+    let request = || KeyWrite { op_id: Some(OpId([1; 16])), ..put("lww", "k", "v") };
     cluster.write(request()).unwrap();
     for partition in cluster.owners.iter_mut().flat_map(|owner| owner.partitions.values_mut()) {
         partition.rows.retain(|row, _| row.as_bytes() != [1; 16]);
@@ -225,9 +225,9 @@ fn a_context_whose_versions_are_purged_is_met() {
     let mut cluster = Cluster::new();
     let context = cluster.write(put("default", "k", "v")).unwrap().context;
     cluster.owners.iter_mut().for_each(|owner| owner.partitions.clear());
-    assert!(!is_answered(&cluster.read(Read { context: context.clone(), ..get("default", "k") })));
+    assert!(!is_answered(&cluster.read(KeyRead { context: context.clone(), ..get("default", "k") })));
     cluster.advance(Seal { sealed: horizon(), ..Seal::default() });
-    assert!(is_answered(&cluster.read(Read { context, ..get("default", "k") })));
+    assert!(is_answered(&cluster.read(KeyRead { context, ..get("default", "k") })));
 }
 
 /// The context of a writer after a put in each of 300 rounds, each with the context of the one before.
@@ -235,7 +235,7 @@ fn write_in_every_round(cluster: &mut Cluster) -> Context {
     let mut context = None;
     for epoch in 1..=300 {
         cluster.advance(Seal { sealed: Some(Horizon { epoch, date: at(DATE) }), ..Seal::default() });
-        context = cluster.write(Write { context, ..put("default", "k", "busy") }).unwrap().context;
+        context = cluster.write(KeyWrite { context, ..put("default", "k", "busy") }).unwrap().context;
     }
     context.unwrap()
 }
@@ -250,9 +250,9 @@ fn the_context_of_a_busy_key_stays_short_and_covers_what_a_replica_has_missed() 
     let context = write_in_every_round(&mut cluster);
     assert!(context.dots.len() <= 6, "{context:?}");
     let stale = cluster.owners[2].partitions.clone();
-    let context = cluster.write(Write { context: Some(context), ..put("default", "k", "missed") }).unwrap().context;
+    let context = cluster.write(KeyWrite { context: Some(context), ..put("default", "k", "missed") }).unwrap().context;
     cluster.owners[2].partitions = stale;
-    cluster.write(Write { context, ..delete("default", "k") }).unwrap();
+    cluster.write(KeyWrite { context, ..delete("default", "k") }).unwrap();
     assert!(cluster.owners.iter().all(|owner| values_of(owner).is_empty()));
 }
 

@@ -14,8 +14,8 @@ use crate::{
 };
 use kula_actor::{ActorRef, Reply};
 use kula_coordinator::{
-    Change, CoordinatorError, Coordinators, Delta, ReadRows, RowSelection, RowsAnswer, ScanPosition, ScanRows, Write,
-    WriteAnswer,
+    Change, CoordinatorError, Coordinators, Delta, KeyRead, KeyWrite, ReadForm, RowSelection, RowsAnswer, RowsScan,
+    ScanPosition, WriteAnswer,
 };
 use kula_kv::context::{good_keys, key_in_force};
 use kula_lattice::{Partition, entry::EntryCell};
@@ -164,20 +164,12 @@ impl Crdts {
         Options { level, deadline }: Options,
     ) -> Result<Listing, CrdtError> {
         let answer = ask(|reply| {
-            self.shared.coordinators.scan_rows(ScanRows {
-                table: Arc::clone(table),
-                from: after.map_or(ScanPosition::From(Token::MIN), ScanPosition::After),
-                through: Token::MAX,
-                rows_max: elements_max,
-                rows_of_partition_max: usize::MAX,
-                bytes_max: limits::PAGE_BYTES_MAX,
-                has_statics: false,
-                consistency: level,
-                deadline,
-                reply,
-            });
+            let from = after.map_or(ScanPosition::From(Token::MIN), ScanPosition::After);
+            let mut scan = RowsScan::new(Arc::clone(table), from, Token::MAX, level, deadline, reply);
+            (scan.rows_max, scan.bytes_max) = (elements_max, limits::PAGE_BYTES_MAX);
+            self.shared.coordinators.list_rows(scan);
         });
-        let mut answer = answer.await?;
+        let mut answer = answer.await?.page;
         let (next, mut rest) = match answer.next {
             None => (None, None),
             Some(ScanPosition::After(key)) => (Some(key), None),
@@ -245,10 +237,8 @@ impl Cluster for TimedCluster<'_> {
         consistency: Consistency,
     ) -> Result<RowsAnswer, CoordinatorError> {
         let (Target { table, key }, deadline) = (target.clone(), self.deadline);
-        ask(|reply| {
-            self.shared.coordinators.read_rows(ReadRows { table, key, selection, consistency, deadline, reply })
-        })
-        .await
+        let read = |reply| KeyRead::new(table, key, ReadForm::Rows(selection, reply), consistency, deadline);
+        Ok(ask(|reply| self.shared.coordinators.read_key(read(reply))).await?.page)
     }
 
     async fn write(
@@ -258,9 +248,9 @@ impl Cluster for TimedCluster<'_> {
         consistency: Consistency,
     ) -> Result<WriteAnswer, CoordinatorError> {
         let (Target { table, key }, deadline) = (target.clone(), self.deadline);
-        let (change, context, timestamp, ttl, op_id) = (Change::Delta(Box::new(delta)), None, None, None, None);
-        let write = |reply| Write { table, key, change, context, timestamp, ttl, op_id, consistency, deadline, reply };
-        ask(|reply| self.shared.coordinators.write(write(reply))).await
+        let change = Change::Delta(Box::new(delta));
+        let write = |reply| KeyWrite::new(table, key, change, consistency, deadline, reply);
+        ask(|reply| self.shared.coordinators.write_key(write(reply))).await
     }
 
     fn has_epochs(&self) -> bool {

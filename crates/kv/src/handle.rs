@@ -36,7 +36,7 @@ impl KeyValues {
     pub fn write(&self, write: Write) {
         let operation = if write.change == Change::Delete { Operation::Delete } else { Operation::Put };
         match self.translate(|translator| translator.write(write)) {
-            Some(write) => self.coordinators.write(write),
+            Some(write) => self.coordinators.write_key(write),
             None => self.coordinators.count_refused(operation),
         }
     }
@@ -44,7 +44,7 @@ impl KeyValues {
     /// As `write`.
     pub fn read(&self, read: Read) {
         match self.translate(|translator| translator.read(read)) {
-            Some(read) => self.coordinators.read(read),
+            Some(read) => self.coordinators.read_key(read),
             None => self.coordinators.count_refused(Operation::Get),
         }
     }
@@ -52,7 +52,7 @@ impl KeyValues {
     /// As `write`.
     pub fn history(&self, ask: AskHistory) {
         match self.translate(|translator| translator.history(ask)) {
-            Some(read) => self.coordinators.read(read),
+            Some(read) => self.coordinators.read_key(read),
             None => self.coordinators.count_refused(Operation::Get),
         }
     }
@@ -60,7 +60,7 @@ impl KeyValues {
     /// As `write`.
     pub fn scan(&self, scan: Scan) {
         match self.translate(|translator| translator.scan(scan)) {
-            Some(scan) => self.coordinators.scan(scan),
+            Some(scan) => self.coordinators.list_keys(scan),
             None => self.coordinators.count_refused(Operation::Scan),
         }
     }

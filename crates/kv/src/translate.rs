@@ -10,7 +10,10 @@ use crate::{
 };
 use bytes::Bytes;
 use kula_actor::{Lost, Reply};
-use kula_coordinator::{self as coordinator, CellChange, ClientDate, CoordinatorError, RowAction, RowChange};
+use kula_coordinator::{
+    self as coordinator, CellChange, ClientDate, CoordinatorError, KeyRead, KeyWrite, KeysScan, ReadForm, RowAction,
+    RowChange,
+};
 use kula_lattice::{CellId, Context, ContextKey, OpId};
 use kula_placement::Ring;
 use kula_schema::{Schema, Table, TableKind};
@@ -31,7 +34,7 @@ pub struct Translator<'a> {
 
 impl Translator<'_> {
     /// Translates a write for the coordinator. None if the request was refused; its reply then has the refusal.
-    pub fn write(&self, write: Write) -> Option<coordinator::Write> {
+    pub fn write(&self, write: Write) -> Option<KeyWrite> {
         let Write { target, change, context, timestamp, ttl, idempotency_key, consistency, deadline, reply } = write;
         let checked = check(&change, idempotency_key.as_ref()).and_then(|()| {
             let table = self.simple(&target, "has columns, which only CQL writes")?;
@@ -58,22 +61,16 @@ impl Translator<'_> {
                 Err(KvError::Coordinator { error, context })
             }
         });
-        Some(coordinator::Write {
-            op_id: idempotency_key.map(|given| op_id(&given, &table, &change, context.as_ref(), ttl)),
-            change: change_of(&table, change),
-            table,
-            key: target.key,
-            context,
-            timestamp: timestamp.map(ClientDate::Fixed),
-            ttl,
-            consistency,
-            deadline,
-            reply,
-        })
+        let op_id = idempotency_key.map(|given| op_id(&given, &table, &change, context.as_ref(), ttl));
+        let change = change_of(&table, change);
+        let mut write = KeyWrite::new(table, target.key, change, consistency, deadline, reply);
+        (write.context, write.timestamp) = (context, timestamp.map(ClientDate::Fixed));
+        (write.ttl, write.op_id) = (ttl, op_id);
+        Some(write)
     }
 
     /// As `write`.
-    pub fn read(&self, read: Read) -> Option<coordinator::Read> {
+    pub fn read(&self, read: Read) -> Option<KeyRead> {
         let Read { target, context, resolve_lww, consistency, deadline, reply } = read;
         let checked = self.resolve(&target.keyspace, &target.table).and_then(|table| {
             let key = row::stored_key(&table, target.key)?;
@@ -85,11 +82,13 @@ impl Translator<'_> {
         };
         let (contexts, of, key) = (Contexts::new(self.ring, &table), Arc::clone(&table), stored_key.clone());
         let reply = answered(reply, move |answer| read_answer(answer?, &of, &key, &contexts, resolve_lww));
-        Some(coordinator::Read { table, key: stored_key, context, resolve_lww, consistency, deadline, reply })
+        let mut read = KeyRead::new(table, stored_key, ReadForm::Whole(reply), consistency, deadline);
+        (read.context, read.resolve_lww) = (context, resolve_lww);
+        Some(read)
     }
 
     /// As `write`.
-    pub fn history(&self, ask: AskHistory) -> Option<coordinator::Read> {
+    pub fn history(&self, ask: AskHistory) -> Option<KeyRead> {
         let AskHistory { target, consistency, deadline, reply } = ask;
         let table = match self.simple(&target, "has columns, each of which has a date of its own") {
             Ok(table) => table,
@@ -103,12 +102,11 @@ impl Translator<'_> {
             };
             Ok(HistoryAnswer { history, acked, guests, rf, replicas, timing })
         });
-        let key = target.key;
-        Some(coordinator::Read { table, key, context: None, resolve_lww: false, consistency, deadline, reply })
+        Some(KeyRead::new(table, target.key, ReadForm::Whole(reply), consistency, deadline))
     }
 
     /// As `write`.
-    pub fn scan(&self, scan: Scan) -> Option<coordinator::Scan> {
+    pub fn scan(&self, scan: Scan) -> Option<KeysScan> {
         let Scan { keyspace, table, after, limit, resolve_lww, consistency, deadline, reply } = scan;
         let checked = self.resolve(&keyspace, &table).and_then(|table| {
             row::key_type(&table)?;
@@ -120,7 +118,9 @@ impl Translator<'_> {
         };
         let (contexts, of) = (Contexts::new(self.ring, &table), Arc::clone(&table));
         let reply = answered(reply, move |answer| page(answer?, &of, &contexts, resolve_lww));
-        Some(coordinator::Scan { table, after, limit, resolve_lww, consistency, deadline, reply })
+        let mut scan = KeysScan::new(table, after, limit, consistency, deadline, reply);
+        scan.resolve_lww = resolve_lww;
+        Some(scan)
     }
 
     pub(crate) fn open(
@@ -369,10 +369,7 @@ mod tests {
     }
 
     /// The result of a put: the coordinator's request, or the refusal.
-    fn put(
-        table: &str,
-        change: impl FnOnce(&mut Write),
-    ) -> Result<(coordinator::Write, SharedAnswer<WriteAnswer>), KvError> {
+    fn put(table: &str, change: impl FnOnce(&mut Write)) -> Result<(KeyWrite, SharedAnswer<WriteAnswer>), KvError> {
         let (reply, answered) = waiting();
         let mut write = Write {
             target: target(table, "k"),

@@ -7,7 +7,7 @@ use crate::{
     machine::rows::{is_skipped, part},
 };
 use kula_actor::{ActorRef, MailboxError, Reply};
-use kula_coordinator::{CoordinatorError, Gathered, RowSelection, RowsAnswer, TombstoneCount};
+use kula_coordinator::{CoordinatorError, Counted, Gathered, RowSelection, RowsAnswer, Tombstones};
 use kula_lattice::Slice;
 use kula_replica::Replicas;
 use kula_ring::RingHandle;
@@ -35,34 +35,20 @@ impl Paxos {
     }
 
     /// Reads a page of rows at one point in the order of the partition's conditional writes.
-    pub async fn read_rows(
+    #[doc(hidden)]
+    pub async fn read_page(
         &self,
         table: &Arc<Table>,
         key: PartitionKey,
         selection: RowSelection,
         serial: Serial,
         deadline: Mono,
-    ) -> Result<(RowsAnswer, Vec<Phase>), CoordinatorError> {
-        self.read_rows_counting(table, key, selection, serial, deadline, &TombstoneCount::default()).await
-    }
-
-    /// As `read_rows`, which adds the tombstones that it passes to a count.
-    pub async fn read_rows_counting(
-        &self,
-        table: &Arc<Table>,
-        key: PartitionKey,
-        selection: RowSelection,
-        serial: Serial,
-        deadline: Mono,
-        tombstones: &TombstoneCount,
-    ) -> Result<(RowsAnswer, Vec<Phase>), CoordinatorError> {
+    ) -> Result<(Counted<RowsAnswer>, Vec<Phase>), CoordinatorError> {
         let (mut rows_max, is_reverse) = (selection.rows_max.clamp(1, limits::ROWS_MAX), selection.is_reverse);
         // Twice the page's size, because replicas end before the row that would fill it.
         let mut bytes_max = selection.bytes_max.max(1).saturating_mul(2);
         loop {
-            // A read that starts again passes the same tombstones.
-            let passed = TombstoneCount::counting();
-            let mut gathered = Gathered::new(selection.clone()).counting(passed.clone());
+            let mut gathered = Gathered::new(selection.clone(), Tombstones::Counted);
             let mut slices: Vec<Slice> = gathered.rest().take(limits::RANGES_MAX).cloned().collect();
             if slices.is_empty() {
                 slices.push(Slice::void());
@@ -96,13 +82,11 @@ impl Paxos {
                 bytes_max = bytes_max.saturating_mul(32).min(limits::ROWS_BYTES_MAX);
                 continue;
             }
-            tombstones.add(passed.get());
+            let tombstones = gathered.tombstones();
             let Report { phases, replicas, acked, rf, timing, .. } = report;
             let (next, partition, visible_at) = (gathered.resume(), gathered.into_found(), before.visible_at);
-            return Ok((
-                RowsAnswer { partition, visible_at, next, acked, rf, has_guests: false, replicas, timing },
-                phases,
-            ));
+            let page = RowsAnswer { partition, visible_at, next, acked, rf, has_guests: false, replicas, timing };
+            return Ok((Counted::new(page, tombstones), phases));
         }
     }
 }

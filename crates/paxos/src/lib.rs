@@ -11,6 +11,7 @@ mod machine;
 mod messages;
 mod metrics;
 mod mutant;
+mod released;
 #[cfg(test)]
 mod tests;
 

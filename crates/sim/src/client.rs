@@ -869,9 +869,8 @@ pub(crate) fn refuse(event: Event, depth: usize) {
     let full = || CoordinatorError::Overloaded { overload: overload.clone(), applied: Applied::No };
     match event {
         Event::Write { write, .. } => write.reply.send(Err(full())),
-        Event::Read { read, .. } => read.reply.send(Err(full())),
+        Event::Read { read, .. } => read.refuse(full()),
         Event::Scan { scan, .. } => scan.reply.send(Err(full())),
-        Event::ReadRows { read, .. } => read.reply.send(Err(full())),
         Event::ScanRows { scan, .. } => scan.reply.send(Err(full())),
         Event::SearchRows { search, .. } => search.reply.send(Err(full())),
         _ => unreachable!("a client asks nothing else"),

@@ -15,9 +15,10 @@ use crate::{
     error::{Applied, CoordinatorError},
     events::{Effect, HintAnswer, ReplicaAnswer, Tag, Times},
     limits,
-    messages::{Read, ReadAnswer},
-    plan::{Monotonic, Owner, Plan},
+    messages::{KeyRead, ReadAnswer, ReadForm},
+    plan::{Owner, Plan},
     report::ReplicaOutcome,
+    rows::{Gathered, RowsReading},
     siblings::{ShownSiblings, covers, exists, shown_siblings},
     turn::{Pending, Request, Turn},
 };
@@ -89,15 +90,30 @@ pub(crate) struct Reading {
     tries: u32,
 }
 
-impl Reading {
-    pub fn begin(turn: &mut Turn<'_, '_>, read: Read, monotonic: Option<Monotonic>, times: Times) -> Option<Pending> {
-        let Read { table, key, context: known, resolve_lww, consistency, deadline: _, reply } = read;
-        match Plan::of_read(turn.view, table, key, consistency, monotonic) {
-            Ok(plan) => Reading::ask(turn, plan, times, Purpose::Answer { resolve_lww, known, reply }),
-            Err(error) => Purpose::Answer { resolve_lww, known, reply }.fail(turn, times, error),
+/// Begins a read by key.
+pub(crate) fn begin(turn: &mut Turn<'_, '_>, read: KeyRead, times: Times) -> Option<Pending> {
+    let plan = match Plan::of_read(turn.view, read.table, read.key, read.consistency, read.monotonic) {
+        Ok(plan) => plan,
+        Err(error) => {
+            turn.effects.push(Effect::refuse_read(read.form, times.timing(turn.view.now), error));
+            return None;
+        }
+    };
+    match read.form {
+        ReadForm::Whole(reply) => {
+            let purpose = Purpose::Answer { resolve_lww: read.resolve_lww, known: read.context, reply };
+            Reading::ask(turn, plan, times, purpose)
+        }
+        ReadForm::Rows(selection, reply) => {
+            // The rows of counters and other entries are folded after a read, so they stay whole.
+            let columns = read.columns.filter(|_| turn.view.ring.narrows_reads() && !plan.table.has_entries());
+            let narrowing = columns.map(|columns| Narrowing { columns, has_statics: selection.has_statics });
+            RowsReading::begin(turn, plan, Gathered::new(selection, read.tombstones), narrowing, times, reply)
         }
     }
+}
 
+impl Reading {
     /// Sends the first requests.
     pub fn ask(turn: &mut Turn<'_, '_>, plan: Plan, times: Times, purpose: Purpose) -> Option<Pending> {
         Reading::ask_again(turn, plan, times, purpose, 0)

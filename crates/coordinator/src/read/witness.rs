@@ -39,7 +39,7 @@ impl Reading {
 #[cfg(test)]
 mod tests {
     use crate::{
-        CoordinatorError, Monotonic, Read, ReadAnswer,
+        CoordinatorError, KeyRead, Monotonic, ReadAnswer,
         fixture::{Coordinator, Double, answered, get, node, put, ring},
         machine::{Effect, Event},
     };
@@ -58,9 +58,9 @@ mod tests {
                 owners[2].serve(fence, &op).unwrap();
             }
         }
-        let read = Read { deadline: coordinator.now.after(Duration::from_secs(5)), ..get("lww", "k") };
-        let (terms, submitted) = (Monotonic::including(witness.map(node)), coordinator.now);
-        let mut effects = VecDeque::from(coordinator.step(Event::ReadMonotonic { read, terms, submitted }));
+        let read = KeyRead { deadline: coordinator.now.after(Duration::from_secs(5)), ..get("lww", "k") };
+        let read = KeyRead { monotonic: Some(Monotonic::including(witness.map(node))), ..read };
+        let mut effects = VecDeque::from(coordinator.step(Event::Read { read, submitted: coordinator.now }));
         // A hedge asks the remaining node, so the level can be met without the witness.
         coordinator.advance(Duration::from_secs(2));
         effects.extend(coordinator.wake());

@@ -1,6 +1,9 @@
 //! The rows that a read has found so far, and the slices that are left. Pure.
 
-use crate::{TombstoneCount, limits, messages::RowSelection};
+use crate::{
+    limits,
+    messages::{RowSelection, Tombstones},
+};
 use kula_fault::{Mutant, planted};
 use kula_lattice::{Join, Partition, Row, Slice, SliceLimit, SortedMap};
 use kula_types::{ClusteringKey, Timestamp};
@@ -17,11 +20,13 @@ pub struct Gathered {
     found: Partition,
     /// Number of pages read.
     pages: u32,
-    tombstones: TombstoneCount,
+    tombstones: Tombstones,
+    /// Number of tombstones in those pages, if they are counted.
+    passed: usize,
 }
 
 impl Gathered {
-    pub fn new(selection: RowSelection) -> Self {
+    pub fn new(selection: RowSelection, tombstones: Tombstones) -> Self {
         let RowSelection { slices, is_reverse, from, rows_max, bytes_max, has_statics } = selection;
         let rest_of_partition = match (from, is_reverse) {
             (None, _) => Slice::all(),
@@ -46,14 +51,22 @@ impl Gathered {
         }
         let bytes_left = bytes_max.clamp(1, limits::ROWS_ANSWER_BYTES_MAX);
         let found = Partition::default();
-        let tombstones = TombstoneCount::default();
-        Gathered { rest, is_reverse, has_statics, rows_left: rows_max.max(1), bytes_left, found, pages: 0, tombstones }
+        Gathered {
+            rest,
+            is_reverse,
+            has_statics,
+            rows_left: rows_max.max(1),
+            bytes_left,
+            found,
+            pages: 0,
+            tombstones,
+            passed: 0,
+        }
     }
 
-    /// The same, which adds the tombstones of its pages to a count. An expired row counts as one.
-    #[must_use]
-    pub fn counting(self, tombstones: TombstoneCount) -> Self {
-        Gathered { tombstones, ..self }
+    /// As in `Counted`.
+    pub fn tombstones(&self) -> usize {
+        self.passed
     }
 
     /// The slice to read next, and how much of it at once. None once everything was read. `has_one_row` is true for a
@@ -74,14 +87,15 @@ impl Gathered {
     pub fn add(&mut self, page: Partition, covers: &Slice, now: Timestamp) {
         self.pages += 1;
         let Some(slice) = self.rest.pop_front() else { return };
-        let (stored, tombstones) = (page.rows.len(), self.tombstones.of(&page));
-        let mut page = if self.tombstones.are_kept { page.normal(None) } else { page.visible(now) };
+        let (stored, tombstones) =
+            (page.rows.len(), (self.tombstones == Tombstones::Counted).then(|| page.tombstones()));
+        let mut page = if self.tombstones == Tombstones::Kept { page.normal(None) } else { page.visible(now) };
         // The static cells of a later page may be those of another write, and the two would mix.
         if self.pages == 1 && self.has_statics {
             self.found.statics = page.statics.take();
         }
         let deleted = stored - page.rows.len();
-        self.tombstones.add(tombstones.max(deleted));
+        self.passed += tombstones.map_or(0, |tombstones| tombstones.max(deleted));
         let (count, last) = self.take(&page.rows);
         if count == 0 && !page.rows.is_empty() {
             // The rows of earlier pages leave no room for the first of these.
@@ -94,7 +108,7 @@ impl Gathered {
         };
         let Partition { floor, ranges, rows, .. } = page.clip(&read);
         self.found.rows.join(rows);
-        if self.tombstones.are_kept {
+        if self.tombstones == Tombstones::Kept {
             let tombstones = Partition { floor, ranges, ..Partition::default() };
             self.bytes_left = self.bytes_left.saturating_sub(tombstones.heap_bytes());
             self.found.join(tombstones);
@@ -186,7 +200,7 @@ mod tests {
         let slices = rows.clone().map(Slice::row).to_vec();
         let selection =
             RowSelection { slices, is_reverse: false, from: None, rows_max: 9, bytes_max, has_statics: true };
-        let mut gathered = Gathered::new(selection);
+        let mut gathered = Gathered::new(selection, Tombstones::Dropped);
         for (column, clustering) in (1..).zip(rows) {
             let statics = Some(Box::new(row(column, 1)));
             let page = Partition { statics, ..Partition::of_row(clustering.clone(), row(3, 1_000)) };

@@ -10,16 +10,16 @@ mod gathered;
 mod model;
 
 use crate::{
-    TombstoneCount,
     error::CoordinatorError,
     events::{Effect, Times},
-    messages::{ReadRows, RowsAnswer},
-    plan::{Monotonic, Plan},
+    messages::{Counted, RowsAnswer},
+    plan::Plan,
     read::{Found, Narrowing, Purpose, Reading, RowsOptions, RowsPage},
     report::ReplicaReport,
     turn::{Pending, Turn},
 };
 pub use gathered::Gathered;
+use kula_actor::Reply;
 
 pub(crate) struct RowsReading {
     times: Times,
@@ -31,18 +31,9 @@ pub(crate) struct RowsReading {
     then: Continuation,
 }
 
-/// The terms of a read beside its `ReadRows`, which cannot gain a field.
-#[derive(Default)]
-pub(crate) struct RowTerms {
-    pub tombstones: TombstoneCount,
-    /// The columns that the reader needs; None for all.
-    pub columns: Option<kula_lattice::Columns>,
-    pub monotonic: Option<Monotonic>,
-}
-
 /// Takes the rows, and the attempt in which owners were asked for the last page of them.
 type Continuation =
-    Box<dyn FnOnce(&mut Turn<'_, '_>, Result<RowsAnswer, CoordinatorError>, u16) -> Option<Pending> + Send>;
+    Box<dyn FnOnce(&mut Turn<'_, '_>, Result<Counted<RowsAnswer>, CoordinatorError>, u16) -> Option<Pending> + Send>;
 
 #[derive(Default)]
 struct Served {
@@ -56,27 +47,18 @@ struct Served {
 impl RowsReading {
     pub fn begin(
         turn: &mut Turn<'_, '_>,
-        read: ReadRows,
-        RowTerms { tombstones, columns, monotonic }: RowTerms,
+        plan: Plan,
+        gathered: Gathered,
+        narrowing: Option<Narrowing>,
         times: Times,
+        reply: Reply<Result<Counted<RowsAnswer>, CoordinatorError>>,
     ) -> Option<Pending> {
-        let ReadRows { table, key, selection, consistency, deadline: _, reply } = read;
         let then: Continuation = Box::new(move |turn, answer, _| {
             turn.effects.push(Effect::AnswerRows { timing: times.timing(turn.view.now), reply, answer });
             None
         });
-        match Plan::of_read(turn.view, table, key, consistency, monotonic) {
-            Ok(plan) => {
-                let options =
-                    RowsOptions { visible_at: turn.view.wall, read_repair: plan.read_repair, is_of_scan: false };
-                // The rows of counters and other entries are folded after a read, so they stay whole.
-                let columns = columns.filter(|_| turn.view.ring.narrows_reads() && !plan.table.has_entries());
-                let narrowing = columns.map(|columns| Narrowing { columns, has_statics: selection.has_statics });
-                let gathered = Gathered::new(selection).counting(tombstones);
-                RowsReading { times, options, gathered, narrowing, served: Served::default(), then }.ask(turn, plan)
-            }
-            Err(error) => then(turn, Err(error), 0),
-        }
+        let options = RowsOptions { visible_at: turn.view.wall, read_repair: plan.read_repair, is_of_scan: false };
+        RowsReading { times, options, gathered, narrowing, served: Served::default(), then }.ask(turn, plan)
     }
 
     /// Reads rows for another request.
@@ -140,7 +122,8 @@ impl RowsReading {
         let RowsReading { times, options, gathered, served, then, .. } = self;
         let (next, timing) = (gathered.resume(), times.timing(turn.view.now));
         let Served { acked, rf, has_guests, attempt, replicas } = served;
-        let (partition, visible_at) = (gathered.into_found(), options.visible_at);
-        then(turn, Ok(RowsAnswer { partition, visible_at, next, acked, rf, has_guests, replicas, timing }), attempt)
+        let (tombstones, partition, visible_at) = (gathered.tombstones(), gathered.into_found(), options.visible_at);
+        let page = RowsAnswer { partition, visible_at, next, acked, rf, has_guests, replicas, timing };
+        then(turn, Ok(Counted { page, tombstones }), attempt)
     }
 }

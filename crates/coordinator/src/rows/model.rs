@@ -3,8 +3,8 @@
 //! other, have every row of the slices that exists exactly once, in order, and each page but the last is full.
 
 use crate::{
-    CellChange, Change, ReadRows, RowAction, RowChange, RowSelection, RowsAnswer, ScanEntry, ScanPosition, ScanRows,
-    ScanRowsAnswer, Write,
+    CellChange, Change, KeyRead, KeyWrite, ReadForm, RowAction, RowChange, RowSelection, RowsAnswer, RowsScan,
+    ScanEntry, ScanPosition, ScanRowsAnswer,
     error::CoordinatorError,
     fixture::{Coordinator, DEADLINE, Double, Sent, answered, key, node, put, ring, wide_table},
     machine::{Effect, Event, ReplicaAnswer},
@@ -68,7 +68,7 @@ impl World {
     fn write(&mut self, name: &str, changes: Vec<RowChange>) {
         self.writer.advance(Duration::from_millis(1));
         self.coordinator.advance(Duration::from_millis(1));
-        let write = Write { table: wide_table(), change: Change::Rows(changes), ..put("lww", name, "") };
+        let write = KeyWrite { table: wide_table(), change: Change::Rows(changes), ..put("lww", name, "") };
         let (_, effects) = self.writer.write(write);
         let without = node(1 + self.roll(3));
         for effect in effects {
@@ -92,24 +92,19 @@ impl World {
 
     /// One page over a network that delivers in any order, and loses or refuses an answer now and then.
     fn page(&mut self, selection: RowSelection) -> Result<RowsAnswer, CoordinatorError> {
-        let read = ReadRows {
-            table: wide_table(),
-            key: key("k"),
-            selection,
-            consistency: Consistency::Quorum,
-            deadline: self.coordinator.now.after(DEADLINE),
-            reply: Reply::ignored(),
-        };
+        let form = ReadForm::Rows(selection, Reply::ignored());
+        let read =
+            KeyRead::new(wide_table(), key("k"), form, Consistency::Quorum, self.coordinator.now.after(DEADLINE));
         let submitted = self.coordinator.now;
         let take =
             |effect| if let Effect::AnswerRows { answer, .. } = effect { Ok(answer) } else { Err(Box::new(effect)) };
-        let columns = self.columns.clone();
-        self.serve(Event::ReadRows { columns, tombstones: Default::default(), read, submitted }, take)
+        let read = KeyRead { columns: self.columns.clone(), ..read };
+        self.serve(Event::Read { read, submitted }, take).map(|it| it.page)
     }
 
     /// As `page`, but over all partitions.
     fn page_of_table(&mut self, from: ScanPosition, rows_max: usize) -> Result<ScanRowsAnswer, CoordinatorError> {
-        let scan = ScanRows {
+        let scan = RowsScan {
             table: wide_table(),
             from,
             through: Token::MAX,
@@ -117,6 +112,7 @@ impl World {
             rows_of_partition_max: usize::MAX,
             bytes_max: 1 << 20,
             has_statics: true,
+            tombstones: Default::default(),
             consistency: Consistency::Quorum,
             deadline: self.coordinator.now.after(DEADLINE),
             reply: Reply::ignored(),
@@ -125,7 +121,7 @@ impl World {
         let take = |effect| {
             if let Effect::AnswerScanRows { answer, .. } = effect { Ok(answer) } else { Err(Box::new(effect)) }
         };
-        self.serve(Event::ScanRows { tombstones: Default::default(), scan, submitted }, take)
+        self.serve(Event::ScanRows { scan, submitted }, take).map(|it| it.page)
     }
 
     /// Delivers messages until `take` finds the answer.
@@ -315,20 +311,9 @@ fn one_row_and_the_static_cells_alone_take_one_answer_and_a_digest() {
     for slices in [vec![Slice::row(at(1))], Vec::new()] {
         let selection =
             RowSelection { slices, is_reverse: false, from: None, rows_max: 9, bytes_max: 9, has_statics: true };
-        let read = ReadRows {
-            table: wide_table(),
-            key: key("k"),
-            selection,
-            consistency: Consistency::Quorum,
-            deadline: Mono::from_millis(9_000),
-            reply: Reply::ignored(),
-        };
-        let effects = world.coordinator.step(Event::ReadRows {
-            columns: None,
-            tombstones: Default::default(),
-            read,
-            submitted: Mono::default(),
-        });
+        let form = ReadForm::Rows(selection, Reply::ignored());
+        let read = KeyRead::new(wide_table(), key("k"), form, Consistency::Quorum, Mono::from_millis(9_000));
+        let effects = world.coordinator.step(Event::Read { read, submitted: Mono::default() });
         let wanted = effects.iter().filter_map(|effect| match effect {
             Effect::Send { op: ReplicaOp::Read(ReplicaRead { wanted, .. }), .. } => Some(format!("{wanted:?}")),
             _ => None,

@@ -2,11 +2,10 @@
 
 use super::candidates::Candidates;
 use crate::{
-    TombstoneCount,
     error::CoordinatorError,
     events::{Effect, Times},
     limits,
-    messages::{RowSelection, ScanAnswer, ScanEntry, ScanPosition, ScanRowsAnswer},
+    messages::{Counted, RowSelection, ScanAnswer, ScanEntry, ScanPosition, ScanRowsAnswer, Tombstones},
     rows::Gathered,
     siblings::{ForeignKey, shown_siblings},
     turn::Turn,
@@ -37,7 +36,7 @@ pub(super) struct Keys {
 
 /// Rows, in parts of partitions.
 pub(super) struct Rows {
-    pub reply: Reply<Result<ScanRowsAnswer, CoordinatorError>>,
+    pub reply: Reply<Result<Counted<ScanRowsAnswer>, CoordinatorError>>,
     /// Remaining budget of rows, and of their bytes.
     pub rows_left: usize,
     pub bytes_left: usize,
@@ -46,7 +45,9 @@ pub(super) struct Rows {
     pub entries: Vec<ScanEntry>,
     /// The position within the last partition, if the page ends before that partition does.
     pub within: Option<ScanPosition>,
-    pub tombstones: TombstoneCount,
+    pub tombstones: Tombstones,
+    /// Number of tombstones so far, if they are counted.
+    pub passed: usize,
 }
 
 /// The result of offering a partition to the page.
@@ -113,7 +114,7 @@ impl Listing {
                 let answer = Ok(ScanAnswer { entries, visible_at, next: last, timing });
                 Effect::AnswerScan { timing, reply, answer }
             }
-            Listing::Rows(Rows { reply, entries, within, .. }) => {
+            Listing::Rows(Rows { reply, entries, within, passed, .. }) => {
                 let mut next = within.or(last.map(ScanPosition::After));
                 if planted(Mutant::ScanSkipsRestOfPartition)
                     && let Some(ScanPosition::Within { key, .. }) = &next
@@ -123,7 +124,7 @@ impl Listing {
                 Effect::AnswerScanRows {
                     timing,
                     reply,
-                    answer: Ok(ScanRowsAnswer { entries, visible_at, next, timing }),
+                    answer: Ok(Counted::new(ScanRowsAnswer { entries, visible_at, next, timing }, passed)),
                 }
             }
         });
@@ -202,12 +203,13 @@ impl Rows {
             bytes_max: self.bytes_left,
             has_statics: self.has_statics,
         };
-        Gathered::new(selection).counting(self.tombstones.clone())
+        Gathered::new(selection, self.tombstones)
     }
 
     fn take(&mut self, id: &DecoratedKey, partition: Partition, now: Timestamp) -> OfferOutcome {
         let mut gathered = self.gathering(None);
         gathered.add(partition, &Slice::all(), now);
+        self.passed += gathered.tombstones();
         let next = gathered.resume();
         self.add(id.clone(), gathered.into_found(), next);
         if self.within.is_some() { OfferOutcome::Full } else { OfferOutcome::Yes }

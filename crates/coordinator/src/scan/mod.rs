@@ -23,7 +23,7 @@ use crate::{
     events::{Effect, HintAnswer, ReplicaAnswer, Tag, Times, View},
     level::LevelRule,
     limits,
-    messages::{RowsAnswer, Scan, ScanPosition, ScanRows, SearchRows},
+    messages::{Counted, IndexSearch, KeysScan, RowsAnswer, RowsScan, ScanPosition},
     plan::{Plan, check_read, passes},
     read::{EntryRead, Found, Purpose, Reading, RowsOptions},
     report::{ReplicaOutcome, ReplicaReport},
@@ -102,21 +102,16 @@ enum StopReason {
 }
 
 impl Scanning {
-    pub fn begin(turn: &mut Turn<'_, '_>, scan: Scan, times: Times) -> Option<Pending> {
-        let Scan { table, after, limit, resolve_lww, consistency, deadline: _, reply } = scan;
+    pub fn begin(turn: &mut Turn<'_, '_>, scan: KeysScan, times: Times) -> Option<Pending> {
+        let KeysScan { table, after, limit, resolve_lww, consistency, deadline: _, reply } = scan;
         let limit = usize::try_from(limit).unwrap_or(usize::MAX).clamp(1, limits::SCAN_ENTRIES_MAX);
         let listing = Listing::Keys(Keys { reply, resolve_lww, limit, entries: Vec::new(), bytes: 0 });
         let from = after.map_or(ScanPosition::From(Token::MIN), ScanPosition::After);
         Scanning::begin_at(turn, listing, ScanRange { table, from, through: Token::MAX }, consistency, times)
     }
 
-    pub fn begin_rows(
-        turn: &mut Turn<'_, '_>,
-        scan: ScanRows,
-        tombstones: crate::TombstoneCount,
-        times: Times,
-    ) -> Option<Pending> {
-        let ScanRows { table, from, through, rows_max, rows_of_partition_max, bytes_max, has_statics, .. } = scan;
+    pub fn begin_rows(turn: &mut Turn<'_, '_>, scan: RowsScan, times: Times) -> Option<Pending> {
+        let RowsScan { table, from, through, rows_max, rows_of_partition_max, bytes_max, has_statics, .. } = scan;
         let listing = Listing::Rows(Rows {
             reply: scan.reply,
             rows_left: rows_max.max(1),
@@ -125,14 +120,14 @@ impl Scanning {
             has_statics,
             entries: Vec::new(),
             within: None,
-            tombstones,
+            tombstones: scan.tombstones,
+            passed: 0,
         });
         Scanning::begin_at(turn, listing, ScanRange { table, from, through }, scan.consistency, times)
     }
 
-    pub fn begin_search(turn: &mut Turn<'_, '_>, search: SearchRows, times: Times) -> Option<Pending> {
-        let SearchRows { table, search, after, through, count_max, consistency, deadline: _, reply } = search;
-        let query = kula_index::IndexQuery::from(search);
+    pub fn begin_search(turn: &mut Turn<'_, '_>, search: IndexSearch, times: Times) -> Option<Pending> {
+        let IndexSearch { table, query, after, through, count_max, consistency, deadline: _, reply } = search;
         let wants_cover = match query.sought {
             Sought::Terms(_) => false,
             Sought::View { .. } => true,
@@ -394,9 +389,15 @@ impl Scanning {
     }
 
     /// As `shown_apart`, for rows.
-    fn rows_apart(mut self: Box<Self>, turn: &mut Turn<'_, '_>, id: DecoratedKey, read: RowsAnswer) -> Option<Pending> {
+    fn rows_apart(
+        mut self: Box<Self>,
+        turn: &mut Turn<'_, '_>,
+        id: DecoratedKey,
+        read: Counted<RowsAnswer>,
+    ) -> Option<Pending> {
         if let Listing::Rows(rows) = &mut self.listing {
-            rows.add(id.clone(), read.partition, read.next);
+            rows.passed += read.tombstones;
+            rows.add(id.clone(), read.page.partition, read.page.next);
         }
         self.go_on_after(turn, id)
     }

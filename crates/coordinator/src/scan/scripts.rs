@@ -185,7 +185,7 @@ impl Script {
                     let next = page.next.as_ref().map_or("end".into(), |key| format!("more behind {}", text(key)));
                     format!("= {} | {next}", show_entries(&page.entries, page.visible_at))
                 }
-                Effect::AnswerScanRows { answer: Ok(page), .. } => {
+                Effect::AnswerScanRows { answer: Ok(crate::Counted { page, .. }), .. } => {
                     format!("= {} | next {:?}", show_entries(&page.entries, page.visible_at), page.next)
                 }
                 Effect::AnswerScan { answer: Err(error), .. } => format!("= {}", show_error(&error)),

@@ -144,7 +144,7 @@ mod tests {
     use crate::{
         fixture::{self, Coordinator, Double, WALL_START, answered, replied},
         machine::Effect,
-        messages::Write,
+        messages::KeyWrite,
     };
     use kula_replica::ReplicaOp;
     use kula_types::Consistency;
@@ -158,7 +158,7 @@ mod tests {
     }
 
     /// The date with which a put reaches the owners. One double stands for all of them, and refuses no date.
-    fn date_of_put(owners: &mut Double, truncated: Option<i64>, mut write: Write) -> i64 {
+    fn date_of_put(owners: &mut Double, truncated: Option<i64>, mut write: KeyWrite) -> i64 {
         let mut coordinator = Coordinator::new(1, 1, 0, fixture::ring(1, 3, 3, Default::default()));
         Arc::make_mut(&mut write.table).truncated = truncated.map(at);
         let (mut effects, mut date) = (coordinator.write(write).1, None);
@@ -172,8 +172,8 @@ mod tests {
         date.unwrap().micros()
     }
 
-    fn put(timestamp: Option<ClientDate>, consistency: Consistency) -> Write {
-        Write { timestamp, consistency, ..fixture::put("lww", "k", "v") }
+    fn put(timestamp: Option<ClientDate>, consistency: Consistency) -> KeyWrite {
+        KeyWrite { timestamp, consistency, ..fixture::put("lww", "k", "v") }
     }
 
     #[test]

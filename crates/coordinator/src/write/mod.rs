@@ -20,7 +20,7 @@ use crate::{
     error::CoordinatorError,
     events::{Effect, Operation, Times},
     limits,
-    messages::{Change, ClientDate, DeltaKind, Write},
+    messages::{Change, ClientDate, DeltaKind, KeyWrite},
     plan::Plan,
     replicate::{End, Outgoing, Replication, Terms},
     row_change::RowAction,
@@ -34,8 +34,8 @@ use kula_lattice::{Basis, Mutation};
 use kula_schema::TableKind;
 use kula_types::{Timestamp, limits::MUTATION_BYTES_MAX};
 
-pub(crate) fn begin(turn: &mut Turn<'_, '_>, write: Write, times: Times) -> Option<Pending> {
-    let Write { table, key, change, context, timestamp, ttl, op_id, consistency, deadline: _, reply } = write;
+pub(crate) fn begin(turn: &mut Turn<'_, '_>, write: KeyWrite, times: Times) -> Option<Pending> {
+    let KeyWrite { table, key, change, context, timestamp, ttl, op_id, consistency, deadline: _, reply } = write;
     let client =
         Client { operation: Operation::of(&change), times, given_up: 0, was_sent: false, tries: Vec::new(), reply };
     let is_strict = matches!(&change, Change::Delta(delta) if matches!(delta.kind, DeltaKind::Strict(_)));

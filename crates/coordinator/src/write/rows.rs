@@ -407,12 +407,12 @@ mod tests {
     /// A batch of a change with the client's date, far below what an owner has, and of one without.
     #[test]
     fn a_batch_is_not_dated_anew_for_what_hides_only_old_dates() {
-        use crate::{Change, Write, fixture, machine::Effect};
+        use crate::{Change, KeyWrite, fixture, machine::Effect};
         use kula_replica::{Origin, ReplicaError, ReplicaOp};
         let old = RowChange { timestamp: Some(at(5)), ..update("a", vec![put(cell(1), "old")]) };
         let change = Change::Rows(vec![old, update("a", vec![put(cell(2), "new")])]);
         let mut coordinator = fixture::Coordinator::new(1, 1, 0, fixture::ring(1, 3, 3, Default::default()));
-        let (_, sends) = coordinator.write(Write { change, ..fixture::put("lww", "k", "") });
+        let (_, sends) = coordinator.write(KeyWrite { change, ..fixture::put("lww", "k", "") });
         let Some(Effect::Send { tag, op: ReplicaOp::Apply { mutation: first, .. }, .. }) = sends.into_iter().next()
         else {
             panic!()

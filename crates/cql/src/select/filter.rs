@@ -15,7 +15,7 @@ use crate::{
     term::{Context, Term},
 };
 use bytes::Bytes;
-use kula_index::{Analyzer, Index, Search};
+use kula_index::{Analyzer, Index, IndexQuery};
 use kula_lattice::codec::ShownCells;
 use kula_types::{ColumnId, Timestamp};
 use kula_values::{Type, compare, parts};
@@ -126,19 +126,21 @@ impl Filter {
 }
 
 /// The search of an index for the rows that may pass a filter on its column, or a lower and an upper bound.
-pub(super) fn search_for(index: &Index, filters: &[Filter], context: Context) -> Result<Search, Refusal> {
+pub(super) fn search_for(index: &Index, filters: &[Filter], context: Context) -> Result<IndexQuery, Refusal> {
     let (mut from, mut to) = (Bound::Unbounded, Bound::Unbounded);
     for filter in filters {
         match filter.bound_test(context)? {
             BoundTest::Between(Bound::Unbounded, upper) => to = upper,
             BoundTest::Between(lower, _) => from = lower,
-            BoundTest::OneOf(values) => return Ok(index.one_of(values.iter().flatten().map(|value| &value[..]))),
-            BoundTest::Has { key: Some(key), value: Some(value) } => return Ok(index.entry(&key, &value)),
-            BoundTest::Has { key, value } => return Ok(index.one_of(key.iter().chain(&value).map(|value| &value[..]))),
-            BoundTest::Prefix(prefix) => return Ok(index.with_prefix(&prefix)),
+            BoundTest::OneOf(values) => return Ok(index.query_one_of(values.iter().flatten().map(|value| &value[..]))),
+            BoundTest::Has { key: Some(key), value: Some(value) } => return Ok(index.query_entry(&key, &value)),
+            BoundTest::Has { key, value } => {
+                return Ok(index.query_one_of(key.iter().chain(&value).map(|value| &value[..])));
+            }
+            BoundTest::Prefix(prefix) => return Ok(index.query_prefix(&prefix)),
         }
     }
-    Ok(index.between(from.as_ref().map(|values| &values[0][..]), to.as_ref().map(|values| &values[0][..])))
+    Ok(index.query_between(from.as_ref().map(|values| &values[0][..]), to.as_ref().map(|values| &values[0][..])))
 }
 
 impl BoundFilter<'_> {

@@ -18,7 +18,7 @@ use crate::{
 };
 use bytes::Bytes;
 use kula_coordinator::ScanPosition;
-use kula_index::{Nearest, Place, Probe, Search, Wanted, limits::CANDIDATES_MAX};
+use kula_index::{IndexQuery, Nearest, Place, Probe, Sought, limits::CANDIDATES_MAX};
 use kula_types::Token;
 use std::{collections::BTreeSet, ops::RangeInclusive};
 
@@ -58,7 +58,7 @@ impl<R: Reader> Execution<'_, R> {
         let (vector, mut read) = (ranking.bind(self.context)?.0, BTreeSet::new());
         while !ranking.of.index.is_of_partitions() {
             let count_max = depth.min(CANDIDATES_MAX);
-            let search = Search { index: ranking.of.index.id, wanted: Wanted::Nearest(vector.to_vec()) };
+            let search = IndexQuery::new(ranking.of.index.id, Sought::Nearest(vector.to_vec()));
             let search =
                 RowSearch { search, after: Place::Token.at(*tokens.start()), through: *tokens.end(), count_max };
             let mut nearest = Nearest::new(count_max);

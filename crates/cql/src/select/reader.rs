@@ -2,12 +2,12 @@
 
 use crate::{definitions, system::SystemRow};
 use kula_coordinator::{ReadAnswer, RowSelection, RowsAnswer, ScanAnswer, ScanPosition, ScanRowsAnswer, SearchAnswer};
-use kula_index::Search;
+use kula_index::IndexQuery;
 use kula_schema::Table;
 use kula_types::{DecoratedKey, PartitionKey, Token};
 use std::sync::Arc;
 
-/// A range of rows of a table. The fields are those of `kula_coordinator::ScanRows`.
+/// A range of rows of a table. The fields are those of `kula_coordinator::RowsScan`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RowScan {
     pub from: ScanPosition,
@@ -18,10 +18,10 @@ pub struct RowScan {
     pub has_statics: bool,
 }
 
-/// A search of an index. The fields are those of `kula_coordinator::SearchRows`.
+/// A search of an index. The fields are those of `kula_coordinator::IndexSearch`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct RowSearch {
-    pub search: Search,
+    pub search: IndexQuery,
     pub after: DecoratedKey,
     pub through: Token,
     pub count_max: usize,
@@ -48,23 +48,14 @@ pub trait Reader {
         std::future::ready(false)
     }
 
+    /// A page of rows, which may lack all but these columns. None stands for all.
     fn read_rows(
         &self,
         table: &Arc<Table>,
         key: PartitionKey,
         selection: RowSelection,
+        columns: Option<&kula_lattice::Columns>,
     ) -> impl Future<Output = Result<RowsAnswer, Self::Error>>;
-
-    /// As `read_rows`, where the rows may lack all but these columns. None stands for all.
-    fn read_columns(
-        &self,
-        table: &Arc<Table>,
-        key: PartitionKey,
-        selection: RowSelection,
-        _columns: Option<&kula_lattice::Columns>,
-    ) -> impl Future<Output = Result<RowsAnswer, Self::Error>> {
-        self.read_rows(table, key, selection)
-    }
 
     fn scan_rows(&self, table: &Arc<Table>, scan: RowScan)
     -> impl Future<Output = Result<ScanRowsAnswer, Self::Error>>;

@@ -130,7 +130,7 @@ impl<'a, R: Reader> Rows<'a, R> {
             Origin::Stored(table) => {
                 let answer = self
                     .reader
-                    .read_columns(table, key.clone(), selection, self.needed)
+                    .read_rows(table, key.clone(), selection, self.needed)
                     .await
                     .map_err(SelectError::Read)?;
                 let content = Content::Stored(answer.partition);
@@ -186,7 +186,8 @@ impl<'a, R: Reader> Rows<'a, R> {
     }
 
     async fn read_typed(&self, table: &Arc<Table>, key: PartitionKey) -> Result<Piece, SelectError<R::Error>> {
-        let answer = self.reader.read_rows(table, key.clone(), typed::selection()).await.map_err(SelectError::Read)?;
+        let answer =
+            self.reader.read_rows(table, key.clone(), typed::selection(), None).await.map_err(SelectError::Read)?;
         let content = Content::Bucket(typed::column(table, &answer)?);
         Ok(Piece { key, content, visible_at: answer.visible_at, rest: None })
     }

@@ -223,11 +223,12 @@ impl<'a, 'r, R: Reader> Gathering<'a, 'r, R> {
         count_max: usize,
     ) -> Result<(Vec<Vec<u8>>, bool), SelectError<R::Error>> {
         let (after, through) = (DecoratedKey::before(*self.wanted.tokens.start()), *self.wanted.tokens.end());
-        let search = RowSearch { search: self.view.key.search(ranges, is_reverse), after, through, count_max };
+        let order = if is_reverse { Order::Descending } else { Order::Ascending };
+        let search = RowSearch { search: self.view.key.query(ranges, order), after, through, count_max };
         let answer = self.rows.reader.search_rows(&self.view.stored, search).await.map_err(SelectError::Read)?;
         let answer =
             answer.ok_or_else(|| Refusal::from(Reason::rule("the materialized view", "was dropped meanwhile")))?;
-        let mut leading = Leading::new(count_max, if is_reverse { Order::Descending } else { Order::Ascending });
+        let mut leading = Leading::new(count_max, order);
         answer.candidates.iter().for_each(|candidate| leading.add(candidate.key.as_bytes()));
         let is_cut = leading.is_full();
         Ok((leading.into_terms(), is_cut))
@@ -274,7 +275,8 @@ impl<'a, 'r, R: Reader> Gathering<'a, 'r, R> {
     async fn read_row(&self, (key, row): &(PartitionKey, ClusteringKey)) -> Result<Piece, SelectError<R::Error>> {
         let table = &self.view.stored;
         let selection = one_row((!table.clustering.is_empty()).then_some(row), false);
-        let answer = self.rows.reader.read_rows(table, key.clone(), selection).await.map_err(SelectError::Read)?;
+        let answer =
+            self.rows.reader.read_rows(table, key.clone(), selection, None).await.map_err(SelectError::Read)?;
         Ok(Piece {
             key: key.clone(),
             content: Content::Stored(answer.partition),

@@ -11,13 +11,17 @@ use crate::{
 };
 use kula_actor::Reply;
 use kula_coordinator::{
-    Change, ClientDate, CoordinatorError, Coordinators, Read, ReadAnswer, ReadRows, RowSelection, RowsAnswer, Scan,
-    ScanAnswer, ScanRows, ScanRowsAnswer, SearchAnswer, SearchRows, TombstoneCount, Write,
+    Change, ClientDate, CoordinatorError, Coordinators, Counted, IndexSearch, KeyRead, KeyWrite, KeysScan, ReadAnswer,
+    ReadForm, RowSelection, RowsAnswer, RowsScan, ScanAnswer, ScanRowsAnswer, SearchAnswer, Tombstones,
 };
 use kula_crdt::{Options, Target};
 use kula_schema::Table;
 use kula_types::{Consistency, Mono, PartitionKey, Timestamp};
-use std::{cell::RefCell, sync::Arc, time::Duration};
+use std::{
+    cell::{Cell, RefCell},
+    sync::Arc,
+    time::Duration,
+};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 #[derive(Clone, Copy)]
@@ -34,7 +38,7 @@ pub struct Cluster<'a> {
     /// The memory of the page; None unless a page of a `SELECT` is read.
     pub page_memory: Option<&'a RefCell<Option<kula_resources::Grant>>>,
     /// The tombstones that the page's reads pass; None unless a page of a `SELECT` is read.
-    pub tombstones: Option<&'a TombstoneCount>,
+    pub tombstones: Option<&'a Cell<usize>>,
     /// The end of `USING TIMEOUT`, which is the deadline of all requests of the statement.
     pub until: Option<Mono>,
 }
@@ -67,8 +71,16 @@ impl<'a> Cluster<'a> {
         self.until.unwrap_or_else(|| self.coordinators().clock().mono().after(timeout))
     }
 
-    pub(super) fn tombstones(&self) -> TombstoneCount {
-        self.tombstones.cloned().unwrap_or_default()
+    fn tombstones(&self) -> Tombstones {
+        if self.tombstones.is_some() { Tombstones::Counted } else { Tombstones::Dropped }
+    }
+
+    /// The page of an answer, whose tombstones are added to those of the statement.
+    fn count<T>(&self, answer: Counted<T>) -> T {
+        if let Some(sum) = self.tombstones {
+            sum.set(sum.get() + answer.tombstones);
+        }
+        answer.page
     }
 
     /// Refuses a further read once `USING TIMEOUT` has run out.
@@ -97,19 +109,9 @@ impl<'a> Cluster<'a> {
         let change = Change::Rows(changes);
         let traced = self.trace.map(|trace| (trace, table.clone()));
         let send = |deadline, reply| {
-            let write = Write {
-                table,
-                key,
-                change,
-                context: None,
-                timestamp,
-                ttl: None,
-                op_id: None,
-                consistency,
-                deadline,
-                reply,
-            };
-            self.coordinators().write(write);
+            let mut write = KeyWrite::new(table, key, change, consistency, deadline, reply);
+            write.timestamp = timestamp;
+            self.coordinators().write_key(write);
         };
         let answer = self.ask(self.coordinators().config().write_timeout, send).await;
         if let Some((trace, table)) = traced {
@@ -235,15 +237,6 @@ impl Reader for Cluster<'_> {
         grown.map_err(|full| self.failed(&Failure::TooManyLargePages(full)))
     }
 
-    async fn read_rows(
-        &self,
-        table: &Arc<Table>,
-        key: PartitionKey,
-        selection: RowSelection,
-    ) -> Result<RowsAnswer, ErrorMessage> {
-        self.read_columns(table, key, selection, None).await
-    }
-
     async fn has_crowded_itself(&self, error: &ErrorMessage) -> bool {
         let is_overloaded = error.kind == crate::protocol::ErrorKind::Overloaded;
         if is_overloaded {
@@ -252,7 +245,7 @@ impl Reader for Cluster<'_> {
         is_overloaded
     }
 
-    async fn read_columns(
+    async fn read_rows(
         &self,
         table: &Arc<Table>,
         key: PartitionKey,
@@ -265,11 +258,13 @@ impl Reader for Cluster<'_> {
             Box::pin(self.read_rows_serially(table, key, selection, serial)).await
         } else {
             let send = |deadline, reply| {
-                let read = ReadRows { table: table.clone(), key, selection, consistency: self.level, deadline, reply };
-                self.coordinators().read_columns(read, columns.cloned(), self.tombstones());
+                let mut read = KeyRead::new(table.clone(), key, ReadForm::Rows(selection, reply), self.level, deadline);
+                (read.columns, read.tombstones) = (columns.cloned(), self.tombstones());
+                self.coordinators().read_key(read);
             };
             self.read(send).await
         };
+        let answer = answer.map(|answer| self.count(answer));
         if let Some(trace) = self.trace {
             trace.note("read", table, answer.as_ref().map(|answer| (answer.timing, &answer.replicas[..])));
         }
@@ -283,22 +278,14 @@ impl Reader for Cluster<'_> {
     async fn scan_rows(&self, table: &Arc<Table>, scan: RowScan) -> Result<ScanRowsAnswer, ErrorMessage> {
         let RowScan { from, through, rows_max, rows_of_partition_max, bytes_max, has_statics } = scan;
         let send = |deadline, reply| {
-            let scan = ScanRows {
-                table: table.clone(),
-                from,
-                through,
-                rows_max,
-                rows_of_partition_max,
-                bytes_max,
-                has_statics,
-                consistency: self.level,
-                deadline,
-                reply,
-            };
-            self.coordinators().scan_rows_counting(scan, self.tombstones());
+            let mut scan = RowsScan::new(table.clone(), from, through, self.level, deadline, reply);
+            (scan.rows_max, scan.rows_of_partition_max) = (rows_max, rows_of_partition_max);
+            (scan.bytes_max, scan.has_statics) = (bytes_max, has_statics);
+            scan.tombstones = self.tombstones();
+            self.coordinators().list_rows(scan);
         };
         let _turn = self.turn_to_scan().await?;
-        let answer = self.read(send).await;
+        let answer = self.read(send).await.map(|answer| self.count(answer));
         if let Some(trace) = self.trace {
             trace.note("scan", table, answer.as_ref().map(|answer| (answer.timing, &[][..])));
         }
@@ -322,17 +309,9 @@ impl Reader for Cluster<'_> {
         loop {
             let send = |deadline, reply| {
                 let (RowSearch { search, after, through, count_max }, consistency) = (search.clone(), self.level);
-                let search = SearchRows {
-                    table: table.clone(),
-                    search,
-                    after,
-                    through,
-                    count_max,
-                    consistency,
-                    deadline,
-                    reply,
-                };
-                self.coordinators().search_rows(search);
+                let mut search = IndexSearch::new(table.clone(), search, count_max, consistency, deadline, reply);
+                (search.after, search.through) = (after, through);
+                self.coordinators().search(search);
             };
             let turn = self.turn_among(&self.connection.shared.searches).await?;
             let answer = self.read(send).await;
@@ -372,15 +351,9 @@ impl Reader for Cluster<'_> {
         }
         let send = |deadline, reply| {
             let (table, consistency) = (table.clone(), self.level);
-            self.coordinators().read(Read {
-                table,
-                key,
-                context: None,
-                resolve_lww: true,
-                consistency,
-                deadline,
-                reply,
-            });
+            let mut read = KeyRead::new(table, key, ReadForm::Whole(reply), consistency, deadline);
+            read.resolve_lww = true;
+            self.coordinators().read_key(read);
         };
         let answer = self.read(send).await;
         if let Some(trace) = self.trace {
@@ -397,7 +370,9 @@ impl Reader for Cluster<'_> {
     ) -> Result<ScanAnswer, ErrorMessage> {
         let send = |deadline, reply| {
             let (table, consistency) = (table.clone(), self.level);
-            self.coordinators().scan(Scan { table, after, limit, resolve_lww: true, consistency, deadline, reply });
+            let mut scan = KeysScan::new(table, after, limit, consistency, deadline, reply);
+            scan.resolve_lww = true;
+            self.coordinators().list_keys(scan);
         };
         let _turn = self.turn_to_scan().await?;
         let answer = self.read(send).await;

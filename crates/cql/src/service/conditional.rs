@@ -15,7 +15,7 @@ use crate::{
     term::Context,
 };
 use kula_coordinator::{
-    Change, CoordinatorError, ReadAnswer, RowChange, RowSelection, RowsAnswer, limits::ROWS_ANSWER_BYTES_MAX,
+    Change, CoordinatorError, Counted, ReadAnswer, RowChange, RowSelection, RowsAnswer, limits::ROWS_ANSWER_BYTES_MAX,
 };
 use kula_lattice::{PartitionView, Slice};
 use kula_paxos::{Condition, Decide, Decided, Report, Rows, Serial, State, Update};
@@ -109,7 +109,7 @@ async fn first_rows(
         bytes_max,
         has_statics: false,
     };
-    let answer = cluster.read_rows(table, key.clone(), selection).await?;
+    let answer = cluster.read_rows(table, key.clone(), selection, None).await?;
     Ok(answer.partition.view(answer.visible_at, None))
 }
 
@@ -152,13 +152,12 @@ impl Cluster<'_> {
         key: PartitionKey,
         selection: RowSelection,
         serial: Serial,
-    ) -> Result<RowsAnswer, Failure> {
+    ) -> Result<Counted<RowsAnswer>, Failure> {
         let _turn = self.connection.turns.acquire().await;
         self.check_time()?;
         let (paxos, deadline) =
             (&self.connection.shared.parts.paxos, self.deadline(self.coordinators().config().read_timeout));
-        let (answer, phases) =
-            paxos.read_rows_counting(table, key, selection, serial, deadline, &self.tombstones()).await?;
+        let (answer, phases) = paxos.read_page(table, key, selection, serial, deadline).await?;
         self.trace.inspect(|trace| trace.note_phases(&phases));
         Ok(answer)
     }

@@ -37,7 +37,6 @@ use crate::{
 use bytes::Bytes;
 use bytestring::ByteString;
 use kula_access::{AccessError, Permission};
-use kula_coordinator::TombstoneCount;
 use kula_operator::codes;
 use kula_types::Timestamp;
 use std::{cell::RefCell, net::SocketAddr, rc::Rc, sync::Arc};
@@ -314,7 +313,7 @@ impl Request {
         parameters: &QueryParameters,
     ) -> Result<QueryResult, ErrorMessage> {
         let memory = RefCell::new(None);
-        let (bound, tombstones) = (bind(statement, &parameters.values)?, TombstoneCount::counting());
+        let (bound, tombstones) = (bind(statement, &parameters.values)?, std::cell::Cell::new(0));
         let cluster = self.within(self.cluster(&parameters.options)?, statement.timeout(&bound)?);
         let cluster = Cluster { page_memory: Some(&memory), tombstones: Some(&tombstones), ..cluster };
         let table = match &plan.table.source {

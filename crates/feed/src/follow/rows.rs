@@ -9,7 +9,9 @@ use crate::{
 };
 use futures::future::join_all;
 use kula_actor::{Lost, Reply};
-use kula_coordinator::{CoordinatorError, Monotonic, Read, ReadRows, ReplicaOutcome, ReplicaReport, RowSelection};
+use kula_coordinator::{
+    CoordinatorError, Counted, KeyRead, Monotonic, ReadForm, ReplicaOutcome, ReplicaReport, RowSelection,
+};
 use kula_kv::PresentError;
 use kula_lattice::{Join, Partition, Slice};
 use kula_resources::Grant;
@@ -221,7 +223,7 @@ impl Reader {
         };
         let (table, key, consistency) = (self.renderer.table.clone(), target.key.clone(), self.level);
         let (deadline, terms) = (self.feeds.mono().after(limits::READ_TIMEOUT), Monotonic::including(witness));
-        if table.kind == TableKind::Causal {
+        let form = if table.kind == TableKind::Causal {
             let rows = |kula_coordinator::ReadAnswer { partition, visible_at, replicas, .. }| Rows {
                 partition,
                 visible_at,
@@ -230,8 +232,7 @@ impl Reader {
             };
             let reply =
                 Reply::new(move |answer: Result<Result<_, _>, Lost>| finish(answer.map(|answer| answer.map(rows))));
-            let read = Read { table, key, context: None, resolve_lww: false, consistency, deadline, reply };
-            self.feeds.coordinators.read_monotonic(read, terms);
+            ReadForm::Whole(reply)
         } else {
             let slices = match &target.part {
                 Part::Row(_) if table.clustering.is_empty() => vec![Slice::all()],
@@ -242,18 +243,17 @@ impl Reader {
             let (rows_max, bytes_max, has_statics) =
                 (limits::ROWS_OF_A_READ, limits::BYTES_OF_A_READ, slices.is_empty());
             let selection = RowSelection { slices, is_reverse: false, from, rows_max, bytes_max, has_statics };
-            let rows = |kula_coordinator::RowsAnswer { partition, visible_at, next, replicas, .. }| Rows {
-                partition,
-                visible_at,
-                next,
-                replicas,
+            let rows = |Counted { page, .. }| {
+                let kula_coordinator::RowsAnswer { partition, visible_at, next, replicas, .. } = page;
+                Rows { partition, visible_at, next, replicas }
             };
             let reply =
                 Reply::new(move |answer: Result<Result<_, _>, Lost>| finish(answer.map(|answer| answer.map(rows))));
-            self.feeds
-                .coordinators
-                .read_rows_monotonic(ReadRows { table, key, selection, consistency, deadline, reply }, terms);
-        }
+            ReadForm::Rows(selection, reply)
+        };
+        let mut read = KeyRead::new(table, key, form, consistency, deadline);
+        (read.monotonic, read.is_metered) = (Some(terms), false);
+        self.feeds.coordinators.read_key(read);
         answer.await.map_err(|lost| lost.to_string())?
     }
 }

@@ -8,7 +8,7 @@ use crate::{
     machine::{Part, Span, Target},
 };
 use kula_actor::Reply;
-use kula_coordinator::{ScanPosition, ScanRows, ScanRowsAnswer, TombstoneCount};
+use kula_coordinator::{RowsScan, ScanPosition, ScanRowsAnswer, Tombstones};
 use kula_resources::Work;
 use kula_types::{ClusteringKey, Mono, Token};
 
@@ -82,23 +82,15 @@ impl Feed {
         let table = self.reader.renderer.table.clone();
         let (reply, answer) = Reply::pair();
         let shows_writes = self.scope.form == Form::Writes;
-        let scan = ScanRows {
-            table: table.clone(),
-            from,
-            through: self.scope.last_token,
-            rows_max: limits::SNAPSHOT_KEYS,
-            rows_of_partition_max: if shows_writes { usize::MAX } else { 1 },
-            bytes_max: limits::WINDOW_BYTES,
-            has_statics: true,
-            consistency: self.reader.level,
-            deadline: self.feeds.mono().after(limits::READ_TIMEOUT),
-            reply,
-        };
+        let deadline = self.feeds.mono().after(limits::READ_TIMEOUT);
+        let mut scan = RowsScan::new(table.clone(), from, self.scope.last_token, self.reader.level, deadline, reply);
+        (scan.rows_max, scan.bytes_max, scan.has_statics) = (limits::SNAPSHOT_KEYS, limits::WINDOW_BYTES, true);
+        scan.rows_of_partition_max = if shows_writes { usize::MAX } else { 1 };
         // A copy without the tombstones would show later writes that have older timestamps.
-        let tombstones = if shows_writes { TombstoneCount::keeping() } else { TombstoneCount::default() };
-        self.feeds.coordinators.scan_rows_counting(scan, tombstones);
+        scan.tombstones = if shows_writes { Tombstones::Kept } else { Tombstones::Dropped };
+        self.feeds.coordinators.list_rows(scan);
         let ScanRowsAnswer { entries, next, .. } =
-            answer.await.map_err(|lost| lost.to_string())?.map_err(|error| error.to_string())?;
+            answer.await.map_err(|lost| lost.to_string())?.map_err(|error| error.to_string())?.page;
         let mut targets = Vec::new();
         for entry in entries {
             if shows_writes {

@@ -12,7 +12,7 @@ use crate::{
 use bytes::Bytes;
 use futures::{FutureExt, future::ready};
 use kula_actor::{FanIn, Lost, Reply};
-use kula_coordinator::{Change, CoordinatorError, Delta, DeltaKind, Write};
+use kula_coordinator::{Change, CoordinatorError, Delta, DeltaKind, KeyWrite};
 use kula_lattice::{Mutation, Slice, SliceLimit, SlicePage};
 use kula_placement::Ring;
 use kula_replica::{Fence, Origin, RangePage, ReplicaError, ReplicaOp, ReplicaRequest, SchemaState};
@@ -181,19 +181,7 @@ impl Host for NodeHost {
         let Replicate { table, key, delta, seal, level: consistency, deadline } = write;
         let change = Change::Delta(Box::new(Delta { partition: delta, kind: DeltaKind::Strict(seal) }));
         let (reply, answer) = Reply::pair();
-        let write = Write {
-            table,
-            key,
-            change,
-            context: None,
-            timestamp: None,
-            ttl: None,
-            op_id: None,
-            consistency,
-            deadline,
-            reply,
-        };
-        self.parts().coordinators.write(write);
+        self.parts().coordinators.write_key(KeyWrite::new(table, key, change, consistency, deadline, reply));
         Box::pin(answer.map(|answer| answer.unwrap_or(Err(CoordinatorError::Stopping)).map(drop)))
     }
 

@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{net::ProcessId, time::stamp, world::World};
 use kula_clock::Random;
-use kula_coordinator::{RowAction, RowChange, ScanPosition, ScanRows, ScanRowsAnswer, above_truncates, machine::Event};
+use kula_coordinator::{RowAction, RowChange, RowsScan, ScanPosition, ScanRowsAnswer, above_truncates, machine::Event};
 use kula_cql::{
     batch_log::{Cluster, Durability, Slot, Slots, carry_out, carry_out_again, record_in},
     modify::PartitionWrite,
@@ -159,23 +159,12 @@ impl RowClients {
     /// Lets a node carry out the batches in these tokens of the log, however young: their age only saves work.
     pub fn search_log(&mut self, world: &mut World, machine: usize, tokens: RangeInclusive<Token>) {
         let (request, table) = (self.own_request(machine, Consistency::Quorum), table(world, BATCH_LOG));
-        let reply = self.reply(request.number, move |answer| CoordinatorAnswer::Log(machine, answer));
+        let reply = self.page_reply(request.number, move |answer| CoordinatorAnswer::Log(machine, answer));
         self.batches.searches += 1;
-        request.hand_over(world, None, |submitted, deadline| Event::ScanRows {
-            tombstones: Default::default(),
-            scan: ScanRows {
-                table,
-                from: ScanPosition::From(*tokens.start()),
-                through: *tokens.end(),
-                rows_max: usize::MAX,
-                rows_of_partition_max: usize::MAX,
-                bytes_max: usize::MAX,
-                has_statics: false,
-                consistency: request.level,
-                deadline,
-                reply,
-            },
-            submitted,
+        request.hand_over(world, None, |submitted, deadline| {
+            let from = ScanPosition::From(*tokens.start());
+            let scan = RowsScan::new(table, from, *tokens.end(), request.level, deadline, reply);
+            Event::ScanRows { scan, submitted }
         });
     }
 

@@ -25,7 +25,9 @@ use crate::{
 use batches::Batches;
 use kula_actor::{Lost, Reply};
 use kula_clock::Random;
-use kula_coordinator::{CoordinatorError, RowsAnswer, ScanRowsAnswer, SearchAnswer, WriteAnswer, machine::Event};
+use kula_coordinator::{
+    CoordinatorError, Counted, RowsAnswer, ScanRowsAnswer, SearchAnswer, WriteAnswer, machine::Event,
+};
 use kula_placement::Mode;
 use kula_schema::Table;
 use kula_types::{Consistency, Mono, PartitionKey};
@@ -157,6 +159,15 @@ impl RowClients {
     fn own_request(&mut self, machine: usize, level: Consistency) -> Request {
         self.next_number += 1;
         Request { number: self.next_number, machine, level, within: 5 * crate::time::SECOND }
+    }
+
+    /// As `reply`, for a page of rows whose figures do not matter.
+    fn page_reply<T: Send + 'static>(
+        &self,
+        number: usize,
+        wrap: impl FnOnce(CoordinatorResult<T>) -> CoordinatorAnswer + Send + 'static,
+    ) -> Reply<Result<Counted<T>, CoordinatorError>> {
+        self.reply(number, move |answer: CoordinatorResult<Counted<T>>| wrap(answer.map(|it| it.page)))
     }
 
     fn reply<T: Send + 'static>(

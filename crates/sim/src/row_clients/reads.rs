@@ -14,7 +14,9 @@ use crate::{
     world::World,
 };
 use kula_clock::Random;
-use kula_coordinator::{ReadRows, RowSelection, RowsAnswer, ScanPosition, ScanRows, ScanRowsAnswer, machine::Event};
+use kula_coordinator::{
+    KeyRead, ReadForm, RowSelection, RowsAnswer, RowsScan, ScanPosition, ScanRowsAnswer, machine::Event,
+};
 use kula_lattice::{Partition, Slice};
 use kula_placement::Partitioner;
 use kula_types::{ClusteringKey, Consistency, DecoratedKey, PartitionKey, Timestamp, Token};
@@ -24,7 +26,7 @@ use std::{
     time::Duration,
 };
 
-/// A client's selection for a scan: the fields of `ScanRows` with these names.
+/// A client's selection for a scan: the fields of `RowsScan` with these names.
 #[derive(Clone, Debug)]
 struct ScanSelection {
     from: ScanPosition,
@@ -183,11 +185,9 @@ impl RowClients {
         self.reads
             .pages
             .insert(number, OperationState::new(world, request, client, selection.clone(), vec![key.clone()]));
-        let reply = self.reply(number, CoordinatorAnswer::Page);
-        request.hand_over(world, Some(&key.1.clone()), |submitted, deadline| Event::ReadRows {
-            columns: None,
-            tombstones: Default::default(),
-            read: ReadRows { table, key: key.1, selection, consistency, deadline, reply },
+        let reply = self.page_reply(number, CoordinatorAnswer::Page);
+        request.hand_over(world, Some(&key.1.clone()), |submitted, deadline| Event::Read {
+            read: KeyRead::new(table, key.1, ReadForm::Rows(selection, reply), consistency, deadline),
             submitted,
         });
     }
@@ -297,23 +297,13 @@ impl RowClients {
             .line(world.now, || format!("op {number}: scan at n{}, {consistency:?}: {selection:?}", machine + 1));
         let keys = world.oracle.keys.keys().filter(|(of, _)| *of == table.id).cloned().collect();
         self.reads.scans.insert(number, OperationState::new(world, request, Some(client), selection.clone(), keys));
-        let reply = self.reply(number, CoordinatorAnswer::Scan);
+        let reply = self.page_reply(number, CoordinatorAnswer::Scan);
         let ScanSelection { from, through, rows_max, rows_of_partition_max, bytes_max, has_statics } = selection;
-        request.hand_over(world, None, |submitted, deadline| Event::ScanRows {
-            tombstones: Default::default(),
-            scan: ScanRows {
-                table,
-                from,
-                through,
-                rows_max,
-                rows_of_partition_max,
-                bytes_max,
-                has_statics,
-                consistency,
-                deadline,
-                reply,
-            },
-            submitted,
+        request.hand_over(world, None, |submitted, deadline| {
+            let mut scan = RowsScan::new(table, from, through, consistency, deadline, reply);
+            (scan.rows_max, scan.rows_of_partition_max) = (rows_max, rows_of_partition_max);
+            (scan.bytes_max, scan.has_statics) = (bytes_max, has_statics);
+            Event::ScanRows { scan, submitted }
         });
     }
 

@@ -18,7 +18,7 @@ use bytes::Bytes;
 use kula_actor::Reply;
 use kula_catalog::Command;
 use kula_clock::Random;
-use kula_coordinator::{SearchAnswer, SearchRows, machine::Event};
+use kula_coordinator::{IndexSearch, SearchAnswer, machine::Event};
 use kula_index::{Index, Place, Source};
 use kula_lattice::{CellId, Partition};
 use kula_schema::{IndexDefinition, IndexPart, Table, TableChange};
@@ -89,10 +89,11 @@ impl RowClients {
         self.searches.going.insert(number, OperationState::new(world, request, Some(client), selection.clone(), keys));
         let reply = self.reply(number, CoordinatorAnswer::Search);
         let Selection { index, values, after, through, count_max } = selection;
-        let search = index.between(Bound::Included(&values.start), Bound::Excluded(&values.end));
-        request.hand_over(world, None, |submitted, deadline| Event::SearchRows {
-            search: SearchRows { table, search, after, through, count_max, consistency, deadline, reply },
-            submitted,
+        let query = index.query_between(Bound::Included(&values.start), Bound::Excluded(&values.end));
+        request.hand_over(world, None, |submitted, deadline| {
+            let mut search = IndexSearch::new(table, query, count_max, consistency, deadline, reply);
+            (search.after, search.through) = (after, through);
+            Event::SearchRows { search, submitted }
         });
     }
 }

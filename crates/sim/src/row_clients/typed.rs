@@ -8,8 +8,8 @@ use super::{
 use crate::{net::ProcessId, time::stamp, world::World};
 use kula_clock::Random;
 use kula_coordinator::{
-    self as coordinator, Applied, CoordinatorError, Delta, DeltaKind, ReadRows, RowSelection, RowsAnswer, Write,
-    WriteAnswer, machine::Event,
+    self as coordinator, Applied, CoordinatorError, Delta, DeltaKind, KeyRead, KeyWrite, ReadForm, RowSelection,
+    RowsAnswer, WriteAnswer, machine::Event,
 };
 use kula_crdt::{Cluster, Context, CrdtError, FoldOutcome, Minter, Operation, Page, Target};
 use kula_fault::inside;
@@ -367,11 +367,9 @@ impl RowClients {
         match asked {
             Asked::Read(selection, slot) => {
                 self.typed.reads.insert(number, slot);
-                let reply = self.reply(number, CoordinatorAnswer::Page);
-                request.hand_over(world, Some(&key.clone()), |submitted, deadline| Event::ReadRows {
-                    columns: None,
-                    tombstones: Default::default(),
-                    read: ReadRows { table, key, selection, consistency, deadline, reply },
+                let reply = self.page_reply(number, CoordinatorAnswer::Page);
+                request.hand_over(world, Some(&key.clone()), |submitted, deadline| Event::Read {
+                    read: KeyRead::new(table, key, ReadForm::Rows(selection, reply), consistency, deadline),
                     submitted,
                 });
             }
@@ -391,9 +389,7 @@ impl RowClients {
                 let (reply, change) =
                     (self.reply(number, CoordinatorAnswer::Write), coordinator::Change::Delta(delta.into()));
                 request.hand_over(world, Some(&key.clone()), |submitted, deadline| {
-                    let (context, timestamp, ttl, op_id) = (None, None, None, None);
-                    let write =
-                        Write { table, key, change, context, timestamp, ttl, op_id, consistency, deadline, reply };
+                    let write = KeyWrite::new(table, key, change, consistency, deadline, reply);
                     Event::Write { write, submitted }
                 });
             }

@@ -11,7 +11,7 @@ use crate::{
     world::World,
 };
 use kula_clock::Random;
-use kula_coordinator::{Applied, Change, ClientDate, CoordinatorError, Write, WriteAnswer, machine::Event};
+use kula_coordinator::{Applied, Change, ClientDate, CoordinatorError, KeyWrite, WriteAnswer, machine::Event};
 use kula_cql::modify::PartitionWrite;
 use kula_lattice::Partition;
 use kula_types::Timestamp;
@@ -163,8 +163,8 @@ impl RowClients {
         self.writes.going.insert(number, going);
         let (reply, change) = (self.reply(number, CoordinatorAnswer::Write), Change::Rows(changes));
         request.hand_over(world, Some(&key.clone()), |submitted, deadline| {
-            let (context, op_id) = (None, None);
-            let write = Write { table, key, change, context, timestamp, ttl, op_id, consistency, deadline, reply };
+            let mut write = KeyWrite::new(table, key, change, consistency, deadline, reply);
+            (write.timestamp, write.ttl) = (timestamp, ttl);
             Event::Write { write, submitted }
         });
     }

@@ -5,11 +5,11 @@ use crate::{
     fixture::{Coordinator, node, refusal, ring, table},
     limits::SCAN_HEDGE_AFTER,
     machine::{Effect, Event, ReplicaAnswer},
-    messages::SearchRows,
+    messages::IndexSearch,
 };
 use kula_actor::Reply;
 use kula_clock::Random;
-use kula_index::{CandidatePage, IndexId, Search, Wanted};
+use kula_index::{CandidatePage, IndexId, IndexQuery, Order, Sought};
 use kula_placement::ReadRepair;
 use kula_replica::{ReplicaOp, Response, SearchSpan};
 use kula_types::{Consistency, DecoratedKey, Map, NodeId, PartitionKey, Token};
@@ -54,9 +54,12 @@ fn search(
     consistency: Consistency,
     fates: &Map<NodeId, Fate>,
 ) -> (Option<Vec<DecoratedKey>>, usize) {
-    let search = SearchRows {
+    let search = IndexSearch {
         table: table("lww"),
-        search: Search { index: IndexId(1), wanted: Wanted::Terms(vec![vec![0xfe]..vec![0xff]]) },
+        query: IndexQuery::new(
+            IndexId(1),
+            Sought::View { ranges: vec![vec![0xfe]..vec![0xff]], order: Order::Ascending },
+        ),
         after: DecoratedKey::before(Token::MIN),
         through: Token::MAX,
         count_max: 1_000,

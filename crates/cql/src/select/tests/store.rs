@@ -19,7 +19,7 @@ use kula_coordinator::{
     ReadAnswer, RowSelection, RowsAnswer, ScanAnswer, ScanEntry, ScanPosition, ScanRowsAnswer, SearchAnswer, Timing,
     shown_siblings,
 };
-use kula_index::{Entry, Form, Nearest, Probe, Wanted, put_place};
+use kula_index::{Entry, Form, Nearest, Probe, Sought, put_place};
 use kula_lattice::{Cell, CellId, Context as Seen, EncodedRow, Join, NewSibling, Partition, RowsBuilder, Slice};
 use kula_placement::Partitioner;
 use kula_schema::Table;
@@ -303,15 +303,22 @@ impl Store {
 impl Reader for Store {
     type Error = Infallible;
 
+    /// Drops the other columns of every row, so that all tests of `SELECT` fail if a plan names too few.
     async fn read_rows(
         &self,
         table: &Arc<Table>,
         key: PartitionKey,
         selection: RowSelection,
+        columns: Option<&kula_lattice::Columns>,
     ) -> Result<RowsAnswer, Infallible> {
         assert!(selection.rows_max > 0 && selection.slices.windows(2).all(|pair| pair[0].common(&pair[1]).is_void()));
         let mut row_budget = self.begin(Read::Rows(selection.clone()));
-        let (partition, next) = self.gather(&self.partition(table, key), &selection, &mut row_budget);
+        let (mut partition, next) = self.gather(&self.partition(table, key), &selection, &mut row_budget);
+        if let Some(columns) = columns.filter(|_| !table.has_entries()) {
+            let mut narrowed = partition.clone();
+            narrowed.narrow(&kula_lattice::Columns::above(columns.ids().to_vec(), 0));
+            partition = narrowed.without_traces(self.now, true).unwrap_or(partition);
+        }
         let timing = Timing::default();
         Ok(RowsAnswer {
             partition,
@@ -323,23 +330,6 @@ impl Reader for Store {
             replicas: Vec::new(),
             timing,
         })
-    }
-
-    /// Drops the other columns of every row, so that all tests of `SELECT` fail if a plan names too few.
-    async fn read_columns(
-        &self,
-        table: &Arc<Table>,
-        key: PartitionKey,
-        selection: RowSelection,
-        columns: Option<&kula_lattice::Columns>,
-    ) -> Result<RowsAnswer, Infallible> {
-        let mut answer = self.read_rows(table, key, selection).await?;
-        if let Some(columns) = columns.filter(|_| !table.has_entries()) {
-            let mut narrowed = answer.partition.clone();
-            narrowed.narrow(&kula_lattice::Columns::above(columns.ids().to_vec(), 0));
-            answer.partition = narrowed.without_traces(self.now, true).unwrap_or(answer.partition);
-        }
-        Ok(answer)
     }
 
     async fn scan_rows(&self, table: &Arc<Table>, scan: RowScan) -> Result<ScanRowsAnswer, Infallible> {
@@ -383,12 +373,11 @@ impl Reader for Store {
         RowSearch { search, after, through, count_max }: RowSearch,
     ) -> Result<Option<SearchAnswer>, Infallible> {
         let budget = self.begin(Read::Search);
-        if let Some(order) = search.view_order() {
+        if let Sought::View { ref ranges, order } = search.sought {
             let (_, view) = table.views().find(|(_, it)| it.definition.index_id() == search.index).unwrap();
             let (key, mut leading) =
                 (table.view_key(view, Partitioner::function_of), kula_index::Leading::new(count_max, order));
-            let Wanted::Terms(ranges) = &search.wanted else { unreachable!() };
-            let is_wanted = |term: &[u8]| ranges.iter().any(|it| (*it.start <= *term) != (*it.end <= *term));
+            let is_wanted = |term: &[u8]| ranges.iter().any(|it| *it.start <= *term && *term < *it.end);
             let own = self
                 .versions
                 .iter()
@@ -409,15 +398,16 @@ impl Reader for Store {
                 let mut place = Vec::new();
                 put_place(entry.key, entry.row, &mut place);
                 let place = DecoratedKey::new(id.token, PartitionKey(place.into()));
-                index.extract(entry, &mut Vec::new(), |bytes| match (&search.wanted, index.form) {
+                index.extract(entry, &mut Vec::new(), |bytes| match (&search.sought, index.form) {
                     _ if place <= after => {}
-                    (Wanted::Terms(ranges), _) => {
+                    (Sought::Terms(ranges), _) => {
                         first.extend(ranges.iter().any(|range| range.contains(&bytes.to_vec())).then(|| place.clone()))
                     }
-                    (Wanted::Nearest(vector), Form::Vectors(similarity)) => {
+                    (Sought::Nearest(vector), Form::Vectors(similarity)) => {
                         nearest.add(Probe::new(similarity, vector).unwrap().score(bytes), place.clone())
                     }
-                    (Wanted::Nearest(_), Form::Terms(_)) => panic!("{index:?} has no vectors"),
+                    (Sought::View { .. }, _) => unreachable!(),
+                    (Sought::Nearest(_), Form::Terms(_)) => panic!("{index:?} has no vectors"),
                 });
             }
         }
