@@ -4,9 +4,13 @@
 from __future__ import annotations
 
 import argparse
+import http.client
+import itertools
 import json
 import os
+import random
 import ssl
+import struct
 import subprocess
 import tempfile
 import threading
@@ -14,7 +18,7 @@ import time
 from collections import Counter
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager
+from contextlib import ExitStack, closing, contextmanager, suppress
 from functools import partial
 from pathlib import Path
 
@@ -26,6 +30,11 @@ AUTH_RESPONSE = 0x0F
 ELEMENT_BYTES = 4_096
 READERS = 16
 CROWD = 400
+FEEDS = 64
+SEARCHERS = 6
+VECTORS, DIMENSIONS = 20_000, 128
+WHOLE = "collection_count(m)"
+LOADED = "kula_load.blobs"
 SMALL_ROW = "SELECT name FROM kula_load.wide WHERE k = 0"
 # Protocol, operation and options of the loads that run at once.
 OVERLOADS = [
@@ -48,9 +57,9 @@ def repeated(works: dict[str, list[Callable[[], object]]], pause: float = 0) -> 
             try:
                 work()
                 outcome = name
-            except (Refused, OSError, subprocess.CalledProcessError) as error:
-                kind = "".join(it for it in str(error)[:70] if it.isprintable() and not it.isdigit())
-                outcome = f"{name} failed: {kind[:50]}"
+            except (Refused, OSError, subprocess.CalledProcessError, http.client.HTTPException) as error:
+                kind = "".join(it for it in str(error)[:130] if it.isprintable() and not it.isdigit())
+                outcome = f"{name} failed: {kind[:110]}"
                 time.sleep(0.01)
             with lock:
                 counts[outcome] += 1
@@ -95,10 +104,43 @@ def loopback_bytes() -> int:
     return int(Path("/proc/net/dev").read_text().partition("lo:")[2].split()[0])
 
 
-def held_by_messages(node: Node) -> int:
-    others = tuple(f'kula_memory_held_bytes{{account="{it}' for it in ["storage/mem", "storage/cache", "process"])
+def with_vectors(node: Node) -> str:
+    """Returns a search."""
+    server, draw = node.cql(), random.Random(1)
+    server.query(f"CREATE TABLE kula_load.vectors (k int PRIMARY KEY, v vector<float, {DIMENSIONS}>)")
+    server.query("CREATE INDEX ON kula_load.vectors (v) USING 'sai'")
+
+    def vector(key: int) -> list[bytes]:
+        return [number(key), struct.pack(f">{DIMENSIONS}f", *draw.randbytes(DIMENSIONS))]
+
+    server.load("INSERT INTO kula_load.vectors (k, v) VALUES (?, ?)", vector, VECTORS, 50)
+    search = f"SELECT k FROM kula_load.vectors ORDER BY v ANN OF {[1] * DIMENSIONS} LIMIT 100"
+    server.wait_for(search)
+    return search
+
+
+def accounts(node: Node) -> dict[str, int]:
     lines = [it for it in node.get("/metrics").splitlines() if it.startswith("kula_memory_held_bytes")]
-    return sum(int(it.split()[-1]) for it in lines if not it.startswith(others))
+    return {it.split('"')[1]: int(it.split()[-1]) for it in lines}
+
+
+def held_by_messages(node: Node) -> int:
+    others = ("storage/memtables", "storage/cache", "process")
+    return sum(held for name, held in accounts(node).items() if not name.startswith(others))
+
+
+def fullest_moments(nodes: list[Node], seconds: float) -> list[str]:
+    """Watches the nodes, and describes the accounts of each at the highest resident memory that was seen."""
+    end, fullest = time.monotonic() + seconds, {node.name: (0.0, "") for node in nodes}
+    while time.monotonic() < end:
+        for node in nodes:
+            resident, of_files = node.mebibytes(), node.mebibytes("RssFile")
+            if resident > fullest[node.name][0]:
+                with suppress(OSError):
+                    held = ", ".join(f"{name} {it >> 20}" for name, it in accounts(node).items() if it >> 20)
+                    fullest[node.name] = (resident, f"the binary {of_files:.0f}, {held}")
+        time.sleep(0.2)
+    return [f"{name} at {resident:.0f} MiB: {held}" for name, (resident, held) in fullest.items()]
 
 
 def row(options: argparse.Namespace) -> None:
@@ -109,7 +151,7 @@ def row(options: argparse.Namespace) -> None:
         for server in servers:
             server.settle()
         print("peak of the writes:", [round(server.peak_mebibytes()) for server in servers], "MiB")
-        for column, count in [("name", 1), ("name", READERS), ("collection_count(m)", READERS)]:
+        for column, count in [("name", 1), ("name", READERS), (WHOLE, 1), (WHOLE, READERS)]:
             large = readers(nodes, f"SELECT {column} FROM kula_load.wide WHERE k = 1")[:count]
             cpu, sent = sum(server.cpu() for server in servers), loopback_bytes()
             with repeated({"small": polite(nodes)}, pause=0.1) as small, repeated({"large": large}) as counts:
@@ -131,11 +173,16 @@ def overload(options: argparse.Namespace) -> None:
                 f"load {words.split(' ', 1)[1].partition(' --connections')[0]} --connections 4 --span 5m", protocol
             )
         with_large_row(nodes, 32)
+        search = with_vectors(first)
+        first.command("backup", "create", "--to", f"file://{store}")
+        first.command("table", "alter", LOADED, "--option", "cdc=true")
         served: Counter[str] = Counter()
+        seconds, copies, over = options.seconds or 300, itertools.count(), threading.Event()
+        turn = f"{min(20, seconds // 2)}s"
 
         def load(protocol: str, words: str) -> None:
             addresses = ",".join(f"{node.host}:{PORTS[protocol]}" for node in nodes)
-            run = [options.binary, "bench", "load", protocol, *words.split(), "--nodes", addresses, "--span", "20s"]
+            run = [options.binary, "bench", "load", protocol, *words.split(), "--nodes", addresses, "--span", turn]
             result = json.loads(subprocess.run(run, check=True, capture_output=True).stdout)
             name = f"{protocol} {words.partition(' --connections')[0]}"
             served.update({f"{name}: served": result["operations"], f"{name}: refused": result["errors"]})
@@ -143,18 +190,44 @@ def overload(options: argparse.Namespace) -> None:
         def repair() -> None:
             first.task("repair")
 
+        def restore_and_back_up() -> None:
+            """A cluster runs one of the two at a time."""
+            copy = f"copy_{next(copies)}"
+            first.command("backup", "restore", "--from", f"file://{store}", "--table", LOADED, "--as", copy)
+            served["restores"] += 1
+            first.cql().query(f"DROP TABLE kula_load.{copy}")
+            if not over.is_set():
+                first.command("backup", "create", "--to", f"file://{store}")
+                served["backups"] += 1
+
+        def follow() -> None:
+            with closing(http.client.HTTPConnection(first.host, PORTS["http"], timeout=60)) as connection:
+                connection.request("GET", f"/changes/{LOADED.replace('.', '/')}")
+                answer = connection.getresponse()
+                if answer.status != 200:
+                    over.wait(1)
+                    raise Refused(answer.read().decode())
+                while not over.is_set() and (part := answer.read1(1 << 20)):
+                    served["events of feeds"] += part.count(b'{"op":"upsert"')
+
         works: dict[str, list[Callable[[], object]]] = {
+            "feed": [follow] * FEEDS,
+            "vector search": readers(nodes, search)[:SEARCHERS],
             "turns of load": [partial(load, *each) for each in OVERLOADS],
-            "large row": readers(nodes, "SELECT collection_count(m) FROM kula_load.wide WHERE k = 1"),
+            "large row": readers(nodes, f"SELECT {WHOLE} FROM kula_load.wide WHERE k = 1"),
             "repair": [repair],
-            "backup": [partial(first.command, "backup", "create", "--to", f"file://{store}")],
+            "restore and backup": [restore_and_back_up],
         }
         status: list[Callable[[], object]] = [partial(node.get, "/v1/status") for node in nodes]
         servers = [node.cql() for node in nodes]
-        with repeated(works) as counts:
+        print("peak of the preparation:", [round(server.peak_mebibytes()) for server in servers], "MiB", flush=True)
+        with repeated(works) as counts, ExitStack() as ending:
+            ending.callback(over.set)
             with repeated({"polite": polite(nodes), "status": status}, pause=0.1) as small:
-                time.sleep(options.seconds or 300)
+                fullest = fullest_moments(nodes, seconds)
             show(small)
+            tries = sum(count for name, count in small.items() if name.startswith("polite"))
+            print(f"the polite client got {100 * small['polite'] / tries:.2f} % of its reads", *fullest, sep="\n")
             print("peak of the overload:", [round(server.peak_mebibytes()) for server in servers], "MiB", flush=True)
         print("peak:", [round(server.peak_mebibytes()) for server in servers], "MiB")
         show(counts + served)
