@@ -33,6 +33,7 @@ use std::process::ExitCode;
 
 fn main() -> ExitCode {
     kula_node::on_short_memory(allocator::return_memory_at_once);
+    kula_node::collect_freed_with(allocator::collect_freed);
     let parsed = command().try_get_matches().and_then(|matches| {
         let name = name_of(&matches);
         let mut arguments = cli::Arguments::from_arg_matches(&matches)?;

@@ -36,6 +36,7 @@ use config::{Layers as ConfigLayers, Loaded, load};
 use descriptors::Connections;
 use kula_clock::Clock;
 use kula_http::{HttpConfig, NodeHandles};
+pub use kula_resources::freed::collect_with as collect_freed_with;
 use kula_ring::{JoinHandle, Removed};
 use kula_types::span::millis;
 use signals::Stop;

@@ -22,6 +22,8 @@ use std::{
 const EVERY: Duration = Duration::from_secs(1);
 /// Readings of the resident memory in each interval. Overload can fill a small node within a second.
 const MEMORY_READINGS: u32 = 5;
+/// The same while the process holds over half of `node.memory`.
+const SHORT_MEMORY_READINGS: u32 = 20;
 /// Open files are counted one by one, so only once in this many intervals.
 const FILES_ONE_IN: u64 = 10;
 
@@ -99,14 +101,25 @@ impl Vitals {
                 self.manager.notify(&self.status(is_serving));
             }
             interval += 1;
-            for _ in 0..MEMORY_READINGS {
-                // Pages of the binary are left out, because the kernel drops them before it ends a process.
-                let anonymous = resident_bytes("RssAnon:").and_then(|bytes| usize::try_from(bytes).ok());
-                let (memory, bytes) = (self.registry.memory(), anonymous.unwrap_or(0));
-                memory.set_resident(bytes);
-                ON_SHORT_MEMORY.get().inspect(|tell| tell(bytes > memory.total() / 2));
-                tokio::time::sleep(EVERY / MEMORY_READINGS).await;
+            self.watch_memory().await;
+        }
+    }
+
+    /// Tells the accounts and the allocator the size of the process, for one interval.
+    async fn watch_memory(&self) {
+        let (memory, mut watched) = (self.registry.memory(), Duration::ZERO);
+        while watched < EVERY {
+            // Pages of the binary are left out, because the kernel drops them before it ends a process.
+            let bytes = resident_bytes("RssAnon:").and_then(|bytes| usize::try_from(bytes).ok()).unwrap_or(0);
+            let is_short = bytes > memory.total() / 2;
+            memory.set_resident(bytes);
+            ON_SHORT_MEMORY.get().inspect(|tell| tell(is_short));
+            if is_short {
+                kula_resources::freed::collect_everywhere();
             }
+            let pause = EVERY / if is_short { SHORT_MEMORY_READINGS } else { MEMORY_READINGS };
+            tokio::time::sleep(pause).await;
+            watched += pause;
         }
     }
 

@@ -72,6 +72,7 @@ impl Threads {
         arbiter.spawn_fn(move || {
             let _is_unnamed = rustix::thread::set_name(name).is_err();
         });
+        arbiter.spawn(kula_resources::freed::collect_on_demand());
         let thread = ActorThread::Arbiter(arbiter.handle());
         arbiters.push(arbiter);
         thread

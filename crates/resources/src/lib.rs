@@ -7,6 +7,8 @@ mod pacer;
 mod rate;
 
 pub use connections::{Bounds, Cut, Full, Slot, Slots};
-pub use memory::{Account, AccountReport, Accounts, ClientMemory, Grant, Memory, MemoryPlan, Size};
+pub use memory::{
+    Account, AccountReport, Accounts, Buffer, ClientMemory, Grant, Memory, MemoryPlan, Size, freed, large_read,
+};
 pub use pacer::{Pacer, Work, has_p99_risen, is_strained, sum};
 pub use rate::RateLimiter;

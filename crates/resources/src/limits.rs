@@ -6,6 +6,10 @@ use std::time::Duration;
 pub const UNCOUNTED_BYTES: usize = 4 << 10;
 /// Largest message that counts as small. Larger ones are refused first.
 pub const SMALL_BYTES: usize = 64 << 10;
+/// Size of a replica's answer above which a read without room waits for its turn. A smaller one is cheap to ask for elsewhere.
+pub const LARGE_READ_BYTES: usize = 2 << 20;
+/// Times that a row is in memory during a read: as a block, decoded, encoded for a peer, and as another replica's answer.
+pub const COPIES_OF_A_ROW: usize = 4;
 /// Memory of the process before it serves anything: its code, its threads, and the buffers of flushes and of its logs.
 pub const PROCESS_BYTES: usize = 96 << 20;
 /// Least memory for all messages together. It applies only where settings give nearly all of `node.memory` to storage.

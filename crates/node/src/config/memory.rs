@@ -168,7 +168,23 @@ mod tests {
             let messages: usize = accounts.iter().map(most).sum();
             let all = plan.storage + kula_resources::limits::PROCESS_BYTES + 2 * messages;
             assert!(all <= mib << 20 && messages >= 27 << 20, "{mib} MiB, {shards} shards: {all}, {messages}");
+            // Messages that go alone may use the half that is in no account, up to the size of which it has four copies.
+            for bytes in [64, 16, 8, 4].map(|part| plan.message_bytes() / part) {
+                let all = plan.storage + kula_resources::limits::PROCESS_BYTES + most_held(&loaded.memory(), bytes);
+                assert!(all <= mib << 20, "{mib} MiB, {shards} shards, messages of {bytes} bytes: {all}");
+            }
+            let oversized = plan.message_bytes();
+            assert_eq!(most_held(&loaded.memory(), oversized), 4 * oversized, "{mib} MiB, {shards} shards");
         }
+    }
+
+    /// The bytes that a node's accounts and three further ones take together, in messages of one size.
+    fn most_held(memory: &kula_resources::Memory, bytes: usize) -> usize {
+        let names = "cql/requests cql/pages cql/answers http/bodies http/answers coordinator coordinator/answers \
+                     paxos/proposer paxos/acceptor transport/requests replica/answers storage/reads handoff a b c";
+        let fill = |name| std::iter::from_fn(move || memory.open(name).take(bytes).ok());
+        let grants = Vec::from_iter(names.split(' ').flat_map(fill));
+        grants.iter().map(kula_resources::Grant::bytes).sum()
     }
 
     #[test]

@@ -4,17 +4,17 @@
 //! messages are counted apart, and large ones may fill only three quarters of any account, so they are refused first.
 //! The last eighth is for messages up to `UNCOUNTED_BYTES`, which only the coordinator and Paxos count.
 //!
-//! No message is too large: an account that holds no large one takes one of any size, whatever other accounts hold. So does
-//! an account that is at most half full, if the message alone is more than half of it. Only clients'
-//! requests wait for memory, and they hold none while they wait, so no wait can be part of a cycle.
+//! No message is too large: an account that holds no large one takes one of any size. So does an account that is at most half
+//! full, if the message alone is more than half of it. Such messages overdraw the pool, and `may_overdraw` bounds that for all
+//! accounts together. Only clients' requests wait here, and they hold nothing meanwhile, so no wait can be part of a cycle.
 
-use crate::limits::{SMALL_BYTES, UNCOUNTED_BYTES};
+use crate::limits::{COPIES_OF_A_ROW, SMALL_BYTES, UNCOUNTED_BYTES};
 use bytes::Bytes;
 use kula_types::Overload;
 use std::{
     fmt,
     sync::{
-        Arc, Mutex, PoisonError,
+        Arc, Mutex, MutexGuard, PoisonError, Weak,
         atomic::{AtomicIsize, AtomicU64, AtomicUsize, Ordering::Relaxed},
     },
 };
@@ -45,6 +45,8 @@ struct Node {
     message_max: AtomicUsize,
     /// The line of those who wait for this account.
     line: tokio::sync::Mutex<()>,
+    /// Counts the `Buffer`s of this account.
+    claims: Arc<()>,
     tree: Arc<Tree>,
 }
 
@@ -53,6 +55,8 @@ struct Tree {
     /// Held from the check of a large message to its charge. Small ones take no lock, so each thread may pass a limit by one.
     deciding: Mutex<()>,
     freed: Notify,
+    /// The accounts that borrow from the pool.
+    borrowers: Mutex<Vec<Weak<Node>>>,
 }
 
 /// Memory of one message, which is returned on drop.
@@ -80,7 +84,14 @@ impl Account {
     }
 
     pub(super) fn child(&self, name: Arc<str>, guaranteed: [usize; 2], large_max: usize) -> Account {
-        Account::new(name, Some(self.clone()), guaranteed, [large_max, large_max.saturating_add(large_max / 3)])
+        let limits = [large_max, large_max.saturating_add(large_max / 3)];
+        let child = Account::new(name, Some(self.clone()), guaranteed, limits);
+        if self.0.parent.is_none() {
+            let mut borrowers = self.borrowers();
+            borrowers.retain(|borrower| borrower.strong_count() > 0);
+            borrowers.push(Arc::downgrade(&child.0));
+        }
+        child
     }
 
     fn new(
@@ -101,6 +112,7 @@ impl Account {
             refusals,
             message_max,
             line,
+            claims: Arc::default(),
             tree,
         }))
     }
@@ -172,7 +184,18 @@ impl Account {
         Grant { account: self.clone(), size, bytes: 0 }
     }
 
-    /// Whether a message would be taken now. The answer costs no lock.
+    pub(super) fn claims(&self) -> Arc<()> {
+        self.0.claims.clone()
+    }
+
+    /// The bytes for this account's buffers. They end where the pool has lent half of what large messages may have, so that
+    /// buffers shrink before a message is refused.
+    pub(super) fn spare(&self) -> usize {
+        let of_pool = |pool: &Account| (pool.0.large_max / 2).saturating_sub(pool.held().saturating_sub(self.held()));
+        self.0.parent.as_ref().map_or(usize::MAX, of_pool).min(self.0.large_max)
+    }
+
+    /// Whether a message would be taken now. The answer costs no lock unless the pool is far overdrawn.
     pub fn has_room(&self, size: Size, bytes: usize) -> bool {
         self.full_account(size, bytes, 0).is_none()
     }
@@ -201,6 +224,29 @@ impl Account {
         size == Size::Large && (others == 0 || (others <= half && own_bytes.saturating_add(bytes) > half))
     }
 
+    /// Whether the node has room for a message that goes alone. The pool may be overdrawn by twice its part for large messages,
+    /// or by `COPIES_OF_A_ROW` of the largest message, which is in several accounts at once and must not refuse itself.
+    fn may_overdraw(&self, bytes: usize, own_bytes: usize) -> bool {
+        let Some(pool) = &self.0.parent else { return true };
+        let overdraft = |lent: usize| lent.saturating_add(bytes).saturating_sub(pool.0.large_max);
+        let usual_max = pool.0.large_max.saturating_mul(2);
+        if overdraft(pool.held_by(Size::Large)) <= usual_max {
+            return true;
+        }
+        // This sum lacks what the pool withholds, so memory that the allocator keeps makes no row unreadable.
+        let (mut lent, mut largest) = (0, own_bytes.saturating_add(bytes));
+        for account in self.borrowers().iter().filter_map(Weak::upgrade).map(Account) {
+            let held = account.held_by(Size::Large);
+            lent += held.saturating_sub(account.0.guaranteed[Size::Large as usize]);
+            largest = largest.max(if held > account.0.large_max { held } else { 0 });
+        }
+        overdraft(lent) <= usual_max.max(largest.saturating_mul(COPIES_OF_A_ROW))
+    }
+
+    fn borrowers(&self) -> MutexGuard<'_, Vec<Weak<Node>>> {
+        self.0.tree.borrowers.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Whether this account's own limits have room. A large message that went past them alone takes none from small ones.
     fn fits(&self, size: Size, bytes: usize, is_tiny: bool) -> bool {
         let max = self.0.bytes_max - if is_tiny { 0 } else { self.0.bytes_max / 8 };
@@ -216,7 +262,8 @@ impl Account {
         let is_tiny = own_bytes.saturating_add(bytes) <= UNCOUNTED_BYTES;
         match &self.0.parent {
             _ if borrowed > 0 && own_bytes.saturating_add(bytes) > self.0.message_max.load(Relaxed) => Some(self),
-            _ if borrowed == 0 || (is_alone && self.is_top()) => None,
+            _ if borrowed == 0 => None,
+            _ if is_alone && self.is_top() => (!self.may_overdraw(bytes, own_bytes)).then_some(self),
             _ if !is_alone && !self.fits(size, bytes, is_tiny) => Some(self),
             Some(pool) if self.is_top() => (!pool.fits(size, borrowed.min(bytes), is_tiny)).then_some(self),
             parent => parent.as_ref()?.full_account(size, bytes, own_bytes),
@@ -243,7 +290,7 @@ impl Grant {
         self.bytes
     }
 
-    /// Takes further bytes, or refuses them and keeps what it has. The account's only large message always gets them.
+    /// Takes further bytes, or refuses them and keeps what it has. The account's only large message may exceed its limits.
     pub fn grow(&mut self, bytes: usize) -> Result<(), Overload> {
         if self.size == Size::Small && Size::of(self.bytes + bytes) == Size::Large {
             *self = self.account.take(self.bytes + bytes)?;
@@ -270,7 +317,7 @@ impl Grant {
         if change != 0 {
             self.account.add(self.size, change);
         }
-        // A request waits only while its account holds a large message, so the end of such a message wakes it in any case.
+        // A request waits only while some account holds a large message, so the end of such a message wakes it in any case.
         if change < 0 && self.size == Size::Large {
             self.account.0.tree.freed.notify_waiters();
         }

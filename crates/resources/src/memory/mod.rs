@@ -1,13 +1,18 @@
 //! The memory of a node: how `node.memory` is divided, and the accounts that come of it (`docs/sizing.md`).
 
 mod account;
+mod buffer;
+pub mod freed;
+pub mod large_read;
 #[cfg(test)]
 mod tests;
 
 pub use account::{Account, Grant, Size};
+pub use buffer::Buffer;
 
 use crate::limits::{
-    ANSWER_BYTES_MAX, HINT_BYTES_MAX, MESSAGE_BYTES_MIN, PAGE_BYTES_MAX, PROCESS_BYTES, SENDER_BYTES_MAX,
+    ANSWER_BYTES_MAX, COPIES_OF_A_ROW, HINT_BYTES_MAX, MESSAGE_BYTES_MIN, PAGE_BYTES_MAX, PROCESS_BYTES,
+    SENDER_BYTES_MAX,
 };
 use std::{
     fmt,
@@ -15,12 +20,9 @@ use std::{
     sync::{Arc, Mutex, MutexGuard, PoisonError},
 };
 
-/// Part (1/80) of the memory for messages that each account is guaranteed for small ones, and again for large ones. All
-/// guarantees together are a third of that memory.
+/// Part (1/80) of the memory for messages that each stage of a request is guaranteed for small ones, and again for large
+/// ones. All guarantees together are a third of that memory.
 const GUARANTEED_SHARE: usize = 80;
-
-/// Times that a row is in memory during a read: as a block, decoded, encoded for a peer, and as another replica's answer.
-const COPIES_OF_A_ROW: usize = 4;
 
 /// The settings from which the sizes of the accounts follow, in bytes.
 #[derive(Clone, Copy, Debug)]
@@ -39,7 +41,7 @@ pub struct MemoryPlan {
 pub struct Memory(Arc<Accounts>);
 
 /// Each stage on the way of a request has an account of its own, so that requests at one stage cannot keep those before
-/// them from ending.
+/// them from ending. Other components get theirs from `Memory::open`.
 pub struct Accounts {
     pub cql_requests: Account,
     pub cql_pages: Account,
@@ -57,7 +59,11 @@ pub struct Accounts {
     /// Large blocks of SSTables that reads are working on.
     pub reads: Account,
     pub hints: Account,
+    /// All accounts, the fields above among them. Invariant: their names differ.
+    opened: Mutex<Vec<Account>>,
     pool: Account,
+    /// Bytes of large messages that one account may borrow.
+    borrowed_max: usize,
     of_storage: Mutex<Vec<Shown>>,
     total: usize,
     /// Resident memory from which the pool lends less to large messages, and the part of the pool that is withheld for that.
@@ -103,21 +109,30 @@ impl Memory {
         let guaranteed = plan.message_bytes() / GUARANTEED_SHARE;
         let pool_bytes = plan.message_bytes() / 3 * 2;
         let (small, large) = (plan.coordinator / 4, plan.coordinator - plan.coordinator / 4);
-        let mut accounts = Accounts::new(pool_bytes, guaranteed, pool_bytes / 2, large);
+        let of_coordinator = plan.is_coordinator_set.then_some([small, large]);
+        let mut accounts = Accounts::new(pool_bytes, guaranteed, pool_bytes / 2, large, of_coordinator);
         accounts.total = plan.total;
         accounts.resident_max = plan.total.saturating_sub(plan.message_bytes() / 4 * 7);
-        if plan.is_coordinator_set {
-            accounts.coordinator = accounts.pool.child("coordinator".into(), [small, large], large);
-        }
         Memory(Arc::new(accounts))
     }
 
     /// Accounts without a common bound, each of which holds at most `large_max` of large messages.
     pub fn with_each(large_max: usize) -> Memory {
-        Memory(Arc::new(Accounts::new(usize::MAX, 0, large_max, usize::MAX)))
+        Memory(Arc::new(Accounts::new(usize::MAX, 0, large_max, usize::MAX, None)))
     }
 
-    /// Takes the size of the process from the kernel. The accounts cannot see copies, background jobs or what the allocator
+    /// The account with this name, which the first call creates. It appears in the metrics, and borrows from the pool like all
+    /// others. It has no guaranteed part, so that any number of accounts fit `node.memory`.
+    pub fn open(&self, name: &'static str) -> Account {
+        let mut all = self.all();
+        all.iter().find(|account| &**account.name() == name).cloned().unwrap_or_else(|| {
+            let account = open_in(&self.pool, self.borrowed_max, name, [0; 2], usize::MAX);
+            all.push(account.clone());
+            account
+        })
+    }
+
+    /// Takes the size of the process from the kernel. The accounts cannot see copies, compaction, repair or what the allocator
     /// keeps, so the pool lends a byte less to large messages for each byte above `resident_max`.
     pub fn set_resident(&self, bytes: usize) {
         let excess = bytes.saturating_sub(self.resident_max).min(self.pool.large_max());
@@ -166,7 +181,7 @@ impl Memory {
             refusals: 0,
         };
         let of_pool = [AccountReport { held: pool.held.saturating_sub(held), ..pool }, excess];
-        self.all().into_iter().map(of_account).chain(of_pool).chain(self.of_storage().iter().map(of_shown)).collect()
+        self.all().iter().map(of_account).chain(of_pool).chain(self.of_storage().iter().map(of_shown)).collect()
     }
 
     fn withheld(&self) -> MutexGuard<'_, Grant> {
@@ -179,25 +194,41 @@ impl Memory {
 }
 
 impl Accounts {
-    fn new(pool_bytes: usize, guaranteed: usize, borrowed_max: usize, coordinator_max: usize) -> Accounts {
+    /// `of_coordinator` is the guaranteed part of that account, if the operator has set one.
+    fn new(
+        pool_bytes: usize,
+        guaranteed: usize,
+        borrowed_max: usize,
+        coordinator_max: usize,
+        of_coordinator: Option<[usize; 2]>,
+    ) -> Accounts {
         let pool = Account::pool("pool", pool_bytes);
-        let account = |name: &str, large_max: usize| {
-            pool.child(name.into(), [guaranteed.min(large_max); 2], large_max.min(guaranteed + borrowed_max))
+        let mut opened = Vec::new();
+        let mut guaranteeing = |name: &str, guaranteed: [usize; 2], large_max: usize| {
+            let account = open_in(&pool, borrowed_max, name, guaranteed, large_max);
+            opened.push(account.clone());
+            account
         };
+        let usual = |large_max: usize| [guaranteed.min(large_max); 2];
+        let coordinator =
+            guaranteeing("coordinator", of_coordinator.unwrap_or(usual(coordinator_max)), coordinator_max);
+        let mut account = |name: &str, large_max: usize| guaranteeing(name, usual(large_max), large_max);
         Accounts {
             cql_requests: account("cql/requests", usize::MAX),
             cql_pages: account("cql/pages", PAGE_BYTES_MAX),
             cql_answers: account("cql/answers", ANSWER_BYTES_MAX),
             http_bodies: account("http/bodies", usize::MAX),
             http_answers: account("http/answers", ANSWER_BYTES_MAX),
-            coordinator: account("coordinator", coordinator_max),
+            coordinator,
             coordinator_answers: account("coordinator/answers", coordinator_max),
             proposers: account("paxos/proposer", usize::MAX),
             acceptors: account("paxos/acceptor", usize::MAX),
             peer_requests: account("transport/requests", usize::MAX),
             replica_answers: account("replica/answers", usize::MAX),
-            reads: account("storage/reads", usize::MAX),
+            reads: account(large_read::READS, usize::MAX),
             hints: account("handoff", HINT_BYTES_MAX),
+            opened: Mutex::new(opened),
+            borrowed_max,
             total: usize::MAX,
             resident_max: usize::MAX,
             withheld: Mutex::new(pool.empty_grant(Size::Large)),
@@ -206,23 +237,14 @@ impl Accounts {
         }
     }
 
-    fn all(&self) -> [&Account; 13] {
-        [
-            &self.cql_requests,
-            &self.cql_pages,
-            &self.cql_answers,
-            &self.http_bodies,
-            &self.http_answers,
-            &self.coordinator,
-            &self.coordinator_answers,
-            &self.proposers,
-            &self.acceptors,
-            &self.peer_requests,
-            &self.replica_answers,
-            &self.reads,
-            &self.hints,
-        ]
+    fn all(&self) -> MutexGuard<'_, Vec<Account>> {
+        self.opened.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// The one rule of all accounts: each borrows the same from the pool, unless its own `large_max` is lower.
+fn open_in(pool: &Account, borrowed_max: usize, name: &str, guaranteed: [usize; 2], large_max: usize) -> Account {
+    pool.child(name.into(), guaranteed, large_max.min(guaranteed[Size::Large as usize].saturating_add(borrowed_max)))
 }
 
 /// The memory of a part that runs outside a node, as in a test.
@@ -242,7 +264,7 @@ impl Deref for Memory {
 
 impl fmt::Debug for Memory {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_list().entries(self.all()).finish()
+        f.debug_list().entries(self.all().iter()).finish()
     }
 }
 

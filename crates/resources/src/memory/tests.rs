@@ -23,9 +23,9 @@ fn is_idle(memory: &Memory) -> bool {
 #[test]
 fn large_messages_are_refused_before_small_ones_and_every_account_keeps_its_guaranteed_part() {
     let memory = node(1_024);
-    let large: Vec<_> = memory.all().map(|account| fill(account, MIB)).into();
+    let large: Vec<_> = memory.all().iter().map(|account| fill(account, MIB)).collect();
     assert!(large.iter().all(|grants| grants.len() >= 3), "the last account has its guaranteed part");
-    let small: Vec<_> = memory.all().map(|account| fill(account, SMALL_BYTES)).into();
+    let small: Vec<_> = memory.all().iter().map(|account| fill(account, SMALL_BYTES)).collect();
     assert!(small[0].len() * SMALL_BYTES > 14 * MIB && small.iter().all(|grants| grants.len() * SMALL_BYTES > 3 * MIB));
     let held: usize = memory.all().iter().map(|account| account.held()).sum();
     assert!(held <= (1_024 * 3 / 5 - 96) / 2 * MIB + MIB, "{held}");
@@ -125,4 +125,34 @@ fn bytes_hold_their_grant_until_their_last_slice_is_dropped() {
     assert_eq!((slice[0], account.held()), (7, 1_000));
     drop(slice);
     assert_eq!(account.held(), 0);
+}
+
+// Promise: P9
+#[test]
+fn the_node_takes_four_copies_of_an_oversized_message_and_a_request_waits_for_a_fifth() {
+    let memory = node(256);
+    memory.set_resident(memory.total());
+    let stages = [&memory.cql_pages, &memory.coordinator, &memory.reads, &memory.replica_answers];
+    let mut copies = Vec::from(stages.map(|account| account.take(100 * MIB).unwrap()));
+    assert!(memory.all().iter().all(|account| account.take(100 * MIB).is_err() && account.take(1_000).is_ok()));
+    assert!(memory.cql_answers.take(2 * MIB).is_ok(), "a smaller message of the same request passes");
+    let mut request = Box::pin(memory.cql_requests.clone().wait(100 * MIB));
+    assert!(request.as_mut().now_or_never().is_none());
+    copies.pop();
+    assert!(request.now_or_never().is_some(), "the end of a message in another account wakes it");
+}
+
+#[test]
+fn a_name_opens_one_account_whose_buffers_yield_to_each_other_and_to_messages() {
+    let memory = node(512);
+    let mut buffer = Buffer::new(&memory.open("job"));
+    assert_eq!([8, 64, 64].map(|wanted| buffer.fit(2..=wanted, MIB)), [8, 26, 26]);
+    let other = Buffer::new(&memory.open("job"));
+    assert_eq!(buffer.fit(2..=64, MIB), 13);
+    let messages = fill(&memory.open("cql/answers"), MIB);
+    assert_eq!((memory.cql_answers.held(), buffer.fit(2..=64, MIB)), (36 * MIB, 2));
+    let reported = memory.report().into_iter().filter(|it| &*it.name == "job").map(|it| it.held);
+    assert_eq!(Vec::from_iter(reported), [2 * MIB]);
+    drop((buffer, other, messages));
+    assert!(is_idle(&memory));
 }
