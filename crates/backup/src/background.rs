@@ -80,6 +80,8 @@ impl Shared {
                 drop(queue);
                 // The caller sees a panic as a missing result, and the thread is needed for the other calls.
                 drop(catch_unwind(AssertUnwindSafe(call)));
+                // The results of earlier calls were freed by their callers.
+                kula_resources::freed::collect();
                 queue = self.queue();
             } else if queue.is_closed {
                 return;

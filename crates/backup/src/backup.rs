@@ -3,10 +3,10 @@
 use crate::{
     BackupError, BackupName, Manifest, Repository, SourceSet,
     archive::Replay,
-    background::in_parallel,
     coverage::Source,
     format::{Part, StoredSstable},
-    limits::{OBJECT_BYTES, OBJECTS_IN_FLIGHT},
+    limits::OBJECT_BYTES,
+    parts::{self, IsRead},
 };
 use kula_access::Roles;
 use kula_lattice::Join;
@@ -17,7 +17,10 @@ use kula_storage::engine::{
     sstable::{FORMAT_VERSION, FileId},
 };
 use kula_types::{ClusterId, NodeId, TableId};
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 #[derive(Clone)]
 pub struct Backup {
@@ -44,6 +47,7 @@ pub(crate) struct NodeSnapshot {
     pub schema: Schema,
     roles: Roles,
     pub part: Part,
+    pub _memory: Option<Arc<kula_resources::Grant>>,
 }
 
 impl NodeSnapshot {
@@ -63,15 +67,14 @@ impl NodeSnapshot {
             return None;
         }
         let (ring, schema) = (part.ring.clone().try_into().ok()?, kula_schema::form::decode(&part.schema.0).ok()?);
-        Some(NodeSnapshot { node, ring, schema, roles: kula_access::form::decode(&part.roles.0)?, part })
+        Some(NodeSnapshot { node, ring, schema, roles: kula_access::form::decode(&part.roles.0)?, part, _memory: None })
     }
 }
 
 impl Backup {
     /// Reads the manifest and the parts of a finished backup, and none of its data.
     pub fn load(repository: &Repository, name: &BackupName) -> Result<Backup, BackupError> {
-        let manifest = repository.manifest(name)?.ok_or_else(|| unfinished(name))?;
-        Backup::of_senders(repository, name, &manifest.parts)
+        Backup::of_order(repository, name, None, &mut |_| true)
     }
 
     /// Writes the manifest of a backup that consists of the parts of these nodes, unless it has one.
@@ -79,12 +82,22 @@ impl Backup {
         if repository.manifest(name)?.is_some() {
             return Ok(());
         }
-        repository.put_document(&name.manifest(), &Backup::of_senders(repository, name, senders)?.manifest())
+        repository
+            .put_document(&name.manifest(), &Backup::of_senders(repository, name, senders, &mut |_| false)?.manifest())
     }
 
     /// As `load`, from the parts that can be read: a damaged one counts as that of an absent node. Without a manifest the
     /// store's list names the parts, which alone decide whether the backup is complete. Fails if none can be read.
     pub fn salvage(repository: &Repository, name: &BackupName) -> Result<Backup, BackupError> {
+        Backup::salvage_for(repository, name, &mut |_| true)
+    }
+
+    /// As `salvage`, for a job that reads only some SSTables.
+    pub(crate) fn salvage_for(
+        repository: &Repository,
+        name: &BackupName,
+        is_read: IsRead<'_>,
+    ) -> Result<Backup, BackupError> {
         let (mut findings, mut nodes) = (Vec::new(), Vec::new());
         let senders = match repository.manifest(name) {
             Ok(Some(manifest)) => manifest.parts,
@@ -94,7 +107,7 @@ impl Backup {
                 repository.parts()?.into_iter().filter(|(backup, _)| backup == name).map(|(_, node)| node).collect()
             }
         };
-        for snapshot in snapshots(repository, name, &senders) {
+        for snapshot in parts::load(repository, name, &senders, is_read) {
             match snapshot {
                 Err(damage) if damage.is_damage() => findings.push(damage),
                 snapshot => nodes.push(snapshot?),
@@ -111,15 +124,27 @@ impl Backup {
         repository: &Repository,
         name: &BackupName,
         sources: Option<&SourceSet>,
+        is_read: IsRead<'_>,
     ) -> Result<Backup, BackupError> {
-        let Some(SourceSet { nodes, left_out, cut }) = sources else { return Backup::load(repository, name) };
-        let mut backup = Backup::of_senders(repository, name, nodes)?;
+        let Some(SourceSet { nodes, left_out, cut }) = sources else {
+            let manifest = repository.manifest(name)?.ok_or_else(|| unfinished(name))?;
+            return Backup::of_senders(repository, name, &manifest.parts, is_read);
+        };
+        let mut backup = Backup::of_senders(repository, name, nodes, is_read)?;
         backup.leave_out(left_out);
         backup.go_on_to(repository, *cut).map(|()| backup)
     }
 
-    fn of_senders(repository: &Repository, name: &BackupName, senders: &[NodeId]) -> Result<Backup, BackupError> {
-        Backup::new(name.clone(), snapshots(repository, name, senders).collect::<Result<_, _>>()?)
+    fn of_senders(
+        repository: &Repository,
+        name: &BackupName,
+        senders: &[NodeId],
+        is_read: IsRead<'_>,
+    ) -> Result<Backup, BackupError> {
+        Backup::new(
+            name.clone(),
+            parts::load(repository, name, senders, is_read).into_iter().collect::<Result<_, _>>()?,
+        )
     }
 
     pub(crate) fn new(name: BackupName, nodes: Vec<NodeSnapshot>) -> Result<Backup, BackupError> {
@@ -200,16 +225,4 @@ fn unfinished(name: &BackupName) -> BackupError {
             name.manifest()
         ),
     }
-}
-
-/// The parts of these nodes, each with its own result.
-fn snapshots(
-    repository: &Repository,
-    name: &BackupName,
-    senders: &[NodeId],
-) -> impl Iterator<Item = Result<NodeSnapshot, BackupError>> {
-    let (repository, name) = (repository.clone(), name.clone());
-    in_parallel(senders.iter().copied(), OBJECTS_IN_FLIGHT, move |node| {
-        NodeSnapshot::decode(node, repository.part(&name, node)?).ok_or(BackupError::Newer { object: name.part(node) })
-    })
 }

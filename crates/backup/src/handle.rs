@@ -153,8 +153,8 @@ impl Backups {
         store: StoreAccess,
         calls: impl FnOnce(&Repository) -> Result<T, BackupError> + Send + 'static,
     ) -> Result<T, BackupError> {
-        let entropy = self.entropy.clone();
-        unblocked(move || calls(&Repository::of_job(store, TaskControl::default(), entropy)?)).await
+        let (entropy, memory) = (self.entropy.clone(), self.node.registry.memory().clone());
+        unblocked(move || calls(&Repository::of_job(store, TaskControl::default(), entropy, memory)?)).await
     }
 
     /// As `start`, for any order.

@@ -25,6 +25,7 @@ mod merge;
 mod newest;
 mod node;
 mod order;
+mod parts;
 mod prune;
 mod report;
 mod repository;

@@ -10,6 +10,8 @@ pub const OBJECT_BYTES: usize = 8 * SEGMENT_BYTES;
 /// Sixteen hide a round trip of 30 ms at 270 MB/s.
 pub const SEGMENTS_AHEAD: usize = 128;
 pub const SEGMENTS_AHEAD_EACH: std::ops::RangeInclusive<usize> = 1..=16;
+/// Segments that an open SSTable keeps without reading ahead: the current one and the one before, of its index and its data.
+pub const SEGMENTS_KEPT: usize = 4;
 /// SSTables whose first segments are requested before a restore needs them.
 pub const SSTABLES_AHEAD: usize = 16;
 /// Requests that a job or a command has in flight, and whole objects among them.
@@ -116,6 +118,8 @@ pub const OVERLAP: Duration = Duration::from_secs(90);
 /// Memory in which a restore sorts the archive's writes, and the sorted runs that it merges into one.
 pub const SORT_BYTES: usize = 48 << 20;
 pub const RUNS_MERGED: usize = 32;
+/// Memory for that sort on a node that can spare none. Smaller runs would mostly be merged again.
+pub const SORT_BYTES_MIN: usize = 8 << 20;
 
 /// Messages in the actor's mailbox: a question of each member in each tick.
 pub const MAILBOX: usize = 1_024;

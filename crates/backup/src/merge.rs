@@ -27,6 +27,7 @@ use std::{
 pub(crate) struct Merge<'a> {
     segments: Arc<dyn Segments>,
     pool: Pool,
+    memory: kula_resources::Buffer,
     /// The SSTables of the last range, most of which the next one needs too.
     open: BTreeMap<FileId, OpenSstable>,
     /// The SSTables that later ranges need, in that order, and those among them whose first segments are requested.
@@ -45,6 +46,7 @@ impl<'a> Merge<'a> {
     pub fn new(segments: &(impl Segments + Clone + 'static)) -> Self {
         let segments = Arc::new(segments.clone());
         Merge {
+            memory: segments.buffer(),
             segments,
             pool: Pool::new(limits::REQUESTS_IN_FLIGHT),
             open: BTreeMap::new(),
@@ -75,7 +77,14 @@ impl<'a> Merge<'a> {
             let file = source.sstable.meta.file;
             new.entry(file).or_insert_with(|| self.requested.remove(&file).unwrap_or_else(|| request(source)));
         }
-        while self.requested.len() < limits::SSTABLES_AHEAD
+        while self.expected.pop_front_if(|source| new.contains_key(&source.sstable.meta.file)).is_some() {}
+        // Both kinds of reading ahead shrink alike if the node is short of memory.
+        let each = limits::SEGMENTS_AHEAD_EACH;
+        let ahead_max = (limits::SEGMENTS_AHEAD / sources.len().max(1)).clamp(*each.start(), *each.end());
+        let needed = sources.len() * (limits::SEGMENTS_KEPT + each.start());
+        let wanted = sources.len() * (ahead_max - each.start()) + 2 * limits::SSTABLES_AHEAD;
+        let spare = self.memory.fit(needed..=needed + wanted, limits::SEGMENT_BYTES) - needed;
+        while self.requested.len() < (limits::SSTABLES_AHEAD * spare / wanted).max(1)
             && let Some(source) = self.expected.pop_front()
         {
             let file = source.sstable.meta.file;
@@ -83,8 +92,7 @@ impl<'a> Merge<'a> {
                 self.requested.insert(file, request(&source));
             }
         }
-        let each = limits::SEGMENTS_AHEAD_EACH;
-        let ahead = (limits::SEGMENTS_AHEAD / sources.len().max(1)).clamp(*each.start(), *each.end());
+        let ahead = each.start() + (ahead_max - each.start()) * spare / wanted;
         new.values().chain(self.open.values().map(|open| &open.files)).for_each(|files| files.read_ahead(ahead));
         for (file, files) in new {
             self.open.insert(file, OpenSstable { sstable: files.open_sstable()?, files, failure: OnceCell::new() });

@@ -12,6 +12,7 @@ use crate::{
 use bytes::Bytes;
 use kula_clock::Entropy;
 use kula_operator::TaskControl;
+use kula_resources::Memory;
 use kula_types::NodeId;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::{collections::BTreeSet, ops::Range, sync::Arc};
@@ -32,6 +33,8 @@ pub struct Repository {
     pub(crate) store: Store,
     pub access: StoreAccess,
     pub(crate) entropy: Arc<dyn Entropy>,
+    /// The accounts of the node. A command has its own, without a bound.
+    pub(crate) memory: Memory,
 }
 
 impl Repository {
@@ -39,7 +42,7 @@ impl Repository {
     pub fn open(location: Location, passphrase: &[u8], entropy: Arc<dyn Entropy>) -> Result<Self, BackupError> {
         let store = Store::open(&location, false, TaskControl::default())?;
         let key = StoreKey::derive(passphrase, &header::existing(&store, &location)?.salt.0)?;
-        Repository { store, access: StoreAccess { location, key }, entropy }.checked()
+        Repository { store, access: StoreAccess { location, key }, entropy, memory: Memory::default() }.checked()
     }
 
     /// Makes a store with this passphrase. Opens it instead if another command has made it meanwhile.
@@ -53,7 +56,7 @@ impl Repository {
             header::write(&store, format::HEADER, &header, Existing::Kept)?;
         }
         let access = StoreAccess { location: location.clone(), key };
-        match (Repository { store, access, entropy: entropy.clone() }).checked() {
+        match (Repository { store, access, entropy: entropy.clone(), memory: Memory::default() }).checked() {
             Err(BackupError::Passphrase) => Repository::open(location, passphrase, entropy),
             checked => checked,
         }
@@ -64,8 +67,9 @@ impl Repository {
         access: StoreAccess,
         control: TaskControl,
         entropy: Arc<dyn Entropy>,
+        memory: Memory,
     ) -> Result<Self, BackupError> {
-        Repository { store: Store::open(&access.location, false, control)?, access, entropy }.checked()
+        Repository { store: Store::open(&access.location, false, control)?, access, entropy, memory }.checked()
     }
 
     /// The damage of the store's header, of which one copy is enough.

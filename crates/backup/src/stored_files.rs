@@ -10,6 +10,7 @@ use crate::{
 };
 use bytes::Bytes;
 use kula_disk::{Access, Disk, DiskError, DiskLock, File, Operation, Space};
+use kula_resources::{Buffer, Memory};
 use kula_storage::engine::sstable::{Component, FileCheck, Sstable, SstableError, TokenSpan};
 use kula_types::NodeId;
 use std::{
@@ -27,6 +28,14 @@ const DATA: usize = FILES.len() - 1;
 pub(crate) trait Segments: Send + Sync {
     /// A whole segment of an SSTable's content. Blocks.
     fn segment(&self, node: NodeId, sstable: &StoredSstable, number: u64) -> Result<Bytes, BackupError>;
+
+    /// The accounts of the reader.
+    fn memory(&self) -> &Memory;
+
+    /// Memory for data on its way from or to this place.
+    fn buffer(&self) -> Buffer {
+        Buffer::new(&self.memory().open("backup/buffers"))
+    }
 
     /// Reads an object and compares it with its digest. Returns its plain bytes.
     fn verify_object(&self, digest: &str) -> Result<u64, BackupError> {
@@ -77,6 +86,10 @@ struct StoredFile {
 }
 
 impl Segments for Repository {
+    fn memory(&self) -> &Memory {
+        &self.memory
+    }
+
     fn segment(&self, _: NodeId, sstable: &StoredSstable, number: u64) -> Result<Bytes, BackupError> {
         let per_object = (OBJECT_BYTES / SEGMENT_BYTES) as u64;
         let digest = usize::try_from(number / per_object).ok().and_then(|object| sstable.content.digests.get(object));

@@ -6,7 +6,7 @@ use crate::{
     Backup, BackupError, LeftOut, Repository,
     background::{Pool, in_parallel},
     coverage::Source,
-    limits::{OBJECTS_IN_FLIGHT, REQUESTS_IN_FLIGHT},
+    limits::{OBJECT_BYTES, OBJECTS_IN_FLIGHT, REQUESTS_IN_FLIGHT},
     stored_files::{Segments, StoredFiles},
 };
 use kula_fault::DrillMutant;
@@ -85,7 +85,9 @@ pub(crate) fn survey(
         checks_of(source).into_iter().map(move |check| (number, node, sstable.clone(), check))
     });
     let (own_segments, own_pool) = (segments.clone(), pool.clone());
-    let checked = in_parallel(checks, 2 * OBJECTS_IN_FLIGHT, move |(number, node, sstable, check)| {
+    let mut memory = segments.buffer();
+    let width = memory.fit(2..=2 * OBJECTS_IN_FLIGHT, OBJECT_BYTES);
+    let checked = in_parallel(checks, width, move |(number, node, sstable, check)| {
         let files = || StoredFiles::new(own_segments.clone(), own_pool.clone(), node, sstable.clone(), false);
         let bytes = match check {
             Check::Object(digest) => own_segments.verify_object(&digest),
@@ -108,7 +110,7 @@ pub(crate) fn survey(
     survey.findings.sort_by_cached_key(BackupError::to_string);
     survey.findings.dedup();
     let damaged = damaged.into_iter().map(|number| (sources[number].node, Arc::new(sources[number].sstable.clone())));
-    let scanned = in_parallel(damaged, OBJECTS_IN_FLIGHT / 2, move |(node, sstable)| {
+    let scanned = in_parallel(damaged, width.div_ceil(4), move |(node, sstable)| {
         let spans = unreadable(&StoredFiles::new(segments.clone(), pool.clone(), node, sstable.clone(), true))?;
         Ok(Vec::from_iter(spans.into_iter().map(|span| LeftOut::new(sstable.meta.file, span))))
     });

@@ -9,6 +9,7 @@ use crate::{
     cursor::{self, ArchiveCursor},
     limits,
     machine::{Members, Progress, Seen},
+    memory::FeedMemory,
     serve::ArchivedSchema,
     verbs::{LogPage, ReadArchived},
 };
@@ -36,6 +37,8 @@ pub struct ArchiveFeed {
     keyspaces: Vec<Name>,
     progress: Progress,
     seen: Seen,
+    /// The archive's feed is charged and does not shrink, because each write that it forgets is stored again.
+    memory: FeedMemory,
     /// Start of the newer generation of `seen`.
     seen_since: Mono,
     lanes: BTreeMap<NodeId, Lane>,
@@ -98,18 +101,31 @@ impl ArchiveFeed {
                 let ask_end = |node| {
                     let (schema, from) = (feeds.archived_schema().digest, ChangesFrom::End);
                     let read = ReadArchived { reader: id, has_finished: false, schema, from, bytes_max: 0 };
-                    feeds.ask_log(node, read, Feeds::serve_archived)
+                    feeds.ask_log(node, read, Feeds::serve_archived, |_| true)
                 };
                 feeds.take_places(&mut progress, ask_end).await?;
                 (since, progress)
             }
         };
+        let memory = FeedMemory::new(feeds.node.registry.memory());
         let (seen, seen_since, lanes, asked) =
             (Seen::default(), feeds.mono(), BTreeMap::new(), FuturesUnordered::new());
         // `follow_cluster` sets the keyspaces, and with them the tolerance that a cursor may lack.
         let keyspaces = Vec::new();
-        let mut feed =
-            ArchiveFeed { feeds, id, since, archived, ring, keyspaces, progress, seen, seen_since, lanes, asked };
+        let mut feed = ArchiveFeed {
+            feeds,
+            id,
+            since,
+            archived,
+            ring,
+            keyspaces,
+            progress,
+            seen,
+            memory,
+            seen_since,
+            lanes,
+            asked,
+        };
         feed.follow_cluster().map(|()| feed)
     }
 
@@ -196,7 +212,7 @@ impl ArchiveFeed {
             }
             let (has_finished, schema) = (finished.contains(&node), self.archived.digest);
             let read = ReadArchived { reader: self.id, has_finished, schema, from, bytes_max };
-            self.asked.push(self.feeds.ask_log(node, read, Feeds::serve_archived));
+            self.asked.push(self.feeds.ask_log(node, read, Feeds::serve_archived, |_| true));
             lane.is_asking = true;
             asked.insert(node);
         }
@@ -219,6 +235,7 @@ impl ArchiveFeed {
     /// together, and one that is far behind does not hold the others up.
     fn send_pages(&mut self) -> Vec<Bytes> {
         let now = self.feeds.mono();
+        self.memory.set(self.seen.heap_bytes() + limits::ARCHIVE_PAGES_BYTES);
         let generations = now.since(self.seen_since).as_millis() / limits::ARCHIVE_SEEN_FOR.as_millis();
         for _ in 0..generations.min(2) {
             self.seen.forget_older();

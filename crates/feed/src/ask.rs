@@ -3,10 +3,11 @@
 use crate::{
     FeedError, Feeds, limits,
     machine::{Members, Progress},
+    memory::NO_ROOM,
     verbs::{LogPage, NoPage},
 };
 use futures::{FutureExt, StreamExt, future::BoxFuture, stream::FuturesUnordered};
-use kula_actor::Reply;
+use kula_actor::{Lost, Reply};
 use kula_types::{NodeId, Timestamp};
 use kula_wire::Verb;
 
@@ -22,30 +23,34 @@ pub struct Answer {
 }
 
 impl Feeds {
-    /// Asks one node for a page. `serve` answers if that is this node.
+    /// Asks one node for a page. `serve` answers if that is this node. `admit` is told the bytes of the page as it arrives,
+    /// and decides whether it is kept.
     pub(crate) fn ask_log<V: Verb<Answer = Result<LogPage, NoPage>>>(
         &self,
         node: NodeId,
         read: V,
         serve: fn(&Feeds, V, Reply<V::Answer>),
+        admit: impl FnOnce(usize) -> bool + Send + 'static,
     ) -> Asked {
         let (parts, asked) = (&self.node, self.wall());
-        let answered = if node == parts.me {
-            let (reply, answer) = Reply::pair();
-            serve(self, read, reply);
-            answer.map(Result::ok).boxed()
+        let (done, answered) = Reply::pair();
+        let arrived = move |answer: Option<V::Answer>| {
+            done.send(match answer {
+                Some(Ok(page)) => {
+                    admit(page.changes.iter().map(|change| change.0.len()).sum()).then_some(page).ok_or(NO_ROOM)
+                }
+                Some(Err(NoPage::OtherSchema)) => Err("it has another schema"),
+                Some(Err(NoPage::Busy)) => Err("its change log is busy, or its disk is full"),
+                None => Err(UNREACHABLE),
+            });
+        };
+        if node == parts.me {
+            serve(self, read, Reply::new(move |answer: Result<_, Lost>| arrived(answer.ok())));
         } else {
-            let (reply, answer) = Reply::pair();
+            let reply = Reply::new(move |answer: Result<Result<_, _>, Lost>| arrived(answer.ok().and_then(Result::ok)));
             parts.peers.ask(node, &read, self.mono().after(limits::PAGE_TIMEOUT), reply);
-            answer.map(|answer| answer.ok()?.ok()).boxed()
-        };
-        let page = |answer: Option<Result<LogPage, NoPage>>| {
-            answer.ok_or(UNREACHABLE)?.map_err(|refusal| match refusal {
-                NoPage::OtherSchema => "it has another schema",
-                NoPage::Busy => "its change log is busy, or its disk is full",
-            })
-        };
-        answered.map(move |answer| Answer { node, asked, page: page(answer) }).boxed()
+        }
+        answered.map(move |page| Answer { node, asked, page: page.unwrap_or(Err(UNREACHABLE)) }).boxed()
     }
 
     /// Gives a new feed its places. `ask_end` asks a node for the end of its log, and a node of every quorum must answer.

@@ -12,6 +12,7 @@ mod follow;
 mod handle;
 pub mod limits;
 mod machine;
+mod memory;
 mod node;
 mod released;
 mod render;

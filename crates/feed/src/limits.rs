@@ -37,6 +37,12 @@ pub const TYPED_VALUE_BYTES_MAX: usize = 64 << 20;
 pub const SNAPSHOT_KEYS: usize = 512;
 /// Writes of which a feed remembers at least that it has sent them. Twice as many take about 4 MiB.
 pub const SEEN_MAX: usize = 100_000;
+/// Memory of a feed with all of `PAGES_BYTES`, `WINDOW_BYTES` and `SEEN_MAX`. On a node that cannot spare it, the three shrink alike.
+pub const FEED_BYTES_MAX: usize = 10 << 20;
+/// The least memory of a feed. Its pages then still have about ten writes of 1 KiB each.
+pub const FEED_BYTES_MIN: usize = 256 << 10;
+/// Longest wait for room for a large write. Then a feed takes it, because the room may be held by a consumer that has stalled.
+pub const ROOM_WAIT_MAX: Duration = Duration::from_secs(15);
 /// Characters of a cursor. That of 256 nodes has about 13,000.
 pub const CURSOR_BYTES_MAX: usize = 24 << 10;
 /// Reads of the log that a node serves at once. They pass through the commit log's mailbox, which the shards need.

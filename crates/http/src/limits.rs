@@ -32,7 +32,7 @@ pub const ANSWER_PIECE_BYTES: usize = 64 << 10;
 pub const EVENT_STREAMS_MAX: usize = 64;
 /// Open taps. They are fewer, because each may format thousands of messages a second on a request thread.
 pub const TAPS_MAX: usize = 8;
-/// Open change feeds. Each polls every node, and takes up to about 10 MiB beside the rows that it is reading.
+/// Open change feeds. Each polls every node, and has a share of the account `feed/state`.
 pub const FEEDS_MAX: usize = 64;
 /// Interval at which a stream reads its source and checks its permission; too short for a person to notice.
 pub const STREAM_READ_EVERY: Duration = Duration::from_millis(100);

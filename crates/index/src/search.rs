@@ -69,11 +69,17 @@ impl CandidatePage {
 pub struct Nearest {
     count_max: usize,
     best: BTreeSet<(Score, DecoratedKey)>,
+    /// Invariant: the bytes of the keys in `best`.
+    key_bytes: usize,
 }
 
 impl Nearest {
     pub fn new(count_max: usize) -> Nearest {
-        Nearest { count_max, best: BTreeSet::new() }
+        Nearest { count_max, best: BTreeSet::new(), key_bytes: 0 }
+    }
+
+    pub fn heap_bytes(&self) -> usize {
+        self.key_bytes + self.best.len() * size_of::<(Score, DecoratedKey)>()
     }
 
     /// Whether a pair with this score would be kept.
@@ -82,9 +88,12 @@ impl Nearest {
     }
 
     pub fn add(&mut self, score: Score, place: DecoratedKey) {
-        self.best.insert((score, place));
+        let bytes = place.key.as_bytes().len();
+        if self.best.insert((score, place)) {
+            self.key_bytes += bytes;
+        }
         if self.best.len() > self.count_max {
-            self.best.pop_first();
+            self.key_bytes -= self.best.pop_first().map_or(0, |(_, worst)| worst.key.as_bytes().len());
         }
     }
 

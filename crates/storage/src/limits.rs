@@ -267,6 +267,8 @@ pub const ROW_MEASURED_FOR: Duration = Duration::from_secs(60);
 /// Measurements of such rows that may follow each other at once. One more is allowed with each `SURVEY_EVERY`.
 pub const ROW_MEASUREMENTS_MAX: u32 = 2;
 
+/// Memory of a shard's candidates up to which searches for vectors run side by side: 4,096 keys of about 200 bytes.
+pub const CANDIDATES_BYTES_TOGETHER: usize = 1 << 20;
 /// Memory for the terms of the segments that one build has open, for all indexes of the SSTable together.
 pub const INDEX_BUILD_BYTES: usize = 16 << 20;
 

@@ -5,7 +5,9 @@ use super::{
     index::{Archive, Base, Interval},
     name::{ChunkName, Note, VOLUMES, VolumeId, VolumeName},
 };
-use crate::{BackupError, BackupName, Repository, background::in_parallel, limits, store::Existing};
+use crate::{
+    BackupError, BackupName, Repository, background::in_parallel, limits, store::Existing, stored_files::Segments,
+};
 use bytes::Bytes;
 use kula_access::Roles;
 use kula_placement::Ring;
@@ -67,12 +69,15 @@ impl Repository {
         // The chunks wait in their stored form. Those of a quiet cluster are tiny, and cost only round trips.
         let largest = names.iter().map(|name| archive.stored_bytes(*name)).max().unwrap_or(0).max(1);
         let width = usize::try_from(limits::CHUNKS_AHEAD_BYTES / largest).unwrap_or(usize::MAX);
-        let repository = self.clone();
-        let fetched = in_parallel(names.clone(), width.clamp(2, limits::REQUESTS_IN_FLIGHT), move |name: ChunkName| {
+        let (repository, mut memory) = (self.clone(), self.buffer());
+        let chunk_bytes = usize::try_from(largest.min(limits::DOCUMENT_BYTES_MAX)).unwrap_or(0);
+        let width = memory.fit(2..=width.clamp(2, limits::REQUESTS_IN_FLIGHT), chunk_bytes);
+        let fetched = in_parallel(names.clone(), width, move |name: ChunkName| {
             let object = name.object();
             repository.decrypted(&object, |plain| Ok(plain.to_vec()))?.ok_or(BackupError::Missing { object })
         });
         names.into_iter().zip(fetched).map(move |(name, plain)| {
+            let _held_until_the_last_chunk = &memory;
             let links = (archive.volume(name.volume).map(|it| it.chain), archive.place_before(name).map(|it| it.0));
             let chunk = plain.and_then(|plain| Chunk::decode(&name.object(), &plain));
             let is_spliced = chunk.as_ref().is_ok_and(|it| links != (Some(it.head.chain), it.head.previous));

@@ -110,6 +110,10 @@ impl Members {
 }
 
 impl Segments for Members {
+    fn memory(&self) -> &kula_resources::Memory {
+        self.node.registry.memory()
+    }
+
     fn segment(&self, node: NodeId, sstable: &StoredSstable, number: u64) -> Result<Bytes, BackupError> {
         let segment = SstableSegment { shard: sstable.shard, file: sstable.meta.file.0, number };
         self.read(node, ReadDropped { table: sstable.table, segment: Some(segment) })

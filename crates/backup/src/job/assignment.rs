@@ -59,9 +59,11 @@ fn survey(
     match (source, table) {
         (TableSource::Backup { store, backup }, _) => {
             let repository = context.open(store)?;
-            let backup = Backup::of_order(&repository, &backup, sources)?;
-            let all = backup.sources_of_all().filter(|source| table.is_none_or(|table| source.sstable.table == table));
-            let own = Vec::from_iter(all.zip(members.iter().cycle()).filter(|(_, it)| **it == me).map(|(it, _)| it));
+            let mut readers = members.iter().cycle();
+            let backup = Backup::of_order(&repository, &backup, sources, &mut |sstable| {
+                table.is_none_or(|table| sstable.table == table) && readers.next() == Some(&me)
+            })?;
+            let own = Vec::from_iter(backup.sources_of_all().filter(|it| !it.sstable.content.digests.is_empty()));
             pacer.control.progress.expect(own.iter().map(|source| source.sstable.content.bytes()).sum());
             if let Some(replay) = &backup.replay {
                 let chunks = replay.chunks.iter().zip(members.iter().cycle()).filter(|(_, it)| **it == me);
@@ -98,7 +100,12 @@ fn restore_table(
     let merge = match source {
         TableSource::Backup { store, backup: name } => {
             let repository = repository.insert(context.open(store)?);
-            backup = Backup::of_order(repository, &name, sources)?;
+            let catalog = context.node.catalog();
+            let owned = kula_streaming::clean_up::owned(context.node.me, &catalog.ring, &catalog.schema);
+            backup = Backup::of_order(repository, &name, sources, &mut |sstable| {
+                sstable.table == restore.source
+                    && owned.get(&restore.target).is_none_or(|tokens| tokens.overlaps(sstable.meta.tokens()))
+            })?;
             Merge::new(repository)
         }
         TableSource::Snapshots { holders } => {

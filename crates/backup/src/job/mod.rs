@@ -19,6 +19,7 @@ use crate::{
     dropped::Kept,
     limits,
     newest::NewestBackup,
+    stored_files::Segments,
 };
 use kula_access::RoleStore;
 use kula_clock::{Clock, Entropy};
@@ -76,7 +77,8 @@ pub async fn state(node: &Node, running: Option<TaskId>) -> BackupState {
 
 impl Context {
     fn open(&self, store: StoreAccess) -> Result<Repository, BackupError> {
-        Repository::of_job(store, self.pacer.control.clone(), self.entropy.clone())
+        let memory = self.node.registry.memory().clone();
+        Repository::of_job(store, self.pacer.control.clone(), self.entropy.clone(), memory)
     }
 
     /// Sorts the archive's writes to these shares; None for a backup without an archive.
@@ -93,7 +95,9 @@ impl Context {
             Mutation::address_of(write)
                 .is_none_or(|(table, token)| owned.get(&table).is_some_and(|it| it.contains(token)))
         };
-        let mut sorter = Sorter::new(self.node.disk.clone(), self.space, limits::SORT_BYTES)?;
+        let mut buffer = repository.buffer();
+        let sort_bytes = buffer.fit(limits::SORT_BYTES_MIN..=limits::SORT_BYTES, 1);
+        let mut sorter = Sorter::new(self.node.disk.clone(), self.space, sort_bytes)?;
         let progress = &self.pacer.control.progress;
         progress.expect(replay.stored_bytes(&replay.chunks));
         replay.read(repository, &replay.chunks, |bytes, writes| {

@@ -64,7 +64,7 @@ pub(super) fn run(
     if has_finished(&*node.disk, job) {
         return Ok(Done::already());
     }
-    let backup = Backup::of_order(repository, &job.backup, sources)?;
+    let backup = Backup::of_order(repository, &job.backup, sources, &mut |_| false)?;
     check_fit(&backup, &node.ring.load())?;
     if !is_begun(load_state(&*node.disk).as_ref(), job) && !waiting.until(is_new(node)) && !is_unfinished(context, job)
     {
@@ -73,6 +73,11 @@ pub(super) fn run(
     store_state(&*node.disk, job, false)?;
     let ring = restore_schema(context, job, &backup)?;
     let owned = kula_streaming::clean_up::owned(node.me, &ring, &backup.schema);
+    // Only the restored ring tells which SSTables this node reads.
+    drop(backup);
+    let backup = Backup::of_order(repository, &job.backup, sources, &mut |sstable| {
+        owned.get(&sstable.table).is_some_and(|tokens| tokens.overlaps(sstable.meta.tokens()))
+    })?;
     let share = |table| Some(Share { table, owned: owned.get(&table.id)?, target: table });
     let shares = Vec::from_iter(backup.schema.tables().map(|table| &**table).filter_map(share));
     let sources = (Merge::new(repository), context.sort(repository, &backup, &shares)?);

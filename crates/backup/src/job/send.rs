@@ -10,6 +10,7 @@ use crate::{
     lock::{Holder, Lock, Waiter},
     newest::NewestBackup,
     reuse::{Reuse, Turn},
+    stored_files::Segments,
 };
 use kula_clock::Clock;
 use kula_disk::{Disk, File};
@@ -134,6 +135,7 @@ pub struct Sender<'a> {
     reuse: Arc<Reuse>,
     pacer: &'a Pacer,
     pool: Pool,
+    memory: kula_resources::Buffer,
     /// The object that is being filled, and the digests of the SSTable's objects before it.
     object: Vec<u8>,
     digests: Vec<String>,
@@ -145,7 +147,17 @@ pub struct Sender<'a> {
 impl<'a> Sender<'a> {
     pub fn new(repository: &'a Repository, reuse: Arc<Reuse>, pacer: &'a Pacer) -> Self {
         let (pool, in_flight) = (Pool::new(limits::REQUESTS_IN_FLIGHT), VecDeque::new());
-        Sender { repository, reuse, pacer, pool, object: Vec::new(), digests: Vec::new(), in_flight, sent_bytes: 0 }
+        Sender {
+            repository,
+            reuse,
+            pacer,
+            pool,
+            memory: repository.buffer(),
+            object: Vec::new(),
+            digests: Vec::new(),
+            in_flight,
+            sent_bytes: 0,
+        }
     }
 
     /// The content, which is stored once `finish` returns; None if the SSTable is damaged on the disk: damage is never copied into a backup.
@@ -199,8 +211,10 @@ impl<'a> Sender<'a> {
 
     /// An object is named by its content, so one that an interrupted backup has sent is not sent again.
     fn put_object(&mut self) -> Result<(), BackupError> {
+        // An object on its way is in memory plain and encrypted.
+        let objects_max = self.memory.fit(1..=limits::OBJECTS_IN_FLIGHT, 2 * OBJECT_BYTES);
         while self.in_flight.len() >= limits::REQUESTS_IN_FLIGHT
-            || self.in_flight.iter().map(|(bytes, _)| bytes).sum::<usize>() >= limits::OBJECTS_IN_FLIGHT * OBJECT_BYTES
+            || self.in_flight.iter().map(|(bytes, _)| bytes).sum::<usize>() >= objects_max * OBJECT_BYTES
         {
             self.wait_for_oldest()?;
         }

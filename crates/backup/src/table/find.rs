@@ -61,10 +61,14 @@ impl Backups {
     ) -> Result<Found, BackupError> {
         let cut = request.sources.as_ref().and_then(|sources| sources.cut);
         let from = format!("backup {}", crate::order::source_name(&name, cut));
-        let load = if self.node.ring.load().records_restores() { Backup::salvage } else { Backup::load };
+        let salvages = self.node.ring.load().records_restores();
         let backup = self
             .with_store(store, move |repository| {
-                let mut backup = load(repository, &name)?;
+                let mut backup = if salvages {
+                    Backup::salvage_for(repository, &name, &mut |_| false)?
+                } else {
+                    Backup::of_order(repository, &name, None, &mut |_| false)?
+                };
                 backup.go_on_to(repository, cut).map(|()| backup)
             })
             .await?;

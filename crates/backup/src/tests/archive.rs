@@ -104,7 +104,8 @@ impl World {
     /// Restores a time, and checks the promise of its two times.
     fn restore(&self, time: i64) -> Result<(), BackupError> {
         let chosen = self.repository.at_time(at(time), None)?;
-        let backup = Backup::of_order(&self.repository, &chosen.name, Some(&chosen.source_set())).unwrap();
+        let backup =
+            Backup::of_order(&self.repository, &chosen.name, Some(&chosen.source_set()), &mut |_| true).unwrap();
         let (replay, mut found) = (backup.replay.unwrap(), BTreeSet::from_iter(0..self.backups[&backup.name]));
         replay.read(&self.repository, &replay.chunks, |_, writes| {
             found.extend(writes.map(|write| usize::from_le_bytes(write.try_into().unwrap())));

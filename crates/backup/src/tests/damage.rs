@@ -44,7 +44,7 @@ fn restored(disk: &SimDisk) -> Result<(BTreeSet<Token>, TokenSet), BackupError> 
     let repository = repository(disk);
     let mut surveyed = Backup::salvage(&repository, &name())?;
     surveyed.verify_and_leave_out(&repository, |_| ())?;
-    let backup = Backup::of_order(&repository, &name(), Some(&surveyed.source_set()))?;
+    let backup = Backup::of_order(&repository, &name(), Some(&surveyed.source_set()), &mut |_| true)?;
     assert_eq!(backup.gaps(), surveyed.gaps());
     let (table, mut merge, mut read) = (table(), Merge::new(&repository), BTreeSet::new());
     for range in backup.cut_at_lacks(&table, &backup.ranges()) {

@@ -96,6 +96,7 @@ fn repository(disk: &SimDisk) -> Repository {
         store: Store::new(Arc::new(Folder(Box::new(disk.clone()))), patience),
         access: StoreAccess { location, key: StoreKey(Base64(vec![1; 32])) },
         entropy: Arc::new(SeededEntropy::new(1)),
+        memory: kula_resources::Memory::default(),
     }
 }
 

@@ -141,3 +141,41 @@ fn a_pool_runs_any_number_of_calls_on_its_few_threads() {
     }));
     assert!(queued.into_iter().all(|call| call.wait().unwrap() <= 3));
 }
+
+#[test]
+fn a_job_keeps_only_the_digests_of_the_sstables_that_it_reads() {
+    let (repository, mut nodes) = (repository(&SimDisk::new(1)), Vec::new());
+    let mut sstable = stored(&repository, 1, &row(1, value(10, 1)));
+    sstable.content.file_bytes = [100 * crate::limits::OBJECT_BYTES as u64; 5];
+    sstable.content.digests = vec!["7".repeat(64); 500];
+    for (shard, mut snapshot) in (0..).zip(snapshots(&ring(12, 3, Mode::Strict))) {
+        snapshot.part.sstables.push(StoredSstable { shard, ..sstable.clone() });
+        repository.put_document(&name().part(snapshot.node), &snapshot.part).unwrap();
+        nodes.push(snapshot.node);
+    }
+    Backup::finish(&repository, &name(), &nodes).unwrap();
+    let account = repository.memory.open("backup/parts");
+    let [none, some, all] = [0, 3, 12].map(|read| {
+        let backup = Backup::of_order(&repository, &name(), None, &mut |it| it.shard < read).unwrap();
+        assert_eq!((backup.bytes(), backup.gaps()), (12 * sstable.content.bytes(), Vec::new()));
+        account.held()
+    });
+    assert!(none < all / 10 && some - none == (all - none) / 4 && account.held() == 0, "{none}, {some}, {all}");
+}
+
+#[test]
+fn a_node_that_can_spare_no_memory_restores_the_same_and_never_skips_an_sstable_without_digests() {
+    let roomy = repository(&finished(2 * SEGMENT_BYTES));
+    let short = Repository { memory: kula_resources::Memory::with_each(0), ..roomy.clone() };
+    let backup = Backup::load(&short, &name()).unwrap();
+    let range = backup.ranges().into_iter().find(|range| range.contains(TOKEN)).unwrap();
+    let segments = [&roomy, &short].map(|repository| {
+        let (mut merge, table) = (Merge::new(repository), table());
+        let read =
+            Vec::from_iter(merge.read(&table, range, &backup.sources(&table, range)).unwrap().map(|it| it.unwrap().1));
+        assert!(!read.is_empty() && read == pieces(&roomy, &backup).unwrap());
+        repository.memory.open("backup/buffers").held() / SEGMENT_BYTES
+    });
+    assert_eq!(segments, [52, 5]);
+    assert!(pieces(&short, &Backup::of_order(&short, &name(), None, &mut |_| false).unwrap()).is_err());
+}

@@ -6,6 +6,7 @@ use crate::{
     ask::{Answer, Asked, UNREACHABLE},
     limits,
     machine::{Seen, targets},
+    memory::{NO_ROOM, PageRoom},
     verbs::{LogPage, PageFacts, ReadLog},
 };
 use kula_lattice::Mutation;
@@ -14,9 +15,9 @@ use kula_types::{Mono, NodeId, Timestamp};
 use kula_wire::Blob;
 use std::collections::{BTreeMap, BTreeSet};
 
-#[derive(Default)]
 pub(super) struct Lane {
     state: State,
+    room: PageRoom,
     /// Time before which the lane neither asks nor reads.
     not_before: Mono,
     /// The lane's last failure, until it has finished a page.
@@ -43,6 +44,10 @@ struct Held {
 }
 
 impl Lane {
+    fn new(room: PageRoom) -> Lane {
+        Lane { state: State::Idle, room, not_before: Mono::default(), trouble: None }
+    }
+
     pub fn wake_at(&self) -> Option<Mono> {
         (!matches!(self.state, State::Asking)).then_some(self.not_before)
     }
@@ -55,6 +60,7 @@ impl Lane {
 impl Feed {
     /// Asks one node for a page.
     pub(super) fn ask(&self, node: NodeId, from: ChangesFrom) -> Asked {
+        let bytes_max = self.memory.scaled(limits::PAGES_BYTES) / self.lanes.len().max(4);
         let read = ReadLog {
             reader: self.id,
             has_finished: self.finished.contains(&node),
@@ -62,9 +68,10 @@ impl Feed {
             first_token: self.scope.first_token,
             last_token: self.scope.last_token,
             from,
-            bytes_max: u32::try_from(limits::PAGES_BYTES / self.lanes.len().max(4)).unwrap_or(u32::MAX),
+            bytes_max: u32::try_from(bytes_max).unwrap_or(u32::MAX),
         };
-        self.feeds.ask_log(node, read, Feeds::serve)
+        let room = self.lanes.get(&node).map(|lane| lane.room.clone());
+        self.feeds.ask_log(node, read, Feeds::serve, move |bytes| room.is_none_or(|room| room.admit(bytes, bytes_max)))
     }
 
     /// Asks every node whose lane is empty and due.
@@ -74,15 +81,19 @@ impl Feed {
         self.lanes.retain(|node, _| logs.contains_key(node));
         // `ask` divides the memory for pages by the number of lanes, so all must exist first.
         for node in logs.keys() {
-            self.lanes.entry(*node).or_default();
+            self.lanes.entry(*node).or_insert_with(|| Lane::new(PageRoom::new(self.feeds.node.registry.memory())));
         }
         for (node, from) in logs {
             let is_reached = self.feeds.coordinators.reaches(node);
             let Some(lane) = self.lanes.get_mut(&node) else { continue };
             match lane.state {
                 State::Idle if lane.not_before <= now && is_reached => {
-                    lane.state = State::Asking;
-                    self.asked.push(self.ask(node, from));
+                    if lane.room.reserve(now) {
+                        lane.state = State::Asking;
+                        self.asked.push(self.ask(node, from));
+                    } else {
+                        lane.fail(NO_ROOM.into(), now);
+                    }
                 }
                 State::Idle | State::Asking if lane.not_before <= now && !is_reached => {
                     lane.fail(UNREACHABLE.into(), now)
@@ -102,6 +113,7 @@ impl Feed {
             }
             Err(trouble) => {
                 lane.state = State::Idle;
+                lane.room.release();
                 lane.fail(trouble.into(), self.feeds.mono());
             }
         }
@@ -126,7 +138,7 @@ impl Feed {
 
     /// Sends some events of a lane's page.
     pub(super) async fn advance_lane(&mut self, node: NodeId) -> Result<(), FeedError> {
-        let Some(Lane { state: State::Holding(held), .. }) = self.lanes.get_mut(&node) else { return Ok(()) };
+        let Some(Lane { state: State::Holding(held), room, .. }) = self.lanes.get_mut(&node) else { return Ok(()) };
         let began = self.feeds.mono();
         let worked = async {
             if held.batch.is_none() {
@@ -147,6 +159,7 @@ impl Feed {
                     }
                 };
                 (held.batch, held.changes) = (Some((Batch::of_log(targets, node), hashes)), Vec::new());
+                room.release();
             }
             match &mut held.batch {
                 // The reads need that node's answer. The other replicas' logs name the same rows meanwhile.

@@ -13,6 +13,7 @@ use crate::{
     cursor::{Cursor, Scope},
     limits,
     machine::{Completeness, Members, Progress, Seen},
+    memory::FeedMemory,
     render::{Object, Renderer, definition},
     verbs::Definition,
 };
@@ -38,6 +39,7 @@ pub struct Feed {
     reader: Reader,
     progress: Progress,
     seen: Seen,
+    memory: FeedMemory,
     lanes: BTreeMap<NodeId, Lane>,
     asked: FuturesUnordered<Asked>,
     snapshot: Option<Snapshot>,
@@ -64,13 +66,22 @@ impl Feed {
             if let Some(ended) = self.ended.clone() {
                 return ended.map(|()| None);
             }
+            self.fit_memory();
             if let Err(error) = self.step().await {
                 self.ended = Some(Err(error));
             }
+            self.fit_memory();
             // Pages of copies that were sent already must not keep the thread from its other requests.
             tokio::task::yield_now().await;
         }
         Ok(Some(std::mem::take(&mut self.out).into()))
+    }
+
+    /// Keeps to the feed's share, and charges it. Events count until the consumer asks for the next ones.
+    fn fit_memory(&mut self) {
+        self.seen.keep_to(self.memory.scaled(limits::SEEN_MAX));
+        self.reader.window_bytes = self.memory.scaled(limits::WINDOW_BYTES);
+        self.memory.set(self.seen.heap_bytes() + self.out.capacity());
     }
 
     async fn step(&mut self) -> Result<(), FeedError> {

@@ -6,6 +6,7 @@ use crate::{
     cursor::{Cursor, Scope},
     limits,
     machine::{Members, Progress, Seen},
+    memory::FeedMemory,
     render::{Object, definition},
     verbs::Definition,
 };
@@ -56,6 +57,7 @@ impl Feed {
             table: known,
             progress,
             seen: Seen::default(),
+            memory: FeedMemory::new(parts.registry.memory()),
             lanes: BTreeMap::new(),
             asked: FuturesUnordered::new(),
             snapshot: snapshot.map(Snapshot::from_token),

@@ -36,6 +36,8 @@ pub(super) struct Reader {
     pub level: Consistency,
     /// Number of reads that begin together.
     window: usize,
+    /// Bytes that their answers should have together.
+    pub window_bytes: usize,
     /// The node whose page has a replacement that is begun and not ended. No other event may be sent meanwhile.
     replacing_for: Option<NodeId>,
 }
@@ -50,6 +52,7 @@ struct Rows {
 
 impl Batch {
     pub fn of_log(targets: Vec<Target>, node: NodeId) -> Batch {
+        let targets = targets.into_iter().map(Target::detached).collect();
         Batch { witness: Some(node), ..Batch::of_snapshot(targets) }
     }
 
@@ -75,7 +78,14 @@ impl Batch {
 
 impl Reader {
     pub fn new(feeds: Feeds, table: Arc<Table>, level: Consistency) -> Reader {
-        Reader { feeds, renderer: Renderer::new(table), level, window: 4, replacing_for: None }
+        Reader {
+            feeds,
+            renderer: Renderer::new(table),
+            level,
+            window: 4,
+            window_bytes: limits::WINDOW_BYTES,
+            replacing_for: None,
+        }
     }
 
     pub fn replacing_for(&self) -> Option<NodeId> {
@@ -112,7 +122,7 @@ impl Reader {
             }
         }
         let wanted = if failure.is_some() { self.window / 2 } else { self.window * 2 };
-        self.window = wanted.min(limits::WINDOW_BYTES / largest).clamp(1, limits::WINDOW_MAX);
+        self.window = wanted.min(self.window_bytes / largest).clamp(1, limits::WINDOW_MAX);
         failure.map_or(Ok(()), Err)
     }
 

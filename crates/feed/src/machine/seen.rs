@@ -27,6 +27,24 @@ impl Seen {
         self.newer.insert(hash);
     }
 
+    /// Makes generations of `count` writes, and frees the memory of much larger ones.
+    pub fn keep_to(&mut self, count: usize) {
+        if self.newer.len() >= count {
+            self.forget_older();
+        }
+        if self.newer.capacity() > 4 * count {
+            self.newer.shrink_to(count);
+        }
+        if self.older.len() > 4 * count {
+            self.older = Set::default();
+        }
+    }
+
+    pub fn heap_bytes(&self) -> usize {
+        // A hash table has a byte of control for each slot, and keeps an eighth of them empty.
+        (self.newer.capacity() + self.older.capacity()) * (size_of::<u128>() + 1) * 8 / 7
+    }
+
     /// Forgets the older generation, and begins a new one.
     pub fn forget_older(&mut self) {
         std::mem::swap(&mut self.newer, &mut self.older);

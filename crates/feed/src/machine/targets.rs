@@ -29,6 +29,19 @@ pub struct Span {
     pub to: Option<ClusteringKey>,
 }
 
+impl Target {
+    /// The same target with keys of its own. Those of a decoded write can keep all of its bytes in memory.
+    pub fn detached(self) -> Target {
+        let copy = |key: ClusteringKey| ClusteringKey::copy_from(key.as_bytes());
+        let part = match self.part {
+            Part::Row(row) => Part::Row(copy(row)),
+            Part::Range(Span { from, to }) => Part::Range(Span { from: copy(from), to: to.map(copy) }),
+            Part::Statics => Part::Statics,
+        };
+        Target { key: PartitionKey::copy_from(self.key.as_bytes()), part }
+    }
+}
+
 impl Span {
     pub fn slice(&self) -> Slice {
         let from = Some(self.from.clone()).filter(|from| !from.as_bytes().is_empty());

@@ -117,7 +117,7 @@ impl EditJob {
         let open = |meta: &SstableMeta| -> Result<Sstable, FlushError> {
             let mut added = Sstable::open(disk, &directory, meta)?;
             if self.has_indexes {
-                added.secondary = IndexFile::open(disk, &directory, meta.file).ok().map(Arc::new);
+                added.set_secondary(IndexFile::open(disk, &directory, meta.file).ok());
             }
             Ok(added)
         };

@@ -156,7 +156,8 @@ impl FlushJob {
             ControlFlow::Continue(())
         };
         if !indexes.is_empty() {
-            sstable.secondary = secondary::build(disk, directory, sstable, indexes, &mut pace).ok().map(Arc::new);
+            let built = secondary::build(disk, directory, sstable, indexes, &mut pace);
+            sstable.set_secondary(built.ok());
         }
     }
 

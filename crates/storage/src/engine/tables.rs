@@ -353,7 +353,7 @@ impl Finder<'_> {
         {
             let sstable = live.get_mut(&file).filter(|_| is_finished);
             match sstable.and_then(|sstable| Some((sstable, IndexFile::open(disk, directory, file).ok()?))) {
-                Some((sstable, opened)) => sstable.secondary = Some(Arc::new(opened)),
+                Some((sstable, opened)) => sstable.set_secondary(Some(opened)),
                 None => drop(disk.unlink(&format!("{directory}/{name}"))),
             }
         }

@@ -111,6 +111,15 @@ impl IndexFile {
         Ok(IndexFile { directory: Directory::decode(opened.read(at, &mut Vec::new())?)?, ..opened })
     }
 
+    /// Memory of the directory. That of a view has a part of a key for each block.
+    pub fn heap_bytes(&self) -> usize {
+        let of_segment = |Segment { blocks, .. }: &Segment| {
+            size_of::<Segment>() + size_of_val(&blocks[..]) + blocks.iter().map(|(term, _)| term.len()).sum::<usize>()
+        };
+        let segments = self.directory.indexes.iter().flat_map(|(_, segments)| segments);
+        size_of_val(&self.directory.pages[..]) + segments.map(of_segment).sum::<usize>()
+    }
+
     pub fn ids(&self) -> impl Iterator<Item = IndexId> {
         self.directory.indexes.iter().map(|(id, _)| *id)
     }

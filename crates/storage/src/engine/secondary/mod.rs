@@ -5,6 +5,7 @@
 //! SSTable, so it is never synced: a missing or damaged one is built again.
 
 mod build;
+mod candidates;
 mod file;
 mod job;
 mod memory;
@@ -15,6 +16,7 @@ mod vectors;
 mod views;
 
 pub(super) use build::{build, build_for_piece};
+pub(super) use candidates::CandidateMemory;
 pub(super) use file::{IndexFile, parse_file_name};
 pub use job::{IndexJob, Indexed};
 pub(super) use memory::MemoryIndexes;

@@ -248,6 +248,9 @@ impl<'a> Ranking<'a> {
     fn into_keys(self) -> Result<Vec<DecoratedKey>, StorageError> {
         let Ranking { read, mut nearest, mut scored, .. } = self;
         scored.sort_by_key(|it| Reverse(it.score));
+        let mut held = read.memory.as_deref().map(super::CandidateMemory::begin);
+        // A search without SSTables may run on a request thread. Its keys are those of memtables, which have their own bound.
+        held.iter_mut().for_each(|held| held.set(nearest.heap_bytes(), false));
         for Scored { score, source, entry } in scored {
             if !nearest.takes(score) {
                 break;
@@ -255,7 +258,11 @@ impl<'a> Ranking<'a> {
             let block = source.block_of(entry).map_err(|error| read.failed(source, error))?;
             let found = source.keys(&block, |number| number == entry, |key| nearest.add(score, key));
             found.map_err(|error| read.failed(source, error))?;
+            held.iter_mut().for_each(|held| held.set(nearest.heap_bytes(), true));
+            read.check_time()?;
         }
-        Ok(nearest.into_keys())
+        let mut keys = nearest.into_keys();
+        held.into_iter().for_each(|held| held.pass_to(&mut keys));
+        Ok(keys)
     }
 }

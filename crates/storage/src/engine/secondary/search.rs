@@ -31,6 +31,8 @@ pub struct IndexRead {
     goal: Goal,
     /// Whether the index's codes choose the vectors that are scored.
     pub(in crate::engine) is_approximate: bool,
+    /// None outside a node.
+    pub(in crate::engine) memory: Option<Arc<super::CandidateMemory>>,
     /// The answer of the memtables' open runs.
     pub(super) in_open_runs: Vec<DecoratedKey>,
     pub(super) full_runs: Vec<Arc<Run>>,
@@ -93,7 +95,18 @@ impl IndexRead {
         };
         let full_runs = in_memory().flat_map(|it| &it.full).cloned().collect();
         let (is_approximate, is_late) = (false, Box::new(|| false));
-        IndexRead { shard, index: id, span, goal, is_approximate, in_open_runs, full_runs, sstables, is_late }
+        IndexRead {
+            shard,
+            index: id,
+            span,
+            goal,
+            is_approximate,
+            memory: None,
+            in_open_runs,
+            full_runs,
+            sstables,
+            is_late,
+        }
     }
 
     /// Whether `begin` has done all the work.

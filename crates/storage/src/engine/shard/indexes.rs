@@ -124,7 +124,7 @@ impl Shard {
         // The new file has taken the name of a needless one.
         self.indexes.needless.retain(|needless| *needless != file);
         match self.sstable_to_reindex(file) {
-            Some(sstable) => Arc::make_mut(sstable).secondary = Some(Arc::new(built)),
+            Some(sstable) => Arc::make_mut(sstable).set_secondary(Some(built)),
             None => self.indexes.needless.push(file),
         }
         Ok(())
@@ -140,7 +140,8 @@ impl Shard {
     /// Gives up an SSTable's index file, because it is damaged or needless.
     pub fn detach_index(&mut self, file: FileId) {
         let sstable = self.sstable_to_reindex(file);
-        if sstable.and_then(|sstable| Arc::make_mut(sstable).secondary.take()).is_some() {
+        if let Some(sstable) = sstable.filter(|sstable| sstable.secondary.is_some()) {
+            Arc::make_mut(sstable).set_secondary(None);
             self.indexes.needless.push(file);
         }
     }
@@ -178,6 +179,7 @@ impl Shard {
         let memtables = [&self.indexes.active, &*self.indexes.frozen];
         let mut read = IndexRead::begin((self.index, index), query, span, memtables, sstables);
         read.is_approximate = is_approximate;
+        read.memory = self.cache.candidates.get().cloned();
         Ok(read)
     }
 

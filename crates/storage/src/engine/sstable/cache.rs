@@ -5,6 +5,7 @@
 //! open tables keep in memory count too: blocks get the rest.
 
 use super::name::{Component, FileId};
+use crate::engine::secondary::CandidateMemory;
 use bytes::Bytes;
 use kula_fault::{Site, buggify};
 use kula_resources::{Account, Memory};
@@ -53,6 +54,8 @@ pub struct BlockCache {
     closed: Mutex<Closed>,
     /// The account of large blocks that reads are using. It is empty until the node's actors are made.
     reads: OnceLock<Account>,
+    /// The same for the candidates of searches.
+    pub(in crate::engine) candidates: OnceLock<Arc<CandidateMemory>>,
     /// Each block belongs to one stripe, by its file and place.
     stripes: Vec<Mutex<Slots>>,
 }
@@ -105,7 +108,8 @@ impl BlockCache {
         let stripes = (bytes_max / STRIPE_BYTES).clamp(1, STRIPES_MAX);
         let stripes = (0..stripes).map(|_| Mutex::default()).collect();
         let (pinned_bytes, closed) = (AtomicUsize::new(0), Mutex::default());
-        BlockCache { bytes_max, pinned_bytes, pinned_bytes_max: usize::MAX, closed, reads: OnceLock::new(), stripes }
+        let (reads, candidates) = Default::default();
+        BlockCache { bytes_max, pinned_bytes, pinned_bytes_max: usize::MAX, closed, reads, candidates, stripes }
     }
 
     /// Bounds the memory of the open tables' filters.
@@ -117,6 +121,7 @@ impl BlockCache {
     /// Makes the cache a part of a node's memory.
     pub fn count_in(self: &Arc<Self>, memory: &Memory) {
         self.reads.get_or_init(|| memory.reads.clone());
+        self.candidates.get_or_init(|| Arc::new(CandidateMemory::new(memory)));
         let (cache, blocks_min) = (Arc::downgrade(self), self.bytes_max / BLOCKS_SHARE_MIN);
         let held =
             move || cache.upgrade().map_or(0, |it| it.statistics().bytes + it.pinned_bytes.load(Ordering::Relaxed));

@@ -73,6 +73,7 @@ impl Sstable {
         let Some((frames, plain_bytes)) = self.frames(extent, tokens)? else { return self.data.read(extent, tokens) };
         let account = self.cache.as_ref().filter(|_| terms.is_counted).and_then(|share| share.cache.reads());
         account.map_or(Ok(()), |account| terms.take(account, plain_bytes))?;
+        kula_resources::freed::collect();
         let block = self.data.read_frames(&frames, plain_bytes, tokens)?;
         if let Some(columns) = &terms.columns {
             let name = narrowed_name(extent, columns);

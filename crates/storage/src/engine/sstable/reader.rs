@@ -53,6 +53,8 @@ pub struct Sstable {
     pub(super) cache: Option<Arc<CacheShare>>,
     /// The file with the table's secondary indexes; None if it has none, or lacks them so far.
     pub(in crate::engine) secondary: Option<Arc<crate::engine::secondary::IndexFile>>,
+    /// The part of the cache that the directory of that file takes.
+    _directory: Option<Arc<CacheShare>>,
 }
 
 /// The upper level of the index: `Summary.db`, or the last block of the `Index.db` of format 1.
@@ -115,6 +117,7 @@ impl Sstable {
             is_one_file: files.is_one_file(),
             cache: None,
             secondary: None,
+            _directory: None,
         })
     }
 
@@ -143,7 +146,18 @@ impl Sstable {
     pub fn with_cache(mut self, cache: &Arc<BlockCache>) -> Self {
         self.filter.take_if(|filter| !cache.has_room_for_filter(filter.heap_bytes()));
         self.cache = Some(Arc::new(cache.share(self.meta.file, self.heap_bytes())));
+        self.count_directory();
         self
+    }
+
+    pub(in crate::engine) fn set_secondary(&mut self, file: Option<crate::engine::secondary::IndexFile>) {
+        self.secondary = file.map(Arc::new);
+        self.count_directory();
+    }
+
+    fn count_directory(&mut self) {
+        let both = self.cache.as_ref().zip(self.secondary.as_ref());
+        self._directory = both.map(|(own, file)| Arc::new(own.cache.share(self.meta.file, file.heap_bytes())));
     }
 
     pub fn meta(&self) -> &SstableMeta {
