@@ -61,6 +61,10 @@ pub const LANE_FRAMES_MAX: [usize; 3] = [1_024, 8_192, 8_192];
 pub const LANE_BYTES_MAX: [usize; 3] = [8 << 20, 64 << 20, 32 << 20];
 /// Bytes of frames above `SMALL_REQUEST_BYTES` that a lane takes however little memory its node has: two of the largest values, with their keys.
 pub const LANE_LARGE_BYTES_MIN: usize = 17 << 20;
+/// Bytes in the request lane from which small reads and answers overtake. A busy peer takes seconds for a full lane.
+pub const OVERTAKEN_BYTES_MIN: usize = 1 << 20;
+/// Frames that overtake in a row. Together they are no larger than one frame of that size.
+pub const OVERTAKING_MAX: usize = 256;
 /// Number of request frames after which one bulk frame is sent, so that requests cannot starve bulk transfers.
 pub const BULK_ONE_IN: u32 = 8;
 /// Bytes that are taken out of the lanes before the socket accepts them. An urgent frame waits for at most these bytes

@@ -16,7 +16,10 @@ use kula_fault::{Site, buggify};
 use kula_types::{Map, Mono, NodeId, Overload};
 use kula_wire::{
     Frame, Kind, Lane, Verb, decode,
-    verbs::link::{Fault, Hello, Ping},
+    verbs::{
+        link::{Fault, Hello, Ping},
+        replica::{Read, ReadColumns},
+    },
 };
 use std::{sync::Arc, time::Duration};
 
@@ -241,7 +244,9 @@ impl<W> Machine<W> {
             let full = Overload::count(&self.path, self.asked.len() + self.lanes.len(), limits::REQUESTS_MAX);
             (outbound.reply, TransportError::Overloaded(full))
         } else {
-            match self.lanes.push(outbound.lane, outbound.body.len(), outbound) {
+            let is_read = [Read::CODE, ReadColumns::CODE].contains(&outbound.verb);
+            let push = if is_read { Lanes::push_unordered } else { Lanes::push };
+            match push(&mut self.lanes, outbound.lane, outbound.body.len(), outbound) {
                 Ok(()) => return,
                 Err(Full { item, load }) => {
                     (item.reply, TransportError::Overloaded(Overload { what: Arc::clone(&self.path), load }))

@@ -145,7 +145,9 @@ impl Machine {
             Ok(body) => {
                 let frame = Frame { kind: Kind::Response, lane, verb, request, deadline_ms: 0, trace: 0, body };
                 let is_queued = match frame.body.len() {
-                    bytes @ ..=kula_wire::limits::BODY_BYTES_MAX => self.lanes.push(lane, bytes, frame).is_ok(),
+                    bytes @ ..=kula_wire::limits::BODY_BYTES_MAX => {
+                        self.lanes.push_unordered(lane, bytes, frame).is_ok()
+                    }
                     _ => self.large.as_mut().is_some_and(|large| large.push(frame)),
                 };
                 if !is_queued {
