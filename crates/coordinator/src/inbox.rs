@@ -4,7 +4,7 @@
 //! sends, but the size of a read is unknown until it is answered. So the answers that find no room become refusals.
 
 use crate::{limits, machine::Event};
-use kula_resources::{Account, Grant};
+use kula_resources::{Account, Grant, large_read};
 use std::{
     mem,
     sync::{Mutex, MutexGuard, PoisonError},
@@ -33,7 +33,7 @@ impl Inbox {
         if let Event::Replied { answer, .. } = &mut event
             && let bytes @ 1.. = answer.counted_bytes()
         {
-            grant = self.memory.take(bytes).map_err(|full| *answer = full.into()).ok();
+            grant = self.memory.take(bytes).map_err(|full| *answer = large_read::refusal(full, bytes).into()).ok();
         }
         let mut waiting = self.waiting();
         waiting.grants.extend(grant);

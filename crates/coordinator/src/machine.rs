@@ -13,6 +13,7 @@ use crate::{
     limits,
     messages::{IndexSearch, KeyRead, KeyWrite, KeysScan, RowsScan},
     mint::Minter,
+    read::Line,
     scan::Scanning,
     speed::Speeds,
     turn::{Pending, Turn},
@@ -21,7 +22,7 @@ use kula_actor::Reply;
 use kula_clock::Hlc;
 use kula_fault::{Site, buggify};
 use kula_resources::{
-    Account, Size,
+    Account, Size, large_read,
     limits::{SMALL_BYTES, UNCOUNTED_BYTES},
 };
 use kula_types::{Actor, Load, Map, Mono, NodeId, Overload, Token};
@@ -46,6 +47,7 @@ pub struct Machine {
     barrier: Option<Barrier>,
     bounds: Bounds,
     speeds: Speeds,
+    line: Line,
     sibling_log_at: Mono,
     pull_ring_at: Mono,
 }
@@ -119,6 +121,7 @@ impl Machine {
             stragglers: BTreeSet::new(),
             stragglers_bytes: 0,
             scans: 0,
+            line: Line::default(),
             barrier: None,
             bounds: Bounds::default(),
             speeds: Speeds::new(RetryBudget::default()),
@@ -205,6 +208,10 @@ impl Machine {
                 }
             }
             Event::Woken => self.wake(view, effects),
+        }
+        while let Some(request) = self.line.call(view.now) {
+            let pending = self.take(request);
+            self.turn(view, request, effects, |turn| pending?.woken(turn));
         }
         while self.stragglers.len() > self.bounds.stragglers || self.stragglers_bytes > self.bounds.stragglers_bytes {
             let Some(oldest) = self.stragglers.first().copied() else { break };
@@ -338,12 +345,16 @@ impl Machine {
             hlc,
             minter,
             speeds,
+            line: &mut self.line,
             request,
             has_room_to_wait,
             effects,
             sibling_log_at,
             pull_ring_at,
         });
+        if !self.line.is_empty() && pending.as_ref().is_none_or(|pending| pending.is_answered()) {
+            self.line.leave(request);
+        }
         if let Some(pending) = pending {
             if pending.is_answered() {
                 self.stragglers.insert(request);
@@ -379,7 +390,7 @@ impl Machine {
         let bytes = answer.counted_bytes();
         let own_large_bytes = if Size::of(own_bytes) == Size::Large { own_bytes } else { 0 };
         match (bytes > 0).then(|| self.memory.account().check(Size::of(own_bytes + bytes), bytes, own_large_bytes)) {
-            Some(Err(full)) => full.into(),
+            Some(Err(full)) => large_read::refusal(full, bytes).into(),
             Some(Ok(())) | None => answer,
         }
     }

@@ -167,6 +167,8 @@ pub struct KeyRead {
     pub columns: Option<Columns>,
     /// For rows. A whole partition keeps its tombstones.
     pub tombstones: Tombstones,
+    /// For rows: whether a large one may wait for memory. A caller that keeps the answers of many reads needs the refusal.
+    pub takes_turns: bool,
 }
 
 /// The part of a partition that a read wants, with the reply for an answer of that form.
@@ -192,6 +194,7 @@ impl KeyRead {
             context: None,
             resolve_lww: false,
             columns: None,
+            takes_turns: true,
             tombstones: Tombstones::Dropped,
         }
     }

@@ -480,6 +480,11 @@ impl Owner {
         self.forgiven || matches!(self.outcome, ReplicaOutcome::NotAsked)
     }
 
+    /// Allows a read to ask the node again after its refusal.
+    pub fn forgive(&mut self) {
+        self.forgiven = true;
+    }
+
     fn is_catching_up(&self, view: &View<'_>) -> bool {
         matches!(&self.outcome, ReplicaOutcome::Refused(error) if passes(view, error))
     }

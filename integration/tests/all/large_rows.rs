@@ -146,10 +146,7 @@ fn readers_of_a_small_column_leave_the_rest_of_a_large_row_where_it_is() {
     };
     assert_eq!(crowd(name, "large"), [""; 0]);
     assert_eq!(cluster.clients().iter().map(|node| accounts(node)[1]).sum::<u64>(), 0);
-    let refusals = crowd("SELECT collection_count(m) FROM a.t WHERE k = 7", "6");
-    let names_an_account =
-        |text: &String| ["storage/reads", "/answers", "coordinator"].iter().any(|it| text.contains(it));
-    assert!(refusals.iter().all(names_an_account), "{refusals:?}");
+    assert_eq!(crowd("SELECT collection_count(m) FROM a.t WHERE k = 7", "6"), [""; 0], "whole reads take turns");
     wait_for("idle accounts", HANG, || cluster.clients().iter().all(|node| accounts(node)[0] == 0));
 
     cql.query("DELETE name, m FROM a.t WHERE k = 7").unwrap();

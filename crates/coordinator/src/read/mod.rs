@@ -5,6 +5,7 @@
 //! read answers only when R owners hold what it shows, so quorum reads are monotonic (P3). If an owner is slow, another
 //! is asked as well (a hedge), and any R answers are enough.
 
+mod line;
 mod narrowed;
 mod parts;
 mod purpose;
@@ -27,8 +28,10 @@ use kula_fault::{Mutant, Site, buggify, planted};
 use kula_lattice::{Digest, Join, Partition, Slice, SliceLimit, idempotency};
 use kula_placement::ReadRepair;
 use kula_replica::{Origin, ReplicaError, ReplicaOp, ReplicaRead, Response, Wanted};
+use kula_resources::large_read;
 use kula_schema::TableKind;
 use kula_types::{Dot, Mono, NodeId, Seal, Timestamp};
+pub(crate) use line::Line;
 pub(crate) use purpose::{Continuation, EntryRead, Found, Narrowing, Purpose, RowsOptions, RowsPage};
 use std::time::Duration;
 
@@ -108,7 +111,15 @@ pub(crate) fn begin(turn: &mut Turn<'_, '_>, read: KeyRead, times: Times) -> Opt
             // The rows of counters and other entries are folded after a read, so they stay whole.
             let columns = read.columns.filter(|_| turn.view.ring.narrows_reads() && !plan.table.has_entries());
             let narrowing = columns.map(|columns| Narrowing { columns, has_statics: selection.has_statics });
-            RowsReading::begin(turn, plan, Gathered::new(selection, read.tombstones), narrowing, times, reply)
+            RowsReading::begin(
+                turn,
+                plan,
+                Gathered::new(selection, read.tombstones),
+                narrowing,
+                read.takes_turns,
+                times,
+                reply,
+            )
         }
     }
 }
@@ -171,6 +182,11 @@ impl Reading {
             tries,
             plan,
         });
+        if !turn.line.is_empty()
+            && let Some(refusal) = reading.expected_refusal(turn)
+        {
+            return reading.wait_in_line(turn, refusal);
+        }
         // The plan has made sure that enough nodes can be reached.
         while reading.may_come() < reading.enough
             && let Some(owner) = reading.spare()
@@ -489,6 +505,8 @@ impl Reading {
 
     fn arm_hedge(&mut self, turn: &Turn<'_, '_>) {
         let after = if buggify(Site::HedgeAtOnce) { Duration::from_micros(1) } else { turn.speeds.hedge_after() };
+        // A large row is slow on every owner, and a hedge would take the memory that other reads wait for.
+        let after = if turn.line.is_first(turn.request) { line::quarter(self.times) } else { after };
         self.hedge_at = self.other().map(|_| turn.view.now.after(after));
     }
 
@@ -811,6 +829,11 @@ impl Request for Reading {
             // A node of an earlier version keeps no records.
             ReplicaAnswer::Refused(ReplicaError::UnknownTable { table: idempotency::TABLE }) => {
                 ReplicaAnswer::Served(Response::Data(Partition::default()))
+            }
+            ReplicaAnswer::Refused(ReplicaError::Overloaded(full))
+                if large_read::is_refusal(&full) && self.may_wait(turn) =>
+            {
+                return self.lacks_room(turn, tag, full);
             }
             // This coordinator had no room for the data, and would have none for that of another owner.
             ReplicaAnswer::Refused(ReplicaError::Overloaded(overload))

@@ -64,6 +64,8 @@ pub(crate) struct RowsOptions {
     pub visible_at: Timestamp,
     pub read_repair: ReadRepair,
     pub is_of_scan: bool,
+    /// As in `KeyRead`.
+    pub takes_turns: bool,
 }
 
 /// Continues the request that needed the read.

@@ -54,6 +54,11 @@ impl Candidates {
         matches!(&self.found, Found::First { keys, bytes } if keys.len() >= self.count_max || *bytes >= limits::SCAN_BYTES_MAX)
     }
 
+    /// Memory of the nearest candidates, which only their number bounds. The other kinds end at the size of a page.
+    pub fn counted_bytes(&self) -> usize {
+        if let Found::Best(nearest) = &self.found { nearest.heap_bytes() } else { 0 }
+    }
+
     /// Candidates to ask an owner for.
     pub fn wanted(&self) -> usize {
         match &self.found {

@@ -364,7 +364,7 @@ impl Scanning {
             Listing::Rows(rows) => {
                 let gathered = rows.gathering(from);
                 let id = DecoratedKey::new(plan.token, plan.key.clone());
-                let options = RowsOptions { visible_at, read_repair, is_of_scan: true };
+                let options = RowsOptions { visible_at, read_repair, is_of_scan: true, takes_turns: false };
                 let then = Box::new(move |turn: &mut Turn<'_, '_>, read, attempt| match read {
                     Ok(answer) => Box::new(Scanning { attempt, ..*self }).rows_apart(turn, id, answer),
                     Err(error) => self.fail(turn, error),
@@ -591,7 +591,7 @@ impl Request for Scanning {
 
     /// Scans are bounded by their number, not by their bytes.
     fn bytes(&self) -> usize {
-        0
+        if let Listing::Candidates(candidates) = &self.listing { candidates.counted_bytes() } else { 0 }
     }
 
     fn is_of_scan(&self) -> bool {

@@ -42,6 +42,9 @@ pub trait Reader {
         Ok(())
     }
 
+    /// Notes whether the next reads are sent together. Those must not wait for memory, because all their rows would then be kept.
+    fn set_together(&self, _are_together: bool) {}
+
     /// Whether reads that were sent together may have failed only because of each other's memory. If so, it returns once
     /// the replicas have had time to finish them.
     fn has_crowded_itself(&self, _error: &Self::Error) -> impl Future<Output = bool> {

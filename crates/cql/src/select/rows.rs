@@ -113,7 +113,10 @@ impl<'a, R: Reader> Rows<'a, R> {
     ) -> Result<Vec<Piece>, SelectError<R::Error>> {
         if !self.is_one_by_one.get() && reads.size_hint().0 > 1 {
             // All reads are awaited, because one that is still under way would keep out the first of the single ones.
-            match futures::future::join_all(reads.clone()).await.into_iter().collect() {
+            self.reader.set_together(true);
+            let pieces = futures::future::join_all(reads.clone()).await;
+            self.reader.set_together(false);
+            match pieces.into_iter().collect() {
                 Err(SelectError::Read(error)) if self.reader.has_crowded_itself(&error).await => {
                     self.is_one_by_one.set(true);
                 }

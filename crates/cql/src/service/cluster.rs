@@ -37,6 +37,8 @@ pub struct Cluster<'a> {
     pub trace: Option<&'a Trace>,
     /// The memory of the page; None unless a page of a `SELECT` is read.
     pub page_memory: Option<&'a RefCell<Option<kula_resources::Grant>>>,
+    /// As in `Reader::set_together`; None unless a page of a `SELECT` is read.
+    pub are_together: Option<&'a Cell<bool>>,
     /// The tombstones that the page's reads pass; None unless a page of a `SELECT` is read.
     pub tombstones: Option<&'a Cell<usize>>,
     /// The end of `USING TIMEOUT`, which is the deadline of all requests of the statement.
@@ -57,6 +59,7 @@ impl<'a> Cluster<'a> {
             now: None,
             trace: None,
             page_memory: None,
+            are_together: None,
             tombstones: None,
             until: None,
         }
@@ -237,6 +240,10 @@ impl Reader for Cluster<'_> {
         grown.map_err(|full| self.failed(&Failure::TooManyLargePages(full)))
     }
 
+    fn set_together(&self, are_together: bool) {
+        self.are_together.inspect(|cell| cell.set(are_together));
+    }
+
     async fn has_crowded_itself(&self, error: &ErrorMessage) -> bool {
         let is_overloaded = error.kind == crate::protocol::ErrorKind::Overloaded;
         if is_overloaded {
@@ -260,6 +267,7 @@ impl Reader for Cluster<'_> {
             let send = |deadline, reply| {
                 let mut read = KeyRead::new(table.clone(), key, ReadForm::Rows(selection, reply), self.level, deadline);
                 (read.columns, read.tombstones) = (columns.cloned(), self.tombstones());
+                read.takes_turns = !self.are_together.is_some_and(Cell::get);
                 self.coordinators().read_key(read);
             };
             self.read(send).await

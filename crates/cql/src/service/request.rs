@@ -39,7 +39,12 @@ use bytestring::ByteString;
 use kula_access::{AccessError, Permission};
 use kula_operator::codes;
 use kula_types::Timestamp;
-use std::{cell::RefCell, net::SocketAddr, rc::Rc, sync::Arc};
+use std::{
+    cell::{Cell, RefCell},
+    net::SocketAddr,
+    rc::Rc,
+    sync::Arc,
+};
 
 pub struct Request {
     connection: Rc<Connection>,
@@ -312,10 +317,15 @@ impl Request {
         metadata: RowsMetadata,
         parameters: &QueryParameters,
     ) -> Result<QueryResult, ErrorMessage> {
-        let memory = RefCell::new(None);
-        let (bound, tombstones) = (bind(statement, &parameters.values)?, std::cell::Cell::new(0));
+        let (memory, are_together) = (RefCell::new(None), Cell::new(false));
+        let (bound, tombstones) = (bind(statement, &parameters.values)?, Cell::new(0));
         let cluster = self.within(self.cluster(&parameters.options)?, statement.timeout(&bound)?);
-        let cluster = Cluster { page_memory: Some(&memory), tombstones: Some(&tombstones), ..cluster };
+        let cluster = Cluster {
+            page_memory: Some(&memory),
+            are_together: Some(&are_together),
+            tombstones: Some(&tombstones),
+            ..cluster
+        };
         let table = match &plan.table.source {
             Source::Rows(table) | Source::Bucket(table) | Source::Typed(table) => Some(table.identity()),
             Source::View(view) => Some(view.id),
@@ -471,6 +481,7 @@ impl Request {
             now: options.now_seconds.map(|seconds| date(i64::from(seconds) * 1_000_000)).transpose()?,
             trace: self.trace.as_deref(),
             page_memory: None,
+            are_together: None,
             tombstones: None,
             until: None,
         })

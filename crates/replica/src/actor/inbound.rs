@@ -108,7 +108,10 @@ fn within(of_peer: Account, reply: Reply<Bytes>) -> Reply<Bytes> {
         if body.len() <= limits::UNCOUNTED_ANSWER_BYTES {
             return reply.send(body);
         }
-        let body = of_peer.take(body.len()).map(|grant| grant.attach(body));
+        let body = of_peer
+            .take(body.len())
+            .map_err(|full| kula_resources::large_read::refusal(full, body.len()))
+            .map(|grant| grant.attach(body));
         if let Ok(body) = body.or_else(|full| encode(&verbs::answer_of(Err(ReplicaError::Overloaded(full))))) {
             reply.send(body);
         }
