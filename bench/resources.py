@@ -57,7 +57,7 @@ def repeated(works: dict[str, list[Callable[[], object]]], pause: float = 0) -> 
             try:
                 work()
                 outcome = name
-            except (Refused, OSError, subprocess.CalledProcessError, http.client.HTTPException) as error:
+            except (Refused, OSError, struct.error, subprocess.CalledProcessError, http.client.HTTPException) as error:
                 kind = "".join(it for it in str(error)[:130] if it.isprintable() and not it.isdigit())
                 outcome = f"{name} failed: {kind[:110]}"
                 time.sleep(0.01)
@@ -143,19 +143,25 @@ def fullest_moments(nodes: list[Node], seconds: float) -> list[str]:
     return [f"{name} at {resident:.0f} MiB: {held}" for name, (resident, held) in fullest.items()]
 
 
+def abandon(nodes: list[Node], commands: list[subprocess.Popen[bytes]]) -> None:
+    """Ends the processes, so that no thread waits for its job."""
+    for process in [*commands, *(node.process for node in nodes if node.process)]:
+        process.kill()
+
+
 def row(options: argparse.Namespace) -> None:
     with ExitStack() as stack:
         nodes = cluster(stack, options, 3, "node.memory=1GiB")
         with_large_row(nodes, 100)
         servers = [node.cql() for node in nodes]
-        for server in servers:
+        for server in [] if options.short else servers:
             server.settle()
         print("peak of the writes:", [round(server.peak_mebibytes()) for server in servers], "MiB")
         for column, count in [("name", 1), ("name", READERS), (WHOLE, 1), (WHOLE, READERS)]:
             large = readers(nodes, f"SELECT {column} FROM kula_load.wide WHERE k = 1")[:count]
             cpu, sent = sum(server.cpu() for server in servers), loopback_bytes()
             with repeated({"small": polite(nodes)}, pause=0.1) as small, repeated({"large": large}) as counts:
-                time.sleep(options.seconds or 20)
+                time.sleep(options.seconds or (5 if options.short else 20))
             cpu, sent = sum(server.cpu() for server in servers) - cpu, loopback_bytes() - sent
             peaks, served = [round(server.peak_mebibytes()) for server in servers], max(counts["large"], 1)
             print(f"{count} readers of {column}: {peaks} MiB; {cpu / served * 1e3:.2f} ms, {sent // served} B a read")
@@ -177,13 +183,24 @@ def overload(options: argparse.Namespace) -> None:
         first.command("backup", "create", "--to", f"file://{store}")
         first.command("table", "alter", LOADED, "--option", "cdc=true")
         served: Counter[str] = Counter()
-        seconds, copies, over = options.seconds or 300, itertools.count(), threading.Event()
+        seconds, copies, over = options.seconds or (30 if options.short else 300), itertools.count(), threading.Event()
         turn = f"{min(20, seconds // 2)}s"
+
+        commands: list[subprocess.Popen[bytes]] = []
+
+        def kula(*words: str) -> bytes:
+            if over.is_set():
+                raise Refused("the overload has ended")
+            run = [options.binary, *words, "--at", f"http://{first.host}:7080", "--yes"]
+            commands.append(command := subprocess.Popen(run, stdout=subprocess.PIPE, stderr=subprocess.PIPE))
+            output, errors = command.communicate()
+            if command.returncode:
+                raise Refused(errors.decode().rpartition("error")[2])
+            return output
 
         def load(protocol: str, words: str) -> None:
             addresses = ",".join(f"{node.host}:{PORTS[protocol]}" for node in nodes)
-            run = [options.binary, "bench", "load", protocol, *words.split(), "--nodes", addresses, "--span", turn]
-            result = json.loads(subprocess.run(run, check=True, capture_output=True).stdout)
+            result = json.loads(kula("bench", "load", protocol, *words.split(), "--nodes", addresses, "--span", turn))
             name = f"{protocol} {words.partition(' --connections')[0]}"
             served.update({f"{name}: served": result["operations"], f"{name}: refused": result["errors"]})
 
@@ -193,11 +210,11 @@ def overload(options: argparse.Namespace) -> None:
         def restore_and_back_up() -> None:
             """A cluster runs one of the two at a time."""
             copy = f"copy_{next(copies)}"
-            first.command("backup", "restore", "--from", f"file://{store}", "--table", LOADED, "--as", copy)
+            kula("backup", "restore", "--from", f"file://{store}", "--table", LOADED, "--as", copy)
             served["restores"] += 1
             first.cql().query(f"DROP TABLE kula_load.{copy}")
             if not over.is_set():
-                first.command("backup", "create", "--to", f"file://{store}")
+                kula("backup", "create", "--to", f"file://{store}")
                 served["backups"] += 1
 
         def follow() -> None:
@@ -229,6 +246,12 @@ def overload(options: argparse.Namespace) -> None:
             tries = sum(count for name, count in small.items() if name.startswith("polite"))
             print(f"the polite client got {100 * small['polite'] / tries:.2f} % of its reads", *fullest, sep="\n")
             print("peak of the overload:", [round(server.peak_mebibytes()) for server in servers], "MiB", flush=True)
+            if options.short:
+                show(counts + served)
+                over.set()
+                abandon(nodes, commands)
+        if options.short:
+            return
         print("peak:", [round(server.peak_mebibytes()) for server in servers], "MiB")
         show(counts + served)
         wait_for("idle accounts", lambda: all(held_by_messages(node) == 0 for node in nodes), seconds=120, every=1)
@@ -293,6 +316,7 @@ def main() -> None:
     parser.add_argument("part", choices=parts)
     parser.add_argument("--address", default="127.94.0.1", help="on loopback; nodes take the first ones of its /24")
     parser.add_argument("--seconds", type=int, help="length of the load, or of the wait for the logins")
+    parser.add_argument("--short", action="store_true", help="overload or row in about a minute")
     run_part(parser, parts)
 
 
