@@ -205,7 +205,8 @@ impl Shard {
     }
 
     /// Makes the memtables and the cache, which all shards share, parts of a node's memory.
-    pub(crate) fn count_in(&self, memory: &Memory) {
+    #[doc(hidden)]
+    pub fn count_in(&self, memory: &Memory) {
         let memtables = self.memory.account().clone();
         memory.show("storage/memtables", memtables.bytes_max(), move || memtables.held());
         self.cache.count_in(memory);

@@ -100,6 +100,14 @@ impl Indexed {
         self.set_indexed(self.is_indexed);
     }
 
+    fn memory(&self) -> kula_resources::Memory {
+        let memory = kula_resources::Memory::default();
+        for machine in self.storage.shards() {
+            machine.shard().count_in(&memory);
+        }
+        memory
+    }
+
     fn index_files(&self) -> Vec<(String, u64)> {
         self.disk.files().into_iter().filter(|(name, _)| name.contains("Secondary")).collect()
     }

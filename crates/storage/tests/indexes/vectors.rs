@@ -202,3 +202,16 @@ fn outliers_distant_groups_and_equal_vectors_cost_no_near_row() {
         assert!(missed <= 2, "shape {number} misses {missed}");
     }
 }
+
+#[test]
+fn candidates_with_long_keys_are_charged_until_they_are_dropped() {
+    let mut vectors = Vectors::new(Similarity::Euclidean, SearchMode::Auto, 1);
+    vectors.it.row_key = |row| ClusteringKey::copy_from(&row.to_be_bytes().repeat(2_000));
+    vectors.write(0..100);
+    vectors.it.storage.flush().unwrap();
+    let (account, vector) = (vectors.it.memory().open("storage/candidates"), vectors.vector());
+    let found = vectors.search(&vector, &ALL, 100).unwrap();
+    assert!(found.len() == 100 && account.held() >= 1_600_000, "{account:?}");
+    drop(found);
+    assert_eq!(account.held(), 0);
+}

@@ -118,3 +118,16 @@ fn the_bytes_of_a_file_with_a_view_are_those_of_format_5() {
         assert_eq!(it.hash_of_flushed_file(), hash);
     }
 }
+
+#[test]
+fn the_directory_counts_in_the_cache_until_its_view_is_dropped() {
+    let mut it = with_view();
+    it.write_values((0..200).map(|row| (row, vec![7; 8_000])));
+    it.storage.flush().unwrap();
+    let memory = it.memory();
+    let held = || memory.report().iter().find(|account| &*account.name == "storage/cache").unwrap().held;
+    let before = held();
+    it.set_indexed(false);
+    it.storage.run_jobs_that(|job| matches!(job, Job::Index(_))).unwrap();
+    assert!(held() + 8_000 < before, "{} after {before}", held());
+}
