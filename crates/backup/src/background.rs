@@ -8,6 +8,7 @@ use kula_actor::Reply;
 use std::{
     collections::VecDeque,
     panic::{AssertUnwindSafe, catch_unwind},
+    pin::{Pin, pin},
     sync::{
         Arc, Condvar, Mutex, MutexGuard, PoisonError,
         mpsc::{Receiver, RecvTimeoutError, sync_channel},
@@ -55,8 +56,7 @@ impl Pool {
         let ((sender, result), wanted, shared) = (sync_channel(1), Arc::new(()), &self.0.0);
         let (handle, mut queue) = (Arc::downgrade(&wanted), shared.queue());
         if queue.calls.len() >= queue.idle_threads && queue.spare_threads > 0 {
-            let own = shared.clone();
-            if let Err(error) = thread::Builder::new().name("backup-worker".into()).spawn(move || own.work()) {
+            if let Err(error) = shared.clone().start_thread() {
                 drop(sender.send(Err(error.into())));
                 return Call { result, _wanted: wanted };
             }
@@ -73,6 +73,10 @@ impl Pool {
 }
 
 impl Shared {
+    fn start_thread(self: Arc<Self>) -> std::io::Result<()> {
+        thread::Builder::new().name("backup-worker".into()).spawn(move || self.work()).map(drop)
+    }
+
     fn work(&self) {
         let mut queue = self.queue();
         loop {
@@ -130,7 +134,10 @@ impl Waiting {
     }
 
     pub fn until<T>(&self, answer: impl Future<Output = T>) -> T {
-        self.0.block_on(answer)
+        // With `dyn`, the runtime's loop is compiled once, and not for each caller's future.
+        let mut result = None;
+        self.0.block_on(pin!(async { result = Some(answer.await) }) as Pin<&mut dyn Future<Output = ()>>);
+        result.unwrap_or_else(|| unreachable!("`block_on` returns after the future"))
     }
 }
 

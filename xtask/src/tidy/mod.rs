@@ -50,6 +50,7 @@ pub fn faults(root: &Path) -> anyhow::Result<Vec<Fault>> {
         sources::check(source, &mut faults);
         check_conflicts(source, &mut faults);
     }
+    check_skipped_tests(&sources, &mut faults);
     pages::check(&sources, &mut faults);
     headline::check(&sources, &mut faults);
     metrics::check(&sources, &mut faults);
@@ -64,6 +65,18 @@ fn check_conflicts(source: &Source, faults: &mut Vec<Fault>) {
     for (line, text) in (1..).zip(source.text.lines()) {
         if ["<<<<<<< ", ">>>>>>> "].iter().any(|marker| text.starts_with(marker)) {
             faults.push(Fault { file: source.name.clone(), line, what: "an unresolved merge conflict".into() });
+        }
+    }
+}
+
+/// `test = false` spares a library its second compilation, and would silently skip a unit test that is added later.
+fn check_skipped_tests(sources: &[Source], faults: &mut Vec<Fault>) {
+    let untested = sources.iter().filter(|source| source.text.contains("[lib]\ntest = false"));
+    for folder in untested.filter_map(|manifest| manifest.name.strip_suffix("Cargo.toml")) {
+        let own = sources.iter().filter(|source| source.name.starts_with(&format!("{folder}src/")));
+        for source in own.filter(|source| source.text.contains("#[test]") || source.text.contains("#[cfg(test)]")) {
+            let what = "these tests never run: remove `test = false` from the crate's manifest".into();
+            faults.push(Fault { file: source.name.clone(), line: 0, what });
         }
     }
 }
@@ -110,6 +123,19 @@ mod tests {
         let mut faults = Vec::new();
         check_conflicts(&Source { name: "docs/x.md".into(), text }, &mut faults);
         assert_eq!(faults.iter().map(|fault| fault.line).collect::<Vec<_>>(), [1, 5]);
+    }
+
+    #[test]
+    fn a_unit_test_that_is_never_built_is_a_fault() {
+        let files = [
+            ("a/Cargo.toml", "[lib]\ntest = false"),
+            ("a/src/x.rs", "#[test]"),
+            ("a/tests/x.rs", "#[test]"),
+            ("ab/src/x.rs", "#[test]"),
+        ];
+        let mut faults = Vec::new();
+        check_skipped_tests(&files.map(|(name, text)| Source { name: name.into(), text: text.into() }), &mut faults);
+        assert_eq!(Vec::from_iter(faults.iter().map(|fault| &fault.file)), ["a/src/x.rs"]);
     }
 
     #[test]
