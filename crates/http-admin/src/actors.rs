@@ -22,7 +22,7 @@ pub fn tap(front: &Front, path: &str, request: &Request<'_>) -> Result<HttpRespo
 }
 
 /// A node that is not ready restarts its actors too, because a restart may be what it needs.
-pub async fn restart(front: &Front, path: &str, head: &Head<'_>) -> Result<HttpResponse, Problem> {
+pub(crate) async fn restart(front: &Front, path: &str, head: &Head<'_>) -> Result<HttpResponse, Problem> {
     let actor = find(front, path)?;
     let Ok(restarted) = tokio::time::timeout(front.write_timeout(head), actor.restart()).await else {
         let detail = format!("the thread of {path} is busy; the actor is restarted when the running handler returns");

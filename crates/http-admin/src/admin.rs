@@ -34,12 +34,12 @@ pub fn openapi() -> HttpResponse {
     HttpResponse::Ok().content_type(ContentType::json()).body(OPENAPI)
 }
 
-pub async fn metrics(front: &Front) -> HttpResponse {
+pub(crate) async fn metrics(front: &Front) -> HttpResponse {
     HttpResponse::Ok().content_type(METRICS_CONTENT_TYPE).body(front.operator.metrics_with_tables().await)
 }
 
 /// Keys are data, so they need the permission to read their table.
-pub async fn usage(front: &Front, request: &Request<'_>) -> Result<HttpResponse, Problem> {
+pub(crate) async fn usage(front: &Front, request: &Request<'_>) -> Result<HttpResponse, Problem> {
     let mut table = None;
     for Parameter { name, value } in route::parameters(request.query) {
         match name.as_ref() {
@@ -79,7 +79,7 @@ pub fn time(front: &Front) -> Result<HttpResponse, Problem> {
     Ok(answer::json(&serde_json::json!({ "now_us": front.clock().wall().micros() })))
 }
 
-pub async fn create_keyspace(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
+pub(crate) async fn create_keyspace(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
     front.open()?;
     let command: CreateKeyspace = read_command(front, &mut request).await?;
     let name = command.name.clone();
@@ -92,30 +92,34 @@ pub fn keyspace(front: &Front, keyspace: &str) -> Result<HttpResponse, Problem> 
     Ok(answer::json(&front.operator.keyspace(keyspace)?))
 }
 
-pub async fn alter_keyspace(front: &Front, keyspace: &str, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
+pub(crate) async fn alter_keyspace(
+    front: &Front,
+    keyspace: &str,
+    mut request: Request<'_>,
+) -> Result<HttpResponse, Problem> {
     front.open()?;
     let command: AlterKeyspace = read_command(front, &mut request).await?;
     Ok(answer::json(&front.operator.alter_keyspace(keyspace, command, request.head.change_timeout).await?))
 }
 
-pub async fn drop_keyspace(front: &Front, keyspace: &str, head: &Head<'_>) -> Result<HttpResponse, Problem> {
+pub(crate) async fn drop_keyspace(front: &Front, keyspace: &str, head: &Head<'_>) -> Result<HttpResponse, Problem> {
     front.open()?;
     front.operator.drop_keyspace(keyspace, head.change_timeout).await?;
     Ok(HttpResponse::NoContent().finish())
 }
 
 /// Clears the count of hints that could not be kept for `target`, because an operator has repaired that node.
-pub async fn healed(front: &Front, target: &str, head: &Head<'_>) -> Result<HttpResponse, Problem> {
+pub(crate) async fn healed(front: &Front, target: &str, head: &Head<'_>) -> Result<HttpResponse, Problem> {
     front.open()?;
     front.operator.healed(target, front.write_timeout(head)).await?;
     Ok(HttpResponse::NoContent().finish())
 }
 
-pub async fn table(front: &Front, table: &TableName<'_>) -> Result<HttpResponse, Problem> {
+pub(crate) async fn table(front: &Front, table: &TableName<'_>) -> Result<HttpResponse, Problem> {
     Ok(answer::json(&front.operator.table_with_indexes(&table.keyspace, &table.name).await?))
 }
 
-pub async fn alter_table(
+pub(crate) async fn alter_table(
     front: &Front,
     table: &TableName<'_>,
     mut request: Request<'_>,
@@ -126,13 +130,17 @@ pub async fn alter_table(
     Ok(answer::json(&front.operator.alter_table(&table.keyspace, &table.name, command, timeout).await?))
 }
 
-pub async fn drop_table(front: &Front, table: &TableName<'_>, head: &Head<'_>) -> Result<HttpResponse, Problem> {
+pub(crate) async fn drop_table(front: &Front, table: &TableName<'_>, head: &Head<'_>) -> Result<HttpResponse, Problem> {
     front.open()?;
     front.operator.drop_table(&table.keyspace, &table.name, head.change_timeout).await?;
     Ok(HttpResponse::NoContent().finish())
 }
 
-pub async fn create_table(front: &Front, keyspace: &str, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
+pub(crate) async fn create_table(
+    front: &Front,
+    keyspace: &str,
+    mut request: Request<'_>,
+) -> Result<HttpResponse, Problem> {
     front.open()?;
     let command: CreateTable = read_command(front, &mut request).await?;
     let name = command.name.clone();
@@ -164,7 +172,7 @@ async fn answer_creator(
 }
 
 /// Starts a long job on every node.
-pub async fn start_task(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
+pub(crate) async fn start_task(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
     front.open()?;
     let command: StartTask = read_command(front, &mut request).await?;
     let started = front.operator.start_task(command).await?;
@@ -172,48 +180,48 @@ pub async fn start_task(front: &Front, mut request: Request<'_>) -> Result<HttpR
     Ok(HttpResponse::Accepted().content_type(ContentType::json()).body(body))
 }
 
-pub async fn steer_task(front: &Front, task: &str, steer: Steer) -> Result<HttpResponse, Problem> {
+pub(crate) async fn steer_task(front: &Front, task: &str, steer: Steer) -> Result<HttpResponse, Problem> {
     front.open()?;
     Ok(answer::json(&front.operator.steer_task(task, steer).await?))
 }
 
 /// Plans a change of members.
-pub async fn plan_change(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
+pub(crate) async fn plan_change(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
     front.open()?;
     let change: PlanChange = read_command(front, &mut request).await?;
     Ok(answer::json(&front.operator.plan_change(change, request.head.change_timeout).await?))
 }
 
 /// Commits the planned changes, as they were shown.
-pub async fn commit_plan(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
+pub(crate) async fn commit_plan(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
     front.open()?;
     let commit: CommitPlan = read_command(front, &mut request).await?;
     Ok(answer::json(&front.operator.commit_plan(commit, request.head.change_timeout).await?))
 }
 
-pub async fn abort_plan(front: &Front, head: &Head<'_>) -> Result<HttpResponse, Problem> {
+pub(crate) async fn abort_plan(front: &Front, head: &Head<'_>) -> Result<HttpResponse, Problem> {
     front.open()?;
     Ok(answer::json(&front.operator.abort_plan(head.change_timeout).await?))
 }
 
-pub async fn finalize_upgrade(front: &Front, head: &Head<'_>) -> Result<HttpResponse, Problem> {
+pub(crate) async fn finalize_upgrade(front: &Front, head: &Head<'_>) -> Result<HttpResponse, Problem> {
     front.open()?;
     Ok(answer::json(&front.operator.finalize_upgrade(head.change_timeout).await?))
 }
 
-pub async fn recover_ring(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
+pub(crate) async fn recover_ring(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
     front.open()?;
     let recover: RecoverRing = read_command(front, &mut request).await?;
     Ok(answer::json(&front.operator.recover(recover, request.head.change_timeout).await?))
 }
 
-pub async fn remove_snapshot(front: &Front, snapshot: &str) -> Result<HttpResponse, Problem> {
+pub(crate) async fn remove_snapshot(front: &Front, snapshot: &str) -> Result<HttpResponse, Problem> {
     front.open()?;
     Ok(answer::json(&front.operator.remove_snapshot(snapshot).await?))
 }
 
 /// This node's own copy of a key, without its other replicas, as a GET would show it.
-pub async fn replica(front: &Front, key: Keyed, head: &Head<'_>) -> Result<HttpResponse, Problem> {
+pub(crate) async fn replica(front: &Front, key: Keyed, head: &Head<'_>) -> Result<HttpResponse, Problem> {
     front.open()?;
     let deadline = front.clock().mono().after(front.read_timeout(head));
     let Keyed { target, query } = key;
@@ -226,14 +234,14 @@ pub async fn replica(front: &Front, key: Keyed, head: &Head<'_>) -> Result<HttpR
     }
 }
 
-pub async fn tombstone(front: &Front, key: Keyed, head: &Head<'_>) -> Result<HttpResponse, Problem> {
+pub(crate) async fn tombstone(front: &Front, key: Keyed, head: &Head<'_>) -> Result<HttpResponse, Problem> {
     front.open()?;
     let deadline = front.clock().mono().after(front.read_timeout(head));
     Ok(answer::json(&front.operator.tombstone(key.target, deadline).await?))
 }
 
 /// A question or a command for an actor that was added to the node.
-pub async fn added(front: &Front, actor: &str, request: Request<'_>) -> Result<HttpResponse, Problem> {
+pub(crate) async fn added(front: &Front, actor: &str, request: Request<'_>) -> Result<HttpResponse, Problem> {
     let Request { method, query, head, .. } = request;
     if !front.routes.names().any(|name| name == actor) {
         return Err(Refusal::NoSuchRoute.into());
@@ -258,7 +266,7 @@ pub fn created(value: &impl Serialize) -> HttpResponse {
     HttpResponse::Created().content_type(ContentType::json()).body(serde_json::to_vec(value).unwrap_or_default())
 }
 
-pub async fn read_command<T: DeserializeOwned>(front: &Front, request: &mut Request<'_>) -> Result<T, Problem> {
+pub(crate) async fn read_command<T: DeserializeOwned>(front: &Front, request: &mut Request<'_>) -> Result<T, Problem> {
     request.head.check_json()?;
     let past = |max| Refusal::Json { what: format!("a command has at most {max} bytes") };
     let limit = SizeLimit { bytes_max: limits::COMMAND_BYTES_MAX, past };

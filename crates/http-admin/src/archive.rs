@@ -25,7 +25,7 @@ struct Restorable {
     time: Timestamp,
 }
 
-pub async fn scope(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
+pub(crate) async fn scope(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
     let mut has_changed = false;
     if request.method.is_safe() {
         request.caller.iter().try_for_each(|caller| need_superuser(&caller.principal, BACKUP_ACTION))?;
@@ -40,7 +40,7 @@ pub async fn scope(front: &Front, mut request: Request<'_>) -> Result<HttpRespon
         .json(json!({ "scope": scope, "changed": has_changed, "cluster_id": cluster, "restored_from": source })))
 }
 
-pub async fn restorable(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
+pub(crate) async fn restorable(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
     let Restorable { time } = read_order(front, &mut request, "time").await?;
     front.backups.note_restorable(time);
     Ok(HttpResponse::Ok().json(json!({})))

@@ -31,19 +31,19 @@ struct Restore {
     sources: Option<SourceSet>,
 }
 
-pub async fn create(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
+pub(crate) async fn create(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
     let Create { store, .. } = read_order(front, &mut request, "store").await?;
     describe(&request, format!("BACKUP TO {}", store.location.url));
     Ok(HttpResponse::Accepted().json(front.backups.create(store).await?))
 }
 
-pub async fn restore(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
+pub(crate) async fn restore(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
     let Restore { store, backup, sources } = read_order(front, &mut request, "store and backup").await?;
     describe(&request, format!("RESTORE {backup}{} FROM {}", until(sources.as_ref()), store.location.url));
     Ok(HttpResponse::Accepted().json(front.backups.restore_from(store, backup, sources).await?))
 }
 
-pub async fn resume(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
+pub(crate) async fn resume(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
     let order: AnyOrder = read_order(front, &mut request, "store and job").await?;
     describe(&request, format!("RESUME {} WITH {}", order.task(), order.source()));
     front.backups.send(&order).await?;
@@ -55,7 +55,7 @@ pub async fn resume(front: &Front, mut request: Request<'_>) -> Result<HttpRespo
     })
 }
 
-pub async fn verify(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
+pub(crate) async fn verify(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
     let Restore { store, backup, sources } = read_order(front, &mut request, "store and backup").await?;
     describe(&request, format!("VERIFY {backup} FROM {}", store.location.url));
     let started = match sources {
@@ -65,13 +65,13 @@ pub async fn verify(front: &Front, mut request: Request<'_>) -> Result<HttpRespo
     Ok(HttpResponse::Accepted().json(started?))
 }
 
-pub async fn report(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
+pub(crate) async fn report(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
     let started: Started = read_order(front, &mut request, "task and members").await?;
     describe(&request, format!("REPORT {}", started.task));
     Ok(HttpResponse::Ok().json(front.backups.report(&started).await?))
 }
 
-pub async fn restore_table(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
+pub(crate) async fn restore_table(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
     let asked: TableRequest = read_order(front, &mut request, "keyspace and table").await?;
     let from = asked
         .backup

@@ -89,7 +89,7 @@ pub fn levels(front: &Front) -> HttpResponse {
     answer::json(&json!({ "node": node, "level": name(front.log.configured()), "overrides": overrides }))
 }
 
-pub async fn set_level(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
+pub(crate) async fn set_level(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
     let SetLevel { actor, level, for_ms } = admin::read_command(front, &mut request).await?;
     check_actor(front, &actor)?;
     let mut command = format!("log level {actor}={level}");

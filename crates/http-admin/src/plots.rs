@@ -20,7 +20,7 @@ pub fn samples(front: &Front, query: &str) -> Result<HttpResponse, Problem> {
     Ok(answer::json(&front.operator.samples(after_ms)))
 }
 
-pub async fn series(front: &Front, query: &str) -> Result<HttpResponse, Problem> {
+pub(crate) async fn series(front: &Front, query: &str) -> Result<HttpResponse, Problem> {
     let (mut range, mut after_ms) = (Range::named("1h"), 0);
     for Parameter { name, value } in route::parameters(query) {
         match (name.as_ref(), value.text().parse()) {

@@ -24,7 +24,7 @@ pub fn show(front: &Front) -> HttpResponse {
     answer::json(&json!({ "node": node, "compaction": compaction, "repair": repair, "streaming": streaming }))
 }
 
-pub async fn set(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
+pub(crate) async fn set(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
     let SetRates { compaction, repair, streaming } = admin::read_command(front, &mut request).await?;
     let rates = &front.rates;
     let wanted = [

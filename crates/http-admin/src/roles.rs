@@ -52,14 +52,14 @@ pub fn show(role: &str, request: &Request<'_>) -> Result<HttpResponse, Problem> 
     Ok(answer::json(&access.rights().show(principal, role)?))
 }
 
-pub async fn create(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
+pub(crate) async fn create(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
     let body: RoleBody = read(front, &mut request, ROLE_FIELDS).await?;
     let role: RoleName = body.name.as_deref().ok_or_else(|| AccessError::invalid("a new role has a name"))?.parse()?;
     make(front, &request, Change::Create { role: role.clone(), options: body.options()? }).await?;
     Ok(admin::created(&json!({ "name": role })))
 }
 
-pub async fn alter(front: &Front, role: &str, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
+pub(crate) async fn alter(front: &Front, role: &str, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
     let body: RoleBody = read(front, &mut request, ROLE_FIELDS).await?;
     if body.name.is_some() {
         return Err(AccessError::invalid("the name of a role cannot be changed").into());
@@ -67,16 +67,16 @@ pub async fn alter(front: &Front, role: &str, mut request: Request<'_>) -> Resul
     make(front, &request, Change::Alter { role: role.parse()?, options: body.options()? }).await
 }
 
-pub async fn drop(front: &Front, role: &str, request: Request<'_>) -> Result<HttpResponse, Problem> {
+pub(crate) async fn drop(front: &Front, role: &str, request: Request<'_>) -> Result<HttpResponse, Problem> {
     make(front, &request, Change::Drop { role: role.parse()? }).await
 }
 
-pub async fn grant(front: &Front, role: &str, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
+pub(crate) async fn grant(front: &Front, role: &str, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
     let body: GrantBody = read(front, &mut request, GRANT_FIELDS).await?;
     make(front, &request, Change::Grant { privilege: body.privilege()?, role: role.parse()? }).await
 }
 
-pub async fn revoke(front: &Front, role: &str, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
+pub(crate) async fn revoke(front: &Front, role: &str, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
     let body: GrantBody = read(front, &mut request, GRANT_FIELDS).await?;
     make(front, &request, Change::Revoke { privilege: body.privilege()?, role: role.parse()? }).await
 }

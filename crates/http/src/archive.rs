@@ -38,7 +38,7 @@ struct OpenSource {
     _permit: OwnedSemaphorePermit,
 }
 
-pub async fn follow(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
+pub(crate) async fn follow(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
     let Follow { cursor } = read_order(front, &mut request, "cursor").await?;
     describe(&request, "FOLLOW THE ARCHIVE".into());
     let open = OpenSource {

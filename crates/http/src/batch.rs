@@ -234,7 +234,11 @@ struct Run<'a> {
     budget: Cell<usize>,
 }
 
-pub async fn run(front: &Front, table: &TableName<'_>, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
+pub(crate) async fn run(
+    front: &Front,
+    table: &TableName<'_>,
+    mut request: Request<'_>,
+) -> Result<HttpResponse, Problem> {
     front.open()?;
     let (head, share) = (request.head, request.share);
     data::check_write(head, &KeyQuery::default())?;

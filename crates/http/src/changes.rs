@@ -64,7 +64,11 @@ fn options(query: &str) -> Result<FeedOptions, Refusal> {
     Ok(options)
 }
 
-pub async fn follow(front: &Front, table: &TableName<'_>, request: &Request<'_>) -> Result<HttpResponse, Problem> {
+pub(crate) async fn follow(
+    front: &Front,
+    table: &TableName<'_>,
+    request: &Request<'_>,
+) -> Result<HttpResponse, Problem> {
     front.open()?;
     let options = options(request.query)?;
     let permit = front.feed_streams.admit()?;

@@ -58,7 +58,7 @@ fn versions(headers: &HeaderMap, header: &HeaderName, name: &'static str) -> Res
     Ok(Some(Versions::Of(etags)))
 }
 
-pub async fn get(front: &Front, key: Keyed, head: &Head<'_>) -> Result<HttpResponse, Problem> {
+pub(crate) async fn get(front: &Front, key: Keyed, head: &Head<'_>) -> Result<HttpResponse, Problem> {
     if head.context.is_some() {
         return Err(Refusal::Header { name: "Kula-Context", accepts: "not for a read at a serial level" }.into());
     }
@@ -76,7 +76,7 @@ pub async fn get(front: &Front, key: Keyed, head: &Head<'_>) -> Result<HttpRespo
     }
 }
 
-pub async fn write(
+pub(crate) async fn write(
     front: &Front,
     key: Keyed,
     change: Change,

@@ -35,7 +35,7 @@ pub fn target(table: &TableName<'_>, key: PartitionKey) -> Target {
     Target { keyspace: table.keyspace.to_string(), table: table.name.to_string(), key }
 }
 
-pub async fn get(front: &Front, key: Keyed, head: &Head<'_>) -> Result<HttpResponse, Problem> {
+pub(crate) async fn get(front: &Front, key: Keyed, head: &Head<'_>) -> Result<HttpResponse, Problem> {
     front.open()?;
     if head.if_match {
         return Err(Refusal::NotThereYet { what: "If-Match on a read" }.into());
@@ -72,7 +72,7 @@ pub fn shown(answer: &ReadAnswer, head: &Head<'_>) -> Result<HttpResponse, Probl
     }
 }
 
-pub async fn put(front: &Front, key: Keyed, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
+pub(crate) async fn put(front: &Front, key: Keyed, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
     front.open()?;
     let head = request.head;
     check_query(&key.query)?;
@@ -85,7 +85,7 @@ pub async fn put(front: &Front, key: Keyed, mut request: Request<'_>) -> Result<
     write(front, key, Change::Put { value, content_type }, &request).await
 }
 
-pub async fn delete(front: &Front, key: Keyed, request: Request<'_>) -> Result<HttpResponse, Problem> {
+pub(crate) async fn delete(front: &Front, key: Keyed, request: Request<'_>) -> Result<HttpResponse, Problem> {
     front.open()?;
     let head = request.head;
     check_query(&key.query)?;

@@ -221,7 +221,7 @@ fn finish_for(caller: &Caller, response: &mut HttpResponse) {
 }
 
 /// Serves every request. Every failure becomes a problem response.
-pub async fn serve(request: HttpRequest, mut payload: Payload, endpoint: Data<Endpoint>) -> HttpResponse {
+pub(crate) async fn serve(request: HttpRequest, mut payload: Payload, endpoint: Data<Endpoint>) -> HttpResponse {
     let Some(held) = request.conn_data::<Rc<HeldSlot>>() else {
         // Cannot happen: `server` gives every connection a slot.
         return HttpResponse::InternalServerError().finish();

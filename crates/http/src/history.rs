@@ -40,7 +40,7 @@ struct ReplacedJson<'a> {
     to: u64,
 }
 
-pub async fn get(front: &Front, key: Keyed, head: &Head<'_>) -> Result<HttpResponse, Problem> {
+pub(crate) async fn get(front: &Front, key: Keyed, head: &Head<'_>) -> Result<HttpResponse, Problem> {
     front.open()?;
     if key.query.resolve_lww {
         return Err(route::parameter("resolve", "a history shows all versions").into());

@@ -71,7 +71,7 @@ fn limit_of(text: &str) -> Result<u32, Refusal> {
     }
 }
 
-pub async fn page(front: &Front, table: &TableName<'_>, request: Request<'_>) -> Result<HttpResponse, Problem> {
+pub(crate) async fn page(front: &Front, table: &TableName<'_>, request: Request<'_>) -> Result<HttpResponse, Problem> {
     let Request { query, head, share, .. } = request;
     front.open()?;
     if head.if_match {

@@ -12,7 +12,7 @@ pub struct Secured {
 }
 
 /// Does the handshake, if the port speaks TLS. A client that sends plain HTTP is told what to type instead.
-pub async fn secure(tls: Option<&NodeTls>, socket: Socket) -> Result<Secured, HandshakeError> {
+pub(crate) async fn secure(tls: Option<&NodeTls>, socket: Socket) -> Result<Secured, HandshakeError> {
     let Some(tls) = tls else { return Ok(Secured { socket, certificate: None }) };
     match tls.accept_client(socket).await? {
         ClientHandshake::Done { socket, certificate } => Ok(Secured { socket, certificate }),

@@ -73,7 +73,7 @@ fn read_options(front: &Front, head: &Head<'_>) -> Options {
     Options { level: head.consistency, deadline: front.clock().mono().after(front.read_timeout(head)) }
 }
 
-pub async fn serve(
+pub(crate) async fn serve(
     front: &Front,
     table: &TableName<'_>,
     key: &str,
@@ -134,7 +134,7 @@ async fn write(front: &Front, named: Named, mut request: Request<'_>) -> Result<
 }
 
 /// The stored entries of a page of a value.
-pub async fn history(
+pub(crate) async fn history(
     front: &Front,
     table: &TableName<'_>,
     key: &str,
@@ -150,7 +150,7 @@ pub async fn history(
 }
 
 /// A page of a table's keys, each with the first page of its value.
-pub async fn list(front: &Front, table: &TableName<'_>, request: Request<'_>) -> Result<HttpResponse, Problem> {
+pub(crate) async fn list(front: &Front, table: &TableName<'_>, request: Request<'_>) -> Result<HttpResponse, Problem> {
     front.open()?;
     let query = ScanQuery::parse(request.query)?;
     let (table, options) = (front.crdts.table(&table.keyspace, &table.name)?, read_options(front, request.head));

@@ -58,7 +58,7 @@ impl Arbiter for ClusterArbiter<'_> {
 
 /// Deletes the claims of dropped types. A node that has missed the drop may then win a position a second time, which does no
 /// harm: the drop wins over every change of the type.
-pub async fn free_claims(cluster: Cluster<'_>, schema: &Schema) -> Result<(), ErrorMessage> {
+pub(crate) async fn free_claims(cluster: Cluster<'_>, schema: &Schema) -> Result<(), ErrorMessage> {
     const CLAIMS_PER_PAGE: usize = 100;
     let Ok(table) = schema.resolve(BATCH_LOG_KEYSPACE, stored::TYPE_FIELDS) else { return Ok(()) };
     let mut next = Some(ScanPosition::From(Token::MIN));

@@ -93,7 +93,7 @@ fn resource_of(table: &Table) -> Resource<&str> {
 }
 
 /// Checks the token of `PasswordAuthenticator`.
-pub async fn log_in(access: &Access, token: &[u8], client: IpAddr) -> Result<Arc<Principal>, AccessError> {
+pub(crate) async fn log_in(access: &Access, token: &[u8], client: IpAddr) -> Result<Arc<Principal>, AccessError> {
     access.log_in(credentials(token).ok_or(AccessError::LoginNeeded)?, client).await
 }
 

@@ -97,7 +97,7 @@ impl<'a> Cluster<'a> {
         self.date.filter(|_| table.takes_timestamps() && !table.options.ignores_request_timestamps())
     }
 
-    pub async fn write_at(&self, write: PartitionWrite, consistency: Consistency) -> Result<(), Failure> {
+    pub(crate) async fn write_at(&self, write: PartitionWrite, consistency: Consistency) -> Result<(), Failure> {
         let timestamp = self.date_for(&write.table).map(ClientDate::OfRequest);
         self.write_dated(write, consistency, timestamp).await
     }
@@ -124,7 +124,7 @@ impl<'a> Cluster<'a> {
     }
 
     /// The driver's time plays no part: two additions with one date are two additions.
-    pub async fn write_merging(&self, target: Target, write: MergingWrite) -> Result<(), Failure> {
+    pub(crate) async fn write_merging(&self, target: Target, write: MergingWrite) -> Result<(), Failure> {
         let MergingWrite { deletes: changes, operation } = write;
         let has_deletes = !changes.is_empty();
         if has_deletes {

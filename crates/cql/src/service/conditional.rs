@@ -41,7 +41,7 @@ pub const fn serial_of(consistency: Consistency) -> Option<Serial> {
 
 /// `statements` write, and at least one has a condition. `serial` is the request's serial consistency. With
 /// `masks` the answer has the masks of columns in place of their values.
-pub async fn carry_out(
+pub(crate) async fn carry_out(
     cluster: Cluster<'_>,
     statements: Vec<BoundStatement>,
     kind: WriteKind,

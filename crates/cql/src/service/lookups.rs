@@ -5,7 +5,7 @@ use futures::{StreamExt, stream};
 use std::{io, net::SocketAddr};
 
 /// The first address of each name, in their order; None for a name that is not found in time.
-pub async fn first_addresses<F: Future<Output = io::Result<Vec<SocketAddr>>>>(
+pub(crate) async fn first_addresses<F: Future<Output = io::Result<Vec<SocketAddr>>>>(
     names: Vec<String>,
     resolve: impl Fn(&str) -> F,
 ) -> Vec<Option<SocketAddr>> {

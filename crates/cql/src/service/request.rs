@@ -65,7 +65,7 @@ impl Request {
         Request { connection, client, version, keyspace, caller: None, trace, warnings: RefCell::default() }
     }
 
-    pub async fn answer(mut self, operation: Operation) -> Response {
+    pub(crate) async fn answer(mut self, operation: Operation) -> Response {
         self.shared().metrics.count_request(&operation);
         let role = self.connection.role.get().map(Arc::as_ref);
         match self.shared().parts.access.as_ref().map(|access| Caller::admit(access, role, &operation)).transpose() {

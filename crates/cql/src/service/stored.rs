@@ -18,21 +18,21 @@ use std::{fmt::Display, str::FromStr, sync::Arc};
 
 pub const TYPE_FIELDS: &str = "type_fields";
 
-pub async fn batch_log(shared: &Shared) -> Result<Arc<Table>, ErrorMessage> {
+pub(crate) async fn batch_log(shared: &Shared) -> Result<Arc<Table>, ErrorMessage> {
     table(shared, BATCH_LOG_KEYSPACE, BATCH_LOG_TABLE, || {
         TableDefinition::simple(name(BATCH_LOG_TABLE), TableKind::Lww, TableOptions::default())
     })
     .await
 }
 
-pub async fn type_fields(shared: &Shared) -> Result<Arc<Table>, ErrorMessage> {
+pub(crate) async fn type_fields(shared: &Shared) -> Result<Arc<Table>, ErrorMessage> {
     table(shared, BATCH_LOG_KEYSPACE, TYPE_FIELDS, || {
         TableDefinition::simple(name(TYPE_FIELDS), TableKind::Lww, TableOptions::default())
     })
     .await
 }
 
-pub async fn create_trace_tables(shared: &Shared) -> Result<(), ErrorMessage> {
+pub(crate) async fn create_trace_tables(shared: &Shared) -> Result<(), ErrorMessage> {
     for system in system_tables().iter().filter(|table| table.keyspace == TRACES) {
         table(shared, TRACES, system.name, || definition(system)).await?;
     }

@@ -110,7 +110,7 @@ impl Trace {
 
     /// Stores the trace, and returns its id. The session comes last, because clients take it for the sign that the trace
     /// is complete.
-    pub async fn store(&self, connection: &Connection, moment: Moment) -> Result<Uuid, ErrorMessage> {
+    pub(crate) async fn store(&self, connection: &Connection, moment: Moment) -> Result<Uuid, ErrorMessage> {
         let (id, duration) = (moment.timeuuid(), self.elapsed());
         self.shared.check_serving()?;
         stored::create_trace_tables(&self.shared).await?;

@@ -14,7 +14,7 @@ use slog::{info, warn};
 use std::{ops::RangeInclusive, sync::Arc};
 
 /// Carries out the old batches in all ranges of the log that can be read, and warns of the other ranges.
-pub async fn finish_logged_batches(cluster: Cluster<'_>) {
+pub(crate) async fn finish_logged_batches(cluster: Cluster<'_>) {
     let Some(log) = cluster.coordinators().schema().load().batch_log() else { return };
     let Err(cause) = search(cluster, &log, Token::MIN..=Token::MAX).await else { return };
     let (shared, ring) = (&cluster.connection.shared, cluster.coordinators().ring().load());

@@ -11,7 +11,7 @@ use kula_operator::codes;
 use std::sync::Arc;
 
 /// As `Reader::virtual_rows`. `role` is the connection's, whose permission is checked already.
-pub async fn rows(
+pub(crate) async fn rows(
     shared: &Shared,
     role: Option<&Arc<Principal>>,
     table: &Table,

@@ -33,7 +33,7 @@ use std::{
 };
 
 /// The changes that a statement makes with these values. Lists are read first if it names their elements.
-pub async fn changes(
+pub(crate) async fn changes(
     cluster: Cluster<'_>,
     statement: &Statement,
     plan: &Plan,
@@ -125,7 +125,7 @@ pub fn size_warning(writes: &[PartitionWrite], kind: WriteKind) -> Option<String
 }
 
 /// Writes the changes of one request. `kind` is `Batch` if they must happen whole or not at all.
-pub async fn carry_out(
+pub(crate) async fn carry_out(
     cluster: Cluster<'_>,
     mut writes: Vec<PartitionWrite>,
     kind: WriteKind,

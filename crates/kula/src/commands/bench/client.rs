@@ -69,7 +69,7 @@ async fn phase(name: &str, table: &Table, wanted: &BenchClient, pids: &[u32]) ->
 }
 
 /// A phase of requests in a closed loop, after a warm-up. `request` gets a random number.
-pub async fn measure<E: Display>(
+pub(crate) async fn measure<E: Display>(
     name: &str,
     (driver, span): (Driver<'_>, Duration),
     request: impl AsyncFn(u64) -> Result<(), E>,

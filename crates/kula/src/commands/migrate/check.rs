@@ -12,7 +12,7 @@ use kula_migrate::{Choice, Cluster, KeyspaceReport, Severity, check_choice};
 use kula_operator::codes;
 use serde_json::json;
 
-pub async fn run(
+pub(crate) async fn run(
     from: &[String],
     keyspace: Option<&str>,
     choice: &Choice,

@@ -104,7 +104,7 @@ pub struct Cql {
 }
 
 /// Creates the table unless it is there. Over CQL it fails until each of `nodes` can read from all replicas.
-pub async fn create_table(
+pub(crate) async fn create_table(
     protocol: LoadProtocol,
     shape: Option<LoadShape>,
     nodes: &[String],
@@ -138,7 +138,7 @@ pub async fn create_table(
 
 impl Connection {
     /// `node` is `host:port`.
-    pub async fn open(target: &Target, node: &str) -> anyhow::Result<Self> {
+    pub(crate) async fn open(target: &Target, node: &str) -> anyhow::Result<Self> {
         let (shape, credentials) = (target.shape, &target.credentials);
         Ok(match target.protocol {
             LoadProtocol::Http => {
@@ -172,7 +172,7 @@ impl Connection {
     }
 
     /// Fails if the connection is of no more use, or if the protocol has no such request.
-    pub async fn ask(&self, request: &Request) -> anyhow::Result<Outcome> {
+    pub(crate) async fn ask(&self, request: &Request) -> anyhow::Result<Outcome> {
         match self {
             Connection::Http(pipeline) | Connection::Resp(pipeline) => pipeline.ask(request).await,
             Connection::Binary(connection, target) => ask_binary(connection, target, request).await,

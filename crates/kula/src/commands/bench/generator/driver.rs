@@ -62,19 +62,24 @@ pub struct Driver<'a> {
 
 impl Driver<'_> {
     /// Warms up in a closed loop, then measures. `spans` are the lengths of both.
-    pub async fn phase(self, name: &str, [warm_up, span]: [Duration; 2], ask: impl Ask) -> anyhow::Result<Phase> {
+    pub(crate) async fn phase(
+        self,
+        name: &str,
+        [warm_up, span]: [Duration; 2],
+        ask: impl Ask,
+    ) -> anyhow::Result<Phase> {
         // The measured requests get other numbers, or they would find the keys of the warm-up in a cache.
         let warm = async |turn: Turn| ask(Turn { number: !turn.number, ..turn }).await;
         Driver { rate: None, ..self }.measure(name, warm_up, warm).await?;
         self.measure(name, span, ask).await
     }
 
-    pub async fn measure(self, name: &str, span: Duration, ask: impl Ask) -> anyhow::Result<Phase> {
+    pub(crate) async fn measure(self, name: &str, span: Duration, ask: impl Ask) -> anyhow::Result<Phase> {
         self.accounted(name, (span, u64::MAX), async |schedule| self.drive(schedule, false, ask).await).await
     }
 
     /// Makes each request with a number below `count` succeed within `span`.
-    pub async fn fill(self, name: &str, count: u64, span: Duration, ask: impl Ask) -> anyhow::Result<Phase> {
+    pub(crate) async fn fill(self, name: &str, count: u64, span: Duration, ask: impl Ask) -> anyhow::Result<Phase> {
         let phase = self.accounted(name, (span, count), async |schedule| self.drive(schedule, true, ask).await).await?;
         let Phase { operations, errors, .. } = &phase;
         ensure!(
@@ -85,7 +90,7 @@ impl Driver<'_> {
     }
 
     /// Measures while `event` happens, and for `span` after it. A request belongs to the phase in which it was due.
-    pub async fn around(
+    pub(crate) async fn around(
         self,
         name: &str,
         span: Duration,
@@ -104,7 +109,11 @@ impl Driver<'_> {
     }
 
     /// The accounts while `work` is done, which sends no measured request.
-    pub async fn watch(self, name: &str, work: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<Phase> {
+    pub(crate) async fn watch(
+        self,
+        name: &str,
+        work: impl Future<Output = anyhow::Result<()>>,
+    ) -> anyhow::Result<Phase> {
         self.accounted(name, (Duration::ZERO, 0), async |_| work.await).await
     }
 

@@ -102,23 +102,23 @@ impl Load {
     }
 
     /// Writes every key once, so that gets find something.
-    pub async fn fill(&self) -> anyhow::Result<()> {
+    pub(crate) async fn fill(&self) -> anyhow::Result<()> {
         let (driver, ask) = (Driver { rate: None, ..self.driver(&[]) }, self.connect(LoadOperation::Load).await?);
         driver.fill("load", self.requests.keys, EVENT_MAX, ask).await.map(drop)
     }
 
     /// Warms up, then measures for this span. `pids` are the nodes whose accounts are read.
-    pub async fn phase(&self, mix: Mix, span: Duration, pids: &[u32]) -> anyhow::Result<Phase> {
+    pub(crate) async fn phase(&self, mix: Mix, span: Duration, pids: &[u32]) -> anyhow::Result<Phase> {
         self.driver(pids).phase(mix.name(), [WARM_UP, span], self.connect(mix.operation()).await?).await
     }
 
     /// Measures for this span, without a warm-up.
-    pub async fn measure(&self, mix: Mix, span: Duration, pids: &[u32]) -> anyhow::Result<Phase> {
+    pub(crate) async fn measure(&self, mix: Mix, span: Duration, pids: &[u32]) -> anyhow::Result<Phase> {
         self.driver(pids).measure(mix.name(), span, self.connect(mix.operation()).await?).await
     }
 
     /// As `Driver::around`.
-    pub async fn around(
+    pub(crate) async fn around(
         &self,
         mix: Mix,
         span: Duration,
@@ -132,7 +132,7 @@ impl Load {
     }
 
     /// Opens the connections of one run, before its clock starts.
-    pub async fn connect(&self, operation: LoadOperation) -> anyhow::Result<impl Ask> {
+    pub(crate) async fn connect(&self, operation: LoadOperation) -> anyhow::Result<impl Ask> {
         let (mut connections, seed) = (Vec::new(), self.seed.replace(self.seed.get().wrapping_add(1)));
         for host in &self.hosts {
             let opened = Connection::open(&self.target, host).await;

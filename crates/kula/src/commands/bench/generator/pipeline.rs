@@ -48,14 +48,19 @@ struct Stream {
 }
 
 impl Pipeline {
-    pub async fn open(node: &str, credentials: &Credentials, encode: Encode, decode: Decode) -> anyhow::Result<Self> {
+    pub(crate) async fn open(
+        node: &str,
+        credentials: &Credentials,
+        encode: Encode,
+        decode: Decode,
+    ) -> anyhow::Result<Self> {
         let socket = credentials.secure(node, OsNet.connect(node).await?).await?;
         let stream = Stream { socket, output: Vec::new(), input: BytesMut::new() };
         Ok(Pipeline { encode, decode, unsent: RefCell::default(), stream: Mutex::new(Some(stream)) })
     }
 
     /// The future must run to its end: the answer to a dropped one would go to the next.
-    pub async fn ask(&self, request: &Request) -> anyhow::Result<Outcome> {
+    pub(crate) async fn ask(&self, request: &Request) -> anyhow::Result<Outcome> {
         (self.encode)(request, &mut self.unsent.borrow_mut())?;
         // A task that yields before it queues would lose its place.
         let mut held = unconstrained(self.stream.lock()).await;
