@@ -84,10 +84,22 @@ def with_large_row(nodes: list[Node], mebibytes: int) -> None:
     server.query("CREATE TABLE kula_load.wide (k int PRIMARY KEY, name text, m map<int, blob>)")
     for key in [0, 1]:
         server.query(f"INSERT INTO kula_load.wide (k, name) VALUES ({key}, 'row {key}')")
-    update = server.prepare("UPDATE kula_load.wide SET m[?] = ? WHERE k = 1") + QUORUM + b"\1"
-    elements = range((mebibytes << 20) // ELEMENT_BYTES)
-    for _ in server.answers(EXECUTE, (update + listed([number(it), os.urandom(ELEMENT_BYTES)]) for it in elements)):
-        pass
+    update = server.prepare("UPDATE kula_load.wide SET m = m + ? WHERE k = 1") + QUORUM + b"\1"
+
+    def is_added(keys: range) -> bool:
+        """A node refuses writes while its flushes are behind."""
+        elements = b"".join(sized(number(key)) + sized(os.urandom(ELEMENT_BYTES)) for key in keys)
+        try:
+            server.ask(EXECUTE, update + listed([number(len(keys)) + elements]))
+        except Refused as refusal:
+            if "K0303" not in str(refusal):
+                raise
+            return False
+        return True
+
+    each = (1 << 20) // ELEMENT_BYTES
+    for first in range(0, mebibytes * each, each):
+        wait_for("room for the row", partial(is_added, range(first, first + each)), seconds=60, every=0.2)
     nodes[0].task("flush")
 
 
