@@ -44,7 +44,7 @@ fn me() -> NodeId {
 }
 
 /// A ring of so many nodes; three copies are asked for.
-fn ring(nodes: usize) -> Ring {
+pub(crate) fn ring(nodes: usize) -> Ring {
     let member = |index: usize| RingNode {
         id: node(index),
         name: format!("n{index}"),
@@ -97,7 +97,7 @@ fn schema() -> Schema {
     schema
 }
 
-fn config() -> StorageConfig {
+pub(crate) fn config() -> StorageConfig {
     StorageConfig {
         shards: Some(2),
         memtable_heap: 64 << 20,

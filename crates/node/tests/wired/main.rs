@@ -9,5 +9,6 @@ mod coordinator;
 mod coordinator_alone;
 mod handoff;
 mod http;
+mod released;
 #[path = "../../../transport/tests/nodes/stepped.rs"]
 mod stepped;
