@@ -130,6 +130,10 @@ impl Service {
     /// The lowest number of an added actor.
     pub const ADDED_MIN: u8 = 0x80;
 
+    /// The change feed. `Service` can gain no variant, so later services take numbers that added actors cannot choose.
+    #[doc(hidden)]
+    pub const FEED: Service = Service::Added(16);
+
     /// The code of an added actor's verb. `number` identifies the actor, and `verb` counts that actor's verbs.
     pub const fn added_code(number: u8, verb: u8) -> u16 {
         assert!(number >= Service::ADDED_MIN, "lower numbers are taken");
@@ -153,8 +157,8 @@ impl Service {
             13 => Some(Service::Backup),
             14 => Some(Service::Client),
             15 => Some(Service::Paxos),
-            // `Service` can gain no variant, so later services take numbers that added actors cannot choose.
-            number @ (16 | 0x80..=0xff) => Some(Service::Added(number)),
+            16 => Some(Service::FEED),
+            number @ Service::ADDED_MIN.. => Some(Service::Added(number)),
             _ => None,
         }
     }
