@@ -12,7 +12,7 @@ use futures::future::{join, try_join_all};
 use hdrhistogram::Histogram;
 use kula_actor::{ActorThread, Backoff, Intensity, Registry, Reply, Strategy, Supervisor};
 use kula_clock::SystemClock;
-use kula_storage::{Apply, ApplyOp, StorageHandles, StorageThreads, SyncMode, spawn};
+use kula_storage::{ShardWrite, ShardWrites, StorageHandles, StorageThreads, SyncMode, spawn};
 use std::{cell::RefCell, sync::Arc, time::Instant};
 
 pub fn write_synced(store: &StoreOptions, writes: &SyncedWrites<'_>) -> anyhow::Result<Histogram<u64>> {
@@ -59,7 +59,7 @@ async fn writer(
         let Write { mutation, encoded } = write?;
         let (reply, answer) = Reply::pair();
         let handle = &handles.shards[handles.shard_of(mutation.token)];
-        handle.tell(Apply { ops: vec![ApplyOp::new(mutation, encoded, reply)] })?;
+        handle.tell(ShardWrites::new(vec![ShardWrite::new(mutation, encoded, reply)]))?;
         answer.await??;
         latency.borrow_mut().saturating_record(nanoseconds(sent.elapsed()));
     }

@@ -8,7 +8,7 @@ use kula_actor::Reply;
 use kula_clock::{Clock, SystemClock};
 use kula_disk::Disk;
 use kula_storage::{
-    ApplyOp, IdentityFile, OpenedStorage,
+    IdentityFile, OpenedStorage, ShardWrite,
     engine::{Done, Job, JobError, Shard},
     limits::OVERLAP_REFUSES,
     machine::{
@@ -95,7 +95,7 @@ impl Machines {
             self.wait_for_job()?;
         }
         let (reply, answer) = Reply::pair();
-        let op = ApplyOp::new(mutation, encoded, reply);
+        let op = ShardWrite::new(mutation, encoded, reply);
         self.step(|shard, effects| shard.apply(vec![op], effects))?;
         self.run_log()?;
         Ok(answer.now_or_never().context("a write without an answer")???)
@@ -130,7 +130,9 @@ impl Machines {
     fn carry_out(&mut self, effects: Vec<Effect>) -> anyhow::Result<()> {
         for effect in effects {
             match effect {
-                Effect::Append { encoded, .. } => self.events.push_back(CommitLogEvent::Append { shard: 0, encoded, changes: Vec::new() }),
+                Effect::Append { encoded, .. } => {
+                    self.events.push_back(CommitLogEvent::Append { shard: 0, encoded, changes: Vec::new() })
+                }
                 Effect::Flushed { until, .. } => {
                     self.events.push_back(CommitLogEvent::Flushed { shard: 0, until });
                 }
