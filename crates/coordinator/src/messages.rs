@@ -462,7 +462,7 @@ impl IndexSearch {
 
 #[derive(Debug)]
 pub struct SearchAnswer {
-    /// Ascending keys, as `kula_index::Wanted` describes them.
+    /// Ascending keys, as `kula_index::Sought` describes them.
     pub candidates: Vec<DecoratedKey>,
     /// `after` of the next page, which may turn out to be empty. None at the end of the range, and for vectors.
     pub next: Option<DecoratedKey>,
