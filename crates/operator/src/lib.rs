@@ -24,6 +24,7 @@ mod operator;
 pub mod overdue;
 mod plan;
 mod readiness;
+mod released;
 pub mod samples;
 mod schema_changes;
 pub mod series;

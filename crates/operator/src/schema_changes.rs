@@ -3,7 +3,7 @@
 use crate::{Operator, OperatorError, limits};
 use futures::future::{BoxFuture, join, try_join_all};
 use kula_actor::{ActorRef, MailboxError, Reply};
-use kula_catalog::{CatalogActor, CatalogError, Change, Changed, Command, Submit};
+use kula_catalog::{CatalogActor, CatalogError, Changed, Command, Submit};
 use kula_clock::{Clock, limits::CLIENT_AHEAD_MAX};
 use kula_placement::{KeyspaceSettings, Replication, Ring, StagedChange};
 use kula_ring::RingChange;
@@ -42,15 +42,6 @@ impl Operator {
             }
             tokio::time::sleep(limits::SCHEMA_MAJORITY_PAUSE).await;
         }
-    }
-
-    /// Makes a change. Answers when it is durable here and every live node has it.
-    ///
-    /// A replication that gives keys to other owners is planned and committed at once; its data moves after the answer.
-    /// That is refused with `PlanConflict` while data moves, or while other changes are planned.
-    /// Before format 4 a truncate gets its `newest` here, from all members that are up.
-    pub async fn change_schema(&self, change: Change, timeout: Duration) -> Result<(), OperatorError> {
-        self.submit(change.into(), timeout).await
     }
 
     /// As `change_schema`, for every command of the catalog. The box keeps its code out of the optimised callers (ADR 0025).

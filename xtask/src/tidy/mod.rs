@@ -9,7 +9,9 @@ mod layers;
 mod links;
 mod metrics;
 mod pages;
+mod released;
 mod sources;
+mod tokens;
 
 pub use layers::CRATES;
 
@@ -52,6 +54,7 @@ pub fn faults(root: &Path) -> anyhow::Result<Vec<Fault>> {
     }
     check_skipped_tests(&sources, &mut faults);
     pages::check(&sources, &mut faults);
+    released::check(&sources, &mut faults);
     headline::check(&sources, &mut faults);
     metrics::check(&sources, &mut faults);
     citations::check(&sources, &mut faults);
