@@ -52,6 +52,9 @@ pub struct Sim {
     /// The series of seeds with rows whose clients search indexes, which are created and dropped meanwhile
     #[arg(long, conflicts_with_all = ["actors", "mutants", "rows", "types", "members"])]
     indexes: bool,
+    /// The series of seeds with rows whose clients read some columns, read with a witness, and search views
+    #[arg(long, conflicts_with_all = ["mutants", "rows", "types", "members", "indexes", "actors"])]
+    reads: bool,
     /// With --actors: the series of seeds with TLS and roles, strangers and revocations
     #[arg(long, requires = "actors", conflicts_with_all = ["mutants", "members"])]
     secure: bool,
@@ -84,6 +87,7 @@ impl Sim {
             ("--types", self.types),
             ("--members", self.members),
             ("--indexes", self.indexes),
+            ("--reads", self.reads),
             ("--secure", self.secure),
             ("--seals", self.seals),
         ];

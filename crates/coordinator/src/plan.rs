@@ -147,6 +147,9 @@ impl Plan {
     /// Index of the witness in `owners`, if the read has one and it is a replica.
     pub fn witness(&self) -> Option<usize> {
         let witness = self.monotonic?.witness?;
+        if planted(Mutant::WitnessIgnored) {
+            return None;
+        }
         self.owners.iter().position(|owner| owner.node == witness)
     }
 

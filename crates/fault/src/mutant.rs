@@ -197,6 +197,12 @@ list! {
         ScanSkipsWidePartition,
         /// A search of an index leaves out one SSTable.
         SearchSkipsSstable,
+        /// A read of some columns leaves out a row that only its other columns keep alive.
+        NarrowedRowVanishes,
+        /// A read neither asks its witness first nor waits for it.
+        WitnessIgnored,
+        /// A shard answers a descending search of a view with its first terms.
+        ViewAlwaysAscends,
         /// The replacement of a collection deletes its own new elements.
         ReplacementDeletesItself,
         /// A write of several changes lacks its last one.

@@ -6,6 +6,7 @@
 
 use crate::{Cell, CellId, Context, NewSibling, Partition, Row, limits::ENCODED_ROW_BYTES_MAX};
 use bytes::Bytes;
+use kula_fault::{Mutant, planted};
 use kula_types::{Actor, ColumnId, Dot, Timestamp};
 use std::sync::Arc;
 
@@ -94,6 +95,9 @@ impl Partition {
         let mut has_rows = false;
         for (_, row) in normal.rows.iter_mut() {
             let (is_narrowed, exists) = (row.cells.remove(&TRACE).is_some(), row.exists(now));
+            if planted(Mutant::NarrowedRowVanishes) && !exists {
+                continue;
+            }
             (exists || !is_narrowed).then_some(())?;
             has_rows |= exists;
         }

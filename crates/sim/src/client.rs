@@ -69,7 +69,7 @@ struct OperationState {
 impl OperationState {
     /// The lowest and the highest time by which values may have expired for this operation.
     fn walls(&self, world: &World) -> (i64, i64) {
-        let (now, ahead) = (world.time_at(self.machine), world.plan.time_ahead_max());
+        let (now, ahead) = (world.time_at(self.machine), world.time_ahead_max());
         let once = if ahead > 0 { time::WallClock::default().at(world.now) + ahead } else { now };
         (now.min(self.wall), now.max(self.wall).max(once))
     }
@@ -346,7 +346,7 @@ impl Clients {
         if table == REGISTERS {
             let owners = world.owners(machine, id, &key).len();
             let knows_time = timestamp.is_none() && world.plan.are_most_clocks_right() && world.knows_time(machine);
-            let lag = world.plan.time_lag_max(machine, world.now);
+            let lag = world.time_lag_max(machine);
             if timestamp.is_some() {
                 world.oracle.dated_by_clients.insert((id, key.clone()));
                 crate::seals::dated_by_client(world, index, machine, id);

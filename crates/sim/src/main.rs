@@ -63,6 +63,9 @@ struct Arguments {
     /// The series of seeds with rows whose clients search indexes, which are created and dropped meanwhile
     #[arg(long, conflicts_with_all = ["mutants", "rows", "types", "members"])]
     indexes: bool,
+    /// The series of seeds with rows whose clients read some columns, read with a witness, and search views
+    #[arg(long, conflicts_with_all = ["mutants", "rows", "types", "members", "indexes"])]
+    reads: bool,
     /// Every seed runs anti-entropy and rounds of the seal. Without this, half of the seeds of --rows, --types and --members do
     #[arg(long, conflicts_with = "mutants")]
     seals: bool,
@@ -90,6 +93,7 @@ impl Arguments {
             (self.types, &TYPES),
             (self.members, &MEMBERS),
             (self.indexes, &INDEXES),
+            (self.reads, &READS),
         ]
         .into_iter()
         .find_map(|(is_chosen, series)| is_chosen.then_some(series))
@@ -125,6 +129,8 @@ static ROWS_AND_TYPES: Series =
     Series { flag: " --rows --types", plan: Plan::with_rows_and_types, ci_seeds: 80, events: &row_clients::MET };
 static INDEXES: Series =
     Series { flag: " --indexes", plan: Plan::with_indexes, ci_seeds: 40, events: &row_clients::MET_WITH_INDEXES };
+static READS: Series =
+    Series { flag: " --reads", plan: Plan::with_reads, ci_seeds: 40, events: &row_clients::MET_WITH_READS };
 static MEMBERS: Series = Series { flag: " --members", plan: Plan::with_members, ci_seeds: 300, events: &members::MET };
 
 /// The full size of the main series.

@@ -3,6 +3,7 @@
 //! A plan is plain data made before the run, so that a failing one can be shrunk: leave out operations and faults, and see
 //! whether it still fails.
 
+mod clocks;
 mod hosts;
 mod members;
 
@@ -18,7 +19,7 @@ use kula_disk::sim::{Fault as DiskFault, SyncFault, Target};
 use kula_fault::Mutant;
 use kula_placement::{Mode, ReadRepair};
 use kula_types::Consistency;
-use std::{collections::BTreeSet, ops::Range};
+use std::ops::Range;
 
 /// The request that a client or an operator makes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -581,46 +582,6 @@ impl Plan {
         plan.operations = kept(&self.operations, &keeps);
         plan.faults = kept(&self.faults, |index| keeps(operations + index));
         plan
-    }
-
-    pub fn has_clock_faults(&self) -> bool {
-        !self.wrong_clocks().is_empty()
-    }
-
-    /// Whether fewer than half of the clocks are ever wrong.
-    pub fn are_most_clocks_right(&self) -> bool {
-        2 * self.wrong_clocks().len() < self.hosts.len() - self.spares
-    }
-
-    /// The longest time by which the cluster's time can lag at `machine`. A clock that is read over a slow link seems to
-    /// be behind, which moves the median once such clocks and those that are behind are half of all.
-    pub fn time_lag_max(&self, machine: usize, now: Micros) -> Micros {
-        let (mut behind, mut lag) = (BTreeSet::new(), 0);
-        for Fault { at, lasts, kind } in self.faults.iter().filter(|fault| fault.at <= now) {
-            match *kind {
-                // Frames that were sent before the fault's end delay those behind them.
-                FaultKind::Slow { from, to, by } if to == machine && now <= at + lasts + by => {
-                    behind.insert(from);
-                    lag = lag.max(by);
-                }
-                FaultKind::ClockJump { machine, by: ..0 }
-                | FaultKind::ClockDrift { machine, ppm: ..0 }
-                | FaultKind::ClockFreeze { machine } => _ = behind.insert(machine),
-                _ => {}
-            }
-        }
-        if 2 * behind.len() < self.hosts.len() - self.spares { 0 } else { lag }
-    }
-
-    /// Microseconds by which the cluster's time may have been ahead. Values that had expired by then may be gone.
-    pub fn time_ahead_max(&self) -> i64 {
-        let jump = |fault: &Fault| if let FaultKind::ClockJump { by, .. } = fault.kind { by.max(0) } else { 0 };
-        if self.are_most_clocks_right() { 0 } else { self.faults.iter().map(jump).sum() }
-    }
-
-    /// Machines whose clocks are wrong at some time.
-    fn wrong_clocks(&self) -> BTreeSet<usize> {
-        self.faults.iter().filter_map(|fault| fault.kind.wrong_clock()).collect()
     }
 
     /// The seed of the moments at which production code is unkind. Beside copies it is kind: one gets in while the node

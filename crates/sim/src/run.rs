@@ -90,7 +90,7 @@ pub fn run_with_records(plan: &Plan, keeps_lines: bool) -> (Report, RunRecords) 
         operations: plan.operations.len(),
         trace: world.trace,
     };
-    (report, RunRecords { history: simulation.clients.history, oracle: world.oracle, base: simulation.base })
+    (report, RunRecords { history: simulation.clients.history, oracle: world.oracle, base: world.load_began })
 }
 
 /// `None`: the catalogue is gone, or says nothing.
@@ -101,13 +101,12 @@ struct Simulation {
     clients: Clients,
     row_clients: RowClients,
     loaded: Micros,
-    base: Micros,
 }
 
 impl Simulation {
     fn new(plan: Plan, keeps_lines: bool) -> Simulation {
         let (clients, row_clients) = (Clients::new(&plan), RowClients::new(&plan));
-        Simulation { world: World::new(plan, keeps_lines), clients, row_clients, loaded: 0, base: 0 }
+        Simulation { world: World::new(plan, keeps_lines), clients, row_clients, loaded: 0 }
     }
 
     fn run(&mut self) {
@@ -115,7 +114,7 @@ impl Simulation {
             return;
         }
         let base = self.world.now;
-        self.base = base;
+        self.world.load_began = base;
         for machine in self.world.machines.len() - self.world.plan.spares..self.world.machines.len() {
             self.world.schedule(0, ScheduledEvent::Start { machine });
         }

@@ -153,6 +153,8 @@ impl<T> AnswerQueue<T> {
 
 pub struct World {
     pub now: Micros,
+    /// The moment from which the times of the plan count.
+    pub load_began: Micros,
     pub plan: Plan,
     pub machines: Vec<Machine>,
     pub net: Net,
@@ -199,6 +201,7 @@ impl World {
             boots: 0,
             requests: Map::default(),
             handing_over: None,
+            load_began: 0,
             by_machine: Map::default(),
             moves: Moves::default(),
             peer_ages: Map::default(),

@@ -30,6 +30,8 @@ use tokio_util::codec::Decoder;
 pub struct Peers {
     pub me: LocalNode,
     pub ages: Arc<DirectoryAges>,
+    /// The time in the last frame of each node, for the oracle.
+    pub clocks: BTreeMap<NodeId, kula_types::Timestamp>,
     admission: Admission,
     processes: Processes,
     pub directory: Directory,
@@ -82,6 +84,7 @@ impl Peers {
             directory: Directory::new(me.node, &me.address),
             me,
             ages,
+            clocks: BTreeMap::new(),
             admission: Admission::default(),
             processes: Processes::default(),
             links: BTreeMap::new(),
@@ -435,6 +438,7 @@ impl Process {
                 Some((frame, clock)) => {
                     if let Some(peer) = visitor.peer {
                         self.time.heard(peer, clock);
+                        self.peers.clocks.insert(peer, clock);
                     }
                     self.session_heard(connection, frame, step)?;
                 }
@@ -453,6 +457,7 @@ impl Process {
                 Ok(Some((frame, clock))) => {
                     if let Some(peer) = link.process {
                         self.time.heard(peer, clock);
+                        self.peers.clocks.insert(peer, clock);
                     }
                     self.link(address, Event::Received(frame), step);
                 }

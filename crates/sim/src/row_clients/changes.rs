@@ -1,12 +1,16 @@
 //! Random keys, slices and changes of rows. There are few of each, so that they meet.
 
-use crate::time::{SECOND, stamp};
+use crate::{
+    plan::Plan,
+    time::{SECOND, stamp},
+};
 use bytes::Bytes;
 use kula_clock::Random;
 use kula_coordinator::{CellChange, RowAction, RowChange};
 use kula_lattice::{CellId, Slice};
 use kula_schema::Table;
 use kula_types::{ClusteringKey, ColumnId, PartitionKey};
+use kula_values::{KeyColumn, Order, Type, key::clustering_key};
 use std::{collections::BTreeSet, ops::Bound, time::Duration};
 
 /// Partitions that fill several blocks, and become too wide for a page of a simulated shard.
@@ -28,7 +32,7 @@ struct Columns {
 }
 
 impl Columns {
-    /// The table's columns of these names. Only plans with indexes declare them.
+    /// The table's columns of these names. Only plans with indexes, views or options declare them.
     fn of(table: &Table, [first, second, collection]: [&str; 3]) -> Columns {
         let id = |name: &str, undeclared| {
             table.columns.iter().find(|column| column.name.as_str() == name).map_or(undeclared, |column| column.id)
@@ -41,6 +45,8 @@ impl Columns {
 pub struct Target {
     pub key: PartitionKey,
     rows: usize,
+    /// Whether clustering keys have the form that CQL gives them. Only views take them apart.
+    has_encoded_keys: bool,
 }
 
 impl Target {
@@ -50,15 +56,19 @@ impl Target {
         } else {
             (format!("narrow{}", random.below(NARROW_PARTITIONS)), NARROW_ROWS)
         };
-        Target { key: PartitionKey::copy_from(name.as_bytes()), rows }
+        Target { key: PartitionKey::copy_from(name.as_bytes()), rows, has_encoded_keys: false }
     }
 
     pub fn first_narrow() -> Target {
-        Target { key: PartitionKey::copy_from(b"narrow0"), rows: NARROW_ROWS }
+        Target { key: PartitionKey::copy_from(b"narrow0"), rows: NARROW_ROWS, has_encoded_keys: false }
+    }
+
+    pub fn of(self, plan: &Plan) -> Target {
+        Target { has_encoded_keys: plan.has_views(), ..self }
     }
 
     pub fn row(&self, random: &mut Random) -> ClusteringKey {
-        row(random.below(self.rows))
+        self.key_of_row(random.below(self.rows))
     }
 
     /// Up to three slices in clustering order that have no row in common: all rows, ranges, single rows, or none.
@@ -71,8 +81,8 @@ impl Target {
         };
         let ends: BTreeSet<usize> = (0..2 * count).map(|_| random.below(self.rows)).collect();
         let slice = |ends: &[usize]| match ends {
-            [from, to] if random.percent(80) => Slice { from: bound(*from, random), to: bound(*to, random) },
-            _ => Slice::row(row(ends[0])),
+            [from, to] if random.percent(80) => Slice { from: self.bound(*from, random), to: self.bound(*to, random) },
+            _ => Slice::row(self.key_of_row(ends[0])),
         };
         Vec::from_iter(ends).chunks(2).map(slice).collect()
     }
@@ -105,13 +115,27 @@ impl Target {
         actions.into_iter().map(change).collect()
     }
 
+    fn key_of_row(&self, number: usize) -> ClusteringKey {
+        let value = format!("{number:02}");
+        if !self.has_encoded_keys {
+            return ClusteringKey::copy_from(value.as_bytes());
+        }
+        let column = KeyColumn { ty: Type::BLOB, order: Order::Ascending };
+        clustering_key(&[column], &[value]).unwrap_or_else(|error| unreachable!("{error}"))
+    }
+
+    fn bound(&self, number: usize, random: &mut Random) -> Bound<ClusteringKey> {
+        let row = self.key_of_row(number);
+        if random.percent(60) { Bound::Included(row) } else { Bound::Excluded(row) }
+    }
+
     /// A few rows, or all at one end.
     fn range(&self, random: &mut Random) -> Slice {
         let (first, length) = (random.below(self.rows), 1 + random.below(8));
         match random.below(8) {
-            0 => Slice { from: Bound::Unbounded, to: bound(length, random) },
-            1 => Slice { from: bound(self.rows.saturating_sub(length), random), to: Bound::Unbounded },
-            _ => Slice { from: bound(first, random), to: bound(first + length, random) },
+            0 => Slice { from: Bound::Unbounded, to: self.bound(length, random) },
+            1 => Slice { from: self.bound(self.rows.saturating_sub(length), random), to: Bound::Unbounded },
+            _ => Slice { from: self.bound(first, random), to: self.bound(first + length, random) },
         }
     }
 }
@@ -133,14 +157,6 @@ pub fn value_of(operation: usize) -> Bytes {
 
 pub fn first_column() -> CellId {
     CellId::simple(COLUMNS[0])
-}
-
-fn row(number: usize) -> ClusteringKey {
-    ClusteringKey::copy_from(format!("{number:02}").as_bytes())
-}
-
-fn bound(number: usize, random: &mut Random) -> Bound<ClusteringKey> {
-    if random.percent(60) { Bound::Included(row(number)) } else { Bound::Excluded(row(number)) }
 }
 
 /// At least one change of a cell.

@@ -6,11 +6,13 @@
 mod batches;
 mod changes;
 mod model;
+mod options;
 mod plan;
 mod reads;
 mod searches;
 mod typed;
 mod typed_oracle;
+mod views;
 mod writes;
 
 use crate::{
@@ -32,7 +34,8 @@ use kula_placement::Mode;
 use kula_schema::Table;
 use kula_types::{Consistency, Mono, PartitionKey};
 pub(crate) use model::hidden_by;
-pub use plan::{MET, MET_WITH_INDEXES, MET_WITH_TYPES, TableCommand, definitions, plan_for};
+use options::PageOptions;
+pub use plan::{MET, MET_WITH_INDEXES, MET_WITH_READS, MET_WITH_TYPES, TableCommand, definitions, plan_for};
 use reads::Reads;
 use std::{sync::Arc, time::Duration};
 use writes::Writes;
@@ -54,6 +57,7 @@ enum CoordinatorAnswer {
     Page(CoordinatorResult<RowsAnswer>),
     Scan(CoordinatorResult<ScanRowsAnswer>),
     Search(CoordinatorResult<SearchAnswer>),
+    ViewSearch(CoordinatorResult<SearchAnswer>),
     /// A scan of the log of batches, by this machine.
     Log(usize, CoordinatorResult<ScanRowsAnswer>),
 }
@@ -73,6 +77,7 @@ pub struct RowClients {
     writes: Writes,
     reads: Reads,
     searches: searches::Searches,
+    views: views::Views,
     batches: Batches,
     typed: typed::Typed,
     next_number: usize,
@@ -87,6 +92,7 @@ impl RowClients {
             writes: Writes::default(),
             reads: Reads::new(plan.is_calm()),
             searches: searches::Searches::default(),
+            views: views::Views::default(),
             batches: Batches::default(),
             typed: typed::Typed::default(),
             next_number: OWN_REQUESTS_FROM,
@@ -111,7 +117,12 @@ impl RowClients {
             TableCommand::Write => self.write_some(world, request, client, random),
             TableCommand::WriteFarAhead => self.write_arbitrary(world, request, random),
             TableCommand::Repeat => self.repeat(world, machine, random),
-            TableCommand::Page => self.read_some(world, request, client, random),
+            TableCommand::Page => self.read_some(world, request, client, PageOptions::default(), random),
+            TableCommand::PageWithOptions => {
+                let options = PageOptions::drawn(world, request, random);
+                self.read_some(world, request, client, options, random);
+            }
+            TableCommand::View => self.search_view(world, request, client, random),
             TableCommand::Scan => self.scan(world, request, client, random),
             TableCommand::Search => self.search(world, request, client, random),
             TableCommand::Reindex => searches::reindex(world, machine, random),
@@ -128,6 +139,7 @@ impl RowClients {
             self.writes.forget_acknowledged();
             self.reads.void();
             self.searches.void();
+            self.views.void();
         }
         for (number, answer) in self.answers.take() {
             let Some(answer) = self.typed.answered(number, answer) else { continue };
@@ -139,6 +151,7 @@ impl RowClients {
                 CoordinatorAnswer::Page(answer) => self.page_read(world, number, answer),
                 CoordinatorAnswer::Scan(answer) => self.scanned(world, number, answer),
                 CoordinatorAnswer::Search(answer) => self.searches.answered(world, number, answer),
+                CoordinatorAnswer::ViewSearch(answer) => self.views.answered(world, number, answer),
                 CoordinatorAnswer::Log(machine, answer) => self.log_searched(world, machine, answer),
             }
         }

@@ -6,7 +6,7 @@
 use crate::{oracle::SentMutation, subsets::subsets};
 use bytes::Bytes;
 use kula_coordinator::{CellChange, RowAction, RowChange};
-use kula_lattice::{Body, Cell, CellId, Join, Lww, Partition, RangeFloors, Row, SortedMap};
+use kula_lattice::{Body, Cell, CellId, Columns, Join, Lww, Partition, RangeFloors, Row, SortedMap};
 use kula_types::{ClusteringKey, Dot, Key, Timestamp};
 use std::collections::BTreeSet;
 
@@ -92,6 +92,8 @@ pub struct KnownState<'a> {
     pub sealed_tombstones: &'a Partition,
     /// The content that earlier quorums acknowledged or showed. It counts for every owner.
     pub promised: &'a Partition,
+    /// The ledger of the read's witness, which takes part beside any owners.
+    pub witness: &'a Partition,
     /// The writes that came after a tombstone's grace.
     pub late: &'a BTreeSet<Key>,
     /// Owners that took part for certain.
@@ -108,7 +110,8 @@ impl KnownState<'_> {
     ///
     /// There must be `need` owners whose ledgers, together with the whole writes of the values that are shown, hide none of
     /// those, and show nothing else that no delete on its way may have hidden. Each row may come from other owners.
-    pub fn judge(&self, answer: &Partition, at: At<'_>) -> Result<Vec<usize>, String> {
+    /// With `columns`, the values of other columns may be missing.
+    pub fn judge(&self, answer: &Partition, at: At<'_>, columns: Option<&Columns>) -> Result<Vec<usize>, String> {
         let shown = at.shown(&[answer], self.now);
         if shown.is_empty() && at.of(answer).is_some() {
             return Err(format!("{at:?} is listed, and does not exist"));
@@ -123,10 +126,13 @@ impl KnownState<'_> {
         }
         let mut whys = Vec::new();
         for subset in subsets(self.ledgers.len(), self.need) {
-            let ledgers =
-                subset.iter().map(|index| &self.ledgers[*index].1).chain([self.sealed_tombstones, self.promised]);
+            let ledgers = subset.iter().map(|index| &self.ledgers[*index].1).chain([
+                self.sealed_tombstones,
+                self.promised,
+                self.witness,
+            ]);
             let least: Vec<&Partition> = ledgers.chain(writes.iter().map(|write| &write.delta)).collect();
-            match self.explain(at, &shown, &least) {
+            match self.explain(at, &shown, &least, columns) {
                 Ok(()) => return Ok(writes.iter().map(|write| write.operation).collect()),
                 Err(why) => whys.push(why),
             }
@@ -148,7 +154,13 @@ impl KnownState<'_> {
         })
     }
 
-    fn explain(&self, at: At<'_>, shown: &[(Register<'_>, &Lww)], least: &[&Partition]) -> Result<(), String> {
+    fn explain(
+        &self,
+        at: At<'_>,
+        shown: &[(Register<'_>, &Lww)],
+        least: &[&Partition],
+        columns: Option<&Columns>,
+    ) -> Result<(), String> {
         let is_hidden =
             |(register, value): &&(Register<'_>, &Lww)| least.iter().any(|part| at.hides(part, *register, value.key));
         if let Some((register, value)) =
@@ -158,7 +170,11 @@ impl KnownState<'_> {
         }
         for (register, value) in at.shown(least, self.latest) {
             let is_shown = shown.iter().any(|(other, _)| *other == register);
-            if !is_shown && !self.sent.iter().any(|sent| self.may_hide(&sent.delta, at, (register, value.key), shown)) {
+            let is_wanted = columns.zip(register).is_none_or(|(columns, id)| columns.contains(id.column));
+            if is_wanted
+                && !is_shown
+                && !self.sent.iter().any(|sent| self.may_hide(&sent.delta, at, (register, value.key), shown))
+            {
                 return Err(format!("{value:?} in {register:?} is missing"));
             }
         }

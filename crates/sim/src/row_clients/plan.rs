@@ -12,6 +12,7 @@ use crate::{
 use kula_clock::Random;
 use kula_fault::Mutant;
 use kula_schema::{NewColumn, NewColumns, TableDefinition, TableKind, TableOptions};
+use kula_types::Consistency;
 use kula_values::{Order, Type};
 use std::ops::Range;
 
@@ -38,6 +39,10 @@ pub enum TableCommand {
     Search,
     /// The creation or the drop of an index.
     Reindex,
+    /// A page of some columns, or with a witness, or both.
+    PageWithOptions,
+    /// A page of the candidates of a materialized view, or the creation or the drop of one.
+    View,
 }
 
 /// The events that a run of many seeds with rows must have met.
@@ -69,6 +74,16 @@ pub const MET_WITH_INDEXES: [&str; 6] = [
     "searches that must find a row",
     "searches that end within a partition",
     "coordinator: IndexBuilding",
+];
+
+/// The counts that the seeds of `Plan::with_reads` must meet.
+pub const MET_WITH_READS: [&str; 6] = [
+    "pages with narrowed rows",
+    "pages with a witness",
+    "views created",
+    "views dropped",
+    "searches of views that must find a row",
+    "searches of views backwards that must find a row",
 ];
 
 /// Seconds under load. Rows cost more than keys, and meet in fewer operations.
@@ -130,10 +145,36 @@ impl Plan {
         plan
     }
 
-    pub fn has_indexes(&self) -> bool {
-        self.operations.iter().any(|one| {
-            matches!(one.command, Command::Table { command: TableCommand::Search | TableCommand::Reindex, .. })
-        })
+    /// The plan of a seed with rows whose pages have options, and whose clients search views in place of scans.
+    pub fn with_reads(seed: u64) -> Plan {
+        let mut plan = Plan::with_rows(seed);
+        for operation in &mut plan.operations {
+            let Command::Table { command, seed } = &mut operation.command else { continue };
+            match command {
+                TableCommand::Page => *command = TableCommand::PageWithOptions,
+                TableCommand::Scan => *command = TableCommand::View,
+                _ => {}
+            }
+            // A witness seldom has more than a quorum, and often more than one other owner.
+            if *command == TableCommand::PageWithOptions && seed.is_multiple_of(3) {
+                operation.level = Consistency::One;
+            }
+        }
+        plan
+    }
+
+    pub(super) fn has_views(&self) -> bool {
+        self.has_any(&[TableCommand::View])
+    }
+
+    fn declares_columns(&self) -> bool {
+        self.has_any(&[TableCommand::Search, TableCommand::Reindex, TableCommand::PageWithOptions, TableCommand::View])
+    }
+
+    fn has_any(&self, commands: &[TableCommand]) -> bool {
+        self.operations
+            .iter()
+            .any(|one| matches!(one.command, Command::Table { command, .. } if commands.contains(&command)))
     }
 
     /// Turns the commands on rows into typed ones, where `is_typed` says so of the command's own seed.
@@ -178,7 +219,7 @@ fn command(random: &mut Random) -> TableCommand {
 }
 
 /// The tables of the clients of rows. Coordinators and replicas know cells by their ids alone, so `EVENTS` names only the
-/// columns of its key, unless indexes need the others.
+/// columns of its key, unless reads name the others.
 pub fn definitions(plan: &Plan) -> Vec<TableDefinition> {
     let column = |name: &str| {
         let name = name.parse().unwrap_or_else(|error| unreachable!("{name}: {error}"));
@@ -188,7 +229,7 @@ pub fn definitions(plan: &Plan) -> Vec<TableDefinition> {
     let (partition_key, clustering) = (vec![column("source")], vec![(column("at"), Order::Ascending)]);
     let declared = |[first, second, map]: [&str; 3]| {
         let map = NewColumn { ty: Type::Map(Type::BLOB.into(), Type::BLOB.into()), ..column(map) };
-        if plan.has_indexes() { vec![column(first), column(second), map] } else { Vec::new() }
+        if plan.declares_columns() { vec![column(first), column(second), map] } else { Vec::new() }
     };
     let columns =
         NewColumns { partition_key, clustering, statics: declared(STATIC_NAMES), regular: declared(REGULAR_NAMES) };
@@ -213,6 +254,7 @@ pub fn plan_for(mutant: Mutant, seed: u64) -> Plan {
         | Mutant::FoldForgetsTotal
         | Mutant::RemovalIgnoresContext => Plan::with_types(seed),
         Mutant::SearchSkipsSstable => Plan::with_indexes(seed),
+        Mutant::NarrowedRowVanishes | Mutant::WitnessIgnored | Mutant::ViewAlwaysAscends => Plan::with_reads(seed),
         _ if crate::members::is_hunted_with_members(mutant) => Plan::with_members(seed),
         _ if is_hunted_with_rows(mutant) => Plan::with_rows(seed),
         _ => Plan::of(seed),

@@ -6,6 +6,7 @@ use super::{
     changes::Target,
     failed,
     model::{At, KnownState},
+    options::PageOptions,
     table,
 };
 use crate::{
@@ -15,9 +16,9 @@ use crate::{
 };
 use kula_clock::Random;
 use kula_coordinator::{
-    KeyRead, ReadForm, RowSelection, RowsAnswer, RowsScan, ScanPosition, ScanRowsAnswer, machine::Event,
+    KeyRead, Monotonic, ReadForm, RowSelection, RowsAnswer, RowsScan, ScanPosition, ScanRowsAnswer, machine::Event,
 };
-use kula_lattice::{Partition, Slice};
+use kula_lattice::{Columns, Partition, Slice};
 use kula_placement::Partitioner;
 use kula_types::{ClusteringKey, Consistency, DecoratedKey, PartitionKey, Timestamp, Token};
 use std::{
@@ -43,6 +44,9 @@ pub(super) struct OperationState<S> {
     /// The client that reads; None for the checker.
     pub client: Option<usize>,
     pub selection: S,
+    options: PageOptions,
+    /// The machine of a witness that the answer must include.
+    witness: Option<usize>,
     owners_met: usize,
     is_repair_blocking: bool,
     /// One for each key that it may show.
@@ -97,6 +101,8 @@ impl<S> OperationState<S> {
             request,
             client,
             selection,
+            options: PageOptions::default(),
+            witness: None,
             owners_met: request.owners_met(world),
             is_repair_blocking: request.is_repair_blocking(world),
             expectations,
@@ -116,8 +122,10 @@ impl<S> OperationState<S> {
         // If the owners changed meanwhile, it is not known which of them were asked.
         let owners = world.owners(self.request.machine, *table, key);
         let is_known = !expectation.is_void && expectation.ledgers.iter().map(|(owner, _)| owner).eq(&owners);
-        let highest = stamp(WallClock::default().at(world.now) + world.plan.time_ahead_max());
+        let highest = stamp(WallClock::default().at(world.now) + world.time_ahead_max());
+        let witness = expectation.ledgers.iter().find(|(owner, _)| is_known && Some(*owner) == self.witness);
         KnownState {
+            witness: witness.map_or(none, |(_, ledger)| ledger),
             ledgers: &expectation.ledgers,
             sealed_tombstones: if expectation.is_void { none } else { &expectation.sealed_tombstones },
             promised: if self.is_of_quorum(world) { &expectation.promised } else { none },
@@ -134,14 +142,22 @@ impl<S> OperationState<S> {
 struct Covered<'a> {
     has_row: &'a dyn Fn(&ClusteringKey) -> bool,
     has_statics: bool,
+    columns: Option<&'a Columns>,
     now: Timestamp,
 }
 
 impl RowClients {
-    pub(super) fn read_some(&mut self, world: &mut World, request: Request, client: usize, random: &mut Random) {
+    pub(super) fn read_some(
+        &mut self,
+        world: &mut World,
+        request: Request,
+        client: usize,
+        options: PageOptions,
+        random: &mut Random,
+    ) {
         let next = self.reads.next_pages.remove(&client).filter(|_| random.percent(70));
         let (key, selection) = next.unwrap_or_else(|| {
-            let target = Target::any(random);
+            let target = Target::any(random).of(&world.plan);
             let selection = RowSelection {
                 slices: target.slices(random),
                 is_reverse: random.percent(50),
@@ -152,7 +168,7 @@ impl RowClients {
             };
             ((table(world, EVENTS).id, target.key), selection)
         });
-        self.read(world, request, Some(client), key, selection);
+        self.read(world, request, Some(client), key, selection, options);
     }
 
     /// Reads a whole partition for the checker, with one page from each owner. `was_swept` tells the outcome.
@@ -162,7 +178,7 @@ impl RowClients {
         let selection =
             RowSelection { slices, is_reverse: false, from: None, rows_max: all, bytes_max: all, has_statics: true };
         self.reads.swept.remove(key);
-        self.read(world, request, None, key.clone(), selection);
+        self.read(world, request, None, key.clone(), selection, PageOptions::default());
     }
 
     pub fn was_swept(&self, key: &KeyId) -> bool {
@@ -176,24 +192,34 @@ impl RowClients {
         client: Option<usize>,
         key: KeyId,
         selection: RowSelection,
+        options: PageOptions,
     ) {
         let Request { number, machine, level: consistency, .. } = request;
         let Some(table) = world.oracle.tables.get(&key.0).cloned() else { return };
         world.trace.line(world.now, || {
             format!("op {number}: read {:?} at n{}, {consistency:?}: {selection:?}", key.1, machine + 1)
         });
-        self.reads
-            .pages
-            .insert(number, OperationState::new(world, request, client, selection.clone(), vec![key.clone()]));
+        let mut going = OperationState::new(world, request, client, selection.clone(), vec![key.clone()]);
+        if options.columns.is_some() || options.witness.is_some() {
+            world.trace.line(world.now, || format!("op {number}: {options:?}"));
+        }
+        // A read with a witness asks no fallback and always repairs, whatever the keyspace allows.
+        if options.witness.is_some() && consistency != Consistency::Any {
+            going.owners_met = request.need(world);
+        }
+        going.options = options.clone();
+        self.reads.pages.insert(number, going);
         let reply = self.page_reply(number, CoordinatorAnswer::Page);
-        request.hand_over(world, Some(&key.1.clone()), |submitted, deadline| Event::Read {
-            read: KeyRead::new(table, key.1, ReadForm::Rows(selection, reply), consistency, deadline),
-            submitted,
+        request.hand_over(world, Some(&key.1.clone()), |submitted, deadline| {
+            let mut read = KeyRead::new(table, key.1, ReadForm::Rows(selection, reply), consistency, deadline);
+            read.columns = options.columns;
+            read.monotonic = options.witness.map(|witness| Monotonic::including(Some(witness)));
+            Event::Read { read, submitted }
         });
     }
 
     pub(super) fn page_read(&mut self, world: &mut World, number: usize, answer: CoordinatorResult<RowsAnswer>) {
-        let Some(going) = self.reads.pages.remove(&number) else { return };
+        let Some(mut going) = self.reads.pages.remove(&number) else { return };
         let page = match answer {
             Ok(page) => page,
             Err(error) => return failed(world, number, "pages of rows failed", error.as_ref()),
@@ -201,14 +227,17 @@ impl RowClients {
         world.trace.count(if going.selection.is_reverse { "pages of rows backwards" } else { "pages of rows" });
         let rows = || Vec::from_iter(page.partition.rows.keys());
         world.trace.line(world.now, || format!("op {number}: {:?}, and on from {:?}", rows(), page.next));
+        going.witness = going.options.intact_witness(world, &page);
+        going.witness.iter().for_each(|_| world.trace.count("pages with a witness"));
         let key = going.expectations[0].key.clone();
         // The rows of a typed value are no registers, and have an oracle of their own.
         let is_typed = world.oracle.tables.get(&key.0).is_some_and(|table| table.kind.is_typed());
         if !is_typed && let Err(why) = self.judge_page(world, &going, &page) {
             world.oracle.violated(format!("read {number} of {:?}: {why}", key.1));
         }
-        if !is_typed && going.is_of_quorum(world) && going.is_repair_blocking && going.request.is_repair_blocking(world)
-        {
+        let has_repaired =
+            going.options.witness.is_some() || (going.is_repair_blocking && going.request.is_repair_blocking(world));
+        if !is_typed && going.is_of_quorum(world) && has_repaired {
             world.trace.count("pages that later reads must show");
             world.oracle.promise_rows(&key, &page.partition);
         }
@@ -248,8 +277,15 @@ impl RowClients {
         };
         // A later page whose slices are over asks no owner.
         let has_statics = *has_statics && (from.is_none() || page.partition.statics.is_some() || count > 0);
-        let covered = Covered { has_row: &has_row, has_statics, now: page.visible_at };
-        self.judge_partition(world, going, &going.expectations[0], &page.partition, &covered)
+        let covered = Covered { has_row: &has_row, has_statics, columns: None, now: page.visible_at };
+        let judge = |covered: &Covered<'_>| {
+            self.judge_partition(world, going, &going.expectations[0], &page.partition, covered)
+        };
+        if judge(&covered).is_err() {
+            judge(&Covered { columns: going.options.columns.as_ref(), ..covered })?;
+            world.trace.count("pages with narrowed rows");
+        }
+        Ok(())
     }
 
     fn judge_partition<S>(
@@ -263,6 +299,9 @@ impl RowClients {
         if let Some(row) = answer.rows.keys().find(|row| !(covered.has_row)(row)) {
             return Err(format!("it shows the row {row:?}, which is not of this page"));
         }
+        if answer.is_narrowed() {
+            return Err("it shows the trace of columns that were left out".into());
+        }
         if answer.statics.is_some() && !covered.has_statics {
             return Err("it shows static cells, which were not asked for".into());
         }
@@ -274,7 +313,13 @@ impl RowClients {
         let rows: BTreeSet<&ClusteringKey> = state.sent.rows.keys().chain(answer.rows.keys()).collect();
         let rows = rows.into_iter().filter(|row| (covered.has_row)(row)).map(At::Row);
         for at in rows.chain(covered.has_statics.then_some(At::Statics)) {
-            if let Some(denied) = truth.judge(answer, at)?.iter().find(|shown| self.writes.denied.contains(shown)) {
+            // All columns decide whether a row exists, and whether a partition without rows does.
+            let exists = match at {
+                At::Row(row) => answer.rows.contains(row),
+                At::Statics => answer.statics.is_some() || !answer.rows.is_empty(),
+            };
+            let shown = truth.judge(answer, at, covered.columns.filter(|_| exists))?;
+            if let Some(denied) = shown.iter().find(|shown| self.writes.denied.contains(shown)) {
                 return Err(format!("it shows operation {denied}, which was answered as not applied"));
             }
         }
@@ -355,7 +400,7 @@ impl RowClients {
             };
             let is_begun = matches!(&page.next, Some(ScanPosition::Within { key: within, .. }) if within == key);
             let has_statics = selection.has_statics && from.is_some() && (next.is_none() || is_begun);
-            let covered = Covered { has_row: &has_row, has_statics, now: page.visible_at };
+            let covered = Covered { has_row: &has_row, has_statics, columns: None, now: page.visible_at };
             self.judge_partition(world, going, expectation, answer, &covered)
                 .map_err(|why| format!("{key:?}: {why}"))?;
         }

@@ -146,7 +146,7 @@ fn judge(world: &World, going: &OperationState<Selection>, page: &SearchAnswer) 
     };
     let matches = |id: &CellId, value: &[u8]| id.column == column && (&*values.start..&*values.end).contains(&value);
     let (none, now, mut required) =
-        (Partition::default(), stamp(WallClock::default().at(world.now) + world.plan.time_ahead_max()), 0);
+        (Partition::default(), stamp(WallClock::default().at(world.now) + world.time_ahead_max()), 0);
     for expectation in &going.expectations {
         let Some(state) = world.oracle.keys.get(&expectation.key) else { continue };
         let (key, known) = (&expectation.key.1, going.known(world, (expectation, state), &none, now));

@@ -106,7 +106,7 @@ impl Wanted {
 impl RowClients {
     pub(super) fn write_some(&mut self, world: &mut World, request: Request, client: usize, random: &mut Random) {
         let wall = WALL_START + i64::try_from(world.now).unwrap_or(0) + CLOCKS_OFF[client % CLOCKS_OFF.len()];
-        let target = Target::any(random);
+        let target = Target::any(random).of(&world.plan);
         let changes = target.changes(&table(world, EVENTS), request.number, random.percent(10).then_some(wall), random);
         let date = match random.below(20) {
             0 => Some(ClientDate::Fixed(stamp(wall))),
@@ -119,7 +119,7 @@ impl RowClients {
 
     /// Writes to a narrow partition, because a delete far ahead would leave nothing to judge in a wide one.
     pub(super) fn write_arbitrary(&mut self, world: &mut World, request: Request, random: &mut Random) {
-        let target = Target::first_narrow();
+        let target = Target::first_narrow().of(&world.plan);
         let mut changes = target.changes(&table(world, EVENTS), request.number, None, random);
         let given = stamp(ARBITRARY[random.below(ARBITRARY.len())]);
         let date = random.percent(50).then_some(ClientDate::OfRequest(given));

@@ -26,7 +26,7 @@ impl Simulation {
         let lagging = |world: &World| wanted.iter().find(|(table, horizon)| lags(world, *table, *horizon)).copied();
         // Most clocks were ahead when a round opened. A horizon never falls, so later rounds wait for its date.
         let is_ahead = |table| self.world.oracle.seals.of(table).opened.is_some_and(|opened| opened.date > date);
-        let awaits_date = self.world.plan.time_ahead_max() > 0 && wanted.iter().any(|(table, _)| is_ahead(*table));
+        let awaits_date = self.world.time_ahead_max() > 0 && wanted.iter().any(|(table, _)| is_ahead(*table));
         let must_wait = has_batch_records || awaits_date;
         if self.until_so(SEALS_WITHIN, |world| must_wait || lagging(world).is_none() || is_held_up(world)) {
             let is_sealed = lagging(&self.world).is_none();

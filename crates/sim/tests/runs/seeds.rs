@@ -37,6 +37,15 @@ fn searches_lack_no_row_that_matches() {
     }
 }
 
+#[test]
+fn reads_of_some_columns_or_with_a_witness_and_searches_of_views_lack_nothing() {
+    let report = run(&Plan::with_reads(3), false);
+    assert!(report.violations.is_empty(), "cargo xtask sim --reads --seed 3: {}", report.violations[0]);
+    for what in ["pages with narrowed rows", "pages with a witness", "searches of views that must find a row"] {
+        assert!(report.trace.counts().contains_key(what), "{what} was not met");
+    }
+}
+
 /// One scan of the empty batch log asked so many replicas that one of them always refused.
 #[test]
 fn the_batch_log_is_emptied_though_replicas_go_on_refusing() {
@@ -79,7 +88,9 @@ fn order_is_waived_only_while_slow_links_and_wrong_clocks_can_move_a_nodes_media
     let fault = |kind| Fault { at: 10 * SECOND, lasts: 10 * SECOND, kind };
     let slow = |from, by| fault(FaultKind::Slow { from, to: 2, by });
     let frozen = |machine| fault(FaultKind::ClockFreeze { machine });
-    let lag = |faults, machine, second| Plan { faults, ..three() }.time_lag_max(machine, second * SECOND);
+    let lag = |faults, machine, second| {
+        Plan { faults, ..three() }.time_lag_max(machine, second * SECOND, |_| second * SECOND)
+    };
     assert_eq!(lag(vec![slow(0, 300)], 2, 15), 0);
     assert_eq!(lag(vec![slow(0, 300), frozen(0)], 2, 15), 0);
     assert_eq!(lag(vec![slow(0, 300), slow(1, 400)], 2, 15), 400);
@@ -91,6 +102,22 @@ fn order_is_waived_only_while_slow_links_and_wrong_clocks_can_move_a_nodes_media
             [(2, 9), (2, 15), (2, 21), (0, 15)].map(|(at, second)| lag(vec![slow(0, 300), frozen(wrong)], at, second));
         assert_eq!(lags, [0, 300, 0, 0]);
     }
+}
+
+#[test]
+fn a_clock_excuses_nothing_before_it_goes_wrong_and_no_lag_once_it_was_read_right_again() {
+    let fault = |second, kind| Fault { at: second * SECOND, lasts: 10 * SECOND, kind };
+    let jump = |second, machine, by| fault(second, FaultKind::ClockJump { machine, by });
+    let drift = |second, ppm| fault(second, FaultKind::ClockDrift { machine: 1, ppm });
+    let lag = |mut faults: Vec<Fault>, heard| {
+        faults.push(fault(30, FaultKind::Slow { from: 0, to: 2, by: 300 }));
+        Plan { faults, ..three() }.time_lag_max(2, 35 * SECOND, |_| heard * SECOND)
+    };
+    assert_eq!([19, 21].map(|heard| lag(vec![jump(10, 1, -5)], heard)), [300, 0]);
+    assert_eq!(lag(vec![jump(10, 2, -5)], 0), 0, "a node always reads its own clock");
+    assert_eq!([19, 21].map(|heard| lag(vec![drift(1, -5), drift(20, 5)], heard)), [300, 0]);
+    let ahead = Plan { faults: vec![jump(10, 0, 1), jump(20, 1, 2), jump(30, 1, 4)], ..three() };
+    assert_eq!([15, 25, 35].map(|second| ahead.time_ahead_max(second * SECOND)), [0, 3, 7]);
 }
 
 #[test]

@@ -62,7 +62,10 @@ impl IndexRead {
         let id = index.id();
         let goal = match (query.sought, index.form()) {
             (Sought::Terms(ranges), Some(Form::Terms(_))) => Some(Goal::Terms(ranges)),
-            (Sought::View { mut ranges, order }, None) => {
+            (Sought::View { mut ranges, mut order }, None) => {
+                if planted(Mutant::ViewAlwaysAscends) {
+                    order = Order::Ascending;
+                }
                 if order == Order::Descending {
                     ranges.reverse();
                 }
