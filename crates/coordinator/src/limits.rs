@@ -5,7 +5,7 @@ use std::time::Duration;
 /// Open client requests of a coordinator. Further ones are answered `Overloaded`, and nothing is sent. At 100,000
 /// requests a second, 8,192 open requests mean that the replicas have already stalled for 80 ms.
 pub const IN_FLIGHT_MAX: usize = 8_192;
-/// Large reads that wait for memory at one coordinator. More would not get their turn within a timeout, and are refused at once.
+/// Large reads that wait for memory at one coordinator. More would not get their turn within a timeout, so they try once and get the refusal.
 pub const LINE_MAX: usize = 256;
 /// Keys of buckets whose last dot of this epoch a coordinator remembers: up to 4 MiB. A write to a forgotten key adds an
 /// interval to its context, until a watermark covers it.

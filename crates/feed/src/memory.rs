@@ -48,9 +48,12 @@ impl PageRoom {
     /// Whether the lane may ask for its page.
     pub fn reserve(&self, now: Mono) -> bool {
         let Room { grant, lacked_bytes, waits_since } = &mut *self.room();
+        // Stalled consumers must not stop the others for good, nor may all lanes overdraw the account at the same moment.
+        let times_full = grant.account().held() / grant.account().large_max().max(1);
+        let wait_max = ROOM_WAIT_MAX.saturating_mul(u32::try_from(times_full.max(1)).unwrap_or(u32::MAX));
         let may_ask = *lacked_bytes == 0
             || grant.account().has_room(Size::Large, *lacked_bytes)
-            || now.since(*waits_since.get_or_insert(now)) >= ROOM_WAIT_MAX;
+            || now.since(*waits_since.get_or_insert(now)) >= wait_max;
         if may_ask {
             grant.set(*lacked_bytes);
         }
@@ -115,6 +118,8 @@ mod tests {
         assert_eq!([4, 5].map(|lane| rooms[lane].reserve(now)), [true, false]);
         assert!(rooms[5].reserve(now.after(ROOM_WAIT_MAX)));
         assert!(rooms[4..6].iter().all(|room| room.admit(8 << 20, 20_000)));
+        let asking = |now| rooms[6..].iter().filter(|room| room.reserve(now)).count();
+        assert!(asking(now) == 0 && asking(now.after(ROOM_WAIT_MAX)) <= 4);
         drop(rooms);
         assert!(memory.report().iter().all(|account| account.held == 0));
     }

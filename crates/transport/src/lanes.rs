@@ -1,5 +1,5 @@
 //! The lanes of a connection: queues of frames with priorities. Urgent frames go first; one bulk frame goes after
-//! `limits::BULK_ONE_IN` request frames. Small reads and answers may overtake the large frames of the request lane.
+//! `limits::BULK_ONE_IN` request frames. Small reads and answers may overtake a backlog of the request lane.
 //!
 //! Each lane is bounded in frames and in bytes; an empty lane takes a frame of any size. Pure.
 

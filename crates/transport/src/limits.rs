@@ -63,7 +63,7 @@ pub const LANE_BYTES_MAX: [usize; 3] = [8 << 20, 64 << 20, 32 << 20];
 pub const LANE_LARGE_BYTES_MIN: usize = 17 << 20;
 /// Bytes in the request lane from which small reads and answers overtake. A busy peer takes seconds for a full lane.
 pub const OVERTAKEN_BYTES_MIN: usize = 1 << 20;
-/// Frames that overtake in a row. Together they are no larger than one frame of that size.
+/// Frames that overtake in a row. Together they are no larger than `OVERTAKEN_BYTES_MIN`.
 pub const OVERTAKING_MAX: usize = 256;
 /// Number of request frames after which one bulk frame is sent, so that requests cannot starve bulk transfers.
 pub const BULK_ONE_IN: u32 = 8;

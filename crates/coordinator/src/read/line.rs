@@ -15,7 +15,7 @@ use crate::{
     report::ReplicaOutcome,
     turn::{Pending, Request, Turn},
 };
-use kula_lattice::{Columns, Slice};
+use kula_lattice::{Columns, Slice, SliceLimit};
 use kula_replica::ReplicaError;
 use kula_types::{Mono, NodeId, Overload, TableId, Token};
 use std::{collections::VecDeque, time::Duration};
@@ -26,6 +26,10 @@ pub(crate) struct Line {
     places: VecDeque<Place>,
     /// Start of the first one's turn; None until it is called.
     called_at: Option<Mono>,
+    /// Time of the last refusal. Without a recent one, memory may be free again.
+    refused_at: Mono,
+    /// A read has waited in vain for this node's replica since the line was last empty, so the others do not.
+    is_own_replica_full: bool,
 }
 
 struct Place {
@@ -40,6 +44,7 @@ struct Question {
     table: TableId,
     token: Token,
     slice: Slice,
+    limit: SliceLimit,
     columns: Option<Columns>,
 }
 
@@ -61,6 +66,7 @@ impl Line {
             self.called_at = None;
         }
         self.places.retain(|place| place.request != request);
+        self.is_own_replica_full &= !self.places.is_empty();
     }
 
     /// The request whose turn begins now, which must be woken.
@@ -92,17 +98,18 @@ fn gives_up_at(times: Times) -> Mono {
 impl Reading {
     /// The refusal of an equal read that is in the line. A new read that tried its luck would only delay that one.
     pub(super) fn expected_refusal(&self, turn: &Turn<'_, '_>) -> Option<Overload> {
-        if turn.line.is_first(turn.request) || !self.may_wait(turn) {
+        let is_outdated = turn.view.now.since(turn.line.refused_at) >= quarter(self.times);
+        if is_outdated || turn.line.is_first(turn.request) || !self.may_wait(turn) {
             return None;
         }
         let question = self.question();
         turn.line.places.iter().find(|place| place.question == question).map(|place| place.refusal.clone())
     }
 
-    /// Whether the read may wait for memory. One that holds rows answers with those, and a feed tries again by itself.
+    /// Whether the read may wait for memory. One that holds rows answers with those, and the sender of a read with a witness tries again.
     pub(super) fn may_wait(&self, turn: &Turn<'_, '_>) -> bool {
         let holds_nothing = match &self.purpose {
-            Purpose::Answer { .. } => true,
+            Purpose::Answer { takes_turns, .. } => *takes_turns,
             Purpose::Rows { page, .. } => page.held_bytes == 0 && page.options.takes_turns,
             Purpose::Context(_)
             | Purpose::FindRecord { .. }
@@ -134,6 +141,7 @@ impl Reading {
             return Some(self);
         }
         self.plan.owners[owner].forgive();
+        turn.line.refused_at = turn.view.now;
         if self.may_come() >= self.enough {
             // A hedge would only be refused again.
             self.hedge_at = Some(turn.view.now.after(quarter(self.times)));
@@ -151,7 +159,9 @@ impl Reading {
             return self.wait_in_line(turn, refusal);
         }
         // A row of this node's own replica is not copied, so that replica is worth a wait.
-        if self.plan.owners[owner].node != turn.view.me || lasted >= quarter.min(limits::HEDGE_TIMEOUT) {
+        let is_own = self.plan.owners[owner].node == turn.view.me;
+        turn.line.is_own_replica_full |= is_own && lasted >= quarter.min(limits::HEDGE_TIMEOUT);
+        if !is_own || turn.line.is_own_replica_full {
             self.order.sort_by_key(|other| *other == owner);
         }
         self.retry_at.get_or_insert(turn.retry_at(0, self.times.deadline));
@@ -171,7 +181,13 @@ impl Reading {
 
     fn question(&self) -> Question {
         let columns = self.purpose.narrowing().map(|narrowing| narrowing.columns.clone());
-        Question { table: self.plan.table.id, token: self.plan.token, slice: self.purpose.slice(), columns }
+        Question {
+            table: self.plan.table.id,
+            token: self.plan.token,
+            slice: self.purpose.slice(),
+            limit: self.purpose.limit(),
+            columns,
+        }
     }
 }
 

@@ -88,7 +88,7 @@ pub(crate) struct Reading {
     /// Time of the next hedge: another owner is asked as well, or one that sent a digest is asked for its data. None if
     /// no such owner is left.
     hedge_at: Option<Mono>,
-    /// Time of the next retry, after an owner refused because it and this node know different rings or schemas.
+    /// Time of the next retry, after an owner refused for another ring or schema, or for lack of memory.
     retry_at: Option<Mono>,
     tries: u32,
 }
@@ -104,7 +104,12 @@ pub(crate) fn begin(turn: &mut Turn<'_, '_>, read: KeyRead, times: Times) -> Opt
     };
     match read.form {
         ReadForm::Whole(reply) => {
-            let purpose = Purpose::Answer { resolve_lww: read.resolve_lww, known: read.context, reply };
+            let purpose = Purpose::Answer {
+                resolve_lww: read.resolve_lww,
+                known: read.context,
+                takes_turns: read.takes_turns,
+                reply,
+            };
             Reading::ask(turn, plan, times, purpose)
         }
         ReadForm::Rows(selection, reply) => {
@@ -538,7 +543,7 @@ impl Reading {
         self.fail(turn, error)
     }
 
-    /// Asks again after an owner refused because it and this node knew different rings or schemas. Under a newer ring or seal
+    /// Asks again after an owner refused for another ring or schema, or for lack of memory. Under a newer ring or seal
     /// the read begins anew; else only that owner is asked again, and the other answers stay valid.
     fn retry(mut self: Box<Self>, turn: &mut Turn<'_, '_>) -> Option<Pending> {
         if self.is_outdated(turn) || self.stage == Stage::Fetching {

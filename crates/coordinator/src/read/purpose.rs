@@ -17,6 +17,7 @@ pub(crate) enum Purpose {
     /// A client's own read.
     Answer {
         resolve_lww: bool,
+        takes_turns: bool,
         /// The context of an earlier answer. This one shows no less.
         known: Option<Context>,
         reply: Reply<Result<ReadAnswer, CoordinatorError>>,

@@ -589,7 +589,7 @@ impl Request for Scanning {
         hedges.chain(self.retry_at).fold(self.times.deadline, Mono::min)
     }
 
-    /// Scans are bounded by their number, not by their bytes.
+    /// Scans are bounded by their number. Only candidates can outgrow a page, so they are charged too.
     fn bytes(&self) -> usize {
         if let Listing::Candidates(candidates) = &self.listing { candidates.counted_bytes() } else { 0 }
     }

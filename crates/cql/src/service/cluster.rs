@@ -360,7 +360,7 @@ impl Reader for Cluster<'_> {
         let send = |deadline, reply| {
             let (table, consistency) = (table.clone(), self.level);
             let mut read = KeyRead::new(table, key, ReadForm::Whole(reply), consistency, deadline);
-            read.resolve_lww = true;
+            (read.resolve_lww, read.takes_turns) = (true, !self.are_together.is_some_and(Cell::get));
             self.coordinators().read_key(read);
         };
         let answer = self.read(send).await;

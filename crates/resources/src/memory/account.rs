@@ -238,7 +238,9 @@ impl Account {
         for account in self.borrowers().iter().filter_map(Weak::upgrade).map(Account) {
             let held = account.held_by(Size::Large);
             lent += held.saturating_sub(account.0.guaranteed[Size::Large as usize]);
-            largest = largest.max(if held > account.0.large_max { held } else { 0 });
+            // An account without a guaranteed part is no stage of a request, so its excess is buffers and no single message.
+            let is_stage = account.0.guaranteed != [0; 2];
+            largest = largest.max(if is_stage && held > account.0.large_max { held } else { 0 });
         }
         overdraft(lent) <= usual_max.max(largest.saturating_mul(COPIES_OF_A_ROW))
     }

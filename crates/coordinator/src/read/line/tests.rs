@@ -63,6 +63,7 @@ fn readers_of_large_rows_take_turns_also_beside_a_replica_that_never_has_room() 
         assert_eq!(crowd(16, rows, read_ms, 0), [16, 0], "{rows} rows of {read_ms} ms");
         assert_eq!(crowd(6, rows, read_ms, 1), [6, 0], "{rows} rows of {read_ms} ms");
     }
+    assert_eq!(crowd(48, 48, 3, 1), [48, 0], "only one read waits for the full replica");
 }
 
 #[test]

@@ -49,6 +49,8 @@ pub struct BlockCache {
     bytes_max: usize,
     /// Bytes that open tables keep in memory.
     pinned_bytes: AtomicUsize,
+    /// The part of `pinned_bytes` that directories of indexes and views take. It displaces blocks, but no filter.
+    directory_bytes: AtomicUsize,
     /// Bound for those bytes. Further tables go without their filters.
     pinned_bytes_max: usize,
     closed: Mutex<Closed>,
@@ -66,6 +68,7 @@ pub(super) struct CacheShare {
     pub cache: Arc<BlockCache>,
     file: FileId,
     pinned_bytes: usize,
+    directory_bytes: usize,
     /// Blocks that were added, some of them several times.
     added: AtomicUsize,
 }
@@ -109,7 +112,16 @@ impl BlockCache {
         let stripes = (0..stripes).map(|_| Mutex::default()).collect();
         let (pinned_bytes, closed) = (AtomicUsize::new(0), Mutex::default());
         let (reads, candidates) = Default::default();
-        BlockCache { bytes_max, pinned_bytes, pinned_bytes_max: usize::MAX, closed, reads, candidates, stripes }
+        BlockCache {
+            bytes_max,
+            pinned_bytes,
+            directory_bytes: AtomicUsize::new(0),
+            pinned_bytes_max: usize::MAX,
+            closed,
+            reads,
+            candidates,
+            stripes,
+        }
     }
 
     /// Bounds the memory of the open tables' filters.
@@ -134,7 +146,8 @@ impl BlockCache {
 
     pub(super) fn has_room_for_filter(&self, bytes: usize) -> bool {
         let kept = if bytes > SMALL_FILTER_BYTES { self.pinned_bytes_max / SMALL_FILTERS_SHARE } else { 0 };
-        self.pinned_bytes.load(Ordering::Relaxed).saturating_add(bytes) <= self.pinned_bytes_max - kept
+        let [pinned, directories] = [&self.pinned_bytes, &self.directory_bytes].map(|it| it.load(Ordering::Relaxed));
+        pinned.saturating_sub(directories).saturating_add(bytes) <= self.pinned_bytes_max - kept
     }
 
     /// Notes a closed table that has added so many blocks. Such blocks would otherwise fill the whole cache, however small
@@ -165,7 +178,14 @@ impl BlockCache {
     /// Counts `pinned_bytes` of a table's memory as part of the cache.
     pub(super) fn share(self: &Arc<Self>, file: FileId, pinned_bytes: usize) -> CacheShare {
         self.pinned_bytes.fetch_add(pinned_bytes, Ordering::Relaxed);
-        CacheShare { cache: Arc::clone(self), file, pinned_bytes, added: AtomicUsize::new(0) }
+        CacheShare { cache: Arc::clone(self), file, pinned_bytes, directory_bytes: 0, added: AtomicUsize::new(0) }
+    }
+
+    pub(super) fn share_directory(self: &Arc<Self>, file: FileId, bytes: usize) -> CacheShare {
+        let mut share = self.share(file, bytes);
+        share.directory_bytes = bytes;
+        self.directory_bytes.fetch_add(bytes, Ordering::Relaxed);
+        share
     }
 
     /// Bytes that the blocks of one stripe may take now.
@@ -225,6 +245,7 @@ impl CacheShare {
 
 impl Drop for CacheShare {
     fn drop(&mut self) {
+        self.cache.directory_bytes.fetch_sub(self.directory_bytes, Ordering::Relaxed);
         self.cache.pinned_bytes.fetch_sub(self.pinned_bytes, Ordering::Relaxed);
         if let added @ 1.. = *self.added.get_mut() {
             self.cache.close(self.file, added);

@@ -157,7 +157,8 @@ impl Sstable {
 
     fn count_directory(&mut self) {
         let both = self.cache.as_ref().zip(self.secondary.as_ref());
-        self._directory = both.map(|(own, file)| Arc::new(own.cache.share(self.meta.file, file.heap_bytes())));
+        self._directory =
+            both.map(|(own, file)| Arc::new(own.cache.share_directory(self.meta.file, file.heap_bytes())));
     }
 
     pub fn meta(&self) -> &SstableMeta {
