@@ -120,6 +120,14 @@ impl<A: Actor<Context = KulaContext<A>>> KulaContext<A> {
         self.stats().taps.messages().push(tapped);
     }
 
+    /// Shows messages of type `M` under `name` in metrics and logs, so that a request keeps the label of an earlier release.
+    #[doc(hidden)]
+    pub fn count_as<M: 'static>(&mut self, name: &str) {
+        let (id, count) = (TypeId::of::<M>(), self.stats().message_count(name));
+        self.counts.retain(|(known, _)| *known != id);
+        self.counts.push((id, count));
+    }
+
     #[inline]
     fn count<M: 'static>(&mut self) {
         self.turns_left = self.turns_left.saturating_sub(1);

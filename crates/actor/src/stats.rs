@@ -213,11 +213,14 @@ impl Stats {
         self.polling_since.store(0, Relaxed);
     }
 
-    /// The counter of messages of the type called `name`.
+    /// The counter of messages of this type. Types of one name share it, because a label must be unique.
     pub(crate) fn message_count(&self, type_name: &str) -> Arc<MessageCount> {
-        let count = Arc::new(MessageCount { name: short_name(type_name).into(), taken: AtomicU64::new(0) });
-        self.by_message.lock().unwrap_or_else(PoisonError::into_inner).push(Arc::clone(&count));
-        count
+        let (name, mut all) = (short_name(type_name), self.by_message.lock().unwrap_or_else(PoisonError::into_inner));
+        all.iter().find(|count| *count.name == name).cloned().unwrap_or_else(|| {
+            let count = Arc::new(MessageCount { name: name.into(), taken: AtomicU64::new(0) });
+            all.push(Arc::clone(&count));
+            count
+        })
     }
 
     pub(crate) fn counts(&self) -> Counts {
@@ -333,6 +336,13 @@ mod tests {
         assert_eq!(short_name("a::Inbound<b::c::Ping, alloc::vec::Vec<d::E>>"), "Inbound<Ping, Vec<E>>");
         assert_eq!(short_name("&[x::Y]"), "&[Y]");
         assert_eq!(short_name("Plain"), "Plain");
+    }
+
+    #[test]
+    fn types_of_one_name_have_one_counter() {
+        let stats = Stats::new("a", 2);
+        ["a::Apply", "Apply"].into_iter().for_each(|name| stats.message_count(name).count());
+        assert_eq!(stats.counts().by_message, [("Apply".into(), 2)]);
     }
 
     #[test]

@@ -167,7 +167,7 @@ pub struct KeyRead {
     pub columns: Option<Columns>,
     /// For rows. A whole partition keeps its tombstones.
     pub tombstones: Tombstones,
-    /// Whether the read of a large row may wait for memory. A caller that keeps the answers of many reads needs the refusal.
+    /// Whether the read of a large row may wait for memory. A caller that keeps many answers would wait for its own memory.
     pub takes_turns: bool,
 }
 

@@ -199,7 +199,7 @@ impl Machine {
                         let reply = read(wanted, table_floor(view.schema, table), reply);
                         let of_shard = |table, key, slice, columns, reply| {
                             let mut read = ShardRead::new(table, key, slice, limit, reply);
-                            (read.columns, read.deadline) = (columns, Some(deadline));
+                            read.columns = columns;
                             read
                         };
                         if of_guests {

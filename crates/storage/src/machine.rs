@@ -178,7 +178,7 @@ impl ShardMachine {
     /// been answered and remembered already, and is returned for the log.
     /// Reads that belong together pass the same `shared` terms.
     pub fn read(&mut self, read: ShardRead, shared: Option<&BlockTerms>) -> Result<Option<WaitingRead>, StorageError> {
-        let ShardRead { table, key, slice, limit, columns, deadline: _, reply } = read;
+        let ShardRead { table, key, slice, limit, columns, reply } = read;
         let mut terms = shared.map_or_else(|| BlockTerms::counted(None), BlockTerms::clone);
         terms.columns = columns;
         match self.shard.begin_read_on(table, &key, &slice, limit, terms) {

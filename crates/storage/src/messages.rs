@@ -140,8 +140,6 @@ pub struct ShardRead {
     pub limit: SliceLimit,
     /// The columns to which large rows are narrowed; None for all.
     pub columns: Option<Columns>,
-    /// The time from which nobody waits for the answer.
-    pub deadline: Option<Mono>,
     pub reply: Reply<Result<SlicePage, StorageError>>,
 }
 
@@ -154,7 +152,7 @@ impl ShardRead {
         limit: SliceLimit,
         reply: Reply<Result<SlicePage, StorageError>>,
     ) -> Self {
-        ShardRead { table, key, slice, limit, columns: None, deadline: None, reply }
+        ShardRead { table, key, slice, limit, columns: None, reply }
     }
 }
 

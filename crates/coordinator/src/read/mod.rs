@@ -116,15 +116,13 @@ pub(crate) fn begin(turn: &mut Turn<'_, '_>, read: KeyRead, times: Times) -> Opt
             // The rows of counters and other entries are folded after a read, so they stay whole.
             let columns = read.columns.filter(|_| turn.view.ring.narrows_reads() && !plan.table.has_entries());
             let narrowing = columns.map(|columns| Narrowing { columns, has_statics: selection.has_statics });
-            RowsReading::begin(
-                turn,
-                plan,
-                Gathered::new(selection, read.tombstones),
-                narrowing,
-                read.takes_turns,
-                times,
-                reply,
-            )
+            let options = RowsOptions {
+                visible_at: turn.view.wall,
+                read_repair: plan.read_repair,
+                is_of_scan: false,
+                takes_turns: read.takes_turns,
+            };
+            RowsReading::begin(turn, plan, Gathered::new(selection, read.tombstones), narrowing, options, times, reply)
         }
     }
 }

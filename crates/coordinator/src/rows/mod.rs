@@ -50,7 +50,7 @@ impl RowsReading {
         plan: Plan,
         gathered: Gathered,
         narrowing: Option<Narrowing>,
-        takes_turns: bool,
+        options: RowsOptions,
         times: Times,
         reply: Reply<Result<Counted<RowsAnswer>, CoordinatorError>>,
     ) -> Option<Pending> {
@@ -58,8 +58,6 @@ impl RowsReading {
             turn.effects.push(Effect::AnswerRows { timing: times.timing(turn.view.now), reply, answer });
             None
         });
-        let options =
-            RowsOptions { visible_at: turn.view.wall, read_repair: plan.read_repair, is_of_scan: false, takes_turns };
         RowsReading { times, options, gathered, narrowing, served: Served::default(), then }.ask(turn, plan)
     }
 

@@ -20,7 +20,7 @@ use kula_transport::{Inbound, InboundBatch, Peers};
 use kula_types::{Map, Mono, NodeId};
 use kula_wire::{
     Verb, encode,
-    verbs::replica::{Forward, Read, ReadColumns, ReadGuests},
+    verbs::replica::{Forward, is_read_by_key},
 };
 use std::{
     mem,
@@ -134,7 +134,7 @@ impl Handler<InboundBatch> for InboundActor {
                 self.forward(inbound, now);
                 continue;
             }
-            if [Read::CODE, ReadGuests::CODE, ReadColumns::CODE].contains(&inbound.verb) {
+            if is_read_by_key(inbound.verb) {
                 if !self.of_peers.contains_key(&inbound.from) {
                     self.forget_departed();
                 }

@@ -353,6 +353,9 @@ impl Actor for ShardActor {
     type Context = KulaContext<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
+        ctx.count_as::<ShardWrites>("Apply");
+        ctx.count_as::<ShardReads>("Read");
+        ctx.count_as::<ShardSearch>("SearchUntil");
         let attach = Attach { shard: self.machine.shard().index(), handle: ctx.actor_ref().clone() };
         if self.actors.log.tell_forced(attach).is_err() {
             return ctx.fence("the commit log is gone");

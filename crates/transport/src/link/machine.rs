@@ -18,7 +18,7 @@ use kula_wire::{
     Frame, Kind, Lane, Verb, decode,
     verbs::{
         link::{Fault, Hello, Ping},
-        replica::{Read, ReadColumns},
+        replica::is_read_by_key,
     },
 };
 use std::{sync::Arc, time::Duration};
@@ -244,8 +244,7 @@ impl<W> Machine<W> {
             let full = Overload::count(&self.path, self.asked.len() + self.lanes.len(), limits::REQUESTS_MAX);
             (outbound.reply, TransportError::Overloaded(full))
         } else {
-            let is_read = [Read::CODE, ReadColumns::CODE].contains(&outbound.verb);
-            let push = if is_read { Lanes::push_unordered } else { Lanes::push };
+            let push = if is_read_by_key(outbound.verb) { Lanes::push_unordered } else { Lanes::push };
             match push(&mut self.lanes, outbound.lane, outbound.body.len(), outbound) {
                 Ok(()) => return,
                 Err(Full { item, load }) => {

@@ -329,6 +329,11 @@ impl Verb for SearchIndex {
     type Answer = ReplicaResult;
 }
 
+/// Whether a verb is one of the encodings of a read by key.
+pub fn is_read_by_key(verb: u16) -> bool {
+    matches!(verb, Read::CODE | ReadGuests::CODE | ReadColumns::CODE)
+}
+
 impl Verb for ReadColumns {
     const CODE: u16 = 0x0509;
     const NAME: &'static str = "read_columns";
