@@ -64,7 +64,7 @@ impl Gathered {
         }
     }
 
-    /// As in `Counted`.
+    /// Tombstones passed so far; 0 unless the read counts them.
     pub fn tombstones(&self) -> usize {
         self.passed
     }
