@@ -558,7 +558,7 @@ proptest! {
 fn a_large_page_reaches_the_socket_without_a_copy() {
     for (version, bytes) in Version::ALL.into_iter().flat_map(|version| [(version, 64 << 10), (version, 1_000_000)]) {
         let (page, mut encoder, mut pieces) =
-            (page_of_one_value(bytes), EnvelopeEncoder::default(), Default::default());
+            (page_of_one_value(bytes), EnvelopeEncoder::default(), Vec::<Bytes>::new());
         encoder.set_framing(Framing::agreed(version, None));
         Response::from(QueryResult::Rows(page.clone())).put(version, 1, &mut encoder);
         encoder.take_pieces(&mut pieces);

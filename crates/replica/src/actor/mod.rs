@@ -300,10 +300,6 @@ fn apply_to(shard: &ActorRef<ShardActor>, ops: Vec<ShardWrite>) {
 
 impl Actor for ReplicaActor {
     type Context = KulaContext<Self>;
-
-    fn started(&mut self, ctx: &mut Self::Context) {
-        ctx.count_as::<Requests>("ReplicaBatch");
-    }
 }
 
 supervised!(ReplicaActor);
