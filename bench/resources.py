@@ -259,13 +259,15 @@ def overload(options: argparse.Namespace) -> None:
             print(f"the polite client got {100 * small['polite'] / tries:.2f} % of its reads", *fullest, sep="\n")
             print("peak of the overload:", [round(server.peak_mebibytes()) for server in servers], "MiB", flush=True)
             if options.short:
-                show(counts + served)
+                show(counts.copy() + served.copy())
                 over.set()
                 abandon(nodes, commands)
         if options.short:
             return
-        print("peak:", [round(server.peak_mebibytes()) for server in servers], "MiB")
+        print("peak while the jobs ended:", [round(server.peak_mebibytes()) for server in servers], "MiB")
         show(counts + served)
+        if lacking := [it for it in ["restores", "events of feeds", "vector search"] if not (counts + served)[it]]:
+            raise SystemExit(f"the overload had no {', no '.join(lacking)}")
         wait_for("idle accounts", lambda: all(held_by_messages(node) == 0 for node in nodes), seconds=120, every=1)
         print("the accounts are idle again")
 

@@ -18,7 +18,7 @@ pub const ROOMY: &[&str] = &[
     "--set",
     "storage.commitlog_total=512MiB",
     "--set",
-    "coordinator.read_timeout=30s",
+    "coordinator.read_timeout=60s",
     "--set",
     "coordinator.write_timeout=30s",
 ];
