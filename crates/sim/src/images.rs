@@ -115,6 +115,7 @@ impl World {
         }
         self.oracle.swapped(one, other);
         self.losses += 1;
+        self.swaps += 1;
     }
 
     /// Damages bytes at rest; false if there are none of the kind.

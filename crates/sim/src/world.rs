@@ -176,6 +176,8 @@ pub struct World {
     pub started: u64,
     /// Number of times that data was lost of which somebody had been told.
     pub losses: u64,
+    /// The losses that were swaps of two disks, which destroy no data.
+    pub swaps: u64,
     /// Number of times that a crate said no.
     pub refusals: u64,
     /// The bound of mailboxes, and the order in which crates take turns. Both hold until everything heals.
@@ -207,6 +209,7 @@ impl World {
             peer_ages: Map::default(),
             started: 0,
             losses: 0,
+            swaps: 0,
             refusals: 0,
             // A cluster forms in peace.
             mailbox_max: None,
@@ -483,7 +486,7 @@ impl World {
                     let woke = machine
                         .woke_at
                         .is_some_and(|woke_at| Duration::from_micros(self.now - woke_at) < READINGS_KEPT);
-                    let is_right = !self.plan.has_clock_faults() && !woke;
+                    let is_right = self.plan.are_all_clocks_right_until(self.plan_time()) && !woke;
                     let dated = (process.machine, is_right.then(|| machine.wall.at(self.now)));
                     self.oracle.mutation_sent(Some(dated), operation, &mutation);
                 }

@@ -52,7 +52,13 @@ impl Plan {
     /// Microseconds by which the cluster's time may have been ahead so far. Values that had expired by then may be gone.
     pub fn time_ahead_max(&self, now: Micros) -> i64 {
         let jump = |fault: &Fault| if let FaultKind::ClockJump { by, .. } = fault.kind { by.max(0) } else { 0 };
-        if self.are_most_clocks_right_until(now) { 0 } else { self.begun(now).map(jump).sum() }
+        let is_ahead = |fault: &&Fault| jump(fault) > 0 || matches!(fault.kind, FaultKind::ClockDrift { ppm: 1.., .. });
+        let ahead = self.begun(now).filter(is_ahead).filter_map(|fault| fault.kind.wrong_clock()).collect();
+        if self.is_minority(&ahead) { 0 } else { self.begun(now).map(jump).sum() }
+    }
+
+    pub fn are_all_clocks_right_until(&self, now: Micros) -> bool {
+        self.begun(now).all(|fault| fault.kind.wrong_clock().is_none())
     }
 
     fn begun(&self, now: Micros) -> impl Iterator<Item = &Fault> {

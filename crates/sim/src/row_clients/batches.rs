@@ -254,7 +254,7 @@ impl RowClients {
     /// owner's data, and the age of a record is the cluster's time, which is wrong if most clocks are.
     pub fn are_batches_judged(world: &World) -> bool {
         let is_sound = |machine: &crate::world::Machine| !machine.wear.is_rotten && !machine.wear.lied;
-        world.losses == 0
+        world.losses == world.swaps
             && world.plan.are_most_clocks_right_until(world.plan_time())
             && world.machines.iter().all(is_sound)
     }

@@ -163,8 +163,18 @@ impl KnownState<'_> {
     ) -> Result<(), String> {
         let is_hidden =
             |(register, value): &&(Register<'_>, &Lww)| least.iter().any(|part| at.hides(part, *register, value.key));
-        if let Some((register, value)) =
-            shown.iter().filter(|(_, value)| !self.late.contains(&value.key)).find(is_hidden)
+        // A late write may outlive a purged tombstone, but never a newer value.
+        let is_replaced = |register: Register<'_>, key| {
+            at.shown(least, self.latest).into_iter().any(|(other, newer)| {
+                other == register
+                    && newer.key > key
+                    && !self.sent.iter().any(|sent| self.may_hide(&sent.delta, at, (other, newer.key), &[]))
+            })
+        };
+        if let Some((register, value)) = shown
+            .iter()
+            .filter(|(register, value)| !self.late.contains(&value.key) || is_replaced(*register, value.key))
+            .find(is_hidden)
         {
             return Err(format!("{value:?} in {register:?} was replaced or deleted"));
         }

@@ -133,7 +133,7 @@ impl<S> OperationState<S> {
             need: if is_known { self.owners_met.min(owners.len()) } else { 0 },
             sent: &state.mutations,
             now,
-            latest: if world.plan.has_clock_faults() { now.max(highest) } else { now },
+            latest: if world.plan.are_most_clocks_right_until(world.plan_time()) { now } else { now.max(highest) },
         }
     }
 }
@@ -388,7 +388,14 @@ impl RowClients {
             return Err("it has more rows than were wanted".into());
         }
         let none = Partition::default();
-        for expectation in &going.expectations {
+        // A key that was first written during the scan need not be shown, but must show only what was written.
+        let is_new = |key: &&PartitionKey| going.expectations.iter().all(|it| it.key.1 != **key);
+        let new = Vec::from_iter(page.entries.iter().map(|entry| &entry.key).filter(is_new).map(|key| Expectation {
+            promised: Partition::default(),
+            is_void: true,
+            ..world.oracle.expect(world.now, 0, (table(world, EVENTS).id, key.clone()), &[])
+        }));
+        for expectation in going.expectations.iter().chain(&new) {
             let key = &expectation.key.1;
             let answer = page.entries.iter().find(|entry| entry.key == *key).map_or(&none, |entry| &entry.partition);
             let from = rows_from(&selection.from, key).filter(|_| decorated(key).token <= selection.through);

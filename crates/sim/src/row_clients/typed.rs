@@ -269,7 +269,7 @@ impl Typed {
         if !RowClients::are_batches_judged(world) {
             world.trace.count("forgiven: typed reads after a loss or wrong time");
         } else if is_final || world.plan.mode == Mode::Strict {
-            match self.history.judge(span, is_final, &page.value) {
+            match self.history.judge(span, is_final, world.plan.mode == Mode::Strict, &page.value) {
                 Ok(is_exact) => {
                     world.trace.count(if is_exact { "typed reads judged" } else { "typed reads judged in part" })
                 }

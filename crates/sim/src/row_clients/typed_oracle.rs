@@ -102,7 +102,7 @@ impl History {
     }
 
     /// Returns whether the counters could be judged exactly.
-    pub fn judge(&self, read: Span, is_final: bool, value: &Value) -> Result<bool, String> {
+    pub fn judge(&self, read: Span, is_final: bool, is_strict: bool, value: &Value) -> Result<bool, String> {
         let mut is_exact = true;
         for counter in 0..COUNTERS {
             let shown = value[format!("n{counter}")]["counter"].as_i64().unwrap_or(0);
@@ -113,7 +113,7 @@ impl History {
             let is_shown = field["cart"][&name].is_i64()
                 || field["map"][&name]["flag"] == true
                 || field["set"].as_array().is_some_and(|set| set.contains(&json!(name)));
-            if self.expected((collection, element), read, is_final) == Some(!is_shown) {
+            if self.expected((collection, element), read, is_final, is_strict) == Some(!is_shown) {
                 return Err(format!(
                     "{} element {element} of c{collection}",
                     if is_shown { "shows the removed" } else { "lacks" }
@@ -145,7 +145,7 @@ impl History {
     }
 
     /// Whether the read must show the element, or must not; None if either is right.
-    fn expected(&self, wanted: (usize, usize), read: Span, is_final: bool) -> Option<bool> {
+    fn expected(&self, wanted: (usize, usize), read: Span, is_final: bool, is_strict: bool) -> Option<bool> {
         let (mut additions, mut removals) = (Vec::new(), Vec::new());
         for begun in self.0.iter().filter(|begun| !begun.is_refused) {
             match begun.change {
@@ -163,7 +163,7 @@ impl History {
         let takes_all = |seen: &Span| additions.iter().all(|addition| addition.is_before(seen.began, false));
         // In sloppy mode, where only the final read is judged, an earlier one may have missed anything.
         let is_removed = removals.iter().any(|(removal, seen)| removal.is_before(read.began, false) && takes_all(seen));
-        (additions.is_empty() || (is_removed && !is_final)).then_some(false)
+        (additions.is_empty() || (is_removed && is_strict)).then_some(false)
     }
 }
 

@@ -116,6 +116,9 @@ impl Simulation {
             }
             self.await_row_clients();
         }
+        if RowClients::are_batches_judged(&self.world) && !self.row_clients.read_typed_finally(&self.world, machine) {
+            self.world.oracle.violated("a healed cluster does not answer a read of the typed value".into());
+        }
     }
 
     fn await_row_clients(&mut self) {
