@@ -15,7 +15,7 @@ use actix::{
     prelude::{Actor, ActorContext, ActorFuture, ActorState, Addr, AsyncContext, Handler, Message, SpawnHandle},
 };
 use std::{
-    any::{TypeId, type_name},
+    any::{Any, TypeId, type_name},
     pin::Pin,
     sync::Arc,
     task::{Context, Poll},
@@ -36,9 +36,13 @@ pub struct KulaContext<A: Actor<Context = KulaContext<A>>> {
     turn_began: Instant,
     after_drain: Option<DrainHook<A>>,
     fenced: Option<String>,
-    /// A counter for each message type. They are few, so a scan is faster than a map.
-    counts: Vec<(TypeId, Arc<MessageCount>)>,
+    /// A counter for each label. They are few, so a scan is faster than a map.
+    counts: Vec<(&'static str, Arc<MessageCount>)>,
+    /// The message types whose label is not the name of the type.
+    labels: Vec<(TypeId, LabelOf)>,
 }
+
+type LabelOf = Box<dyn Fn(&dyn Any) -> Option<&'static str>>;
 
 type DrainHook<A> = fn(&mut A, &mut KulaContext<A>);
 
@@ -53,6 +57,7 @@ impl<A: Actor<Context = KulaContext<A>>> KulaContext<A> {
             after_drain: None,
             fenced: None,
             counts: Vec::new(),
+            labels: Vec::new(),
         }
     }
 
@@ -113,33 +118,33 @@ impl<A: Actor<Context = KulaContext<A>>> KulaContext<A> {
 
     /// Records a handled message for the taps.
     #[cold]
-    fn record(&self, message: TypeId, sent: Option<Instant>, began: Instant) {
-        let Some((_, count)) = self.counts.iter().find(|(known, _)| *known == message) else { return };
+    fn record(&self, counter: usize, sent: Option<Instant>, began: Instant) {
+        let (_, count) = &self.counts[counter];
         let (kind, wait) = (Arc::clone(&count.name), sent.map(|sent| began - sent));
         let tapped = TappedMessage { kind, began, wait, took: began.elapsed(), depth: self.stats().depth() };
         self.stats().taps.messages().push(tapped);
     }
 
-    /// Shows messages of type `M` under `name` in metrics and logs, so that a request keeps the label of an earlier release.
+    /// Labels the messages of type `M` in metrics and logs, so that each kind of request keeps the label of an earlier release.
     #[doc(hidden)]
-    pub fn count_as<M: 'static>(&mut self, name: &str) {
-        let (id, count) = (TypeId::of::<M>(), self.stats().message_count(name));
-        self.counts.retain(|(known, _)| *known != id);
-        self.counts.push((id, count));
+    pub fn count_as<M: 'static>(&mut self, label_of: fn(&M) -> &'static str) {
+        self.labels.retain(|(known, _)| *known != TypeId::of::<M>());
+        self.labels.push((TypeId::of::<M>(), Box::new(move |message| message.downcast_ref().map(label_of))));
     }
 
-    #[inline]
-    fn count<M: 'static>(&mut self) {
+    /// Counts a message, and returns the index of its counter.
+    fn count(&mut self, message: &dyn Any, id: TypeId, type_name: &'static str) -> usize {
         self.turns_left = self.turns_left.saturating_sub(1);
         self.stats().count_taken();
-        let id = TypeId::of::<M>();
-        if let Some((_, count)) = self.counts.iter().find(|(known, _)| *known == id) {
-            count.count();
-        } else {
-            let count = self.stats().message_count(type_name::<M>());
-            count.count();
-            self.counts.push((id, count));
-        }
+        let label_of = self.labels.iter().find(|(known, _)| *known == id);
+        let label = label_of.and_then(|(_, label_of)| label_of(message)).unwrap_or(type_name);
+        // Equal labels at two addresses get two entries, which share one counter.
+        let index = self.counts.iter().position(|(known, _)| std::ptr::eq(*known, label)).unwrap_or_else(|| {
+            self.counts.push((label, self.stats().message_count(label)));
+            self.counts.len() - 1
+        });
+        self.counts[index].1.count();
+        index
     }
 }
 
@@ -236,7 +241,7 @@ where
         if self.admitted {
             ctx.stats().leave(1);
         }
-        ctx.count::<M>();
+        let counter = ctx.count(&message, TypeId::of::<M>(), type_name::<M>());
         if let Some(sent) = self.sent {
             ctx.stats().waited(sent);
         }
@@ -248,7 +253,7 @@ where
         let began = ctx.stats().taps.any().then(Instant::now);
         <A as Handler<M>>::handle(actor, message, ctx).handle(ctx, asker);
         if let Some(began) = began {
-            ctx.record(TypeId::of::<M>(), self.sent, began);
+            ctx.record(counter, self.sent, began);
         }
         if ctx.turn_began.elapsed() >= limits::TURN_MAX {
             ctx.turns_left = 0;

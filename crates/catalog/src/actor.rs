@@ -197,6 +197,7 @@ impl Actor for CatalogActor {
     type Context = KulaContext<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
+        ctx.count_as::<Submit>(|submit| submit.command.label());
         let (key, value) = self.machine.announcement();
         self.parts.gossip.announce(key, value);
         self.tick(ctx);

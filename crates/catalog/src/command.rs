@@ -131,6 +131,31 @@ pub struct RestoreAttempt {
 }
 
 impl Command {
+    /// The label in the metrics of the mailbox, which dashboards know from earlier releases.
+    pub(crate) fn label(&self) -> &'static str {
+        match self {
+            Command::CreateKeyspace { .. } => "CreateKeyspace",
+            Command::AlterKeyspace { .. } => "AlterKeyspace",
+            Command::DropKeyspace { .. } => "DropKeyspace",
+            Command::CreateTable { .. } => "CreateTable",
+            Command::AlterTable { .. } => "AlterTable",
+            Command::DropTable { .. } => "DropTable",
+            Command::CreateType { .. } => "CreateType",
+            Command::AlterType { .. } => "AlterType",
+            Command::DropType { .. } => "DropType",
+            Command::AdvanceSeals { .. } => "AdvanceSeals",
+            Command::CreateView { .. }
+            | Command::AlterView { .. }
+            | Command::DropView { .. }
+            | Command::SetArchive { .. }
+            | Command::RecreateTable { .. }
+            | Command::BeginRestore { .. }
+            | Command::FinishRestore { .. }
+            | Command::InformOfRestores { .. }
+            | Command::Join { .. } => "Restore",
+        }
+    }
+
     /// The delta that makes the change in `schema`, and the result. The settings of keyspaces are the ring's part.
     pub fn delta(&self, schema: &Schema, ring: &Ring, now: Timestamp) -> Result<(Schema, Changed), ChangeError> {
         self.check_format(ring)?;

@@ -512,6 +512,10 @@ impl CoordinatorActor {
 
 impl Actor for CoordinatorActor {
     type Context = KulaContext<Self>;
+
+    fn started(&mut self, ctx: &mut Self::Context) {
+        ctx.count_as(submitted::Read::label);
+    }
 }
 
 supervised!(CoordinatorActor);

@@ -18,6 +18,17 @@ pub struct Read {
     pub at: Mono,
 }
 
+impl Read {
+    pub fn label(&self) -> &'static str {
+        match (&self.read.form, self.read.monotonic.is_some()) {
+            (messages::ReadForm::Whole(_), false) => "Read",
+            (messages::ReadForm::Whole(_), true) => "ReadMonotonic",
+            (messages::ReadForm::Rows(..), false) => "ReadRows",
+            (messages::ReadForm::Rows(..), true) => "ReadRowsMonotonic",
+        }
+    }
+}
+
 #[derive(Message)]
 #[rtype(result = "()")]
 pub struct Scan {

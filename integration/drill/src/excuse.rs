@@ -1,6 +1,6 @@
 //! The time for which a lost log, or a lower replication factor, counts against a feed (`docs/changes.md`, "Gaps").
 //!
-//! It ends once the feed has read 65 seconds beyond the moment at which it noticed the loss. Times are in microseconds.
+//! That time ends once the feed has read 65 seconds beyond the moment at which it noticed the loss. Times are in microseconds.
 
 const COUNTS_FOR: i64 = 65_000_000;
 /// The time after which a feed that reads has heard of a new ring, or from a node that has returned.

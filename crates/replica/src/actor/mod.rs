@@ -300,6 +300,13 @@ fn apply_to(shard: &ActorRef<ShardActor>, ops: Vec<ShardWrite>) {
 
 impl Actor for ReplicaActor {
     type Context = KulaContext<Self>;
+
+    fn started(&mut self, ctx: &mut Self::Context) {
+        ctx.count_as::<ReplicaBatch>(|batch| match batch.requests.first().map(|request| &request.op) {
+            Some(crate::ReplicaOp::Read(read)) if read.columns.is_some() => "ColumnBatch",
+            _ => "ReplicaBatch",
+        });
+    }
 }
 
 supervised!(ReplicaActor);

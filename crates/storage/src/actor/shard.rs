@@ -353,9 +353,16 @@ impl Actor for ShardActor {
     type Context = KulaContext<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
-        ctx.count_as::<ShardWrites>("Apply");
-        ctx.count_as::<ShardReads>("Read");
-        ctx.count_as::<ShardSearch>("SearchUntil");
+        ctx.count_as::<ShardWrites>(|batch| match batch.writes.first() {
+            Some(write) if write.is_change => "ApplyChanges",
+            _ => "Apply",
+        });
+        ctx.count_as::<ShardReads>(|batch| match batch.reads.first() {
+            _ if batch.are_together => "ReadTogether",
+            Some(read) if read.columns.is_some() => "ReadColumns",
+            _ => "Read",
+        });
+        ctx.count_as::<ShardSearch>(|_| "SearchUntil");
         let attach = Attach { shard: self.machine.shard().index(), handle: ctx.actor_ref().clone() };
         if self.actors.log.tell_forced(attach).is_err() {
             return ctx.fence("the commit log is gone");

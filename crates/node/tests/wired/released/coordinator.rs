@@ -24,6 +24,31 @@ fn witness(node: &Node) -> Monotonic {
 }
 
 #[test]
+fn metrics_label_requests_as_they_did() {
+    run(async |node| {
+        for monotonic in [None, Some(witness(node))] {
+            let send = |form| {
+                let mut read = KeyRead::new(node.table(), key().key, form, Consistency::One, DEADLINE);
+                read.monotonic = monotonic;
+                node.coordinators.read_key(read);
+            };
+            ask(|reply| send(ReadForm::Whole(reply))).await.unwrap();
+            ask(|reply| send(ReadForm::Rows(all_rows(), reply))).await.unwrap();
+        }
+        let metrics = node.registry.render_metrics();
+        for label in ["Read", "ReadRows", "ReadMonotonic", "ReadRowsMonotonic", "Write"] {
+            assert!(
+                metrics.contains(&format!("path=\"coordinator/0\",message=\"{label}\"}} 1\n")),
+                "{label}: {metrics}"
+            );
+        }
+        for inner in ["Submit", "ShardReads", "ShardWrites"] {
+            assert!(!metrics.contains(inner), "{inner}");
+        }
+    });
+}
+
+#[test]
 fn reads_by_key_answer_as_they_did() {
     run(async |node| {
         let (it, consistency, deadline) = (&node.coordinators, Consistency::One, DEADLINE);

@@ -45,6 +45,7 @@ struct Node {
     coordinators: Coordinators,
     paxos: Paxos,
     disk: SimDisk,
+    registry: kula_actor::Registry,
 }
 
 fn run(story: impl AsyncFnOnce(&Node)) {
@@ -72,7 +73,7 @@ fn run(story: impl AsyncFnOnce(&Node)) {
         };
         let coordinators = layers::coordination(&mut base, &control, &data, parts);
         let paxos = layers::paxos(&mut base, &peers, &control, &data, coordinators.clone(), config().sync);
-        let node = Node { control, data, coordinators, paxos, disk };
+        let node = Node { control, data, coordinators, paxos, disk, registry: base.registry.clone() };
         let (supervisor, _) = base.into_tree(Intensity::default());
         let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
         let story = async {

@@ -31,7 +31,7 @@ pub struct IndexRead {
     goal: Goal,
     /// Whether the index's codes choose the vectors that are scored.
     pub(in crate::engine) is_approximate: bool,
-    /// None outside a node.
+    /// The account that the candidates are charged to; `None` if the engine runs outside a node.
     pub(in crate::engine) memory: Option<Arc<super::CandidateMemory>>,
     /// The answer of the memtables' open runs.
     pub(super) in_open_runs: Vec<DecoratedKey>,
