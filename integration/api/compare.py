@@ -99,6 +99,16 @@ def faults_between(old: Crates, new: Crates) -> list[str]:
     return faults if passes_checker(old, new) else [*faults, "cargo-semver-checks fails"]
 
 
+def set_conflict_aside(old: Crates, new: Crates) -> None:
+    """Leaves out the one variant that 0.3.0 promises and 0.2.0 rules out, as docs/rust-api.md says."""
+    places = {name: place for place, name in new.reached.items()}
+    variant = next((name for name in places if name.endswith("::SstableError::NoMemory")), None)
+    if variant and variant not in old.reached.values():
+        new.item(places[variant.rpartition("::")[0]])["inner"]["enum"]["variants"].remove(places[variant][1])
+        del new.reached[places[variant]]
+        print(f"1 item is not compared: {variant}, on which the releases 0.2.0 and 0.3.0 disagree")
+
+
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("commit", nargs="?", default="31a6729f", help="the release; 0.3.0 unless given")
@@ -106,7 +116,9 @@ def main() -> int:
     install_checker()
     old = released(commit)
     document(ROOT, WORK / "current")
-    faults = faults_between(old, Crates(read(WORK / "current"), roots(), old))
+    new = Crates(read(WORK / "current"), roots(), old)
+    set_conflict_aside(old, new)
+    faults = faults_between(old, new)
     crates = {crate for crate, _ in old.reached}
     print(*faults, f"{len(old.reached)} items in {len(crates)} crates of {commit}: {len(faults)} faults", sep="\n")
     return 1 if faults else 0

@@ -22,7 +22,7 @@ pub mod limits;
 mod newcomers;
 mod operator;
 pub mod overdue;
-mod plan;
+pub mod plan;
 mod readiness;
 mod released;
 pub mod samples;
