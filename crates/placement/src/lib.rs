@@ -5,6 +5,7 @@
 //! which ring is in force.
 
 mod arrival;
+mod coverage;
 pub mod form;
 mod history;
 pub mod limits;
@@ -26,6 +27,7 @@ mod transfer_tests;
 mod walk;
 
 pub use arrival::{Arrival, Quorum};
+pub use coverage::{Holders, Level, RangeGroup};
 pub use history::{History, Turnover};
 pub use partitioner::{Partitioner, PartitionerError};
 pub use partitions::{Partitions, PartitionsError, TokenRange};

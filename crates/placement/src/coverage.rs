@@ -1,0 +1,120 @@
+//! Which token ranges have which level with a given set of nodes (`docs/outages.md`).
+//!
+//! Work on a range waits only for nodes that can hold its writes. A quorum write is on more than half as many nodes as the range
+//! has replicas, in the cluster or in one data centre. So a set of nodes has every such write unless the others could form a quorum.
+
+#[cfg(test)]
+mod tests;
+
+use crate::{KeyspaceSettings, Mode, Ring, TokenRange};
+use kula_types::{NodeId, Token};
+use std::collections::BTreeMap;
+
+/// What some work needs of a range's nodes. A level that holds for a set of nodes holds for every larger set.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[doc(hidden)]
+pub enum Level {
+    /// One replica.
+    One,
+    /// A majority of the replicas.
+    Quorum,
+    /// A node of every set that can acknowledge a write at `QUORUM` or `LOCAL_QUORUM`.
+    MeetsQuorums,
+    /// Every node that can acknowledge a write.
+    All,
+}
+
+/// The nodes that can hold the writes of a range under one placement.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[doc(hidden)]
+pub struct Holders {
+    datacentres: BTreeMap<String, Local>,
+}
+
+/// The holders in one data centre.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+struct Local {
+    replicas: Vec<NodeId>,
+    /// The members that may acknowledge in a replica's place. Only a sloppy keyspace has any.
+    fallbacks: Vec<NodeId>,
+}
+
+/// The ranges of a keyspace that have the same replicas.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[doc(hidden)]
+pub struct RangeGroup {
+    pub holders: Holders,
+    pub ranges: Vec<TokenRange>,
+}
+
+impl Holders {
+    pub fn new(ring: &Ring, replicas: &[NodeId], mode: Mode) -> Holders {
+        let mut datacentres: BTreeMap<String, Local> = BTreeMap::new();
+        for node in replicas.iter().filter_map(|id| ring.node(*id)) {
+            datacentres.entry(node.dc.clone()).or_default().replicas.push(node.id);
+        }
+        if mode == Mode::Sloppy {
+            for node in ring.nodes.iter().filter(|node| !replicas.contains(&node.id)) {
+                datacentres.entry(node.dc.clone()).or_default().fallbacks.push(node.id);
+            }
+        }
+        Holders { datacentres }
+    }
+
+    /// Whether the nodes that are present give the level. With `only`, the holders in other data centres do not count.
+    ///
+    /// Without replicas no write is acknowledged, so `MeetsQuorums` and `All` hold, and the other levels do not.
+    pub fn have(&self, level: Level, only: Option<&str>, is_present: &dyn Fn(NodeId) -> bool) -> bool {
+        let absent_of = |nodes: &[NodeId]| nodes.iter().filter(|node| !is_present(**node)).count();
+        let is_quorum = |nodes: usize, replicas: usize| replicas > 0 && nodes > replicas / 2;
+        let (mut replicas, mut present, mut absent, mut hides_local_quorum) = (0, 0, 0, false);
+        for local in self.within(only) {
+            let absent_replicas = absent_of(&local.replicas);
+            let absent_here = absent_replicas + absent_of(&local.fallbacks);
+            hides_local_quorum |= is_quorum(absent_here, local.replicas.len());
+            replicas += local.replicas.len();
+            present += local.replicas.len() - absent_replicas;
+            absent += absent_here;
+        }
+        match level {
+            Level::One => present > 0,
+            Level::Quorum => is_quorum(present, replicas),
+            Level::MeetsQuorums => !hides_local_quorum && !is_quorum(absent, replicas),
+            Level::All => absent == 0 || replicas == 0,
+        }
+    }
+
+    /// The replicas and the fallbacks.
+    pub fn nodes(&self, only: Option<&str>) -> impl Iterator<Item = NodeId> {
+        self.within(only).flat_map(|local| local.replicas.iter().chain(&local.fallbacks).copied())
+    }
+
+    fn within(&self, only: Option<&str>) -> impl Iterator<Item = &Local> {
+        self.datacentres.iter().filter(move |(name, _)| only.is_none_or(|only| only == *name)).map(|(_, local)| local)
+    }
+}
+
+impl Ring {
+    /// The replicas of a token, without those that are still fetching its data.
+    #[doc(hidden)]
+    pub fn replicas_with_data(&self, settings: &KeyspaceSettings, token: Token) -> Vec<NodeId> {
+        let list = self.owners(settings, token);
+        list.sets.map_or(list.owners, |sets| sets.before)
+    }
+
+    /// All ranges of a keyspace, grouped by `replicas_with_data`. The call walks the ring, so callers keep its result for a version.
+    #[doc(hidden)]
+    pub fn range_groups(&self, settings: &KeyspaceSettings) -> Vec<RangeGroup> {
+        let mut by_replicas: BTreeMap<Vec<NodeId>, Vec<TokenRange>> = BTreeMap::new();
+        for range in (0..self.facts().partitions).flat_map(|partition| self.segments(partition)) {
+            let mut replicas = self.replicas_with_data(settings, range.through);
+            replicas.sort_unstable();
+            by_replicas.entry(replicas).or_default().push(range);
+        }
+        let group = |(replicas, ranges): (Vec<NodeId>, _)| RangeGroup {
+            holders: Holders::new(self, &replicas, settings.mode),
+            ranges,
+        };
+        by_replicas.into_iter().map(group).collect()
+    }
+}
