@@ -134,3 +134,22 @@ fn nodes_that_run_keep_their_settings_and_it_is_said_at_once() {
     let up = commands.works(&["up"]);
     assert!(up.contains(":8080") && !up.contains("ran already"), "{up}");
 }
+
+#[test]
+fn a_rack_with_an_added_node_is_killed_and_started_as_a_whole() {
+    let sandbox = Sandbox::new("cluster_racks");
+    let commands = Commands { directory: sandbox.directory.join("dev") };
+    commands.works(&["up", "2", "--racks", "2", "--base", &sandbox.address_of(0)]);
+    commands.works(&["up", "3"]);
+    let client = Client::new(&sandbox.address_of(2));
+    let ring: serde_json::Value = serde_json::from_str(&client.get("/v1/ring").text()).unwrap();
+    for (name, rack) in [("n1", "r1"), ("n2", "r2"), ("n3", "r1")] {
+        assert!(ring["nodes"].as_array().unwrap().iter().any(|it| it["name"] == name && it["rack"] == rack), "{ring}");
+    }
+    for words in [&["kill"][..], &["kill", "--rack", "r3"], &["kill", "n2", "--dc", "dc1"]] {
+        assert_eq!(commands.run(words).status.code(), Some(2), "{words:?}");
+    }
+    assert_eq!(commands.works(&["kill", "--rack", "r1"]), "n1 killed\nn3 killed\n");
+    commands.works(&["start", "--dc", "dc1"]);
+    assert!(sees(&client, "n1", "up") && sees(&client, "n3", "up"));
+}

@@ -25,6 +25,18 @@ pub struct Cluster {
     pub dir: PathBuf,
 }
 
+#[derive(Args, Debug)]
+pub struct ChosenNodes {
+    #[arg(value_name = "NODE", required_unless_present_any = ["rack", "dc"], conflicts_with_all = ["rack", "dc"])]
+    pub nodes: Vec<String>,
+    /// All nodes of this rack, in every data centre unless --dc names one
+    #[arg(long, value_name = "RACK")]
+    pub rack: Option<String>,
+    /// All nodes of this data centre, or with --rack those of that rack
+    #[arg(long, value_name = "DC")]
+    pub dc: Option<String>,
+}
+
 #[derive(Subcommand, Debug)]
 pub enum ClusterCommand {
     /// Start the nodes; returns when all are ready and see each other up
@@ -44,6 +56,9 @@ pub enum ClusterCommand {
         /// Data centres that the nodes are dealt out to, for a new cluster [default: 1]
         #[arg(long, value_name = "N")]
         dcs: Option<u32>,
+        /// Racks r1, r2, .. in each data centre, which get nodes in turn, for a new cluster [default: 1]
+        #[arg(long, value_name = "N")]
+        racks: Option<u32>,
         /// With TLS and roles: creates an authority in DIR/certs, and a certificate for the operator and for each node
         #[arg(long)]
         secure: bool,
@@ -62,28 +77,28 @@ pub enum ClusterCommand {
     },
     /// Kill nodes (SIGKILL), as a crash does, and wait until they are gone
     Kill {
-        #[arg(required = true, value_name = "NODE")]
-        nodes: Vec<String>,
+        #[command(flatten)]
+        nodes: ChosenNodes,
     },
     /// Start nodes again; returns when they are ready, and they and the others that answer see each other up
     ///
     /// Waits at most 30 s; then exit 4, and it says what is missing.
     Start {
-        #[arg(required = true, value_name = "NODE")]
-        nodes: Vec<String>,
+        #[command(flatten)]
+        nodes: ChosenNodes,
         /// Start them although their peers know newer directories, or logs are damaged: what is missing is given up
         #[arg(long)]
         accept_loss: bool,
     },
     /// Stop nodes in their tracks (SIGSTOP), as a long pause of the machine does
     Pause {
-        #[arg(required = true, value_name = "NODE")]
-        nodes: Vec<String>,
+        #[command(flatten)]
+        nodes: ChosenNodes,
     },
     /// Let paused nodes go on (SIGCONT)
     Resume {
-        #[arg(required = true, value_name = "NODE")]
-        nodes: Vec<String>,
+        #[command(flatten)]
+        nodes: ChosenNodes,
     },
     /// Print the end of a node's log, for people; as it is stored with --output json
     Logs {

@@ -30,7 +30,7 @@ pub use bench::{
 };
 pub use cert::{CERTS, Cert, CertCommand, CertRequest, CertServe, Holder, RotationStep};
 pub use changes::Changes;
-pub use cluster::{Cluster, ClusterCommand, DIRECTORY};
+pub use cluster::{ChosenNodes, Cluster, ClusterCommand, DIRECTORY};
 pub use cql::Cql;
 pub use import::{Export, Import};
 pub use load::{BenchLoad, LoadOperation, LoadProtocol, LoadShape};

@@ -23,6 +23,12 @@ pub enum ClusterError {
     /// Nothing was changed.
     #[error("this cluster's nodes are in {have} data centres, not in {asked}")]
     OtherDatacentres { have: u32, asked: u32 },
+    /// Nothing was changed.
+    #[error("this cluster was made with --racks {have}, not {asked}")]
+    OtherRacks { have: u32, asked: u32 },
+    /// Nothing was changed.
+    #[error("a data centre has 1 to {most} racks, not {asked}")]
+    Racks { asked: u32, most: u32 },
     /// All nodes run on, and a transfer that has begun goes on.
     #[error("the cluster cannot be one of {nodes} nodes now: {why}")]
     NotResized { nodes: u32, why: String },
@@ -59,6 +65,9 @@ pub enum ClusterError {
     /// Nothing was changed.
     #[error("there is no node {name:?}: the last of this cluster is n{nodes}")]
     NoSuchNode { name: String, nodes: u32 },
+    /// Nothing was changed.
+    #[error("there is no node in {asked}: this cluster has {}", few(.have))]
+    NoSuchPlace { asked: String, have: Vec<String> },
     /// No node was started.
     #[error("{address}, which {node} needs, is in use by {}", .holder.as_deref().unwrap_or("a process that this user may not see"))]
     PortInUse { node: String, address: SocketAddr, holder: Option<String> },
@@ -110,7 +119,9 @@ impl ClusterError {
             ClusterError::NoCluster { .. } => codes::NO_CLUSTER,
             ClusterError::NotOurs { .. } | ClusterError::Unreadable { .. } => codes::FOREIGN_DIRECTORY,
             ClusterError::File { .. } => codes::FILE_UNUSABLE,
-            ClusterError::OtherDatacentres { .. } => codes::CLUSTER_BOUNDS,
+            ClusterError::OtherDatacentres { .. } | ClusterError::OtherRacks { .. } | ClusterError::Racks { .. } => {
+                codes::CLUSTER_BOUNDS
+            }
             ClusterError::NotResized { .. } => codes::PLAN_CONFLICT,
             ClusterError::NewDirectory { .. } => codes::REFUSED_BY_CLUSTER,
             ClusterError::NotSecure => codes::KEY_RESERVED,
@@ -122,7 +133,7 @@ impl ClusterError {
             ClusterError::Reserved { .. } => codes::KEY_RESERVED,
             ClusterError::NotAPair(_) => codes::CONFIG_BAD_VALUE,
             ClusterError::Config(error) => StartError::from(error.clone()).page(),
-            ClusterError::NoSuchNode { .. } => codes::NO_SUCH_NODE,
+            ClusterError::NoSuchNode { .. } | ClusterError::NoSuchPlace { .. } => codes::NO_SUCH_NODE,
             ClusterError::PortInUse { .. } => codes::PORT_IN_USE,
             ClusterError::Spawn { .. } | ClusterError::Signal { .. } => codes::NODE_PROCESS,
             ClusterError::Ended { .. } => codes::NODE_ENDED,
@@ -148,6 +159,10 @@ impl ClusterError {
             ClusterError::OtherDatacentres { have, .. } => {
                 format!("leave --dcs out, or say --dcs {have}; kula plan move gives a node another data centre")
             }
+            ClusterError::OtherRacks { have, .. } => {
+                format!("leave --racks out, or say --racks {have}; kula plan move gives a node another rack")
+            }
+            ClusterError::Racks { .. } => "kula cluster up 6 --racks 3: two nodes in each of three".into(),
             ClusterError::NewDirectory { node } => {
                 format!(
                     "kula plan replace {node}; kula plan show: what the others would send it; then commit that. If no majority is left: kula plan recover"
@@ -172,7 +187,7 @@ impl ClusterError {
                 "say it as in --set storage.sync.mode=periodic; kula config show: every key".into()
             }
             ClusterError::Config(error) => StartError::from(error.clone()).next(),
-            ClusterError::NoSuchNode { .. } => "kula cluster list".into(),
+            ClusterError::NoSuchNode { .. } | ClusterError::NoSuchPlace { .. } => "kula cluster list".into(),
             ClusterError::PortInUse { .. } => {
                 "stop that process, or take other addresses: --base 127.1.0.0 --dir ANOTHER".into()
             }
@@ -194,6 +209,8 @@ impl ClusterError {
     pub fn verdict(&self) -> Verdict {
         match self {
             ClusterError::OtherDatacentres { .. }
+            | ClusterError::OtherRacks { .. }
+            | ClusterError::Racks { .. }
             | ClusterError::OtherBase { .. }
             | ClusterError::NotSecure
             | ClusterError::Size { .. }
@@ -202,7 +219,8 @@ impl ClusterError {
             | ClusterError::Reserved { .. }
             | ClusterError::NotAPair(_)
             | ClusterError::Config(_)
-            | ClusterError::NoSuchNode { .. } => Verdict::Usage,
+            | ClusterError::NoSuchNode { .. }
+            | ClusterError::NoSuchPlace { .. } => Verdict::Usage,
             ClusterError::Ended { .. }
             | ClusterError::NotReady { .. }
             | ClusterError::NotResized { .. }

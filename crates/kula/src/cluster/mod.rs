@@ -10,6 +10,7 @@ mod health;
 mod holder;
 mod limits;
 pub mod log;
+pub mod place;
 mod plan;
 mod process;
 mod resize;

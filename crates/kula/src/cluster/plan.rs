@@ -5,9 +5,10 @@ use super::{
     certificates::CERTS,
     error::ClusterError,
     limits::{NODES_DEFAULT, NODES_MAX, RESERVE_BYTES},
+    place::Place,
 };
 use crate::cli::Launched;
-use kula_node::config::{Layers, load};
+use kula_node::config::{Config, Layers, load};
 use kula_tls::Authority;
 use serde::{Deserialize, Serialize};
 use std::{
@@ -26,6 +27,7 @@ pub struct ClusterOptions {
     pub nodes: Option<u32>,
     pub base: Option<Ipv4Addr>,
     pub dcs: Option<u32>,
+    pub racks: Option<u32>,
     pub secure: bool,
     pub set: Vec<String>,
 }
@@ -40,6 +42,9 @@ pub struct Plan {
     /// Data centres that the nodes are dealt out to: dc1, dc2, ..
     #[serde(default = "one", skip_serializing_if = "is_one")]
     pub dcs: u32,
+    /// Racks in each data centre: r1, r2, .. A single one has the default name.
+    #[serde(default = "one", skip_serializing_if = "is_one")]
+    pub racks: u32,
     /// Whether the nodes have TLS and roles.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub secure: bool,
@@ -53,8 +58,8 @@ fn one() -> u32 {
 }
 
 #[allow(clippy::trivially_copy_pass_by_ref, reason = "serde's signature")]
-fn is_one(dcs: &u32) -> bool {
-    *dcs == 1
+fn is_one(count: &u32) -> bool {
+    *count == 1
 }
 
 /// One node of the cluster.
@@ -63,6 +68,7 @@ pub struct Member {
     pub name: String,
     pub http: SocketAddr,
     pub peer: SocketAddr,
+    pub place: Place,
     /// The node's own directory: data, log, pid.
     pub directory: PathBuf,
     /// In a secure cluster: the directory of the authority and of the operator's certificate.
@@ -105,12 +111,16 @@ impl Plan {
                 base: options.base.unwrap_or(address::BASE),
                 nodes: options.nodes.unwrap_or(NODES_DEFAULT),
                 dcs: options.dcs.unwrap_or(1),
+                racks: options.racks.unwrap_or(1),
                 secure: options.secure,
                 set: options.set.clone(),
             },
             Some(stored) => {
                 if let Some(asked) = options.dcs.filter(|&asked| asked != stored.dcs) {
                     return Err(ClusterError::OtherDatacentres { have: stored.dcs, asked });
+                }
+                if let Some(asked) = options.racks.filter(|&asked| asked != stored.racks) {
+                    return Err(ClusterError::OtherRacks { have: stored.racks, asked });
                 }
                 if let Some(asked) = options.base.filter(|&asked| asked != stored.base) {
                     let (have, asked) = (stored.base.to_string(), asked.to_string());
@@ -134,10 +144,14 @@ impl Plan {
         if !(1..=self.nodes).contains(&self.dcs) {
             return Err(ClusterError::Datacentres { nodes: self.nodes, asked: self.dcs });
         }
+        // A rack may stay empty until the cluster grows.
+        if !(1..=NODES_MAX).contains(&self.racks) {
+            return Err(ClusterError::Racks { asked: self.racks, most: NODES_MAX });
+        }
         if address::of(self.base, 1).is_none() || address::of(self.base, self.nodes).is_none() {
             return Err(ClusterError::Base { base: self.base.to_string(), nodes: self.nodes });
         }
-        self.ports().map(|_| ())
+        self.config(0).map(|_| ())
     }
 
     /// `set` in pairs.
@@ -147,37 +161,50 @@ impl Plan {
             let key = key.trim();
             match RESERVED.iter().find(|(reserved, _)| *reserved == key) {
                 Some(&(key, why)) => Err(ClusterError::Reserved { key: key.into(), why }),
+                None if key == "node.rack" && self.racks > 1 => {
+                    Err(ClusterError::Reserved { key: key.into(), why: "--racks gives each node its rack" })
+                }
                 None => Ok((key.to_string(), value.trim().to_string())),
             }
         };
         self.set.iter().map(pair).collect()
     }
 
-    /// The ports of HTTP and of peers, the same at every node. All settings are checked on the way, before any start.
-    fn ports(&self) -> Result<(u16, u16), ClusterError> {
-        let config = load(&Layers { flags: self.settings()?, ..Layers::default() })?.config;
+    /// The data centre and the rack of the node with this index, where the cluster has several.
+    fn place_settings(&self, index: usize) -> impl Iterator<Item = (String, String)> {
+        let (dcs, racks) = (self.dcs as usize, self.racks as usize);
+        let dc = (dcs > 1).then(|| ("node.dc".into(), format!("dc{}", index % dcs + 1)));
+        let rack = (racks > 1).then(|| ("node.rack".into(), format!("r{}", index / dcs % racks + 1)));
+        dc.into_iter().chain(rack)
+    }
+
+    /// The ports and the place of the node with this index. All settings are checked on the way, before any start.
+    fn config(&self, index: usize) -> Result<Config, ClusterError> {
+        let flags = self.place_settings(index).chain(self.settings()?).collect();
+        let config = load(&Layers { flags, ..Layers::default() })?.config;
         for (key, port) in [("listen.http", config.listen.http), ("listen.peer", config.listen.peer)] {
             if port == 0 {
                 let why = "every node of a cluster has the same ports, so none can be drawn";
                 return Err(ClusterError::Reserved { key: format!("{key}=0"), why });
             }
         }
-        Ok((config.listen.http, config.listen.peer))
+        Ok(config)
     }
 
     /// The nodes, n1 first.
     pub fn members(&self, directory: &Path) -> Result<Vec<Member>, ClusterError> {
-        let (http, peer) = self.ports()?;
         let member = |number: u32| {
             let base = || ClusterError::Base { base: self.base.to_string(), nodes: self.nodes };
             let address = address::of(self.base, number).ok_or_else(base)?;
             let name = format!("n{number}");
+            let Config { listen, node, .. } = self.config(number as usize - 1)?;
             Ok(Member {
                 directory: directory.join(&name),
                 certs: self.secure.then(|| directory.join(CERTS)),
                 name,
-                http: SocketAddr::from((address, http)),
-                peer: SocketAddr::from((address, peer)),
+                http: SocketAddr::from((address, listen.http)),
+                peer: SocketAddr::from((address, listen.peer)),
+                place: Place { dc: node.dc, rack: node.rack },
             })
         };
         (1..=self.nodes).map(member).collect()
@@ -198,12 +225,12 @@ impl Plan {
         let (http, peer) =
             (format!("listen.http={}", member.http.port()), format!("listen.peer={}", member.peer.port()));
         let number = members.iter().position(|one| one.name == member.name).unwrap_or(0);
-        let dc = (self.dcs > 1).then(|| format!("node.dc=dc{}", number % self.dcs as usize + 1));
+        let place = self.place_settings(number).map(|(key, value)| format!("{key}={value}"));
         let reserve = format!("storage.reserve={}", RESERVE_BYTES);
         let own = member.certs.iter().map(|certs| Authority::node_directory(certs, &member.name));
         let secure = own.flat_map(|certs| [format!("tls.certs={}", certs.display()), "auth.roles=true".into()]);
         let given = secure.chain(self.set.iter().cloned());
-        let settings = ["log.format=json".into(), reserve, http, peer].into_iter().chain(dc).chain(given);
+        let settings = ["log.format=json".into(), reserve, http, peer].into_iter().chain(place).chain(given);
         for setting in settings {
             words.extend(["--set".into(), setting]);
         }
@@ -236,6 +263,7 @@ mod tests {
             nodes,
             base: base.map(Ipv4Addr::from),
             dcs: None,
+            racks: None,
             secure: false,
             set: set.iter().map(|text| text.to_string()).collect(),
         }

@@ -253,6 +253,7 @@ mod tests {
             peer: "127.0.0.1:7000".parse().unwrap(),
             directory: std::env::temp_dir().join(format!("kula-process-{own}")),
             certs: None,
+            place: Default::default(),
         };
         assert!(Process::of(own, &member).is_none(), "this test is no node");
         assert!(Process::of(0, &member).is_none());

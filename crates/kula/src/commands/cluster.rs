@@ -1,9 +1,9 @@
 //! `kula cluster`: output of the commands; `crate::cluster` runs the nodes.
 
 use crate::{
-    cli::{self, ClusterCommand, Global, Output},
+    cli::{self, ChosenNodes, ClusterCommand, Global, Output},
     client::Failure,
-    cluster::{CERTS, Cluster, ClusterOptions, Done, Listed, Member, Outdated, Up, log},
+    cluster::{CERTS, Cluster, ClusterOptions, Done, Listed, Member, Outdated, Up, log, place},
     exit::Verdict,
     next, print,
 };
@@ -14,8 +14,15 @@ use std::path::Path;
 pub fn run(cluster: &cli::Cluster, global: &Global) -> Result<Verdict, Failure> {
     let directory = &cluster.dir;
     match &cluster.what {
-        ClusterCommand::Up { nodes, base, dcs, secure, set, accept_loss } => {
-            let options = ClusterOptions { nodes: *nodes, base: *base, dcs: *dcs, secure: *secure, set: set.clone() };
+        ClusterCommand::Up { nodes, base, dcs, racks, secure, set, accept_loss } => {
+            let options = ClusterOptions {
+                nodes: *nodes,
+                base: *base,
+                dcs: *dcs,
+                racks: *racks,
+                secure: *secure,
+                set: set.clone(),
+            };
             let up = Cluster::make(directory, &options)?.accepting_loss(*accept_loss).up()?;
             said_up(&up, global, || {
                 outln!("{}, data and logs in {}", ready(&up), directory.display());
@@ -97,9 +104,12 @@ fn down(directory: &Path, wipe: bool, global: &Global) -> Result<(), Failure> {
     Ok(())
 }
 
-/// The members of these names. All names are checked before any node is touched.
-fn named<'a>(cluster: &'a Cluster, names: &[String]) -> Result<Vec<&'a Member>, Failure> {
-    names.iter().map(|name| cluster.member(name).map_err(Failure::from)).collect()
+/// The members of these names, or of this place. All names are checked before any node is touched.
+fn named<'a>(cluster: &'a Cluster, chosen: &ChosenNodes) -> Result<Vec<&'a Member>, Failure> {
+    if chosen.nodes.is_empty() {
+        return Ok(place::members_in(cluster.members(), chosen.dc.as_deref(), chosen.rack.as_deref())?);
+    }
+    chosen.nodes.iter().map(|name| cluster.member(name).map_err(Failure::from)).collect()
 }
 
 fn said(global: &Global, member: &Member, what: &str) {
@@ -179,18 +189,34 @@ fn as_json(listed: &Listed) -> serde_json::Value {
     let member = &listed.member;
     json!({
         "name": member.name, "address": member.http.ip(), "at": member.url(), "peer": member.peer, "pid": listed.pid,
-        "state": listed.state.name(), "ready": listed.ready,
+        "state": listed.state.name(), "ready": listed.ready, "dc": member.place.dc, "rack": member.place.rack,
     })
 }
 
 fn list_page(listed: &[Listed]) -> String {
+    let has_racks = listed.iter().any(|one| one.member.place.rack != listed[0].member.place.rack);
     let row = |listed: &Listed| {
         let pid = listed.pid.map_or("-".into(), |pid| pid.to_string());
         let ready = if listed.ready { "yes" } else { "no" };
         let member = &listed.member;
-        vec![member.name.clone(), member.url(), member.peer.to_string(), pid, listed.state.name().into(), ready.into()]
+        let mut row = vec![
+            member.name.clone(),
+            member.url(),
+            member.peer.to_string(),
+            pid,
+            listed.state.name().into(),
+            ready.into(),
+        ];
+        if has_racks {
+            row.extend([member.place.dc.clone(), member.place.rack.clone()]);
+        }
+        row
     };
-    print::table(&["NODE", "HTTP", "PEER", "PID", "STATE", "READY"], listed.iter().map(row).collect())
+    let mut header = vec!["NODE", "HTTP", "PEER", "PID", "STATE", "READY"];
+    if has_racks {
+        header.extend(["DC", "RACK"]);
+    }
+    print::table(&header, listed.iter().map(row).collect())
 }
 
 #[cfg(test)]
@@ -207,6 +233,7 @@ mod tests {
                 peer: ([127, 0, 0, number], 7000).into(),
                 directory: "/c".into(),
                 certs: None,
+                place: place::Place { dc: "dc1".into(), rack: format!("r{number}") },
             },
             state,
             pid,

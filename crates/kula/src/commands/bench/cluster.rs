@@ -174,7 +174,7 @@ impl OwnCluster {
     ) -> Result<Self, ClusterError> {
         let mut set = vec!["log.level=warning".to_string(), "log.mailbox_every=0s".to_string()];
         set.extend(further.iter().cloned());
-        let options = ClusterOptions { nodes: Some(nodes), base: Some(base), dcs: None, secure, set };
+        let options = ClusterOptions { nodes: Some(nodes), base: Some(base), dcs: None, racks: None, secure, set };
         let cluster = Cluster::make(&directory, &options)?.launched(Launched::WithParent);
         Ok(OwnCluster { cluster: Some(cluster), directory })
     }
