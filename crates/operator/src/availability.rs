@@ -2,8 +2,8 @@
 //!
 //! Pure. The ring says who owns a key, and the caller says which nodes serve. Full disks are not considered.
 
-use kula_placement::{KeyspaceSettings, Replication, Ring};
-use kula_types::{Consistency, NodeId, Token};
+use kula_placement::{Holders, KeyspaceSettings, Level, Mode, Replication, Ring};
+use kula_types::{NodeId, Token};
 use std::collections::BTreeMap;
 
 /// The keys that the serving nodes can read and write at QUORUM.
@@ -82,19 +82,28 @@ pub fn without_spare_copy(ring: &Ring) -> Vec<(usize, String)> {
     few
 }
 
+/// Whether every key has a quorum of its replicas in this data centre.
+pub fn has_local_quorums(ring: &Ring, dc: &str, serves: impl Fn(NodeId) -> bool) -> bool {
+    ring.replications().into_iter().all(|settings| {
+        let mut sets = (0..ring.partitions).flat_map(|partition| replica_sets(ring, settings, partition));
+        sets.all(|replicas| replicas.have(Level::Quorum, Some(dc), &serves))
+    })
+}
+
+/// The sets among which a request must meet its level: a partition's replicas, and while it moves the old and the new ones.
+pub fn replica_sets(ring: &Ring, settings: &KeyspaceSettings, partition: u32) -> impl Iterator<Item = Holders> {
+    // The first token of a partition has the same partition number in every data centre; the last one need not.
+    let list = ring.owners(settings, Token(ring.range_in(0, partition).after.0.wrapping_add(1)));
+    let sets = list.sets.map_or_else(|| vec![list.owners], |sets| vec![sets.before, sets.after]);
+    sets.into_iter().map(|replicas| Holders::new(ring, &replicas, Mode::Strict))
+}
+
 fn count(ring: &Ring, settings: &KeyspaceSettings, serves: &impl Fn(NodeId, u32) -> bool) -> Counted {
     let mut counted = Counted { lacking: 0, spare: u32::MAX };
     for partition in 0..ring.partitions {
-        // The first token of a partition has the same partition number in every data centre; the last one need not.
-        let first = Token(ring.range_in(0, partition).after.0.wrapping_add(1));
-        let list = ring.preference_list(settings, first);
-        // While a partition moves, the level must be met among both its old and its new owners.
-        let sets = list.sets.map_or_else(|| vec![list.owners], |sets| vec![sets.before, sets.after]);
-        let spare = sets.iter().map(|owners| {
-            let alive = whole(owners.iter().filter(|&&owner| serves(owner, partition)).count());
-            // If no node of any data centre has weight, there are no owners, and no request can be served.
-            alive.checked_sub(Consistency::Quorum.required(whole(owners.len())).unwrap_or(1))
-        });
+        // If no node of any data centre has weight, there are no owners, and no request can be served.
+        let spare = replica_sets(ring, settings, partition)
+            .map(|replicas| replicas.spare(None, &|node| serves(node, partition)).map(whole));
         let least = spare.min().flatten();
         counted.lacking += u32::from(least.is_none());
         counted.spare = counted.spare.min(least.unwrap_or(0));

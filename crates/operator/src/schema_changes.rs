@@ -5,9 +5,9 @@ use futures::future::{BoxFuture, join, try_join_all};
 use kula_actor::{ActorRef, MailboxError, Reply};
 use kula_catalog::{CatalogActor, CatalogError, Changed, Command, Submit};
 use kula_clock::{Clock, limits::CLIENT_AHEAD_MAX};
-use kula_placement::{KeyspaceSettings, Replication, Ring, StagedChange};
+use kula_placement::{KeyspaceSettings, Level, Replication, Ring, StagedChange};
 use kula_ring::RingChange;
-use kula_schema::{Schema, TableChange};
+use kula_schema::{Schema, Table, TableChange};
 use kula_storage::GetNewest;
 use kula_transport::TransportError;
 use kula_types::{Name, TableId, Timestamp};
@@ -67,7 +67,7 @@ impl Operator {
             }
             Command::AlterTable { keyspace, name, change: TableChange::DropColumnsAt(_, at), .. } => {
                 let table = schema.resolve(keyspace.as_str(), name.as_str())?;
-                self.check_nothing_later(table.id, *at, timeout).await?;
+                self.check_nothing_later(&table, *at, timeout).await?;
             }
             Command::AdvanceSeals { .. } => {
                 return Err(OperatorError::Internal { what: "only a round may advance a seal".into() });
@@ -91,14 +91,15 @@ impl Operator {
     }
 
     /// A drop hides all values of a column, so its timestamp can be honoured only where no value is later.
-    async fn check_nothing_later(&self, table: TableId, at: Timestamp, timeout: Duration) -> Result<(), OperatorError> {
-        let are_all_up =
-            self.parts().ring.load().nodes.iter().all(|node| node.id == self.parts().me || self.is_up(node.id));
-        if are_all_up && self.newest_in_cluster(table, timeout).await? <= Some(at) {
+    async fn check_nothing_later(&self, table: &Table, at: Timestamp, timeout: Duration) -> Result<(), OperatorError> {
+        let ring = self.parts().ring.load();
+        let is_up = |node| node == self.parts().me || self.is_up(node);
+        let groups = ring.settings(&table.keyspace).map(|settings| ring.range_groups(settings)).unwrap_or_default();
+        let are_all_up = groups.iter().all(|group| group.holders.have(Level::All, None, &is_up));
+        if are_all_up && self.newest_in_cluster(table.id, timeout).await? <= Some(at) {
             return Ok(());
         }
-        let accepts =
-            "a drop hides all values of a column, so USING TIMESTAMP needs all nodes up and no later data in the table";
+        let accepts = "a drop hides all values of a column, so USING TIMESTAMP needs all nodes of the table up and no later data in it";
         Err(OperatorError::Setting { name: "timestamp", accepts: accepts.into() })
     }
 

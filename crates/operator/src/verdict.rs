@@ -4,7 +4,7 @@
 //! what is wrong, the worst first. The verdict's code explains the worst reason, or the lack of a quorum.
 
 use crate::{
-    availability::{Availability, DegradedKeyspace, without_spare_copy},
+    availability::{Availability, DegradedKeyspace, has_local_quorums, without_spare_copy},
     codes::{self, Code},
     differences::Difference,
     limits,
@@ -103,7 +103,8 @@ fn headline(survey: &Survey<'_>, availability: &Availability) -> String {
         return format!("the keys of {} of {}'s shards can be neither read nor written", mine.shards_silent, mine.name);
     }
     if let Some(worst) = availability.lacking.first() {
-        return lacking(worst, availability);
+        let local = serves_locally(survey).map(|dc| format!(", but all can at LOCAL_QUORUM in {dc}"));
+        return lacking(worst, availability) + &local.unwrap_or_default();
     }
     if mine.lease_lost {
         return format!("every key readable, none writable through {}", mine.name);
@@ -194,12 +195,7 @@ fn cut_reason<'a>(survey: &Survey<'a>, dc: &'a str) -> Reason {
 
 /// This node's data centre, if a majority of each key's owners there serves.
 fn serves_locally<'a>(survey: &Survey<'a>) -> Option<&'a str> {
-    let own = own_datacentre(survey)?;
-    let ordinal = survey.ring.datacentres.iter().position(|dc| dc.name == own)?;
-    let serves = |owner: &&u16| survey.serves(survey.ring.nodes[usize::from(**owner)].id);
-    let has_quorum = |owners: Vec<u16>| 2 * owners.iter().filter(serves).count() > owners.len();
-    let mut partitions = survey.ring.replications().into_iter().flat_map(|of| survey.ring.owners_in(ordinal, of));
-    partitions.all(has_quorum).then_some(own)
+    own_datacentre(survey).filter(|own| has_local_quorums(survey.ring, own, |node| survey.serves(node)))
 }
 
 /// Members that serve no requests, without those of the data centres that are `cut` off.

@@ -84,6 +84,17 @@ impl Holders {
         }
     }
 
+    /// The number of further replicas, whichever they are, that `Level::Quorum` outlives; None if it does not hold.
+    pub fn spare(&self, only: Option<&str>, is_present: &dyn Fn(NodeId) -> bool) -> Option<usize> {
+        let replicas = || self.within(only).flat_map(|local| &local.replicas);
+        replicas().filter(|node| is_present(**node)).count().checked_sub(replicas().count() / 2 + 1)
+    }
+
+    /// The data centres with replicas.
+    pub fn datacentres(&self) -> impl Iterator<Item = &str> {
+        self.datacentres.iter().filter(|(_, local)| !local.replicas.is_empty()).map(|(name, _)| name.as_str())
+    }
+
     /// The replicas and the fallbacks.
     pub fn nodes(&self, only: Option<&str>) -> impl Iterator<Item = NodeId> {
         self.within(only).flat_map(|local| local.replicas.iter().chain(&local.fallbacks).copied())
