@@ -16,7 +16,7 @@ use kula_storage::engine::{
     TokenSet,
     sstable::{FORMAT_VERSION, FileId},
 };
-use kula_types::{ClusterId, NodeId, TableId};
+use kula_types::{ClusterId, Name, NodeId, TableId};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -34,6 +34,8 @@ pub struct Backup {
     pub(crate) roles: Roles,
     /// By SSTable: the tokens that cannot be read. The parts list them as lacking.
     pub(crate) left_out: BTreeMap<FileId, TokenSet>,
+    /// As in `Coverage`; None without a manifest that tells, so that every keyspace may be in use.
+    pub(crate) used: Option<BTreeSet<Name>>,
     pub(crate) findings: Vec<BackupError>,
     /// The archive's writes that follow. `schema` and `roles` then include those of its mark.
     pub(crate) replay: Option<Replay>,
@@ -82,8 +84,30 @@ impl Backup {
         if repository.manifest(name)?.is_some() {
             return Ok(());
         }
-        repository
-            .put_document(&name.manifest(), &Backup::of_senders(repository, name, senders, &mut |_| false)?.manifest())
+        let mut backup = Backup::of_senders(repository, name, senders, &mut |_| false)?;
+        if backup.ring.forgets_history() {
+            backup.used = Some(backup.keyspaces_ever_used(repository)?);
+        }
+        repository.put_document(&name.manifest(), &backup.manifest())
+    }
+
+    /// The keyspaces for which this backup, or an earlier one of its cluster that can be read, has data. Each manifest passes
+    /// them on, so the search ends at the first one, and a prune does not make a keyspace look unused.
+    fn keyspaces_ever_used(&self, repository: &Repository) -> Result<BTreeSet<Name>, BackupError> {
+        let (mut used, clusters) = (self.keyspaces_with_data(), repository.clusters()?);
+        for (name, _) in clusters.iter().rev().filter(|(name, it)| **name != self.name && **it == self.cluster()) {
+            if let Some(coverage) = if_readable(repository.manifest(name))?.flatten().and_then(|it| it.coverage) {
+                used.extend(coverage.used);
+                // A clock that was ahead may have named this one, so those before it can be later.
+                if *name < self.name {
+                    break;
+                }
+            } else if let Some(earlier) = if_readable(Backup::salvage_for(repository, name, &mut |_| false))? {
+                used.extend(earlier.keyspaces_with_data());
+            }
+        }
+        used.retain(|name| self.schema.keyspace(name.as_str()).is_some());
+        Ok(used)
     }
 
     /// As `load`, from the parts that can be read: a damaged one counts as that of an absent node. Without a manifest the
@@ -98,9 +122,12 @@ impl Backup {
         name: &BackupName,
         is_read: IsRead<'_>,
     ) -> Result<Backup, BackupError> {
-        let (mut findings, mut nodes) = (Vec::new(), Vec::new());
+        let (mut findings, mut nodes, mut used) = (Vec::new(), Vec::new(), None);
         let senders = match repository.manifest(name) {
-            Ok(Some(manifest)) => manifest.parts,
+            Ok(Some(manifest)) => {
+                used = manifest.coverage.map(|coverage| coverage.used);
+                manifest.parts
+            }
             Err(error) if !error.is_damage() => return Err(error),
             unread => {
                 findings.push(unread.err().unwrap_or_else(|| unfinished(name)));
@@ -115,7 +142,7 @@ impl Backup {
         }
         match findings.last() {
             Some(finding) if nodes.is_empty() => Err(finding.clone()),
-            _ => Ok(Backup { findings, ..Backup::new(name.clone(), nodes)? }),
+            _ => Ok(Backup { used, findings, ..Backup::new(name.clone(), nodes)? }),
         }
     }
 
@@ -128,7 +155,8 @@ impl Backup {
     ) -> Result<Backup, BackupError> {
         let Some(SourceSet { nodes, left_out, cut }) = sources else {
             let manifest = repository.manifest(name)?.ok_or_else(|| unfinished(name))?;
-            return Backup::of_senders(repository, name, &manifest.parts, is_read);
+            let used = manifest.coverage.map(|coverage| coverage.used);
+            return Ok(Backup { used, ..Backup::of_senders(repository, name, &manifest.parts, is_read)? });
         };
         let mut backup = Backup::of_senders(repository, name, nodes, is_read)?;
         backup.leave_out(left_out);
@@ -155,21 +183,37 @@ impl Backup {
             schema.join(node.schema.clone());
             roles.join(node.roles.clone());
         }
-        Ok(Backup { name, nodes, ring, schema, roles, left_out: BTreeMap::new(), findings: Vec::new(), replay: None })
+        Ok(Backup {
+            name,
+            nodes,
+            ring,
+            schema,
+            roles,
+            left_out: BTreeMap::new(),
+            used: None,
+            findings: Vec::new(),
+            replay: None,
+        })
     }
 
     pub fn manifest(&self) -> Manifest {
-        let parts: Vec<NodeId> = self.nodes.iter().map(|node| node.node).collect();
-        let absent = self.ring.nodes.iter().filter(|member| !parts.contains(&member.id));
+        let is_complete = self.gaps().is_empty();
         Manifest {
             cluster: self.ring.name.clone(),
-            absent: absent.map(|member| member.name.clone()).collect(),
-            parts,
+            absent: self.absent(),
+            parts: self.nodes.iter().map(|node| node.node).collect(),
             bytes: self.bytes(),
             sent_bytes: self.nodes.iter().fold(0, |sum, node| sum.saturating_add(node.part.sent_bytes)),
-            is_complete: self.gaps().is_empty(),
+            is_complete,
+            coverage: self.coverage(is_complete),
             anchor: self.anchor(),
         }
+    }
+
+    /// Names of the members without a part.
+    pub(crate) fn absent(&self) -> Vec<String> {
+        let absent = self.ring.nodes.iter().filter(|member| self.nodes.iter().all(|it| it.node != member.id));
+        absent.map(|member| member.name.clone()).collect()
     }
 
     /// Bytes of the SSTables of all nodes.
@@ -215,6 +259,15 @@ impl Backup {
 
     pub(crate) fn sstables(&self) -> impl Iterator<Item = &StoredSstable> {
         self.nodes.iter().flat_map(|node| &node.part.sstables)
+    }
+}
+
+/// None for what is damaged, deleted or of a later release. A store that fails stays an error.
+pub(crate) fn if_readable<T>(read: Result<T, BackupError>) -> Result<Option<T>, BackupError> {
+    match read {
+        Err(error) if error.is_damage() => Ok(None),
+        Err(BackupError::Newer { .. } | BackupError::NotFound { .. }) => Ok(None),
+        read => read.map(Some),
     }
 }
 

@@ -4,7 +4,7 @@
 //! it can be missing only if the nodes without a whole snapshot could form a quorum by themselves (ADR 0022).
 
 use crate::{Backup, backup::NodeSnapshot, format::StoredSstable};
-use kula_placement::{KeyspaceSettings, Mode, Ring};
+use kula_placement::{Holders, Level, Ring};
 use kula_schema::Table;
 use kula_storage::engine::{TokenSet, sstable::TokenSpan};
 use kula_types::{Horizon, NodeId, Seal, Token};
@@ -26,6 +26,9 @@ pub struct Gap {
     pub nodes: BTreeSet<String>,
 }
 
+/// Ranges that lack a level, by the nodes whose data is missing there.
+type Short = BTreeMap<Vec<NodeId>, Vec<TokenSpan>>;
+
 /// An SSTable that is read for a range.
 #[derive(Clone, Copy)]
 pub(crate) struct Source<'a> {
@@ -46,33 +49,30 @@ impl Gap {
 }
 
 impl Backup {
-    /// Empty if the backup has every write that was acknowledged at QUORUM or LOCAL_QUORUM before it began.
-    pub fn gaps(&self) -> Vec<Gap> {
-        self.gaps_of(self.schema.tables().map(|table| &**table))
-    }
-
+    /// Empty if the backup has every write to these tables that was acknowledged at QUORUM or LOCAL_QUORUM before it began.
     pub(crate) fn gaps_of<'a>(&self, tables: impl IntoIterator<Item = &'a Table>) -> Vec<Gap> {
-        let (ranges, mut gaps) = (self.ranges(), Vec::new());
+        // The tables of a keyspace differ only where a part lacks some of their tokens.
+        let (mut known, mut gaps) = (BTreeMap::new(), Vec::new());
         for table in tables {
-            let mut by_nodes: BTreeMap<BTreeSet<String>, Vec<TokenSpan>> = BTreeMap::new();
-            for range in &self.cut_at_lacks(table, &ranges) {
-                if let Some(nodes) = self.missing_quorum(table, *range) {
-                    by_nodes
-                        .entry(nodes.into_iter().map(|node| self.ring.name_of(node)).collect())
-                        .or_default()
-                        .push(*range);
-                }
-            }
+            let short = known.entry((&table.keyspace, self.has_lacks(table).then_some(table.id)));
+            let short = short.or_insert_with(|| self.short_of(Level::MeetsQuorums, table));
+            let names = |nodes: &[NodeId]| BTreeSet::from_iter(nodes.iter().map(|node| self.ring.name_of(*node)));
+            let mut by_names = BTreeMap::<_, Vec<TokenSpan>>::new();
+            short.iter().for_each(|(nodes, ranges)| by_names.entry(names(nodes)).or_default().extend(ranges));
             if self.archive_lacks(table) {
-                by_nodes.insert([ARCHIVE.into()].into(), vec![TokenSpan::ALL]);
+                by_names.insert([ARCHIVE.into()].into(), vec![TokenSpan::ALL]);
             }
             let table = format!("{}.{}", table.keyspace, table.name);
-            for (nodes, ranges) in by_nodes {
+            for (nodes, ranges) in by_names {
                 let gap = |&TokenSpan { first, last }| Gap { table: table.clone(), first, last, nodes: nodes.clone() };
                 gaps.extend(TokenSet::from_iter(ranges).spans().iter().map(gap));
             }
         }
         gaps
+    }
+
+    pub(crate) fn has_lacks(&self, table: &Table) -> bool {
+        self.nodes.iter().flat_map(|snapshot| &snapshot.part.lacking).any(|lack| lack.table == table.id)
     }
 
     pub(crate) fn ranges(&self) -> Vec<TokenSpan> {
@@ -95,23 +95,26 @@ impl Backup {
         pieces
     }
 
-    /// The nodes without a whole snapshot of a range, if they are a quorum of the cluster or of a data centre.
-    fn missing_quorum(&self, table: &Table, range: TokenSpan) -> Option<Vec<NodeId>> {
+    /// The ranges of a table in which the nodes with a whole snapshot do not give a level.
+    pub(crate) fn short_of(&self, level: Level, table: &Table) -> Short {
+        let mut short = Short::new();
         // A keyspace that no ring has was created after the backup began.
-        let settings = self.ring.settings(&table.keyspace)?;
-        let owners = owners_with_data(&self.ring, settings, range.last);
-        let is_missing = |id: &NodeId| {
-            let snapshot = self.nodes.iter().find(|snapshot| snapshot.node == *id);
-            if owners.contains(id) {
-                !snapshot.is_some_and(|snapshot| snapshot.is_whole(table, range))
-            } else {
-                settings.mode == Mode::Sloppy && !snapshot.is_some_and(|snapshot| snapshot.part.has_all_guests)
+        let Some(settings) = self.ring.settings(&table.keyspace) else { return short };
+        let snapshots = BTreeMap::from_iter(self.nodes.iter().map(|snapshot| (snapshot.node, snapshot)));
+        for range in self.cut_at_lacks(table, &self.ranges()) {
+            let replicas = self.ring.replicas_with_data(settings, range.last);
+            let is_present = |node: NodeId| match snapshots.get(&node) {
+                Some(snapshot) if replicas.contains(&node) => snapshot.is_whole(table, range),
+                snapshot => snapshot.is_some_and(|snapshot| snapshot.part.has_all_guests),
+            };
+            let holders = Holders::new(&self.ring, &replicas, settings.mode);
+            if !holders.have(level, None, &is_present) {
+                let mut missing = Vec::from_iter(holders.nodes(None).filter(|node| !is_present(*node)));
+                missing.sort_unstable();
+                short.entry(missing).or_default().push(range);
             }
-        };
-        let missing: Vec<NodeId> = self.ring.nodes.iter().map(|node| node.id).filter(is_missing).collect();
-        let is_quorum =
-            counts_by_datacentre(&self.ring, &missing, &owners).any(|(missing, owners)| missing > owners / 2);
-        is_quorum.then_some(missing)
+        }
+        short
     }
 
     /// The SSTables of the owners of a range, and all guests. `range` lies within a piece of `cut_at_lacks`. Data that a former
@@ -165,32 +168,13 @@ impl NodeSnapshot {
         // A node that did not know the keyspace yet has acknowledged no write to it.
         let settings = self.ring.settings(&table.keyspace);
         let mut lacking = self.part.lacking.iter().filter(|lack| lack.table == table.id);
-        settings.is_none_or(|settings| owners_with_data(&self.ring, settings, range.last).contains(&self.node))
+        settings.is_none_or(|settings| self.ring.replicas_with_data(settings, range.last).contains(&self.node))
             && !lacking.any(|lack| range.overlaps(TokenSpan { first: lack.first, last: lack.last }))
     }
-}
-
-/// The numbers of `nodes` and of `owners` in each data centre that has owners, and in the whole cluster.
-pub(crate) fn counts_by_datacentre(
-    ring: &Ring,
-    nodes: &[NodeId],
-    owners: &[NodeId],
-) -> impl Iterator<Item = (usize, usize)> {
-    let count_in = move |dc: Option<&String>, nodes: &[NodeId]| {
-        nodes.iter().filter_map(|id| ring.node(*id)).filter(|node| dc.is_none_or(|dc| node.dc == *dc)).count()
-    };
-    let all = ring.datacentres.iter().map(|dc| Some(&dc.name)).chain([None]);
-    all.map(move |dc| (count_in(dc, nodes), count_in(dc, owners))).filter(|(_, owners)| *owners > 0)
 }
 
 /// All tokens, in ranges whose keys have the same owners.
 pub(crate) fn ranges_of(ring: &Ring) -> impl Iterator<Item = TokenSpan> {
     let segments = (0..ring.facts().partitions).flat_map(|partition| ring.segments(partition));
     segments.flat_map(|segment| segment.spans()).map(|span| TokenSpan { first: *span.start(), last: *span.end() })
-}
-
-/// The owners of a token, without those that are still fetching its data.
-fn owners_with_data(ring: &Ring, settings: &KeyspaceSettings, token: Token) -> Vec<NodeId> {
-    let list = ring.owners(settings, token);
-    list.sets.map_or(list.owners, |sets| sets.before)
 }

@@ -12,6 +12,12 @@ pub enum BackupError {
     NotFound { what: String },
     #[error("no member has a snapshot {}of {table}", id.as_ref().map(|id| format!("{:.16} ", id.escape_debug().to_string())).unwrap_or_default())]
     NoSnapshot { table: String, id: Option<String> },
+    #[error("there is no keyspace {keyspace} with users' tables")]
+    NoKeyspace { keyspace: String },
+    #[error("{view} is a materialized view, which stores no rows; they are in its table, {table}")]
+    SourceIsView { view: String, table: String },
+    #[error("{view} is the name of a materialized view")]
+    TargetIsView { view: String },
     #[error("the store refuses access: {why}")]
     Denied { why: String },
     #[error("the store is full: {why}")]
@@ -123,6 +129,9 @@ impl BackupError {
         match self {
             BackupError::NotFound { .. } => &codes::BACKUP_NOT_FOUND,
             BackupError::NoSnapshot { .. } => &codes::NO_AUTO_SNAPSHOT,
+            BackupError::NoKeyspace { .. } => &codes::NO_SUCH_KEYSPACE,
+            BackupError::SourceIsView { .. } => &codes::NO_SUCH_TABLE,
+            BackupError::TargetIsView { .. } => &codes::SCHEMA_CONFLICT,
             BackupError::Denied { .. } => &codes::STORE_DENIED,
             BackupError::Full { .. } => &codes::STORE_FULL,
             BackupError::Silent { .. } => &codes::STORE_SILENT,
@@ -147,6 +156,9 @@ pub fn next_step(code: &Code) -> &'static str {
         codes::NO_AUTO_SNAPSHOT => {
             "kula snapshot list: the snapshots that are there; kula backup restore --table reads a backup"
         }
+        codes::NO_SUCH_KEYSPACE => "kula keyspace list: the keyspaces that are there",
+        codes::NO_SUCH_TABLE => "restore the view's table",
+        codes::SCHEMA_CONFLICT => "restore under another name with --as NAME",
         codes::STORE_DENIED => {
             "check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_REGION, or the owner of the folder"
         }

@@ -1,6 +1,6 @@
 #![doc = include_str!("../../../docs/format/backup.md")]
 
-use crate::{Anchor, BackupError};
+use crate::{Anchor, BackupError, Coverage};
 use base64::{Engine, engine::general_purpose::STANDARD};
 use kula_placement::form::RingForm;
 use kula_storage::engine::sstable::{Component, SstableMeta, TokenSpan};
@@ -48,8 +48,11 @@ pub struct Manifest {
     /// Bytes of all SSTables, and of those among them that the store did not have yet.
     pub bytes: u64,
     pub sent_bytes: u64,
-    /// Whether the backup has no gaps.
+    /// Whether the backup has no gaps, but for those that give only a note.
     pub is_complete: bool,
+    /// The verdict by keyspace; None before cluster format 6.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub coverage: Option<Coverage>,
     /// The backup's place in the archive; None if the store had no archive of the cluster when the backup began.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub anchor: Option<Anchor>,

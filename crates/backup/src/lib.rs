@@ -1,7 +1,7 @@
 //! Backups of a cluster in a folder or an S3 bucket, their verification, and restores (`docs/backup.md`).
 //!
-//! Each node sends the SSTables of a snapshot, and then a *part* that describes them. The parts alone decide whether a
-//! backup is complete (`coverage`), and damage counts as data that a part lacks (`survey`). In a restore each node reads
+//! Each node sends the SSTables of a snapshot, and then a *part* that describes them. The parts decide which ranges a
+//! backup covers (`coverage`), and damage counts as data that a part lacks (`survey`). In a restore each node reads
 //! its own ranges from all parts, joins them (`merge`), and gives the result to its replicas like streamed data.
 //!
 //! Code that touches a store or an SSTable blocks, on the threads of `background`. An `async fn` never does.
@@ -18,7 +18,9 @@ mod format;
 mod handle;
 mod header;
 mod job;
+mod keeping;
 mod key;
+mod keyspaces;
 pub mod limits;
 mod lock;
 mod merge;
@@ -52,6 +54,7 @@ pub use error::{BackupError, Cause, next_step};
 pub use format::{BackupName, Manifest};
 pub use handle::Backups;
 pub use job::restore::is_restoring;
+pub use keyspaces::Coverage;
 pub use kula_schema::ArchiveScope;
 pub use node::Node;
 pub use order::{AnyOrder, Assignment, Job, JobKind, Member, Order, Started, TableSource, Work};

@@ -1,8 +1,8 @@
 //! The order for a backup or a restore, and the conditions under which one may start. Pure.
 
-use crate::{BackupError, BackupName, Cut, SourceSet, StoreAccess, StoreUrl, coverage, job::restore::FILE};
+use crate::{BackupError, BackupName, Cut, SourceSet, StoreAccess, StoreUrl, job::restore::FILE};
 use kula_fault::DrillMutant;
-use kula_placement::{KeyspaceSettings, Ring};
+use kula_placement::{KeyspaceSettings, Level, Mode, RangeGroup, Ring};
 use kula_types::{NodeId, TableId};
 use kula_wire::verbs::{
     backup::{BackupState, GuestEpoch, TableRestoreId},
@@ -171,11 +171,12 @@ pub(crate) fn table_members(
     if DrillMutant::RestoreNeedsAllMembers.is_planted() || !ring.records_restores() {
         return all_members(ring, states);
     }
-    for range in coverage::ranges_of(ring) {
-        let owners = ring.owners(settings, range.last).owners;
-        let (up, down): (Vec<NodeId>, Vec<NodeId>) = owners.iter().partition(|owner| states.contains_key(owner));
-        if coverage::counts_by_datacentre(ring, &up, &owners).any(|(up, owners)| up <= owners / 2) {
-            let names = Vec::from_iter(down.into_iter().map(|node| ring.name_of(node))).join(" or ");
+    let is_up = |node| states.contains_key(&node);
+    // Restored rows go to replicas alone, also in a sloppy keyspace.
+    for RangeGroup { holders, .. } in ring.range_groups(&KeyspaceSettings { mode: Mode::Strict, ..settings.clone() }) {
+        if let Some(dc) = holders.datacentres().find(|dc| !holders.have(Level::Quorum, Some(dc), &is_up)) {
+            let down = holders.nodes(Some(dc)).filter(|node| !is_up(*node));
+            let names = Vec::from_iter(down.map(|node| ring.name_of(node))).join(" or ");
             return Err(BackupError::refused(format!(
                 "a restore needs a quorum of the replicas of every range, and there is no answer from {names}"
             )));

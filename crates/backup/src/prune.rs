@@ -4,17 +4,18 @@
 //! same command deletes the rest.
 
 use crate::{
-    Backup, BackupError, BackupName, Finding, Manifest, Repository,
+    Backup, BackupError, BackupName, Finding, Repository,
     archive::{Base, Unneeded},
     background::in_parallel,
     format::{self, Part, short},
+    keeping::{self, Manifests},
     limits,
     lock::{Holder, Lock, Waiter},
     repository::data_object,
     survivor::{Spared, Survivors},
 };
 use kula_fault::DrillMutant;
-use kula_types::{ClusterId, Set, Timestamp};
+use kula_types::{ClusterId, Name, Set, Timestamp};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -26,7 +27,7 @@ pub enum Removal {
     Named(BTreeSet<BackupName>),
     /// As `Named`, without that verification.
     NamedEvenIfLast(BTreeSet<BackupName>),
-    /// All that are older than both the `last` complete backups of their cluster and the time `since`. Of each cluster, the
+    /// All that are older than both the `last` backups that cover each keyspace, and the time `since`. Of each cluster, the
     /// last backup that can be restored always stays. With a `cluster`, the backups of all others stay too.
     Keeping { last: usize, since: Option<Timestamp>, cluster: Option<ClusterId> },
 }
@@ -43,6 +44,8 @@ pub struct Pruned {
     pub chunk_bytes: u64,
     /// The backups among `kept` that only stay because their cluster has too few newer ones that can be restored.
     pub spared: Vec<BackupName>,
+    /// By keyspace: the backups among `kept` that stay because too few newer ones cover it, oldest first.
+    pub kept_for: BTreeMap<Name, Vec<BackupName>>,
     /// The backups among `removed` that were the last of their cluster that could be restored.
     pub last: Vec<BackupName>,
     /// The damage that was met on the way to that decision.
@@ -55,8 +58,7 @@ type LostPart = (BackupName, BackupError);
 type Clusters = BTreeMap<BackupName, ClusterId>;
 
 impl Removal {
-    /// The chosen ones of `backups`, which says of each whether it is complete.
-    fn choose(&self, backups: &BTreeMap<BackupName, bool>) -> Result<BTreeSet<BackupName>, BackupError> {
+    fn choose(&self, backups: &Manifests) -> Result<BTreeSet<BackupName>, BackupError> {
         match self {
             Removal::Named(names) | Removal::NamedEvenIfLast(names) => {
                 match names.iter().find(|name| !backups.contains_key(name)) {
@@ -68,21 +70,28 @@ impl Removal {
                     None => Ok(names.clone()),
                 }
             }
-            Removal::Keeping { last, since, .. } => {
-                let complete = backups.iter().rev().filter(|(_, is_complete)| **is_complete).map(|(name, _)| name);
-                let oldest_kept = complete.take((*last).max(1)).last();
-                let is_old =
-                    |name: &&BackupName| Some(*name) < oldest_kept && since.is_none_or(|since| name.is_before(since));
-                Ok(backups.keys().filter(is_old).cloned().collect())
-            }
+            Removal::Keeping { .. } => Ok(self
+                .old(backups)
+                .into_iter()
+                .filter(|(_, needs)| needs.is_empty())
+                .map(|(it, _)| it.clone())
+                .collect()),
         }
+    }
+
+    /// The backups that neither their number nor their age keeps, each with the keyspaces that still need it.
+    fn old<'a>(&self, backups: &'a Manifests) -> BTreeMap<&'a BackupName, Vec<&'a Name>> {
+        let Removal::Keeping { last, since, .. } = self else { return BTreeMap::new() };
+        let mut old = keeping::older(backups, *last);
+        old.retain(|name, _| since.is_none_or(|since| name.is_before(since)));
+        old
     }
 
     /// The backups among `chosen` that only those of other clusters would push out.
     fn kept_by_own_count(
         &self,
         chosen: &BTreeSet<BackupName>,
-        backups: &BTreeMap<BackupName, bool>,
+        backups: &Manifests,
         clusters: &Clusters,
     ) -> Result<BTreeSet<BackupName>, BackupError> {
         let mut kept = BTreeSet::new();
@@ -140,11 +149,10 @@ impl Repository {
     /// Deletes nothing without a `lock`.
     fn sweep(&self, removal: &Removal, lock: Option<&Lock>) -> Result<Pruned, BackupError> {
         let mut backups = self.manifests()?;
-        let is_complete = |manifest: &Option<Manifest>| manifest.as_ref().is_some_and(|it| it.is_complete);
         let ignores_clusters = DrillMutant::PruneIgnoresClusters.is_planted();
         let clusters = if ignores_clusters { Clusters::new() } else { self.clusters()? };
         let concerned = backups.iter().filter(|(name, _)| ignores_clusters || removal.concerns(clusters.get(*name)));
-        let concerned = BTreeMap::from_iter(concerned.map(|(name, it)| (name.clone(), is_complete(it))));
+        let concerned = BTreeMap::from_iter(concerned.map(|(name, it)| (name.clone(), it.clone())));
         let chosen = removal.choose(&concerned)?;
         let counted = removal.kept_by_own_count(&chosen, &concerned, &clusters)?;
         let mut survivors = Survivors::new(self)?;
@@ -188,6 +196,9 @@ impl Repository {
             findings,
             ..Pruned::default()
         };
+        for (name, keyspaces) in removal.old(&concerned) {
+            keyspaces.into_iter().for_each(|it| pruned.kept_for.entry(it.clone()).or_default().push(name.clone()));
+        }
         let is_unused = |name: &str| short(name).is_some_and(|digest| !used.contains(&digest));
         for page in self.store.pages(format::DATA) {
             let mut unused = page?;
@@ -208,7 +219,7 @@ impl Repository {
     /// Deletes the part of the archive that lies before all kept backups. Returns the number of its chunks, and its bytes.
     fn sweep_archive(
         &self,
-        kept: &BTreeMap<BackupName, Option<Manifest>>,
+        kept: &Manifests,
         clusters: &Clusters,
         lock: Option<&Lock>,
     ) -> Result<(u64, u64), BackupError> {
@@ -257,7 +268,9 @@ impl Repository {
         }
         clusters.iter().for_each(|(name, cluster)| by_cluster.entry(cluster).or_default().push(name.clone()));
         for names in by_cluster.into_values() {
-            let (going, staying): (Vec<_>, Vec<_>) = names.into_iter().partition(|name| removed.contains(name));
+            let (going, mut staying): (Vec<_>, Vec<_>) = names.into_iter().partition(|name| removed.contains(name));
+            // An old backup that stays for one keyspace cannot take the place of newer ones.
+            staying.retain(|name| is_named || Some(name) > going.last());
             match survivors.spared(&going, &staying) {
                 Ok(Spared::Last(name)) => last.push(name),
                 Ok(Spared::All) if !is_named => last.extend(going),
@@ -269,8 +282,7 @@ impl Repository {
         Ok(last)
     }
 
-    /// Each backup with its manifest; None where that is missing or damaged.
-    fn manifests(&self) -> Result<BTreeMap<BackupName, Option<Manifest>>, BackupError> {
+    fn manifests(&self) -> Result<Manifests, BackupError> {
         let repository = self.clone();
         let read = move |name: BackupName| match repository.manifest(&name) {
             Err(error) if error.is_damage() => Ok((name, None)),

@@ -29,7 +29,7 @@ impl<'a> Survivors<'a> {
         Ok(Survivors { repository, marked, findings: Vec::new() })
     }
 
-    /// `going` and `staying` are all backups of one cluster, oldest first.
+    /// `going` and `staying` are backups of one cluster, oldest first.
     pub fn spared(&mut self, going: &[BackupName], staying: &[BackupName]) -> Result<Spared, BackupError> {
         match (going, staying) {
             ([], _) => return Ok(Spared::Nothing),

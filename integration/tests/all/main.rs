@@ -3,6 +3,7 @@
 
 mod backup;
 mod backup_damage;
+mod backup_racks;
 mod backup_s3;
 mod binary;
 mod changes;

@@ -7,6 +7,7 @@
 //!
 #![doc = include_str!("../../../../docs/format/archive.md")]
 
+mod bases;
 mod chunk;
 mod history;
 mod index;

@@ -2,12 +2,10 @@
 
 use super::{
     chunk::{Catalog, Chunk},
-    index::{Archive, Base, Interval},
+    index::{Archive, Interval},
     name::{ChunkName, Note, VOLUMES, VolumeId, VolumeName},
 };
-use crate::{
-    BackupError, BackupName, Repository, background::in_parallel, limits, store::Existing, stored_files::Segments,
-};
+use crate::{BackupError, Repository, background::in_parallel, limits, store::Existing, stored_files::Segments};
 use bytes::Bytes;
 use kula_access::Roles;
 use kula_placement::Ring;
@@ -42,16 +40,6 @@ impl Repository {
     pub fn restorable(&self, archive: &Archive) -> Result<(Vec<Interval>, bool), BackupError> {
         let bases = if archive.is_empty() { Vec::new() } else { self.bases()? };
         Ok((archive.intervals(&bases), archive.needs_backup(&bases)))
-    }
-
-    /// The complete backups that have a place in the archive.
-    pub(crate) fn bases(&self) -> Result<Vec<Base>, BackupError> {
-        let repository = self.clone();
-        let base = move |name: BackupName| match repository.manifest(&name) {
-            Err(error) if error.is_damage() || matches!(error, BackupError::Newer { .. }) => Ok(None),
-            manifest => Ok(manifest?.filter(|it| it.is_complete).and_then(|it| Base::new(&name, it.anchor))),
-        };
-        in_parallel(self.names()?, limits::REQUESTS_IN_FLIGHT, base).filter_map(Result::transpose).collect()
     }
 
     pub(crate) fn chunk(&self, name: ChunkName) -> Result<Chunk, BackupError> {

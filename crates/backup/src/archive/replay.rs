@@ -9,7 +9,7 @@ use crate::{Backup, BackupError, Repository};
 use kula_lattice::Join;
 use kula_placement::Ring;
 use kula_schema::{Schema, Table};
-use kula_types::{TableId, Timestamp};
+use kula_types::{Name, TableId, Timestamp};
 use std::{collections::BTreeSet, sync::Arc};
 
 #[derive(Clone)]
@@ -29,14 +29,20 @@ pub(crate) struct Replay {
 impl Repository {
     /// The backup and the archive that restore a time. Without `named` it takes the latest complete backup before that time.
     pub fn at_time(&self, time: Timestamp, named: Option<Backup>) -> Result<Backup, BackupError> {
-        self.at_time_in(self.archive()?, time, named)
+        self.at_time_in(self.archive()?, time, named, None)
     }
 
-    /// As `at_time`, from this part of the archive.
-    pub fn at_time_in(&self, archive: Archive, time: Timestamp, named: Option<Backup>) -> Result<Backup, BackupError> {
+    /// As `at_time`, from this part of the archive. With a `keyspace`, the backup need cover only that.
+    pub fn at_time_in(
+        &self,
+        archive: Archive,
+        time: Timestamp,
+        named: Option<Backup>,
+        keyspace: Option<&Name>,
+    ) -> Result<Backup, BackupError> {
         let bases = match &named {
             Some(backup) => vec![backup.base().ok_or_else(|| backup.without_anchor())?],
-            None => self.bases()?,
+            None => self.bases_for(&archive, time, keyspace)?,
         };
         let (mut best, mut failure) =
             (None::<(Cut, &Base)>, BackupError::failed("the archive has no mark for that time"));

@@ -90,7 +90,7 @@ impl Backups {
                 return Err(BackupError::refused("the list of keyspaces is empty"));
             }
             if let Some(name) = names.iter().find(|name| !is_known(name.as_str())) {
-                return Err(BackupError::refused(format!("there is no keyspace {name} with users' tables")));
+                return Err(BackupError::NoKeyspace { keyspace: name.to_string() });
             }
         }
         change_schema(&self.node, kula_catalog::Command::SetArchive { scope, at: self.node.clock.wall() })

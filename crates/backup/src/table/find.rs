@@ -9,7 +9,7 @@ use crate::{
 };
 use kula_clock::Clock;
 use kula_operator::TaskControl;
-use kula_schema::Table;
+use kula_schema::{Schema, Table};
 use kula_types::{NodeId, TableId};
 use kula_wire::verbs::backup::{AskDropped, DroppedTable, KeepDropped};
 use std::{collections::BTreeMap, sync::Arc};
@@ -72,6 +72,7 @@ impl Backups {
                 backup.go_on_to(repository, cut).map(|()| backup)
             })
             .await?;
+        check_no_view(&backup.schema, request)?;
         let table = backup.schema.resolve(request.keyspace.as_str(), request.table.as_str());
         let table = table.map_err(|error| match (format!("in {from}, {error}"), cut) {
             (why, Some(_)) => BackupError::NotRestorable { why },
@@ -82,6 +83,9 @@ impl Backups {
 
     async fn find_snapshots(&self, request: &TableRequest, name: &str, up: &[NodeId]) -> Result<Found, BackupError> {
         let mut generations = self.finished_generations(name, up).await?;
+        if generations.is_empty() {
+            check_no_view(&self.node.schema.load(), request)?;
+        }
         let chosen = generations.iter().position(|generation| match &request.snapshot {
             Some(id) => generation.values().any(|it| it.snapshot.to_string() == *id),
             None => has_data(generation),
@@ -137,6 +141,19 @@ impl Backups {
         generations.sort_by_key(|generation| std::cmp::Reverse(earliest(generation).map(|it| it.at)));
         generations
     }
+}
+
+fn check_no_view(
+    schema: &Schema,
+    TableRequest { keyspace, table: name, .. }: &TableRequest,
+) -> Result<(), BackupError> {
+    let is_table = schema.resolve(keyspace.as_str(), name.as_str()).is_ok();
+    schema.views_of(keyspace.as_str()).get(name).filter(|_| !is_table).map_or(Ok(()), |(table, _)| {
+        Err(BackupError::SourceIsView {
+            view: format!("{keyspace}.{name}"),
+            table: format!("{keyspace}.{}", table.name),
+        })
+    })
 }
 
 fn has_data(generation: &Generation) -> bool {

@@ -108,7 +108,7 @@ impl Backups {
             gaps,
             sources,
             absent: absent.into_iter().map(|node| ring.name_of(node)).collect(),
-            unread: found.backup.manifest().absent,
+            unread: found.backup.absent(),
             findings: found.backup.findings.iter().map(Finding::from).collect(),
             from: found.from,
             snapshot: found.snapshot,
@@ -157,6 +157,9 @@ impl Backups {
             schema.join(schema.create_keyspace(&table.keyspace, now).map_err(|it| refused(it.to_string()))?.0);
         }
         if !exists {
+            if schema.views_of(keyspace).contains_key(name) {
+                return Err(BackupError::TargetIsView { view: format!("{keyspace}.{name}") });
+            }
             let advice = if *name == table.name { "; restore under another name with --as NAME" } else { "" };
             let created = schema.recreate_table(&backup.schema, table, name, now);
             schema.join(created.map_err(|error| refused(format!("{error}{advice}")))?);

@@ -132,6 +132,38 @@ impl World {
 }
 
 #[test]
+fn each_keyspace_goes_on_from_the_latest_backup_that_covers_it() {
+    let mut world = World::new();
+    let mut fleet = keyspaces::Fleet::new(world.repository.clone());
+    (world.ring, world.schema) = (fleet.ring.clone(), fleet.schema.clone());
+    world.start(0);
+    world.ticks(6);
+    let (repository, mut names) = (world.repository.clone(), Vec::new());
+    let rack = keyspaces::RACK;
+    // The backups that shop, kv and the whole cluster begin from, and whether they then have no gap.
+    for (down, expected) in [
+        (rack, [(0, true), (0, false), (0, false)]),
+        (&[], [(1, true); 3]),
+        (rack, [(2, true), (1, true), (1, true)]),
+        (&[1, 2, 4], [(2, true), (1, true), (1, true)]),
+    ] {
+        fleet.anchor = Anchor::new(repository.archive().unwrap().chains(world.ring.cluster), at(world.now));
+        names.push(fleet.back_up(&BackupName::new(at(world.now), TaskId(1)), down, &["kv", "shop"]).name);
+        world.ticks(6);
+        let time = at(world.intervals().last().unwrap().1);
+        let found = [Some("shop"), Some("kv"), None].map(|keyspace| {
+            let keyspace = keyspace.map(|name| name.parse().unwrap());
+            let backup = repository.at_time_in(repository.archive().unwrap(), time, None, keyspace.as_ref()).unwrap();
+            let is_whole = keyspace.map_or(backup.gaps().is_empty(), |it| !backup.not_covered().contains(&it));
+            (names.iter().position(|name| *name == backup.name).unwrap(), is_whole)
+        });
+        assert_eq!(found, expected, "{down:?}");
+        let apart = repository.restorable_by_keyspace(&repository.archive().unwrap()).unwrap();
+        assert_eq!(Vec::from_iter(apart.keys().map(|name| name.as_str())), ["kv"]);
+    }
+}
+
+#[test]
 fn exactly_the_listed_times_are_restored_and_a_prune_keeps_those_after_its_oldest_backup() {
     let (mut restored, mut refused, mut pruned) = (0, 0, 0);
     for seed in 0..12 {

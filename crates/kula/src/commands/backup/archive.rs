@@ -11,7 +11,10 @@ use kula_backup::{ArchiveScope, Backup, Cut, Ending, Interval, Repository, shown
 use kula_types::{ClusterId, Name, Timestamp};
 use serde::Deserialize;
 use serde_json::{Value, json};
-use std::{collections::BTreeSet, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 const ROUTE: &str = "/v1/backups/archive";
 /// The most by which a mark lies before the time that was asked for, on a healthy cluster.
@@ -30,6 +33,8 @@ pub struct Times {
     /// The size of the archive; None if the store has none.
     bytes: Option<u64>,
     intervals: Vec<Interval>,
+    /// The keyspaces with other times, because other backups cover them.
+    by_keyspace: BTreeMap<Name, Vec<Interval>>,
     needs_backup: bool,
 }
 
@@ -78,15 +83,18 @@ impl Times {
     pub fn of(repository: &Repository) -> Result<Times, Failure> {
         let archive = repository.archive()?;
         let (intervals, needs_backup) = repository.restorable(&archive)?;
-        Ok(Times { bytes: (!archive.is_empty()).then(|| archive.bytes()), intervals, needs_backup })
+        let by_keyspace = repository.restorable_by_keyspace(&archive)?;
+        Ok(Times { bytes: (!archive.is_empty()).then(|| archive.bytes()), intervals, by_keyspace, needs_backup })
     }
 
     pub fn facts(&self) -> Value {
         let interval = |it: &Interval| json!({ "first": shown_time(it.first), "last": shown_time(it.last), "ending": it.ending, "cluster_id": it.cluster });
         let restorable = Vec::from_iter(self.intervals.iter().map(interval));
+        let by_keyspace = self.by_keyspace.iter().map(|(name, own)| (name, Vec::from_iter(own.iter().map(interval))));
+        let by_keyspace = BTreeMap::from_iter(by_keyspace);
         json!(
             self.bytes
-                .map(|bytes| json!({ "bytes": bytes, "restorable": restorable, "needs_backup": self.needs_backup }))
+                .map(|bytes| json!({ "bytes": bytes, "restorable": restorable, "by_keyspace": by_keyspace, "needs_backup": self.needs_backup }))
         )
     }
 
@@ -104,6 +112,12 @@ impl Times {
                 Ending::Gap => outln!("  then a GAP: writes are missing from the archive"),
                 _ => {}
             }
+        }
+        for (keyspace, own) in &self.by_keyspace {
+            let times =
+                Vec::from_iter(own.iter().map(|it| format!("{} to {}", shown_time(it.first), shown_time(it.last))));
+            let times = if times.is_empty() { "none".into() } else { times.join(", ") };
+            outln!("times with a backup that covers keyspace {keyspace}: {times}");
         }
         if self.needs_backup {
             outln!("the newest writes cannot be restored until a new backup is made: run `kula backup create`");

@@ -9,7 +9,7 @@ use crate::{
 };
 use kula_backup::{Backup, BackupError, BackupName, Repository, Tenure};
 use kula_operator::codes;
-use kula_types::{ClusterId, Timestamp};
+use kula_types::{ClusterId, Name, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A store, and the clusters that have backups in it.
@@ -46,18 +46,19 @@ pub fn to_verify(repository: &Repository, of: &OfBackup) -> Result<Backup, Failu
     Ok(backup)
 }
 
-/// The source of a restore: a backup, or with a time a backup and the archive after it.
+/// The source of a restore: a backup, or with a time a backup and the archive after it. `keyspace` is that of `--table`.
 pub fn to_restore(
     client: &Client,
     repository: &Repository,
     of: &OfBackup,
     time: Option<Timestamp>,
+    keyspace: Option<&Name>,
     global: &Global,
 ) -> Result<Backup, Failure> {
     let backup = match (named(repository, of)?, time) {
         (Some(backup), None) => backup,
         (Some(backup), Some(time)) => repository.at_time(time, Some(backup))?,
-        (None, _) => Store::read(repository)?.by_default(client, of, time, global)?,
+        (None, _) => Store::read(repository)?.by_default(client, of, time, keyspace, global)?,
     };
     backup.cut().zip(time).into_iter().for_each(|(cut, time)| archive::warn_if_early(cut, time));
     Ok(backup)
@@ -131,6 +132,7 @@ impl<'a> Store<'a> {
         client: &Client,
         of: &OfBackup,
         time: Option<Timestamp>,
+        keyspace: Option<&Name>,
         global: &Global,
     ) -> Result<Backup, Failure> {
         let ring = client.expect("GET", "/v1/ring", &[], b"")?.json(&client.at)?;
@@ -143,7 +145,7 @@ impl<'a> Store<'a> {
             Some(time) => {
                 let archive = self.repository.archive()?.of_cluster(cluster);
                 let archived = archive.clusters();
-                (self.repository.at_time_in(archive, time, None)?, Some(archived))
+                (self.repository.at_time_in(archive, time, None, keyspace)?, Some(archived))
             }
         };
         let is_empty_by_default = backup.bytes() == 0 && time.is_none() && of.cluster.is_none();

@@ -74,7 +74,7 @@ pub fn run(command: &cli::Backup, global: &Global) -> Result<Verdict, Failure> {
         cli::Backup::Restore { of, time, table: Some(name), target, accept_loss, wait, .. } => {
             let (request, client) = (table::request(name, target.as_deref(), *accept_loss)?, client(global)?);
             let repository = store::open(&of.from, &of.store)?;
-            let chosen = choice::to_restore(&client, &repository, of, *time, global)?;
+            let chosen = choice::to_restore(&client, &repository, of, *time, Some(&request.keyspace), global)?;
             let sources = chosen.cut().map(|_| chosen.source_set());
             let backup = Some((repository.access.clone(), chosen.name));
             table::restore(&client, &TableRequest { backup, sources, ..request }, *wait, global)
@@ -82,7 +82,8 @@ pub fn run(command: &cli::Backup, global: &Global) -> Result<Verdict, Failure> {
         cli::Backup::Restore { of, time, table: None, accept_loss, skip_verify, wait, .. } => {
             let (client, repository) = (&client(global)?, &store::open(&of.from, &of.store)?);
             let restore = whole::Restore { client, repository, accepts_loss: *accept_loss, wait: *wait, global };
-            restore.run(choice::to_restore(client, repository, of, *time, global)?, *skip_verify && time.is_none())
+            restore
+                .run(choice::to_restore(client, repository, of, *time, None, global)?, *skip_verify && time.is_none())
         }
     }
 }
@@ -146,6 +147,10 @@ pub fn verify(repository: &Repository, backup: &Backup) -> Result<(), Failure> {
     }
     match backup.gaps().len() {
         0 => errln!("note: backup {} can still be restored, from the other copies", backup.name),
+        count if backup.fills_cluster() => errln!(
+            "note: the strict keyspaces of backup {} can still be restored (short ranges of sloppy ones: {count})",
+            backup.name
+        ),
         count => errln!("note: backup {} can be restored only with --accept-loss (short ranges: {count})", backup.name),
     }
     outcome::print_some(others, |finding| format!("also {}: {finding}", finding.code().code));
@@ -175,6 +180,8 @@ fn list(repository: &Repository, global: &Global) -> Result<Verdict, Failure> {
         let counts = backup["parts"].as_array().zip(backup["absent"].as_array());
         let nodes =
             counts.map_or("-".into(), |(parts, absent)| format!("{} of {}", parts.len(), parts.len() + absent.len()));
+        let not_covered = backup["coverage"]["not_covered"].as_array().into_iter().flatten().filter_map(Value::as_str);
+        let not_covered = Vec::from_iter(not_covered).join(",");
         vec![
             text("backup"),
             text("state"),
@@ -183,9 +190,10 @@ fn list(repository: &Repository, global: &Global) -> Result<Verdict, Failure> {
             size("bytes"),
             size("sent_bytes"),
             format!("{:.8}", text("cluster_id")),
+            if not_covered.is_empty() { "-".into() } else { not_covered },
         ]
     };
-    let titles = ["BACKUP", "STATE", "CLUSTER", "NODES", "SIZE", "SENT", "CLUSTER ID"];
+    let titles = ["BACKUP", "STATE", "CLUSTER", "NODES", "SIZE", "SENT", "CLUSTER ID", "NOT COVERED"];
     let times = archive::Times::of(repository)?;
     match global.output {
         Output::Json => outln!("{}", json!({ "backups": backups, "archive": times.facts() })),

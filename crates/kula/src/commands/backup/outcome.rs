@@ -20,6 +20,7 @@ pub fn of_backup(backup: &Backup, done: &str, mut facts: Value, global: &Global)
         json!(manifest).as_object().into_iter().flatten().for_each(|(key, value)| facts[key] = value.clone());
         (facts["backup"], facts["gaps"]) = (json!(name), json!(gaps));
         (facts["cluster_id"], facts["table_count"]) = (json!(backup.cluster()), json!(backup.table_count()));
+        facts["not_covered"] = json!(backup.not_covered());
         add_times(backup.cut(), &mut facts);
         outln!("{facts}");
     } else {
@@ -31,13 +32,23 @@ pub fn of_backup(backup: &Backup, done: &str, mut facts: Value, global: &Global)
             "all that could be read is restored"
         } else if !gaps.is_empty() && gaps.iter().all(Gap::is_of_archive) {
             "restore the other tables one by one with --table; with --accept-loss these get what the backup and the archive have"
+        } else if backup.fills_cluster() {
+            "the strict keyspaces are complete, and can be restored; for these sloppy ones, bring the nodes back and make a new backup"
         } else {
-            "bring these nodes back and make a new backup, or choose another with --backup; a restore with --accept-loss gives the rest"
+            "bring these nodes back and make a new backup, or choose another with --backup; a restore with --accept-loss gives the rest, and --table any other table"
         };
         of_gaps(&gaps, next);
     }
     if gaps.is_empty() {
         of_unread(&manifest.absent);
+    }
+    for keyspace in backup.noted() {
+        let why = if kula_operator::SYSTEM_KEYSPACES.contains(&keyspace.as_str()) {
+            "it holds only the nodes' own records, such as traces and unfinished batches"
+        } else {
+            "it is sloppy and looks unused, but a write that only the absent nodes have would be missing"
+        };
+        errln!("note: keyspace {keyspace} is not covered: {why}");
     }
     if manifest.bytes == 0 && backup.cut().is_none() {
         errln!("WARNING: backup {name} holds NO DATA, only the schema and the roles");

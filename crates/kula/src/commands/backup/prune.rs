@@ -90,6 +90,13 @@ fn run(
     for name in &pruned.spared {
         errln!("note: {name} stays, because its cluster has too few newer backups that can be restored");
     }
+    for (keyspace, names) in &pruned.kept_for {
+        errln!(
+            "note: older backups stay, with the archive since then, because too few newer ones cover keyspace {keyspace} (backups: {}, the oldest is {})",
+            names.len(),
+            names[0]
+        );
+    }
     warn_of_last(&pruned.last, if is_dry { "is" } else { "was" });
     if global.output == Output::Json {
         let mut facts = json!(pruned);

@@ -60,7 +60,7 @@ impl Restore<'_> {
     }
 
     fn may_restore(&self, backup: &Backup) -> bool {
-        self.accepts_loss || backup.gaps().is_empty()
+        self.accepts_loss || backup.fills_cluster()
     }
 
     /// Has the members look for damage, and leaves it out of `backup`.
