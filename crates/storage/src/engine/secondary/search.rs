@@ -166,7 +166,8 @@ impl IndexRead {
             memory::first(self.full_runs.iter().map(|run| &**run), ranges, (after, *through), *count_max);
         let mut lists: Vec<(VecDeque<DecoratedKey>, Option<Matches>)> =
             vec![(self.in_open_runs.clone().into(), None), (in_full_runs.into(), None)];
-        lists.extend(self.sources().map(|source| (VecDeque::new(), Some(Matches::new(source, ranges, &self.span)))));
+        let mut unopened = Vec::from_iter(self.sources());
+        unopened.sort_by_key(|source| std::cmp::Reverse(source.sstable.meta().first));
         let (mut keys, mut bytes) = (Vec::new(), 0);
         while keys.len() < self.span.count_max && bytes < limits::RANGE_BYTES_MAX {
             for (ready, matches) in &mut lists {
@@ -175,7 +176,15 @@ impl IndexRead {
                 }
             }
             lists.retain(|(ready, _)| !ready.is_empty());
-            let Some(least) = lists.iter().filter_map(|(ready, _)| ready.front()).min().cloned() else {
+            let least = lists.iter().filter_map(|(ready, _)| ready.front()).min().cloned();
+            // A page that fills early in a long span leaves the SSTables of later tokens unread.
+            let is_due =
+                |next: &mut Source| least.as_ref().is_none_or(|least| next.sstable.meta().first <= least.token);
+            if let Some(source) = unopened.pop_if(is_due) {
+                lists.push((VecDeque::new(), Some(Matches::new(source, ranges, &self.span))));
+                continue;
+            }
+            let Some(least) = least else {
                 return Ok((keys, false));
             };
             lists.iter_mut().for_each(|(ready, _)| drop(ready.pop_front_if(|key| *key == least)));
