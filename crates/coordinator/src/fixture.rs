@@ -429,6 +429,7 @@ impl Coordinator {
             table,
             from: ScanPosition::From(Token::MIN),
             through: Token::MAX,
+            is_of_own_copy: false,
             rows_max: 100,
             rows_of_partition_max: 100,
             bytes_max: 1 << 20,

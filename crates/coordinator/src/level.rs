@@ -84,14 +84,10 @@ impl Level {
         }
     }
 
-    /// Number of owners, out of the `owners` that count, such that any choice of them meets the level.
-    pub fn need_of_any(&self, owners: u32) -> u32 {
-        let spare = |demand: &Demand| count(demand.owners.len()).saturating_sub(demand.need);
-        match self.sets.iter().flatten().map(spare).min() {
-            None => self.need,
-            // A data centre without a copy has no owner that counts, and still needs one.
-            Some(spare) => owners.saturating_sub(spare).max(self.need),
-        }
+    /// Sets of the key's `owners`, each with the number of them that must serve. The level is met if all of these are.
+    pub fn demands<'a>(&'a self, owners: &'a [NodeId]) -> impl Iterator<Item = (&'a [NodeId], u32)> {
+        let of_all = self.sets.iter().all(Vec::is_empty).then_some((owners, self.need));
+        self.sets.iter().flatten().map(|demand| (&demand.owners[..], demand.need)).chain(of_all)
     }
 
     /// Whether the answer of an owner helps to meet the level. At local levels that of another data centre does not.
@@ -207,7 +203,7 @@ mod tests {
         assert!(is_met(&grows, &[1, 3]) && !is_met(&grows, &[1]) && !is_met(&grows, &[2, 3]));
         let shrinks = level(Consistency::All, &[1, 2, 3], &[2]);
         assert!(is_met(&shrinks, &[1, 2, 3]) && !is_met(&shrinks, &[2, 3]));
-        assert_eq!((one_moves.need_of_any(4), grows.need_of_any(3), shrinks.need_of_any(3)), (3, 3, 3));
+        assert!(grows.demands(&[]).eq([(&nodes(&[1])[..], 1), (&nodes(&[1, 2, 3])[..], 2)]));
         assert!(one_moves.meets_itself(4) && !level(Consistency::One, &[1, 2, 3], &[1, 2, 4]).meets_itself(4));
     }
 }

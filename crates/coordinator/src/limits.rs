@@ -78,14 +78,21 @@ pub const SCAN_ANSWER_BYTES_MAX: usize = 8 << 20;
 pub const CONTEXT_DOT_BYTES: usize = 4;
 /// Open scans of a coordinator. Each may hold a page and R answers. Further ones are refused.
 pub const SCANS_MAX: usize = 8;
-/// Bytes requested from one owner of each run of a scan, for all runs together.
+/// Bytes of one copy of the rows that a scan expects in a window, and the most that it asks one node for.
 pub const SCAN_BYTES_MAX: usize = 1 << 20;
 /// Partitions in one request of a scan, deleted ones included. A storage shard reads no more.
 pub const SCAN_PARTITIONS_MAX: usize = 1_024;
-/// Runs of a scan that are read at the same time, so that a small table with many owners needs few round trips.
+/// Runs of a window that are asked for one by one. Bounds the open requests.
 pub const SCAN_RUNS_MAX: usize = 16;
-/// Ring partitions of one run. Bounds the time in which finding their owners delays other requests. The default ring
-/// has as many partitions.
+/// Growth of a node's questions, in runs, with each answer after a failure. Six answers lead back to the largest ring.
+pub(crate) const SCAN_RUNS_GROWTH: usize = 8;
+/// Partitions that tell the density of a table to within about a fifth.
+pub(crate) const SCAN_SAMPLE_MIN: usize = 32;
+/// Bytes of rows in memory that a scan may read in vain to save one request: a few small rows.
+pub(crate) const SCAN_REQUEST_BYTES: usize = 2 << 10;
+/// Pairs of a replication and a level whose layout a coordinator keeps, at up to about 150 bytes for each run.
+pub(crate) const SCAN_LAYOUTS_MAX: usize = 16;
+#[deprecated = "a run has any number of ring partitions"]
 pub const SCAN_RUN_PARTITIONS_MAX: usize = 256;
 /// Wait for an owner's page of a scan before another owner is asked as well. Pages take longer than reads, so the
 /// latencies of reads say nothing about them.

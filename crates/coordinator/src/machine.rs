@@ -14,7 +14,7 @@ use crate::{
     messages::{IndexSearch, KeyRead, KeyWrite, KeysScan, RowsScan},
     mint::Minter,
     read::Line,
-    scan::Scanning,
+    scan::{Layouts, Scanning},
     speed::Speeds,
     turn::{Pending, Turn},
 };
@@ -48,6 +48,7 @@ pub struct Machine {
     bounds: Bounds,
     speeds: Speeds,
     line: Line,
+    layouts: Layouts,
     sibling_log_at: Mono,
     pull_ring_at: Mono,
 }
@@ -122,6 +123,7 @@ impl Machine {
             stragglers_bytes: 0,
             scans: 0,
             line: Line::default(),
+            layouts: Layouts::default(),
             barrier: None,
             bounds: Bounds::default(),
             speeds: Speeds::new(RetryBudget::default()),
@@ -346,6 +348,7 @@ impl Machine {
             minter,
             speeds,
             line: &mut self.line,
+            layouts: &mut self.layouts,
             request,
             has_room_to_wait,
             effects,

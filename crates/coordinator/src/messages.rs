@@ -364,6 +364,8 @@ pub struct RowsScan {
     /// As in `KeyWrite`. At the deadline the page ends with what was found.
     pub deadline: Mono,
     pub tombstones: Tombstones,
+    /// Whether this node's data is listed as it is, leftovers included. The level then holds only for wide partitions.
+    pub is_of_own_copy: bool,
     pub reply: Reply<Result<Counted<ScanRowsAnswer>, CoordinatorError>>,
 }
 
@@ -386,6 +388,7 @@ impl RowsScan {
             rows_of_partition_max: usize::MAX,
             bytes_max: usize::MAX,
             has_statics: false,
+            is_of_own_copy: false,
             consistency,
             deadline,
             tombstones: Tombstones::Dropped,

@@ -57,6 +57,7 @@ pub(crate) struct Turn<'a, 'v> {
     pub minter: &'a mut Minter,
     pub speeds: &'a mut Speeds,
     pub line: &'a mut crate::read::Line,
+    pub layouts: &'a mut crate::scan::Layouts,
     pub request: u64,
     /// Whether the request may wait for the clock's lease. Half of the places stay free for requests that need none.
     pub has_room_to_wait: bool,

@@ -108,6 +108,7 @@ impl World {
             table: wide_table(),
             from,
             through: Token::MAX,
+            is_of_own_copy: false,
             rows_max,
             rows_of_partition_max: usize::MAX,
             bytes_max: 1 << 20,

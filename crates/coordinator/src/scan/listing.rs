@@ -1,6 +1,6 @@
 //! The page that a scan is filling: keys with their values, rows, or candidates. A partition's rows may span several pages.
 
-use super::candidates::Candidates;
+use super::{candidates::Candidates, window::Room};
 use crate::{
     error::CoordinatorError,
     events::{Effect, Times},
@@ -73,7 +73,11 @@ impl Listing {
     ) -> OfferOutcome {
         match self {
             Listing::Keys(keys) => keys.take(id, partition, is_apart, table, now),
-            Listing::Candidates(_) => unreachable!("a search takes no page of partitions"),
+            Listing::Candidates(candidates) if candidates.is_full() => OfferOutcome::Full,
+            Listing::Candidates(candidates) => {
+                candidates.add(id);
+                OfferOutcome::Yes
+            }
             Listing::Rows(rows) if rows.is_full() => OfferOutcome::Full,
             Listing::Rows(_) if is_apart => OfferOutcome::Apart,
             Listing::Rows(rows) => rows.take(id, partition, now),
@@ -86,6 +90,17 @@ impl Listing {
             Listing::Keys(keys) => keys.entries.len() >= keys.limit,
             Listing::Rows(rows) => rows.is_full(),
             Listing::Candidates(candidates) => candidates.is_full(),
+        }
+    }
+
+    pub fn room(&self) -> Room {
+        match self {
+            Listing::Keys(keys) => Room {
+                rows: keys.limit - keys.entries.len(),
+                bytes: limits::SCAN_ANSWER_BYTES_MAX.saturating_sub(keys.bytes),
+            },
+            Listing::Rows(rows) => Room { rows: rows.rows_left, bytes: rows.bytes_left },
+            Listing::Candidates(candidates) => Room { rows: candidates.wanted(), bytes: limits::SCAN_BYTES_MAX },
         }
     }
 

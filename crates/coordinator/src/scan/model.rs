@@ -3,11 +3,18 @@
 //! between the pages. The pages of level R, R + W > N, laid one behind the other, show every key that stands still exactly
 //! once and as it is, in the order of (token, key), and nothing that is deleted.
 
-use super::run::join_pages;
+use super::{
+    costs::Shape,
+    cover::Cover,
+    layout::Layout,
+    page::Mark,
+    window::{Density, Kind, Window},
+};
 use crate::{
     error::CoordinatorError,
-    fixture::{Coordinator, Double, Sent, Shown, answered, delete, list, node, put, ring, shown, table},
-    machine::{Effect, Event, ReplicaAnswer, Tag},
+    fixture::{Coordinator, Double, Sent, Shown, answered, delete, key, list, node, put, ring, shown, table},
+    level::LevelRule,
+    machine::{Effect, Event, ReplicaAnswer, Tag, View},
     messages::ScanAnswer,
 };
 use kula_lattice::{Join, Mutation, Partition};
@@ -16,7 +23,8 @@ use kula_replica::{RangePage, ReplicaError, ReplicaOp};
 use kula_types::{Consistency, DecoratedKey, Mono, Overload, PartitionKey, Timestamp, Token};
 use proptest::prelude::*;
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    sync::Arc,
     time::Duration,
 };
 
@@ -35,7 +43,7 @@ impl Entropy {
 struct World {
     table: &'static str,
     nodes: usize,
-    rf: u32,
+    shape: Shape,
     /// Mints writes; scans nothing.
     writer: Coordinator,
     scanner: Coordinator,
@@ -51,13 +59,22 @@ type Listed = Vec<(DecoratedKey, Shown)>;
 
 impl World {
     fn new(table: &'static str, nodes: usize, rf: u32, read_by: u8, seed: u64) -> Self {
-        let coordinator = |me, actor| Coordinator::new(me, actor, 0, ring(1, nodes, rf, ReadRepair::Blocking));
-        let owners = usize::try_from(rf).unwrap().min(nodes);
+        World::of_shape(
+            table,
+            Shape { nodes, racks: nodes, datacentres: 1, partitions: 8, rf, moves: false },
+            read_by,
+            seed,
+        )
+    }
+
+    fn of_shape(table: &'static str, shape: Shape, read_by: u8, seed: u64) -> Self {
+        let (nodes, coordinator) = (shape.nodes, |me, actor| Coordinator::new(me, actor, 0, shape.ring(1)));
+        let owners = usize::try_from(shape.rf).unwrap().min(nodes);
         let read_by = read_by.clamp(1, u8::try_from(owners).unwrap());
         World {
             table,
             nodes,
-            rf,
+            shape,
             writer: coordinator(1, 1),
             scanner: coordinator(1, 2),
             replicas: (0..nodes).map(|_| Double::default()).collect(),
@@ -111,12 +128,29 @@ impl World {
         shown.filter(|(_, shown)| !shown.values.is_empty()).collect()
     }
 
+    /// Gives nodes rows of ranges that they do not own, and lets some find a partition wide.
+    fn litter(&mut self) {
+        let (table, ring) = (table(self.table), &self.scanner.ring);
+        let Some(row) = self.replicas.iter().find_map(|replica| replica.partitions.values().next().cloned()) else {
+            return;
+        };
+        for _ in 0..self.entropy.roll(60) {
+            let (at, key) = (self.entropy.roll(self.nodes), key(&format!("key-{}", self.entropy.roll(2 * KEYS))));
+            if self.entropy.roll(4) == 0 {
+                self.replicas[at].wide.insert(key.clone());
+            }
+            if !ring.owners(ring.settings(&table.keyspace).unwrap(), ring.token(&key)).owners.contains(&node(at + 1)) {
+                self.replicas[at].partitions.insert((table.id, key), row.clone());
+            }
+        }
+    }
+
     fn heal(&mut self) {
         self.scanner.unreachable.clear();
         for replica in &mut self.replicas {
             (replica.ring_version, replica.page_max) = (Some(self.version), Some(1 + self.entropy.roll(6)));
         }
-        self.scanner.ring = ring(self.version, self.nodes, self.rf, ReadRepair::Blocking);
+        self.scanner.ring = self.shape.ring(self.version);
     }
 
     /// Something that may go wrong before a page.
@@ -181,7 +215,7 @@ impl World {
                     Vec::new()
                 }
                 22 => {
-                    self.scanner.ring = ring(self.version, self.nodes, self.rf, ReadRepair::Blocking);
+                    self.scanner.ring = self.shape.ring(self.version);
                     Vec::new()
                 }
                 _ => Vec::new(),
@@ -253,6 +287,7 @@ fn check(mut world: World, writes: usize, limit: u32, changes: usize) -> Result<
         world.write(key);
     }
     let truth = world.truth();
+    world.litter();
     world.heal();
     let (shown, changed) = world.walk(limit, changes);
     let in_order = shown.is_sorted_by(|(left, _), (right, _)| left < right);
@@ -265,11 +300,30 @@ fn check(mut world: World, writes: usize, limit: u32, changes: usize) -> Result<
     Ok(())
 }
 
+/// The keys that are settled when each owner of the whole ring has sent one page.
+fn join_pages(pages: Vec<RangePage>) -> RangePage {
+    let (ring, schema, me) = (&ring(1, pages.len(), 3, ReadRepair::Off), &crate::fixture::schema(), node(1));
+    let rule = LevelRule { ring, me, settings: ring.keyspaces.values().next().unwrap(), consistency: Consistency::All };
+    let view = View { now: Mono::default(), wall: Timestamp::MIN, me, ring, schema, reaches: &|_| true };
+    let window = Window { from: Mark::before(Token::MIN), through: Token::MAX, kind: Kind::ByNode };
+    let mut cover = Cover::new(Arc::new(Layout::new(rule).unwrap()), window.from.key(), Token::MAX, Duration::ZERO);
+    let mut ready = VecDeque::new();
+    for (ask, page) in cover.plan(&view, &window).into_iter().zip(pages) {
+        let question = cover.open(Tag { request: 0, owner: ask.number, attempt: 0 }).unwrap();
+        cover.told(question, page.into(), &mut Density::default());
+        cover.settle(false, &mut ready);
+    }
+    let resume = (!cover.is_settled_through(Token::MAX)).then(|| cover.settled.key());
+    RangePage { rows: ready.into_iter().map(|entry| (entry.id, entry.partition)).collect(), resume, rest: None }
+}
+
 proptest! {
     // Promise: P3, R26
     #[test]
     fn pages_show_each_key_once_as_its_owners_together_know_it(
-        nodes in 1usize..7,
+        nodes in prop_oneof![1usize..7, 7usize..17],
+        racks in 1usize..5,
+        partitions in prop_oneof![Just(16), Just(64)],
         rf in 1u32..4,
         read_by in 1u8..4,
         causal in any::<bool>(),
@@ -279,7 +333,8 @@ proptest! {
         seed in any::<u64>(),
     ) {
         let table = if causal { "default" } else { "lww" };
-        check(World::new(table, nodes, rf, read_by, seed), writes, limit, changes)?;
+        let shape = Shape { nodes, racks, datacentres: 1, partitions, rf, moves: false };
+        check(World::of_shape(table, shape, read_by, seed), writes, limit, changes)?;
     }
 
     /// However rows are spread over pages of owners, what is joined is their join up to where all of them looked.
@@ -314,6 +369,35 @@ proptest! {
         let joined = join_pages(pages);
         prop_assert_eq!(joined.resume, least);
         prop_assert_eq!(joined.rows, wanted.into_iter().collect::<Vec<_>>());
+    }
+}
+
+#[test]
+fn a_listing_at_all_repairs_each_owner_and_spreads_no_leftover() {
+    for seed in 0..10 {
+        let shape = Shape { nodes: 9, racks: 2, datacentres: 1, partitions: 64, rf: 3, moves: false };
+        let mut world = World::of_shape("lww", shape, 3, seed);
+        (0..2 * KEYS).for_each(|key| world.write(key % KEYS));
+        let (truth, table) = (world.truth(), table("lww"));
+        world.litter();
+        let scan = crate::KeysScan { consistency: Consistency::All, ..list("lww", 1_000) };
+        let (mut effects, mut network) = (world.scanner.scan(scan).1, Vec::new());
+        while take(effects, &mut network).map(|page| assert_eq!(page.unwrap().entries.len(), truth.len())).is_none() {
+            let Sent { to, tag, fence, op } = network.swap_remove(world.entropy.roll(network.len()));
+            let at = (0..shape.nodes).find(|index| node(index + 1) == to).unwrap();
+            effects =
+                world.scanner.step(Event::Replied { tag, answer: answered(world.replicas[at].serve(fence, &op)) });
+        }
+        let (ring, now) = (&world.scanner.ring, Timestamp::from_micros(world.scanner.wall).unwrap());
+        for (id, wanted) in truth {
+            let owners = ring.owners(ring.settings(&table.keyspace).unwrap(), id.token).owners;
+            for at in (0..shape.nodes).filter(|at| owners.contains(&node(at + 1))) {
+                assert_eq!(
+                    shown(&world.replicas[at].partitions[&(table.id, id.key.clone())], &table, now, false),
+                    wanted
+                );
+            }
+        }
     }
 }
 
