@@ -181,7 +181,7 @@ impl ClusterActor {
         if self.shared.parts.operator.is_serving() {
             self.shared.parts.gossip.announce(FactKey::CQL, Bytes::copy_from_slice(&self.port.to_le_bytes()));
             self.publish(ctx);
-            self.search_batches_after(limits::BATCH_SEARCH_FIRST, ctx);
+            self.search_batches(true, ctx);
             self.free_claims_after(limits::BATCH_SEARCH_FIRST, ctx);
         } else {
             ctx.run_later(limits::READY_CHECK_EVERY, Self::announce);
@@ -208,7 +208,8 @@ impl ClusterActor {
     }
 
     /// Searches the log of batches after a pause. The pauses differ, so that nodes seldom search at once.
-    fn search_batches_after(&mut self, pause: Duration, ctx: &mut KulaContext<Self>) {
+    fn search_batches(&mut self, is_first: bool, ctx: &mut KulaContext<Self>) {
+        let pause = if is_first { limits::BATCH_SEARCH_FIRST } else { limits::BATCH_SEARCH_EVERY };
         let shared = self.shared.clone();
         let search = async move {
             tokio::time::sleep(pause.mul_f64(0.5 + shared.parts.entropy.roll())).await;
@@ -216,11 +217,9 @@ impl ClusterActor {
                 return;
             }
             let connection = Connection::new(shared);
-            unfinished::finish_logged_batches(Cluster::internal(&connection, Consistency::LocalQuorum)).await;
+            unfinished::finish_logged_batches(Cluster::internal(&connection, Consistency::LocalQuorum), is_first).await;
         };
-        ctx.spawn(
-            search.into_actor(self).map(|(), actor, ctx| actor.search_batches_after(limits::BATCH_SEARCH_EVERY, ctx)),
-        );
+        ctx.spawn(search.into_actor(self).map(|(), actor, ctx| actor.search_batches(false, ctx)));
     }
 }
 

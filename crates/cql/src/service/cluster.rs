@@ -174,6 +174,30 @@ impl<'a> Cluster<'a> {
         self.send(self.coordinators().config().read_timeout, send).await
     }
 
+    /// A page of a scan. `is_of_own_copy` is as in `RowsScan`.
+    pub(super) async fn list_rows(
+        &self,
+        table: &Arc<Table>,
+        scan: RowScan,
+        is_of_own_copy: bool,
+    ) -> Result<ScanRowsAnswer, ErrorMessage> {
+        let RowScan { from, through, rows_max, rows_of_partition_max, bytes_max, has_statics } = scan;
+        let send = |deadline, reply| {
+            let mut scan = RowsScan::new(table.clone(), from, through, self.level, deadline, reply);
+            (scan.rows_max, scan.rows_of_partition_max) = (rows_max, rows_of_partition_max);
+            (scan.bytes_max, scan.has_statics) = (bytes_max, has_statics);
+            (scan.tombstones, scan.is_of_own_copy) = (self.tombstones(), is_of_own_copy);
+            self.coordinators().list_rows(scan);
+        };
+        let _turn = self.turn_to_scan().await?;
+        let answer = self.read(send).await.map(|answer| self.count(answer));
+        if let Some(trace) = self.trace {
+            trace.note("scan", table, answer.as_ref().map(|answer| (answer.timing, &[][..])));
+        }
+        let answer = answer.map_err(|failure| self.failed(&failure))?;
+        Ok(ScanRowsAnswer { visible_at: self.visible_at(answer.visible_at), ..answer })
+    }
+
     async fn turn_to_scan(&self) -> Result<SemaphorePermit<'a>, ErrorMessage> {
         self.turn_among(&self.connection.shared.scans).await
     }
@@ -284,21 +308,7 @@ impl Reader for Cluster<'_> {
     }
 
     async fn scan_rows(&self, table: &Arc<Table>, scan: RowScan) -> Result<ScanRowsAnswer, ErrorMessage> {
-        let RowScan { from, through, rows_max, rows_of_partition_max, bytes_max, has_statics } = scan;
-        let send = |deadline, reply| {
-            let mut scan = RowsScan::new(table.clone(), from, through, self.level, deadline, reply);
-            (scan.rows_max, scan.rows_of_partition_max) = (rows_max, rows_of_partition_max);
-            (scan.bytes_max, scan.has_statics) = (bytes_max, has_statics);
-            scan.tombstones = self.tombstones();
-            self.coordinators().list_rows(scan);
-        };
-        let _turn = self.turn_to_scan().await?;
-        let answer = self.read(send).await.map(|answer| self.count(answer));
-        if let Some(trace) = self.trace {
-            trace.note("scan", table, answer.as_ref().map(|answer| (answer.timing, &[][..])));
-        }
-        let answer = answer.map_err(|failure| self.failed(&failure))?;
-        Ok(ScanRowsAnswer { visible_at: self.visible_at(answer.visible_at), ..answer })
+        self.list_rows(table, scan, false).await
     }
 
     fn has_fallbacks(&self, table: &definitions::Table) -> bool {

@@ -40,8 +40,6 @@ pub const BATCH_SEARCH_EVERY: Duration = Duration::from_secs(30);
 pub const BATCH_SEARCH_FIRST: Duration = Duration::from_secs(2);
 /// Unreadable ranges of the batch log that one warning names. It counts the others.
 pub const UNREAD_RANGES_NAMED_MAX: usize = 8;
-/// Ranges of the batch log that are searched at once after a scan of the whole has failed.
-pub const BATCH_RANGES_AT_ONCE: usize = 4;
 
 const _: () = assert!(PREPARED_TEXT_BYTES_MAX * PLAN_BYTES_PER_TEXT_BYTE <= PREPARED_BYTES_MAX / 8);
 

@@ -1,56 +1,87 @@
 //! The search of the batch log for batches that their coordinators left unfinished.
+//!
+//! A stored record is on one of any quorum of its replicas. So each node looks through its own copy of the log, and asks other
+//! nodes only about the old records that it finds there.
 
-use super::{cluster::Cluster, failure::Failure, limits};
+use super::{cluster::Cluster, failure::Failure, limits, topology::announced_port};
 use crate::{
     batch_log::{self, BatchError, Record},
     protocol::{ErrorKind, ErrorMessage},
-    select::{Reader, RowScan},
+    select::RowScan,
 };
-use futures::{StreamExt, stream};
 use kula_coordinator::{CoordinatorError, ScanPosition, limits::ROWS_ANSWER_BYTES_MAX};
+use kula_placement::{Level, RingNode};
 use kula_schema::Table;
 use kula_types::{PartitionKey, Token};
 use slog::{info, warn};
 use std::{ops::RangeInclusive, sync::Arc};
 
-/// Carries out the old batches in all ranges of the log that can be read, and warns of the other ranges.
-pub(crate) async fn finish_logged_batches(cluster: Cluster<'_>) {
+type Tokens = RangeInclusive<Token>;
+
+/// The data that a search reads.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Copies {
+    Own,
+    Quorum,
+}
+
+/// Carries out the old batches that this node has a record of, and warns of its ranges that cannot be read.
+pub(crate) async fn finish_logged_batches(cluster: Cluster<'_>, is_first: bool) {
     let Some(log) = cluster.coordinators().schema().load().batch_log() else { return };
-    let Err(cause) = search(cluster, &log, Token::MIN..=Token::MAX).await else { return };
     let (shared, ring) = (&cluster.connection.shared, cluster.coordinators().ring().load());
+    let (membership, reaches) = (shared.parts.gossip.membership().load(), |node| cluster.coordinators().reaches(node));
+    // A node without a CQL port does not search, so the others read the whole log for it.
+    let needs_help = |node: &RingNode| {
+        node.weight > 0 && reaches(node.id) && membership.get(node.id).and_then(announced_port).is_none()
+    };
+    let (all, is_helping) = (Token::MIN..=Token::MAX, ring.nodes.iter().any(needs_help));
+    // Any batch may have waited for a node that has just started.
+    if is_first && !is_helping && search(cluster, &log, all.clone(), Copies::Quorum).await.is_ok() {
+        return;
+    }
+    let copies = if is_helping { Copies::Quorum } else { Copies::Own };
+    let cause = search(cluster, &log, all, copies).await.err();
     // Other causes, such as overload, are not those of one range, and more scans would add to them.
-    if !matches!(
-        cause.kind,
-        ErrorKind::Unavailable { .. } | ErrorKind::ReadTimeout { .. } | ErrorKind::ReadFailure { .. }
-    ) {
+    if let Some(cause) = cause.as_ref().filter(|cause| !is_of_range(cause)) {
         if shared.check_serving().is_ok() {
             warn!(shared.parts.log, "the batch log cannot be read now: {}", cause.text; "event" => "batch_unfinished");
         }
         return;
     }
-    // A page fails as a whole, so only a scan of each range finds the records beside an unreadable one.
-    let segments = (0..ring.facts().partitions).flat_map(|partition| ring.segments(partition));
-    let (ranges, mut unread) = (Vec::from_iter(segments.flat_map(|segment| segment.spans())), Vec::new());
-    let searches = stream::iter(ranges.clone()).map(|range| search(cluster, &log, range));
-    let mut searches = searches.buffered(limits::BATCH_RANGES_AT_ONCE);
-    for range in &ranges {
-        if let Some(Err(_)) = searches.next().await {
-            unread.push(range);
-        }
-        if shared.check_serving().is_err() {
-            return;
+    let is_well = cause.is_none() && ring.nodes.iter().all(|node| reaches(node.id));
+    let Some(settings) = ring.settings(&log.keyspace).filter(|_| !is_well) else { return };
+    let is_served = |node| node == shared.parts.me || ring.node(node).is_some_and(needs_help);
+    let (dc, mut unread) = (ring.node(shared.parts.me).map(|me| me.dc.as_str()), Vec::new());
+    for group in ring.range_groups(settings).into_iter().filter(|group| group.holders.nodes(dc).any(is_served)) {
+        let has_quorum = group.holders.have(Level::Quorum, dc, &reaches);
+        for range in group.ranges.iter().flat_map(|range| range.spans()) {
+            // A scan ends at its first unreadable range, so only one of each range finds the records after that.
+            if !has_quorum || (cause.is_some() && search(cluster, &log, range.clone(), copies).await.is_err()) {
+                unread.push(range);
+            }
+            if shared.check_serving().is_err() {
+                return;
+            }
         }
     }
+    warn_of(cluster, &unread, cause.as_ref().map_or("too few of their replicas are up", |cause| &cause.text));
+}
+
+fn is_of_range(error: &ErrorMessage) -> bool {
+    matches!(error.kind, ErrorKind::Unavailable { .. } | ErrorKind::ReadTimeout { .. } | ErrorKind::ReadFailure { .. })
+}
+
+fn warn_of(cluster: Cluster<'_>, unread: &[Tokens], cause: &str) {
     if !unread.is_empty() {
         let named = unread.iter().take(limits::UNREAD_RANGES_NAMED_MAX);
         let named = Vec::from_iter(named.map(|range| format!("{} to {}", range.start().0, range.end().0))).join(", ");
-        warn!(shared.parts.log,
-            "{} of {} ranges of the batch log cannot be read, among them the tokens {named}; unfinished batches there wait: {}",
-            unread.len(), ranges.len(), cause.text; "event" => "batch_unfinished");
+        warn!(cluster.connection.shared.parts.log,
+            "{} ranges of the batch log cannot be read, among them the tokens {named}; unfinished batches there wait: {cause}",
+            unread.len(); "event" => "batch_unfinished");
     }
 }
 
-async fn search(cluster: Cluster<'_>, log: &Arc<Table>, tokens: RangeInclusive<Token>) -> Result<(), ErrorMessage> {
+async fn search(cluster: Cluster<'_>, log: &Arc<Table>, tokens: Tokens, copies: Copies) -> Result<(), ErrorMessage> {
     const RECORDS_PER_PAGE: usize = 100;
     let mut next = Some(ScanPosition::From(*tokens.start()));
     while let Some(from) = next {
@@ -62,10 +93,14 @@ async fn search(cluster: Cluster<'_>, log: &Arc<Table>, tokens: RangeInclusive<T
             bytes_max: ROWS_ANSWER_BYTES_MAX,
             has_statics: false,
         };
-        let page = cluster.scan_rows(log, scan).await?;
+        let page = cluster.list_rows(log, scan, copies == Copies::Own).await?;
         for entry in &page.entries {
             match batch_log::record_in(log, &entry.partition, page.visible_at) {
-                Some(Ok(record)) if record.is_old(page.visible_at) => finish(cluster, log, &entry.key, record).await,
+                Some(Ok(record)) if record.is_old(page.visible_at) => match copies {
+                    // This node may have missed the clearing. A scan asks it too, so a record that only it has is found again.
+                    Copies::Own => Box::pin(search(cluster, log, entry.token..=entry.token, Copies::Quorum)).await?,
+                    Copies::Quorum => finish(cluster, log, &entry.key, record).await,
+                },
                 Some(Ok(_)) | None => {}
                 Some(Err(error)) => {
                     warn!(cluster.connection.shared.parts.log, "a logged batch cannot be read: {error}";
