@@ -1,4 +1,4 @@
-//! Backups, restores and probes while a rack is down for good.
+//! Backups, restores and other work on a keyspace while nodes are down that it can do without.
 
 use crate::{
     backup::{backup, json_of, store_in, write},
@@ -11,14 +11,33 @@ use crate::{
 use kula_cql::{client::Config, protocol::Consistency};
 use serde_json::json;
 
+fn start(sandboxes: &Sandboxes, count: usize, setting: fn(usize) -> String) -> Cluster<'_> {
+    Cluster::start_by(sandboxes, move |number| {
+        let seeds = Vec::from_iter((1..=count).map(|number| sandboxes.of(number)));
+        let arguments = arguments(number, &seeds, &["--set", &setting(number)]);
+        sandboxes.of(number).command(&Vec::from_iter(arguments.iter().map(String::as_str)))
+    })
+}
+
+#[test]
+fn work_on_a_keyspace_does_not_miss_a_node_of_a_data_centre_without_its_replicas() {
+    let sandboxes = Sandboxes::new("backup_stranger", 3);
+    let mut cluster = start(&sandboxes, 3, |number| format!("node.dc=dc{}", number.div_ceil(2)));
+    let (n1, cql) = (cluster.clients().remove(0), sandboxes.cql(1, Config::default()));
+    script(&cql, "CREATE KEYSPACE a WITH replication = {'class': 'NetworkTopologyStrategy', 'dc1': 1}");
+    script(&cql, "CREATE TABLE a.t (k int PRIMARY KEY, v int); INSERT INTO a.t (k) VALUES (1) USING TIMESTAMP 5");
+    cluster.kill(3);
+    cluster.wait_down(3);
+    let made = json_of(&mut backup(&n1, "create --to", &store_in(&sandboxes.home)));
+    assert_eq!(made["not_covered"], json!(["kv", "system_distributed"]));
+    assert_eq!(["repair a.t", "repair kv.default"].map(|line| run(&mut kula(&n1, line)).0), [Some(0), Some(3)]);
+    script(&cql, "ALTER TABLE a.t DROP v USING TIMESTAMP 9");
+}
+
 #[test]
 fn a_strict_keyspace_is_backed_up_and_restored_without_a_rack_whose_nodes_are_then_replaced() {
     let sandboxes = Sandboxes::new("backup_racks", 5);
-    let seeds = Vec::from_iter((1..=5).map(|number| sandboxes.of(number)));
-    let mut cluster = Cluster::start_by(&sandboxes, |number| {
-        let arguments = arguments(number, &seeds, &["--set", &format!("node.rack=r{}", number % 3)]);
-        sandboxes.of(number).command(&Vec::from_iter(arguments.iter().map(String::as_str)))
-    });
+    let mut cluster = start(&sandboxes, 5, |number| format!("node.rack=r{}", number % 3));
     let (n1, store, rack) = (cluster.clients().remove(0), store_in(&sandboxes.home), [2, 5]);
     let mut cql = sandboxes.cql(1, Config::default());
     cql.options.consistency = Consistency::All;

@@ -86,7 +86,7 @@ pub enum Backup {
         /// The store
         #[arg(long, value_name = "URL")]
         from: String,
-        /// Keep this many complete backups of the cluster, and all that are newer
+        /// Keep this many backups that cover each keyspace, and the newer ones with its data
         #[arg(long, value_name = "N", required_unless_present = "keep_within", value_parser = clap::value_parser!(u32).range(1..))]
         keep_last: Option<u32>,
         /// Keep the backups of this last span, such as 30d

@@ -6,7 +6,7 @@ use kula_actor::Reply;
 use kula_clock::Clock;
 use kula_ring::RingChange;
 use kula_transport::{PeerAnswers, TransportError};
-use kula_types::{NodeId, Overload, TableId, span::millis};
+use kula_types::{NodeId, Overload, Set, TableId, span::millis};
 use kula_wire::{
     Verb,
     verbs::tasks::{self, AskTasks, NodeTasks, Steer, SteerTask, Steered, TaskId, TaskOrder, TaskReport, TaskState},
@@ -106,7 +106,10 @@ impl Operator {
         let task = tasks::StartTask { id, order, target };
         let (reply, own) = Reply::pair();
         self.tasks_actor().tell(super::Start { task: task.clone(), reply })?;
-        let answers = self.ask_every_member(&task, limits::TASK_TIMEOUT, own).await;
+        let mut answers = self.ask_every_member(&task, limits::TASK_TIMEOUT, own).await;
+        if let Some(holders) = table.and_then(|table| self.holders_of(table)) {
+            answers.retain(|node, answer| answer.is_ok() || holders.contains(node));
+        }
         let mut refused = None;
         let started = self.reached(id, answers, |answer| match answer {
             Ok(()) => Reached::Done,
@@ -120,6 +123,13 @@ impl Operator {
             Some(overload) if started.nodes.is_empty() => Err(OperatorError::Overloaded(overload)),
             _ => Ok(started),
         }
+    }
+
+    /// The members whose absence leaves a task on this table undone; None during a transfer, when that may be any.
+    fn holders_of(&self, table: TableId) -> Option<Set<NodeId>> {
+        let crate::Catalog { ring, schema } = self.catalog();
+        let settings = ring.settings(&schema.table(table)?.keyspace).filter(|_| ring.transfer.is_none())?;
+        Some(ring.range_groups(settings).iter().flat_map(|group| group.holders.nodes(None)).collect())
     }
 
     pub fn new_task_id(&self) -> Result<TaskId, OperatorError> {

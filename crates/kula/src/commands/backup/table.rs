@@ -78,7 +78,7 @@ pub(super) fn restore(
     }
     if !absent.is_empty() {
         errln!(
-            "note: {} took no part, and will copy the table from the other replicas",
+            "note: {} took no part, and will copy any ranges of the table from the other replicas",
             absent.join(" and ").escape_debug()
         );
     }
