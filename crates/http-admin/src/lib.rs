@@ -62,7 +62,7 @@ async fn dispatch(front: &Front, route: Route<'_>, request: Request<'_>) -> Resu
         Route::Rates if *method == Method::POST => rates::set(front, request).await,
         Route::Rates => Ok(rates::show(front)),
         Route::Tasks if *method == Method::POST => admin::start_task(front, request).await,
-        Route::Tasks => Ok(answer::json(&front.operator.tasks().await)),
+        Route::Tasks => Ok(answer::json(&front.operator.task_listing().await)),
         Route::Task { task, steer } => admin::steer_task(front, &task, steer).await,
         Route::Upgrade => Ok(answer::json(&front.operator.upgrade())),
         Route::FinalizeUpgrade => admin::finalize_upgrade(front, request.head).await,

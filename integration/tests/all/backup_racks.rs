@@ -30,7 +30,9 @@ fn work_on_a_keyspace_does_not_miss_a_node_of_a_data_centre_without_its_replicas
     cluster.wait_down(3);
     let made = json_of(&mut backup(&n1, "create --to", &store_in(&sandboxes.home)));
     assert_eq!(made["not_covered"], json!(["kv", "system_distributed"]));
-    assert_eq!(["repair a.t", "repair kv.default"].map(|line| run(&mut kula(&n1, line)).0), [Some(0), Some(3)]);
+    let task = json_of(&mut kula(&n1, "repair a.t"))["id"].take();
+    let lines = [format!("task watch {}", task.as_str().unwrap()), "repair kv.default".into()];
+    assert_eq!(lines.map(|line| run(&mut kula(&n1, &line)).0), [Some(0), Some(3)]);
     script(&cql, "ALTER TABLE a.t DROP v USING TIMESTAMP 9");
 }
 

@@ -277,9 +277,10 @@ fn absent(client: &Client, all: &Value, found: &[&Value]) -> Result<Verdict, Fai
     let status = client.expect("GET", "/v1/status", &[], b"")?.json(&client.at)?;
     let silent = list(&all["silent"]);
     let members = list(&status["nodes"]).iter().filter(|node| node["is_member"] == true);
+    let table = found.first().and_then(|task| task["target"].as_str()).unwrap_or_default();
     let mut verdict = Verdict::Ok;
     for node in members.filter_map(|node| node["name"].as_str()) {
-        if found.iter().any(|task| task["node"] == node) {
+        if found.iter().any(|task| task["node"] == node) || list(&all["not_concerned"][table]).contains(&json!(node)) {
             continue;
         }
         let why = if silent.iter().any(|silent| silent == node) { "does not answer" } else { "does not know the task" };

@@ -4,15 +4,20 @@ use crate::{Operator, OperatorError, limits};
 use futures::future::join;
 use kula_actor::Reply;
 use kula_clock::Clock;
+use kula_placement::{Mode, RingNode};
 use kula_ring::RingChange;
 use kula_transport::{PeerAnswers, TransportError};
-use kula_types::{NodeId, Overload, Set, TableId, span::millis};
+use kula_types::{NodeId, Overload, TableId, span::millis};
 use kula_wire::{
     Verb,
     verbs::tasks::{self, AskTasks, NodeTasks, Steer, SteerTask, Steered, TaskId, TaskOrder, TaskReport, TaskState},
 };
 use serde::{Deserialize, Serialize};
-use std::{cmp::Ordering, collections::BTreeMap, time::Duration};
+use std::{
+    cmp::Ordering,
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 /// Prefix of a transfer's task id. The ring version that began the transfer follows it.
 const TRANSFER: &str = "ring-";
@@ -71,6 +76,14 @@ pub struct TaskView {
     pub age_ms: u64,
 }
 
+#[derive(Serialize)]
+struct Listing {
+    #[serde(flatten)]
+    all: Tasks,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    not_concerned: BTreeMap<String, Vec<String>>,
+}
+
 /// The outcome of a command on one node.
 pub(super) enum Reached {
     Done,
@@ -107,9 +120,8 @@ impl Operator {
         let (reply, own) = Reply::pair();
         self.tasks_actor().tell(super::Start { task: task.clone(), reply })?;
         let mut answers = self.ask_every_member(&task, limits::TASK_TIMEOUT, own).await;
-        if let Some(holders) = table.and_then(|table| self.holders_of(table)) {
-            answers.retain(|node, answer| answer.is_ok() || holders.contains(node));
-        }
+        let others = self.without_data_of(&task.target);
+        answers.retain(|node, answer| answer.is_ok() || !others.contains(node));
         let mut refused = None;
         let started = self.reached(id, answers, |answer| match answer {
             Ok(()) => Reached::Done,
@@ -125,11 +137,24 @@ impl Operator {
         }
     }
 
-    /// The members whose absence leaves a task on this table undone; None during a transfer, when that may be any.
-    fn holders_of(&self, table: TableId) -> Option<Set<NodeId>> {
-        let crate::Catalog { ring, schema } = self.catalog();
-        let settings = ring.settings(&schema.table(table)?.keyspace).filter(|_| ring.transfer.is_none())?;
-        Some(ring.range_groups(settings).iter().flat_map(|group| group.holders.nodes(None)).collect())
+    /// The members that cannot hold data of `keyspace.table`, so that a task on it is whole without them. During a transfer any can.
+    fn without_data_of(&self, table: &str) -> Vec<NodeId> {
+        let ring = self.parts().ring.load();
+        let settings = table.split_once('.').and_then(|(keyspace, _)| ring.settings(&keyspace.parse().ok()?));
+        let settings = settings.filter(|settings| settings.mode == Mode::Strict && ring.transfer.is_none());
+        let has_none = |node: &&RingNode| settings.is_some_and(|it| node.weight == 0 || it.rf_in(&node.dc) == 0);
+        ring.nodes.iter().filter(has_none).map(|node| node.id).collect()
+    }
+
+    /// The answer of `GET /v1/tasks`: `tasks`, and for each of their tables the members that cannot hold its data.
+    #[doc(hidden)]
+    pub async fn task_listing(&self) -> impl Serialize + use<> {
+        let all = self.tasks().await;
+        let names = |table| Vec::from_iter(self.without_data_of(table).into_iter().map(|node| self.name_of(node)));
+        let tables = BTreeSet::from_iter(all.tasks.iter().map(|task| task.target.as_str()));
+        let named = tables.into_iter().map(|table| (table.to_owned(), names(table)));
+        let not_concerned = named.filter(|(_, nodes)| !nodes.is_empty()).collect();
+        Listing { all, not_concerned }
     }
 
     pub fn new_task_id(&self) -> Result<TaskId, OperatorError> {
