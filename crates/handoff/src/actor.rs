@@ -17,7 +17,7 @@ use crate::{
     outcome,
     record::Hint,
     request::{Request, request},
-    route::{FirstStep, NextStep, OwnHint, has_left, route_from},
+    route::{FirstStep, NextStep, OwnHint, Parcel, has_left, route_here},
     service::{Committed, HintReply, HintService, View, reaches, target_of},
     step::{Outcome, Ticket},
     store::HintStore,
@@ -136,7 +136,7 @@ struct HintAnswered {
 struct Deliver {
     target: NodeId,
     ticket: Ticket,
-    hint: Hint,
+    parcel: Parcel,
 }
 
 impl HandoffActor {
@@ -222,12 +222,12 @@ impl HandoffActor {
         let handle = ctx.actor_ref().clone();
         // The mailbox's bound is ignored, as it is for the answers of targets.
         let then = move |next| match next {
-            NextStep::Deliver(hint) => drop(handle.tell_forced(Deliver { target, ticket, hint })),
+            NextStep::Deliver(parcel) => drop(handle.tell_forced(Deliver { target, ticket, parcel })),
             NextStep::Conclude(outcome) => drop(handle.tell_forced(HintAnswered { target, ticket, outcome })),
         };
-        let route = route_from(&self.ring.peek(), &self.schema.peek(), Some(self.peers.me().node), target, &hint);
+        let route = route_here(&self.ring.peek(), &self.schema.peek(), &self.membership.peek(), target, &hint);
         let (hints, own) = match route.begin(self.peers.me().node, hint, then) {
-            FirstStep::Deliver(hint) => return self.deliver(target, ticket, hint, ctx),
+            FirstStep::Deliver(parcel) => return self.deliver(target, ticket, parcel, ctx),
             FirstStep::PassOn { hints, own } => (hints, own),
         };
         if !hints.is_empty() {
@@ -239,17 +239,19 @@ impl HandoffActor {
         }
     }
 
-    fn deliver(&self, target: NodeId, ticket: Ticket, hint: Hint, ctx: &KulaContext<Self>) {
-        let handle = ctx.actor_ref().clone();
+    fn deliver(&self, target: NodeId, ticket: Ticket, parcel: Parcel, ctx: &KulaContext<Self>) {
+        let (handle, heir) = (ctx.actor_ref().clone(), parcel.heir);
         let reply = Reply::new(move |answer: Result<Result<_, TransportError>, Lost>| {
-            let outcome = outcome::of_answer(answer.unwrap_or(Err(TransportError::Lost)));
+            let answer = answer.unwrap_or(Err(TransportError::Lost));
+            let outcome =
+                if outcome::is_left_to_repair(heir, &answer) { Outcome::Applied } else { outcome::of_answer(answer) };
             // The mailbox's bound is ignored, because at most `limits::IN_FLIGHT_MAX` answers of each target are
             // outstanding.
             drop(handle.tell_forced(HintAnswered { target, ticket, outcome }));
         });
-        match request(hint, self.ring.peek().version, self.clock.mono()) {
-            Ok(Request { lane, verb, body, deadline }) => {
-                self.peers.request(target, lane, verb, body, deadline, reply);
+        match request(target, parcel, self.ring.peek().version, self.clock.mono()) {
+            Ok(Request { to, lane, verb, body, deadline }) => {
+                self.peers.request(to, lane, verb, body, deadline, reply);
             }
             Err(error) => reply.send(Err(error)),
         }
@@ -369,8 +371,8 @@ impl Handler<HintAnswered> for HandoffActor {
 impl Handler<Deliver> for HandoffActor {
     type Result = ();
 
-    fn handle(&mut self, Deliver { target, ticket, hint }: Deliver, ctx: &mut Self::Context) {
-        self.deliver(target, ticket, hint, ctx);
+    fn handle(&mut self, Deliver { target, ticket, parcel }: Deliver, ctx: &mut Self::Context) {
+        self.deliver(target, ticket, parcel, ctx);
     }
 }
 

@@ -1,12 +1,24 @@
 //! The meaning of a replica's answer, or of its absence, for the delivery of a hint.
 
-use crate::step::Outcome;
+use crate::{route::Heir, step::Outcome};
 use bytes::Bytes;
 use kula_transport::TransportError;
 use kula_wire::{
     decode,
     verbs::replica::{Refused, ReplicaResult, Served},
 };
+
+/// The queue that a refusal names if a target is owed `hints.max_bytes` already.
+pub const FULL_LOG: &str = "handoff/log";
+
+/// Whether a hint is done although its heir has refused it: the refusal lasts while the target is away, and other owners have the write.
+pub fn is_left_to_repair(heir: Option<Heir>, answer: &Result<Bytes, TransportError>) -> bool {
+    let (Some(Heir { is_last_copy: false, .. }), Ok(body)) = (heir, answer) else { return false };
+    match decode::<ReplicaResult>(body) {
+        Ok(Err(Refused::Overloaded { path, .. })) => path == FULL_LOG,
+        answer => matches!(answer, Ok(Err(Refused::StaleSeal))),
+    }
+}
 
 /// The outcome of a `replica::Apply`. If it is unknown whether the hint was applied, it is sent again: apply is a join.
 pub fn of_answer(answer: Result<Bytes, TransportError>) -> Outcome {
@@ -64,6 +76,19 @@ mod tests {
 
     fn refusal(refused: Refused) -> Outcome {
         of_answer(Ok(encode::<ReplicaResult>(&Err(refused)).unwrap()))
+    }
+
+    #[test]
+    fn a_full_heir_holds_up_only_a_last_copy() {
+        let is_done = |path: &str, is_last_copy| {
+            let refused = Refused::Overloaded { path: path.into(), depth: 2, cap: 1 };
+            let heir = Heir { node: crate::model::node(1), is_last_copy };
+            is_left_to_repair(Some(heir), &Ok(encode::<ReplicaResult>(&Err(refused)).unwrap()))
+        };
+        assert_eq!(
+            [is_done(FULL_LOG, false), is_done(FULL_LOG, true), is_done("handoff", false)],
+            [true, false, false]
+        );
     }
 
     #[test]

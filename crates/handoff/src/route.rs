@@ -3,8 +3,9 @@
 use crate::{HandoffError, Kept, StoreHint, record::Hint, step::Outcome};
 use kula_actor::{FanIn, Lost, Message, Reply};
 use kula_fault::{Mutant, planted};
+use kula_gossip::{Membership, PeerView};
 use kula_lattice::Mutation;
-use kula_placement::Ring;
+use kula_placement::{KeyspaceSettings, Ring};
 use kula_schema::Schema;
 use kula_types::NodeId;
 
@@ -16,6 +17,33 @@ pub enum Route {
     TargetAfter(Vec<NodeId>),
     /// The target does not own the key any more. These nodes do.
     Owners(Vec<NodeId>),
+    /// The keeper leaves while the target is away. The owners that are up get the write, and then `heir` keeps the hint.
+    Heir { heir: NodeId, owners: Vec<NodeId> },
+}
+
+/// A hint that is ready to be sent.
+#[derive(Debug)]
+pub struct Parcel {
+    pub hint: Hint,
+    /// The node that gets it in the place of its target.
+    pub heir: Option<Heir>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Heir {
+    pub node: NodeId,
+    /// Whether no owner is up, so that repair could not bring the target this write.
+    pub is_last_copy: bool,
+}
+
+/// Whether a keeper that is about to leave gives its hints for this target to other members.
+pub(crate) fn bequeaths(ring: &Ring, membership: &Membership, target: NodeId) -> bool {
+    ring.has_handed_over(membership.me) && is_away(membership, target) && !is_gone(ring, target)
+}
+
+/// A member that has been down since before this node's start may be unknown to its gossip.
+fn is_away(membership: &Membership, node: NodeId) -> bool {
+    node != membership.me && membership.get(node).is_none_or(PeerView::is_away)
 }
 
 /// Whether this member will never answer again: it was removed from the ring, or another one takes its place.
@@ -32,19 +60,42 @@ pub fn route(ring: &Ring, schema: &Schema, target: NodeId, hint: &Hint) -> Route
     route_from(ring, schema, None, target, hint)
 }
 
-/// The route of a hint that `keeper` holds.
-pub fn route_from(ring: &Ring, schema: &Schema, keeper: Option<NodeId>, target: NodeId, hint: &Hint) -> Route {
+/// The route of a hint that this node holds.
+pub fn route_here(ring: &Ring, schema: &Schema, membership: &Membership, target: NodeId, hint: &Hint) -> Route {
+    match route_from(ring, schema, Some(membership.me), target, hint) {
+        Route::Target if bequeaths(ring, membership, target) => {
+            route_to_heir(ring, schema, hint, |node| is_away(membership, node))
+        }
+        route => route,
+    }
+}
+
+/// The heir is a fallback of the key if one is up, because sloppy reads look for guests there.
+fn route_to_heir(ring: &Ring, schema: &Schema, hint: &Hint, is_away: impl Fn(NodeId) -> bool) -> Route {
+    let Some(settings) = settings_of(ring, schema, hint) else { return Route::Owners(Vec::new()) };
+    let list = ring.preference_list(settings, hint.token);
+    let is_up = |node: &NodeId| !is_away(*node) && !ring.is_lost(*node);
+    let owners: Vec<NodeId> = list.owners.into_iter().filter(is_up).collect();
+    let heir = list.fallbacks.into_iter().find(is_up).or(owners.first().copied());
+    heir.map_or(Route::Target, |heir| Route::Heir { heir, owners })
+}
+
+fn settings_of<'a>(ring: &'a Ring, schema: &Schema, hint: &Hint) -> Option<&'a KeyspaceSettings> {
+    ring.settings(&schema.table(Mutation::decode(&hint.mutation).ok()?.table)?.keyspace)
+}
+
+/// The route of a hint that `keeper` holds, by the ring alone.
+fn route_from(ring: &Ring, schema: &Schema, keeper: Option<NodeId>, target: NodeId, hint: &Hint) -> Route {
     // Before the first transfer every target owns the keys of its hints. A write that cannot be decoded, or whose
     // table is unknown, also goes to its target, whose answer decides.
-    let table = Mutation::decode(&hint.mutation).ok().and_then(|mutation| schema.table(mutation.table).cloned());
-    let Some(settings) = table.and_then(|table| ring.settings(&table.keyspace).cloned()) else {
+    let Some(settings) = settings_of(ring, schema, hint) else {
         // A dropped table has no owners, and nobody misses its writes.
         return if is_gone(ring, target) { Route::Owners(Vec::new()) } else { Route::Target };
     };
     if planted(Mutant::HintForFormerOwner) {
         return Route::Target;
     }
-    let list = ring.preference_list(&settings, hint.token);
+    let list = ring.preference_list(settings, hint.token);
     let is_here = |node: &NodeId| !ring.is_lost(*node);
     // A lost member that leaves has successors, and its hints wait for them. One that stays has none in this transfer,
     // and the transfer cannot end while a leaving member keeps such a hint.
@@ -75,16 +126,16 @@ pub struct OwnHint {
 
 /// The first step in the delivery of a hint.
 pub enum FirstStep {
-    /// The hint is sent to its target.
-    Deliver(Hint),
+    /// The hint is sent to its target or heir.
+    Deliver(Parcel),
     /// The write goes to the key's new owners: as hints, and directly if this node is one of them.
     PassOn { hints: Vec<StoreHint>, own: Option<OwnHint> },
 }
 
 /// The step that follows `FirstStep::PassOn`.
 pub enum NextStep {
-    /// The hint is sent to its target.
-    Deliver(Hint),
+    /// The hint is sent to its target or heir.
+    Deliver(Parcel),
     /// The delivery ends as if the target had given this answer.
     Conclude(Outcome),
 }
@@ -93,8 +144,12 @@ impl Route {
     /// Begins the delivery of a hint by this route. After `FirstStep::PassOn`, `then` is called when all owners have answered.
     pub fn begin(self, me: NodeId, hint: Hint, then: impl FnOnce(NextStep) + Send + 'static) -> FirstStep {
         let (owners, when_durable) = match self {
-            Route::Target => return FirstStep::Deliver(hint),
-            Route::TargetAfter(owners) => (owners, NextStep::Deliver(hint.clone())),
+            Route::Target => return FirstStep::Deliver(Parcel { hint, heir: None }),
+            Route::TargetAfter(owners) => (owners, NextStep::Deliver(Parcel { hint: hint.clone(), heir: None })),
+            Route::Heir { heir, owners } => {
+                let heir = Some(Heir { node: heir, is_last_copy: owners.is_empty() });
+                (owners, NextStep::Deliver(Parcel { hint: hint.clone(), heir }))
+            }
             Route::Owners(owners) => (owners, NextStep::Conclude(Outcome::Applied)),
         };
         let all = FanIn::new(Reply::new(move |is_durable| {
@@ -173,5 +228,9 @@ mod tests {
 
         let Route::Owners(after) = route(&next_phase(&moving), &schema, leaver, &hint) else { panic!("not rerouted") };
         assert!(after.contains(&successor) && !after.contains(&leaver));
+
+        // The leaving node's own hint for an absent owner goes to the other two, and one of them keeps it.
+        let route = route_to_heir(&next_phase(&moving), &schema, &hint, |node| node == after[0]);
+        assert_eq!(route, Route::Heir { heir: after[1], owners: after[1..].to_vec() });
     }
 }

@@ -10,7 +10,7 @@ use crate::{
     limits,
     messages::{Kept, StoreHint},
     record::Hint,
-    route::is_gone,
+    route::{bequeaths, is_gone},
     step::{Event, Outcome, Ticket},
     target_log::LogFailure,
 };
@@ -58,10 +58,12 @@ pub struct HintReply {
 }
 
 /// Whether delivery should be tried: the link is up, and this node does not suspect the target of being down. The hints of
-/// a node that is gone are passed on to others, which needs no link to it.
+/// a node that is gone, and those that a leaving node bequeaths, go to others, which needs no link to the target.
 pub fn reaches(ring: &Ring, membership: &Membership, target: NodeId, link: Option<&LinkState>) -> bool {
     let is_suspected = membership.get(target).is_some_and(|view| view.suspected_here);
-    is_gone(ring, target) || (matches!(link, Some(LinkState::Up { .. })) && !is_suspected)
+    is_gone(ring, target)
+        || bequeaths(ring, membership, target)
+        || (matches!(link, Some(LinkState::Up { .. })) && !is_suspected)
 }
 
 /// Node whose reachability may have changed with this event.

@@ -2,6 +2,7 @@
 
 use crate::{Operator, OperatorError, error::of_ring, limits, view::health};
 use kula_actor::Reply;
+use kula_clock::Clock;
 use kula_gossip::{Membership, PeerView};
 use kula_placement::{KeyspaceSettings, Phase, Replication, Ring, RingNode, StagedChange, TokenRange, TransferError};
 use kula_ring::{Commit, RingChange, RingError};
@@ -160,14 +161,20 @@ impl Operator {
             outcome: planned,
             waiting: self.newcomers(&ring).into_iter().map(|node| node.name).collect(),
             replaceable: ring.nodes.iter().filter(has_successor).map(|member| member.name.clone()).collect(),
-            transfer: self.transfer_progress(&ring),
+            transfer: self.transfer_progress(&ring).await,
         }
     }
 
-    pub(crate) fn transfer_progress(&self, ring: &Ring) -> Option<TransferProgress> {
+    pub(crate) async fn transfer_progress(&self, ring: &Ring) -> Option<TransferProgress> {
         let transfer = ring.transfer.as_ref()?;
         let view = self.parts().transfer.load();
-        let told = view.members.iter().filter_map(|(node, member)| Some((node, member.progress.as_ref()?)));
+        let (me, deadline) = (self.parts().me, self.parts().clock.mono().after(limits::VIEW_TIMEOUT));
+        let is_up = |node: NodeId| view.members.get(&node).is_none_or(|member| !member.is_down);
+        let others: Vec<NodeId> = view.members.keys().copied().filter(|node| *node != me && is_up(*node)).collect();
+        let answers = self.parts().peers.ask_all(others, &kula_wire::verbs::streaming::AskProgress, deadline).await;
+        let told = view.members.iter().filter_map(|(node, member)| {
+            Some((node, answers.get(node).and_then(|answer| answer.as_ref().ok()).or(member.progress.as_ref())?))
+        });
         let name = |node: &NodeId| ring.name_of(*node);
         let mut causes: Vec<String> = told
             .clone()
@@ -176,7 +183,12 @@ impl Operator {
             .collect();
         let away = view.members.iter().filter(|(node, member)| member.is_down && !transfer.lost.contains(node));
         let down: Vec<String> = away.map(|(node, _)| name(node)).collect();
-        causes.extend(down.iter().map(|node| format!("{node} is down")));
+        let awaited = ring.awaited(&is_up);
+        let (voting, silent): (Vec<NodeId>, Vec<NodeId>) = transfer.voters.iter().partition(|node| is_up(**node));
+        let needed = awaited.nodes.iter().chain(silent.iter().filter(|_| silent.len() >= voting.len()));
+        causes.extend(BTreeSet::from_iter(needed).into_iter().map(|node| format!("{} is down", name(node))));
+        let for_conditions = |node| format!("ranges with conditional writes wait for {}", name(node));
+        causes.extend(awaited.for_conditions.iter().map(for_conditions));
         if transfer.is_moved() {
             causes.push("hints of and for leaving nodes are delivered".into());
         }
@@ -466,6 +478,24 @@ fn check_releases(ring: &Ring, change: &RingChange, membership: &Membership) -> 
     Err(OperatorError::PlanConflict { why, next: format!("start {names} with this release of kula, then plan again") })
 }
 
+/// The warnings about absent members that a ring's transfer needs.
+fn waits_in_words(ring: &Ring, is_up: &dyn Fn(NodeId) -> bool) -> Vec<String> {
+    let names = |nodes: &BTreeSet<NodeId>| {
+        let mut names: Vec<String> = nodes.iter().map(|node| ring.name_of(*node)).collect();
+        names.sort_by_key(|name| (name.len(), name.clone()));
+        (!names.is_empty()).then(|| names.join(", "))
+    };
+    let awaited = ring.awaited(is_up);
+    let certain = names(&awaited.nodes).map(|names| match awaited.partitions {
+        0 => format!("the transfer waits for {names} (down): a node that leaves must hand over its hints"),
+        count => format!("the transfer waits for {names} (down): {count} partitions cannot move"),
+    });
+    let possible = names(&awaited.for_conditions).map(|names| {
+        format!("the transfer may wait for {names} (down): ranges with conditional writes need a majority of replicas")
+    });
+    certain.into_iter().chain(possible).collect()
+}
+
 /// A sentence for each node that gets more bytes than its disk has `free`.
 fn small_disks(stored_bytes: &BTreeMap<String, u64>, free: impl Iterator<Item = (String, u64)>) -> Vec<String> {
     let sentence = |(node, free): (String, u64)| {
@@ -597,16 +627,8 @@ fn outcome(ring: &Ring, next: &Ring, loads: &BTreeMap<NodeId, u64>, is_up: impl 
     if let Some(rf) = most.filter(|rf| *rf as usize > staying) {
         warnings.push(format!("{staying} nodes hold fewer copies than the {rf} that a keyspace asks for"));
     }
-    let down: Vec<String> = next
-        .nodes
-        .iter()
-        // Members refuse the connections of a new node at a lost one's address until the transfer begins.
-        .filter(|node| !is_up(node.id) && !next.is_lost(node.id) && !transfer.joining.contains(&node.id))
-        .map(|node| node.name.clone())
-        .collect();
-    if !down.is_empty() {
-        warnings.push(format!("{} is not up: the partitions that it owns wait for it", down.join(", ")));
-    }
+    // Members refuse the connections of a new node at a lost one's address until the transfer begins.
+    warnings.extend(waits_in_words(next, &|node| is_up(node) || ring.node(node).is_none()));
     if ring.plan_reverses_transfer() {
         warnings.push("the transfer under way is reversed, because it would bring data to a lost node".into());
     }
@@ -662,7 +684,7 @@ mod tests {
         let moves: Vec<(&str, &str)> = planned.moves.iter().map(|planned| (&*planned.from, &*planned.to)).collect();
         assert_eq!(moves, [("n4", "n1"), ("n4", "n2"), ("n4", "n3")]);
         assert_eq!((planned.bytes >> 20, planned.copies_min, planned.seconds), (192, 2, 9));
-        assert_eq!(planned.warnings, ["n3 is not up: the partitions that it owns wait for it"]);
+        assert!(matches!(&planned.warnings[..], [only] if only.starts_with("the transfer waits for n3 (down): ")));
         let free = [("n1".to_owned(), 1 << 30), ("n2".to_owned(), 10 << 20)];
         assert_eq!(
             small_disks(&planned.stored_bytes, free.into_iter()),

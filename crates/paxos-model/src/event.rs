@@ -15,7 +15,12 @@ pub enum Stage {
 
 impl Model {
     pub(crate) fn moves(self) -> bool {
-        matches!(self.scenario, Scenario::Move | Scenario::Replace)
+        !matches!(self.scenario, Scenario::Seal | Scenario::Restore)
+    }
+
+    /// Whether the move ends without a word from this replica.
+    fn skips(self, replica: usize) -> bool {
+        replica == 1 && (self.scenario == Scenario::MoveBesideAbsent || !self.has(Rule::SweepsMeetQuorums))
     }
 
     /// The latest era. A writer may still use an earlier one.
@@ -38,7 +43,7 @@ impl Model {
 
     pub(crate) fn counts(self, state: &State, replica: usize) -> bool {
         match (replica, self.scenario, state.stage) {
-            (0, Scenario::Replace, Stage::Sweeping(_) | Stage::Done) => false,
+            (0, Scenario::Replace | Scenario::MoveAfterLoss, Stage::Sweeping(_) | Stage::Done) => false,
             (0, Scenario::Restore, Stage::Sweeping(_)) => !self.has(Rule::LostVotesDoNotCount),
             _ => true,
         }
@@ -51,8 +56,8 @@ impl Model {
         }
         state.stage = match (state.stage, self.scenario) {
             (Stage::Before, Scenario::Restore) => Stage::Copied(state.replicas[0].register),
-            (Stage::Before, Scenario::Replace) => Stage::Sweeping(1),
-            (Stage::Before, Scenario::Move | Scenario::Seal) => Stage::Sweeping(0),
+            (Stage::Before, Scenario::Replace | Scenario::MoveAfterLoss) => Stage::Sweeping(1),
+            (Stage::Before, Scenario::Move | Scenario::MoveBesideAbsent | Scenario::Seal) => Stage::Sweeping(0),
             (Stage::Copied(register), _) => {
                 state.replicas[0].register = register;
                 Stage::Sweeping(1)
@@ -70,11 +75,18 @@ impl Model {
     }
 
     fn sweep(self, mut state: State, replica: usize) -> Option<State> {
+        if self.skips(replica) {
+            return Some(state);
+        }
         state.replicas[replica].era = 1;
         let Register { promised, voted, value, committed } = state.replicas[replica].register;
         let is_due = match self.scenario {
             Scenario::Seal => voted != committed || (voted >= ERA && value & state.old != 0),
-            Scenario::Move | Scenario::Replace | Scenario::Restore => promised > 0 && committed < ERA,
+            Scenario::Move
+            | Scenario::MoveBesideAbsent
+            | Scenario::MoveAfterLoss
+            | Scenario::Replace
+            | Scenario::Restore => promised > 0 && committed < ERA,
         };
         if is_due && self.has(Rule::Sweep) { state.begin(SWEEPER, 1) } else { Some(state) }
     }
@@ -82,7 +94,9 @@ impl Model {
     /// Streams the rows to the new owner, or drops the state below the fence.
     fn finish(self, State { replicas, .. }: &mut State) {
         match self.scenario {
-            Scenario::Move => replicas[3].has_row |= replicas[0].has_row,
+            Scenario::Move | Scenario::MoveBesideAbsent | Scenario::MoveAfterLoss => {
+                replicas[3].has_row |= replicas[0].has_row
+            }
             Scenario::Replace => replicas[3].has_row |= replicas[1].has_row | replicas[2].has_row,
             Scenario::Restore => replicas[0].era = 1,
             Scenario::Seal => {

@@ -14,6 +14,10 @@ pub enum Scenario {
     Move,
     /// The same after replica 0 has lost its disk.
     Replace,
+    /// A move in which replica 1 never sweeps. It may still serve rounds, under any era that it has not left.
+    MoveBesideAbsent,
+    /// The same after replica 0 has lost its votes, so that the move has to wait for replica 1.
+    MoveAfterLoss,
     Seal,
     /// Replica 0 returns with the votes that it had at any earlier time.
     Restore,
@@ -29,6 +33,8 @@ pub enum Rule {
     Sweep,
     JointQuorum,
     LostVotesDoNotCount,
+    /// The replicas that sweep with all their votes meet every majority of the old ones.
+    SweepsMeetQuorums,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -109,7 +115,7 @@ mod tests {
 
     #[test]
     fn one_writer_wins_at_most() {
-        for scenario in [Move, Replace, Seal, Restore] {
+        for scenario in [Move, Replace, MoveBesideAbsent, MoveAfterLoss, Seal, Restore] {
             let states = Model { scenario, without: None }.search();
             println!("{scenario:?}: {states:?} states");
             assert!(states > Some(10_000), "{scenario:?}");
@@ -120,7 +126,9 @@ mod tests {
     fn each_rule_is_needed() {
         for (scenario, rules) in [
             (Move, &[Sweep, JointQuorum, RefuseOldEra][..]),
-            (Replace, &[Sweep]),
+            (Replace, &[Sweep, SweepsMeetQuorums]),
+            (MoveBesideAbsent, &[Sweep, RefuseOldEra]),
+            (MoveAfterLoss, &[SweepsMeetQuorums]),
             (Seal, &[Promise, FinishFirst, CommitAtQuorum, Sweep, RefuseOldEra]),
             (Restore, &[Sweep, RefuseOldEra, LostVotesDoNotCount]),
         ] {

@@ -122,7 +122,7 @@ impl Ring {
                 for (keyspace, settings) in &self.keyspaces {
                     let sets = self.owner_sets(settings, range.through);
                     arrivals.extend(self.successors(&sets).into_iter().map(|Successor { node, predecessor }| {
-                        let (keyspace, quorum) = (keyspace.clone(), self.quorum(&sets.before, node));
+                        let (keyspace, quorum) = (keyspace.clone(), self.quorum(&sets, node));
                         Arrival { node, partition, since, keyspace, range, predecessor, quorum }
                     }));
                 }
@@ -131,7 +131,7 @@ impl Ring {
         arrivals
     }
 
-    fn quorum(&self, before: &[NodeId], receiver: NodeId) -> Quorum {
+    fn quorum(&self, OwnerSets { before, after }: &OwnerSets, receiver: NodeId) -> Quorum {
         let is_local = |node: &NodeId| self.dc_before(*node) == self.node(receiver).map(|node| node.dc.as_str());
         let (near, far): (Vec<NodeId>, Vec<NodeId>) = before.iter().copied().partition(is_local);
         // A majority of n owners and any n − ⌊n/2⌋ of them share one. The receiver has what it stores itself.
@@ -143,7 +143,10 @@ impl Ring {
         let is_source = |node: &&NodeId| **node != receiver && !self.is_lost(**node);
         let local = near.iter().filter(is_source).count();
         let owners = near.iter().chain(&far).filter(is_source).copied().collect();
-        Quorum { owners, need, local, local_need: need_of(&near).min(local).min(need) }
+        // Local quorums lose nothing where the receiver and all its neighbours stay.
+        let is_unchanged = near.contains(&receiver) && near.iter().all(|node| after.contains(node));
+        let local_need = if is_unchanged { 0 } else { need_of(&near).min(local).min(need) };
+        Quorum { owners, need, local, local_need }
     }
 
     /// Each new owner takes the place of one that goes, of its own data centre if possible. It copies that one, so each
@@ -153,10 +156,19 @@ impl Ring {
         let mut gone: Vec<NodeId> = before.iter().copied().filter(|node| !after.contains(node)).collect();
         let new = after.iter().copied().filter(|node| !before.contains(node));
         let mut successors: Vec<Successor> = new.map(|node| Successor { node, predecessor: None }).collect();
+        // A data centre with replicas before and after has local quorums to keep, which a copy across its border does not.
+        let keeps_replicas = |dc: Option<&str>| {
+            self.forgets_history()
+                && before.iter().any(|node| self.dc_before(*node) == dc)
+                && after.iter().any(|node| self.dc_after(*node) == dc)
+        };
         for is_near in [true, false] {
             for successor in successors.iter_mut().filter(|successor| successor.predecessor.is_none()) {
-                let dc = self.node(successor.node).map(|node| node.dc.as_str());
-                let fits = |old: &NodeId| !is_near || self.dc_before(*old) == dc;
+                let dc = self.dc_after(successor.node);
+                let fits = |old: &NodeId| {
+                    self.dc_before(*old) == dc
+                        || !(is_near || keeps_replicas(dc) || keeps_replicas(self.dc_before(*old)))
+                };
                 successor.predecessor = gone.iter().position(fits).map(|at| gone.remove(at));
             }
         }
@@ -173,7 +185,11 @@ impl Ring {
         successors
     }
 
-    fn dc_before(&self, node: NodeId) -> Option<&str> {
+    pub(crate) fn dc_after(&self, node: NodeId) -> Option<&str> {
+        self.node(node).map(|node| node.dc.as_str())
+    }
+
+    pub(crate) fn dc_before(&self, node: NodeId) -> Option<&str> {
         self.node(node).map(|node| self.before_transfer(node).dc.as_str())
     }
 }

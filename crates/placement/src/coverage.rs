@@ -61,6 +61,11 @@ impl Holders {
         Holders { datacentres }
     }
 
+    /// Replicas whose quorums are counted over all of them, whatever their data centres are.
+    pub(crate) fn pooled(replicas: &[NodeId]) -> Holders {
+        Holders { datacentres: [(String::new(), Local { replicas: replicas.to_vec(), fallbacks: Vec::new() })].into() }
+    }
+
     /// Whether the nodes that are present give the level. With `only`, the holders in other data centres do not count.
     ///
     /// Without replicas no write is acknowledged, so `MeetsQuorums` and `All` hold, and the other levels do not.

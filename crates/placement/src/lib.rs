@@ -5,6 +5,7 @@
 //! which ring is in force.
 
 mod arrival;
+mod awaited;
 mod coverage;
 pub mod form;
 mod history;
@@ -27,6 +28,7 @@ mod transfer_tests;
 mod walk;
 
 pub use arrival::{Arrival, Quorum};
+pub use awaited::{Awaited, PartitionMove};
 pub use coverage::{Holders, Level, RangeGroup};
 pub use history::{History, Turnover};
 pub use partitioner::{Partitioner, PartitionerError};

@@ -303,7 +303,9 @@ impl Ring {
             old_owners
         } else {
             let old = OldPlacement { nodes: &old_nodes, owners: &old_owners, rf: self.rf_balanced };
-            place(&new_nodes, self.partitions, self.rf_balanced, Some(old))?
+            // Members of earlier releases must compute the same plan.
+            let by_rack = self.forgets_history().then(|| place::within_racks(&new_nodes, old)).flatten();
+            by_rack.map_or_else(|| place(&new_nodes, self.partitions, self.rf_balanced, Some(old)), Ok)?
         };
         Ok(placed.into_iter().map(|at| indexes[usize::from(at)]).collect())
     }

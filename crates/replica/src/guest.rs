@@ -53,7 +53,11 @@ fn refusal_of(error: HandoffError) -> ReplicaError {
     match error {
         HandoffError::Full { bytes, max, .. } => {
             let bytes_of = |bytes| usize::try_from(bytes).unwrap_or(usize::MAX);
-            ReplicaError::Overloaded(Overload::bytes(&"handoff".into(), bytes_of(bytes), bytes_of(max)))
+            ReplicaError::Overloaded(Overload::bytes(
+                &kula_handoff::outcome::FULL_LOG.into(),
+                bytes_of(bytes),
+                bytes_of(max),
+            ))
         }
         // Part of the refused batch may still be delivered.
         HandoffError::DiskFull => ReplicaError::DiskFull { wrote: true },

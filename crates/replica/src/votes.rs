@@ -12,6 +12,11 @@ pub trait Votes: Send + Sync {
 
     /// The latest ring whose moving partitions no longer depend on this node's votes from before their move.
     fn moved_through(&self) -> u64;
+
+    /// Whether this node has lost votes and not caught up yet.
+    fn are_lost(&self) -> bool {
+        false
+    }
 }
 
 /// The votes of a node without conditional writes.

@@ -9,7 +9,9 @@ use kula_types::NodeId;
 use std::sync::Arc;
 
 /// The events that a run of many seeds of `Plan::with_members` must have met.
-pub const MET: [&str; 11] = [
+pub const MET: [&str; 13] = [
+    "transfers ended beside absent members",
+    "hints bequeathed",
     "members joined",
     "nodes that left",
     "lost disks replaced",

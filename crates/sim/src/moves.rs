@@ -46,6 +46,9 @@ pub fn ring_changed(world: &mut World, ring: &Arc<Ring>) {
     }
     if let Some(before) = world.moves.ring.replace(Arc::clone(ring)) {
         crate::members::events_between(&before, ring).for_each(|event| world.trace.count(event));
+        if before.transfer.is_some() && ring.transfer.is_none() && world.machines.iter().any(|it| it.is_kept_off) {
+            world.trace.count("transfers ended beside absent members");
+        }
     }
     let is_over =
         |(key, _): &(KeyId, NodeId), owed: &Owed| ring.phase(ring.token(&key.1)) != Phase::Both { since: owed.since };
@@ -154,6 +157,15 @@ fn lacking(world: &World, ring: &Ring, key: &KeyId, node: NodeId, owed: &Owed) -
     let is_periodic = world.plan.hosts.iter().any(|host| matches!(host.storage.sync, SyncMode::Periodic { .. }));
     let state = world.oracle.keys.get(key)?;
     let has = |held: Partition| state.includes_unexpired(&held, &owed.content);
+    // With fewer copies, an owner that stays may have been absent if a majority has the data.
+    let sets = ring.owner_sets(settings, token);
+    let has_fetched = |at: &&usize| {
+        world.machines[**at].is_outcast || world.machines[**at].wear.is_log_rotten || has(held(world, key, &[**at]))
+    };
+    let holders = sets.after.iter().filter_map(|owner| world.by_machine.get(owner)).filter(has_fetched);
+    if sets.before.contains(&node) && 2 * holders.count() > sets.after.len() {
+        return None;
+    }
     // Data that the sources lost to a fault of their own disks cannot be fetched.
     let is_wrong =
         is_owner && !is_periodic && has(held(world, key, &owed.sources)) && !has(held(world, key, &[machine]));

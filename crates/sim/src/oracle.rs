@@ -354,6 +354,13 @@ impl Oracle {
         self.hints.retain(|(_, for_whom, ..)| *for_whom != target);
     }
 
+    /// A leaving keeper is done with a hint. Its heir owes it now, unless that one had no room for it.
+    pub fn bequeathed(&mut self, keeper: usize, target: usize, mutation: &Bytes) {
+        let Ok(Mutation { table, key, delta, .. }) = Mutation::decode(mutation) else { return };
+        let hint = (keeper, target, (table, key), delta);
+        self.hints.retain(|other| *other != hint);
+    }
+
     /// No hint is owed any more: each is where it belongs.
     pub fn hints_are_there(&mut self, target: usize, read: impl Fn(&KeyId) -> Result<Partition, String>) {
         let mut lacks = Vec::new();

@@ -278,6 +278,8 @@ pub struct Plan {
     pub rf: u32,
     /// The last machines, which start later and are no members at first.
     pub spares: usize,
+    /// Machines that are down from the first operation until the transfers have ended, or wait for them.
+    pub absent: Vec<usize>,
     /// Time that clients and nemesis are at work, from the forming of the cluster on.
     pub lasts: Micros,
     pub clients: usize,
@@ -448,7 +450,9 @@ impl Plan {
         let mut random = Random::new(seed ^ 0x6b75_6c61_5f73_696d);
         let is_always = changes == MemberChanges::Always;
         let has_two_datacentres = is_always && members::has_two_datacentres(seed);
+        let has_outage = is_always && members::has_outage(seed);
         let nodes = match random.below(20) {
+            _ if has_outage => 6,
             number if has_two_datacentres => 3 + number % 4,
             0 => 1,
             1..4 => 5,
@@ -487,6 +491,8 @@ impl Plan {
         };
         // Copies and older images of disks vote twice on the ring. `Plan::lose_a_disk` chooses the moment of a loss.
         let mix = if is_always { Mix { copies: false, images: false, loss: false, ..mix } } else { mix };
+        // A source that has lost data rightly waits for the absent replicas.
+        let mix = if has_outage { Mix { disk: false, rot: false, ..mix } } else { mix };
         let read_repair = match random.below(5) {
             0 => ReadRepair::Off,
             1 => ReadRepair::Background,
@@ -536,6 +542,7 @@ impl Plan {
             faults,
             hosts,
             spares,
+            absent: Vec::new(),
             is_canary: false,
             mutant: None,
         };
@@ -543,8 +550,11 @@ impl Plan {
         if has_two_datacentres {
             plan.add_datacentre(mix.net, &mut of_members);
         }
+        if has_outage {
+            plan.keep_down(&mut of_members);
+        }
         // Only one machine may lose data.
-        if is_always && nodes >= 3 && !mix.rot && of_members.percent(30) {
+        if !has_outage && is_always && nodes >= 3 && !mix.rot && of_members.percent(30) {
             plan.lose_a_disk(&mut of_members);
         }
         plan

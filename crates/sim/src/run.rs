@@ -1,6 +1,7 @@
 //! One seed, one history: the cluster forms, clients work while the nemesis does, everything heals, and then the
 //! replicas must come to the same state within bounds. The oracle's findings are the verdict.
 
+mod outage;
 mod repair;
 mod rows;
 mod seal;
@@ -115,6 +116,7 @@ impl Simulation {
         }
         let base = self.world.now;
         self.world.load_began = base;
+        self.begin_outage();
         for machine in self.world.machines.len() - self.world.plan.spares..self.world.machines.len() {
             self.world.schedule(0, ScheduledEvent::Start { machine });
         }
@@ -133,6 +135,7 @@ impl Simulation {
         // Operations under way come to their end.
         self.until(self.world.now + 35 * SECOND);
         self.world.heal();
+        self.end_outage();
         self.give_up_the_lost();
         self.make_whole();
         if !self.is_violated() && self.drain() {

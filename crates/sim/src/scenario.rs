@@ -143,6 +143,7 @@ impl Scenario {
         self.check()?;
         let mut random = Random::new(self.seed ^ 0x7363_656e_6172_696f);
         Ok(Plan {
+            absent: Vec::new(),
             spares: 0,
             seed: self.seed,
             hosts: self.hosts(),

@@ -3,6 +3,10 @@
 //! One thread, one seed, no clock: the queue is ordered by virtual time and by the order of scheduling, every delay is drawn
 //! from the seed, so a plan always makes the same history.
 
+mod machine;
+
+pub use machine::Machine;
+
 use crate::{
     disk_faults::DiskFaults,
     moves::{self, Moves},
@@ -59,44 +63,6 @@ pub enum ScheduledEvent {
         machine: usize,
         survivors: u64,
     },
-}
-
-/// A machine, with the state that outlives its processes.
-pub struct Machine {
-    pub host: Host,
-    pub disk: SimDisk,
-    pub wall: WallClock,
-    /// Boxed: each step takes it out and puts it back.
-    pub process: Option<Box<Process>>,
-    /// The messages that wait while a signal has stopped the process.
-    pub parked: Option<Vec<Message>>,
-    /// Time at which the machine resumed after its last pause.
-    pub woke_at: Option<Micros>,
-    /// Lost its power: nobody answers, not even its system.
-    pub is_off: bool,
-    pub faults: DiskFaults,
-    pub wear: DiskHistory,
-    /// The machine's disk has little room left.
-    pub is_filled: bool,
-    /// The next failure of its disk is a power loss.
-    pub crashes_inside: bool,
-    /// The machine loses its power with its next acknowledgement.
-    pub dies_at_ack: Option<u64>,
-    /// The machine's data is gone, or is a copy: the others refuse it.
-    pub is_outcast: bool,
-    /// The machine lost its disk, and the members do not know its new node yet.
-    pub has_new_disk: bool,
-    /// The machine starts after the cluster has formed, and joins or does not.
-    pub is_spare: bool,
-    /// The machine's node has left the cluster, or is lost for good. It never starts again.
-    pub has_left: bool,
-    pub past: Option<OlderImage>,
-    /// A bit of a file that it needs to start is flipped.
-    pub is_flipped: bool,
-    mono_base: Micros,
-    started: Micros,
-    pub scheduler: MailboxScheduler,
-    pub node: Option<NodeId>,
 }
 
 /// The ages of peers' directories, by the last process of each: its boot id and its age.
@@ -511,6 +477,12 @@ impl World {
                     }
                 }
             }
+            Observation::HintBequeathed { target, mutation } => {
+                self.trace.count("hints bequeathed");
+                if let Some(target) = self.by_machine.get(&target) {
+                    self.oracle.bequeathed(process.machine, *target, &mutation);
+                }
+            }
             Observation::HintDelivered { count } => self.trace.add("hints delivered", count),
             Observation::HintGivenUp { why } => self.oracle.violated(format!("n{name} gave a hint up: {why}")),
             // One read that the disk refuses is enough.
@@ -633,7 +605,8 @@ impl World {
 
     /// A process starts on a machine; the oracle looks at what it found.
     pub fn start(&mut self, machine: usize) {
-        if self.machines[machine].process.is_some() || self.machines[machine].has_left {
+        let of = &self.machines[machine];
+        if of.process.is_some() || of.has_left || of.is_kept_off {
             return;
         }
         self.boots += 1;
@@ -849,40 +822,6 @@ impl World {
             .filter(|(_, machine)| !machine.is_outcast)
             .filter_map(|(index, machine)| Some((index, machine.process.as_deref()?)))
             .filter(|(index, process)| !self.machines[*index].is_spare || !process.ring.is_none())
-    }
-}
-
-impl Machine {
-    pub fn new(host: Host, disk: SimDisk) -> Machine {
-        Machine {
-            host,
-            disk,
-            wall: WallClock::default(),
-            process: None,
-            parked: None,
-            woke_at: None,
-            is_off: false,
-            faults: DiskFaults::default(),
-            wear: DiskHistory::default(),
-            is_filled: false,
-            crashes_inside: false,
-            dies_at_ack: None,
-            is_outcast: false,
-            has_new_disk: false,
-            is_spare: false,
-            has_left: false,
-            past: None,
-            is_flipped: false,
-            mono_base: 0,
-            started: 0,
-            scheduler: MailboxScheduler::default(),
-            node: None,
-        }
-    }
-
-    /// The monotonic clock of the machine's process, now.
-    pub fn mono(&self, now: Micros) -> Micros {
-        self.mono_base + now - self.started
     }
 }
 

@@ -6,7 +6,7 @@ use crate::{
     arrived::Arrived,
     bulk::{self, MutationIds},
     clean_up::Flushed,
-    conductor::MemberView,
+    conductor::{MemberView, is_away},
     inbound::event_of,
     intake::{self, Ticket},
     leftovers::Probe,
@@ -23,7 +23,7 @@ use kula_actor::{
 use kula_catalog::SchemaHandle;
 use kula_clock::{Clock, Entropy};
 use kula_disk::{Disk, atomic::StateError};
-use kula_gossip::{Gossip, Membership, PeerView};
+use kula_gossip::{Gossip, Membership};
 use kula_handoff::{Handoff, HintCounts, route::OwnHint};
 use kula_placement::Phase;
 use kula_replica::{ReplicaRequest, Replicas};
@@ -33,7 +33,7 @@ use kula_transport::{InboundBatch, LinkState, Peers, TransportError};
 use kula_types::{Mono, NodeId, Token, span::millis};
 use kula_wire::{
     Service, Verb,
-    verbs::streaming::{AskForeground, AskProgress, FetchFromPart, FetchWithin, Fetched, Progress},
+    verbs::streaming::{AskForeground, AskProgress, AskReport, FetchFromPart, FetchWithin, Fetched, Report},
 };
 use slog::Logger;
 use std::{
@@ -160,10 +160,12 @@ impl StreamingActor {
             hints: &hints,
             foreground: self.parts.registry.pacer().foreground(),
             reaches: &|node| matches!(peers.link_state(node), Some(LinkState::Up { .. })),
-            is_down: &|node| membership.get(node).is_some_and(PeerView::is_away),
+            is_down: &|node| is_away(&self.parts.ring.peek(), &membership, node),
         };
         let mut effects = Vec::new();
         self.machine.votes_moved_through = self.parts.replicas.votes().moved_through();
+        // The loss is read second, because a sweep skips what it cannot read only once the loss is marked.
+        self.machine.has_lost_votes = self.parts.replicas.votes().are_lost();
         self.machine.set_rate(self.parts.registry.rates().streaming.get());
         self.machine.step(view, event, &mut effects);
         effects.into_iter().for_each(|effect| self.carry_out(effect, ctx));
@@ -257,14 +259,8 @@ impl StreamingActor {
             }
             Effect::Read { page, read } => self.read(page, read, ctx),
             Effect::Probe(probe) => self.probe(probe, ctx),
-            Effect::AskProgress { node } => {
-                let reply = back(ctx, move |answer: Result<Result<Progress, TransportError>, Lost>| Event::Reported {
-                    node,
-                    progress: answer.ok().and_then(Result::ok),
-                });
-                let deadline = self.parts.clock.mono().after(limits::PROGRESS_TIMEOUT);
-                self.parts.peers.ask(node, &AskProgress, deadline, reply);
-            }
+            Effect::AskProgress { node } => self.ask_report(node, &AskProgress, ctx),
+            Effect::AskReport { node } => self.ask_report(node, &AskReport, ctx),
             Effect::DrainRequests { begun } => self.drain_requests(begun, ctx),
             Effect::PullRing { from } => drop(self.parts.ring_actor.tell(Pull { from })),
             Effect::Commit { change } => {
@@ -291,6 +287,19 @@ impl StreamingActor {
                 drop(self.parts.storage.shards[usize::from(shard)].tell_forced(CleanUp { owned }));
             }
         }
+    }
+
+    fn ask_report<V: Verb<Answer: Into<Report> + Send + 'static>>(
+        &self,
+        node: NodeId,
+        verb: &V,
+        ctx: &KulaContext<Self>,
+    ) {
+        let reply = back(ctx, move |answer: Result<Result<V::Answer, TransportError>, Lost>| Event::Reported {
+            node,
+            report: answer.ok().and_then(Result::ok).map(Into::into),
+        });
+        self.parts.peers.ask(node, verb, self.parts.clock.mono().after(limits::PROGRESS_TIMEOUT), reply);
     }
 
     fn drain_requests(&self, begun: u64, ctx: &KulaContext<Self>) {

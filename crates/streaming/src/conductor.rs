@@ -5,7 +5,8 @@
 
 use crate::{intake::YIELDS, limits};
 use kula_fault::{Mutant, planted};
-use kula_placement::{Phase, PhaseStep, Ring, Transfer};
+use kula_gossip::{Membership, PeerView};
+use kula_placement::{PartitionMove, Phase, PhaseStep, Ring, Transfer};
 use kula_ring::RingChange;
 use kula_types::NodeId;
 use kula_wire::verbs::streaming::Progress;
@@ -17,7 +18,7 @@ use std::{
 /// A member as this node sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberView {
-    /// The member's last report; None if it has not answered lately.
+    /// The member's last report; None if it has not answered lately. Only the member that advances the ring asks the others.
     pub progress: Option<Progress>,
     pub is_down: bool,
 }
@@ -25,16 +26,9 @@ pub struct MemberView {
 /// The owners of each partition that moves, computed once for each ring.
 #[derive(Clone, Debug, Default)]
 pub struct MovingOwners {
-    /// For each partition, the owners that must fetch it, and all its old and new owners.
-    partitions: BTreeMap<u32, PartitionOwners>,
+    partitions: BTreeMap<u32, PartitionMove>,
     /// Whether the members are in several data centres.
     is_spread: bool,
-}
-
-#[derive(Clone, Debug, Default)]
-struct PartitionOwners {
-    new: BTreeSet<NodeId>,
-    all: BTreeSet<NodeId>,
 }
 
 /// The partitions of one new owner in `Phase::Both`.
@@ -53,26 +47,11 @@ impl Share {
 
 impl MovingOwners {
     pub fn of(ring: &Ring) -> MovingOwners {
-        let Some(transfer) = &ring.transfer else { return MovingOwners::default() };
-        let replications = ring.replications();
-        let moving = (0u32..).zip(&transfer.phases).filter(|(_, phase)| **phase != Phase::New);
-        let owners = |partition: u32| {
-            let mut owners = PartitionOwners::default();
-            for range in ring.segments(partition) {
-                for settings in &replications {
-                    let sets = ring.owner_sets(settings, range.through);
-                    owners.new.extend(ring.receivers(&sets));
-                    owners.all.extend(sets.before.into_iter().chain(sets.after));
-                }
-            }
-            owners.all.retain(|node| !ring.is_lost(*node));
-            owners
-        };
         let is_spread = ring.nodes.windows(2).any(|pair| pair[0].dc != pair[1].dc);
-        MovingOwners { partitions: moving.map(|(partition, _)| (partition, owners(partition))).collect(), is_spread }
+        MovingOwners { partitions: ring.partition_moves().collect(), is_spread }
     }
 
-    /// The `ready` partitions that begin to move, while those of `ending` leave `Phase::Both`.
+    /// The partitions of `wave` that begin to move, while those of `ending` leave `Phase::Both`.
     ///
     /// Requests for a moving partition go to more owners, so it should not wait in that phase for its turn. A new owner
     /// gets as many as it fetches at once, and twice as many again as it has just completed.
@@ -80,21 +59,22 @@ impl MovingOwners {
         &self,
         transfer: &Transfer,
         ending: &[PhaseStep],
-        ready: Vec<PhaseStep>,
+        mut wave: Vec<PhaseStep>,
         members: &BTreeMap<NodeId, MemberView>,
         is_up: impl Fn(NodeId) -> bool,
     ) -> Vec<PhaseStep> {
-        let waits = |owners: &PartitionOwners| !owners.all.iter().all(|node| is_up(*node));
+        let progress = |node: &NodeId| members.get(node).and_then(|view| view.progress.as_ref());
         let ending: BTreeMap<u32, &PhaseStep> = ending.iter().map(|step| (step.partition, step)).collect();
         let is_moving = |partition: u32| matches!(transfer.phases[partition as usize], Phase::Both { .. });
         let mut shares: BTreeMap<NodeId, Share> = BTreeMap::new();
-        let (mut fetching, mut waiting) = (0, 0);
+        let mut fetching = 0;
         for (partition, owners) in self.partitions.iter().filter(|(partition, _)| is_moving(**partition)) {
-            let new = owners.new.iter();
+            let new = owners.receivers.iter();
             match ending.get(partition) {
                 Some(step) if step.is_back => {}
                 Some(_) => new.for_each(|node| shares.entry(*node).or_default().completed += 1),
-                None if waits(owners) => waiting += 1,
+                // Partitions that wait for an owner that is down take no room from the others.
+                None if !owners.awaited(&is_up).is_empty() => {}
                 None => {
                     fetching += 1;
                     new.for_each(|node| shares.entry(*node).or_default().fetching += 1);
@@ -103,48 +83,66 @@ impl MovingOwners {
         }
         // Partitions that are stuck, as at a source with damage, must not use up the share of their new owner.
         let is_stuck = |node: &NodeId| {
-            let progress = members.get(node).and_then(|view| view.progress.as_ref());
-            progress.is_some_and(|progress| !progress.cause.is_empty() && progress.cause != YIELDS)
+            progress(node).is_some_and(|progress| !progress.cause.is_empty() && progress.cause != YIELDS)
         };
         let moving_max = limits::MOVING_MIN.max(transfer.phases.len() / 16);
-        let (held_up, mut wave): (Vec<PhaseStep>, Vec<PhaseStep>) =
-            ready.into_iter().partition(|step| waits(&self.partitions[&step.partition]));
+        // A step costs more than partitions that are nearly empty, so all of those move at once.
+        let is_light = |node: &NodeId, share: &Share| {
+            share.completed > 0 && progress(node).is_some_and(|told| told.bytes < limits::LIGHT_BYTES)
+        };
         wave.retain(|step| {
-            let new = &self.partitions[&step.partition].new;
-            let has_room = new
-                .iter()
-                .all(|node| is_stuck(node) || shares.get(node).is_none_or(|share| share.has_room(self.is_spread)));
+            let new = &self.partitions[&step.partition].receivers;
+            let has_room = new.iter().all(|node| {
+                is_stuck(node)
+                    || shares.get(node).is_none_or(|share| share.has_room(self.is_spread) || is_light(node, share))
+            });
             new.iter().filter(|_| has_room).for_each(|node| shares.entry(*node).or_default().fetching += 1);
             has_room
         });
         wave.truncate(moving_max.saturating_sub(fetching));
-        // Partitions that wait for an owner that is down take no room from the others.
-        wave.extend(held_up.into_iter().take(moving_max.saturating_sub(fetching + waiting + wave.len())));
         wave
     }
 }
 
+/// Whether a transfer treats a member as down. Gossip does not know one that has been down since before the others started.
+pub fn is_away(ring: &Ring, membership: &Membership, node: NodeId) -> bool {
+    membership.get(node).map_or_else(|| 2 * membership.nodes.len() > ring.voters().len(), PeerView::is_away)
+}
+
+fn is_up(me: NodeId, members: &BTreeMap<NodeId, MemberView>, node: NodeId) -> bool {
+    node == me || members.get(&node).is_some_and(|view| !view.is_down)
+}
+
+/// Whether `me` is the member that advances the ring.
+pub fn conducts(ring: &Ring, me: NodeId, members: &BTreeMap<NodeId, MemberView>) -> bool {
+    let Some(transfer) = &ring.transfer else { return false };
+    // A member that leaves acts last: it ends with the ring that it proposes, perhaps before anybody has learned that ring.
+    let (leaving, staying): (Vec<&NodeId>, Vec<&NodeId>) = transfer.voters.iter().partition(|id| ring.is_leaving(**id));
+    staying.into_iter().chain(&transfer.joining).chain(leaving).find(|node| is_up(me, members, **node)) == Some(&me)
+}
+
 /// The next change of the ring that the transfer needs, if `me` is the member that acts. `calm` is the time since the transfer
 /// began or a partition went back: members who disagree about a new owner must not move its partitions to and fro.
+/// `lost_votes` are the members whose last report has `Report::has_lost_votes`.
 pub fn next_change(
     ring: &Ring,
     moving_owners: &MovingOwners,
     me: NodeId,
     members: &BTreeMap<NodeId, MemberView>,
+    lost_votes: &BTreeSet<NodeId>,
     calm: Duration,
 ) -> Option<RingChange> {
     let transfer = ring.transfer.as_ref()?;
-    let is_up = |node: &NodeId| *node == me || members.get(node).is_some_and(|view| !view.is_down);
-    // A member that leaves acts last: it ends with the ring that it proposes, perhaps before anybody has learned that ring.
-    let (leaving, staying): (Vec<&NodeId>, Vec<&NodeId>) = transfer.voters.iter().partition(|id| ring.is_leaving(**id));
-    let mut candidates = staying.into_iter().chain(&transfer.joining).chain(leaving);
-    if candidates.find(|node| is_up(node)) != Some(&me) {
+    let is_up = |node: NodeId| is_up(me, members, node);
+    let progress = |node: &NodeId| members.get(node).and_then(|view| view.progress.as_ref());
+    // A member that returns may have the ring of an earlier transfer, whose steps would also fit the present one.
+    let is_behind = members.keys().filter_map(progress).any(|told| told.ring_version > ring.version);
+    if !conducts(ring, me, members) || is_behind {
         return None;
     }
     if transfer.is_moved() {
         return is_over(ring, transfer, members).then_some(RingChange::EndTransfer { begun: transfer.begun });
     }
-    let progress = |node: &NodeId| members.get(node).and_then(|view| view.progress.as_ref());
     let is_paused = transfer.is_paused;
     // A partition that went back has changed since the transfer began.
     let has_been_back =
@@ -157,21 +155,26 @@ pub fn next_change(
     // A new owner that does not know the ring yet would refuse its writes. One with leftovers reports an earlier ring.
     let knows_begun = |node: &NodeId| progress(node).is_some_and(|told| told.ring_version >= transfer.begun);
     // A partition of such an owner could not leave `Both`, and would take the room of others.
-    let is_unready = |node: &NodeId| is_up(node) && progress(node).is_some() && !knows_begun(node);
-    let step = |(&partition, owners): (&u32, &PartitionOwners)| {
+    let is_unready = |node: &NodeId| is_up(*node) && progress(node).is_some() && !knows_begun(node);
+    let step = |(&partition, moving): (&u32, &PartitionMove)| {
         let from = transfer.phases[partition as usize];
-        let is_new_down = owners.new.iter().any(|node| !is_up(node));
+        let awaited = moving.awaited(&is_up);
         let is_back = match from {
-            Phase::Old if is_new_down || is_paused || !is_calm(partition) => return None,
-            Phase::Old if !owners.new.iter().all(knows_begun) || owners.all.iter().any(is_unready) => return None,
+            Phase::Old if !awaited.is_empty() || is_paused || !is_calm(partition) => return None,
+            Phase::Old if moving.receivers.iter().any(|node| is_up(*node) && !knows_begun(node)) => return None,
+            Phase::Old if moving.owners.iter().any(is_unready) => return None,
             Phase::Old => false,
             // Requests that the old owners can serve must not wait for a new owner that is down.
-            Phase::Both { .. } if is_new_down => true,
+            Phase::Both { .. } if !awaited.is_disjoint(&moving.receivers) => true,
             Phase::Both { .. } if is_paused => return None,
             Phase::Both { since } => {
-                let knows = |node: &NodeId| progress(node).is_some_and(|told| told.ring_version >= since);
-                let has = |node: &NodeId| progress(node).is_some_and(|told| has_arrived(told, partition, since));
-                let mut is_ready = owners.all.iter().all(knows) && owners.new.iter().all(has);
+                let is_done = |node: NodeId| {
+                    let told = progress(&node).filter(|told| told.ring_version >= since);
+                    told.is_some_and(|told| !moving.receivers.contains(&node) || has_arrived(told, partition, since))
+                };
+                // Safety rests on the reports alone. Gossip only decides whose report is worth waiting for.
+                let mut is_ready = moving.owners.iter().all(|node| is_done(*node) || !is_up(*node))
+                    && moving.is_complete(&is_done, &|node| lost_votes.contains(&node));
                 if planted(Mutant::MovedBeforeArrival) {
                     is_ready = true;
                 }
@@ -186,7 +189,7 @@ pub fn next_change(
     };
     let (ready, mut steps): (Vec<PhaseStep>, Vec<PhaseStep>) =
         moving_owners.partitions.iter().filter_map(step).partition(|step| step.from == Phase::Old);
-    let begun = moving_owners.next_wave(transfer, &steps, ready, members, |node| is_up(&node));
+    let begun = moving_owners.next_wave(transfer, &steps, ready, members, is_up);
     steps.extend(begun);
     (!steps.is_empty()).then_some(RingChange::StepTransfer { steps })
 }
@@ -203,10 +206,13 @@ fn is_over(ring: &Ring, transfer: &Transfer, members: &BTreeMap<NodeId, MemberVi
     let told = |node: &NodeId| members.get(node).and_then(|view| view.progress.as_ref());
     let leaving = transfer.leaving.iter().filter(|node| !transfer.lost.contains(node));
     let has_delivered = |node: &NodeId| told(node).is_some_and(|told| told.hints.is_empty());
+    // Hints for a leaving member go to the key's owners, also after the end. The full log of an absent owner may hold them up.
+    let is_any_absent =
+        members.iter().any(|(node, view)| view.is_down && ring.node(*node).is_some() && !ring.is_lost(*node));
     // The last report of a lost member stays as it is for ever.
     let owes = |(node, view): (&NodeId, &MemberView)| {
         let mut hints = view.progress.iter().flat_map(|told| &told.hints);
-        !ring.is_lost(*node) && hints.any(|(target, _)| transfer.leaving.contains(target))
+        !is_any_absent && !ring.is_lost(*node) && hints.any(|(target, _)| transfer.leaving.contains(target))
     };
     // A member that does not know the new owners yet may still store hints, so its report does not count.
     let knows = |node: &NodeId| told(node).is_some_and(|told| told.ring_version >= ring.version);
@@ -231,7 +237,7 @@ mod tests {
         let told = Progress {
             ring_version: ring.version,
             arrived: Vec::new(),
-            bytes: 0,
+            bytes: limits::LIGHT_BYTES,
             hints: Vec::new(),
             cause: String::new(),
         };
@@ -242,7 +248,14 @@ mod tests {
 
     impl World {
         fn next(&self, me: u128) -> Option<RingChange> {
-            next_change(&self.ring, &MovingOwners::of(&self.ring), node(me).id, &self.members, limits::CALM_AFTER)
+            next_change(
+                &self.ring,
+                &MovingOwners::of(&self.ring),
+                node(me).id,
+                &self.members,
+                &[].into(),
+                limits::CALM_AFTER,
+            )
         }
 
         fn told(&mut self, number: u128) -> &mut Progress {
@@ -257,7 +270,11 @@ mod tests {
 
         fn take(&mut self, change: &RingChange) {
             let RingChange::StepTransfer { steps } = change else { panic!("{change:?}") };
-            self.ring = self.ring.with_steps(steps).unwrap().unwrap();
+            self.learn(self.ring.with_steps(steps).unwrap().unwrap());
+        }
+
+        fn learn(&mut self, ring: Ring) {
+            self.ring = ring;
             let version = self.ring.version;
             (1..=4).for_each(|number| self.told(number).ring_version = version);
         }
@@ -296,7 +313,7 @@ mod tests {
     fn a_member_that_stays_acts_before_one_that_leaves() {
         let mut world = world();
         let planned = crate::fixture::ring(4, 16, 3).with_staged(StagedChange::Leave { node: node(1).id });
-        world.ring = planned.unwrap().begin_transfer(false).unwrap();
+        world.learn(planned.unwrap().begin_transfer(false).unwrap());
         assert_eq!([1, 2].map(|me| world.next(me).is_some()), [false, true]);
     }
 
@@ -313,7 +330,31 @@ mod tests {
         world.told(4).hints.clear();
         world.told(2).hints = vec![(node(4).id, 1)];
         assert_eq!(world.next(1), None, "n2 keeps writes for it, which the owners of today lack");
+        world.members.get_mut(&node(2).id).unwrap().is_down = true;
+        assert!(world.next(1).is_some(), "n2 passes them on when it returns");
+        world.members.get_mut(&node(2).id).unwrap().is_down = false;
         world.told(2).hints.clear();
+        assert!(matches!(world.next(1), Some(RingChange::EndTransfer { .. })));
+    }
+
+    #[test]
+    fn a_member_with_an_old_ring_proposes_nothing() {
+        let mut world = world();
+        world.arrive();
+        world.told(2).ring_version += 1;
+        assert_eq!(world.next(1), None);
+    }
+
+    #[test]
+    fn partitions_that_are_nearly_empty_move_in_three_steps() {
+        let mut world = world();
+        let planned = crate::fixture::ring(3, 128, 3).with_staged(StagedChange::Join { node: node(4) });
+        world.learn(planned.unwrap().begin_transfer(false).unwrap());
+        world.told(4).bytes = 2_000;
+        for _ in 0..3 {
+            world.take(&world.next(1).unwrap());
+            world.arrive();
+        }
         assert!(matches!(world.next(1), Some(RingChange::EndTransfer { .. })));
     }
 
@@ -321,7 +362,7 @@ mod tests {
     fn a_slow_new_owner_has_few_partitions_in_both_sets_of_owners_and_a_quick_one_more() {
         let mut world = world();
         let planned = crate::fixture::ring(3, 128, 3).with_staged(StagedChange::Join { node: node(4) });
-        world.ring = planned.unwrap().begin_transfer(false).unwrap();
+        world.learn(planned.unwrap().begin_transfer(false).unwrap());
         let moving_after_step = |world: &mut World| {
             world.take(&world.next(1).unwrap());
             world.ring.arrivals().len()

@@ -2,7 +2,7 @@
 
 use crate::{machine::Event, source::Within};
 use kula_transport::Inbound;
-use kula_wire::verbs::streaming::{AskForeground, AskProgress, Fetch, FetchFromPart, FetchWithin};
+use kula_wire::verbs::streaming::{AskForeground, AskProgress, AskReport, Fetch, FetchFromPart, FetchWithin};
 
 /// The event for a peer's request; None if the request cannot be read.
 pub fn event_of(inbound: Inbound) -> Option<Event> {
@@ -12,6 +12,9 @@ pub fn event_of(inbound: Inbound) -> Option<Event> {
     }
     if inbound.read::<AskForeground>().is_ok() {
         return Some(Event::AskedForeground { reply: inbound.reply_of::<AskForeground>() });
+    }
+    if inbound.read::<AskReport>().is_ok() {
+        return Some(Event::AskedReport { reply: inbound.reply_of::<AskReport>() });
     }
     inbound.read::<AskProgress>().ok()?;
     Some(Event::AskedProgress { reply: inbound.reply_of::<AskProgress>() })

@@ -423,7 +423,15 @@ impl Intake {
                 copying.avoid(source, arrivals, reaches);
                 (wait, Some("cannot read a part of it"))
             }
-            None => (wait, Some("did not answer")),
+            None => {
+                // A source that is one of a quorum may stay away. Nobody takes the place of a predecessor.
+                if !reaches(source)
+                    && let Ok(parts) = parts_of(arrivals, reaches, &copying.faulty)
+                {
+                    copying.parts = parts;
+                }
+                (wait, Some("did not answer"))
+            }
         };
         copying.stage = stage;
         if let Some(cause) = cause {

@@ -1,7 +1,7 @@
 //! Moves ranges of keys to new owners, and the ring from phase to phase (Dynamo §4.9).
 //!
 //! A new owner fetches the data of its partitions from those that have it, page by page, and applies it like any write.
-//! Members exchange their progress, and the first of them that is up gets the next phase decided. After the transfer
+//! The first member that is up asks the others for their progress, and gets the next phase decided. After the transfer
 //! the former owners drop the data. See `docs/mechanism/streaming.md`.
 
 mod actor;

@@ -39,7 +39,7 @@ pub const PAGE_CUT_BYTES: usize = 4 << 20;
 pub const FETCH_TIMEOUT: Duration = Duration::from_secs(60);
 /// Wait before a page is asked for again, or applied again.
 pub const RETRY: Duration = Duration::from_millis(100);
-/// Interval at which nodes exchange their progress, and the ring may go on.
+/// Interval at which one member asks the others for their progress, and the ring may go on.
 pub const TICK: Duration = Duration::from_millis(250);
 /// Longest wait for a member's progress: four ticks. A member that does not answer in time has no known progress.
 pub const PROGRESS_TIMEOUT: Duration = TICK.saturating_mul(4);
@@ -47,6 +47,11 @@ pub const PROGRESS_TIMEOUT: Duration = TICK.saturating_mul(4);
 pub const MAILBOX: usize = 1_024;
 /// Partitions that may move at the same time, to all new owners together; more where a ring has more than 1,024. The ring changes for each wave of them.
 pub const MOVING_MIN: usize = 64;
+/// Bytes of a transfer below which a new owner's partitions count as nearly empty: one page for each of the first wave.
+pub const LIGHT_BYTES: u64 = (FETCHES_MAX * PAGE_BYTES) as u64;
+/// Time for each member that a step waits for the rest of its wave. A step goes to all members, so its proposer then sends as
+/// much a second in a cluster of any size.
+pub const WAVE_WAIT_PER_MEMBER: Duration = Duration::from_millis(50);
 /// Time from the commit until the first partitions move: members make links to the new nodes.
 pub const MEETS_WITHIN: Duration = Duration::from_millis(500);
 /// Time after which partitions that went back, because their new owner was down, may move again. Members may disagree

@@ -8,7 +8,7 @@ use crate::{
     intake::{self, Intake, Ticket},
     leftovers::{Leftovers, Probe},
     limits,
-    restraint::Restraint,
+    restraint::{Restraint, awaits_wave},
     source::{Page, ShardRead, Within},
 };
 use kula_actor::Reply;
@@ -22,8 +22,12 @@ use kula_storage::{
     engine::{OwnedTokens, Sharding},
 };
 use kula_types::{Mono, NodeId};
-use kula_wire::verbs::streaming::{Fetch, Fetched, FetchedRow, Foreground, Progress};
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use kula_wire::verbs::streaming::{Fetch, Fetched, FetchedRow, Foreground, Progress, Report};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 /// Identifies a page that is gathered for another node.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -66,6 +70,9 @@ pub enum Event {
     AskedProgress {
         reply: Reply<Progress>,
     },
+    AskedReport {
+        reply: Reply<Report>,
+    },
     /// Another node asks how this node's clients fare.
     AskedForeground {
         reply: Reply<Foreground>,
@@ -80,10 +87,10 @@ pub enum Event {
         version: u64,
         is_settled: bool,
     },
-    /// The answer to `Effect::AskProgress`; None if there was none.
+    /// The answer to `Effect::AskProgress` or `Effect::AskReport`; None if there was none.
     Reported {
         node: NodeId,
-        progress: Option<Progress>,
+        report: Option<Report>,
     },
     /// The answer to `Effect::DrainRequests`: whether it was done.
     RequestsDrained {
@@ -133,6 +140,9 @@ pub enum Effect {
     AskProgress {
         node: NodeId,
     },
+    AskReport {
+        node: NodeId,
+    },
     /// Wait until this node's open requests have ended, and `View::hints` counts the hints that they made. `begun` names
     /// the transfer.
     DrainRequests {
@@ -164,9 +174,11 @@ pub struct Machine {
     me: NodeId,
     sharding: Sharding,
     intake: Intake,
-    /// Computed from the ring in force.
-    moving_owners: MovingOwners,
+    /// Computed from the ring in force, once this node advances it.
+    moving_owners: Option<MovingOwners>,
     members: BTreeMap<NodeId, MemberView>,
+    /// Members whose last report has `Report::has_lost_votes`.
+    lost_votes: BTreeSet<NodeId>,
     /// Time of the last change of the ring.
     changed: Mono,
     /// Time when the transfer began, or a partition last went back to its old owners.
@@ -188,6 +200,8 @@ pub struct Machine {
     wakes: Option<Mono>,
     /// As `kula_replica::Votes::moved_through`.
     pub(crate) votes_moved_through: u64,
+    /// As `kula_replica::Votes::are_lost`.
+    pub(crate) has_lost_votes: bool,
 }
 
 impl Machine {
@@ -195,7 +209,8 @@ impl Machine {
         Machine {
             me,
             sharding,
-            moving_owners: MovingOwners::of(&ring),
+            moving_owners: None,
+            lost_votes: BTreeSet::new(),
             leftovers: Leftovers::new(me, sharding, &ring),
             intake: Intake::new(me, ring, arrived),
             members: BTreeMap::new(),
@@ -212,6 +227,7 @@ impl Machine {
             next_page: 0,
             wakes: None,
             votes_moved_through: u64::MAX,
+            has_lost_votes: false,
         }
     }
 
@@ -239,11 +255,12 @@ impl Machine {
                 }
                 self.clean_up.take_ring(self.intake.ring(), &ring);
                 self.intake(view, intake::Event::Ring(ring), effects);
-                self.moving_owners = MovingOwners::of(self.intake.ring());
+                self.moving_owners = None;
                 let ring = self.intake.ring();
                 self.leftovers.take_ring(ring);
                 self.leftovers.tick(view, effects);
                 self.members.retain(|node, _| ring.node(*node).is_some() && ring.transfer.is_some());
+                self.lost_votes.retain(|node| self.members.contains_key(node));
                 self.conduct(view, effects);
             }
             Event::Tick => self.tick(view, effects),
@@ -258,6 +275,7 @@ impl Machine {
                 self.asked(view, from, &fetch, within, reply, effects);
             }
             Event::AskedProgress { reply } => reply.send(self.progress(view)),
+            Event::AskedReport { reply } => reply.send(self.report(view)),
             Event::AskedForeground { reply } => reply.send(view.foreground),
             Event::Read { page, outcome } => self.read(page, outcome, effects),
             Event::Settled { version, is_settled } => {
@@ -266,10 +284,8 @@ impl Machine {
                     self.settled = self.settled.max(version);
                 }
             }
-            Event::Reported { node, progress } => {
-                if let Some(member) = self.members.get_mut(&node) {
-                    member.progress = progress;
-                }
+            Event::Reported { node, report } => {
+                self.take_report(node, report);
                 self.conduct(view, effects);
             }
             Event::RequestsDrained { begun, is_drained } => {
@@ -319,8 +335,13 @@ impl Machine {
         }
         for node in ring.nodes.iter().map(|node| node.id) {
             self.members.entry(node).or_default().is_down = ring.is_lost(node) || (view.is_down)(node);
-            if node != self.me && !ring.is_lost(node) {
-                effects.push(Effect::AskProgress { node });
+        }
+        let conducts = conductor::conducts(&ring, self.me, &self.members);
+        for (&node, member) in self.members.iter_mut().filter(|(node, _)| **node != self.me) {
+            match (conducts && !ring.is_lost(node), ring.forgets_history()) {
+                (true, true) => effects.push(Effect::AskReport { node }),
+                (true, false) => effects.push(Effect::AskProgress { node }),
+                (false, _) => member.progress = None,
             }
         }
         self.conduct(view, effects);
@@ -331,11 +352,19 @@ impl Machine {
         if self.is_committing || self.intake.ring().transfer.is_none() {
             return;
         }
-        let own = self.progress(view);
-        self.members.entry(self.me).or_default().progress = Some(own);
+        self.members.entry(self.me).or_default();
+        self.take_report(self.me, Some(self.report(view)));
+        let ring = self.intake.ring();
+        if !conductor::conducts(ring, self.me, &self.members) {
+            return;
+        }
+        let moving_owners = self.moving_owners.get_or_insert_with(|| MovingOwners::of(ring));
         let calm = view.now.since(self.set_back);
-        let next = conductor::next_change(self.intake.ring(), &self.moving_owners, self.me, &self.members, calm);
-        if let Some(change) = next.filter(|change| !self.restraint.defers(view.now, self.changed, change)) {
+        if let Some(change) =
+            conductor::next_change(ring, moving_owners, self.me, &self.members, &self.lost_votes, calm)
+            && !self.restraint.defers(view.now, self.changed, &change)
+            && !awaits_wave(ring, view.now.since(self.changed), &change)
+        {
             self.is_committing = true;
             effects.push(Effect::Commit { change });
         }
@@ -347,19 +376,33 @@ impl Machine {
         transfer.is_some_and(|transfer| transfer.leaving.contains(&self.me) && self.drained != Some(transfer.begun))
     }
 
+    fn take_report(&mut self, node: NodeId, report: Option<Report>) {
+        let Some(member) = self.members.get_mut(&node) else { return };
+        self.lost_votes.remove(&node);
+        self.lost_votes.extend(report.iter().filter(|report| report.has_lost_votes).map(|_| node));
+        member.progress = report.map(|report| report.progress);
+    }
+
+    fn report(&self, view: View<'_>) -> Report {
+        Report { progress: self.progress(view), has_lost_votes: self.has_lost_votes }
+    }
+
     fn progress(&self, view: View<'_>) -> Progress {
         let kept = view.hints.targets.iter().filter(|hints| hints.count > 0).map(|to| (to.target, to.count));
         let ring = self.intake.ring();
         // No partition moves to a member that reports a ring from before the transfer.
         let unready_for = ring.transfer.as_ref().filter(|_| !self.leftovers.are_gone());
-        // A partition leaves `Both` only once all its owners report that ring, so it waits for their votes.
+        // A partition leaves `Both` only once its owners report that ring, so it waits for their votes.
         let moved = ring.transfer.as_ref().map_or(u64::MAX, |transfer| transfer.begun.max(self.votes_moved_through));
+        let is_any_absent = || self.members.iter().any(|(node, member)| member.is_down && !ring.is_lost(*node));
+        let of_votes = (self.has_lost_votes && self.intake.cause().is_empty() && is_any_absent())
+            .then_some("has lost Paxos state, so its partitions may need the replicas that are down");
         Progress {
             ring_version: unready_for.map_or(ring.version.min(moved), |transfer| transfer.begun.saturating_sub(1)),
             arrived: self.intake.arrived().runs(),
             bytes: self.intake.bytes(),
             hints: kept.chain(self.may_make_hints().then_some((self.me, 0))).collect(),
-            cause: self.leftovers.cause().unwrap_or(self.intake.cause()).to_owned(),
+            cause: self.leftovers.cause().or(of_votes).unwrap_or(self.intake.cause()).to_owned(),
         }
     }
 
@@ -474,6 +517,31 @@ mod tests {
         assert_eq!(*answers.lock().unwrap(), [Ok(Fetched::NotYet), Ok(Fetched::NotYet)]);
         step(Event::Settled { version: ring.version, is_settled: true });
         assert!(step(asked()), "now it reads");
+    }
+
+    #[test]
+    fn only_the_first_member_that_is_up_asks_for_progress() {
+        let ring = Arc::new(joining(5, 6));
+        let view = View {
+            now: Mono::from_millis(1),
+            ring_version: ring.version,
+            schema: &Schema::default(),
+            schema_state: SchemaState::Confirmed,
+            hints: &HintCounts::default(),
+            foreground: Foreground::default(),
+            reaches: &|_| true,
+            is_down: &|id| id == node(1).id,
+        };
+        let asks = [2, 3, 4, 5, 6].map(|me| {
+            let (sharding, mut effects) = (Sharding::new(1, 0).unwrap(), Vec::new());
+            Machine::new(node(me).id, sharding, Arc::clone(&ring), Arrived::default()).step(
+                view,
+                Event::Tick,
+                &mut effects,
+            );
+            effects.iter().filter(|effect| matches!(effect, Effect::AskProgress { .. })).count()
+        });
+        assert_eq!(asks, [5, 0, 0, 0, 0]);
     }
 
     #[test]

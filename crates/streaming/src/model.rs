@@ -4,22 +4,25 @@
 //! After each step no read at `quorum`, planned under any ring that some node has, may miss an acknowledged write. There
 //! are no hints and no repairs, which would hide a loss. The agreement on rings has its own model, in the crate `ring`.
 
+mod outages;
+
 use crate::{
     arrived::Arrived,
-    conductor::{MemberView, MovingOwners, next_change},
+    conductor::{MemberView, MovingOwners, conducts, next_change},
     fixture::{node, ring},
     intake::{Effect, Event, Intake},
     limits,
 };
 use kula_clock::Random;
 use kula_lattice::{Partition, codec::encode_partition};
-use kula_placement::{KeyspaceSettings, Replication, Ring, StagedChange};
+use kula_placement::{KeyspaceSettings, Phase, Replication, Ring, StagedChange};
 use kula_ring::RingChange;
 use kula_types::{Mono, NodeId, TableId, Token};
 use kula_wire::{
     Blob,
-    verbs::streaming::{Cursor, Fetch, Fetched, FetchedRow, Progress},
+    verbs::streaming::{ArrivedRun, Cursor, Fetch, Fetched, FetchedRow, Progress},
 };
+use outages::Rule;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -68,6 +71,7 @@ pub struct Model {
     writes: Vec<Write>,
     under_way: Vec<Message>,
     now_ms: u64,
+    without: Option<Rule>,
 }
 
 fn settings(ring: &Ring) -> &KeyspaceSettings {
@@ -98,14 +102,18 @@ impl Node {
 
 impl Model {
     pub fn new(ring: Ring) -> Model {
+        Model::with_nodes(ring, NODES)
+    }
+
+    fn with_nodes(ring: Ring, nodes: u128) -> Model {
         let ring = Arc::new(ring);
         let start = |number| {
             let id = node(number).id;
             let (intake, stored) = (Intake::new(id, Arc::clone(&ring), Arrived::default()), Arrived::default());
             (id, Node { intake, stored, data: BTreeSet::new(), is_up: true, is_lost: false, fault: None, told: None })
         };
-        let nodes = (1..=NODES).map(start).collect();
-        Model { ring, nodes, writes: Vec::new(), under_way: Vec::new(), now_ms: 0 }
+        let nodes = (1..=nodes).map(start).collect();
+        Model { ring, nodes, writes: Vec::new(), under_way: Vec::new(), now_ms: 0, without: None }
     }
 
     pub fn node(&mut self, id: NodeId) -> &mut Node {
@@ -162,7 +170,8 @@ impl Model {
         self.now_ms += 150;
         let up: BTreeSet<NodeId> = self.nodes.iter().filter(|(_, node)| node.is_up).map(|(id, _)| *id).collect();
         let (now, mut effects) = (Mono::from_millis(self.now_ms), Vec::new());
-        self.node(at).intake.step(now, event, &|node| up.contains(&node), &mut effects);
+        let reaches_all = self.without == Some(Rule::CopyPredecessor);
+        self.node(at).intake.step(now, event, &|node| reaches_all || up.contains(&node), &mut effects);
         self.under_way.extend(effects.into_iter().map(|effect| Message::Intake { at, effect }));
     }
 
@@ -188,10 +197,16 @@ impl Model {
 
     /// A node proposes what its own ring needs, which may be an old one.
     fn conduct(&mut self, at: NodeId) {
-        let view = |node: &Node| MemberView { progress: node.told.clone(), is_down: !node.is_up };
+        let view = |node: &Node| match self.without {
+            Some(rule) if !node.is_up => MemberView { progress: Some(self.forged(rule)), is_down: false },
+            Some(_) | None => MemberView { progress: node.told.clone(), is_down: !node.is_up },
+        };
         let members = self.nodes.iter().map(|(id, node)| (*id, view(node))).collect();
         let own = self.nodes[&at].intake.ring();
-        let next = match next_change(own, &MovingOwners::of(own), at, &members, limits::CALM_AFTER) {
+        if !conducts(own, at, &members) {
+            return;
+        }
+        let next = match next_change(own, &MovingOwners::of(own), at, &members, &[].into(), limits::CALM_AFTER) {
             Some(RingChange::StepTransfer { steps }) => self.ring.with_steps(&steps).unwrap(),
             Some(RingChange::EndTransfer { begun }) => self.ring.with_end_of(begun).unwrap(),
             Some(change) => panic!("{change:?}"),
@@ -200,6 +215,17 @@ impl Model {
         if let Some(next) = next {
             self.ring = Arc::new(next);
         }
+    }
+
+    /// The report that lets the transfer go on without an absent node.
+    fn forged(&self, rule: Rule) -> Progress {
+        let phases = self.ring.transfer.iter().flat_map(|it| &it.phases).filter(|_| rule == Rule::MajorityFetches);
+        let run = |(first, phase): (u32, &Phase)| match *phase {
+            Phase::Both { since } => Some(ArrivedRun { first, count: 1, since }),
+            Phase::Old | Phase::New => None,
+        };
+        let arrived = (0..).zip(phases).filter_map(run).collect();
+        Progress { ring_version: self.ring.version, arrived, ..Progress::default() }
     }
 
     fn page(&self, from: NodeId, fetch: &Fetch) -> Fetched {
@@ -240,6 +266,7 @@ impl Model {
             }
             Message::Intake { at, effect: Effect::Fetch { ticket, from, fetch, .. } } => {
                 let answer = (!fails && self.nodes[&from].is_up).then(|| self.page(from, &fetch));
+                let answer = answer.or((self.without == Some(Rule::CopyPredecessor)).then_some(Fetched::Damaged));
                 self.step(at, Event::Fetched { ticket, answer });
             }
             Message::Intake { at, effect: Effect::Apply { ticket, rows } } => {
@@ -269,11 +296,15 @@ impl Model {
 
     /// `fetch`, and then the next change of the ring.
     pub fn round(&mut self) {
+        self.advance();
+        self.check("after a round");
+    }
+
+    fn advance(&mut self) {
         self.fetch();
         let up: Vec<NodeId> = self.nodes.iter().filter(|(_, node)| node.is_up).map(|(id, _)| *id).collect();
         up.iter().for_each(|at| self.conduct(*at));
         up.iter().for_each(|at| self.learn(*at));
-        self.check("after a round");
     }
 
     /// Goes on without further faults. Returns whether the transfer has ended, and all nodes that are up know it.

@@ -1,8 +1,9 @@
-//! Spaces out the steps of a transfer that the pacer cannot slow, while clients suffer. Pure.
+//! Spaces out the steps of a transfer that the pacer cannot slow, while clients suffer and in large clusters. Pure.
 //!
 //! Each ring change costs every member three synced files, and each clean-up begins with a flush.
 
 use crate::limits;
+use kula_placement::{Phase, Ring};
 use kula_resources::is_strained;
 use kula_ring::RingChange;
 use kula_types::Mono;
@@ -41,10 +42,32 @@ impl Restraint {
     }
 }
 
+/// Whether a step forward waits for other moving partitions, `waited` after the last change of the ring.
+pub fn awaits_wave(ring: &Ring, waited: Duration, change: &RingChange) -> bool {
+    let (RingChange::StepTransfer { steps }, Some(transfer)) = (change, &ring.transfer) else { return false };
+    let moving = transfer.phases.iter().filter(|phase| matches!(phase, Phase::Both { .. })).count();
+    let is_partial = steps.iter().filter(|step| step.from != Phase::Old).count() < moving;
+    let wait = limits::WAVE_WAIT_PER_MEMBER * u32::try_from(ring.nodes.len()).unwrap_or(0);
+    is_partial && waited < wait && !steps.iter().any(|step| step.is_back)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kula_placement::{Phase, PhaseStep};
+    use kula_placement::PhaseStep;
+
+    #[test]
+    fn a_part_of_a_wave_waits_a_while_for_the_rest() {
+        let ring = crate::fixture::joining(3, 4);
+        let waits = |skipped, is_back, waited| {
+            let from = Phase::Both { since: ring.version };
+            let steps =
+                ring.partition_moves().skip(skipped).map(|(partition, _)| PhaseStep { partition, from, is_back });
+            awaits_wave(&ring, waited, &RingChange::StepTransfer { steps: steps.collect() })
+        };
+        assert!(waits(1, false, Duration::ZERO) && !waits(1, false, 4 * limits::WAVE_WAIT_PER_MEMBER));
+        assert!(!waits(0, false, Duration::ZERO) && !waits(1, true, Duration::ZERO));
+    }
 
     #[test]
     fn steps_forward_and_clean_ups_wait_only_while_clients_suffer() {

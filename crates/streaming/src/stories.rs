@@ -107,9 +107,8 @@ fn the_successor_of_a_lost_node_gets_what_a_local_quorum_acknowledged() {
     model.lose(id(6));
     model.crash(id(5));
     assert!(model.commit([StagedChange::Replace { old: id(6), new: placed(7) }]));
-    model.round();
-    model.fetch();
-    assert_eq!(model.cause(id(7)), "waits for n5");
+    assert!(!model.settle());
+    assert_eq!(model.ring.awaited(&|node| node != id(5)).nodes, [id(5)].into());
     model.node(id(5)).is_up = true;
     assert!(model.settle());
     assert_eq!(model.node(id(7)).data.len(), 8);

@@ -643,6 +643,8 @@ fn the_bytes_of_streaming() {
     golden(&mut out, "ask_progress", &AskProgress);
     golden(&mut out, "progress", &Progress { ring_version: 4, arrived, bytes: 5, hints: vec![(node, 6)], cause });
     golden(&mut out, "foreground", &crate::verbs::streaming::Foreground { requests: 7, slow: 2 });
+    golden(&mut out, "ask_report", &crate::verbs::streaming::AskReport);
+    golden(&mut out, "report", &crate::verbs::streaming::Report::from(Progress::default()));
     insta::with_settings!({ snapshot_path => "../testdata", prepend_module_to_snapshot => false, omit_expression => true }, {
         insta::assert_snapshot!("protocol_1_streaming", out);
     });

@@ -288,3 +288,37 @@ fn a_node_leaves_though_it_keeps_hints_for_a_member_that_is_given_up() {
     assert_eq!(members(&first), ["n1", "n4"]);
     assert_eq!(joining.get("/v1/replica/t/lww/hinted").text(), "value");
 }
+
+#[test]
+fn nodes_join_and_leave_while_a_rack_is_down_which_then_gets_the_hints_of_the_one_that_left() {
+    let sandboxes = Sandboxes::new("cluster_moves_beside_rack", 3);
+    let in_rack = |sandbox: &Sandbox, number: usize| {
+        let rack = format!("node.rack=r{}", number % 3);
+        let arguments = arguments(number, &Vec::from_iter(&sandboxes.members), &["--set", &rack]);
+        sandbox.command(&arguments.iter().map(String::as_str).collect::<Vec<_>>())
+    };
+    let mut cluster = Cluster::start_by(&sandboxes, |number| in_rack(sandboxes.of(number), number));
+    cluster.node(1).make_table("t", "lww", "lww");
+    cluster.turn_anti_entropy_off("t");
+    let second = (**cluster.node(2)).clone();
+    cluster.kill(3);
+    cluster.wait_down(3);
+    let written = write(cluster.node(1), "missed");
+    // After this no running process has ever heard of n3.
+    cluster.kill_all();
+    [1, 2].into_iter().for_each(|number| cluster.spawn(number));
+    [1, 2].into_iter().for_each(|number| cluster.wait_ready(number));
+
+    let spare = sandboxes.home.member(&name(4), &sandboxes.home.address_of(4));
+    let joining = Node::spawn(&spare, in_rack(&spare, 4));
+    wait_for("n4 to wait", HANG, || waits(&second, "n4"));
+    for change in [json!({ "change": "join", "node": "n4" }), json!({ "change": "leave", "node": "n1" })] {
+        assert_eq!(post(&second, "/v1/plan", &change)["outcome"]["warnings"], json!([]));
+        commit(&second, &[change]);
+        wait_moved(&second);
+    }
+    assert_all_there(&joining, "/v1/replica", "", &written);
+    cluster.restart(3);
+    let has = |key: &String| cluster.node(3).get(&format!("/v1/replica/{key}")).status == 200;
+    wait_for("n3 to get the hints that n1 had kept", HANG, || written.keys().all(has));
+}

@@ -216,7 +216,7 @@ impl Operator {
     /// The transfer under way, which the members carry out together.
     async fn transfer_task(&self) -> Option<TaskView> {
         let ring = self.parts().ring.load();
-        let (transfer, progress) = (ring.transfer.as_ref()?, self.transfer_progress(&ring)?);
+        let (transfer, progress) = (ring.transfer.as_ref()?, self.transfer_progress(&ring).await?);
         let start = self.parts().transfer.load().start.filter(|start| start.begun == transfer.begun);
         let age_ms = start.map_or(0, |start| millis(self.parts().clock.mono().since(start.at)));
         let bytes_left = self.bytes_to_move(&ring).await;

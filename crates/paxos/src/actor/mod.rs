@@ -54,7 +54,7 @@ pub struct Spawn {
 struct Shared {
     parts: Spawn,
     acceptors: OnceLock<Vec<ActorRef<AcceptorActor>>>,
-    has_lost_votes: AtomicBool,
+    has_lost_votes: Arc<AtomicBool>,
 }
 
 pub(crate) struct ProposerActor {
@@ -83,7 +83,7 @@ struct Barrier {
 
 /// Creates the actors below `paxos/`. `threads` are those of the shards, and `syncing` may block on a small file.
 pub fn spawn(parts: Spawn, threads: &[ActorThread], syncing: ActorThread) -> (Paxos, Vec<ChildSpec>) {
-    let has_lost_votes = lost_votes::is_marked(&*parts.disk).into();
+    let has_lost_votes = Arc::new(AtomicBool::new(lost_votes::is_marked(&*parts.disk)));
     let shared = Arc::new(Shared { parts, acceptors: OnceLock::new(), has_lost_votes });
     let Spawn { registry, peers, replicas, coordinators, .. } = &shared.parts;
     let mailbox = MailboxConfig { cap: limits::HELD_MAX };

@@ -23,7 +23,7 @@ use std::{
     rc::Rc,
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering::SeqCst},
+        atomic::{AtomicBool, AtomicU64, Ordering::SeqCst},
     },
 };
 use tokio::sync::Notify;
@@ -54,6 +54,7 @@ struct MarkLost(Reply<bool>);
 struct Sweeper {
     actor: ActorRef<SweeperActor>,
     moved_through: Arc<AtomicU64>,
+    are_lost: Arc<AtomicBool>,
 }
 
 pub(super) fn spawn(shared: &Arc<Shared>, thread: ActorThread) -> (ActorRef<SweeperActor>, ChildSpec) {
@@ -70,7 +71,8 @@ pub(super) fn spawn(shared: &Arc<Shared>, thread: ActorThread) -> (ActorRef<Swee
             }
         });
     crate::metrics::votes_lost(&parts.registry).set(0);
-    parts.replicas.set_votes(Box::new(Sweeper { actor: actor.clone(), moved_through }));
+    let are_lost = shared.has_lost_votes.clone();
+    parts.replicas.set_votes(Box::new(Sweeper { actor: actor.clone(), moved_through, are_lost }));
     let subscribed = parts.ring_actor.tell(kula_ring::Subscribe(Subscriber::from(&actor)));
     assert!(subscribed.is_ok(), "a ring that does not run yet takes a message");
     (actor, spec)
@@ -87,6 +89,10 @@ impl Votes for Sweeper {
 
     fn moved_through(&self) -> u64 {
         self.moved_through.load(SeqCst)
+    }
+
+    fn are_lost(&self) -> bool {
+        self.are_lost.load(SeqCst)
     }
 }
 

@@ -60,6 +60,11 @@ impl Electorate {
         })
     }
 
+    /// Whether the partition is moving to other voters.
+    pub fn changes(&self) -> bool {
+        self.sets.iter().flatten().any(|voter| self.sets.iter().any(|set| !set.contains(voter)))
+    }
+
     /// The size of the largest majority, for errors.
     pub fn need(&self) -> usize {
         self.sets.iter().map(|set| set.len() / 2 + 1).max().unwrap_or(1)

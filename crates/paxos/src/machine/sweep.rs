@@ -4,7 +4,9 @@
 //! vote is copied: each voter of the new round gives its own.
 
 use super::{
-    acceptor, form,
+    acceptor,
+    electorate::Electorate,
+    form,
     host::Host,
     round::{Failure, Rounds, Subject},
     rules,
@@ -102,7 +104,10 @@ impl Sweep {
                 table.seal.epoch() >= horizon.epoch && rules::holds_up_seal(&register, horizon.epoch)
             }
             Goal::Move { ring, .. } => {
+                // Voters that stay as they are need no new decision, and may lack the majority for one.
+                let changes = |of| Electorate::new(ring, of, key.token, self.host.me(), serial_of(&register)).changes();
                 matches!(ring.phase(key.token), Phase::Both { since } if rules::predates_ring(&register, since))
+                    && ring.settings(&table.keyspace).is_some_and(changes)
             }
             Goal::CatchUp { member, ring_version } => {
                 let ring = self.host.ring();
@@ -115,7 +120,7 @@ impl Sweep {
     async fn register(&self, table: &Arc<Table>, key: DecoratedKey) -> Option<()> {
         // The other owners sweep the same keys, and one of them may have been first.
         let register = acceptor::load(&*self.host, table.id, &key).await.ok()?;
-        let serial = if register.promised.is_local { Serial::Local } else { Serial::Global };
+        let serial = serial_of(&register);
         if !self.is_due(table, &key, register) {
             return Some(());
         }
@@ -132,6 +137,10 @@ impl Sweep {
         self.host.note_stuck(table, rounds.subject.key.token, &error);
         None
     }
+}
+
+fn serial_of(register: &Register) -> Serial {
+    if register.promised.is_local { Serial::Local } else { Serial::Global }
 }
 
 async fn repeat_latest(rounds: &mut Rounds) -> Result<(), Failure> {

@@ -55,7 +55,17 @@ impl World {
     async fn hand_over(&self) {
         let ring = self.ring();
         let list = ring.owners(ring.settings(&self.table().keyspace).unwrap(), self.key.token);
-        let alive = |nodes: &[_]| Vec::from_iter(nodes.iter().copied().filter(|node| !ring.is_lost(*node)).map(index));
+        // Some owners that the transfer can do without take no part in it.
+        let (_, moving) = ring.partition_moves().find(|(at, _)| *at == ring.partition(self.key.token)).unwrap();
+        let mut absent = Vec::new();
+        for _ in 0..self.below(6) {
+            absent.push(self.any(&list.owners));
+            if !moving.awaited(&|node| !absent.contains(&node)).is_empty() {
+                absent.pop();
+            }
+        }
+        let takes_part = |node: &_| !ring.is_lost(*node) && !absent.contains(node);
+        let alive = |nodes: &[_]| Vec::from_iter(nodes.iter().copied().filter(takes_part).map(index));
         self.sweep_at(alive(&list.owners), Goal::Move { ring: ring.clone(), after: 0 }).await;
         let sets = list.sets.unwrap();
         let stays = |node: &usize| sets.before.contains(&id(*node)) && sets.after.len() >= sets.before.len();
@@ -95,4 +105,19 @@ impl World {
         self.sweep_at(others, Goal::CatchUp { member: id(node), ring_version: self.ring().version }).await;
         self.nodes[node].has_lost_votes.set(false);
     }
+}
+
+#[test]
+fn a_data_centre_whose_voters_stay_needs_no_majority_for_a_move_elsewhere() {
+    super::world::simulate(1, &["a", "a", "a", "b"], 3, async |world| {
+        world.history.is_local.set(true);
+        world.send(0, super::history::Request::Append, 1_000).await.unwrap();
+        [1, 2].into_iter().for_each(|node| world.crash(node));
+        let planned = world.ring().with_staged(StagedChange::Join { node: super::world::member(4, "b") });
+        world.publish(planned.unwrap().begin_transfer(false).unwrap());
+        world.step(false);
+        world.learn(0);
+        let host = world.nodes[0].process.borrow().as_ref().unwrap().host.clone();
+        assert_eq!(host.run(sweep(host.clone(), Goal::Move { ring: world.ring(), after: 0 })).await, Some(true));
+    });
 }

@@ -7,6 +7,7 @@
 //!
 //! At the limit of evaluations it stops with a valid ring that is less even.
 
+mod racks;
 mod search;
 mod seed;
 mod state;
@@ -19,6 +20,7 @@ use crate::{
     walk::{Circle, VACANT},
 };
 use kula_types::NodeId;
+pub(crate) use racks::within_racks;
 use search::Search;
 use state::State;
 use std::collections::{BTreeMap, BTreeSet};

@@ -109,12 +109,8 @@ impl<'a> Search<'a> {
         changes
     }
 
-    /// All partitions in steps of the golden ratio, so that neighbours are not tried in succession. Each comes exactly
-    /// once, because the step is odd and the number of partitions is a power of two.
     fn scattered(&self, from: usize) -> impl Iterator<Item = usize> + use<> {
-        let count = self.state.owners().len();
-        let step = ((count * 40_503) >> 16) | 1;
-        (0..count).map(move |index| (index * step + from) % count)
+        scattered(self.state.owners().len(), from)
     }
 
     fn look_again(&mut self, stage: Stage) {
@@ -217,4 +213,11 @@ impl<'a> Search<'a> {
         self.state.set(partition, node);
         self.is_stale = true;
     }
+}
+
+/// All partitions in steps of the golden ratio, so that neighbours are not tried in succession. Each comes exactly
+/// once, because the step is odd and the number of partitions is a power of two.
+pub(super) fn scattered(count: usize, from: usize) -> impl Iterator<Item = usize> {
+    let step = ((count * 40_503) >> 16) | 1;
+    (0..count).map(move |index| (index * step + from) % count)
 }

@@ -17,6 +17,11 @@ pub(super) fn has_two_datacentres(seed: u64) -> bool {
     seed % 8 < 2
 }
 
+/// Whether members stay down in a seed of that series: three in sixteen, one of them with two data centres.
+pub(super) fn has_outage(seed: u64) -> bool {
+    seed % 8 == 6 || seed % 16 == 9
+}
+
 /// Machines that start later, with the first nodes as their seeds.
 pub(super) fn add_spares(hosts: &mut Vec<Host>, spares: usize) {
     let first = hosts[0].clone();
@@ -97,6 +102,15 @@ pub(super) fn replace_lost(faults: &[Fault], operations: &mut Vec<Operation>, ra
 impl Plan {
     pub fn has_two_datacentres(&self) -> bool {
         self.hosts.iter().any(|host| host.dc == SECOND_DATACENTRE)
+    }
+
+    /// Keeps one or both nodes of the third rack down, and lets a member of another one leave. Spares join the other racks.
+    pub(super) fn keep_down(&mut self, random: &mut Random) {
+        self.absent = if random.percent(50) { vec![5] } else { vec![2, 5] };
+        self.operations.push(command_at(self.lasts * 2 / 3, 1, MemberCommand::Leave { machine: 0 }));
+        for operation in self.operations.iter_mut().filter(|operation| self.absent.contains(&operation.machine)) {
+            operation.machine -= 1;
+        }
     }
 
     /// Loses one disk. An operator replaces its member, or gives it up, often in the middle of a transfer.

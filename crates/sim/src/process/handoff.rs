@@ -10,7 +10,7 @@ use kula_handoff::{
     limits, outcome,
     record::Hint,
     request::{Request, request},
-    route::{FirstStep, NextStep, route_from},
+    route::{FirstStep, NextStep, Parcel, route_here},
     service::{HintReply, HintService, View, reaches},
     step::{Outcome, Ticket},
 };
@@ -118,12 +118,14 @@ impl Process {
     fn send_hint(&mut self, target: NodeId, ticket: Ticket, hint: Hint, step: &mut Step) {
         let post = self.post.clone();
         let then = move |next| match next {
-            NextStep::Deliver(hint) => post.message(Message::DeliverHint { target, ticket, hint }),
+            NextStep::Deliver(parcel) => {
+                post.message(Message::DeliverHint { target, ticket, parcel: Box::new(parcel) })
+            }
             NextStep::Conclude(outcome) => post.message(Message::HintAnswered { target, ticket, outcome }),
         };
         let (hints, own) =
-            match route_from(&self.ring, &self.schema, Some(self.node), target, &hint).begin(self.node, hint, then) {
-                FirstStep::Deliver(hint) => return self.deliver_hint(target, ticket, hint, step),
+            match route_here(&self.ring, &self.schema, &self.membership, target, &hint).begin(self.node, hint, then) {
+                FirstStep::Deliver(parcel) => return self.deliver_hint(target, ticket, parcel, step),
                 FirstStep::PassOn { hints, own } => (hints, own),
             };
         if !hints.is_empty() {
@@ -135,16 +137,21 @@ impl Process {
         }
     }
 
-    pub(super) fn deliver_hint(&mut self, target: NodeId, ticket: Ticket, hint: Hint, step: &mut Step) {
-        let post = self.post.clone();
+    pub(super) fn deliver_hint(&mut self, target: NodeId, ticket: Ticket, parcel: Parcel, step: &mut Step) {
+        let (post, heir, mutation) = (self.post.clone(), parcel.heir, parcel.hint.mutation.clone());
         let reply = Reply::new(move |answer: Result<Result<_, TransportError>, Lost>| {
-            let outcome = outcome::of_answer(answer.unwrap_or(Err(TransportError::Lost)));
+            let answer = answer.unwrap_or(Err(TransportError::Lost));
+            let is_left_to_repair = outcome::is_left_to_repair(heir, &answer);
+            let outcome = if is_left_to_repair { Outcome::Applied } else { outcome::of_answer(answer) };
+            if heir.is_some() && outcome == Outcome::Applied {
+                post.seen(Observation::HintBequeathed { target, mutation });
+            }
             post.message(Message::HintAnswered { target, ticket, outcome });
         });
-        match request(hint, self.ring.version, self.now()) {
-            Ok(Request { lane, verb, body, deadline }) => {
+        match request(target, parcel, self.ring.version, self.now()) {
+            Ok(Request { to, lane, verb, body, deadline }) => {
                 let (deadline, reply) = (Some(deadline), Some(reply));
-                self.send(target, Outbound { lane, verb, body, deadline, trace: 0, reply }, step);
+                self.send(to, Outbound { lane, verb, body, deadline, trace: 0, reply }, step);
             }
             Err(error) => reply.send(Err(error)),
         }

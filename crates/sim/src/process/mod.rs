@@ -174,7 +174,7 @@ pub enum Message {
     DeliverHint {
         target: NodeId,
         ticket: step::Ticket,
-        hint: kula_handoff::record::Hint,
+        parcel: Box<kula_handoff::route::Parcel>,
     },
     // Anti-entropy.
     Repair {
@@ -388,6 +388,10 @@ pub enum Observation {
         mutation: Bytes,
     },
     HintKept {
+        target: NodeId,
+        mutation: Bytes,
+    },
+    HintBequeathed {
         target: NodeId,
         mutation: Bytes,
     },
@@ -607,7 +611,7 @@ impl Process {
             Message::Streaming { event } => self.streaming(*event, step),
             Message::SettleReplica { shard, reply } => step.later.push((0, Message::Settle { shard, reply })),
             Message::Settle { shard, reply } => self.storage.shards[shard].settle(reply),
-            Message::DeliverHint { target, ticket, hint } => self.deliver_hint(target, ticket, hint, step),
+            Message::DeliverHint { target, ticket, parcel } => self.deliver_hint(target, ticket, *parcel, step),
             Message::Inbound { service, inbound } => self.inbound(service, inbound, step),
             Message::Respond { connection, request, answer } => self.respond(connection, request, answer, step),
             Message::Accepted { connection } => self.accepted(connection, step),

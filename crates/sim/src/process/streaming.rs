@@ -3,13 +3,13 @@
 use super::{Message, Observation, Out, Process, Step, Timer};
 use kula_actor::{FanIn, Lost, Reply};
 use kula_clock::Clock;
-use kula_gossip::PeerView;
 use kula_handoff::{HintCounts, TargetHints};
 use kula_ring::Pull;
 use kula_storage::{FlushReport, RangePage, StorageError};
 use kula_streaming::{
     MutationIds,
     clean_up::Flushed,
+    conductor::is_away,
     intake::{self, Ticket},
     limits,
     machine::{Effect, Event, Machine, View},
@@ -19,7 +19,7 @@ use kula_transport::{Inbound, LinkState, Outbound, TransportError};
 use kula_types::{Actor, NodeId};
 use kula_wire::{
     Verb, decode, encode,
-    verbs::streaming::{AskProgress, FetchFromPart, FetchWithin, Foreground},
+    verbs::streaming::{AskProgress, AskReport, FetchFromPart, FetchWithin, Foreground},
 };
 use std::{sync::Arc, time::Duration};
 
@@ -53,7 +53,7 @@ impl Process {
             // Latencies are not measured at this level: there are clients, and they fare well.
             foreground: Foreground { requests: 1, slow: 0 },
             reaches: &|node| matches!(peers.link_state(node), Some(LinkState::Up { .. })),
-            is_down: &|node| membership.get(node).is_some_and(PeerView::is_away),
+            is_down: &|node| is_away(&self.ring, membership, node),
         };
         let mut effects = Vec::new();
         self.streaming.machine.step(view, event, &mut effects);
@@ -137,9 +137,12 @@ impl Process {
             }
             Effect::AskProgress { node } => {
                 self.ask(node, &AskProgress, limits::PROGRESS_TIMEOUT, step, move |progress| {
-                    post.message(Event::Reported { node, progress });
+                    post.message(Event::Reported { node, report: progress.map(Into::into) });
                 })
             }
+            Effect::AskReport { node } => self.ask(node, &AskReport, limits::PROGRESS_TIMEOUT, step, move |report| {
+                post.message(Event::Reported { node, report });
+            }),
             Effect::DrainRequests { begun } => {
                 let reply =
                     Reply::new(move |all| post.message(Event::RequestsDrained { begun, is_drained: all == Ok(true) }));

@@ -129,6 +129,24 @@ pub struct Progress {
     pub cause: String,
 }
 
+/// As `AskProgress`, from the member that advances the ring. Cluster format 6.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AskReport;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Report {
+    pub progress: Progress,
+    /// Whether the receiver's sweep may have missed Paxos votes that it once gave.
+    pub has_lost_votes: bool,
+}
+
+impl From<Progress> for Report {
+    /// The answer to `AskProgress` does not rule out lost votes.
+    fn from(progress: Progress) -> Report {
+        Report { progress, has_lost_votes: true }
+    }
+}
+
 /// Consecutive partitions that arrived under the same ring version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ArrivedRun {
@@ -182,4 +200,11 @@ impl Verb for AskForeground {
     const NAME: &'static str = "ask_foreground";
     const LANE: Lane = Lane::Urgent;
     type Answer = Foreground;
+}
+
+impl Verb for AskReport {
+    const CODE: u16 = 0x0806;
+    const NAME: &'static str = "ask_report";
+    const LANE: Lane = Lane::Urgent;
+    type Answer = Report;
 }
