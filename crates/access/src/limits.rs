@@ -64,6 +64,12 @@ pub const TICK: Duration = Duration::from_millis(250);
 /// Interval between comparisons with one member. Three may fail before `LEASE` ends.
 pub const COMPARE_EVERY: Duration = Duration::from_secs(4);
 
+/// Members that are compared within `COMPARE_EVERY`. With more of them the interval grows, up to `COMPARE_EVERY_MAX`.
+pub const COMPARED_EACH_ROUND: u32 = 12;
+
+/// Half of the lease, which leaves time for three attempts at its renewal.
+pub const COMPARE_EVERY_MAX: Duration = Duration::from_secs(10);
+
 /// Interval at which a node that has something to forget asks the members. The last attempt has ended by then.
 pub const FORGET_EVERY: Duration = COMPARE_EVERY;
 
@@ -78,3 +84,4 @@ pub const LEASE: Duration = Duration::from_secs(20);
 
 const _: () = assert!(4 * ADDED_BYTES_MAX <= kula_wire::limits::BODY_BYTES_MAX);
 const _: () = assert!(4 * COMPARE_EVERY.as_secs() < LEASE.as_secs());
+const _: () = assert!(COMPARE_EVERY_MAX.as_secs() + 3 * COMPARE_TIMEOUT.as_secs() < LEASE.as_secs());

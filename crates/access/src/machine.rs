@@ -5,9 +5,12 @@
 //! `limits::LEASE` after it has had all that half of the members had. These two sets share a member, so a confirmed
 //! revocation holds at every node after that time, whichever links are cut.
 
-use crate::limits::{COMPARE_EVERY, LEASE, TICK};
+use crate::limits::{COMPARE_EVERY, COMPARE_EVERY_MAX, COMPARED_EACH_ROUND, LEASE, TICK};
 use kula_types::{Mono, NodeId};
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 /// A lease without an end.
 pub const FOR_EVER: Mono = Mono(Duration::MAX);
@@ -104,13 +107,16 @@ impl<Waiter> Machine<Waiter> {
 
     /// The comparisons to begin now. Each must be passed to `answered`.
     pub fn questions(&mut self, now: Mono, members: &Members) -> Vec<Question> {
-        self.peers.retain(|id, _| members.others.iter().any(|member| member.id == *id));
+        let others: BTreeSet<NodeId> = members.others.iter().map(|member| member.id).collect();
+        self.peers.retain(|id, _| others.contains(id));
+        let round = COMPARE_EVERY * u32::try_from(others.len()).unwrap_or(u32::MAX) / COMPARED_EACH_ROUND;
+        let interval = round.clamp(COMPARE_EVERY, COMPARE_EVERY_MAX);
         let awaited = self.waiting.last().map_or(0, |waiting| waiting.version);
         let mut questions = Vec::new();
         for member in &members.others {
             let peer = self.peers.entry(member.id).or_default();
             let has_roles = peer.is_behind || peer.stored < awaited;
-            let is_due = peer.compared.is_none_or(|compared| now.since(compared) >= COMPARE_EVERY);
+            let is_due = peer.compared.is_none_or(|compared| now.since(compared) >= interval);
             if !peer.is_asked && now >= peer.retry_at && (has_roles || is_due) {
                 peer.is_asked = true;
                 questions.push(Question { to: member.id, has_roles, version: self.version, asked: now });

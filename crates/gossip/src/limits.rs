@@ -53,11 +53,16 @@ pub const FANOUT_FORWARDED: usize = 2;
 pub const SPREAD_EVERY: Duration = Duration::from_millis(20);
 /// As `SPREAD_EVERY`, for changes of other nodes. Longer, because many nodes change at once when a cluster starts.
 pub const FORWARD_EVERY: Duration = Duration::from_millis(100);
+/// Pause after a push to all peers, for each of them: a node pushes at most 250 messages a second.
+pub const PUSH_PAUSE_PER_PEER: Duration = Duration::from_millis(4);
 /// On average, one round in this many gossips with a connected peer that does not answer.
 pub const SILENT_PEER_ONE_IN: f64 = 8.0;
 
 /// Peers that are probed in each interval: all of them in a small cluster, by turns in a larger one.
 pub const PROBED_EACH_ROUND: usize = 8;
+/// Further peers that a node of a large cluster probes for each new suspect. A rack is declared down only once as many other
+/// peers were heard, and a node that is cut off must miss half of them to know it.
+pub const PROBED_PER_SUSPECT: usize = 2;
 /// Longest time until a probed peer's answer. A dead one must be noticed within 5 s.
 pub const PROBE_TIMEOUT: Duration = Duration::from_millis(500);
 /// Longest time until the helpers' answers.

@@ -9,7 +9,7 @@ use kula_transport::{EncodedMessage, Inbound, LinkEvent, TransportError};
 use kula_types::NodeId;
 use kula_wire::{
     Verb,
-    verbs::gossip::{Ack, IndirectProbe, Probe, Push, Syn},
+    verbs::gossip::{Ack, IndirectProbe, Probe, Push, Summary, Syn},
 };
 use std::collections::BTreeMap;
 
@@ -23,6 +23,7 @@ pub struct PeerRequests {
 
 enum PendingReply {
     Ack(Reply<Ack>),
+    Summary(Reply<bool>),
     IndirectProbe(Reply<bool>),
 }
 
@@ -44,6 +45,11 @@ impl PeerRequests {
                 let Push { deltas } = inbound.read().ok()?;
                 Some(Event::Push { from, deltas })
             }
+            Summary::CODE => {
+                let Summary { hash } = inbound.read().ok()?;
+                let ask = self.keep(PendingReply::Summary(inbound.reply_of::<Summary>()));
+                Some(Event::Summary { from, ask, hash })
+            }
             Probe::CODE => {
                 inbound.reply_of::<Probe>().send(());
                 Some(Event::Probed { from })
@@ -61,8 +67,9 @@ impl PeerRequests {
         match (self.replies.remove(&ask), reply) {
             (Some(PendingReply::Ack(pending)), PeerReply::Ack(ack)) => pending.send(ack),
             (Some(PendingReply::IndirectProbe(pending)), PeerReply::IndirectProbe(heard)) => pending.send(heard),
+            (Some(PendingReply::Summary(pending)), PeerReply::Summary(is_same)) => pending.send(is_same),
             // The request is not waiting any more.
-            (_, PeerReply::Ack(_) | PeerReply::IndirectProbe(_)) => {}
+            (_, PeerReply::Ack(_) | PeerReply::Summary(_) | PeerReply::IndirectProbe(_)) => {}
         }
     }
 
@@ -80,6 +87,11 @@ impl PeerMessage {
             PeerMessage::Syn(syn) => EncodedMessage::request(to, &syn, limits::EXCHANGE_TIMEOUT, move |answer| {
                 Some(Event::Acked { to, ack: answer.ok() })
             }),
+            PeerMessage::Summary(summary) => {
+                EncodedMessage::request(to, &summary, limits::EXCHANGE_TIMEOUT, move |answer| {
+                    Some(Event::SummaryAnswered { by: to, is_same: answer.ok()? })
+                })
+            }
             PeerMessage::Push(push) => EncodedMessage::one_way(to, &push),
             PeerMessage::Probe { id, within } => EncodedMessage::request(to, &Probe, within, move |answer| {
                 Some(Event::ProbeEnded { id, alive: is_alive(&answer) })

@@ -33,8 +33,8 @@ pub(crate) struct MembershipActor {
     member_tracker: MemberTracker,
     /// Whether the shards were told so.
     is_format_newest: bool,
-    /// Whether the shards were told that they may append to their manifests.
-    shards_append: bool,
+    /// Whether the shards, transport and gossip were told of cluster format 6.
+    has_format_6: bool,
     /// Whether a timer is set that checks again if the node is ready.
     is_settling: bool,
     /// Whether the node had no ring when it last looked.
@@ -68,7 +68,7 @@ pub(crate) fn spawn(parts: Parts, thread: ActorThread, registry: &Registry) -> (
         is_settling: false,
         lacked_ring: false,
         is_format_newest: false,
-        shards_append: false,
+        has_format_6: false,
     })
 }
 
@@ -79,8 +79,10 @@ impl MembershipActor {
         if ring.has_epochs() && !std::mem::replace(&mut self.is_format_newest, true) {
             self.parts.replicas.use_newest_format();
         }
-        if ring.forgets_history() && !std::mem::replace(&mut self.shards_append, true) {
+        if ring.forgets_history() && !std::mem::replace(&mut self.has_format_6, true) {
             self.parts.replicas.append_to_manifests();
+            self.parts.peers.allow_rests();
+            self.parts.gossip.allow_summaries();
         }
         let membership = self.parts.gossip.membership().load();
         let Changes { admission, members, bind } = self.member_tracker.look(&ring, &membership);

@@ -24,6 +24,7 @@ mod peers;
 mod preface;
 pub mod processes;
 mod refusals;
+mod rests;
 mod route;
 pub mod session;
 mod shared;

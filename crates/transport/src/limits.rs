@@ -20,6 +20,10 @@ pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Interval between a link's pings.
 pub const HEARTBEAT_EVERY: Duration = Duration::from_secs(1);
+/// Idle links that a node pings in that interval. With more members, the links rest between their turns.
+pub const IDLE_PINGS_MAX: u32 = 12;
+/// Longest rest that a ping can announce: a little more than a link of the largest cluster needs.
+pub const REST_MAX: Duration = Duration::from_secs(25);
 /// A connection on which nothing arrives for this long is closed: a dead node must be noticed within 5 s.
 pub const SILENCE_MAX: Duration = Duration::from_millis(4_500);
 /// A connection whose peer reads nothing for this long is closed, while there is something to send.

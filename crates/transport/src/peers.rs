@@ -30,7 +30,7 @@ use slog::Logger;
 use std::{
     collections::BTreeMap,
     fmt,
-    sync::{Arc, Mutex},
+    sync::{Arc, Mutex, atomic::Ordering},
 };
 
 /// The parts of a node that its transport needs.
@@ -171,6 +171,12 @@ impl Peers {
     /// Replaces the admission, and starts and stops links accordingly.
     pub fn admit(&self, admission: Admission) {
         self.direct(|directory| directory.tell_forced(Admit(Arc::new(admission))));
+    }
+
+    /// Lets the idle links of a large cluster rest between pings. Releases before cluster format 6 would close them.
+    #[doc(hidden)]
+    pub fn allow_rests(&self) {
+        self.shared.may_rest.store(true, Ordering::Relaxed);
     }
 
     /// Sends the messages for a crate to its subscriber. Call it before the actors run.

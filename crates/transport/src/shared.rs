@@ -21,12 +21,15 @@ use kula_actor::{ActorRef, ActorThread, Backoff, NurseryRef, Registry, Snapshot,
 use kula_clock::{Clock, ClusterClock, DirectoryAges};
 use kula_net::Net;
 use kula_tls::{NodeTls, PeerName};
-use kula_types::{Map, NodeId, Timestamp};
+use kula_types::{Map, Mono, NodeId, Timestamp};
 use kula_wire::{Service, verbs::link::Introduction};
 use slog::{Logger, info, warn};
 use std::{
     collections::BTreeMap,
-    sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError},
+    sync::{
+        Arc, Mutex, MutexGuard, OnceLock, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
     task::{Context, Poll},
 };
 
@@ -44,6 +47,8 @@ pub(crate) struct Shared {
     pub admission: Snapshot<Admission>,
     /// Links by the node that they lead to. Written by the directory only.
     pub routes: Snapshot<Map<NodeId, Route>>,
+    /// Whether all members understand a ping that announces a rest.
+    pub may_rest: AtomicBool,
     pub directory: OnceLock<ActorRef<DirectoryActor>>,
     /// The front end for clients, if the node has one.
     pub clients: OnceLock<ClientHandler>,
@@ -93,6 +98,7 @@ impl Shared {
             log,
             admission: Snapshot::new(Arc::new(admission)),
             routes: Snapshot::new(Arc::default()),
+            may_rest: AtomicBool::new(false),
             directory: OnceLock::new(),
             clients: OnceLock::new(),
             processes: Mutex::default(),
@@ -186,6 +192,12 @@ impl Shared {
         lock(&self.listeners).iter().for_each(|listener| drop(listener.publish_forced(event.clone())));
     }
 
+    /// The time until which an idle link to this peer may rest.
+    pub fn next_turn(&self, peer: NodeId) -> Option<Mono> {
+        let turn = || crate::rests::next_turn(&self.admission.peek(), peer, self.clock.mono());
+        self.may_rest.load(Ordering::Relaxed).then(turn)
+    }
+
     pub fn link_states(&self) -> Vec<PeerState> {
         lock(&self.link_states).values().cloned().collect()
     }
@@ -194,8 +206,15 @@ impl Shared {
     pub fn change_link_states(&self, change: impl FnOnce(&mut BTreeMap<String, PeerState>)) {
         let mut states = lock(&self.link_states);
         change(&mut states);
-        let link_to = |node| Some((node, PeerState::link_to(node, states.values())?.clone()));
-        self.links_by_node.store(Arc::new(states.values().filter_map(|state| link_to(state.node?)).collect()));
+        let mut by_node: Map<NodeId, LinkState> = Map::default();
+        for PeerState { node, link, .. } in states.values() {
+            let Some(node) = node else { continue };
+            let is_up = |link: &LinkState| matches!(link, LinkState::Up { .. });
+            if by_node.get(node).is_none_or(|first| !is_up(first) && is_up(link)) {
+                by_node.insert(*node, link.clone());
+            }
+        }
+        self.links_by_node.store(Arc::new(by_node));
     }
 
     pub fn seeds(&self) -> MutexGuard<'_, Vec<SeedState>> {

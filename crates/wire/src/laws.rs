@@ -384,6 +384,13 @@ fn the_bytes_of_gossip() {
     });
 }
 
+#[test]
+fn the_bytes_of_a_summary_of_gossip() {
+    use crate::verbs::gossip::Summary;
+    assert_eq!(encode(&Summary { hash: 1 << 56 | 7 }).unwrap()[..], [253, 7, 0, 0, 0, 0, 0, 0, 1]);
+    assert_eq!((Summary::CODE, Summary::SERVICE), (0x0205, Service::Gossip));
+}
+
 fn node_view() -> NodeView {
     let (node, other) = (NodeId(uuid::Uuid::from_bytes([1; 16])), NodeId(uuid::Uuid::from_bytes([2; 16])));
     let healths = [Health::Up, Health::Slow, Health::Suspect, Health::Down];

@@ -66,7 +66,7 @@ fn of_clients(input: &Input, meter: &Meter) -> bool {
 }
 
 fn of_gossip(input: &Input, meter: &Meter) -> bool {
-    any_of!(input, meter, gossip::Syn, gossip::Ack, gossip::Push, gossip::IndirectProbe)
+    any_of!(input, meter, gossip::Syn, gossip::Ack, gossip::Push, gossip::IndirectProbe, gossip::Summary)
 }
 
 fn of_values(input: &Input, meter: &Meter) -> bool {

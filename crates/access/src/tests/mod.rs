@@ -355,12 +355,12 @@ impl Cluster {
         Cluster { machines, changes: vec![BTreeSet::new(); size], confirmed: Vec::new(), now: Mono::default() }
     }
 
-    /// A node reaches those on its side of the cut, which has a bit for each node.
+    /// A node reaches those on its side of the cut, which has a bit for every eighth node.
     fn members(&self, me: usize, cut: u8) -> Members {
         let member = |other: usize| Member {
             id: id(other),
             name: format!("n{other}"),
-            is_live: (cut >> me ^ cut >> other) & 1 == 0,
+            is_live: (cut >> (me % 8) ^ cut >> (other % 8)) & 1 == 0,
         };
         Members { has_me: true, others: (0..self.machines.len()).filter(|other| *other != me).map(member).collect() }
     }
@@ -418,6 +418,21 @@ fn a_node_that_is_cut_off_stops_serving_and_its_changes_name_those_that_lack_the
     assert_eq!([0, 1, 2].map(|node| cluster.serves(node)), [true, true, false]);
     (0..2).for_each(|_| drop(cluster.tick(0)));
     assert!(cluster.serves(2) && cluster.changes.iter().all(|changes| changes.len() == 2));
+}
+
+#[test]
+fn a_large_cluster_compares_less_often_and_keeps_both_its_leases_and_their_end() {
+    let mut cluster = Cluster::new(40);
+    cluster.tick(0);
+    let (members, soon) = (cluster.members(9, 0), cluster.now.after(LEASE / 2 - TICK));
+    assert_eq!(cluster.machines[9].questions(soon, &members), []);
+    cluster.change(7, 1);
+    for _ in 0..80 {
+        cluster.tick(0b111);
+        assert!((3..8).all(|node| cluster.serves(node)));
+    }
+    assert_eq!(cluster.confirmed.len(), 1);
+    assert!((0..40).all(|node| cluster.serves(node) == cluster.changes[node].contains(&1)));
 }
 
 proptest! {

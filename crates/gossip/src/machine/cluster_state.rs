@@ -70,6 +70,17 @@ impl ClusterState {
         self.nodes.values().map(NodeState::digest).collect()
     }
 
+    /// A hash that is equal on nodes that know the same, heartbeats aside.
+    pub fn hash(&self) -> u64 {
+        let mut hasher = xxhash_rust::xxh3::Xxh3Default::new();
+        for (node, state) in &self.nodes {
+            hasher.update(node.0.as_bytes());
+            hasher.update(&state.generation.to_le_bytes());
+            hasher.update(&state.last_change().to_le_bytes());
+        }
+        hasher.digest()
+    }
+
     /// Compares this state with all digests of a peer. Returns the nodes whose state the peer lacks, and the digests to
     /// request newer states with.
     pub fn compare(&mut self, theirs: &[Digest], now: Mono) -> (Vec<Outdated>, Vec<Digest>) {

@@ -68,6 +68,8 @@ pub(crate) struct DownRule {
     pub heard: Vec<Mono>,
     /// Number of other voters that this node suspects, or has not heard yet.
     pub silent: usize,
+    /// Those of `heard` whose voter another node suspects. Empty if each round probes all peers.
+    pub doubted: Vec<Mono>,
 }
 
 /// The conditions for declaring a peer down.
@@ -254,7 +256,9 @@ impl DownRule {
     /// first of them would be taken for a single dead node.
     fn hears_enough(&self, since: Mono) -> bool {
         let fresh = 1 + self.heard.iter().filter(|heard| **heard >= since).count();
-        fresh >= self.silent && fresh + self.silent >= self.voters.len().min(limits::PROBED_EACH_ROUND)
+        // A node that probes by turns hears its own side long before it has missed the whole other one.
+        let doubted = self.doubted.iter().filter(|heard| **heard < since).count();
+        fresh >= self.silent + doubted && fresh + self.silent >= self.voters.len().min(limits::PROBED_EACH_ROUND)
     }
 
     /// Whether this node hears fewer than half of the voters.

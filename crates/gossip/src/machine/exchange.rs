@@ -3,6 +3,7 @@
 //! At most one exchange runs with each peer. A change of this node's own state starts exchanges with up to `FANOUT_OWN`
 //! peers at once, a change of another node's state with `FANOUT_FORWARDED`. So a change reaches all nodes in a few
 //! hops, and then stops. One exchange per interval with a random peer repairs what was missed.
+//! Large clusters need far fewer exchanges: see `large`.
 
 use super::{
     Effect, Machine, PeerMessage, PeerReply, RequestId, Step,
@@ -25,14 +26,17 @@ pub(super) struct Exchanges {
     /// Time of the next exchanges that spread a change, and the number of peers to exchange with.
     waiting: Option<(Mono, usize)>,
     last: Option<Mono>,
+    /// Time of the next push of this node's changes to all peers, and the earliest time for one.
+    push_at: Option<Mono>,
+    push_from: Mono,
 }
 
 impl Exchanges {
     pub fn due(&self) -> Option<Mono> {
-        self.waiting.map(|(due, _)| due)
+        self.waiting.map(|(due, _)| due).into_iter().chain(self.push_at).min()
     }
 
-    pub fn own_change(&mut self, now: Mono) {
+    fn own_change(&mut self, now: Mono) {
         let due = self.last.map_or(now, |last| now.max(last.after(limits::SPREAD_EVERY)));
         self.want(due, limits::FANOUT_OWN);
     }
@@ -53,7 +57,20 @@ impl Exchanges {
 }
 
 impl Machine {
+    pub(super) fn spread_own_change(&mut self, now: Mono) {
+        if self.is_large() {
+            self.exchanges.push_at = Some(now.max(self.exchanges.push_from));
+        } else {
+            self.exchanges.own_change(now);
+        }
+    }
+
     pub(super) fn exchange_if_due(&mut self, turn: &mut Step) {
+        if self.exchanges.push_at.take_if(|due| *due <= turn.now).is_some() {
+            let peers = u32::try_from(self.links.len()).unwrap_or(u32::MAX);
+            self.exchanges.push_from = turn.now.after(limits::PUSH_PAUSE_PER_PEER * peers);
+            self.push_changes(turn);
+        }
         let Some((_, fanout)) = self.exchanges.waiting.take_if(|(due, _)| *due <= turn.now) else { return };
         self.exchanges.last = Some(turn.now);
         for node in turn.shuffled(self.links.iter().copied()).into_iter().take(fanout) {
@@ -68,8 +85,10 @@ impl Machine {
         let try_silent =
             !silent.is_empty() && (answering.is_empty() || (turn.roll)() * limits::SILENT_PEER_ONE_IN < 1.0);
         let partner = turn.shuffled(if try_silent { silent } else { answering }).first().copied();
-        if let Some(node) = partner {
-            self.exchange(turn, node);
+        match partner {
+            Some(node) if self.is_large() && self.voters.contains(&node) => self.send_summary(turn, node),
+            Some(node) => self.exchange(turn, node),
+            None => {}
         }
     }
 
@@ -166,7 +185,9 @@ impl Machine {
         let shown = *process || *about || *incarnation || *leaving || !facts.is_empty();
         self.changed |= shown;
         self.must_judge = true;
-        if shown || accuses {
+        // A member's new process may be at an address to which few peers have a link yet.
+        let is_pushed = self.is_large() && self.voters.contains(&node) && !process;
+        if (shown || accuses) && !is_pushed {
             self.exchanges.forwarded_change(now);
         }
     }
@@ -195,7 +216,7 @@ impl Machine {
         let Some(incarnation) = suspicion.incarnation.checked_add(1).filter(|_| current) else { return };
         self.cluster_state.mine_mut().say(StateEntry::Incarnation(incarnation));
         self.log_lines.push(LogLine::IncarnationRaised { by, incarnation });
-        self.exchanges.own_change(now);
+        self.spread_own_change(now);
         self.changed = true;
     }
 
@@ -218,6 +239,6 @@ impl Machine {
         } else {
             LogLine::GenerationRaised { above }
         });
-        self.exchanges.own_change(now);
+        self.spread_own_change(now);
     }
 }

@@ -57,14 +57,14 @@ impl Machine {
     }
 
     /// For each suspected node, the nodes that suspect it and the number of probes that each has missed. A source
-    /// counts only while this node hears it and its suspicions have not expired.
+    /// counts only while this node hears it and its suspicions have not expired. In a large cluster they never do.
     fn suspicions(&self, now: Mono) -> BTreeMap<NodeId, Vec<(NodeId, u32)>> {
         let mut suspicions: BTreeMap<NodeId, Vec<(NodeId, u32)>> = BTreeMap::new();
         // With a long gossip interval suspicions are renewed less often, so they must live longer.
         let time_to_live = limits::SUSPICION_TTL.max(self.config.interval * limits::SUSPICION_TTL_ROUNDS);
         for (source, state) in self.cluster_state.all() {
             let Some(health) = self.healths.get(&source) else { continue };
-            let is_fresh = now.since(health.suspicions_received) < time_to_live;
+            let is_fresh = self.is_large() || now.since(health.suspicions_received) < time_to_live;
             if !is_fresh || health.is_suspected() || state.is_leaving() {
                 continue;
             }

@@ -9,10 +9,13 @@ mod cluster_state;
 mod down_rule;
 mod exchange;
 mod judge;
+mod large;
 mod node_state;
 mod probes;
 mod watch;
 
+#[cfg(test)]
+mod large_simulation;
 #[cfg(test)]
 mod laws;
 #[cfg(test)]
@@ -31,7 +34,7 @@ use down_rule::{DownRule, PeerHealth};
 use exchange::Exchanges;
 use kula_types::{Mono, NodeId};
 use kula_wire::verbs::{
-    gossip::{Ack, Delta, Digest, Push, StateEntry, Syn},
+    gossip::{Ack, Delta, Digest, Push, StateEntry, Summary, Syn},
     link::Introduction,
 };
 use node_state::NodeState;
@@ -62,6 +65,19 @@ pub enum Event {
         from: NodeId,
         deltas: Vec<Delta>,
     },
+    /// A peer sends the hash of all that it knows and waits for a `PeerReply::Summary`.
+    Summary {
+        from: NodeId,
+        ask: RequestId,
+        hash: u64,
+    },
+    /// The answer to a `PeerMessage::Summary`.
+    SummaryAnswered {
+        by: NodeId,
+        is_same: bool,
+    },
+    /// The cluster has format 6, so every member follows the rules of `large`.
+    AllowSummaries,
     /// A peer probed this node. The shell has answered.
     Probed {
         from: NodeId,
@@ -120,6 +136,7 @@ pub enum Effect {
 pub enum PeerMessage {
     Syn(Syn),
     Push(Push),
+    Summary(Summary),
     Probe { id: ProbeId, within: Duration },
     IndirectProbe { id: ProbeId, target: NodeId },
 }
@@ -127,6 +144,8 @@ pub enum PeerMessage {
 #[derive(Clone, Debug, PartialEq)]
 pub enum PeerReply {
     Ack(Ack),
+    /// Whether this node has the same hash.
+    Summary(bool),
     /// Whether the target answered this node's probe.
     IndirectProbe(bool),
 }
@@ -156,6 +175,9 @@ pub struct Machine {
     /// Known nodes that were voters and are none now. Their end is expected, and their farewell is no longer admitted.
     dismissed: BTreeSet<NodeId>,
     exchanges: Exchanges,
+    may_summarise: bool,
+    /// This node's own state at its last push to all peers.
+    pushed: Option<Digest>,
     probes: Probes,
     /// Peers that are probed again before the next round, with the time of that probe.
     again: BTreeMap<NodeId, Mono>,
@@ -216,6 +238,8 @@ impl Machine {
             voters: BTreeSet::new(),
             dismissed: BTreeSet::new(),
             exchanges: Exchanges::default(),
+            may_summarise: false,
+            pushed: None,
             probes: Probes::default(),
             again: BTreeMap::new(),
             last_probed: None,
@@ -249,10 +273,10 @@ impl Machine {
             Event::Linked { node } => self.linked(&mut turn, node),
             Event::Unlinked { node } => self.unlinked(&mut turn, node),
             Event::Syn { from, ask, digests } => self.syn(&mut turn, from, ask, &digests),
-            Event::Push { from, deltas } => {
-                self.join_deltas(&mut turn, from, deltas);
-                self.record_contact(&mut turn, from);
-            }
+            Event::Push { from, deltas } => self.push_received(&mut turn, from, deltas),
+            Event::Summary { from, ask, hash } => self.summary_received(&mut turn, from, ask, hash),
+            Event::SummaryAnswered { by, is_same } => self.summary_answered(&mut turn, by, is_same),
+            Event::AllowSummaries => self.may_summarise = true,
             Event::Probed { from } => self.record_contact(&mut turn, from),
             Event::IndirectProbe { from, target, ask } => self.help(&mut turn, from, target, ask),
             Event::Acked { to, ack } => self.acked(&mut turn, to, ack),
@@ -301,7 +325,7 @@ impl Machine {
         }
         let again: Vec<NodeId> = self.again.extract_if(.., |_, at| *at <= turn.now).map(|(node, _)| node).collect();
         for node in again {
-            self.begin_probe(turn, node);
+            self.probe_again(turn, node);
         }
         if self.next_round <= turn.now {
             self.round(turn);
@@ -314,13 +338,15 @@ impl Machine {
         if self.cluster_state.mine().is_leaving() {
             return;
         }
-        let beats = self.cluster_state.mine().heartbeat() + 1;
-        self.cluster_state.mine_mut().say(StateEntry::Heartbeat(beats));
+        if !self.is_large() {
+            let beats = self.cluster_state.mine().heartbeat() + 1;
+            self.cluster_state.mine_mut().say(StateEntry::Heartbeat(beats));
+        }
         if self.lacks_member() {
             turn.effects.extend(self.seeds.iter().cloned().map(Effect::Dial));
         }
         self.exchange_with_random_peer(turn);
-        self.probe_some(turn);
+        self.probe_some(turn, limits::PROBED_EACH_ROUND);
         self.publish_suspicions(turn.now);
         self.remove_dead_strangers(turn.now);
         self.must_judge = true;
@@ -336,7 +362,7 @@ impl Machine {
     fn announce(&mut self, now: Mono, key: FactKey, value: Bytes) {
         if self.cluster_state.mine().fact(key.0) != Some(&value) {
             self.cluster_state.mine_mut().say(StateEntry::Fact { key: key.0, value: value.into() });
-            self.exchanges.own_change(now);
+            self.spread_own_change(now);
             self.changed = true;
         }
     }
@@ -373,10 +399,13 @@ impl Machine {
         };
         let others = voters.iter().filter(|node| **node != self.me);
         let heard: Vec<Mono> = others.clone().filter_map(last_heard).collect();
+        let probes_by_turns = self.healths.len() > limits::PROBED_EACH_ROUND;
+        let is_doubted = |node: &&NodeId| probes_by_turns && self.healths.get(node).is_some_and(|it| !it.state.is_up());
+        let doubted = others.clone().filter(is_doubted).filter_map(last_heard).collect();
         let silent = others.count() - heard.len();
         // Suspicions from the time of the cut prove nothing, so each peer must be probed and missed again.
         let lately = self.cut_off.ended.is_some_and(|ended| now.since(ended) < limits::CUT_OFF_AFTERMATH);
         let cut_off = self.cut_off.since.is_some() || lately;
-        DownRule { me: self.me, voters, cut_off, down_sources: self.config.down_sources, heard, silent }
+        DownRule { me: self.me, voters, cut_off, down_sources: self.config.down_sources, heard, silent, doubted }
     }
 }

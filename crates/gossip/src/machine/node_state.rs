@@ -114,6 +114,12 @@ impl NodeState {
         &self.suspicions.value
     }
 
+    /// The highest version that is not the heartbeat's.
+    pub fn last_change(&self) -> u64 {
+        let others = [self.introduction.number, self.about.number, self.incarnation.number, self.suspicions.number];
+        self.facts.values().map(|fact| fact.number).chain(others).fold(self.leaving, u64::max)
+    }
+
     pub fn digest(&self) -> Digest {
         Digest { node: self.introduction.value.node, generation: self.generation, version: self.version }
     }

@@ -66,12 +66,16 @@ pub(crate) struct Probes {
 impl Probes {
     /// Begins a probe, unless one of this target is under way or there are `limits::PROBES_MAX`.
     pub fn begin(&mut self, now: Mono, target: NodeId) -> Option<ProbeId> {
-        if self.own.contains_key(&target) || self.own.len() >= limits::PROBES_MAX {
+        if self.own.contains_key(&target) || self.is_full() {
             return None;
         }
         let id = self.open(now, target, Stage::Direct { until: now.after(limits::PROBE_TIMEOUT) });
         self.own.insert(target, id);
         Some(id)
+    }
+
+    pub fn is_full(&self) -> bool {
+        self.own.len() >= limits::PROBES_MAX
     }
 
     /// Begins a probe for a peer, unless there are `limits::INDIRECT_PROBES_MAX`.

@@ -23,7 +23,7 @@ impl Machine {
         self.exchanges.end(node);
         if let Some(health) = self.healths.get_mut(&node) {
             health.link_lost = Some(turn.now);
-            self.begin_probe(turn, node);
+            self.probe_again(turn, node);
         }
     }
 
@@ -35,18 +35,32 @@ impl Machine {
         }
     }
 
-    /// Probes all peers, or `PROBED_EACH_ROUND` of them by turns in a larger cluster.
-    pub(super) fn probe_some(&mut self, turn: &mut Step) {
+    /// Probes all peers, or `count` of them by turns in a larger cluster.
+    pub(super) fn probe_some(&mut self, turn: &mut Step, count: usize) {
         let candidates: Vec<NodeId> = self.healths.keys().copied().collect();
-        if candidates.len() <= limits::PROBED_EACH_ROUND {
+        if candidates.len() <= count {
             return candidates.into_iter().for_each(|node| self.begin_probe(turn, node));
         }
         let last = self.last_probed.or_else(|| turn.shuffled(candidates.iter().copied()).first().copied());
         let (before, behind): (Vec<NodeId>, Vec<NodeId>) =
             candidates.into_iter().partition(|node| last.is_some_and(|last| *node <= last));
-        for node in behind.into_iter().chain(before).take(limits::PROBED_EACH_ROUND) {
+        // The second probe of a suspect keeps its time, or two misses in quick succession could make a live peer DOWN.
+        let has_turn = |node: &NodeId| {
+            !self.is_large() || self.healths.get(node).is_none_or(|it| it.missed != 1) || !self.again.contains_key(node)
+        };
+        for node in Vec::from_iter(behind.into_iter().chain(before).filter(has_turn).take(count)) {
             self.begin_probe(turn, node);
             self.last_probed = Some(node);
+        }
+    }
+
+    /// Probes a peer out of turn. In a large cluster the probe waits for room, and for the end of a cut between data centres.
+    pub(super) fn probe_again(&mut self, turn: &mut Step, to: NodeId) {
+        let is_cut = self.healths.get(&to).is_some_and(|health| health.is_cut && health.missed >= limits::MISSED_FIRM);
+        if self.is_large() && (is_cut || self.probes.is_full()) {
+            self.again.insert(to, turn.now.after(turn.now.until_tick(limits::REPROBE_AFTER)));
+        } else {
+            self.begin_probe(turn, to);
         }
     }
 
@@ -171,6 +185,9 @@ impl Machine {
         } else if health.state != State::Down {
             self.again.insert(node, turn.now.max(began.after(self.config.interval)));
         }
+        if missed == 1 && self.is_large() {
+            self.probe_some(turn, limits::PROBED_PER_SUSPECT);
+        }
         self.publish_suspicions(turn.now);
         self.must_judge = true;
     }
@@ -211,23 +228,24 @@ impl Machine {
 
     /// Publishes the list of peers that this node suspects, if it changed or is due for renewal.
     pub(super) fn publish_suspicions(&mut self, now: Mono) {
+        let missed_max = if self.is_large() { limits::MISSED_FIRM } else { limits::MISSED_SENT_MAX };
         let suspected = self.healths.iter().filter(|(_, health)| health.is_suspected());
         let list: Vec<Suspicion> = suspected
             .filter_map(|(target, health)| {
                 let generation = self.cluster_state.get(*target)?.generation;
-                let (incarnation, missed) = (health.missed_incarnation, health.missed.min(limits::MISSED_SENT_MAX));
+                let (incarnation, missed) = (health.missed_incarnation, health.missed.min(missed_max));
                 Some(Suspicion { target: *target, generation, incarnation, missed })
             })
             .collect();
         let same = list == self.cluster_state.mine().suspicions();
         let again = !list.is_empty() && now.since(self.suspicions_sent) >= limits::SUSPICION_RENEWAL;
-        if same && !again {
+        if same && (!again || self.is_large()) {
             return;
         }
         self.suspicions_sent = now;
         self.cluster_state.mine_mut().say(StateEntry::Suspicions(list));
         if !same {
-            self.exchanges.own_change(now);
+            self.spread_own_change(now);
         }
     }
 }

@@ -70,6 +70,7 @@ enum Job {
 #[derive(Clone)]
 enum Asked {
     Syn(kula_wire::verbs::gossip::Syn),
+    Summary(u64),
     Probe,
     IndirectProbe(NodeId),
 }
@@ -78,12 +79,14 @@ enum Asked {
 enum PeerAnswer {
     Ack(Ack),
     IndirectAck(bool),
+    Summary(bool),
     Alive,
     Nothing,
 }
 
 enum Waiting {
     Ack { to: NodeId },
+    Summary { to: NodeId },
     Probe { id: ProbeId },
     IndirectProbe { id: ProbeId, helper: NodeId },
 }
@@ -103,6 +106,8 @@ pub struct World {
     /// Nodes that stand in dc2 from their next start on.
     pub in_dc2: BTreeSet<usize>,
     pub largest: usize,
+    /// Bytes of all messages but probes.
+    pub bytes: usize,
     /// The log lines that operators would read, and the events that other crates would receive.
     pub lines: Vec<String>,
     /// Changes of state: time in milliseconds, observing node, observed node, new state.
@@ -124,6 +129,7 @@ impl World {
             cut: BTreeSet::new(),
             in_dc2: BTreeSet::new(),
             largest: 0,
+            bytes: 0,
             lines: Vec::new(),
             flips: Vec::new(),
             trace: false,
@@ -178,6 +184,10 @@ impl World {
         for number in self.numbers() {
             self.step(number, Event::Voters { members: members.iter().map(|member| id(*member)).collect() });
         }
+    }
+
+    pub fn allow_summaries(&mut self) {
+        self.numbers().into_iter().for_each(|number| self.step(number, Event::AllowSummaries));
     }
 
     /// Cuts one direction of the network. Open connections break after 4.5 s of silence.
@@ -328,6 +338,7 @@ impl World {
         match asked {
             Asked::Syn(syn) => self.step(to, Event::Syn { from, ask: keep, digests: syn.digests }),
             Asked::IndirectProbe(target) => self.step(to, Event::IndirectProbe { from, target, ask: keep }),
+            Asked::Summary(hash) => self.step(to, Event::Summary { from, ask: keep, hash }),
             Asked::Probe => {
                 self.reply(to, keep, PeerAnswer::Alive);
                 self.step(to, Event::Probed { from });
@@ -349,6 +360,8 @@ impl World {
         let event = match (waiting, answer) {
             (Waiting::Ack { to }, PeerAnswer::Ack(ack)) => Event::Acked { to, ack: Some(ack) },
             (Waiting::Ack { to }, _) => Event::Acked { to, ack: None },
+            (Waiting::Summary { to }, PeerAnswer::Summary(is_same)) => Event::SummaryAnswered { by: to, is_same },
+            (Waiting::Summary { .. }, _) => return,
             (Waiting::Probe { id }, answer) => Event::ProbeEnded { id, alive: matches!(answer, PeerAnswer::Alive) },
             (Waiting::IndirectProbe { id, helper }, answer) => {
                 Event::IndirectProbeEnded { id, helper, heard: matches!(answer, PeerAnswer::IndirectAck(true)) }
@@ -389,6 +402,7 @@ impl World {
         let bytes = encode(message).unwrap().len();
         assert!(bytes <= limits::BODY_BYTES_MAX, "a message of {bytes} bytes");
         self.largest = self.largest.max(bytes);
+        self.bytes += bytes;
     }
 
     fn line(&mut self, number: usize, what: &str) {
@@ -436,6 +450,13 @@ impl World {
             }
             Effect::Reply { ask, reply: PeerReply::IndirectProbe(heard) } => {
                 self.reply(number, ask, PeerAnswer::IndirectAck(heard));
+            }
+            Effect::Send { to, message: PeerMessage::Summary(summary) } => {
+                self.weigh(&summary);
+                self.ask(number, to, limits::EXCHANGE_TIMEOUT, Asked::Summary(summary.hash), Waiting::Summary { to });
+            }
+            Effect::Reply { ask, reply: PeerReply::Summary(is_same) } => {
+                self.reply(number, ask, PeerAnswer::Summary(is_same))
             }
             Effect::Membership(membership) => self.show(number, membership),
             Effect::Event(event) => {
@@ -493,6 +514,7 @@ fn traced(effect: &Effect) -> Option<String> {
             let to = number_of(*to);
             match message {
                 PeerMessage::Syn(syn) => format!("  ═ syn to n{to}: [{}]", digests(&syn.digests)),
+                PeerMessage::Summary(_) => format!("  ═ summary to n{to}"),
                 PeerMessage::Push(push) => format!("  ═ push to n{to}: [{}]", nodes(&push.deltas)),
                 PeerMessage::Probe { within, .. } => format!("  ═ probe n{to} within {within:?}"),
                 PeerMessage::IndirectProbe { target, .. } => format!("  ═ ask n{to} to probe n{}", number_of(*target)),
@@ -502,6 +524,7 @@ fn traced(effect: &Effect) -> Option<String> {
             format!("  ═ ack: [{}], wants [{}]", nodes(&ack.deltas), digests(&ack.wants))
         }
         Effect::Reply { reply: PeerReply::IndirectProbe(heard), .. } => format!("  ═ helped: {heard}"),
+        Effect::Reply { reply: PeerReply::Summary(is_same), .. } => format!("  ═ same: {is_same}"),
         Effect::Dial(seed) => format!("  ═ dial {seed}"),
         Effect::Membership(_) | Effect::Event(_) | Effect::Log(_) => return None,
     })

@@ -184,9 +184,13 @@ impl Handler<Admit> for DirectoryActor {
     type Result = ();
 
     fn handle(&mut self, admit: Admit, _: &mut Self::Context) {
+        // Each member's announcement of a ring causes an admission, and hardly any of them changes a link.
+        let has_other_members = self.shared.admission.load().members != admit.0.members;
         self.shared.admission.store(Arc::clone(&admit.0));
         self.shared.judge(|context| context.recheck_refusals());
-        self.admit(&admit.0);
+        if has_other_members {
+            self.admit(&admit.0);
+        }
     }
 }
 

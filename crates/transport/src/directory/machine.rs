@@ -247,7 +247,7 @@ impl Machine {
             orders.push(Order::Open { address, label, name, member });
         }
         let seeds: Vec<&String> = self.seeds.values().flatten().collect();
-        let members: Vec<&String> = self.members.values().map(|member| &member.address).collect();
+        let members: BTreeSet<&String> = self.members.values().map(|member| &member.address).collect();
         self.found.retain(|address, _| seeds.contains(&address) || members.contains(&address));
         let connected: BTreeSet<NodeId> = self.links.values().filter_map(|link| link.up).collect();
         let lost = self.connected.difference(&connected).map(|node| Order::Tell(LinkEvent::Lost { node: *node }));

@@ -254,6 +254,9 @@ impl LinkActor {
                 Effect::Judge(body) => self.judge(&body),
                 Effect::Ping => {
                     let peer = self.registration.as_ref().map(|registration| registration.node);
+                    if let Some(turn) = peer.and_then(|peer| self.shared.next_turn(peer)) {
+                        self.machine.rest_until(turn);
+                    }
                     self.step(self.shared.judge(|context| context.ping(peer)));
                 }
                 Effect::Answer(reply, answer) => reply.send(answer),

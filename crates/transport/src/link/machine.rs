@@ -94,6 +94,10 @@ pub struct Machine<W> {
     failures: usize,
     heard: Mono,
     ping_at: Mono,
+    /// End of the rest that the last ping announced. Until then an idle link sends no ping.
+    rests_until: Mono,
+    /// Nothing has arrived since the last request or ping was sent.
+    is_unanswered: bool,
     sweep_at: Mono,
     lanes: Lanes<Outbound<W>>,
     next_request: u64,
@@ -122,6 +126,8 @@ impl<W> Machine<W> {
             failures: 0,
             heard: now,
             ping_at: now,
+            rests_until: now,
+            is_unanswered: false,
             sweep_at: now,
             lanes: Lanes::new(),
             next_request: 1,
@@ -141,7 +147,7 @@ impl<W> Machine<W> {
             Event::Connected { hello } => self.connected(now, hello),
             Event::Welcomed { node } => {
                 self.state = State::Up { since: now, node };
-                (self.ping_at, self.sweep_at) = (now, now);
+                (self.ping_at, self.rests_until, self.sweep_at) = (now, now, now);
             }
             Event::Broken(why) => self.cut(now, why, effects),
             Event::PeerConnected => {
@@ -153,6 +159,11 @@ impl<W> Machine<W> {
             Event::Send { to, outbound } => self.send(to, outbound, effects),
             Event::Received(frame) => self.hear(now, frame, effects),
         }
+    }
+
+    /// Lets the link rest after the ping that is due, which tells the peer so.
+    pub fn rest_until(&mut self, end: Mono) {
+        self.rests_until = end;
     }
 
     /// Time at which the next `Tick` is due.
@@ -178,12 +189,16 @@ impl<W> Machine<W> {
                 effects.extend(reply.map(|reply| Effect::Answer(reply, Err(TransportError::Expired))));
                 continue;
             }
+            // A ping has no deadline, so that field of its frame carries the rest.
+            let left =
+                left.or_else(|| (verb == Ping::CODE && now < self.rests_until).then(|| self.rests_until.since(now)));
             let deadline_ms = left.map_or(0, |left| u32::try_from(left.as_millis()).unwrap_or(u32::MAX).max(1));
             let (kind, request) = match reply {
                 None if verb != Hello::CODE && verb != Ping::CODE => (Kind::OneWay, 0),
                 reply => {
                     let request = self.next_request;
                     self.next_request += 1;
+                    self.is_unanswered = true;
                     if let Some(reply) = reply {
                         let deadline = deadline.unwrap_or(now.after(DEADLINE_DEFAULT));
                         self.asked.insert(request, (deadline, reply));
@@ -212,7 +227,12 @@ impl<W> Machine<W> {
             State::Up { .. } => {
                 if self.ping_at <= now {
                     self.ping_at = now.after(limits::HEARTBEAT_EVERY);
-                    effects.push(Effect::Ping);
+                    if now < self.rests_until && self.asked.is_empty() && !self.is_unanswered {
+                        // A peer that was asked nothing owes no answer.
+                        self.heard = now;
+                    } else {
+                        effects.push(Effect::Ping);
+                    }
                 }
                 if self.sweep_at <= now {
                     self.sweep_at = now.after(limits::SWEEP_EVERY);
@@ -257,7 +277,7 @@ impl<W> Machine<W> {
     }
 
     fn hear(&mut self, now: Mono, frame: Frame, effects: &mut Vec<Effect<W>>) {
-        self.heard = now;
+        (self.heard, self.is_unanswered) = (now, false);
         match (frame.kind, self.state) {
             (Kind::Response, State::Handshaking { .. }) if frame.verb == Hello::CODE => {
                 effects.push(Effect::Judge(frame.body));

@@ -181,3 +181,27 @@ fn a_peer_that_connects_to_us_is_tried_at_once() {
     assert!(story.step(Event::PeerConnected).is_empty(), "it is on its way");
     assert!(story.step(Event::Tick).is_empty());
 }
+
+/// The frames and effects of a link whose peer answers the first ping, which announces a rest of 20 s, and then dies.
+fn after_a_rest(asked_at: Option<u64>) -> Vec<String> {
+    let mut story = Story::up();
+    story.step(Event::Tick);
+    story.machine.rest_until(Mono::from_millis(20_000));
+    assert_eq!(story.frames(), ["Request 0x0102 #2 20000ms"]);
+    story.step(heard(Kind::Response, 0x0102, 2));
+    let mut told = Vec::new();
+    for now in (100..30_000).step_by(100) {
+        let event = if Some(now) == asked_at { ask("probe", Lane::Urgent, now + 500) } else { Event::Tick };
+        let lines = [story.at(now).step(event), story.frames()].concat();
+        told.extend(lines.into_iter().map(|line| format!("{now}: {line}")));
+    }
+    told
+}
+
+#[test]
+fn an_idle_link_rests_and_one_that_is_used_notices_a_dead_peer_within_five_seconds() {
+    let cut = |told: &[String]| told.iter().find_map(|line| Some(line.split_once(": cut")?.0.to_owned())).unwrap();
+    let idle = after_a_rest(None);
+    assert_eq!((idle[0].as_str(), cut(&idle).as_str()), ("20000: Request 0x0102 #3 0ms", "23500"));
+    assert_eq!(cut(&after_a_rest(Some(6_100))), "10500");
+}

@@ -8,7 +8,7 @@ use crate::{
     framed_socket::FramedSocket,
     handshake::{JudgedHello, judge_hello},
     limits,
-    messages::{Inbound, InboundBatch, RefusedPeer},
+    messages::{Inbound, InboundBatch, LinkState, RefusedPeer},
     preface::PeersOnly,
     shared::{Registration, Shared, Slot},
     timer::{StallDetector, Timer},
@@ -133,6 +133,9 @@ impl SessionActor {
             return Err(Disconnect::Closed);
         }
         let now = self.shared.clock.mono();
+        if self.machine.is_silent(now) {
+            self.look_at_link();
+        }
         self.machine.tick(now)?;
         let stall_at = self.stall_detector.check(now, self.socket.has_output(), self.socket.written);
         if stall_at.is_some_and(|at| at <= now) {
@@ -221,7 +224,13 @@ impl SessionActor {
         }
     }
 
-    fn pinged(&self, body: &[u8]) -> Result<(), Disconnect> {
+    fn look_at_link(&mut self) {
+        let Some(peer) = self.peer() else { return };
+        self.machine.link_is(matches!(self.shared.links_by_node.peek().get(&peer), Some(LinkState::Up { .. })));
+    }
+
+    fn pinged(&mut self, body: &[u8]) -> Result<(), Disconnect> {
+        self.look_at_link();
         let Some(peer) = self.peer() else { return Ok(()) };
         self.shared.judge(|context| context.pinged(peer, body)).inspect_err(|cut| {
             if let Disconnect::Refusing(refusal) = cut {

@@ -13,6 +13,7 @@ use kula_wire::{
     Frame, Kind, Lane, PROTOCOL_WITH_PARTS, Service, Verb, decode, encode,
     verbs::link::{Fault, Hello, Ping, Refusal, Welcome},
 };
+use std::time::Duration;
 
 /// The actor's task after a frame.
 #[derive(Debug, PartialEq, Eq)]
@@ -49,6 +50,11 @@ struct Serving {
 pub struct Machine {
     state: State,
     heard: Mono,
+    /// End of the rest that the peer's last ping announced. Its silence counts only from then on.
+    rests_until: Mono,
+    /// This node's own link to the peer was up during that rest.
+    was_linked: bool,
+    ticked: Mono,
     lanes: Lanes<Frame>,
     /// Absent if the peer's protocol has no parts.
     large: Option<LargeAnswers>,
@@ -64,7 +70,19 @@ impl Machine {
         let state = State::Handshaking { until: now.after(limits::HANDSHAKE_TIMEOUT) };
         let (lanes, serving, path) = (Lanes::new(), Map::default(), path.to_owned());
         let memory = Account::separate(&path, limits::SERVING_BYTES_MAX);
-        Machine { state, heard: now, lanes, large: None, serving, serving_bytes: 0, memory, path }
+        Machine {
+            state,
+            heard: now,
+            rests_until: now,
+            was_linked: false,
+            ticked: now,
+            lanes,
+            large: None,
+            serving,
+            serving_bytes: 0,
+            memory,
+            path,
+        }
     }
 
     /// The session of a node with this account for the requests of all peers.
@@ -105,6 +123,8 @@ impl Machine {
         let Frame { lane, verb, request, .. } = frame;
         match (frame.kind, Service::of(verb)) {
             (Kind::Request, _) if verb == Ping::CODE => {
+                let rest = Duration::from_millis(frame.deadline_ms.into()).min(limits::REST_MAX);
+                (self.rests_until, self.was_linked) = (self.heard.after(rest), false);
                 let body = frame.body.clone();
                 self.push(Frame { kind: Kind::Response, body: Bytes::new(), ..frame });
                 Ok(FrameAction::Pinged { body })
@@ -177,14 +197,29 @@ impl Machine {
         matches!(self.state, State::Parting { .. }) && self.lanes.is_empty() && !output
     }
 
+    /// Whether only a rest keeps the session open.
+    pub fn is_silent(&self, now: Mono) -> bool {
+        now.since(self.heard) >= limits::SILENCE_MAX
+    }
+
+    /// Notes the state of this node's own link to the peer. Its loss ends the rest, because the session of a dead machine
+    /// keeps the node's next process out.
+    pub fn link_is(&mut self, is_up: bool) {
+        if std::mem::replace(&mut self.was_linked, is_up) && !is_up {
+            self.rests_until = self.heard;
+        }
+    }
+
     pub fn due(&self) -> Mono {
         match self.state {
             State::Handshaking { until } | State::Parting { until } => until,
+            State::Up if self.is_silent(self.ticked) => self.ticked.after(limits::HEARTBEAT_EVERY),
             State::Up => self.heard.after(limits::SILENCE_MAX),
         }
     }
 
     pub fn tick(&mut self, now: Mono) -> Result<(), Disconnect> {
+        self.ticked = now;
         match self.state {
             State::Handshaking { until } | State::Parting { until } if until <= now => Err(Disconnect::HandshakeLate),
             State::Up if !self.reads() => {
@@ -193,7 +228,7 @@ impl Machine {
                 self.heard = now;
                 Ok(())
             }
-            State::Up if now.since(self.heard) >= limits::SILENCE_MAX => Err(Disconnect::Silent),
+            State::Up if now.since(self.heard.max(self.rests_until)) >= limits::SILENCE_MAX => Err(Disconnect::Silent),
             State::Handshaking { .. } | State::Parting { .. } | State::Up => Ok(()),
         }
     }
@@ -329,6 +364,24 @@ mod tests {
         assert_eq!(machine.hear(Mono::default(), ping), Ok(FrameAction::Pinged { body }));
         let answer = machine.next_frame().unwrap();
         assert_eq!((answer.kind, answer.request, answer.body.len()), (Kind::Response, 2, 0));
+    }
+
+    #[test]
+    fn an_announced_rest_is_bounded_and_ends_with_the_own_link_to_the_peer() {
+        let cut_at = |deadline_ms: u32, linked_ms: u64| {
+            let (mut machine, mut now) = (up(), Mono::default());
+            machine.hear(now, Frame { deadline_ms, ..frame(Kind::Request, Ping::CODE, 2) }).unwrap();
+            loop {
+                machine.link_is(now < Mono::from_millis(linked_ms));
+                if machine.tick(now).is_err() {
+                    return now.0.as_millis();
+                }
+                now = machine.due();
+            }
+        };
+        assert_eq!([0, 20_000, u32::MAX].map(|rest| cut_at(rest, 99_000)), [4_500, 24_500, 29_500]);
+        assert_eq!([1_000, 6_000].map(|linked| cut_at(20_000, linked)), [4_500, 6_500]);
+        assert_eq!(cut_at(20_000, 0), 24_500, "a peer that this node never reaches may rest too");
     }
 
     #[test]

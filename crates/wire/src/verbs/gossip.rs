@@ -109,6 +109,20 @@ pub struct IndirectProbe {
     pub target: NodeId,
 }
 
+/// Asks whether the receiver knows the same announcements, so that no exchange is needed. From cluster format 6 on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Summary {
+    /// XXH3 of each known node's id, generation and highest version that is no heartbeat's, in the order of the ids.
+    pub hash: u64,
+}
+
+impl Verb for Summary {
+    const CODE: u16 = 0x0205;
+    const NAME: &'static str = "summary";
+    const LANE: Lane = Lane::Urgent;
+    type Answer = bool;
+}
+
 impl Verb for Syn {
     const CODE: u16 = 0x0201;
     const NAME: &'static str = "syn";
