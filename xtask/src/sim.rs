@@ -58,6 +58,18 @@ pub struct Sim {
     /// With --actors: the series of seeds with TLS and roles, strangers and revocations
     #[arg(long, requires = "actors", conflicts_with_all = ["mutants", "members"])]
     secure: bool,
+    /// With --actors: the series of seeds with many nodes in racks, whose jobs must finish under rolling failures
+    #[arg(long, requires = "actors")]
+    rolling: bool,
+    /// With --actors: count the messages and bytes between nodes, idle and for some jobs
+    #[arg(long, requires = "actors")]
+    traffic: bool,
+    /// With --traffic: by verb, not by service
+    #[arg(long, requires = "traffic")]
+    verbs: bool,
+    /// With --rolling or --traffic: the sizes of the clusters, such as 12,36
+    #[arg(long, requires = "actors")]
+    nodes: Option<String>,
     /// With rounds of the seal, so that tombstones are dropped
     #[arg(long, conflicts_with_all = ["actors", "mutants"])]
     seals: bool,
@@ -89,11 +101,15 @@ impl Sim {
             ("--indexes", self.indexes),
             ("--reads", self.reads),
             ("--secure", self.secure),
+            ("--rolling", self.rolling),
+            ("--traffic", self.traffic),
+            ("--verbs", self.verbs),
             ("--seals", self.seals),
         ];
         let only = self.only.iter().flat_map(|only| ["--only".to_owned(), only.clone()]);
+        let nodes = self.nodes.iter().map(|nodes| format!("--nodes={nodes}"));
         let flags = flags.into_iter().filter(|(_, set)| *set).map(|(name, _)| name.to_owned());
-        let given: Vec<String> = given.flatten().chain(only).chain(flags).collect();
+        let given: Vec<String> = given.flatten().chain(only).chain(nodes).chain(flags).collect();
         let package = if self.actors { "kula-sim-actors" } else { "kula-sim" };
         let is_long = self.ci || self.minutes.is_some() || self.seeds.is_some_and(|seeds| seeds >= SOAK_SEEDS);
         let build = if is_long { long::soak_binary } else { long::binary };

@@ -29,7 +29,12 @@ pub struct HostClock {
 impl HostClock {
     /// Must be made inside the host.
     pub fn new(wall: Wall) -> HostClock {
-        HostClock { born: Instant::now(), born_at: turmoil::sim_elapsed().unwrap_or_default(), wall }
+        HostClock::at(turmoil::sim_elapsed().unwrap_or_default(), wall)
+    }
+
+    /// The clock of a process that starts at this time of the world.
+    pub fn at(born_at: Duration, wall: Wall) -> HostClock {
+        HostClock { born: Instant::now(), born_at, wall }
     }
 }
 

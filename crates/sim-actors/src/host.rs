@@ -92,6 +92,19 @@ pub struct Handles {
     pub schema: SchemaHandle,
 }
 
+impl Handles {
+    pub fn of(assembled: &Assembled) -> Handles {
+        Handles {
+            keys: assembled.keys.clone(),
+            operator: assembled.operator.clone(),
+            routes: assembled.routes.clone(),
+            access: assembled.access.clone(),
+            ring: assembled.ring.clone(),
+            schema: assembled.schema.clone(),
+        }
+    }
+}
+
 /// A running node, seen from outside.
 pub struct Life {
     pub handles: Handles,
@@ -160,14 +173,7 @@ impl Machine {
     async fn run(&self, assembled: Assembled) -> Result<(), StartError> {
         let (requests, mut asked) = mpsc::channel::<Request>(REQUESTS_MAX);
         let stop = Arc::new(Notify::new());
-        let handles = Handles {
-            keys: assembled.keys.clone(),
-            operator: assembled.operator.clone(),
-            routes: assembled.routes.clone(),
-            access: assembled.access.clone(),
-            ring: assembled.ring.clone(),
-            schema: assembled.schema.clone(),
-        };
+        let handles = Handles::of(&assembled);
         let readiness = assembled.readiness.clone();
         let stopping = stop.clone();
         self.life.replace(Some(Life { handles: handles.clone(), requests, stop }));

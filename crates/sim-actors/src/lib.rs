@@ -9,6 +9,7 @@ mod certificates;
 mod clients;
 mod clock;
 mod cluster;
+pub mod fleet;
 mod host;
 mod ledger;
 mod members;

@@ -1,12 +1,17 @@
 //! Runs whole simulated nodes from seeds; `cargo xtask sim --actors` builds and runs it.
 
-use clap::Parser;
+use clap::{Parser, builder::RangedU64ValueParser};
 use kula_fault::Mutant;
 use kula_sim::{
     suite::{Suite, hunts},
     time::SECOND,
 };
-use kula_sim_actors::{Plan, Report, plan::What, run};
+use kula_sim_actors::{
+    Plan, Report,
+    fleet::{self, Job},
+    plan::What,
+    run,
+};
 use std::{
     process::ExitCode,
     sync::atomic::{AtomicUsize, Ordering},
@@ -37,6 +42,18 @@ struct Arguments {
     /// The series of seeds with TLS and roles, strangers and revocations
     #[arg(long, conflicts_with_all = ["mutants", "members"])]
     secure: bool,
+    /// The series of seeds with many nodes in racks, whose jobs must finish under rolling failures
+    #[arg(long, group = "fleet", conflicts_with_all = ["mutants", "members", "secure"])]
+    rolling: bool,
+    /// Count the messages and bytes between nodes, idle and for some jobs
+    #[arg(long, group = "fleet", conflicts_with_all = ["mutants", "members", "secure", "seed"])]
+    traffic: bool,
+    /// The sizes of the clusters [default: 30 for --rolling; 12,30,100 for --traffic]
+    #[arg(long, requires = "fleet", value_delimiter = ',', value_parser = RangedU64ValueParser::<usize>::new().range(9..=254))]
+    nodes: Vec<usize>,
+    /// With --traffic: by verb, not by service
+    #[arg(long, requires = "traffic")]
+    verbs: bool,
     /// Seeds at a time
     #[arg(long, default_value_t = 2)]
     threads: usize,
@@ -52,6 +69,12 @@ struct Series {
 }
 
 impl Arguments {
+    /// A seed of the rolling series. Several sizes take turns.
+    fn roll(&self, seed: u64, keeps_lines: bool) -> Report {
+        let turn = usize::try_from(seed).ok().and_then(|seed| seed.checked_rem(self.nodes.len()));
+        fleet::rolling(turn.map_or(ROLLING_NODES, |turn| self.nodes[turn]), seed, &Job::ALL, keeps_lines)
+    }
+
     fn series(&self) -> Series {
         if self.members {
             return Series { flag: " --members", plan: Plan::with_members, ci_seeds: 40, events: &WITH_MEMBERS };
@@ -96,6 +119,10 @@ const SOMETIMES: [&str; 12] = [
     "tables made",
     "schema not changed",
 ];
+const ROLLING_NODES: usize = 30;
+const TRAFFIC_NODES: [usize; 3] = [12, 30, 100];
+/// The most that an idle node of a larger cluster may send, as a multiple of what one of the first cluster sends.
+const IDLE_GROWTH_MAX: f64 = 3.0;
 /// Mistakes that few seeds of whole nodes must find.
 const DEAD_MIN: usize = 15;
 /// Letters of the first violation that are shown.
@@ -105,8 +132,11 @@ fn main() -> ExitCode {
     let arguments = Arguments::parse();
     match arguments.seed {
         _ if arguments.mutants => mutants(&arguments),
+        _ if arguments.traffic => traffic(&arguments),
+        None if arguments.rolling => many_rolling(&arguments),
         Some(seed) => {
-            let report = run((arguments.series().plan)(seed), true);
+            let report =
+                if arguments.rolling { arguments.roll(seed, true) } else { run((arguments.series().plan)(seed), true) };
             report.story.print();
             tell(&report);
             if report.violations.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
@@ -150,6 +180,40 @@ fn many(arguments: &Arguments) -> ExitCode {
     let never = if arguments.ci { outcome.lacks(wanted, |site| is_main && site.is_in_an_actor()) } else { Vec::new() };
     outcome.print(&What::NAMES, &never, &format!("cargo xtask sim --actors{flag}"));
     if outcome.is_good() && never.is_empty() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+fn many_rolling(arguments: &Arguments) -> ExitCode {
+    let Arguments { first, seeds, threads, .. } = *arguments;
+    let suite = Suite { first, seeds, within: None, goal: None, twice_one_in: TWICE_ONE_IN, threads };
+    let outcome = suite.run(|seed| arguments.roll(seed, false).into());
+    let sizes = Vec::from_iter(arguments.nodes.iter().map(|nodes| format!(" --nodes {nodes}"))).concat();
+    outcome.print(&["kill", "power loss", "racks down"], &[], &format!("cargo xtask sim --actors --rolling{sizes}"));
+    if outcome.is_good() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
+}
+
+fn traffic(arguments: &Arguments) -> ExitCode {
+    let (mut first, mut code) = (None, ExitCode::SUCCESS);
+    for nodes in if arguments.nodes.is_empty() { &TRAFFIC_NODES[..] } else { &arguments.nodes } {
+        let costs = match fleet::costs(*nodes) {
+            Ok(costs) => costs,
+            Err(violation) => {
+                println!("violated with {nodes} nodes: {violation}");
+                return ExitCode::FAILURE;
+            }
+        };
+        print!("{}", if arguments.verbs { format!("{costs:#}") } else { costs.to_string() });
+        let idle = costs.idle.total();
+        let (size, base) = *first.get_or_insert((nodes, idle));
+        let (messages, bytes) = (idle.messages / base.messages, idle.bytes / base.bytes);
+        println!(
+            "an idle node sends {messages:.2} times the messages and {bytes:.2} times the bytes of one among {size}\n"
+        );
+        if messages.max(bytes) > IDLE_GROWTH_MAX {
+            println!("violated: that is more than {IDLE_GROWTH_MAX} times");
+            code = ExitCode::FAILURE;
+        }
+    }
+    code
 }
 
 fn tell(report: &Report) {

@@ -65,7 +65,7 @@ fn reading() -> Privilege {
     }
 }
 
-async fn change(handles: &Handles, change: Change) -> Result<(), AccessError> {
+pub async fn change(handles: &Handles, change: Change) -> Result<(), AccessError> {
     let access = handles.access.as_ref().ok_or(AccessError::Off)?;
     access.change(&access.log_in_by_certificate(RoleName::OPERATOR)?, change, Ipv4Addr::LOCALHOST.into(), TIMEOUT).await
 }

@@ -4,6 +4,7 @@ use slog::{Drain, Logger, o};
 use slog_term::{FullFormat, PlainSyncDecorator};
 use std::{
     io,
+    panic::{RefUnwindSafe, UnwindSafe},
     sync::{Arc, Mutex, PoisonError},
 };
 
@@ -24,8 +25,17 @@ impl Story {
     }
 
     pub fn logger(&self, node: &str) -> Logger {
-        let time = |out: &mut dyn io::Write| {
-            let now = turmoil::sim_elapsed().unwrap_or_default();
+        self.logger_with(node, || turmoil::sim_elapsed().unwrap_or_default())
+    }
+
+    /// A logger whose lines have the time that `elapsed` returns.
+    pub fn logger_with(
+        &self,
+        node: &str,
+        elapsed: impl Fn() -> std::time::Duration + Send + Sync + UnwindSafe + RefUnwindSafe + 'static,
+    ) -> Logger {
+        let time = move |out: &mut dyn io::Write| {
+            let now = elapsed();
             write!(out, "{:>5}.{:06}", now.as_secs(), now.subsec_micros())
         };
         let format = FullFormat::new(PlainSyncDecorator::new(self.clone())).use_custom_timestamp(time);

@@ -35,7 +35,7 @@ use crate::protocol::{
 use bytes::Bytes;
 use connection::Connection;
 use kula_net::{Net, OsNet, Socket};
-use kula_tls::Credentials;
+use kula_tls::{Credentials, Login};
 use limits::PREPARES_MAX;
 use std::time::Duration;
 use tokio::time::timeout;
@@ -144,7 +144,12 @@ impl Client {
 
     /// Starts the conversation on a connected socket. Has no timeout.
     pub async fn start(socket: Socket, config: Config) -> Result<Self, ClientError> {
-        Ok(Client { connection: Connection::start(socket, config.version, None, RESPONSE_BYTES_MAX).await?, config })
+        Self::start_as(socket, config, None).await
+    }
+
+    /// As `start`, with a login if the node asks for one.
+    pub async fn start_as(socket: Socket, config: Config, login: Option<&Login>) -> Result<Self, ClientError> {
+        Ok(Client { connection: Connection::start(socket, config.version, login, RESPONSE_BYTES_MAX).await?, config })
     }
 
     /// Whether the connection has ended, so that no request can be sent any more.
