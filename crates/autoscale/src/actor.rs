@@ -34,7 +34,8 @@ pub struct AutoscaleActor {
     machine: Machine,
     /// The provisioner; `None` if the autoscaler is off.
     provisioner: Option<Rc<dyn Provisioner>>,
-    began: Mono,
+    /// The time at which this process first saw each member in the ring.
+    member_since: BTreeMap<NodeId, Mono>,
     /// The counters at the last full minute.
     counted: Option<(Mono, Counters)>,
     /// The last report that was sent to the other members.
@@ -68,7 +69,7 @@ impl AutoscaleActor {
         AutoscaleActor {
             machine: Machine::new(node.name.to_string(), config.clone()),
             provisioner: provisioner(&node, &config),
-            began: node.clock.mono(),
+            member_since: BTreeMap::new(),
             node,
             config,
             counted: None,
@@ -126,9 +127,12 @@ impl AutoscaleActor {
         counters
     }
 
-    fn seen(&self) -> ClusterView {
+    fn seen(&mut self) -> ClusterView {
         let (ring, membership) = (self.node.ring.load(), self.node.gossip.membership().load());
-        seen(&ring, &membership, self.node.id, self.node.clock.mono(), self.began)
+        let now = self.node.clock.mono();
+        let since = |id: NodeId| self.member_since.get(&id).copied().unwrap_or(now);
+        self.member_since = ring.nodes.iter().map(|node| (node.id, since(node.id))).collect();
+        seen(&ring, &membership, self.node.id, now, &self.member_since)
     }
 
     /// The last of the pods that found the cluster, if this node is the first. A StatefulSet without `replicas` begins
@@ -246,16 +250,23 @@ fn cores(config: &Value) -> usize {
 }
 
 /// The ring and the nodes as `me` sees them.
-fn seen(ring: &Ring, membership: &Membership, me: NodeId, now: Mono, began: Mono) -> ClusterView {
+fn seen(
+    ring: &Ring,
+    membership: &Membership,
+    me: NodeId,
+    now: Mono,
+    member_since: &BTreeMap<NodeId, Mono>,
+) -> ClusterView {
     let is_up = |id: NodeId| id == me || membership.get(id).is_some_and(|view| view.state.is_up());
     let down_for = |id: NodeId| match membership.get(id) {
-        _ if id == me => None,
+        _ if id == me || ring.is_lost(id) => None,
         Some(PeerView { state: State::Down, since, .. }) => Some(now.since(*since)),
         Some(_) => None,
-        // Gossip has not heard of the member since this process began.
-        None => Some(now.since(began)),
+        // Gossip has not heard of the member, which may be a successor that was admitted a moment ago.
+        None => member_since.get(&id).map(|since| now.since(*since)),
     };
-    let stays = ring.nodes.iter().filter(|node| !ring.is_leaving(node.id));
+    let (leaves, stays): (Vec<_>, Vec<_>) =
+        ring.nodes.iter().partition(|node| ring.is_leaving(node.id) || ring.is_lost(node.id));
     let member = |node: &kula_placement::RingNode| Member { name: node.name.clone(), down_for: down_for(node.id) };
     let name = |id: &NodeId| ring.node(*id).map_or_else(|| id.to_string(), |node| node.name.clone());
     let step = |change: &StagedChange| match change {
@@ -273,10 +284,12 @@ fn seen(ring: &Ring, membership: &Membership, me: NodeId, now: Mono, began: Mono
     ClusterView {
         acts: acting(ring, ring.voters().iter().filter(|id| is_up(**id)).map(name)),
         ring: RingView {
-            members: stays.map(member).collect(),
+            members: stays.into_iter().map(member).collect(),
+            leaving: leaves.into_iter().map(member).collect(),
             copies: ring.keyspaces.values().map(|settings| settings.rf).max().unwrap_or(1),
             datacentres: ring.datacentres_in_use(),
             is_moving: ring.transfer.is_some(),
+            replaces_while_moving: ring.forgets_history(),
             rested: Duration::ZERO,
         },
         in_ring: ring.nodes.iter().map(|node| (node.id, node.name.clone())).collect::<BTreeMap<_, _>>(),

@@ -37,7 +37,7 @@ pub struct Signals {
     pub nodes: Vec<NodeMinutes>,
 }
 
-/// A member of the ring that stays in it.
+/// A member of the ring.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Member {
     pub name: String,
@@ -48,14 +48,29 @@ pub struct Member {
 /// The ring, as far as a decision depends on it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RingView {
+    /// The members that stay.
     pub members: Vec<Member>,
+    /// The members that leave. One that was given up does not count as down, because nothing waits for it.
+    pub leaving: Vec<Member>,
     /// Highest replication factor of all keyspaces.
     pub copies: u32,
     pub datacentres: usize,
     /// Whether data is being moved to new owners.
     pub is_moving: bool,
+    /// Whether a member can be replaced meanwhile.
+    pub replaces_while_moving: bool,
     /// Time since the members changed last.
     pub rested: Duration,
+}
+
+impl RingView {
+    pub(crate) fn all_members(&self) -> impl Iterator<Item = &Member> + Clone {
+        self.members.iter().chain(&self.leaving)
+    }
+
+    pub(crate) fn can_replace(&self) -> bool {
+        !self.is_moving || self.replaces_while_moving
+    }
 }
 
 /// A change of the cluster's nodes. New nodes have names that follow from the ring.
@@ -164,11 +179,13 @@ pub fn decide(signals: &Signals, ring: &RingView, policy: &AutoscaleConfig) -> D
         RingView { datacentres, .. } if *datacentres > 1 => {
             return none(DecisionReason::SeveralDatacentres { datacentres: *datacentres });
         }
-        RingView { is_moving: true, .. } => return none(DecisionReason::Moving),
         _ => {}
     }
-    if let Some(decision) = replacement(ring, policy) {
+    if let Some(decision) = replacement(ring, policy).filter(|_| ring.can_replace()) {
         return decision;
+    }
+    if ring.is_moving {
+        return none(DecisionReason::Moving);
     }
     let (min, max) = bounds(ring, policy);
     if members < min {
@@ -198,8 +215,8 @@ fn bounds(ring: &RingView, policy: &AutoscaleConfig) -> (usize, usize) {
 
 /// The decision about the member that has been down longest; `None` if all are up.
 fn replacement(ring: &RingView, policy: &AutoscaleConfig) -> Option<Decision> {
-    let down = ring.members.iter().filter_map(|member| Some((member.down_for?, member)));
-    let count = down.clone().count();
+    let down = ring.all_members().filter_map(|member| Some((member.down_for?, member)));
+    let count = ring.members.iter().filter(|member| member.down_for.is_some()).count();
     let (down_for, member) = down.max_by(|(a, one), (b, other)| a.cmp(b).then_with(|| other.name.cmp(&one.name)))?;
     let node = member.name.clone();
     let none = |why| Some(Decision { change: None, why });
@@ -326,7 +343,7 @@ fn last_member(ring: &RingView) -> Option<Change> {
 
 /// Names of new nodes, which continue the members' numbering. The names depend on the ring alone.
 fn new_names(ring: &RingView, count: usize) -> Vec<String> {
-    let names = ring.members.iter().map(|member| numbered(&member.name));
+    let names = ring.all_members().map(|member| numbered(&member.name));
     let last = names.max().unwrap_or(Numbered { number: 0, stem: "n" });
     (1..=count as u64).map(|more| format!("{}{}", last.stem, last.number.saturating_add(more))).collect()
 }

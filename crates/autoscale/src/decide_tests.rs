@@ -20,8 +20,8 @@ impl Cluster {
             members: (1..=members).map(member).collect(),
             copies: 3,
             datacentres: 1,
-            is_moving: false,
             rested: Duration::from_secs(86_400),
+            ..RingView::default()
         };
         Cluster { ring, policy, minutes: Vec::new(), changes: Vec::new() }
     }

@@ -482,14 +482,16 @@ impl Machine {
 impl PendingChange {
     /// Whether the change's machines are still awaited, regardless of the load meanwhile.
     fn goes_on(&self, now: Mono, ring: &RingView) -> bool {
-        let member = |name: &String| ring.members.iter().find(|member| member.name == *name);
+        let member = |name: &String| ring.all_members().find(|member| member.name == *name);
         let is_asked_for = match &self.change {
-            Change::Add { nodes } => !nodes.iter().any(|node| member(node).is_some()),
-            Change::Replace { node, .. } => member(node).is_some_and(|member| member.down_for.is_some()),
+            Change::Add { nodes } => !ring.is_moving && !nodes.iter().any(|node| member(node).is_some()),
+            Change::Replace { node, .. } => {
+                ring.can_replace() && member(node).is_some_and(|member| member.down_for.is_some())
+            }
             // Nothing is awaited: the next look decides anew.
             Change::Remove { .. } => false,
         };
-        is_asked_for && !ring.is_moving && now.since(self.since) < limits::CARRY_ON
+        is_asked_for && now.since(self.since) < limits::CARRY_ON
     }
 }
 

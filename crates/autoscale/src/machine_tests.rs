@@ -113,9 +113,11 @@ impl World {
             acts,
             ring: RingView {
                 members: stays.map(member).collect(),
+                leaving: self.leaving.iter().map(member).collect(),
                 copies: 3,
                 datacentres: 1,
                 is_moving: self.moving_until.is_some(),
+                replaces_while_moving: true,
                 rested: Duration::ZERO,
             },
             in_ring: self.in_ring.clone(),
@@ -192,7 +194,8 @@ impl World {
                 }
             }
             RingStep::Commit { steps, version } => {
-                let outcome = if self.moving_until.is_some() || version != Some(self.version) {
+                let only_replaces = self.staged.iter().all(|step| matches!(step, Step::Replace { .. }));
+                let outcome = if (self.moving_until.is_some() && !only_replaces) || version != Some(self.version) {
                     Err("the plan is another one by now".into())
                 } else {
                     self.begin_transfer();
@@ -213,7 +216,11 @@ impl World {
             let (new, old) = match step {
                 Step::Join { node } => (Some(node), None),
                 Step::Leave { node } => (None, Some(node)),
-                Step::Replace { node, by } => (Some(by), Some(node)),
+                Step::Replace { node, by } => {
+                    self.dead_since.remove(&node);
+                    self.leaving.extend(self.leaving.contains(&node).then(|| by.clone()));
+                    (Some(by), Some(node))
+                }
                 Step::Other => (None, None),
             };
             if let Some(name) = new {
@@ -321,6 +328,21 @@ fn a_dead_node_is_replaced_once_and_its_machine_stopped_when_the_ring_is_without
     world.run(LONG, 1);
     assert_eq!((world.transfers, world.members()), (1, vec!["n1", "n2", "n4", "n5"]));
     assert_eq!(world.stops, ["n3"]);
+}
+
+#[test]
+fn a_node_that_dies_during_a_transfer_is_replaced_before_its_end() {
+    let stories =
+        [(5, "n2", "n1 n3 n4 n5 n6"), (5, "n5", "n1 n2 n3 n4 n6"), (3, "n2", "n1 n3 n5"), (3, "n4", "n1 n2 n3")];
+    for (size, dies, expected) in stories {
+        let mut world = World::new(4, &policy(size, size));
+        world.run(Duration::from_secs(50), 1);
+        assert!(world.moving_until.replace(Duration::MAX).is_some(), "the transfer waits for the dead node");
+        world.kill(dies);
+        world.run(LONG, 1);
+        assert_eq!((world.transfers, world.members().join(" ").as_str()), (2, expected));
+        assert!(world.machines.keys().eq(world.in_ring.values()));
+    }
 }
 
 #[test]

@@ -89,7 +89,7 @@ impl Cluster {
         let rested = Duration::from_secs(86_400);
         let copies = u32::try_from(nodes.min(3)).unwrap_or(3);
         Cluster {
-            ring: RingView { members, copies, datacentres: 1, is_moving: false, rested },
+            ring: RingView { members, copies, datacentres: 1, rested, ..RingView::default() },
             loads: Vec::new(),
             moving: None,
         }

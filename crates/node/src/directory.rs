@@ -57,7 +57,12 @@ pub(crate) fn open_state_files(
     if !accept_loss {
         forget_dropped_guests(&base.disk, storage, &schema);
     }
-    let join = Join { seeds: config.join.seeds.clone(), expect: config.join.expect, is_bound };
+    let join = Join {
+        seeds: config.join.seeds.clone(),
+        expect: config.join.expect,
+        partitions: config.join.first_partitions(),
+        is_bound,
+    };
     let control = ControlParts { ring, schema, me, join, drawn, hlc: storage.hlc.clone() };
     Ok(StateFiles { control, repair: RepairState { incomplete, accepts_alone }, roles })
 }
@@ -129,6 +134,7 @@ fn found_cluster(
         seeds: !config.join.seeds.is_empty(),
         bound,
         drawn,
+        partitions: config.join.first_partitions(),
     };
     let mut is_anew = false;
     let mut ring = match kula_ring::open(disk, opening.clone()) {

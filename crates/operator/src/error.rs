@@ -68,7 +68,7 @@ pub enum OperatorError {
     /// Too few members answered. `may_have_changed`: some member may have accepted the change already.
     #[error(
         "a change of the ring needs {need} of its members, {answered} took part{}",
-        if *may_have_changed { "; whether it was made is unknown" } else { "" }
+        if *may_have_changed { "; whether it was made is unknown" } else { "; the majority is missing" }
     )]
     NoRingMajority { need: usize, answered: usize, may_have_changed: bool },
     #[error("other changes of the ring were under way all the time; this one was not made")]

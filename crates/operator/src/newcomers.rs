@@ -33,7 +33,10 @@ impl Operator {
     /// restarted pod. Members refuse its connections until it is planned to take the member's place.
     pub(crate) fn successor(&self, old: &RingNode) -> Option<RingNode> {
         let refused = self.parts().peers.refused().into_iter().rev();
-        let (id, address) = refused.filter_map(|refused| stands_for(&refused, old)).next()?;
+        // An earlier successor may be a member by now, and the one that is dead.
+        let ring = self.parts().ring.load();
+        let is_new = |(id, _): &(NodeId, String)| ring.node(*id).is_none();
+        let (id, address) = refused.filter_map(|refused| stands_for(&refused, old)).find(is_new)?;
         Some(RingNode { id, address, ..old.clone() })
     }
 

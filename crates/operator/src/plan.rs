@@ -151,9 +151,7 @@ impl Operator {
     /// The planned changes, what they would do, and how far the transfer under way is.
     pub async fn plan(&self) -> PlanView {
         let ring = self.parts().ring.load();
-        let has_successor = |member: &&RingNode| {
-            self.successor(member).is_some_and(|node| ring.node(node.id).is_none()) && !ring.is_lost(member.id)
-        };
+        let has_successor = |member: &&RingNode| self.successor(member).is_some() && !ring.is_lost(member.id);
         let planned = if ring.staged.is_empty() { None } else { Some(self.outcome(&ring).await) };
         PlanView {
             version: ring.version,
@@ -237,7 +235,7 @@ impl Operator {
         let (views, new, plain) =
             futures::future::join3(self.member_views(ring), self.views_at(joining), self.plain_bytes()).await;
         // Data moves uncompressed, and is compressed again on the receiver's disk.
-        let stored_bytes = outcome(ring, &next, &loads(&views), |_| true).stored_bytes;
+        let stored_bytes = needed_room(ring, &next, &loads(&views));
         let mut outcome = outcome(ring, &next, &plain, |node| self.is_up(node));
         let free = views.iter().chain(&new).filter_map(|view| Some((next.name_of(view.node), view.free_bytes?)));
         outcome.small_disks = small_disks(&stored_bytes, free);
@@ -353,15 +351,15 @@ impl Operator {
     /// Commits the planned changes. Answers when the transfer has begun.
     pub async fn commit_plan(&self, commit: CommitPlan, timeout: Duration) -> Result<PlanView, OperatorError> {
         let CommitPlan { version, accept_loss } = commit;
-        self.check_commit(version).await?;
+        self.check_commit(version, accept_loss).await?;
         self.change_ring(RingChange::BeginTransfer { version, accepts_loss: accept_loss }, timeout).await?;
         Ok(self.plan().await)
     }
 
     /// Refuses what this node can tell by itself. If its ring is older than `version`, the members' vote decides alone.
-    async fn check_commit(&self, version: u64) -> Result<(), OperatorError> {
+    async fn check_commit(&self, version: u64, accepts_loss: bool) -> Result<(), OperatorError> {
         let ring = self.parts().ring.load();
-        if ring.version > version {
+        if ring.version > version && !ring.has_plan_of(version, accepts_loss) {
             let changes: Vec<String> = ring.staged.iter().map(|change| self.sentence(&ring, change)).collect();
             let now = match &ring.transfer {
                 Some(transfer) => format!("data is being moved since ring {}", transfer.begun),
@@ -432,6 +430,11 @@ impl Operator {
             PlanChange::Replace { node, with } => {
                 let old = member(&node)?;
                 self.lost_member(&node, old)?;
+                if ring.is_lost(old.id) && ring.is_leaving(old.id) {
+                    let why = format!("{node} was given up already, and its data is on the way to other nodes");
+                    let next = "replace its successor, if that is dead; or kula plan join, after the transfer".into();
+                    return Err(OperatorError::PlanConflict { why, next });
+                }
                 let new = match with {
                     Some(with) => self.newcomer(&ring, &with)?,
                     None => self.successor(old).ok_or_else(|| OperatorError::PlanConflict {
@@ -496,6 +499,16 @@ fn waits_in_words(ring: &Ring, is_up: &dyn Fn(NodeId) -> bool) -> Vec<String> {
     certain.into_iter().chain(possible).collect()
 }
 
+/// The bytes that each node must still store, of those to which the plan adds any. A disk that is too small for the
+/// transfer under way must not keep a dead node from being replaced.
+fn needed_room(ring: &Ring, next: &Ring, loads: &BTreeMap<NodeId, u64>) -> BTreeMap<String, u64> {
+    let due = |ring: &Ring| BTreeSet::from_iter(ring.arrivals_left().iter().map(|it| (it.node, it.partition)));
+    let get_more: BTreeSet<String> = due(next).difference(&due(ring)).map(|(node, _)| next.name_of(*node)).collect();
+    let mut bytes = outcome(ring, next, loads, |_| true).stored_bytes;
+    bytes.retain(|node, _| get_more.contains(node));
+    bytes
+}
+
 /// A sentence for each node that gets more bytes than its disk has `free`.
 fn small_disks(stored_bytes: &BTreeMap<String, u64>, free: impl Iterator<Item = (String, u64)>) -> Vec<String> {
     let sentence = |(node, free): (String, u64)| {
@@ -551,6 +564,8 @@ fn outcome(ring: &Ring, next: &Ring, loads: &BTreeMap<NodeId, u64>, is_up: impl 
     let replications = next.replications();
     let (mut copies, mut owned_after, mut copies_min) = (BTreeMap::<NodeId, u64>::new(), BTreeMap::new(), copies_after);
     let mut doubled = BTreeSet::new();
+    // The owners at the start of the transfer keep their data to its end. A ring of the bare facts names those as the old ones.
+    let at_start = Ring::new(next.facts().clone()).ok();
     for partition in 0..next.partitions {
         let token = next.range_in(0, partition).through;
         let mut holders = BTreeSet::new();
@@ -559,6 +574,7 @@ fn outcome(ring: &Ring, next: &Ring, loads: &BTreeMap<NodeId, u64>, is_up: impl 
             let here = sets.before.iter().filter(|node| is_up(**node) && !next.is_lost(**node)).count();
             copies_min = copies_min.min(here);
             holders.extend(sets.before);
+            holders.extend(at_start.iter().flat_map(|ring| ring.owner_sets(settings, token).before));
             let mut racks = BTreeSet::new();
             let places = sets.after.iter().filter_map(|node| next.node(*node)).map(|node| (&node.dc, &node.rack));
             doubled.extend(places.filter(|place| !racks.insert(*place)));
@@ -632,6 +648,8 @@ fn outcome(ring: &Ring, next: &Ring, loads: &BTreeMap<NodeId, u64>, is_up: impl 
     if ring.plan_reverses_transfer() {
         warnings.push("the transfer under way is reversed, because it would bring data to a lost node".into());
     }
+    let inherit_leave = transfer.leaving.iter().filter(|node| ring.node(**node).is_none()).map(|node| name(*node));
+    warnings.extend(inherit_leave.map(|node| format!("{node} replaces a node that was leaving, so it leaves too")));
     let removed_later: Vec<String> = transfer.lost_staying().into_iter().map(name).collect();
     if !removed_later.is_empty() {
         warnings.push(format!("a second transfer follows by itself, and removes {}", removed_later.join(", ")));
@@ -701,6 +719,19 @@ mod tests {
         let loads = [(id(1), 256 << 20), (id(3), 256 << 20)].into();
         let planned = outcome(&ring, &ring.begin_transfer(false).unwrap(), &loads, |node| node != id(2));
         assert_eq!((planned.bytes >> 20, planned.stored_bytes["n7"] >> 20), (512, 256));
+    }
+
+    #[test]
+    fn during_a_transfer_only_the_successor_needs_room_and_only_for_its_share() {
+        let old = Ring::new(kula_placement::RingFacts { format: 6, ..ring(4).facts().clone() }).unwrap();
+        let leaving = old.with_staged(StagedChange::Leave { node: id(4) }).unwrap().begin_transfer(false).unwrap();
+        let mut facts = leaving.facts().clone();
+        facts.transfer.as_mut().unwrap().phases[..200].fill(Phase::New);
+        let replace = StagedChange::Replace { old: id(2), new: RingNode { id: id(7), ..old.nodes[1].clone() } };
+        let ring = Ring::new(facts).unwrap().with_staged(replace).unwrap();
+        let loads = [(id(1), 242 << 20), (id(3), 242 << 20), (id(4), 192 << 20)].into();
+        let room = needed_room(&ring, &ring.begin_transfer(false).unwrap(), &loads);
+        assert!(room.len() == 1 && (245..270).contains(&(room["n2"] >> 20)), "{room:?}");
     }
 
     #[test]

@@ -3,7 +3,7 @@
 //! The rules keep each write that was acknowledged at `quorum` or `local_quorum` at so many owners that a later read at
 //! the same level finds it.
 
-use crate::{OwnerSets, Phase, Ring, TokenRange};
+use crate::{OwnerSets, Phase, Ring, RingNode, TokenRange};
 use kula_fault::{Mutant, planted};
 use kula_types::{Name, NodeId};
 
@@ -96,7 +96,12 @@ impl Ring {
 
     /// The nodes that must fetch a key with these owners. One may be named more than once.
     pub fn receivers(&self, sets: &OwnerSets) -> impl Iterator<Item = NodeId> {
-        self.successors(sets).into_iter().map(|successor| successor.node).filter(|node| !self.is_lost(*node))
+        self.receivers_from(sets, self.transfer.as_ref().map_or(&[], |transfer| &transfer.before))
+    }
+
+    /// As `receivers`, with the key's `former_places`.
+    pub(crate) fn receivers_from(&self, sets: &OwnerSets, places: &[RingNode]) -> impl Iterator<Item = NodeId> {
+        self.successors(sets, places).into_iter().map(|successor| successor.node).filter(|node| !self.is_lost(*node))
     }
 
     /// The data that has not moved yet and would go to a lost member.
@@ -119,20 +124,24 @@ impl Ring {
         for (partition, phase) in (0u32..).zip(phases) {
             let Some(since) = since(*phase) else { continue };
             for range in self.segments(partition) {
+                let places = self.former_places(range.through);
                 for (keyspace, settings) in &self.keyspaces {
                     let sets = self.owner_sets(settings, range.through);
-                    arrivals.extend(self.successors(&sets).into_iter().map(|Successor { node, predecessor }| {
-                        let (keyspace, quorum) = (keyspace.clone(), self.quorum(&sets, node));
-                        Arrival { node, partition, since, keyspace, range, predecessor, quorum }
-                    }));
+                    arrivals.extend(self.successors(&sets, places).into_iter().map(
+                        |Successor { node, predecessor }| {
+                            let (keyspace, quorum) = (keyspace.clone(), self.quorum(&sets, places, node));
+                            Arrival { node, partition, since, keyspace, range, predecessor, quorum }
+                        },
+                    ));
                 }
             }
         }
         arrivals
     }
 
-    fn quorum(&self, OwnerSets { before, after }: &OwnerSets, receiver: NodeId) -> Quorum {
-        let is_local = |node: &NodeId| self.dc_before(*node) == self.node(receiver).map(|node| node.dc.as_str());
+    fn quorum(&self, OwnerSets { before, after }: &OwnerSets, places: &[RingNode], receiver: NodeId) -> Quorum {
+        let is_local =
+            |node: &NodeId| self.dc_before(*node, places) == self.node(receiver).map(|node| node.dc.as_str());
         let (near, far): (Vec<NodeId>, Vec<NodeId>) = before.iter().copied().partition(is_local);
         // A majority of n owners and any n − ⌊n/2⌋ of them share one. The receiver has what it stores itself.
         let need_of = |owners: &[NodeId]| owners.len().div_ceil(2) - usize::from(owners.contains(&receiver));
@@ -152,22 +161,22 @@ impl Ring {
     /// Each new owner takes the place of one that goes, of its own data centre if possible. It copies that one, so each
     /// write has as many owners as before, whatever its level was. If more owners go than come, a write may be at those
     /// alone, so all owners of after take what they hold.
-    fn successors(&self, OwnerSets { before, after }: &OwnerSets) -> Vec<Successor> {
+    fn successors(&self, OwnerSets { before, after }: &OwnerSets, places: &[RingNode]) -> Vec<Successor> {
         let mut gone: Vec<NodeId> = before.iter().copied().filter(|node| !after.contains(node)).collect();
         let new = after.iter().copied().filter(|node| !before.contains(node));
         let mut successors: Vec<Successor> = new.map(|node| Successor { node, predecessor: None }).collect();
         // A data centre with replicas before and after has local quorums to keep, which a copy across its border does not.
         let keeps_replicas = |dc: Option<&str>| {
             self.forgets_history()
-                && before.iter().any(|node| self.dc_before(*node) == dc)
+                && before.iter().any(|node| self.dc_before(*node, places) == dc)
                 && after.iter().any(|node| self.dc_after(*node) == dc)
         };
         for is_near in [true, false] {
             for successor in successors.iter_mut().filter(|successor| successor.predecessor.is_none()) {
                 let dc = self.dc_after(successor.node);
                 let fits = |old: &NodeId| {
-                    self.dc_before(*old) == dc
-                        || !(is_near || keeps_replicas(dc) || keeps_replicas(self.dc_before(*old)))
+                    self.dc_before(*old, places) == dc
+                        || !(is_near || keeps_replicas(dc) || keeps_replicas(self.dc_before(*old, places)))
                 };
                 successor.predecessor = gone.iter().position(fits).map(|at| gone.remove(at));
             }
@@ -189,7 +198,7 @@ impl Ring {
         self.node(node).map(|node| node.dc.as_str())
     }
 
-    pub(crate) fn dc_before(&self, node: NodeId) -> Option<&str> {
-        self.node(node).map(|node| self.before_transfer(node).dc.as_str())
+    pub(crate) fn dc_before<'a>(&'a self, node: NodeId, places: &'a [RingNode]) -> Option<&'a str> {
+        places.iter().find(|place| place.id == node).or(self.node(node)).map(|node| node.dc.as_str())
     }
 }

@@ -7,7 +7,7 @@
 #[cfg(test)]
 mod tests;
 
-use crate::{Holders, Level, OwnerSets, Phase, Ring};
+use crate::{Holders, Level, OwnerSets, Phase, Ring, RingNode};
 use kula_types::NodeId;
 use std::collections::BTreeSet;
 
@@ -72,19 +72,19 @@ impl PartitionMove {
     }
 
     /// Adds a range of one keyspace.
-    fn add(&mut self, ring: &Ring, sets: &OwnerSets) {
+    fn add(&mut self, ring: &Ring, sets: &OwnerSets, places: &[RingNode]) {
         let OwnerSets { before, after } = sets;
         let owners = || before.iter().chain(after).copied();
         let changing: Vec<NodeId> = owners().filter(|node| before.contains(node) != after.contains(node)).collect();
         if changing.is_empty() {
             return;
         }
-        let receivers: Vec<NodeId> = ring.receivers(sets).collect();
+        let receivers: Vec<NodeId> = ring.receivers_from(sets, places).collect();
         self.receivers.extend(&receivers);
         self.owners.extend(owners().filter(|node| !ring.is_lost(*node)));
         // Earlier formats do not report lost votes. An owner that changes its data centre counts for other local quorums under
         // each ring.
-        if !ring.forgets_history() || owners().any(|node| ring.dc_before(node) != ring.dc_after(node)) {
+        if !ring.forgets_history() || owners().any(|node| ring.dc_before(node, places) != ring.dc_after(node)) {
             return self.required.extend(owners());
         }
         self.required.extend(&changing);
@@ -114,7 +114,10 @@ impl Ring {
         (0u32..).zip(phases).filter(|(_, phase)| **phase != Phase::New).map(move |(partition, _)| {
             let mut moving = PartitionMove::default();
             for range in self.segments(partition) {
-                replications.iter().for_each(|settings| moving.add(self, &self.owner_sets(settings, range.through)));
+                let places = self.former_places(range.through);
+                replications
+                    .iter()
+                    .for_each(|settings| moving.add(self, &self.owner_sets(settings, range.through), places));
             }
             (partition, moving)
         })

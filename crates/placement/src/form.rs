@@ -7,6 +7,7 @@
 use crate::{
     Datacentre, KeyspaceSettings, Partitioner, Phase, Ring, RingContextKey, RingFacts, RingNode, RingValueError,
     Secret, StagedChange, Transfer, limits,
+    replace::{Origin, Replacement, Replacements},
 };
 use kula_types::{ClusterId, Name, NodeId, Timestamp};
 use serde::{Deserialize, Serialize};
@@ -44,6 +45,13 @@ pub struct RingForm {
     format: Option<u8>,
     #[serde(default, skip_serializing_if = "crate::History::is_empty")]
     history: crate::History,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    replacements: Vec<Replacement>,
+    /// Runs of partitions, as in `owned_since`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    origins: Vec<(u32, Origin)>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    plan_since: Option<u64>,
 }
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -131,6 +139,9 @@ impl From<&Ring> for RingForm {
             owned_since: runs(&facts.owned_since),
             format: (facts.format != FORMAT_IMPLIED).then_some(facts.format),
             history: ring.history().clone(),
+            replacements: ring.replacements.list.clone(),
+            origins: runs(&ring.replacements.origins),
+            plan_since: ring.plan_since,
         }
     }
 }
@@ -140,13 +151,8 @@ impl TryFrom<RingForm> for Ring {
 
     fn try_from(form: RingForm) -> Result<Ring, RingFormError> {
         let context_keys = form.context_keys.into_iter().map(context_key).collect::<Result<_, _>>()?;
-        let partitions: u64 = form.owned_since.iter().map(|(count, _)| u64::from(*count)).sum();
-        if partitions > u64::from(limits::PARTITIONS_MAX) {
-            return Err(RingFormError::Phases);
-        }
-        let since = form.owned_since.into_iter().flat_map(|(count, since)| std::iter::repeat_n(since, count as usize));
         let datacentre = |dc: DatacentreForm| Datacentre { name: dc.name, owners: dc.owners };
-        Ok(Ring::new(RingFacts {
+        let facts = RingFacts {
             version: form.version,
             cluster: form.cluster,
             name: form.name,
@@ -159,22 +165,32 @@ impl TryFrom<RingForm> for Ring {
             context_keys,
             staged: form.staged,
             transfer: form.transfer.map(Transfer::try_from).transpose()?,
-            owned_since: since.collect(),
+            owned_since: expanded(&form.owned_since)?,
             format: form.format.unwrap_or(FORMAT_IMPLIED),
-        })?
-        .with_history(form.history))
+        };
+        let replacements = Replacements { list: form.replacements, origins: expanded(&form.origins)? };
+        let mut ring = Ring::with_replacements(facts, replacements)?;
+        ring.plan_since = form.plan_since;
+        Ok(ring.with_history(form.history))
     }
 }
 
-fn runs(versions: &[u64]) -> Vec<(u32, u64)> {
-    let mut runs: Vec<(u32, u64)> = Vec::new();
-    for version in versions {
+fn runs<T: Copy + PartialEq>(values: &[T]) -> Vec<(u32, T)> {
+    let mut runs: Vec<(u32, T)> = Vec::new();
+    for value in values {
         match runs.last_mut() {
-            Some((count, same)) if same == version => *count += 1,
-            Some(_) | None => runs.push((1, *version)),
+            Some((count, same)) if same == value => *count += 1,
+            Some(_) | None => runs.push((1, *value)),
         }
     }
     runs
+}
+
+fn expanded<T: Copy>(runs: &[(u32, T)]) -> Result<Vec<T>, RingFormError> {
+    if runs.iter().map(|(count, _)| u64::from(*count)).sum::<u64>() > u64::from(limits::PARTITIONS_MAX) {
+        return Err(RingFormError::Phases);
+    }
+    Ok(runs.iter().flat_map(|(count, value)| std::iter::repeat_n(*value, *count as usize)).collect())
 }
 
 impl From<Transfer> for TransferForm {

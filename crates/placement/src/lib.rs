@@ -16,6 +16,7 @@ mod murmur3;
 mod partitioner;
 mod partitions;
 mod place;
+mod replace;
 mod ring;
 #[cfg(test)]
 mod ring_tests;

@@ -3,6 +3,8 @@
 /// Default number of partitions of a data centre: 64 for each of four nodes. At this ratio measured loads stay within
 /// 2 % of their targets.
 pub const PARTITIONS_DEFAULT: u32 = 256;
+/// Fewest partitions that a new cluster gets for each of its first nodes.
+pub const PARTITIONS_PER_NODE: u32 = 64;
 /// Most partitions of a data centre: 64 for each of 1,024 nodes. Bounds the size of the ring value.
 pub const PARTITIONS_MAX: u32 = 1 << 16;
 /// Most nodes in a ring, in all data centres together. An owner is a 16-bit index, and some code searches the whole

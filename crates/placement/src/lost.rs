@@ -3,8 +3,9 @@
 //! A ring holds two placements, so a transfer must end, forwards or backwards, before the next placement is made. It ends
 //! without waiting for a lost member. If that member is still an owner then, the result is as if it had died just after
 //! the transfer. It never serves again, because the ring that ends the transfer also begins its removal.
+//! A member with a successor needs no second transfer (`replace.rs`).
 
-use crate::{Arrival, Phase, Ring, RingFacts, StagedChange, TokenRange, TransferError};
+use crate::{Arrival, Phase, Ring, RingFacts, StagedChange, TokenRange, TransferError, replace::successions};
 use kula_types::NodeId;
 use std::collections::BTreeSet;
 
@@ -24,9 +25,13 @@ impl Ring {
     pub fn without_majority(&self, lost: &BTreeSet<NodeId>, by: NodeId) -> Result<Ring, TransferError> {
         let spread = u64::try_from(by.0.as_u128() % u128::from(RECOVERED_VERSIONS)).unwrap_or(0);
         let version = self.version + RECOVERED_VERSIONS + spread;
-        let skipped = Ring::new(RingFacts { version, staged: Vec::new(), ..self.facts().clone() })?;
+        let skipped = self.with_facts(RingFacts { version, staged: Vec::new(), ..self.facts().clone() })?;
         let lost: Vec<NodeId> = lost.iter().copied().collect();
-        if self.transfer.is_some() { skipped.with_lost(&lost) } else { skipped.with_removal(&lost, version + 1) }
+        if self.transfer.is_some() {
+            skipped.with_lost(&removals(&lost))
+        } else {
+            skipped.with_removal(&lost, version + 1)
+        }
     }
 
     /// The partitions in which writes at `quorum` may be missing once the lost members are gone, because too many of
@@ -68,19 +73,41 @@ impl Ring {
         ranges
     }
 
-    /// The next ring, in which the transfer under way no longer waits for the members `lost`. The transfer is resumed if it
-    /// was paused, and reversed if that brings less data to lost members.
-    pub(crate) fn with_lost(&self, lost: &[NodeId]) -> Result<Ring, TransferError> {
-        let marked = self.with_marked_lost(lost)?;
-        let ring = marked.reversed_for_lost()?.unwrap_or(marked);
+    /// Whether the plan can be committed during a transfer.
+    pub(crate) fn only_gives_up(&self) -> bool {
+        let replaces = |change: &StagedChange| self.forgets_history() && matches!(change, StagedChange::Replace { .. });
+        !self.staged.is_empty() && self.staged.iter().all(|change| change.removed().is_some() || replaces(change))
+    }
+
+    /// Whether a plan that was shown for `version` may be committed on this ring. A transfer makes versions faster than an
+    /// operator can name them, so its steps do not outdate a plan that gives members up. The exception is a removal that
+    /// accepts a loss, because the steps change which partitions it forfeits.
+    #[doc(hidden)]
+    pub fn has_plan_of(&self, version: u64, accepts_loss: bool) -> bool {
+        let may_forfeit = accepts_loss && self.staged.iter().any(|change| change.removed().is_some());
+        (self.plan_since.filter(|_| !may_forfeit).unwrap_or(self.version)..=self.version).contains(&version)
+    }
+
+    /// This ring, which differs from the one `before` only by the progress of the transfer.
+    pub(crate) fn with_plan_of(mut self, before: &Ring) -> Ring {
+        let is_kept = before.forgets_history() && before.only_gives_up();
+        self.plan_since = is_kept.then(|| before.plan_since.unwrap_or(before.version));
+        self
+    }
+
+    /// The next ring, in which the transfer under way no longer waits for the members that `plan` gives up. The transfer is
+    /// resumed if it was paused, and reversed if that brings less data to removed members.
+    pub(crate) fn with_lost(&self, plan: &[StagedChange]) -> Result<Ring, TransferError> {
+        let marked = self.with_marked_lost(plan)?;
+        let ring = marked.reversed_for_lost(plan)?.unwrap_or(marked);
         ring.check_removal()?;
         ring.ended_if_idle()
     }
 
     /// Whether a commit of the planned removals would reverse the transfer under way.
     pub fn plan_reverses_transfer(&self) -> bool {
-        let lost: Vec<NodeId> = self.staged.iter().filter_map(StagedChange::removed).collect();
-        matches!(self.with_marked_lost(&lost).and_then(|marked| marked.reversed_for_lost()), Ok(Some(_)))
+        let marked = self.with_marked_lost(&self.staged);
+        matches!(marked.and_then(|marked| marked.reversed_for_lost(&self.staged)), Ok(Some(_)))
     }
 
     /// Refuses a transfer that could not end, because the lost members could not be removed after it.
@@ -88,18 +115,27 @@ impl Ring {
         self.with_transfer_ended(self.version).map(drop)
     }
 
-    /// This ring with its transfer reversed; None if that does no less harm. The worst harm is a forfeited partition. The
-    /// lesser one is any data that goes to a lost member, because it has one copy less until that member is removed.
-    fn reversed_for_lost(&self) -> Result<Option<Ring>, TransferError> {
+    /// This ring with its transfer reversed; None if `plan` removes nobody, or if that does no less harm. The worst harm is a
+    /// forfeited partition. The lesser one is any data that goes to a lost member, because it has one copy less until that member is removed.
+    fn reversed_for_lost(&self, plan: &[StagedChange]) -> Result<Option<Ring>, TransferError> {
+        if plan.iter().all(|change| change.removed().is_none()) {
+            return Ok(None);
+        }
         let harm = |ring: &Ring| (ring.forfeited_partitions().len(), !ring.arrivals_at_lost().is_empty());
         Ok(Some(self.reversed(self.version)?).filter(|reversed| harm(reversed) < harm(self)))
     }
 
-    fn with_marked_lost(&self, lost: &[NodeId]) -> Result<Ring, TransferError> {
+    fn with_marked_lost(&self, plan: &[StagedChange]) -> Result<Ring, TransferError> {
+        let replaced = || successions(plan).map(|(old, _)| old);
+        // The tokens of such a member are with others already.
+        if let Some(node) = replaced().find(|old| self.is_lost(*old) && self.is_leaving(*old)) {
+            return Err(TransferError::NotAMember { node });
+        }
+        let lost: Vec<NodeId> = plan.iter().filter_map(StagedChange::removed).chain(replaced()).collect();
         let version = self.version + 1;
         let mut facts = RingFacts { staged: Vec::new(), ..self.facts().next() };
         let Some(transfer) = &mut facts.transfer else { return Err(TransferError::NoneUnderWay) };
-        for &node in lost {
+        for &node in &lost {
             self.node(node).ok_or(TransferError::NotAMember { node })?;
             if !transfer.lost.contains(&node) {
                 transfer.lost.push(node);
@@ -117,17 +153,20 @@ impl Ring {
                 (*since, *owned_since) = (version, version);
             }
         }
-        Ok(Ring::new(facts)?)
+        self.with_facts(facts)?.with_successors(plan)
     }
 
     /// The ring of this version, in which the removal of the members `lost` begins. Planned changes stay planned.
     pub(crate) fn with_removal(&self, lost: &[NodeId], version: u64) -> Result<Ring, TransferError> {
-        let removals = lost.iter().map(|node| StagedChange::Remove { node: *node }).collect();
-        let begun = Ring::new(RingFacts { staged: removals, ..self.facts().clone() })?.with_transfer(version)?;
+        let begun = Ring::new(RingFacts { staged: removals(lost), ..self.facts().clone() })?.with_transfer(version)?;
         let mut facts = RingFacts { staged: self.staged.clone(), ..begun.facts().clone() };
         if let Some(transfer) = &mut facts.transfer {
             transfer.is_loss_final = true;
         }
         Ok(Ring::new(facts)?)
     }
+}
+
+fn removals(lost: &[NodeId]) -> Vec<StagedChange> {
+    lost.iter().map(|node| StagedChange::Remove { node: *node }).collect()
 }

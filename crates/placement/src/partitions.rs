@@ -4,7 +4,7 @@
 //! range, is T(i, d) = −2^63 + (i + 1)·2^64/Q − 1 − d. So tokens are unique across data centres, as CQL drivers demand,
 //! and doubling Q splits every partition in two without moving a key between owners.
 
-use crate::limits::{PARTITIONS_DEFAULT, PARTITIONS_MAX};
+use crate::limits::{PARTITIONS_DEFAULT, PARTITIONS_MAX, PARTITIONS_PER_NODE};
 use kula_types::Token;
 use std::ops::RangeInclusive;
 
@@ -46,6 +46,13 @@ impl TokenRange {
 
 impl Partitions {
     pub(crate) const DEFAULT: Partitions = Partitions { log2: PARTITIONS_DEFAULT.ilog2() };
+
+    /// The partitions of a new cluster of so many nodes.
+    #[doc(hidden)]
+    pub fn for_nodes(nodes: u32) -> Partitions {
+        let wanted = nodes.saturating_mul(PARTITIONS_PER_NODE).clamp(PARTITIONS_DEFAULT, PARTITIONS_MAX);
+        Partitions { log2: wanted.next_power_of_two().ilog2() }
+    }
 
     pub fn new(count: u32) -> Result<Self, PartitionsError> {
         match count.is_power_of_two() && count <= PARTITIONS_MAX {

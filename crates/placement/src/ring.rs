@@ -10,6 +10,7 @@ use crate::{
     limits,
     partitions::TokenRange,
     place,
+    replace::{Origin, Replacements},
     walk::Circle,
 };
 use kula_types::{ClusterId, Name, NodeId, PartitionKey, Timestamp, Token};
@@ -145,6 +146,12 @@ pub struct Ring {
     circles: Vec<Circle>,
     /// The same after the transfer. Empty if there is none.
     circles_after: Vec<Circle>,
+    /// A part of the transfer, which `RingFacts` cannot take because its fields are released. `with_facts` passes it on.
+    pub(crate) replacements: Replacements,
+    /// The circles of each origin in `replacements`.
+    origin_circles: BTreeMap<Origin, Vec<Circle>>,
+    /// An earlier version that had this ring's plan, and since which only the transfer has advanced (`has_plan_of`).
+    pub(crate) plan_since: Option<u64>,
     /// Empty in a ring that `new` has made, until `succeeding` passes it on.
     history: crate::History,
 }
@@ -159,7 +166,7 @@ impl Deref for Ring {
 
 impl PartialEq for Ring {
     fn eq(&self, other: &Self) -> bool {
-        self.facts == other.facts
+        self.facts == other.facts && self.replacements == other.replacements
     }
 }
 
@@ -187,6 +194,16 @@ impl Ring {
 
     /// Checks the facts and builds the lookup tables.
     pub fn new(facts: RingFacts) -> Result<Ring, RingValueError> {
+        Ring::with_replacements(facts, Replacements::default())
+    }
+
+    /// As `new`, for facts that go on with this ring's transfer, if it has one. The facts alone do not say which keys are
+    /// still with a member that was replaced during it.
+    pub fn with_facts(&self, facts: RingFacts) -> Result<Ring, RingValueError> {
+        Ring::with_replacements(facts, self.replacements.clone())
+    }
+
+    pub(crate) fn with_replacements(facts: RingFacts, replacements: Replacements) -> Result<Ring, RingValueError> {
         let partitions = Partitions::new(facts.partitions)?;
         check_settings(&facts)?;
         check_nodes(&facts)?;
@@ -196,7 +213,8 @@ impl Ring {
         let racks: Vec<&str> = facts.nodes.iter().map(|node| node.rack.as_str()).collect();
         let after = facts.transfer.iter().flat_map(|transfer| &transfer.owners);
         let circles_after = after.map(|owners| Circle::new(owners.clone(), &racks)).collect();
-        Ok(Ring { facts, partitions, circles, circles_after, history: crate::History::default() })
+        let (origin_circles, history) = (replacements.circles(&facts)?, crate::History::default());
+        Ok(Ring { facts, partitions, circles, circles_after, replacements, origin_circles, plan_since: None, history })
     }
 
     /// Ring 0, which a node has while it waits for a ring: without members, keyspaces or keys. It is never stored or
@@ -219,7 +237,16 @@ impl Ring {
             format: FORMAT_IMPLIED,
         };
         let history = crate::History::default();
-        Ring { facts, partitions: Partitions::DEFAULT, circles: Vec::new(), circles_after: Vec::new(), history }
+        Ring {
+            facts,
+            partitions: Partitions::DEFAULT,
+            circles: Vec::new(),
+            circles_after: Vec::new(),
+            replacements: Replacements::default(),
+            origin_circles: BTreeMap::new(),
+            plan_since: None,
+            history,
+        }
     }
 
     /// Whether this is ring 0.
@@ -362,7 +389,8 @@ impl Ring {
         let mut list = self.owners(settings, token);
         // While a key moves, its fallbacks are those of after.
         let phase = if self.phase(token) == Phase::Old { Phase::Old } else { Phase::New };
-        for (ordinal, circle) in self.circles_in(phase).iter().enumerate() {
+        let (circles, phase) = self.placement(self.partition(token), phase);
+        for (ordinal, circle) in circles.iter().enumerate() {
             let partition = self.partition_in(ordinal, token) as usize;
             let order = circle.walk_by(strategy_in(settings, phase), partition, usize::MAX);
             let others = order.into_iter().map(|node| self.id_of(node)).filter(|node| !list.owners.contains(node));
@@ -390,7 +418,8 @@ impl Ring {
     /// The owners of a token in a phase with one set of them.
     fn owners_at(&self, settings: &KeyspaceSettings, token: Token, phase: Phase) -> Vec<NodeId> {
         let mut owners = Vec::new();
-        for (ordinal, circle) in self.circles_in(phase).iter().enumerate() {
+        let (circles, phase) = self.placement(self.partition(token), phase);
+        for (ordinal, circle) in circles.iter().enumerate() {
             let partition = self.partition_in(ordinal, token) as usize;
             let first = circle.first(strategy_in(settings, phase), partition, self.rf_in(settings, phase, ordinal));
             owners.extend(first.iter().map(|&node| self.id_of(node)));
@@ -429,21 +458,31 @@ impl Ring {
         all
     }
 
-    /// The owners that decide in a phase with one set of them.
-    fn circles_in(&self, phase: Phase) -> &[Circle] {
-        match phase {
-            Phase::Old | Phase::Both { .. } => &self.circles,
-            Phase::New => &self.circles_after,
+    /// The circles that give a partition its owners in a phase with one set of them, and the phase whose replication applies.
+    fn placement(&self, partition: u32, phase: Phase) -> (&[Circle], Phase) {
+        match (phase, self.replacements.origins.get(partition as usize)) {
+            (Phase::New, _) => (&self.circles_after, phase),
+            (Phase::Old | Phase::Both { .. }, None) => (&self.circles, phase),
+            (Phase::Old | Phase::Both { .. }, Some(origin)) => {
+                (&self.origin_circles[origin], if origin.is_after { Phase::New } else { phase })
+            }
         }
+    }
+
+    /// As `Transfer::before`, for the old owners of a token. Empty if they stand where the transfer puts them already.
+    #[doc(hidden)]
+    pub fn former_places(&self, token: Token) -> &[RingNode] {
+        let is_before = self.placement(self.partition(token), Phase::Old).1 == Phase::Old;
+        self.transfer.as_ref().filter(|_| is_before).map_or(&[], |transfer| &transfer.before)
     }
 
     /// For each partition of the data centre with this ordinal: the owners of its keys there, the most preferred first, as
     /// indices into `nodes`.
     pub fn owners_in(&self, ordinal: usize, settings: &KeyspaceSettings) -> Vec<Vec<u16>> {
         let owners = |partition: u32| {
-            let phase = self.phase_of(partition);
+            let (circles, phase) = self.placement(partition, self.phase_of(partition));
             let rf = self.rf_in(settings, phase, ordinal);
-            let circle = self.circles_in(phase).get(ordinal);
+            let circle = circles.get(ordinal);
             circle.map_or_else(Vec::new, |circle| circle.walk_by(strategy_in(settings, phase), partition as usize, rf))
         };
         (0..self.partitions.count()).map(owners).collect()
@@ -477,7 +516,7 @@ impl Ring {
     pub fn load(&self, id: NodeId) -> f64 {
         let Some(index) = self.index_of(id) else { return 0.0 };
         let is_owned = |partition: &u32| {
-            let mut circles = self.circles_in(self.phase_of(*partition)).iter();
+            let mut circles = self.placement(*partition, self.phase_of(*partition)).0.iter();
             circles.any(|circle| {
                 circle.owners().get(*partition as usize).is_some_and(|&owner| usize::from(owner) == index)
             })

@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
 /// End of the name that a lost member has while its successor has its real name.
-const REPLACED: &str = "-replaced";
+pub(crate) const REPLACED: &str = "-replaced";
 
 /// The owners that serve the keys of a partition during a transfer.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -34,7 +34,7 @@ pub enum Phase {
 /// A committed change of owners.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Transfer {
-    /// Ring version that began or reversed the transfer.
+    /// Ring version that began or reversed the transfer, or replaced a member during it.
     pub begun: u64,
     /// Whether an operator aborted the transfer, so that moved partitions move back.
     pub is_abort: bool,
@@ -101,7 +101,8 @@ pub enum StagedChange {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransferError {
     #[error(
-        "data is being moved since ring {begun}; until it ends, only a plan that removes lost nodes can be committed"
+        "data is being moved since ring {begun}; until it ends, only a plan that removes lost nodes can be committed, \
+         or from cluster format 6 on one that replaces them"
     )]
     UnderWay { begun: u64 },
     #[error("no data is being moved")]
@@ -196,10 +197,11 @@ impl Ring {
     pub fn with_staged(&self, change: StagedChange) -> Result<Ring, TransferError> {
         let mut staged = self.staged.clone();
         staged.retain(|other| !change.replaces(other));
+        let is_replacement = matches!(change, StagedChange::Replace { .. });
         staged.push(change);
-        let next = Ring::new(RingFacts { staged, ..self.facts().next() })?;
+        let next = self.with_facts(RingFacts { staged, ..self.facts().next() })?;
         // An impossible change is refused now, not at the commit.
-        if next.transfer.is_none() {
+        if next.transfer.is_none() || (is_replacement && next.only_gives_up()) {
             next.begin_transfer(true)?;
         }
         Ok(next)
@@ -207,20 +209,17 @@ impl Ring {
 
     /// The next ring, without planned changes.
     pub fn without_staged(&self) -> Result<Ring, TransferError> {
-        Ok(Ring::new(RingFacts { staged: Vec::new(), ..self.facts().next() })?)
+        Ok(self.with_facts(RingFacts { staged: Vec::new(), ..self.facts().next() })?)
     }
 
     /// The next ring, in which the planned changes are committed and their transfer begins. A transfer that moves no
-    /// data ends at once. During a transfer only a plan of `StagedChange::Remove` can be committed; it changes that
+    /// data ends at once. During a transfer only a plan that removes or replaces members can be committed; it changes that
     /// transfer. Fails if data may be missing at the owners that are left, unless `accepts_loss`.
     pub fn begin_transfer(&self, accepts_loss: bool) -> Result<Ring, TransferError> {
         let ring = match &self.transfer {
             None => self.with_transfer(self.version + 1)?,
-            Some(transfer) => {
-                let removed = self.staged.iter().map(StagedChange::removed).collect::<Option<Vec<NodeId>>>();
-                let removed = removed.filter(|removed| !removed.is_empty());
-                self.with_lost(&removed.ok_or(TransferError::UnderWay { begun: transfer.begun })?)?
-            }
+            Some(_) if self.only_gives_up() => self.with_lost(&self.staged)?,
+            Some(transfer) => return Err(TransferError::UnderWay { begun: transfer.begun }),
         };
         if accepts_loss {
             return Ok(ring);
@@ -234,7 +233,7 @@ impl Ring {
     /// The ring of this version, in which the transfer of the planned changes begins.
     pub(crate) fn with_transfer(&self, version: u64) -> Result<Ring, TransferError> {
         let Planned { base, nodes, keyspaces, lost } = self.planned()?;
-        let target = base.with_nodes(nodes)?;
+        let target = base.with_heirs(&self.staged)?.with_nodes(nodes)?;
         let is_of = |ring: &Ring, node: &RingNode| ring.node(node.id).is_some();
         let leaving = base.nodes.iter().filter(|node| !is_of(&target, node));
         // The successor of a lost node may have the same name.
@@ -342,7 +341,7 @@ impl Ring {
     }
 
     /// Partitions that keep their owners in each keyspace have nothing to move, and are in `Phase::New` at once.
-    fn without_idle_moves(self) -> Result<Ring, TransferError> {
+    pub(crate) fn without_idle_moves(self) -> Result<Ring, TransferError> {
         let replications = self.replications();
         let stays = |partition: &u32| {
             let ranges = self.segments(*partition);
@@ -355,7 +354,7 @@ impl Ring {
         let mut facts = self.facts().clone();
         let Some(transfer) = &mut facts.transfer else { return Err(TransferError::NoneUnderWay) };
         (0..self.partitions).filter(stays).for_each(|partition| transfer.phases[partition as usize] = Phase::New);
-        Ok(Ring::new(facts)?)
+        Ok(self.with_facts(facts)?)
     }
 
     /// This ring, with its transfer ended if nothing has to move and nobody has to leave.
@@ -383,14 +382,14 @@ impl Ring {
             facts.owned_since[*partition as usize] = version;
             is_changed = true;
         }
-        if is_changed { Ok(Some(Ring::new(facts)?)) } else { Ok(None) }
+        if is_changed { Ok(Some(self.with_facts(facts)?.with_plan_of(self))) } else { Ok(None) }
     }
 
     /// The next ring, in which the transfer that began with this version has ended; None if it had ended before.
     pub fn with_end_of(&self, begun: u64) -> Result<Option<Ring>, TransferError> {
         match &self.transfer {
             Some(transfer) if transfer.begun == begun && transfer.is_moved() => {
-                self.with_transfer_ended(self.version + 1).map(Some)
+                Ok(Some(self.with_transfer_ended(self.version + 1)?.with_plan_of(self)))
             }
             Some(_) | None => Ok(None),
         }
@@ -427,7 +426,7 @@ impl Ring {
         if std::mem::replace(&mut transfer.is_paused, is_paused) == is_paused {
             return Ok(None);
         }
-        Ok(Some(Ring::new(facts)?))
+        Ok(Some(self.with_facts(facts)?))
     }
 
     /// The next ring, in which the transfer goes the other way. Partitions whose old owners still get all writes are back at
@@ -444,7 +443,7 @@ impl Ring {
         if !transfer.is_loss_final {
             transfer.lost.clear();
         }
-        let ring = Ring::new(facts)?;
+        let ring = reversed.with_facts(facts)?;
         ring.check_removal()?;
         ring.ended_if_idle()
     }
@@ -456,14 +455,10 @@ impl Ring {
         for (dc, owners) in facts.datacentres.iter_mut().zip(&mut transfer.owners) {
             std::mem::swap(&mut dc.owners, owners);
         }
-        for (phase, since) in transfer.phases.iter_mut().zip(&mut facts.owned_since) {
+        for (phase, since) in transfer.phases.iter().zip(&mut facts.owned_since) {
             if let Phase::Both { .. } = phase {
                 *since = version;
             }
-            *phase = match phase {
-                Phase::New => Phase::Old,
-                Phase::Old | Phase::Both { .. } => Phase::New,
-            };
         }
         for old in &mut transfer.before {
             if let Ok(index) = facts.nodes.binary_search_by_key(&old.id, |node| node.id) {
@@ -476,9 +471,10 @@ impl Ring {
                 *settings = KeyspaceSettings { next: Some(before), ..settings.clone().with_replication(next) };
             }
         }
-        std::mem::swap(&mut transfer.joining, &mut transfer.leaving);
+        let mut replacements = self.replacements.clone();
+        replacements.reverse(transfer);
         (transfer.begun, transfer.is_abort, transfer.is_paused) = (version, !transfer.is_abort, false);
-        Ring::new(facts)?.without_idle_moves()
+        Ring::with_replacements(facts, replacements)?.without_idle_moves()
     }
 
     /// The parts of a partition in which all keys have the same owners. Data centres cut the circle of tokens a little
@@ -555,7 +551,7 @@ struct Planned {
 }
 
 /// The same owners, as indexes into another list of nodes, which contains them all.
-fn reindexed(owners: &[u16], from: &[RingNode], to: &[RingNode]) -> Vec<u16> {
+pub(crate) fn reindexed(owners: &[u16], from: &[RingNode], to: &[RingNode]) -> Vec<u16> {
     let index = |node: &RingNode| to.binary_search_by_key(&node.id, |node| node.id).ok();
     let indexes: Vec<u16> =
         from.iter().map(|node| index(node).and_then(|at| u16::try_from(at).ok()).unwrap_or(u16::MAX)).collect();

@@ -187,7 +187,9 @@ impl RingActor {
 
     fn update_view(&mut self, ctx: &mut KulaContext<Self>) {
         let Parts { gossip, peers, .. } = &self.parts;
-        let cluster_view = ClusterView::new(&gossip.membership().load(), peers.known(), peers.seeds());
+        let membership = gossip.membership().load();
+        self.machine.see_formats(membership.up().filter_map(|(_, view)| view.format_newest()));
+        let cluster_view = ClusterView::new(&membership, peers.known(), peers.seeds());
         self.run(Event::Tick { cluster_view }, ctx);
     }
 

@@ -33,7 +33,7 @@ pub enum RingChange {
     Stage(StagedChange),
     /// Drops all planned changes.
     ClearStaged,
-    /// Commits the planned changes, if the ring is still the one with this version. `accepts_loss`: also if data may be
+    /// Commits the planned changes, if the ring still has the plan of this version. `accepts_loss`: also if data may be
     /// missing at the owners that are left.
     BeginTransfer { version: u64, accepts_loss: bool },
     /// Moves partitions from phase to phase.
@@ -86,20 +86,20 @@ impl RingChange {
                 keyspaces.extend(restored.clone());
                 return with_restored(ring, keyspaces, context_keys);
             }
-            RingChange::Renew => return Ok(Some(Ring::new(ring.facts().next())?)),
+            RingChange::Renew => return Ok(Some(ring.with_facts(ring.facts().next())?)),
             RingChange::RaiseFormat { format, .. } if ring.format >= *format => return Ok(None),
             RingChange::RaiseFormat { format, version } => {
                 if ring.version != *version {
                     return Err(RingError::Contested);
                 }
-                return Ok(Some(Ring::new(RingFacts { format: *format, ..ring.facts().next() })?));
+                return Ok(Some(ring.with_facts(RingFacts { format: *format, ..ring.facts().next() })?));
             }
             RingChange::Stage(change) if ring.staged.contains(change) => return Ok(None),
             RingChange::Stage(change) => return Ok(Some(ring.with_staged(change.clone())?)),
             RingChange::ClearStaged if ring.staged.is_empty() => return Ok(None),
             RingChange::ClearStaged => return Ok(Some(ring.without_staged()?)),
             RingChange::BeginTransfer { version, accepts_loss } => {
-                if ring.version != *version {
+                if !ring.has_plan_of(*version, *accepts_loss) {
                     return Err(RingError::PlanChanged { shown: *version, now: ring.version });
                 }
                 return Ok(Some(ring.begin_transfer(*accepts_loss)?));
@@ -120,7 +120,7 @@ impl RingChange {
         // A node with an earlier ring lacks these settings and may ask other owners, so no earlier version stays valid.
         let owned_since = Vec::new();
         let version = ring.version + 1;
-        Ok(Some(Ring::new(RingFacts { version, keyspaces, owned_since, ..ring.facts().clone() })?))
+        Ok(Some(ring.with_facts(RingFacts { version, keyspaces, owned_since, ..ring.facts().clone() })?))
     }
 }
 
@@ -151,7 +151,7 @@ fn with_restored(
         return Ok(None);
     }
     let (context_keys, owned_since) = (context_keys.to_vec(), Vec::new());
-    Ok(Some(Ring::new(RingFacts { keyspaces, context_keys, owned_since, ..ring.facts().next() })?))
+    Ok(Some(ring.with_facts(RingFacts { keyspaces, context_keys, owned_since, ..ring.facts().next() })?))
 }
 
 fn with_facts(ring: &Ring, node: NodeId, name: &str, address: &str) -> Result<Option<Ring>, RingError> {
@@ -163,7 +163,7 @@ fn with_facts(ring: &Ring, node: NodeId, name: &str, address: &str) -> Result<Op
         return Ok(None);
     }
     (member.name, member.address) = (name.to_owned(), address.to_owned());
-    Ok(Some(Ring::new(RingFacts { nodes, ..ring.facts().next() })?))
+    Ok(Some(ring.with_facts(RingFacts { nodes, ..ring.facts().next() })?))
 }
 
 /// Whether some key has other owners with these settings.

@@ -22,6 +22,8 @@ pub struct Join {
     pub seeds: Vec<String>,
     /// Nodes that must be visible, this one included, before the first ring is formed.
     pub expect: u32,
+    /// Q of the first ring, if this node forms it.
+    pub partitions: u32,
     /// The data directory belongs to a cluster already. If its ring was lost, this node gets the ring from the others
     /// and never forms one.
     pub is_bound: bool,

@@ -27,6 +27,7 @@ mod member_tracker;
 mod messages;
 #[cfg(test)]
 mod model;
+mod patch;
 mod peer_messages;
 #[cfg(test)]
 mod scripts;

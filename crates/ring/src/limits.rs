@@ -12,6 +12,8 @@ pub const MAILBOX: usize = 2 * COMMITS_WAITING_MAX;
 pub const SUBSCRIBERS_MAX: usize = 32;
 /// Longest time that a change may take. After that the answer says whether the ring may still change.
 pub const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time for which a change is tried although gossip misses the majority, because members may just be returning.
+pub const MAJORITY_AWAITED: Duration = Duration::from_millis(500);
 /// Longest time that each phase of an attempt waits for members: about a hundred times two disk syncs and a round trip.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// First wait after a failed attempt: several syncs long, so that the competing proposer succeeds. Doubles up to
@@ -35,6 +37,10 @@ pub const SELF_UPDATE_REFUSED: Duration = Duration::from_secs(300);
 /// Encoded size of a ring, which must fit one frame. The largest possible ring (64 data centres with 65,536 partitions
 /// each) is larger; only a cluster of one member can have it.
 pub const RING_BYTES_MAX: usize = BODY_BYTES_MAX - (1 << 10);
+/// Latest rings against which a patch can be made or read. A peer that is further behind gets the whole ring, compressed.
+pub const PATCH_BASES_MAX: usize = 4;
+/// Zstandard's level for patches. One patch goes to all members, so it is worth more time than a block of data.
+pub const PATCH_LEVEL: i32 = 9;
 /// Most node names in the sentence that tells operators what a node waits for. Further ones are only counted.
 pub const NAMES_SHOWN_MAX: usize = 16;
 

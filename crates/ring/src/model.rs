@@ -11,7 +11,7 @@ use crate::{
     scripts::{drawn, join, node},
 };
 use kula_disk::{DiskError, Operation};
-use kula_placement::{KeyspaceSettings, Partitioner, Ring, RingContextKey};
+use kula_placement::{KeyspaceSettings, Partitioner, Ring, RingContextKey, RingFacts};
 use kula_testkit::Random;
 use kula_types::{Mono, Name, NodeId};
 use kula_wire::verbs::ring::{Accept, Ballot, Learn, Prepare};
@@ -85,7 +85,9 @@ impl World {
         let key = RingContextKey { id: 1, secret: drawn().context_secret, retired: None };
         let nodes = (1..=size as u128).map(node).collect();
         let ring = Ring::first(drawn().cluster, "test".into(), Partitioner::Murmur3, 8, nodes, key).unwrap();
-        let ring = Arc::new(ring);
+        // From format 6 on, rings travel as patches.
+        let format = if seed % 4 < 2 { 6 } else { 5 };
+        let ring = Arc::new(Ring::new(RingFacts { format, ..ring.facts().clone() }).unwrap());
         let durable = (ring.clone(), Acceptor::of(2));
         let member = |_| Member { machine: None, boot: 0, durable: durable.clone(), backup: durable.clone() };
         let mut world = World {

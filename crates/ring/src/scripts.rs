@@ -54,12 +54,13 @@ pub(crate) fn options(number: u128) -> state::OpenOptions {
         bound: None,
         seeds: false,
         drawn: drawn(),
+        partitions: 256,
     }
 }
 
 /// Ring 1 of nodes 1 to `members`.
 pub(crate) fn ring_of(members: u128) -> Ring {
-    state::first("test".into(), Partitioner::Murmur3, drawn(), (1..=members).map(node).collect()).unwrap()
+    state::first(&none(), drawn(), (1..=members).map(node).collect(), 256, kula_placement::form::FORMAT_NEWEST).unwrap()
 }
 
 pub(crate) fn none() -> Ring {
@@ -68,7 +69,12 @@ pub(crate) fn none() -> Ring {
 
 /// With the seeds n`first`, n`first + 1` and so on.
 pub(crate) fn join(first: u128, expect: u32, seeds: u128) -> Join {
-    Join { seeds: (first..first + seeds).map(|number| node(number).address).collect(), expect, is_bound: false }
+    Join {
+        seeds: (first..first + seeds).map(|number| node(number).address).collect(),
+        expect,
+        partitions: 256,
+        is_bound: false,
+    }
 }
 
 pub(crate) fn machine(number: u128, ring: Ring, join: Join) -> Machine {
@@ -252,6 +258,25 @@ impl Script {
         Event::Prepared { from: id(from), version, ballot, answer: Some(answer) }
     }
 
+    /// Puts the whole ring in the place of a patch.
+    fn unpack(&self, effect: &mut Effect) {
+        if let Effect::Send {
+            message: PeerMessage::Accept(Accept { ring, .. }) | PeerMessage::Learn(Learn { ring }),
+            ..
+        }
+        | Effect::Reply {
+            reply:
+                PeerReply::Pulled(PulledRing::Newer { ring })
+                | PeerReply::Prepared(Prepared::Promised { vote: Some(Vote { ring, .. }) })
+                | PeerReply::Prepared(Prepared::No(Rejection::Decided { ring }))
+                | PeerReply::Accepted(Accepted::No(Rejection::Decided { ring })),
+            ..
+        } = effect
+        {
+            ring.0 = self.machine.patches.unpack(&ring.0).unwrap();
+        }
+    }
+
     fn run(&mut self, script: &str) -> String {
         let mut out = String::new();
         for line in script.lines() {
@@ -263,6 +288,7 @@ impl Script {
             let mut effects = Vec::new();
             let is_new = matches!(event, Event::Stored { .. }) || self.machine.to_store().is_none();
             self.machine.step(self.now, 0.5, event, &mut effects);
+            effects.iter_mut().for_each(|effect| self.unpack(effect));
             for effect in &effects {
                 match effect {
                     Effect::Send { to, message: PeerMessage::Prepare(Prepare { version, ballot, .. }) }
@@ -556,4 +582,48 @@ fn a_recovery_does_not_wait_for_a_proposal_that_finds_no_majority() {
         }
     }
     assert_eq!(machine.ring().voters(), [node(1).id]);
+}
+
+/// The refusal had come after 10 s, and had counted only this node.
+#[test]
+fn without_a_majority_a_change_is_refused_soon_and_counts_the_members_that_are_there() {
+    let attempt = "stored ok\nsilent n4\nsilent n5\nsilent n6\npromised n2\npromised n3";
+    let answers = |n4: &str, at: u32| {
+        let script = format!("see n4 {n4}\nsee n5 down\ntick\nat 5000\ncommit 1 set shop\n{attempt}\nat {at}\nwoken");
+        run(&script, ring_of(6), join(1, 6, 3), 6).contains("needs 4 of its members, 3 took part")
+    };
+    assert!(answers("silent", 5_500) && !answers("silent", 5_100));
+    assert!(answers("up", 15_000) && !answers("up", 5_500));
+}
+
+#[test]
+fn a_patch_that_does_not_fit_is_followed_by_a_pull() {
+    let second = ring_of(3).without_staged().unwrap();
+    for (base, have) in [(second, 1), (ring_of(4), 0)] {
+        let (bytes, version) = (state::to_bytes(&base.without_staged().unwrap()).unwrap(), base.version);
+        let ring = machine(2, base, join(1, 1, 0)).patches.pack(bytes, version);
+        let (mut machine, mut effects) = (machine(1, ring_of(3), join(1, 1, 0)), Vec::new());
+        machine.step(Mono::default(), 0.0, Event::Learn { from: node(2).id, ring }, &mut effects);
+        assert_eq!(Vec::from_iter(effects.iter().map(effect_line)), [format!("n2 <- pull, have {have}")]);
+    }
+}
+
+#[test]
+fn the_first_ring_has_the_founders_partitions_and_a_format_that_all_know() {
+    let mut machine = machine(1, none(), Join { partitions: 512, ..join(1, 2, 1) });
+    let other = NodeView { node: node(2), up: true, down: false, ring_version: 0, founder: Some(node(1).id) };
+    let cluster_view = ClusterView { nodes: vec![other], ..ClusterView::default() };
+    machine.see_formats([6, 5].into_iter());
+    machine.step(Mono::default(), 0.0, Event::Tick { cluster_view }, &mut Vec::new());
+    assert!(matches!(machine.to_store(), Some(ToStore::Ring(ring)) if (ring.partitions, ring.format) == (512, 5)));
+    let counts = [1, 4, 5, 12, 36, 256].map(|nodes| kula_placement::Partitions::for_nodes(nodes).count());
+    assert_eq!(counts, [256, 256, 512, 1_024, 4_096, 16_384]);
+}
+
+#[test]
+fn no_ring_is_without_an_owner() {
+    let disk = kula_disk::SimDisk::new(1);
+    let weightless = || state::OpenOptions { me: RingNode { weight: 0, ..node(1) }, ..options(1) };
+    assert!(state::open(&disk, weightless()).is_err());
+    assert_eq!(state::open(&disk, options(1)).unwrap(), state::open(&disk, weightless()).unwrap());
 }

@@ -13,9 +13,8 @@ use kula_disk::{
 };
 use kula_fault::{Mutant, planted};
 use kula_placement::{
-    KeyspaceSettings, Mode, Partitioner, Ring, RingContextKey, RingFacts, RingNode, Secret,
+    KeyspaceSettings, Mode, Partitioner, Ring, RingContextKey, RingFacts, RingNode, Secret, TransferError,
     form::{FORMAT_IMPLIED, FORMAT_NEWEST, RingForm},
-    limits,
 };
 use kula_types::{ClusterId, Name, NodeId};
 
@@ -37,6 +36,8 @@ pub struct OpenOptions {
     pub seeds: bool,
     /// Used only if ring 1 is formed.
     pub drawn: FoundingRandoms,
+    /// Q of that ring.
+    pub partitions: u32,
 }
 
 /// The random numbers of a new cluster. The caller draws them (`ring::draw`), so that a simulation can choose them.
@@ -54,15 +55,17 @@ pub struct FoundingRandoms {
 /// of a larger cluster proposes its change later.
 pub fn open(disk: &dyn Disk, options: OpenOptions) -> Result<Ring, RingError> {
     let Some(ring) = load_checked(disk, &options)? else {
-        let OpenOptions { me, cluster_name, partitioner, drawn, seeds, .. } = options;
+        let OpenOptions { me, cluster_name, partitioner, drawn, seeds, partitions, .. } = options;
+        let none = Ring::none(cluster_name, partitioner);
         if seeds {
-            return Ok(Ring::none(cluster_name, partitioner));
+            return Ok(none);
         }
-        let ring = first(cluster_name, partitioner, drawn, vec![me])?;
+        let ring = first(&none, drawn, vec![me], partitions, FORMAT_NEWEST)?;
         store(disk, &ring)?;
         return Ok(ring);
     };
-    if ring.nodes.len() > 1 || ring.node(options.me.id) == Some(&options.me) {
+    // A sole member without weight would own none of its data.
+    if ring.nodes.len() > 1 || options.me.weight == 0 || ring.node(options.me.id) == Some(&options.me) {
         return Ok(ring);
     }
     let next = ring.with_nodes(vec![options.me])?;
@@ -96,16 +99,20 @@ pub fn give_up(disk: &dyn Disk, error: &RingError) -> Result<bool, RingError> {
     }
 }
 
-/// Ring 1 with these members and the built-in keyspace.
+/// Ring 1 with these members and the built-in keyspace, for a node that has the ring `none`.
 pub(crate) fn first(
-    cluster_name: String,
-    partitioner: Partitioner,
+    none: &Ring,
     drawn: FoundingRandoms,
     nodes: Vec<RingNode>,
+    partitions: u32,
+    format: u8,
 ) -> Result<Ring, RingError> {
+    if nodes.iter().all(|node| node.weight == 0) {
+        return Err(TransferError::NobodyLeft.into());
+    }
     let key = RingContextKey { id: 1, secret: drawn.context_secret, retired: None };
-    let ring = Ring::first(drawn.cluster, cluster_name, partitioner, limits::PARTITIONS_DEFAULT, nodes, key)?;
-    let mut facts = RingFacts { format: FORMAT_NEWEST, ..ring.facts().clone() };
+    let ring = Ring::first(drawn.cluster, none.name.clone(), none.partitioner, partitions, nodes, key)?;
+    let mut facts = RingFacts { format, ..ring.facts().clone() };
     let built_in: Name = match BUILT_IN.parse() {
         Ok(name) => name,
         Err(error) => panic!("{BUILT_IN}: {error}"),

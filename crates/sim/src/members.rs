@@ -113,7 +113,7 @@ pub(crate) fn give_up(world: &mut World, machine: usize) {
     let Some(ring) = world.machines[machine].process.as_ref().map(|process| Arc::clone(&process.ring)) else { return };
     let Some(member) = dead_member(world, &ring) else { return };
     world.trace.line(world.now, || format!("{} is given up at n{}", member.name, machine + 1));
-    // During a transfer a plan may only remove members.
+    // During a transfer a plan may only give members up.
     let change = RingChange::ClearStaged;
     world.step(machine, |process, step| process.handle(Message::RingCommit { change, reply: Reply::ignored() }, step));
     commit(world, machine, RingChange::Stage(StagedChange::Remove { node: member.id }));

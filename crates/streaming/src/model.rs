@@ -5,6 +5,7 @@
 //! are no hints and no repairs, which would hide a loss. The agreement on rings has its own model, in the crate `ring`.
 
 mod outages;
+mod replacements;
 
 use crate::{
     arrived::Arrived,
@@ -365,7 +366,7 @@ impl Model {
     }
 
     fn random_step(&mut self, random: &mut Random) {
-        let at = node(1 + random.below(NODES as usize) as u128).id;
+        let at = node(1 + random.below(self.nodes.len()) as u128).id;
         let Node { is_up, is_lost, .. } = self.nodes[&at];
         match random.below(200) {
             0..6 if self.ring.transfer.is_none() => self.plan(random),

@@ -17,7 +17,7 @@ pub fn plan(client: &Client) -> Value {
     answer.json()
 }
 
-fn post(client: &Client, path: &str, body: &Value) -> Value {
+pub fn post(client: &Client, path: &str, body: &Value) -> Value {
     let answer = client.ask("POST", path, &[], body.to_string().as_bytes());
     assert_eq!(answer.status, 200, "{path} {body}: {}", answer.text());
     answer.json()
@@ -43,7 +43,7 @@ pub fn newcomer<'a>(sandbox: &'a Sandbox, number: usize, sandboxes: &Sandboxes) 
 }
 
 /// Writes some keys into `t.lww`, and returns them with their values.
-fn write(client: &Client, tag: &str) -> BTreeMap<String, String> {
+pub fn write(client: &Client, tag: &str) -> BTreeMap<String, String> {
     let write = |number| {
         let key = format!("t/lww/{tag}-{number}");
         let answer = client.ask("PUT", &format!("/kv/{key}"), &[], key.as_bytes());
@@ -187,7 +187,7 @@ fn one_node_becomes_three_and_alone_again_has_the_writes_that_it_missed() {
 }
 
 /// Repeats a request to the plan until it fits: the members need a moment to see that a node is down.
-fn post_until_it_fits(client: &Client, path: &str, body: impl Fn() -> Value) {
+pub fn post_until_it_fits(client: &Client, path: &str, body: impl Fn() -> Value) {
     wait_for(path, HANG, || {
         let answer = client.ask("POST", path, &[], body().to_string().as_bytes());
         assert!([200, 409].contains(&answer.status), "{path}: {}", answer.text());
@@ -200,7 +200,7 @@ fn give_up(client: &Client, node: &str) {
     post_until_it_fits(client, "/v1/plan/commit", || json!({ "version": plan(client)["version"] }));
 }
 
-fn members(client: &Client) -> Vec<String> {
+pub fn members(client: &Client) -> Vec<String> {
     let ring = client.get("/v1/ring").json();
     let mut names: Vec<String> =
         ring["nodes"].as_array().unwrap().iter().map(|node| node["name"].as_str().unwrap().into()).collect();

@@ -27,6 +27,7 @@ mod cluster_grows;
 mod cluster_lost;
 mod cluster_refusals;
 mod cluster_repair;
+mod cluster_replaces;
 mod cluster_seal;
 mod cluster_sessions;
 mod cluster_sizes;

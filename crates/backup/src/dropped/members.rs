@@ -9,7 +9,6 @@ use bytes::Bytes;
 use kula_actor::{Lost, Reply};
 use kula_clock::Clock;
 use kula_operator::TaskControl;
-use kula_placement::Ring;
 use kula_types::{NodeId, TableId};
 use kula_wire::verbs::{
     backup::{DroppedBytes, ReadDropped, SstableSegment},
@@ -142,7 +141,7 @@ pub(crate) fn with_keyspace(
     for snapshot in snapshots.iter_mut().filter(|snapshot| snapshot.ring.settings(&keyspace).is_none()) {
         let mut facts = snapshot.ring.facts().clone();
         facts.keyspaces.insert(keyspace.clone(), settings.clone());
-        snapshot.ring = Ring::new(facts).map_err(BackupError::failed)?;
+        snapshot.ring = snapshot.ring.with_facts(facts).map_err(BackupError::failed)?;
     }
     Ok(snapshots)
 }

@@ -77,12 +77,13 @@ impl KeyspaceOptions {
             warnings.push("durable_writes = false has no effect: every write goes to the commit log".into());
         }
         let Some(class) = &self.class else { return warnings };
-        let datacentres = datacentres(ring);
+        let mut datacentres = datacentres(ring);
+        datacentres.retain(|dc| owners_in(ring, dc) > 0 || settings.rf_by_dc.contains_key(*dc));
         if matches!(class, Class::Simple { .. }) && datacentres.len() > 1 {
             warnings.push(format!("{SIMPLE} keeps {} replicas in each data centre", settings.rf));
         }
         for dc in datacentres {
-            let (rf, nodes) = (settings.rf_in(dc), ring.nodes.iter().filter(|node| node.dc == dc).count());
+            let (rf, nodes) = (settings.rf_in(dc), owners_in(ring, dc));
             if rf as usize > nodes {
                 warnings.push(format!("data centre {dc} has fewer nodes ({nodes}) than the replication factor {rf}"));
             }
@@ -122,7 +123,9 @@ impl Class {
                     let (dc, known) = (excerpt(dc), known.join(", "));
                     return Err(wrong(format!("there is no data centre {dc:?}; the cluster has {known}{hint}")));
                 }
-                let of = |dc: &&str| Some((dc.to_string(), by_dc.get(*dc).copied().or(*rf).filter(|rf| *rf > 0)?));
+                let unnamed = |dc: &str| rf.filter(|_| owners_in(ring, dc) > 0);
+                let of =
+                    |dc: &&str| Some((dc.to_string(), by_dc.get(*dc).copied().or(unnamed(dc)).filter(|rf| *rf > 0)?));
                 let rf_by_dc: BTreeMap<_, _> = known.iter().filter_map(of).collect();
                 Replication { rf_by_dc: rf_by_dc.clone(), ..everywhere(rf_by_dc.into_values().max().unwrap_or(0)) }
             }
@@ -130,6 +133,11 @@ impl Class {
         replication.check().map_err(wrong)?;
         Ok(replication)
     }
+}
+
+/// The number of a data centre's nodes that can hold replicas.
+fn owners_in(ring: &Ring, dc: &str) -> usize {
+    ring.nodes.iter().filter(|node| node.dc == dc && node.weight > 0).count()
 }
 
 /// The data centres that have nodes.
@@ -157,7 +165,11 @@ pub fn described_replication(settings: &KeyspaceSettings, ring: &Ring) -> Entrie
         return Entries::from([("class".into(), SIMPLE.into()), (FACTOR.into(), rf.to_string())]);
     }
     let mut entries: Entries = match rf_by_dc.is_empty() {
-        true => datacentres(ring).into_iter().map(|dc| (dc.to_owned(), rf.to_string())).collect(),
+        true => datacentres(ring)
+            .into_iter()
+            .filter(|dc| owners_in(ring, dc) > 0)
+            .map(|dc| (dc.to_owned(), rf.to_string()))
+            .collect(),
         false => rf_by_dc.into_iter().map(|(dc, rf)| (dc, rf.to_string())).collect(),
     };
     entries.insert("class".into(), NETWORK_TOPOLOGY.into());

@@ -98,7 +98,7 @@ impl ClusterView<'_> {
     /// The other members that can be shown. If there are others and none can, that is no answer: drivers would forget
     /// them all.
     fn others(&self) -> Result<Vec<CompleteNode<'_>>, NotReady> {
-        let others = || self.ring.nodes.iter().filter(|node| node.id != self.me);
+        let others = || self.ring.nodes.iter().filter(|node| node.id != self.me && node.weight > 0);
         let complete: Vec<_> = others().filter_map(|node| self.complete(node)).collect();
         if complete.is_empty() && others().next().is_some() { Err(NotReady) } else { Ok(complete) }
     }

@@ -150,7 +150,9 @@ fn show(plan: &Value, global: &Global) {
         outln!("{}", progress(&plan["transfer"]));
     }
     for node in list(&plan["transfer"]["down"]).iter().filter_map(Value::as_str) {
-        outln!("if {node} never returns: kula plan remove {node}; or, if no majority is left, kula plan recover");
+        outln!(
+            "if {node} never returns: kula plan replace {node}, or kula plan remove {node}; or, if no majority is left, kula plan recover"
+        );
     }
     if !list(&plan["waiting"]).is_empty() {
         outln!("not in the ring: {}", words(&plan["waiting"], " "));

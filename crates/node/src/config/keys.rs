@@ -63,7 +63,11 @@ pub const KEYS: &[Key] = &[
     text("node.name", "n1", "This node's name, as status and logs show it: up to 63 letters, digits, _, - and ."),
     text("node.dc", "dc1", "The data centre this node stands in."),
     text("node.rack", "rack1", "The rack this node stands in."),
-    number("node.weight", "1", "How much of the ring this node owns, relative to the others: 1 to 1000."),
+    number(
+        "node.weight",
+        "1",
+        "How much of the ring this node owns, relative to the others: 1 to 1000, or 0 for a member that only votes.",
+    ),
     text("node.data", "./kula-data", "The data directory. One running node owns it."),
     number(
         "node.threads",
@@ -124,6 +128,11 @@ pub const KEYS: &[Key] = &[
         "Peer addresses of the cluster's first nodes, host:port; the same ones at every node. Without any, a new node forms a ring alone.",
     ),
     number("join.expect", "1", "How many nodes must be visible before they form the first ring: 1 to 256."),
+    number(
+        "join.partitions",
+        "",
+        "Ring partitions of a new cluster, a power of two; at least 64 for each of join.expect, and at least 256.",
+    ),
     Key {
         name: "join.auto_commit",
         kind: Kind::Boolean,

@@ -109,6 +109,14 @@ pub struct JoinSection {
     pub expect: u32,
     /// Whether this member takes new nodes into the ring by itself while the cluster holds no user data.
     pub auto_commit: bool,
+    pub partitions: Option<u32>,
+}
+
+impl JoinSection {
+    /// Q of a first ring that this node forms.
+    pub(crate) fn first_partitions(&self) -> u32 {
+        self.partitions.unwrap_or_else(|| kula_placement::Partitions::for_nodes(self.expect).count())
+    }
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
@@ -274,7 +282,7 @@ impl TlsSection {
 
 impl Default for JoinSection {
     fn default() -> Self {
-        JoinSection { seeds: Vec::new(), expect: 1, auto_commit: true }
+        JoinSection { seeds: Vec::new(), expect: 1, auto_commit: true, partitions: None }
     }
 }
 
@@ -322,8 +330,8 @@ impl Config {
                 "one IP address that drivers reach, without a port",
             );
         }
-        if !(1..=1000).contains(&self.node.weight) {
-            return out("node.weight", &self.node.weight, "1 to 1000");
+        if self.node.weight > 1000 || (self.node.weight == 0 && self.join.seeds.is_empty()) {
+            return out("node.weight", &self.node.weight, "1 to 1000, or 0 for a node with join.seeds");
         }
         for (key, value) in [("node.dc", &self.node.dc), ("node.rack", &self.node.rack)] {
             if value.is_empty() || value.len() > 48 || value.chars().any(char::is_control) {
@@ -363,6 +371,10 @@ impl Config {
         }
         if !(1..=kula_placement::limits::MEMBERS_MAX).contains(&(self.join.expect as usize)) {
             return out("join.expect", &self.join.expect, "1 to 256");
+        }
+        let partitions = self.join.first_partitions();
+        if partitions < self.join.expect || kula_placement::Partitions::new(partitions).is_err() {
+            return out("join.partitions", &partitions, "a power of two, from join.expect to 65536");
         }
         if let Some(seed) = self.join.seeds.iter().find(|seed| !is_seed(seed)) {
             return out("join.seeds", seed, "a list of host:port");

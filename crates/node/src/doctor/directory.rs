@@ -104,6 +104,7 @@ fn last_run(identity: &Identity, report: &mut Report) {
 fn ring(config: &Config, disk: &OsDisk, identity: &Identity, drawn: FoundingRandoms, report: &mut Report) {
     let node = config.node.clone();
     let options = OpenOptions {
+        partitions: config.join.first_partitions(),
         me: RingNode {
             id: identity.node,
             name: node.name,

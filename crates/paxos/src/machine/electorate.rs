@@ -30,7 +30,7 @@ impl Electorate {
     pub fn new(ring: &Ring, settings: &KeyspaceSettings, token: Token, me: NodeId, serial: Serial) -> Electorate {
         let list = ring.owners(settings, token);
         let voting = |mut owners: Vec<NodeId>, is_before: bool| {
-            let before = ring.transfer.iter().flat_map(|transfer| &transfer.before).filter(|_| is_before);
+            let before = ring.former_places(token).iter().filter(|_| is_before);
             let dc = |id: NodeId| before.clone().find(|node| node.id == id).or(ring.node(id)).map(|node| &node.dc);
             owners.retain(|owner| serial == Serial::Global || dc(*owner) == dc(me));
             owners

@@ -7,11 +7,19 @@ use crate::{
     limits, state,
 };
 use kula_gossip::{FactKey, founder_fact};
-use kula_placement::RingNode;
+use kula_placement::{
+    RingNode,
+    form::{FORMAT_IMPLIED, FORMAT_NEWEST},
+};
 use kula_types::{Mono, NodeId};
 use std::sync::Arc;
 
 impl Machine {
+    /// Takes the newest format that each visible node knows, so that all founders can read a first ring of this node.
+    pub(crate) fn see_formats(&mut self, formats: impl Iterator<Item = u8>) {
+        self.first_format = formats.fold(FORMAT_NEWEST, u8::min).max(FORMAT_IMPLIED);
+    }
+
     /// Votes for a founder. If this node is the founder and all visible nodes agree, forms the first ring.
     pub(super) fn found(&mut self, now: Mono, effects: &mut Vec<Effect>) {
         let founder = self.founding(now).choose();
@@ -28,8 +36,7 @@ impl Machine {
             (None, false) => match self.founding(now).decide() {
                 Decision::Wait(sentence) => sentence,
                 Decision::Form(nodes) => {
-                    let (name, drawn) = (self.ring.name.clone(), self.drawn.clone());
-                    match state::first(name, self.ring.partitioner, drawn, nodes) {
+                    match state::first(&self.ring, self.drawn.clone(), nodes, self.join.partitions, self.first_format) {
                         Ok(ring) => return self.store(Arc::new(ring), Reason::Formed),
                         Err(error) => format!("no ring can be formed: {error}"),
                     }

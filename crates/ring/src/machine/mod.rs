@@ -13,7 +13,10 @@ mod proposing;
 mod spreading;
 mod voting;
 
-use crate::{Acceptor, ClusterView, FoundingRandoms, Join, JoinView, NotAdopted, RingChange, RingError, limits, state};
+use crate::{
+    Acceptor, ClusterView, FoundingRandoms, Join, JoinView, NotAdopted, RingChange, RingError, limits, patch::Patches,
+    state,
+};
 use bytes::Bytes;
 use kula_gossip::{FactKey, RingFact};
 use kula_placement::{Ring, RingNode};
@@ -202,6 +205,8 @@ pub struct Machine {
     me: RingNode,
     join: Join,
     drawn: FoundingRandoms,
+    /// The cluster format of ring 1, if this node forms it.
+    first_format: u8,
     /// The ring in force. Invariant: it is durable (or ring 0), and was the last one published.
     ring: Arc<Ring>,
     /// Invariant: it is durable, and of the version after `ring`'s.
@@ -223,6 +228,7 @@ pub struct Machine {
     /// Time at which a new node was last seen.
     newcomer: Option<Mono>,
     pulling: BTreeSet<NodeId>,
+    pub(crate) patches: Patches,
     /// Rings of peers that this node cannot adopt, with their versions.
     not_adopted: BTreeMap<NodeId, (u64, NotAdopted)>,
     /// Time from which this node may next propose its own name and address.
@@ -265,7 +271,11 @@ impl Machine {
     pub fn new(init: MachineInit) -> Machine {
         let MachineInit { me, join, drawn, ring, acceptor } = init;
         assert!(acceptor.version == ring.version + 1, "votes are on the next version");
+        let mut patches = Patches::default();
+        patches.remember(&ring);
         Machine {
+            patches,
+            first_format: kula_placement::form::FORMAT_NEWEST,
             view: JoinView { expect: join.expect, ..JoinView::default() },
             round_highest: acceptor.round(),
             me,
@@ -347,6 +357,10 @@ impl Machine {
         self.ring.voters().contains(&self.me.id)
     }
 
+    fn is_up(&self, other: NodeId) -> bool {
+        self.cluster_view.nodes.iter().any(|known| known.node.id == other && known.up)
+    }
+
     /// The fact that tells the other nodes which ring this one has.
     pub fn announcement(&self) -> (FactKey, Bytes) {
         let fact = RingFact { version: self.ring.version, cluster: self.ring.cluster };
@@ -368,9 +382,10 @@ impl Machine {
         self.ring.voters().into_iter().filter(|id| *id != self.me.id).collect()
     }
 
-    fn ring_bytes(&self) -> Bytes {
+    /// The ring in force, as it is sent to a peer that has the version `have`.
+    fn ring_for(&mut self, have: u64) -> Bytes {
         match state::to_bytes(&self.ring) {
-            Ok(bytes) => bytes,
+            Ok(bytes) => self.patches.pack(bytes, have),
             Err(error) => panic!("a ring in force has a stored form: {error}"),
         }
     }
@@ -435,7 +450,8 @@ impl Machine {
     fn adopt(&mut self, now: Mono, ring: Arc<Ring>, why: Reason, effects: &mut Vec<Effect>) {
         assert!(ring.version > self.ring.version, "versions only grow");
         let first = self.ring.is_none();
-        self.ring = ring.clone();
+        let before = std::mem::replace(&mut self.ring, ring.clone());
+        self.patches.remember(&ring);
         self.acceptor = self.acceptor.succeeded_by(ring.version + 1);
         self.peers_after_loss.clear();
         self.round_highest = 0;
@@ -449,9 +465,9 @@ impl Machine {
         match why {
             Reason::Alone(id) => {
                 effects.push(Effect::Answer { id, answer: Ok(ring.clone()) });
-                self.send_to_all(&ring, effects);
+                self.send_to_all(&before, &ring, effects);
             }
-            Reason::Decided | Reason::Formed => self.send_to_all(&ring, effects),
+            Reason::Decided | Reason::Formed => self.send_to_all(&before, &ring, effects),
             Reason::Learned => (),
         }
         self.ring_changed(now, effects);
@@ -468,7 +484,7 @@ impl Machine {
             // The ring is decided even though this node cannot store it. The other members get it, and this node pulls
             // it from them once its disk has room.
             Reason::Decided => {
-                self.send_to_all(ring, effects);
+                self.send_to_all(&self.ring.clone(), ring, effects);
                 let fallback = RingError::NotKept { version: ring.version };
                 let error = if error.fences() { error } else { fallback };
                 self.finish(now, Err(error), effects);
@@ -547,12 +563,12 @@ impl Machine {
 
     /// The ring without these members, if no majority can decide on it any more.
     fn recovered(&self, lost: &BTreeSet<NodeId>) -> Result<Ring, RingError> {
-        let is_up = |id: &NodeId| self.cluster_view.nodes.iter().any(|known| known.node.id == *id && known.up);
         let voters = self.ring.voters();
         let after_loss = self.after_loss();
         let counts = |id: &&NodeId| !lost.contains(id) && !after_loss.contains(id);
         let has_majority = voters.iter().filter(counts).count() >= self.majority();
-        let is_lost = !has_majority && !lost.is_empty() && !lost.contains(&self.me.id) && !lost.iter().any(is_up);
+        let is_lost =
+            !has_majority && !lost.is_empty() && !lost.contains(&self.me.id) && !lost.iter().any(|id| self.is_up(*id));
         if !is_lost {
             return Err(RingError::MajorityLeft);
         }

@@ -35,6 +35,7 @@ pub(super) enum Requester {
 pub(super) struct Proposal {
     by: Requester,
     change: RingChange,
+    began: Mono,
     deadline: Mono,
     attempts: u32,
     stage: Stage,
@@ -108,8 +109,17 @@ impl Machine {
         }
         effects.push(Effect::Wake { after: deadline.since(now) });
         let round = self.round(now, roll);
-        self.proposal =
-            Some(Proposal { by, change, deadline, attempts: 0, stage: Stage::Due, round, ours: None, answered: 0 });
+        self.proposal = Some(Proposal {
+            by,
+            change,
+            began: now,
+            deadline,
+            attempts: 0,
+            stage: Stage::Due,
+            round,
+            ours: None,
+            answered: 0,
+        });
         self.attempt(now, roll);
         None
     }
@@ -143,11 +153,25 @@ impl Machine {
         match proposal.stage {
             _ if self.fenced || now >= proposal.deadline => self.give_up(now, effects),
             Stage::Due => self.attempt(now, roll),
-            Stage::BackingOff { until } if now >= until => self.attempt(now, roll),
+            Stage::BackingOff { until } if now >= until => match self.missing_majority(now) {
+                Some(error) => self.finish(now, Err(error), effects),
+                None => self.attempt(now, roll),
+            },
             Stage::Preparing { .. } | Stage::Accepting { .. } if is_late => self.back_off(now, roll, effects),
             Stage::Preparing { .. } | Stage::Accepting { .. } | Stage::BackingOff { .. } => (),
             Stage::Promising | Stage::Voting { .. } | Stage::Deciding => panic!("the disk has not answered"),
         }
+    }
+
+    /// The refusal of a change that no further attempt is likely to make: too few voters have answered the last one or are
+    /// up by gossip. None once the change was put to the vote, because only further attempts can settle its fate.
+    fn missing_majority(&self, now: Mono) -> Option<RingError> {
+        let Proposal { ours: None, began, round, .. } = self.proposal.as_ref()? else { return None };
+        // A node that has just started has not met the members yet.
+        let is_early = now.since(*began) < limits::MAJORITY_AWAITED || now.since(self.began?) < limits::SETTLE;
+        let is_present = |voter: &&NodeId| round.answered.contains(voter) || self.is_up(**voter);
+        let (need, answered) = (self.majority(), self.ring.voters().iter().filter(is_present).count());
+        (!is_early && answered < need).then_some(RingError::NoMajority { need, answered })
     }
 
     /// Begins an attempt by storing this node's own promise, so that no ballot is ever used twice.
@@ -199,9 +223,10 @@ impl Machine {
     }
 
     /// Sends the ring that this node itself has accepted.
-    fn send_accept(&self, to: NodeId, effects: &mut Vec<Effect>) {
+    fn send_accept(&mut self, to: NodeId, effects: &mut Vec<Effect>) {
         if let Some(Vote { ballot, ring }) = self.acceptor.vote.clone() {
             let (cluster, version) = (self.ring.cluster, self.ring.version + 1);
+            let ring = self.patches.pack(ring.0, self.ring.version).into();
             let message = PeerMessage::Accept(Accept { cluster, version, ballot, ring });
             effects.push(Effect::Send { to, message });
         }
@@ -218,7 +243,15 @@ impl Machine {
         if !self.is_of_this_round(from, version, ballot) {
             return;
         }
-        let Some(Proposal { stage: Stage::Preparing { promised }, round, .. }) = &mut self.proposal else { return };
+        let Some(Proposal { stage, round, answered, .. }) = &mut self.proposal else { return };
+        let Stage::Preparing { promised } = stage else {
+            // Dead members fail an attempt before the live ones have synced their promises.
+            if let (Stage::BackingOff { .. }, Some(Prepared::Promised { .. })) = (stage, answer) {
+                round.answered.insert(from);
+                *answered = (*answered).max(round.answered.difference(&round.after_loss).count());
+            }
+            return;
+        };
         if let Some(Prepared::PromisedAfterLoss { .. }) = answer {
             round.after_loss.insert(from);
             self.peers_after_loss.insert(from);
@@ -288,8 +321,8 @@ impl Machine {
                 self.received(from, &ring.0, effects);
             }
             // The ring reaches the member before the repeated request does, because both use the same connection.
-            Rejection::Behind { .. } if round.updated.insert(from) => {
-                self.send_to(from, effects);
+            Rejection::Behind { have } if round.updated.insert(from) => {
+                self.send_to(from, have, effects);
                 return true;
             }
             Rejection::Behind { .. } | Rejection::Stranger | Rejection::NotKept => {
@@ -320,7 +353,7 @@ impl Machine {
                 proposal.stage = Stage::Deciding;
                 if ring.node(self.me.id).is_none() || ring.is_lost(self.me.id) {
                     // This node ends with this ring, and keeps the last one in which it served.
-                    self.send_to_all(&ring, effects);
+                    self.send_to_all(&self.ring.clone(), &ring, effects);
                     self.finish(now, Ok(ring.clone()), effects);
                     if ring.is_lost(self.me.id) {
                         return self.given_up(ring.version, effects);
@@ -340,8 +373,8 @@ impl Machine {
     fn choose(&mut self, now: Mono, roll: f64, last: Option<Vote>, effects: &mut Vec<Effect>) {
         let Some(proposal) = &mut self.proposal else { return };
         let (ring, own) = match last {
-            Some(vote) => match state::from_bytes(&vote.ring.0) {
-                Ok(ring) if ring.version == self.ring.version + 1 => (ring, false),
+            Some(vote) => match self.patches.unpack(&vote.ring.0).map(|bytes| state::from_bytes(&bytes)) {
+                Ok(Ok(ring)) if ring.version == self.ring.version + 1 => (ring, false),
                 // Members check a ring before they vote for it, so an invalid one is forged.
                 Ok(_) | Err(_) => return self.back_off(now, roll, effects),
             },

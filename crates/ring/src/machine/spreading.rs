@@ -2,23 +2,25 @@
 //! pulls it. Versions may be skipped, because every published ring was decided.
 
 use super::{Effect, Machine, Notice, PeerMessage, PeerReply, Reason, RequestId};
-use crate::{NotAdopted, Removed, adopt, limits, state};
+use crate::{NotAdopted, Removed, adopt, limits, patch::Unfit, state};
+use bytes::Bytes;
 use kula_placement::Ring;
 use kula_types::NodeId;
 use kula_wire::verbs::ring::{Learn, PulledRing};
 use std::sync::Arc;
 
 impl Machine {
-    /// Sends a decided ring to all other members.
-    pub(super) fn send_to_all(&self, ring: &Ring, effects: &mut Vec<Effect>) {
+    /// Sends a decided ring to all other members. Those of the ring `before` it most likely have that one.
+    pub(super) fn send_to_all(&mut self, before: &Ring, ring: &Ring, effects: &mut Vec<Effect>) {
         let Ok(bytes) = state::to_bytes(ring) else { return };
-        let others = ring.nodes.iter().map(|node| node.id).filter(|id| *id != self.me.id);
-        let message = PeerMessage::Learn(Learn { ring: bytes.into() });
-        effects.extend(others.map(|to| Effect::Send { to, message: message.clone() }));
+        for to in ring.nodes.iter().map(|node| node.id).filter(|id| *id != self.me.id) {
+            let ring = self.patches.pack(bytes.clone(), before.node(to).map_or(0, |_| before.version)).into();
+            effects.push(Effect::Send { to, message: PeerMessage::Learn(Learn { ring }) });
+        }
     }
 
-    pub(super) fn send_to(&self, to: NodeId, effects: &mut Vec<Effect>) {
-        let message = PeerMessage::Learn(Learn { ring: self.ring_bytes().into() });
+    pub(super) fn send_to(&mut self, to: NodeId, have: u64, effects: &mut Vec<Effect>) {
+        let message = PeerMessage::Learn(Learn { ring: self.ring_for(have).into() });
         effects.push(Effect::Send { to, message });
     }
 
@@ -82,8 +84,16 @@ impl Machine {
     }
 
     /// Adopts a peer's ring if it is newer and this node is a member.
-    pub(super) fn received(&mut self, from: NodeId, bytes: &[u8], effects: &mut Vec<Effect>) {
-        let ring = match state::from_bytes(bytes) {
+    pub(super) fn received(&mut self, from: NodeId, sent: &Bytes, effects: &mut Vec<Effect>) {
+        let bytes = match self.patches.unpack(sent) {
+            Ok(bytes) => bytes,
+            Err(Unfit::NoBase(base)) => return self.pull_if_newer(from, Some(base.saturating_add(1)), effects),
+            // A node that claims to have no ring gets no patch.
+            Err(Unfit::Mismatch) => {
+                return effects.push(Effect::Send { to: from, message: PeerMessage::Pull { have: 0 } });
+            }
+        };
+        let ring = match state::from_bytes(&bytes) {
             Ok(ring) => ring,
             Err(error) => {
                 let why = NotAdopted::Malformed(error.to_string());
@@ -113,7 +123,7 @@ impl Machine {
         let answer = if self.ring.version <= have {
             PulledRing::Nothing
         } else if self.ring.node(from).is_some() {
-            PulledRing::Newer { ring: self.ring_bytes().into() }
+            PulledRing::Newer { ring: self.ring_for(have).into() }
         } else {
             PulledRing::NotAMember {
                 cluster: self.ring.cluster,

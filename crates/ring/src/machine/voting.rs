@@ -5,7 +5,7 @@ use crate::{NotAdopted, adopt, state};
 use kula_fault::{Site, buggify};
 use kula_placement::Ring;
 use kula_types::{ClusterId, NodeId};
-use kula_wire::verbs::ring::{Accept, Accepted, Ballot, Prepare, Prepared, Rejection};
+use kula_wire::verbs::ring::{Accept, Accepted, Ballot, Prepare, Prepared, Rejection, Vote};
 
 impl Machine {
     pub(super) fn asked_to_prepare(
@@ -27,7 +27,8 @@ impl Machine {
                 return;
             }
         };
-        let vote = acceptor.vote.clone();
+        let packed = |vote: Vote| Vote { ring: self.patches.pack(vote.ring.0, self.ring.version).into(), ..vote };
+        let vote = acceptor.vote.clone().map(packed);
         let promise = match acceptor.lost_votes {
             None => Prepared::Promised { vote },
             Some(_) => Prepared::PromisedAfterLoss { vote },
@@ -45,8 +46,10 @@ impl Machine {
         let Accept { cluster, version, ballot, ring } = accept;
         let outcome = match self.objection(from, cluster, version, ballot, effects) {
             Some(objection) => Err(objection),
-            None if !self.could_be_next(&ring.0) => Err(Rejection::Stranger),
-            None => self.acceptor.accept(ballot, ring.0).map_err(|ballot| Rejection::Promised { ballot }),
+            None => match self.patches.unpack(&ring.0).ok().filter(|ring| self.could_be_next(ring)) {
+                Some(ring) => self.acceptor.accept(ballot, ring).map_err(|ballot| Rejection::Promised { ballot }),
+                None => Err(Rejection::Stranger),
+            },
         };
         let reply =
             PeerReply::Accepted(if self.acceptor.has_lost_votes() { Accepted::YesAfterLoss } else { Accepted::Yes });
@@ -82,7 +85,7 @@ impl Machine {
         if ballot.node != from || self.ring.node(from).is_none() {
             return Some(Rejection::Stranger);
         }
-        (version < next).then(|| Rejection::Decided { ring: self.ring_bytes().into() })
+        (version < next).then(|| Rejection::Decided { ring: self.ring_for(version.saturating_sub(1)).into() })
     }
 
     /// Whether the bytes are a ring that can follow the current one. A member that leaves votes on the ring without it:

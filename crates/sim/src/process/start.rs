@@ -88,6 +88,7 @@ pub fn start(
         bound: identity.cluster,
         seeds: !host.seeds.is_empty(),
         drawn: drawn.clone(),
+        partitions: kula_placement::limits::PARTITIONS_DEFAULT,
     };
     let ring = Arc::new(kula_ring::open(disk, opening).map_err(StartFailure::Ring)?);
     let acceptor = kula_ring::load_ballots(disk, ring.version).map_err(StartFailure::Ring)?;
@@ -179,7 +180,12 @@ pub fn start(
         values: Values::new(
             kula_ring::Machine::new(MachineInit {
                 me: me.clone(),
-                join: Join { seeds: host.seeds.clone(), expect: host.expect, is_bound: identity.cluster.is_some() },
+                join: Join {
+                    seeds: host.seeds.clone(),
+                    expect: host.expect,
+                    partitions: kula_placement::limits::PARTITIONS_DEFAULT,
+                    is_bound: identity.cluster.is_some(),
+                },
                 drawn,
                 ring: Arc::clone(&ring),
                 acceptor: acceptor.clone(),
