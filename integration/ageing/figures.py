@@ -36,6 +36,7 @@ CYCLIC: Slacks = {
     "commitlog": (2048 * KIB, 8, "segments are kept for reuse"),
     "changes": (2048 * KIB, 8, "writes stay for changes.keep, in whole segments"),
     "hints": (4096 * KIB, 2, "delivered hints stay until their segment is full"),
+    "ring": (32 * KIB, 2, "it lists former replicas, up to a bound"),
     "round": (8 * KIB, 2, "an open seal round lists the tables"),
     "schema": (112 * KIB, 2, "tombstones go 64 at a time, and a journal grows as large as the schema"),
     "shard-000": (256 * KIB, 150, "each time window adds a row"),

@@ -3,8 +3,11 @@
 //! Work on a range waits only for nodes that can hold its writes. A quorum write is on more than half as many nodes as the range
 //! has replicas, in the cluster or in one data centre. So a set of nodes has every such write unless the others could form a quorum.
 
+mod sets;
 #[cfg(test)]
 mod tests;
+
+pub use sets::ReplicaSets;
 
 use crate::{KeyspaceSettings, Mode, Ring, TokenRange};
 use kula_types::{NodeId, Token};
@@ -47,6 +50,10 @@ pub struct RangeGroup {
     pub ranges: Vec<TokenRange>,
 }
 
+pub(crate) fn is_quorum(nodes: usize, replicas: usize) -> bool {
+    replicas > 0 && nodes > replicas / 2
+}
+
 impl Holders {
     pub fn new(ring: &Ring, replicas: &[NodeId], mode: Mode) -> Holders {
         let mut datacentres: BTreeMap<String, Local> = BTreeMap::new();
@@ -71,7 +78,6 @@ impl Holders {
     /// Without replicas no write is acknowledged, so `MeetsQuorums` and `All` hold, and the other levels do not.
     pub fn have(&self, level: Level, only: Option<&str>, is_present: &dyn Fn(NodeId) -> bool) -> bool {
         let absent_of = |nodes: &[NodeId]| nodes.iter().filter(|node| !is_present(**node)).count();
-        let is_quorum = |nodes: usize, replicas: usize| replicas > 0 && nodes > replicas / 2;
         let (mut replicas, mut present, mut absent, mut hides_local_quorum) = (0, 0, 0, false);
         for local in self.within(only) {
             let absent_replicas = absent_of(&local.replicas);

@@ -1,7 +1,7 @@
 //! The departures and changes of replication that led to a ring. A reader of the change feed who was away learns from
 //! them which logs it has missed, and how many of those the quorums of that time could do without.
 
-use crate::{KeyspaceSettings, Ring, limits::TURNOVERS_MAX};
+use crate::{KeyspaceSettings, Ring, former::Former, limits::TURNOVERS_MAX};
 use kula_types::{Name, NodeId};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,6 +14,8 @@ pub struct History {
     forgotten: u64,
     /// Oldest first.
     turnovers: Vec<Turnover>,
+    #[serde(default, skip_serializing_if = "Former::is_empty")]
+    former: Former,
 }
 
 /// A version of the ring in which members left their data centre, or keyspaces got more copies.
@@ -32,7 +34,11 @@ pub struct Turnover {
 
 impl History {
     pub fn is_empty(&self) -> bool {
-        self.turnovers.is_empty()
+        self.turnovers.is_empty() && self.former.is_empty()
+    }
+
+    pub(crate) fn former(&self) -> &Former {
+        &self.former
     }
 
     /// The turnovers after a version; None if some of them are forgotten.
@@ -96,6 +102,7 @@ impl Ring {
             }
         }
         let mut history = before.history().clone();
+        history.former = history.former.succeeded(before, &self);
         if !left.is_empty() || !copies.is_empty() {
             let begun = before.transfer.as_ref().filter(|transfer| transfer.is_moved()).map(|transfer| transfer.begun);
             history.turnovers.push(Turnover { version: self.version, begun, left, copies });

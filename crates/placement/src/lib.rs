@@ -8,6 +8,7 @@ mod arrival;
 mod awaited;
 mod coverage;
 pub mod form;
+mod former;
 mod history;
 pub mod limits;
 mod lost;
@@ -30,7 +31,8 @@ mod walk;
 
 pub use arrival::{Arrival, Quorum};
 pub use awaited::{Awaited, PartitionMove};
-pub use coverage::{Holders, Level, RangeGroup};
+pub use coverage::{Holders, Level, RangeGroup, ReplicaSets};
+pub use former::Pool;
 pub use history::{History, Turnover};
 pub use partitioner::{Partitioner, PartitionerError};
 pub use partitions::{Partitions, PartitionsError, TokenRange};

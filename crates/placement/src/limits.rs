@@ -39,3 +39,7 @@ const _: () = assert!(NODES_MAX < u16::MAX as usize, "an owner is a 16-bit index
 const _: () = assert!((DATACENTRES_MAX as u64) < (1 << 63) / PARTITIONS_MAX as u64 * 2);
 /// Turnovers that a ring remembers. An autoscaler makes a few in a day, and the logs of the change feed cover days.
 pub const TURNOVERS_MAX: usize = 64;
+/// Former sets of replicas that a ring remembers exactly, in about 6 kB.
+pub const FORMER_SETS_MAX: usize = 128;
+/// Pools of older sets that it remembers, and former replications. A transfer leaves one pool for each replication factor.
+pub const FORMER_POOLS_MAX: usize = 2 * TURNOVERS_MAX;

@@ -168,7 +168,7 @@ impl KeyspaceSettings {
     }
 }
 
-fn rf_in(rf: u32, by_dc: &BTreeMap<String, u32>, dc: &str) -> u32 {
+pub(crate) fn rf_in(rf: u32, by_dc: &BTreeMap<String, u32>, dc: &str) -> u32 {
     if by_dc.is_empty() { rf } else { by_dc.get(dc).copied().unwrap_or(0) }
 }
 
