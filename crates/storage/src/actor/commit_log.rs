@@ -3,6 +3,7 @@
 use super::ShardActor;
 use super::change_log::{Copier, ReadChanges};
 use super::shard::{FlushForLog, Logged, SpaceChanged};
+use super::watches::{AwaitChanges, Watch, Watches, is_idle};
 use crate::{
     Drain, SyncMode,
     engine::{CommitLog, SpaceStatus},
@@ -11,7 +12,7 @@ use crate::{
 };
 use actix::{Actor, AsyncContext, Handler, Message};
 use bytes::Bytes;
-use kula_actor::{ActorRef, KulaContext};
+use kula_actor::{ActorRef, KulaContext, Lost, Reply};
 use kula_clock::Clock;
 use kula_disk::log::Position;
 use slog::Logger;
@@ -22,6 +23,7 @@ pub struct CommitLogActor {
     clock: Arc<dyn Clock>,
     shards: BTreeMap<u16, ActorRef<ShardActor>>,
     copier: Copier,
+    watches: Watches,
     /// As it was logged last.
     is_disk_scarce: bool,
     metrics: LogMetrics,
@@ -81,7 +83,8 @@ impl CommitLogActor {
         logger: Logger,
     ) -> Self {
         let machine = CommitLogMachine::new(log, sync, clock.mono());
-        CommitLogActor { machine, clock, shards: BTreeMap::new(), copier, is_disk_scarce: false, metrics, logger }
+        let (shards, watches) = (BTreeMap::new(), Watches::default());
+        CommitLogActor { machine, clock, shards, copier, watches, is_disk_scarce: false, metrics, logger }
     }
 
     fn step(&mut self, event: CommitLogEvent, ctx: &mut KulaContext<Self>) {
@@ -134,6 +137,7 @@ impl CommitLogActor {
 
     fn write(&mut self, ctx: &mut KulaContext<Self>) {
         self.step(CommitLogEvent::Write, ctx);
+        self.watches.written();
     }
 
     fn tick(&mut self, ctx: &mut KulaContext<Self>) {
@@ -166,6 +170,9 @@ impl Handler<Append> for CommitLogActor {
     type Result = ();
 
     fn handle(&mut self, Append { shard, encoded, changes }: Append, ctx: &mut Self::Context) {
+        if self.watches.gathered(changes.iter().filter_map(|position| encoded.get(*position))) {
+            ctx.after_drain(Self::write);
+        }
         self.step(CommitLogEvent::Append { shard, encoded, changes }, ctx);
     }
 }
@@ -176,6 +183,33 @@ impl Handler<ReadChanges> for CommitLogActor {
     fn handle(&mut self, read: ReadChanges, ctx: &mut Self::Context) {
         self.step(CommitLogEvent::PassOnChanges, ctx);
         self.copier.read(read);
+    }
+}
+
+impl Handler<AwaitChanges> for CommitLogActor {
+    type Result = ();
+
+    fn handle(&mut self, AwaitChanges { mut query, wait, reply }: AwaitChanges, ctx: &mut Self::Context) {
+        let Some(watch) = self.watches.add(&query, reply) else { return };
+        ctx.run_later(wait, move |actor, _| actor.watches.end(watch));
+        // The watch sees only later appends, so a read looks for the earlier ones.
+        self.write(ctx);
+        let me = ctx.actor_ref().clone();
+        let reply = Reply::new(move |page: Result<_, Lost>| {
+            if !page.as_ref().is_ok_and(is_idle) {
+                drop(me.tell_forced(watch));
+            }
+        });
+        query.bytes_max = 1;
+        self.handle(ReadChanges { query, reply }, ctx);
+    }
+}
+
+impl Handler<Watch> for CommitLogActor {
+    type Result = ();
+
+    fn handle(&mut self, watch: Watch, _: &mut Self::Context) {
+        self.watches.end(watch);
     }
 }
 

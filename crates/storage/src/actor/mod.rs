@@ -12,6 +12,7 @@ mod losses;
 mod read_costs;
 pub(crate) mod released;
 mod shard;
+mod watches;
 mod worker;
 
 pub use commit_log::CommitLogActor;
@@ -88,6 +89,13 @@ impl StorageHandles {
     /// is dropped if the log is busy or cannot be read.
     pub fn read_changes(&self, query: ChangeQuery, reply: Reply<ChangePage>) {
         drop(self.commit_log.tell(ReadChanges { query, reply }));
+    }
+
+    /// Answers once this query for one table may find a change, and after `wait` at the latest. The reply is dropped if the
+    /// log is busy.
+    #[doc(hidden)]
+    pub fn await_changes(&self, query: ChangeQuery, wait: std::time::Duration, reply: Reply<()>) {
+        drop(self.commit_log.tell(watches::AwaitChanges { query, wait, reply }));
     }
 
     /// The extent of the change log, at most a second old.

@@ -1,6 +1,6 @@
 //! Pages of the change log, for the readers of one table or of several.
 
-use super::{ChangeLog, LogPlace, record};
+use super::{ChangeLog, LogPlace, Open, record};
 use crate::limits;
 use bytes::Bytes;
 use kula_disk::log::{Entry, LogError, Position};
@@ -17,6 +17,13 @@ pub enum ChangesFrom {
     After(LogPlace),
     /// The end of the log, so that the page is empty.
     End,
+    /// About a minute before `time`, from cluster format 6 on. With `logged_from`, the page has a hole unless a wanted write
+    /// between that time and `time` shows that the node knew by then that it must log them.
+    #[doc(hidden)]
+    Since {
+        time: Timestamp,
+        logged_from: Option<Timestamp>,
+    },
 }
 
 /// The changes that a reader wants.
@@ -90,6 +97,12 @@ impl ChangeLog {
                 wants_first = false;
             }
             ChangesFrom::Beginning => {}
+            ChangesFrom::Since { time, logged_from } => {
+                let (from, was_logging) =
+                    open.seek(query, time, logged_from, 2 * self.layout.segment_bytes as usize)?;
+                let page = self.read(&ChangeQuery { from, ..query.clone() })?;
+                return Ok(page.map(|page| ChangePage { has_hole: page.has_hole || !was_logging, ..page }));
+            }
         }
         let (mut scanned, mut bytes) = (0, 0);
         let mut last = None;
@@ -116,5 +129,42 @@ impl ChangeLog {
             }
         }
         Ok(Some(ChangePage { last: last.unwrap_or(head), ..page }))
+    }
+}
+
+impl Open {
+    /// The start that `ChangesFrom::Since` stands for, and whether the write that it may ask for lies within `bytes_max`.
+    fn seek(
+        &self,
+        query: &ChangeQuery,
+        time: Timestamp,
+        mut logged_from: Option<Timestamp>,
+        bytes_max: usize,
+    ) -> Result<(ChangesFrom, bool), LogError> {
+        let (start, mut first) = (time.saturating_sub(limits::CHANGES_SINCE_MARGIN), Position::START);
+        for position in self.log.segments().map(|segment| Position { segment, offset: 0 }) {
+            if self.first_time(position)?.is_none_or(|written| written >= start) {
+                break;
+            }
+            first = position;
+        }
+        let (mut records, mut from, mut is_old, mut scanned) =
+            (self.log.read_from(first), ChangesFrom::Beginning, true, 0);
+        while scanned < bytes_max && (is_old || logged_from.is_some()) {
+            let (position, payload) = match records.next_entry()? {
+                Entry::Record { position, payload } => (position, payload),
+                Entry::Damage => continue,
+                Entry::End => break,
+            };
+            scanned += payload.len();
+            let Some((header, mutations)) = record::decode(payload) else { continue };
+            let Some(written) = header.time else { continue };
+            is_old &= written < start;
+            if is_old {
+                from = ChangesFrom::After(LogPlace::new(position, header.run));
+            }
+            logged_from.take_if(|on| (*on..time).contains(&written) && mutations.iter().any(|it| query.wants(it)));
+        }
+        Ok((from, logged_from.is_none()))
     }
 }

@@ -282,3 +282,21 @@ fn a_record_has_these_bytes_and_no_others_decode() {
         (0..bytes.len()).all(|length| length == record::HEADER_BYTES || record::decode(&bytes[..length]).is_none())
     );
 }
+
+#[test]
+fn a_read_from_a_time_has_a_hole_only_if_that_time_is_trimmed_or_the_node_may_not_have_logged() {
+    let mut node = Node::start(&SimDisk::new(1), SyncMode::Group {}, Loss::Refuse);
+    for number in 1..=100 {
+        node.now += 10;
+        node.write(number);
+        node.read(&mut ChangesFrom::End);
+    }
+    let since = |time, on: Option<i64>| ChangesFrom::Since { time: at(time), logged_from: on.map(at) };
+    assert_eq!(node.read(&mut since(20, None)), (Vec::from_iter(1..=100), false));
+    node.changes.configure(ChangeLogConfig { keep: Duration::from_secs(400), ..ChangeLogConfig::default() });
+    node.changes.trim(at(1_000));
+    assert!(node.read(&mut since(20, None)).1);
+    assert_eq!(node.read(&mut since(900, Some(885))), (Vec::from_iter(84..=100), false));
+    assert!(node.read(&mut since(900, Some(895))).1);
+    assert_eq!(node.read(&mut since(5_000, None)), (Vec::new(), false));
+}
