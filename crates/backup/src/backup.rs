@@ -153,14 +153,14 @@ impl Backup {
         sources: Option<&SourceSet>,
         is_read: IsRead<'_>,
     ) -> Result<Backup, BackupError> {
-        let Some(SourceSet { nodes, left_out, cut }) = sources else {
+        let Some(SourceSet { nodes, left_out, .. }) = sources else {
             let manifest = repository.manifest(name)?.ok_or_else(|| unfinished(name))?;
             let used = manifest.coverage.map(|coverage| coverage.used);
             return Ok(Backup { used, ..Backup::of_senders(repository, name, &manifest.parts, is_read)? });
         };
         let mut backup = Backup::of_senders(repository, name, nodes, is_read)?;
         backup.leave_out(left_out);
-        backup.go_on_to(repository, *cut).map(|()| backup)
+        backup.go_on_to(repository, sources).map(|()| backup)
     }
 
     fn of_senders(

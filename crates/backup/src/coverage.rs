@@ -13,6 +13,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The name that stands among the nodes of a gap if the archive lacks the table's writes.
 const ARCHIVE: &str = "the archive";
+/// The same if the archive has read too few logs of the table's keyspace.
+const LOGS: &str = "some change logs";
 
 /// Tokens of a table for which a backup may lack acknowledged writes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -61,6 +63,8 @@ impl Backup {
             short.iter().for_each(|(nodes, ranges)| by_names.entry(names(nodes)).or_default().extend(ranges));
             if self.archive_lacks(table) {
                 by_names.insert([ARCHIVE.into()].into(), vec![TokenSpan::ALL]);
+            } else if self.shortfalls(&table.keyspace).next().is_some() {
+                by_names.insert([LOGS.into()].into(), vec![TokenSpan::ALL]);
             }
             let table = format!("{}.{}", table.keyspace, table.name);
             for (nodes, ranges) in by_names {

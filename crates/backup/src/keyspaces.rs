@@ -110,6 +110,7 @@ impl Backup {
     fn looks_unused(&self, tables: &[&Table]) -> bool {
         self.is_sloppy(tables[0])
             && self.used.as_ref().is_some_and(|used| !used.contains(&tables[0].keyspace))
+            && self.shortfalls(&tables[0].keyspace).all(|short| short.unused_since.is_some())
             // Damaged SSTables and delivered guests are in no part, and may have been this keyspace's.
             && !tables.iter().any(|table| self.has_lacks(table))
             && self.nodes.iter().all(|snapshot| snapshot.part.has_all_guests)

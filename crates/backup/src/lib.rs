@@ -44,8 +44,8 @@ mod tests;
 
 pub use actor::{Spawn, spawn};
 pub use archive::{
-    Anchor, Archive, ArchiveSource, Batch, Chunker, Cut, Ending, Frame, Interval, KeyChange, KeyHistory, KeyQuery,
-    Resume, Stored, Unstored, Uploader, Verified, shown_time,
+    Anchor, Archive, ArchivePart, ArchiveSource, Batch, Chunker, Cut, Ending, Frame, Interval, KeyChange, KeyHistory,
+    KeyQuery, Resume, Stored, Unstored, Uploader, Verified, shown_time,
 };
 pub use backup::Backup;
 pub use clusters::Tenure;

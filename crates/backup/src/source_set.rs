@@ -21,6 +21,9 @@ pub struct SourceSet {
     /// The mark up to which the archive is read too.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub cut: Option<Cut>,
+    /// The marks in the other parts of a divided archive.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub other_cuts: Vec<Cut>,
 }
 
 /// Tokens of an SSTable that cannot be read.
@@ -76,6 +79,7 @@ impl Backup {
             nodes: self.nodes.iter().map(|snapshot| snapshot.node).collect(),
             left_out: (0..self.nodes.len()).flat_map(|node| self.left_out_of(node)).collect(),
             cut: self.cut(),
+            other_cuts: self.replay.iter().flat_map(|replay| &replay.other_cuts).copied().collect(),
         }
     }
 

@@ -2,10 +2,12 @@
 
 use crate::{
     Feeds,
-    verbs::{AskLogStatus, ReadArchived, ReadLog},
+    verbs::{AskLogStatus, LogPage, NoPage, ReadArchived, ReadLog, ReadPage, TimedPage},
 };
 use actix::prelude::{Actor, Handler};
-use kula_actor::{ActorThread, ChildSpec, KulaContext, MailboxConfig, OnPanic, Subscriber, child, supervised};
+use kula_actor::{
+    ActorThread, ChildSpec, KulaContext, Lost, MailboxConfig, OnPanic, Reply, Subscriber, child, supervised,
+};
 use kula_transport::InboundBatch;
 use kula_wire::Verb;
 
@@ -33,13 +35,22 @@ impl Handler<InboundBatch> for ChangesActor {
 
     fn handle(&mut self, InboundBatch { frames }: InboundBatch, _: &mut Self::Context) {
         for inbound in frames {
-            if let Ok(read) = inbound.read::<ReadLog>() {
-                self.feeds.serve(read, inbound.reply_of::<ReadLog>());
+            if let Ok(read) = inbound.read::<ReadPage>() {
+                self.feeds.serve(read, inbound.reply_of::<ReadPage>());
+            } else if let Ok(read) = inbound.read::<ReadLog>() {
+                self.feeds.serve(read.into(), untimed(inbound.reply_of::<ReadLog>()));
             } else if let Ok(read) = inbound.read::<ReadArchived>() {
-                self.feeds.serve_archived(read, inbound.reply_of::<ReadArchived>());
+                self.feeds.serve(read.into(), untimed(inbound.reply_of::<ReadArchived>()));
             } else if let Ok(AskLogStatus) = inbound.read() {
                 inbound.reply_of::<AskLogStatus>().send(self.feeds.node.storage.change_log());
             }
         }
     }
+}
+
+/// The reply to a request of cluster format 5.
+fn untimed(reply: Reply<Result<LogPage, NoPage>>) -> Reply<Result<TimedPage, NoPage>> {
+    Reply::new(move |answer: Result<Result<TimedPage, NoPage>, Lost>| {
+        reply.send(answer.unwrap_or(Err(NoPage::Busy)).map(|timed| timed.page));
+    })
 }

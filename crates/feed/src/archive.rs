@@ -5,44 +5,42 @@
 
 use crate::{
     FeedError, Feeds,
-    ask::{Answer, Asked, UNREACHABLE},
-    cursor::{self, ArchiveCursor},
+    ask::Logs,
+    cursor::ArchiveCursor,
     limits,
-    machine::{Members, Progress, Seen},
+    machine::{ArchiveMarks, Members, Pace, Progress, Seen, Shortfall},
     memory::FeedMemory,
     serve::ArchivedSchema,
-    verbs::{LogPage, ReadArchived},
+    verbs::{Tables, Wanted},
 };
 use bytes::Bytes;
-use futures::{FutureExt, StreamExt, stream::FuturesUnordered};
+use kula_lattice::Mutation;
 use kula_placement::Ring;
-use kula_schema::Schema;
-use kula_storage::engine::ChangesFrom;
-use kula_types::{Mono, Name, NodeId, Timestamp};
+use kula_schema::{ArchiveScope, Schema};
+use kula_types::{Mono, Name, Timestamp, Token};
 use kula_wire::Blob;
 use std::{
     collections::{BTreeMap, BTreeSet},
+    ops::RangeInclusive,
     sync::Arc,
 };
 
 pub struct ArchiveFeed {
     feeds: Feeds,
-    /// A number that tells this feed from others.
-    id: u64,
     /// The time of the setting whose tables the feed has.
     since: Timestamp,
+    tokens: RangeInclusive<Token>,
     archived: ArchivedSchema,
     ring: Arc<Ring>,
-    /// The keyspaces that have archived tables.
+    /// The keyspaces whose logs are followed.
     keyspaces: Vec<Name>,
-    progress: Progress,
+    logs: Logs,
+    marks: ArchiveMarks,
     seen: Seen,
     /// The archive's feed is charged and does not shrink, because each write that it forgets is stored again.
     memory: FeedMemory,
     /// Start of the newer generation of `seen`.
     seen_since: Mono,
-    lanes: BTreeMap<NodeId, Lane>,
-    asked: FuturesUnordered<Asked>,
 }
 
 /// Writes, and the mark that follows them.
@@ -55,180 +53,107 @@ pub struct ArchiveBatch {
     /// The ring and the schema of the mark. The schema defines all tables and columns of the writes so far.
     pub ring: Arc<Ring>,
     pub schema: Arc<Schema>,
+    /// The keyspaces for which the first time does not hold.
+    pub short: BTreeMap<Name, Shortfall>,
     /// The faults that may hold the first time back.
     pub trouble: Option<String>,
 }
 
-/// The reading of one node's log.
-#[derive(Default)]
-struct Lane {
-    is_asking: bool,
-    /// A page that is not sent yet, and the time at which it was asked for.
-    held: Option<(LogPage, Timestamp)>,
-    not_before: Mono,
-    trouble: Option<&'static str>,
-}
-
-impl Lane {
-    fn is_idle(&self) -> bool {
-        !self.is_asking && self.held.is_none()
-    }
-}
-
 impl ArchiveFeed {
-    /// Opens the feed after a cursor. Without one it has every write that is acknowledged after this returns.
-    pub async fn open(feeds: Feeds, cursor: Option<&str>) -> Result<ArchiveFeed, FeedError> {
-        let (ring, archived) = (feeds.node.ring.load(), feeds.archived_schema());
+    /// Opens the feed of some tokens after a cursor. Without one it has every write that is acknowledged after this returns.
+    pub async fn open(
+        feeds: Feeds,
+        cursor: Option<&str>,
+        tokens: RangeInclusive<Token>,
+    ) -> Result<ArchiveFeed, FeedError> {
+        let (ring, archived, now) = (feeds.node.ring.load(), feeds.archived_schema(), feeds.wall());
         if !ring.logs_changes() {
             return Err(FeedError::NotFinalized);
         }
-        let cursor = cursor.map(cursor::decode::<ArchiveCursor>).transpose()?;
-        if let Some(cursor) = &cursor {
-            if cursor.cluster != ring.cluster {
-                return Err(FeedError::Cursor { why: "belongs to another cluster" });
-            }
-            if archived.schema.archive_changed() < Some(cursor.since) || ring.version < cursor.places.ring_version() {
-                let why = "this node's ring or schema is older than the cursor".into();
-                return Err(FeedError::Unavailable { why });
-            }
+        if tokens != (Token::MIN..=Token::MAX) && !ring.forgets_history() {
+            return Err(FeedError::Options { why: "an archive can be divided only after `kula upgrade finalize`" });
         }
-        let (since, keyspaces) = (archived.schema.archive_since().ok_or(FeedError::ArchiveOff)?, keyspaces(&archived));
-        let id = feeds.node.disk.salt().unwrap_or(feeds.wall().micros().cast_unsigned());
-        let (since, progress) = match cursor {
-            Some(cursor) => (cursor.since, Progress::resume(cursor.places)),
-            None => {
-                let mut progress = Progress::new(Members { ring: &ring, keyspaces: &keyspaces, dc: None });
-                let ask_end = |node| {
-                    let (schema, from) = (feeds.archived_schema().digest, ChangesFrom::End);
-                    let read = ReadArchived { reader: id, has_finished: false, schema, from, bytes_max: 0 };
-                    feeds.ask_log(node, read, Feeds::serve_archived, |_| true)
-                };
-                feeds.take_places(&mut progress, ask_end).await?;
-                (since, progress)
-            }
+        let cursor = cursor.map(ArchiveCursor::decode).transpose()?;
+        cursor.iter().try_for_each(|cursor| check(cursor, &ring, &archived.schema, &tokens))?;
+        let since = archived.schema.archive_since().ok_or(FeedError::ArchiveOff)?;
+        let (is_new, (keyspaces, with_tables)) = (cursor.is_none(), keyspaces(&ring, &archived.schema));
+        let members = Members { ring: &ring, keyspaces: &keyspaces, dc: None, tokens: tokens.clone() };
+        let (since, progress, mut marks) = match cursor {
+            Some(cursor) => (cursor.since, Progress::resume(cursor.places), cursor.marks),
+            None => (since, Progress::new(&members, None, now), ArchiveMarks::default()),
         };
-        let memory = FeedMemory::new(feeds.node.registry.memory());
-        let (seen, seen_since, lanes, asked) =
-            (Seen::default(), feeds.mono(), BTreeMap::new(), FuturesUnordered::new());
-        // `follow_cluster` sets the keyspaces, and with them the tolerance that a cursor may lack.
-        let keyspaces = Vec::new();
-        let mut feed = ArchiveFeed {
-            feeds,
-            id,
-            since,
-            archived,
-            ring,
-            keyspaces,
-            progress,
-            seen,
-            memory,
-            seen_since,
-            lanes,
-            asked,
-        };
+        marks.follow(&ring, with_tables, now);
+        let mut logs = Logs::new(feeds.clone(), progress, Pace::ARCHIVE);
+        if is_new {
+            logs.take_places(|| wanted(&feeds.archived_schema(), &tokens), |progress| marks.can_begin(progress))
+                .await?;
+        }
+        let (memory, seen, seen_since) = (FeedMemory::new(feeds.node.registry.memory()), Seen::default(), feeds.mono());
+        let mut feed =
+            ArchiveFeed { feeds, since, tokens, archived, ring, keyspaces, logs, marks, seen, memory, seen_since };
         feed.follow_cluster().map(|()| feed)
     }
 
     /// The next batch, which may be empty. One comes about four times a second, and more often while the feed catches up.
     pub async fn next(&mut self) -> Result<ArchiveBatch, FeedError> {
-        self.wait().await;
+        // A feed that catches up must not keep the thread from its other requests.
+        tokio::task::yield_now().await;
+        self.logs.wait(self.feeds.mono().after(limits::ARCHIVE_POLL_EVERY)).await;
+        self.logs.take_arrived();
         self.follow_cluster()?;
         // The pages of one step are sent together, so that the copies of a write are met while the first is remembered.
-        let (mut awaited, until) = (self.ask_logs(), self.feeds.mono().after(limits::ARCHIVE_POLL_EVERY));
-        while !awaited.is_empty()
-            && let Ok(Some(answer)) = tokio::time::timeout(until.since(self.feeds.mono()), self.asked.next()).await
-        {
-            awaited.remove(&answer.node);
-            self.take_answer(answer);
-        }
+        let until = self.feeds.mono().after(limits::ARCHIVE_POLL_EVERY);
+        let asked = self.logs.ask(wanted(&self.archived, &self.tokens), limits::ARCHIVE_PAGES_BYTES, until);
+        self.logs.take_answers_of(asked, until).await;
+        let now = self.feeds.wall();
         self.follow_cluster()?;
         let writes = self.send_pages();
-        let complete_until = self.progress.prove(self.feeds.wall()).map(|proven| proven.until);
-        let cursor =
-            ArchiveCursor { cluster: self.ring.cluster, since: self.since, places: self.progress.places().clone() };
+        self.logs.reader.prove(now);
+        self.logs.marked();
+        let complete_until = self.marks.mark(self.logs.progress(), now);
+        let cursor = ArchiveCursor {
+            cluster: self.ring.cluster,
+            since: self.since,
+            tokens: self.tokens.clone().into_inner(),
+            places: self.logs.progress().places(),
+            marks: self.marks.clone(),
+        };
+        let faults = self.logs.faults();
         Ok(ArchiveBatch {
             writes,
-            cursor: cursor::encode(&cursor),
+            cursor: cursor.encode(&self.ring),
             complete_until,
             ring: self.ring.clone(),
             schema: self.archived.schema.clone(),
-            trouble: self.trouble(),
+            short: self.marks.shortfalls(self.logs.progress()),
+            trouble: (!faults.is_empty()).then(|| [faults, self.logs.burdens()].concat().join("; ")),
         })
     }
 
-    /// Waits until a page is here or a lane is due.
-    async fn wait(&mut self) {
-        // A feed that catches up must not keep the thread from its other requests.
-        tokio::task::yield_now().await;
-        let now = self.feeds.mono();
-        let due = self.lanes.values().filter(|lane| !lane.is_asking).map(|lane| lane.not_before);
-        let pause = due.fold(now.after(limits::ARCHIVE_POLL_EVERY), Mono::min).since(now);
-        if !pause.is_zero() {
-            if self.asked.is_empty() {
-                tokio::time::sleep(pause).await;
-            } else if let Ok(Some(answer)) = tokio::time::timeout(pause, self.asked.next()).await {
-                self.take_answer(answer);
-            }
-        }
-        while let Some(Some(answer)) = self.asked.next().now_or_never() {
-            self.take_answer(answer);
-        }
-    }
-
-    /// Follows the schema and the ring, and fails at a gap.
+    /// Follows the schema and the ring, and fails at a gap in all keyspaces.
     fn follow_cluster(&mut self) -> Result<(), FeedError> {
-        let archived = self.feeds.archived_schema();
-        self.ring = self.feeds.node.ring.load();
-        if self.ring.node(self.feeds.node.me).is_none() {
+        let (archived, ring, now) = (self.feeds.archived_schema(), self.feeds.node.ring.load(), self.feeds.wall());
+        if ring.node(self.feeds.node.me).is_none() {
             return Err(FeedError::Unavailable { why: "this node has left the cluster".into() });
         }
         if archived.schema.archive_since().ok_or(FeedError::ArchiveOff)? != self.since {
             return Err(FeedError::Gap { why: "the setting was changed, or the cluster was restored".into() });
         }
-        if self.keyspaces.is_empty() || archived.digest != self.archived.digest {
-            self.keyspaces = keyspaces(&archived);
-            let members = Members { ring: &self.ring, keyspaces: &self.keyspaces, dc: None };
-            self.progress.change_keyspaces(members, self.feeds.wall());
+        if archived.digest != self.archived.digest || ring.version != self.ring.version {
+            let (followed, with_tables) = keyspaces(&ring, &archived.schema);
+            self.keyspaces = followed;
+            self.marks.follow(&ring, with_tables, now);
         }
-        self.archived = archived;
-        let members = Members { ring: &self.ring, keyspaces: &self.keyspaces, dc: None };
-        self.feeds.follow_members(&mut self.progress, members)
-    }
-
-    /// Asks the nodes whose lanes are idle and due, and returns them.
-    fn ask_logs(&mut self) -> BTreeSet<NodeId> {
-        let (now, logs) = (self.feeds.mono(), BTreeMap::from_iter(self.progress.logs()));
-        self.lanes.retain(|node, _| logs.contains_key(node));
-        let bytes_max = u32::try_from(limits::ARCHIVE_PAGES_BYTES / logs.len().max(4)).unwrap_or(u32::MAX);
-        let (finished, mut asked) = (BTreeSet::from_iter(self.progress.finished()), BTreeSet::new());
-        for (node, from) in logs {
-            let lane = self.lanes.entry(node).or_default();
-            if !lane.is_idle() || lane.not_before > now {
-                continue;
-            }
-            if !self.feeds.coordinators.reaches(node) {
-                (lane.trouble, lane.not_before) = (Some(UNREACHABLE), next_poll(now));
-                continue;
-            }
-            let (has_finished, schema) = (finished.contains(&node), self.archived.digest);
-            let read = ReadArchived { reader: self.id, has_finished, schema, from, bytes_max };
-            self.asked.push(self.feeds.ask_log(node, read, Feeds::serve_archived, |_| true));
-            lane.is_asking = true;
-            asked.insert(node);
-        }
-        asked
-    }
-
-    fn take_answer(&mut self, Answer { node, asked, page }: Answer) {
-        let Some(lane) = self.lanes.get_mut(&node) else { return };
-        (lane.is_asking, lane.trouble) = (false, page.as_ref().err().copied());
-        match page {
-            Ok(page) => {
-                self.progress.received(node, &page.about, self.feeds.wall());
-                lane.held = Some((page, asked));
-            }
-            Err(_) => lane.not_before = next_poll(self.feeds.mono()),
-        }
+        self.logs.follow(&Members {
+            ring: &ring,
+            keyspaces: &self.keyspaces,
+            dc: None,
+            tokens: self.tokens.clone(),
+        })?;
+        (self.archived, self.ring) = (archived, ring);
+        self.marks
+            .pass_gaps(&mut self.logs.reader.progress, &self.keyspaces, now)
+            .map_err(|gap| self.feeds.gap_error(gap))
     }
 
     /// The new writes of the pages that reach their log's end, and of the oldest other page. So logs that are behind advance
@@ -241,48 +166,64 @@ impl ArchiveFeed {
             self.seen.forget_older();
             self.seen_since = now;
         }
-        let pages = self.lanes.iter().filter_map(|(node, lane)| Some((*node, lane.held.as_ref()?.0.about)));
-        let (at_head, behind): (Vec<_>, Vec<_>) = pages.partition(|(_, about)| about.last == about.head);
-        let (mut writes, mut bytes) = (Vec::new(), 0);
-        for (node, about) in at_head.into_iter().chain(behind.into_iter().min_by_key(|(_, about)| about.time)) {
-            let Some(lane) = self.lanes.get_mut(&node).filter(|_| bytes < limits::ARCHIVE_PAGES_BYTES) else {
-                continue;
-            };
-            let Some((page, asked)) = lane.held.take() else { continue };
-            for Blob(write) in page.changes {
+        let (at_head, behind): (Vec<_>, Vec<_>) =
+            self.logs.reader.ready(now).into_iter().partition(|it| it.is_at_head());
+        let (mut writes, mut bytes, mut tables) = (Vec::new(), 0, BTreeSet::new());
+        for node in Vec::from_iter(at_head.iter().chain(behind.first()).map(|held| held.ask.node)) {
+            let Some(held) = self.logs.reader.page(node).filter(|_| bytes < limits::ARCHIVE_PAGES_BYTES) else { break };
+            for Blob(write) in std::mem::take(&mut held.changes) {
                 let hash = Seen::hash(&write);
                 if !self.seen.contains(hash) {
                     self.seen.insert(hash);
+                    tables.extend(Mutation::address_of(&write).map(|(table, _)| table));
                     bytes += write.len();
                     writes.push(write);
                 }
             }
-            self.progress.sent(node, &about, asked);
-            lane.not_before = if about.last == about.head { next_poll(now) } else { now };
+            self.logs.reader.sent(node, now);
+        }
+        for table in tables.into_iter().filter_map(|table| self.archived.schema.current(table)) {
+            self.marks.note_write(&table.keyspace);
         }
         writes
     }
+}
 
-    fn trouble(&self) -> Option<String> {
-        let troubles = self.lanes.iter().filter_map(|(node, lane)| Some((*node, lane.trouble?)));
-        let mut all =
-            Vec::from_iter(troubles.take(5).map(|(node, why)| format!("{}: {why}", self.feeds.names([node]))));
-        // These causes hold nothing up by themselves, but explain why one absent node does.
-        if !all.is_empty() {
-            all.extend(self.feeds.unread_logs(&self.progress));
-            all.extend(self.progress.had_fewer_replicas().then(|| "recent writes had fewer replicas".into()));
-        }
-        all.extend(self.progress.has_guests().then(|| "fallback nodes keep writes that their replicas lack".into()));
-        (!all.is_empty()).then(|| all.join("; "))
+fn check(
+    cursor: &ArchiveCursor,
+    ring: &Ring,
+    schema: &Schema,
+    tokens: &RangeInclusive<Token>,
+) -> Result<(), FeedError> {
+    if cursor.cluster != ring.cluster {
+        return Err(FeedError::Cursor { why: "belongs to another cluster" });
+    }
+    if cursor.tokens != tokens.clone().into_inner() {
+        return Err(FeedError::Cursor { why: "belongs to other tokens" });
+    }
+    if schema.archive_changed() < Some(cursor.since) || ring.version < cursor.places.ring_version() {
+        return Err(FeedError::Unavailable { why: "this node's ring or schema is older than the cursor".into() });
+    }
+    Ok(())
+}
+
+fn wanted(archived: &ArchivedSchema, tokens: &RangeInclusive<Token>) -> Wanted {
+    Wanted {
+        tables: Tables::Archived { schema: archived.digest },
+        first_token: *tokens.start(),
+        last_token: *tokens.end(),
     }
 }
 
-/// The lanes poll at the same moments, so that the two times of a mark lie close together.
-fn next_poll(now: Mono) -> Mono {
-    now.after(now.until_tick(limits::ARCHIVE_POLL_EVERY))
-}
-
-fn keyspaces(ArchivedSchema { schema, .. }: &ArchivedSchema) -> Vec<Name> {
-    let archived = schema.tables().filter(|table| schema.archives(table));
-    BTreeSet::from_iter(archived.map(|table| &table.keyspace)).into_iter().cloned().collect()
+/// The keyspaces whose logs are followed, and those of them that have archived tables. One without tables is followed too,
+/// because this node may not know of its first table yet.
+fn keyspaces(ring: &Ring, schema: &Schema) -> (Vec<Name>, BTreeSet<Name>) {
+    let archived = schema.tables().filter(|table| schema.archives(table) && ring.settings(&table.keyspace).is_some());
+    let with_tables = BTreeSet::from_iter(archived.map(|table| table.keyspace.clone()));
+    let is_named = |name: &Name| match schema.archive_scope() {
+        ArchiveScope::Keyspaces(names) => names.contains(name),
+        _ => !kula_operator::SYSTEM_KEYSPACES.contains(&name.as_str()),
+    };
+    let is_followed = |name: &&Name| with_tables.contains(*name) || (ring.forgets_history() && is_named(name));
+    (ring.keyspaces.keys().filter(is_followed).cloned().collect(), with_tables)
 }

@@ -6,7 +6,7 @@ use kula_coordinator::Coordinators;
 use kula_types::{Mono, Timestamp, Token};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, atomic::AtomicU64};
 use tokio::sync::Semaphore;
 
 /// The form of a feed's events.
@@ -62,6 +62,8 @@ pub struct Feeds {
     pub(crate) archived: Arc<Mutex<Option<crate::serve::ArchivedSchema>>>,
     /// The reads of this node's log that may begin.
     pub(crate) turns: Arc<Semaphore>,
+    /// The latest ring before which all writes that this node took are known to be in its commit log.
+    pub(crate) settled: Arc<AtomicU64>,
 }
 
 impl Feeds {
@@ -74,6 +76,7 @@ impl Feeds {
             definitions: Arc::default(),
             archived: Arc::default(),
             turns: Arc::new(Semaphore::new(limits::SERVED_MAX)),
+            settled: Arc::default(),
         }
     }
 

@@ -1,4 +1,4 @@
-//! The change feed: a consumer follows the change logs of all nodes, and reads each row that they name at quorum.
+//! The change feed: a consumer follows the change logs of a table's replicas, and reads each row that they name at quorum.
 //!
 //! A cursor is a place in each log, so no client's timestamp can hide a write from it. A mark's time is proven by the logs
 //! that were read to their end since then (`docs/mechanism/changes.md`).
@@ -26,5 +26,6 @@ pub use archive::{ArchiveBatch, ArchiveFeed};
 pub use error::FeedError;
 pub use follow::Feed;
 pub use handle::{FeedOptions, Feeds, Form};
+pub use machine::Shortfall;
 pub use node::Node;
 pub use render::write_event;

@@ -7,8 +7,14 @@ pub const MARK_EVERY: Duration = Duration::from_secs(1);
 /// Pause between two reads of a log that was read to its end. A read that finds new writes costs its node a sync, so
 /// the feeds of one node read at the same moments.
 pub const POLL_EVERY: Duration = Duration::from_millis(40);
-/// The same after a page without writes.
+/// The same after a page without writes, if the node cannot wait for one.
 pub const IDLE_POLL_EVERY: Duration = Duration::from_millis(120);
+/// Time before a mark at which the nodes that wait for a write answer without one.
+pub const ANSWER_BEFORE_MARK: Duration = Duration::from_millis(100);
+/// Longest time for which a node lets a reader wait.
+pub const WAIT_MAX: Duration = Duration::from_secs(2);
+/// Age of a mark's time from which a fault counts as its cause. One answer that comes late for its mark is none.
+pub const STALL_MIN: Duration = Duration::from_millis(1_500);
 /// Pause before a failed read is repeated.
 pub const RETRY_AFTER: Duration = Duration::from_millis(200);
 /// Time for a node to answer with a page. Other nodes' pages do not wait for it.
@@ -21,8 +27,8 @@ pub const START_TIMEOUT: Duration = Duration::from_secs(3);
 pub const REPLACEMENT_TIMEOUT: Duration = Duration::from_secs(5);
 /// A write reaches its replicas within this time, or is not acknowledged: the longest deadline, and some.
 pub const WRITE_SPAN: Duration = Duration::from_millis(kula_types::limits::DEADLINE_MS_MAX + 5_000);
-/// A mark covers all writes unless one log lags behind a quorum of them by more than this.
-pub const LAG_OF_ALL_MAX: Duration = Duration::from_secs(1);
+/// A mark covers all writes unless one log lags behind a quorum of them by more than this. An idle log is read once for each mark.
+pub const LAG_OF_ALL_MAX: Duration = Duration::from_millis(1_500);
 /// Mutations in the pages of all nodes together, unless single records are larger.
 pub const PAGES_BYTES: usize = 2 << 20;
 /// Reads of rows in flight. The number shrinks for large rows, so that their answers stay near `WINDOW_BYTES`.
@@ -45,6 +51,8 @@ pub const FEED_BYTES_MIN: usize = 256 << 10;
 pub const ROOM_WAIT_MAX: Duration = Duration::from_secs(15);
 /// Characters of a cursor. That of 256 nodes has about 13,000.
 pub const CURSOR_BYTES_MAX: usize = 24 << 10;
+/// The same for the archive, whose cursor names its keyspaces.
+pub const ARCHIVE_CURSOR_BYTES_MAX: usize = 1 << 20;
 /// Reads of the log that a node serves at once. They pass through the commit log's mailbox, which the shards need.
 pub const SERVED_MAX: usize = 256;
 /// A reader that has been silent for this long holds up no leaving node.
@@ -60,3 +68,8 @@ pub const ARCHIVE_PAGES_BYTES: usize = 4 << 20;
 /// Time for which the archive's feed remembers at least that it has sent a write. It forgets it within three times that, so
 /// a replay that begins a little before a backup meets every write that was logged after it.
 pub const ARCHIVE_SEEN_FOR: Duration = Duration::from_secs(8);
+/// The archive's marks go on without a keyspace once it has lagged by this much for this long.
+pub const KEYSPACE_LAG_MAX: Duration = Duration::from_millis(1_500);
+
+const _: () = assert!(WAIT_MAX.as_secs() < READER_SILENCE.as_secs() && WAIT_MAX.as_secs() < PAGE_TIMEOUT.as_secs());
+const _: () = assert!(WRITE_SPAN.as_secs() <= kula_storage::limits::CHANGES_SINCE_MARGIN.as_secs());

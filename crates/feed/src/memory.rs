@@ -8,8 +8,6 @@ use kula_resources::{Buffer, Grant, Memory, Size};
 use kula_types::Mono;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-pub const NO_ROOM: &str = "its next write is large, and this node is short of memory";
-
 /// The share of one feed in the memory of all.
 pub struct FeedMemory(Buffer);
 

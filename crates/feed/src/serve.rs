@@ -3,16 +3,17 @@
 use crate::{
     Feeds, limits,
     render::definition,
-    verbs::{Definition, LogPage, NoPage, PageFacts, ReadArchived, ReadLog},
+    verbs::{Definition, LogPage, NoPage, PageFacts, ReadPage, Tables, TimedPage, Wanted},
 };
 use kula_actor::{Lost, Reply};
 use kula_schema::{Schema, Table};
 use kula_storage::engine::{ChangePage, ChangeQuery, ChangesFrom};
-use kula_types::TableId;
+use kula_types::{Mono, TableId};
 use kula_wire::Blob;
 use std::{
     collections::BTreeSet,
-    sync::{Arc, Mutex, PoisonError, Weak},
+    sync::{Arc, Mutex, PoisonError, Weak, atomic::Ordering},
+    time::Duration,
 };
 
 /// The definitions of the tables that readers ask for. Each poll checks one twice, and a hash of all columns would be most of its cost.
@@ -41,21 +42,32 @@ pub(crate) struct ArchivedSchema {
 }
 
 impl Feeds {
-    pub(crate) fn serve(&self, read: ReadLog, reply: Reply<Result<LogPage, NoPage>>) {
-        self.readers().heard(read.reader, read.has_finished, self.mono());
-        let bytes_max = limits::PAGES_BYTES.min(read.bytes_max as usize);
-        let query = ChangeQuery::new(read.from, read.table.id, read.first_token..=read.last_token, bytes_max);
-        self.serve_page(query, move |feeds| feeds.has_table_of(&read), reply);
-    }
-
-    pub(crate) fn serve_archived(&self, read: ReadArchived, reply: Reply<Result<LogPage, NoPage>>) {
-        self.readers().heard(read.reader, read.has_finished, self.mono());
-        let ArchivedSchema { digest, tables, .. } = self.archived_schema();
-        let query = ChangeQuery::of_tables(read.from, tables, limits::PAGES_BYTES.min(read.bytes_max as usize));
-        let agrees = move |feeds: &Feeds| {
-            feeds.node.ring.load().logs_changes() && [digest, feeds.archived_schema().digest] == [read.schema; 2]
-        };
-        self.serve_page(query, agrees, reply);
+    pub(crate) fn serve(&self, read: ReadPage, reply: Reply<Result<TimedPage, NoPage>>) {
+        let (arrived, Wanted { tables, first_token, last_token }) = (self.mono(), read.wanted);
+        self.readers().heard(read.reader, read.has_finished, arrived);
+        let (tokens, bytes_max) = (first_token..=last_token, limits::PAGES_BYTES.min(read.bytes_max as usize));
+        match tables {
+            Tables::One(table) if self.agrees_on(tables) => {
+                let query = ChangeQuery::new(read.from, table.id, tokens, bytes_max);
+                if read.wait_ms == 0 {
+                    return self.serve_page(query, tables, arrived, reply);
+                }
+                let (feeds, awaited) = (self.clone(), query.clone());
+                let woken = Reply::new(move |_| feeds.serve_page(query, tables, arrived, reply));
+                let wait = Duration::from_millis(read.wait_ms.into()).min(limits::WAIT_MAX);
+                self.node.storage.await_changes(awaited, wait, woken);
+            }
+            Tables::One(_) => reply.send(Err(NoPage::OtherSchema)),
+            Tables::Archived { schema } => {
+                let archived = self.archived_schema();
+                if archived.digest != schema || !self.agrees_on(tables) {
+                    return reply.send(Err(NoPage::OtherSchema));
+                }
+                let mut query = ChangeQuery::of_tables(read.from, archived.tables, bytes_max);
+                query.tokens = tokens;
+                self.serve_page(query, tables, arrived, reply);
+            }
+        }
     }
 
     pub(crate) fn archived_schema(&self) -> ArchivedSchema {
@@ -69,35 +81,31 @@ impl Feeds {
         known.get_or_insert_with(derived).clone()
     }
 
-    /// `agrees` tells whether this node has the reader's schema.
-    fn serve_page(
-        &self,
-        query: ChangeQuery,
-        agrees: impl Fn(&Feeds) -> bool + Send + 'static,
-        reply: Reply<Result<LogPage, NoPage>>,
-    ) {
-        let parts = &self.node;
-        if !agrees(self) {
-            return reply.send(Err(NoPage::OtherSchema));
-        }
+    fn serve_page(&self, query: ChangeQuery, tables: Tables, arrived: Mono, reply: Reply<Result<TimedPage, NoPage>>) {
+        let (parts, waited_ms) =
+            (&self.node, u16::try_from(self.mono().since(arrived).as_millis()).unwrap_or(u16::MAX));
         let Ok(turn) = self.turns.clone().try_acquire_owned() else { return reply.send(Err(NoPage::Busy)) };
         let ring = parts.ring.load();
         let handed_over =
             ring.transfer.as_ref().filter(|_| ring.has_handed_over(parts.me)).map(|transfer| transfer.begun);
         let has_guests = parts.handoff.guests().load().values().any(|epochs| epochs.current.is_some());
+        let settled = if ring.forgets_history() { ring.version } else { 0 };
         // Writes that were checked against an earlier schema or ring may still be on their way to the commit log.
-        let must_settle = query.from == ChangesFrom::End || handed_over.is_some();
+        let must_settle = !matches!(query.from, ChangesFrom::After(_))
+            || handed_over.is_some()
+            || self.settled.load(Ordering::Acquire) < settled;
 
         let feeds = self.clone();
         let answered = Reply::new(move |page: Result<ChangePage, Lost>| {
             drop(turn);
             reply.send(match page {
                 // The page would lack the writes of a generation that began meanwhile.
-                Ok(_) if !agrees(&feeds) => Err(NoPage::OtherSchema),
+                Ok(_) if !feeds.agrees_on(tables) => Err(NoPage::OtherSchema),
                 Ok(ChangePage { changes, last, head, time, has_hole, .. }) => {
                     let ring_version = feeds.node.ring.load().version;
                     let about = PageFacts { last, head, time, has_hole, ring_version, has_guests, handed_over };
-                    Ok(LogPage { about, changes: changes.into_iter().map(Blob).collect() })
+                    let page = LogPage { about, changes: changes.into_iter().map(Blob).collect() };
+                    Ok(TimedPage { page, settled, waited_ms })
                 }
                 Err(Lost) => Err(NoPage::Busy),
             });
@@ -105,18 +113,22 @@ impl Feeds {
         if !must_settle {
             return parts.storage.read_changes(query, answered);
         }
-        let storage = parts.storage.clone();
+        let feeds = self.clone();
         parts.replicas.settle(Reply::new(move |is_settled| {
             if is_settled == Ok(true) {
-                storage.read_changes(query, answered);
+                feeds.settled.fetch_max(settled, Ordering::Release);
+                feeds.node.storage.read_changes(query, answered);
             }
         }));
     }
 
-    /// Whether this node logs the table, and defines it as the reader does.
-    fn has_table_of(&self, read: &ReadLog) -> bool {
-        let parts = &self.node;
-        parts.ring.load().logs_changes()
-            && parts.schema.load().table(read.table.id).and_then(|table| self.definitions.of(table)) == Some(read.table)
+    /// Whether this node logs the tables, and defines them as the reader does.
+    fn agrees_on(&self, tables: Tables) -> bool {
+        let definition = |id| self.node.schema.load().table(id).and_then(|table| self.definitions.of(table));
+        self.node.ring.load().logs_changes()
+            && match tables {
+                Tables::One(table) => definition(table.id) == Some(table),
+                Tables::Archived { schema } => self.archived_schema().digest == schema,
+            }
     }
 }

@@ -2,13 +2,13 @@
 
 use crate::{
     Form,
-    cursor::{Cursor, Scope},
-    machine::{Members, Progress},
-    verbs::{Definition, LogPage, NoPage, PageFacts, ReadLog},
+    cursor::{ArchiveCursor, Cursor, Scope},
+    machine::Progress,
+    verbs::{Definition, LogPage, NoPage, PageFacts, ReadLog, ReadPage, TimedPage},
 };
 use kula_clock::Random;
 use kula_disk::log::Position;
-use kula_placement::{Partitioner, Ring, RingContextKey, RingNode, Secret};
+use kula_placement::{Partitioner, Ring, RingContextKey, RingFacts, RingNode, Secret};
 use kula_storage::engine::{ChangeLogStatus, ChangesFrom, LogPlace};
 use kula_types::{ClusterId, NodeId, TableId, Timestamp, Token};
 use kula_wire::Blob;
@@ -21,23 +21,24 @@ fn table() -> Definition {
     Definition { id: TableId([4; 16]), since: Timestamp::from_micros(5).unwrap(), columns: 6, revision: 7 }
 }
 
-/// The progress of a feed that has its place in the log of a cluster's only node.
-fn progress() -> (Progress, NodeId, ClusterId) {
+fn ring(format: u8) -> Ring {
     let (id, cluster) = (NodeId(Default::default()), ClusterId(Default::default()));
     let node =
         RingNode { id, name: "n1".into(), address: "n1:7000".into(), dc: "dc1".into(), rack: "r1".into(), weight: 1 };
     let key = RingContextKey { id: 1, secret: Secret::new([1; 32]), retired: None };
     let ring = Ring::alone(cluster, "test".into(), Partitioner::Murmur3, 16, node, key).unwrap();
-    let mut progress = Progress::new(Members { ring: &ring, keyspaces: &["kv".parse().unwrap()], dc: None });
-    progress.begin_at(id, place());
-    (progress, id, cluster)
+    let keyspaces = [("kv".parse().unwrap(), Default::default())].into();
+    Ring::new(RingFacts { format, keyspaces, ..ring.facts().clone() }).unwrap()
 }
 
+/// The cursor of a feed that has its place in the log of a cluster's only node.
 fn cursor() -> Cursor {
-    let (progress, _, cluster) = progress();
-    let (first_token, last_token, dc) = (Token(-1), Token(1), Some("dc1".into()));
-    let scope = Scope { cluster, table: TableId([4; 16]), form: Form::Writes, first_token, last_token, dc };
-    Cursor { scope, table: table(), snapshot: Some(Token(0)), places: progress.places().clone() }
+    let (ring, first_token, last_token, dc) = (ring(5), Token(-1), Token(1), Some("dc1".into()));
+    let scope =
+        Scope { cluster: ring.cluster, table: TableId([4; 16]), form: Form::Writes, first_token, last_token, dc };
+    let mut progress = Progress::new(&scope.members(&ring, &"kv".parse().unwrap()), None, table().since);
+    progress.begin_at(ring.nodes[0].id, place());
+    Cursor { scope, table: table(), snapshot: Some(Token(0)), places: progress.places() }
 }
 
 #[test]
@@ -52,13 +53,18 @@ fn a_cursor_and_the_messages_keep_their_bytes() {
         PageFacts { last, head, time, has_hole: true, ring_version: 8, has_guests: false, handed_over: Some(7) };
     let answers = [Ok(LogPage { about, changes: vec![Blob("m".into())] }), Err(NoPage::OtherSchema), Err(NoPage::Busy)];
     insta::assert_snapshot!(
-        [cursor().encode(), hex(&read), hex(&answers), hex(&ChangeLogStatus::default())].join("\n")
+        [cursor().encode(&ring(5)), hex(&read), hex(&answers), hex(&ChangeLogStatus::default())].join("\n")
     );
+    let from = ChangesFrom::Since { time: table().since, logged_from: time };
+    let read = ReadPage { from, wait_ms: 900, ..read.into() };
+    let answer = answers[0].clone().map(|page| TimedPage { page, settled: 8, waited_ms: 3 });
+    let lines = [cursor().encode(&ring(6)), archive_cursor().encode(&ring(6)), hex(&read), hex(&answer)];
+    insta::assert_snapshot!("format_6", lines.join("\n"));
 }
 
 #[test]
 fn a_cursor_that_is_cut_or_changed_is_refused() {
-    let (text, mut random) = (cursor().encode(), Random::new(1));
+    let (text, mut random) = (cursor().encode(&ring(6)), Random::new(1));
     assert_eq!(Cursor::decode(&text).unwrap(), cursor());
     for at in 0..text.len() {
         let mut changed = text.clone().into_bytes();
@@ -72,13 +78,14 @@ fn a_cursor_that_is_cut_or_changed_is_refused() {
 }
 
 #[test]
-fn a_page_from_a_ring_that_the_feed_does_not_know_proves_nothing() {
-    let ((mut progress, node, _), now) = (progress(), table().since);
-    let (last, head, known) = (place(), place(), progress.places().ring_version());
-    for (ring_version, until) in [(known + 1, None), (known, Some(now))] {
-        let page =
-            PageFacts { last, head, time: None, has_hole: false, ring_version, has_guests: false, handed_over: None };
-        progress.sent(node, &page, now);
-        assert_eq!(progress.prove(now).map(|proven| proven.until), until);
-    }
+fn a_cursor_of_format_5_is_read_and_written_again_as_it_was() {
+    let text = cursor().encode(&ring(5));
+    assert_eq!(Cursor::decode(&text).unwrap().encode(&ring(5)), text);
+    let text = archive_cursor().encode(&ring(5));
+    assert_eq!(ArchiveCursor::decode(&text).unwrap().encode(&ring(5)), text);
+}
+
+fn archive_cursor() -> ArchiveCursor {
+    let (Cursor { scope, places, .. }, tokens) = (cursor(), (Token::MIN, Token::MAX));
+    ArchiveCursor { cluster: scope.cluster, since: table().since, tokens, places, marks: Default::default() }
 }

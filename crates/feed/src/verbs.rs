@@ -18,12 +18,50 @@ pub struct Definition {
     pub revision: u64,
 }
 
-/// Asks for the next page of a node's change log.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ReadLog {
+/// The writes that a reader wants.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Wanted {
+    pub tables: Tables,
+    pub first_token: Token,
+    pub last_token: Token,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Tables {
+    One(Definition),
+    /// All tables that are archived. The node must have the reader's schema, of which this is the digest.
+    Archived {
+        schema: u128,
+    },
+}
+
+/// Asks for the next page of a node's change log, from cluster format 6 on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReadPage {
     /// A number that tells this feed from others.
     pub reader: u64,
     /// Whether the consumer was sent a cursor that has all of this node's log, which leaves.
+    pub has_finished: bool,
+    pub wanted: Wanted,
+    pub from: ChangesFrom,
+    pub bytes_max: u32,
+    /// Time for which the node may wait for a write to the one table, if it has none.
+    pub wait_ms: u16,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TimedPage {
+    pub page: LogPage,
+    /// A ring that the node had before the read. No write that it took under an earlier one follows the head. 0 if unknown.
+    pub settled: u64,
+    /// Time from the request's arrival to the read.
+    pub waited_ms: u16,
+}
+
+/// `ReadPage` for one table in cluster format 5.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReadLog {
+    pub reader: u64,
     pub has_finished: bool,
     pub table: Definition,
     pub first_token: Token,
@@ -32,13 +70,11 @@ pub struct ReadLog {
     pub bytes_max: u32,
 }
 
-/// Asks for the next page of a node's change log, with the writes of all tables that are archived.
+/// `ReadPage` for the archive in cluster format 5.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReadArchived {
-    /// `reader` and `has_finished` are as in `ReadLog`.
     pub reader: u64,
     pub has_finished: bool,
-    /// The digest of the reader's schema, which the node must have too.
     pub schema: u128,
     pub from: ChangesFrom,
     pub bytes_max: u32,
@@ -99,4 +135,25 @@ impl Verb for ReadArchived {
     const NAME: &'static str = "read_archived_changes";
     const LANE: Lane = Lane::Bulk;
     type Answer = Result<LogPage, NoPage>;
+}
+
+impl Verb for ReadPage {
+    const CODE: u16 = 0x1004;
+    const NAME: &'static str = "read_change_page";
+    const LANE: Lane = Lane::Bulk;
+    type Answer = Result<TimedPage, NoPage>;
+}
+
+impl From<ReadLog> for ReadPage {
+    fn from(ReadLog { reader, has_finished, table, first_token, last_token, from, bytes_max }: ReadLog) -> ReadPage {
+        let wanted = Wanted { tables: Tables::One(table), first_token, last_token };
+        ReadPage { reader, has_finished, wanted, from, bytes_max, wait_ms: 0 }
+    }
+}
+
+impl From<ReadArchived> for ReadPage {
+    fn from(ReadArchived { reader, has_finished, schema, from, bytes_max }: ReadArchived) -> ReadPage {
+        let wanted = Wanted { tables: Tables::Archived { schema }, first_token: Token::MIN, last_token: Token::MAX };
+        ReadPage { reader, has_finished, wanted, from, bytes_max, wait_ms: 0 }
+    }
 }

@@ -14,7 +14,7 @@ use actix_web::{HttpResponse, http::header::CACHE_CONTROL};
 use bytes::Bytes;
 use futures::stream;
 use kula_access::{Access, Principal, need_superuser};
-use kula_backup::{ArchiveSource, Frame};
+use kula_backup::{ArchivePart, ArchiveSource, Frame};
 use serde::Deserialize;
 use std::{convert::Infallible, sync::Arc};
 use tokio::sync::OwnedSemaphorePermit;
@@ -28,6 +28,8 @@ pub const RESTORABLE: &str = "/v1/backups/restorable";
 struct Follow {
     #[serde(default)]
     cursor: Option<String>,
+    #[serde(default)]
+    part: ArchivePart,
 }
 
 struct OpenSource {
@@ -39,11 +41,11 @@ struct OpenSource {
 }
 
 pub(crate) async fn follow(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
-    let Follow { cursor } = read_order(front, &mut request, "cursor").await?;
+    let Follow { cursor, part } = read_order(front, &mut request, "cursor and part, as in 2/4").await?;
     describe(&request, "FOLLOW THE ARCHIVE".into());
     let open = OpenSource {
         _permit: front.feed_streams.admit()?,
-        source: front.backups.archive_source(front.feeds.clone(), cursor.as_deref()).await?,
+        source: front.backups.archive_source(front.feeds.clone(), cursor.as_deref(), part).await?,
         login: request.caller.map(|caller| (caller.access.clone(), caller.principal.clone())),
         stopping: front.feed_streams.stopping(),
     };

@@ -250,6 +250,32 @@ fn a_lost_log_is_a_gap_that_asks_for_a_backup_and_a_prune_frees_the_chain_before
 }
 
 #[test]
+fn two_followers_divide_an_archive_and_a_keyspace_with_one_copy_holds_no_other_back() {
+    let sandboxes = Sandboxes::new("time_parts", 3);
+    let mut cluster = Cluster::start(&sandboxes);
+    cluster.wait_linked();
+    let (cql, node, store) =
+        (sandboxes.cql(1, Config::default()), cluster.clients().remove(0), store_in(&sandboxes.home));
+    let command = |line: &str| backup(&node, line, &store);
+    script(&cql, SHOP);
+    script(&cql, &SHOP.replace("shop", "single").replace('3', "1"));
+    succeeds(&mut kula(&node, "backup archive --all"));
+    let followers = [1, 2].map(|part| {
+        let of_part = |line: &str| command(&line.replace("follow", &format!("follow --part {part}/2")));
+        Follower::start(&sandboxes.home, &format!("part{part}"), &of_part)
+    });
+    succeeds(&mut command("create --to"));
+    cluster.kill(3);
+    cluster.wait_down(3);
+    put_orders(&cql, 0..30, "in the outage");
+    let (before, asked) = (orders(&cql, "orders"), settled(&command, &node));
+    followers.iter().for_each(|follower| follower.wait_until_it_says("keyspace single is behind"));
+    assert!(succeeds(&mut command("list --from")).contains("NOT ALL KEYSPACES"));
+    succeeds(&mut command(&format!("restore --table shop.orders --as before --time {asked} --from")));
+    assert_eq!(orders(&cql, "before"), before);
+}
+
+#[test]
 fn only_a_superuser_follows_and_the_roles_are_those_of_the_time() {
     let (old, new) = (Secure::up("time_roles", 1), Secure::up("time_roles_new", 1));
     let store = store_in(&old.0);

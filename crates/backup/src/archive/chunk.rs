@@ -1,12 +1,14 @@
 //! The plain bytes of a chunk, and the catalogs that its marks refer to. Pure.
 
-use super::name::VolumeId;
+use super::{ArchivePart, name::VolumeId};
 use crate::{BackupError, format::Base64, limits, repository::parse};
 use kula_access::Roles;
+use kula_feed::Shortfall;
 use kula_placement::{Ring, form::RingForm};
 use kula_schema::Schema;
-use kula_types::Timestamp;
+use kula_types::{Name, Timestamp};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 
 pub struct Chunk {
     pub head: ChunkHead,
@@ -17,10 +19,12 @@ pub struct Chunk {
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct ChunkHead {
-    /// `chain` and `previous` repeat the volume's name, which no key protects.
+    /// `chain`, `previous` and `part` repeat the volume's name, which no key protects.
     pub chain: VolumeId,
     /// The volume of the chunk before; None at the start of a chain.
     pub previous: Option<VolumeId>,
+    #[serde(default, skip_serializing_if = "ArchivePart::is_whole")]
+    pub part: ArchivePart,
     /// The feed's cursor at the last mark.
     pub cursor: String,
     /// Invariant: not empty, their bytes never fall, and the last has all writes.
@@ -47,13 +51,29 @@ pub struct Catalog {
     pub(crate) ring: RingForm,
     pub(crate) schema: Base64,
     pub(crate) roles: Base64,
+    /// The keyspaces for which the marks' first time does not hold.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) short: BTreeMap<Name, Shortfall>,
+}
+
+/// A catalog that was read.
+pub struct Decoded {
+    pub ring: Ring,
+    pub schema: Schema,
+    pub roles: Roles,
+    pub short: BTreeMap<Name, Shortfall>,
 }
 
 impl Catalog {
-    /// The ring, the schema and the roles; None if this release cannot read the catalog.
-    pub(crate) fn decode(self) -> Option<(Ring, Schema, Roles)> {
+    /// The shortfalls of the keyspaces in use.
+    pub(crate) fn short_in_use(&self) -> impl Iterator<Item = (&Name, &Shortfall)> {
+        self.short.iter().filter(|(_, short)| short.unused_since.is_none())
+    }
+
+    /// None if this release cannot read the catalog.
+    pub(crate) fn decode(self) -> Option<Decoded> {
         let (ring, schema) = (self.ring.try_into().ok()?, kula_schema::form::decode(&self.schema.0).ok()?);
-        Some((ring, schema, kula_access::form::decode(&self.roles.0)?))
+        Some(Decoded { ring, schema, roles: kula_access::form::decode(&self.roles.0)?, short: self.short })
     }
 }
 

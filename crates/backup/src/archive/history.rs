@@ -1,7 +1,8 @@
 //! The changes of one partition in the archive, so that an operator finds the time before a mistake.
 
 use super::{
-    chunk::fields,
+    ArchivePart,
+    chunk::{Decoded, fields},
     index::Archive,
     name::{ChunkName, VolumeId},
 };
@@ -57,6 +58,7 @@ struct Wanted {
 /// The state of a search along one chain.
 #[derive(Default)]
 struct Walk {
+    part: ArchivePart,
     catalog: Option<(VolumeId, u32)>,
     wanted: Option<Wanted>,
     before: Option<Timestamp>,
@@ -75,7 +77,8 @@ impl Repository {
     ) -> Result<KeyHistory, BackupError> {
         let mut history = KeyHistory::default();
         for path in paths(archive, &query.times, &mut history.findings) {
-            let mut walk = Walk::default();
+            let mut walk =
+                Walk { part: path.first().map(|it| archive.part_of(*it)).unwrap_or_default(), ..Walk::default() };
             for (name, chunk) in self.chunks(archive, path) {
                 let searched = chunk.and_then(|chunk| {
                     let mut start = 0;
@@ -155,13 +158,14 @@ impl Walk {
         if self.catalog == Some(catalog) {
             return Ok(None);
         }
-        let (ring, schema, _) = repository.catalog(catalog.0, catalog.1)?;
+        let Decoded { ring, schema, .. } = repository.catalog(catalog.0, catalog.1)?;
         let table = schema.resolve(query.keyspace.as_str(), query.table.as_str()).ok();
         history.was_left_out |= table.as_ref().is_some_and(|table| !schema.archives(table));
         let wanted = table.filter(|table| schema.archives(table)).and_then(|table| {
             let key = (query.key)(&table).map_err(|why| history.unfit = Some(why)).ok()?;
             Some(Wanted { key: DecoratedKey::new(ring.token(&key), key), table })
         });
+        let wanted = wanted.filter(|it| self.part.tokens().contains(&it.key.token));
         self.catalog = Some(catalog);
         let ended = std::mem::replace(&mut self.wanted, wanted).filter(|it| schema.is_dropped(it.table.id));
         Ok(ended.map(|it| if schema.current(it.table.id).is_some() { "truncate" } else { "drop" }))

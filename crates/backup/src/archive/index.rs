@@ -3,15 +3,21 @@
 //! Each chunk has one predecessor, and two followers give one chunk two successors. So a chain is a tree, and the path from its
 //! start to any chunk is a complete history.
 
-use super::name::{Anchor, ChunkName, Note, VolumeId, VolumeName, shown_time};
+use super::{
+    ArchivePart,
+    name::{Anchor, ChunkName, Note, VolumeId, VolumeName, shown_time},
+};
 use crate::{BackupError, BackupName, limits, store::Listed};
 use kula_types::{ClusterId, Timestamp};
 use serde::Serialize;
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 #[derive(Default)]
 pub struct Archive {
-    volumes: BTreeMap<VolumeId, Volume>,
+    volumes: BTreeMap<VolumeId, Arc<Volume>>,
 }
 
 struct Volume {
@@ -93,6 +99,22 @@ struct Start {
     time: Timestamp,
 }
 
+impl Interval {
+    /// The same times in order, without overlaps.
+    pub(super) fn joined(mut spans: Vec<Interval>) -> Vec<Interval> {
+        spans.sort_by_key(|span| (span.cluster, span.first, span.last));
+        spans.dedup_by(|next, span| {
+            let is_joined = next.cluster == span.cluster && next.first <= span.last;
+            let ends_better = next.last > span.last || (next.last == span.last && next.ending < span.ending);
+            if is_joined && ends_better {
+                (span.last, span.ending) = (next.last, next.ending);
+            }
+            is_joined
+        });
+        spans
+    }
+}
+
 impl Start {
     fn of(base: &Base, volume: &VolumeName) -> Option<Start> {
         Some(Start { count: *base.anchor.chains.get(&volume.chain)?, time: base.began.saturating_sub(volume.overlap) })
@@ -128,7 +150,7 @@ impl Archive {
                 }
             }
         }
-        self.volumes.insert(name.id, volume);
+        self.volumes.insert(name.id, Arc::new(volume));
     }
 
     pub fn is_empty(&self) -> bool {
@@ -137,13 +159,22 @@ impl Archive {
 
     /// The clusters whose writes it has.
     pub fn clusters(&self) -> BTreeSet<ClusterId> {
-        self.newest().into_keys().collect()
+        self.newest().into_keys().map(|(cluster, _)| cluster).collect()
     }
 
     /// The part that one cluster has written; all of it for None.
     pub fn of_cluster(mut self, cluster: Option<ClusterId>) -> Archive {
         self.volumes.retain(|_, volume| cluster.is_none_or(|it| it == volume.name.cluster));
         self
+    }
+
+    pub(super) fn of_part(&self, part: ArchivePart) -> Archive {
+        let own = self.volumes.iter().filter(|(_, volume)| volume.name.part == part);
+        Archive { volumes: own.map(|(id, volume)| (*id, volume.clone())).collect() }
+    }
+
+    pub(super) fn part_of(&self, chunk: ChunkName) -> ArchivePart {
+        self.volume(chunk.volume).map_or(ArchivePart::WHOLE, |volume| volume.part)
     }
 
     /// Stored bytes of all chunks.
@@ -208,10 +239,10 @@ impl Archive {
         tips
     }
 
-    /// The newest chunk of each cluster.
-    fn newest(&self) -> BTreeMap<ClusterId, ChunkName> {
+    /// The newest chunk of each cluster and part.
+    pub(super) fn newest(&self) -> BTreeMap<(ClusterId, ArchivePart), ChunkName> {
         let tips = self.tips(|_| true).into_iter().rev();
-        tips.filter_map(|tip| Some((self.volume(tip.volume)?.cluster, tip))).collect()
+        tips.filter_map(|tip| Some(((self.volume(tip.volume)?.cluster, self.part_of(tip)), tip))).collect()
     }
 
     /// All chunks, each after its predecessor.
@@ -243,10 +274,11 @@ impl Archive {
         can_end_in(&chunk).then(|| before.unwrap_or(chunk).nothing_after.min(chunk.nothing_after))
     }
 
-    /// The restorable times, by cluster and time.
-    pub(crate) fn intervals(&self, bases: &[Base]) -> Vec<Interval> {
+    /// The restorable times of an archive with one part, by cluster and time.
+    pub(super) fn intervals_of_part(&self, bases: &[Base]) -> Vec<Interval> {
         let (reached, newest, mut spans) = (self.reached(), self.newest(), Vec::new());
-        let is_newest = |it: &Reached<'_>| newest.get(&it.volume.name.cluster) == Some(&it.chunk);
+        let is_newest =
+            |it: &Reached<'_>| newest.get(&(it.volume.name.cluster, it.volume.name.part)) == Some(&it.chunk);
         // The time up to which any follower has all writes after each backup.
         let reach_of = |base: &Base| {
             let ends = reached.iter().filter(|it| it.has_base(base));
@@ -271,16 +303,22 @@ impl Archive {
             let span = Interval { cluster: volume.name.cluster, first, last: chunk.nothing_after, ending };
             spans.extend((first <= span.last).then_some(span));
         }
-        spans.sort_by_key(|span| (span.cluster, span.first, span.last));
-        spans.dedup_by(|next, span| {
-            let is_joined = next.cluster == span.cluster && next.first <= span.last;
-            let ends_better = next.last > span.last || (next.last == span.last && next.ending < span.ending);
-            if is_joined && ends_better {
-                (span.last, span.ending) = (next.last, next.ending);
-            }
-            is_joined
-        });
-        spans
+        Interval::joined(spans)
+    }
+
+    /// The times at which the marks left a keyspace in use out, or it had a gap since the last backup.
+    pub(super) fn partial(&self, bases: &[Base]) -> Vec<Interval> {
+        let span = |it: &Reached<'_>| {
+            let (short_until, last) = (it.chunk.short_until?, it.chunk.nothing_after);
+            let base = bases
+                .iter()
+                .filter(|base| base.anchor.taken <= last && it.has_base(base))
+                .max_by_key(|base| base.began)?;
+            let last = if base.began > short_until { base.anchor.taken } else { last };
+            let first = self.first_time(it.chunk).filter(|first| *first <= last)?;
+            Some(Interval { cluster: it.volume.name.cluster, first, last, ending: Ending::Newest })
+        };
+        Interval::joined(self.reached().iter().filter_map(span).collect())
     }
 
     /// Whether the writes of a volume, up to this chunk of it, follow one of the backups.
@@ -312,43 +350,37 @@ impl Archive {
         tips
     }
 
-    /// Whether the archive's newest writes follow none of the backups.
-    pub(crate) fn needs_backup(&self, bases: &[Base]) -> bool {
+    /// Whether the newest writes of an archive with one part follow one of the backups.
+    pub(super) fn follows_one_of(&self, bases: &[Base]) -> bool {
         let tips = self.current_tips();
-        let has_base = |it: &Reached<'_>| tips.contains(&it.chunk) && bases.iter().any(|base| it.has_base(base));
-        !tips.is_empty() && !self.reached().iter().any(has_base)
+        self.reached().iter().any(|it| tips.contains(&it.chunk) && bases.iter().any(|base| it.has_base(base)))
     }
 
-    /// The places of a time, one for each follower that has it, each with the latest backup that can be its base. Not empty.
-    pub(crate) fn locate<'a>(&self, time: Timestamp, bases: &'a [Base]) -> Result<Vec<Located<'a>>, BackupError> {
-        let holds = |chunk: ChunkName| {
-            self.first_time(chunk).is_some_and(|first| (first..=chunk.nothing_after).contains(&time))
+    /// The chunks through which the mark for a time is found.
+    fn holding(&self, time: Timestamp) -> impl Iterator<Item = Reached<'_>> {
+        self.reached().into_iter().filter(move |Reached { chunk, .. }| {
+            self.first_time(*chunk).is_some_and(|first| (first..=chunk.nothing_after).contains(&time))
+        })
+    }
+
+    /// The places of a time, one for each follower that has it, each with the latest backup that can be its base.
+    pub(super) fn places_of<'a>(&self, time: Timestamp, bases: &'a [Base]) -> Vec<Located<'a>> {
+        let located = |it: Reached<'_>| {
+            let base = bases
+                .iter()
+                .filter(|base| base.anchor.taken <= time && it.has_base(base))
+                .max_by_key(|base| base.began)?;
+            Some(Located { base, chunk: it.chunk, before: self.before(it.chunk).ok().flatten() })
         };
-        let holding = Vec::from_iter(self.reached().into_iter().filter(|it| holds(it.chunk)));
-        let earlier = || bases.iter().filter(|base| base.anchor.taken <= time);
-        let found = holding
-            .iter()
-            .filter_map(|it| Some((it, earlier().filter(|base| it.has_base(base)).max_by_key(|base| base.began)?)));
-        let found = Vec::from_iter(found);
-        let Some((first, base)) = found.first() else {
-            let is_anchored = |it: &&Reached<'_>| earlier().any(|base| Start::of(base, &it.volume.name).is_some());
-            let lost = holding.iter().filter(is_anchored).find_map(|it| it.root).and_then(|root| self.loss_at(root));
-            return Err(self.refusal(time, lost, bases));
+        self.holding(time).filter_map(located).collect()
+    }
+
+    /// The loss of a chunk that cuts a time off from an earlier backup.
+    pub(super) fn loss_before(&self, time: Timestamp, bases: &[Base]) -> Option<BackupError> {
+        let is_anchored = |it: &Reached<'_>| {
+            bases.iter().any(|base| base.anchor.taken <= time && Start::of(base, &it.volume.name).is_some())
         };
-        if let Some((_, other)) = found.iter().find(|(it, _)| it.volume.name.cluster != first.volume.name.cluster) {
-            return Err(BackupError::NotRestorable {
-                why: format!(
-                    "two clusters have that time; choose with --backup {} or --backup {}",
-                    base.name, other.name
-                ),
-            });
-        }
-        let located = |(it, base): (&Reached<'_>, _)| Located {
-            base,
-            chunk: it.chunk,
-            before: self.before(it.chunk).ok().flatten(),
-        };
-        Ok(found.into_iter().map(located).collect())
+        self.loss_at(self.holding(time).filter(is_anchored).find_map(|it| it.root)?)
     }
 
     /// The loss that makes this chunk a root.
@@ -360,7 +392,7 @@ impl Archive {
         }
     }
 
-    fn refusal(&self, time: Timestamp, lost: Option<BackupError>, bases: &[Base]) -> BackupError {
+    pub(super) fn refusal(&self, time: Timestamp, lost: Option<String>, bases: &[Base]) -> BackupError {
         let intervals = self.intervals(bases);
         let before = intervals.iter().map(|it| it.last).filter(|last| *last < time).max();
         let after = intervals.iter().map(|it| it.first).filter(|first| *first > time).min();
@@ -370,6 +402,9 @@ impl Archive {
             (None, Some(after)) => format!("the earliest restorable time is {after}"),
             (None, None) if self.is_empty() => {
                 "the store has no archive of the cluster, which `kula backup follow` writes".into()
+            }
+            (None, None) if !self.missing_parts().is_empty() => {
+                "no time is restorable until all parts have a follower, and then a backup".into()
             }
             (None, None) => {
                 "no time is restorable, because no complete backup was made while the archive went on".into()
@@ -419,7 +454,9 @@ impl Archive {
             })
         };
         // The chunk before the first that a replay reads proves that none is missing, and a follower resumes from the newest.
-        let mut needed = BTreeSet::from_iter(self.newest().into_values().map(|chunk| (chunk.volume, chunk.number)));
+        let (mut newest, current) = (self.newest(), self.current_divisions());
+        newest.retain(|(cluster, part), _| current.contains(&(*cluster, part.first())));
+        let mut needed = BTreeSet::from_iter(newest.into_values().map(|chunk| (chunk.volume, chunk.number)));
         for volume in self.volumes.values() {
             let start = start_of(volume);
             for (chunk, _) in volume.chunks.values().filter(|(chunk, _)| !start.is_after(*chunk)) {

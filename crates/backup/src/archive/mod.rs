@@ -2,13 +2,14 @@
 //! (`docs/mechanism/archive.md`).
 //!
 //! A node serves the writes (`source`), and the follower cuts them into chunks (`writer`). The chunks' names alone say which
-//! times can be restored (`index`). A restore reads the chunks after its backup (`replay`), and sorts their writes into
+//! times can be restored (`index`, `division`). A restore reads the chunks after its backup (`replay`), and sorts their writes into
 //! SSTables (`sort`), which it joins with those of the backup.
 //!
 #![doc = include_str!("../../../../docs/format/archive.md")]
 
 mod bases;
 mod chunk;
+mod division;
 mod history;
 mod index;
 mod name;
@@ -19,6 +20,7 @@ mod sort;
 mod source;
 mod writer;
 
+pub use division::ArchivePart;
 pub use history::{KeyChange, KeyHistory, KeyQuery};
 pub use index::{Archive, Ending, Interval};
 pub(crate) use index::{Base, Unneeded};

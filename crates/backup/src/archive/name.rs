@@ -1,5 +1,6 @@
 //! The names of the archive's objects, and the references to them in backups and orders. Pure.
 
+use super::ArchivePart;
 use kula_types::{ClusterId, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt, time::Duration};
@@ -37,6 +38,7 @@ pub struct VolumeName {
     pub parent: Option<VolumeId>,
     /// Time before the start of a backup from which a restore replays the writes.
     pub overlap: Duration,
+    pub part: ArchivePart,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -46,6 +48,8 @@ pub struct ChunkName {
     /// The two times of the chunk's last mark.
     pub complete_until: Timestamp,
     pub nothing_after: Timestamp,
+    /// If a mark falls short for a keyspace in use: the time after which a backup must have begun to make up for that.
+    pub short_until: Option<Timestamp>,
 }
 
 /// The place of a backup in the archive.
@@ -157,14 +161,16 @@ impl TryFrom<String> for VolumeId {
 
 impl VolumeName {
     pub fn object(&self) -> String {
-        let VolumeName { id, cluster, chain, first, parent, overlap } = self;
+        let VolumeName { id, cluster, chain, first, parent, overlap, part } = self;
+        let part = if part.is_whole() { String::new() } else { format!("_{part}").replace('/', "of") };
         let parent = parent.map_or_else(|| "none".into(), String::from);
-        format!("{VOLUMES}/{id}.{}.{chain}.{first}.{parent}.{}", cluster.0.simple(), overlap.as_millis())
+        format!("{VOLUMES}/{id}.{}.{chain}.{first}.{parent}.{}{part}", cluster.0.simple(), overlap.as_millis())
     }
 
     /// The volume that an object in `VOLUMES` announces; None for a name of another form.
     pub fn parse(name: &str) -> Option<VolumeName> {
         let [id, cluster, chain, first, parent, overlap] = Vec::from_iter(name.split('.'))[..] else { return None };
+        let (overlap, part) = overlap.split_once('_').unwrap_or((overlap, "1of1"));
         let parsed = VolumeName {
             id: VolumeId::parse(id)?,
             cluster: ClusterId(cluster.parse().ok()?),
@@ -172,6 +178,7 @@ impl VolumeName {
             first: first.parse().ok()?,
             parent: VolumeId::parse(parent),
             overlap: Duration::from_millis(overlap.parse().ok()?),
+            part: part.replace("of", "/").parse().ok()?,
         };
         let is_sound = parsed.parent.is_some() == (parsed.first > 0) && parsed.object() == format!("{VOLUMES}/{name}");
         is_sound.then_some(parsed)
@@ -181,17 +188,20 @@ impl VolumeName {
 impl ChunkName {
     pub fn object(&self) -> String {
         let (complete_until, nothing_after) = (millis(self.complete_until), millis(self.nothing_after));
-        format!("{}/{:010}.{complete_until}.{nothing_after}", self.volume.directory(), self.number)
+        let short = self.short_until.map(|time| format!("_{}", millis(time))).unwrap_or_default();
+        format!("{}/{:010}.{complete_until}.{nothing_after}{short}", self.volume.directory(), self.number)
     }
 
     /// The chunk of this name; None for another object of the volume's directory.
     pub fn parse(volume: VolumeId, name: &str) -> Option<ChunkName> {
         let [number, complete_until, nothing_after] = Vec::from_iter(name.split('.'))[..] else { return None };
+        let (nothing_after, short_until) = nothing_after.split_once('_').unwrap_or((nothing_after, ""));
         let parsed = ChunkName {
             volume,
             number: number.parse().ok().filter(|number| *number < u64::MAX)?,
             complete_until: parse_time(complete_until)?,
             nothing_after: parse_time(nothing_after)?,
+            short_until: parse_time(short_until),
         };
         (parsed.object() == format!("{}/{name}", volume.directory())).then_some(parsed)
     }

@@ -1,15 +1,12 @@
 //! The archive's objects in a store: their listing, reading and verification. Every call blocks.
 
 use super::{
-    chunk::{Catalog, Chunk},
+    chunk::{Catalog, Chunk, Decoded},
     index::{Archive, Interval},
     name::{ChunkName, Note, VOLUMES, VolumeId, VolumeName},
 };
 use crate::{BackupError, Repository, background::in_parallel, limits, store::Existing, stored_files::Segments};
 use bytes::Bytes;
-use kula_access::Roles;
-use kula_placement::Ring;
-use kula_schema::Schema;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The outcome of the archive's verification.
@@ -42,6 +39,12 @@ impl Repository {
         Ok((archive.intervals(&bases), archive.needs_backup(&bases)))
     }
 
+    /// The times that may not be restorable for every keyspace, because too few of its logs were read.
+    pub fn partly_restorable(&self, archive: &Archive) -> Result<Vec<Interval>, BackupError> {
+        let has_any = archive.chunks().any(|chunk| chunk.short_until.is_some());
+        Ok(if has_any { archive.partial(&self.bases()?) } else { Vec::new() })
+    }
+
     pub(crate) fn chunk(&self, name: ChunkName) -> Result<Chunk, BackupError> {
         let object = name.object();
         self.decrypted(&object, |plain| Chunk::decode(&object, plain))?.ok_or(BackupError::Missing { object })
@@ -66,14 +69,16 @@ impl Repository {
         });
         names.into_iter().zip(fetched).map(move |(name, plain)| {
             let _held_until_the_last_chunk = &memory;
-            let links = (archive.volume(name.volume).map(|it| it.chain), archive.place_before(name).map(|it| it.0));
+            let links =
+                (archive.volume(name.volume).map(|it| (it.chain, it.part)), archive.place_before(name).map(|it| it.0));
             let chunk = plain.and_then(|plain| Chunk::decode(&name.object(), &plain));
-            let is_spliced = chunk.as_ref().is_ok_and(|it| links != (Some(it.head.chain), it.head.previous));
+            let is_spliced =
+                chunk.as_ref().is_ok_and(|it| links != (Some((it.head.chain, it.head.part)), it.head.previous));
             (name, if is_spliced { Err(BackupError::damaged(&name.object())) } else { chunk })
         })
     }
 
-    pub(crate) fn catalog(&self, volume: VolumeId, number: u32) -> Result<(Ring, Schema, Roles), BackupError> {
+    pub(crate) fn catalog(&self, volume: VolumeId, number: u32) -> Result<Decoded, BackupError> {
         let object = volume.catalog(number);
         match self.document::<Catalog>(&object)? {
             Some(catalog) => catalog.decode().ok_or(BackupError::Newer { object }),

@@ -1,20 +1,29 @@
 //! A backup together with the archive's writes up to a mark.
 
 use super::{
-    chunk::{Mark, fields},
+    ArchivePart,
+    chunk::{Decoded, Mark, fields},
     index::{Archive, Base, Located},
-    name::{Anchor, ChunkName, Cut, shown_time},
+    name::{Anchor, ChunkName, Cut, rounded_down, shown_time},
 };
-use crate::{Backup, BackupError, Repository};
+use crate::{Backup, BackupError, Repository, SourceSet, limits};
+use kula_feed::Shortfall;
 use kula_lattice::Join;
 use kula_placement::Ring;
 use kula_schema::{Schema, Table};
 use kula_types::{Name, TableId, Timestamp};
-use std::{collections::BTreeSet, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 #[derive(Clone)]
 pub(crate) struct Replay {
+    /// The mark with the earliest first time, with the times that hold for all parts, and the marks of the other parts.
     pub cut: Cut,
+    pub other_cuts: Vec<Cut>,
+    /// The keyspaces for which one of those marks does not hold.
+    short: Vec<(Name, Shortfall)>,
     /// The ring at the mark, which has the settings of keyspaces that are newer than the backup.
     pub ring: Ring,
     /// The schema of the backup alone, whose seals say which of its copies are stale.
@@ -22,7 +31,7 @@ pub(crate) struct Replay {
     /// The tables into which a restore had not finished by the mark's first time. Its catalog may be later than its writes.
     half_restored: BTreeSet<TableId>,
     archive: Arc<Archive>,
-    /// The chunks whose writes count, oldest first.
+    /// The chunks whose writes count, oldest first within each part.
     pub chunks: Vec<ChunkName>,
 }
 
@@ -44,8 +53,10 @@ impl Repository {
             Some(backup) => vec![backup.base().ok_or_else(|| backup.without_anchor())?],
             None => self.bases_for(&archive, time, keyspace)?,
         };
-        let (mut best, mut failure) =
-            (None::<(Cut, &Base)>, BackupError::failed("the archive has no mark for that time"));
+        let (mut best, mut failure) = (
+            BTreeMap::<ArchivePart, (Cut, &Base)>::new(),
+            BackupError::failed("the archive has no mark for that time"),
+        );
         let of_named = |error| match (error, &named) {
             (BackupError::NotRestorable { why }, Some(backup)) => {
                 BackupError::NotRestorable { why: format!("from backup {}, {why}", backup.name) }
@@ -53,39 +64,69 @@ impl Repository {
             (error, _) => error,
         };
         for located in archive.locate(time, &bases).map_err(of_named)? {
-            match self.cut_at(&archive, &located, time) {
-                Ok(cut) if best.is_some_and(|(best, _)| best.complete_until >= cut.complete_until) => {}
-                Ok(cut) => best = Some((cut, located.base)),
+            let part = archive.part_of(located.chunk);
+            match self.cut_at(&archive, &located, time, keyspace) {
+                Ok(cut) if best.get(&part).is_some_and(|(best, _)| best.complete_until >= cut.complete_until) => {}
+                Ok(cut) => _ = best.insert(part, (cut, located.base)),
                 Err(error @ BackupError::NotRestorable { .. }) => failure = error,
                 Err(error) => return Err(error),
             }
         }
-        let (cut, base) = best.ok_or(failure)?;
+        let of_division = |part: &ArchivePart| {
+            let mut cuts: Vec<Cut> = part.division().map(|part| Some(best.get(&part)?.0)).collect::<Option<_>>()?;
+            cuts.sort_by_key(|cut| cut.complete_until);
+            let nothing_after = cuts.iter().map(|cut| cut.nothing_after).max()?;
+            Some((Cut { nothing_after, ..cuts.remove(0) }, cuts, best[part].1))
+        };
+        let (cut, others, base) =
+            best.keys().filter_map(of_division).max_by_key(|(cut, ..)| cut.complete_until).ok_or(failure)?;
         let mut backup = named.map_or_else(|| Backup::salvage(self, &base.name), Ok)?;
-        backup.go_on_in(self, archive, cut).map(|()| backup)
+        backup.go_on_in(self, archive, cut, others).map(|()| backup)
     }
 
     /// The last mark that has nothing from after this time.
-    fn cut_at(&self, archive: &Archive, located: &Located<'_>, time: Timestamp) -> Result<Cut, BackupError> {
+    fn cut_at(
+        &self,
+        archive: &Archive,
+        located: &Located<'_>,
+        time: Timestamp,
+        keyspace: Option<&Name>,
+    ) -> Result<Cut, BackupError> {
         let chunks = [located.chunk].into_iter().chain(located.before);
         let Some((name, number, mark)) = self.last_mark_until(archive, chunks, time)? else {
             return Err(lost(archive, located.chunk, BackupError::damaged(&located.chunk.object())));
         };
         // Another follower may have an intact catalog of that time.
-        self.catalog(name.volume, mark.catalog).map_err(|error| match error.is_damage() {
+        let catalog = self.catalog(name.volume, mark.catalog).map_err(|error| match error.is_damage() {
             true => BackupError::NotRestorable {
                 why: format!("the schema of that time is lost, because {error}; `kula backup verify` finds the times that are left"),
             },
             false => error,
         })?;
+        // A keyspace that has only just fallen behind is restored up to its own time.
+        let wanted = catalog
+            .short
+            .iter()
+            .filter(|(name, short)| keyspace.map_or(short.unused_since.is_none(), |it| it == *name));
+        let own = wanted.filter_map(|(_, short)| short.complete_until.map(rounded_down));
+        let recent = own.filter(|own| time <= own.saturating_add(limits::PAUSE_MAX));
         let nothing_after = mark.nothing_after.max(located.base.anchor.taken);
         Ok(Cut {
             volume: name.volume,
             chunk: name.number,
             mark: number,
-            complete_until: mark.complete_until,
+            complete_until: recent.fold(mark.complete_until, Timestamp::min),
             nothing_after,
         })
+    }
+
+    /// The chunk and the catalog of a mark.
+    fn catalog_at(&self, archive: &Archive, cut: &Cut) -> Result<(ChunkName, Decoded), BackupError> {
+        let missing = || BackupError::Missing { object: format!("{}/{:010}.*", cut.volume.directory(), cut.chunk) };
+        let last = archive.chunk(cut.volume, cut.chunk).ok_or_else(missing)?;
+        let marks = self.chunk(last).map_err(|error| lost(archive, last, error))?.head.marks;
+        let mark = marks.get(cut.mark).ok_or_else(|| BackupError::failed("the order names no mark of the archive"))?;
+        Ok((last, self.catalog(cut.volume, mark.catalog)?))
     }
 
     /// The last mark up to a time in these chunks, which come newest first, with its chunk and its number there.
@@ -117,7 +158,7 @@ impl Repository {
         };
         match self.catalog(name.volume, mark.catalog) {
             Err(damage) if damage.is_damage() => Ok(None),
-            catalog => Ok(Some(catalog?.1)),
+            catalog => Ok(Some(catalog?.schema)),
         }
     }
 }
@@ -151,28 +192,55 @@ impl Backup {
         self.replay.as_ref().is_some_and(|replay| is_left_out || replay.half_restored.contains(&table.id))
     }
 
-    /// Adds the archive up to a mark, if there is one, with the schema and the roles that it has. Reads no writes yet.
-    pub(crate) fn go_on_to(&mut self, repository: &Repository, cut: Option<Cut>) -> Result<(), BackupError> {
-        cut.map_or(Ok(()), |cut| self.go_on_in(repository, repository.archive()?, cut))
+    /// The ways in which the logs that the archive has read may lack writes to a keyspace after this backup.
+    pub(crate) fn shortfalls(&self, keyspace: &Name) -> impl Iterator<Item = Shortfall> {
+        let all = self.replay.iter().flat_map(|replay| &replay.short);
+        all.filter(move |(name, _)| name == keyspace).map(|(_, short)| *short)
     }
 
-    fn go_on_in(&mut self, repository: &Repository, archive: Archive, cut: Cut) -> Result<(), BackupError> {
-        let missing = || BackupError::Missing { object: format!("{}/{:010}.*", cut.volume.directory(), cut.chunk) };
-        let last = archive.chunk(cut.volume, cut.chunk).ok_or_else(missing)?;
-        let chunks = archive.path(&self.base().ok_or_else(|| self.without_anchor())?, last)?;
-        let marks = repository.chunk(last).map_err(|error| lost(&archive, last, error))?.head.marks;
-        let mark = marks.get(cut.mark).ok_or_else(|| BackupError::failed("the order names no mark of the archive"))?;
-        let (ring, schema, roles) = repository.catalog(cut.volume, mark.catalog)?;
-        let base_schema = self.schema.clone();
-        self.schema.join(schema);
+    /// Adds the archive up to the marks of an order, if it has any, with their schema and roles. Reads no writes yet.
+    pub(crate) fn go_on_to(&mut self, repository: &Repository, sources: Option<&SourceSet>) -> Result<(), BackupError> {
+        let Some(SourceSet { cut: Some(cut), other_cuts, .. }) = sources else { return Ok(()) };
+        self.go_on_in(repository, repository.archive()?, *cut, other_cuts.clone())
+    }
+
+    fn go_on_in(
+        &mut self,
+        repository: &Repository,
+        archive: Archive,
+        cut: Cut,
+        other_cuts: Vec<Cut>,
+    ) -> Result<(), BackupError> {
+        let (base, base_schema) = (self.base().ok_or_else(|| self.without_anchor())?, self.schema.clone());
+        let (mut paths, mut parts, mut shortfalls, mut latest) = (Vec::new(), Vec::new(), Vec::new(), None::<Ring>);
+        for end in [&cut].into_iter().chain(&other_cuts) {
+            let (last, Decoded { ring, schema, roles, short }) = repository.catalog_at(&archive, end)?;
+            paths.push(archive.path(&base, last)?);
+            parts.push(archive.part_of(last));
+            shortfalls.extend(short);
+            latest = latest.filter(|latest| latest.version > ring.version).or(Some(ring));
+            self.schema.join(schema);
+            self.roles.join(roles);
+        }
+        parts.sort_unstable();
+        let ring = latest.filter(|_| parts[0].division().eq(parts.iter().copied()));
+        let ring =
+            ring.ok_or_else(|| BackupError::refused("the order does not name a mark in each part of the archive"))?;
         let mut half_restored = half_restored_in(&self.schema, &base_schema);
         if !half_restored.is_empty()
-            && let Some(proven) = repository.schema_before(&archive, &chunks, cut.complete_until)?
+            && let Some(proven) = repository.schema_before(&archive, &paths[0], cut.complete_until)?
         {
             half_restored = &half_restored & &half_restored_in(&self.schema, &proven);
         }
-        self.replay = Some(Replay { cut, ring, base_schema, half_restored, archive: Arc::new(archive), chunks });
-        self.roles.join(roles);
+        shortfalls.retain_mut(|(_, short)| {
+            short.complete_until.take_if(|until| *until >= cut.complete_until);
+            short.lost_until.take_if(|until| *until < base.began);
+            short.unused_since.take_if(|since| *since > base.began);
+            short.complete_until.or(short.lost_until).is_some()
+        });
+        let (archive, chunks) = (Arc::new(archive), paths.concat());
+        self.replay =
+            Some(Replay { cut, other_cuts, short: shortfalls, ring, base_schema, half_restored, archive, chunks });
         Ok(())
     }
 
@@ -195,9 +263,12 @@ impl Replay {
     ) -> Result<(), BackupError> {
         for (name, chunk) in repository.chunks(&self.archive, chunks.iter().copied()) {
             let chunk = chunk.map_err(|error| lost(&self.archive, name, error))?;
-            let is_last = (name.volume, name.number) == (self.cut.volume, self.cut.chunk);
-            let end =
-                chunk.head.marks.get(self.cut.mark).filter(|_| is_last).map_or(chunk.writes.len(), |mark| mark.bytes);
+            let cut = self
+                .other_cuts
+                .iter()
+                .chain([&self.cut])
+                .find(|it| (it.volume, it.chunk) == (name.volume, name.number));
+            let end = cut.and_then(|cut| chunk.head.marks.get(cut.mark)).map_or(chunk.writes.len(), |mark| mark.bytes);
             take(self.archive.stored_bytes(name), &mut fields(&chunk.writes[..end]))?;
         }
         Ok(())

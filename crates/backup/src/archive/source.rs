@@ -1,16 +1,21 @@
 //! A node's side of the archive: the setting, the stream of frames that a follower reads, and the metrics.
 
-use super::chunk::{Catalog, put_field};
+use super::{
+    ArchivePart,
+    chunk::{Catalog, put_field},
+};
 use crate::{BackupError, Backups, Node, format::Base64, limits, order::check_format, table::change_schema};
 use bytes::Bytes;
 use kula_actor::Gauge;
 use kula_clock::Clock;
-use kula_feed::{ArchiveBatch, ArchiveFeed, FeedError, Feeds};
+use kula_feed::{ArchiveBatch, ArchiveFeed, FeedError, Feeds, Shortfall};
+use kula_placement::Ring;
 use kula_schema::{ArchiveScope, Schema};
-use kula_types::{ClusterId, Timestamp};
+use kula_types::{ClusterId, Name, Timestamp};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::{
+    collections::BTreeMap,
     io::{self, Read},
     sync::Arc,
 };
@@ -46,6 +51,7 @@ pub struct ArchiveSource {
     feed: ArchiveFeed,
     /// The ring's version, the schema and the roles of the last catalog.
     sent: Option<(u64, Arc<Schema>, Bytes)>,
+    short: BTreeMap<Name, Shortfall>,
 }
 
 #[derive(Clone)]
@@ -104,15 +110,21 @@ impl Backups {
     }
 
     /// Opens the stream after a cursor, or at the present.
-    pub async fn archive_source(&self, feeds: Feeds, cursor: Option<&str>) -> Result<ArchiveSource, FeedError> {
-        Ok(ArchiveSource { backups: self.clone(), feed: ArchiveFeed::open(feeds, cursor).await?, sent: None })
+    pub async fn archive_source(
+        &self,
+        feeds: Feeds,
+        cursor: Option<&str>,
+        part: ArchivePart,
+    ) -> Result<ArchiveSource, FeedError> {
+        let feed = ArchiveFeed::open(feeds, cursor, part.tokens()).await?;
+        Ok(ArchiveSource { backups: self.clone(), feed, sent: None, short: BTreeMap::new() })
     }
 }
 
 impl ArchiveSource {
     /// The bytes of the next frame.
     pub async fn next(&mut self) -> Result<Bytes, FeedError> {
-        let ArchiveBatch { writes, cursor, complete_until, ring, schema, trouble } = self.feed.next().await?;
+        let ArchiveBatch { writes, cursor, complete_until, ring, schema, short, trouble } = self.feed.next().await?;
         let unavailable = |why: &dyn ToString| FeedError::Unavailable { why: why.to_string() };
         let roles = self.backups.roles.encoded().await.map_err(|error| unavailable(&error))?;
         // Nothing in the batch or its catalog began after this.
@@ -121,9 +133,13 @@ impl ArchiveSource {
             *version == ring.version && Arc::ptr_eq(known, &schema) && *of_roles == roles
         };
         let mut catalog = None;
-        if !self.sent.as_ref().is_some_and(is_sent) {
+        if !self.sent.as_ref().is_some_and(is_sent) || self.short != short {
             let encoded = kula_schema::form::encode(&schema).map_err(|error| unavailable(&error))?;
-            catalog = Some(Catalog { ring: (&*ring).into(), schema: Base64(encoded), roles: Base64(roles.to_vec()) });
+            // A restore needs none of the ring's history, and a follower of an earlier release could not read it.
+            let bare = Ring::new(ring.facts().clone());
+            let form = bare.as_ref().unwrap_or(&ring).into();
+            self.short.clone_from(&short);
+            catalog = Some(Catalog { ring: form, schema: Base64(encoded), roles: Base64(roles.to_vec()), short });
             self.sent = Some((ring.version, schema, roles));
         }
         let head = BatchHead { cluster: ring.cluster, cursor, complete_until, nothing_after, catalog, trouble };
@@ -166,6 +182,11 @@ impl Frame {
 }
 
 impl Batch {
+    /// The keyspaces in use for which the mark does not hold; None if they are those of the last batch.
+    pub fn shortfalls(&self) -> Option<BTreeMap<Name, Shortfall>> {
+        Some(self.head.catalog.as_ref()?.short_in_use().map(|(name, short)| (name.clone(), *short)).collect())
+    }
+
     /// The faults that the serving node sees, if they have held the mark's first time back.
     pub fn stall(&self) -> Option<&str> {
         let BatchHead { complete_until, nothing_after, trouble, .. } = &self.head;

@@ -4,6 +4,7 @@
 //! valid archive.
 
 use super::{
+    ArchivePart,
     chunk::{Catalog, Chunk, ChunkHead, Mark},
     index::{Archive, Trace},
     name::{ChunkName, VolumeId, VolumeName, rounded_down, rounded_up},
@@ -57,6 +58,7 @@ pub struct Chunker {
 
 pub struct Uploader {
     repository: Repository,
+    part: ArchivePart,
     overlap: Duration,
     last: Option<Stored>,
     own: Option<OwnVolume>,
@@ -70,10 +72,10 @@ struct OwnVolume {
 }
 
 impl Repository {
-    /// The cluster's newest chunk that can be read, if possible one that follows a backup; None if a new chain must begin.
-    pub fn resume(&self, cluster: ClusterId) -> Result<Option<Resume>, BackupError> {
+    /// A part's newest chunk that can be read, if possible one that follows a backup; None if a new chain must begin.
+    pub fn resume(&self, cluster: ClusterId, part: ArchivePart) -> Result<Option<Resume>, BackupError> {
         let (mut archive, volumes) = (Archive::default(), self.volumes()?);
-        for name in volumes.values().rev().filter(|name| name.cluster == cluster) {
+        for name in volumes.values().rev().filter(|name| (name.cluster, name.part) == (cluster, part)) {
             if archive.tips(|_| true).len() < limits::RESUME_VOLUMES {
                 archive.add(*name, self.store.listed(&name.id.directory())?);
             }
@@ -92,6 +94,27 @@ impl Repository {
             }
         }
         Ok(None)
+    }
+
+    /// The newest chunk of each other part of this one's division; None if one has none.
+    pub fn newest_beside(&self, Stored { volume: own, chunk }: Stored) -> Result<Option<Vec<Stored>>, BackupError> {
+        let (volumes, mut newest) = (self.volumes()?, Vec::new());
+        let recent = |it: &Stored| it.chunk.nothing_after.saturating_add(limits::PAUSE_MAX) >= chunk.nothing_after;
+        for part in own.part.division().filter(|part| *part != own.part) {
+            let mut found = None::<Stored>;
+            // The follower of the newest volume may have ended beside another.
+            let of_part = volumes.values().rev().filter(|name| (name.cluster, name.part) == (own.cluster, part));
+            for name in of_part.take(limits::RESUME_VOLUMES) {
+                if !found.as_ref().is_some_and(recent) {
+                    let mut archive = Archive::default();
+                    archive.add(*name, self.store.listed(&name.id.directory())?);
+                    let last = archive.chunks().last().map(|chunk| Stored { volume: *name, chunk });
+                    found = found.into_iter().chain(last).max_by_key(|it| it.chunk.nothing_after);
+                }
+            }
+            newest.push(found);
+        }
+        Ok(newest.into_iter().collect())
     }
 
     /// Fails if the store at the URL lacks a chunk's volume. A folder that is open takes chunks even after it was emptied or moved.
@@ -223,8 +246,8 @@ fn apart(time: Timestamp, before: Option<Mark>) -> Timestamp {
 }
 
 impl Uploader {
-    pub fn new(repository: Repository, resume: Option<&Resume>, overlap: Duration) -> Uploader {
-        Uploader { repository, overlap, last: resume.map(|resume| resume.last), own: None }
+    pub fn new(repository: Repository, part: ArchivePart, resume: Option<&Resume>, overlap: Duration) -> Uploader {
+        Uploader { repository, part, overlap, last: resume.map(|resume| resume.last), own: None }
     }
 
     /// Stores the next chunk. After a failure the same chunk may be given again.
@@ -257,9 +280,18 @@ impl Uploader {
         }
         let (number, Mark { complete_until, nothing_after, .. }) =
             (before.map_or(0, |it| it.chunk.number + 1), *last_mark);
-        let chunk = ChunkName { volume: volume.id, number, complete_until, nothing_after };
+        let shortfalls = unstored.marks.iter().flat_map(|(_, catalog)| catalog.short_in_use());
+        let ends =
+            shortfalls.filter_map(|(_, short)| short.complete_until.and(Some(nothing_after)).or(short.lost_until));
+        let chunk = ChunkName {
+            volume: volume.id,
+            number,
+            complete_until,
+            nothing_after,
+            short_until: ends.max().map(rounded_up),
+        };
         let previous = before.map(|before| before.chunk.volume);
-        let head = ChunkHead { chain: volume.chain, previous, cursor: unstored.cursor.clone(), marks };
+        let head = ChunkHead { chain: volume.chain, previous, part: self.part, cursor: unstored.cursor.clone(), marks };
         self.repository.put_encrypted(&chunk.object(), &Chunk::encode(&head, &unstored.writes)?)?;
         self.own = Some(OwnVolume { volume, catalog_count, last_catalog });
         Ok(*self.last.insert(Stored { volume, chunk }))
@@ -280,6 +312,7 @@ impl Uploader {
             first: before.map_or(0, |before| before.chunk.number + 1),
             parent: before.map(|before| before.chunk.volume),
             overlap: self.overlap,
+            part: self.part,
         };
         self.repository.store.put(&name.object(), Bytes::new(), Existing::Replaced).map(|()| name)
     }

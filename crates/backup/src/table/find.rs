@@ -59,7 +59,8 @@ impl Backups {
         name: BackupName,
         snapshots: &[Generation],
     ) -> Result<Found, BackupError> {
-        let cut = request.sources.as_ref().and_then(|sources| sources.cut);
+        let sources = request.sources.clone();
+        let cut = sources.as_ref().and_then(|sources| sources.cut);
         let from = format!("backup {}", crate::order::source_name(&name, cut));
         let salvages = self.node.ring.load().records_restores();
         let backup = self
@@ -69,7 +70,7 @@ impl Backups {
                 } else {
                     Backup::of_order(repository, &name, None, &mut |_| false)?
                 };
-                backup.go_on_to(repository, cut).map(|()| backup)
+                backup.go_on_to(repository, sources.as_ref()).map(|()| backup)
             })
             .await?;
         check_no_view(&backup.schema, request)?;

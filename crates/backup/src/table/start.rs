@@ -308,6 +308,15 @@ fn check_gaps(found: &Found, gaps: &[Gap], request: &TableRequest) -> Result<(),
             ),
         });
     }
+    if let Some(short) = found.backup.shortfalls(&request.keyspace).next() {
+        let cause = match (short.lost_until, short.complete_until.filter(|until| until.micros() > 0)) {
+            (Some(lost), _) => format!("its change logs had a gap at {}, after the backup", crate::shown_time(lost)),
+            (None, Some(until)) => format!("too many of its nodes were away from {} on", crate::shown_time(until)),
+            (None, None) => "too many of its nodes were away".into(),
+        };
+        let why = format!("keyspace {} may lack writes at that time, because {cause}", request.keyspace);
+        return Err(BackupError::NotRestorable { why: format!("{why}; --accept-loss restores what there is") });
+    }
     let other = found.other_snapshots.first().filter(|_| request.backup.is_none());
     Err(BackupError::refused(format!(
         "{} may lack acknowledged writes, because it lacks data of {} (ranges: {}, the first from token {first} to {last}); \

@@ -2,13 +2,14 @@
 
 use super::*;
 use crate::{
-    Anchor, Batch, Chunker, Ending, Removal, Stored, Unstored, Uploader,
+    Anchor, ArchivePart, Batch, Chunker, Ending, Removal, Stored, Unstored, Uploader,
     archive::{BatchHead, Catalog, ChunkName, put_field},
     limits::{CHUNK_EVERY, PAUSE_MAX},
     lock::{Holder, Lock},
     store::Existing,
 };
 use kula_clock::Random;
+use kula_feed::Shortfall;
 use kula_lattice::Join;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -28,6 +29,9 @@ struct World {
     /// The first write that the nodes' logs still have.
     trimmed: usize,
     followers: [Option<(Chunker, Uploader)>; 2],
+    /// The part of each follower, and the keyspaces that the marks leave out.
+    parts: [ArchivePart; 2],
+    short: BTreeMap<kula_types::Name, Shortfall>,
     /// Each backup with the number of the writes that it has.
     backups: BTreeMap<BackupName, usize>,
 }
@@ -38,7 +42,8 @@ impl World {
         drop(Lock::take(&repository, Holder::Backup).unwrap());
         let (ring, followers) = (ring(1, 1, Mode::Strict), [None, None]);
         let (schema, writes, backups) = (Schema::first(), Vec::new(), BTreeMap::new());
-        World { repository, ring, schema, now: START, lag: 0, writes, trimmed: 0, followers, backups }
+        let (parts, short) = Default::default();
+        World { repository, ring, schema, now: START, lag: 0, writes, trimmed: 0, followers, parts, short, backups }
     }
 
     /// A second passes, with one write and a mark for each follower that runs.
@@ -46,15 +51,23 @@ impl World {
         self.writes.push(self.now + SECOND / 2);
         self.now += SECOND;
         let Part { ring, roles, .. } = snapshots(&self.ring).remove(0).part;
-        let catalog = Catalog { ring, schema: Base64(kula_schema::form::encode(&self.schema).unwrap()), roles };
-        for (chunker, uploader) in self.followers.iter_mut().flatten() {
+        let catalog = Catalog {
+            ring,
+            schema: Base64(kula_schema::form::encode(&self.schema).unwrap()),
+            roles,
+            short: self.short.clone(),
+        };
+        for (follower, part) in self.followers.iter_mut().zip(self.parts) {
+            let Some((chunker, uploader)) = follower else { continue };
+            let is_own =
+                |number: &usize| part.tokens().contains(&kula_types::Token(-i64::from(number.is_multiple_of(2))));
             let mut store = |chunk: Option<Unstored>| chunk.into_iter().for_each(|it| _ = uploader.store(&it).unwrap());
             if chunker.cursor().is_some_and(|cursor| cursor.parse::<usize>().unwrap() < self.trimmed) {
                 store(chunker.end_chain());
             }
             let mut writes = Vec::new();
             let from = chunker.cursor().map_or(self.writes.len(), |cursor| cursor.parse().unwrap());
-            (from..self.writes.len()).for_each(|number| put_field(&number.to_le_bytes(), &mut writes));
+            (from..self.writes.len()).filter(is_own).for_each(|number| put_field(&number.to_le_bytes(), &mut writes));
             let head = BatchHead {
                 cluster: self.ring.cluster,
                 cursor: self.writes.len().to_string(),
@@ -72,9 +85,15 @@ impl World {
     }
 
     fn start(&mut self, follower: usize) {
-        let resume = self.repository.resume(self.ring.cluster).unwrap();
-        let uploader = Uploader::new(self.repository.clone(), resume.as_ref(), OVERLAP);
+        let resume = self.repository.resume(self.ring.cluster, self.parts[follower]).unwrap();
+        let uploader = Uploader::new(self.repository.clone(), self.parts[follower], resume.as_ref(), OVERLAP);
         self.followers[follower] = Some((Chunker::new(resume.as_ref(), CHUNK_EVERY), uploader));
+    }
+
+    /// Starts a follower for each half of the tokens.
+    fn divide(&mut self) {
+        self.parts = ["1/2", "2/2"].map(|part| part.parse().unwrap());
+        (0..2).for_each(|follower| self.start(follower));
     }
 
     /// A backup that takes a second.
@@ -166,9 +185,13 @@ fn each_keyspace_goes_on_from_the_latest_backup_that_covers_it() {
 #[test]
 fn exactly_the_listed_times_are_restored_and_a_prune_keeps_those_after_its_oldest_backup() {
     let (mut restored, mut refused, mut pruned) = (0, 0, 0);
-    for seed in 0..12 {
+    for seed in 0..20 {
         let (mut world, mut random) = (World::new(), Random::new(seed));
         let mut below = |bound: usize| random.below(bound);
+        let is_divided = seed >= 12;
+        if is_divided {
+            world.divide();
+        }
         world.start(0);
         for _ in 0..40 {
             match below(14) {
@@ -206,7 +229,7 @@ fn exactly_the_listed_times_are_restored_and_a_prune_keeps_those_after_its_oldes
                 world.repository.has_base(Stored { volume: *archive.volume(chunk.volume).unwrap(), chunk }).unwrap()
             };
             let needs_backup = !archive.is_empty() && !archive.current_tips().into_iter().any(has_base);
-            assert_eq!(world.repository.restorable(&archive).unwrap().1, needs_backup, "seed {seed}");
+            assert!(is_divided || world.repository.restorable(&archive).unwrap().1 == needs_backup, "seed {seed}");
             let any = START + i64::try_from(below(world.writes.len() * 1_000 + 1)).unwrap() * 1_000;
             let edges =
                 intervals.get(below(intervals.len() + 1)).map(|(first, last, _)| [first - 1, *first, *last, last + 1]);
@@ -435,4 +458,82 @@ fn a_prune_leaves_exactly_the_catalogs_of_the_chunks_that_stay() {
     }
     assert_eq!(stored, used);
     assert!(!used.contains(&archive.chunks().next().unwrap().volume.catalog(0)), "an old catalog was there to delete");
+}
+
+#[test]
+fn the_parts_of_each_division_have_every_token_once() {
+    for count in 1..=crate::limits::ARCHIVE_PARTS_MAX {
+        let first: ArchivePart = format!("1/{count}").parse().unwrap();
+        let end = first.division().map(ArchivePart::tokens).fold(i128::from(i64::MIN), |next, tokens| {
+            assert!(i128::from(tokens.start().0) == next && !tokens.is_empty());
+            i128::from(tokens.end().0) + 1
+        });
+        assert_eq!(end, 1 << 63);
+    }
+    assert!(["0/2", "3/2", "1/65", "1/0", "1", "a/b"].iter().all(|text| text.parse::<ArchivePart>().is_err()));
+}
+
+#[test]
+fn a_time_of_a_divided_archive_needs_all_parts_and_so_does_an_order() {
+    let mut world = World::new();
+    world.start(0);
+    world.tick();
+    world.back_up();
+    world.ticks(7);
+    world.divide();
+    world.ticks(70);
+    assert!(world.repository.restorable(&world.repository.archive().unwrap()).unwrap().1);
+    world.back_up();
+    world.ticks(10);
+    assert_eq!(Vec::from_iter(world.intervals().iter().map(|it| it.2)), [Ending::Gap, Ending::Newest]);
+    let time = world.now - 5 * SECOND;
+    world.followers[1] = None;
+    world.ticks(30);
+    assert_eq!(world.repository.archive().unwrap().missing_parts(), [world.parts[1]].into());
+    let refusal = world.restore(world.now - 5 * SECOND).unwrap_err().to_string();
+    assert!(refusal.contains("part 2/2 of the archive lacks it"), "{refusal}");
+
+    world.prune(1);
+    assert_eq!((world.restore(time), world.repository.volumes().unwrap().len()), (Ok(()), 2));
+    let chosen = world.repository.at_time(at(time), None).unwrap();
+    for other_cuts in [Vec::new(), Vec::from_iter(chosen.cut())] {
+        let sources = crate::SourceSet { other_cuts, ..chosen.source_set() };
+        assert!(Backup::of_order(&world.repository, &chosen.name, Some(&sources), &mut |_| true).is_err());
+    }
+    // No key protects a volume's name, so the chunks must expose a part that poses as the whole.
+    for mut name in world.repository.volumes().unwrap().into_values() {
+        world.repository.store.delete(&name.object()).unwrap();
+        name.part = ArchivePart::WHOLE;
+        world.repository.store.put(&name.object(), "".into(), Existing::Replaced).unwrap();
+    }
+    assert!(world.restore(time).unwrap_err().to_string().contains("is damaged"));
+}
+
+#[test]
+fn a_keyspace_that_the_marks_leave_out_has_a_gap_until_it_has_caught_up_or_has_a_later_backup() {
+    let (mut world, kv) = (World::new(), "kv".parse::<kula_types::Name>().unwrap());
+    world.schema.join(world.schema.change_archive(crate::ArchiveScope::All, at(1)));
+    world.start(0);
+    world.tick();
+    world.back_up();
+    // Whether a restore has the keyspace whole, and whether the list doubts that.
+    let after = |world: &mut World, short: Option<Shortfall>| {
+        world.short = short.map(|short| (kv.clone(), short)).into_iter().collect();
+        world.ticks(14);
+        let (time, repository) = (at(world.now - 5 * SECOND), &world.repository);
+        let (backup, partial) =
+            (repository.at_time(time, None).unwrap(), repository.partly_restorable(&repository.archive().unwrap()));
+        let own = short.and_then(|short| short.complete_until).filter(|_| backup.gaps().is_empty());
+        assert!(own.is_none_or(|own| backup.cut().unwrap().complete_until <= own));
+        (backup.gaps().is_empty(), partial.unwrap().iter().any(|it| (it.first..=it.last).contains(&time)))
+    };
+    let behind = Some(Shortfall { complete_until: Some(at(world.now)), ..Shortfall::default() });
+    assert_eq!(
+        [behind, behind, None].map(|short| after(&mut world, short)),
+        [(true, true), (false, true), (true, false)]
+    );
+    let lost = Some(Shortfall { lost_until: Some(at(world.now)), ..Shortfall::default() });
+    assert_eq!(after(&mut world, lost), (false, true));
+    world.back_up();
+    assert_eq!(after(&mut world, lost), (true, false));
 }

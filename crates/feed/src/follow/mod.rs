@@ -1,6 +1,6 @@
 //! One open feed. It works only while its owner awaits the next events, so a slow consumer holds up nothing but itself.
 //!
-//! Each log has a *lane* with at most one page, and so has the snapshot. A lane whose reads fail waits, and the others go on.
+//! The pages of the logs and of the snapshot take turns. One whose reads fail waits, and the others go on.
 
 mod logs;
 mod open;
@@ -9,44 +9,39 @@ mod snapshot;
 
 use crate::{
     FeedError, Feeds,
-    ask::Asked,
+    ask::Logs,
     cursor::{Cursor, Scope},
     limits,
-    machine::{Completeness, Members, Progress, Seen},
+    machine::{Completeness, Seen},
     memory::FeedMemory,
     render::{Object, Renderer, definition},
     verbs::Definition,
 };
 use bytes::Bytes;
-use futures::{FutureExt, StreamExt, stream::FuturesUnordered};
+use kula_placement::Ring;
 use kula_types::{Mono, NodeId, Timestamp};
-use logs::Lane;
+use logs::Begun;
 use rows::Reader;
 use snapshot::Snapshot;
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::{collections::BTreeMap, sync::Arc};
 
 /// The events of one table.
 pub struct Feed {
     feeds: Feeds,
-    /// A number that tells this feed from others.
-    id: u64,
     scope: Scope,
     /// The table as the consumer knows it.
     table: Definition,
     reader: Reader,
-    progress: Progress,
+    logs: Logs,
+    /// The ring that the logs follow.
+    ring: Arc<Ring>,
     seen: Seen,
     memory: FeedMemory,
-    lanes: BTreeMap<NodeId, Lane>,
-    asked: FuturesUnordered<Asked>,
+    /// The pages whose rows are being read.
+    begun: BTreeMap<NodeId, Begun>,
     snapshot: Option<Snapshot>,
     /// Whether the snapshot gets the next turn, so that it and the logs both advance.
     is_snapshots_turn: bool,
-    /// The leaving nodes whose whole logs the last mark's cursor has.
-    finished: BTreeSet<NodeId>,
     mark_at: Mono,
     /// The promise of the last mark.
     marked: Option<Completeness>,
@@ -86,9 +81,7 @@ impl Feed {
 
     async fn step(&mut self) -> Result<(), FeedError> {
         if !self.reader.is_replacing() {
-            while let Some(Some(answer)) = self.asked.next().now_or_never() {
-                self.take_answer(answer);
-            }
+            self.logs.take_arrived();
             self.follow_cluster()?;
             if self.ended.is_some() || self.mark() {
                 return Ok(());
@@ -104,21 +97,11 @@ impl Feed {
         } else if let Some(node) = lane {
             self.advance_lane(node).await?;
         } else {
-            self.wait(now).await;
+            // No answer tells of a new schema or ring.
+            let until = self.mark_at.min(now.after(limits::IDLE_POLL_EVERY));
+            self.logs.wait(self.snapshot.iter().map(Snapshot::wake_at).fold(until, Mono::min)).await;
         }
         Ok(())
-    }
-
-    /// Waits for a page, or until a lane or a mark is due.
-    async fn wait(&mut self, now: Mono) {
-        let wakes = self.lanes.values().filter_map(Lane::wake_at).chain(self.snapshot.as_ref().map(Snapshot::wake_at));
-        let pause = wakes.fold(self.mark_at, Mono::min).since(now);
-        if self.asked.is_empty() {
-            return tokio::time::sleep(pause).await;
-        }
-        if let Ok(Some(answer)) = tokio::time::timeout(pause, self.asked.next()).await {
-            self.take_answer(answer);
-        }
     }
 
     /// Follows the schema and the ring, and fails at a gap.
@@ -135,9 +118,11 @@ impl Feed {
             return Err(unavailable("this node has left the cluster"));
         }
         ring.settings(&table.keyspace).ok_or_else(|| unavailable("the keyspace is being dropped"))?;
-        let members =
-            Members { ring: &ring, keyspaces: std::slice::from_ref(&table.keyspace), dc: self.scope.dc.as_deref() };
-        self.feeds.follow_members(&mut self.progress, members)?;
+        self.logs.follow(&self.scope.members(&ring, &table.keyspace))?;
+        self.ring = ring;
+        if let Some(gap) = self.logs.progress().gap(&table.keyspace) {
+            return Err(self.feeds.gap_error(gap));
+        }
         if Arc::ptr_eq(&table, &self.reader.renderer.table) {
             return Ok(());
         }
@@ -147,6 +132,7 @@ impl Feed {
         if now.columns != self.table.columns {
             self.reader.renderer.schema(&mut self.out);
         }
+        self.logs.reader.interrupt();
         self.follow_generation(now);
         Ok(())
     }
@@ -155,8 +141,8 @@ impl Feed {
     fn follow_generation(&mut self, now: Definition) {
         if std::mem::replace(&mut self.table, now).id != now.id {
             Object::event("truncate").end_line(&mut self.out);
-            (self.snapshot, self.asked) = (None, FuturesUnordered::new());
-            self.lanes.clear();
+            self.snapshot = None;
+            self.logs.clear();
         }
     }
 
@@ -167,7 +153,9 @@ impl Feed {
             return false;
         }
         let wall = self.feeds.wall();
-        let proven = self.progress.prove(wall).filter(|_| self.snapshot.is_none());
+        self.logs.reader.prove(wall);
+        let proven =
+            self.logs.progress().proven(&self.reader.renderer.table.keyspace).filter(|_| self.snapshot.is_none());
         let is_last = self
             .ends_after
             .is_some_and(|end| proven.is_some_and(|proven| proven.until >= end) && self.has_read_all_in_reach(end));
@@ -176,23 +164,22 @@ impl Feed {
         }
         let snapshot = self.snapshot.as_ref().map(Snapshot::token);
         let cursor =
-            Cursor { scope: self.scope.clone(), table: self.table, snapshot, places: self.progress.places().clone() };
+            Cursor { scope: self.scope.clone(), table: self.table, snapshot, places: self.logs.progress().places() };
         let covers = |proven: Completeness| match (&self.scope.dc, proven.is_of_all) {
             (Some(_), _) => "local_quorum",
             (None, true) => "all",
             (None, false) => "quorum",
         };
-        let mark = Object::event("mark").with("cursor", cursor.encode());
+        let mark = Object::event("mark").with("cursor", cursor.encode(&self.ring));
         let mark = mark
             .with("complete_until", proven.map(|proven| proven.until.to_rfc3339()))
             .with("covers", proven.map(covers));
-        let has_trouble = self.lanes.values().any(|lane| lane.trouble.is_some())
-            || self.snapshot.as_ref().is_some_and(Snapshot::has_trouble)
-            || self.progress.has_guests();
-        let is_stalled = std::mem::replace(&mut self.marked, proven) == proven && has_trouble;
+        let has_trouble = !self.logs.faults().is_empty() || self.snapshot.as_ref().is_some_and(Snapshot::has_trouble);
+        let is_old = proven.is_none_or(|proven| proven.until.saturating_add(limits::STALL_MIN) < wall);
+        let is_stalled = std::mem::replace(&mut self.marked, proven) == proven && is_old && has_trouble;
         let mark = mark.with("now", wall.to_rfc3339()).with_some("stalled", is_stalled.then_some(true));
         mark.with_some("reason", self.reason(proven, wall)).end_line(&mut self.out);
-        self.finished = self.progress.finished().collect();
+        self.logs.marked();
         self.mark_at = now.after(limits::MARK_EVERY);
         self.ended = is_last.then_some(Ok(()));
         true
@@ -207,15 +194,7 @@ impl Feed {
         if proven.is_some_and(|proven| proven.is_of_all && proven.until >= recent) {
             return None;
         }
-        let troubles = self
-            .lanes
-            .iter()
-            .filter_map(|(node, lane)| Some(format!("{}: {}", self.feeds.names([*node]), lane.trouble.as_ref()?)));
-        let mut reasons: Vec<String> = troubles.take(5).collect();
-        if self.progress.has_guests() {
-            reasons.push("fallback nodes keep writes that their replicas lack".into());
-        }
-        reasons.extend(self.feeds.unread_logs(&self.progress));
+        let reasons = [self.logs.faults(), self.logs.burdens()].concat();
         Some(if reasons.is_empty() { "the feed is catching up".into() } else { reasons.join("; ") })
     }
 }

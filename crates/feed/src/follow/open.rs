@@ -3,20 +3,19 @@
 use super::{Feed, Reader, Snapshot};
 use crate::{
     FeedError, FeedOptions, Feeds, Form,
+    ask::Logs,
     cursor::{Cursor, Scope},
     limits,
-    machine::{Members, Progress, Seen},
+    machine::{Pace, Progress, Seen},
     memory::FeedMemory,
     render::{Object, definition},
     verbs::Definition,
 };
-use futures::{StreamExt, stream::FuturesUnordered};
 use kula_coordinator::CoordinatorError;
 use kula_placement::Ring;
 use kula_schema::{Schema, Table, TableKind};
-use kula_storage::engine::ChangesFrom;
 use kula_types::Consistency;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 impl Feed {
     pub(crate) async fn open(
@@ -43,26 +42,26 @@ impl Feed {
         let scope = Scope { cluster: ring.cluster, table: table.identity(), form, first_token, last_token, dc };
         cursor.iter().try_for_each(|cursor| scope.check(&cursor.scope))?;
         let now = checked(&table, &ring, &options)?;
-        let members =
-            Members { ring: &ring, keyspaces: std::slice::from_ref(&table.keyspace), dc: scope.dc.as_deref() };
         let (known, snapshot, progress) = match cursor {
             Some(Cursor { table, snapshot, places, .. }) => (table, snapshot, Progress::resume(places)),
-            None => (now, options.has_snapshot.then_some(first_token), Progress::new(members)),
+            None => (
+                now,
+                options.has_snapshot.then_some(first_token),
+                Progress::new(&scope.members(&ring, &table.keyspace), Some(now.since), opened),
+            ),
         };
         let level = if options.is_local { Consistency::LocalQuorum } else { Consistency::Quorum };
         let mut feed = Feed {
-            id: parts.disk.salt().unwrap_or(opened.micros().cast_unsigned()),
-            reader: Reader::new(feeds.clone(), table, level),
+            reader: Reader::new(feeds.clone(), table.clone(), level),
             scope,
             table: known,
-            progress,
+            logs: Logs::new(feeds.clone(), progress, Pace::of_table(!options.is_once)),
+            ring,
             seen: Seen::default(),
             memory: FeedMemory::new(parts.registry.memory()),
-            lanes: BTreeMap::new(),
-            asked: FuturesUnordered::new(),
+            begun: BTreeMap::new(),
             snapshot: snapshot.map(Snapshot::from_token),
             is_snapshots_turn: false,
-            finished: BTreeSet::new(),
             mark_at: feeds.mono(),
             marked: None,
             ends_after: options.is_once.then_some(opened),
@@ -75,9 +74,8 @@ impl Feed {
         if options.cursor.is_some() {
             feed.check_places().await?;
         } else {
-            let mut progress = Progress::resume(feed.progress.places().clone());
-            feed.feeds.take_places(&mut progress, |node| feed.ask(node, ChangesFrom::End)).await?;
-            feed.progress = progress;
+            let wanted = feed.wanted();
+            feed.logs.take_places(|| wanted, |progress| progress.can_begin(&table.keyspace)).await?;
             if options.has_snapshot {
                 Object::event("reset").end_line(&mut feed.out);
             }
@@ -90,11 +88,8 @@ impl Feed {
     /// Fetches the first pages, so that a cursor which is too old is refused before any event.
     async fn check_places(&mut self) -> Result<(), FeedError> {
         self.follow_cluster()?;
-        self.ask_logs();
-        let deadline = self.feeds.mono().after(limits::MARK_EVERY);
-        while let Ok(Some(answer)) = tokio::time::timeout(deadline.since(self.feeds.mono()), self.asked.next()).await {
-            self.take_answer(answer);
-        }
+        let asked = self.ask_logs();
+        self.logs.take_answers_of(asked, self.feeds.mono().after(limits::MARK_EVERY)).await;
         self.follow_cluster()
     }
 }

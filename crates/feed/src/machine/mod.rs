@@ -1,13 +1,23 @@
 //! The decisions of a feed, without clock or socket.
 
+mod archive_marks;
 #[cfg(test)]
 mod model;
+mod mutant;
+mod places;
 mod progress;
+mod quorum;
+mod reader;
 mod readers;
 mod seen;
+mod sloppy;
 mod targets;
 
-pub use progress::{Completeness, Members, Places, Progress};
+pub use archive_marks::{ArchiveMarks, Shortfall};
+pub use places::{Places, PlacesV1};
+pub use progress::{Gap, Members, Progress};
+pub use quorum::Completeness;
+pub use reader::{Ask, LogReader, Pace, Trouble};
 pub use readers::Readers;
 pub use seen::Seen;
 pub use targets::{Part, Span, Target, spans, targets};

@@ -1,281 +1,412 @@
-//! A feed's place in each log, and what that proves (`docs/mechanism/changes.md`).
+//! A feed's place in each log, and what that proves for each keyspace (`docs/mechanism/changes.md`).
 //!
-//! A quorum write is in the logs of more than half of its replicas. So a feed can do without half as many logs as there are
-//! replicas, rounded down: its *tolerance*. A log that is merely unread holds the time of marks back. A log that has lost
-//! unread records is a *hole*, and more holes than the tolerance are a gap.
+//! A log that is merely unread can hold the time of marks back. A log that has lost unread records is a *hole*, and holes that
+//! could hide a quorum write are a gap. `quorum` says which logs are enough, and `sloppy` what fallback nodes add.
 
+use super::{
+    mutant::{Mutant, planted},
+    places::{Place, Places, Standing},
+    quorum::{Completeness, Extent, Quorums, Readings, Times},
+    sloppy::SloppyRule,
+};
 use crate::{limits, verbs::PageFacts};
-use kula_placement::{KeyspaceSettings, Mode, Ring};
+use kula_placement::{KeyspaceSettings, Mode, Pool, Ring, Turnover};
 use kula_storage::engine::{ChangesFrom, LogPlace};
-use kula_types::{Name, NodeId, Timestamp};
-use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use kula_types::{Name, NodeId, Timestamp, Token};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::RangeInclusive,
+};
 
-/// The nodes whose logs a feed needs.
-#[derive(Clone, Copy)]
+/// The writes whose logs a feed needs.
 pub struct Members<'a> {
     pub ring: &'a Ring,
-    /// The keyspaces of the feed's tables. The one with the fewest replicas sets the tolerance.
     pub keyspaces: &'a [Name],
     /// The only data centre that counts.
     pub dc: Option<&'a str>,
+    pub tokens: RangeInclusive<Token>,
 }
 
-/// The part of a feed's progress that its cursor holds.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Places {
-    /// The ring whose members `logs` has.
-    ring_version: u64,
-    logs: BTreeMap<NodeId, Place>,
-    /// The nodes whose logs lack unread writes, each with a time after those. None while the feed has no place in the log.
-    holes: BTreeMap<NodeId, Option<Timestamp>>,
-    /// The tolerance under that ring.
-    tolerance: u32,
-    /// A lower tolerance that held for writes which may be unread, and a time after those.
-    lower: Option<(u32, Timestamp)>,
-    /// Whether unread writes may be sloppy ones.
-    is_sloppy: bool,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Place {
-    from: ChangesFrom,
-    /// The transfer in which the node leaves, if its log was read to its very end.
-    finished: Option<u64>,
-}
-
-/// The knowledge of one log that ends with the connection.
-#[derive(Clone, Copy, Default)]
-struct Reading {
-    /// Time before which every write that the node acknowledged was sent to the consumer, or lies in a hole.
-    until: Option<Timestamp>,
-    /// The log's head at some time, which becomes `until` when the feed gets there.
-    sample: Option<(LogPlace, Timestamp)>,
-    has_guests: bool,
-}
-
-/// The promise of a mark.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Completeness {
-    pub until: Timestamp,
-    /// Whether it holds for writes at any level, and not only for quorum writes.
-    pub is_of_all: bool,
+/// The reason why writes may be missing.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Gap {
+    /// The ring has forgotten who left since the cursor.
+    Turnovers,
+    /// The logs of these nodes have holes.
+    Holes(Vec<NodeId>),
 }
 
 pub struct Progress {
-    places: Places,
-    readings: BTreeMap<NodeId, Reading>,
-    /// The time since which the keyspace is known to be strict.
+    ring_version: u64,
+    /// Invariant after `follow`: both have the same nodes, among them each member that the quorums of a group name.
+    logs: BTreeMap<NodeId, Place>,
+    readings: Readings,
+    groups: Vec<Group>,
+    /// The members whose logs could be followed, and those that are followed whatever they hold.
+    members: BTreeSet<NodeId>,
+    pinned: BTreeSet<NodeId>,
+    follows_all: bool,
+    /// The keyspaces for which the groups' quorums were made; None if they must be made anew.
+    keyspaces: Option<Vec<Name>>,
+}
+
+/// Keyspaces with the same replicas and the same past.
+struct Group {
+    keyspaces: BTreeSet<Name>,
+    proof: Proof,
+    quorums: Quorums,
+    has_gap: bool,
+}
+
+#[derive(Clone, PartialEq, Eq)]
+struct Proof {
+    standing: Standing,
+    sloppy: SloppyRule,
+    /// While unread writes may be sloppy ones: the time since which the keyspace is known to be strict.
     strict_since: Option<Timestamp>,
-    /// In a sloppy keyspace: a time at which no fallback kept a write, and when that was known. The replicas' logs must be read
-    /// once more after that.
-    without_guests: Option<(Completeness, Timestamp)>,
     proven: Option<Completeness>,
 }
 
-impl Places {
-    pub fn ring_version(&self) -> u64 {
-        self.ring_version
-    }
-
-    /// `lowest` is the lowest tolerance that held since the last call.
-    fn set_tolerance(&mut self, tolerance: u32, lowest: u32, now: Timestamp) {
-        self.tolerance = tolerance;
-        if lowest < tolerance {
-            self.lower = Some((self.lower.map_or(lowest, |(lower, _)| lower.min(lowest)), now));
-        }
-    }
-}
-
 impl Members<'_> {
-    fn tolerance(&self) -> u32 {
-        self.settings().filter_map(|settings| self.ring.fewest_copies(settings, self.dc)).min().unwrap_or(0) / 2
-    }
-
-    fn settings(&self) -> impl Iterator<Item = &KeyspaceSettings> {
-        self.keyspaces.iter().filter_map(|name| self.ring.settings(name))
-    }
-
     fn has_dc(&self, dc: &str) -> bool {
         self.dc.is_none_or(|only| only == dc)
     }
 }
 
+impl Proof {
+    fn of(standing: Standing) -> Proof {
+        Proof { standing, sloppy: SloppyRule::default(), strict_since: None, proven: None }
+    }
+}
+
 impl Progress {
-    /// The progress of a new feed, which has no place in any log yet.
-    pub fn new(members: Members<'_>) -> Progress {
-        let nodes = || members.ring.nodes.iter().filter(|node| members.has_dc(&node.dc)).map(|node| node.id);
-        Progress::resume(Places {
-            ring_version: members.ring.version,
-            logs: nodes().map(|node| (node, Place { from: ChangesFrom::End, finished: None })).collect(),
-            holes: nodes().map(|node| (node, None)).collect(),
-            tolerance: members.tolerance(),
-            lower: None,
-            is_sloppy: false,
-        })
+    /// The progress of a new feed, which has no place in any log yet. `logged_from` is the time since which the nodes are to
+    /// log its writes, if a logged write shows that a node logs them all.
+    pub fn new(members: &Members<'_>, logged_from: Option<Timestamp>, now: Timestamp) -> Progress {
+        let ring_version = members.ring.version;
+        let standings = [(BTreeSet::new(), Standing::new(ring_version, Some(now)))].into();
+        let mut progress =
+            Progress::resume(Places { ring_version, logs: BTreeMap::new(), follows_all: true, standings });
+        progress.take_ring(members, &[], now);
+        for (node, place) in &mut progress.logs {
+            if logged_from.is_some() && members.ring.forgets_history() {
+                place.from = ChangesFrom::Since { time: now, logged_from };
+            } else {
+                place.from = ChangesFrom::End;
+                progress.groups.iter_mut().for_each(|group| _ = group.proof.standing.holes.insert(*node, None));
+            }
+        }
+        progress
     }
 
-    pub fn resume(places: Places) -> Progress {
-        Progress { places, readings: BTreeMap::new(), strict_since: None, without_guests: None, proven: None }
+    /// The progress at a cursor. It proves nothing before `follow`.
+    pub fn resume(Places { ring_version, logs, follows_all, standings }: Places) -> Progress {
+        let group = |(keyspaces, standing)| Group {
+            keyspaces,
+            proof: Proof::of(standing),
+            quorums: Quorums::default(),
+            has_gap: false,
+        };
+        let (groups, (readings, members, pinned)) = (standings.into_iter().map(group).collect(), Default::default());
+        Progress { ring_version, logs, readings, groups, members, pinned, follows_all, keyspaces: None }
     }
 
-    pub fn places(&self) -> &Places {
-        &self.places
+    pub fn places(&self) -> Places {
+        let standings = self.groups.iter().map(|it| (it.keyspaces.clone(), it.proof.standing.clone())).collect();
+        Places { ring_version: self.ring_version, logs: self.logs.clone(), follows_all: self.follows_all, standings }
+    }
+
+    pub fn ring_version(&self) -> u64 {
+        self.ring_version
     }
 
     /// The logs that are followed, each with the start of its next page.
     pub fn logs(&self) -> impl Iterator<Item = (NodeId, ChangesFrom)> {
-        self.places.logs.iter().map(|(node, place)| (*node, place.from))
+        self.logs.iter().map(|(node, place)| (*node, place.from))
+    }
+
+    pub fn follows(&self, node: NodeId) -> bool {
+        self.logs.contains_key(&node)
+    }
+
+    /// The logs in which the feed has no place yet.
+    pub fn unplaced(&self) -> impl Iterator<Item = NodeId> {
+        self.logs().filter(|(_, from)| !matches!(from, ChangesFrom::After(_))).map(|(node, _)| node)
     }
 
     pub fn finished(&self) -> impl Iterator<Item = NodeId> {
-        self.places.logs.iter().filter(|(_, place)| place.finished.is_some()).map(|(node, _)| *node)
+        self.logs.iter().filter(|(_, place)| place.finished.is_some()).map(|(node, _)| *node)
     }
 
-    pub fn holes(&self) -> impl Iterator<Item = NodeId> {
-        self.places.holes.keys().copied()
+    pub fn holes(&self) -> BTreeSet<NodeId> {
+        self.groups.iter().flat_map(|group| group.proof.standing.holes.keys().copied()).collect()
     }
 
-    /// Whether the holes could hide a quorum write.
-    pub fn has_gap(&self) -> bool {
-        self.places.holes.len() > self.tolerance()
+    /// The gap of a keyspace, if the holes could hide one of its quorum writes.
+    pub fn gap(&self, keyspace: &Name) -> Option<Gap> {
+        let group = self.group(keyspace).filter(|group| group.has_gap)?;
+        Some(Gap::Holes(group.proof.standing.holes.keys().copied().collect()))
     }
 
-    /// Whether unread writes may have had fewer replicas than new ones have.
-    pub fn had_fewer_replicas(&self) -> bool {
-        self.places.lower.is_some_and(|(lower, _)| lower < self.places.tolerance)
+    /// Gives up the unread writes of the keyspaces that have a gap, so that their later writes can be proven.
+    pub fn skip_gaps(&mut self, now: Timestamp) {
+        for group in self.groups.iter_mut().filter(|group| group.has_gap) {
+            let Standing { tolerance, is_sloppy, .. } = group.proof.standing;
+            group.proof.standing = Standing { tolerance, is_sloppy, ..Standing::new(self.ring_version, Some(now)) };
+            (group.quorums.former, group.has_gap) = (Vec::new(), false);
+        }
+    }
+
+    /// Whether the logs in which a new feed has its place meet all quorums of a keyspace.
+    pub fn can_begin(&self, keyspace: &Name) -> bool {
+        let unplaced = BTreeSet::from_iter(self.unplaced());
+        self.group(keyspace).is_some_and(|it| it.quorums.present.meet_quorums(None, &|node| !unplaced.contains(&node)))
+    }
+
+    /// Whether each range of a keyspace has a replica whose log has no hole, and was read up to this time.
+    pub fn has_replicas(&self, keyspace: &Name, until: Option<Timestamp>) -> bool {
+        self.group(keyspace).is_some_and(|Group { proof, quorums, .. }| {
+            quorums.present.have_replicas(&|node| {
+                !proof.standing.holes.contains_key(&node) && until.is_none_or(|until| self.is_read(node, until))
+            })
+        })
+    }
+
+    /// Whether unread writes may have had other replicas than new ones have.
+    pub fn has_former_replicas(&self) -> bool {
+        self.groups.iter().any(|group| !group.quorums.former.is_empty())
     }
 
     pub fn has_guests(&self) -> bool {
-        self.places.is_sloppy && self.readings.values().any(|reading| reading.has_guests)
+        self.groups.iter().any(|group| group.proof.standing.is_sloppy)
+            && self.readings.values().any(|reading| reading.has_guests)
     }
 
     /// Whether a log was read up to this time.
     pub fn is_read(&self, node: NodeId, until: Timestamp) -> bool {
-        self.readings.get(&node).is_some_and(|reading| reading.until >= Some(until))
+        self.readings.get(&node).is_some_and(|reading| reading.read.until >= Some(until))
     }
 
-    fn tolerance(&self) -> usize {
-        self.places.lower.map_or(u32::MAX, |(lower, _)| lower).min(self.places.tolerance) as usize
+    /// The promise for a keyspace at the last `prove`. Its time never falls.
+    pub fn proven(&self, keyspace: &Name) -> Option<Completeness> {
+        self.group(keyspace)?.proof.proven
+    }
+
+    fn group(&self, keyspace: &Name) -> Option<&Group> {
+        self.groups.iter().find(|group| group.keyspaces.is_empty() || group.keyspaces.contains(keyspace))
     }
 
     /// Takes a place that a node gave before the feed was opened, so that nothing is missing before it.
     pub fn begin_at(&mut self, node: NodeId, head: LogPlace) {
-        self.places.holes.remove(&node);
-        self.places.logs.insert(node, Place { from: ChangesFrom::After(head), finished: None });
+        assert!(self.logs.insert(node, Place::at(ChangesFrom::After(head))).is_some(), "the log is followed");
+        self.groups.iter_mut().for_each(|group| _ = group.proof.standing.holes.remove(&node));
     }
 
-    /// Follows the members of a ring. Returns false if the ring has forgotten who left since the cursor.
-    pub fn follow(&mut self, members: Members<'_>, now: Timestamp) -> bool {
-        let (ring, places) = (members.ring, &mut self.places);
-        let is_sloppy = members.settings().any(|settings| settings.mode == Mode::Sloppy);
-        places.is_sloppy |= is_sloppy;
-        self.strict_since = self.strict_since.or(Some(now)).filter(|_| !is_sloppy);
-        if ring.version <= places.ring_version {
-            return true;
+    /// Follows the ring and the keyspaces. Returns whether they have changed.
+    pub(super) fn follow(&mut self, members: &Members<'_>, now: Timestamp) -> Result<bool, Gap> {
+        assert!(members.ring.version >= self.ring_version, "a feed is refused a cursor from a later ring");
+        if members.ring.version == self.ring_version && self.keyspaces.as_deref() == Some(members.keyspaces) {
+            return Ok(false);
         }
-        let Some(turnovers) = ring.history().since(places.ring_version) else { return false };
-        let new = Place { from: ChangesFrom::Beginning, finished: None };
-        let mut lowest = places.tolerance;
-        for turnover in turnovers {
-            let copies = members.keyspaces.iter().filter_map(|name| turnover.copies.get(name));
-            lowest = copies.fold(lowest, |lowest, copies| lowest.min(copies / 2));
-            for (node, dc) in &turnover.left {
-                if members.has_dc(dc) {
-                    places.logs.entry(*node).or_insert(new);
-                }
-                // A node that has only moved to another data centre still has its log.
-                let is_gone = ring.node(*node).is_none();
-                let Some(place) = places.logs.get(node).filter(|_| is_gone) else { continue };
-                if place.finished.is_none() || place.finished != turnover.begun || places.holes.get(node) == Some(&None)
-                {
-                    places.holes.insert(*node, Some(now));
-                }
-                places.logs.remove(node);
-                self.readings.remove(node);
+        let turnovers = Vec::from_iter(members.ring.history().since(self.ring_version).ok_or(Gap::Turnovers)?);
+        self.take_ring(members, &turnovers, now);
+        Ok(true)
+    }
+
+    fn take_ring(&mut self, members: &Members<'_>, turnovers: &[&Turnover], now: Timestamp) {
+        let (ring, departed) = (members.ring, self.take_departures(members, turnovers));
+        self.members = ring.nodes.iter().filter(|node| members.has_dc(&node.dc)).map(|node| node.id).collect();
+        self.groups = self.regrouped(members, turnovers, &departed, now);
+        let mut needed = BTreeMap::new();
+        for Group { proof: Proof { standing, .. }, quorums, .. } in &self.groups {
+            for node in quorums.nodes().filter(|node| ring.node(*node).is_some()) {
+                let since = needed.entry(node).or_insert(Some(now));
+                *since = standing.whole_until.min(*since);
             }
         }
-        for node in ring.nodes.iter().filter(|node| members.has_dc(&node.dc)) {
-            places.logs.entry(node.id).or_insert(new);
+        // A node of release 0.3.0 may get the cursor until the upgrade is finalized. A leaving node waits for its readers.
+        let is_pinned = |node: &NodeId| !ring.forgets_history() || (ring.is_leaving(*node) && self.follows(*node));
+        self.pinned = self.members.iter().copied().filter(is_pinned).collect();
+        needed.extend(self.pinned.iter().map(|node| (*node, None)));
+        for (node, since) in needed {
+            let since = since.filter(|_| !self.follows_all).map(|time| ChangesFrom::Since { time, logged_from: None });
+            self.logs.entry(node).or_insert(Place::at(since.unwrap_or(ChangesFrom::Beginning)));
         }
-        places.ring_version = ring.version;
-        places.set_tolerance(members.tolerance(), lowest, now);
-        true
+        (self.ring_version, self.keyspaces) = (ring.version, Some(members.keyspaces.to_vec()));
+        self.note_logs();
+        self.find_gaps();
     }
 
-    /// Takes the tolerance of other keyspaces than before.
-    pub fn change_keyspaces(&mut self, members: Members<'_>, now: Timestamp) {
-        self.places.set_tolerance(members.tolerance(), self.places.tolerance, now);
+    /// Ends the logs of the nodes that have left. Returns those of them that were not read to their end.
+    fn take_departures(&mut self, members: &Members<'_>, turnovers: &[&Turnover]) -> Vec<NodeId> {
+        let mut departed = Vec::new();
+        for turnover in turnovers {
+            for (node, dc) in &turnover.left {
+                if members.has_dc(dc) {
+                    self.logs.entry(*node).or_insert(Place::at(ChangesFrom::Beginning));
+                }
+                // A node that has only moved to another data centre still has its log.
+                if members.ring.node(*node).is_none()
+                    && self.logs.remove(node).is_some_and(|it| it.finished.is_none() || it.finished != turnover.begun)
+                {
+                    departed.push(*node);
+                }
+            }
+        }
+        if planted(Mutant::DepartureIsNoHole) {
+            departed.clear();
+        }
+        departed
+    }
+
+    fn regrouped(
+        &self,
+        members: &Members<'_>,
+        turnovers: &[&Turnover],
+        departed: &[NodeId],
+        now: Timestamp,
+    ) -> Vec<Group> {
+        let (Members { ring, dc, tokens, .. }, mut groups) = (members, Vec::<(KeyspaceSettings, Group)>::new());
+        let (latest, mut fewest) =
+            (self.groups.iter().filter_map(|it| it.proof.standing.whole_until).max(), BTreeMap::new());
+        for (name, settings) in members.keyspaces.iter().filter_map(|name| Some((name, ring.settings(name)?))) {
+            let known = self.group(name).map(|group| group.proof.clone());
+            let mut proof = known.unwrap_or_else(|| Proof::of(Standing::new(self.ring_version, latest)));
+            let standing = &mut proof.standing;
+            standing.holes.extend(departed.iter().map(|node| (*node, Some(now))));
+            let copies = fewest.entry((settings.replication(), &settings.next));
+            let copies = *copies.or_insert_with(|| ring.fewest_copies(settings, *dc).unwrap_or(0));
+            standing.set_tolerance(copies / 2, turnovers.iter().filter_map(|it| Some(it.copies.get(name)? / 2)), now);
+            standing.is_sloppy |= settings.mode == Mode::Sloppy;
+            let mode = if standing.is_sloppy { Mode::Sloppy } else { Mode::Strict };
+            proof.strict_since = proof.strict_since.or(Some(now)).filter(|_| mode != settings.mode);
+
+            let (former, counts_members) = self.former_replicas(members, name, &proof.standing);
+            let settings = KeyspaceSettings { mode, ..settings.clone() };
+            match groups.iter_mut().find(|(of, it)| *of == settings && it.proof == proof && it.quorums.former == former)
+            {
+                Some((_, group)) => _ = group.keyspaces.insert(name.clone()),
+                None => {
+                    let quorums =
+                        Quorums { present: ring.replica_sets(&settings, *dc, tokens), former, counts_members };
+                    groups.push((settings, Group { keyspaces: [name.clone()].into(), proof, quorums, has_gap: false }));
+                }
+            }
+        }
+        groups.into_iter().map(|(_, group)| group).collect()
+    }
+
+    /// The pools that may have unread writes, and whether they are only a count of members.
+    fn former_replicas(&self, members: &Members<'_>, keyspace: &Name, standing: &Standing) -> (Vec<Pool>, bool) {
+        let ring = members.ring;
+        let mut known = ring.former_replicas(keyspace, members.dc, &members.tokens, standing.settled);
+        // Any node may have been a fallback.
+        let has_departures = standing.holes.keys().any(|node| ring.node(*node).is_none());
+        known.take_if(|pools| standing.is_sloppy && (has_departures || !pools.is_empty()));
+        if planted(Mutant::FormerReplicasIgnored) {
+            known = Some(Vec::new());
+        }
+        if planted(Mutant::MembersCounted) {
+            known = None;
+        }
+        let nodes = self.members.iter().chain(self.logs.keys()).chain(standing.holes.keys()).copied();
+        match known {
+            Some(pools) => (pools, false),
+            None => (vec![Pool::any_of(nodes, 2 * standing.lowest_tolerance() as usize + 1, ring.version)], true),
+        }
+    }
+
+    fn note_logs(&mut self) {
+        self.readings.retain(|node, _| self.logs.contains_key(node));
+        self.logs.keys().for_each(|node| _ = self.readings.entry(*node).or_default());
+        self.follows_all = self.members.iter().all(|node| self.logs.contains_key(node));
+    }
+
+    fn find_gaps(&mut self) {
+        for group in &mut self.groups {
+            group.has_gap = !group.quorums.are_met(&group.proof.standing, &self.readings, None, &|_| true);
+        }
     }
 
     /// A page has arrived, and none of its events was sent yet.
-    pub fn received(&mut self, node: NodeId, page: &PageFacts, now: Timestamp) {
-        let Some(place) = self.places.logs.get(&node) else { return };
+    pub(super) fn received(&mut self, node: NodeId, page: &PageFacts, now: Timestamp) {
+        let Some((place, reading)) = self.logs.get(&node).zip(self.readings.get_mut(&node)) else { return };
+        if planted(Mutant::HoleIgnored) {
+            return;
+        }
         if page.has_hole || place.from == ChangesFrom::End {
-            self.places.holes.insert(node, Some(now));
-            self.readings.entry(node).or_default().sample = None;
+            reading.sample = None;
+            self.groups.iter_mut().for_each(|group| _ = group.proof.standing.holes.insert(node, Some(now)));
+            self.find_gaps();
         }
     }
 
-    /// All events of a page were sent. The page was asked for at `asked`.
-    pub fn sent(&mut self, node: NodeId, page: &PageFacts, asked: Timestamp) {
-        let Some(place) = self.places.logs.get_mut(&node) else { return };
+    /// All events of a page were sent. Its head lies after the writes before `time`, and those of the rings before `settled`.
+    pub(super) fn sent(&mut self, node: NodeId, page: &PageFacts, time: Timestamp, settled: u64) {
+        let Some((place, reading)) = self.logs.get_mut(&node).zip(self.readings.get_mut(&node)) else { return };
         let is_at_head = page.last == page.head;
         *place = Place { from: ChangesFrom::After(page.last), finished: page.handed_over.filter(|_| is_at_head) };
-        let reading = self.readings.entry(node).or_default();
         reading.has_guests = page.has_guests;
+        if planted(Mutant::GuestsIgnored) {
+            reading.has_guests = false;
+        }
         // Under a ring that this feed does not know yet, a write may have other replicas.
-        let is_evidence = page.ring_version <= self.places.ring_version && !(self.places.is_sloppy && page.has_guests);
-        if is_evidence && (is_at_head || reading.sample.is_none()) {
-            reading.sample = Some((page.head, asked));
+        let mut until = Some(time).filter(|_| page.ring_version <= self.ring_version);
+        if planted(Mutant::NewerRingBelieved) {
+            until = Some(time);
         }
-        if let Some((_, time)) = reading.sample.take_if(|(head, _)| *head <= page.last) {
-            reading.until = reading.until.max(Some(time));
+        let extent = Extent { until, clear_until: until.filter(|_| !reading.has_guests), settled };
+        if until.is_some() && (is_at_head || reading.sample.is_none()) {
+            reading.sample = Some((page.head, extent));
+        }
+        if planted(Mutant::HeadNotAwaited) {
+            reading.sample = Some((page.last, extent));
+        }
+        if let Some((_, reached)) = reading.sample.take_if(|(head, _)| *head <= page.last) {
+            reading.read = Extent {
+                until: reading.read.until.max(reached.until),
+                clear_until: reading.read.clear_until.max(reached.clear_until),
+                settled: reading.read.settled.max(reached.settled),
+            };
         }
     }
 
-    /// The promise that a mark can make now. Its time never falls.
-    pub fn prove(&mut self, now: Timestamp) -> Option<Completeness> {
-        self.forget_covered();
-        let mut found = self.found();
-        if self.places.is_sloppy {
-            let read = found.filter(|_| !self.has_guests());
-            let before = self.without_guests.take_if(|(_, known)| read.is_some_and(|read| read.until >= *known));
-            found = before
-                .zip(read)
-                .map(|((before, _), read)| Completeness { is_of_all: before.is_of_all && read.is_of_all, ..before });
-            self.without_guests = self.without_guests.or(read.map(|read| (read, now)));
+    /// Finds the promises that a mark can make now, and forgets what they have made needless.
+    pub(super) fn prove(&mut self, now: Timestamp) {
+        for group in self.groups.iter_mut().filter(|group| !group.has_gap) {
+            assert!(group.quorums.present.nodes().iter().all(|node| self.readings.contains_key(node)));
+            let (before, was_sloppy) = (group.proof.proven.map(|proven| proven.until), group.proof.standing.is_sloppy);
+            group.quorums.forget_covered(&mut group.proof.standing, &self.readings, self.ring_version, before, now);
+            group.prove(&self.readings, now);
+            assert!(group.proof.proven.map(|proven| proven.until) >= before, "the time of marks never falls");
+            self.keyspaces.take_if(|_| was_sloppy != group.proof.standing.is_sloppy);
         }
-        if let Some(found) = found.filter(|found| self.proven.is_none_or(|proven| proven.until <= found.until)) {
-            self.proven = Some(found);
-            self.places.is_sloppy &=
-                self.strict_since.is_none_or(|since| found.until < since.saturating_add(limits::WRITE_SPAN));
-        }
-        self.proven
+        let mut needed = &self.holes() | &self.pinned;
+        needed.extend(self.groups.iter().flat_map(|group| group.quorums.nodes()));
+        // A node that has given its ranges away may still be the only one with a write below quorum.
+        let is_unread = |node: &NodeId| self.readings.get(node).is_none_or(|it| it.read.settled < self.ring_version);
+        self.logs.retain(|node, _| needed.contains(node) || is_unread(node));
+        self.note_logs();
     }
+}
 
-    /// The latest time up to which all logs were read, or else all but as many as the tolerance.
-    fn found(&self) -> Option<Completeness> {
-        let Places { logs, holes, .. } = &self.places;
-        let whole = logs.keys().filter(|node| !holes.contains_key(node));
-        let read = whole.map(|node| self.readings.get(node).and_then(|reading| reading.until));
-        let mut times: Vec<Option<Timestamp>> = read.chain(holes.keys().map(|_| None)).collect();
-        times.sort_unstable();
-        let of_quorum = (*times.get(self.tolerance())?)?;
-        let least = self.proven.map(|proven| proven.until).max(Some(of_quorum.saturating_sub(limits::LAG_OF_ALL_MAX)));
-        let of_all = times[0].filter(|_| times[0] >= least);
-        Some(Completeness { until: of_all.unwrap_or(of_quorum), is_of_all: of_all.is_some() })
-    }
-
-    /// Forgets the holes whose quorum writes were found in the other logs, and a tolerance of the past.
-    fn forget_covered(&mut self) {
-        let Progress { places: Places { logs, holes, lower, .. }, readings, .. } = self;
-        let is_passed = |time: Timestamp, but: Option<&NodeId>| {
-            let mut others = logs.keys().filter(|node| Some(*node) != but);
-            let time = Some(time.saturating_add(limits::WRITE_SPAN));
-            others.all(|node| readings.get(node).is_some_and(|reading| reading.until >= time))
+impl Group {
+    fn prove(&mut self, readings: &Readings, now: Timestamp) {
+        let Proof { standing, sloppy, strict_since, proven } = &mut self.proof;
+        let least = proven.map(|proven| proven.until);
+        let by_quorum = |times: &Times| self.quorums.latest(standing, readings, times, least);
+        let times = |time: fn(&Extent) -> Option<Timestamp>| -> Times {
+            readings.iter().filter_map(|(node, reading)| Some((*node, time(&reading.read)?))).collect()
         };
-        holes.retain(|node, ended| !ended.is_some_and(|ended| is_passed(ended, Some(node))));
-        lower.take_if(|(_, ended)| is_passed(*ended, None));
+        let found = match standing.is_sloppy {
+            false => by_quorum(&times(|read| read.until)),
+            true if readings.values().any(|reading| reading.has_guests) => None,
+            true => sloppy.prove(times(|read| read.clear_until), now, by_quorum),
+        };
+        let Some(found) = found.filter(|found| least <= Some(found.until)) else { return };
+        (*proven, standing.whole_until) = (Some(found), Some(found.until));
+        if strict_since.take_if(|since| found.until >= since.saturating_add(limits::WRITE_SPAN)).is_some() {
+            (standing.is_sloppy, *sloppy) = (false, SloppyRule::default());
+        }
     }
 }

@@ -132,6 +132,9 @@ pub struct Follow {
     /// The store
     #[arg(long, value_name = "URL")]
     pub to: String,
+    /// Copy only the Kth of N equal token ranges, as in 2/4; a restore needs all N
+    #[arg(long, value_name = "K/N")]
+    pub part: Option<kula_backup::ArchivePart>,
     #[command(flatten)]
     pub store: StoreOptions,
     /// Longest time between two chunks, for tests

@@ -7,7 +7,7 @@ use crate::{
     exit::Verdict,
     print,
 };
-use kula_backup::{ArchiveScope, Backup, Cut, Ending, Interval, Repository, shown_time};
+use kula_backup::{ArchivePart, ArchiveScope, Backup, Cut, Ending, Interval, Repository, shown_time};
 use kula_types::{ClusterId, Name, Timestamp};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -35,6 +35,9 @@ pub struct Times {
     intervals: Vec<Interval>,
     /// The keyspaces with other times, because other backups cover them.
     by_keyspace: BTreeMap<Name, Vec<Interval>>,
+    /// The times that some keyspaces may lack.
+    partial: Vec<Interval>,
+    missing_parts: BTreeSet<ArchivePart>,
     needs_backup: bool,
 }
 
@@ -84,7 +87,15 @@ impl Times {
         let archive = repository.archive()?;
         let (intervals, needs_backup) = repository.restorable(&archive)?;
         let by_keyspace = repository.restorable_by_keyspace(&archive)?;
-        Ok(Times { bytes: (!archive.is_empty()).then(|| archive.bytes()), intervals, by_keyspace, needs_backup })
+        let (partial, missing_parts) = (repository.partly_restorable(&archive)?, archive.missing_parts());
+        Ok(Times {
+            bytes: (!archive.is_empty()).then(|| archive.bytes()),
+            intervals,
+            by_keyspace,
+            partial,
+            missing_parts,
+            needs_backup,
+        })
     }
 
     pub fn facts(&self) -> Value {
@@ -92,10 +103,15 @@ impl Times {
         let restorable = Vec::from_iter(self.intervals.iter().map(interval));
         let by_keyspace = self.by_keyspace.iter().map(|(name, own)| (name, Vec::from_iter(own.iter().map(interval))));
         let by_keyspace = BTreeMap::from_iter(by_keyspace);
-        json!(
-            self.bytes
-                .map(|bytes| json!({ "bytes": bytes, "restorable": restorable, "by_keyspace": by_keyspace, "needs_backup": self.needs_backup }))
-        )
+        let span = |it: &Interval| json!({ "first": shown_time(it.first), "last": shown_time(it.last), "cluster_id": it.cluster });
+        json!(self.bytes.map(|bytes| json!({
+            "bytes": bytes,
+            "restorable": restorable,
+            "by_keyspace": by_keyspace,
+            "partial": Vec::from_iter(self.partial.iter().map(span)),
+            "missing_parts": self.missing_parts,
+            "needs_backup": self.needs_backup,
+        })))
     }
 
     pub fn print(&self) {
@@ -118,6 +134,15 @@ impl Times {
                 Vec::from_iter(own.iter().map(|it| format!("{} to {}", shown_time(it.first), shown_time(it.last))));
             let times = if times.is_empty() { "none".into() } else { times.join(", ") };
             outln!("times with a backup that covers keyspace {keyspace}: {times}");
+        }
+        for Interval { first, last, .. } in &self.partial {
+            let (first, last) = (shown_time(*first), shown_time(*last));
+            outln!(
+                "NOT ALL KEYSPACES: {first} to {last}; too many logs of some were away or lost, and a restore names them"
+            );
+        }
+        for part in &self.missing_parts {
+            outln!("part {part} is missing from the newest times: run `kula backup follow --part {part}`");
         }
         if self.needs_backup {
             outln!("the newest writes cannot be restored until a new backup is made: run `kula backup create`");

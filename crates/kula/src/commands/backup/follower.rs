@@ -3,7 +3,7 @@
 //! One thread reads, one stores, and one tells the cluster the newest restorable time. The store alone holds the progress, so a
 //! process that is killed loses only what the nodes' logs still have.
 
-use super::{archive::Setting, client, store};
+use super::{archive::Setting, client, other_parts::OtherParts, store};
 use crate::{
     cli::{Follow, Global, Output},
     client::{Client, Failure},
@@ -12,15 +12,16 @@ use crate::{
     signals::until_stopped,
 };
 use kula_backup::{
-    ArchiveScope, BackupError, Chunker, Frame, Repository, Stored, Unstored, Uploader, limits, shown_time,
+    ArchivePart, ArchiveScope, BackupError, Chunker, Frame, Repository, Stored, Unstored, Uploader, limits, shown_time,
 };
 use kula_clock::stopwatch::now;
-use kula_feed::FeedError;
+use kula_feed::{FeedError, Shortfall};
 use kula_operator::codes;
 use kula_tls::Credentials;
+use kula_types::Name;
 use serde_json::json;
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     io::Read,
     sync::{
         Mutex, PoisonError,
@@ -47,6 +48,7 @@ const PLACE_CHECKED_EVERY: Duration = Duration::from_secs(10);
 /// The state that the threads share.
 struct Follower {
     repository: Repository,
+    part: ArchivePart,
     credentials: Credentials,
     timeout: Duration,
     output: Output,
@@ -73,6 +75,8 @@ struct Reader<'a> {
     chunks: SyncSender<Unstored>,
     /// The codes of the failures of which the operator has been told since the marks last advanced.
     interruptions: BTreeSet<Option<String>>,
+    /// The shortfalls of which the operator has been told.
+    short: BTreeMap<Name, Shortfall>,
 }
 
 pub fn run(wanted: &Follow, global: &Global) -> Result<Verdict, Failure> {
@@ -85,11 +89,13 @@ pub fn run(wanted: &Follow, global: &Global) -> Result<Verdict, Failure> {
         ));
     }
     let repository = store::open_or_create(&wanted.to, &wanted.store)?;
-    let resume = repository.resume(setting.cluster_id)?;
+    let part = wanted.part.unwrap_or_default();
+    let resume = repository.resume(setting.cluster_id, part)?;
     let chunker = Chunker::new(resume.as_ref(), wanted.chunk_every.unwrap_or(limits::CHUNK_EVERY));
-    let uploader = Uploader::new(repository.clone(), resume.as_ref(), wanted.overlap.unwrap_or(limits::OVERLAP));
+    let uploader = Uploader::new(repository.clone(), part, resume.as_ref(), wanted.overlap.unwrap_or(limits::OVERLAP));
     let follower = Follower {
         repository,
+        part,
         credentials: seed.credentials,
         timeout: global.timeout,
         output: global.output,
@@ -98,9 +104,10 @@ pub fn run(wanted: &Follow, global: &Global) -> Result<Verdict, Failure> {
         is_stopping: AtomicBool::new(false),
     };
     let after = resume.map(|resume| format!(", after {}", shown_time(resume.time()))).unwrap_or_default();
+    let share = if part.is_whole() { String::new() } else { format!("part {part} of ") };
     follower.say(
         "started",
-        &format!("archiving {} to {}{after}", setting.in_words(), follower.repository.access.location.url),
+        &format!("archiving {share}{} to {}{after}", setting.in_words(), follower.repository.access.location.url),
     );
     let ((chunks, unstored), (ended, has_ended)) = (sync_channel(1), futures::channel::oneshot::channel::<()>());
     thread::scope(|scope| {
@@ -111,6 +118,7 @@ pub fn run(wanted: &Follow, global: &Global) -> Result<Verdict, Failure> {
                 chunker,
                 chunks,
                 interruptions: BTreeSet::new(),
+                short: BTreeMap::new(),
             }
             .run()
         });
@@ -203,6 +211,7 @@ impl Follower {
     /// Says whether the chain has a backup, and while it has, tells the cluster each newly restorable time.
     fn report(&self) {
         let (mut checked, mut told, mut has_failed) = (None::<BaseCheck>, None, false);
+        let mut others = OtherParts::default();
         while self.goes_on() {
             sleep(PAUSE);
             let Some(stored) = self.last_stored() else { continue };
@@ -212,6 +221,10 @@ impl Follower {
                 let found = self.repository.has_base(stored);
                 match &found {
                     Ok(has_base) if had_base == Some(*has_base) => {}
+                    Ok(true) if !self.part.is_whole() => self.say(
+                        "restorable",
+                        "this part follows a backup, so its times can be restored if all parts have them",
+                    ),
                     Ok(true) => self.say("restorable", "the archive follows a backup, so its times can be restored"),
                     Ok(false) => self.say(
                         "needs_backup",
@@ -233,6 +246,11 @@ impl Follower {
                 checked = Some(BaseCheck { of: stored, has_base: found.ok(), next_due });
             }
             let time = stored.complete_until().filter(|_| checked.is_some_and(|check| check.has_base == Some(true)));
+            // The first part speaks for all, so that the time stands still if any follower does.
+            let time = match time.filter(|_| self.part == self.part.first()) {
+                Some(_) if !self.part.is_whole() => time.min(others.restorable_until(&self.repository, stored)),
+                time => time,
+            };
             if time.is_some() && time != told {
                 told = time;
                 // The next chunk tries again.
@@ -248,7 +266,11 @@ impl Reader<'_> {
         let seed = follower.client().at;
         while follower.goes_on() && ended.is_ok() {
             let client = follower.client();
-            let opened = client.post_for_stream("/v1/backups/follow", &json!({ "cursor": self.chunker.cursor() }));
+            let mut order = json!({ "cursor": self.chunker.cursor() });
+            if !follower.part.is_whole() {
+                order["part"] = json!(follower.part);
+            }
+            let opened = client.post_for_stream("/v1/backups/follow", &order);
             let Err(failure) = opened.and_then(|stream| self.read(stream, &client)) else { break };
             let why = failure.why().unwrap_or_else(|| failure.to_string());
             if failure.code() == Some(codes::CHANGES_GAP.code) {
@@ -293,6 +315,7 @@ impl Reader<'_> {
                 Frame::Problem(problem) => return Err(Failure::Problem(problem)),
             };
             let stall = batch.stall().map(str::to_owned);
+            batch.shortfalls().into_iter().for_each(|short| self.tell_of(short));
             let chunk = self.chunker.take(batch)?;
             self.send(chunk);
             match stall {
@@ -310,6 +333,29 @@ impl Reader<'_> {
             }
         }
         Ok(())
+    }
+
+    /// Says which keyspaces the marks have left out or taken in again.
+    fn tell_of(&mut self, short: BTreeMap<Name, Shortfall>) {
+        let told = std::mem::replace(&mut self.short, short);
+        for keyspace in BTreeSet::from_iter(told.keys().chain(self.short.keys())) {
+            let [before, now] = [&told, &self.short].map(|all| all.get(keyspace).copied().unwrap_or_default());
+            let say = |event, text: &str| self.follower.say(event, &format!("keyspace {keyspace} {text}"));
+            if let Some(lost) = now.lost_until.filter(|_| now.lost_until != before.lost_until).map(shown_time) {
+                say(
+                    "keyspace_gap",
+                    &format!("has a GAP at {lost}; its later times need a backup that began after that"),
+                );
+            }
+            match (before.complete_until, now.complete_until) {
+                (None, Some(_)) => say(
+                    "keyspace_behind",
+                    "is behind: its new times cannot be restored until more of its logs are read",
+                ),
+                (Some(_), None) => say("keyspace_resumed", "is no longer behind"),
+                (None, None) | (Some(_), Some(_)) => {}
+            }
+        }
     }
 
     fn send(&self, chunk: Option<Unstored>) {

@@ -5,6 +5,7 @@ mod choice;
 mod follow;
 mod follower;
 mod key_changes;
+mod other_parts;
 mod outcome;
 mod prune;
 mod scratch;
