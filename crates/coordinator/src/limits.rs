@@ -88,6 +88,8 @@ pub const SCAN_RUNS_MAX: usize = 16;
 pub(crate) const SCAN_RUNS_GROWTH: usize = 8;
 /// Partitions that tell the density of a table to within about a fifth.
 pub(crate) const SCAN_SAMPLE_MIN: usize = 32;
+/// Bytes for each wanted row in a request that may be in vain. Without it, ten rows could cost ten large partitions of later runs.
+pub(crate) const SCAN_PROBE_ROW_BYTES: usize = 8 << 10;
 /// Bytes of rows in memory that a scan may read in vain to save one request: a few small rows.
 pub(crate) const SCAN_REQUEST_BYTES: usize = 2 << 10;
 /// Pairs of a replication and a level whose layout a coordinator keeps, at up to about 150 bytes for each run.

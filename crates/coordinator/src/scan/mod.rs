@@ -405,10 +405,7 @@ impl Scanning {
 
     fn send(&self, turn: &mut Turn<'_, '_>, window: &Window, Ask { node, number, after, through, rounds }: Ask) {
         let (layout, table, token) = (&self.cover.layout, self.table.id, after.token);
-        let wanted = match window.kind {
-            Kind::Probe { count_max } if through > window.through => self.listing.partitions_wanted().min(count_max),
-            Kind::Probe { .. } | Kind::ByNode | Kind::ByRun => self.listing.partitions_wanted(),
-        };
+        let (wanted, bytes_max) = window.page_size(layout, node, through, self.listing.partitions_wanted());
         let op = match &self.listing {
             Listing::Candidates(it) => {
                 ReplicaOp::Search(Box::new((it.query.clone(), SearchSpan { table, after, through, count_max: wanted })))
@@ -419,7 +416,7 @@ impl Scanning {
                 through,
                 // The number doubles each round, because a node may hold mostly deleted keys.
                 partitions_max: (wanted << rounds.min(16)).min(limits::SCAN_PARTITIONS_MAX),
-                bytes_max: window.bytes_max(layout, node),
+                bytes_max,
             },
         };
         // The exact version costs a look at each ring partition of the span.

@@ -70,10 +70,13 @@ impl Page {
 }
 
 impl From<RangePage> for Page {
-    fn from(RangePage { rows, resume, rest }: RangePage) -> Page {
+    fn from(RangePage { rows, resume, mut rest }: RangePage) -> Page {
+        if planted(Mutant::ScanSkipsWidePartition) {
+            rest = None;
+        }
         let mut entries =
             Vec::from_iter(rows.into_iter().map(|(id, partition)| Entry { id, partition, is_apart: false }));
-        if let Some(wide) = resume.clone().filter(|_| rest.is_some() && !planted(Mutant::ScanSkipsWidePartition)) {
+        if let Some(wide) = resume.clone().filter(|_| rest.is_some()) {
             entries.pop_if(|entry| entry.id == wide);
             entries.push(Entry { is_apart: true, ..Entry::bare(wide) });
         }

@@ -28,8 +28,19 @@ pub(super) enum Kind {
 }
 
 impl Window {
+    /// The partitions and bytes to ask a node for, if the page wants so many partitions and the request ends with `through`.
+    pub fn page_size(&self, layout: &Layout, node: usize, through: Token, wanted: usize) -> (usize, usize) {
+        match self.kind {
+            Kind::Probe { count_max } if through > self.through => {
+                let count = wanted.min(count_max);
+                (count, (count * limits::SCAN_PROBE_ROW_BYTES).min(limits::SCAN_BYTES_MAX))
+            }
+            Kind::Probe { .. } | Kind::ByNode | Kind::ByRun => (wanted, self.bytes_max(layout, node)),
+        }
+    }
+
     /// The bytes to ask a node for: four times its part of a full window, so that few pages end early.
-    pub fn bytes_max(&self, layout: &Layout, node: usize) -> usize {
+    fn bytes_max(&self, layout: &Layout, node: usize) -> usize {
         let all = 4 * limits::SCAN_BYTES_MAX;
         let of_run = all / layout.count_runs(self.from.token(), self.through);
         let share = if self.kind == Kind::ByNode { layout.share(node, all as u128) } else { 0 };
@@ -89,8 +100,6 @@ impl Density {
                 0 if from == Mark::before(start) => Kind::Probe { count_max: usize::MAX },
                 // A scan that goes on after a key has filled a page before, so one run may well tell enough.
                 0 => Kind::ByRun,
-                // A sample of large partitions would cost more than a wrong window.
-                _ if self.bytes >= limits::SCAN_BYTES_MAX as u128 / 8 => Kind::Probe { count_max: 1 },
                 _ => Kind::Probe { count_max: limits::SCAN_SAMPLE_MIN },
             };
             self.has_probed = kind != Kind::ByRun;
