@@ -177,6 +177,8 @@ pub struct Machine {
     /// Computed from the ring in force, once this node advances it.
     moving_owners: Option<MovingOwners>,
     members: BTreeMap<NodeId, MemberView>,
+    /// Members that are up, and have not answered since the last tick.
+    unanswered: BTreeSet<NodeId>,
     /// Members whose last report has `Report::has_lost_votes`.
     lost_votes: BTreeSet<NodeId>,
     /// Time of the last change of the ring.
@@ -210,6 +212,7 @@ impl Machine {
             me,
             sharding,
             moving_owners: None,
+            unanswered: BTreeSet::new(),
             lost_votes: BTreeSet::new(),
             leftovers: Leftovers::new(me, sharding, &ring),
             intake: Intake::new(me, ring, arrived),
@@ -286,7 +289,10 @@ impl Machine {
             }
             Event::Reported { node, report } => {
                 self.take_report(node, report);
-                self.conduct(view, effects);
+                // A decision looks at every partition, so it is made once for all answers of a tick.
+                if self.unanswered.remove(&node) && self.unanswered.is_empty() {
+                    self.conduct(view, effects);
+                }
             }
             Event::RequestsDrained { begun, is_drained } => {
                 (self.drained, self.is_draining) = (is_drained.then_some(begun), false);
@@ -337,7 +343,9 @@ impl Machine {
             self.members.entry(node).or_default().is_down = ring.is_lost(node) || (view.is_down)(node);
         }
         let conducts = conductor::conducts(&ring, self.me, &self.members);
+        self.unanswered.clear();
         for (&node, member) in self.members.iter_mut().filter(|(node, _)| **node != self.me) {
+            self.unanswered.extend((conducts && !member.is_down).then_some(node));
             match (conducts && !ring.is_lost(node), ring.forgets_history()) {
                 (true, true) => effects.push(Effect::AskReport { node }),
                 (true, false) => effects.push(Effect::AskProgress { node }),
