@@ -33,10 +33,10 @@ fn replicate(copies: &str) -> StagedChange {
     StagedChange::Replicate { keyspace: "kv".parse().unwrap(), replication: Replication::parse(copies).unwrap() }
 }
 
-/// So many members in each data centre, and a spare node for each plan.
+/// So many members in each data centre, and two spare nodes for each plan.
 fn cluster([near, far]: [u128; 2], rf: u32) -> Model {
     let ring = ring_of((1..=near + far).map(|number| placed(number, number > near)).collect(), 16, rf);
-    Model::with_nodes(Ring::new(RingFacts { format: 6, ..ring.facts().clone() }).unwrap(), near + far + PLANS)
+    Model::with_nodes(Ring::new(RingFacts { format: 6, ..ring.facts().clone() }).unwrap(), near + far + 2 * PLANS)
 }
 
 /// The sets of owners in each of which a request needs its level.
@@ -121,6 +121,20 @@ impl Model {
         }
     }
 
+    /// Sometimes replaces a node that the transfer waits for, if its data centre has other copies of all its keys.
+    fn replace_awaited(&mut self, spare: u128, random: &mut Random) {
+        let ring = Arc::clone(&self.ring);
+        let Some(old) = ring.awaited(&|id| self.nodes[&id].is_up).nodes.first().and_then(|id| ring.node(*id)) else {
+            return;
+        };
+        let has_copies = ring.fewest_copies(settings(&ring), Some(&old.dc)) > Some(1)
+            && !ring.nodes.iter().any(|it| it.dc == old.dc && ring.is_lost(it.id));
+        let new = RingNode { dc: old.dc.clone(), rack: old.rack.clone(), ..node(spare) };
+        if has_copies && random.percent(40) && self.commit([StagedChange::Replace { old: old.id, new }]) {
+            self.lose(old.id);
+        }
+    }
+
     /// Random steps, in which absent nodes serve writes among themselves, as behind a cut in the network.
     fn wander(&mut self, random: &mut Random) {
         for _ in 0..400 {
@@ -175,6 +189,7 @@ fn transfers_end_beside_absent_nodes_unless_the_plan_names_them_and_keep_every_w
             }
             (0..3).for_each(|_| model.round());
             check(&model);
+            model.replace_awaited(layout[0] + layout[1] + PLANS + plan, &mut random);
             // One return may free others from being awaited.
             while let Some(id) = model.ring.awaited(&|id| model.nodes[&id].is_up).nodes.pop_first() {
                 model.node(id).is_up = true;
