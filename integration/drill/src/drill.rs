@@ -4,9 +4,11 @@ use crate::{
     archive::Archive,
     consumer::Consumer,
     dice::Dice,
+    draw::layout::{Fleet, Layout},
     failure::{Failure, Outcome, wrong},
     model::{
         keyspace::{Keyspace, Table},
+        ring::Replication,
         sources::{Backup, Snapshot},
     },
     world::{
@@ -20,17 +22,28 @@ use crate::{
 use kula_cql_protocol::protocol::Consistency;
 use std::{
     collections::{BTreeMap, BTreeSet},
+    fs::File,
+    io::Write,
     time::{SystemTime, UNIX_EPOCH},
 };
 
 /// The record of a seed's actions, which outlives the seed's processes.
-#[derive(Default)]
 pub struct Record {
     pub story: Vec<String>,
     pub tally: BTreeMap<&'static str, u64>,
+    /// A copy of the story, for a look at a seed that still runs.
+    file: File,
 }
 
 impl Record {
+    pub fn new(sandbox: &Sandbox) -> Record {
+        Record {
+            story: Vec::new(),
+            tally: BTreeMap::new(),
+            file: File::create(sandbox.directory.join("story")).unwrap(),
+        }
+    }
+
     /// Each line has the time of day in UTC, as the nodes' logs do.
     pub fn tell(&mut self, line: &str) {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
@@ -41,6 +54,7 @@ impl Record {
             seconds / 60 % 60,
             seconds % 60
         ));
+        writeln!(self.file, "{}", self.story.last().unwrap()).unwrap();
     }
 }
 
@@ -49,6 +63,8 @@ pub struct Drill<'a> {
     pub sandbox: &'a Sandbox,
     pub record: &'a mut Record,
     pub cluster: Cluster,
+    /// `None` in the story of a small cluster.
+    pub fleet: Option<Fleet>,
     pub store: Store,
     /// Whether the clusters of this seed run seal rounds.
     pub is_sealed: bool,
@@ -73,7 +89,45 @@ pub struct Drill<'a> {
     pub archive: Option<Archive>,
 }
 
-impl Drill<'_> {
+impl<'a> Drill<'a> {
+    pub fn start_cluster(
+        dice: Dice,
+        sandbox: &'a Sandbox,
+        record: &'a mut Record,
+        layout: &Layout,
+        is_sealed: bool,
+    ) -> Outcome<Self> {
+        record.tell(&format!("a cluster of {layout}, {} seal rounds", if is_sealed { "with" } else { "without" }));
+        Ok(Drill {
+            dice,
+            sandbox,
+            record,
+            cluster: Cluster::start(sandbox, 0, layout, is_sealed)?,
+            fleet: None,
+            store: Store::new(sandbox.directory.join("store")),
+            is_sealed,
+            coordinator: 0,
+            serial: 0,
+            keyspace: None,
+            snapshots: Vec::new(),
+            backups: Vec::new(),
+            history: BTreeSet::new(),
+            is_even: true,
+            is_over: false,
+            consumers: Vec::new(),
+            archive: None,
+        })
+    }
+
+    /// Kills all nodes, and starts an empty cluster with up to `size` nodes in its first data centre.
+    pub fn lose_cluster(&mut self, size: usize) -> Outcome {
+        let layout = self.fleet.as_ref().map_or(Layout::one_rack(size), |fleet| fleet.layout.successor(size));
+        self.tell(format!("the cluster is lost, and a new one of {layout} starts"));
+        self.cluster.nodes.clear();
+        self.cluster = Cluster::start(self.sandbox, self.cluster.number + 1, &layout, self.is_sealed)?;
+        Ok(())
+    }
+
     pub fn tell(&mut self, line: impl Into<String>) {
         self.record.tell(&line.into());
     }
@@ -101,7 +155,22 @@ impl Drill<'_> {
 
     /// Whether the keyspace exists, and takes writes and changes of its schema.
     pub fn serves(&self) -> bool {
-        self.keyspace.as_ref().is_some_and(|keyspace| self.cluster.has_quorum(keyspace.replication_factor))
+        self.keyspace.is_some() && self.could_serve()
+    }
+
+    /// Whether the keyspace would serve if it existed.
+    pub fn could_serve(&self) -> bool {
+        self.cluster.ring().serves(self.replication(), &self.cluster.down())
+    }
+
+    /// The keyspace's replication, or the one with which it would be created during an outage.
+    pub fn replication(&self) -> Replication {
+        let planned = self.fleet.as_ref().map_or(Replication::Simple(3), |fleet| fleet.replication);
+        self.keyspace.as_ref().map_or(planned, |keyspace| keyspace.replication)
+    }
+
+    pub fn is_never_whole(&self) -> bool {
+        self.fleet.as_ref().is_some_and(|fleet| fleet.is_never_whole)
     }
 
     pub fn has_tables(&self) -> bool {

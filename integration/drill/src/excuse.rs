@@ -1,9 +1,9 @@
-//! The time for which a lost log, or a lower replication factor, counts against a feed (`docs/changes.md`, "Gaps").
+//! The time for which the lost log of a node that stays a member counts against a feed (`docs/changes.md`, "Gaps").
 //!
 //! That time ends once the feed has read 65 seconds beyond the moment at which it noticed the loss. Times are in microseconds.
 
 const COUNTS_FOR: i64 = 65_000_000;
-/// The time after which a feed that reads has heard of a new ring, or from a node that has returned.
+/// The time after which a feed that reads has heard from a node that has returned.
 const NOTICED_WITHIN: i64 = 10_000_000;
 
 #[derive(Clone, Copy, Default, PartialEq)]

@@ -13,8 +13,10 @@ mod draw;
 mod drill;
 mod excuse;
 mod failure;
+mod logs;
 mod model;
 mod mutants;
+mod rack_outage;
 mod story;
 mod views;
 mod world;
@@ -53,6 +55,12 @@ struct Arguments {
     /// Plant this mistake in a debug build, and succeed only if a seed finds it; without seeds, its stored one runs
     #[arg(long, value_name = "NAME", value_parser = PossibleValuesParser::new(MUTANTS.map(|(name, _)| name)))]
     mutant: Option<String>,
+    /// Play the fixed story of twelve nodes that lose a rack, and print it
+    #[arg(long, conflicts_with = "mutant")]
+    rack_outage: bool,
+    /// The most members of a drawn cluster; fewer give other and cheaper stories
+    #[arg(long, value_name = "N", default_value_t = 9, value_parser = clap::value_parser!(u8).range(4..=9), conflicts_with = "rack_outage")]
+    nodes_max: u8,
     /// Print the stories of passing seeds too
     #[arg(long)]
     stories: bool,
@@ -74,7 +82,7 @@ fn main() -> ExitCode {
         eprintln!("{} does not exist", arguments.kula.display());
         return ExitCode::from(2);
     };
-    let subject = Subject { binary, mutant: arguments.mutant.clone() };
+    let subject = Subject { binary, mutant: arguments.mutant.clone(), nodes_max: arguments.nodes_max.into() };
     let known = MUTANTS.iter().find(|(name, _)| Some(*name) == subject.mutant.as_deref()).map(|(_, seed)| *seed);
     let (given, cores) =
         (arguments.seed.or(arguments.first), std::thread::available_parallelism().map_or(1, usize::from));
@@ -88,7 +96,7 @@ fn main() -> ExitCode {
     let progress = Mutex::new(progress);
     std::thread::scope(|scope| {
         for _ in 0..jobs {
-            scope.spawn(|| work(&subject, &progress, arguments.stories));
+            scope.spawn(|| work(&subject, &progress, &arguments));
         }
     });
     let Progress { tally, passed, failed, is_mutant_found, .. } = progress.into_inner().unwrap();
@@ -103,15 +111,17 @@ fn main() -> ExitCode {
     if is_good { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 
-fn work(subject: &Subject, progress: &Mutex<Progress>, tells_all: bool) {
+fn work(subject: &Subject, progress: &Mutex<Progress>, arguments: &Arguments) {
+    let story: story::Story = if arguments.rack_outage { rack_outage::act } else { story::act };
     let next = || Some(progress.lock().unwrap()).filter(|it| !it.is_mutant_found)?.seeds.next();
     while let Some(seed) = next() {
-        let (sandbox, mut record) = (Sandbox::new(subject, seed), Record::default());
-        let outcome = catch_unwind(AssertUnwindSafe(|| story::play(seed, &sandbox, &mut record)));
+        let sandbox = Sandbox::new(subject, seed);
+        let mut record = Record::new(&sandbox);
+        let outcome = catch_unwind(AssertUnwindSafe(|| story::play(story, seed, &sandbox, &mut record)));
         let outcome = outcome.unwrap_or_else(|_| stuck("the drill itself panicked"));
         let mut progress = progress.lock().unwrap();
         record.tally.iter().for_each(|(what, count)| *progress.tally.entry(what).or_default() += count);
-        if outcome.is_err() || tells_all {
+        if outcome.is_err() || arguments.stories || arguments.rack_outage {
             println!("seed {seed}:");
             (1..).zip(&record.story).for_each(|(number, line)| println!("  {number:>3} {line}"));
         }
@@ -122,9 +132,13 @@ fn work(subject: &Subject, progress: &Mutex<Progress>, tells_all: bool) {
         };
         progress.failed.push((seed, failure.to_string()));
         progress.is_mutant_found |= subject.mutant.is_some() && matches!(failure, Failure::Wrong(_));
-        let mutant = subject.mutant.as_ref().map(|name| format!(" --mutant {name}")).unwrap_or_default();
+        let flag = match &subject.mutant {
+            Some(name) => format!("--mutant {name}"),
+            None if arguments.rack_outage => "--rack-outage".into(),
+            None => format!("--nodes-max {}", subject.nodes_max),
+        };
         println!("seed {seed} {failure}");
         println!("  logs, data and the commands' output: {}", sandbox.directory.display());
-        println!("  to repeat: cargo run -p kula-drill -- --kula {} --seed {seed}{mutant}\n", subject.binary.display());
+        println!("  to repeat: cargo run -p kula-drill -- --kula {} --seed {seed} {flag}\n", subject.binary.display());
     }
 }

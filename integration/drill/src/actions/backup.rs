@@ -26,7 +26,7 @@ pub const VERIFY: Action =
 
 pub fn create(drill: &mut Drill, flags: &str) -> Outcome {
     let (names, objects) = (drill.store.backups(), drill.store.objects("data/"));
-    let mut copies = Copies { lost: drill.cluster.down(), ..Copies::whole(drill.cluster.names(), drill.is_even) };
+    let mut copies = Copies { lost: drill.cluster.down(), ..Copies::whole(drill.cluster.ring(), drill.is_even) };
     let is_short = copies.coverage_of_all(drill.keyspace.as_ref()).is_short;
     let line = format!("backup create --to STORE {PATIENCE} --output json {flags}");
     let job = interrupt::run(drill, &line, if is_short == Known::No { 10 } else { 0 })?;
@@ -42,6 +42,7 @@ pub fn create(drill: &mut Drill, flags: &str) -> Outcome {
     drill.tell(format!("the backup is {name}"));
     drill.count("backups");
     drill.count_if(!drill.cluster.is_whole(), "backups with a node down");
+    drill.count_if(ended.is(0) && drill.cluster.down().len() > 1, "backups that were complete with several nodes down");
     let new = &drill.store.backups() - &names;
     let own = drill.cluster.number;
     let is_first = new.len() == 1 && drill.backups.iter().all(|it| it.cluster != own);
@@ -54,7 +55,7 @@ pub fn create(drill: &mut Drill, flags: &str) -> Outcome {
     let own_objects = if new.len() == 1 { &drill.store.objects("data/") - &objects } else { BTreeSet::new() };
     for made in new {
         // The job of a killed command has the same rows, but may have ended anywhere.
-        let doubtful = if made == name { BTreeSet::new() } else { copies.members.clone() };
+        let doubtful = if made == name { BTreeSet::new() } else { copies.ring.names() };
         drill.history.insert(made.clone());
         drill.backups.push(Backup {
             name: made,
@@ -109,9 +110,14 @@ pub fn choice(drill: &mut Drill, index: usize) -> String {
 pub fn copies(drill: &Drill, backup: &Backup) -> Copies {
     let mut copies = backup.copies.clone();
     copies.damaged_objects = backup.suspects.iter().filter(|object| drill.store.is_harmed(object)).count();
-    // A part is named by its node's id, and only the number of the lost nodes matters.
-    let parts = drill.store.harmed(&format!("parts/{}.", backup.name)).len();
-    copies.lost.extend(backup.copies.members.difference(&backup.copies.lost).take(parts).cloned());
+    copies.lacks_manifest = drill.store.is_harmed(&format!("backups/{}", backup.name));
+    let harmed = backup
+        .copies
+        .ring
+        .members
+        .iter()
+        .filter(|it| drill.store.is_harmed(&format!("parts/{}.{}", backup.name, it.id)));
+    copies.lost.extend(harmed.map(|member| member.name.clone()));
     copies
 }
 

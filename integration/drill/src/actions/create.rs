@@ -7,6 +7,7 @@ use crate::{
     failure::Outcome,
     model::{
         keyspace::{Keyspace, Table},
+        ring::Replication,
         schema::{Definition, KEYSPACE},
         value::UserType,
     },
@@ -16,7 +17,7 @@ const TABLES_MAX: usize = 3;
 
 pub const CREATE: Action = Action {
     weight: |drill| match drill.table_names().count() {
-        _ if !can_create(drill) => 0,
+        _ if !drill.could_serve() => 0,
         0 => 30,
         tables => when(tables < TABLES_MAX, 3),
     },
@@ -29,10 +30,6 @@ pub const CREATE: Action = Action {
     },
     is_optional: false,
 };
-
-fn can_create(drill: &Drill) -> bool {
-    drill.serves() || (drill.keyspace.is_none() && drill.cluster.has_quorum(3))
-}
 
 /// Creates a table of a new name with rows, and some user types first.
 pub fn table(drill: &mut Drill) -> Outcome {
@@ -94,12 +91,16 @@ pub fn index(drill: &mut Drill, table: &str, column: &str) -> Outcome {
     crate::views::create(drill, &format!("view_{name}"), table, column, using.is_empty())
 }
 
-fn keyspace(drill: &mut Drill) -> Outcome {
+pub fn keyspace(drill: &mut Drill) -> Outcome {
     if drill.keyspace.is_none() {
-        let factor = if drill.cluster.is_whole() { drill.dice.pick(&[1, 2, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3]) } else { 3 };
-        let replication = format!("{{'class': 'SimpleStrategy', 'replication_factor': {factor}}}");
-        drill.execute(&format!("CREATE KEYSPACE {KEYSPACE} WITH replication = {replication}"))?;
-        drill.keyspace = Some(Keyspace::new(factor));
+        let replication = if drill.fleet.is_none() && drill.cluster.is_whole() {
+            Replication::Simple(drill.dice.pick(&[1, 2, 3, 3, 3, 3, 3, 3, 3, 3, 3, 3]))
+        } else {
+            drill.replication()
+        };
+        drill.execute(&format!("CREATE KEYSPACE {KEYSPACE} WITH replication = {}", replication.cql()))?;
+        drill.keyspace = Some(Keyspace::new(replication));
+        drill.cluster.check_replicas(replication)?;
     }
     Ok(())
 }

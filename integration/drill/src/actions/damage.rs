@@ -81,8 +81,9 @@ fn remove_snapshot(drill: &mut Drill, index: usize) -> Outcome {
     }
     put_in_doubt(drill, &id, None);
     // A node that learnt of the drop late may keep it under another id, which the default could then choose.
-    let unclear =
-        Vec::from_iter(drill.snapshots.iter().filter(|it| it.id == id && it.late.is_some()).map(|it| it.name.clone()));
+    let unclear = Vec::from_iter(
+        drill.snapshots.iter().filter(|it| it.id == id && !it.late.is_empty()).map(|it| it.name.clone()),
+    );
     drill.snapshots.retain(|snapshot| snapshot.id != id && !unclear.contains(&snapshot.name));
     drill.check_definitions()
 }
@@ -90,11 +91,12 @@ fn remove_snapshot(drill: &mut Drill, index: usize) -> Outcome {
 /// Notes that the folder `id` may be damaged on one node, or on all. A node that learnt of several drops at once keeps
 /// them in one folder.
 fn put_in_doubt(drill: &mut Drill, id: &str, node: Option<&String>) {
-    let late = drill.snapshots.iter().find(|snapshot| snapshot.id == id).and_then(|snapshot| snapshot.late.clone());
-    let late = late.filter(|late| node.is_none_or(|node| node == late));
+    let late = drill.snapshots.iter().find(|snapshot| snapshot.id == id).map(|snapshot| snapshot.late.clone());
+    let mut late = late.unwrap_or_default();
+    late.retain(|late| node.is_none_or(|node| node == late));
     for snapshot in &mut drill.snapshots {
         snapshot.copies.doubtful.extend(node.filter(|_| snapshot.id == id).cloned());
-        snapshot.copies.doubtful.extend(late.clone().filter(|_| snapshot.late == late));
+        snapshot.copies.doubtful.extend(&late & &snapshot.late);
     }
 }
 

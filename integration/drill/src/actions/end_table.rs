@@ -7,6 +7,7 @@ use crate::{
     failure::{Failure, Outcome},
     model::{
         keyspace::Table,
+        ring::Replication,
         schema::KEYSPACE,
         sources::{Copies, Snapshot},
     },
@@ -64,8 +65,8 @@ pub fn end(drill: &mut Drill, name: &str, is_truncate: bool, is_raced: bool) -> 
     }
     drill.note_passage(name, Passage::End(&old));
     drill.count(if is_truncate { "truncates" } else { "drops" });
-    let replication_factor = drill.keyspace_mut().replication_factor;
-    keep(drill, &earlier, BTreeMap::from([(name.to_owned(), old)]), replication_factor)?;
+    let replication = drill.keyspace_mut().replication;
+    keep(drill, &earlier, BTreeMap::from([(name.to_owned(), old)]), replication)?;
     drill.snapshots.last_mut().unwrap().copies.is_even &= !is_raced;
     Ok(())
 }
@@ -75,7 +76,7 @@ fn drop_keyspace(drill: &mut Drill) -> Outcome {
     drill.execute(&format!("DROP KEYSPACE {KEYSPACE}"))?;
     drill.count("drops of the keyspace");
     let keyspace = drill.keyspace.take().unwrap();
-    keep(drill, &earlier, keyspace.tables.clone(), keyspace.replication_factor)?;
+    keep(drill, &earlier, keyspace.tables.clone(), keyspace.replication)?;
     if drill.dice.percent(50) {
         keyspace.tables.into_iter().try_for_each(|(name, table)| create::again(drill, &name, table.definition))?;
     }
@@ -83,14 +84,18 @@ fn drop_keyspace(drill: &mut Drill) -> Outcome {
 }
 
 /// Enters the snapshot that has appeared since `earlier` into the model. It need not be finished yet.
-fn keep(drill: &mut Drill, earlier: &BTreeSet<String>, tables: BTreeMap<String, Table>, factor: usize) -> Outcome {
+fn keep(
+    drill: &mut Drill,
+    earlier: &BTreeSet<String>,
+    tables: BTreeMap<String, Table>,
+    replication: Replication,
+) -> Outcome {
     let is_new = |id: &String| !earlier.contains(id);
     let id = wait_for("a snapshot", || snapshot_ids(drill)?.into_iter().find(is_new).ok_or("none is new".into()))?;
     for (name, table) in tables {
-        let copies =
-            Copies { doubtful: table.missed_by.clone(), ..Copies::whole(drill.cluster.names(), drill.is_even) };
-        let late = drill.cluster.down().pop_first();
-        drill.snapshots.push(Snapshot { id: id.clone(), name, table, replication_factor: factor, copies, late });
+        let copies = Copies { doubtful: table.missed_by.clone(), ..Copies::whole(drill.cluster.ring(), drill.is_even) };
+        let late = drill.cluster.down();
+        drill.snapshots.push(Snapshot { id: id.clone(), name, table, replication, copies, late });
     }
     Ok(())
 }

@@ -10,7 +10,8 @@ const DROPS: usize = 64;
 
 /// Starts an era before every third step of every fourth seed. No dice are thrown, so each seed keeps its story.
 pub fn take_turn(drill: &mut Drill, seed: u64, step: u64) -> Outcome {
-    if seed % 4 != 3 || !step.is_multiple_of(3) {
+    // Each change of the schema costs every node, so a fleet has one era.
+    if seed % 4 != 3 || (drill.fleet.is_some() && step != 3) || !step.is_multiple_of(3) {
         return Ok(());
     }
     drill.tell(format!("{DROPS} types are created and dropped"));

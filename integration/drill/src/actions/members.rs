@@ -1,76 +1,94 @@
-//! Nodes join, leave, or are removed after their death. A node that goes takes its snapshots along.
+//! Nodes join, leave, or are removed or replaced after their death. A node that goes takes its snapshots along.
 
-use super::{Action, restore_table, when};
+use super::{Action, outage, restore_table, transfer::Transfer, when};
 use crate::{
     drill::Drill,
-    failure::{Failure, Outcome},
-    world::{items, require, wait_for},
+    failure::Outcome,
+    model::ring::{Place, has_majority},
+    world::node::Node,
 };
+use std::time::Duration;
 
-const NODES_MAX: usize = 4;
+const SMALL_NODES_MAX: usize = 4;
 
 pub const CHANGE_MEMBERS: Action = Action {
-    weight: |drill| when(drill.serves() && drill.cluster.has_spare_address(), 2),
-    run: |drill| match drill.cluster.nodes.iter().position(|node| !node.is_up()) {
-        Some(dead) => depart(drill, dead, "remove"),
-        None if drill.dice.between(1, NODES_MAX - 1) >= drill.cluster.nodes.len() => join(drill),
-        None => {
-            let index = drill.dice.below(drill.cluster.nodes.len());
-            depart(drill, index, "leave")
-        }
+    weight: |drill| {
+        when(drill.serves() && drill.cluster.has_spare_addresses(), if drill.fleet.is_some() { 20 } else { 2 })
     },
+    run: |drill| if drill.fleet.is_some() { change_fleet(drill) } else { change_small(drill) },
     is_optional: true,
 };
 
-fn join(drill: &mut Drill) -> Outcome {
-    drill.coordinator %= drill.cluster.nodes.len();
-    drill.cluster.spawn_newcomer(drill.sandbox);
-    // The newcomer serves nothing before the plan's end.
-    let mut newcomer = drill.cluster.nodes.pop().unwrap();
-    wait_for("the newcomer", || {
-        let plan = drill.node().get("/v1/plan")?;
-        require(items(&plan["waiting"]).any(|name| *name == newcomer.name), &plan)
-    })?;
-    commit(drill, &format!("join {}", newcomer.name))?;
-    if drill.dice.percent(40) && !drill.snapshots.is_empty() {
-        let index = restore_table::any_snapshot(drill);
-        restore_table::beside_transfer(drill, index)?;
+fn change_small(drill: &mut Drill) -> Outcome {
+    let (mut transfer, size) = (Transfer::default(), drill.cluster.nodes.len());
+    match drill.cluster.down().first() {
+        Some(dead) => transfer.depart(drill, dead)?,
+        None if drill.dice.between(1, SMALL_NODES_MAX - 1) >= size => {
+            drill.coordinator %= size;
+            transfer.join(drill, Place::default())?;
+            if drill.dice.percent(40) && !drill.snapshots.is_empty() {
+                let index = restore_table::any_snapshot(drill);
+                restore_table::beside_transfer(drill, index)?;
+            }
+        }
+        None => {
+            let name = drill.cluster.nodes[drill.dice.below(size)].name.clone();
+            transfer.depart(drill, &name)?;
+        }
     }
-    wait_moved(drill)?;
-    newcomer.wait_ready()?;
-    drill.cluster.nodes.push(newcomer);
-    settle(drill)
+    transfer.finish(drill)
 }
 
-fn depart(drill: &mut Drill, index: usize, change: &str) -> Outcome {
-    let node = drill.cluster.nodes.remove(index);
-    commit(drill, &format!("{change} {}", node.name))?;
-    wait_moved(drill)?;
-    drill.snapshots.iter_mut().for_each(|snapshot| _ = snapshot.copies.lost.insert(node.name.clone()));
-    drill.keyspace_mut().tables.values_mut().for_each(|table| table.end_outage());
-    drill.note_departure(change == "leave");
-    drop(node);
-    settle(drill)
+fn change_fleet(drill: &mut Drill) -> Outcome {
+    let (mut transfer, nodes) = (Transfer::default(), &drill.cluster.nodes);
+    let names = |is_wanted: &dyn Fn(&Node) -> bool| {
+        Vec::from_iter(nodes.iter().filter(|it| is_wanted(it)).map(|it| it.name.clone()))
+    };
+    let replaceable = names(&|node| !node.is_up() && transfer.can_lose(drill, &node.name));
+    let spare = names(&|node| is_spare(drill, node) && (node.is_up() || replaceable.contains(&node.name)));
+    let weights = [
+        when(!replaceable.is_empty(), 3),
+        when(!spare.is_empty(), 3),
+        when(nodes.len() < drill.sandbox.nodes_max(), 4),
+    ];
+    if weights == [0; 3] {
+        return Ok(());
+    }
+    let place = nodes[drill.dice.below(nodes.len())].place;
+    match (drill.dice.weighted(&weights), drill.dice.any(replaceable), drill.dice.any(spare)) {
+        (0, Some(dead), _) => transfer.replace(drill, &dead).map(drop)?,
+        (1, _, Some(name)) => transfer.depart(drill, &name)?,
+        _ => transfer.join(drill, place)?,
+    }
+    if drill.dice.percent(50) && transfer.awaited.is_empty() {
+        lose_another(drill, &mut transfer)?;
+    }
+    while let Some(name) = transfer.awaited.first().cloned() {
+        if drill.dice.percent(60) && transfer.can_lose(drill, &name) {
+            transfer.replace(drill, &name)?;
+        } else {
+            transfer.bring_back(drill, &name)?;
+        }
+    }
+    transfer.finish(drill)
 }
 
-fn commit(drill: &mut Drill, change: &str) -> Outcome {
-    drill.succeed(&format!("plan {change}"))?;
-    let version = drill.node().get("/v1/plan").map_err(Failure::Stuck)?["version"].clone();
-    drill.succeed(&format!("plan commit --version {version} --yes")).map(drop)
+/// Whether three nodes stay in the node's data centre, and a majority of all that stay is up.
+fn is_spare(drill: &Drill, node: &Node) -> bool {
+    let mut staying = drill.cluster.names();
+    staying.remove(&node.name);
+    drill.cluster.ring().names_in(|place| place.dc == node.place.dc).len() > 3
+        && has_majority(&staying, &drill.cluster.down())
 }
 
-fn wait_moved(drill: &Drill) -> Outcome {
-    drill.cluster.up().try_for_each(|node| {
-        wait_for("the data to move", || {
-            let plan = node.get("/v1/plan")?;
-            require(plan["transfer"].is_null() && items(&plan["changes"]).next().is_none(), &plan)
-        })
-    })
-}
-
-fn settle(drill: &mut Drill) -> Outcome {
-    drill.cluster.wait_agreed()?;
-    drill.cluster.wait_complete()?;
-    drill.count("changes of members");
-    drill.table_names().try_for_each(|name| drill.reader(&name).scan())
+/// A node dies while data moves, and is replaced.
+fn lose_another(drill: &mut Drill, transfer: &mut Transfer) -> Outcome {
+    // The transfer may end first, and a leaving node then votes no more.
+    let keeps_majority = drill.cluster.up().count() - 1 > drill.cluster.nodes.len() / 2;
+    let up = drill.cluster.up().map(|node| node.name.clone());
+    let candidates = Vec::from_iter(up.filter(|name| keeps_majority && transfer.can_lose(drill, name)));
+    let Some(victim) = drill.dice.any(candidates) else { return Ok(()) };
+    std::thread::sleep(Duration::from_millis(drill.dice.pick(&[0, 300, 600, 800, 1_000])));
+    outage::kill_in_transfer(drill, &victim)?;
+    transfer.replace(drill, &victim).map(drop)
 }

@@ -4,18 +4,19 @@
 
 mod alter;
 pub mod backup;
-mod create;
+pub mod create;
 mod damage;
 mod end_table;
 pub mod forget;
 mod interrupt;
 mod maintain;
 mod members;
-mod outage;
+pub mod outage;
 pub mod prune;
 mod race;
 mod restore_cluster;
 pub mod restore_table;
+pub mod transfer;
 pub mod write;
 
 use crate::{drill::Drill, failure::Outcome};
@@ -59,6 +60,9 @@ fn when(is_possible: bool, weight: usize) -> usize {
 
 /// The start of every story: two tables with rows.
 pub fn open(drill: &mut Drill) -> Outcome {
+    if drill.is_never_whole() && drill.dice.percent(50) {
+        outage::keep_going(drill)?;
+    }
     create::table(drill)?;
     create::table(drill)
 }
@@ -66,7 +70,7 @@ pub fn open(drill: &mut Drill) -> Outcome {
 /// The end of every story: all nodes are back, and all rows are right.
 pub fn close(drill: &mut Drill) -> Outcome {
     if !drill.cluster.is_whole() {
-        outage::bring_back(drill)?;
+        outage::bring_back(drill, &drill.cluster.down())?;
     }
     drill.cluster.wait_complete()?;
     drill.check_all()

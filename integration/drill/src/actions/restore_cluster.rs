@@ -4,8 +4,8 @@ use super::{Action, backup, damage, interrupt, prune, when, write};
 use crate::{
     drill::Drill,
     failure::{Outcome, wrong},
-    model::{Known, sources::Backup},
-    world::cluster::Cluster,
+    model::{Known, ring::Names, sources::Backup},
+    world::definitions::Definitions,
 };
 
 const CLUSTERS_MAX: usize = 3;
@@ -22,9 +22,8 @@ fn has_rows(backup: &Backup) -> bool {
 
 fn lose_and_restore(drill: &mut Drill) -> Outcome {
     let (number, size) = (drill.cluster.number + 1, drill.dice.pick(&[1, 1, 2, 2, 3, 3, 3, 4]));
-    drill.tell(format!("the cluster is lost, and a new one of {size} starts"));
-    drill.cluster.nodes.clear();
-    drill.cluster = Cluster::start(drill.sandbox, number, size, drill.is_sealed)?;
+    // A fleet's successor must serve with a node down.
+    drill.lose_cluster(if drill.fleet.is_some() { size + 2 } else { size })?;
     (drill.keyspace, drill.is_even) = (None, true);
     drill.snapshots.clear();
     drill.history.clear();
@@ -91,7 +90,18 @@ fn restore(drill: &mut Drill, index: usize, accepts_loss: bool) -> Outcome<bool>
     let job = interrupt::run(drill, &line, if is_sure { 20 } else { 0 })?;
     let ended = &job.ended;
     let is_short = ended.is(3) && !is_sure;
-    if (is_short && !accepts_loss) || (ended.is(1) && coverage.may_be_gone) {
+    // A sloppy keyspace that is short does not keep a strict one from its restore.
+    let with_tables = chosen.keyspace.as_ref().filter(|it| !it.tables.is_empty());
+    let needs_flag =
+        with_tables.map_or(Known::Yes, |it| backup::copies(drill, &chosen).coverage(it.replication).is_short);
+    let is_refused = is_short
+        && !accepts_loss
+        && match needs_flag {
+            Known::No => false,
+            Known::Perhaps => !Definitions::read(drill.node())?.has_keyspace,
+            Known::Yes => true,
+        };
+    if is_refused || (ended.is(1) && coverage.may_be_gone) {
         drill.count("cluster restores refused");
         return drill.check_definitions().map(|()| false);
     }
@@ -106,12 +116,12 @@ fn restore(drill: &mut Drill, index: usize, accepts_loss: bool) -> Outcome<bool>
         return wrong(format!("the restore has chosen among clusters in silence: {ended}"));
     }
     drill.count_if(backup::damage(drill, &chosen) != Known::No, "cluster restores from a damaged backup");
-    drill.count_if(chosen.copies.members.len() != drill.cluster.nodes.len(), "cluster restores into another size");
+    drill.count_if(chosen.copies.ring.members.len() != drill.cluster.nodes.len(), "cluster restores into another size");
     drill.count_if(is_short, "cluster restores with --accept-loss and short ranges");
     take_over(drill, chosen);
     drill.check_definitions()?;
     drill.is_over = is_short;
-    if is_short && !coverage.has_all_rows {
+    if is_short && accepts_loss && !coverage.has_all_rows {
         return drill.table_names().try_for_each(|name| drill.reader(&name).nothing_invented()).map(|()| true);
     }
     drill.table_names().try_for_each(|name| drill.check_each_replica(&name))?;
@@ -125,6 +135,6 @@ fn take_over(drill: &mut Drill, backup: Backup) {
     for table in drill.keyspace.iter_mut().flat_map(|keyspace| keyspace.tables.values_mut()) {
         // No page says whether the record of earlier restores is a part of a backup.
         table.taken.values_mut().for_each(|forbids| *forbids = Known::Perhaps.min(*forbids));
-        table.end_outage();
+        table.narrow_outage(&Names::new());
     }
 }

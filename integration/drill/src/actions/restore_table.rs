@@ -13,6 +13,7 @@ use crate::{
         Known,
         fit::{self, Obstacle},
         keyspace::{Keyspace, SourceId, Table},
+        ring::Replication,
         schema::{Definition, KEYSPACE},
         sources::Coverage,
         value::UserType,
@@ -46,7 +47,7 @@ struct Source {
     id: SourceId,
     name: String,
     table: Table,
-    replication_factor: usize,
+    replication: Replication,
     coverage: Coverage,
     /// Whether some of its copies are damaged or gone.
     has_losses: bool,
@@ -81,7 +82,7 @@ fn snapshot_source(drill: &mut Drill, index: usize) -> Source {
     let mut copies = snapshot.copies;
     let has_losses = !copies.lost.is_empty() || !copies.doubtful.is_empty();
     copies.lost.extend(drill.cluster.down());
-    let coverage = copies.coverage(snapshot.replication_factor);
+    let coverage = copies.coverage(snapshot.replication);
     // The default is the latest snapshot with data.
     let mut later = drill.snapshots[index + 1..].iter().filter(|it| it.name == snapshot.name);
     let is_default = later.all(|it| it.table.log.has_data() == Known::No)
@@ -94,7 +95,7 @@ fn snapshot_source(drill: &mut Drill, index: usize) -> Source {
         id: SourceId { generation: snapshot.table.generation, backup: None },
         name: snapshot.name,
         table: snapshot.table,
-        replication_factor: snapshot.replication_factor,
+        replication: snapshot.replication,
         coverage,
         has_losses,
     }
@@ -118,8 +119,8 @@ pub fn from_backup(drill: &mut Drill, is_wanted: impl Fn(usize) -> bool) -> Outc
         id: SourceId { generation: keyspace.tables[&name].generation, backup: Some(chosen.name.clone()) },
         table: keyspace.tables[&name].clone(),
         name,
-        replication_factor: keyspace.replication_factor,
-        coverage: copies.coverage(keyspace.replication_factor),
+        replication: keyspace.replication,
+        coverage: copies.coverage(keyspace.replication),
         has_losses: backup::damage(drill, &chosen) != Known::No,
     };
     // A backup's own table takes it only when it is empty.
@@ -162,10 +163,11 @@ fn is_union_unknown(drill: &Drill, source: &Source, target: &Table) -> bool {
 
 /// The strongest reason for a refusal.
 fn obstacle(drill: &Drill, source: &Source, request: &Request) -> Obstacle {
-    let factor = drill.keyspace.as_ref().map_or(source.replication_factor, |it| it.replication_factor);
+    let replication = drill.keyspace.as_ref().map_or(source.replication, |it| it.replication);
+    let has_quorums = drill.cluster.ring().replicas(replication).have_quorums(&drill.cluster.down());
     let is_short = if request.accepts_loss { Known::No } else { source.coverage.is_short };
     let mut all = vec![
-        Obstacle { holds: (!drill.cluster.has_quorum(factor)).into(), why: "a range has no quorum up" },
+        Obstacle { holds: (!has_quorums).into(), why: "a range has no quorum up" },
         Obstacle { holds: is_short, why: "too few copies remain" },
         Obstacle { holds: Known::of(source.coverage.may_be_gone, false), why: "no copy remains" },
         Obstacle { holds: Known::of(request.may_be_busy, false), why: "the members are changing" },
@@ -230,7 +232,7 @@ fn check_unchanged(drill: &Drill, request: &Request) -> Outcome {
 fn judge(drill: &mut Drill, source: &Source, name: &str, is_short: bool) -> Outcome {
     let (is_created, down) = (drill.table(name).is_none(), drill.cluster.down());
     if is_created {
-        adopt(drill, &source.table, source.replication_factor, name)?;
+        adopt(drill, &source.table, source.replication, name)?;
     }
     drill.is_even &= down.is_empty();
     let table = drill.table_mut(name);
@@ -257,6 +259,7 @@ fn judge(drill: &mut Drill, source: &Source, name: &str, is_short: bool) -> Outc
         "table restores from a snapshot"
     });
     drill.count_if(!drill.cluster.is_whole(), "table restores with a node down");
+    drill.count_if(drill.cluster.down().len() > 1, "table restores with several nodes down");
     drill.count_if(!was_empty, "table restores into a table with data");
     drill.count_if(source.has_losses, "table restores from a damaged source");
     drill.count_if(source.table.definition.has_counters(), "table restores of counters");
@@ -276,17 +279,17 @@ pub fn discard(drill: &mut Drill, name: &str) -> Outcome {
 }
 
 /// Drops a table that a restore has created from a definition which the model cannot know.
-pub fn discard_unknown(drill: &mut Drill, replication_factor: usize, name: &str) -> Outcome {
-    enter(drill, replication_factor, name)?;
+pub fn discard_unknown(drill: &mut Drill, replication: Replication, name: &str) -> Outcome {
+    enter(drill, replication, name)?;
     discard(drill, name)
 }
 
 /// Enters a table that a restore has created into the model, as Kula shows it.
-fn enter(drill: &mut Drill, replication_factor: usize, name: &str) -> Outcome<Definition> {
+fn enter(drill: &mut Drill, replication: Replication, name: &str) -> Outcome<Definition> {
     let mut shown = Definitions::read(drill.node())?;
     let Some(mut created) = shown.tables.remove(name) else { return wrong(format!("the table {name} is missing")) };
     let (identity, down) = (drill.next_serial(), drill.cluster.down());
-    let keyspace = drill.keyspace.get_or_insert_with(|| Keyspace::new(replication_factor));
+    let keyspace = drill.keyspace.get_or_insert_with(|| Keyspace::new(replication));
     created.each_user_type(&mut |user| {
         *user = keyspace.types.entry(user.name.clone()).or_insert(UserType { identity, ..user.clone() }).clone();
     });
@@ -295,8 +298,8 @@ fn enter(drill: &mut Drill, replication_factor: usize, name: &str) -> Outcome<De
 }
 
 /// As `enter`, for a table that must be like its source. Its user types are Kula's choice, as long as they fit.
-pub fn adopt(drill: &mut Drill, source: &Table, replication_factor: usize, name: &str) -> Outcome {
-    let created = enter(drill, replication_factor, name)?;
+pub fn adopt(drill: &mut Drill, source: &Table, replication: Replication, name: &str) -> Outcome {
+    let created = enter(drill, replication, name)?;
     let original = &source.definition;
     let indexed =
         |it: &Definition| BTreeMap::from_iter(it.columns.iter().map(|column| (column.name.clone(), column.is_indexed)));

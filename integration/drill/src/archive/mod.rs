@@ -2,7 +2,7 @@
 //!
 //! The followers and restores act between the story's steps, with dice of their own. The story's backups, prunes and harm meet the archive's store.
 
-mod restore;
+pub mod restore;
 
 use crate::{
     actions::{
@@ -12,12 +12,12 @@ use crate::{
     consumer::now,
     dice::Dice,
     drill::Drill,
-    excuse::Excuse,
     failure::{Outcome, wrong},
-    model::keyspace::Keyspace,
-    world::{command::Running, sandbox::Sandbox, wait_for},
+    logs::Logs,
+    model::{keyspace::Keyspace, ring::BUILT_IN},
+    world::{command::Running, sandbox::Sandbox, store::Store, wait_for},
 };
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 /// The first stream of the followers' dice, above those of the consumers.
 const FIRST_DICE: u64 = 1 << 40;
@@ -40,20 +40,18 @@ pub struct Archive {
     /// The cluster's backups, each with a time after it and the chain that was the newest before it.
     bases: BTreeMap<String, (i64, Option<String>)>,
     chain: Option<String>,
-    /// The members at the last look, and the gaps that the running followers had printed by then.
-    members: BTreeSet<String>,
+    /// The gaps that the running followers had printed at the last look.
     gaps: usize,
-    /// The excuse for a gap: a node has departed, and a log is lost only with its node.
-    departure: Excuse,
-    /// The excuse for marks that wait for one absent node: a log was lost, or a table had one replica.
-    needs_all_nodes: Excuse,
-    had_one_copy: bool,
+    /// The logs as they count for marks. For gaps the built-in keyspace counts too, and so does a node that has left,
+    /// because a follower may be killed before it has stored the end of that log.
+    for_marks: Logs,
+    for_gaps: Logs,
 }
 
 /// The facts in the names of a chunk and its volume (`docs/format/archive.md`).
-struct Chunk {
+pub struct Chunk {
     chain: String,
-    complete_until: i64,
+    pub complete_until: i64,
     nothing_after: i64,
 }
 
@@ -74,13 +72,6 @@ impl Drill<'_> {
     pub fn note_moment(&mut self) {
         let moment = (now(), self.keyspace.clone());
         self.archive.iter_mut().for_each(|archive| archive.moments.push(moment.clone()));
-    }
-
-    /// Notes that a node has departed. Its log is lost unless it was up and a follower read it to the end.
-    pub fn note_departure(&mut self, is_up: bool) {
-        if let Some(archive) = self.archive.as_mut().filter(|archive| !is_up || archive.followers.is_empty()) {
-            archive.needs_all_nodes = Excuse::Caused(now());
-        }
     }
 
     fn archive(&mut self) -> &mut Archive {
@@ -120,24 +111,38 @@ pub fn take_turn(drill: &mut Drill, seed: u64, step: u64) -> Outcome {
                 write::burst(drill, &name, 3)?;
             }
             settle(drill)?;
-            restore::table(drill, Some((name, began)))?;
+            restore::table(drill, began, Some(name))?;
         }
-        9 if drill.cluster.is_whole() => {
+        9 => {
             backup::create(drill, "")?;
             look(drill)?;
             settle(drill)?;
             let before = drill.store.objects("chunks/");
             prune::prune(drill)?;
             drill.count_if(!before.is_subset(&drill.store.objects("chunks/")), "archive: prunes that deleted chunks");
-            restore::table(drill, None)?;
+            restore::table(drill, 0, None)?;
         }
         _ => {}
     }
     if drill.dice.percent(10) && drill.serves() {
-        restore::table(drill, None)?;
+        restore::table(drill, 0, None)?;
     }
     drill.note_moment();
     Ok(())
+}
+
+/// Demands that a time of the present outage can be restored while it lasts.
+pub fn restore_outage(drill: &mut Drill) -> Outcome {
+    if drill.archive.as_ref().is_none_or(|archive| archive.cluster != Some(drill.cluster.number)) {
+        return Ok(());
+    }
+    look(drill)?;
+    if !can_advance(drill) {
+        return Ok(());
+    }
+    let began = now();
+    settle(drill)?;
+    restore::table(drill, began, None)
 }
 
 /// The end of a story: some tables, and then the whole cluster, go back to earlier times.
@@ -150,14 +155,16 @@ pub fn close(drill: &mut Drill, seed: u64, step: u64) -> Outcome {
         start_follower(drill);
     }
     settle(drill)?;
-    restore::table(drill, None)?;
+    restore::table(drill, 0, None)?;
     restore::cluster(drill)
 }
 
-/// Turns the archive on in a cluster whose nodes are all up, and makes its first backup.
+/// Turns the archive on, and makes its first backup.
 fn begin(drill: &mut Drill) -> Outcome {
     let started = drill.archive().started;
-    drill.archive = Some(Archive { cluster: Some(drill.cluster.number), started, ..Archive::default() });
+    let [for_marks, for_gaps] = [&drill.cluster; 2].map(Logs::begin);
+    drill.archive =
+        Some(Archive { cluster: Some(drill.cluster.number), started, for_marks, for_gaps, ..Archive::default() });
     drill.succeed("backup archive --all")?;
     start_follower(drill);
     settle(drill)?;
@@ -180,19 +187,21 @@ fn start_follower(drill: &mut Drill) {
 /// Notes what the last step has done, and checks that the followers have gone on.
 fn look(drill: &mut Drill) -> Outcome {
     drill.note_moment();
-    let (members, chunk) = (drill.cluster.names(), newest(drill));
+    let (keyspaces, chunk) = (Vec::from_iter(drill.keyspace.iter().map(|it| it.replication)), newest(&drill.store));
     let own = drill.backups.iter().filter(|backup| backup.cluster == drill.cluster.number);
-    let (names, archive) = (Vec::from_iter(own.map(|backup| backup.name.clone())), drill.archive());
+    let (names, archive) = (Vec::from_iter(own.map(|backup| backup.name.clone())), drill.archive.as_mut().unwrap());
     let before = std::mem::replace(&mut archive.chain, chunk.as_ref().map(|chunk| chunk.chain.clone()));
     names.into_iter().for_each(|name| _ = archive.bases.entry(name).or_insert((now(), before.clone())));
-    if !std::mem::replace(&mut archive.members, members).is_subset(&archive.members) {
-        archive.departure = Excuse::Caused(now());
-    }
+    archive.for_marks.look(&drill.cluster, &keyspaces, !archive.followers.is_empty());
+    archive.for_gaps.look(&drill.cluster, &[&keyspaces[..], &[BUILT_IN]].concat(), false);
     let gaps = archive.followers.iter().map(|follower| follower.printed().matches("GAP").count()).sum();
-    let has_wrong_gap = std::mem::replace(&mut archive.gaps, gaps) < gaps && !archive.departure.holds();
-    if let Some(Chunk { complete_until, .. }) = chunk {
-        archive.departure.take_mark(complete_until, now());
-        archive.needs_all_nodes.take_mark(complete_until, now());
+    let has_gap = std::mem::replace(&mut archive.gaps, gaps) < gaps;
+    let has_wrong_gap = has_gap && !archive.for_gaps.may_have_gap();
+    for logs in [&mut archive.for_marks, &mut archive.for_gaps] {
+        if has_gap {
+            logs.begin_again();
+        }
+        chunk.iter().for_each(|chunk| logs.take_mark(chunk.complete_until));
     }
     for follower in &mut archive.followers {
         if follower.has_ended() || (has_wrong_gap && follower.printed().contains("GAP")) {
@@ -202,16 +211,11 @@ fn look(drill: &mut Drill) -> Outcome {
     Ok(())
 }
 
-/// Whether marks must advance: a follower runs, and no more nodes are away than `docs/guarantees.md` allows.
+/// Whether marks must advance: a follower runs, and the unread logs cannot hide a quorum write.
 fn can_advance(drill: &mut Drill) -> bool {
-    let has_one_copy = drill.keyspace.as_ref().is_some_and(|it| it.replication_factor == 1 && !it.tables.is_empty());
-    // The step that took the last such table away has ended only now.
-    if std::mem::replace(&mut drill.archive().had_one_copy, has_one_copy) || has_one_copy {
-        drill.archive().needs_all_nodes = Excuse::Caused(now());
-    }
     !drill.archive().followers.is_empty()
-        && (drill.cluster.is_whole()
-            || (!drill.archive().needs_all_nodes.holds() && drill.cluster.nodes.len() > 2 && drill.serves()))
+        && drill.archive().for_marks.must_advance()
+        && (drill.cluster.is_whole() || drill.serves())
 }
 
 /// Waits for a mark that has everything so far.
@@ -219,7 +223,7 @@ fn settle(drill: &mut Drill) -> Outcome {
     drill.note_moment();
     let began = now();
     let has_all =
-        || newest(drill).filter(|chunk| chunk.complete_until > began).ok_or_else(|| "no such chunk".to_owned());
+        || newest(&drill.store).filter(|chunk| chunk.complete_until > began).ok_or_else(|| "no such chunk".to_owned());
     let chunk = match wait_for("the archive to have all writes", has_all) {
         Ok(chunk) => chunk,
         Err(failure) => return wrong(format!("{failure}: {}", drill.archive().followers[0].printed())),
@@ -231,8 +235,8 @@ fn settle(drill: &mut Drill) -> Outcome {
     Ok(())
 }
 
-fn newest(drill: &Drill) -> Option<Chunk> {
-    let volumes = drill.store.objects("volumes/");
+pub fn newest(store: &Store) -> Option<Chunk> {
+    let volumes = store.objects("volumes/");
     let chunk = |object: String| {
         let [_, volume, _, until, after] = Vec::from_iter(object.split(['/', '.']))[..] else { return None };
         let chain =
@@ -240,5 +244,5 @@ fn newest(drill: &Drill) -> Option<Chunk> {
         let micros = |millis: &str| millis.parse::<i64>().unwrap() * 1_000;
         Some(Chunk { chain, complete_until: micros(until), nothing_after: micros(after) })
     };
-    drill.store.objects("chunks/").into_iter().filter_map(chunk).max_by_key(|chunk| chunk.nothing_after)
+    store.objects("chunks/").into_iter().filter_map(chunk).max_by_key(|chunk| chunk.nothing_after)
 }

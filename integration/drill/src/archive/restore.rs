@@ -10,7 +10,7 @@ use crate::{
         keyspace::{Keyspace, Table},
         schema::KEYSPACE,
     },
-    world::{cluster::Cluster, command::Ended, items},
+    world::{command::Ended, items},
 };
 use std::time::{Duration, UNIX_EPOCH};
 
@@ -42,9 +42,9 @@ fn target(drill: &mut Drill, from: i64) -> Option<Target> {
     Some(Target { time, since, flag })
 }
 
-fn line(time: i64, target: &Target) -> String {
+pub fn line(time: i64, flag: &str) -> String {
     let time = humantime::format_rfc3339_micros(UNIX_EPOCH + Duration::from_micros(time.unsigned_abs()));
-    format!("backup restore --from STORE {} --time {time} --output json", target.flag)
+    format!("backup restore --from STORE {flag} --time {time} --output json")
 }
 
 /// The states of the model from the last before one time to the first after another.
@@ -65,27 +65,26 @@ fn only_written(states: &[Option<Keyspace>], name: &str) -> Option<(Table, Table
 }
 
 /// The two times of a restore, which must not lie after the one that was asked for.
-fn promise(ended: &Ended, asked: i64) -> Outcome<(i64, i64)> {
+pub fn promise(ended: &Ended, asked: i64) -> Outcome<(i64, i64)> {
     match ["complete_until", "nothing_after"].map(|name| time(&ended.json()[name])) {
         [Some(until), Some(after)] if ended.is(0) && until <= after && after <= asked => Ok((until, after)),
         _ => wrong(format!("the time must be restored, and the command ended with {ended}")),
     }
 }
 
-/// Restores a drawn table to a drawn time, or with `written` that table to a time from there on.
-pub fn table(drill: &mut Drill, written: Option<(String, i64)>) -> Outcome {
+/// Restores a drawn table, or the one that was just `written`, to a drawn time after `from`.
+pub fn table(drill: &mut Drill, from: i64, written: Option<String>) -> Outcome {
     drill.note_moment();
-    let from = written.as_ref().map_or(0, |(_, began)| *began);
     let Some(target) = target(drill, from) else { return Ok(()) };
     let moments = drill.archive().moments.iter().map(|(time, _)| *time + 1);
     let earlier = Vec::from_iter(moments.filter(|time| (target.since.max(from)..target.time).contains(time)));
     let asked = drill.dice.any(earlier).filter(|_| written.is_some() || drill.dice.percent(60)).unwrap_or(target.time);
     let Some(keyspace) = states(drill, asked, asked).remove(0) else { return Ok(()) };
-    let Some(name) = written.map(|(name, _)| name).or(drill.dice.any(keyspace.tables.keys().cloned())) else {
+    let Some(name) = written.or(drill.dice.any(keyspace.tables.keys().cloned())) else {
         return Ok(());
     };
     let new_name = drill.fresh_name("p");
-    let ended = drill.run(&format!("{} --table {KEYSPACE}.{name} --as {new_name}", line(asked, &target)))?;
+    let ended = drill.run(&format!("{} --table {KEYSPACE}.{name} --as {new_name}", line(asked, &target.flag)))?;
     if ended.is(1) && asked != target.time {
         let is_changing = only_written(&states(drill, asked - PAUSE_MAX_MICROS, asked), &name).is_none();
         let is_absent = ended.says("K0765") && (ended.says("has no table") || ended.says("there is no keyspace"));
@@ -106,9 +105,9 @@ pub fn table(drill: &mut Drill, written: Option<(String, i64)>) -> Outcome {
             ));
         }
         drill.count("archive: times within a change of their table, not judged");
-        return restore_table::discard_unknown(drill, keyspace.replication_factor, &new_name);
+        return restore_table::discard_unknown(drill, keyspace.replication, &new_name);
     };
-    restore_table::adopt(drill, &most, keyspace.replication_factor, &new_name)?;
+    restore_table::adopt(drill, &most, keyspace.replication, &new_name)?;
     drill.table_mut(&new_name).log.join(&most.log);
     let is_judged = drill.reader(&new_name).scan_between(&least.log)?;
     drill.count_if(is_judged, "archive: tables restored to a time");
@@ -116,10 +115,11 @@ pub fn table(drill: &mut Drill, written: Option<(String, i64)>) -> Outcome {
     drill.count_if(is_judged && most.definition.has_counters(), "archive: counters restored to a time");
     drill.count_if(is_judged && drill.is_sealed, "archive: tables restored across seal rounds");
     drill.count_if(is_judged && !drill.cluster.is_whole(), "archive: tables restored with a node down");
+    drill.count_if(is_judged && drill.cluster.down().len() > 1, "archive: tables restored with several nodes down");
     let has_ended = drill.table(&name).is_none_or(|table| table.generation != most.generation);
     drill.count_if(is_judged && has_ended, "archive: tables restored from before a truncate or drop");
     let has_moved =
-        drill.archive().members.len() > drill.backups.iter().map(|it| it.copies.members.len()).min().unwrap_or(0);
+        drill.cluster.nodes.len() > drill.backups.iter().map(|it| it.copies.ring.members.len()).min().unwrap_or(0);
     drill.count_if(is_judged && has_moved, "archive: tables restored across changes of members");
     restore_table::discard(drill, &new_name)
 }
@@ -133,13 +133,11 @@ fn is_listed(drill: &mut Drill, asked: i64) -> Outcome<bool> {
 /// Loses the cluster, and fills a new one as of an exact time.
 pub fn cluster(drill: &mut Drill) -> Outcome {
     let Some(target) = target(drill, 0) else { return Ok(()) };
-    let (number, size) = (drill.cluster.number + 1, drill.dice.pick(&[1, 1, 2, 3]));
-    drill.tell(format!("the cluster is lost, and a new one of {size} starts"));
+    let size = drill.dice.pick(&[1, 1, 2, 3]);
     let keyspace = states(drill, target.time, target.time).remove(0);
     (drill.archive, drill.consumers) = (None, Vec::new());
-    drill.cluster.nodes.clear();
-    drill.cluster = Cluster::start(drill.sandbox, number, size, drill.is_sealed)?;
-    promise(&drill.run(&line(target.time, &target))?, target.time)?;
+    drill.lose_cluster(size)?;
+    promise(&drill.run(&line(target.time, &target.flag))?, target.time)?;
     drill.keyspace = keyspace;
     drill.table_names().try_for_each(|name| drill.check_each_replica(&name))?;
     drill.check_all()?;

@@ -12,17 +12,16 @@ pub use history::Passage;
 use crate::{
     dice::Dice,
     drill::Drill,
-    excuse::Excuse,
     failure::{Outcome, wrong},
+    logs::Logs,
     model::{keyspace::Table, schema::KEYSPACE},
     world::{HANG, pause, text},
 };
 use history::History;
 use mirror::Mirror;
 use serde_json::Value;
-use std::{collections::BTreeSet, time::Instant};
-use stream::{Line, Stream};
-pub use stream::{now, time};
+use std::time::Instant;
+pub use stream::{Line, Stream, now, time};
 
 /// Tables that are followed at once. Each feed polls every node, which costs CPU.
 const CONSUMERS_MAX: usize = 2;
@@ -55,15 +54,7 @@ struct Feed {
     /// The identity of the table; `None` while the consumer has yet to begin.
     identity: Option<u64>,
     history: History,
-    /// The members after the last step, and those of them that were down.
-    members: BTreeSet<String>,
-    down: BTreeSet<String>,
-    /// The nodes whose logs may count as lost.
-    lost: BTreeSet<String>,
-    /// The fewest logs that it could do without since `excuse` began, and those that the present replicas allow.
-    tolerance: usize,
-    present_tolerance: usize,
-    excuse: Excuse,
+    logs: Logs,
 }
 
 /// The consumers' turn after a step of the story. After the last step each must catch up.
@@ -110,23 +101,8 @@ impl Drill<'_> {
 
 impl Feed {
     fn follow_members(&mut self, drill: &Drill, was_reading: bool) {
-        let members = drill.cluster.names();
-        let gone = self.members.difference(&members).filter(|node| !was_reading || self.down.contains(*node));
-        let gone = Vec::from_iter(gone.cloned());
-        let replicas = drill.keyspace.as_ref().map_or(1, |it| it.replication_factor).min(members.len());
-        let tolerance = replicas / 2;
-        if !gone.is_empty() || !self.lost.is_disjoint(&self.down) || tolerance != self.present_tolerance {
-            self.excuse = Excuse::Caused(now());
-        }
-        self.lost.extend(gone);
-        (self.tolerance, self.present_tolerance) = (self.tolerance.min(tolerance), tolerance);
-        (self.members, self.down) = (members, drill.cluster.down());
-    }
-
-    fn forget_covered_losses(&mut self, complete_until: i64, arrived: i64) {
-        self.excuse.take_mark(complete_until, arrived);
-        if !self.excuse.holds() && self.lost.is_disjoint(&self.down) {
-            (self.lost, self.tolerance) = (BTreeSet::new(), self.present_tolerance);
+        if self.identity.is_some() && self.cluster == drill.cluster.number {
+            self.logs.look(&drill.cluster, &[drill.replication()], was_reading);
         }
     }
 }
@@ -180,8 +156,8 @@ impl Consumer {
     fn catch_up(&mut self, drill: &mut Drill, dice: &mut Dice) -> Outcome {
         let (began, goal) = (Instant::now(), now());
         loop {
-            let Feed { identity, lost, down, tolerance, .. } = &self.feed;
-            let is_possible = drill.cluster.is_whole() || (drill.serves() && lost.union(down).count() <= *tolerance);
+            let Feed { identity, logs, .. } = &self.feed;
+            let is_possible = drill.cluster.is_whole() || (drill.serves() && logs.must_advance());
             if !is_possible || (identity.is_none() && drill.table(&self.name).is_none()) {
                 return Ok(());
             }
@@ -189,6 +165,7 @@ impl Consumer {
             self.read_to_end(drill, began)?;
             if self.feed.history.complete_until() >= Some(goal) {
                 drill.count("feed: waits until a mirror had all writes");
+                drill.count_if(drill.cluster.down().len() > 1, "feed: mirrors that caught up with several nodes down");
                 return Ok(());
             }
             pause(began);
@@ -213,7 +190,7 @@ impl Consumer {
         }
         let others = drill.cluster.up().filter(|node| node.name != self.node);
         let node = dice.any(others).unwrap_or(drill.node());
-        let stream = Stream::open(node, &self.name, self.cursor.as_deref(), is_once);
+        let stream = Stream::open(&node.url(), &self.name, self.cursor.as_deref(), is_once);
         let is_elsewhere = std::mem::replace(&mut self.node, node.name.clone()) != node.name;
         let verb = if self.cursor.is_some() { "resumes" } else { "begins with a snapshot" };
         self.tell(drill, &format!("{verb} at {}{}", self.node, if is_once { ", to catch up" } else { "" }));
@@ -237,8 +214,8 @@ impl Consumer {
         self.feed = Feed::default();
         let Some(table) = drill.table(&self.name).filter(|_| drill.serves()).cloned() else { return Ok(false) };
         drill.execute(&format!("ALTER TABLE {KEYSPACE}.{} WITH cdc = true", self.name))?;
-        let (cluster, identity, lost) = (drill.cluster.number, Some(table.identity), drill.cluster.down());
-        self.feed = Feed { cluster, identity, lost, tolerance: usize::MAX, ..Feed::default() };
+        let (cluster, identity, logs) = (drill.cluster.number, Some(table.identity), Logs::begin(&drill.cluster));
+        self.feed = Feed { cluster, identity, logs, ..Feed::default() };
         self.feed.follow_members(drill, false);
         self.feed.history.note(Some(&table), Passage::Direct, now());
         Ok(true)
@@ -293,7 +270,7 @@ impl Consumer {
             Ok(is_exact) => is_exact,
             Err(why) => return wrong(format!("the mirror of {name} through {} at {mark}:\n    {why}", self.node)),
         };
-        complete_until.into_iter().for_each(|until| self.feed.forget_covered_losses(until, line.arrived));
+        complete_until.into_iter().for_each(|until| self.feed.logs.take_mark(until));
         self.cursor = Some(text(&mark["cursor"]));
         drill.count("feed: marks checked");
         drill.count_if(is_promise, "feed: marks with a time");
@@ -304,14 +281,14 @@ impl Consumer {
 
     fn take_error(&mut self, drill: &mut Drill, error: &Value) -> Outcome {
         let (is_former, has_successor) = (self.table(drill).is_none(), drill.table(&self.name).is_some());
-        let Feed { lost, tolerance, .. } = &self.feed;
+        let logs = &self.feed.logs;
         match (error["status"].as_u64(), error["code"].as_str()) {
             (Some(429 | 503 | 504), _) => {
                 self.tell(drill, &format!("loses its stream: {}", error["detail"]));
                 drill.count("feed: streams that broke");
                 self.stream = None;
             }
-            (_, Some("K0431")) if lost.len() > *tolerance => self.start_over(drill, "feed: gaps", "has a gap"),
+            (_, Some("K0431")) if logs.may_have_gap() => self.start_over(drill, "feed: gaps", "has a gap"),
             (_, Some("K0138")) if is_former && has_successor => {
                 self.start_over(drill, "feed: cursors of a former table or cluster refused", "has its cursor refused");
             }
@@ -319,7 +296,7 @@ impl Consumer {
                 self.start_over(drill, "feed: resumes that found no table", "finds no table");
             }
             _ => {
-                let facts = format!("may lack the logs of {lost:?}, can do without {tolerance}");
+                let facts = format!("may lack the logs of {:?}", logs.lacking());
                 return wrong(format!("the feed of {} {facts}, and must not end with {error}", self.name));
             }
         }

@@ -1,9 +1,6 @@
 //! One request for the change feed. A thread reads its lines as they come, so the feed runs during the story's actions.
 
-use crate::{
-    model::schema::KEYSPACE,
-    world::{HANG, node::Node},
-};
+use crate::{model::schema::KEYSPACE, world::HANG};
 use serde_json::{Value, json};
 use std::{
     io::{BufRead, BufReader},
@@ -30,10 +27,10 @@ pub struct Line {
 
 impl Stream {
     /// Returns once the node has answered. Without a cursor the feed begins with a snapshot.
-    pub fn open(node: &Node, table: &str, cursor: Option<&str>, is_once: bool) -> Stream {
+    pub fn open(url: &str, table: &str, cursor: Option<&str>, is_once: bool) -> Stream {
         let config = ureq::Agent::config_builder().http_status_as_error(false).proxy(None);
         let agent = ureq::Agent::from(config.build());
-        let request = agent.get(format!("{}/changes/{KEYSPACE}/{table}?snapshot=true&once={is_once}", node.url()));
+        let request = agent.get(format!("{url}/changes/{KEYSPACE}/{table}?snapshot=true&once={is_once}"));
         let request = request.query_pairs(cursor.map(|cursor| ("cursor", cursor)));
         let ((sender, lines), (answered, answer)) = (sync_channel(LINES_MAX), sync_channel(1));
         std::thread::spawn(move || {

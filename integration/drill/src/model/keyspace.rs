@@ -2,6 +2,7 @@
 
 use super::{
     Known,
+    ring::{Names, Replication},
     rows::Log,
     schema::Definition,
     value::{Type, UserType},
@@ -10,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 #[derive(Clone, Debug)]
 pub struct Keyspace {
-    pub replication_factor: usize,
+    pub replication: Replication,
     /// Invariant: tables and other types hold equal copies of the types that they use.
     pub types: BTreeMap<String, UserType>,
     pub tables: BTreeMap<String, Table>,
@@ -55,15 +56,18 @@ impl Table {
         }
     }
 
-    pub fn end_outage(&mut self) {
-        self.missed_by.clear();
-        (self.was_restored_in_outage, self.has_hints) = (false, false);
+    /// Notes that all nodes but these have caught up.
+    pub fn narrow_outage(&mut self, down: &Names) {
+        self.missed_by.retain(|node| down.contains(node));
+        if down.is_empty() {
+            (self.was_restored_in_outage, self.has_hints) = (false, false);
+        }
     }
 }
 
 impl Keyspace {
-    pub fn new(replication_factor: usize) -> Keyspace {
-        Keyspace { replication_factor, types: BTreeMap::new(), tables: BTreeMap::new() }
+    pub fn new(replication: Replication) -> Keyspace {
+        Keyspace { replication, types: BTreeMap::new(), tables: BTreeMap::new() }
     }
 
     pub fn has_data(&self) -> Known {

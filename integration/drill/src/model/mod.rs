@@ -2,6 +2,7 @@
 
 pub mod fit;
 pub mod keyspace;
+pub mod ring;
 pub mod rows;
 pub mod schema;
 pub mod sources;

@@ -3,22 +3,22 @@
 use super::{
     Known,
     keyspace::{Keyspace, Table},
+    ring::{BUILT_IN, DATACENTRES, Names, Replication, Ring},
 };
 use std::collections::BTreeSet;
-
-/// The replication factor of the keyspaces that every cluster has.
-const BUILT_IN_FACTOR: usize = 3;
 
 /// The copies that the members of a cluster made at one time.
 #[derive(Clone, Debug)]
 pub struct Copies {
-    pub members: BTreeSet<String>,
+    pub ring: Ring,
     /// Members whose whole copy is missing.
     pub lost: BTreeSet<String>,
     /// Members whose copy may be missing, wholly or in part.
     pub doubtful: BTreeSet<String>,
     /// Damaged objects, each of one unknown member.
     pub damaged_objects: usize,
+    /// Whether a backup's manifest may be unreadable.
+    pub lacks_manifest: bool,
     /// Whether every replica had every write, so that any one copy has all rows.
     pub is_even: bool,
 }
@@ -40,10 +40,10 @@ pub struct Snapshot {
     pub id: String,
     pub name: String,
     pub table: Table,
-    pub replication_factor: usize,
+    pub replication: Replication,
     pub copies: Copies,
-    /// The node that was down, and takes its snapshot when it returns.
-    pub late: Option<String>,
+    /// The nodes that were down, and take their snapshots when they return.
+    pub late: Names,
 }
 
 #[derive(Clone, Debug)]
@@ -65,30 +65,45 @@ pub struct Backup {
 }
 
 impl Copies {
-    pub fn whole(members: BTreeSet<String>, is_even: bool) -> Copies {
-        Copies { members, lost: BTreeSet::new(), doubtful: BTreeSet::new(), damaged_objects: 0, is_even }
+    pub fn whole(ring: &Ring, is_even: bool) -> Copies {
+        Copies {
+            ring: ring.clone(),
+            lost: Names::new(),
+            doubtful: Names::new(),
+            damaged_objects: 0,
+            lacks_manifest: false,
+            is_even,
+        }
     }
 
-    pub fn coverage(&self, replication_factor: usize) -> Coverage {
-        let (members, replicas) = (self.members.len(), replication_factor.min(self.members.len()));
-        let quorum = replicas / 2 + 1;
-        let least = self.members.intersection(&self.lost).count();
-        let missing = self.lost.union(&self.doubtful).filter(|node| self.members.contains(*node)).count();
-        let most = missing + self.damaged_objects;
-        // Two nodes of a larger ring need not share a range.
-        let share_a_range = replicas == 1 || members <= replicas + 1;
+    pub fn coverage(&self, replication: Replication) -> Coverage {
+        let (replicas, missing) = (self.ring.replicas(replication), &self.lost | &self.doubtful);
+        let may_be_short = replicas.can_hide_write(&missing, self.damaged_objects);
         Coverage {
-            is_short: Known::of(most >= quorum, least >= quorum && share_a_range),
-            has_all_rows: most < quorum || (self.is_even && most < replicas),
-            may_be_gone: missing == members,
+            is_short: Known::of(may_be_short, replicas.can_hide_write(&self.lost, 0)),
+            has_all_rows: !may_be_short || (self.is_even && replicas.keep_copies(&missing, self.damaged_objects)),
+            may_be_gone: self.ring.names().is_subset(&missing),
         }
     }
 
     /// The coverage of a whole backup, which includes the built-in keyspaces.
     pub fn coverage_of_all(&self, keyspace: Option<&Keyspace>) -> Coverage {
-        let own = self.coverage(keyspace.map_or(BUILT_IN_FACTOR, |it| it.replication_factor));
-        let built_in = self.coverage(BUILT_IN_FACTOR).is_short;
-        let has_tables = Known::from(keyspace.is_some_and(|it| !it.tables.is_empty()));
-        Coverage { is_short: own.is_short.min(has_tables.max(Known::Perhaps)).max(built_in), ..own }
+        let own = self.coverage(keyspace.map_or(BUILT_IN, |it| it.replication));
+        let has_tables = Known::of(keyspace.is_some(), keyspace.is_some_and(|it| !it.tables.is_empty()));
+        Coverage { is_short: own.is_short.min(has_tables).max(self.is_short_of_kv()), ..own }
+    }
+
+    /// The sloppy keyspace `kv` never has data here. That is only a note while the manifest says so and each range has an owner's copy.
+    fn is_short_of_kv(&self) -> Known {
+        let missing = &self.lost | &self.doubtful;
+        let replicas = (0..DATACENTRES.len()).map(|dc| self.ring.replicas_in(BUILT_IN, dc));
+        let replicas = Vec::from_iter(replicas.filter(|it| !it.0.is_empty()));
+        let lacks_owner = |absent: &Names| replicas.iter().all(|it| !it.keep_copies(absent, 0));
+        // Any two nodes may have been the fallbacks of a write.
+        let may_lack_write = missing.len() > 1 || replicas.iter().any(|it| it.can_hide_write(&missing, 0));
+        Known::of(
+            lacks_owner(&missing) || (self.lacks_manifest && may_lack_write),
+            replicas.len() == 1 && lacks_owner(&self.lost),
+        )
     }
 }

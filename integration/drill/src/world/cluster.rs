@@ -1,52 +1,82 @@
 //! The members of one cluster, and the waits for their agreement.
 
 use super::{items, node::Node, require, sandbox::Sandbox, text, wait_for};
-use crate::failure::Outcome;
+use crate::{
+    draw::layout::Layout,
+    failure::{Failure, Outcome, wrong},
+    model::{
+        ring::{DATACENTRES, Member, Names, Place, Replication, Ring},
+        schema::KEYSPACE,
+    },
+};
+use serde_json::Value;
 use std::collections::BTreeSet;
 
-/// The last number that fits into a node's address.
-const NODE_NUMBER_MAX: usize = 9;
+/// The number of started nodes from which on the addresses may not suffice for another transfer.
+const STARTED_MAX: usize = 40;
 /// A round costs three nodes about half a second of CPU.
 const SEAL_EVERY: &str = "3s";
 
 pub struct Cluster {
     /// Its place among the clusters of the seed, from 0. All have the same name, as successors do.
     pub number: usize,
-    /// The members. At most one is down.
+    /// The members.
     pub nodes: Vec<Node>,
+    /// The rings so far, oldest first. A transfer adds its own at its end.
+    pub stages: Vec<Stage>,
     /// Nodes that have ever been started, which gives each a name of its own.
     started: usize,
     is_sealed: bool,
 }
 
+pub struct Stage {
+    pub ring: Ring,
+    /// The nodes that were given up with their data on the way to this ring.
+    pub lost: Names,
+}
+
 impl Cluster {
-    pub fn start(sandbox: &Sandbox, number: usize, size: usize, is_sealed: bool) -> Outcome<Cluster> {
-        let mut cluster = Cluster { number, nodes: Vec::new(), started: 0, is_sealed };
-        let seeds = Vec::from_iter((1..=size).map(|node| sandbox.address(number, node)));
-        (0..size).for_each(|_| cluster.spawn_node(sandbox, &seeds));
+    pub fn start(sandbox: &Sandbox, number: usize, layout: &Layout, is_sealed: bool) -> Outcome<Cluster> {
+        let mut cluster = Cluster { number, nodes: Vec::new(), stages: Vec::new(), started: 0, is_sealed };
+        let mut flags = seed_flags((0..layout.places.len()).map(|index| sandbox.address(number, index + 1)));
+        flags.extend(layout.partitions.map(|count| format!("--set=join.partitions={count}")));
+        cluster.nodes = layout.places.iter().map(|place| cluster.new_node(sandbox, *place, flags.clone())).collect();
+        cluster.nodes.iter_mut().for_each(|node| node.spawn(sandbox));
         cluster.nodes.iter_mut().try_for_each(Node::wait_ready)?;
         cluster.wait_agreed()?;
+        cluster.stages.push(Stage { ring: cluster.read_ring()?, lost: Names::new() });
         Ok(cluster)
     }
 
-    /// Starts a node that waits to be joined, as the last of `nodes`.
-    pub fn spawn_newcomer(&mut self, sandbox: &Sandbox) {
-        self.spawn_node(sandbox, &Vec::from_iter(self.nodes.iter().map(|node| node.address.clone())));
+    /// Starts an empty node that is no member yet. With `like` it has that dead node's name and address.
+    pub fn spawn_newcomer(&mut self, sandbox: &Sandbox, place: Place, like: Option<&Node>) -> Node {
+        let mut node = self.new_node(sandbox, place, seed_flags(self.nodes.iter().map(|node| node.address.clone())));
+        if let Some(dead) = like {
+            (node.name, node.address) = (dead.name.clone(), dead.address.clone());
+        }
+        node.spawn(sandbox);
+        node
     }
 
-    pub fn has_spare_address(&self) -> bool {
-        self.started < NODE_NUMBER_MAX
+    pub fn has_spare_addresses(&self) -> bool {
+        self.started < STARTED_MAX
     }
 
-    fn spawn_node(&mut self, sandbox: &Sandbox, seeds: &[String]) {
+    fn new_node(&mut self, sandbox: &Sandbox, place: Place, mut flags: Vec<String>) -> Node {
         self.started += 1;
         let (name, seal_every) = (format!("n{}", self.started), if self.is_sealed { SEAL_EVERY } else { "off" });
-        let mut arguments = vec![format!("--expect={}", seeds.len()), format!("--set=repair.seal_every={seal_every}")];
-        arguments.extend(seeds.iter().map(|seed| format!("--seed={seed}:7000")));
+        flags.push(format!("--set=repair.seal_every={seal_every}"));
         let directory = sandbox.directory.join(format!("cluster-{}/{name}", self.number));
-        let mut node = Node::new(name, sandbox.address(self.number, self.started), directory, arguments);
-        node.spawn(sandbox);
-        self.nodes.push(node);
+        Node::new(name, sandbox.address(self.number, self.started), place, directory, flags)
+    }
+
+    pub fn node_mut(&mut self, name: &str) -> &mut Node {
+        self.nodes.iter_mut().find(|node| node.name == name).unwrap()
+    }
+
+    /// Takes a node out of the members.
+    pub fn take(&mut self, name: &str) -> Node {
+        self.nodes.remove(self.nodes.iter().position(|node| node.name == name).unwrap())
     }
 
     pub fn up(&self) -> impl Iterator<Item = &Node> + Clone {
@@ -65,9 +95,33 @@ impl Cluster {
         self.nodes.iter().all(Node::is_up)
     }
 
-    /// Whether every range of a keyspace with this replication factor has a quorum up.
-    pub fn has_quorum(&self, replication_factor: usize) -> bool {
-        self.is_whole() || replication_factor.min(self.nodes.len()) >= 3
+    pub fn ring(&self) -> &Ring {
+        &self.stages.last().unwrap().ring
+    }
+
+    /// The ring as a node shows it. The members must agree, and no data may be moving.
+    pub fn read_ring(&self) -> Outcome<Ring> {
+        let shown = self.up().next().unwrap().get("/v1/ring").map_err(Failure::Stuck)?;
+        let member = |shown: &Value| {
+            let node = self.nodes.iter().find(|node| shown["name"] == node.name).unwrap();
+            Member { id: text(&shown["id"]), name: node.name.clone(), place: node.place }
+        };
+        let owners = DATACENTRES.map(|dc| of_datacentre(&shown, dc, "owners").map(index).collect());
+        Ok(Ring { members: items(&shown["nodes"]).map(member).collect(), owners })
+    }
+
+    /// Compares the keyspace's replicas by the model with those that a node shows.
+    pub fn check_replicas(&self, replication: Replication) -> Outcome {
+        let node = self.up().next().unwrap();
+        let attempt = || {
+            let shown = node.get(&format!("/v1/ring?keyspace={KEYSPACE}"))?;
+            let names = |replicas| Names::from_iter(items(replicas).map(|it| text(&shown["nodes"][index(it)]["name"])));
+            let is_same = |(dc, name)| {
+                of_datacentre(&shown, name, "replicas").map(names).eq(self.ring().partitions(replication, dc))
+            };
+            require(DATACENTRES.into_iter().enumerate().all(is_same), &shown)
+        };
+        wait_for("the model's replicas", attempt).or_else(|failure| wrong(failure.to_string()))
     }
 
     /// Waits until each running node has an answer from each other one, with the same schema, and sees the rest down.
@@ -101,7 +155,13 @@ impl Cluster {
 
     pub fn wait_hints_delivered(&self) -> Outcome {
         self.up().try_for_each(|node| {
-            wait_for("hints to be delivered", || node.get("/v1/hints").and_then(|it| require(it["total"] == 0, it)))
+            wait_for("hints to be delivered", || {
+                let hints = node.get("/v1/hints")?;
+                require(
+                    items(&hints["hints"]).all(|it| it["count"] == 0 || self.down().contains(&text(&it["target"]))),
+                    &hints,
+                )
+            })
         })
     }
 
@@ -113,4 +173,17 @@ impl Cluster {
             require(has_all && items(&all["tasks"]).all(|task| is_over(text(&task["state"]))), &all)
         })
     }
+}
+
+fn seed_flags(addresses: impl ExactSizeIterator<Item = String>) -> Vec<String> {
+    let expect = format!("--expect={}", addresses.len());
+    addresses.map(|address| format!("--seed={address}:7000")).chain([expect]).collect()
+}
+
+fn of_datacentre<'a>(ring: &'a Value, name: &str, list: &str) -> impl Iterator<Item = &'a Value> {
+    items(&items(&ring["datacentres"]).find(|dc| dc["name"] == name).unwrap_or(&Value::Null)[list])
+}
+
+fn index(number: &Value) -> usize {
+    usize::try_from(number.as_u64().unwrap()).unwrap()
 }

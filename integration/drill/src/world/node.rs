@@ -1,7 +1,10 @@
 //! One node: its process, and clients of its HTTP and CQL ports.
 
 use super::{HANG, pause, sandbox::Sandbox};
-use crate::failure::{Outcome, stuck};
+use crate::{
+    failure::{Outcome, stuck},
+    model::ring::{DATACENTRES, Place},
+};
 use kula_cql_protocol::{
     client::{Blocking, ClientError, Config},
     protocol::Consistency,
@@ -20,6 +23,7 @@ use std::{
 pub struct Node {
     pub name: String,
     pub address: String,
+    pub place: Place,
     pub directory: PathBuf,
     arguments: Vec<String>,
     process: Option<Child>,
@@ -28,12 +32,13 @@ pub struct Node {
 }
 
 impl Node {
-    pub fn new(name: String, address: String, directory: PathBuf, arguments: Vec<String>) -> Node {
+    pub fn new(name: String, address: String, place: Place, directory: PathBuf, arguments: Vec<String>) -> Node {
         let config = ureq::Agent::config_builder().http_status_as_error(false).proxy(None).timeout_global(Some(HANG));
         std::fs::create_dir_all(&directory).unwrap();
         Node {
             name,
             address,
+            place,
             directory,
             arguments,
             process: None,
@@ -50,6 +55,9 @@ impl Node {
         let log = File::options().create(true).append(true).open(self.directory.join("log.jsonl")).unwrap();
         let mut command = sandbox.kula();
         command.args(["node", "--name", &self.name, "--address", &self.address]).args(&self.arguments);
+        command
+            .env("KULA_NODE_DC", DATACENTRES[self.place.dc])
+            .env("KULA_NODE_RACK", format!("r{}", self.place.rack + 1));
         command.arg("--data").arg(self.directory.join("data")).stdout(Stdio::null()).stderr(log);
         self.process = Some(command.spawn().unwrap());
     }

@@ -28,6 +28,8 @@ const ENVIRONMENT: [(&str, &str); 12] = [
 pub struct Subject {
     pub binary: PathBuf,
     pub mutant: Option<String>,
+    /// The most members of a drawn cluster.
+    pub nodes_max: usize,
 }
 
 pub struct Sandbox {
@@ -54,9 +56,13 @@ impl Sandbox {
         panic!("no loopback address is free");
     }
 
-    /// The address of a node. A cluster has at most nine nodes in its life.
+    /// The address of a node. A cluster has fewer than 50 nodes in its life.
     pub fn address(&self, cluster: usize, node: usize) -> String {
-        format!("127.78.{}.{}", self.network, 10 * cluster + node)
+        format!("127.78.{}.{}", self.network, 50 * cluster + node)
+    }
+
+    pub fn nodes_max(&self) -> usize {
+        self.subject.nodes_max
     }
 
     pub fn has_mutant(&self) -> bool {
