@@ -156,11 +156,12 @@ impl PeerHealth {
     }
 
     /// Records the duration of a probe. Smoothing, and a lower threshold for leaving SLOW than for entering it, keep
-    /// the state from flapping.
-    pub fn record_latency(&mut self, took: Duration) {
+    /// the state from flapping. True if the peer became slow, or ceased to be.
+    pub fn record_latency(&mut self, took: Duration) -> bool {
         let smoothed = self.latency.map_or(took, |before| before.mul_f64(0.75) + took.mul_f64(0.25));
         self.latency = Some(smoothed);
-        self.slow = smoothed >= if self.slow { limits::SLOW_UNTIL } else { limits::SLOW_FROM };
+        let slow = smoothed >= if self.slow { limits::SLOW_UNTIL } else { limits::SLOW_FROM };
+        std::mem::replace(&mut self.slow, slow) != slow
     }
 
     /// Records that the peer was suspected and raised its incarnation. Each further incarnation protects the peer from

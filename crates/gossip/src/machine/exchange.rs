@@ -182,9 +182,10 @@ impl Machine {
         self.events.extend(changes.facts.iter().map(changed));
         let accuses = changes.suspicions && self.hear_suspicions(now, node, before);
         let Changes { process, about, incarnation, leaving, facts, .. } = changes;
-        let shown = *process || *about || *incarnation || *leaving || !facts.is_empty();
+        let is_of_liveness = *process || *about || *incarnation || *leaving;
+        let shown = is_of_liveness || !facts.is_empty();
         self.changed |= shown;
-        self.must_judge = true;
+        self.must_judge |= is_of_liveness || changes.suspicions;
         // A member's new process may be at an address to which few peers have a link yet.
         let is_pushed = self.is_large() && self.voters.contains(&node) && !process;
         if (shown || accuses) && !is_pushed {

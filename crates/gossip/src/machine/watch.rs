@@ -2,6 +2,7 @@
 
 use super::{
     Effect, Machine, PeerMessage, PeerReply, ProbeId, RequestId, Step,
+    down_rule::PeerHealth,
     probes::{NextStep, ProbeOutcome},
 };
 use crate::{GossipEvent, State, limits, log_line::LogLine};
@@ -153,8 +154,10 @@ impl Machine {
 
     fn record_latency(&mut self, node: NodeId, took: std::time::Duration) {
         if let Some(health) = self.healths.get_mut(&node) {
-            health.record_latency(took);
-            self.must_judge = true;
+            let has_changed = health.record_latency(took);
+            // A judgement looks at all suspicions, and an answer is evidence only against a peer that is not down yet.
+            let is_open = |health: &PeerHealth| health.state == State::Suspect && !health.is_cut;
+            self.must_judge |= has_changed || !self.is_large() || self.healths.values().any(is_open);
         }
     }
 
