@@ -314,7 +314,9 @@ impl<'a> Matches<'a> {
             let (is_wanted, mut is_beyond) = (|number| self.entries.next_if_eq(&number).is_some(), false);
             source.keys(&source.block_of(next)?, is_wanted, |key| {
                 is_beyond = key.token > span.through;
-                ready.extend((!is_beyond && key > span.after).then_some(key));
+                // The first block may begin with tokens that a merge has used up, and that the page has passed.
+                let is_live = key.token >= source.sstable.meta().first;
+                ready.extend((is_live && !is_beyond && key > span.after).then_some(key));
             })?;
             if self.entries.peek() == Some(&next) {
                 return Err(IndexError::Damaged);
