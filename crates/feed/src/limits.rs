@@ -14,7 +14,7 @@ pub const ANSWER_BEFORE_MARK: Duration = Duration::from_millis(100);
 /// Longest time for which a node lets a reader wait.
 pub const WAIT_MAX: Duration = Duration::from_secs(2);
 /// Age of a mark's time from which a fault counts as its cause. One answer that comes late for its mark is none.
-pub const STALL_MIN: Duration = Duration::from_millis(1_500);
+pub const STALL_MIN: Duration = Duration::from_secs(2);
 /// Pause before a failed read is repeated.
 pub const RETRY_AFTER: Duration = Duration::from_millis(200);
 /// Time for a node to answer with a page. Other nodes' pages do not wait for it.

@@ -234,6 +234,7 @@ impl Progress {
         }
         (self.ring_version, self.keyspaces) = (ring.version, Some(members.keyspaces.to_vec()));
         self.note_logs();
+        self.readings.values_mut().for_each(|reading| reading.follow(ring.version));
         self.find_gaps();
     }
 
@@ -350,24 +351,19 @@ impl Progress {
         if planted(Mutant::GuestsIgnored) {
             reading.has_guests = false;
         }
-        // Under a ring that this feed does not know yet, a write may have other replicas.
-        let mut until = Some(time).filter(|_| page.ring_version <= self.ring_version);
+        let clear_until = Some(time).filter(|_| !reading.has_guests);
+        let mut extent = Extent { until: Some(time), clear_until, settled, ring_version: page.ring_version };
         if planted(Mutant::NewerRingBelieved) {
-            until = Some(time);
+            extent.ring_version = 0;
         }
-        let extent = Extent { until, clear_until: until.filter(|_| !reading.has_guests), settled };
-        if until.is_some() && (is_at_head || reading.sample.is_none()) {
+        if is_at_head || reading.sample.is_none() {
             reading.sample = Some((page.head, extent));
         }
         if planted(Mutant::HeadNotAwaited) {
             reading.sample = Some((page.last, extent));
         }
         if let Some((_, reached)) = reading.sample.take_if(|(head, _)| *head <= page.last) {
-            reading.read = Extent {
-                until: reading.read.until.max(reached.until),
-                clear_until: reading.read.clear_until.max(reached.clear_until),
-                settled: reading.read.settled.max(reached.settled),
-            };
+            reading.reach(reached, self.ring_version);
         }
     }
 

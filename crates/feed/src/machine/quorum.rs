@@ -25,6 +25,8 @@ pub(super) struct Reading {
     pub read: Extent,
     /// The log's head at some time, and what is read when the feed gets there.
     pub sample: Option<(LogPlace, Extent)>,
+    /// What was read under a ring that the feed does not know yet, in which a write may have other replicas.
+    early: Option<Extent>,
     pub has_guests: bool,
 }
 
@@ -37,6 +39,8 @@ pub(super) struct Extent {
     pub clear_until: Option<Timestamp>,
     /// All that it took as one of the replicas that a range had before this ring.
     pub settled: u64,
+    /// The node's ring after the read.
+    pub ring_version: u64,
 }
 
 /// The promise of a mark.
@@ -54,6 +58,27 @@ pub(super) struct Quorums {
     pub former: Vec<Pool>,
     /// Whether `former` is one pool of all nodes, because the ring does not know better.
     pub counts_members: bool,
+}
+
+impl Reading {
+    /// Counts an extent as read, at once or when the feed has its ring.
+    pub fn reach(&mut self, extent: Extent, ring_version: u64) {
+        if extent.ring_version > ring_version {
+            // The earliest ring is kept, so that marks advance although the feed is always a ring behind.
+            self.early = self.early.filter(|early| early.ring_version < extent.ring_version).or(Some(extent));
+            return;
+        }
+        self.read = Extent {
+            until: self.read.until.max(extent.until),
+            clear_until: self.read.clear_until.max(extent.clear_until),
+            settled: self.read.settled.max(extent.settled),
+            ring_version,
+        };
+    }
+
+    pub fn follow(&mut self, ring_version: u64) {
+        self.early.take().into_iter().for_each(|early| self.reach(early, ring_version));
+    }
 }
 
 impl Quorums {

@@ -92,11 +92,6 @@ impl Cluster {
         &self.rings.last().unwrap().1
     }
 
-    /// The second of the last change of the ring. The consumer's node learns of it late.
-    pub fn changed(&self) -> i64 {
-        self.rings.last().unwrap().0
-    }
-
     pub fn is_sloppy(&self) -> bool {
         self.ring().keyspaces[&keyspace()].mode == Mode::Sloppy
     }

@@ -177,7 +177,7 @@ impl World {
         }
         let away = self.reader.progress.logs().filter(|(node, _)| !self.cluster.answers(*node)).count();
         self.counts.marks_without_several += u32::from(away > 1 && self.marked >= now - 1);
-        if now - self.marked.max(self.away_until).max(self.cluster.changed()) > AGE_MAX && self.had_quorums(true) {
+        if now - self.marked.max(self.away_until) > AGE_MAX && self.had_quorums(true) {
             return Err(format!("the mark stands at second {}", self.marked));
         }
         Ok(())

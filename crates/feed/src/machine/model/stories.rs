@@ -208,3 +208,19 @@ fn a_time_counts_only_after_the_fallbacks_have_delivered_and_the_logs_were_read_
     // Once all sloppy writes are read, the fallbacks of other keyspaces hold nothing up.
     assert_eq!([100, 101, 102].map(|now| second(&strict, now, now == 102)), [Some(6), Some(100), Some(102)]);
 }
+
+#[test]
+fn marks_advance_although_the_nodes_are_always_a_ring_ahead_of_the_feed() {
+    let world = World::new(cluster_of((1..=1).map(racked), &[("shop", "1", Mode::Strict)]), None, ALL);
+    let (mut ring, mut progress) = (world.cluster.ring().clone(), world.reader.progress);
+    for now in 1..5 {
+        let (last, head, ring_version) = (place(0), place(0), ring.version + 1);
+        let page =
+            PageFacts { last, head, time: None, has_hole: false, ring_version, has_guests: false, handed_over: None };
+        progress.sent(id(1), &page, at(now), ring_version);
+        progress.prove(at(now));
+        assert_eq!(progress.proven(&keyspace()).map(|proven| proven.until), Some(at(now - 1)).filter(|_| now > 1));
+        ring = Ring::new(ring.facts().next()).unwrap();
+        progress.follow(&Members { ring: &ring, keyspaces: &[keyspace()], dc: None, tokens: ALL }, at(now)).unwrap();
+    }
+}
