@@ -69,6 +69,21 @@ tests:
               summary: The writes of the last ten minutes cannot be restored; the output of kula backup follow says why
               runbook: docs/runbook.md#the-newest-restorable-time-is-old
       - {eval_time: 45m, alertname: KulaRestorableTimeOld, exp_alerts: []}
+  - name: a keyspace that is left out raises an alert although the others go on
+    interval: 1m
+    input_series:
+      - {series: 'kula_backup_archive_on{job="kula", instance="a"}', values: 1x20}
+      - {series: 'kula_backup_restorable_timestamp_seconds{job="kula", instance="a"}', values: 0+60x20}
+      - {series: 'kula_backup_all_restorable_timestamp_seconds{job="kula", instance="a"}', values: 0x15 960+60x4}
+    alert_rule_test:
+      - eval_time: 12m
+        alertname: KulaKeyspaceNotRestorable
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kula}
+            exp_annotations:
+              summary: The last ten minutes of some keyspace cannot be restored; the output of kula backup follow names it
+              runbook: docs/runbook.md#the-newest-restorable-time-is-old
+      - {eval_time: 18m, alertname: KulaKeyspaceNotRestorable, exp_alerts: []}
   - name: a change log is short if it was trimmed, and not if it is new
     interval: 5m
     input_series:

@@ -79,6 +79,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has been in no backup for two days"
           runbook: docs/runbook.md#the-newest-backup-is-old
+      - alert: KulaKeyspaceNotRestorable
+        expr: max by (job) (kula_backup_restorable_timestamp_seconds and kula_backup_all_restorable_timestamp_seconds) - max by (job) (kula_backup_all_restorable_timestamp_seconds) > 300 and max by (job) (kula_backup_archive_on) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: The last ten minutes of some keyspace cannot be restored; the output of kula backup follow names it
+          runbook: docs/runbook.md#the-newest-restorable-time-is-old
       # A follower tells only the node that serves it.
       - alert: KulaRestorableTimeOld
         expr: time() - max by (job) (kula_backup_restorable_timestamp_seconds) > 300 and max by (job) (kula_backup_archive_on) == 1

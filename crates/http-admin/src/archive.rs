@@ -23,6 +23,8 @@ struct SetScope {
 #[serde(deny_unknown_fields)]
 struct Restorable {
     time: Timestamp,
+    #[serde(default)]
+    partial: bool,
 }
 
 pub(crate) async fn scope(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
@@ -41,7 +43,7 @@ pub(crate) async fn scope(front: &Front, mut request: Request<'_>) -> Result<Htt
 }
 
 pub(crate) async fn restorable(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
-    let Restorable { time } = read_order(front, &mut request, "time").await?;
-    front.backups.note_restorable(time);
+    let Restorable { time, partial } = read_order(front, &mut request, "time").await?;
+    front.backups.note_restorable(time, partial);
     Ok(HttpResponse::Ok().json(json!({})))
 }

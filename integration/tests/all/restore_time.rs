@@ -271,6 +271,11 @@ fn two_followers_divide_an_archive_and_a_keyspace_with_one_copy_holds_no_other_b
     let (before, asked) = (orders(&cql, "orders"), settled(&command, &node));
     followers.iter().for_each(|follower| follower.wait_until_it_says("keyspace single is behind"));
     assert!(succeeds(&mut command("list --from")).contains("NOT ALL KEYSPACES"));
+    let seconds = |name: &str| {
+        let (metrics, start) = (node.get("/metrics").text(), format!("kula_backup_{name}_timestamp_seconds "));
+        metrics.lines().find_map(|line| line.strip_prefix(&start)).unwrap().parse::<u64>().unwrap()
+    };
+    assert!(seconds("all_restorable") < seconds("restorable"));
     succeeds(&mut command(&format!("restore --table shop.orders --as before --time {asked} --from")));
     assert_eq!(orders(&cql, "before"), before);
 }

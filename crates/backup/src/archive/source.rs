@@ -58,6 +58,7 @@ pub struct ArchiveSource {
 pub(crate) struct Gauges {
     is_on: Gauge,
     restorable: Gauge,
+    all_restorable: Gauge,
 }
 
 impl Gauges {
@@ -68,6 +69,10 @@ impl Gauges {
             restorable: gauge(
                 "kula_backup_restorable_timestamp_seconds",
                 "Newest restorable time that a follower has told this node, in seconds since 1970; 0 if none has.",
+            ),
+            all_restorable: gauge(
+                "kula_backup_all_restorable_timestamp_seconds",
+                "Newest time that a follower has told this node to be restorable for all keyspaces in use; 0 if none has.",
             ),
         }
     }
@@ -104,8 +109,11 @@ impl Backups {
             .map(|()| true)
     }
 
-    /// Takes a follower's word for the newest restorable time.
-    pub fn note_restorable(&self, time: Timestamp) {
+    /// Takes a follower's word for the newest restorable time, which some keyspace lacks if it `is_partial`.
+    pub fn note_restorable(&self, time: Timestamp, is_partial: bool) {
+        if !is_partial {
+            self.gauges.all_restorable.set(time.micros() / 1_000_000);
+        }
         self.gauges.restorable.set(time.micros() / 1_000_000);
     }
 

@@ -117,6 +117,12 @@ impl Repository {
         Ok(newest.into_iter().collect())
     }
 
+    /// The start of the latest backup that was made during a chunk's chain.
+    pub fn latest_base(&self, stored: Stored) -> Result<Option<Timestamp>, BackupError> {
+        let of_chain = self.bases()?.into_iter().filter(|base| base.anchor.chains.contains_key(&stored.volume.chain));
+        Ok(of_chain.map(|base| base.began).max())
+    }
+
     /// Fails if the store at the URL lacks a chunk's volume. A folder that is open takes chunks even after it was emptied or moved.
     pub fn check_in_place(&self, stored: Stored) -> Result<(), BackupError> {
         let store = Store::open(&self.access.location, false, TaskControl::default())?;
@@ -146,6 +152,10 @@ impl Repository {
 }
 
 impl Resume {
+    pub fn last(&self) -> Stored {
+        self.last
+    }
+
     pub fn time(&self) -> Timestamp {
         self.last.chunk.nothing_after
     }
@@ -155,6 +165,11 @@ impl Stored {
     /// The first time of the chunk's last mark; None until the feed has proven one.
     pub fn complete_until(&self) -> Option<Timestamp> {
         Some(self.chunk.complete_until).filter(|time| time.micros() > 0)
+    }
+
+    /// The time after which a backup must have begun for all keyspaces to be whole; None if any will do.
+    pub fn short_until(&self) -> Option<Timestamp> {
+        self.chunk.short_until
     }
 
     pub fn is_of_chain_of(&self, other: Stored) -> bool {

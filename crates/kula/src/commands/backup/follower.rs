@@ -3,7 +3,7 @@
 //! One thread reads, one stores, and one tells the cluster the newest restorable time. The store alone holds the progress, so a
 //! process that is killed loses only what the nodes' logs still have.
 
-use super::{archive::Setting, client, other_parts::OtherParts, store};
+use super::{archive::Setting, client, newest_time::NewestTime, store};
 use crate::{
     cli::{Follow, Global, Output},
     client::{Client, Failure},
@@ -18,7 +18,7 @@ use kula_clock::stopwatch::now;
 use kula_feed::{FeedError, Shortfall};
 use kula_operator::codes;
 use kula_tls::Credentials;
-use kula_types::Name;
+use kula_types::{Name, Timestamp};
 use serde_json::json;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -77,6 +77,8 @@ struct Reader<'a> {
     interruptions: BTreeSet<Option<String>>,
     /// The shortfalls of which the operator has been told.
     short: BTreeMap<Name, Shortfall>,
+    /// The time before which a backup has made up for the gaps of keyspaces.
+    backed_up: Option<Timestamp>,
 }
 
 pub fn run(wanted: &Follow, global: &Global) -> Result<Verdict, Failure> {
@@ -91,6 +93,8 @@ pub fn run(wanted: &Follow, global: &Global) -> Result<Verdict, Failure> {
     let repository = store::open_or_create(&wanted.to, &wanted.store)?;
     let part = wanted.part.unwrap_or_default();
     let resume = repository.resume(setting.cluster_id, part)?;
+    let short = resume.as_ref().map(|resume| resume.last()).filter(|last| last.short_until().is_some());
+    let backed_up = short.map(|last| repository.latest_base(last)).transpose()?.flatten();
     let chunker = Chunker::new(resume.as_ref(), wanted.chunk_every.unwrap_or(limits::CHUNK_EVERY));
     let uploader = Uploader::new(repository.clone(), part, resume.as_ref(), wanted.overlap.unwrap_or(limits::OVERLAP));
     let follower = Follower {
@@ -119,6 +123,7 @@ pub fn run(wanted: &Follow, global: &Global) -> Result<Verdict, Failure> {
                 chunks,
                 interruptions: BTreeSet::new(),
                 short: BTreeMap::new(),
+                backed_up,
             }
             .run()
         });
@@ -211,7 +216,7 @@ impl Follower {
     /// Says whether the chain has a backup, and while it has, tells the cluster each newly restorable time.
     fn report(&self) {
         let (mut checked, mut told, mut has_failed) = (None::<BaseCheck>, None, false);
-        let mut others = OtherParts::default();
+        let mut newest = NewestTime::default();
         while self.goes_on() {
             sleep(PAUSE);
             let Some(stored) = self.last_stored() else { continue };
@@ -245,16 +250,12 @@ impl Follower {
                 let next_due = now() + least.max(began.elapsed() * CHECK_SPACING).min(BASE_CHECKED_EVERY);
                 checked = Some(BaseCheck { of: stored, has_base: found.ok(), next_due });
             }
-            let time = stored.complete_until().filter(|_| checked.is_some_and(|check| check.has_base == Some(true)));
-            // The first part speaks for all, so that the time stands still if any follower does.
-            let time = match time.filter(|_| self.part == self.part.first()) {
-                Some(_) if !self.part.is_whole() => time.min(others.restorable_until(&self.repository, stored)),
-                time => time,
-            };
+            let based = checked.filter(|check| check.has_base == Some(true));
+            let time = based.and_then(|_| newest.find(&self.repository, self.part, stored));
             if time.is_some() && time != told {
                 told = time;
                 // The next chunk tries again.
-                drop(self.client().post_json("/v1/backups/restorable", &json!({ "time": time })));
+                drop(self.client().post_json("/v1/backups/restorable", &json!(time)));
             }
         }
     }
@@ -341,7 +342,9 @@ impl Reader<'_> {
         for keyspace in BTreeSet::from_iter(told.keys().chain(self.short.keys())) {
             let [before, now] = [&told, &self.short].map(|all| all.get(keyspace).copied().unwrap_or_default());
             let say = |event, text: &str| self.follower.say(event, &format!("keyspace {keyspace} {text}"));
-            if let Some(lost) = now.lost_until.filter(|_| now.lost_until != before.lost_until).map(shown_time) {
+            if let Some(lost) =
+                now.lost_until.filter(|_| now.lost_until > before.lost_until.max(self.backed_up)).map(shown_time)
+            {
                 say(
                     "keyspace_gap",
                     &format!("has a GAP at {lost}; its later times need a backup that began after that"),

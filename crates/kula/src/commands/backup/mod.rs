@@ -5,7 +5,7 @@ mod choice;
 mod follow;
 mod follower;
 mod key_changes;
-mod other_parts;
+mod newest_time;
 mod outcome;
 mod prune;
 mod scratch;

@@ -1,0 +1,66 @@
+//! The newest restorable time, which a follower tells the cluster for its metrics.
+//!
+//! The first part of a divided archive speaks for all, so that the time stands still if any follower does.
+
+use kula_backup::{ArchivePart, BackupError, Repository, Stored};
+use kula_clock::stopwatch::now;
+use kula_types::Timestamp;
+use serde::Serialize;
+use std::time::{Duration, Instant};
+
+/// Pause between two looks at the other parts, each of which lists a volume of each.
+const LOOKED_EVERY: Duration = Duration::from_secs(2);
+/// Time for which a finding about the backups is trusted.
+const BASE_TRUSTED_FOR: Duration = Duration::from_secs(60);
+
+#[derive(Clone, Copy, PartialEq, Eq, Serialize)]
+pub struct Restorable {
+    time: Timestamp,
+    /// Whether a keyspace in use lacks that time.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    partial: bool,
+}
+
+/// The findings in the store, each with its moment.
+#[derive(Default)]
+pub struct NewestTime {
+    /// The newest chunks of the other parts, if each follows a backup.
+    others: Option<(Option<Vec<Stored>>, Instant)>,
+    /// Chunks that follow a backup.
+    based: Vec<(Stored, Instant)>,
+    latest_base: Option<(Option<Timestamp>, Instant)>,
+}
+
+impl NewestTime {
+    /// `own` follows a backup. None if another part speaks for this one, or if a part has no restorable time.
+    pub fn find(&mut self, repository: &Repository, part: ArchivePart, own: Stored) -> Option<Restorable> {
+        let mut chunks = (part == part.first()).then(|| vec![own])?;
+        if !part.is_whole() {
+            if self.others.as_ref().is_none_or(|(_, looked)| looked.elapsed() >= LOOKED_EVERY) {
+                self.others = Some((self.look_beside(repository, own).ok().flatten(), now()));
+            }
+            chunks.extend(self.others.as_ref()?.0.as_ref()?);
+        }
+        self.latest_base.take_if(|(_, checked)| checked.elapsed() >= BASE_TRUSTED_FOR);
+        let partial = chunks.iter().filter_map(Stored::short_until).max().is_some_and(|short_until| {
+            let (began, _) =
+                self.latest_base.get_or_insert_with(|| (repository.latest_base(own).ok().flatten(), now()));
+            *began <= Some(short_until)
+        });
+        Some(Restorable { time: chunks.iter().map(Stored::complete_until).min()??, partial })
+    }
+
+    fn look_beside(&mut self, repository: &Repository, own: Stored) -> Result<Option<Vec<Stored>>, BackupError> {
+        self.based.retain(|(_, checked)| checked.elapsed() < BASE_TRUSTED_FOR);
+        let newest = repository.newest_beside(own)?;
+        for chunk in newest.iter().flatten() {
+            if !self.based.iter().any(|(known, _)| chunk.is_of_chain_of(*known)) {
+                if !repository.has_base(*chunk)? {
+                    return Ok(None);
+                }
+                self.based.push((*chunk, now()));
+            }
+        }
+        Ok(newest)
+    }
+}
