@@ -263,7 +263,7 @@ fn judge(drill: &mut Drill, source: &Source, name: &str, is_short: bool) -> Outc
     drill.count_if(!was_empty, "table restores into a table with data");
     drill.count_if(source.has_losses, "table restores from a damaged source");
     drill.count_if(source.table.definition.has_counters(), "table restores of counters");
-    if drill.dice.percent(40) {
+    if drill.dice.percent(40) && drill.serves() {
         write::burst(drill, name, 5)?;
         drill.reader(name).scan()?;
     }

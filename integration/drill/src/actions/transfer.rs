@@ -148,6 +148,10 @@ impl Transfer {
     /// Returns whether data was moving already.
     fn commit(&mut self, drill: &mut Drill, change: &str) -> Outcome<bool> {
         drill.succeed(&format!("plan {change}"))?;
+        self.commit_staged(drill)
+    }
+
+    fn commit_staged(&mut self, drill: &mut Drill) -> Outcome<bool> {
         let plan = drill.node().get("/v1/plan").map_err(Failure::Stuck)?;
         let down = drill.cluster.down();
         let named_after = |words: &str| {
@@ -161,8 +165,18 @@ impl Transfer {
         if !self.awaited.is_empty() {
             drill.tell(format!("the plan waits for {:?}", self.awaited));
         }
-        drill.succeed(&format!("plan commit --version {} --yes", plan["version"]))?;
-        Ok(!plan["transfer"].is_null())
+        let ended = drill.run(&format!("plan commit --version {} --yes", plan["version"]))?;
+        let was_moving = !plan["transfer"].is_null();
+        if ended.is(0) {
+            return Ok(was_moving);
+        }
+        // The end of the running transfer makes it another plan, which the operator must see first.
+        let has_ended = was_moving && drill.node().get("/v1/plan").map_err(Failure::Stuck)?["transfer"].is_null();
+        if has_ended && ended.says("K0413") {
+            self.commit_staged(drill)
+        } else {
+            wrong(format!("the commit must succeed, and ended with {ended}"))
+        }
     }
 }
 

@@ -235,14 +235,21 @@ fn settle(drill: &mut Drill) -> Outcome {
     Ok(())
 }
 
+/// The newest chunk in which no keyspace is behind.
 pub fn newest(store: &Store) -> Option<Chunk> {
     let volumes = store.objects("volumes/");
     let chunk = |object: String| {
         let [_, volume, _, until, after] = Vec::from_iter(object.split(['/', '.']))[..] else { return None };
-        let chain =
-            volumes.iter().find(|name| name.starts_with(&format!("volumes/{volume}.")))?.split('.').nth(2)?.into();
+        let (after, short_until) = after.split_once('_').unwrap_or((after, "0"));
+        let chain = volumes.iter().find(|name| name.starts_with(&format!("volumes/{volume}.")))?.split('.').nth(2)?;
         let micros = |millis: &str| millis.parse::<i64>().unwrap() * 1_000;
-        Some(Chunk { chain, complete_until: micros(until), nothing_after: micros(after) })
+        // A keyspace's own gap needs a new backup, as a new chain does.
+        let chain = format!("{chain}_{short_until}");
+        (micros(short_until) < micros(until)).then(|| Chunk {
+            chain,
+            complete_until: micros(until),
+            nothing_after: micros(after),
+        })
     };
     store.objects("chunks/").into_iter().filter_map(chunk).max_by_key(|chunk| chunk.nothing_after)
 }

@@ -89,7 +89,7 @@ pub fn table(drill: &mut Drill, from: i64, written: Option<String>) -> Outcome {
         let is_changing = only_written(&states(drill, asked - PAUSE_MAX_MICROS, asked), &name).is_none();
         let is_absent = ended.says("K0765") && (ended.says("has no table") || ended.says("there is no keyspace"));
         let is_allowed = (is_changing && (is_absent || ended.says("unfinished")))
-            || (ended.says("K0765") && !is_listed(drill, asked)?);
+            || ((ended.says("K0765") || ended.says("--accept-loss")) && !is_listed(drill, asked)?);
         drill.count("archive: times refused");
         return if is_allowed {
             drill.check_definitions()
@@ -126,8 +126,10 @@ pub fn table(drill: &mut Drill, from: i64, written: Option<String>) -> Outcome {
 
 fn is_listed(drill: &mut Drill, asked: i64) -> Outcome<bool> {
     let listed = drill.succeed("backup list --from STORE --output json")?.json();
-    Ok(items(&listed["archive"]["restorable"])
-        .any(|it| (time(&it["first"])..=time(&it["last"])).contains(&Some(asked))))
+    let is_in = |list: &str| {
+        items(&listed["archive"][list]).any(|it| (time(&it["first"])..=time(&it["last"])).contains(&Some(asked)))
+    };
+    Ok(is_in("restorable") && !is_in("partial"))
 }
 
 /// Loses the cluster, and fills a new one as of an exact time.

@@ -133,10 +133,14 @@ impl Cluster {
                 let is_seen = |node: &Node| {
                     members.iter().filter(|seen| seen["name"] == node.name).any(|seen| match node.is_up() {
                         true => seen["stage"] == "ready" && (seen["state"] == "up" || seen["state"] == "slow"),
+                        // A data centre that is silent as a whole may only be cut off, so nobody declares its nodes down.
+                        false if self.up().all(|up| up.place.dc != node.place.dc) => {
+                            seen["state"] == "down" || seen["state"] == "suspect"
+                        }
                         false => seen["state"] == "down",
                     })
                 };
-                let schemas = members.iter().filter(|node| node["state"] != "down").map(|node| text(&node["schema"]));
+                let schemas = members.iter().filter(|node| node["stage"] == "ready").map(|node| text(&node["schema"]));
                 let is_agreed = members.len() == self.nodes.len() && BTreeSet::from_iter(schemas).len() == 1;
                 require(is_agreed && self.nodes.iter().all(is_seen), &status)
             })
