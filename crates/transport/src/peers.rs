@@ -221,12 +221,14 @@ impl Peers {
         self.shared.refused_by.peek().as_ref().clone()
     }
 
-    /// Whether no member was reached yet, but the first attempt to connect to some member is still running.
+    /// Whether no member was reached yet, but the first attempt to connect to some member is still running. Where links rest,
+    /// one member is not enough, because it may not know the last age of this node's directory.
     pub fn is_meeting(&self, members: &[NodeId]) -> bool {
         let others = members.iter().filter(|node| **node != self.shared.me.node);
         let links: Vec<Option<LinkState>> = others.map(|node| self.link_state(*node)).collect();
+        let needs_all = self.shared.may_rest.load(Ordering::Relaxed) && members.len() > limits::IDLE_PINGS_MAX as usize;
         links.iter().any(|link| matches!(link, None | Some(LinkState::Connecting)))
-            && !links.iter().any(|link| matches!(link, Some(LinkState::Up { .. })))
+            && (needs_all || !links.iter().any(|link| matches!(link, Some(LinkState::Up { .. }))))
     }
 
     pub fn me(&self) -> &LocalNode {

@@ -22,7 +22,10 @@ use kula_clock::{Clock, ClusterClock, DirectoryAges};
 use kula_net::Net;
 use kula_tls::{NodeTls, PeerName};
 use kula_types::{Map, Mono, NodeId, Timestamp};
-use kula_wire::{Service, verbs::link::Introduction};
+use kula_wire::{
+    Service,
+    verbs::link::{Introduction, Refusal},
+};
 use slog::{Logger, info, warn};
 use std::{
     collections::BTreeMap,
@@ -192,10 +195,22 @@ impl Shared {
         lock(&self.listeners).iter().for_each(|listener| drop(listener.publish_forced(event.clone())));
     }
 
-    /// The time until which an idle link to this peer may rest.
+    /// The time until which an idle link to this peer may rest. A new link does not, until the peer has had time to connect
+    /// back: the loss of that connection is what ends the rest if this machine dies.
     pub fn next_turn(&self, peer: NodeId) -> Option<Mono> {
-        let turn = || crate::rests::next_turn(&self.admission.peek(), peer, self.clock.mono());
-        self.may_rest.load(Ordering::Relaxed).then(turn)
+        let now = self.clock.mono();
+        let is_settled = matches!(self.links_by_node.peek().get(&peer),
+            Some(LinkState::Up { since }) if now.since(*since) >= crate::limits::RECONNECT_MAX);
+        let turn = || crate::rests::next_turn(&self.admission.peek(), peer, now);
+        (is_settled && self.may_rest.load(Ordering::Relaxed)).then(turn)
+    }
+
+    /// Whether a peer's request is turned away because this node's directory went back. Where links rest, only some members
+    /// know its last age, and the others must not count this node for a quorum either.
+    pub fn withholds(&self, service: Service) -> bool {
+        matches!(**self.refused_by.peek(), Some(RefusedBy { why: Refusal::WentBack { .. }, .. }))
+            && self.may_rest.load(Ordering::Relaxed)
+            && !matches!(service, Service::Gossip | Service::Status)
     }
 
     pub fn link_states(&self) -> Vec<PeerState> {
@@ -206,15 +221,12 @@ impl Shared {
     pub fn change_link_states(&self, change: impl FnOnce(&mut BTreeMap<String, PeerState>)) {
         let mut states = lock(&self.link_states);
         change(&mut states);
-        let mut by_node: Map<NodeId, LinkState> = Map::default();
-        for PeerState { node, link, .. } in states.values() {
-            let Some(node) = node else { continue };
-            let is_up = |link: &LinkState| matches!(link, LinkState::Up { .. });
-            if by_node.get(node).is_none_or(|first| !is_up(first) && is_up(link)) {
-                by_node.insert(*node, link.clone());
-            }
-        }
-        self.links_by_node.store(Arc::new(by_node));
+        let mut by_node: Map<Option<NodeId>, Vec<&PeerState>> = Map::default();
+        states.values().for_each(|state| by_node.entry(state.node).or_default().push(state));
+        let links = by_node
+            .into_iter()
+            .filter_map(|(node, its)| Some((node?, PeerState::link_to(node?, its.into_iter())?.clone())));
+        self.links_by_node.store(Arc::new(links.collect()));
     }
 
     pub fn seeds(&self) -> MutexGuard<'_, Vec<SeedState>> {

@@ -70,13 +70,18 @@ impl ClusterState {
         self.nodes.values().map(NodeState::digest).collect()
     }
 
-    /// A hash that is equal on nodes that know the same, heartbeats aside.
+    /// A hash that is equal on nodes that know the same, heartbeats and renewals aside.
     pub fn hash(&self) -> u64 {
         let mut hasher = xxhash_rust::xxh3::Xxh3Default::new();
         for (node, state) in &self.nodes {
             hasher.update(node.0.as_bytes());
             hasher.update(&state.generation.to_le_bytes());
             hasher.update(&state.last_change().to_le_bytes());
+            for suspicion in state.suspicions() {
+                hasher.update(suspicion.target.0.as_bytes());
+                let numbers = [suspicion.generation, suspicion.incarnation, suspicion.missed.into()];
+                hasher.update(numbers.map(u64::to_le_bytes).as_flattened());
+            }
         }
         hasher.digest()
     }

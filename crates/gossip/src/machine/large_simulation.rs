@@ -112,3 +112,17 @@ fn a_fact_costs_one_small_message_to_each_peer_and_a_non_member_is_heard_of() {
     world.start(13, 1);
     world.run_until(3_000, World::all_up);
 }
+
+#[test]
+fn a_node_that_waits_to_replace_a_dead_one_causes_no_exchanges_among_the_members() {
+    let mut world = cluster(5, 12, 0);
+    world.kill(12);
+    world.start(13, 1);
+    world.run(10_000);
+    world.trace = true;
+    world.run(10_000);
+    assert_eq!(
+        world.lines.iter().find(|line| line.contains("syn to") && !line.split(':').next().unwrap().contains("n13")),
+        None
+    );
+}

@@ -114,9 +114,9 @@ impl NodeState {
         &self.suspicions.value
     }
 
-    /// The highest version that is not the heartbeat's.
+    /// The highest version but for the heartbeat's and the suspicions', which a non-member renews.
     pub fn last_change(&self) -> u64 {
-        let others = [self.introduction.number, self.about.number, self.incarnation.number, self.suspicions.number];
+        let others = [self.introduction.number, self.about.number, self.incarnation.number];
         self.facts.values().map(|fact| fact.number).chain(others).fold(self.leaving, u64::max)
     }
 

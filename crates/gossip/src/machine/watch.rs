@@ -231,7 +231,8 @@ impl Machine {
 
     /// Publishes the list of peers that this node suspects, if it changed or is due for renewal.
     pub(super) fn publish_suspicions(&mut self, now: Mono) {
-        let missed_max = if self.is_large() { limits::MISSED_FIRM } else { limits::MISSED_SENT_MAX };
+        let missed_max =
+            if self.is_large() && self.config.down_sources > 1 { limits::MISSED_FIRM } else { limits::MISSED_SENT_MAX };
         let suspected = self.healths.iter().filter(|(_, health)| health.is_suspected());
         let list: Vec<Suspicion> = suspected
             .filter_map(|(target, health)| {

@@ -270,9 +270,13 @@ impl SessionActor {
 
     fn gather(&mut self, service: Service, frame: Frame, ctx: &mut KulaContext<Self>) -> Result<(), Disconnect> {
         let Some(from) = self.peer() else { return Ok(()) };
-        if !self.shared.may_receive(&self.certified, from, frame.verb)? {
+        let is_member = self.shared.may_receive(&self.certified, from, frame.verb)?;
+        if !is_member {
             let help = "Messages that were refused because their sender is not a member";
             self.shared.registry.counter("kula_transport_from_non_members", help, &[]).inc();
+        }
+        // The sender takes this fault for a missing connection.
+        if !is_member || self.shared.withholds(service) {
             if frame.kind == Kind::Request {
                 self.machine.respond(frame.request, Err(Fault::NotAMember));
             }

@@ -97,6 +97,12 @@ fn a_node_that_comes_back_with_an_older_directory_is_refused_by_name() {
         assert_eq!(refusal_of(&restored, &a).await, went_back);
         let refuses = || matches!(a.peers.link_state(id(2)), Some(LinkState::Refused(Refusal::WentBack { .. })));
         until(refuses).await;
+        // Where links rest, another member may not know the later age.
+        let unaware = Node::start(3, 5, "127.88.29.3:0").await;
+        restored.peers.allow_rests();
+        introduce(&[&restored, &unaware]);
+        unaware.connected(2).await;
+        assert!(matches!(unaware.echo(2).await, Err(kula_transport::TransportError::NotConnected)));
         restored.stop().await;
         let accepted = Node::start_as(older(None, 4), 16).await;
         introduce(&[&a, &accepted]);
