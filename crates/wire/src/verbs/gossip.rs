@@ -112,7 +112,7 @@ pub struct IndirectProbe {
 /// Asks whether the receiver knows the same announcements, so that no exchange is needed. From cluster format 6 on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Summary {
-    /// XXH3 of each known node's id, generation and highest version that is no heartbeat's, in the order of the ids.
+    /// XXH3 over all known nodes, which heartbeats and renewed suspicions do not change.
     pub hash: u64,
 }
 
