@@ -64,19 +64,21 @@ pub fn route(ring: &Ring, schema: &Schema, target: NodeId, hint: &Hint) -> Route
 pub fn route_here(ring: &Ring, schema: &Schema, membership: &Membership, target: NodeId, hint: &Hint) -> Route {
     match route_from(ring, schema, Some(membership.me), target, hint) {
         Route::Target if bequeaths(ring, membership, target) => {
-            route_to_heir(ring, schema, hint, |node| is_away(membership, node))
+            route_to_heir(ring, schema, target, hint, |node| is_away(membership, node))
         }
         route => route,
     }
 }
 
-/// The heir is a fallback of the key if one is up, because sloppy reads look for guests there.
-fn route_to_heir(ring: &Ring, schema: &Schema, hint: &Hint, is_away: impl Fn(NodeId) -> bool) -> Route {
+/// The heir is a fallback in the target's data centre if one is up, because sloppy reads look for guests there.
+fn route_to_heir(ring: &Ring, schema: &Schema, target: NodeId, hint: &Hint, is_away: impl Fn(NodeId) -> bool) -> Route {
     let Some(settings) = settings_of(ring, schema, hint) else { return Route::Owners(Vec::new()) };
     let list = ring.preference_list(settings, hint.token);
     let is_up = |node: &NodeId| !is_away(*node) && !ring.is_lost(*node);
     let owners: Vec<NodeId> = list.owners.into_iter().filter(is_up).collect();
-    let heir = list.fallbacks.into_iter().find(is_up).or(owners.first().copied());
+    let (far, near): (Vec<NodeId>, Vec<NodeId>) =
+        list.fallbacks.into_iter().filter(is_up).partition(|node| ring.are_distant(*node, target));
+    let heir = near.first().or(owners.first()).or(far.first()).copied();
     heir.map_or(Route::Target, |heir| Route::Heir { heir, owners })
 }
 
@@ -230,7 +232,17 @@ mod tests {
         assert!(after.contains(&successor) && !after.contains(&leaver));
 
         // The leaving node's own hint for an absent owner goes to the other two, and one of them keeps it.
-        let route = route_to_heir(&next_phase(&moving), &schema, &hint, |node| node == after[0]);
+        let route = route_to_heir(&next_phase(&moving), &schema, after[0], &hint, |node| node == after[0]);
         assert_eq!(route, Route::Heir { heir: after[1], owners: after[1..].to_vec() });
+
+        // The fallbacks of the first data centre come first in the list, and must not get the hints of the second.
+        let far = |number: u128| {
+            let (id, name) = (NodeId(Uuid::from_u128(number)), format!("n{number}"));
+            RingNode { id, name, dc: "dc2".into(), ..ring.nodes[0].clone() }
+        };
+        let spread = ring.with_nodes(ring.nodes.iter().cloned().chain((5..=8).map(far)).collect()).unwrap();
+        let target = spread.owners(&Default::default(), token).owners[5];
+        let route = route_to_heir(&spread, &schema, target, &hint, |node| node == target);
+        assert!(matches!(route, Route::Heir { heir, .. } if !spread.are_distant(heir, target)));
     }
 }

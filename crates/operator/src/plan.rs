@@ -165,6 +165,7 @@ impl Operator {
 
     pub(crate) async fn transfer_progress(&self, ring: &Ring) -> Option<TransferProgress> {
         let transfer = ring.transfer.as_ref()?;
+        let for_votes = self.wait_for_votes(ring).await;
         let view = self.parts().transfer.load();
         let (me, deadline) = (self.parts().me, self.parts().clock.mono().after(limits::VIEW_TIMEOUT));
         let is_up = |node: NodeId| view.members.get(&node).is_none_or(|member| !member.is_down);
@@ -187,7 +188,14 @@ impl Operator {
         causes.extend(BTreeSet::from_iter(needed).into_iter().map(|node| format!("{} is down", name(node))));
         let for_conditions = |node| format!("ranges with conditional writes wait for {}", name(node));
         causes.extend(awaited.for_conditions.iter().map(for_conditions));
+        causes.extend(for_votes);
         if transfer.is_moved() {
+            for (keeper, told) in told.clone().filter(|(node, _)| ring.is_leaving(**node)) {
+                let absent = told.hints.iter().filter(|(target, _)| !is_up(*target));
+                causes.extend(absent.map(|(target, count)| {
+                    format!("{} has {count} hints for {} (down) to hand over", name(keeper), name(target))
+                }));
+            }
             causes.push("hints of and for leaving nodes are delivered".into());
         }
         Some(TransferProgress {
@@ -202,6 +210,25 @@ impl Operator {
             causes,
             down,
         })
+    }
+
+    /// The warning that a transfer needs absent members because others have lost Paxos state.
+    async fn wait_for_votes(&self, ring: &Ring) -> Option<String> {
+        let (up, down): (Vec<NodeId>, Vec<NodeId>) = ring.voters().into_iter().partition(|node| self.is_up(*node));
+        if down.is_empty() || !ring.forgets_history() {
+            return None;
+        }
+        let (me, deadline) = (self.parts().me, self.parts().clock.mono().after(limits::VIEW_TIMEOUT));
+        let others: Vec<NodeId> = up.into_iter().filter(|node| *node != me).collect();
+        let reports = self.parts().peers.ask_all(others, &kula_wire::verbs::streaming::AskReport, deadline).await;
+        let lost = reports.into_iter().filter_map(|(node, report)| report.ok()?.has_lost_votes.then_some(node));
+        let lost: Vec<NodeId> = lost.chain(self.parts().replicas.votes().are_lost().then_some(me)).collect();
+        let names = |nodes: &[NodeId]| {
+            (!nodes.is_empty()).then(|| Vec::from_iter(nodes.iter().map(|node| ring.name_of(*node))).join(", "))
+        };
+        let losers = names(&lost)?;
+        let awaited = names(&Vec::from_iter(ring.awaited_for_votes(&|node| !down.contains(&node), &lost)))?;
+        Some(format!("the transfer waits for {awaited} (down): {losers} lost Paxos state"))
     }
 
     fn sentence(&self, ring: &Ring, change: &StagedChange) -> String {
@@ -240,6 +267,7 @@ impl Operator {
         let free = views.iter().chain(&new).filter_map(|view| Some((next.name_of(view.node), view.free_bytes?)));
         outcome.small_disks = small_disks(&stored_bytes, free);
         outcome.warnings.extend(outcome.small_disks.iter().cloned());
+        outcome.warnings.extend(self.wait_for_votes(&next).await);
         let schema = self.parts().schema.load();
         let has_feeds = schema.tables().any(|table| table.options.cdc_since().is_some() || schema.archives(table));
         if has_feeds && next.transfer.as_ref().is_some_and(|transfer| !transfer.leaving.is_empty()) {

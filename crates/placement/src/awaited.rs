@@ -76,7 +76,8 @@ impl PartitionMove {
         let OwnerSets { before, after } = sets;
         let owners = || before.iter().chain(after).copied();
         let changing: Vec<NodeId> = owners().filter(|node| before.contains(node) != after.contains(node)).collect();
-        if changing.is_empty() {
+        let changes_dc = owners().any(|node| ring.dc_before(node, places) != ring.dc_after(node));
+        if changing.is_empty() && !changes_dc {
             return;
         }
         let receivers: Vec<NodeId> = ring.receivers_from(sets, places).collect();
@@ -84,7 +85,7 @@ impl PartitionMove {
         self.owners.extend(owners().filter(|node| !ring.is_lost(*node)));
         // Earlier formats do not report lost votes. An owner that changes its data centre counts for other local quorums under
         // each ring.
-        if !ring.forgets_history() || owners().any(|node| ring.dc_before(node, places) != ring.dc_after(node)) {
+        if !ring.forgets_history() || changes_dc {
             return self.required.extend(owners());
         }
         self.required.extend(&changing);
@@ -121,6 +122,15 @@ impl Ring {
             }
             (partition, moving)
         })
+    }
+
+    /// The absent members that the transfer needs because other owners of their partitions have lost votes.
+    #[doc(hidden)]
+    pub fn awaited_for_votes(&self, is_up: &dyn Fn(NodeId) -> bool, lost_votes: &[NodeId]) -> BTreeSet<NodeId> {
+        let counts = |node| is_up(node) && !lost_votes.contains(&node);
+        self.partition_moves()
+            .flat_map(|(_, moving)| &moving.lacking(None, is_up, &counts) - &moving.awaited(is_up))
+            .collect()
     }
 
     /// The members that the transfer under way waits for. Beside those, each of its steps needs a majority of the voters.

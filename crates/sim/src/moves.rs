@@ -17,6 +17,8 @@ pub struct Moves {
     /// The latest ring that any node has.
     ring: Option<Arc<Ring>>,
     owed: BTreeMap<(KeyId, NodeId), Owed>,
+    /// The latest ring under which a step was proposed without each node.
+    excused: BTreeMap<NodeId, u64>,
 }
 
 struct Owed {
@@ -31,6 +33,11 @@ impl Moves {
     /// The latest ring that any node has.
     pub fn ring(&self) -> Option<&Arc<Ring>> {
         self.ring.as_ref()
+    }
+
+    pub fn excuse(&mut self, node: NodeId, ring_version: u64) {
+        let latest = self.excused.entry(node).or_default();
+        *latest = ring_version.max(*latest);
     }
 
     /// Expects nothing more of these keys: a disk has lost some of their data.
@@ -163,7 +170,8 @@ fn lacking(world: &World, ring: &Ring, key: &KeyId, node: NodeId, owed: &Owed) -
         world.machines[**at].is_outcast || world.machines[**at].wear.is_log_rotten || has(held(world, key, &[**at]))
     };
     let holders = sets.after.iter().filter_map(|owner| world.by_machine.get(owner)).filter(has_fetched);
-    if sets.before.contains(&node) && 2 * holders.count() > sets.after.len() {
+    let was_absent = world.moves.excused.get(&node).is_some_and(|version| *version >= owed.since);
+    if was_absent && sets.before.contains(&node) && 2 * holders.count() > sets.after.len() {
         return None;
     }
     // Data that the sources lost to a fault of their own disks cannot be fetched.

@@ -477,6 +477,7 @@ impl World {
                     }
                 }
             }
+            Observation::StepWithout { node, ring_version } => self.moves.excuse(node, ring_version),
             Observation::HintBequeathed { target, mutation } => {
                 self.trace.count("hints bequeathed");
                 if let Some(target) = self.by_machine.get(&target) {

@@ -61,7 +61,7 @@ impl MovingOwners {
         ending: &[PhaseStep],
         mut wave: Vec<PhaseStep>,
         members: &BTreeMap<NodeId, MemberView>,
-        is_up: impl Fn(NodeId) -> bool,
+        can_move: impl Fn(&PartitionMove) -> bool,
     ) -> Vec<PhaseStep> {
         let progress = |node: &NodeId| members.get(node).and_then(|view| view.progress.as_ref());
         let ending: BTreeMap<u32, &PhaseStep> = ending.iter().map(|step| (step.partition, step)).collect();
@@ -74,7 +74,7 @@ impl MovingOwners {
                 Some(step) if step.is_back => {}
                 Some(_) => new.for_each(|node| shares.entry(*node).or_default().completed += 1),
                 // Partitions that wait for an owner that is down take no room from the others.
-                None if !owners.awaited(&is_up).is_empty() => {}
+                None if !can_move(owners) => {}
                 None => {
                     fetching += 1;
                     new.for_each(|node| shares.entry(*node).or_default().fetching += 1);
@@ -156,16 +156,16 @@ pub fn next_change(
     let knows_begun = |node: &NodeId| progress(node).is_some_and(|told| told.ring_version >= transfer.begun);
     // A partition of such an owner could not leave `Both`, and would take the room of others.
     let is_unready = |node: &NodeId| is_up(*node) && progress(node).is_some() && !knows_begun(node);
+    let can_move = |moving: &PartitionMove| moving.is_complete(&is_up, &|node| lost_votes.contains(&node));
     let step = |(&partition, moving): (&u32, &PartitionMove)| {
         let from = transfer.phases[partition as usize];
-        let awaited = moving.awaited(&is_up);
         let is_back = match from {
-            Phase::Old if !awaited.is_empty() || is_paused || !is_calm(partition) => return None,
+            Phase::Old if !can_move(moving) || is_paused || !is_calm(partition) => return None,
             Phase::Old if moving.receivers.iter().any(|node| is_up(*node) && !knows_begun(node)) => return None,
             Phase::Old if moving.owners.iter().any(is_unready) => return None,
             Phase::Old => false,
             // Requests that the old owners can serve must not wait for a new owner that is down.
-            Phase::Both { .. } if !awaited.is_disjoint(&moving.receivers) => true,
+            Phase::Both { .. } if !moving.awaited(&is_up).is_disjoint(&moving.receivers) => true,
             Phase::Both { .. } if is_paused => return None,
             Phase::Both { since } => {
                 let is_done = |node: NodeId| {
@@ -189,7 +189,7 @@ pub fn next_change(
     };
     let (ready, mut steps): (Vec<PhaseStep>, Vec<PhaseStep>) =
         moving_owners.partitions.iter().filter_map(step).partition(|step| step.from == Phase::Old);
-    let begun = moving_owners.next_wave(transfer, &steps, ready, members, is_up);
+    let begun = moving_owners.next_wave(transfer, &steps, ready, members, can_move);
     steps.extend(begun);
     (!steps.is_empty()).then_some(RingChange::StepTransfer { steps })
 }
@@ -335,6 +335,21 @@ mod tests {
         world.members.get_mut(&node(2).id).unwrap().is_down = false;
         world.told(2).hints.clear();
         assert!(matches!(world.next(1), Some(RingChange::EndTransfer { .. })));
+    }
+
+    #[test]
+    fn no_partition_begins_beside_an_absent_owner_and_one_that_has_lost_votes() {
+        let (mut world, mut facts) = (world(), crate::fixture::ring(3, 16, 3).facts().clone());
+        facts.format = 6;
+        let planned = Ring::new(facts).unwrap().with_staged(StagedChange::Join { node: node(4) });
+        world.learn(planned.unwrap().begin_transfer(false).unwrap());
+        world.members.insert(node(3).id, MemberView { progress: None, is_down: true });
+        assert!(world.next(1).is_some());
+        let (moving, lost_votes) = (MovingOwners::of(&world.ring), [node(2).id].into());
+        assert_eq!(
+            next_change(&world.ring, &moving, node(1).id, &world.members, &lost_votes, limits::CALM_AFTER),
+            None
+        );
     }
 
     #[test]

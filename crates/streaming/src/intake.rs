@@ -112,6 +112,8 @@ struct Copying {
     faulty: Vec<NodeId>,
     /// Whether a page is durable, so that a checkpoint saves work.
     has_begun: bool,
+    /// Time of the first request in a row that got no answer.
+    silent_since: Option<Mono>,
 }
 
 /// Start of the next page.
@@ -397,6 +399,7 @@ impl Intake {
         let (source, arrivals) = (part.source, &self.wanted[partition]);
         let is_faulty = answer.as_ref().is_some_and(|answer| !is_sound(part, answer));
         let wait = Stage::Waiting { until: now.after(limits::RETRY), page: None };
+        copying.silent_since = copying.silent_since.or(Some(now)).filter(|_| answer.is_none());
         let mut take = |rows: Vec<FetchedRow>, next: Option<Next>| {
             if rows.is_empty() {
                 copying.pass(next);
@@ -426,6 +429,7 @@ impl Intake {
             None => {
                 // A source that is one of a quorum may stay away. Nobody takes the place of a predecessor.
                 if !reaches(source)
+                    && copying.silent_since.is_some_and(|since| now.since(since) >= limits::SOURCE_PATIENCE)
                     && let Ok(parts) = parts_of(arrivals, reaches, &copying.faulty)
                 {
                     copying.parts = parts;
@@ -505,7 +509,15 @@ fn bytes_of(rows: &[FetchedRow]) -> usize {
 impl Copying {
     fn new(since: u64, parts: VecDeque<Part>) -> Copying {
         let stage = Stage::Waiting { until: Mono::default(), page: None };
-        Copying { since, parts, stage, portions: VecDeque::new(), faulty: Vec::new(), has_begun: false }
+        Copying {
+            since,
+            parts,
+            stage,
+            portions: VecDeque::new(),
+            faulty: Vec::new(),
+            has_begun: false,
+            silent_since: None,
+        }
     }
 
     fn waits_to_retry(&self, now: Mono) -> bool {

@@ -37,6 +37,8 @@ pub const PART_BYTES: usize = 8 << 20;
 pub const PAGE_CUT_BYTES: usize = 4 << 20;
 /// Longest time that a page may take. Distant pages thus need a link of 300 kB/s.
 pub const FETCH_TIMEOUT: Duration = Duration::from_secs(60);
+/// Time without an answer after which a partition begins again at other sources. A link that only flaps costs no progress.
+pub const SOURCE_PATIENCE: Duration = Duration::from_secs(10);
 /// Wait before a page is asked for again, or applied again.
 pub const RETRY: Duration = Duration::from_millis(100);
 /// Interval at which one member asks the others for their progress, and the ring may go on.

@@ -402,15 +402,12 @@ impl Machine {
         let unready_for = ring.transfer.as_ref().filter(|_| !self.leftovers.are_gone());
         // A partition leaves `Both` only once its owners report that ring, so it waits for their votes.
         let moved = ring.transfer.as_ref().map_or(u64::MAX, |transfer| transfer.begun.max(self.votes_moved_through));
-        let is_any_absent = || self.members.iter().any(|(node, member)| member.is_down && !ring.is_lost(*node));
-        let of_votes = (self.has_lost_votes && self.intake.cause().is_empty() && is_any_absent())
-            .then_some("has lost Paxos state, so its partitions may need the replicas that are down");
         Progress {
             ring_version: unready_for.map_or(ring.version.min(moved), |transfer| transfer.begun.saturating_sub(1)),
             arrived: self.intake.arrived().runs(),
             bytes: self.intake.bytes(),
             hints: kept.chain(self.may_make_hints().then_some((self.me, 0))).collect(),
-            cause: self.leftovers.cause().or(of_votes).unwrap_or(self.intake.cause()).to_owned(),
+            cause: self.leftovers.cause().unwrap_or(self.intake.cause()).to_owned(),
         }
     }
 

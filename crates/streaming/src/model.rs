@@ -197,7 +197,7 @@ impl Model {
     }
 
     /// A node proposes what its own ring needs, which may be an old one.
-    fn conduct(&mut self, at: NodeId) {
+    pub fn conduct(&mut self, at: NodeId) {
         let view = |node: &Node| match self.without {
             Some(rule) if !node.is_up => MemberView { progress: Some(self.forged(rule)), is_down: false },
             Some(_) | None => MemberView { progress: node.told.clone(), is_down: !node.is_up },

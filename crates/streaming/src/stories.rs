@@ -109,6 +109,13 @@ fn the_successor_of_a_lost_node_gets_what_a_local_quorum_acknowledged() {
     assert!(model.commit([StagedChange::Replace { old: id(6), new: placed(7) }]));
     assert!(!model.settle());
     assert_eq!(model.ring.awaited(&|node| node != id(5)).nodes, [id(5)].into());
+    // The partitions begin to move, and the source fails again before the successor hears of that.
+    model.node(id(5)).is_up = true;
+    model.fetch();
+    model.conduct(id(1));
+    model.crash(id(5));
+    model.fetch();
+    assert_eq!(model.cause(id(7)), "waits for n5");
     model.node(id(5)).is_up = true;
     assert!(model.settle());
     assert_eq!(model.node(id(7)).data.len(), 8);

@@ -80,6 +80,8 @@ fn an_owner_that_has_lost_votes_does_not_speak_for_an_absent_one() {
     let (is_done, has_lost_votes) = (|id| id != node(2).id, |id| id == node(1).id);
     assert!(moving.is_complete(&is_done, &|_| false) && moving.is_complete(&|_| true, &has_lost_votes));
     assert!(!moving.is_complete(&is_done, &has_lost_votes));
+    let ring = begun([3, 0], &["3"], StagedChange::Join { node: node(4) });
+    assert_eq!(ring.awaited_for_votes(&is_done, &[node(1).id]), [node(2).id].into());
 }
 
 #[test]

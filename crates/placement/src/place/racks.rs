@@ -1,7 +1,7 @@
 //! Placement where each rack holds one copy: tokens change hands only within their rack.
 //!
-//! The order of the racks around the ring stays, so no replica of another rack moves, in any keyspace with up to one copy for
-//! each rack. A node can therefore join or leave while another rack is down.
+//! The order of the racks around the ring stays, so no replica of another rack moves, in keyspaces that place by rack and have up to one
+//! copy for each. A node can therefore join or leave while another rack is down.
 
 use super::{OldPlacement, carry_over, search::scattered, target::ONE};
 use crate::{RingNode, walk::VACANT};

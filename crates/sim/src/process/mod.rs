@@ -391,6 +391,11 @@ pub enum Observation {
         target: NodeId,
         mutation: Bytes,
     },
+    /// A step of a transfer was proposed under this ring while its proposer had the node down.
+    StepWithout {
+        node: NodeId,
+        ring_version: u64,
+    },
     HintBequeathed {
         target: NodeId,
         mutation: Bytes,

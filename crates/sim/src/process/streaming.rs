@@ -150,6 +150,10 @@ impl Process {
             }
             Effect::PullRing { from } => self.ring(Pull { from }.into(), step),
             Effect::Commit { change } => {
+                for (&node, _) in self.streaming.machine.members().iter().filter(|(_, member)| member.is_down) {
+                    step.outs
+                        .push(Out::Observation(Observation::StepWithout { node, ring_version: self.ring.version }));
+                }
                 let reply = Reply::new(move |_| post.message(Event::Committed));
                 step.later.push((0, Message::RingCommit { change, reply }));
             }
