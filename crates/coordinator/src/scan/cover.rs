@@ -71,6 +71,8 @@ enum State {
     Told {
         entries: VecDeque<Entry>,
         count: usize,
+        /// The memory of their keys when they came.
+        key_bytes: usize,
     },
     /// The refusal, or None for a lost answer.
     Failed(Option<ReplicaError>),
@@ -257,7 +259,8 @@ impl Cover {
             source.rounds += 1;
         }
         entries.drain(..entries.partition_point(|entry| self.settled.is_past(&entry.id)));
-        question.state = State::Told { count: entries.len(), entries: entries.into() };
+        let key_bytes = entries.iter().map(|entry| size_of::<Entry>() + entry.id.key.as_bytes().len()).sum();
+        question.state = State::Told { count: entries.len(), key_bytes, entries: entries.into() };
         source.runs_max = source.runs_max.map(|runs| runs.saturating_mul(limits::SCAN_RUNS_GROWTH));
         source.is_failing = false;
     }
@@ -306,7 +309,7 @@ impl Cover {
             source.questions.retain_mut(|question| {
                 let is_needed = question.end > *settled;
                 let mut is_spent = !is_needed;
-                if let State::Told { entries, count } = &mut question.state {
+                if let State::Told { entries, count, .. } = &mut question.state {
                     let taken = entries.partition_point(|entry| settled.is_past(&entry.id));
                     copies.extend(entries.drain(..taken).map(|entry| (node, entry)));
                     // Pages of owners that differ by a few keys are followed up together, and not in turns.
@@ -357,6 +360,12 @@ impl Cover {
                 }
             }
         }
+    }
+
+    /// The memory of the keys of all pages that are held.
+    pub fn key_bytes(&self) -> usize {
+        let questions = self.sources.iter().flat_map(|source| &source.questions);
+        questions.map(|it| if let State::Told { key_bytes, .. } = it.state { key_bytes } else { 0 }).sum()
     }
 
     pub fn waits_for(&self, node: NodeId) -> bool {

@@ -486,7 +486,11 @@ impl Request for Scanning {
 
     /// Scans are bounded by their number. Only candidates can outgrow a page, so they are charged too.
     fn bytes(&self) -> usize {
-        if let Listing::Candidates(candidates) = &self.listing { candidates.counted_bytes() } else { 0 }
+        if let Listing::Candidates(candidates) = &self.listing {
+            candidates.counted_bytes() + self.cover.key_bytes()
+        } else {
+            0
+        }
     }
 
     fn is_of_scan(&self) -> bool {

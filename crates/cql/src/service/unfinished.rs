@@ -30,9 +30,12 @@ pub(crate) async fn finish_logged_batches(cluster: Cluster<'_>, is_first: bool) 
     let Some(log) = cluster.coordinators().schema().load().batch_log() else { return };
     let (shared, ring) = (&cluster.connection.shared, cluster.coordinators().ring().load());
     let (membership, reaches) = (shared.parts.gossip.membership().load(), |node| cluster.coordinators().reaches(node));
-    // A node without a CQL port does not search, so the others read the whole log for it.
+    // A node without a CQL port does not search, so the others of its data centre read the whole log for it.
     let needs_help = |node: &RingNode| {
-        node.weight > 0 && reaches(node.id) && membership.get(node.id).and_then(announced_port).is_none()
+        node.weight > 0
+            && !ring.are_distant(node.id, shared.parts.me)
+            && reaches(node.id)
+            && membership.get(node.id).and_then(announced_port).is_none()
     };
     let (all, is_helping) = (Token::MIN..=Token::MAX, ring.nodes.iter().any(needs_help));
     // Any batch may have waited for a node that has just started.
@@ -53,10 +56,16 @@ pub(crate) async fn finish_logged_batches(cluster: Cluster<'_>, is_first: bool) 
     let is_served = |node| node == shared.parts.me || ring.node(node).is_some_and(needs_help);
     let (dc, mut unread) = (ring.node(shared.parts.me).map(|me| me.dc.as_str()), Vec::new());
     for group in ring.range_groups(settings).into_iter().filter(|group| group.holders.nodes(dc).any(is_served)) {
-        let has_quorum = group.holders.have(Level::Quorum, dc, &reaches);
+        let mut has_quorum = group.holders.have(Level::Quorum, dc, &reaches);
         for range in group.ranges.iter().flat_map(|range| range.spans()) {
             // A scan ends at its first unreadable range, so only one of each range finds the records after that.
-            if !has_quorum || (cause.is_some() && search(cluster, &log, range.clone(), copies).await.is_err()) {
+            if !has_quorum {
+                unread.push(range);
+            } else if cause.is_some()
+                && let Err(error) = search(cluster, &log, range.clone(), copies).await
+            {
+                // The group's other ranges would wait as long for the same replicas.
+                has_quorum = !matches!(error.kind, ErrorKind::ReadTimeout { .. });
                 unread.push(range);
             }
             if shared.check_serving().is_err() {
@@ -98,7 +107,13 @@ async fn search(cluster: Cluster<'_>, log: &Arc<Table>, tokens: Tokens, copies: 
             match batch_log::record_in(log, &entry.partition, page.visible_at) {
                 Some(Ok(record)) if record.is_old(page.visible_at) => match copies {
                     // This node may have missed the clearing. A scan asks it too, so a record that only it has is found again.
-                    Copies::Own => Box::pin(search(cluster, log, entry.token..=entry.token, Copies::Quorum)).await?,
+                    Copies::Own => {
+                        let token = entry.token..=entry.token;
+                        if let Err(error) = Box::pin(search(cluster, log, token.clone(), Copies::Quorum)).await {
+                            cluster.connection.shared.check_serving()?;
+                            warn_of(cluster, &[token], &error.text);
+                        }
+                    }
                     Copies::Quorum => finish(cluster, log, &entry.key, record).await,
                 },
                 Some(Ok(_)) | None => {}
