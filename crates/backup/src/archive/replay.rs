@@ -53,6 +53,25 @@ impl Repository {
             Some(backup) => vec![backup.base().ok_or_else(|| backup.without_anchor())?],
             None => self.bases_for(&archive, time, keyspace)?,
         };
+        let may_choose_again = named.is_none() && keyspace.is_none();
+        let backup = self.at_time_from(&bases, archive, time, named, keyspace)?;
+        if !may_choose_again || backup.fills_cluster() {
+            return Ok(backup);
+        }
+        // A strict keyspace may have lost logs since the last complete backup, and have a later base that lacks only sloppy ones.
+        let archive = self.archive()?.of_cluster(Some(backup.cluster()));
+        let later = self.at_time_from(&self.bases()?, archive, time, None, None)?;
+        Ok(if later.fills_cluster() { later } else { backup })
+    }
+
+    fn at_time_from(
+        &self,
+        bases: &[Base],
+        archive: Archive,
+        time: Timestamp,
+        named: Option<Backup>,
+        keyspace: Option<&Name>,
+    ) -> Result<Backup, BackupError> {
         let (mut best, mut failure) = (
             BTreeMap::<ArchivePart, (Cut, &Base)>::new(),
             BackupError::failed("the archive has no mark for that time"),
@@ -63,7 +82,7 @@ impl Repository {
             }
             (error, _) => error,
         };
-        for located in archive.locate(time, &bases).map_err(of_named)? {
+        for located in archive.locate(time, bases).map_err(of_named)? {
             let part = archive.part_of(located.chunk);
             match self.cut_at(&archive, &located, time, keyspace) {
                 Ok(cut) if best.get(&part).is_some_and(|(best, _)| best.complete_until >= cut.complete_until) => {}

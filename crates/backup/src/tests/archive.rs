@@ -180,6 +180,15 @@ fn each_keyspace_goes_on_from_the_latest_backup_that_covers_it() {
         let apart = repository.restorable_by_keyspace(&repository.archive().unwrap()).unwrap();
         assert_eq!(Vec::from_iter(apart.keys().map(|name| name.as_str())), ["kv"]);
     }
+
+    let lost = Shortfall {
+        lost_until: Some(names[1].began().unwrap().saturating_add(Duration::from_secs(1))),
+        ..Shortfall::default()
+    };
+    world.short.insert("shop".parse().unwrap(), lost);
+    world.ticks(14);
+    let backup = repository.at_time(at(world.now - 5 * SECOND), None).unwrap();
+    assert!(backup.name == names[2] && backup.fills_cluster(), "kv keeps shop from no base after its lost logs");
 }
 
 #[test]
