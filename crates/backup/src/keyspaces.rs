@@ -59,8 +59,16 @@ impl Backup {
     pub fn fills_cluster(&self) -> bool {
         let has_strict = self.schema.tables().any(|table| !table.is_internal() && !self.is_sloppy(table));
         self.keyspaces().values().all(|tables| {
-            self.counted_gaps(tables).iter().all(|gap| has_strict && self.is_sloppy(tables[0]) && !gap.is_of_archive())
+            let may_be_short = has_strict && self.is_sloppy(tables[0]) && !self.has_damage_in(tables);
+            self.counted_gaps(tables).iter().all(|gap| may_be_short && !gap.is_of_archive())
         })
+    }
+
+    /// Whether objects with data of these tables may be unreadable. The operator can perhaps put them back, and so must decide.
+    fn has_damage_in(&self, tables: &[&Table]) -> bool {
+        let of_others = self.sstables().filter(|sstable| tables.iter().all(|table| table.id != sstable.table));
+        let of_others = BTreeSet::from_iter(of_others.map(|sstable| sstable.meta.file));
+        !self.findings.is_empty() || self.left_out.keys().any(|file| !of_others.contains(file))
     }
 
     /// The keyspaces for which a part has data, or had it before a truncate.

@@ -272,9 +272,14 @@ impl Repository {
             // An old backup that stays for one keyspace cannot take the place of newer ones.
             staying.retain(|name| is_named || Some(name) > going.last());
             match survivors.spared(&going, &staying) {
-                Ok(Spared::Last(name)) => last.push(name),
+                Ok(Spared::Last(name)) => {
+                    let newer = &going[going.partition_point(|it| *it <= name)..];
+                    last.push(name);
+                    last.extend(survivors.last_of_keyspaces(newer, &staying)?);
+                }
                 Ok(Spared::All) if !is_named => last.extend(going),
-                Ok(Spared::All | Spared::Nothing) => {}
+                Ok(Spared::All) => last.extend(survivors.last_of_keyspaces(&going, &staying)?),
+                Ok(Spared::Nothing) => {}
                 Err(BackupError::Newer { .. }) if is_named => {}
                 Err(error) => return Err(error),
             }

@@ -4,8 +4,9 @@
 //! that it shares with all that go are not read: their damage would harm those just as much. So a nightly prune reads about
 //! as much as one backup has sent.
 
-use crate::{Backup, BackupError, BackupName, Repository, format, survey};
-use kula_types::Set;
+use crate::{Backup, BackupError, BackupName, Repository, backup::if_readable, format, survey};
+use kula_types::{Name, Set};
+use std::collections::BTreeSet;
 
 pub(crate) enum Spared {
     Nothing,
@@ -52,6 +53,36 @@ impl<'a> Survivors<'a> {
             }
         }
         Ok(Spared::All)
+    }
+
+    /// The incomplete backups among `going` that are the last to restore some keyspace. Both lists are oldest first.
+    pub fn last_of_keyspaces(
+        &mut self,
+        going: &[BackupName],
+        staying: &[BackupName],
+    ) -> Result<Vec<BackupName>, BackupError> {
+        let (mut wanted, mut last) = (BTreeSet::<Name>::new(), Vec::new());
+        for name in going {
+            let manifest = if_readable(self.repository.manifest(name))?.flatten().filter(|it| !it.is_complete);
+            if let Some(coverage) = manifest.and_then(|it| it.coverage) {
+                wanted.extend(coverage.used.difference(&coverage.not_covered).cloned());
+            }
+        }
+        for name in staying.iter().rev().chain(going.iter().rev()) {
+            let count = wanted.len();
+            if count > 0
+                && let Some(mut backup) = if_readable(Backup::salvage(self.repository, name))?
+            {
+                let findings = backup.verify_and_leave_out(self.repository, |_| ())?;
+                self.findings.extend(findings.into_iter().filter(BackupError::is_damage));
+                let short = backup.not_covered();
+                wanted.retain(|keyspace| short.contains(keyspace));
+            }
+            if wanted.len() < count && going.contains(name) {
+                last.push(name.clone());
+            }
+        }
+        Ok(last)
     }
 
     /// The objects that all of these backups use.

@@ -1,9 +1,11 @@
 //! Decides whether a node reaches enough members to serve requests at a consistency level (`/healthz/serving`), and
 //! whether it can give timestamps.
 //!
-//! A node serves if the members that it reaches give the level to more ranges than all other members together would. Asking for
-//! every range would be wrong: two nodes that are down take the quorum of some range from all coordinators alike, and a balancer
-//! that dropped them all would turn that into an outage of every range.
+//! A node serves if the members that it reaches give the level to more ranges than all other members together would, and if it has
+//! most of the ranges or of the members.
+//!
+//! Asking for every range would be wrong: two nodes that are down take the quorum of some range from all coordinators alike,
+//! and a balancer that dropped them all would turn that into an outage of every range.
 
 use crate::{Operator, availability::replica_sets};
 use kula_clock::Clock;
@@ -48,7 +50,18 @@ fn lacks_members(ring: &Ring, me: NodeId, level: Consistency, reaches: impl Fn(N
             elsewhere += served_by(&|node| away.contains(&node));
         }
     }
-    (here < ranges && here <= elsewhere).then(|| {
+    let has_most_in = |dc: Option<&str>| {
+        let among = || members().filter(|id| dc.is_none_or(|dc| ring.node(*id).is_some_and(|node| node.dc == dc)));
+        2 * among().filter(|id| away.contains(id)).count() < among().count()
+    };
+    // With two copies one absent node can take the quorum of most ranges, and the other members are still the best there is.
+    let has_most_members = match level {
+        Consistency::All => false,
+        Consistency::EachQuorum => ring.nodes.iter().all(|node| node.weight == 0 || has_most_in(Some(&node.dc))),
+        _ => has_most_in(None),
+    };
+    let serves = here == ranges || (here > elsewhere && (2 * here > ranges || has_most_members));
+    (!serves).then(|| {
         let (count, place) = (members().count(), dc.map_or(String::new(), |dc| format!(" in {dc}")));
         let (reached, percent) = (count - away.len(), 100 * here / ranges);
         format!(
@@ -127,5 +140,7 @@ mod tests {
         assert_eq!(levels.map(|level| serves(&both, level, &[1, 2, 3])), [true, false, false, false]);
         let one = Ring::new(facts).unwrap();
         assert_eq!(levels.map(|level| serves(&one, level, &[1, 2, 3])), [true; 4]);
+        let mixed = with_keyspace(&one, "everywhere", 3);
+        assert_eq!(levels.map(|level| serves(&mixed, level, &[1, 2, 3])), [true, false, false, false]);
     }
 }

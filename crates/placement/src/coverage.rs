@@ -124,6 +124,15 @@ impl Ring {
         list.sets.map_or(list.owners, |sets| sets.before)
     }
 
+    /// The members that can hold no write of a keyspace, found without a walk of the ring. During a transfer there are none.
+    #[doc(hidden)]
+    pub fn non_holders(&self, settings: &KeyspaceSettings) -> Vec<NodeId> {
+        if settings.mode == Mode::Sloppy || self.transfer.is_some() {
+            return Vec::new();
+        }
+        self.nodes.iter().filter(|node| node.weight == 0 || settings.rf_in(&node.dc) == 0).map(|node| node.id).collect()
+    }
+
     /// All ranges of a keyspace, grouped by `replicas_with_data`. The call walks the ring, so callers keep its result for a version.
     #[doc(hidden)]
     pub fn range_groups(&self, settings: &KeyspaceSettings) -> Vec<RangeGroup> {

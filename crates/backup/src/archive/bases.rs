@@ -34,13 +34,16 @@ impl Repository {
         Ok(if archive.locate(time, &fit).is_ok() { fit } else { anchored.bases(|it| is_fit(it) || it.is_base()) })
     }
 
-    /// The times of the keyspaces in use whose bases give other times than those of `restorable`.
+    /// The times of the keyspaces whose bases give other times than `restorable`. An unused one is not named for having fewer.
     pub fn restorable_by_keyspace(&self, archive: &Archive) -> Result<BTreeMap<Name, Vec<Interval>>, BackupError> {
         let anchored = if archive.is_empty() { Anchored(Vec::new()) } else { self.anchored()? };
         let manifests = || anchored.0.iter().map(|(_, manifest)| manifest);
-        let coverages = manifests().flat_map(|it| &it.coverage);
-        let mut keyspaces = BTreeSet::from_iter(coverages.flat_map(|it| it.used.intersection(&it.archived)));
-        keyspaces.retain(|keyspace| manifests().any(|it| it.covers(keyspace) != it.is_base()));
+        let coverages = || manifests().flat_map(|it| &it.coverage);
+        let mut keyspaces = BTreeSet::from_iter(coverages().flat_map(|it| &it.archived));
+        keyspaces.retain(|keyspace| {
+            let is_used = coverages().any(|it| it.used.contains(*keyspace));
+            manifests().any(|it| if it.covers(keyspace) { !it.is_base() } else { it.is_base() && is_used })
+        });
         let common = archive.intervals(&anchored.bases(Manifest::is_base));
         let own = |keyspace: &Name| (keyspace.clone(), archive.intervals(&anchored.bases(|it| it.covers(keyspace))));
         Ok(keyspaces.into_iter().map(own).filter(|(_, intervals)| *intervals != common).collect())

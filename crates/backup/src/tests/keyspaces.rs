@@ -118,6 +118,28 @@ fn any_sign_of_use_makes_a_sloppy_keyspace_short_and_the_strict_one_is_still_res
 }
 
 #[test]
+fn damage_to_a_sloppy_keyspace_or_an_unfinished_backup_still_needs_consent() {
+    let fleet = fleet();
+    let mut backup = fleet.back_up(&nth(1), &[], &["kv"]);
+    backup.leave_out(&[crate::LeftOut::new(FileId(table().id.0), TokenSpan::ALL)]);
+    assert!(!backup.fills_cluster());
+    assert!(fleet.back_up(&nth(2), RACK, &["kv"]).fills_cluster());
+    fleet.repository.store.delete(&nth(2).manifest()).unwrap();
+    assert!(!Backup::salvage(&fleet.repository, &nth(2)).unwrap().fills_cluster());
+}
+
+#[test]
+fn an_incomplete_backup_is_the_last_one_if_no_other_restores_its_strict_keyspace() {
+    let fleet = fleet();
+    let [_, newer] = [1, 2].map(|number| fleet.back_up(&nth(number), RACK, &["shop", "kv"]));
+    let last = || fleet.repository.dry_run(&Removal::Named([nth(1)].into())).unwrap().last;
+    assert_eq!(last(), []);
+    let digest = &newer.sstables().next().unwrap().content.digests[0];
+    fleet.repository.store.delete(&format!("data/{digest}")).unwrap();
+    assert_eq!(last(), [nth(1)]);
+}
+
+#[test]
 fn each_verdict_follows_from_the_replicas_that_are_down() {
     let fleet = fleet();
     for bits in 0..63 {

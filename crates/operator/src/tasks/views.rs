@@ -4,7 +4,6 @@ use crate::{Operator, OperatorError, limits};
 use futures::future::join;
 use kula_actor::Reply;
 use kula_clock::Clock;
-use kula_placement::{Mode, RingNode};
 use kula_ring::RingChange;
 use kula_transport::{PeerAnswers, TransportError};
 use kula_types::{NodeId, Overload, TableId, span::millis};
@@ -137,13 +136,11 @@ impl Operator {
         }
     }
 
-    /// The members that cannot hold data of `keyspace.table`, so that a task on it is whole without them. During a transfer any can.
+    /// The members that cannot hold data of `keyspace.table`, so that a task on it is whole without them.
     fn without_data_of(&self, table: &str) -> Vec<NodeId> {
         let ring = self.parts().ring.load();
         let settings = table.split_once('.').and_then(|(keyspace, _)| ring.settings(&keyspace.parse().ok()?));
-        let settings = settings.filter(|settings| settings.mode == Mode::Strict && ring.transfer.is_none());
-        let has_none = |node: &&RingNode| settings.is_some_and(|it| node.weight == 0 || it.rf_in(&node.dc) == 0);
-        ring.nodes.iter().filter(has_none).map(|node| node.id).collect()
+        settings.map_or_else(Vec::new, |settings| ring.non_holders(settings))
     }
 
     /// The answer of `GET /v1/tasks`: `tasks`, and for each of their tables the members that cannot hold its data.

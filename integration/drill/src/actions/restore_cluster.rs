@@ -90,15 +90,15 @@ fn restore(drill: &mut Drill, index: usize, accepts_loss: bool) -> Outcome<bool>
     let job = interrupt::run(drill, &line, if is_sure { 20 } else { 0 })?;
     let ended = &job.ended;
     let is_short = ended.is(3) && !is_sure;
-    // A sloppy keyspace that is short does not keep a strict one from its restore.
+    // A sloppy keyspace that is short does not keep a strict one from its restore, unless damage may be the cause.
     let with_tables = chosen.keyspace.as_ref().filter(|it| !it.tables.is_empty());
     let needs_flag =
         with_tables.map_or(Known::Yes, |it| backup::copies(drill, &chosen).coverage(it.replication).is_short);
     let is_refused = is_short
         && !accepts_loss
         && match needs_flag {
-            Known::No => false,
-            Known::Perhaps => !Definitions::read(drill.node())?.has_keyspace,
+            Known::No if backup::damage(drill, &chosen) == Known::No => false,
+            Known::No | Known::Perhaps => !Definitions::read(drill.node())?.has_keyspace,
             Known::Yes => true,
         };
     if is_refused || (ended.is(1) && coverage.may_be_gone) {
