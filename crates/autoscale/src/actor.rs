@@ -266,7 +266,7 @@ fn seen(
         None => member_since.get(&id).map(|since| now.since(*since)),
     };
     let (leaves, stays): (Vec<_>, Vec<_>) =
-        ring.nodes.iter().partition(|node| ring.is_leaving(node.id) || ring.is_lost(node.id));
+        ring.nodes.iter().partition(|node| ring.is_leaving(node.id) || ring.is_lost(node.id) || node.weight == 0);
     let member = |node: &kula_placement::RingNode| Member { name: node.name.clone(), down_for: down_for(node.id) };
     let name = |id: &NodeId| ring.node(*id).map_or_else(|| id.to_string(), |node| node.name.clone());
     let step = |change: &StagedChange| match change {
@@ -280,16 +280,19 @@ fn seen(
         | StagedChange::Partitions { .. } => Step::Other,
     };
     let waits = |(id, view): (NodeId, &PeerView)| ring.node(id).is_none().then(|| (id, view.introduction.name.clone()));
+    // New nodes may be modelled on the acting member, and must have weight.
+    let may_act = |id: NodeId| !ring.forgets_history() || ring.node(id).is_some_and(|node| node.weight > 0);
     let is_healthy = ring.nodes.iter().all(|node| is_up(node.id) && !ring.is_lost(node.id));
     ClusterView {
-        acts: acting(ring, ring.voters().iter().filter(|id| is_up(**id)).map(name)),
+        acts: acting(ring, ring.voters().iter().filter(|id| is_up(**id) && may_act(**id)).map(name)),
         ring: RingView {
             members: stays.into_iter().map(member).collect(),
-            leaving: leaves.into_iter().map(member).collect(),
+            uncounted: leaves.into_iter().map(member).collect(),
             copies: ring.keyspaces.values().map(|settings| settings.rf).max().unwrap_or(1),
             datacentres: ring.datacentres_in_use(),
             is_moving: ring.transfer.is_some(),
-            replaces_while_moving: ring.forgets_history(),
+            // A replacement would resume a transfer that an operator has paused.
+            replaces_while_moving: ring.forgets_history() && ring.transfer.iter().all(|transfer| !transfer.is_paused),
             rested: Duration::ZERO,
         },
         in_ring: ring.nodes.iter().map(|node| (node.id, node.name.clone())).collect::<BTreeMap<_, _>>(),

@@ -48,10 +48,10 @@ pub struct Member {
 /// The ring, as far as a decision depends on it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RingView {
-    /// The members that stay.
+    /// The members that stay and own data.
     pub members: Vec<Member>,
-    /// The members that leave. One that was given up does not count as down, because nothing waits for it.
-    pub leaving: Vec<Member>,
+    /// The members that leave or have weight 0. One that was given up does not count as down, because nothing waits for it.
+    pub uncounted: Vec<Member>,
     /// Highest replication factor of all keyspaces.
     pub copies: u32,
     pub datacentres: usize,
@@ -65,7 +65,7 @@ pub struct RingView {
 
 impl RingView {
     pub(crate) fn all_members(&self) -> impl Iterator<Item = &Member> + Clone {
-        self.members.iter().chain(&self.leaving)
+        self.members.iter().chain(&self.uncounted)
     }
 
     pub(crate) fn can_replace(&self) -> bool {

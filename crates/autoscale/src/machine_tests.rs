@@ -113,7 +113,7 @@ impl World {
             acts,
             ring: RingView {
                 members: stays.map(member).collect(),
-                leaving: self.leaving.iter().map(member).collect(),
+                uncounted: self.leaving.iter().map(member).collect(),
                 copies: 3,
                 datacentres: 1,
                 is_moving: self.moving_until.is_some(),

@@ -95,6 +95,7 @@ impl Ring {
     }
 
     /// The nodes that must fetch a key with these owners. One may be named more than once.
+    /// `arrivals` is exact also after a replacement during a move between data centres.
     pub fn receivers(&self, sets: &OwnerSets) -> impl Iterator<Item = NodeId> {
         self.receivers_from(sets, self.transfer.as_ref().map_or(&[], |transfer| &transfer.before))
     }

@@ -149,6 +149,21 @@ impl Ring {
         Ring::with_replacements(facts, replacements)?.without_idle_moves()
     }
 
+    /// Gives the votes of lost members to joining ones that have just got `partition`, and so are known to work. Otherwise each
+    /// death would shrink the electorate until the transfer ends.
+    pub(crate) fn pass_votes_on(&self, partition: u32, transfer: &mut Transfer) {
+        let Transfer { voters, joining, lost, .. } = transfer;
+        let vacant = lost.len().saturating_sub(joining.iter().filter(|node| voters.contains(node)).count());
+        if vacant == 0 || !self.forgets_history() {
+            return;
+        }
+        let token = self.range_in(0, partition).through;
+        let sets = self.replications().into_iter().map(|settings| self.owner_sets(settings, token));
+        let mut heirs: BTreeSet<NodeId> = sets.flat_map(|sets| sets.after).collect();
+        heirs.retain(|node| joining.contains(node) && !voters.contains(node) && !lost.contains(node));
+        voters.extend(heirs.into_iter().take(vacant));
+    }
+
     /// This ring, as if the successors in `plan` that keep their rack had always been the members. A placement that starts
     /// from it moves nothing for their sake, and so sends no data to other nodes of that rack, which may be dead too.
     pub(crate) fn with_heirs(&self, plan: &[StagedChange]) -> Result<Ring, RingValueError> {

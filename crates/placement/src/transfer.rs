@@ -44,7 +44,7 @@ pub struct Transfer {
     pub owners: Vec<Vec<u16>>,
     /// Phase of each partition of the first data centre (`Ring::partition`). A key has this phase in all data centres.
     pub phases: Vec<Phase>,
-    /// Members that decide on the ring: the old members, without lost ones.
+    /// Members that decide on the ring: the old members, without lost ones, whose votes go to members that join.
     pub voters: Vec<NodeId>,
     /// Members that were not in the ring before.
     pub joining: Vec<NodeId>,
@@ -379,6 +379,9 @@ impl Ring {
                 (Phase::Both { .. }, true) => Phase::Old,
                 (Phase::Old, true) | (Phase::New, _) => continue,
             };
+            if *phase == Phase::New {
+                self.pass_votes_on(*partition, transfer);
+            }
             facts.owned_since[*partition as usize] = version;
             is_changed = true;
         }

@@ -98,9 +98,9 @@ impl ClusterView<'_> {
     /// The other members that can be shown. If there are others and none can, that is no answer: drivers would forget
     /// them all.
     fn others(&self) -> Result<Vec<CompleteNode<'_>>, NotReady> {
-        let others = || self.ring.nodes.iter().filter(|node| node.id != self.me && node.weight > 0);
+        let others = || self.ring.nodes.iter().filter(|node| node.id != self.me);
         let complete: Vec<_> = others().filter_map(|node| self.complete(node)).collect();
-        if complete.is_empty() && others().next().is_some() { Err(NotReady) } else { Ok(complete) }
+        if complete.is_empty() && others().any(|node| node.weight > 0) { Err(NotReady) } else { Ok(complete) }
     }
 
     fn complete<'a>(&'a self, node: &'a RingNode) -> Option<CompleteNode<'a>> {

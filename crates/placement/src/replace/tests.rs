@@ -256,3 +256,15 @@ fn a_replacement_that_does_not_fit_the_transfer_is_refused() {
     let damaged = stored.replace(r#""replaced":0"#, r#""replaced":2"#);
     assert!(Ring::try_from(serde_json::from_str::<RingForm>(&damaged).unwrap()).is_err());
 }
+
+/// Two deaths in one transfer had left no majority of three voters.
+#[test]
+fn the_vote_of_a_dead_member_passes_on_once_data_has_arrived() {
+    let mut ring = ring_of((1..=3).map(|number| node(number, 0, 0)).collect(), 16, 3);
+    for (old, new, voters) in [(3, 4, [1, 2, 4]), (2, 5, [1, 4, 5]), (4, 6, [1, 5, 6])] {
+        ring = stepped(&commit(&ring, replace(ring.node(id(old)).unwrap(), new)).unwrap(), || true);
+        assert_eq!(ring.voters().len(), 2);
+        ring = stepped(&ring, || true);
+        assert_eq!(ring.voters(), voters.map(id));
+    }
+}
