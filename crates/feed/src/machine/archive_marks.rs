@@ -29,6 +29,9 @@ pub struct ArchiveMarks {
     short: BTreeMap<Name, Shortfall>,
     /// The sloppy keyspaces, each with the time since which it is known, unless it may have had a write.
     sloppy: BTreeMap<Name, Option<Timestamp>>,
+    /// The time until which writes that were in flight at a keyspace's gap can be acknowledged. The gap may have taken all
+    /// copies of one but its last, which a backup can miss too. So up to that time only all logs together prove anything.
+    in_flight: BTreeMap<Name, Timestamp>,
     /// The time since which the marks wait for a keyspace that lags.
     #[serde(skip)]
     waits_since: Option<Timestamp>,
@@ -44,6 +47,7 @@ impl ArchiveMarks {
     pub fn follow(&mut self, ring: &Ring, keyspaces: BTreeSet<Name>, now: Timestamp) {
         let is_sloppy = |name: &Name| ring.settings(name).is_some_and(|settings| settings.mode == Mode::Sloppy);
         self.short.retain(|name, _| ring.settings(name).is_some());
+        self.in_flight.retain(|name, _| ring.settings(name).is_some());
         self.sloppy.retain(|name, _| is_sloppy(name));
         for name in keyspaces.iter().filter(|name| is_sloppy(name)) {
             self.sloppy.entry(name.clone()).or_insert(Some(now));
@@ -74,6 +78,7 @@ impl ArchiveMarks {
     pub fn pass_gaps(&mut self, progress: &mut Progress, followed: &[Name], now: Timestamp) -> Result<(), Gap> {
         for (name, gap) in followed.iter().filter_map(|name| Some((name, progress.gap(name)?))) {
             self.short.entry(name.clone()).or_default().lost_until = Some(now);
+            self.in_flight.insert(name.clone(), now.saturating_add(limits::WRITE_SPAN));
             if !progress.has_replicas(name, None) {
                 self.note_write(name);
             }
@@ -85,13 +90,28 @@ impl ArchiveMarks {
             }
         }
         progress.skip_gaps(now);
+        self.settle_in_flight(progress);
         Ok(())
+    }
+
+    /// Ends the wait for the writes that were in flight at a gap. If a log is lost or still unread, they join the gap.
+    fn settle_in_flight(&mut self, progress: &Progress) {
+        self.in_flight.retain(|name, end| {
+            let past = progress.proven(name).filter(|proven| proven.until >= *end);
+            let is_lost = past.map_or(progress.has_holes(name), |proven| !proven.is_of_all);
+            if is_lost {
+                self.short.entry(name.clone()).or_default().lost_until = Some(*end);
+            }
+            past.is_none() && !is_lost
+        });
     }
 
     /// The first time of the next mark, which never falls. `now` lies before the schema that gave the keyspaces.
     pub fn mark(&mut self, progress: &Progress, now: Timestamp) -> Option<Timestamp> {
         let own_time = |name: &Name| self.short.get(name).and_then(|short| short.complete_until);
-        let time = |name: &Name| progress.proven(name).map(|proven| proven.until).max(own_time(name).or(self.marked));
+        let proven =
+            |name: &Name| progress.proven(name).filter(|it| it.is_of_all || !self.in_flight.contains_key(name));
+        let time = |name: &Name| proven(name).map(|proven| proven.until).max(own_time(name).or(self.marked));
         let times = BTreeMap::from_iter(self.keyspaces.iter().map(|name| (name, time(name))));
         let near =
             self.leading().into_iter().filter_map(time).max().map(|it| it.saturating_sub(limits::KEYSPACE_LAG_MAX));

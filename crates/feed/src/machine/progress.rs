@@ -142,6 +142,10 @@ impl Progress {
         self.groups.iter().flat_map(|group| group.proof.standing.holes.keys().copied()).collect()
     }
 
+    pub fn has_holes(&self, keyspace: &Name) -> bool {
+        self.group(keyspace).is_some_and(|group| !group.proof.standing.holes.is_empty())
+    }
+
     /// The gap of a keyspace, if the holes could hide one of its quorum writes.
     pub fn gap(&self, keyspace: &Name) -> Option<Gap> {
         let group = self.group(keyspace).filter(|group| group.has_gap)?;

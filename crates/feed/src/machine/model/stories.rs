@@ -3,6 +3,7 @@
 use super::*;
 use crate::{machine::ArchiveMarks, verbs::PageFacts};
 use kula_placement::{Ring, RingFacts, RingNode, StagedChange};
+use kula_types::Timestamp;
 
 const ALL: RangeInclusive<Token> = Token::MIN..=Token::MAX;
 const RACK: [usize; 4] = [3, 6, 9, 12];
@@ -167,6 +168,51 @@ fn the_archive_goes_on_without_a_sloppy_keyspace_and_one_with_a_single_copy_and_
     RACK.into_iter().try_for_each(|number| world.replace(number)).unwrap();
     assert_eq!(shortfalls(&mut world), [("kv".into(), true, true), ("one".into(), true, false)]);
     assert!(world.keyspaces.iter().all(|name| world.reader.progress.proven(name).is_some()));
+}
+
+/// Whether a keyspace is behind, and the end of its gap, at seconds 30 and 90. Two of its three logs have a hole at second 10,
+/// so the third may get the only copy of a write in flight. `third` says whether its page has a hole, if it gives one.
+fn after_a_gap(mode: Mode, third: fn(i64) -> Option<bool>) -> [(bool, Timestamp); 2] {
+    let nodes = (1..=4).map(|number| member(number, 1 + number / 4, 1));
+    let world = World::new(cluster_of(nodes, &[("shop", "dc1=3", mode), ("other", "dc2=1", Mode::Strict)]), None, ALL);
+    let (mut progress, mut marks) = (world.reader.progress, ArchiveMarks::default());
+    marks.follow(world.cluster.ring(), world.keyspaces.iter().cloned().collect(), at(0));
+    [1..=30, 31..=90].map(|seconds| {
+        for now in seconds {
+            for (number, has_hole) in (1..).zip([Some(now == 10), Some(now == 10), third(now), Some(false)]) {
+                let (Some(has_hole), last, head) = (has_hole, place(0), place(0)) else { continue };
+                let page = PageFacts {
+                    last,
+                    head,
+                    time: None,
+                    has_hole,
+                    ring_version: 1,
+                    has_guests: false,
+                    handed_over: None,
+                };
+                progress.received(id(number), &page, at(now));
+                progress.sent(id(number), &page, at(now), 1);
+            }
+            marks.pass_gaps(&mut progress, &world.keyspaces, at(now)).unwrap();
+            progress.prove(at(now));
+            assert!(marks.mark(&progress, at(now)).unwrap_or(at(0)) >= at((now - 5).max(0)), "second {now}");
+        }
+        let short = marks.shortfalls(&progress)[&keyspace()];
+        (short.complete_until.is_some(), short.lost_until.unwrap())
+    })
+}
+
+#[test]
+fn a_write_in_flight_at_a_gap_is_read_from_all_logs_or_counts_as_lost() {
+    let (whole, behind, lost) = ((false, at(10)), (true, at(10)), (false, at(75)));
+    for mode in [Mode::Strict, Mode::Sloppy] {
+        assert_eq!(after_a_gap(mode, |_| Some(false)), [whole, whole]);
+        assert_eq!(after_a_gap(mode, |now| (now < 13).then_some(false)), [behind, lost]);
+        assert_eq!(after_a_gap(mode, |now| (!(13..40).contains(&now)).then_some(false)), [behind, whole]);
+        assert_eq!(after_a_gap(mode, |now| Some(now == 13)), [lost, lost]);
+        assert_eq!(after_a_gap(mode, |now| (now < 80).then_some(false)), [whole, whole]);
+        assert_eq!(after_a_gap(mode, |now| Some(now == 80)), [whole, whole]);
+    }
 }
 
 #[test]
