@@ -305,6 +305,12 @@ impl Progress {
     fn former_replicas(&self, members: &Members<'_>, keyspace: &Name, standing: &Standing) -> (Vec<Pool>, bool) {
         let ring = members.ring;
         let mut known = ring.former_replicas(keyspace, members.dc, &members.tokens, standing.settled);
+        if let Some(pools) = &mut known {
+            // The ring lists a set once, with the last range that lost it. These tokens may have lost it long before.
+            let moved = ring.all_owned_since(*members.tokens.start(), *members.tokens.end());
+            pools.iter_mut().for_each(|pool| pool.until = pool.until.min(moved));
+            pools.retain(|pool| pool.until > standing.settled);
+        }
         // Any node may have been a fallback.
         let has_departures = standing.holes.keys().any(|node| ring.node(*node).is_none());
         known.take_if(|pools| standing.is_sloppy && (has_departures || !pools.is_empty()));

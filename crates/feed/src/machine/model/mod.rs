@@ -248,6 +248,12 @@ fn no_mark_promises_a_write_that_was_not_sent_and_none_waits_while_all_ranges_ha
 }
 
 #[test]
+fn former_replicas_of_a_part_do_not_count_again_when_other_tokens_leave_them() {
+    let end = World::drawn(2836).run_with_faults();
+    assert!(!matches!(end, Err(End::Wrong(_))), "{end:?}");
+}
+
+#[test]
 fn the_model_finds_each_mutant() {
     for mutant in mutant::ALL {
         PLANTED.set(Some(*mutant));
