@@ -29,6 +29,10 @@ pub fn announced_address(node: &PeerView) -> Option<IpAddr> {
 
 /// An event for each member that has tokens in both rings, but not the same ones.
 pub fn moves(before: &Ring, after: &Ring, addresses: &BTreeMap<NodeId, NodeAddress>) -> Vec<Event> {
+    // Most rings are steps of a transfer, which change no token. The comparison below walks the ring once for each member.
+    if before.nodes == after.nodes && before.datacentres == after.datacentres {
+        return Vec::new();
+    }
     let has_moved = |node: NodeId| {
         let [old, new] = [before, after].map(|ring| tokens_of(ring, node));
         old != new && !old.is_empty() && !new.is_empty()

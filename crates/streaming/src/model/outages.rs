@@ -156,7 +156,7 @@ impl Model {
                     self.deliver(message, random.percent(25));
                 }
                 _ if !self.nodes[&at].is_up => {}
-                0..70 => self.learn(at),
+                2..70 => self.learn(at),
                 70..85 => self.tell(at),
                 _ => self.conduct(at),
             }
