@@ -57,7 +57,7 @@ pub struct RingView {
     pub datacentres: usize,
     /// Whether data is being moved to new owners.
     pub is_moving: bool,
-    /// Whether a member can be replaced meanwhile.
+    /// Whether a member can be replaced while a transfer is under way.
     pub replaces_while_moving: bool,
     /// Time since the members changed last.
     pub rested: Duration,

@@ -34,7 +34,7 @@ pub struct Backup {
     pub(crate) roles: Roles,
     /// By SSTable: the tokens that cannot be read. The parts list them as lacking.
     pub(crate) left_out: BTreeMap<FileId, TokenSet>,
-    /// As in `Coverage`; None without a manifest that tells, so that every keyspace may be in use.
+    /// The manifest's `Coverage::used`; None if that is unknown, in which case every keyspace may be in use.
     pub(crate) used: Option<BTreeSet<Name>>,
     pub(crate) findings: Vec<BackupError>,
     /// The archive's writes that follow. `schema` and `roles` then include those of its mark.
@@ -98,7 +98,7 @@ impl Backup {
         for (name, _) in clusters.iter().rev().filter(|(name, it)| **name != self.name && **it == self.cluster()) {
             if let Some(coverage) = if_readable(repository.manifest(name))?.flatten().and_then(|it| it.coverage) {
                 used.extend(coverage.used);
-                // A clock that was ahead may have named this one, so those before it can be later.
+                // A name after this backup's own may come from a clock that was ahead, so it does not end the search.
                 if *name < self.name {
                     break;
                 }
@@ -262,7 +262,7 @@ impl Backup {
     }
 }
 
-/// None for what is damaged, deleted or of a later release. A store that fails stays an error.
+/// Turns the error for an object that is damaged, deleted or of a later release into None. A failure of the store stays an error.
 pub(crate) fn if_readable<T>(read: Result<T, BackupError>) -> Result<Option<T>, BackupError> {
     match read {
         Err(error) if error.is_damage() => Ok(None),

@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The name that stands among the nodes of a gap if the archive lacks the table's writes.
 const ARCHIVE: &str = "the archive";
-/// The same if the archive has read too few logs of the table's keyspace.
+/// The name that stands among the nodes of a gap if the archive has read too few logs of the table's keyspace.
 const LOGS: &str = "some change logs";
 
 /// Tokens of a table for which a backup may lack acknowledged writes.
@@ -51,7 +51,8 @@ impl Gap {
 }
 
 impl Backup {
-    /// Empty if the backup has every write to these tables that was acknowledged at QUORUM or LOCAL_QUORUM before it began.
+    /// The gaps of these tables. The list is empty if the backup has every write that was acknowledged at QUORUM or
+    /// LOCAL_QUORUM before it began.
     pub(crate) fn gaps_of<'a>(&self, tables: impl IntoIterator<Item = &'a Table>) -> Vec<Gap> {
         // The tables of a keyspace differ only where a part lacks some of their tokens.
         let (mut known, mut gaps) = (BTreeMap::new(), Vec::new());

@@ -40,7 +40,7 @@ impl Manifest {
 }
 
 impl Backup {
-    /// Empty if the backup is complete: each keyspace is covered, or gives only a note.
+    /// The gaps that make the backup incomplete. The list is empty if each keyspace is covered, or gives only a note.
     pub fn gaps(&self) -> Vec<Gap> {
         self.keyspaces().values().flat_map(|tables| self.counted_gaps(tables)).collect()
     }
@@ -55,7 +55,8 @@ impl Backup {
         self.keyspaces_where(|tables| !self.covers(tables) && self.counted_gaps(tables).is_empty()).collect()
     }
 
-    /// Whether a cluster is restored without `--accept-loss`. The absent nodes of a sloppy keyspace hold no strict one back.
+    /// Whether a cluster can be restored without `--accept-loss`. A sloppy keyspace that lacks only absent nodes does
+    /// not prevent the restore of strict ones.
     pub fn fills_cluster(&self) -> bool {
         let has_strict = self.schema.tables().any(|table| !table.is_internal() && !self.is_sloppy(table));
         self.keyspaces().values().all(|tables| {

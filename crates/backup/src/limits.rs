@@ -106,7 +106,7 @@ pub const VOLUME_CHUNKS: u64 = 900;
 pub const CHUNKS_AHEAD_BYTES: u64 = 32 << 20;
 /// Age up to which the last chunk of a follower counts as its present place. It covers a restart.
 pub const TIP_CURRENT_FOR: Duration = Duration::from_secs(60);
-/// Followers that divide an archive. Each asks the nodes of its tokens four times a second.
+/// The most followers that can divide an archive. Each asks the replicas of its tokens four times a second.
 pub const ARCHIVE_PARTS_MAX: u8 = 64;
 /// The newest volumes with chunks among which a follower looks for its place.
 pub const RESUME_VOLUMES: usize = 8;

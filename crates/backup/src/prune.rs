@@ -27,7 +27,7 @@ pub enum Removal {
     Named(BTreeSet<BackupName>),
     /// As `Named`, without that verification.
     NamedEvenIfLast(BTreeSet<BackupName>),
-    /// All that are older than both the `last` backups that cover each keyspace, and the time `since`. Of each cluster, the
+    /// The backups older than both the `last` ones that cover each keyspace, and the time `since`. Of each cluster, the
     /// last backup that can be restored always stays. With a `cluster`, the backups of all others stay too.
     Keeping { last: usize, since: Option<Timestamp>, cluster: Option<ClusterId> },
 }
@@ -44,7 +44,7 @@ pub struct Pruned {
     pub chunk_bytes: u64,
     /// The backups among `kept` that only stay because their cluster has too few newer ones that can be restored.
     pub spared: Vec<BackupName>,
-    /// By keyspace: the backups among `kept` that stay because too few newer ones cover it, oldest first.
+    /// Each keyspace's backups among `kept` that stay because too few newer ones cover it, oldest first.
     pub kept_for: BTreeMap<Name, Vec<BackupName>>,
     /// The backups among `removed` that were the last of their cluster that could be restored.
     pub last: Vec<BackupName>,

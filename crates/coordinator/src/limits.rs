@@ -84,9 +84,10 @@ pub const SCAN_BYTES_MAX: usize = 1 << 20;
 pub const SCAN_PARTITIONS_MAX: usize = 1_024;
 /// Runs of a window that are asked for one by one. Bounds the open requests.
 pub const SCAN_RUNS_MAX: usize = 16;
-/// Growth of a node's questions, in runs, with each answer after a failure. Six answers lead back to the largest ring.
+/// The factor by which a request to a node that has failed may grow, in runs, with each answer. After six answers it
+/// can span the largest ring again.
 pub(crate) const SCAN_RUNS_GROWTH: usize = 8;
-/// Partitions that tell the density of a table to within about a fifth.
+/// The number of partitions that suffices to estimate a table's density to within about a fifth.
 pub(crate) const SCAN_SAMPLE_MIN: usize = 32;
 /// Bytes for each wanted row in a request that may be in vain. Without it, ten rows could cost ten large partitions of later runs.
 pub(crate) const SCAN_PROBE_ROW_BYTES: usize = 8 << 10;

@@ -144,7 +144,7 @@ impl Logs {
         (self.asked, self.rooms) = Default::default();
     }
 
-    /// The present places are in the cursor of a mark.
+    /// Notes that a mark was sent whose cursor has the present log positions.
     pub fn marked(&mut self) {
         self.finished = self.progress().finished().collect();
     }
@@ -156,7 +156,7 @@ impl Logs {
         self.reader.troubles().take(5).map(in_words).chain(guests).collect()
     }
 
-    /// The facts that hold nothing up by themselves, but explain why a fault does.
+    /// The circumstances, in words, that delay no mark by themselves but explain why a fault does.
     pub fn burdens(&self) -> Vec<String> {
         let holes = self.feeds.names(self.progress().holes());
         let holes = (!holes.is_empty()).then(|| format!("a part of the log of {holes} was not read"));

@@ -67,7 +67,7 @@ impl Cursor {
 }
 
 impl ArchiveCursor {
-    /// As `Cursor::encode`.
+    /// The cursor's text, in the newest version that all members of this ring read.
     pub fn encode(self, ring: &Ring) -> String {
         if ring.forgets_history() {
             return encode(2, &self);

@@ -7,13 +7,13 @@ pub const MARK_EVERY: Duration = Duration::from_secs(1);
 /// Pause between two reads of a log that was read to its end. A read that finds new writes costs its node a sync, so
 /// the feeds of one node read at the same moments.
 pub const POLL_EVERY: Duration = Duration::from_millis(40);
-/// The same after a page without writes, if the node cannot wait for one.
+/// Pause after a page without writes, if the node cannot hold the request until a write comes.
 pub const IDLE_POLL_EVERY: Duration = Duration::from_millis(120);
 /// Time before a mark at which the nodes that wait for a write answer without one.
 pub const ANSWER_BEFORE_MARK: Duration = Duration::from_millis(100);
 /// Longest time for which a node lets a reader wait.
 pub const WAIT_MAX: Duration = Duration::from_secs(2);
-/// Age of a mark's time from which a fault counts as its cause. One answer that comes late for its mark is none.
+/// The lag from which a mark counts as stalled by a fault. A single late answer stays below it.
 pub const STALL_MIN: Duration = Duration::from_secs(2);
 /// Pause before a failed read is repeated.
 pub const RETRY_AFTER: Duration = Duration::from_millis(200);
@@ -51,7 +51,7 @@ pub const FEED_BYTES_MIN: usize = 256 << 10;
 pub const ROOM_WAIT_MAX: Duration = Duration::from_secs(15);
 /// Characters of a cursor. That of 256 nodes has about 13,000.
 pub const CURSOR_BYTES_MAX: usize = 24 << 10;
-/// The same for the archive, whose cursor names its keyspaces.
+/// The most characters of the archive's cursor, which also names its keyspaces.
 pub const ARCHIVE_CURSOR_BYTES_MAX: usize = 1 << 20;
 /// Reads of the log that a node serves at once. They pass through the commit log's mailbox, which the shards need.
 pub const SERVED_MAX: usize = 256;
@@ -68,7 +68,7 @@ pub const ARCHIVE_PAGES_BYTES: usize = 4 << 20;
 /// Time for which the archive's feed remembers at least that it has sent a write. It forgets it within three times that, so
 /// a replay that begins a little before a backup meets every write that was logged after it.
 pub const ARCHIVE_SEEN_FOR: Duration = Duration::from_secs(8);
-/// The archive's marks go on without a keyspace once it has lagged by this much for this long.
+/// The archive's marks go on without a keyspace once both its lag and the duration of that lag exceed this time.
 pub const KEYSPACE_LAG_MAX: Duration = Duration::from_millis(1_500);
 
 const _: () = assert!(WAIT_MAX.as_secs() < READER_SILENCE.as_secs() && WAIT_MAX.as_secs() < PAGE_TIMEOUT.as_secs());

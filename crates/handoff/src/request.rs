@@ -19,7 +19,8 @@ pub struct Request {
     pub deadline: Mono,
 }
 
-/// Makes an ordinary apply request under the current ring, for the lane of background traffic. An heir gets a guest.
+/// Makes an ordinary apply request under the current ring, for the lane of background traffic. An heir stores it as a
+/// fallback write.
 pub fn request(
     target: NodeId,
     Parcel { hint, heir }: Parcel,

@@ -592,7 +592,8 @@ fn outcome(ring: &Ring, next: &Ring, loads: &BTreeMap<NodeId, u64>, is_up: impl 
     let replications = next.replications();
     let (mut copies, mut owned_after, mut copies_min) = (BTreeMap::<NodeId, u64>::new(), BTreeMap::new(), copies_after);
     let mut doubled = BTreeSet::new();
-    // The owners at the start of the transfer keep their data to its end. A ring of the bare facts names those as the old ones.
+    // The owners at the start of the transfer keep their data until it ends. A ring without the replacements has them
+    // as its old owners.
     let at_start = Ring::new(next.facts().clone()).ok();
     for partition in 0..next.partitions {
         let token = next.range_in(0, partition).through;

@@ -54,7 +54,7 @@ fn lacks_members(ring: &Ring, me: NodeId, level: Consistency, reaches: impl Fn(N
         let among = || members().filter(|id| dc.is_none_or(|dc| ring.node(*id).is_some_and(|node| node.dc == dc)));
         2 * among().filter(|id| away.contains(id)).count() < among().count()
     };
-    // With two copies one absent node can take the quorum of most ranges, and the other members are still the best there is.
+    // With two copies, one absent node can cost most ranges their quorum. The other members must still stay in the balancer.
     let has_most_members = match level {
         Consistency::All => false,
         Consistency::EachQuorum => ring.nodes.iter().all(|node| node.weight == 0 || has_most_in(Some(&node.dc))),

@@ -16,7 +16,7 @@ pub enum Scenario {
     Replace,
     /// A move in which replica 1 never sweeps. It may still serve rounds, under any era that it has not left.
     MoveBesideAbsent,
-    /// The same after replica 0 has lost its votes, so that the move has to wait for replica 1.
+    /// The same move after replica 0 has lost its votes, so that it has to wait for replica 1.
     MoveAfterLoss,
     Seal,
     /// Replica 0 returns with the votes that it had at any earlier time.

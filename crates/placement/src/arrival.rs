@@ -100,7 +100,7 @@ impl Ring {
         self.receivers_from(sets, self.transfer.as_ref().map_or(&[], |transfer| &transfer.before))
     }
 
-    /// As `receivers`, with the key's `former_places`.
+    /// The nodes that fetch a key's data, without lost ones. `places` are the key's `former_places`.
     pub(crate) fn receivers_from(&self, sets: &OwnerSets, places: &[RingNode]) -> impl Iterator<Item = NodeId> {
         self.successors(sets, places).into_iter().map(|successor| successor.node).filter(|node| !self.is_lost(*node))
     }

@@ -35,7 +35,7 @@ struct Demand {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 #[doc(hidden)]
 pub struct Awaited {
-    /// If this is not empty, the transfer cannot end before some of them return or are given up.
+    /// The absent members of which some must return, or be replaced or removed, before the transfer can end.
     pub nodes: BTreeSet<NodeId>,
     /// Number of partitions that cannot move.
     pub partitions: usize,
@@ -54,8 +54,8 @@ impl PartitionMove {
         self.lacking(None, is_done, &|node| is_done(node) && !has_lost_votes(node)).is_empty()
     }
 
-    /// The absent owners that are required, or belong to an unmet demand. `level` replaces that of each demand. After an
-    /// accepted loss no level may be within reach, and all owners that are left stand for it.
+    /// The absent owners that are required, or belong to an unmet demand. `level` overrides each demand's own. After an
+    /// accepted loss a demand may be impossible to meet, and it then suffices that all remaining owners are present.
     fn lacking(
         &self,
         level: Option<Level>,

@@ -1,4 +1,4 @@
-//! Which token ranges have which level with a given set of nodes (`docs/outages.md`).
+//! The consistency levels that token ranges reach with a given set of nodes (`docs/outages.md`).
 //!
 //! Work on a range waits only for nodes that can hold its writes. A quorum write is on more than half as many nodes as the range
 //! has replicas, in the cluster or in one data centre. So a set of nodes has every such write unless the others could form a quorum.
@@ -13,7 +13,7 @@ use crate::{KeyspaceSettings, Mode, Ring, TokenRange};
 use kula_types::{NodeId, Token};
 use std::collections::BTreeMap;
 
-/// What some work needs of a range's nodes. A level that holds for a set of nodes holds for every larger set.
+/// The share of a range's nodes that an operation needs. A level that holds for a set of nodes holds for every larger set.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[doc(hidden)]
 pub enum Level {
@@ -95,7 +95,7 @@ impl Holders {
         }
     }
 
-    /// The number of further replicas, whichever they are, that `Level::Quorum` outlives; None if it does not hold.
+    /// The number of further replicas that may fail without the loss of `Level::Quorum`; None if it is lost already.
     pub fn spare(&self, only: Option<&str>, is_present: &dyn Fn(NodeId) -> bool) -> Option<usize> {
         let replicas = || self.within(only).flat_map(|local| &local.replicas);
         replicas().filter(|node| is_present(**node)).count().checked_sub(replicas().count() / 2 + 1)

@@ -33,11 +33,11 @@ pub struct Pool {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Former {
-    /// The ring up to which replicas have changed that are not listed; 0 if all are.
+    /// The ring version up to which former replicas are missing from the list; 0 if none are.
     forgotten: u64,
     /// The nodes that have left, or changed their rack. Their indexes follow those of the members.
     others: Vec<Racked>,
-    /// Oldest first.
+    /// The pools, oldest first.
     pools: Vec<StoredPool>,
     /// The replications that keyspaces had before a ring, oldest first.
     replications: Vec<(u64, Name, Replication)>,
@@ -90,7 +90,7 @@ impl Former {
         *self == Former::default()
     }
 
-    /// The list for `ring`, from this one of its predecessor.
+    /// The former replicas of `ring`. `self` has those of its predecessor `before`.
     pub fn succeeded(&self, before: &Ring, ring: &Ring) -> Former {
         let entries: Option<Vec<Entry>> = self.pools.iter().map(|stored| self.entry(before, stored)).collect();
         let Some(mut entries) = entries.filter(|_| before.forgets_history()) else {
@@ -120,7 +120,7 @@ impl Former {
         former
     }
 
-    /// None if the pool names no node of this ring.
+    /// Decodes a stored pool. The result is None if the pool does not fit this ring's nodes.
     fn entry(&self, ring: &Ring, (until, kind, slices, per_rack, nodes): &StoredPool) -> Option<Entry> {
         let node = |index: &usize| match ring.nodes.get(*index) {
             Some(member) => Some((member.id, member.rack.clone())),

@@ -127,7 +127,7 @@ impl Ring {
 
     fn with_marked_lost(&self, plan: &[StagedChange]) -> Result<Ring, TransferError> {
         let replaced = || successions(plan).map(|(old, _)| old);
-        // The tokens of such a member are with others already.
+        // A member that was removed or replaced already has no tokens left for a successor.
         if let Some(node) = replaced().find(|old| self.is_lost(*old) && self.is_leaving(*old)) {
             return Err(TransferError::NotAMember { node });
         }

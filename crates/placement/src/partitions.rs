@@ -47,7 +47,7 @@ impl TokenRange {
 impl Partitions {
     pub(crate) const DEFAULT: Partitions = Partitions { log2: PARTITIONS_DEFAULT.ilog2() };
 
-    /// The partitions of a new cluster of so many nodes.
+    /// The default number of ring partitions for a new cluster of this size.
     #[doc(hidden)]
     pub fn for_nodes(nodes: u32) -> Partitions {
         let wanted = nodes.saturating_mul(PARTITIONS_PER_NODE).clamp(PARTITIONS_DEFAULT, PARTITIONS_MAX);

@@ -19,9 +19,9 @@ use std::collections::{BTreeMap, BTreeSet};
 /// The replacements that were committed during the transfer under way.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub(crate) struct Replacements {
-    /// In the order of their commits.
+    /// The replacements, in the order of their commits.
     pub list: Vec<Replacement>,
-    /// By partition. Invariant: empty exactly if `list` is.
+    /// The origin of each ring partition. Invariant: this list is empty exactly if `list` is.
     pub origins: Vec<Origin>,
 }
 
@@ -71,7 +71,7 @@ impl Replacements {
         BTreeSet::from_iter(self.origins.iter().copied()).into_iter().map(circles).collect()
     }
 
-    /// Turns the phases and the members of a transfer round, whose placements the caller exchanges.
+    /// Reverses the phases and the members of a transfer. The caller swaps its two placements.
     pub fn reverse(&mut self, transfer: &mut Transfer) {
         if self.list.is_empty() {
             let back = |phase: &mut Phase| *phase = if *phase == Phase::New { Phase::Old } else { Phase::New };
@@ -137,7 +137,7 @@ impl Ring {
         }
         let (mut facts, mut replacements) = (self.facts().clone(), self.replacements.clone());
         let Some(transfer) = &mut facts.transfer else { return Err(TransferError::NoneUnderWay) };
-        // Members report by `begun` that they are ready for their ranges, or have handed all over, and neither holds any more.
+        // A new `begun` voids the members' reports that they are ready for their ranges, or have handed everything over.
         transfer.begun = self.version;
         replacements.restart(&mut transfer.phases);
         for (old, new) in successions(plan) {

@@ -197,8 +197,8 @@ impl Ring {
         Ring::with_replacements(facts, Replacements::default())
     }
 
-    /// As `new`, for facts that go on with this ring's transfer, if it has one. The facts alone do not say which keys are
-    /// still with a member that was replaced during it.
+    /// Builds a ring from facts that continue this ring's transfer, if it has one. Unlike `new` it keeps the
+    /// replacements, because the facts alone do not say which keys are still with a replaced member.
     pub fn with_facts(&self, facts: RingFacts) -> Result<Ring, RingValueError> {
         Ring::with_replacements(facts, self.replacements.clone())
     }
@@ -469,7 +469,8 @@ impl Ring {
         }
     }
 
-    /// As `Transfer::before`, for the old owners of a token. Empty if they stand where the transfer puts them already.
+    /// The racks and data centres from before the transfer (`Transfer::before`), if they apply to this token's old
+    /// owners. Otherwise the list is empty.
     #[doc(hidden)]
     pub fn former_places(&self, token: Token) -> &[RingNode] {
         let is_before = self.placement(self.partition(token), Phase::Old).1 == Phase::Old;

@@ -22,7 +22,7 @@ pub struct Join {
     pub seeds: Vec<String>,
     /// Nodes that must be visible, this one included, before the first ring is formed.
     pub expect: u32,
-    /// Q of the first ring, if this node forms it.
+    /// The number of ring partitions, if this node forms the first ring.
     pub partitions: u32,
     /// The data directory belongs to a cluster already. If its ring was lost, this node gets the ring from the others
     /// and never forms one.

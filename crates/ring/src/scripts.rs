@@ -584,7 +584,7 @@ fn a_recovery_does_not_wait_for_a_proposal_that_finds_no_majority() {
     assert_eq!(machine.ring().voters(), [node(1).id]);
 }
 
-/// The refusal had come after 10 s, and had counted only this node.
+/// The refusal must not wait for the 10 s deadline, or count only this node.
 #[test]
 fn without_a_majority_a_change_is_refused_soon_and_counts_the_members_that_are_there() {
     let attempt = "stored ok\nsilent n4\nsilent n5\nsilent n6\npromised n2\npromised n3";

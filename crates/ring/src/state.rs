@@ -36,7 +36,7 @@ pub struct OpenOptions {
     pub seeds: bool,
     /// Used only if ring 1 is formed.
     pub drawn: FoundingRandoms,
-    /// Q of that ring.
+    /// The number of partitions of that ring.
     pub partitions: u32,
 }
 

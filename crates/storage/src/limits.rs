@@ -321,7 +321,7 @@ pub const CHANGE_SCAN_BYTES_MAX: usize = 4 << 20;
 pub const CHANGE_TRIM_EVERY: Duration = Duration::from_secs(1);
 /// Reads that wait for the change log. Each reader has one at most.
 pub const CHANGE_LOG_MAILBOX: usize = 1_024;
-/// Readers that wait for a write. Each idle feed of the cluster is one.
+/// The most readers that may wait for a write. Each idle feed of the cluster counts as one.
 pub const CHANGE_WATCHES_MAX: usize = 4_096;
-/// Time by which a read from a time begins earlier: the longest deadline of a write, and some for the clocks.
+/// The margin by which `ChangesFrom::Since` begins early: the longest deadline of a write, plus an allowance for clock skew.
 pub const CHANGES_SINCE_MARGIN: Duration = Duration::from_millis(kula_types::limits::DEADLINE_MS_MAX + 5_000);

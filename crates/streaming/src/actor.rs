@@ -164,7 +164,7 @@ impl StreamingActor {
         };
         let mut effects = Vec::new();
         self.machine.votes_moved_through = self.parts.replicas.votes().moved_through();
-        // The loss is read second, because a sweep skips what it cannot read only once the loss is marked.
+        // The flag is read second, because a sweep skips unreadable Paxos state only after the flag is set.
         self.machine.has_lost_votes = self.parts.replicas.votes().are_lost();
         self.machine.set_rate(self.parts.registry.rates().streaming.get());
         self.machine.step(view, event, &mut effects);

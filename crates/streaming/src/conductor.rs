@@ -86,7 +86,7 @@ impl MovingOwners {
             progress(node).is_some_and(|progress| !progress.cause.is_empty() && progress.cause != YIELDS)
         };
         let moving_max = limits::MOVING_MIN.max(transfer.phases.len() / 16);
-        // A step costs more than partitions that are nearly empty, so all of those move at once.
+        // A change of the ring costs more than moving nearly empty partitions, so their receiver has no limit of its own.
         let is_light = |node: &NodeId, share: &Share| {
             share.completed > 0 && progress(node).is_some_and(|told| told.bytes < limits::LIGHT_BYTES)
         };

@@ -427,7 +427,7 @@ impl Intake {
                 (wait, Some("cannot read a part of it"))
             }
             None => {
-                // A source that is one of a quorum may stay away. Nobody takes the place of a predecessor.
+                // A silent source is exchanged if it is one of a quorum. The replica that gives the range up has no substitute.
                 if !reaches(source)
                     && copying.silent_since.is_some_and(|since| now.since(since) >= limits::SOURCE_PATIENCE)
                     && let Ok(parts) = parts_of(arrivals, reaches, &copying.faulty)

@@ -51,8 +51,8 @@ pub const MAILBOX: usize = 1_024;
 pub const MOVING_MIN: usize = 64;
 /// Bytes of a transfer below which a new owner's partitions count as nearly empty: one page for each of the first wave.
 pub const LIGHT_BYTES: u64 = (FETCHES_MAX * PAGE_BYTES) as u64;
-/// Time for each member that a step waits for the rest of its wave. A step goes to all members, so its proposer then sends as
-/// much a second in a cluster of any size.
+/// Time, per member, for which a step waits for the other moving partitions. A step goes to all members, so this keeps
+/// its proposer's rate of messages the same in a cluster of any size.
 pub const WAVE_WAIT_PER_MEMBER: Duration = Duration::from_millis(50);
 /// Time from the commit until the first partitions move: members make links to the new nodes.
 pub const MEETS_WITHIN: Duration = Duration::from_millis(500);

@@ -202,7 +202,7 @@ pub struct Machine {
     wakes: Option<Mono>,
     /// As `kula_replica::Votes::moved_through`.
     pub(crate) votes_moved_through: u64,
-    /// As `kula_replica::Votes::are_lost`.
+    /// Whether this node has lost Paxos state and not caught up yet (`kula_replica::Votes::are_lost`).
     pub(crate) has_lost_votes: bool,
 }
 
@@ -400,7 +400,8 @@ impl Machine {
         let ring = self.intake.ring();
         // No partition moves to a member that reports a ring from before the transfer.
         let unready_for = ring.transfer.as_ref().filter(|_| !self.leftovers.are_gone());
-        // A partition leaves `Both` only once its owners report that ring, so it waits for their votes.
+        // A partition leaves `Both` only once its owners report that ring, so the reported version waits for the sweep
+        // of Paxos state.
         let moved = ring.transfer.as_ref().map_or(u64::MAX, |transfer| transfer.begun.max(self.votes_moved_through));
         Progress {
             ring_version: unready_for.map_or(ring.version.min(moved), |transfer| transfer.begun.saturating_sub(1)),

@@ -63,7 +63,7 @@ pub struct Drill<'a> {
     pub sandbox: &'a Sandbox,
     pub record: &'a mut Record,
     pub cluster: Cluster,
-    /// `None` in the story of a small cluster.
+    /// The story's fleet; `None` in the story of a small cluster.
     pub fleet: Option<Fleet>,
     pub store: Store,
     /// Whether the clusters of this seed run seal rounds.

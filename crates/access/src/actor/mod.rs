@@ -436,7 +436,7 @@ impl Handler<Compared> for AccessActor {
             is_same: theirs.digest == self.state.digest,
         });
         self.machine.answered(self.parts.clock.mono(), question, answer);
-        // Most answers can wait for the tick, and each advance looks at all members.
+        // Each advance looks at all members, so an answer that changes nothing waits for the next tick.
         let has_lease = self.parts.clock.mono().after(limits::COMPARE_TIMEOUT) < **self.parts.published.lease.peek();
         if answer.is_some_and(|answer| !answer.is_same || !has_lease || self.machine.waiting_count() > 0) {
             self.advance(ctx);

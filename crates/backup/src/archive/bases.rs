@@ -20,8 +20,8 @@ impl Repository {
         Ok(self.anchored()?.bases(Manifest::is_base))
     }
 
-    /// The backups that cover a keyspace, or for None the complete ones. If none of them leads to the time, the other bases
-    /// count too, and the restore names their gaps.
+    /// The backups that cover `keyspace`, or the complete ones if it is None. If `time` cannot be restored from any of
+    /// them, the other base backups are returned too, and the restore names their gaps.
     pub(super) fn bases_for(
         &self,
         archive: &Archive,
@@ -34,7 +34,8 @@ impl Repository {
         Ok(if archive.locate(time, &fit).is_ok() { fit } else { anchored.bases(|it| is_fit(it) || it.is_base()) })
     }
 
-    /// The times of the keyspaces whose bases give other times than `restorable`. An unused one is not named for having fewer.
+    /// The restorable times of each keyspace for which they differ from `restorable`. An unused keyspace is not listed
+    /// merely because it has fewer times.
     pub fn restorable_by_keyspace(&self, archive: &Archive) -> Result<BTreeMap<Name, Vec<Interval>>, BackupError> {
         let anchored = if archive.is_empty() { Anchored(Vec::new()) } else { self.anchored()? };
         let manifests = || anchored.0.iter().map(|(_, manifest)| manifest);

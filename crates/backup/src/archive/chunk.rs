@@ -70,7 +70,7 @@ impl Catalog {
         self.short.iter().filter(|(_, short)| short.unused_since.is_none())
     }
 
-    /// None if this release cannot read the catalog.
+    /// The decoded catalog; None if this release cannot read it.
     pub(crate) fn decode(self) -> Option<Decoded> {
         let (ring, schema) = (self.ring.try_into().ok()?, kula_schema::form::decode(&self.schema.0).ok()?);
         Some(Decoded { ring, schema, roles: kula_access::form::decode(&self.roles.0)?, short: self.short })

@@ -1,7 +1,7 @@
 //! An archive that several followers divide by tokens. Pure.
 //!
-//! Each part has chains of its own, as an undivided archive has, which is the one part of one. A time can be restored if all
-//! parts of one division have it after the same backup.
+//! A *division* is a set of parts that together have all tokens. Each part has its own chains, and an undivided archive
+//! is the part `1/1`. A time can be restored if all parts of one division have it after the same backup.
 
 use super::index::{Archive, Base, Ending, Interval, Located};
 use crate::{BackupError, limits};
@@ -9,7 +9,7 @@ use kula_types::{ClusterId, Timestamp, Token};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeSet, fmt, ops::RangeInclusive, str::FromStr};
 
-/// One of some equal ranges of tokens, written `2/4`.
+/// One follower's share of the tokens. `2/4` is the second of four equal ranges.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(into = "String", try_from = "String")]
 pub struct ArchivePart {
@@ -25,7 +25,7 @@ impl ArchivePart {
         *self == ArchivePart::WHOLE
     }
 
-    /// The first part of its division, which stands for that.
+    /// The first part of this part's division. It serves as the division's identifier.
     pub fn first(self) -> ArchivePart {
         ArchivePart { number: 1, ..self }
     }
@@ -118,7 +118,7 @@ impl Archive {
     }
 
     /// The places of a time, one for each follower that has it, each with the latest backup that can be its base. Not empty.
-    /// A division has places for all its parts, with one backup, or none.
+    /// A divided archive counts only if all its parts have the time after the same backup.
     pub(crate) fn locate<'a>(&self, time: Timestamp, bases: &'a [Base]) -> Result<Vec<Located<'a>>, BackupError> {
         let (mut found, mut cause, mut clusters) = (Vec::new(), None, Vec::new());
         for (cluster, division) in
@@ -171,7 +171,8 @@ impl Archive {
     }
 }
 
-/// The times that both lists have. Each ends for the reason of the part that ends first, unless the other soon has a worse one.
+/// The intersection of two parts' restorable times. An interval takes its `ending` from the part that ends first, or
+/// the worse of the two if both end within `PAUSE_MAX`.
 fn shared(ones: &[Interval], others: &[Interval]) -> Vec<Interval> {
     let pairs = ones.iter().flat_map(|one| others.iter().map(move |other| (one, other)));
     let both = |(one, other): (&Interval, &Interval)| {

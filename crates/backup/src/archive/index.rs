@@ -100,7 +100,7 @@ struct Start {
 }
 
 impl Interval {
-    /// The same times in order, without overlaps.
+    /// Sorts intervals, and merges those that overlap.
     pub(super) fn joined(mut spans: Vec<Interval>) -> Vec<Interval> {
         spans.sort_by_key(|span| (span.cluster, span.first, span.last));
         spans.dedup_by(|next, span| {

@@ -48,7 +48,7 @@ pub struct ChunkName {
     /// The two times of the chunk's last mark.
     pub complete_until: Timestamp,
     pub nothing_after: Timestamp,
-    /// If a mark falls short for a keyspace in use: the time after which a backup must have begun to make up for that.
+    /// The time after which a backup must have begun to make up for the keyspaces in use that this chunk's marks leave out.
     pub short_until: Option<Timestamp>,
 }
 

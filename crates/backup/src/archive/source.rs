@@ -109,7 +109,7 @@ impl Backups {
             .map(|()| true)
     }
 
-    /// Takes a follower's word for the newest restorable time, which some keyspace lacks if it `is_partial`.
+    /// Sets the metrics to the newest restorable time that a follower reports. `is_partial` means that some keyspace lacks it.
     pub fn note_restorable(&self, time: Timestamp, is_partial: bool) {
         if !is_partial {
             self.gauges.all_restorable.set(time.micros() / 1_000_000);

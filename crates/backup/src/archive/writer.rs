@@ -102,7 +102,7 @@ impl Repository {
         let recent = |it: &Stored| it.chunk.nothing_after.saturating_add(limits::PAUSE_MAX) >= chunk.nothing_after;
         for part in own.part.division().filter(|part| *part != own.part) {
             let mut found = None::<Stored>;
-            // The follower of the newest volume may have ended beside another.
+            // Two followers may have run at once, so the newest volume need not have the newest chunk.
             let of_part = volumes.values().rev().filter(|name| (name.cluster, name.part) == (own.cluster, part));
             for name in of_part.take(limits::RESUME_VOLUMES) {
                 if !found.as_ref().is_some_and(recent) {

@@ -73,7 +73,7 @@ struct Cost {
     asked: BTreeSet<NodeId>,
     /// Rows or candidates that replicas have sent.
     rows: usize,
-    /// Round trips one after the other.
+    /// The number of sequential round trips.
     trips: usize,
 }
 

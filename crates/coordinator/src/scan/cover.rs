@@ -25,11 +25,11 @@ pub(super) struct Cover {
     pub layout: Arc<Layout>,
     /// Every key up to here has been joined.
     pub settled: Mark,
-    /// Up to here the expected answers leave no gap. Invariant: `settled <= planned`.
+    /// The position up to which the expected answers leave no gap. Invariant: `settled <= planned`.
     planned: Mark,
     /// Last token of the scan.
     last: Token,
-    /// By node of the layout.
+    /// The state of each node, in the order of `Layout::nodes`.
     sources: Vec<Source>,
     /// Number of the next question.
     asked: usize,
@@ -44,7 +44,7 @@ struct Source {
     rounds: u32,
     /// Whether the node has delayed or failed a question. It is asked last.
     is_slow: bool,
-    /// Most runs of the next question, once one for several runs has failed.
+    /// The most runs that the next question may span. A limit is set once a question for several runs has failed.
     runs_max: Option<usize>,
     /// Whether that failure was the node's and not that of a range. Such a node does not stand in for a slow one.
     is_failing: bool,
@@ -65,7 +65,7 @@ struct Question {
 
 enum State {
     Waiting,
-    /// Others are asked in the node's place, and its answer still counts.
+    /// The answer is late, so other replicas are asked too. It still counts if it arrives.
     Overdue,
     /// The entries that are not settled yet, of `count` that came.
     Told {
@@ -90,7 +90,7 @@ pub(super) struct Ask {
     pub number: usize,
     pub after: DecoratedKey,
     pub through: Token,
-    /// As in `Source`.
+    /// The node's pages in this window that ended early (`Source::rounds`).
     pub rounds: u32,
 }
 
@@ -115,7 +115,7 @@ impl Cover {
         Cover { layout, planned: settled.clone(), settled, last, sources, asked: 0, hedge_after }
     }
 
-    /// The cover that takes this one's place. Answers to this one's questions are late there.
+    /// A new cover for the keys after `after`. It ignores answers to this cover's questions.
     pub fn renewed(&self, layout: Arc<Layout>, after: DecoratedKey) -> Cover {
         let mut next = Cover { asked: self.asked, ..Cover::new(layout, after, self.last, self.hedge_after) };
         for (slow, _) in self.layout.nodes.iter().zip(&self.sources).filter(|(_, source)| source.is_slow) {
@@ -170,8 +170,8 @@ impl Cover {
         Ask { node, number, after, through, rounds: source.rounds }
     }
 
-    /// The first place from `from` on at which a demand is not met, or the end of the token `through`. `met_until` tells how
-    /// far a demand is met from a place on, so a group's later runs need no look before that.
+    /// The first position from `from` on that has too few replicas, or else the end of the token `through`. `met_until`
+    /// tells how far a demand stays met, so the group's runs up to there need no check.
     fn first_gap<'a>(
         &'a self,
         from: &Mark,
@@ -206,7 +206,8 @@ impl Cover {
         if planted(Mutant::PageBelievedPastLeast) { ends.pop() } else { Some(ends[surplus]) }
     }
 
-    /// As `met_until`, for the answers that are here or expected. An overdue one counts only where no node can stand in.
+    /// The position up to which received and expected answers meet the demand. An overdue answer counts only where no
+    /// other replica can be asked.
     fn expected(&self, view: &View<'_>, demand: &Demand, at: &Mark) -> Option<&Mark> {
         self.met_until(demand, at, |it| matches!(it.state, State::Waiting | State::Told { .. }).then_some(&it.promised))
             .or_else(|| {
@@ -265,7 +266,8 @@ impl Cover {
         source.is_failing = false;
     }
 
-    /// Records a refusal, or with None a lost answer. `passes`: the cause is another ring or schema.
+    /// Records a refusal, or a lost answer if `refusal` is None. `passes` means that the cause is temporary: the node
+    /// has another ring or schema.
     pub fn failed(&mut self, Open { node, index }: Open, refusal: Option<ReplicaError>, passes: bool) {
         let source = &mut self.sources[node];
         let question = &mut source.questions[index];
@@ -327,7 +329,7 @@ impl Cover {
         copies
     }
 
-    /// Asks the nodes again whose refusal `passes`.
+    /// Repeats the questions whose refusal was temporary, as judged by `passes`.
     pub fn retry(&mut self, window: &Window, now: Mono, passes: impl Fn(&ReplicaError) -> bool) -> Vec<Ask> {
         let mut again = Vec::new();
         for (node, source) in self.sources.iter_mut().enumerate() {

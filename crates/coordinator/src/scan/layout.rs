@@ -20,7 +20,7 @@ type Owners = SmallVec<[usize; 3]>;
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct Demand {
     pub owners: Owners,
-    /// At least 1.
+    /// The number of answers needed, at least 1.
     pub need: usize,
 }
 
@@ -28,7 +28,7 @@ pub(super) struct Demand {
 pub(super) struct Group {
     /// The owners that count for the level.
     pub owners: Owners,
-    /// Each must be met. There are several at `each_quorum`, and while the tokens move.
+    /// The demands, which must all be met. There are several at `each_quorum`, and while the tokens move.
     pub demands: SmallVec<[Demand; 1]>,
 }
 
@@ -39,7 +39,7 @@ pub(super) struct Layout {
     pub owned_since: u64,
     /// The members, in the order in which a scan prefers them.
     pub nodes: Vec<NodeId>,
-    /// By node: the number of tokens that it owns.
+    /// The number of tokens that each node owns, in the order of `nodes`.
     owned: Vec<u128>,
     runs: Vec<Run>,
     groups: Vec<Group>,
@@ -107,7 +107,7 @@ impl Layout {
         &self.groups[self.runs[self.run_of(token)].group]
     }
 
-    /// The last token of so many runs, of which the first has the token `from`.
+    /// The last token of `count` runs, beginning with the run that contains `from`.
     pub fn end_of_runs(&self, from: Token, count: usize) -> Token {
         self.runs.get(self.run_of(from).saturating_add(count - 1)).map_or(Token::MAX, |run| run.through)
     }

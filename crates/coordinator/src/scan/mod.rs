@@ -65,7 +65,7 @@ pub(crate) struct Scanning {
     repairs: bool,
     /// The time at which values are visible or have expired, the same for all entries.
     visible_at: Timestamp,
-    /// As in `RowsScan`.
+    /// Whether the scan lists only this node's data (`RowsScan::is_of_own_copy`).
     is_of_own_copy: bool,
     /// Until the scan is planned, the cover's layout is an empty one of ring 0.
     cover: Cover,
@@ -101,7 +101,7 @@ enum StopReason {
     Full,
     /// The next key must be read by itself.
     Apart(PartitionKey),
-    /// As `Apart`, once the answers under way are here.
+    /// The next key must be read by itself, but only after the open requests are answered.
     Waits,
     Damaged,
 }
@@ -307,7 +307,7 @@ impl Scanning {
         StopReason::All
     }
 
-    /// Whether a read of one key now could void a request to every node.
+    /// Whether requests for a whole window are still open. A read of a single key now could discard all their answers.
     fn awaits_many(&self) -> bool {
         let is_open = |window: &Window| window.kind == Kind::ByNode && !self.cover.is_settled_through(window.through);
         self.window.as_ref().is_some_and(is_open) && self.cover.hedge_at().is_some() && !self.listing.is_full()
@@ -444,8 +444,8 @@ impl Scanning {
     }
 
     fn take_page(&mut self, question: Open, mut page: Page) {
-        // The best candidates of a union are among the best of its parts, so no answer is held. Leftovers stay among them,
-        // because without those a full list would pass for a complete one.
+        // A ranked search keeps only the best candidates so far, and no pages. Candidates from stale range data stay
+        // among them, because otherwise a truncated list could look complete.
         if let Listing::Candidates(best) = &mut self.listing
             && best.is_ranked()
         {

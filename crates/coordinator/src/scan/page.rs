@@ -28,7 +28,7 @@ impl Mark {
         i64::try_from(self.0).map_or(Token::MAX, Token)
     }
 
-    /// The key after which a scan goes on from here. None does so from the end of the ring.
+    /// The key after which a scan resumes from this position. No scan resumes from the end of the ring.
     pub fn key(&self) -> DecoratedKey {
         DecoratedKey::new(self.token(), self.1.clone())
     }
@@ -38,7 +38,7 @@ impl Mark {
     }
 }
 
-/// A partition, or a candidate, whose partition is empty.
+/// A partition of a scan, or a candidate of a search. A candidate carries no rows.
 pub(super) struct Entry {
     pub id: DecoratedKey,
     pub partition: Partition,

@@ -28,7 +28,7 @@ pub(super) enum Kind {
 }
 
 impl Window {
-    /// The partitions and bytes to ask a node for, if the page wants so many partitions and the request ends with `through`.
+    /// The partitions and bytes to ask a node for, if the page needs `wanted` partitions and the request ends at `through`.
     pub fn page_size(&self, layout: &Layout, node: usize, through: Token, wanted: usize) -> (usize, usize) {
         match self.kind {
             Kind::Probe { count_max } if through > self.through => {
@@ -48,7 +48,7 @@ impl Window {
     }
 }
 
-/// What a page can still take.
+/// The room that is left in the client's page.
 #[derive(Clone, Copy)]
 pub(super) struct Room {
     pub rows: usize,
@@ -69,7 +69,7 @@ pub(super) struct Density {
 }
 
 impl Density {
-    /// Notes all that a node has in so many of its tokens.
+    /// Records that a node has found `entries` in a span of which it owns `tokens` tokens.
     pub fn note_answer(&mut self, tokens: u128, entries: &[Entry]) {
         self.tokens += tokens;
         self.partitions += entries.chunk_by(|one, other| one.id.token == other.id.token).count() as u128;

@@ -147,7 +147,7 @@ impl Client {
         Self::start_as(socket, config, None).await
     }
 
-    /// As `start`, with a login if the node asks for one.
+    /// Starts a client like `start`, and logs in if the node asks for it.
     pub async fn start_as(socket: Socket, config: Config, login: Option<&Login>) -> Result<Self, ClientError> {
         Ok(Client { connection: Connection::start(socket, config.version, login, RESPONSE_BYTES_MAX).await?, config })
     }

@@ -174,7 +174,7 @@ impl<'a> Cluster<'a> {
         self.send(self.coordinators().config().read_timeout, send).await
     }
 
-    /// A page of a scan. `is_of_own_copy` is as in `RowsScan`.
+    /// Reads a page of a scan. With `is_of_own_copy`, the scan lists only this node's data.
     pub(super) async fn list_rows(
         &self,
         table: &Arc<Table>,

@@ -58,7 +58,7 @@ pub(crate) async fn finish_logged_batches(cluster: Cluster<'_>, is_first: bool) 
     for group in ring.range_groups(settings).into_iter().filter(|group| group.holders.nodes(dc).any(is_served)) {
         let mut has_quorum = group.holders.have(Level::Quorum, dc, &reaches);
         for range in group.ranges.iter().flat_map(|range| range.spans()) {
-            // A scan ends at its first unreadable range, so only one of each range finds the records after that.
+            // A scan ends at its first unreadable range, so each range is scanned by itself to find the later records.
             if !has_quorum {
                 unread.push(range);
             } else if cause.is_some()
@@ -106,7 +106,8 @@ async fn search(cluster: Cluster<'_>, log: &Arc<Table>, tokens: Tokens, copies: 
         for entry in &page.entries {
             match batch_log::record_in(log, &entry.partition, page.visible_at) {
                 Some(Ok(record)) if record.is_old(page.visible_at) => match copies {
-                    // This node may have missed the clearing. A scan asks it too, so a record that only it has is found again.
+                    // This node may have missed the record's deletion. The scan asks this node too, so it still finds a
+                    // record that no other has.
                     Copies::Own => {
                         let token = entry.token..=entry.token;
                         if let Err(error) = Box::pin(search(cluster, log, token.clone(), Copies::Quorum)).await {

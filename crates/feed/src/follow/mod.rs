@@ -97,7 +97,7 @@ impl Feed {
         } else if let Some(node) = lane {
             self.advance_lane(node).await?;
         } else {
-            // No answer tells of a new schema or ring.
+            // A new schema or ring does not end the wait, so the wait is kept short.
             let until = self.mark_at.min(now.after(limits::IDLE_POLL_EVERY));
             self.logs.wait(self.snapshot.iter().map(Snapshot::wake_at).fold(until, Mono::min)).await;
         }

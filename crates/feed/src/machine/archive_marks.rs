@@ -18,7 +18,7 @@ pub struct Shortfall {
     pub complete_until: Option<Timestamp>,
     /// The end of its last gap. Only a backup that began later has the writes before it.
     pub lost_until: Option<Timestamp>,
-    /// For a sloppy keyspace: the time since which a replica of each range has logged no write.
+    /// The time since which a replica of each range has logged no write. Only a sloppy keyspace has one.
     pub unused_since: Option<Timestamp>,
 }
 
@@ -63,7 +63,7 @@ impl ArchiveMarks {
         *self.sloppy.get(keyspace)?
     }
 
-    /// The keyspaces for whose sake the archive goes on.
+    /// The keyspaces that decide whether the archive goes on: those in use, or all if none is in use.
     fn leading(&self) -> Vec<&Name> {
         let used = Vec::from_iter(self.keyspaces.iter().filter(|name| self.unused_since(name).is_none()));
         if used.is_empty() { self.keyspaces.iter().collect() } else { used }
@@ -123,7 +123,7 @@ impl ArchiveMarks {
         for (name, time) in times {
             if time < self.marked {
                 assert!(self.may_leave_out, "a mark of format 5 holds for all keyspaces");
-                // Each change costs a catalog, so the time stays until the keyspace has caught up.
+                // Each change of this time stores a new catalog, so the time stays until the keyspace has caught up.
                 self.short
                     .entry(name.clone())
                     .or_default()

@@ -12,7 +12,7 @@ pub struct Places {
     pub(super) logs: BTreeMap<NodeId, Place>,
     /// Whether `logs` has all members of that ring, so that any other log is that of a new node.
     pub(super) follows_all: bool,
-    /// The standing without names is that of all keyspaces.
+    /// The standing of each group of keyspaces. An empty set of names means all keyspaces.
     pub(super) standings: BTreeMap<BTreeSet<Name>, Standing>,
 }
 
@@ -32,7 +32,7 @@ pub(super) struct Standing {
     pub settled: u64,
     /// A later ring, and a time at which it was in force.
     pub settling: Option<(u64, Timestamp)>,
-    /// The logs that any range can do without. It counts only where the former replicas are not known.
+    /// The number of logs that any range can do without. It is used only where the former replicas are unknown.
     pub tolerance: u32,
     /// A lower tolerance that held for writes which may be unread, and a time after those.
     pub lower: Option<(u32, Timestamp)>,

@@ -80,8 +80,8 @@ impl Proof {
 }
 
 impl Progress {
-    /// The progress of a new feed, which has no place in any log yet. `logged_from` is the time since which the nodes are to
-    /// log its writes, if a logged write shows that a node logs them all.
+    /// The progress of a new feed, which has no place in any log yet. `logged_from` is the time since which nodes must
+    /// log the feed's writes. It is given only if one logged write proves that a node logs them all.
     pub fn new(members: &Members<'_>, logged_from: Option<Timestamp>, now: Timestamp) -> Progress {
         let ring_version = members.ring.version;
         let standings = [(BTreeSet::new(), Standing::new(ring_version, Some(now)))].into();
@@ -352,7 +352,8 @@ impl Progress {
         }
     }
 
-    /// All events of a page were sent. Its head lies after the writes before `time`, and those of the rings before `settled`.
+    /// Notes that all events of a page were sent. The page's head lies after all writes from before `time`, and after
+    /// those of the rings before `settled`.
     pub(super) fn sent(&mut self, node: NodeId, page: &PageFacts, time: Timestamp, settled: u64) {
         let Some((place, reading)) = self.logs.get_mut(&node).zip(self.readings.get_mut(&node)) else { return };
         let is_at_head = page.last == page.head;
@@ -377,7 +378,7 @@ impl Progress {
         }
     }
 
-    /// Finds the promises that a mark can make now, and forgets what they have made needless.
+    /// Computes what a mark can promise now, and drops the state that is no longer needed.
     pub(super) fn prove(&mut self, now: Timestamp) {
         for group in self.groups.iter_mut().filter(|group| !group.has_gap) {
             assert!(group.quorums.present.nodes().iter().all(|node| self.readings.contains_key(node)));

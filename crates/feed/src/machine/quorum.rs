@@ -1,4 +1,4 @@
-//! The quorum rule: some logs have all quorum writes unless the others are a quorum of one range.
+//! The quorum rule: a set of logs has all quorum writes unless the missing logs are a quorum of some range.
 //!
 //! That must hold for the present replicas, and for the former ones until their writes are read. A node refuses the writes of
 //! former replicas once it knows of the move. So they are *settled* when enough of their logs were read past that moment.
@@ -25,7 +25,7 @@ pub(super) struct Reading {
     pub read: Extent,
     /// The log's head at some time, and what is read when the feed gets there.
     pub sample: Option<(LogPlace, Extent)>,
-    /// What was read under a ring that the feed does not know yet, in which a write may have other replicas.
+    /// The extent that was read under a ring which the feed does not know yet, and in which a write may have other replicas.
     early: Option<Extent>,
     pub has_guests: bool,
 }
@@ -33,11 +33,11 @@ pub(super) struct Reading {
 /// The writes of a log that were sent to the consumer, or lie in a hole.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Extent {
-    /// All that the node acknowledged before this time.
+    /// The extent has all writes that the node acknowledged before this time.
     pub until: Option<Timestamp>,
     /// The latest such time at which it kept no write for another replica.
     pub clear_until: Option<Timestamp>,
-    /// All that it took as one of the replicas that a range had before this ring.
+    /// The extent has all writes that the node took for sets of replicas from before this ring version.
     pub settled: u64,
     /// The node's ring after the read.
     pub ring_version: u64,
@@ -56,7 +56,7 @@ pub struct Completeness {
 pub(super) struct Quorums {
     pub present: ReplicaSets,
     pub former: Vec<Pool>,
-    /// Whether `former` is one pool of all nodes, because the ring does not know better.
+    /// Whether `former` is one pool of all nodes, because the ring does not remember the former replicas.
     pub counts_members: bool,
 }
 
@@ -99,7 +99,8 @@ impl Quorums {
             && pools.all(|pool| is_pool_met(pool, standing, readings, is_read))
     }
 
-    /// The latest time up to which all logs were read, or else enough of them. A time of all is no earlier than `least`.
+    /// The latest time up to which all logs were read, or else enough of them for every quorum. The time of all logs is
+    /// used only if it is no earlier than `least`.
     pub fn latest(
         &self,
         standing: &Standing,

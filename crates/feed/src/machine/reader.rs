@@ -247,7 +247,7 @@ impl LogReader {
         (lane.trouble, lane.not_before) = (Some(trouble), now.after(self.pace.after_failure + penalty));
     }
 
-    /// All events of a page were sent.
+    /// Notes that all events of this node's page were sent.
     pub fn sent(&mut self, node: NodeId, now: Mono) {
         let Some(Lane { state: State::Holding(held), .. }) = self.lanes.remove(&node) else {
             unreachable!("only a page that is held is sent")
@@ -277,7 +277,7 @@ impl LogReader {
         self.lanes.iter().filter_map(|(node, lane)| Some((*node, lane.trouble.as_ref()?)))
     }
 
-    /// As `Progress::prove`, which may end logs.
+    /// Computes what a mark can promise now (`Progress::prove`). Some logs may no longer be followed afterwards.
     pub fn prove(&mut self, now: Timestamp) {
         self.progress.prove(now);
         self.lanes.retain(|node, _| self.progress.follows(*node));

@@ -70,7 +70,7 @@ impl ClusterState {
         self.nodes.values().map(NodeState::digest).collect()
     }
 
-    /// A hash that is equal on nodes that know the same, heartbeats and renewals aside.
+    /// A hash of all known announcements, without heartbeats and renewed suspicions.
     pub fn hash(&self) -> u64 {
         let mut hasher = xxhash_rust::xxh3::Xxh3Default::new();
         for (node, state) in &self.nodes {

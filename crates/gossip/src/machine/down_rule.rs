@@ -68,7 +68,7 @@ pub(crate) struct DownRule {
     pub heard: Vec<Mono>,
     /// Number of other voters that this node suspects, or has not heard yet.
     pub silent: usize,
-    /// Those of `heard` whose voter another node suspects. Empty if each round probes all peers.
+    /// The times in `heard` of the voters that another node suspects. The list is empty if each round probes all peers.
     pub doubted: Vec<Mono>,
 }
 
@@ -257,7 +257,7 @@ impl DownRule {
     /// first of them would be taken for a single dead node.
     fn hears_enough(&self, since: Mono) -> bool {
         let fresh = 1 + self.heard.iter().filter(|heard| **heard >= since).count();
-        // A node that probes by turns hears its own side long before it has missed the whole other one.
+        // In a network partition, a node that probes in turn hears its own side long before it has missed all of the other side.
         let doubted = self.doubted.iter().filter(|heard| **heard < since).count();
         fresh >= self.silent + doubted && fresh + self.silent >= self.voters.len().min(limits::PROBED_EACH_ROUND)
     }

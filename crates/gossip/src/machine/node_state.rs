@@ -114,7 +114,8 @@ impl NodeState {
         &self.suspicions.value
     }
 
-    /// The highest version but for the heartbeat's and the suspicions', which a non-member renews.
+    /// The highest version of this state. The heartbeat and the suspicions do not count, because a non-member keeps
+    /// renewing them.
     pub fn last_change(&self) -> u64 {
         let others = [self.introduction.number, self.about.number, self.incarnation.number];
         self.facts.values().map(|fact| fact.number).chain(others).fold(self.leaving, u64::max)

@@ -23,10 +23,10 @@ pub enum ClusterError {
     /// Nothing was changed.
     #[error("this cluster's nodes are in {have} data centres, not in {asked}")]
     OtherDatacentres { have: u32, asked: u32 },
-    /// Nothing was changed.
+    /// The cluster was made with another number of racks. Nothing was changed.
     #[error("this cluster was made with --racks {have}, not {asked}")]
     OtherRacks { have: u32, asked: u32 },
-    /// Nothing was changed.
+    /// The number of racks is out of range. Nothing was changed.
     #[error("a data centre has 1 to {most} racks, not {asked}")]
     Racks { asked: u32, most: u32 },
     /// All nodes run on, and a transfer that has begun goes on.
@@ -65,7 +65,7 @@ pub enum ClusterError {
     /// Nothing was changed.
     #[error("there is no node {name:?}: the last of this cluster is n{nodes}")]
     NoSuchNode { name: String, nodes: u32 },
-    /// Nothing was changed.
+    /// No node is in that rack or data centre. Nothing was changed.
     #[error("there is no node in {asked}: this cluster has {}", few(.have))]
     NoSuchPlace { asked: String, have: Vec<String> },
     /// No node was started.

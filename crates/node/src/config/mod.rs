@@ -113,7 +113,7 @@ pub struct JoinSection {
 }
 
 impl JoinSection {
-    /// Q of a first ring that this node forms.
+    /// The number of ring partitions, if this node forms the first ring.
     pub(crate) fn first_partitions(&self) -> u32 {
         self.partitions.unwrap_or_else(|| kula_placement::Partitions::for_nodes(self.expect).count())
     }

@@ -15,9 +15,10 @@ use std::{
 #[doc(hidden)]
 pub struct ReplicaSets {
     members: Vec<NodeId>,
-    /// By data centre and number of copies: the distinct sets of replicas one after the other, as indexes into `members`.
+    /// The distinct sets of replicas for each data centre and number of copies, concatenated, as indexes into `members`.
     sets: BTreeMap<(String, usize), Vec<u16>>,
-    /// In a sloppy keyspace: one range for each number of copies. Any member can stand in, so the others are alike.
+    /// The holders of one sample range for each number of copies, in a sloppy keyspace. Any member can stand in, so
+    /// other ranges are alike.
     sloppy: Vec<Holders>,
     only: Option<String>,
     nodes: BTreeSet<NodeId>,

@@ -201,7 +201,7 @@ fn a_member_is_replaced_at_any_time_its_data_moves_once_and_no_quorum_write_is_l
     assert!(replaced > seeds, "only {replaced} members were replaced");
 }
 
-/// The search had used a replacement to balance the ring, and so had sent data to the other dead nodes of a rack.
+/// A replacement must not rebalance the ring, because that could send data to other dead nodes of the rack.
 #[test]
 fn only_the_successor_gets_data() {
     for (nodes, racks, rf) in [(3, 1, 1), (7, 2, 3), (12, 3, 3), (14, 3, 2), (13, 4, 5)] {
@@ -257,7 +257,7 @@ fn a_replacement_that_does_not_fit_the_transfer_is_refused() {
     assert!(Ring::try_from(serde_json::from_str::<RingForm>(&damaged).unwrap()).is_err());
 }
 
-/// Two deaths in one transfer had left no majority of three voters.
+/// If votes did not pass on, two deaths in one transfer would leave three voters without a majority.
 #[test]
 fn the_vote_of_a_dead_member_passes_on_once_data_has_arrived() {
     let mut ring = ring_of((1..=3).map(|number| node(number, 0, 0)).collect(), 16, 3);

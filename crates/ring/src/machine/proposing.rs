@@ -163,8 +163,9 @@ impl Machine {
         }
     }
 
-    /// The refusal of a change that no further attempt is likely to make: too few voters have answered the last one or are
-    /// up by gossip. None once the change was put to the vote, because only further attempts can settle its fate.
+    /// The error for a change that lacks a majority: too few voters answered the last attempt or are up by gossip. A
+    /// change that was put to the vote gets no such error, because only further attempts can tell whether it was
+    /// decided.
     fn missing_majority(&self, now: Mono) -> Option<RingError> {
         let Proposal { ours: None, began, round, .. } = self.proposal.as_ref()? else { return None };
         // A node that has just started has not met the members yet.

@@ -25,14 +25,14 @@ const ROWS: usize = 20;
 pub struct Costs {
     nodes: usize,
     partitions: u32,
-    /// For one node and second, with logins and without repair.
+    /// The traffic of one idle node in one second, with logins and without repair.
     pub idle: Traffic,
-    /// As `idle`, for a live node while a rack is down.
+    /// The traffic of one live, idle node in one second while a rack is down.
     pub rack_down: Traffic,
-    /// For one node: the first comparison of all pairs.
+    /// One node's traffic for the first repair of all pairs of replicas.
     repair: Traffic,
     pub index_query: Traffic,
-    /// For one second.
+    /// The traffic of an idle change feed in one second.
     feed: Traffic,
     create_table: Traffic,
     join: Traffic,

@@ -65,7 +65,7 @@ pub enum Death {
     Kill,
     /// The connections stay open, and what was not synced is gone.
     PowerLoss,
-    /// As `PowerLoss`, and the next start finds an empty disk.
+    /// The machine loses power, and its next start finds an empty disk.
     LostDisk,
 }
 

@@ -36,7 +36,7 @@ pub enum Job {
     Leave,
     /// A second node of the failing rack loses its disk.
     Replace,
-    /// The same happens just after a join was committed.
+    /// A second node of the failing rack loses its disk just after a join was committed.
     ReplaceDuringJoin,
 }
 
@@ -59,7 +59,7 @@ struct Run {
     fleet: Fleet,
     /// The first machine that has never run.
     unused: Cell<usize>,
-    /// For each key from 0 on, the time at which its write was acknowledged.
+    /// The time at which each key's write was acknowledged, indexed by key.
     acknowledged: RefCell<Vec<Timestamp>>,
     /// The number of keys that the marks of the present feed cover.
     marked: Cell<usize>,

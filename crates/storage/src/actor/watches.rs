@@ -11,7 +11,7 @@ use kula_lattice::Mutation;
 use kula_types::{TableId, Token};
 use std::{collections::BTreeMap, ops::RangeInclusive, time::Duration};
 
-/// As `StorageHandles::await_changes`.
+/// The request of `StorageHandles::await_changes`.
 #[derive(Message)]
 #[rtype(result = "()")]
 pub(super) struct AwaitChanges {
@@ -34,7 +34,7 @@ pub(super) struct Watches {
 }
 
 impl Watches {
-    /// None if there are too many. The reader is then answered at once, and polls.
+    /// Adds a watch, or returns None if there are too many. The reader is then answered at once, and polls.
     pub fn add(&mut self, query: &ChangeQuery, reply: Reply<()>) -> Option<Watch> {
         if self.waiting.len() >= limits::CHANGE_WATCHES_MAX {
             reply.send(());

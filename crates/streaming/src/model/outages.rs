@@ -33,7 +33,7 @@ fn replicate(copies: &str) -> StagedChange {
     StagedChange::Replicate { keyspace: "kv".parse().unwrap(), replication: Replication::parse(copies).unwrap() }
 }
 
-/// So many members in each data centre, and two spare nodes for each plan.
+/// A cluster with `near` and `far` members in its two data centres, and two spare nodes for each plan.
 fn cluster([near, far]: [u128; 2], rf: u32) -> Model {
     let ring = ring_of((1..=near + far).map(|number| placed(number, number > near)).collect(), 16, rf);
     Model::with_nodes(Ring::new(RingFacts { format: 6, ..ring.facts().clone() }).unwrap(), near + far + 2 * PLANS)

@@ -189,7 +189,7 @@ impl<W> Machine<W> {
                 effects.extend(reply.map(|reply| Effect::Answer(reply, Err(TransportError::Expired))));
                 continue;
             }
-            // A ping has no deadline, so that field of its frame carries the rest.
+            // A ping has no deadline, so that field of its frame carries the length of the link's rest.
             let left =
                 left.or_else(|| (verb == Ping::CODE && now < self.rests_until).then(|| self.rests_until.since(now)));
             let deadline_ms = left.map_or(0, |left| u32::try_from(left.as_millis()).unwrap_or(u32::MAX).max(1));

@@ -275,7 +275,7 @@ impl SessionActor {
             let help = "Messages that were refused because their sender is not a member";
             self.shared.registry.counter("kula_transport_from_non_members", help, &[]).inc();
         }
-        // The sender takes this fault for a missing connection.
+        // The sender treats this fault like a missing connection.
         if !is_member || self.shared.withholds(service) {
             if frame.kind == Kind::Request {
                 self.machine.respond(frame.request, Err(Fault::NotAMember));

@@ -129,7 +129,8 @@ pub struct Progress {
     pub cause: String,
 }
 
-/// As `AskProgress`, from the member that advances the ring. Cluster format 6.
+/// Asks a member for its progress, and whether it has lost Paxos state. The member that advances the ring sends it from
+/// cluster format 6 on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AskReport;
 

@@ -22,7 +22,7 @@ fn has_rows(backup: &Backup) -> bool {
 
 fn lose_and_restore(drill: &mut Drill) -> Outcome {
     let (number, size) = (drill.cluster.number + 1, drill.dice.pick(&[1, 1, 2, 2, 3, 3, 3, 4]));
-    // A fleet's successor must serve with a node down.
+    // The cluster that is restored from a fleet must serve with a node down.
     drill.lose_cluster(if drill.fleet.is_some() { size + 2 } else { size })?;
     (drill.keyspace, drill.is_even) = (None, true);
     drill.snapshots.clear();

@@ -50,7 +50,7 @@ pub fn in_turn(dc: usize, size: usize) -> impl Iterator<Item = Place> {
 }
 
 impl Fleet {
-    /// `None` for the seeds that play on one to four nodes in one rack.
+    /// The fleet of a seed; `None` for the seeds that play on one to four nodes in one rack.
     pub fn of_seed(seed: u64, nodes_max: usize) -> Option<Fleet> {
         let dice = &mut Dice::new(seed, LAYOUT_DICE);
         let is_never_whole = dice.percent(50);

@@ -36,7 +36,7 @@ pub struct Member {
 #[derive(Clone, Debug)]
 pub struct Ring {
     pub members: Vec<Member>,
-    /// By data centre: the owner of each ring partition, as an index into `members`.
+    /// The owner of each ring partition in each data centre, as an index into `members`.
     pub owners: [Vec<usize>; 2],
 }
 

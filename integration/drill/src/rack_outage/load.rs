@@ -25,7 +25,7 @@ pub type Rows = BTreeMap<i64, i64>;
 struct Write {
     value: i64,
     began: i64,
-    /// `None` while its outcome is unknown.
+    /// The time of the acknowledgement; `None` while the write's outcome is unknown.
     acknowledged: Option<i64>,
     is_rejected: bool,
 }
@@ -114,7 +114,7 @@ impl Load {
         Ok(())
     }
 
-    /// `None` if the request failed.
+    /// Reads a key's value, or returns `None` if the request failed.
     fn read(&self, cql: &Blocking, key: i64) -> Outcome<Option<i64>> {
         let began = now();
         let Some(rows) = self.ask(cql, &format!("SELECT v FROM {KEYSPACE}.{TABLE} WHERE k = {key}")) else {

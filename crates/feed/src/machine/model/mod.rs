@@ -89,7 +89,7 @@ impl World {
         }
     }
 
-    /// Up to nine nodes in uneven racks and in one or two data centres.
+    /// A random cluster of up to nine nodes, in uneven racks and in one or two data centres.
     fn drawn(seed: u64) -> World {
         let mut random = Random::new(seed);
         let (count, racks, dcs) = (3 + random.below(7), *random.pick(&[1, 2, 3, 3, 4]), *random.pick(&[1, 1, 2]));
@@ -134,7 +134,7 @@ impl World {
         }
     }
 
-    /// One second of the consumer, which is slow in some.
+    /// Runs the consumer for one second. In some seconds it is slow.
     fn consume(&mut self) -> Result<(), End> {
         let (mono, now) = (self.mono(), self.cluster.now);
         if now % 4 == 0 || self.cluster.random.percent(30) {
@@ -200,7 +200,7 @@ impl World {
             && groups.all(|group| group.holders.have(Level::MeetsQuorums, self.dc, &is_present))
     }
 
-    /// Seconds with a write each, and without new faults.
+    /// Runs the model for some seconds, with one write in each and no new faults.
     fn run(&mut self, seconds: i64) -> Result<(), End> {
         for _ in 0..seconds {
             self.cluster.tick();

@@ -1,6 +1,6 @@
 //! The newest restorable time, which a follower tells the cluster for its metrics.
 //!
-//! The first part of a divided archive speaks for all, so that the time stands still if any follower does.
+//! The follower of the first part reports for a whole divided archive, so the time stops if any follower does.
 
 use kula_backup::{ArchivePart, BackupError, Repository, Stored};
 use kula_clock::stopwatch::now;
@@ -8,7 +8,7 @@ use kula_types::Timestamp;
 use serde::Serialize;
 use std::time::{Duration, Instant};
 
-/// Pause between two looks at the other parts, each of which lists a volume of each.
+/// Pause between two checks of the other parts. A check lists one volume of each part.
 const LOOKED_EVERY: Duration = Duration::from_secs(2);
 /// Time for which a finding about the backups is trusted.
 const BASE_TRUSTED_FOR: Duration = Duration::from_secs(60);
@@ -21,7 +21,7 @@ pub struct Restorable {
     partial: bool,
 }
 
-/// The findings in the store, each with its moment.
+/// The cached results of reading the store, each with the time of the read.
 #[derive(Default)]
 pub struct NewestTime {
     /// The newest chunks of the other parts, if each follows a backup.
@@ -32,7 +32,8 @@ pub struct NewestTime {
 }
 
 impl NewestTime {
-    /// `own` follows a backup. None if another part speaks for this one, or if a part has no restorable time.
+    /// The time to report; None if another part's follower reports it, or if a part has no restorable time. The chunk
+    /// `own` must follow a backup.
     pub fn find(&mut self, repository: &Repository, part: ArchivePart, own: Stored) -> Option<Restorable> {
         let mut chunks = (part == part.first()).then(|| vec![own])?;
         if !part.is_whole() {

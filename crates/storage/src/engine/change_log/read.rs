@@ -17,8 +17,8 @@ pub enum ChangesFrom {
     After(LogPlace),
     /// The end of the log, so that the page is empty.
     End,
-    /// About a minute before `time`, from cluster format 6 on. With `logged_from`, the page has a hole unless a wanted write
-    /// between that time and `time` shows that the node knew by then that it must log them.
+    /// The read begins about a minute before `time` (from cluster format 6 on). With `logged_from`, the page has a hole
+    /// unless a wanted write between the two times proves that the node was logging such writes by then.
     #[doc(hidden)]
     Since {
         time: Timestamp,
@@ -133,7 +133,7 @@ impl ChangeLog {
 }
 
 impl Open {
-    /// The start that `ChangesFrom::Since` stands for, and whether the write that it may ask for lies within `bytes_max`.
+    /// The position for `ChangesFrom::Since`, and whether the write that `logged_from` demands was found within `bytes_max`.
     fn seek(
         &self,
         query: &ChangeQuery,
