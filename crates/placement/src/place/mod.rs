@@ -7,6 +7,7 @@
 //!
 //! At the limit of evaluations it stops with a valid ring that is less even.
 
+mod join;
 mod racks;
 mod search;
 mod seed;
@@ -20,7 +21,6 @@ use crate::{
     walk::{Circle, VACANT},
 };
 use kula_types::NodeId;
-pub(crate) use racks::within_racks;
 use search::Search;
 use state::State;
 use std::collections::{BTreeMap, BTreeSet};
@@ -67,14 +67,17 @@ pub fn place(
     Ok(owners.into_iter().map(index_of).collect())
 }
 
+/// The plans of cluster format 6, which keep a change within its rack as far as balance allows. As `place`, for nodes that are
+/// sorted by id. None if `place` decides.
+pub(crate) fn within_racks(nodes: &[RingNode], old: OldPlacement<'_>) -> Option<Vec<u16>> {
+    racks::within_racks(nodes, old).or_else(|| join::join(nodes, old))
+}
+
 /// Returns the owners, as indexes into `nodes`, and the number of evaluated changes. `nodes` are sorted by id and all
 /// have weight.
 fn place_sorted(nodes: &[&RingNode], partitions: usize, rf: usize, old: Option<OldPlacement<'_>>) -> (Vec<u16>, u64) {
-    let names: BTreeSet<&str> = nodes.iter().map(|node| node.rack.as_str()).collect();
-    let numbers: BTreeMap<&str, u16> = names.into_iter().zip(0..).collect();
-    let members: Vec<Member> =
-        nodes.iter().map(|node| Member { weight: node.weight, rack: numbers[node.rack.as_str()] }).collect();
-    let targets = target::targets(&members, numbers.len(), rf, partitions);
+    let (members, racks) = members_of(nodes);
+    let targets = target::targets(&members, racks, rf, partitions);
     // If there are no more nodes than copies, each node has all keys, and a change of owners moves nothing.
     let old = old.filter(|_| nodes.len() > rf);
     // In a ring of fewer nodes than copies each node holds all keys, so a fresh placement moves nothing to them. The search
@@ -84,9 +87,18 @@ fn place_sorted(nodes: &[&RingNode], partitions: usize, rf: usize, old: Option<O
         None => (vec![VACANT; partitions], Vec::new()),
         Some(old) => carry_over(nodes, old),
     };
-    seed::seed(&mut owners, &members, numbers.len(), &targets, old.is_none());
-    let state = State::new(owners, &members, numbers.len(), rf.min(nodes.len()), &targets, held);
+    seed::seed(&mut owners, &members, racks, &targets, old.is_none());
+    let state = State::new(owners, &members, racks, rf.min(nodes.len()), &targets, held);
     Search::new(state, old.is_none()).run()
+}
+
+/// Returns the weight and rack number of each node, and the number of racks.
+fn members_of(nodes: &[&RingNode]) -> (Vec<Member>, usize) {
+    let names: BTreeSet<&str> = nodes.iter().map(|node| node.rack.as_str()).collect();
+    let numbers: BTreeMap<&str, u16> = names.into_iter().zip(0..).collect();
+    let members: Vec<Member> =
+        nodes.iter().map(|node| Member { weight: node.weight, rack: numbers[node.rack.as_str()] }).collect();
+    (members, numbers.len())
 }
 
 /// Returns the old owners that are still members, and the old replicas of each partition, as new indexes. A new node

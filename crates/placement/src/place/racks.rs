@@ -31,7 +31,7 @@ impl Holder {
 
 /// Places tokens like `place`, but only within racks. The nodes must be sorted by id. The result is None if there is
 /// not one rack for each copy, if a node changes its rack, or if a rack's tokens are too coarse for even loads.
-pub(crate) fn within_racks(all: &[RingNode], old: OldPlacement<'_>) -> Option<Vec<u16>> {
+pub(super) fn within_racks(all: &[RingNode], old: OldPlacement<'_>) -> Option<Vec<u16>> {
     let (indexes, nodes): (Vec<u16>, Vec<&RingNode>) = (0u16..).zip(all).filter(|(_, node)| node.weight > 0).unzip();
     let old_owner = |partition: usize| &old.nodes[usize::from(old.owners[partition])];
     let count = old.owners.len();

@@ -57,6 +57,14 @@ impl Placed {
         Placed { nodes, owners, rf: self.rf }
     }
 
+    /// As `next`, from cluster format 6 on.
+    fn next_by_rack(&self, nodes: Vec<RingNode>) -> Placed {
+        match within_racks(&nodes, OldPlacement { nodes: &self.nodes, owners: &self.owners, rf: self.rf }) {
+            Some(owners) => Placed { nodes, owners, rf: self.rf },
+            None => self.next(nodes),
+        }
+    }
+
     fn sets(&self) -> Vec<Vec<u16>> {
         let racks: Vec<&str> = self.nodes.iter().map(|node| node.rack.as_str()).collect();
         let circle = Circle::new(self.owners.clone(), &racks);
@@ -385,5 +393,39 @@ fn fewer_nodes_than_copies_grow_evenly_in_one_step() {
         let grown = Placed::fresh(cluster(from, 1, false, false), 256, 3).next(cluster(to, 1, false, false));
         let (per_mille, _) = grown.worst();
         assert!(per_mille <= 50, "{from} to {to} nodes: {per_mille} thousandths off");
+    }
+}
+
+/// Four racks cannot reach 110 % with loads within 5 %; `docs/mechanism/placement.md` says why.
+#[test]
+fn a_join_into_36_nodes_moves_little_more_than_the_new_share() {
+    for (racks, rack) in [(1, 0), (2, 0), (3, 0), (4, 1), (4, 3), (5, 1), (6, 0)] {
+        let percent = if racks == 4 { 120 } else { 110 };
+        let before = Placed::fresh(cluster(36, racks, false, false), 4_096, 3);
+        let after = before.next_by_rack([before.nodes.clone(), vec![node(37, 1, rack)]].concat());
+        after.check();
+        let (moved, ideal) = (after.moved_since(&before).0, after.targets()[&after.nodes[36].id] / ONE);
+        assert!(moved * 100 <= ideal * percent, "{racks} racks: moved {moved} for {ideal}");
+        assert!(after.worst().0 <= bound(after.ratio()), "{racks} racks: {:?}", after.worst());
+    }
+}
+
+/// The table of joins in `docs/mechanism/placement.md`.
+#[test]
+#[ignore = "measures; run it when the algorithm changes"]
+fn measure_joins() {
+    for (racks, uneven) in [(2, false), (4, false), (5, false), (6, false), (2, true), (4, true), (6, true)] {
+        let first = Placed::fresh(cluster(36, racks, uneven, false), 4_096, 3);
+        for is_format_6 in [false, true] {
+            let (mut now, mut steps) = (first.clone(), Vec::new());
+            for nodes in (37..=40).map(|count| cluster(count, racks, uneven, false)) {
+                let joiner = nodes[nodes.len() - 1].id;
+                let next = if is_format_6 { now.next_by_rack(nodes) } else { now.next(nodes) };
+                next.check();
+                steps.push((next.moved_since(&now).0, next.targets()[&joiner] / ONE, next.worst().0));
+                now = next;
+            }
+            println!("racks {racks} uneven {uneven} format 6 {is_format_6}: (moved, ideal, thousandths off) {steps:?}");
+        }
     }
 }
