@@ -74,7 +74,7 @@ impl ArchiveMarks {
             || (self.may_leave_out && self.leading().into_iter().any(|name| progress.can_begin(name)))
     }
 
-    /// Notes the gaps of these keyspaces, and goes on past them. Fails if no keyspace is left whole.
+    /// Notes the gaps of these keyspaces, and goes on past them. Fails at the gap of the last keyspace in use.
     pub fn pass_gaps(&mut self, progress: &mut Progress, followed: &[Name], now: Timestamp) -> Result<(), Gap> {
         for (name, gap) in followed.iter().filter_map(|name| Some((name, progress.gap(name)?))) {
             self.short.entry(name.clone()).or_default().lost_until = Some(now);
@@ -85,7 +85,9 @@ impl ArchiveMarks {
             // The holes of one fault are found one after the other.
             let recently = Some(now.saturating_sub(limits::WRITE_SPAN));
             let is_lost = |name: &Name| self.short.get(name).is_some_and(|short| short.lost_until >= recently);
-            if !self.may_leave_out || (self.keyspaces.contains(name) && self.leading().into_iter().all(is_lost)) {
+            // An unused keyspace ends no chain even if it is the only one, because a strict one may be created next.
+            let is_used = self.keyspaces.contains(name) && self.unused_since(name).is_none();
+            if !self.may_leave_out || (is_used && self.leading().into_iter().all(is_lost)) {
                 return Err(gap);
             }
         }

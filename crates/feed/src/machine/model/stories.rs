@@ -170,6 +170,24 @@ fn the_archive_goes_on_without_a_sloppy_keyspace_and_one_with_a_single_copy_and_
     assert!(world.keyspaces.iter().all(|name| world.reader.progress.proven(name).is_some()));
 }
 
+#[test]
+fn a_gap_of_the_only_keyspace_ends_the_archive_unless_that_keyspace_is_known_to_be_unused() {
+    for (is_written, lost, goes_on) in [(false, 2, true), (true, 2, false), (false, 3, false)] {
+        let world = World::new(cluster_of((1..=3).map(racked), &[("shop", "3", Mode::Sloppy)]), None, ALL);
+        let (mut progress, mut marks) = (world.reader.progress, ArchiveMarks::default());
+        marks.follow(world.cluster.ring(), [keyspace()].into(), at(0));
+        if is_written {
+            marks.note_write(&keyspace());
+        }
+        let (last, head) = (place(0), place(0));
+        let page =
+            PageFacts { last, head, time: None, has_hole: true, ring_version: 1, has_guests: false, handed_over: None };
+        (1..=lost).for_each(|number| progress.received(id(number), &page, at(1)));
+        assert_eq!(marks.pass_gaps(&mut progress, &world.keyspaces, at(1)).is_ok(), goes_on);
+        assert_eq!(marks.shortfalls(&progress)[&keyspace()].lost_until, Some(at(1)));
+    }
+}
+
 /// Whether a keyspace is behind, and the end of its gap, at seconds 30 and 90. Two of its three logs have a hole at second 10,
 /// so the third may get the only copy of a write in flight. `third` says whether its page has a hole, if it gives one.
 fn after_a_gap(mode: Mode, third: fn(i64) -> Option<bool>) -> [(bool, Timestamp); 2] {
