@@ -240,6 +240,11 @@ fn a_lost_log_is_a_gap_that_asks_for_a_backup_and_a_prune_frees_the_chain_before
     let repeated = format!("restore --table kv.one --as two --time {after} --from");
     fails_with(&mut command(&repeated), &["was restored to this time already"]);
 
+    let mut harmed = Follower::start(&sandbox, "harmed", &|line| backup(&client, line, &format!("{store}.harmed")));
+    fs::remove_file(sandbox.directory.join("store.harmed/kula-backup")).unwrap();
+    kill_process(Pid::from_child(&harmed.process), Signal::TERM).unwrap();
+    assert_eq!(harmed.process.wait().unwrap().code(), Some(0), "one copy of the header is enough");
+
     let mut other = Follower::start(&sandbox, "other", &|line| backup(&client, line, &format!("{store}.other")));
     fs::rename(sandbox.directory.join("store.other"), sandbox.directory.join("moved")).unwrap();
     kill_process(Pid::from_child(&other.process), Signal::TERM).unwrap();

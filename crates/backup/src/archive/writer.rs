@@ -126,7 +126,10 @@ impl Repository {
     /// Fails if the store at the URL lacks a chunk's volume. A folder that is open takes chunks even after it was emptied or moved.
     pub fn check_in_place(&self, stored: Stored) -> Result<(), BackupError> {
         let store = Store::open(&self.access.location, false, TaskControl::default())?;
-        for object in [crate::format::HEADER.into(), stored.volume.object()] {
+        // A store that has lost one copy of its header is still whole.
+        let header =
+            if store.size(crate::format::HEADER_COPY)?.is_some() { None } else { Some(crate::format::HEADER.into()) };
+        for object in header.into_iter().chain([stored.volume.object()]) {
             store.size(&object)?.ok_or(BackupError::Missing { object })?;
         }
         Ok(())
