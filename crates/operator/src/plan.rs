@@ -186,7 +186,7 @@ impl Operator {
         let (voting, silent): (Vec<NodeId>, Vec<NodeId>) = transfer.voters.iter().partition(|node| is_up(**node));
         let needed = awaited.nodes.iter().chain(silent.iter().filter(|_| silent.len() >= voting.len()));
         causes.extend(BTreeSet::from_iter(needed).into_iter().map(|node| format!("{} is down", name(node))));
-        let for_conditions = |node| format!("ranges with conditional writes wait for {}", name(node));
+        let for_conditions = |node| format!("a moving range waits for {} if it has had conditional writes", name(node));
         causes.extend(awaited.for_conditions.iter().map(for_conditions));
         causes.extend(for_votes);
         if transfer.is_moved() {
