@@ -241,6 +241,8 @@ fn a_lost_log_is_a_gap_that_asks_for_a_backup_and_a_prune_frees_the_chain_before
     fails_with(&mut command(&repeated), &["was restored to this time already"]);
 
     let mut harmed = Follower::start(&sandbox, "harmed", &|line| backup(&client, line, &format!("{store}.harmed")));
+    // The first backup writes the second copy of the header.
+    assert!(backup(&client, "create --to", &format!("{store}.harmed")).output().unwrap().status.success());
     fs::remove_file(sandbox.directory.join("store.harmed/kula-backup")).unwrap();
     kill_process(Pid::from_child(&harmed.process), Signal::TERM).unwrap();
     assert_eq!(harmed.process.wait().unwrap().code(), Some(0), "one copy of the header is enough");
