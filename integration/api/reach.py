@@ -84,6 +84,11 @@ class Crates:
         promised = release.promised_paths() if release else {}
         inherited = {self.paths[key]: name for key, name in promised.items() if key[0] == name and key in self.paths}
         self.names.update(inherited)
+        if release:
+            # An item that had no public path keeps its bare name, even if it has one now.
+            for key, place in release.by_path.items():
+                if place in release.reached and place not in release.names and key in self.by_path:
+                    self.names.pop(self.by_path[key], None)
         self.missing_roots: list[str] = []
         self.exported_roots: set[str] = set()
         # Each item with its name, such as `kula_client::Client::table`.
