@@ -16,14 +16,18 @@ use kula_actor::{ActorRef, KulaContext, Lost, Reply};
 use kula_clock::Clock;
 use kula_disk::log::Position;
 use slog::Logger;
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Mutex, PoisonError},
+};
 
 pub struct CommitLogActor {
     machine: CommitLogMachine,
     clock: Arc<dyn Clock>,
     shards: BTreeMap<u16, ActorRef<ShardActor>>,
     copier: Copier,
-    watches: Watches,
+    /// The mutex is never locked. It keeps this released type `Sync`, which a `Reply` is not.
+    watches: Mutex<Watches>,
     /// As it was logged last.
     is_disk_scarce: bool,
     metrics: LogMetrics,
@@ -83,8 +87,12 @@ impl CommitLogActor {
         logger: Logger,
     ) -> Self {
         let machine = CommitLogMachine::new(log, sync, clock.mono());
-        let (shards, watches) = (BTreeMap::new(), Watches::default());
+        let (shards, watches) = (BTreeMap::new(), Mutex::default());
         CommitLogActor { machine, clock, shards, copier, watches, is_disk_scarce: false, metrics, logger }
+    }
+
+    fn watches(&mut self) -> &mut Watches {
+        self.watches.get_mut().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn step(&mut self, event: CommitLogEvent, ctx: &mut KulaContext<Self>) {
@@ -137,7 +145,7 @@ impl CommitLogActor {
 
     fn write(&mut self, ctx: &mut KulaContext<Self>) {
         self.step(CommitLogEvent::Write, ctx);
-        self.watches.written();
+        self.watches().written();
     }
 
     fn tick(&mut self, ctx: &mut KulaContext<Self>) {
@@ -170,7 +178,7 @@ impl Handler<Append> for CommitLogActor {
     type Result = ();
 
     fn handle(&mut self, Append { shard, encoded, changes }: Append, ctx: &mut Self::Context) {
-        if self.watches.gathered(changes.iter().filter_map(|position| encoded.get(*position))) {
+        if self.watches().gathered(changes.iter().filter_map(|position| encoded.get(*position))) {
             ctx.after_drain(Self::write);
         }
         self.step(CommitLogEvent::Append { shard, encoded, changes }, ctx);
@@ -190,8 +198,8 @@ impl Handler<AwaitChanges> for CommitLogActor {
     type Result = ();
 
     fn handle(&mut self, AwaitChanges { mut query, wait, reply }: AwaitChanges, ctx: &mut Self::Context) {
-        let Some(watch) = self.watches.add(&query, reply) else { return };
-        ctx.run_later(wait, move |actor, _| actor.watches.end(watch));
+        let Some(watch) = self.watches().add(&query, reply) else { return };
+        ctx.run_later(wait, move |actor, _| actor.watches().end(watch));
         // The watch sees only later appends, so a read looks for the earlier ones.
         self.write(ctx);
         let me = ctx.actor_ref().clone();
@@ -209,7 +217,7 @@ impl Handler<Watch> for CommitLogActor {
     type Result = ();
 
     fn handle(&mut self, watch: Watch, _: &mut Self::Context) {
-        self.watches.end(watch);
+        self.watches().end(watch);
     }
 }
 
