@@ -76,8 +76,10 @@ pub const SCAN_ENTRIES_MAX: usize = 1_000;
 pub const SCAN_ANSWER_BYTES_MAX: usize = 8 << 20;
 /// Approximate bytes of one dot in the text of a context. The contexts in a page count towards its size.
 pub const CONTEXT_DOT_BYTES: usize = 4;
-/// Open scans of a coordinator. Each may hold a page and R answers. Further ones are refused.
+/// Open scans of a coordinator. Each may hold a page and R answers. Further ones wait.
 pub const SCANS_MAX: usize = 8;
+/// Scans that wait for their turn, so that clients which ask at the same moment are all served. Further ones are refused.
+pub(crate) const SCANS_QUEUED_MAX: usize = 256;
 /// Bytes of one copy of the rows that a scan expects in a window, and the most that it asks one node for.
 pub const SCAN_BYTES_MAX: usize = 1 << 20;
 /// Partitions in one request of a scan, deleted ones included. A storage shard reads no more.

@@ -11,10 +11,10 @@ use crate::{
     events::{Operation, Times},
     holdings::Holdings,
     limits,
-    messages::{IndexSearch, KeyRead, KeyWrite, KeysScan, RowsScan},
+    messages::{IndexSearch, KeyRead, KeyWrite},
     mint::Minter,
     read::Line,
-    scan::{Layouts, Scanning},
+    scan::{AnyScan, Layouts, Queued, Scanning},
     speed::Speeds,
     turn::{Pending, Turn},
 };
@@ -26,7 +26,11 @@ use kula_resources::{
     limits::{SMALL_BYTES, UNCOUNTED_BYTES},
 };
 use kula_types::{Actor, Load, Map, Mono, NodeId, Overload, Token};
-use std::{collections::BTreeSet, mem, sync::Arc};
+use std::{
+    collections::{BTreeSet, VecDeque},
+    mem,
+    sync::Arc,
+};
 
 pub struct Machine {
     path: Arc<str>,
@@ -44,6 +48,8 @@ pub struct Machine {
     stragglers_bytes: usize,
     /// Number of open scans.
     scans: usize,
+    /// Scans that wait for an open one to end, oldest first.
+    queued_scans: VecDeque<u64>,
     barrier: Option<Barrier>,
     bounds: Bounds,
     speeds: Speeds,
@@ -122,6 +128,7 @@ impl Machine {
             stragglers: BTreeSet::new(),
             stragglers_bytes: 0,
             scans: 0,
+            queued_scans: VecDeque::new(),
             line: Line::default(),
             layouts: Layouts::default(),
             barrier: None,
@@ -183,8 +190,8 @@ impl Machine {
         match event {
             Event::Write { write, submitted } => self.begin_write(view, write, submitted, effects),
             Event::Read { read, submitted } => self.begin_read(view, read, submitted, effects),
-            Event::Scan { scan, submitted } => self.begin_scan(view, scan, submitted, effects),
-            Event::ScanRows { scan, submitted } => self.begin_scan_rows(view, scan, submitted, effects),
+            Event::Scan { scan, submitted } => self.queue_scan(view, AnyScan::Keys(scan), submitted, effects),
+            Event::ScanRows { scan, submitted } => self.queue_scan(view, AnyScan::Rows(scan), submitted, effects),
             Event::SearchRows { search, submitted } => self.begin_search(view, search, submitted, effects),
             Event::Replied { tag, answer } => match self.take(tag.request) {
                 None => effects.push(Effect::Late),
@@ -211,7 +218,7 @@ impl Machine {
             }
             Event::Woken => self.wake(view, effects),
         }
-        while let Some(request) = self.line.call(view.now) {
+        while let Some(request) = self.next_scan().or_else(|| self.line.call(view.now)) {
             let pending = self.take(request);
             self.turn(view, request, effects, |turn| pending?.woken(turn));
         }
@@ -280,32 +287,21 @@ impl Machine {
         }
     }
 
-    fn begin_scan(&mut self, view: &View<'_>, scan: KeysScan, submitted: Mono, effects: &mut Vec<Effect>) {
-        let times = Times::new(view.now, submitted, scan.deadline);
+    fn queue_scan(&mut self, view: &View<'_>, scan: AnyScan, submitted: Mono, effects: &mut Vec<Effect>) {
+        let times = Times::new(view.now, submitted, scan.deadline());
+        self.queued_scans.retain(|request| self.requests.contains_key(request));
         match self.overload(times, Demand::Scan) {
-            Some(overload) => {
-                let timing = times.timing(view.now);
-                effects.push(Effect::AnswerScan { timing, reply: scan.reply, answer: Err(overload.into()) });
-            }
+            Some(overload) => effects.push(scan.refuse(times, view.now, overload)),
             None => {
-                let request = self.next_request();
-                self.turn(view, request, effects, |turn| Scanning::begin(turn, scan, times));
+                let (request, queued) = (self.next_request(), Queued { scan, times, path: Arc::clone(&self.path) });
+                self.queued_scans.push_back(request);
+                self.turn(view, request, effects, |_| Some(Box::new(queued)));
             }
         }
     }
 
-    fn begin_scan_rows(&mut self, view: &View<'_>, scan: RowsScan, submitted: Mono, effects: &mut Vec<Effect>) {
-        let times = Times::new(view.now, submitted, scan.deadline);
-        match self.overload(times, Demand::Scan) {
-            Some(overload) => {
-                let timing = times.timing(view.now);
-                effects.push(Effect::AnswerScanRows { timing, reply: scan.reply, answer: Err(overload.into()) });
-            }
-            None => {
-                let request = self.next_request();
-                self.turn(view, request, effects, |turn| Scanning::begin_rows(turn, scan, times));
-            }
-        }
+    fn next_scan(&mut self) -> Option<u64> {
+        if self.scans < limits::SCANS_MAX { self.queued_scans.pop_front() } else { None }
     }
 
     fn begin_search(&mut self, view: &View<'_>, search: IndexSearch, submitted: Mono, effects: &mut Vec<Effect>) {
@@ -417,7 +413,8 @@ impl Machine {
             Demand::Read => None,
             Demand::Search => empty_pool(),
             Demand::Scan => empty_pool().or_else(|| {
-                (self.scans >= limits::SCANS_MAX).then(|| Overload::count(&self.path, self.scans, limits::SCANS_MAX))
+                let (queued, max) = (self.queued_scans.len(), limits::SCANS_QUEUED_MAX);
+                (queued >= max).then(|| Overload::count(&self.path, queued, max))
             }),
             Demand::Write(write) => empty_pool().or_else(|| {
                 let lacks_room =

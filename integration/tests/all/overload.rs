@@ -209,7 +209,10 @@ fn polite(number: u8, sandbox: &Sandbox) -> usize {
     let mut got = 0;
     for request in requests.iter().cycle().take(polite_requests()) {
         sleep(Duration::from_millis(sized(0, 500)));
-        got += usize::from(caller.ask(request).is_ok_and(|(status, _)| status < 300));
+        match caller.ask(request) {
+            Ok((status, _)) if status < 300 => got += 1,
+            other => println!("polite client {number} got {other:?}"),
+        }
     }
     got
 }

@@ -22,11 +22,13 @@ mod listing;
 #[cfg(test)]
 mod model;
 mod page;
+mod queued;
 #[cfg(test)]
 mod scripts;
 mod window;
 
 pub(crate) use layout::Layouts;
+pub(crate) use queued::{AnyScan, Queued};
 
 use crate::{
     error::{Applied, CoordinatorError},

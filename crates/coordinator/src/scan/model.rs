@@ -437,7 +437,7 @@ fn the_deadline_gives_what_was_found_and_an_error_if_that_is_nothing() {
 #[test]
 fn scans_in_hand_are_bounded() {
     let mut world = World::new("default", 3, 3, 2, 1);
-    let refusals = (0..crate::limits::SCANS_MAX + 2).filter(|_| {
+    let refusals = (0..crate::limits::SCANS_MAX + crate::limits::SCANS_QUEUED_MAX + 2).filter(|_| {
         let (_, effects) = world.scanner.scan(list("default", 10));
         matches!(take(effects, &mut Vec::new()), Some(Err(CoordinatorError::Overloaded { .. })))
     });
@@ -446,4 +446,26 @@ fn scans_in_hand_are_bounded() {
     world.scanner.wake();
     let (_, effects) = world.scanner.scan(list("default", 10));
     assert!(take(effects, &mut Vec::new()).is_none(), "there is room again");
+}
+
+#[test]
+fn scans_that_come_together_take_turns_and_all_get_their_page() {
+    let mut world = World::new("default", 3, 3, 2, 1);
+    (0..KEYS).for_each(|key| world.write(key));
+    world.heal();
+    let (mut network, mut pages) = (Vec::new(), Vec::new());
+    for _ in 0..30 {
+        let (_, effects) = world.scanner.scan(list("default", 1_000));
+        assert!(take(effects, &mut network).is_none());
+    }
+    while !network.is_empty() {
+        let open: std::collections::BTreeSet<u64> = network.iter().map(|sent| sent.tag.request).collect();
+        assert!(open.len() <= crate::limits::SCANS_MAX);
+        let Sent { to, tag, fence, op } = network.remove(0);
+        let at = (0..3).find(|index| node(index + 1) == to).unwrap();
+        let answer = answered(world.replicas[at].serve(fence, &op));
+        let effects = world.scanner.step(Event::Replied { tag, answer });
+        pages.extend(take(effects, &mut network).map(|page| page.unwrap().entries.len()));
+    }
+    assert_eq!(pages, [world.truth().len(); 30]);
 }
