@@ -121,3 +121,23 @@ fn a_data_centre_whose_voters_stay_needs_no_majority_for_a_move_elsewhere() {
         assert_eq!(host.run(sweep(host.clone(), Goal::Move { ring: world.ring(), after: 0 })).await, Some(true));
     });
 }
+
+#[test]
+fn a_dead_data_centre_holds_up_a_join_into_the_other_only_if_it_has_voted() {
+    for is_local in [true, false] {
+        super::world::simulate(1, &["a", "a", "b", "b"], 3, async |world| {
+            world.history.is_local.set(is_local);
+            world.send(0, super::history::Request::Append, 1_000).await.unwrap();
+            [2, 3].into_iter().for_each(|node| world.crash(node));
+            let planned = world.ring().with_staged(StagedChange::Join { node: super::world::member(4, "a") });
+            world.publish(planned.unwrap().begin_transfer(false).unwrap());
+            world.step(false);
+            [0, 1, 4].into_iter().for_each(|node| world.learn(node));
+            let host = world.nodes[0].process.borrow().as_ref().unwrap().host.clone();
+            let goal = Goal::Move { ring: world.ring(), after: 0 };
+            assert_eq!(host.run(sweep(host.clone(), goal)).await, Some(is_local));
+            sleep(50).await;
+            assert_eq!(world.nodes[4].votes.borrow().is_empty(), !is_local);
+        });
+    }
+}
