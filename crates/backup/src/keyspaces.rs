@@ -52,7 +52,11 @@ impl Backup {
 
     /// The keyspaces that are not covered, and yet leave the backup complete.
     pub fn noted(&self) -> Vec<Name> {
-        self.keyspaces_where(|tables| !self.covers(tables) && self.counted_gaps(tables).is_empty()).collect()
+        let is_noted = |tables: &[&Table]| {
+            let gaps = self.gaps_of(tables.iter().copied());
+            !gaps.is_empty() && self.counted_among(gaps, tables).is_empty()
+        };
+        self.keyspaces_where(is_noted).collect()
     }
 
     /// Whether a cluster can be restored without `--accept-loss`. A sloppy keyspace that lacks only absent nodes does
@@ -107,7 +111,10 @@ impl Backup {
 
     /// The gaps of one keyspace that make the backup incomplete.
     fn counted_gaps(&self, tables: &[&Table]) -> Vec<Gap> {
-        let mut gaps = self.gaps_of(tables.iter().copied());
+        self.counted_among(self.gaps_of(tables.iter().copied()), tables)
+    }
+
+    fn counted_among(&self, mut gaps: Vec<Gap>, tables: &[&Table]) -> Vec<Gap> {
         // An acknowledged batch is in its own tables, and an acknowledged field of a type is in the schema.
         if !gaps.is_empty() && (tables[0].is_internal() || self.looks_unused(tables)) {
             gaps.retain(Gap::is_of_archive);

@@ -33,7 +33,7 @@ use kula_disk::Disk;
 use kula_gossip::{Gossip, GossipEvent, Membership};
 use kula_ring::RingHandle;
 use kula_schema::Schema;
-use kula_transport::{LinkEvent, Peers, TransportError};
+use kula_transport::{LinkEvent, Peers};
 use kula_types::{Mono, NodeId};
 use slog::Logger;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -241,10 +241,8 @@ impl HandoffActor {
 
     fn deliver(&self, target: NodeId, ticket: Ticket, parcel: Parcel, ctx: &KulaContext<Self>) {
         let (handle, heir) = (ctx.actor_ref().clone(), parcel.heir);
-        let reply = Reply::new(move |answer: Result<Result<_, TransportError>, Lost>| {
-            let answer = answer.unwrap_or(Err(TransportError::Lost));
-            let outcome =
-                if outcome::is_left_to_repair(heir, &answer) { Outcome::Applied } else { outcome::of_answer(answer) };
+        let reply = Reply::new(move |answer| {
+            let outcome = outcome::of_delivery(heir, answer);
             // The mailbox's bound is ignored, because at most `limits::IN_FLIGHT_MAX` answers of each target are
             // outstanding.
             drop(handle.tell_forced(HintAnswered { target, ticket, outcome }));

@@ -2,6 +2,7 @@
 
 use crate::{route::Heir, step::Outcome};
 use bytes::Bytes;
+use kula_actor::Lost;
 use kula_transport::TransportError;
 use kula_wire::{
     decode,
@@ -11,8 +12,14 @@ use kula_wire::{
 /// The queue that a refusal names if a target is owed `hints.max_bytes` already.
 pub const FULL_LOG: &str = "handoff/log";
 
+/// The outcome of a hint that was sent to its target, or to `heir` in the target's place.
+pub fn of_delivery(heir: Option<Heir>, answer: Result<Result<Bytes, TransportError>, Lost>) -> Outcome {
+    let answer = answer.unwrap_or(Err(TransportError::Lost));
+    if is_left_to_repair(heir, &answer) { Outcome::Applied } else { of_answer(answer) }
+}
+
 /// Whether a hint is done although its heir has refused it: the refusal lasts while the target is away, and other owners have the write.
-pub fn is_left_to_repair(heir: Option<Heir>, answer: &Result<Bytes, TransportError>) -> bool {
+fn is_left_to_repair(heir: Option<Heir>, answer: &Result<Bytes, TransportError>) -> bool {
     let (Some(Heir { is_last_copy: false, .. }), Ok(body)) = (heir, answer) else { return false };
     match decode::<ReplicaResult>(body) {
         Ok(Err(Refused::Overloaded { path, .. })) => path == FULL_LOG,
@@ -83,7 +90,7 @@ mod tests {
         let is_done = |path: &str, is_last_copy| {
             let refused = Refused::Overloaded { path: path.into(), depth: 2, cap: 1 };
             let heir = Heir { node: crate::model::node(1), is_last_copy };
-            is_left_to_repair(Some(heir), &Ok(encode::<ReplicaResult>(&Err(refused)).unwrap()))
+            of_delivery(Some(heir), Ok(Ok(encode::<ReplicaResult>(&Err(refused)).unwrap()))) == Outcome::Applied
         };
         assert_eq!(
             [is_done(FULL_LOG, false), is_done(FULL_LOG, true), is_done("handoff", false)],

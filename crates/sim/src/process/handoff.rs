@@ -3,7 +3,7 @@
 use super::{Message, Observation, Out, Process, Step, Timer, fence};
 use crate::{refused, time::micros};
 use bytes::Bytes;
-use kula_actor::{Lost, Reply};
+use kula_actor::Reply;
 use kula_handoff::{
     HandoffError, LogFailure, StoreHint,
     dispatcher::{Dispatcher, Order},
@@ -14,7 +14,7 @@ use kula_handoff::{
     service::{HintReply, HintService, View, reaches},
     step::{Outcome, Ticket},
 };
-use kula_transport::{Outbound, TransportError};
+use kula_transport::Outbound;
 use kula_types::NodeId;
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -139,10 +139,8 @@ impl Process {
 
     pub(super) fn deliver_hint(&mut self, target: NodeId, ticket: Ticket, parcel: Parcel, step: &mut Step) {
         let (post, heir, mutation) = (self.post.clone(), parcel.heir, parcel.hint.mutation.clone());
-        let reply = Reply::new(move |answer: Result<Result<_, TransportError>, Lost>| {
-            let answer = answer.unwrap_or(Err(TransportError::Lost));
-            let is_left_to_repair = outcome::is_left_to_repair(heir, &answer);
-            let outcome = if is_left_to_repair { Outcome::Applied } else { outcome::of_answer(answer) };
+        let reply = Reply::new(move |answer| {
+            let outcome = outcome::of_delivery(heir, answer);
             if heir.is_some() && outcome == Outcome::Applied {
                 post.seen(Observation::HintBequeathed { target, mutation });
             }
