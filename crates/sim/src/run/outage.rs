@@ -2,6 +2,8 @@
 
 use super::{DRAINS_WITHIN, Simulation};
 use crate::{time::SECOND, world::World};
+use kula_placement::{OwnerSets, Phase};
+use kula_types::NodeId;
 
 impl Simulation {
     pub(super) fn begin_outage(&mut self) {
@@ -25,10 +27,40 @@ impl Simulation {
     }
 }
 
-/// Whether a transfer is under way that has all that it needs.
+/// Whether a transfer is under way that has all that `docs/outages.md` says it needs. The count is the simulator's own,
+/// because `Ring::awaited` would excuse every wait that it causes.
 fn must_go_on(world: &World) -> bool {
-    let Some(ring) = world.moves.ring().filter(|ring| ring.transfer.is_some()) else { return false };
+    let Some(ring) = world.moves.ring() else { return false };
+    let Some(transfer) = &ring.transfer else { return false };
     let is_up = |node| world.by_machine.get(&node).is_some_and(|machine| !world.machines[*machine].is_kept_off);
-    let has_majority = 2 * ring.voters().into_iter().filter(|node| is_up(*node)).count() > ring.voters().len();
-    has_majority && ring.awaited(&is_up).nodes.is_empty()
+    let unmoved = (0u32..).zip(&transfer.phases).filter(|(_, phase)| **phase != Phase::New);
+    let mut ranges = unmoved.flat_map(|(partition, _)| ring.segments(partition));
+    let replications = ring.replications();
+    is_majority(&ring.voters(), is_up)
+        && transfer.leaving.iter().all(|node| is_up(*node))
+        && ranges.all(|range| {
+            let mut owners = replications.iter().map(|settings| ring.owner_sets(settings, range.through));
+            owners.all(|owners| must_move(&owners, is_up, |one, other| ring.are_distant(one, other)))
+        })
+}
+
+/// Whether a range has the replicas that its move needs. Runs with an outage lose no disk, and move no node to another
+/// data centre.
+fn must_move(
+    OwnerSets { before, after }: &OwnerSets,
+    is_up: impl Fn(NodeId) -> bool,
+    are_distant: impl Fn(NodeId, NodeId) -> bool,
+) -> bool {
+    let near = |node, owners: &[NodeId]| Vec::from_iter(owners.iter().copied().filter(|it| !are_distant(*it, node)));
+    let has_fewer_copies = before.iter().any(|node| near(*node, after).len() < near(*node, before).len());
+    let are_enough = |old: &[NodeId], new: &[NodeId]| {
+        let has_hidden_quorum = is_majority(old, |node| !is_up(node));
+        !has_hidden_quorum && (!has_fewer_copies || new.is_empty() || is_majority(new, &is_up))
+    };
+    let mut changing = before.iter().chain(after).copied().filter(|node| before.contains(node) != after.contains(node));
+    changing.all(|node| is_up(node) && are_enough(before, after) && are_enough(&near(node, before), &near(node, after)))
+}
+
+fn is_majority(nodes: &[NodeId], counts: impl Fn(NodeId) -> bool) -> bool {
+    2 * nodes.iter().filter(|node| counts(**node)).count() > nodes.len()
 }
