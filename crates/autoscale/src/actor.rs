@@ -435,3 +435,47 @@ impl Handler<RouteRequest> for AutoscaleActor {
         reply.send(Ok(self.shown()));
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use kula_placement::{KeyspaceSettings, Partitioner, RingContextKey, RingFacts, RingNode, Secret};
+
+    fn id<T: serde::de::DeserializeOwned>(number: u32) -> T {
+        serde_json::from_value(json!(format!("{number:08x}-0000-4000-8000-000000000000"))).unwrap()
+    }
+
+    /// Five members, of which n1 has weight 0.
+    fn ring() -> Ring {
+        let node = |number: u32| {
+            let (name, address) = (format!("n{number}"), format!("127.0.0.{number}:7000"));
+            RingNode { id: id(number), name, address, dc: "dc1".into(), rack: "r1".into(), weight: (number > 1).into() }
+        };
+        let key = RingContextKey { id: 1, secret: Secret::new([7; 32]), retired: None };
+        let first =
+            Ring::first(id(9), "test".into(), Partitioner::Murmur3, 16, (1..=5).map(node).collect(), key).unwrap();
+        let mut facts = RingFacts { format: 6, ..first.facts().clone() };
+        facts.keyspaces.insert("kv".parse().unwrap(), KeyspaceSettings::default());
+        Ring::new(facts).unwrap()
+    }
+
+    /// The view of a member that hears no other.
+    fn seen_by(number: u32, ring: &Ring) -> ClusterView {
+        let membership = Membership { me: id(number), cut_off: false, nodes: Default::default() };
+        seen(ring, &membership, id(number), Mono::default(), &BTreeMap::new())
+    }
+
+    #[test]
+    fn a_member_of_weight_0_neither_counts_nor_acts() {
+        let view = seen_by(1, &ring());
+        assert_eq!((view.ring.members.len(), view.ring.uncounted[0].name.as_str(), view.acts), (4, "n1", None));
+        assert_eq!(seen_by(2, &ring()).acts.as_deref(), Some("n2"));
+    }
+
+    #[test]
+    fn no_member_is_replaced_while_a_transfer_is_paused() {
+        let moving = ring().with_staged(StagedChange::Leave { node: id(5) }).unwrap().begin_transfer(false).unwrap();
+        let paused = moving.with_pause(true).unwrap().unwrap();
+        assert_eq!([moving, paused].map(|ring| seen_by(2, &ring).ring.can_replace()), [true, false]);
+    }
+}

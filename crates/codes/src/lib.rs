@@ -231,7 +231,7 @@ codes! {
     NO_CLUSTER = "K1003", None, "no-cluster", "There is no cluster in this directory";
     FOREIGN_DIRECTORY = "K1004", None, "foreign-directory", "The directory is not a cluster's";
     CLUSTER_BASE = "K1005", None, "cluster-base", "A cluster keeps its addresses";
-    CLUSTER_BOUNDS = "K1006", None, "cluster-bounds", "The nodes do not fit on this machine";
+    CLUSTER_BOUNDS = "K1006", None, "cluster-bounds", "The cluster cannot have this layout";
     KEY_RESERVED = "K1007", None, "key-reserved", "The cluster sets this key itself";
     NODE_PROCESS = "K1008", None, "node-process", "A node's process cannot be controlled";
     NODE_ENDED = "K1009", None, "node-ended", "A node ended while it started";

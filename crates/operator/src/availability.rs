@@ -91,6 +91,7 @@ pub fn has_local_quorums(ring: &Ring, dc: &str, serves: impl Fn(NodeId) -> bool)
 }
 
 /// The sets among which a request must meet its level: a partition's replicas, and while it moves the old and the new ones.
+/// `Ring::range_groups` and `Ring::replica_sets` say where data is, so they leave the new ones out.
 pub fn replica_sets(ring: &Ring, settings: &KeyspaceSettings, partition: u32) -> impl Iterator<Item = Holders> {
     // The first token of a partition has the same partition number in every data centre; the last one need not.
     let list = ring.owners(settings, Token(ring.range_in(0, partition).after.0.wrapping_add(1)));

@@ -23,6 +23,7 @@ mod newcomers;
 mod operator;
 pub mod overdue;
 pub mod plan;
+mod progress;
 mod readiness;
 mod released;
 pub mod samples;

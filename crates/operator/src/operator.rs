@@ -211,6 +211,7 @@ impl Operator {
         let now = kula_tls::now();
         let mut status = Status {
             warnings: [
+                Vec::from_iter(survey.stalled_transfer()),
                 crate::certificates::warnings(&membership, now),
                 crate::client_clocks::warnings(&membership, parts.clock.wall()),
                 Vec::from_iter(overdue),

@@ -1,10 +1,9 @@
 //! Changes of members: planned, shown, committed, aborted (`docs/mechanism/streaming.md`).
 
-use crate::{Operator, OperatorError, error::of_ring, limits, view::health};
+use crate::{Operator, OperatorError, error::of_ring, limits, progress::waits_in_words, view::health};
 use kula_actor::Reply;
-use kula_clock::Clock;
 use kula_gossip::{Membership, PeerView};
-use kula_placement::{KeyspaceSettings, Phase, Replication, Ring, RingNode, StagedChange, TokenRange, TransferError};
+use kula_placement::{KeyspaceSettings, Replication, Ring, RingNode, StagedChange, TokenRange, TransferError};
 use kula_ring::{Commit, RingChange, RingError};
 use kula_types::{Name, NodeId};
 use kula_wire::verbs::status::{AskPlainBytes, NodeView};
@@ -91,6 +90,12 @@ pub struct PlanOutcome {
     pub bytes: u64,
     /// Estimate, from the data that the busiest node sends or receives.
     pub seconds: u64,
+    /// The senders that did not report their size. `bytes` and `seconds` leave their data out.
+    pub unknown_sources: Vec<String>,
+    /// Whether the transfer needs members that are down. `seconds` leaves that wait out.
+    pub is_blocked: bool,
+    /// The members that the plan replaces or removes.
+    pub given_up: Vec<String>,
     /// The fewest copies of any key that nodes within reach hold meanwhile.
     pub copies_min: usize,
     /// The fewest replicas of any key after the transfer.
@@ -134,7 +139,7 @@ pub struct TransferProgress {
     pub begun: u64,
     pub is_abort: bool,
     pub is_paused: bool,
-    /// Number of partitions that have their new owners.
+    /// Number of partitions that have their new owners, including those that never had to move.
     pub partitions_done: usize,
     pub partitions: usize,
     /// Bytes that have arrived at new owners.
@@ -152,7 +157,11 @@ impl Operator {
     pub async fn plan(&self) -> PlanView {
         let ring = self.parts().ring.load();
         let has_successor = |member: &&RingNode| self.successor(member).is_some() && !ring.is_lost(member.id);
-        let planned = if ring.staged.is_empty() { None } else { Some(self.outcome(&ring).await) };
+        let planned = if ring.staged.is_empty() {
+            None
+        } else {
+            Some(PlanOutcome { given_up: given_up(&ring), ..self.outcome(&ring).await })
+        };
         PlanView {
             version: ring.version,
             changes: ring.staged.iter().map(|change| self.sentence(&ring, change)).collect(),
@@ -161,74 +170,6 @@ impl Operator {
             replaceable: ring.nodes.iter().filter(has_successor).map(|member| member.name.clone()).collect(),
             transfer: self.transfer_progress(&ring).await,
         }
-    }
-
-    pub(crate) async fn transfer_progress(&self, ring: &Ring) -> Option<TransferProgress> {
-        let transfer = ring.transfer.as_ref()?;
-        let for_votes = self.wait_for_votes(ring).await;
-        let view = self.parts().transfer.load();
-        let (me, deadline) = (self.parts().me, self.parts().clock.mono().after(limits::VIEW_TIMEOUT));
-        let is_up = |node: NodeId| view.members.get(&node).is_none_or(|member| !member.is_down);
-        let others: Vec<NodeId> = view.members.keys().copied().filter(|node| *node != me && is_up(*node)).collect();
-        let answers = self.parts().peers.ask_all(others, &kula_wire::verbs::streaming::AskProgress, deadline).await;
-        let told = view.members.iter().filter_map(|(node, member)| {
-            Some((node, answers.get(node).and_then(|answer| answer.as_ref().ok()).or(member.progress.as_ref())?))
-        });
-        let name = |node: &NodeId| ring.name_of(*node);
-        let mut causes: Vec<String> = told
-            .clone()
-            .filter(|(_, told)| !told.cause.is_empty())
-            .map(|(node, told)| format!("{}: {}", name(node), told.cause))
-            .collect();
-        let away = view.members.iter().filter(|(node, member)| member.is_down && !transfer.lost.contains(node));
-        let down: Vec<String> = away.map(|(node, _)| name(node)).collect();
-        let awaited = ring.awaited(&is_up);
-        let (voting, silent): (Vec<NodeId>, Vec<NodeId>) = transfer.voters.iter().partition(|node| is_up(**node));
-        let needed = awaited.nodes.iter().chain(silent.iter().filter(|_| silent.len() >= voting.len()));
-        causes.extend(BTreeSet::from_iter(needed).into_iter().map(|node| format!("{} is down", name(node))));
-        let for_conditions = |node| format!("a moving range waits for {} if it has had conditional writes", name(node));
-        causes.extend(awaited.for_conditions.iter().map(for_conditions));
-        causes.extend(for_votes);
-        if transfer.is_moved() {
-            for (keeper, told) in told.clone().filter(|(node, _)| ring.is_leaving(**node)) {
-                let absent = told.hints.iter().filter(|(target, _)| !is_up(*target));
-                causes.extend(absent.map(|(target, count)| {
-                    format!("{} has {count} hints for {} (down) to hand over", name(keeper), name(target))
-                }));
-            }
-            causes.push("hints of and for leaving nodes are delivered".into());
-        }
-        Some(TransferProgress {
-            begun: transfer.begun,
-            is_abort: transfer.is_abort,
-            is_paused: transfer.is_paused,
-            partitions_done: transfer.phases.iter().filter(|phase| **phase == Phase::New).count(),
-            partitions: transfer.phases.len(),
-            bytes_done: told.map(|(_, told)| told.bytes).sum(),
-            joining: transfer.joining.iter().map(name).collect(),
-            leaving: transfer.leaving.iter().map(name).collect(),
-            causes,
-            down,
-        })
-    }
-
-    /// The warning that a transfer needs absent members because others have lost Paxos state.
-    async fn wait_for_votes(&self, ring: &Ring) -> Option<String> {
-        let (up, down): (Vec<NodeId>, Vec<NodeId>) = ring.voters().into_iter().partition(|node| self.is_up(*node));
-        if down.is_empty() || !ring.forgets_history() {
-            return None;
-        }
-        let (me, deadline) = (self.parts().me, self.parts().clock.mono().after(limits::VIEW_TIMEOUT));
-        let others: Vec<NodeId> = up.into_iter().filter(|node| *node != me).collect();
-        let reports = self.parts().peers.ask_all(others, &kula_wire::verbs::streaming::AskReport, deadline).await;
-        let lost = reports.into_iter().filter_map(|(node, report)| report.ok()?.has_lost_votes.then_some(node));
-        let lost: Vec<NodeId> = lost.chain(self.parts().replicas.votes().are_lost().then_some(me)).collect();
-        let names = |nodes: &[NodeId]| {
-            (!nodes.is_empty()).then(|| Vec::from_iter(nodes.iter().map(|node| ring.name_of(*node))).join(", "))
-        };
-        let losers = names(&lost)?;
-        let awaited = names(&Vec::from_iter(ring.awaited_for_votes(&|node| !down.contains(&node), &lost)))?;
-        Some(format!("the transfer waits for {awaited} (down): {losers} lost Paxos state"))
     }
 
     fn sentence(&self, ring: &Ring, change: &StagedChange) -> String {
@@ -267,7 +208,12 @@ impl Operator {
         let free = views.iter().chain(&new).filter_map(|view| Some((next.name_of(view.node), view.free_bytes?)));
         outcome.small_disks = small_disks(&stored_bytes, free);
         outcome.warnings.extend(outcome.small_disks.iter().cloned());
-        outcome.warnings.extend(self.wait_for_votes(&next).await);
+        let (up, down): (Vec<NodeId>, Vec<NodeId>) = next.voters().into_iter().partition(|node| self.is_up(*node));
+        if !down.is_empty() && next.forgets_history() {
+            let for_votes = self.wait_for_votes(&next, &self.transfer_reports(&next, up).await);
+            outcome.is_blocked |= for_votes.is_some();
+            outcome.warnings.extend(for_votes);
+        }
         let schema = self.parts().schema.load();
         let has_feeds = schema.tables().any(|table| table.options.cdc_since().is_some() || schema.archives(table));
         if has_feeds && next.transfer.as_ref().is_some_and(|transfer| !transfer.leaving.is_empty()) {
@@ -278,9 +224,9 @@ impl Operator {
         outcome
     }
 
-    /// Estimate of the bytes that the transfer under way has still to move.
-    pub(crate) async fn bytes_to_move(&self, ring: &Ring) -> u64 {
-        outcome(ring, ring, &self.plain_bytes().await, |node| self.is_up(node)).bytes
+    /// Estimate of what the transfer under way has still to move.
+    pub(crate) async fn rest_of_transfer(&self, ring: &Ring) -> PlanOutcome {
+        outcome(ring, ring, &self.plain_bytes().await, |node| self.is_up(node))
     }
 
     /// Bytes of data on each member that answers, without compression.
@@ -509,22 +455,13 @@ fn check_releases(ring: &Ring, change: &RingChange, membership: &Membership) -> 
     Err(OperatorError::PlanConflict { why, next: format!("start {names} with this release of kula, then plan again") })
 }
 
-/// The warnings about absent members that a ring's transfer needs.
-fn waits_in_words(ring: &Ring, is_up: &dyn Fn(NodeId) -> bool) -> Vec<String> {
-    let names = |nodes: &BTreeSet<NodeId>| {
-        let mut names: Vec<String> = nodes.iter().map(|node| ring.name_of(*node)).collect();
-        names.sort_by_key(|name| (name.len(), name.clone()));
-        (!names.is_empty()).then(|| names.join(", "))
+/// The members that the planned changes replace or remove.
+fn given_up(ring: &Ring) -> Vec<String> {
+    let name = |change: &StagedChange| match change {
+        StagedChange::Replace { old: node, .. } | StagedChange::Remove { node } => Some(ring.name_of(*node)),
+        _ => None,
     };
-    let awaited = ring.awaited(is_up);
-    let certain = names(&awaited.nodes).map(|names| match awaited.partitions {
-        0 => format!("the transfer waits for {names} (down): a node that leaves must hand over its hints"),
-        count => format!("the transfer waits for {names} (down): {count} partitions cannot move"),
-    });
-    let possible = names(&awaited.for_conditions).map(|names| {
-        format!("the transfer may wait for {names} (down): ranges with conditional writes need a majority of replicas")
-    });
-    certain.into_iter().chain(possible).collect()
+    ring.staged.iter().filter_map(name).collect()
 }
 
 /// The bytes that each node must still store, of those to which the plan adds any. A disk that is too small for the
@@ -532,7 +469,7 @@ fn waits_in_words(ring: &Ring, is_up: &dyn Fn(NodeId) -> bool) -> Vec<String> {
 fn needed_room(ring: &Ring, next: &Ring, loads: &BTreeMap<NodeId, u64>) -> BTreeMap<String, u64> {
     let due = |ring: &Ring| BTreeSet::from_iter(ring.arrivals_left().iter().map(|it| (it.node, it.partition)));
     let get_more: BTreeSet<String> = due(next).difference(&due(ring)).map(|(node, _)| next.name_of(*node)).collect();
-    let mut bytes = outcome(ring, next, loads, |_| true).stored_bytes;
+    let mut bytes = outcome(ring, next, loads, |node| loads.contains_key(&node)).stored_bytes;
     bytes.retain(|node, _| get_more.contains(node));
     bytes
 }
@@ -620,7 +557,8 @@ fn outcome(ring: &Ring, next: &Ring, loads: &BTreeMap<NodeId, u64>, is_up: impl 
     let mut moves: BTreeMap<(NodeId, NodeId), BTreeSet<u32>> = BTreeMap::new();
     let mut largest_copy = BTreeMap::<(NodeId, u32), u64>::new();
     for arrival in next.arrivals_left() {
-        for source in arrival.sources().iter().take(arrival.need()) {
+        let chosen = arrival.choose(&is_up);
+        for source in chosen.as_deref().unwrap_or(arrival.sources()).iter().take(arrival.need()) {
             moves.entry((*source, arrival.node)).or_default().insert(arrival.partition);
             let largest = largest_copy.entry((arrival.node, arrival.partition)).or_default();
             *largest = copy_bytes(*source).max(*largest);
@@ -641,6 +579,7 @@ fn outcome(ring: &Ring, next: &Ring, loads: &BTreeMap<NodeId, u64>, is_up: impl 
         })
         .collect();
     moves.sort_by(|one, other| (&one.from, &one.to).cmp(&(&other.from, &other.to)));
+    let unknown_sources = sent.keys().copied().filter(|node| !loads.contains_key(node)).map(name).collect();
     let busiest_bytes = sent.into_values().chain(received.into_values()).max().unwrap_or(0);
     let share = |node: NodeId| f64::from(owned_after.get(&node).copied().unwrap_or(0)) / f64::from(next.partitions);
     let nodes = next.nodes.iter().map(|node| PlannedNode {
@@ -673,7 +612,8 @@ fn outcome(ring: &Ring, next: &Ring, loads: &BTreeMap<NodeId, u64>, is_up: impl 
         warnings.push(format!("{staying} nodes hold fewer copies than the {rf} that a keyspace asks for"));
     }
     // Members refuse the connections of a new node at a lost one's address until the transfer begins.
-    warnings.extend(waits_in_words(next, &|node| is_up(node) || ring.node(node).is_none()));
+    let awaited = next.awaited(&|node| is_up(node) || ring.node(node).is_none());
+    warnings.extend(waits_in_words(next, &awaited));
     if ring.plan_reverses_transfer() {
         warnings.push("the transfer under way is reversed, because it would bring data to a lost node".into());
     }
@@ -702,6 +642,8 @@ fn outcome(ring: &Ring, next: &Ring, loads: &BTreeMap<NodeId, u64>, is_up: impl 
         nodes,
         bytes: moves.iter().map(|planned| planned.bytes).sum(),
         seconds: busiest_bytes / limits::MOVED_PER_SECOND + limits::TRANSFER_STEPS_SECONDS,
+        unknown_sources,
+        is_blocked: !awaited.nodes.is_empty(),
         moves,
         copies_min,
         copies_after,
@@ -709,7 +651,7 @@ fn outcome(ring: &Ring, next: &Ring, loads: &BTreeMap<NodeId, u64>, is_up: impl 
         warnings,
         unsure: next.ranges_of(&unsure).iter().map(|range| [range.after.0, range.through.0]).collect(),
         stored_bytes,
-        small_disks: Vec::new(),
+        ..PlanOutcome::default()
     }
 }
 
@@ -721,7 +663,11 @@ fn is_up_in(membership: &Membership, node: NodeId) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fixture::{id, ring};
+    use crate::{
+        fixture::{id, ring},
+        progress::lost_votes_in_words,
+    };
+    use kula_placement::Phase;
 
     #[test]
     fn a_plan_names_moves_copies_and_disks_that_are_too_small() {
@@ -832,5 +778,38 @@ mod tests {
             (planned.warnings[0].as_str(), planned.copies_after),
             ("keyspace m would keep 0 of its 2 replicas in dc1", 1)
         );
+    }
+
+    /// Five nodes with five copies, of which n5 is to be replaced.
+    fn replacing_one_of_five(format: u8) -> Ring {
+        let facts = crate::fixture::with_keyspace(&ring(5), "kv", 5).facts().clone();
+        let new = RingNode { id: id(7), ..facts.nodes[4].clone() };
+        let old = Ring::new(kula_placement::RingFacts { format, ..facts }).unwrap();
+        old.with_staged(StagedChange::Replace { old: id(5), new }).unwrap()
+    }
+
+    #[test]
+    fn a_dead_source_is_avoided_or_has_an_unknown_size() {
+        let ring = replacing_one_of_five(6);
+        let with_first = |count: u128| {
+            let loads = BTreeMap::from_iter((1..=count).map(|number| (id(number), 256 << 20)));
+            outcome(&ring, &ring.begin_transfer(false).unwrap(), &loads, |node| loads.contains_key(&node))
+        };
+        let (avoided, needed) = (with_first(3), with_first(2));
+        assert_eq!((avoided.bytes >> 20, avoided.unknown_sources.len()), (3 * 256, 0));
+        assert_eq!(needed.unknown_sources, ["n3", "n4"]);
+        assert!(needed.is_blocked && !with_first(4).is_blocked);
+        assert_eq!(given_up(&ring), ["n5"]);
+    }
+
+    /// An answer to `AskProgress` becomes a report of lost votes, which must not reach the operator.
+    #[test]
+    fn lost_votes_are_named_only_where_members_report_them() {
+        let warning = |format| {
+            let ring = replacing_one_of_five(format).begin_transfer(false).unwrap();
+            lost_votes_in_words(&ring, &|node| node != id(4), &|node| node == id(1))
+        };
+        assert_eq!(warning(6).unwrap(), "the transfer waits for n4 (down): n1 lost Paxos state");
+        assert_eq!(warning(5), None);
     }
 }

@@ -2,6 +2,7 @@
 
 use crate::{
     differences::{Difference, differences},
+    progress::waits_in_words,
     survey::{ListedNode, Survey},
     verdict::{Verdict, verdict},
     views::{HintsTo, NodeStatus, Status},
@@ -25,6 +26,26 @@ impl Survey<'_> {
             build: None,
             format: None,
         }
+    }
+
+    /// The warning about a transfer that is paused, or needs members that are down.
+    pub(crate) fn stalled_transfer(&self) -> Option<String> {
+        let transfer = self.ring.transfer.as_ref()?;
+        let away =
+            Vec::from_iter(self.ring.nodes.iter().map(|node| node.id).filter(|id| !self.sight(*id).0.is_heard()));
+        let mut causes = Vec::from_iter(transfer.is_paused.then(|| "the transfer is paused".to_owned()));
+        if !away.is_empty() {
+            causes.extend(waits_in_words(self.ring, &self.ring.awaited(&|node| !away.contains(&node))));
+        }
+        if 2 * transfer.voters.iter().filter(|node| away.contains(node)).count() >= transfer.voters.len() {
+            causes.push("the transfer waits for a majority of the members".into());
+        }
+        if causes.is_empty() {
+            return None;
+        }
+        let joins = transfer.joining.iter().map(|node| format!("{} joins", self.name(*node)));
+        let leaves = transfer.leaving.iter().map(|node| format!("{} leaves", self.name(*node)));
+        Some(format!("{} (kula plan show)", Vec::from_iter(joins.chain(leaves).chain(causes)).join("; ")))
     }
 
     fn row(&self, node: &ListedNode) -> NodeStatus {

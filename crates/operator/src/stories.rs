@@ -291,9 +291,11 @@ fn two_data_centres() {
 
 #[test]
 fn a_wiped_member_is_replaced_only_while_a_majority_is_up() {
+    use kula_wire::verbs::link::Refusal;
     let ring = ring(3);
-    let why = kula_wire::verbs::link::Refusal::StrangerAtMembersAddress { address: "h2:7".into(), member: "n2".into() };
-    for (lost, can_replace) in [(2..=2, true), (2..=3, false)] {
+    let at_address = Refusal::StrangerAtMembersAddress { address: "h2:7".into(), member: "n2".into() };
+    let refusals = [at_address, Refusal::StrangerWithMembersName { member: "n2".into() }];
+    for (why, lost, can_replace) in refusals.iter().flat_map(|why| [(why, 2..=2, true), (why, 2..=3, false)]) {
         let mut survey = survey(&ring);
         lost.for_each(|number| lose(&mut survey, number, Health::Down, 14_000));
         survey.mine.refused.push(RefusedPeer { peer: "n2".into(), why: why.to_string() });
@@ -303,4 +305,19 @@ fn a_wiped_member_is_replaced_only_while_a_majority_is_up() {
             "{advice}"
         );
     }
+}
+
+#[test]
+fn a_join_that_cannot_go_on_is_a_warning() {
+    let join = kula_placement::StagedChange::Join { node: ring(4).nodes[3].clone() };
+    let ring = ring(3).with_staged(join).unwrap().begin_transfer(false).unwrap();
+    let paused = ring.with_pause(true).unwrap().unwrap();
+    assert_eq!(survey(&paused).stalled_transfer().unwrap(), "n4 joins; the transfer is paused (kula plan show)");
+    let mut survey = survey(&ring);
+    assert_eq!(survey.stalled_transfer(), None);
+    lose(&mut survey, 3, Health::Down, 14_000);
+    let warning = survey.stalled_transfer().unwrap();
+    assert!(warning.starts_with("n4 joins; the transfer waits for n3 (down): "), "{warning}");
+    lose(&mut survey, 2, Health::Down, 14_000);
+    assert!(survey.stalled_transfer().unwrap().contains("a majority of the members"));
 }

@@ -26,6 +26,8 @@ fn a_node_and_then_its_successor_are_replaced_while_another_leaves() {
     cluster.kill(3);
     commit(&first, &[json!({ "change": "leave", "node": "n2" })]);
     wait_for("some data to move", HANG, || plan(&first)["transfer"]["partitions_done"].as_u64() > Some(100));
+    let warnings = || first.get("/v1/status").json()["warnings"].to_string();
+    wait_for("the stall to be shown", HANG, || warnings().contains("n2 leaves; the transfer waits for n3 (down)"));
 
     let shown = plan_replacement(&mut cluster, &sandboxes, 3);
     cluster.kill(3);

@@ -100,7 +100,9 @@ impl ClusterView<'_> {
     fn others(&self) -> Result<Vec<CompleteNode<'_>>, NotReady> {
         let others = || self.ring.nodes.iter().filter(|node| node.id != self.me);
         let complete: Vec<_> = others().filter_map(|node| self.complete(node)).collect();
-        if complete.is_empty() && others().any(|node| node.weight > 0) { Err(NotReady) } else { Ok(complete) }
+        // A member that is drained has weight 0 at once, but keeps its tokens until the transfer ends.
+        let has_data = |node: &RingNode| node.weight > 0 || !tokens_of(self.ring, node.id).is_empty();
+        if complete.is_empty() && others().any(has_data) { Err(NotReady) } else { Ok(complete) }
     }
 
     fn complete<'a>(&'a self, node: &'a RingNode) -> Option<CompleteNode<'a>> {
@@ -177,6 +179,20 @@ mod tests {
         assert!(cluster.view().local().is_ok());
         cluster.addresses.clear();
         assert_eq!(cluster.view().local(), Err(NotReady));
+    }
+
+    #[test]
+    fn a_member_that_is_drained_is_a_peer_until_it_has_no_tokens() {
+        let peers = |cluster: &Cluster| cluster.view().peers().map(|peers| peers.len());
+        assert_eq!(peers(&cluster(vec![node(1, 1), node(2, 0)], 8)), Ok(0));
+        let mut cluster = cluster(vec![node(1, 1), node(2, 1)], 8);
+        let mut facts = cluster.ring.facts().clone();
+        facts.keyspaces.insert("kv".parse().unwrap(), KeyspaceSettings::default());
+        let drain = kula_placement::StagedChange::Weight { node: id(2), weight: 0 };
+        cluster.ring = Ring::new(facts).unwrap().with_staged(drain).unwrap().begin_transfer(false).unwrap();
+        assert_eq!(peers(&cluster), Ok(1));
+        cluster.schema_versions.remove(&id(2));
+        assert_eq!(peers(&cluster), Err(NotReady), "an empty answer would make drivers forget a replica");
     }
 
     /// The tokens in a row, with the node that has them.

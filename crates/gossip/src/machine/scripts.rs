@@ -68,6 +68,15 @@ fn the_end_of_a_former_member_is_no_failure_unless_it_is_a_member_again() {
     assert!(member.contains("n1 n4 is down") && !member.contains("has ended"), "{member}");
 }
 
+#[test]
+fn only_a_member_is_slow_for_lack_of_a_connection() {
+    for cuts in ["cut n1 n3", "cut n1 n3\ncut n2 n3"] {
+        let told = run(&format!("nodes 3\nelectorate n1 n2\nrun 3000\n{cuts}\nrun 9000"));
+        assert!(!told.contains("n3 answers late"), "{told}");
+    }
+    assert!(run("nodes 3\nelectorate n1 n2 n3\nrun 3000\ncut n1 n3\nrun 9000").contains("n3 answers late"));
+}
+
 macro_rules! scripts {
     ($($name:ident),+ $(,)?) => {$(
         #[test]

@@ -152,9 +152,15 @@ impl Machine {
         }
     }
 
+    /// Whether the duration of a probe says anything about this peer. Members do not connect to a node that waits to join.
+    fn is_timed(&self, node: NodeId) -> bool {
+        self.voters.is_empty() || self.voters.contains(&node)
+    }
+
     fn record_latency(&mut self, node: NodeId, took: std::time::Duration) {
+        let is_timed = self.is_timed(node);
         if let Some(health) = self.healths.get_mut(&node) {
-            let has_changed = health.record_latency(took);
+            let has_changed = is_timed && health.record_latency(took);
             // A judgement looks at all suspicions, and an answer is evidence only against a peer that is not down yet.
             let is_open = |health: &PeerHealth| health.state == State::Suspect && !health.is_cut;
             self.must_judge |= has_changed || !self.is_large() || self.healths.values().any(is_open);
@@ -165,6 +171,7 @@ impl Machine {
         self.missed_probes += 1;
         let incarnation = self.cluster_state.get(node).map_or(0, super::NodeState::incarnation);
         let firm = self.down_rule(turn.now).threshold(node).missed;
+        let is_timed = self.is_timed(node);
         let Some(health) = self.healths.get_mut(&node) else { return };
         let soon = turn.now.max(began.after(limits::REPROBE_AFTER));
         if health.last_heard.is_some_and(|heard| heard > began) {
@@ -174,7 +181,9 @@ impl Machine {
         }
         let Some(missed) = health.record_miss(turn.now, incarnation, self.config.interval) else {
             // The peer still sends messages of its own, so it is slow, not dead.
-            health.record_latency(limits::PROBE_TIMEOUT);
+            if is_timed {
+                health.record_latency(limits::PROBE_TIMEOUT);
+            }
             self.again.insert(node, soon);
             return;
         };

@@ -1,7 +1,7 @@
 //! The data centre and rack of a development cluster's node, and the choice of nodes by them.
 
 use super::{ClusterError, Member};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// The settings `node.dc` and `node.rack` with which a node is started.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -27,6 +27,16 @@ pub fn members_in<'a>(
         });
     }
     Ok(found)
+}
+
+/// A sentence for each data centre whose members stand in fewer than `racks` racks.
+pub fn empty_racks<'a>(members: impl Iterator<Item = &'a Member>, racks: u32) -> Vec<String> {
+    let mut used = BTreeMap::<&str, BTreeSet<&str>>::new();
+    for Member { place, .. } in members {
+        used.entry(&place.dc).or_default().insert(&place.rack);
+    }
+    let short = used.iter().map(|(dc, used)| (dc, used.len())).filter(|(_, used)| *used < racks as usize);
+    short.map(|(dc, used)| format!("{dc} has nodes in only {used} of its {racks} racks until more are added")).collect()
 }
 
 #[cfg(test)]
@@ -68,5 +78,16 @@ mod tests {
         assert!(matches!(overridden, Err(ClusterError::Reserved { .. })));
         assert!(matches!(Plan::merge(Some(plan), &options(2, None, Some(2))), Err(ClusterError::OtherRacks { .. })));
         assert!(matches!(Plan::merge(None, &options(2, None, Some(0))), Err(ClusterError::Racks { .. })));
+    }
+
+    #[test]
+    fn empty_racks_get_a_note_and_refused_ones_a_reason() {
+        let notes = |nodes, dcs, racks| {
+            let plan = Plan::merge(None, &options(nodes, Some(dcs), Some(racks))).unwrap();
+            empty_racks(plan.members("/c".as_ref()).unwrap().iter(), racks)
+        };
+        assert_eq!(notes(2, 1, 5), ["dc1 has nodes in only 2 of its 5 racks until more are added"]);
+        assert_eq!([notes(4, 2, 3).len(), notes(5, 2, 3).len(), notes(6, 2, 3).len()], [2, 1, 0]);
+        assert!(ClusterError::OtherRacks { have: 2, asked: 3 }.why().contains("--racks"));
     }
 }

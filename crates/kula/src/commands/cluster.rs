@@ -26,6 +26,9 @@ pub fn run(cluster: &cli::Cluster, global: &Global) -> Result<Verdict, Failure> 
             let up = Cluster::make(directory, &options)?.accepting_loss(*accept_loss).up()?;
             said_up(&up, global, || {
                 outln!("{}, data and logs in {}", ready(&up), directory.display());
+                for note in place::empty_racks(up.nodes.iter().map(|(member, _)| member), racks.unwrap_or(1)) {
+                    outln!("note: {note}");
+                }
                 match kept_settings(&up.outdated) {
                     None => outln!("next: kula {}status", at(&up, directory)),
                     Some(note) => {

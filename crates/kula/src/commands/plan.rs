@@ -124,13 +124,12 @@ fn number(value: &Value) -> u64 {
     value.as_u64().unwrap_or(0)
 }
 
-/// `moving: 12 of 256 partitions done, 31 MiB arrived  n4 joins  n2: waits for n3`
+/// `moving: 12 partitions left, 31 MiB arrived  n4 joins  n2: waits for n3`
 fn progress(transfer: &Value) -> String {
     let what = if transfer["is_abort"] == true { "moving back" } else { "moving" };
     let mut parts = vec![format!(
-        "{what}: {} of {} partitions done, {} arrived",
-        transfer["partitions_done"],
-        transfer["partitions"],
+        "{what}: {} partitions left, {} arrived",
+        number(&transfer["partitions"]).saturating_sub(number(&transfer["partitions_done"])),
         print::bytes(number(&transfer["bytes_done"]))
     )];
     parts.extend(list(&transfer["joining"]).iter().filter_map(Value::as_str).map(|node| format!("{node} joins")));
@@ -142,28 +141,48 @@ fn progress(transfer: &Value) -> String {
     parts.join("  ")
 }
 
+/// The lines before the planned changes: the transfer, and the nodes that still need a decision.
+fn situation(plan: &Value) -> Vec<String> {
+    let is_moving = !plan["transfer"].is_null();
+    let is_undecided = |node: &&Value| !list(&plan["outcome"]["given_up"]).contains(node);
+    let recover = "or, if no majority is left, kula plan recover";
+    let mut lines = Vec::from_iter(is_moving.then(|| progress(&plan["transfer"])));
+    for node in list(&plan["transfer"]["down"]).iter().filter(is_undecided).filter_map(Value::as_str) {
+        lines.push(format!("if {node} never returns: kula plan replace {node}, or kula plan remove {node}; {recover}"));
+    }
+    if !list(&plan["waiting"]).is_empty() {
+        lines.push(format!("not in the ring: {}", words(&plan["waiting"], " ")));
+    }
+    for node in list(&plan["replaceable"]).iter().filter(is_undecided).filter_map(Value::as_str) {
+        lines.push(format!("{node} has a new directory, and waits: kula plan replace {node}; {recover}"));
+    }
+    if !is_moving && list(&plan["changes"]).is_empty() {
+        lines.push("nothing is planned".into());
+    }
+    lines
+}
+
+/// `509 KiB move in about 3 s`
+fn estimate(outcome: &Value) -> String {
+    let (bytes, takes) = (print::bytes(number(&outcome["bytes"])), in_words(number(&outcome["seconds"]) * 1_000, " "));
+    match words(&outcome["unknown_sources"], ", ").as_str() {
+        "" if outcome["is_blocked"] == true => {
+            format!("{bytes} move in about {takes}, plus the wait for nodes that are down")
+        }
+        "" => format!("{bytes} move in about {takes}"),
+        silent => format!("size and duration are unknown, because {silent} did not answer"),
+    }
+}
+
 fn show(plan: &Value, global: &Global) {
     if global.output == Output::Json {
         return outln!("{plan}");
     }
-    if !plan["transfer"].is_null() {
-        outln!("{}", progress(&plan["transfer"]));
-    }
-    for node in list(&plan["transfer"]["down"]).iter().filter_map(Value::as_str) {
-        outln!(
-            "if {node} never returns: kula plan replace {node}, or kula plan remove {node}; or, if no majority is left, kula plan recover"
-        );
-    }
-    if !list(&plan["waiting"]).is_empty() {
-        outln!("not in the ring: {}", words(&plan["waiting"], " "));
-    }
-    for node in list(&plan["replaceable"]).iter().filter_map(Value::as_str) {
-        outln!(
-            "{node} has a new directory, and waits: kula plan replace {node}; or, if no majority is left, kula plan recover"
-        );
+    for line in situation(plan) {
+        outln!("{line}");
     }
     if list(&plan["changes"]).is_empty() {
-        return outln!("nothing is planned");
+        return;
     }
     outln!("{}", words(&plan["changes"], "\n"));
     let outcome = &plan["outcome"];
@@ -178,14 +197,13 @@ fn show(plan: &Value, global: &Global) {
     }
     if !list(&outcome["moves"]).is_empty() {
         let moved = |planned: &Value| {
-            let bytes = print::bytes(number(&planned["bytes"]));
+            let is_unknown = list(&outcome["unknown_sources"]).contains(&planned["from"]);
+            let bytes = if is_unknown { "unknown".into() } else { print::bytes(number(&planned["bytes"])) };
             vec![text(&planned["from"]), text(&planned["to"]), planned["partitions"].to_string(), bytes]
         };
         let rows = list(&outcome["moves"]).iter().map(moved).collect();
         outln!("\n{}", print::table(&["FROM", "TO", "PARTITIONS", "DATA"], rows));
-        let (bytes, takes) =
-            (print::bytes(number(&outcome["bytes"])), in_words(number(&outcome["seconds"]) * 1_000, " "));
-        outln!("\n{bytes} move in about {takes}; each key has at least {} copies meanwhile", outcome["copies_min"]);
+        outln!("\n{}; each key has at least {} copies meanwhile", estimate(outcome), outcome["copies_min"]);
     }
     if let Some(copies) = outcome["copies_after"].as_u64().filter(|_| !list(&outcome["nodes"]).is_empty()) {
         outln!("each key has at least {copies} copies afterwards");
@@ -196,5 +214,35 @@ fn show(plan: &Value, global: &Global) {
     match outcome["stranded"][0].as_str().filter(|_| plan["transfer"].is_null()) {
         Some(name) => outln!("\nnext: kula keyspace alter {name} --rf DC=N, with a data centre that will have nodes"),
         None => outln!("\nnext: kula plan commit --version {}", plan["version"]),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn partitions_that_never_move_are_no_progress() {
+        let plan = json!({ "transfer": { "partitions": 512, "partitions_done": 341, "joining": ["n7"] } });
+        assert_eq!(situation(&plan), ["moving: 171 partitions left, 0 B arrived  n7 joins"]);
+        assert_eq!(situation(&json!({})), ["nothing is planned"]);
+    }
+
+    #[test]
+    fn a_change_that_is_planned_is_not_advised() {
+        let dead = ["n3", "n4"];
+        let plan = json!({ "transfer": { "down": dead }, "replaceable": dead, "outcome": { "given_up": ["n3"] } });
+        let text = situation(&plan).concat();
+        assert_eq!(dead.map(|node| text.matches(&format!("kula plan replace {node}")).count()), [0, 2]);
+    }
+
+    #[test]
+    fn an_estimate_says_what_it_leaves_out() {
+        let mut outcome = json!({ "bytes": 0, "seconds": 3 });
+        assert_eq!(estimate(&outcome), "0 B move in about 3 s");
+        outcome["is_blocked"] = json!(true);
+        assert!(estimate(&outcome).ends_with("plus the wait for nodes that are down"));
+        outcome["unknown_sources"] = json!(["n3", "n6"]);
+        assert_eq!(estimate(&outcome), "size and duration are unknown, because n3, n6 did not answer");
     }
 }

@@ -131,7 +131,7 @@ pub const KEYS: &[Key] = &[
     number(
         "join.partitions",
         "",
-        "Ring partitions of a new cluster, a power of two; at least 64 for each of join.expect, and at least 256.",
+        "Ring partitions of a new cluster: a power of two, from join.expect to 65536. By default at least 64 for each of join.expect, and at least 256.",
     ),
     Key {
         name: "join.auto_commit",

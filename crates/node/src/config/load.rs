@@ -108,7 +108,7 @@ fn blame(overrides: &[Override], error: &toml::de::Error) -> ConfigError {
         |one: &&Override| one.key.strip_prefix(path).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'));
     let suspects = || overrides.iter().rev().filter(is_below);
     let culprit = suspects().find(|one| error.message().contains(one.text)).or_else(|| suspects().next());
-    let why = plain(error.message());
+    let why = plain(error.message(), path);
     match culprit {
         Some(Override { at, text, .. }) => {
             ConfigError::Value { at: at.to_string(), shown: String::new(), why: format!("{text:?} is refused: {why}") }
@@ -117,13 +117,16 @@ fn blame(overrides: &[Override], error: &toml::de::Error) -> ConfigError {
     }
 }
 
-/// serde's message without Rust's terms.
-fn plain(message: &str) -> String {
+/// serde's message without Rust's terms. Most settings take fewer numbers than their type, so `key` describes its own.
+fn plain(message: &str, key: &str) -> String {
     let line = message.lines().next().unwrap_or("").replace("unknown variant", "unknown value");
     let Some((found, wanted)) = line.split_once("expected ") else { return line };
+    if let ("u32" | "u64" | "usize", Ok(key)) = (wanted, known(key)) {
+        return format!("{found}expected a whole number in this setting's range. {}", key.about);
+    }
     let wanted = match wanted {
         "u16" => "a whole number from 0 to 65535",
-        "u32" => "a whole number from 0 to 4294967295",
+        "u32" => "a whole number in this setting's range",
         "u64" | "usize" => "a whole number, 0 or more",
         "f32" | "f64" => "a number",
         enumeration if enumeration.starts_with("internally tagged enum ") => "a section such as { mode = \"group\" }",
@@ -182,11 +185,12 @@ fn at_line(name: &str, text: &str, error: &toml::de::Error) -> ConfigError {
     let (line, caret) = (excerpt(line), excerpt(&caret));
     let shown = format!("{gutter} |\n{line_number} | {line}\n{gutter} | {caret}");
     let at = format!("{name}, line {line_number}");
-    let message = excerpt(&plain(error.message()));
+    let section = section_at(text, start);
+    let key_of = |field: &str| if section.is_empty() { field.to_string() } else { format!("{section}.{field}") };
+    let message = excerpt(&plain(error.message(), &key_of(line.split('=').next().unwrap_or("").trim())));
     match message.strip_prefix("unknown field `").and_then(|rest| rest.split('`').next()) {
         Some(field) => {
-            let section = section_at(text, start);
-            let key = if section.is_empty() { field.to_string() } else { format!("{section}.{field}") };
+            let key = key_of(field);
             let nearest = keys::nearest(&key).map(str::to_string);
             ConfigError::UnknownKey { key, at, shown, nearest }
         }

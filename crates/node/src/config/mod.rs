@@ -578,4 +578,18 @@ mod tests {
     fn a_first_ring_of_more_nodes_than_gossip_knows_is_refused() {
         assert!(refused("[join]\nexpect = 257", &[], &[]).contains("1 to 256"));
     }
+
+    #[test]
+    fn a_number_outside_its_type_is_refused_with_the_range_of_its_setting() {
+        for (key, range) in
+            [("join.partitions", "join.expect to 65536"), ("join.expect", "1 to 256"), ("node.weight", "1 to 1000")]
+        {
+            for value in ["-1", "5000000000", "1.5"] {
+                let file = format!("[{} = {value}", key.replace('.', "]\n"));
+                for text in [refused("", &[], &[(key, value)]), refused(&file, &[], &[])] {
+                    assert!(text.contains(range) && !text.contains("4294967295"), "{text}");
+                }
+            }
+        }
+    }
 }

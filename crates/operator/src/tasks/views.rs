@@ -216,7 +216,7 @@ impl Operator {
         let (transfer, progress) = (ring.transfer.as_ref()?, self.transfer_progress(&ring).await?);
         let start = self.parts().transfer.load().start.filter(|start| start.begun == transfer.begun);
         let age_ms = start.map_or(0, |start| millis(self.parts().clock.mono().since(start.at)));
-        let bytes_left = self.bytes_to_move(&ring).await;
+        let rest = self.rest_of_transfer(&ring).await;
         let bytes_s = (progress.bytes_done * 1_000).checked_div(age_ms).unwrap_or(0);
         let joins = progress.joining.iter().map(|node| format!("{node} joins"));
         let target = joins.chain(progress.leaving.iter().map(|node| format!("{node} leaves"))).collect::<Vec<_>>();
@@ -232,9 +232,9 @@ impl Operator {
             node: "all".into(),
             state: state.name(),
             bytes_done: progress.bytes_done,
-            bytes_total: progress.bytes_done + bytes_left,
+            bytes_total: progress.bytes_done + rest.bytes,
             bytes_s,
-            left_s: bytes_left.checked_div(bytes_s),
+            left_s: rest.bytes.checked_div(bytes_s).filter(|_| !rest.is_blocked && rest.unknown_sources.is_empty()),
             cause: progress.causes.first().cloned(),
             age_ms,
         })

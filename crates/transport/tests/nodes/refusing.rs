@@ -111,6 +111,21 @@ fn a_node_that_comes_back_with_an_older_directory_is_refused_by_name() {
     });
 }
 
+#[test]
+fn a_starting_node_tries_all_members_where_links_rest() {
+    in_system(async {
+        let (a, b) = (Node::start(1, 1, "127.88.29.11:0").await, Node::start(2, 2, "127.88.29.12:0").await);
+        let members = Vec::from_iter((1..=13).map(id));
+        assert!(b.peers.is_meeting(&members));
+        introduce(&[&a, &b]);
+        b.connected(1).await;
+        assert!(!b.peers.is_meeting(&members), "without rests, each member knows the directory's last age");
+        b.peers.allow_rests();
+        assert!(b.peers.is_meeting(&members));
+        assert!(!b.peers.is_meeting(&members[..12]), "the links of a small cluster do not rest");
+    });
+}
+
 /// Whether the other side closes the connection within 9 s.
 async fn is_hung_up(socket: &mut TcpStream) -> bool {
     let mut sink = Vec::new();

@@ -85,7 +85,7 @@ pub enum Refusal {
     /// A node without this member's data directory uses its name: it was wiped and moved, or two nodes were given one
     /// name.
     #[error(
-        "member {member:?} has another directory than this node of the same name (restore that one, or name this node otherwise: --name)"
+        "member {member:?} has another directory than this node of the same name (an additional node needs another --name); kula plan replace {member} gives this node its place (without a majority: kula plan recover)"
     )]
     StrangerWithMembersName { member: String },
 }
