@@ -90,6 +90,7 @@ fn stop(drill: &mut Drill, names: &Names) -> Outcome {
 pub fn kill_in_transfer(drill: &mut Drill, name: &str) -> Outcome {
     drill.tell(format!("meanwhile {name} is killed"));
     drill.cluster.node_mut(name).kill();
+    drill.sever_consumers(name);
     wait_for("the node to be seen down", || {
         let nodes = drill.node().get("/v1/ring")?["nodes"].take();
         require(items(&nodes).any(|node| node["name"] == name && node["state"] == "down"), &nodes)

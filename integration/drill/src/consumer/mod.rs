@@ -55,6 +55,8 @@ struct Feed {
     identity: Option<u64>,
     history: History,
     logs: Logs,
+    /// Whether the stream's node was killed since the consumer's last turn.
+    is_severed: bool,
 }
 
 /// The consumers' turn after a step of the story. After the last step each must catch up.
@@ -78,6 +80,11 @@ pub fn take_turn(drill: &mut Drill, seed: u64, step: u64, is_last: bool) -> Outc
 }
 
 impl Drill<'_> {
+    /// Notes that the streams of a killed node have ended. A leaving node does not wait for their consumers.
+    pub fn sever_consumers(&mut self, node: &str) {
+        self.consumers.iter_mut().for_each(|consumer| consumer.feed.is_severed |= consumer.node == node);
+    }
+
     /// Enters the model's tables into the consumers' histories. It must run between any two changes of a table.
     pub fn note_history(&mut self) {
         self.note_passage("", Passage::Direct);
@@ -122,7 +129,8 @@ impl Consumer {
     fn take_turn(&mut self, drill: &mut Drill, dice: &mut Dice, is_last: bool) -> Outcome {
         let (is_cut, steps_away) = (dice.percent(CUT_PERCENT), dice.pick(&[0, 0, 1, 2, 5]));
         let must_catch_up = dice.percent(CATCH_UP_PERCENT) || is_last;
-        self.feed.follow_members(drill, self.stream.is_some() && !is_cut);
+        let is_severed = std::mem::take(&mut self.feed.is_severed);
+        self.feed.follow_members(drill, self.stream.is_some() && !is_cut && !is_severed);
         let mut lines = self.stream.as_ref().map(Stream::arrived).unwrap_or_default();
         if is_cut && self.stream.is_some() {
             lines.truncate(dice.between(0, lines.len()));
