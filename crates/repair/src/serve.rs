@@ -34,7 +34,9 @@ async fn within<T>(
     data: Data,
     answer: impl AsyncFnOnce(Local<'_>) -> Result<T, Refused>,
 ) -> Result<T, Refused> {
-    if !node.has_scope(scope) {
+    // Storage refuses the reads of a missed restore only a moment after the schema tells of it.
+    let lacks_rows = node.schema().table(scope.table).is_some_and(|table| table.has_restore_missed_by(node.me));
+    if lacks_rows || !node.has_scope(scope) {
         return Err(Refused::OtherScope);
     }
     let sealed = (data == Data::Unsealed).then(|| scope.seal.agreed().ok_or(Refused::Invalid)).transpose()?;

@@ -438,6 +438,9 @@ impl Machine {
         if self.settled < fetch.since || self.pages.len() >= limits::SERVED_MAX {
             return reply.send(Fetched::NotYet);
         }
+        if crate::source::lacks_restored_rows(view.schema, &fetch.keyspace, self.me) {
+            return reply.send(Fetched::Damaged);
+        }
         let page = PageId(self.next_page);
         self.next_page += 1;
         let gathered = Page::new(fetch, within, view.schema, self.sharding);
@@ -496,17 +499,17 @@ mod tests {
         let mut machine = Machine::new(node(1).id, Sharding::new(1, 0).unwrap(), Arc::clone(&ring), Arrived::default());
         let (schema, hints, answers) = (Schema::default(), HintCounts::default(), Arc::new(Mutex::new(Vec::new())));
         let (now, reaches, is_down) = (Mono::from_millis(1), |_: NodeId| true, |_: NodeId| false);
+        let view = View {
+            now,
+            ring_version: ring.version,
+            schema: &schema,
+            schema_state: SchemaState::Confirmed,
+            hints: &hints,
+            foreground: Foreground::default(),
+            reaches: &reaches,
+            is_down: &is_down,
+        };
         let mut step = |event: Event| {
-            let view = View {
-                now,
-                ring_version: ring.version,
-                schema: &schema,
-                schema_state: SchemaState::Confirmed,
-                hints: &hints,
-                foreground: Foreground::default(),
-                reaches: &reaches,
-                is_down: &is_down,
-            };
             let mut effects = Vec::new();
             machine.step(view, event, &mut effects);
             effects.iter().any(|effect| matches!(effect, Effect::Settle { .. } | Effect::Read { .. }))
@@ -523,6 +526,17 @@ mod tests {
         assert_eq!(*answers.lock().unwrap(), [Ok(Fetched::NotYet), Ok(Fetched::NotYet)]);
         step(Event::Settled { version: ring.version, is_settled: true });
         assert!(step(asked()), "now it reads");
+
+        // A source that has missed a restore must refuse before its storage does.
+        let mut schema = Schema::first();
+        let table = schema.resolve("kv", "default").unwrap().id;
+        let source = kula_schema::RestoreSource::new(table, 0);
+        let begun = schema.begin_restore(table, source, None, &[machine.me].into(), kula_types::Timestamp::MIN);
+        kula_lattice::Join::join(&mut schema, begun);
+        let finished = schema.finish_restore(table, source);
+        kula_lattice::Join::join(&mut schema, finished);
+        machine.step(View { schema: &schema, ..view }, asked(), &mut Vec::new());
+        assert_eq!(answers.lock().unwrap().last(), Some(&Ok(Fetched::Damaged)));
     }
 
     #[test]

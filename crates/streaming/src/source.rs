@@ -11,7 +11,7 @@ use kula_fault::{Mutant, Site, buggify, planted};
 use kula_lattice::{Partition, codec::encode_partition, idempotency};
 use kula_schema::Schema;
 use kula_storage::{RangePage, engine::Sharding};
-use kula_types::{ClusteringKey, DecoratedKey, PartitionKey, TableId};
+use kula_types::{ClusteringKey, DecoratedKey, NodeId, PartitionKey, TableId};
 use kula_wire::{
     Blob,
     verbs::streaming::{Cursor, Fetch, Fetched, FetchedRow, PartStart},
@@ -151,6 +151,11 @@ impl Page {
         }
         None
     }
+}
+
+/// Whether the node has missed a restore into the keyspace. Storage refuses its reads only a moment after the schema tells.
+pub(crate) fn lacks_restored_rows(schema: &Schema, keyspace: &str, node: NodeId) -> bool {
+    schema.tables().any(|table| table.keyspace.as_str() == keyspace && table.has_restore_missed_by(node))
 }
 
 /// The clustering position from which storage must read for a part that begins at `start`.

@@ -48,6 +48,20 @@ fn an_incomplete_node_counts_again_only_with_the_data_of_two_owners() {
 }
 
 #[test]
+fn a_node_that_has_missed_a_restore_is_no_source_even_before_its_storage_knows() {
+    use super::cluster::{at, id};
+    use kula_lattice::Join;
+    let mut cluster = Cluster::new(2, 2);
+    let (table, source) = (cluster.table, kula_schema::RestoreSource::new(cluster.table, 0));
+    let schema = std::sync::Arc::make_mut(&mut cluster.schema);
+    schema.join(schema.begin_restore(table, source, None, &[id(1)].into(), at(1)));
+    schema.join(schema.finish_restore(table, source));
+    cluster.restart(0, Incomplete::Everything);
+    cluster.run_for(WHILE);
+    assert!(is_unknown(&cluster, 0, 1));
+}
+
+#[test]
 fn an_incomplete_node_is_nobodys_source_and_one_whole_owner_is_not_enough() {
     let mut cluster = Cluster::new(3, 3);
     cluster.write(&[0], 1, value(1));
