@@ -115,8 +115,14 @@ impl ArchiveMarks {
             |name: &Name| progress.proven(name).filter(|it| it.is_of_all || !self.in_flight.contains_key(name));
         let time = |name: &Name| proven(name).map(|proven| proven.until).max(own_time(name).or(self.marked));
         let times = BTreeMap::from_iter(self.keyspaces.iter().map(|name| (name, time(name))));
-        let near =
-            self.leading().into_iter().filter_map(time).max().map(|it| it.saturating_sub(limits::KEYSPACE_LAG_MAX));
+        // Unused keyspaces hold no mark back even if they are the only ones: the last table in use may just have been dropped.
+        let lately = Some(now.saturating_sub(limits::KEYSPACE_LAG_MAX));
+        let is_idle = |name: &Name| self.unused_since(name).is_some() && progress.has_replicas(name, lately);
+        let near = if self.may_leave_out && self.keyspaces.iter().all(is_idle) {
+            lately
+        } else {
+            self.leading().into_iter().filter_map(time).max().map(|it| it.saturating_sub(limits::KEYSPACE_LAG_MAX))
+        };
         let lags = times.iter().any(|(name, time)| *time < near && own_time(name).is_none());
         self.waits_since = self.waits_since.filter(|since| *since <= now).or(Some(now)).filter(|_| lags);
         let waits = !self.may_leave_out || self.waits_since > Some(now.saturating_sub(limits::KEYSPACE_LAG_MAX));

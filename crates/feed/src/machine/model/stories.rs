@@ -188,6 +188,36 @@ fn a_gap_of_the_only_keyspace_ends_the_archive_unless_that_keyspace_is_known_to_
     }
 }
 
+#[test]
+fn the_only_keyspace_holds_marks_back_unless_it_is_known_to_be_unused() {
+    for (is_written, up, advances) in [(false, 1, true), (true, 1, false), (false, 0, false)] {
+        let world = World::new(cluster_of((1..=3).map(racked), &[("shop", "3", Mode::Sloppy)]), None, ALL);
+        let (mut progress, mut marks) = (world.reader.progress, ArchiveMarks::default());
+        marks.follow(world.cluster.ring(), [keyspace()].into(), at(0));
+        if is_written {
+            marks.note_write(&keyspace());
+        }
+        let (last, head) = (place(0), place(0));
+        let page = PageFacts {
+            last,
+            head,
+            time: None,
+            has_hole: false,
+            ring_version: 1,
+            has_guests: false,
+            handed_over: None,
+        };
+        let mut marked = None;
+        for now in (1..=30).map(at) {
+            (1..=up).for_each(|number| progress.sent(id(number), &page, now, 1));
+            progress.prove(now);
+            marked = marks.mark(&progress, now);
+        }
+        assert_eq!(marked >= Some(at(25)), advances);
+        assert_eq!(marks.shortfalls(&progress).contains_key(&keyspace()), advances);
+    }
+}
+
 /// Whether a keyspace is behind, and the end of its gap, at seconds 30 and 90. Two of its three logs have a hole at second 10,
 /// so the third may get the only copy of a write in flight. `third` says whether its page has a hole, if it gives one.
 fn after_a_gap(mode: Mode, third: fn(i64) -> Option<bool>) -> [(bool, Timestamp); 2] {
