@@ -9,6 +9,7 @@ use bytes::Bytes;
 use kula_actor::{Lost, Reply};
 use kula_clock::Clock;
 use kula_operator::TaskControl;
+use kula_placement::Ring;
 use kula_types::{NodeId, TableId};
 use kula_wire::verbs::{
     backup::{DroppedBytes, ReadDropped, SstableSegment},
@@ -39,7 +40,9 @@ impl Members {
         }
         match findings.last() {
             Some(finding) if snapshots.is_empty() => Err(finding.clone()),
-            _ => Ok(Backup { findings, ..self.backup_of(with_keyspace(snapshots, table)?)? }),
+            _ => {
+                Ok(Backup { findings, ..under_ring_of_drop(self.backup_of(with_keyspace(snapshots, table)?)?, table) })
+            }
         }
     }
 
@@ -51,7 +54,7 @@ impl Members {
         sources: Option<&SourceSet>,
     ) -> Result<Backup, BackupError> {
         let snapshots = holders.iter().map(|node| self.snapshot(*node, table)).collect::<Result<_, _>>()?;
-        let mut backup = self.backup_of(with_keyspace(snapshots, table)?)?;
+        let mut backup = under_ring_of_drop(self.backup_of(with_keyspace(snapshots, table)?)?, table);
         sources.into_iter().for_each(|sources| backup.leave_out(&sources.left_out));
         Ok(backup)
     }
@@ -144,4 +147,22 @@ pub(crate) fn with_keyspace(
         snapshot.ring = snapshot.ring.with_facts(facts).map_err(BackupError::failed)?;
     }
     Ok(snapshots)
+}
+
+/// Judges the snapshots by the ring of the drop, if the newest ring finds gaps. A member that was absent takes its snapshot
+/// under a later ring, whose new owners never got the dropped table.
+pub(crate) fn under_ring_of_drop(mut backup: Backup, table: TableId) -> Backup {
+    let has_gaps = |backup: &Backup| !backup.gaps_of(backup.schema.table(table).map(|table| &**table)).is_empty();
+    if !has_gaps(&backup) {
+        return backup;
+    }
+    // A ring changes by a majority, so none was in use that a majority of the members did not know at their snapshots.
+    let is_current = |ring: &&Ring| {
+        let behind = backup.nodes.iter().filter(|it| it.ring.version <= ring.version && ring.node(it.node).is_some());
+        2 * behind.count() > ring.nodes.len()
+    };
+    if let Some(ring) = backup.nodes.iter().map(|it| &it.ring).filter(is_current).min_by_key(|ring| ring.version) {
+        backup.ring = ring.clone();
+    }
+    backup
 }

@@ -3,7 +3,7 @@
 use super::*;
 use crate::{
     dropped::{
-        members::with_keyspace,
+        members::{under_ring_of_drop, with_keyspace},
         retention::{Candidate, Circumstances, next_to_go},
     },
     limits::{AUTO_SNAPSHOTS_MAX, RESERVED_FOR},
@@ -169,6 +169,19 @@ fn a_node_that_saw_the_ring_without_the_keyspace_first_still_has_its_data() {
     assert_eq!(pieces(&repository, &backup).unwrap(), [row(1, value(10, 9))]);
     assert_eq!(backup.ring.settings(&table().keyspace).unwrap().rf, 1);
     assert!(with_keyspace(snapshots(&after), table().id).is_err());
+}
+
+#[test]
+fn a_late_snapshot_under_a_later_ring_makes_no_gap_and_one_under_a_stale_ring_hides_none() {
+    let before = ring(5, 5, Mode::Strict);
+    let after =
+        Ring::new(kula_placement::RingFacts { version: 9, ..ring(9, 9, Mode::Strict).facts().clone() }).unwrap();
+    for (under_the_later_ring, is_complete) in [(1, true), (2, false), (3, false)] {
+        let mut four = snapshots(&before).split_off(1);
+        four[..under_the_later_ring].iter_mut().for_each(|snapshot| snapshot.ring = after.clone());
+        let backup = under_ring_of_drop(Backup::new(name(), four).unwrap(), table().id);
+        assert_eq!(backup.gaps_of([&*table()]).is_empty(), is_complete);
+    }
 }
 
 #[test]
