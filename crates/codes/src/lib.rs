@@ -105,6 +105,8 @@ codes! {
     CLIENT_CLOCK_OFF = "K0217", None, "client-clock-off", "A client's timestamps are off the cluster's time";
     NOT_SERVING = "K0218", Some(503), "not-serving", "The node cannot serve its clients";
     REPAIR_OVERDUE = "K0219", None, "repair-overdue", "Repair is overdue";
+    RANGES_HELD = "K0220", None, "ranges-held", "Tombstones are kept in some ranges";
+    ROUNDS_BEHIND = "K0221", None, "rounds-behind", "Seal rounds are behind";
     // Availability.
     UNAVAILABLE = "K0301", Some(503), "unavailable", "Too few replicas";
     TIMEOUT = "K0302", Some(504), "timeout", "The deadline passed";
