@@ -18,3 +18,17 @@ mod tests;
 pub use actor::{Spawn, spawn};
 pub use handle::Paxos;
 pub use messages::{Condition, Decide, Decided, Phase, Report, Rows, Serial, State, Update};
+
+/// The machines without their actors, for the simulator.
+#[doc(hidden)]
+pub mod hosted {
+    pub use crate::{
+        actor::host::served,
+        machine::{
+            acceptor::{Acceptor, Message},
+            host::{Count, Host, Later, Replicate},
+            proposer::Proposer,
+            sweep::{Goal, sweep},
+        },
+    };
+}

@@ -201,7 +201,7 @@ pub struct Machine {
     /// Time of the pending `Event::Woken`.
     wakes: Option<Mono>,
     /// As `kula_replica::Votes::moved_through`.
-    pub(crate) votes_moved_through: u64,
+    pub votes_moved_through: u64,
     /// Whether this node has lost Paxos state and not caught up yet (`kula_replica::Votes::are_lost`).
     pub(crate) has_lost_votes: bool,
 }

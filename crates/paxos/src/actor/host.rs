@@ -260,7 +260,7 @@ impl Host for NodeHost {
     }
 }
 
-fn served<T>(answer: Result<Result<T, impl Into<ReplicaError>>, Lost>) -> Result<T, Refusal> {
+pub fn served<T>(answer: Result<Result<T, impl Into<ReplicaError>>, Lost>) -> Result<T, Refusal> {
     answer.map_err(|Lost| Refusal::Lost)?.map_err(refusal)
 }
 

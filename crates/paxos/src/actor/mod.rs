@@ -1,6 +1,6 @@
 //! The shells: a proposer and an acceptor beside each shard, an actor for peers' messages on each of their threads, and one for sweeps.
 
-mod host;
+pub(crate) mod host;
 mod sweeper;
 mod tasks;
 
