@@ -393,6 +393,7 @@ pub(crate) fn outcome_of(peer: &str, answer: verbs::ReplicaResult) -> Option<Res
         Ok(Served::Digest { digest, seal: _ }) => Ok(Response::Digest { digest: Digest(digest) }),
         Ok(Served::Range(page)) => Ok(Response::Range(range_of(page, None)?)),
         Ok(Served::RangeUntilWide(page)) => Ok(Response::Range(range_of(page, Some(ClusteringKey::default()))?)),
+        Ok(Served::Sealed(_) | Served::OtherSeals(_)) => return None,
         Err(refused) => Err(error_of(peer, refused)),
     })
 }

@@ -117,6 +117,8 @@ proptest! {
         drop(decode::<Read>(&body));
         drop(decode::<ReadGuests>(&body));
         drop(decode::<crate::verbs::replica::ReadColumns>(&body));
+        drop(decode::<crate::verbs::replica::ReadUnder>(&body));
+        drop(decode::<crate::verbs::replica::ReadRangeUnder>(&body));
         drop(decode::<KeepGuest>(&body));
         drop(decode::<ReadRange>(&body));
 drop(decode::<SearchIndex>(&body));
@@ -207,6 +209,27 @@ fn golden<M: Serialize + DeserializeOwned + PartialEq + Debug>(out: &mut String,
     assert_eq!(decode::<M>(&body).unwrap(), *message);
     let hex: String = body.iter().map(|byte| format!("{byte:02x}")).collect();
     writeln!(out, "{name} {hex}").unwrap();
+}
+
+#[test]
+fn the_bytes_of_reads_under_a_seal() {
+    use crate::verbs::replica::{AnyRead, ReadColumns, ReadRangeUnder, ReadUnder};
+    let (fence, table, key) = (Fence { ring_version: 6, since: 1 }, TableId([9; 16]), Blob(Bytes::from_static(b"k")));
+    let (mut out, now, after) = (String::new(), Timestamp::from_micros(8).unwrap(), (Token(7), key.clone()));
+    let (from, to) = (Bound::Unbounded, Bound::Unbounded);
+    let read = Read { fence, table, token: Token(7), key, from, to, answer: Wanted::Digest, now };
+    let columns = ReadColumns { read: read.clone(), columns: vec![kula_types::ColumnId(7)], whole_bytes_max: 3 };
+    for read in [AnyRead::Whole(read.clone()), AnyRead::Columns(columns), AnyRead::Guests(ReadGuests { read })] {
+        golden(&mut out, "read_under", &ReadUnder { sealed: 5, read });
+    }
+    let read = ReadRange { fence, table, after, through: Token(8), partitions_max: 9, bytes_max: 10 };
+    golden(&mut out, "read_range_under", &ReadRangeUnder { seals: vec![4, 5], read });
+    for served in [Served::Sealed(kula_types::Horizon { epoch: 5, date: now }), Served::OtherSeals(4)] {
+        golden::<ReplicaResult>(&mut out, "served", &Ok(served));
+    }
+    insta::with_settings!({ snapshot_path => "../testdata", prepend_module_to_snapshot => false, omit_expression => true }, {
+        insta::assert_snapshot!("reads_under_a_seal", out);
+    });
 }
 
 #[test]

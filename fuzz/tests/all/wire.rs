@@ -108,6 +108,8 @@ fn of_replicas(input: &Input, meter: &Meter) -> bool {
         replica::Apply,
         replica::Read,
         replica::ReadRange,
+        replica::ReadUnder,
+        replica::ReadRangeUnder,
         replica::SearchIndex,
         replica::ReplicaResult
     )

@@ -5,7 +5,7 @@ use crate::{
     blob::Blob,
     verb::{Lane, Verb},
 };
-use kula_types::{Actor, ColumnId, Dot, NodeId, SealVersion, TableId, Timestamp, Token};
+use kula_types::{Actor, ColumnId, Dot, Horizon, NodeId, SealVersion, TableId, Timestamp, Token};
 use serde::{Deserialize, Serialize};
 use std::ops::Bound;
 
@@ -147,6 +147,30 @@ pub struct ReadRange {
     pub bytes_max: u64,
 }
 
+/// A read by key that began after the key was sealed at this epoch. From cluster format 6 on, when the verbs without an
+/// epoch stand for epoch 0.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReadUnder {
+    pub sealed: u32,
+    pub read: AnyRead,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum AnyRead {
+    Whole(Read),
+    Columns(ReadColumns),
+    Guests(ReadGuests),
+}
+
+/// A `ReadRange` of a scan that began after some node had each of these seals. From cluster format 6 on.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReadRangeUnder {
+    /// Values of `kula_schema::Table::sealed_digest`.
+    #[serde(deserialize_with = "crate::list::grown")]
+    pub seals: Vec<u64>,
+    pub read: ReadRange,
+}
+
 /// Searches a secondary index of the receiver. The answer is a `Served::Range` whose keys are the candidates (`kula_index`).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SearchIndex {
@@ -198,6 +222,10 @@ pub enum Served {
     Page(SlicePage),
     /// A page that ends at a partition too wide for it. `resume` is the key of that partition, which `rows` lacks.
     RangeUntilWide(RangePage),
+    /// The key's seal, in place of data, because the read began with a lower one. From cluster format 6 on.
+    Sealed(Horizon),
+    /// The same for a scan: the digest of the table's seals.
+    OtherSeals(u64),
 }
 
 /// The rows at one end of a slice, and the part of it that they cover.
@@ -331,12 +359,26 @@ impl Verb for SearchIndex {
 
 /// Whether a verb is one of the encodings of a read by key.
 pub fn is_read_by_key(verb: u16) -> bool {
-    matches!(verb, Read::CODE | ReadGuests::CODE | ReadColumns::CODE)
+    matches!(verb, Read::CODE | ReadGuests::CODE | ReadColumns::CODE | ReadUnder::CODE)
 }
 
 impl Verb for ReadColumns {
     const CODE: u16 = 0x0509;
     const NAME: &'static str = "read_columns";
+    const LANE: Lane = Lane::Request;
+    type Answer = ReplicaResult;
+}
+
+impl Verb for ReadUnder {
+    const CODE: u16 = 0x050A;
+    const NAME: &'static str = "read_under";
+    const LANE: Lane = Lane::Request;
+    type Answer = ReplicaResult;
+}
+
+impl Verb for ReadRangeUnder {
+    const CODE: u16 = 0x050B;
+    const NAME: &'static str = "read_range_under";
     const LANE: Lane = Lane::Request;
     type Answer = ReplicaResult;
 }
