@@ -3,9 +3,11 @@
 //! Plain values with their order and their bounds, without clocks, I/O or randomness.
 
 mod age;
+mod by_token;
 mod consistency;
 mod cursor;
 mod decorated;
+mod division;
 mod dot;
 mod id;
 mod key;
@@ -19,21 +21,27 @@ pub mod span;
 mod table_settings;
 mod time;
 mod token;
+#[cfg(test)]
+mod token_laws;
+mod token_set;
 
 pub use age::DirectoryAge;
+pub use by_token::ByToken;
 pub use consistency::{Consistency, ConsistencyError};
 pub use cursor::{Cursor, Truncated};
 pub use decorated::DecoratedKey;
+pub use division::Division;
 pub use dot::{Actor, Dot, DotError, Key};
 pub use id::{ClusterId, ColumnId, Life, NodeId, TableId};
 pub use key::{ClusteringKey, PartitionKey};
 pub use map::{Map, Set};
 pub use name::{Name, NameError};
 pub use overload::{Load, Overload};
-pub use seal::{Horizon, Seal, SealVersion};
+pub use seal::{Horizon, Horizons, Seal, SealVersion, TableRanges};
 pub use table_settings::{
     Compression, CompressionError, LwwCollapse, LwwCollapseError, Scaling, ScalingError, TableCompression,
     TableSettings, Window, WindowError,
 };
 pub use time::{Mono, Timestamp, TimestampError, UnitError};
 pub use token::Token;
+pub use token_set::{TokenSet, TokenSpan};

@@ -1,6 +1,6 @@
 //! A table's seal: the horizons that decide which tombstones may be dropped (`docs/mechanism/seal.md`).
 
-use crate::{Dot, Timestamp};
+use crate::{ByToken, Dot, TableId, Timestamp, TokenSet, TokenSpan};
 use serde::{Deserialize, Serialize};
 
 /// The line that one round draws through a table's history. Data is *below* the line if its epoch is less than `epoch`;
@@ -31,6 +31,36 @@ pub struct Seal {
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default, Serialize, Deserialize)]
 pub struct SealVersion(pub u32);
 
+/// A horizon for each token that has one.
+pub type Horizons = ByToken<Option<Horizon>>;
+
+/// Tables of which a round covers the same tokens.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct TableRanges {
+    pub tables: Vec<TableId>,
+    pub tokens: TokenSet,
+}
+
+impl TableRanges {
+    pub fn whole(tables: Vec<TableId>) -> TableRanges {
+        TableRanges { tables, tokens: TokenSet::all() }
+    }
+}
+
+impl Horizons {
+    /// The lowest epoch and the earliest date at these tokens; None if one of them has no horizon.
+    pub fn lowest(&self, tokens: TokenSpan) -> Option<Horizon> {
+        let lower = |a: Horizon, b: Horizon| Horizon { epoch: a.epoch.min(b.epoch), date: a.date.min(b.date) };
+        self.over(tokens).map(|(_, it)| *it).reduce(|a, b| Some(lower(a?, b?)))?
+    }
+
+    /// The highest epoch and the latest date at these tokens.
+    pub fn highest(&self, tokens: TokenSpan) -> Option<Horizon> {
+        let higher = |a: Horizon, b: Horizon| Horizon { epoch: a.epoch.max(b.epoch), date: a.date.max(b.date) };
+        self.over(tokens).filter_map(|(_, it)| *it).reduce(higher)
+    }
+}
+
 impl Seal {
     /// The epoch of new dots; 0 before the first round.
     pub fn epoch(&self) -> u32 {
@@ -58,6 +88,17 @@ impl Seal {
         self.sealed = self.sealed.max(other.sealed);
         self.fenced = self.fenced.max(other.fenced).max(self.sealed);
         self.opened = self.opened.max(other.opened).max(self.fenced);
+    }
+
+    /// The seal that holds for the tokens of both: the lower horizon of each phase, and the later loss.
+    #[must_use]
+    pub fn meet(self, other: Seal) -> Seal {
+        Seal {
+            opened: self.opened.min(other.opened),
+            fenced: self.fenced.min(other.fenced),
+            sealed: self.sealed.min(other.sealed),
+            given_up: self.given_up.max(other.given_up),
+        }
     }
 
     /// Whether the invariant holds, for a seal that was read from a disk or a peer.

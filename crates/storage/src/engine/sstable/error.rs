@@ -2,15 +2,8 @@
 
 use super::name::{Component, FileId};
 use kula_disk::{DiskError, Operation};
-use kula_types::{Token, Truncated};
-use std::fmt;
-
-/// Tokens from `first` to `last`, both included.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub struct TokenSpan {
-    pub first: Token,
-    pub last: Token,
-}
+pub use kula_types::TokenSpan;
+use kula_types::Truncated;
 
 /// Errors of reading or writing an SSTable.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -114,35 +107,5 @@ impl SstableError {
             | SstableError::WouldWait
             | SstableError::NoMemory(_) => None,
         }
-    }
-}
-
-impl TokenSpan {
-    pub const ALL: TokenSpan = TokenSpan { first: Token::MIN, last: Token::MAX };
-
-    pub fn contains(self, token: Token) -> bool {
-        self.first <= token && token <= self.last
-    }
-
-    /// Estimates how much of `whole`, a size or count that is spread evenly over these tokens, lies in `part`.
-    pub fn share(self, whole: u64, part: TokenSpan) -> u64 {
-        let (first, last) = (self.first.max(part.first), self.last.min(part.last));
-        if first > last {
-            return 0;
-        }
-        let tokens = |first: Token, last: Token| u128::from(last.to_unsigned() - first.to_unsigned()) + 1;
-        let share = u128::from(whole) * tokens(first, last) / tokens(self.first, self.last);
-        u64::try_from(share).unwrap_or(u64::MAX)
-    }
-
-    /// Whether there is a token in both.
-    pub fn overlaps(self, other: TokenSpan) -> bool {
-        self.first <= other.last && other.first <= self.last
-    }
-}
-
-impl fmt::Display for TokenSpan {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}..={}", self.first, self.last)
     }
 }
