@@ -131,6 +131,8 @@ list! {
         SealWithoutComparison,
         /// Seal: a round seals as soon as it is opened, as a purge by age does.
         SealedByAge,
+        /// Seal: a round keeps the ranges of an owner that is out of reach.
+        AbsentOwnerSealed,
         /// Seal: a merge purges a tombstone although an SSTable beside its inputs has the value that it hides.
         PurgePastOlderData,
         // handoff

@@ -204,7 +204,7 @@ fn a_verbs_code_names_its_service() {
     assert_eq!(Service::of(Service::added_code(0x80, 3)), Some(Service::Added(0x80)));
 }
 
-fn golden<M: Serialize + DeserializeOwned + PartialEq + Debug>(out: &mut String, name: &str, message: &M) {
+pub(crate) fn golden<M: Serialize + DeserializeOwned + PartialEq + Debug>(out: &mut String, name: &str, message: &M) {
     let body = encode(message).unwrap();
     assert_eq!(decode::<M>(&body).unwrap(), *message);
     let hex: String = body.iter().map(|byte| format!("{byte:02x}")).collect();

@@ -132,6 +132,10 @@ fn of_repair(input: &Input, meter: &Meter) -> bool {
         repair::FetchedRanges,
         repair::Push,
         kula_wire::verbs::seal::DoStep,
+        kula_wire::verbs::round::TakeStep,
+        kula_wire::verbs::round::Done,
+        kula_wire::verbs::round::AskWords,
+        kula_wire::verbs::round::Words,
     )
 }
 

@@ -10,6 +10,7 @@ pub mod paxos;
 pub mod repair;
 pub mod replica;
 pub mod ring;
+pub mod round;
 pub mod seal;
 pub mod status;
 pub mod streaming;
