@@ -34,7 +34,7 @@ pub use identity::{
 };
 pub use kula_types::Compression;
 #[doc(hidden)]
-pub use messages::{AppendToManifest, ShardRead, ShardReads, ShardSearch, ShardWrite, ShardWrites};
+pub use messages::{AppendToManifest, ClosedRequest, ShardRead, ShardReads, ShardSearch, ShardWrite, ShardWrites};
 pub use messages::{
     BindCluster, CleanUp, Command, CommandEnd, Drain, DropTables, ExtendLease, FindSstables, Flush, FlushReport,
     GetFootprints, GetIdentity, GetLarge, GetNewest, GetTableSizes, IndexSize, Inspect, Inspected, IsDropped,

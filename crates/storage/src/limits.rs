@@ -219,8 +219,9 @@ const _: () = assert!(LEASE_CHECK.as_millis() * 2 < kula_clock::limits::LEASE_RE
 
 /// Most leaves of the hash trees of all shards together. A leaf takes up to 80 bytes of memory, so that is 60 MiB.
 pub const TREE_LEAVES_MAX: usize = 3 << 18;
-/// The trees of unsealed data may have this part (1/8) as many leaves.
-pub const UNSEALED_LEAVES_SHARE: usize = 8;
+/// Bytes before compression from which merges keep an SSTable apart from those of other seal rounds. Reading a smaller one
+/// again costs a round less than a further file costs the clients.
+pub const KEPT_APART_BYTES_MIN: u64 = 64 << 10;
 /// Share (1/10) of a table in SSTables without epochs, from which a round uses the ordinary hash trees.
 pub const WITHOUT_EPOCHS_SHARE: u64 = 10;
 /// Size of the data under one leaf, as it is in memory. A write costs a read of that much at the next comparison.

@@ -330,7 +330,9 @@ impl ShardMachine {
         if let StorageError::IndexUnusable { file, .. } = error {
             self.shard.detach_index(*file);
         }
-        if let StorageError::Damaged { file: Some(file), .. } = error {
+        if let StorageError::Damaged { table, file: Some(file), .. } = error {
+            // No scrub mends an SSTable that only a closed set still has.
+            self.shard.unpin(*table);
             self.misread.retain(|file| self.shard.is_live(*file));
             self.misread.insert(*file);
         }

@@ -249,7 +249,7 @@ pub enum UnsealedRequest {
         read: ReadRange,
         sealed: kula_types::Horizon,
     },
-    /// As in `RepairRequest`, for a second tree. `read.sealed` is the horizon.
+    /// Says whether the first tokens are unknown or must be read. The answer has no claim, so `KeepLeaves` keeps nothing.
     ReadTree {
         read: TreeRead,
         reply: Reply<TreeStep>,
@@ -264,6 +264,18 @@ pub enum UnsealedRequest {
     },
     /// Sets the horizons by which merges keep sealed SSTables apart.
     SetSeals(Arc<crate::engine::Seals>),
+}
+
+/// The requests with which a seal round reads the SSTables of one moment (`docs/mechanism/closed-set.md`).
+#[derive(Debug, kula_actor::Message)]
+#[rtype(result = "()")]
+#[non_exhaustive]
+#[doc(hidden)]
+pub enum ClosedRequest {
+    /// Keeps the SSTables of these tables readable. A flush must come first.
+    Pin(Arc<crate::engine::ClosedTables>),
+    /// As `UnsealedRequest::Read`. A shard that has not kept the SSTables reads its present data.
+    Read { tables: Arc<crate::engine::ClosedTables>, read: ReadRange, sealed: Option<kula_types::Horizon> },
 }
 
 /// Asks a shard for its damage, and lets it verify the SSTables that are due.

@@ -11,9 +11,9 @@ use super::{
 };
 use crate::engine::sstable::BlockTerms;
 use crate::{
-    CleanUp, Drain, DropTables, FindSstables, Flush, GetFootprints, GetLarge, GetNewest, GetTableSizes, ReadRange,
-    RepairRequest, RunCommand, SetDropped, SetTables, Settle, ShardReads, ShardSearch, ShardWrites, SnapshotTables,
-    Statistics, SteerCommand, StorageError, UseNewestFormat, WritesChecked,
+    CleanUp, ClosedRequest, Drain, DropTables, FindSstables, Flush, GetFootprints, GetLarge, GetNewest, GetTableSizes,
+    ReadRange, RepairRequest, RunCommand, SetDropped, SetTables, Settle, ShardReads, ShardSearch, ShardWrites,
+    SnapshotTables, Statistics, SteerCommand, StorageError, UseNewestFormat, WritesChecked,
     engine::{Job, LossSearch, SpaceStatus},
     limits,
     machine::{Effect, ShardMachine, WaitingRead},
@@ -444,6 +444,16 @@ impl Handler<RepairRequest> for ShardActor {
     fn handle(&mut self, request: RepairRequest, ctx: &mut Self::Context) {
         let lowest_clock = self.clock.lowest();
         if let Some(read) = self.step(ctx, |machine, effects| machine.repair(request, lowest_clock, effects)) {
+            self.read_elsewhere(read, ctx);
+        }
+    }
+}
+
+impl Handler<ClosedRequest> for ShardActor {
+    type Result = ();
+
+    fn handle(&mut self, request: ClosedRequest, ctx: &mut Self::Context) {
+        if let Some(read) = self.step(ctx, |machine, _| machine.closed(request)) {
             self.read_elsewhere(read, ctx);
         }
     }

@@ -7,6 +7,7 @@
 
 mod arrivals;
 mod change_log;
+mod closed;
 mod commit_log;
 pub mod compaction;
 mod damaged_range;
@@ -41,6 +42,8 @@ mod tables;
 mod token_map;
 
 pub use change_log::{ChangeLog, ChangeLogConfig, ChangeLogStatus, ChangePage, ChangeQuery, ChangesFrom, LogPlace};
+#[doc(hidden)]
+pub use closed::ClosedTables;
 pub use commit_log::{
     CommitLog, CommitLogConfig, LogExtent, RecordError, Records, SharedExtent, Unflushed, parse_record,
 };

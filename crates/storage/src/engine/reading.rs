@@ -3,6 +3,7 @@
 //! readable while it is open.
 
 use super::{
+    closed::UnsealedRead,
     scan::{PageBudget, Scan, ScanOptions},
     settings::ReadPurge,
     sstable::{BlockTerms, Contents, Sstable, SstableError},
@@ -65,6 +66,7 @@ pub struct PartRead {
 pub enum PageRead {
     Whole(RangeRead),
     Part(PartRead),
+    Unsealed(Box<UnsealedRead>),
 }
 
 impl PageRead {
@@ -72,6 +74,7 @@ impl PageRead {
         match self {
             PageRead::Whole(read) => read.table,
             PageRead::Part(part) => part.read.table,
+            PageRead::Unsealed(read) => read.alone.table(),
         }
     }
 
@@ -80,6 +83,7 @@ impl PageRead {
         match self {
             PageRead::Whole(read) => read.run(),
             PageRead::Part(read) => read.run(),
+            PageRead::Unsealed(read) => read.run(),
         }
     }
 }
@@ -159,15 +163,17 @@ impl RangeRead {
 
 /// Removes the SSTables that are wholly below `sealed`, except those whose tombstones may hide a later write with an old
 /// timestamp: another owner may have purged them, and would then show that write (ADR 0027).
-fn leave_out_sealed(sstables: &mut Vec<Arc<Sstable>>, sealed: Horizon, lowest_in_memory: Option<Timestamp>) {
+pub(super) fn leave_out_sealed(sstables: &mut Vec<Arc<Sstable>>, sealed: Horizon, lowest_in_memory: Option<Timestamp>) {
     let unsealed = sstables.iter().filter(|sstable| !sstable.is_below(sealed));
     let lowest = unsealed.filter_map(|it| Some(it.statistics().values?.lowest)).chain(lowest_in_memory).min();
-    sstables.retain(|sstable| {
-        let statistics = sstable.statistics();
-        let has_expiries = statistics.contents().is_some_and(|it| it.expiries.is_some() || it.stubs > 0);
-        let tombstones = statistics.floors.into_iter().chain(statistics.values.filter(|_| has_expiries));
-        !sstable.is_below(sealed) || (lowest.is_some() && tombstones.map(|span| span.highest).max() >= lowest)
-    });
+    sstables.retain(|sstable| !sstable.is_below(sealed) || (lowest.is_some() && highest_tombstone(sstable) >= lowest));
+}
+
+/// An upper bound for the timestamps of the floors and of the values that expire.
+pub(super) fn highest_tombstone(sstable: &Sstable) -> Option<Timestamp> {
+    let statistics = sstable.statistics();
+    let has_expiries = statistics.contents().is_some_and(|it| it.expiries.is_some() || it.stubs > 0);
+    statistics.floors.into_iter().chain(statistics.values.filter(|_| has_expiries)).map(|span| span.highest).max()
 }
 
 /// The answer to a read that has joined all sources of `found.covers`. The purge comes first, so that purged rows take no

@@ -21,6 +21,7 @@ pub use footprint::{Footprint, TableFootprint};
 pub(crate) use survey::Circumstances;
 
 use super::{
+    closed::Pinned,
     compaction::{MergeSpace, MergeSpaceShare, Piece, SmallRule},
     damaged_range::{DamageChange, DamagedRange},
     edit::{EditJob, Edited},
@@ -107,8 +108,8 @@ pub struct Shard {
     trees: HashTrees,
     /// The horizons below which all owners hold the same, as repair last told them.
     agreed_seals: Arc<Seals>,
-    /// The hash trees of the data that is not below those.
-    unsealed_trees: HashTrees,
+    /// The closed sets that rounds are comparing.
+    pinned: Vec<Pinned>,
     indexes: indexes::ShardIndexes,
     incomplete: Arc<Incomplete>,
     /// A job other than a flush holds the manifest (an edit, or hard links for a snapshot), so no flush may begin.
@@ -164,7 +165,7 @@ impl Shard {
             owned: OwnedTokens::default(),
             trees: HashTrees::default(),
             agreed_seals: Arc::default(),
-            unsealed_trees: HashTrees::default(),
+            pinned: Vec::new(),
             indexes: indexes::ShardIndexes::default(),
             incomplete: Arc::default(),
             is_editing: false,
@@ -185,7 +186,6 @@ impl Shard {
     pub fn join(&mut self, until: Position, mutation: Mutation, encoded_bytes: usize, now: Mono) {
         assert!(until >= self.manifest.flushed, "a record that is in tables is not joined again");
         self.trees.mark(mutation.table, mutation.token);
-        self.unsealed_trees.mark(mutation.table, mutation.token);
         self.index_write(&mutation);
         if let Some(records) = mutation.records() {
             // The bodies have buffers of their own.

@@ -3,7 +3,7 @@
 
 use super::{ShardMachine, command::Step, effect::Effect, merge_state::MergeState, waiting_read::WaitingRead};
 use crate::{
-    Inspect, Inspected, RepairRequest, StorageError, UnsealedRequest,
+    ClosedRequest, Inspect, Inspected, RepairRequest, StorageError, UnsealedRequest,
     engine::{
         BlockId, DamageChange, Done, IncompleteReads, Job, JobError, ScrubJob, Scrubbed,
         compaction::Piece,
@@ -56,6 +56,7 @@ impl ShardMachine {
             RepairRequest::SetIncomplete(incomplete) => self.shard.set_incomplete(incomplete),
             RepairRequest::Flush(flush) => self.flush(flush.reply, effects),
             RepairRequest::Inspect { inspect, reply } => {
+                self.shard.unpin_unused(self.space.is_tight);
                 reply.send(self.inspect(inspect));
                 if self.next_to_verify().is_some() {
                     self.next_job(lowest_clock, effects);
@@ -79,11 +80,26 @@ impl ShardMachine {
         match request {
             UnsealedRequest::Read { read, sealed } => return Some(self.read_range(read)?.without_sealed(sealed)),
             UnsealedRequest::ReadTree { read, reply } => reply.send(self.shard.read_unsealed_tree(read)),
-            UnsealedRequest::KeepLeaves { claim, leaves } => self.shard.keep_unsealed_leaves(claim, leaves),
+            UnsealedRequest::KeepLeaves { .. } => {}
             UnsealedRequest::FindTablesWithoutEpochs { reply } => reply.send(self.shard.tables_without_epochs()),
             UnsealedRequest::SetSeals(seals) => {
                 self.shard.set_agreed_seals(seals);
                 self.next_job(lowest_clock, effects);
+            }
+        }
+        None
+    }
+
+    /// As `repair`, for a closed set.
+    pub fn closed(&mut self, request: ClosedRequest) -> Option<WaitingRead> {
+        match request {
+            ClosedRequest::Pin(tables) => self.shard.pin(&tables),
+            ClosedRequest::Read { tables, read, sealed } => {
+                match self.shard.begin_read_closed(&tables, &read, sealed) {
+                    Some(Ok(begun)) => return Some(WaitingRead::Range { read: begun, reply: read.reply }),
+                    Some(Err(error)) => read.reply.send(Err(error)),
+                    None => return Some(sealed.into_iter().fold(self.read_range(read)?, WaitingRead::without_sealed)),
+                }
             }
         }
         None

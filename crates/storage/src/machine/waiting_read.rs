@@ -21,7 +21,7 @@ impl WaitingRead {
             WaitingRead::Slice { read, .. }
             | WaitingRead::Range { read: PageRead::Part(PartRead { read, .. }), .. } => read.purge = None,
             WaitingRead::Range { read: PageRead::Whole(read), .. } => read.purge = None,
-            WaitingRead::Search { .. } => {}
+            WaitingRead::Range { read: PageRead::Unsealed(_), .. } | WaitingRead::Search { .. } => {}
         }
         self
     }
@@ -32,7 +32,7 @@ impl WaitingRead {
             WaitingRead::Slice { read, .. }
             | WaitingRead::Range { read: PageRead::Part(PartRead { read, .. }), .. } => read.leave_out_sealed(sealed),
             WaitingRead::Range { read: PageRead::Whole(read), .. } => read.leave_out_sealed(sealed),
-            WaitingRead::Search { .. } => {}
+            WaitingRead::Range { read: PageRead::Unsealed(_), .. } | WaitingRead::Search { .. } => {}
         }
         self
     }

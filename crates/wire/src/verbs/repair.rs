@@ -13,10 +13,12 @@ use serde::{Deserialize, Serialize};
 /// The facts on which two nodes must agree before their data can be compared.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Scope {
+    /// A version under which the tokens of the request have the owners of today. Before cluster format 6, the sender's own.
     pub ring_version: u64,
     pub table: TableId,
     /// Time of the table's latest truncate.
     pub truncated: Option<Timestamp>,
+    /// The seal of all tokens of the request.
     pub seal: Seal,
 }
 
@@ -209,9 +211,29 @@ pub struct CatchUp {
     pub missed_ms_ago: u64,
 }
 
-/// The same question about the data that is not below the seal of its scope. From cluster format 4 on.
+/// The same question about the data that is not below the seal of its scope. From cluster format 4 on, and from format 6
+/// on also for a scope without an agreed seal.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unsealed<V>(pub V);
+
+/// A member's comparison for a seal round that takes, or took, longer than `repair.seal_every`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Lag {
+    pub took_ms: u64,
+    /// Bytes that all comparisons read at the member in that time, as they are in memory.
+    pub read_bytes: u64,
+    pub cause: LagCause,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum LagCause {
+    /// More is written than `repair.budget` can read.
+    Budget,
+    /// The owners lack many of each other's writes, which the round has to send.
+    Differences,
+    /// A disk, a processor or a link of the member or of its peers is slow, or a peer has a lower budget.
+    Machine,
+}
 
 macro_rules! verbs {
     ($($verb:ty = $code:literal, $name:literal, $answer:ty;)*) => {$(

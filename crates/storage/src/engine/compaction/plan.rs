@@ -97,15 +97,15 @@ pub fn plan(
     plans(candidates, level_bytes, SmallRule::default(), bounds, settings, |_| false).into_iter().next()
 }
 
-/// As `plan`: one merge for each table of the schema that needs one, the most urgent first. Above the lowest level,
-/// sealed SSTables are merged only with each other, so that seal rounds need not read their data again.
-pub fn plans(
+/// As `plan`: one merge for each table of the schema that needs one, the most urgent first. The SSTables of each
+/// `round` have levels of their own, so that later seal rounds need not read their data again.
+pub fn plans<R: Ord>(
     candidates: &[Candidate],
     level_bytes: u64,
     small: SmallRule,
     bounds: MergeBounds,
     settings: impl Fn(TableId) -> TableSettings,
-    is_sealed: impl Fn(&Candidate) -> bool,
+    round: impl Fn(&Candidate) -> R,
 ) -> Vec<Plan> {
     let mut tables: BTreeMap<TableId, Vec<&Candidate>> = BTreeMap::new();
     for candidate in candidates {
@@ -114,7 +114,7 @@ pub fn plans(
     let fits = |plan: &Plan| plan.bytes <= bounds.input_bytes_max;
     let (mut due, mut crowded) = (Vec::new(), Vec::new());
     for (table, candidates) in &tables {
-        let choices = choices(candidates, level_bytes, settings(*table), &is_sealed).into_iter();
+        let choices = choices(candidates, level_bytes, settings(*table), &round).into_iter();
         // The cheaper of two equally urgent merges wins.
         let ranked = choices.map(|choice| ((choice.past, Reverse(density_of(&choice.crowd))), choice.plan(bounds)));
         match ranked.filter(|(_, plan)| fits(plan)).max_by_key(|(rank, _)| *rank) {
@@ -139,11 +139,11 @@ pub(super) fn largest_crowd<'a>(candidates: &[&'a Candidate]) -> Vec<&'a Candida
 }
 
 /// Possible merges in one table of the schema.
-fn choices<'a>(
+fn choices<'a, R: Ord>(
     candidates: &[&'a Candidate],
     level_bytes: u64,
     settings: TableSettings,
-    is_sealed: impl Fn(&Candidate) -> bool,
+    round: impl Fn(&Candidate) -> R,
 ) -> Vec<Choice<'a>> {
     let mut windows: BTreeMap<i64, Vec<&Candidate>> = BTreeMap::new();
     for candidate in candidates {
@@ -155,10 +155,10 @@ fn choices<'a>(
         if Some(window) != newest {
             choices.extend(best_crowd(&candidates, 2, is_worth_a_run));
         }
-        let mut levels: BTreeMap<(u32, bool), Vec<&Candidate>> = BTreeMap::new();
+        let mut levels: BTreeMap<(u32, R), Vec<&Candidate>> = BTreeMap::new();
         for candidate in candidates {
             let level = level(candidate, level_bytes, settings);
-            levels.entry((level, level > 0 && is_sealed(candidate))).or_default().push(candidate);
+            levels.entry((level, round(candidate))).or_default().push(candidate);
         }
         let threshold = settings.scaling.threshold();
         choices.extend(levels.values().filter_map(|candidates| best_crowd(candidates, threshold, |_| true)));
@@ -344,7 +344,7 @@ mod tests {
     }
 
     #[test]
-    fn sealed_sstables_are_merged_only_with_each_other_except_on_the_lowest_level() {
+    fn sealed_sstables_are_merged_only_with_each_other_on_every_level() {
         let inputs = |bytes, sealed: u8| {
             let candidates = [1, 2, 3, 4].map(|number| table(number, bytes, 0..256));
             let is_sealed = |candidate: &Candidate| candidate.file.0[0] <= sealed;
@@ -359,7 +359,7 @@ mod tests {
             plans.first().map_or(0, |plan| plan.inputs.len())
         };
         assert_eq!([0, 3, 4].map(|sealed| inputs(1 << 20, sealed)), [4, 0, 4]);
-        assert_eq!(inputs(100, 3), 4);
+        assert_eq!([0, 3, 4].map(|sealed| inputs(100, sealed)), [4, 0, 4]);
     }
 
     #[test]

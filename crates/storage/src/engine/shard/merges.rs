@@ -9,7 +9,12 @@ use crate::{
     limits,
 };
 use kula_types::{TableId, Timestamp};
-use std::{collections::BTreeSet, mem, ops::Bound, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem,
+    ops::Bound,
+    sync::Arc,
+};
 
 impl Shard {
     /// Merge that frees the most disk space with at most `bytes_max` of input; None if no merge promises to free any.
@@ -106,15 +111,11 @@ impl Shard {
         bounds: MergeBounds,
         free: impl Fn(FileId) -> bool,
     ) -> Vec<Plan> {
-        let (mut candidates, mut sealed) = (Vec::new(), BTreeSet::new());
-        for sstable in tables.iter().flat_map(|table| self.sstables(*table)).filter(|it| free(it.meta().file)) {
-            candidates.push(candidate(sstable));
-            if self.agreed_seals.get(&sstable.meta().table).is_some_and(|horizon| sstable.is_below(*horizon)) {
-                sealed.insert(sstable.meta().file);
-            }
-        }
+        let sstables = tables.iter().flat_map(|table| self.sstables(*table));
+        let candidates: Vec<Candidate> = sstables.filter(|it| free(it.meta().file)).map(candidate).collect();
+        let rounds: BTreeMap<_, _> = tables.iter().flat_map(|table| self.by_round(*table)).collect();
         let settings = |table| self.settings.of(table);
-        compaction::plans(&candidates, level_bytes, small, bounds, settings, |it| sealed.contains(&it.file))
+        compaction::plans(&candidates, level_bytes, small, bounds, settings, |it| rounds.get(&it.file))
     }
 
     /// Next merge on the way to one run (SSTables that do not overlap) for each table of the schema, and whether its

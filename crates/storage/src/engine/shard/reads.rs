@@ -93,6 +93,19 @@ impl Shard {
         budget: PageBudget,
         incomplete: IncompleteReads,
     ) -> Result<RangeRead, StorageError> {
+        self.begin_read_range_in(None, table, after, through, budget, incomplete)
+    }
+
+    /// As `begin_read_range`. With `only`, these SSTables take the place of the live ones and of the memtables.
+    pub(super) fn begin_read_range_in(
+        &self,
+        only: Option<&[Arc<Sstable>]>,
+        table: TableId,
+        after: DecoratedKey,
+        through: Token,
+        budget: PageBudget,
+        incomplete: IncompleteReads,
+    ) -> Result<RangeRead, StorageError> {
         let unknown = self.first_unknown(table, TokenSpan { first: after.token, last: through });
         let (through, damage) = match unknown.filter(|_| incomplete == IncompleteReads::Refused) {
             Some(unknown) if unknown.tokens.first <= after.token => return Err(unknown.error),
@@ -103,12 +116,12 @@ impl Shard {
         let wide_bytes = self.wide_bytes();
         let options = ScanOptions { wide_bytes, ..ScanOptions::default() };
         let mut scan = Scan::new(options, self.index, table, from.clone(), through, std::iter::empty());
-        scan.add_memtables(self.memtables(), table, &from, self.settings.floor(table));
+        scan.add_memtables(self.memtables().filter(|_| only.is_none()), table, &from, self.settings.floor(table));
         let memory = scan.page(budget)?;
         let tokens = TokenSpan { first: after.token, last: through };
         let is_within =
             |sstable: &&Arc<Sstable>| sstable.meta().tokens().overlaps(tokens) && !self.is_truncated(sstable);
-        let sstables = self.sstables(table).iter().filter(is_within).cloned().collect();
+        let sstables = only.unwrap_or_else(|| self.sstables(table)).iter().filter(is_within).cloned().collect();
         let purge = self.settings.read_purge(table);
         Ok(RangeRead { shard: self.index, table, after, through, damage, budget, wide_bytes, memory, sstables, purge })
     }
@@ -121,6 +134,18 @@ impl Shard {
         from: ClusteringKey,
         incomplete: IncompleteReads,
     ) -> Result<PartRead, StorageError> {
+        self.begin_read_part_in(None, table, key, from, incomplete)
+    }
+
+    /// As `begin_read_part`, with `only` as in `begin_read_range_in`.
+    pub(super) fn begin_read_part_in(
+        &self,
+        only: Option<&[Arc<Sstable>]>,
+        table: TableId,
+        key: DecoratedKey,
+        from: ClusteringKey,
+        incomplete: IncompleteReads,
+    ) -> Result<PartRead, StorageError> {
         let slice = Slice { from: Bound::Included(from), to: Bound::Unbounded };
         let limit = SliceLimit { rows: limits::SLICE_ROWS_MAX, bytes: self.wide_bytes(), is_reverse: false };
         let unknown = self.first_unknown(table, TokenSpan { first: key.token, last: key.token });
@@ -128,7 +153,10 @@ impl Shard {
             return Err(unknown.error);
         }
         // Even cached SSTables are left to a reader: decoding a part from each of many would hold up the shard's thread.
-        let (found, sstables) = (self.in_memory(table, &key, &slice, limit), self.sstables(table).to_vec());
+        let (found, sstables) = match only {
+            Some(only) => (SlicePage::empty(slice.clone()), only.to_vec()),
+            None => (self.in_memory(table, &key, &slice, limit), self.sstables(table).to_vec()),
+        };
         let purge = self.settings.read_purge(table);
         Ok(PartRead {
             slice,

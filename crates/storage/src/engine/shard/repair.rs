@@ -77,13 +77,13 @@ impl Shard {
 
     pub fn drop_tree(&mut self, table: TableId) {
         self.trees.remove(table);
-        self.unsealed_trees.remove(table);
+        self.unpin(table);
     }
 
     /// The tables of which this shard has rows, damage or hash trees.
     pub fn held_tables(&self) -> std::collections::BTreeSet<TableId> {
         let on_disk = self.tables.keys().copied().chain(self.manifest.damaged.iter().map(|it| it.table));
-        on_disk.chain(self.tables_in_memory()).chain(self.trees.tables()).chain(self.unsealed_trees.tables()).collect()
+        on_disk.chain(self.tables_in_memory()).chain(self.trees.tables()).collect()
     }
 
     pub fn tables_in_memory(&self) -> impl Iterator<Item = TableId> {
@@ -99,16 +99,14 @@ impl Shard {
     /// with later dots, which a merge without these drops.
     pub(super) fn mark_dropped(&mut self, edit: &ManifestEdit, has_lost_parts: bool) {
         let changed = edit.removed.iter().copied().chain(edit.put.iter().map(|meta| meta.file));
-        for trees in [&mut self.trees, &mut self.unsealed_trees] {
-            for range in edit.damaged.iter().flatten().filter(|range| !self.manifest.damaged.contains(range)) {
-                trees.mark_where(range.table, |leaf| leaf.overlaps(range.tokens));
-            }
-            for meta in changed.clone().filter_map(|file| self.manifest.get(file)) {
-                if has_lost_parts {
-                    trees.mark_where(meta.table, |leaf| leaf.overlaps(meta.tokens()));
-                } else if let Some(owned) = self.owned.of(meta).filter(|owned| !owned.covers(meta.tokens())) {
-                    trees.mark_where(meta.table, |leaf| leaf.overlaps(meta.tokens()) && !owned.covers(leaf));
-                }
+        for range in edit.damaged.iter().flatten().filter(|range| !self.manifest.damaged.contains(range)) {
+            self.trees.mark_where(range.table, |leaf| leaf.overlaps(range.tokens));
+        }
+        for meta in changed.filter_map(|file| self.manifest.get(file)) {
+            if has_lost_parts {
+                self.trees.mark_where(meta.table, |leaf| leaf.overlaps(meta.tokens()));
+            } else if let Some(owned) = self.owned.of(meta).filter(|owned| !owned.covers(meta.tokens())) {
+                self.trees.mark_where(meta.table, |leaf| leaf.overlaps(meta.tokens()) && !owned.covers(leaf));
             }
         }
     }
@@ -125,7 +123,6 @@ impl Shard {
         // A shard without SSTables stores no trees.
         let stored = if self.live().is_empty() { None } else { stored() };
         self.trees = stored.unwrap_or_else(|| HashTrees::new(leaves_max));
-        self.unsealed_trees = HashTrees::new(leaves_max / limits::UNSEALED_LEAVES_SHARE);
     }
 
     /// Writes the leaves that describe SSTables alone. The file is not synced, because it is a cache with a checksum.

@@ -32,7 +32,6 @@ impl Shard {
         for (table, columns) in dropped.iter() {
             if *columns != self.settings.dropped_columns(*table) {
                 self.trees.remove(*table);
-                self.unsealed_trees.remove(*table);
             }
         }
         self.settings.dropped_columns = dropped;

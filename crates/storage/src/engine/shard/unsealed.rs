@@ -1,35 +1,125 @@
-//! The parts of a shard with which a seal round compares only unsealed data (`docs/mechanism/seal.md`).
+//! The parts of a shard with which a seal round compares only unsealed data (`docs/mechanism/closed-set.md`).
 
 use super::Shard;
 use crate::{
+    ReadRange, StorageError,
     engine::{
-        hash_tree::{ClaimId, Leaf, TreeRead, TreeStep},
+        closed::{ClosedTables, Pinned, UnsealedRead},
+        hash_tree::{TreeRead, TreeStep},
+        incomplete::IncompleteReads,
+        reading::{PageRead, highest_tombstone, leave_out_sealed},
+        scan::PageBudget,
         settings::Seals,
-        sstable::Sstable,
+        sstable::{FileId, Sstable},
     },
     limits,
 };
-use kula_types::TableId;
+use kula_types::{Horizon, TableId};
 use std::{collections::BTreeSet, sync::Arc};
+
+/// The round that seals an SSTable. Merges keep these apart, because a round reads all of a file that has any unsealed write.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum SealedBy {
+    Earlier,
+    Running,
+    Later,
+}
 
 impl Shard {
     /// Sets the horizons below which all owners hold the same.
     pub(crate) fn set_agreed_seals(&mut self, seals: Arc<Seals>) {
-        self.unsealed_trees.set_seals(|table| seals.get(&table).copied());
         let is_new = |table: &&TableId| seals.get(table) != self.agreed_seals.get(table);
         self.totals.unplanned.extend(self.tables.keys().filter(is_new));
         self.agreed_seals = seals;
     }
 
-    /// As `read_tree`, for the data that is not below `read.sealed`.
-    pub(crate) fn read_unsealed_tree(&mut self, mut read: TreeRead) -> TreeStep {
-        self.skip_unknown(&mut read).unwrap_or_else(|| self.unsealed_trees.step(read))
+    /// The live SSTables of a table, each with its round.
+    pub(super) fn by_round(&self, table: TableId) -> impl Iterator<Item = (FileId, SealedBy)> {
+        let epoch = |sstable: &Arc<Sstable>| Some(sstable.statistics().contents()?.ceiling?.epoch);
+        let (newest, agreed) = (self.sstables(table).iter().filter_map(epoch).max(), self.agreed_seals.get(&table));
+        self.sstables(table).iter().map(move |sstable| {
+            let round = if sstable.statistics().plain_bytes < limits::KEPT_APART_BYTES_MIN {
+                SealedBy::Later
+            } else if agreed.is_some_and(|horizon| sstable.is_below(*horizon)) {
+                SealedBy::Earlier
+            } else if epoch(sstable).is_some_and(|epoch| Some(epoch) < newest) {
+                SealedBy::Running
+            } else {
+                SealedBy::Later
+            };
+            (sstable.meta().file, round)
+        })
     }
 
-    pub(crate) fn keep_unsealed_leaves(&mut self, claim: ClaimId, mut leaves: Vec<Leaf>) {
-        // The next seal takes data out of every such leaf.
-        leaves.iter_mut().for_each(|leaf| leaf.may_be_purged = true);
-        self.unsealed_trees.keep(claim, &leaves);
+    /// Says how far the first tokens can be read. Repair keeps the hashes of unsealed data itself.
+    pub(crate) fn read_unsealed_tree(&self, mut read: TreeRead) -> TreeStep {
+        let unknown = self.skip_unknown(&mut read);
+        unknown.unwrap_or(TreeStep::Marked {
+            last: read.tokens.last,
+            claim: None,
+            leaf_bytes: limits::TREE_LEAF_BYTES_MAX,
+        })
+    }
+
+    /// Keeps the unsealed SSTables of this moment readable.
+    pub(crate) fn pin(&mut self, tables: &Arc<ClosedTables>) {
+        let of_table = |(table, sealed): (&TableId, &Option<Horizon>)| {
+            let mut sstables = self.sstables(*table).to_vec();
+            sealed.iter().for_each(|sealed| leave_out_sealed(&mut sstables, *sealed, None));
+            (*table, sstables)
+        };
+        let sstables = tables.iter().map(of_table).collect();
+        self.pinned.push(Pinned { owner: Arc::downgrade(tables), sstables });
+    }
+
+    /// Ends the sets that repair has dropped; all of them if the disk needs the room of their merged SSTables.
+    pub(crate) fn unpin_unused(&mut self, is_disk_tight: bool) {
+        self.pinned.retain(|pinned| pinned.owner.strong_count() > 0 && !is_disk_tight);
+    }
+
+    pub(crate) fn unpin(&mut self, table: TableId) {
+        self.pinned.iter_mut().for_each(|pinned| drop(pinned.sstables.remove(&table)));
+    }
+
+    /// Begins to read a closed set's data that is not below `sealed`; None if the shard has not kept all of it.
+    pub(crate) fn begin_read_closed(
+        &self,
+        tables: &Arc<ClosedTables>,
+        read: &ReadRange,
+        sealed: Option<Horizon>,
+    ) -> Option<Result<PageRead, StorageError>> {
+        // An accepted loss takes the horizon back.
+        tables.get(&read.table).filter(|left_out| **left_out <= sealed)?;
+        let pinned = self.pinned.iter().find(|pinned| pinned.owner.as_ptr() == Arc::as_ptr(tables))?;
+        Some(self.begin_read_unsealed(pinned.sstables.get(&read.table)?, read, sealed))
+    }
+
+    fn begin_read_unsealed(
+        &self,
+        sstables: &[Arc<Sstable>],
+        read: &ReadRange,
+        sealed: Option<Horizon>,
+    ) -> Result<PageRead, StorageError> {
+        let begin = |only: &[Arc<Sstable>]| {
+            let (after, incomplete) = (read.after.clone(), IncompleteReads::Refused);
+            let budget = PageBudget::of(read.partitions_max, read.bytes_max);
+            match read.within.clone() {
+                Some(from) => {
+                    self.begin_read_part_in(Some(only), read.table, after, from, incomplete).map(PageRead::Part)
+                }
+                None => self
+                    .begin_read_range_in(Some(only), read.table, after, read.through, budget, incomplete)
+                    .map(PageRead::Whole),
+            }
+        };
+        let Some(sealed) = sealed else { return begin(sstables) };
+        let (below, unsealed): (Vec<_>, Vec<_>) = sstables.iter().cloned().partition(|it| it.is_below(sealed));
+        let alone = begin(&unsealed)?;
+        let Some(highest_tombstone) = below.iter().filter_map(|it| highest_tombstone(it)).max() else {
+            return Ok(alone);
+        };
+        let with_tombstones = begin(sstables)?;
+        Ok(PageRead::Unsealed(Box::new(UnsealedRead { sealed, alone, with_tombstones, highest_tombstone })))
     }
 
     /// The tables with a large share of SSTables that do not say their epochs. Each round would read those again, while
