@@ -309,3 +309,14 @@ impl Verb for AskUnusedSettings {
     const LANE: Lane = Lane::Request;
     type Answer = bool;
 }
+
+/// Asks why the receiver's comparison for a seal round is late, if it is. A node of an earlier release does not know this verb.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AskLag;
+
+impl Verb for AskLag {
+    const CODE: u16 = 0x0720;
+    const NAME: &'static str = "ask_lag";
+    const LANE: Lane = Lane::Request;
+    type Answer = Option<super::repair::Lag>;
+}
