@@ -4,10 +4,10 @@ use crate::Changed;
 use kula_lattice::Join;
 use kula_placement::{KeyspaceSettings, Ring};
 use kula_schema::{
-    ArchiveScope, ChangeError, Mask, RestoreSource, SEARCH_MODE, Schema, ShownName, TIMESTAMPS, Table, TableChange,
-    TableDefinition, TableOptions, TypeChange, ViewDefinition,
+    ArchiveScope, ChangeError, GuestEpochs, Mask, RestoreSource, SEARCH_MODE, Schema, ShownName, TIMESTAMPS, Table,
+    TableChange, TableDefinition, TableOptions, TypeChange, ViewDefinition,
 };
-use kula_types::{Name, NodeId, Seal, TableId, Timestamp};
+use kula_types::{Name, NodeId, Seal, TableId, TableRanges, Timestamp};
 use kula_values::{Field, Identifier, Type};
 use std::{collections::BTreeSet, sync::Arc};
 
@@ -71,9 +71,14 @@ pub enum Command {
         table: TableId,
         name: Name,
     },
+    /// Publishes a phase of a seal round. Before cluster format 6 only whole tables and `seal` count.
     AdvanceSeals {
-        tables: Vec<TableId>,
+        scope: Vec<TableRanges>,
         seal: Seal,
+        /// The epoch below which the grace begins with this seal; None if an unfinished batch may be out of sight.
+        remembers: Option<u32>,
+        /// Whether this is a fence for which some member has not given its word.
+        lacks_words: bool,
     },
     SetArchive {
         scope: ArchiveScope,
@@ -131,6 +136,12 @@ pub struct RestoreAttempt {
 }
 
 impl Command {
+    /// Joins `seal` into that of all tokens of these tables.
+    pub fn advance_seals(tables: Vec<TableId>, seal: Seal) -> Command {
+        let remembers = seal.sealed.map(|sealed| sealed.epoch);
+        Command::AdvanceSeals { scope: vec![TableRanges::whole(tables)], seal, remembers, lacks_words: false }
+    }
+
     /// The label in the metrics of the mailbox, which dashboards know from earlier releases.
     pub(crate) fn label(&self) -> &'static str {
         match self {
@@ -201,13 +212,20 @@ impl Command {
             }
             Command::AlterView { table, name, options } => (change_view(table, name, Some(options))?, Changed::Altered),
             Command::DropView { table, name } => (change_view(table, name, None)?, Changed::Dropped),
-            Command::AdvanceSeals { tables, seal } if ring.forgets_history() && seal.sealed.is_none() => {
-                (schema.open_round(tables, *seal), Changed::Seals)
+            Command::AdvanceSeals { scope, seal, remembers, lacks_words } if ring.forgets_history() => {
+                let mut delta = schema.advance_ranges(scope, *seal, *remembers, now);
+                if let Some(fenced) = seal.fenced.filter(|_| *lacks_words) {
+                    let epochs = GuestEpochs { awaited: 0, unheard: fenced.epoch };
+                    delta.join(schema.raise_guest_epochs(&tables_of(scope), |_| epochs));
+                }
+                (delta, Changed::Seals)
             }
-            Command::AdvanceSeals { tables, seal } if ring.has_epochs() => {
-                (schema.advance_seals_at(tables, *seal, now), Changed::Seals)
+            Command::AdvanceSeals { scope, seal, .. } if ring.has_epochs() => {
+                (schema.advance_seals_at(&tables_of(scope), *seal, now), Changed::Seals)
             }
-            Command::AdvanceSeals { tables, seal } => (schema.advance_seals(tables, *seal), Changed::Seals),
+            Command::AdvanceSeals { scope, seal, .. } => {
+                (schema.advance_seals(&tables_of(scope), *seal), Changed::Seals)
+            }
             Command::SetArchive { scope, at } => (schema.change_archive(scope.clone(), *at), Changed::Altered),
             Command::RecreateTable { earlier, table, name } => {
                 match schema.resolve(table.keyspace.as_str(), name.as_str()) {
@@ -274,12 +292,21 @@ impl Command {
             }
             Command::AlterType { .. } if !ring.has_epochs() => "changes of user types",
             Command::CreateView { .. } if !ring.has_views_and_masks() => "materialized views",
+            Command::AdvanceSeals { scope, .. }
+                if !ring.forgets_history() && scope.iter().any(|it| !it.tokens.is_all()) =>
+            {
+                "seals of single ranges"
+            }
             Command::SetArchive { .. } if !ring.logs_changes() => "archives",
             Command::BeginRestore { attempt: Some(_), .. } if !ring.records_restores() => "records of restores",
             _ => return Ok(()),
         };
         Err(ChangeError::FeatureNotFinalized { feature })
     }
+}
+
+fn tables_of(scope: &[TableRanges]) -> Vec<TableId> {
+    scope.iter().flat_map(|group| &group.tables).copied().collect()
 }
 
 /// Adds masks to the delta of a table.

@@ -40,7 +40,7 @@ impl Operator {
             return false;
         }
         // The catalog makes one change at a time, so this empty one ends after all earlier ones.
-        let command = Command::AdvanceSeals { tables: Vec::new(), seal: Default::default() };
+        let command = Command::advance_seals(Vec::new(), Default::default());
         self.ask_catalog(|catalog, reply| catalog.tell(Submit { command, reply }), limits::UNUSED_TIMEOUT).await.is_ok()
             && self.unused_settings().iter().any(|name| name.as_str() == ask.keyspace)
     }

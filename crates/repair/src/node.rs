@@ -289,7 +289,7 @@ impl Node {
     /// Joins `seal` into the seals of these tables. Returns whether this node has stored that; others may lack it still.
     pub async fn advance_seals(&self, tables: &[TableId], seal: Seal) -> bool {
         let (reply, answer) = Reply::pair();
-        let command = Command::AdvanceSeals { tables: tables.to_vec(), seal };
+        let command = Command::advance_seals(tables.to_vec(), seal);
         self.effect(Effect::AdvanceSeals(Box::new(Submit { command, reply })));
         matches!(answer.await, Ok(Ok(_) | Err(CatalogError::NotEverywhere { .. })))
     }

@@ -7,7 +7,7 @@ use crate::{
     schema::{Keyspace, TableFact},
     table::DroppedColumn,
 };
-use kula_types::{Name, Seal, TableId, Timestamp};
+use kula_types::{Name, TableId, Timestamp};
 use kula_values::Identifier;
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -69,11 +69,6 @@ impl Schema {
         }
         let table = Arc::new(table);
         Ok((Schema::of_tables([table.clone()]), table))
-    }
-
-    /// The delta that joins `seal` into that of each table. Tables that were dropped meanwhile are left out.
-    pub fn advance_seals(&self, tables: &[TableId], seal: Seal) -> Schema {
-        self.changing(tables, |table| table.seal.join(seal))
     }
 
     /// The delta that makes a change to each of these tables that still exists.

@@ -209,6 +209,8 @@ impl TableDefinition {
             truncation: None,
             retention: None,
             prior_seal: None,
+            divided_seal: None,
+            guest_epochs: Default::default(),
             indexes: BTreeMap::new(),
             views: BTreeMap::new(),
             masks: BTreeMap::new(),

@@ -10,6 +10,7 @@ use crate::{
     fact_map::{FactId, FactMap},
     ids::TypeId,
     schema::{KeyspaceFact, KeyspaceId, TableFact},
+    seal_state::SealPool,
     user_types::TypeFact,
 };
 use kula_types::TableId;
@@ -135,20 +136,25 @@ impl Facts {
 
     /// Joins the facts that `other` has, and concludes nothing from those that it lacks.
     pub fn add_all(&mut self, other: &Facts) {
-        other.definitions().for_each(|(id, fact)| self.add(id, fact));
+        let mut seals = SealPool::default();
+        other.definitions().for_each(|(id, fact)| self.add_sharing(id, fact, &mut seals));
         other.retired.keys().for_each(|id| self.add(*id, Fact::Retired));
         self.archive = self.archive.take().max(other.archive.clone());
         self.eras = self.eras.max(other.eras);
     }
 
     pub fn add(&mut self, id: FactId, fact: Fact) {
+        self.add_sharing(id, fact, &mut SealPool::default());
+    }
+
+    fn add_sharing(&mut self, id: FactId, fact: Fact, seals: &mut SealPool) {
         match fact {
             _ if self.has_forgotten(id, fact) => {}
             Fact::Keyspace(theirs) => self.keyspaces.join(KeyspaceId(id), theirs, |mine, theirs| {
                 mine.keyspace.created = mine.keyspace.created.max(theirs.keyspace.created);
                 mine.dropped |= theirs.dropped;
             }),
-            Fact::Table(theirs) => self.tables.join(TableId(id), theirs, TableFact::join),
+            Fact::Table(theirs) => self.tables.join(TableId(id), theirs, |mine, theirs| mine.join(theirs, seals)),
             Fact::Type(theirs) => self.types.join(TypeId(id), theirs, TypeFact::join),
             Fact::Retired => {
                 self.remove(id);

@@ -22,6 +22,7 @@ mod facts;
 mod fill;
 mod fit;
 pub mod form;
+mod guest_epochs;
 mod ids;
 mod indexes;
 #[cfg(test)]
@@ -35,6 +36,10 @@ mod recreate;
 mod restores;
 mod retention;
 mod schema;
+#[cfg(test)]
+mod seal_laws;
+mod seal_state;
+mod seals;
 mod shown_name;
 mod table;
 mod table_eras;
@@ -50,6 +55,7 @@ pub use cql_options::{CQL_OPTIONS, CqlOption, GRACE, TIMESTAMPS};
 pub use definition::{ColumnError, NewColumn, NewColumns, TableDefinition};
 pub use dropped_columns::ColumnDrop;
 pub use eras::Eras;
+pub use guest_epochs::GuestEpochs;
 pub use indexes::{IndexDefinition, IndexPart, IndexedColumn, SAI_OPTIONS, SEARCH_MODE};
 pub use masks::Mask;
 pub use options::{OptionError, OptionRegisters, TIME_TO_LIVE_SECONDS_MAX, TableOptions};

@@ -5,14 +5,14 @@
 //! member, which has stored every fact before any node forgets it.
 
 use crate::{
-    Eras, Schema, Table,
+    Eras, GuestEpochs, Schema, Table,
     derived::live_table,
     fact_map::FactId,
     facts::{Fact, Facts},
-    retention::Retention,
     schema::TableFact,
+    seal_state::{SealPool, SealStates},
 };
-use kula_types::{Seal, TableId};
+use kula_types::{Map, TableId};
 use std::{collections::BTreeSet, sync::Arc};
 
 /// The facts in which two versions differ.
@@ -35,9 +35,8 @@ pub struct Patch {
 /// The state that a seal round has given to many tables.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SharedSeal {
-    pub seal: Seal,
-    pub retention: Option<Box<Retention>>,
-    pub prior_seal: Option<u32>,
+    pub states: SealStates,
+    pub guest_epochs: GuestEpochs,
     pub tables: Vec<FactId>,
 }
 
@@ -54,6 +53,8 @@ pub(crate) fn differ_in_seals_only(old: Option<Fact>, new: Option<Fact>) -> bool
                 seal: old.seal,
                 retention: old.retention.clone(),
                 prior_seal: old.prior_seal,
+                divided_seal: old.divided_seal.clone(),
+                guest_epochs: old.guest_epochs,
                 ..Table::clone(new)
             }
     })
@@ -80,18 +81,14 @@ impl Schema {
                 None => patch.forgotten.push(*id),
             }
         }
+        let mut positions = Map::default();
         for table in seals.difference(&whole).filter_map(|id| live_table(self.facts.get(*id))) {
-            let id = table.identity().0;
-            let state = (table.seal, &table.retention, table.prior_seal);
-            match patch.seals.iter_mut().find(|it| (it.seal, &it.retention, it.prior_seal) == state) {
-                Some(shared) => shared.tables.push(id),
-                None => patch.seals.push(SharedSeal {
-                    seal: table.seal,
-                    retention: table.retention.clone(),
-                    prior_seal: table.prior_seal,
-                    tables: vec![id],
-                }),
-            }
+            let (states, guest_epochs) = (table.seal_states(), table.guest_epochs);
+            let position = *positions.entry((states.clone(), guest_epochs)).or_insert_with(|| {
+                patch.seals.push(SharedSeal { states, guest_epochs, tables: Vec::new() });
+                patch.seals.len() - 1
+            });
+            patch.seals[position].tables.push(table.identity().0);
         }
         (patch.facts.archive, patch.facts.eras) = (self.facts.archive.clone(), self.facts.eras);
         patch
@@ -131,12 +128,12 @@ impl Patch {
     fn apply_to(self, facts: &mut Facts) {
         facts.add_all(&self.facts);
         self.forgotten.into_iter().for_each(|id| facts.remove(id));
-        for SharedSeal { seal, retention, prior_seal, tables } in self.seals {
+        let mut pool = SealPool::default();
+        for SharedSeal { states, guest_epochs, tables } in self.seals {
             for id in tables {
                 let Some(mut table) = live_table(facts.get(id)).map(|table| Table::clone(table)) else { continue };
-                table.seal.join(seal);
-                table.prior_seal = table.prior_seal.max(prior_seal);
-                table.retention = table.retention.max(retention.clone());
+                table.join_seal_states(states.clone(), &mut pool);
+                table.guest_epochs.join(guest_epochs);
                 facts.tables.insert(TableId(id), TableFact::Alive(Arc::new(table)));
             }
         }

@@ -3,19 +3,16 @@
 //! Epochs cannot tell it, because rounds fail and a new table skips the earlier ones. It travels with `opened`, so every node
 //! that mints a dot in that round knows it.
 
-use crate::Schema;
-use kula_types::{Seal, TableId};
+use crate::{seal_state::SealState, seals::SealRules};
+use kula_types::Seal;
 
-impl Schema {
-    /// As `advance_seals`, from cluster format 6 on. Only a rising epoch, which opens a round, moves the prior seal.
-    #[doc(hidden)]
-    pub fn open_round(&self, tables: &[TableId], seal: Seal) -> Schema {
-        self.changing(tables, |table| {
-            if table.has_entries() && seal.epoch() > table.seal.epoch() {
-                table.prior_seal = table.prior_seal.max(table.seal.agreed().map(|sealed| sealed.epoch));
-            }
-            table.seal.join(seal);
-        })
+impl SealState {
+    /// Joins a phase before `sealed`, from cluster format 6 on. Only a rising epoch, which opens a round, moves the prior seal.
+    pub fn open_round(&mut self, seal: Seal, rules: SealRules) {
+        if rules.has_entries && seal.epoch() > self.seal.epoch() {
+            self.prior_seal = self.prior_seal.max(self.seal.agreed().map(|sealed| sealed.epoch));
+        }
+        self.seal.join(seal);
     }
 }
 
@@ -27,7 +24,7 @@ pub(crate) fn is_within(prior_seal: Option<u32>, seal: Seal) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{TableDefinition, TableKind, TableOptions, form};
+    use crate::{Schema, TableDefinition, TableKind, TableOptions, form};
     use kula_lattice::Join;
     use kula_types::{Horizon, Timestamp};
 

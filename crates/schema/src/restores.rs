@@ -114,11 +114,10 @@ impl Schema {
     /// The delta that must be in force before restored rows enter a table. They may lie below its seal, where the replicas
     /// then differ as after an accepted loss. New writes must lie above the horizon of `source`, the table that had the rows.
     pub fn unseal_for_restore(&self, target: TableId, source: &Table, now: Timestamp) -> Schema {
-        self.changing(&[target], |table| {
-            table.seal.join(Seal { opened: source.seal.opened, ..Seal::default() });
-            // No round that has begun may count as a later one, whatever this node's clock shows.
-            table.seal.join(Seal { given_up: table.seal.opened.map(|it| it.date).max(Some(now)), ..Seal::default() });
-        })
+        let opened = self.table(target).and_then(|table| table.highest_seal().opened).max(source.highest_seal().opened);
+        // No round that has begun may count as a later one, whatever this node's clock shows.
+        let given_up = opened.map(|it| it.date).max(Some(now));
+        self.advance_seals(&[target], Seal { opened, given_up, ..Seal::default() })
     }
 
     /// The delta that records an attempt of a restore.

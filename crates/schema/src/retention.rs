@@ -3,13 +3,13 @@
 //! A round purges the epochs that an earlier round had sealed at least `gc_grace_seconds` before its own horizon. Every write
 //! that arrived within a tombstone's grace is then fenced, and hidden at all replicas.
 
-use crate::{Schema, Table, TableKind, canonical::Canonical, limits};
-use kula_types::{Horizon, Seal, TableId, Timestamp, span::micros};
+use crate::{Table, TableKind, canonical::Canonical, limits, seal_state::SealState, seals::SealRules};
+use kula_types::{Horizon, Seal, Timestamp, span::signed_micros};
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 
 /// Invariant: each round leaves the value equal or makes it greater, so the join is the maximum.
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Retention {
     purged: Horizon,
@@ -18,16 +18,39 @@ pub(crate) struct Retention {
 }
 
 impl Retention {
-    fn advance(&mut self, sealed: Horizon, grace: Duration, now: Timestamp) {
+    pub(crate) fn new(purged: Horizon) -> Box<Retention> {
+        Box::new(Retention { purged, rounds: Vec::new() })
+    }
+
+    /// The purge horizon, and then the remembered rounds.
+    pub(crate) fn horizons(&self) -> impl Iterator<Item = &Horizon> {
+        [&self.purged].into_iter().chain(&self.rounds)
+    }
+
+    pub(crate) fn of_horizons(horizons: &[Horizon]) -> Option<Box<Retention>> {
+        horizons.split_first().map(|(purged, rounds)| Box::new(Retention { purged: *purged, rounds: rounds.to_vec() }))
+    }
+
+    pub(crate) fn round_ended(&self) -> Option<Timestamp> {
+        Some(self.rounds.last()?.date)
+    }
+
+    /// Purges the remembered rounds whose grace has ended by the horizon.
+    fn ripen(&mut self, sealed: Horizon, grace: Duration) {
         let date = sealed.date.saturating_sub(grace);
         let ripe = self.rounds.iter().filter(|round| round.date <= date).map(|round| round.epoch);
         let epoch = ripe.fold(self.purged.epoch, u32::max);
         self.purged = Horizon { epoch, date: date.max(self.purged.date) };
         self.rounds.retain(|round| round.epoch > epoch);
-        let is_apart =
-            |last: &Horizon| now.micros().abs_diff(last.date.micros()) >= micros(grace / limits::ROUNDS_PER_GRACE);
-        if self.rounds.last().is_none_or(is_apart) && self.rounds.len() < limits::ROUNDS_MAX {
-            self.rounds.push(Horizon { epoch: sealed.epoch, date: now });
+    }
+
+    /// Remembers the first round in each part of the grace. The parts lie on a fixed grid of time, so ranges that were held
+    /// and tables that are new come to remember the same rounds as the others.
+    fn remember(&mut self, round: Horizon, grace: Duration) {
+        let part = |it: &Horizon| it.date.micros().checked_div_euclid(signed_micros(grace / limits::ROUNDS_PER_GRACE));
+        let is_first = self.rounds.last().and_then(part).is_none_or(|last| Some(last) != part(&round));
+        if is_first && self.horizons().all(|it| it.epoch < round.epoch) && self.rounds.len() < limits::ROUNDS_MAX {
+            self.rounds.push(round);
         }
     }
 
@@ -38,7 +61,7 @@ impl Retention {
     }
 
     pub(crate) fn hashed(&self, hash: Canonical) -> Canonical {
-        [&self.purged].into_iter().chain(&self.rounds).fold(hash, |hash, horizon| {
+        self.horizons().fold(hash, |hash, horizon| {
             hash.text("retention").number(horizon.epoch.into()).number(horizon.date.micros().cast_unsigned())
         })
     }
@@ -50,30 +73,34 @@ impl Table {
         self.kind == TableKind::Lww && !self.has_entries()
     }
 
-    /// The horizon below which tombstones are left out of reads and dropped from disk.
+    /// The horizon below which tombstones are left out of reads and dropped from disk; the lowest, if it differs by token.
     pub fn purged(&self) -> Option<Horizon> {
         self.retention.as_ref().map(|retention| retention.purged).or(self.seal.sealed)
     }
 
     /// The end of the last round that the table remembers; None if its tombstones need no further round.
     pub fn round_ended(&self) -> Option<Timestamp> {
-        Some(self.retention.as_ref()?.rounds.last()?.date)
+        self.divided_seal.as_ref().map_or_else(|| self.retention.as_ref()?.round_ended(), |it| it.round_ended)
     }
 }
 
-impl Schema {
-    /// As `advance_seals`, in a cluster whose rows carry epochs: a round that is sealed `now` also moves the purge horizons.
-    pub fn advance_seals_at(&self, tables: &[TableId], seal: Seal, now: Timestamp) -> Schema {
-        self.changing(tables, |table| {
-            let is_retained = table.takes_timestamps() || table.retention.is_some();
-            if let Some(sealed) = seal.sealed.filter(|_| is_retained && seal.sealed > table.seal.sealed) {
-                let purged = table.purged().unwrap_or(Horizon { epoch: 0, date: Timestamp::MIN });
-                let retention =
-                    table.retention.get_or_insert_with(|| Box::new(Retention { purged, rounds: Vec::new() }));
-                retention.advance(sealed, table.options.grace(), now);
+impl SealState {
+    pub fn purged(&self) -> Option<Horizon> {
+        self.retention.as_ref().map(|retention| retention.purged).or(self.seal.sealed)
+    }
+
+    /// Joins a seal. If `sealed` rises, the purge horizon moves too, and the grace of the epochs below `remembers` begins `now`.
+    pub fn end_round(&mut self, seal: Seal, remembers: Option<u32>, rules: SealRules, now: Timestamp) {
+        let is_retained = rules.takes_timestamps || self.retention.is_some();
+        if let Some(sealed) = seal.sealed.filter(|_| is_retained && seal.sealed > self.seal.sealed) {
+            let purged = self.purged().unwrap_or(Horizon { epoch: 0, date: Timestamp::MIN });
+            let retention = self.retention.get_or_insert_with(|| Retention::new(purged));
+            retention.ripen(sealed, rules.grace);
+            if let Some(epoch) = remembers {
+                retention.remember(Horizon { epoch: epoch.min(sealed.epoch), date: now }, rules.grace);
             }
-            table.seal.join(seal);
-        })
+        }
+        self.seal.join(seal);
     }
 }
 
@@ -98,7 +125,8 @@ mod tests {
             for (epoch, pause) in (1..).zip(pauses) {
                 let (before, horizon) = (retention.clone(), ends[ends.len() - 1] + pause);
                 ends.push(horizon + 11);
-                retention.advance(Horizon { epoch, date: at(horizon) }, Duration::from_secs(grace.into()), at(horizon + 11));
+                retention.ripen(Horizon { epoch, date: at(horizon) }, Duration::from_secs(grace.into()));
+                retention.remember(Horizon { epoch, date: at(horizon + 11) }, Duration::from_secs(grace.into()));
                 let purged = retention.purged.epoch;
                 prop_assert!(retention >= before && purged < epoch && retention.rounds.len() <= 6);
                 prop_assert!(purged == 0 || ends[purged as usize] + grace <= horizon);

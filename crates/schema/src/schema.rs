@@ -8,6 +8,7 @@ use crate::{
     canonical::Canonical,
     derived::Derived,
     facts::Facts,
+    seal_state::SealPool,
     table::Table,
     truncation::{Truncation, entry_of, in_generation},
     type_changes::with_types,
@@ -102,14 +103,14 @@ impl TableFact {
         }
     }
 
-    pub(crate) fn join(&mut self, other: TableFact) {
+    pub(crate) fn join(&mut self, other: TableFact, seals: &mut SealPool) {
         let truncation = Truncation::joined(self.truncation(), other.truncation());
         match (&mut *self, other) {
             (TableFact::Dropped(mine), _) => mine.truncation = truncation,
             (_, TableFact::Dropped(theirs)) => *self = TableFact::Dropped(DroppedTable { truncation, ..theirs }),
             (TableFact::Alive(mine), TableFact::Alive(theirs)) => {
                 if *mine != theirs {
-                    Arc::make_mut(mine).join(Arc::unwrap_or_clone(theirs));
+                    Arc::make_mut(mine).join(Arc::unwrap_or_clone(theirs), seals);
                 }
             }
         }

@@ -12,12 +12,13 @@ use crate::{
     restores::Restores,
     retention::Retention,
     schema::KeyspaceId,
+    seal_state::{DividedSeal, SealPool},
     truncation::Truncation,
 };
 use kula_types::{ColumnId, Key, Name, Seal, TableId, TableSettings, Timestamp};
 use kula_values::{Identifier, Native, Order, Type};
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, fmt, str::FromStr};
+use std::{collections::BTreeMap, fmt, str::FromStr, sync::Arc};
 
 /// Reserved column id, under which the existence of a row itself is stored. No real column has this id.
 pub const ROW_MARKER: ColumnId = ColumnId(0);
@@ -148,13 +149,17 @@ pub struct Table {
     pub options: OptionRegisters,
     /// Time of the latest truncate before format 4: everything dated no later is deleted.
     pub truncated: Option<Timestamp>,
-    /// The table's seal: the horizons that decide which of its tombstones may be dropped.
+    /// The table's seal: the horizons that decide which of its tombstones may be dropped. If they differ by token, this is the
+    /// lowest of each phase.
     pub seal: Seal,
     /// The epoch that was sealed when the latest round was opened. Only tables with entries record it.
     #[doc(hidden)]
     pub prior_seal: Option<u32>,
     pub(crate) truncation: Option<Box<Truncation>>,
     pub(crate) retention: Option<Box<Retention>>,
+    /// The seal by token; None if all tokens have one. Invariant: `seal`, `prior_seal` and `retention` are its lowest.
+    pub(crate) divided_seal: Option<Arc<DividedSeal>>,
+    pub(crate) guest_epochs: crate::GuestEpochs,
     pub(crate) indexes: BTreeMap<Identifier, IndexRegister>,
     pub(crate) views: crate::views::Views,
     pub(crate) masks: crate::masks::Masks,
@@ -296,6 +301,8 @@ impl Table {
             truncation: None,
             retention: None,
             prior_seal: None,
+            divided_seal: None,
+            guest_epochs: Default::default(),
             indexes: BTreeMap::new(),
             views: BTreeMap::new(),
             masks: BTreeMap::new(),
@@ -344,6 +351,8 @@ impl Table {
         let hash = self.truncation.iter().fold(hash, |hash, truncation| truncation.hashed(hash));
         let hash = self.retention.iter().fold(hash, |hash, retention| retention.hashed(hash));
         let hash = self.prior_seal.into_iter().fold(hash, |hash, epoch| hash.text("prior seal").number(epoch.into()));
+        let hash = self.divided_seal.iter().fold(hash, |hash, it| hash.text("divided").bytes(&it.digest.to_le_bytes()));
+        let hash = self.guest_epochs.hashed(hash);
         let hash = self.indexes.iter().fold(hash, |hash, (name, it)| it.hashed(hash.text("index").text(name.as_str())));
         let hash = self.hashed_restores(self.hashed_masks(self.hashed_views(hash)));
         let hash = match self.forgotten.era {
@@ -363,7 +372,7 @@ impl Table {
 
     /// Joins another definition of the same table. The two can differ only in fields that the id does not cover: time
     /// of creation, names of key columns, other columns, options, indexes, the latest truncate and the seal.
-    pub(crate) fn join(&mut self, mut theirs: Table) {
+    pub(crate) fn join(&mut self, mut theirs: Table, seals: &mut SealPool) {
         theirs.remove_forgotten_by(self);
         self.remove_forgotten_by(&theirs);
         self.forgotten = self.forgotten.max(theirs.forgotten);
@@ -380,11 +389,8 @@ impl Table {
         self.join_restores(&theirs.restores);
         self.join_views(&theirs.views);
         self.join_masks(&theirs.masks);
-        self.seal.join(theirs.seal);
-        self.prior_seal = self.prior_seal.max(theirs.prior_seal);
-        if theirs.retention > self.retention {
-            self.retention.clone_from(&theirs.retention);
-        }
+        self.join_seal_states(theirs.seal_states(), seals);
+        self.guest_epochs.join(theirs.guest_epochs);
         for (name, register) in &theirs.indexes {
             if self.indexes.get(name) < Some(register) {
                 self.indexes.insert(name.clone(), register.clone());

@@ -139,7 +139,7 @@ impl From<Change> for Command {
             Change::CreateType { keyspace, name, fields } => Command::CreateType { keyspace, name, fields },
             Change::AlterType { keyspace, name, change } => Command::AlterType { keyspace, name, change },
             Change::DropType { keyspace, name } => Command::DropType { keyspace, name },
-            Change::AdvanceSeals { tables, seal } => Command::AdvanceSeals { tables, seal },
+            Change::AdvanceSeals { tables, seal } => Command::advance_seals(tables, seal),
             Change::Restore { schema } => Command::Join { schema },
         }
     }

@@ -374,10 +374,10 @@ impl Cluster {
             Effect::FindOwed { reply } => reply.send(self.members[member].owed),
             Effect::CleanUp => self.members[member].is_cleaning_up = true,
             Effect::AdvanceSeals(advance) => {
-                let kula_catalog::Command::AdvanceSeals { tables, seal } = &advance.command else {
+                let kula_catalog::Command::AdvanceSeals { scope, seal, .. } = &advance.command else {
                     panic!("{advance:?}")
                 };
-                self.advance_seals(tables, *seal);
+                self.advance_seals(&scope[0].tables, *seal);
                 advance.reply.send(Ok(kula_catalog::Changed::Seals));
             }
             Effect::Note(note) => self.members[member].notes.push(note),

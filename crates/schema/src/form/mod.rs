@@ -7,10 +7,11 @@
 
 mod alterations;
 mod patch;
+mod seals;
 mod types;
 
 use crate::{
-    Eras,
+    Eras, GuestEpochs,
     fact_map::FactId,
     facts::{Fact, Facts},
     ids::{Shape, TypeId},
@@ -20,6 +21,7 @@ use crate::{
     restores::{RestoreRecord, RestoreSource},
     retention::Retention,
     schema::{DroppedTable, Keyspace, KeyspaceFact, KeyspaceId, Schema, TableFact},
+    seal_state::SealStates,
     table::{Column, ColumnKind, DroppedColumn, KeyColumn, Table, TableKind, built_in},
     table_eras::Forgotten,
     truncation::Truncation,
@@ -28,6 +30,7 @@ use crate::{
 use alterations::AlterationsForm;
 use kula_types::{ColumnId, Name, Seal, TableId, Timestamp};
 use kula_values::{Identifier, Order, Type, TypeError, UserType};
+use seals::{DividedForm, SealWriter};
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, sync::Arc};
 use types::TypeForm;
@@ -66,25 +69,39 @@ struct SchemaForm<T> {
     eras: Option<Eras>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     retired: Vec<Hex>,
+    #[serde(default, skip_serializing_if = "DividedForm::is_empty")]
+    divided_seals: DividedForm,
 }
 
 /// A table that is converted as it is written, for the reason of `ReadTable`.
-struct WriteTable<'a>(&'a Table);
+struct WriteTable<'a> {
+    table: &'a Table,
+    divided_seal: Option<usize>,
+}
 
 impl Serialize for WriteTable<'_> {
     fn serialize<S: serde::Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        table_form(self.0).serialize(to)
+        let WriteTable { table, divided_seal } = *self;
+        let mut form = TableForm { divided_seal, guest_epochs: table.guest_epochs, ..table_form(table) };
+        if divided_seal.is_none() {
+            form.seal = (table.seal != Seal::default()).then(|| Box::new(table.seal));
+            (form.retention, form.prior_seal) = (table.retention.clone(), table.prior_seal);
+        }
+        form.serialize(to)
     }
 }
 
 /// A table that is converted as it is parsed, so that the large forms of all tables are never in memory together.
 #[derive(Deserialize)]
 #[serde(from = "TableForm")]
-struct ReadTable(Result<Arc<Table>, SchemaFormError>);
+struct ReadTable {
+    table: Result<Arc<Table>, SchemaFormError>,
+    divided_seal: Option<usize>,
+}
 
 impl From<TableForm> for ReadTable {
     fn from(form: TableForm) -> ReadTable {
-        ReadTable(table_of(form).map(Arc::new))
+        ReadTable { divided_seal: form.divided_seal, table: table_of(form).map(Arc::new) }
     }
 }
 
@@ -132,6 +149,10 @@ struct TableForm {
     retention: Option<Box<Retention>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     prior_seal: Option<u32>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    divided_seal: Option<usize>,
+    #[serde(default, skip_serializing_if = "GuestEpochs::is_unset")]
+    guest_epochs: GuestEpochs,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     indexes: BTreeMap<Identifier, IndexRegister>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -225,27 +246,26 @@ struct ShortHex(u64);
 
 /// The bytes to store.
 pub fn encode(schema: &Schema) -> Result<Vec<u8>, SchemaFormError> {
-    to_bytes(&form_of(&schema.facts))
+    to_bytes(&form_of(&schema.facts, SealWriter::default()))
 }
 
 /// The stored size of a fact. Seals are left out, because no round may be refused for its size.
 pub(crate) fn bytes_of(id: FactId, fact: Fact) -> usize {
     let bytes = match fact {
-        Fact::Table(TableFact::Alive(table)) => {
-            serde_json::to_vec(&TableForm { seal: None, retention: None, prior_seal: None, ..table_form(table) })
-        }
+        Fact::Table(TableFact::Alive(table)) => serde_json::to_vec(&table_form(table)),
         Fact::Retired => serde_json::to_vec(&Hex(id)),
         Fact::Table(TableFact::Dropped(_)) | Fact::Keyspace(_) | Fact::Type(_) => {
             let mut alone = Facts::default();
             alone.add(id, fact);
-            let SchemaForm { keyspaces, dropped_tables, types, dropped_types, .. } = form_of(&alone);
+            let SchemaForm { keyspaces, dropped_tables, types, dropped_types, .. } =
+                form_of(&alone, SealWriter::default());
             serde_json::to_vec(&(keyspaces, dropped_tables, types, dropped_types))
         }
     };
     bytes.map_or(0, |bytes| bytes.len())
 }
 
-fn form_of(schema: &Facts) -> SchemaForm<WriteTable<'_>> {
+fn form_of(schema: &Facts, mut seals: SealWriter) -> SchemaForm<WriteTable<'_>> {
     let mut form = SchemaForm {
         eras: schema.eras,
         retired: schema.retired.keys().copied().map(Hex).collect(),
@@ -255,6 +275,7 @@ fn form_of(schema: &Facts) -> SchemaForm<WriteTable<'_>> {
         types: Vec::new(),
         dropped_types: Vec::new(),
         archive: schema.archive.clone(),
+        divided_seals: DividedForm::default(),
     };
     for KeyspaceFact { keyspace, dropped } in schema.keyspaces.values() {
         let Keyspace { id, name, generation, created } = keyspace.clone();
@@ -268,7 +289,10 @@ fn form_of(schema: &Facts) -> SchemaForm<WriteTable<'_>> {
     }
     for (id, fact) in schema.tables.iter() {
         match fact {
-            TableFact::Alive(table) => form.tables.push(WriteTable(table)),
+            TableFact::Alive(table) => {
+                let divided_seal = table.divided_seal.as_ref().map(|it| seals.position_of(it));
+                form.tables.push(WriteTable { table, divided_seal });
+            }
             TableFact::Dropped(DroppedTable { keyspace, name, generation, truncation }) => {
                 form.dropped_tables.push(DroppedForm {
                     truncation: truncation.clone(),
@@ -299,7 +323,7 @@ fn form_of(schema: &Facts) -> SchemaForm<WriteTable<'_>> {
             }),
         }
     }
-    form
+    SchemaForm { divided_seals: seals.finish(), ..form }
 }
 
 fn to_bytes(form: &impl Serialize) -> Result<Vec<u8>, SchemaFormError> {
@@ -312,7 +336,9 @@ fn to_bytes(form: &impl Serialize) -> Result<Vec<u8>, SchemaFormError> {
 
 /// The schema in stored bytes.
 pub fn decode(bytes: &[u8]) -> Result<Schema, SchemaFormError> {
-    facts_of(parse(bytes)?).map(Schema::of)
+    let form: SchemaForm<ReadTable> = parse(bytes)?;
+    let divided = form.divided_seals.read()?;
+    facts_of(form, &divided).map(Schema::of)
 }
 
 fn parse<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Result<T, SchemaFormError> {
@@ -322,7 +348,7 @@ fn parse<T: serde::de::DeserializeOwned>(bytes: &[u8]) -> Result<T, SchemaFormEr
     Ok(serde_json::from_slice(bytes)?)
 }
 
-fn facts_of(form: SchemaForm<ReadTable>) -> Result<Facts, SchemaFormError> {
+fn facts_of(form: SchemaForm<ReadTable>, divided: &[SealStates]) -> Result<Facts, SchemaFormError> {
     let (mut keyspaces, mut tables) = (BTreeMap::new(), BTreeMap::new());
     for keyspace in form.keyspaces {
         let dropped = keyspace.dropped;
@@ -330,8 +356,10 @@ fn facts_of(form: SchemaForm<ReadTable>) -> Result<Facts, SchemaFormError> {
         let twice = keyspaces.insert(keyspace.id, KeyspaceFact { keyspace, dropped });
         check("a keyspace is there twice", twice.is_none())?;
     }
-    for ReadTable(table) in form.tables {
-        let table = table?;
+    for ReadTable { table, divided_seal } in form.tables {
+        let mut table = table?;
+        let states = seals::states_of(table.seal_states(), divided_seal, divided)?;
+        Arc::make_mut(&mut table).set_seal_states(states);
         let twice = tables.insert(table.identity(), TableFact::Alive(table));
         check("a table is there twice", twice.is_none())?;
     }
@@ -387,6 +415,7 @@ fn simple_key() -> KeyColumn {
     KeyColumn::first(built_in("key"), Type::BLOB, Order::Ascending)
 }
 
+/// The form of a table without the state of its seal rounds.
 fn table_form(table: &Table) -> TableForm {
     let column = |column: &Column| ColumnForm {
         id: ShortHex(column.id.0),
@@ -425,10 +454,12 @@ fn table_form(table: &Table) -> TableForm {
         shape: table.shape.map(|shape| Hex(shape.0.to_be_bytes())),
         options: table.options.clone(),
         truncated: table.truncated.map(Timestamp::micros),
-        seal: (table.seal != Seal::default()).then(|| Box::new(table.seal)),
+        seal: None,
         truncation: table.truncation.clone(),
-        retention: table.retention.clone(),
-        prior_seal: table.prior_seal,
+        retention: None,
+        prior_seal: None,
+        divided_seal: None,
+        guest_epochs: GuestEpochs::default(),
         indexes: table.indexes.clone(),
         views: table.views.clone(),
         masks: table.masks.clone().into_iter().collect(),
@@ -485,6 +516,8 @@ fn table_of(form: TableForm) -> Result<Table, SchemaFormError> {
         truncation: None,
         retention: form.retention,
         prior_seal: form.prior_seal,
+        divided_seal: None,
+        guest_epochs: form.guest_epochs,
         indexes: form.indexes,
         views: form.views,
         masks: form.masks.into_iter().collect(),
@@ -492,9 +525,6 @@ fn table_of(form: TableForm) -> Result<Table, SchemaFormError> {
         forgotten: form.forgotten.unwrap_or_default(),
     };
     table.join_truncation(form.truncation.as_deref());
-    check("a purge horizon is not sealed", table.retention.iter().all(|it| it.is_within(table.seal)))?;
-    check("a prior seal is no earlier seal", crate::prior_seal::is_within(table.prior_seal, table.seal))?;
-    check("the phases of a seal are out of order", table.seal.is_valid())?;
     check("a table has not the id of its definition", table.expected_id() == id)?;
     Ok(table)
 }

@@ -1,7 +1,16 @@
 //! The stored form of a patch.
 
-use super::{Hex, ReadTable, SchemaForm, SchemaFormError, check, facts_of, form_of, parse, to_bytes};
-use crate::{Patch, patch::SharedSeal, retention::Retention};
+use super::{
+    Hex, ReadTable, SchemaForm, SchemaFormError, facts_of, form_of, parse,
+    seals::{SealWriter, states_of},
+    to_bytes,
+};
+use crate::{
+    GuestEpochs, Patch,
+    patch::SharedSeal,
+    retention::Retention,
+    seal_state::{SealState, SealStates},
+};
 use kula_types::Seal;
 use serde::{Deserialize, Serialize};
 
@@ -20,29 +29,36 @@ struct SealForm {
     retention: Option<Box<Retention>>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     prior_seal: Option<u32>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    divided_seal: Option<usize>,
+    #[serde(default, skip_serializing_if = "GuestEpochs::is_unset")]
+    guest_epochs: GuestEpochs,
     tables: Vec<Hex>,
 }
 
 pub fn encode_patch(patch: &Patch) -> Result<Vec<u8>, SchemaFormError> {
     let hex = |ids: &[_]| ids.iter().copied().map(Hex).collect();
-    let seal = |it: &SharedSeal| SealForm {
-        seal: Box::new(it.seal),
-        retention: it.retention.clone(),
-        prior_seal: it.prior_seal,
-        tables: hex(&it.tables),
+    let mut writer = SealWriter::default();
+    let seal = |it: &SharedSeal| {
+        let (SealState { seal, prior_seal, retention }, divided_seal) = match &it.states {
+            SealStates::Uniform(state) => (state.clone(), None),
+            SealStates::Divided(divided) => (SealState::default(), Some(writer.position_of(divided))),
+        };
+        let (guest_epochs, tables) = (it.guest_epochs, hex(&it.tables));
+        SealForm { seal: Box::new(seal), retention, prior_seal, divided_seal, guest_epochs, tables }
     };
     let seals = patch.seals.iter().map(seal).collect();
-    to_bytes(&PatchForm { changed: form_of(&patch.facts), seals, forgotten: hex(&patch.forgotten) })
+    to_bytes(&PatchForm { changed: form_of(&patch.facts, writer), seals, forgotten: hex(&patch.forgotten) })
 }
 
 pub fn decode_patch(bytes: &[u8]) -> Result<Patch, SchemaFormError> {
     let PatchForm::<ReadTable> { changed, seals, forgotten } = parse(bytes)?;
     let ids = |ids: Vec<Hex>| ids.into_iter().map(|id| id.0).collect();
-    let seal = |SealForm { seal, retention, prior_seal, tables }| {
-        check("a seal contradicts itself", seal.is_valid() && retention.iter().all(|it| it.is_within(*seal)))?;
-        check("a prior seal is no earlier seal", crate::prior_seal::is_within(prior_seal, *seal))?;
-        Ok(SharedSeal { seal: *seal, retention, prior_seal, tables: ids(tables) })
+    let divided = changed.divided_seals.read()?;
+    let seal = |SealForm { seal, retention, prior_seal, divided_seal, guest_epochs, tables }| {
+        let own = SealStates::Uniform(SealState { seal: *seal, prior_seal, retention });
+        Ok(SharedSeal { states: states_of(own, divided_seal, &divided)?, guest_epochs, tables: ids(tables) })
     };
     let seals = seals.into_iter().map(seal).collect::<Result<_, SchemaFormError>>()?;
-    Ok(Patch { facts: facts_of(changed)?, seals, forgotten: ids(forgotten) })
+    Ok(Patch { facts: facts_of(changed, &divided)?, seals, forgotten: ids(forgotten) })
 }

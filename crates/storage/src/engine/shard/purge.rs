@@ -16,6 +16,11 @@ impl Shard {
         self.settings.seals()
     }
 
+    /// The purge horizon that reads of this token obey.
+    pub fn purged_at(&self, table: TableId, _token: kula_types::Token) -> Option<kula_types::Horizon> {
+        self.settings.of(table).sealed
+    }
+
     /// Lets merges purge under these seals. Everything that the shard accepted before it learned them must be flushed.
     /// Returns the seals of before.
     pub fn purge_under(&mut self, seals: Seals) -> Seals {
