@@ -235,6 +235,10 @@ list! {
         BatchClearedEarly,
         /// Half a batch: of a record that is found in the log only the first part is carried out.
         BatchReplayedInPart,
+        /// Half a batch: a finder discards a record that a fence has passed.
+        BatchDiscarded,
+        /// Seal: a round seals the tokens of an unfinished batch, whose replay then brings a deleted row back.
+        BatchesNotListed,
         // The simulated shells
         /// P1: a write is acknowledged before the log is synced.
         AckBeforeSync,

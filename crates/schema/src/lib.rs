@@ -5,6 +5,7 @@
 
 mod alter;
 mod archive;
+mod batch_record;
 mod canonical;
 mod change;
 #[cfg(test)]
@@ -25,6 +26,7 @@ pub mod form;
 mod guest_epochs;
 mod ids;
 mod indexes;
+mod late_writes;
 #[cfg(test)]
 mod laws;
 pub mod limits;
@@ -50,6 +52,7 @@ mod views;
 
 pub use alter::TableChange;
 pub use archive::ArchiveScope;
+pub use batch_record::BatchOutline;
 pub use change::ChangeError;
 pub use cql_options::{CQL_OPTIONS, CqlOption, GRACE, TIMESTAMPS};
 pub use definition::{ColumnError, NewColumn, NewColumns, TableDefinition};

@@ -2,6 +2,7 @@
 
 pub mod access;
 pub mod backup;
+pub mod batches;
 pub mod catalog;
 pub mod client;
 pub mod gossip;
