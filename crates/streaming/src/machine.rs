@@ -392,7 +392,8 @@ impl Machine {
     }
 
     fn report(&self, view: View<'_>) -> Report {
-        Report { progress: self.progress(view), has_lost_votes: self.has_lost_votes }
+        let schema = (view.schema_state != SchemaState::Restored).then(|| view.schema.digest().0);
+        Report { progress: self.progress(view), has_lost_votes: self.has_lost_votes, schema }
     }
 
     fn progress(&self, view: View<'_>) -> Progress {

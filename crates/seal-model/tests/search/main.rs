@@ -1,4 +1,4 @@
-//! The searches behind "What the model has checked" in `docs/mechanism/seal.md`. `--nocapture` shows counts and traces.
+//! The searches behind `docs/mechanism/seal-model.md`. `--nocapture` shows counts and traces.
 
 mod epochs;
 mod restore;

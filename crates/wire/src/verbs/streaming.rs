@@ -139,12 +139,14 @@ pub struct Report {
     pub progress: Progress,
     /// Whether the receiver's sweep may have missed Paxos votes that it once gave.
     pub has_lost_votes: bool,
+    /// Digest of the schema that the receiver has under the reported ring; None if that schema may have gone back.
+    pub schema: Option<u128>,
 }
 
 impl From<Progress> for Report {
     /// The answer to `AskProgress` does not rule out lost votes.
     fn from(progress: Progress) -> Report {
-        Report { progress, has_lost_votes: true }
+        Report { progress, has_lost_votes: true, schema: None }
     }
 }
 
