@@ -24,7 +24,7 @@ use kula_actor::{
     ActorRef, ActorThread, ChildSpec, FanIn, KulaContext, Latencies, Lost, MailboxConfig, MailboxError, OnPanic,
     Registry, Reply, Subscriber, child, supervised,
 };
-use kula_catalog::SchemaHandle;
+use kula_catalog::{CatalogActor, SchemaHandle};
 use kula_clock::{Clock, Entropy, Hlc};
 use kula_fault::{Site, buggify};
 use kula_gossip::{Gossip, GossipEvent};
@@ -67,6 +67,7 @@ struct Parts {
     peers: Arc<dyn PeerSender>,
     handoff: Handoff,
     ring_actor: ActorRef<RingActor>,
+    catalog: ActorRef<CatalogActor>,
     siblings: Siblings,
     retry_budget: RetryBudget,
     metrics: Metrics,
@@ -93,6 +94,8 @@ pub struct Spawn {
     pub gossip: Gossip,
     /// Fetches a newer ring from a node that has it.
     pub ring_actor: ActorRef<RingActor>,
+    /// Fetches a newer seal, which is part of the schema.
+    pub catalog: ActorRef<CatalogActor>,
     /// The thread of each coordinator.
     pub threads: Vec<ActorThread>,
     pub mailbox: MailboxConfig,
@@ -139,7 +142,7 @@ struct Drain;
 /// Creates the actors at paths `coordinator/i`.
 pub fn spawn(spawn: Spawn, registry: &Registry) -> (Coordinators, Vec<ChildSpec>) {
     let Spawn { me, ring, schema, hlc, clock, entropy, replicas, peers, handoff, gossip, ring_actor, .. } = spawn;
-    let Spawn { threads, mailbox, config, latencies, log, .. } = spawn;
+    let Spawn { catalog, threads, mailbox, config, latencies, log, .. } = spawn;
     assert!(!threads.is_empty(), "a node has a coordinator");
     let bounds = crate::machine::Bounds::within(&registry.memory().coordinator, threads.len());
     let siblings = Siblings::default();
@@ -156,6 +159,7 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> (Coordinators, Vec<ChildSpec>
             peers: Arc::clone(&peers),
             handoff: handoff.clone(),
             ring_actor: ring_actor.clone(),
+            catalog: catalog.clone(),
             siblings: Arc::clone(&siblings),
             retry_budget: config.retry_budget,
             metrics: Metrics::new(registry, latencies.clone(), &path),
@@ -271,7 +275,7 @@ impl Coordinators {
     }
 
     /// Answers `true` once all requests that were submitted before have ended, with their hints and repairs; `false` if a
-    /// coordinator has restarted, or if this is called again meanwhile.
+    /// coordinator has restarted.
     pub fn drain(&self, reply: Reply<bool>) {
         let all = FanIn::new(reply);
         for handle in &*self.handles {
@@ -397,6 +401,7 @@ impl CoordinatorActor {
             }
             // If the ring actor is busy, the next request that meets the newer ring asks again.
             Effect::PullRing { from } => drop(self.parts.ring_actor.tell(kula_ring::Pull { from })),
+            Effect::PullSchema { from } => drop(self.parts.catalog.tell(kula_catalog::Pull { from })),
             Effect::BarrierPassed { reply } => reply.send(()),
             Effect::AnswerWrite { reply, answer, .. } => reply.send(answer),
             Effect::AnswerRead { reply, answer, .. } => reply.send(answer),

@@ -220,6 +220,10 @@ pub enum Effect {
     PullRing {
         from: NodeId,
     },
+    /// An owner knows a newer seal, so its schema must be fetched.
+    PullSchema {
+        from: NodeId,
+    },
     /// An owner refused because its ring differs from this node's.
     OtherRing,
     /// A write got a later date, because an owner held something later that was there before the write began.

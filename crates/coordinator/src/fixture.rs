@@ -166,6 +166,8 @@ pub(crate) fn put(table: &str, key: &str, value: &str) -> KeyWrite {
         timestamp: None,
         ttl: None,
         op_id: None,
+        epoch: None,
+        read_under: None,
         consistency: Consistency::Quorum,
         deadline: Mono::default(),
         reply: Reply::ignored(),

@@ -5,6 +5,8 @@
 //! disk (`replica`, `storage`), owners (`placement`), the merge of two versions (`lattice`), and the meaning of a
 //! partition for a client (`kv`).
 
+#[cfg(test)]
+mod absent;
 mod actor;
 mod config;
 mod error;
@@ -36,6 +38,7 @@ mod rows;
 mod scan;
 #[cfg(test)]
 mod scripts;
+mod seal_mutant;
 mod shortfall;
 mod siblings;
 mod speed;
@@ -68,4 +71,4 @@ pub use report::{ReplicaOutcome, ReplicaReport};
 pub use row_change::{CellChange, RowAction, RowChange};
 pub use rows::Gathered;
 pub use siblings::{ForeignKey, ShownSibling, ShownSiblings, context_of_register, shown_siblings};
-pub use write::{Stamper, Stamping, above_truncates, check_rows, check_sizes, check_truncate};
+pub use write::{Stamper, Stamping, above_seal, above_truncates, check_rows, check_sizes, check_truncate};

@@ -114,6 +114,9 @@ pub const SEARCH_SLOW: Duration = Duration::from_millis(20);
 pub const SEARCH_ALL_MAX: Duration = Duration::from_millis(200);
 /// Time after which a write that is sent again is searched for first, for the same reason.
 pub const SEARCH_VALID: Duration = Duration::from_millis(500);
+/// Different seals of a table that one page of a scan accepts. Nodes differ only until they have fetched each other's schema.
+/// A seal that was forgotten is told again.
+pub const SCAN_SEALS_MAX: usize = 32;
 /// Longest deadline of any request.
 pub const DEADLINE_MAX: Duration = Duration::from_millis(kula_types::limits::DEADLINE_MS_MAX);
 /// Shortest interval between log lines about keys with many siblings. A counter has all of them.

@@ -16,7 +16,7 @@ use crate::{
     read::Line,
     scan::{AnyScan, Layouts, Queued, Scanning},
     speed::Speeds,
-    turn::{Pending, Turn},
+    turn::{Pending, Pulls, Turn},
 };
 use kula_actor::Reply;
 use kula_clock::Hlc;
@@ -50,16 +50,16 @@ pub struct Machine {
     scans: usize,
     /// Scans that wait for an open one to end, oldest first.
     queued_scans: VecDeque<u64>,
-    barrier: Option<Barrier>,
+    barriers: Vec<Barrier>,
     bounds: Bounds,
     speeds: Speeds,
     line: Line,
     layouts: Layouts,
     sibling_log_at: Mono,
-    pull_ring_at: Mono,
+    pulls: Pulls,
 }
 
-/// A wait for the requests that were open at some moment. A new one replaces it, and its reply is lost.
+/// A wait for the requests that were open at some moment. It ends by their deadlines, which bounds the waits.
 struct Barrier {
     requests: Vec<u64>,
     reply: Reply<()>,
@@ -131,11 +131,11 @@ impl Machine {
             queued_scans: VecDeque::new(),
             line: Line::default(),
             layouts: Layouts::default(),
-            barrier: None,
+            barriers: Vec::new(),
             bounds: Bounds::default(),
             speeds: Speeds::new(RetryBudget::default()),
             sibling_log_at: Mono::default(),
-            pull_ring_at: Mono::default(),
+            pulls: Pulls::default(),
         }
     }
 
@@ -209,7 +209,7 @@ impl Machine {
             }
             Event::Suspected { node } => self.suspected(view, node, effects),
             Event::Barrier { reply } => {
-                self.barrier = Some(Barrier { requests: self.requests.keys().copied().collect(), reply });
+                self.barriers.push(Barrier { requests: self.requests.keys().copied().collect(), reply });
             }
             Event::Draining => {
                 while let Some(oldest) = self.stragglers.first().copied() {
@@ -228,13 +228,16 @@ impl Machine {
             self.crowd_out(view, oldest, effects);
         }
         self.memory.publish();
-        self.look_at_barrier(effects);
+        if !self.barriers.is_empty() {
+            self.look_at_barriers(effects);
+        }
     }
 
-    fn look_at_barrier(&mut self, effects: &mut Vec<Effect>) {
-        let Some(barrier) = &mut self.barrier else { return };
-        while barrier.requests.pop_if(|request| !self.requests.contains_key(request)).is_some() {}
-        let passed = self.barrier.take_if(|barrier| barrier.requests.is_empty());
+    fn look_at_barriers(&mut self, effects: &mut Vec<Effect>) {
+        for barrier in &mut self.barriers {
+            while barrier.requests.pop_if(|request| !self.requests.contains_key(request)).is_some() {}
+        }
+        let passed = self.barriers.extract_if(.., |barrier| barrier.requests.is_empty());
         effects.extend(passed.map(|Barrier { reply, .. }| Effect::BarrierPassed { reply }));
     }
 
@@ -337,7 +340,7 @@ impl Machine {
     ) {
         let has_room_to_wait = self.in_flight() < self.bounds.in_flight / 2;
         let (hlc, minter, speeds) = (&*self.hlc, &mut self.minter, &mut self.speeds);
-        let (sibling_log_at, pull_ring_at) = (&mut self.sibling_log_at, &mut self.pull_ring_at);
+        let (sibling_log_at, pulls) = (&mut self.sibling_log_at, &mut self.pulls);
         let pending = act(&mut Turn {
             view,
             hlc,
@@ -349,7 +352,7 @@ impl Machine {
             has_room_to_wait,
             effects,
             sibling_log_at,
-            pull_ring_at,
+            pulls,
         });
         if !self.line.is_empty() && pending.as_ref().is_none_or(|pending| pending.is_answered()) {
             self.line.leave(request);

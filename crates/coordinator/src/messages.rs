@@ -26,6 +26,11 @@ pub struct KeyWrite {
     pub ttl: Option<Duration>,
     /// Identifies the write, so that a retry through any node makes the same sibling.
     pub op_id: Option<OpId>,
+    /// The epoch of the mutation, if the caller has fixed it; None for the key's. Such a write never gets a later one.
+    /// Below the fence it fails, once this node knows that fence.
+    pub epoch: Option<u32>,
+    /// For a delta with state: the ring's version from before that state was read.
+    pub read_under: Option<u64>,
     pub consistency: Consistency,
     /// At most `kula_types::limits::DEADLINE_MS_MAX` from now; a later deadline is shortened to that.
     pub deadline: Mono,
@@ -51,6 +56,8 @@ impl KeyWrite {
             timestamp: None,
             ttl: None,
             op_id: None,
+            epoch: None,
+            read_under: None,
             consistency,
             deadline,
             reply,
@@ -100,9 +107,9 @@ pub struct Delta {
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum DeltaKind {
-    /// All of the delta is new, so it is refused below the table's fence, and past the bounds of a cell.
+    /// All of the delta is new, so it is refused below the key's fence, and past the bounds of a cell.
     New,
-    /// The delta also has state that was read under this version of the table's seal. Owners take it as they take a repair.
+    /// The delta also has state that was read under this version of the key's seal. Owners take it as they take a repair.
     WithState(SealVersion),
     /// As `WithState`, and fallbacks do not count, whatever the keyspace allows.
     Strict(SealVersion),

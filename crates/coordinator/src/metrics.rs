@@ -175,7 +175,10 @@ impl Metrics {
             Effect::Repaired => drop(self.repaired.inc()),
             Effect::Late => drop(self.late.inc()),
             Effect::Send { to, .. } if *to != me => drop(self.remote_sends.inc()),
-            Effect::Send { .. } | Effect::PullRing { .. } | Effect::BarrierPassed { .. } => {}
+            Effect::Send { .. }
+            | Effect::PullRing { .. }
+            | Effect::PullSchema { .. }
+            | Effect::BarrierPassed { .. } => {}
             Effect::StoreHint { .. } => drop(self.hints_asked.inc()),
             Effect::Hinted(HintAnswer::Kept) => drop(self.hints_kept.inc()),
             Effect::Hinted(HintAnswer::Busy) => drop(self.hints_busy.inc()),

@@ -94,13 +94,14 @@ mod tests {
     }
 
     proptest! {
-        /// The interval of a dot holds no other dot of its key or of its partition, in any order of minting.
+        /// The interval of a dot holds no other dot of its key or of its partition, in any order of minting. Some keys
+        /// lie in held ranges, and keep their epoch.
         #[test]
         fn intervals_hold_no_other_dot(steps in prop::collection::vec((0i64..8, 0u8..8), 1..100)) {
             let mut minter = Minter::new(Actor(1));
             let (mut of_key, mut of_partition) = (BTreeMap::<i64, u64>::new(), BTreeMap::<u32, u64>::new());
             let mut partitions = 4u32;
-            for (key, action) in steps {
+            for (step, (key, action)) in (0..).zip(steps) {
                 match action {
                     0 => drop(minter.mint_repair()),
                     1 => {
@@ -111,7 +112,7 @@ mod tests {
                     _ => {
                         let token = Token(key);
                         let partition = u32::try_from(key.unsigned_abs()).unwrap() % partitions;
-                        let minted = minter.mint(&bucket(), 0, token, partition, partitions);
+                        let minted = minter.mint(&bucket(), if key < 3 { step / 40 * 8 } else { step / 5 }, token, partition, partitions);
                         let seq = minted.mid.seq();
                         prop_assert!(of_key.insert(key, seq).unwrap_or(0) <= minted.key_previous);
                         prop_assert!(of_partition.insert(partition, seq).unwrap_or(0) <= minted.previous);
@@ -120,6 +121,17 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[test]
+    fn a_key_of_a_held_range_keeps_one_chain_while_the_others_change_their_epoch() {
+        let (mut minter, table, mut last, mut breaks) = (Minter::new(Actor(1)), bucket(), 0, 0);
+        for epoch in 1..20 {
+            let held = minter.mint(&table, 1, Token(0), 0, 2);
+            breaks += usize::from(held.key_previous != std::mem::replace(&mut last, held.mid.seq()));
+            (1..2_000).for_each(|token| _ = minter.mint(&table, epoch, Token(token), 1, 2));
+        }
+        assert!(breaks <= 1, "{breaks}");
     }
 
     #[test]

@@ -273,6 +273,7 @@ impl World {
                 Effect::ManySiblings { .. }
                 | Effect::Hinted(_)
                 | Effect::PullRing { .. }
+                | Effect::PullSchema { .. }
                 | Effect::OtherRing
                 | Effect::Redated
                 | Effect::Repeated

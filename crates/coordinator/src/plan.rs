@@ -12,7 +12,7 @@ use kula_lattice::Digest;
 use kula_placement::{Mode, PreferenceList, ReadRepair};
 use kula_replica::{Fence, ReplicaError};
 use kula_schema::Table;
-use kula_types::{Consistency, Mono, NodeId, PartitionKey, Token, limits::KEY_BYTES_MAX};
+use kula_types::{Consistency, Horizon, Mono, NodeId, PartitionKey, Token, limits::KEY_BYTES_MAX};
 use std::{sync::Arc, time::Duration};
 
 /// The owners of a request's key, and their answers so far.
@@ -45,6 +45,8 @@ pub(crate) struct Plan {
     /// An earlier send of this write, under an older ring or another date, may have been stored, and its answer will
     /// not be known.
     pub doubtful: bool,
+    /// The latest seal of the key that a replica has told this request. This node's schema may lack it.
+    pub told_seal: Option<Horizon>,
     /// Whether the request takes no fallbacks under any ring.
     is_strict: bool,
     /// Set for a read that must be monotonic, whatever the keyspace allows.
@@ -166,6 +168,7 @@ impl Plan {
     /// may have served the request already. The owners' answers to earlier sends become late.
     pub fn under_new_ring(&self, view: &View<'_>) -> Result<Plan, CoordinatorError> {
         let plan = Plan::of_table(view, Arc::clone(&self.table), self.key.clone(), self.consistency)?;
+        let plan = Plan { told_seal: self.told_seal, ..plan };
         let plan = if self.is_strict { plan.strictly() } else { plan };
         Ok(plan.on_terms(self.monotonic).after_attempt(self.last_attempt()))
     }
@@ -245,6 +248,7 @@ impl Plan {
             fallbacks,
             first_attempt: 0,
             doubtful: false,
+            told_seal: None,
             is_strict: false,
             monotonic: None,
         })

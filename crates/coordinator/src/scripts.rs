@@ -272,6 +272,7 @@ impl Script {
                 // The effect only echoes the script's own `keep` line.
                 Effect::Hinted(_) => continue,
                 Effect::PullRing { from } => format!("pull the ring from {}", self.name_of(from)),
+                Effect::PullSchema { from } => format!("pull the schema from {}", self.name_of(from)),
                 Effect::OtherRing => continue,
                 Effect::Hedged => "hedge".into(),
                 Effect::CrowdedOut => "crowded out".into(),

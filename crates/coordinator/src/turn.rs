@@ -5,6 +5,7 @@ use crate::{
     limits,
     mint::Minter,
     plan::Plan,
+    seal_mutant::SealMutant,
     speed::Speeds,
 };
 use bytes::Bytes;
@@ -64,8 +65,14 @@ pub(crate) struct Turn<'a, 'v> {
     pub effects: &'a mut Vec<Effect>,
     /// Time from which a key with many siblings may be logged again. Shared by all requests.
     pub sibling_log_at: &'a mut Mono,
-    /// Time from which a newer ring may be requested again. Shared by all requests.
-    pub pull_ring_at: &'a mut Mono,
+    pub pulls: &'a mut Pulls,
+}
+
+/// The times from which a newer ring and a newer schema may be requested again. Shared by all requests.
+#[derive(Default)]
+pub(crate) struct Pulls {
+    ring_at: Mono,
+    schema_at: Mono,
 }
 
 impl Turn<'_, '_> {
@@ -78,20 +85,28 @@ impl Turn<'_, '_> {
         self.effects.push(Effect::Send { to: asked.node, token, tag, fence, deadline, op });
     }
 
-    /// Handles a refusal because of another ring. If the owner's ring is newer, it is requested from that owner, once
+    /// Handles a refusal because of another ring or seal. If the owner's is newer, it is requested from that owner, once
     /// for all requests that meet the same change.
-    pub fn other_ring(&mut self, from: NodeId, error: &ReplicaError) {
+    pub fn learn_from(&mut self, from: NodeId, error: &ReplicaError) {
         match error {
             ReplicaError::StaleRing { have } => {
                 self.effects.push(Effect::OtherRing);
                 // This node's own replica reads the same ring as this coordinator, so there is nothing to fetch.
-                if from != self.view.me && *have > self.view.ring.version && *self.pull_ring_at <= self.view.now {
-                    *self.pull_ring_at = self.view.now.after(limits::RING_RETRY);
+                if from != self.view.me && *have > self.view.ring.version && self.pulls.ring_at <= self.view.now {
+                    self.pulls.ring_at = self.view.now.after(limits::RING_RETRY);
                     self.effects.push(Effect::PullRing { from });
                 }
             }
             ReplicaError::Behind => self.effects.push(Effect::OtherRing),
+            ReplicaError::StaleSeal => self.pull_schema(from),
             _ => {}
+        }
+    }
+
+    pub fn pull_schema(&mut self, from: NodeId) {
+        if from != self.view.me && self.pulls.schema_at <= self.view.now {
+            self.pulls.schema_at = self.view.now.after(limits::RING_RETRY);
+            self.effects.push(Effect::PullSchema { from });
         }
     }
 
@@ -103,9 +118,13 @@ impl Turn<'_, '_> {
         self.view.now.after(wait + spread).min(deadline)
     }
 
-    /// The table's seal as this node knows it now. A request's own copy of the table may be older.
+    /// The key's seal as this node knows it now. A request's own copy of the table may be older.
     pub fn seal(&self, plan: &Plan) -> Seal {
-        self.view.schema.table(plan.table.id).map_or(plan.table.seal, |table| table.seal)
+        let table = self.view.schema.table(plan.table.id).unwrap_or(&plan.table);
+        if SealMutant::HighestSealUsed.is_planted() {
+            return table.highest_seal();
+        }
+        table.seal_at(plan.token)
     }
 
     /// Hands a hint over.

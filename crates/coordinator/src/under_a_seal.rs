@@ -270,6 +270,49 @@ fn a_barrier_waits_for_the_requests_from_before_it_and_for_no_later_one() {
     let has_passed = |effects: &[Effect]| effects.iter().any(|effect| matches!(effect, Effect::BarrierPassed { .. }));
     let (_, before) = cluster.coordinator.write(put("lww", "a", "v"));
     assert!(!has_passed(&cluster.coordinator.step(Event::Barrier { reply: Reply::ignored() })));
-    cluster.coordinator.write(put("lww", "b", "v"));
+    let (_, between) = cluster.coordinator.write(put("lww", "b", "v"));
+    assert!(!has_passed(&cluster.coordinator.step(Event::Barrier { reply: Reply::ignored() })));
     assert!(has_passed(&cluster.serve(before)));
+    assert!(has_passed(&cluster.serve(between)), "a second barrier waits beside the first");
+}
+
+#[test]
+fn state_from_between_a_fence_and_its_seal_goes_to_no_later_owner() {
+    for (sealed, read_under, is_sent) in [(None, 1, false), (None, 2, true), (horizon(), 1, true)] {
+        let mut cluster = Cluster::new();
+        cluster.write(put("default", "k", "v")).unwrap();
+        let seal = Seal { fenced: horizon(), sealed, ..Seal::default() };
+        cluster.advance(seal);
+        cluster.coordinator.ring = ring(2, 3, 3, ReadRepair::Blocking);
+        let (partition, kind) = (cluster.applied[0].0.delta.clone(), crate::DeltaKind::WithState(seal.version()));
+        let change = crate::Change::Delta(crate::Delta { partition, kind }.into());
+        let answer = cluster.write(KeyWrite { change, read_under: Some(read_under), ..put("default", "k", "") });
+        assert_eq!((answer.is_ok(), !cluster.applied.is_empty()), (is_sent, is_sent), "{answer:?}");
+    }
+}
+
+#[test]
+fn a_seal_that_comes_during_a_read_meets_no_context_for_its_earlier_answers() {
+    let mut cluster = Cluster::new();
+    let context = cluster.write(put("default", "k", "v")).unwrap().context;
+    cluster.owners.iter_mut().for_each(|owner| owner.partitions.clear());
+    let (_, asked) = cluster.coordinator.read(KeyRead { context, ..get("default", "k") });
+    cluster.advance(Seal { sealed: horizon(), ..Seal::default() });
+    assert!(!is_answered(&cluster.serve(asked)));
+}
+
+#[test]
+fn a_write_that_an_owner_has_is_not_made_anew_after_a_round_that_may_purge_its_delete() {
+    for (date, is_renewed) in [(WALL_START - 1, true), (WALL_START + 1, false)] {
+        let mut cluster = Cluster::new();
+        cluster.owners[1..].iter_mut().for_each(|owner| owner.refuses = Some(ReplicaError::StaleSeal));
+        let (_, sends) = cluster.coordinator.write(put("lww", "k", "v"));
+        assert!(matches!(cluster.serve(sends)[..], [Effect::PullSchema { .. }]));
+        cluster.advance(Seal { sealed: Some(Horizon { epoch: 7, date: at(date) }), ..Seal::default() });
+        cluster.coordinator.advance(Duration::from_secs(1));
+        let effects = cluster.coordinator.wake();
+        let is_unknown =
+            matches!(effects[..], [Effect::AnswerWrite { answer: Err(CoordinatorError::Timeout { .. }), .. }]);
+        assert_eq!((effects.len() == 3, is_unknown), (is_renewed, !is_renewed), "{effects:?}");
+    }
 }

@@ -110,7 +110,7 @@ impl Fold {
 
     async fn run(self, shared: Shared) -> Result<FoldOutcome, CrdtError> {
         let deadline = shared.coordinators.clock().mono().after(limits::FOLD_TIMEOUT);
-        let cluster = TimedCluster { shared: &shared, deadline };
+        let cluster = TimedCluster::new(&shared, deadline);
         if self.is_second_look {
             fold_if_idle(&cluster, &self.target, &self.at).await
         } else {

@@ -3,7 +3,7 @@
 //! An addition without an Idempotency-Key takes only the last step.
 
 use crate::{
-    cluster::{CellAt, Cluster, Target, cells},
+    cluster::{CellAt, Cluster, Known, Target, cells},
     context::{Context, shown_dots},
     error::{CrdtError, check_limit},
     limits,
@@ -12,16 +12,15 @@ use crate::{
     path, watermark,
 };
 use futures::future::try_join_all;
-use kula_coordinator::{Delta, DeltaKind, RowSelection, RowsAnswer, WriteAnswer, above_truncates};
+use kula_coordinator::{CoordinatorError, Delta, DeltaKind, RowSelection, RowsAnswer, WriteAnswer};
 use kula_fault::{Mutant, planted};
 use kula_lattice::{
     Body, Dots, Join, Live, OpId, Partition, Row, Seen, Slice, Tally,
     entry::{Effect, Entry, EntryCell, Total},
     idempotency,
 };
-use kula_schema::Table;
 use kula_types::{Consistency, Dot, Key, Timestamp};
-use std::{collections::BTreeMap, sync::Arc};
+use std::collections::BTreeMap;
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 #[derive(Clone, Debug)]
@@ -77,12 +76,14 @@ struct Applying<'a, C> {
     cluster: &'a C,
     target: Target,
     level: Consistency,
-    /// The table as it was known before anything was read.
-    table: Arc<Table>,
+    /// From before anything was read.
+    known: Known,
     /// The owners of the latest read.
     read_from: Option<WriteAnswer>,
     /// Whether a part of a large removal is stored.
     has_written: bool,
+    /// The tries that this call has announced. No replica has the delta of any but the last, so they are no rivals.
+    own_tries: Vec<Dot>,
     to_fold: Vec<CellAt>,
 }
 
@@ -91,21 +92,31 @@ pub async fn apply(cluster: &impl Cluster, request: Request) -> Result<Written, 
     let Request { target, operation, context, op_id, level } = request;
     let mut applying = Applying {
         cluster,
-        table: cluster.current(&target.table),
+        known: Known::now(cluster, &target),
         target,
         level,
         read_from: None,
         has_written: false,
+        own_tries: Vec::new(),
         to_fold: Vec::new(),
     };
-    let written = applying.run(operation, context.as_ref(), op_id).await;
-    written.map_err(|error| if applying.has_written { error.after_a_write() } else { error })
+    for _ in 0..limits::EPOCHS_OF_OPERATION_MAX {
+        match applying.run(&operation, context.as_ref(), op_id).await {
+            // A round has overtaken the delta and no replica has it, so one with new dots does not count twice.
+            Err(CrdtError::Coordinator(CoordinatorError::BelowSeal { .. })) => {
+                applying.known = Known::now(cluster, &applying.target);
+            }
+            Err(error) if applying.has_written => return Err(error.after_a_write()),
+            written => return written,
+        }
+    }
+    Err(CoordinatorError::Timeout { need: 1, acked: 0, replicas: Vec::new() }.into())
 }
 
 impl<C: Cluster> Applying<'_, C> {
     async fn run(
         &mut self,
-        Operation { removals, additions, .. }: Operation,
+        Operation { removals, additions, .. }: &Operation,
         mut context: Option<&Context>,
         op_id: Option<OpId>,
     ) -> Result<Written, CrdtError> {
@@ -114,10 +125,12 @@ impl<C: Cluster> Applying<'_, C> {
         }
         let copied_runs = removals.len() * context.map_or(0, |context| context.dots.len());
         check_limit("removed elements times intervals of the context", copied_runs, limits::REMOVED_RUNS_MAX)?;
-        let added = |(at, effect)| (at, Change { effect: Some(effect), ..Change::default() });
-        let mut changes: Changes = additions.into_iter().map(added).collect();
+        let added = |(at, effect): (&CellAt, &Effect)| {
+            (at.clone(), Change { effect: Some(effect.clone()), ..Change::default() })
+        };
+        let mut changes: Changes = additions.iter().map(added).collect();
         for removal in removals {
-            match (removal, context) {
+            match (removal.clone(), context) {
                 (Removal::Cell(at), Some(context)) => {
                     if context.has_overflow() {
                         self.remove(Slice::row(at.row.clone().unwrap_or_default()), Some(context), &mut changes)
@@ -182,10 +195,10 @@ impl<C: Cluster> Applying<'_, C> {
 
     /// Gives the changes their dots, and notes the folds that they make due.
     fn mint(&mut self, changes: Changes) -> Minted {
-        let (target, epoch) = (&self.target, self.table.seal.epoch());
-        let date = above_truncates(self.cluster.now(), [&*self.table]);
+        let (target, epoch) = (&self.target, self.known.seal.epoch());
+        let date = self.known.date_from(self.cluster.now());
         let sealed =
-            self.table.seal.agreed().filter(|_| self.cluster.has_epochs()).and_then(|it| Seen::all_below(it.epoch));
+            self.known.seal.agreed().filter(|_| self.cluster.has_epochs()).and_then(|it| Seen::all_below(it.epoch));
         let is_private = changes.keys().any(|at| at.kind() == Some(EntryCell::Counter))
             && self.cluster.has_epochs()
             && !self.cluster.reaches_quorum(target);
@@ -212,14 +225,15 @@ impl<C: Cluster> Applying<'_, C> {
     }
 
     /// Announces the try, and makes its delta from what is known of other tries.
-    async fn announced_delta(&self, minted: Minted, op_id: OpId, has_context: bool) -> Result<Delta, CrdtError> {
+    async fn announced_delta(&mut self, minted: Minted, op_id: OpId, has_context: bool) -> Result<Delta, CrdtError> {
         // Owners record the try when they store the marker. The marker itself is born expired, so no reader sees it.
         let marker = idempotency::marker(Key::of(minted.date, minted.dot), Some(minted.date), Some(op_id));
         let statics = Some(Box::new(Row { marker: Some(marker), ..Row::default() }));
         let announcement =
             Delta { partition: Partition { statics, ..Partition::default() }, kind: DeltaKind::Announcement(op_id) };
+        self.own_tries.push(minted.dot);
         let mut others = self.cluster.write(&self.target, announcement, self.level).await?.tries;
-        others.retain(|other| other.dot() != Some(minted.dot));
+        others.retain(|other| other.dot().is_none_or(|dot| !self.own_tries.contains(&dot)));
         if planted(Mutant::RetryIsSole) {
             others.clear();
         }
@@ -244,15 +258,17 @@ impl<C: Cluster> Applying<'_, C> {
             };
             stored.extend(try_join_all(some.iter().map(read)).await?);
         }
-        // Owners may know that the fence is sealed before this node does.
-        let seal = self.cluster.current(&self.table).seal;
-        let is_sealed = seal.fenced.is_some_and(|fenced| first <= fenced.date);
+        // Owners may have sealed a round of which this node knows only the fence, or from cluster format 6 on only the
+        // opening. They refuse the delta if it has missed that too.
+        let seal = Known::now(self.cluster, &self.target).seal;
+        let may_be_sealed = if self.cluster.forgets_history() { seal.opened } else { seal.fenced };
+        let is_sealed = may_be_sealed.is_some_and(|horizon| first <= horizon.date);
         // A removed element is purged by its epoch alone. A counter keeps its dead dots until the horizon's date passes its total.
         let has_round_begun = rivals.iter().any(|rival| rival.epoch() < seal.epoch());
         let may_revive = |cell: &MintedCell| {
             has_round_begun && cell.change.effect.is_some() && cell.at.kind() != Some(EntryCell::Counter)
         };
-        let named = watermark::named_rivals(&rivals, &self.table, stored.iter().any(|(_, has_guests)| *has_guests));
+        let named = watermark::named_rivals(&rivals, &self.known, stored.iter().any(|(_, has_guests)| *has_guests));
         let (mut partition, mut kind) = (Partition::default(), DeltaKind::New);
         for (mut cell, (mut dots, _)) in cells.into_iter().zip(stored) {
             // The removal must not take the first try's own addition, even if only its read has seen that.
@@ -262,7 +278,7 @@ impl<C: Cluster> Applying<'_, C> {
             let is_forgotten = |rival: &Dot| is_summed && watermark::covers(&dots.seen, rival.epoch());
             let is_unknown = rivals.iter().any(is_forgotten) || (named.is_none() && cell.change.effect.is_some());
             if rivals.iter().any(|rival| dots.seen.contains(*rival) && !is_forgotten(rival)) {
-                kind = DeltaKind::WithState(self.table.seal.version());
+                kind = DeltaKind::WithState(self.known.seal.version());
                 cell.at.put(dots, &mut partition);
             } else if is_sealed || may_revive(&cell) || is_unknown {
                 return Err(CrdtError::RetryTooLate { first });

@@ -1,10 +1,10 @@
 //! The cluster as operations and folds see it: rows to read, deltas to write, and dots to mint.
 
 use crate::{limits, mint::Minter};
-use kula_coordinator::{CoordinatorError, Delta, RowSelection, RowsAnswer, WriteAnswer};
+use kula_coordinator::{CoordinatorError, Delta, RowSelection, RowsAnswer, WriteAnswer, above_seal};
 use kula_lattice::{Cell, CellId, Dots, Partition, Row, Slice, entry::EntryCell};
 use kula_schema::Table;
-use kula_types::{ClusteringKey, Consistency, PartitionKey, Timestamp};
+use kula_types::{ClusteringKey, Consistency, PartitionKey, Seal, Timestamp, Token};
 use std::sync::Arc;
 
 /// A partition of a table whose cells hold entries.
@@ -12,6 +12,26 @@ use std::sync::Arc;
 pub struct Target {
     pub table: Arc<Table>,
     pub key: PartitionKey,
+}
+
+/// A key's table and seal, as this node knew them at one moment.
+pub(crate) struct Known {
+    pub table: Arc<Table>,
+    pub seal: Seal,
+    /// As `Table::prior_seal_at`.
+    pub prior_seal: Option<u32>,
+}
+
+impl Known {
+    pub fn now(cluster: &impl Cluster, target: &Target) -> Known {
+        let (table, token) = (cluster.current(&target.table), cluster.token(&target.key));
+        Known { seal: table.seal_at(token), prior_seal: table.prior_seal_at(token), table }
+    }
+
+    /// The earliest date from `date` on that no truncate or round has passed.
+    pub fn date_from(&self, date: Timestamp) -> Timestamp {
+        above_seal(date, &self.table, self.seal)
+    }
 }
 
 /// The place of a cell in its partition.
@@ -40,6 +60,8 @@ pub trait Cluster {
 
     /// The table with the seal and the truncate that this node knows now.
     fn current(&self, table: &Arc<Table>) -> Arc<Table>;
+
+    fn token(&self, key: &PartitionKey) -> Token;
 
     /// Whether all nodes read watermarks (`Ring::has_epochs`).
     fn has_epochs(&self) -> bool {

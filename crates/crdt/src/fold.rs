@@ -8,22 +8,21 @@
 
 use crate::{
     apply::live,
-    cluster::{CellAt, Cluster, Target},
+    cluster::{CellAt, Cluster, Known, Target},
     error::CrdtError,
     limits,
     mint::is_private,
     subtotal::{self, foldable, released_epoch},
     watermark::{self, Watermark},
 };
-use kula_coordinator::{Delta, DeltaKind, above_truncates};
+use kula_coordinator::{Delta, DeltaKind};
 use kula_fault::{Mutant, planted};
 use kula_lattice::{
     Dots, Live, Partition, Seen, Tally,
     entry::{Entry, EntryCell},
 };
-use kula_schema::Table;
 use kula_types::{Consistency, Dot, Key, Timestamp};
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum FoldOutcome {
@@ -41,21 +40,21 @@ struct Folding<'a, C> {
     cluster: &'a C,
     target: &'a Target,
     at: &'a CellAt,
-    /// The table as it was known before anything was read.
-    table: Arc<Table>,
+    /// From before anything was read.
+    known: Known,
 }
 
 /// Whether the counter is large and has no recent addition. No addition will start the fold of such a counter.
-pub(crate) fn is_left_unfolded(cluster: &impl Cluster, dots: &Dots, table: &Table, now: Timestamp) -> bool {
+pub(crate) fn is_left_unfolded(cluster: &impl Cluster, dots: &Dots, target: &Target, now: Timestamp) -> bool {
     (dots.live.len() >= limits::FOLD_ENTRIES_MIN || dots.seen.len() >= limits::OLD_INTERVALS_MIN)
         && dots.live.values().all(|live| live.hlc.saturating_add(limits::FOLD_IDLE) < now)
-        && is_worth_folding(cluster, dots, table)
+        && is_worth_folding(cluster, dots, &Known::now(cluster, target))
 }
 
 /// Whether a fold would replace many entries or many dead dots. It never gives an entry to a counter that is deleted.
-fn is_worth_folding(cluster: &impl Cluster, dots: &Dots, table: &Table) -> bool {
-    let taken = foldable(dots, table).live;
-    let is_old = || Watermark::of(cluster, table, dots, |dot| !taken.contains(dot)).saves_much(&dots.seen);
+fn is_worth_folding(cluster: &impl Cluster, dots: &Dots, known: &Known) -> bool {
+    let taken = foldable(dots, known).live;
+    let is_old = || Watermark::of(cluster, known, dots, |dot| !taken.contains(dot)).saves_much(&dots.seen);
     taken.len() >= limits::FOLD_ENTRIES_MIN || (!taken.is_empty() && is_old())
 }
 
@@ -69,7 +68,7 @@ pub(crate) async fn fold_if_idle(
         return fold(cluster, target, at).await;
     }
     let read = cluster.read(target, at.selection(), Consistency::Quorum).await?;
-    if at.dots_in(&read.partition).is_some_and(|dots| is_left_unfolded(cluster, dots, &target.table, cluster.now())) {
+    if at.dots_in(&read.partition).is_some_and(|dots| is_left_unfolded(cluster, dots, target, cluster.now())) {
         return fold(cluster, target, at).await;
     }
     Ok(FoldOutcome::NotNeeded)
@@ -78,7 +77,7 @@ pub(crate) async fn fold_if_idle(
 /// Folds a counter, or without a quorum only the additions of this process. A fold that fails or is dropped at any point changes no value.
 /// The quantity of a cart's item keeps its entries, and only loses old dead dots.
 pub async fn fold(cluster: &impl Cluster, target: &Target, at: &CellAt) -> Result<FoldOutcome, CrdtError> {
-    let folding = Folding { cluster, target, at, table: cluster.current(&target.table) };
+    let folding = Folding { cluster, target, at, known: Known::now(cluster, target) };
     if at.kind() != Some(EntryCell::Counter) {
         return folding.shorten().await.map(|()| FoldOutcome::NotNeeded);
     }
@@ -86,9 +85,8 @@ pub async fn fold(cluster: &impl Cluster, target: &Target, at: &CellAt) -> Resul
         return subtotal::without_quorum(cluster, target, at).await;
     }
     let Some(mut state) = folding.read().await? else { return Ok(FoldOutcome::NoQuorum) };
-    let as_known = Target { table: Arc::clone(&folding.table), key: target.key.clone() };
-    subtotal::sum_up(cluster, &as_known, at, &state, Consistency::Quorum).await?;
-    if !is_worth_folding(cluster, &state, &folding.table) {
+    subtotal::sum_up(cluster, target, &folding.known, at, &state, Consistency::Quorum).await?;
+    if !is_worth_folding(cluster, &state, &folding.known) {
         return Ok(FoldOutcome::NotNeeded);
     }
     if state.live.values().any(|live| is_young_proposal(live, cluster.now())) {
@@ -96,11 +94,11 @@ pub async fn fold(cluster: &impl Cluster, target: &Target, at: &CellAt) -> Resul
     }
     for _ in 0..limits::FOLD_PROPOSALS_MAX {
         // Rounds have overtaken this fold, so its dots would be dead.
-        if watermark::covers(&state.seen, folding.table.seal.epoch()) {
+        if watermark::covers(&state.seen, folding.known.seal.epoch()) {
             break;
         }
         let (own, date) = folding.propose(&mut state);
-        let kind = DeltaKind::WithState(folding.table.seal.version());
+        let kind = DeltaKind::WithState(folding.known.seal.version());
         if !folding.write(state.clone(), kind).await? {
             return Ok(FoldOutcome::NoQuorum);
         }
@@ -151,16 +149,16 @@ impl<C: Cluster> Folding<'_, C> {
     /// Writes the cell back with a watermark below all its entries.
     async fn shorten(&self) -> Result<(), CrdtError> {
         if !(self.cluster.forgets_history()
-            && self.table.seal.agreed().is_some()
+            && self.known.seal.agreed().is_some()
             && self.cluster.reaches_quorum(self.target))
         {
             return Ok(());
         }
         let Some(mut state) = self.read().await? else { return Ok(()) };
-        let watermark = Watermark::of(self.cluster, &self.table, &state, |_| true);
+        let watermark = Watermark::of(self.cluster, &self.known, &state, |_| true);
         if watermark.saves_much(&state.seen) {
             watermark.put_into(&mut state.seen);
-            self.write(state, DeltaKind::WithState(self.table.seal.version())).await?;
+            self.write(state, DeltaKind::WithState(self.known.seal.version())).await?;
         }
         Ok(())
     }
@@ -168,7 +166,7 @@ impl<C: Cluster> Folding<'_, C> {
     /// Adds an entry to `dots`, under a new dot.
     fn add(&self, dots: &mut Dots, entry: &Entry, date: Timestamp) -> Dot {
         let (dot, prev) = self.cluster.with_minter(|minter| {
-            let dot = minter.next(self.table.seal.epoch());
+            let dot = minter.next(self.known.seal.epoch());
             (dot, minter.link(self.target, Some(self.at), dot))
         });
         dots.seen.insert(dot, prev);
@@ -180,8 +178,8 @@ impl<C: Cluster> Folding<'_, C> {
     /// higher, so that a `DELETE` of CQL hides the total together with the additions.
     fn propose(&self, state: &mut Dots) -> (Dot, Timestamp) {
         let newest = state.live.values().map(|live| live.hlc).max().unwrap_or(Timestamp::MIN);
-        let date = above_truncates(newest.next(), [&*self.table]);
-        let epoch = released_epoch(state, &self.table);
+        let date = self.known.date_from(newest.next());
+        let epoch = released_epoch(state, &self.known);
         state.live.retain(|_, live| !matches!(live.entry(), Ok(Entry::Proposal { .. } | Entry::Released { .. })));
         let is_released = |dot: &Dot| is_private(*dot) && dot.epoch() < epoch;
         let names_released = |live: &Live| live.entry().is_ok_and(|entry| entry.rivals().iter().any(is_released));
@@ -193,7 +191,7 @@ impl<C: Cluster> Folding<'_, C> {
 
     /// The delta that replaces all of `state` by its total and the reset that counts, except the private entries.
     fn commit(&self, whole: &Dots, date: Timestamp) -> Result<Dots, CrdtError> {
-        let state = &foldable(whole, &self.table);
+        let state = &foldable(whole, &self.known);
         let Tally { mut total, reset, .. } = Tally::of(state)?;
         let reset = reset.map(|(removed, _)| Entry::Reset(removed));
         // A reset under its old dot would hold the watermark back. Its twins die only with a new one, or folds that
@@ -206,7 +204,7 @@ impl<C: Cluster> Folding<'_, C> {
             // A rival that arrives later is the same addition, so it must be dead on arrival.
             live.entry()?.rivals().iter().for_each(|rival| seen.insert(*rival, rival.seq() - 1));
         }
-        Watermark::of(self.cluster, &self.table, whole, |dot| state.live.get(dot).is_none_or(is_kept))
+        Watermark::of(self.cluster, &self.known, whole, |dot| state.live.get(dot).is_none_or(is_kept))
             .put_into(&mut seen);
         if planted(Mutant::FoldKeepsAdditions) {
             seen = Seen::new();

@@ -83,8 +83,16 @@ pub struct Listed {
 
 /// A node's coordinators, for requests with one deadline.
 pub(crate) struct TimedCluster<'a> {
-    pub shared: &'a Shared,
-    pub deadline: Mono,
+    shared: &'a Shared,
+    deadline: Mono,
+    /// The ring's version from before the first request.
+    ring_version: u64,
+}
+
+impl<'a> TimedCluster<'a> {
+    pub fn new(shared: &'a Shared, deadline: Mono) -> Self {
+        TimedCluster { shared, deadline, ring_version: shared.coordinators.ring().peek().version }
+    }
 }
 
 impl Crdts {
@@ -104,7 +112,7 @@ impl Crdts {
         idempotency_key: Option<&[u8]>,
         Options { level, deadline }: Options,
     ) -> Result<WriteAnswer, CrdtError> {
-        let cluster = TimedCluster { shared: &self.shared, deadline };
+        let cluster = TimedCluster::new(&self.shared, deadline);
         let keys = || good_keys(&self.shared.coordinators.ring().peek(), cluster.now());
         let context = context.map(|text| Context::open(text, &target, &keys())).transpose()?;
         let op_id = idempotency_key.map(|key| operation.id(&target.table, key));
@@ -151,7 +159,7 @@ impl Crdts {
         query: PageQuery<'_>,
         options: Options,
     ) -> Result<RowsAnswer, CrdtError> {
-        let cluster = TimedCluster { shared: &self.shared, deadline: options.deadline };
+        let cluster = TimedCluster::new(&self.shared, options.deadline);
         Ok(cluster.read(target, value::selection(query.after, query.limit), options.level).await?)
     }
 
@@ -203,9 +211,9 @@ impl Crdts {
     /// Starts the folds of the idle counters among these rows.
     pub fn fold_what_was_read(&self, target: &Target, rows: &Partition, now: Timestamp) {
         // The choice sends no request, so it needs no deadline.
-        let cluster = TimedCluster { shared: &self.shared, deadline: Mono::default() };
+        let cluster = TimedCluster::new(&self.shared, Mono::default());
         let due = cells(rows).filter(|(at, dots)| {
-            at.kind() == Some(EntryCell::Counter) && is_left_unfolded(&cluster, dots, &target.table, now)
+            at.kind() == Some(EntryCell::Counter) && is_left_unfolded(&cluster, dots, target, now)
         });
         let due: Vec<CellAt> = due.map(|(at, _)| at).collect();
         // Without a quorum these entries stay, and every read would start another fold.
@@ -249,8 +257,16 @@ impl Cluster for TimedCluster<'_> {
     ) -> Result<WriteAnswer, CoordinatorError> {
         let (Target { table, key }, deadline) = (target.clone(), self.deadline);
         let change = Change::Delta(Box::new(delta));
-        let write = |reply| KeyWrite::new(table, key, change, consistency, deadline, reply);
-        ask(|reply| self.shared.coordinators.write_key(write(reply))).await
+        let send = |reply| {
+            let mut write = KeyWrite::new(table, key, change, consistency, deadline, reply);
+            write.read_under = Some(self.ring_version);
+            self.shared.coordinators.write_key(write);
+        };
+        ask(send).await
+    }
+
+    fn token(&self, key: &PartitionKey) -> Token {
+        self.shared.coordinators.ring().peek().token(key)
     }
 
     fn has_epochs(&self) -> bool {

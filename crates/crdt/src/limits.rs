@@ -56,3 +56,5 @@ pub(crate) const SUBTOTALS_BYTES_MAX: usize = 16 << 20;
 pub(crate) const SUBTOTAL_ENTRIES_MIN: usize = 2;
 /// Slots for the end of forgotten subtotals: 32 MiB. Counters that share one leave some additions until the next seal.
 pub(crate) const FORGOTTEN_SLOTS: usize = 1 << 22;
+/// Epochs in which an operation is tried. A node that returns needs two, and a third if a round overtakes it at once.
+pub const EPOCHS_OF_OPERATION_MAX: usize = 3;

@@ -6,7 +6,7 @@
 
 use crate::{
     apply::live,
-    cluster::{CellAt, Cluster, Target},
+    cluster::{CellAt, Cluster, Known, Target},
     error::CrdtError,
     fold::FoldOutcome,
     limits,
@@ -14,7 +14,6 @@ use crate::{
 };
 use kula_coordinator::{CoordinatorError, Delta, DeltaKind};
 use kula_lattice::{Dots, Live, Partition, Run, Tally, entry::Entry};
-use kula_schema::Table;
 use kula_types::{Consistency, Dot, Map, Timestamp};
 use std::hash::Hash;
 use xxhash_rust::xxh3::Xxh3Default;
@@ -84,17 +83,17 @@ impl Minter {
 }
 
 /// The epoch below which private dots are free for folds. An earlier fold may have known a later seal than this node does.
-pub(crate) fn released_epoch(state: &Dots, table: &Table) -> u32 {
+pub(crate) fn released_epoch(state: &Dots, known: &Known) -> u32 {
     let told = state
         .live
         .values()
         .filter_map(|live| if let Ok(Entry::Released { epoch }) = live.entry() { Some(epoch) } else { None });
-    told.chain(table.seal.sealed.map(|sealed| sealed.epoch)).max().unwrap_or(0)
+    told.chain(known.seal.sealed.map(|sealed| sealed.epoch)).max().unwrap_or(0)
 }
 
 /// The state without the entries that a fold must leave: private ones, and retries that may yet yield to a private one.
-pub(crate) fn foldable(state: &Dots, table: &Table) -> Dots {
-    let released = released_epoch(state, table);
+pub(crate) fn foldable(state: &Dots, known: &Known) -> Dots {
+    let released = released_epoch(state, known);
     let is_reserved = |dot: &Dot| is_private(*dot) && dot.epoch() >= released;
     let is_open = |rival: &Dot| is_reserved(rival) && (state.live.contains(rival) || !state.seen.contains(*rival));
     let mut foldable = state.clone();
@@ -111,35 +110,37 @@ pub(crate) async fn without_quorum(
     target: &Target,
     at: &CellAt,
 ) -> Result<FoldOutcome, CrdtError> {
-    let table = cluster.current(&target.table);
+    let known = Known::now(cluster, target);
     // Any level is safe. A local quorum shows the last subtotal more often than one replica does.
     for level in [Consistency::LocalQuorum, Consistency::One] {
         match cluster.read(target, at.selection(), level).await {
             Err(CoordinatorError::Unavailable { .. }) => {}
             read => {
                 let state = at.dots_in(&read?.partition).cloned().unwrap_or_default();
-                return sum_up(cluster, &Target { table, key: target.key.clone() }, at, &state, level).await;
+                return sum_up(cluster, target, &known, at, &state, level).await;
             }
         }
     }
     Ok(FoldOutcome::NoQuorum)
 }
 
-/// Replaces this process's private entries in `state`. `target` has the table as it was known before that read.
+/// Replaces this process's private entries in `state`. `known` is from before that read.
 pub(crate) async fn sum_up(
     cluster: &impl Cluster,
     target: &Target,
+    known: &Known,
     at: &CellAt,
     state: &Dots,
     level: Consistency,
 ) -> Result<FoldOutcome, CrdtError> {
-    let Some((delta, outcome)) = cluster.with_minter(|minter| next_subtotal(minter, target, at, state))? else {
+    let (target, epoch) = (&Target { table: known.table.clone(), key: target.key.clone() }, known.seal.epoch());
+    let Some((delta, outcome)) = cluster.with_minter(|minter| next_subtotal(minter, target, at, state, epoch))? else {
         return Ok(FoldOutcome::NotNeeded);
     };
     let mut partition = Partition::default();
     at.clone().put(delta, &mut partition);
     // The version makes replicas refuse the subtotal once its epoch is fenced, so folds find a sealed epoch at rest.
-    cluster.write(target, Delta { partition, kind: DeltaKind::WithState(target.table.seal.version()) }, level).await?;
+    cluster.write(target, Delta { partition, kind: DeltaKind::WithState(known.seal.version()) }, level).await?;
     Ok(outcome)
 }
 
@@ -149,8 +150,8 @@ fn next_subtotal(
     target: &Target,
     at: &CellAt,
     state: &Dots,
+    epoch: u32,
 ) -> Result<Option<(Dots, FoldOutcome)>, CrdtError> {
-    let epoch = target.table.seal.epoch();
     let is_own = |(dot, live): &(&Dot, &Live)| {
         minter.owns(**dot) && dot.epoch() == epoch && matches!(live.entry(), Ok(Entry::Sole(_) | Entry::Subtotal(_)))
     };

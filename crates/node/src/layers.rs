@@ -554,6 +554,7 @@ pub fn coordination(base: &mut Base, control: &Control, data: &Data, parts: Coor
         handoff,
         gossip,
         ring_actor: control.ring_actor.clone(),
+        catalog: control.catalog.clone(),
         threads: base.threads.deal_out(coordinators),
         mailbox,
         config,

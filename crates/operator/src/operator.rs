@@ -673,7 +673,9 @@ impl Operator {
             | Response::Page(_)
             | Response::Digest { .. }
             | Response::Range(_)
-            | Response::Candidates(_) => {
+            | Response::Candidates(_)
+            | Response::Sealed(_)
+            | Response::OtherSeals(_) => {
                 Err(OperatorError::Internal { what: "a read was not answered with data".into() })
             }
         }

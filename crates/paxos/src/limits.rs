@@ -53,3 +53,5 @@ pub const WARN_EVERY: Duration = Duration::from_secs(60);
 
 /// Handles of metrics that an actor keeps. Past it they are looked up again, which leaves out those of dropped tables.
 pub const COUNTERS_CACHED_MAX: usize = 4_096;
+/// Time for which a finished sweep answers its repeated request, whose first one may have timed out just before.
+pub const SWEEP_KEPT: Duration = Duration::from_secs(60);

@@ -28,6 +28,8 @@ mutants!(
     LostVotesCount,
     MoveNotSwept,
     SealNotSwept,
+    StuckVoteNotReported,
+    HighestFenceForgets,
     CatchUpNotSwept,
     OneVoteSuffices
 );

@@ -15,7 +15,7 @@ pub enum ReplicaError {
     /// node's ring and schema. A later attempt may succeed.
     #[error("this replica has not heard of the ring the request was planned with")]
     Behind,
-    /// The mutation reaches below the table's fence, which its sender did not know. State must be read again.
+    /// The mutation reaches below its key's fence, which its sender did not know. State must be read again.
     #[error("the mutation reaches below a seal that its sender did not know")]
     StaleSeal,
     #[error("table {table} is not known here")]

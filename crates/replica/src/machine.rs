@@ -20,7 +20,7 @@ use kula_fault::{Mutant, Site, buggify, planted};
 use kula_handoff::GuestEpochs;
 use kula_lattice::{Mutation, SliceLimit, SlicePage, idempotency};
 use kula_placement::Ring;
-use kula_schema::Schema;
+use kula_schema::{Schema, Table};
 use kula_storage::{ShardRead, ShardWrite, StorageError};
 use kula_types::{DecoratedKey, Key, Mono, NodeId, Overload, TableId, Token};
 use std::sync::Arc;
@@ -50,6 +50,8 @@ pub struct Effects {
     pub refused: Vec<(ResponseReply, ReplicaError)>,
     /// Hints for dropped tables, or below a fence. There is nothing to apply, so they are answered as applied.
     pub settled: Vec<ResponseReply>,
+    /// Reads that began before a seal of this node, each with the answer that names it.
+    pub told: Vec<(ResponseReply, Response)>,
     /// A peer that planned with a newer ring than this node has. The ring is fetched from it.
     pub pull_ring: Option<NodeId>,
     /// A peer that asked for a table that this node does not know. The schema is fetched from it.
@@ -60,6 +62,9 @@ impl Effects {
     /// Answers the requests that do not involve storage.
     pub fn answer(&mut self) {
         self.settled.drain(..).for_each(|reply| reply.send(Ok(Response::Applied)));
+        while let Some((reply, seal)) = self.told.pop() {
+            reply.send(Ok(seal));
+        }
         self.refused.drain(..).for_each(|(reply, refusal)| reply.send(Err(refusal)));
     }
 }
@@ -183,59 +188,69 @@ impl Machine {
                 }
                 Err(refusal) => Err((reply, refusal)),
             },
-            // The time of visibility is the coordinator's business: whole partitions go back to it.
-            ReplicaOp::Read(ReplicaRead { of_guests, table, key, slice, wanted, columns, now: _ }) => {
-                let token = view.ring.token(&key);
-                // A node has one table of records, for its own writes and for those of its guests.
-                let of_guests = of_guests && table != idempotency::TABLE;
-                let checked = match table {
-                    // The nodes write it by themselves, and no schema has it.
-                    idempotency::TABLE => self.check_shard(token),
-                    table => self.check_shard(token).and_then(|()| self.check_readable(view.schema, table)),
-                };
-                match checked {
-                    Ok(()) => {
-                        let (key, limit) = (DecoratedKey::new(token, key), limit_of(&wanted));
-                        let reply = read(wanted, table_floor(view.schema, table), reply);
-                        let of_shard = |table, key, slice, columns, reply| {
-                            let mut read = ShardRead::new(table, key, slice, limit, reply);
-                            read.columns = columns;
-                            read
-                        };
-                        if of_guests {
-                            let reply = seal::without_delivered_guests(view.schema, table, reply);
-                            let tables = guest_tables(view, table, token);
-                            let read =
-                                |(table, reply)| of_shard(table, key.clone(), slice.clone(), columns.clone(), reply);
-                            effects.read.extend(join_pages(tables, reply).map(read));
-                        } else {
-                            effects.read.push(of_shard(table, key, slice, columns, reply));
-                        }
-                        Ok(())
-                    }
-                    Err(refusal) => Err((reply, refusal)),
-                }
-            }
+            ReplicaOp::Read(asked) => self.serve_read(view, asked, reply, effects),
             ReplicaOp::Search(search) => {
                 let (query, span) = *search;
                 match self.check_readable(view.schema, span.table) {
-                    Ok(()) => effects.searches.push(SearchOp { query, span, deadline, reply }),
+                    Ok(_) => effects.searches.push(SearchOp { query, span, deadline, reply }),
                     Err(refusal) => return Err((reply, refusal)),
                 }
                 Ok(())
             }
             // A range is read from all shards, so there is no shard to check.
-            ReplicaOp::ReadRange { table, after, through, partitions_max, bytes_max } => {
-                match self.check_readable(view.schema, table) {
-                    Ok(()) => {
-                        let range = Range { table, after, through, partitions_max, bytes_max };
-                        effects.ranges.push(RangeOp { range, reply });
-                        Ok(())
-                    }
-                    Err(refusal) => Err((reply, refusal)),
+            ReplicaOp::ReadRange { table, after, through, partitions_max, bytes_max, seals } => {
+                let range = Range { table, after, through, partitions_max, bytes_max };
+                let seals = seals.filter(|_| view.ring.forgets_history());
+                let unknown = |table| seal::unknown_to_scan(table, seals.as_deref()?);
+                match self.check_readable(view.schema, table).map(unknown) {
+                    Ok(None) => effects.ranges.push(RangeOp { range, seals, reply }),
+                    Ok(Some(own)) => effects.told.push((reply, Response::OtherSeals(own))),
+                    Err(refusal) => return Err((reply, refusal)),
                 }
+                Ok(())
             }
         }
+    }
+
+    fn serve_read(
+        &self,
+        view: View<'_>,
+        // The time of visibility is the coordinator's business: whole partitions go back to it.
+        ReplicaRead { of_guests, table, key, slice, wanted, columns, sealed, now: _ }: ReplicaRead,
+        reply: ResponseReply,
+        effects: &mut Effects,
+    ) -> Result<(), (ResponseReply, ReplicaError)> {
+        let token = view.ring.token(&key);
+        let checked = self.check_shard(token).and_then(|()| match table {
+            // The nodes write it by themselves, and no schema has it.
+            idempotency::TABLE => Ok(None),
+            table => self.check_readable(view.schema, table).map(Some),
+        });
+        let of_schema = match checked {
+            Ok(of_schema) => of_schema,
+            Err(refusal) => return Err((reply, refusal)),
+        };
+        let unknown = of_schema.and_then(|table| seal::unknown_to_read(table, token, sealed?));
+        if let Some(own) = unknown.filter(|_| view.ring.forgets_history()) {
+            effects.told.push((reply, Response::Sealed(own)));
+            return Ok(());
+        }
+        let (key, limit) = (DecoratedKey::new(token, key), limit_of(&wanted));
+        let reply = read(wanted, of_schema.and_then(Table::floor), reply);
+        let of_shard = |table, key, slice, columns, reply| {
+            let mut read = ShardRead::new(table, key, slice, limit, reply);
+            read.columns = columns;
+            read
+        };
+        // A node has one table of records, for its own writes and for those of its guests.
+        if of_guests && table != idempotency::TABLE {
+            let reply = seal::without_delivered_guests(view.schema, table, token, reply);
+            let read = |(table, reply)| of_shard(table, key.clone(), slice.clone(), columns.clone(), reply);
+            effects.read.extend(join_pages(guest_tables(view, table, token), reply).map(read));
+        } else {
+            effects.read.push(of_shard(table, key, slice, columns, reply));
+        }
+        Ok(())
     }
 
     fn check_apply(&self, view: View<'_>, bytes: &Bytes, origin: Origin) -> Result<Mutation, ReplicaError> {
@@ -268,9 +283,9 @@ impl Machine {
     }
 
     /// A missed restore is known with the schema, a moment before storage has the table among its incomplete ones.
-    fn check_readable(&self, schema: &Schema, id: TableId) -> Result<(), ReplicaError> {
+    fn check_readable<'a>(&self, schema: &'a Schema, id: TableId) -> Result<&'a Table, ReplicaError> {
         let table = schema.table(id).ok_or(ReplicaError::UnknownTable { table: id })?;
-        if self.me.is_some_and(|me| table.has_restore_missed_by(me)) { Err(ReplicaError::Damaged) } else { Ok(()) }
+        if self.me.is_some_and(|me| table.has_restore_missed_by(me)) { Err(ReplicaError::Damaged) } else { Ok(table) }
     }
 
     fn check_shard(&self, token: Token) -> Result<(), ReplicaError> {

@@ -6,7 +6,7 @@ use kula_actor::{MailboxError, Reply};
 use kula_index::{CandidatePage, IndexQuery};
 use kula_lattice::{Basis, Columns, Digest, Partition, Slice, SliceLimit, SlicePage};
 use kula_storage::{RangePage, engine::SearchSpan};
-use kula_types::{DecoratedKey, Dot, Mono, NodeId, PartitionKey, SealVersion, TableId, Timestamp, Token};
+use kula_types::{DecoratedKey, Dot, Horizon, Mono, NodeId, PartitionKey, SealVersion, TableId, Timestamp, Token};
 
 /// The rings under which a request goes to the right nodes: that with which the sender planned, and those before it in which the
 /// key had the same owners (`docs/mechanism/ring.md`).
@@ -95,6 +95,9 @@ pub enum ReplicaOp {
         /// Size of the page, at most `kula_storage::limits::RANGE_PARTITIONS_MAX` and `RANGE_BYTES_MAX`.
         partitions_max: usize,
         bytes_max: usize,
+        /// Values of `Table::sealed_digest` that some node had before the scan's pages were asked for. A replica with
+        /// other seals answers `Response::OtherSeals`. None for a reader of one replica.
+        seals: Option<Vec<u64>>,
     },
     /// Candidates of an index, from all shards of this replica's node. Answered as `Response::Candidates`.
     Search(Box<(IndexQuery, SearchSpan)>),
@@ -115,12 +118,15 @@ pub struct ReplicaRead {
     pub now: Timestamp,
     /// The columns to which large rows may be narrowed; None for all. A replica that sends them whole is right too.
     pub columns: Option<Columns>,
+    /// The epoch at which the key was sealed before any replica was asked. A replica with a higher one answers
+    /// `Response::Sealed`. None for a reader of one replica.
+    pub sealed: Option<u32>,
 }
 
 impl ReplicaRead {
     #[inline]
     pub fn new(table: TableId, key: PartitionKey, slice: Slice, wanted: Wanted, now: Timestamp) -> Self {
-        ReplicaRead { of_guests: false, table, key, slice, wanted, now, columns: None }
+        ReplicaRead { of_guests: false, table, key, slice, wanted, now, columns: None, sealed: None }
     }
 }
 
@@ -137,7 +143,7 @@ pub enum Origin {
         basis: Option<Basis>,
     },
     Hint,
-    /// Read repair. The version is that of the table's seal before the sender began to read.
+    /// Read repair. The version is that of the key's seal before the sender began to read.
     Repair(SealVersion),
     /// Anti-entropy, with the same version.
     Comparison(SealVersion),
@@ -191,4 +197,8 @@ pub enum Response {
     },
     Range(RangePage),
     Candidates(CandidatePage),
+    /// The key's seal, in place of data. This replica may have purged a tombstone that the read's other answers need.
+    Sealed(Horizon),
+    /// The same for a scan: this replica's `Table::sealed_digest`.
+    OtherSeals(u64),
 }

@@ -7,10 +7,13 @@
 //! returns more than the page has room for.
 
 use crate::{
+    ReplicaError,
     machine::bodies_bytes_max,
     messages::{Response, ResponseReply},
+    seal,
 };
 use kula_actor::{Lost, Reply};
+use kula_schema::Schema;
 use kula_storage::{
     RangePage, ReadRange, StorageError, StorageHandles,
     engine::Sharding,
@@ -22,7 +25,25 @@ use std::sync::{Arc, Mutex, PoisonError};
 /// A request for a page that passed the replica's checks.
 pub struct RangeOp {
     pub(crate) range: Range,
+    /// As in `ReplicaOp::ReadRange`.
+    pub(crate) seals: Option<Vec<u64>>,
     pub(crate) reply: ResponseReply,
+}
+
+impl RangeOp {
+    /// Compares the seals once more when the page is complete, because a shard may get a seal between two rounds.
+    #[must_use]
+    pub fn checked_by(mut self, latest: impl FnOnce() -> Arc<Schema> + Send + 'static) -> RangeOp {
+        let Some(seals) = self.seals.take() else { return self };
+        let RangeOp { range, reply, .. } = self;
+        let table = range.table;
+        let reply = Reply::new(move |served: Result<Result<Response, ReplicaError>, Lost>| {
+            let Ok(served) = served else { return };
+            let unknown = latest().table(table).and_then(|table| seal::unknown_to_scan(table, &seals));
+            reply.send(served.map(|page| unknown.map_or(page, Response::OtherSeals)));
+        });
+        RangeOp { range, seals: None, reply }
+    }
 }
 
 /// Range and size limits of a page.
@@ -172,7 +193,7 @@ pub(crate) fn begin(storage: &StorageHandles, op: RangeOp) {
 }
 
 /// Like `begin`, with any way to reach the shards. For simulations.
-pub fn begin_over(sharding: Sharding, shards: Shards, RangeOp { range, reply }: RangeOp) {
+pub fn begin_over(sharding: Sharding, shards: Shards, RangeOp { range, reply, .. }: RangeOp) {
     let mut gather = Gather::new(sharding, range);
     match gather.next_round() {
         Step::Ask(round) => {

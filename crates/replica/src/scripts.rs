@@ -92,7 +92,14 @@ impl<'a> Line<'a> {
         }
         if self.words[0] == "range" {
             let after = DecoratedKey::new(ring.token(&key), key);
-            return ReplicaOp::ReadRange { table, after, through: Token::MAX, partitions_max: 10, bytes_max: 1_000 };
+            return ReplicaOp::ReadRange {
+                table,
+                after,
+                through: Token::MAX,
+                partitions_max: 10,
+                bytes_max: 1_000,
+                seals: None,
+            };
         }
         let dot = Dot::new(Actor(1), 0, 1).unwrap();
         let cell = Cell::put(Key::of(at(0), dot), None, Bytes::from_static(b"v"));
@@ -440,7 +447,30 @@ fn only_requests_for_keys_that_have_moved_need_the_newest_ring() {
         through,
         partitions_max: 1,
         bytes_max: 1,
+        seals: None,
     };
     let unmoved = ring.token(&PartitionKey::copy_from(other.as_bytes()));
     assert_eq!([range(Token::MIN, Token::MAX), range(unmoved, unmoved)].map(is_stale), [true, false]);
+}
+
+#[test]
+fn a_scan_is_told_of_a_seal_that_came_while_the_shards_were_read_unless_the_upgrade_is_open() {
+    let (before, _) = schema();
+    let (table, mut after) = (before.resolve("kv", "lww").unwrap().id, before.clone());
+    let sealed = Some(kula_types::Horizon { epoch: 1, date: at(0) });
+    after.join(after.advance_seals(&[table], kula_types::Seal { sealed, ..Default::default() }));
+    let digest = after.table(table).unwrap().sealed_digest();
+    for (format, seals, is_told) in [(6, vec![], true), (6, vec![7, digest], false), (5, vec![], false)] {
+        let ring = Ring::new(kula_placement::RingFacts { format, ..ring().facts().clone() }).unwrap();
+        let (first, seals, (reply, answer)) = (DecoratedKey::before(Token::MIN), Some(seals), Reply::pair());
+        let op =
+            ReplicaOp::ReadRange { table, after: first, through: Token::MAX, partitions_max: 1, bytes_max: 1, seals };
+        let requests = vec![ReplicaRequest::new(Fence::of(3), Mono::from_millis(1), op, reply)];
+        let (guests, schema_state) = (&GuestEpochs::default(), crate::SchemaState::Confirmed);
+        let view = View { now: Mono::default(), ring: &ring, schema: &before, schema_state, guests };
+        let (mut effects, latest) = (Effects::default(), Arc::new(after.clone()));
+        Machine::new("replica/0".into(), 0, Arc::new(|_| 0)).step(view, ReplicaBatch { requests }, &mut effects);
+        effects.ranges.remove(0).checked_by(|| latest).reply.send(Ok(Response::Range(Default::default())));
+        assert_eq!(matches!(answer.now_or_never(), Some(Ok(Ok(Response::OtherSeals(own)))) if own == digest), is_told);
+    }
 }

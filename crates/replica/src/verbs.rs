@@ -18,7 +18,7 @@ use kula_transport::{BodyReply, Inbound, Outbound, TransportError};
 use kula_types::{ClusteringKey, DecoratedKey, Key, Mono, Overload, PartitionKey, SealVersion, Token, span::micros};
 use kula_wire::{
     Blob, Lane, MessageError, Verb, decode_answer, encode,
-    verbs::replica::{self as verbs, Refused, Served},
+    verbs::replica::{self as verbs, AnyRead, Refused, Served},
 };
 use std::{ops::Bound, sync::Arc, time::Duration};
 
@@ -84,7 +84,7 @@ fn encode_op(fence: Fence, token: Token, op: &ReplicaOp, now: Mono) -> Result<En
         ReplicaOp::KeepGuest { owner, mutation } => {
             encoded(&verbs::KeepGuest { fence: fence.into(), owner: *owner, token, mutation: mutation.clone().into() })
         }
-        ReplicaOp::Read(ReplicaRead { of_guests, table, key, slice, wanted, now, columns }) => {
+        ReplicaOp::Read(ReplicaRead { of_guests, table, key, slice, wanted, now, columns, sealed }) => {
             let read = verbs::Read {
                 fence: fence.into(),
                 table: *table,
@@ -95,24 +95,36 @@ fn encode_op(fence: Fence, token: Token, op: &ReplicaOp, now: Mono) -> Result<En
                 answer: wanted_sent(wanted),
                 now: *now,
             };
-            match columns {
-                _ if *of_guests => encoded(&verbs::ReadGuests { read }),
+            let read = match columns {
+                _ if *of_guests => AnyRead::Guests(verbs::ReadGuests { read }),
                 Some(columns) => {
                     let whole_bytes_max = wide(columns.whole_bytes_max());
-                    encoded(&verbs::ReadColumns { read, columns: columns.ids().to_vec(), whole_bytes_max })
+                    AnyRead::Columns(verbs::ReadColumns { read, columns: columns.ids().to_vec(), whole_bytes_max })
                 }
-                None => encoded(&read),
+                None => AnyRead::Whole(read),
+            };
+            match (sealed.unwrap_or(0), read) {
+                (0, AnyRead::Whole(read)) => encoded(&read),
+                (0, AnyRead::Columns(read)) => encoded(&read),
+                (0, AnyRead::Guests(read)) => encoded(&read),
+                (sealed, read) => encoded(&verbs::ReadUnder { sealed, read }),
             }
         }
         ReplicaOp::Search(search) => encoded(&search_sent(fence, &search.0, &search.1)),
-        ReplicaOp::ReadRange { table, after, through, partitions_max, bytes_max } => encoded(&verbs::ReadRange {
-            fence: fence.into(),
-            table: *table,
-            after: (after.token, Blob(after.key.0.clone())),
-            through: *through,
-            partitions_max: wide(*partitions_max),
-            bytes_max: wide(*bytes_max),
-        }),
+        ReplicaOp::ReadRange { table, after, through, partitions_max, bytes_max, seals } => {
+            let read = verbs::ReadRange {
+                fence: fence.into(),
+                table: *table,
+                after: (after.token, Blob(after.key.0.clone())),
+                through: *through,
+                partitions_max: wide(*partitions_max),
+                bytes_max: wide(*bytes_max),
+            };
+            match seals.clone().filter(|seals| !seals.is_empty()) {
+                None => encoded(&read),
+                Some(seals) => encoded(&verbs::ReadRangeUnder { seals, read }),
+            }
+        }
     }
 }
 
@@ -218,49 +230,48 @@ fn request_of(inbound: Inbound, now: Mono) -> Result<(Token, ReplicaRequest), In
             }
             Err(_) => Err(inbound),
         },
-        verbs::Read::CODE => match inbound.read::<verbs::Read>() {
-            Ok(read) => {
-                let (fence, token) = (read.fence, read.token);
-                Ok((token, request::<verbs::Read>(inbound, fence, ReplicaOp::Read(read_of(read)))))
-            }
-            Err(_) => Err(inbound),
-        },
-        verbs::ReadColumns::CODE => match inbound.read::<verbs::ReadColumns>() {
-            Ok(verbs::ReadColumns { read, columns, whole_bytes_max }) => {
-                let (fence, token) = (read.fence, read.token);
-                let columns = Some(Columns::above(columns, narrow(whole_bytes_max)));
-                let op = ReplicaOp::Read(ReplicaRead { columns, ..read_of(read) });
-                Ok((token, request::<verbs::ReadColumns>(inbound, fence, op)))
-            }
-            Err(_) => Err(inbound),
-        },
-        verbs::ReadGuests::CODE => match inbound.read::<verbs::ReadGuests>() {
-            Ok(verbs::ReadGuests { read }) => {
-                let (fence, token) = (read.fence, read.token);
-                let op = ReplicaOp::Read(ReplicaRead { of_guests: true, ..read_of(read) });
-                Ok((token, request::<verbs::ReadGuests>(inbound, fence, op)))
-            }
-            Err(_) => Err(inbound),
-        },
-        verbs::SearchIndex::CODE => match inbound.read::<verbs::SearchIndex>() {
-            Ok(search) => Ok((search.after.0, request::<verbs::SearchIndex>(inbound, search.fence, search_of(search)))),
-            Err(_) => Err(inbound),
-        },
-        verbs::ReadRange::CODE => match inbound.read::<verbs::ReadRange>() {
-            Ok(verbs::ReadRange { fence, table, after: (token, key), through, partitions_max, bytes_max }) => {
-                let after = DecoratedKey::new(token, PartitionKey(key.0));
-                let (partitions_max, bytes_max) = (narrow(partitions_max), narrow(bytes_max));
-                let op = ReplicaOp::ReadRange { table, after, through, partitions_max, bytes_max };
-                Ok((token, request::<verbs::ReadRange>(inbound, fence, op)))
-            }
-            Err(_) => Err(inbound),
-        },
+        // A verb without a seal stands for none, because its sender may have missed the end of the upgrade.
+        verbs::Read::CODE => decoded(inbound, |read| read_of(AnyRead::Whole(read), 0)),
+        verbs::ReadColumns::CODE => decoded(inbound, |read| read_of(AnyRead::Columns(read), 0)),
+        verbs::ReadGuests::CODE => decoded(inbound, |read| read_of(AnyRead::Guests(read), 0)),
+        verbs::ReadUnder::CODE => decoded(inbound, |verbs::ReadUnder { sealed, read }| read_of(read, sealed)),
+        verbs::ReadRange::CODE => decoded(inbound, |read| range_read_of(read, Vec::new())),
+        verbs::ReadRangeUnder::CODE => {
+            decoded(inbound, |verbs::ReadRangeUnder { seals, read }| range_read_of(read, seals))
+        }
+        verbs::SearchIndex::CODE => {
+            decoded(inbound, |search: verbs::SearchIndex| (search.after.0, search.fence, search_of(search)))
+        }
         _ => Err(inbound),
     }
 }
 
-fn read_of(read: verbs::Read) -> ReplicaRead {
-    let verbs::Read { fence: _, table, token: _, key, from, to, answer, now } = read;
+fn decoded<V: Verb<Answer = verbs::ReplicaResult>>(
+    inbound: Inbound,
+    parts_of: impl FnOnce(V) -> (Token, verbs::Fence, ReplicaOp),
+) -> Result<(Token, ReplicaRequest), Inbound> {
+    match inbound.read::<V>().map(parts_of) {
+        Ok((token, fence, op)) => Ok((token, request::<V>(inbound, fence, op))),
+        Err(_) => Err(inbound),
+    }
+}
+
+fn range_read_of(read: verbs::ReadRange, seals: Vec<u64>) -> (Token, verbs::Fence, ReplicaOp) {
+    let verbs::ReadRange { fence, table, after: (token, key), through, partitions_max, bytes_max } = read;
+    let after = DecoratedKey::new(token, PartitionKey(key.0));
+    let (partitions_max, bytes_max) = (narrow(partitions_max), narrow(bytes_max));
+    (token, fence, ReplicaOp::ReadRange { table, after, through, partitions_max, bytes_max, seals: Some(seals) })
+}
+
+fn read_of(read: AnyRead, sealed: u32) -> (Token, verbs::Fence, ReplicaOp) {
+    let (read, of_guests, columns) = match read {
+        AnyRead::Whole(read) => (read, false, None),
+        AnyRead::Guests(verbs::ReadGuests { read }) => (read, true, None),
+        AnyRead::Columns(verbs::ReadColumns { read, columns, whole_bytes_max }) => {
+            (read, false, Some(Columns::above(columns, narrow(whole_bytes_max))))
+        }
+    };
+    let verbs::Read { fence, table, token, key, from, to, answer, now } = read;
     let wanted = match answer {
         verbs::Wanted::Data => Wanted::Data,
         verbs::Wanted::Digest => Wanted::Digest,
@@ -269,7 +280,8 @@ fn read_of(read: verbs::Read) -> ReplicaRead {
             Wanted::Page(SliceLimit { rows: narrow(rows_max), bytes: narrow(bytes_max), is_reverse })
         }
     };
-    ReplicaRead::new(table, PartitionKey(key.0), slice_of(from, to), wanted, now)
+    let (key, slice, sealed) = (PartitionKey(key.0), slice_of(from, to), Some(sealed));
+    (token, fence, ReplicaOp::Read(ReplicaRead { of_guests, table, key, slice, wanted, now, columns, sealed }))
 }
 
 fn request<V: Verb<Answer = verbs::ReplicaResult>>(
@@ -299,6 +311,8 @@ fn refuse(inbound: Inbound, error: ReplicaError) {
         verbs::ReadColumns::CODE => inbound.reply_of::<verbs::ReadColumns>().send(answer_of(Err(error))),
         verbs::ReadGuests::CODE => inbound.reply_of::<verbs::ReadGuests>().send(answer_of(Err(error))),
         verbs::ReadRange::CODE => inbound.reply_of::<verbs::ReadRange>().send(answer_of(Err(error))),
+        verbs::ReadUnder::CODE => inbound.reply_of::<verbs::ReadUnder>().send(answer_of(Err(error))),
+        verbs::ReadRangeUnder::CODE => inbound.reply_of::<verbs::ReadRangeUnder>().send(answer_of(Err(error))),
         verbs::SearchIndex::CODE => inbound.reply_of::<verbs::SearchIndex>().send(answer_of(Err(error))),
         _ => drop(inbound),
     }
@@ -325,6 +339,8 @@ pub(crate) fn answer_of(served: Result<Response, ReplicaError>) -> verbs::Replic
             Ok(if rest.is_some() { Served::RangeUntilWide(page) } else { Served::Range(page) })
         }
         Ok(Response::Candidates(page)) => Ok(Served::Range(candidates_sent(page))),
+        Ok(Response::Sealed(sealed)) => Ok(Served::Sealed(sealed)),
+        Ok(Response::OtherSeals(digest)) => Ok(Served::OtherSeals(digest)),
         Err(error) => Err(refused_of(error)),
     }
 }
@@ -393,7 +409,8 @@ pub(crate) fn outcome_of(peer: &str, answer: verbs::ReplicaResult) -> Option<Res
         Ok(Served::Digest { digest, seal: _ }) => Ok(Response::Digest { digest: Digest(digest) }),
         Ok(Served::Range(page)) => Ok(Response::Range(range_of(page, None)?)),
         Ok(Served::RangeUntilWide(page)) => Ok(Response::Range(range_of(page, Some(ClusteringKey::default()))?)),
-        Ok(Served::Sealed(_) | Served::OtherSeals(_)) => return None,
+        Ok(Served::Sealed(sealed)) => Ok(Response::Sealed(sealed)),
+        Ok(Served::OtherSeals(digest)) => Ok(Response::OtherSeals(digest)),
         Err(refused) => Err(error_of(peer, refused)),
     })
 }
@@ -562,6 +579,10 @@ mod tests {
 
     #[test]
     fn a_request_arrives_as_it_was_sent() {
+        [0, 5].into_iter().for_each(send_each_request);
+    }
+
+    fn send_each_request(sealed: u32) {
         let (table, key) = (TableId([3; 16]), PartitionKey::copy_from(b"key"));
         let slice = Slice {
             from: Bound::Excluded(ClusteringKey::copy_from(b"a")),
@@ -598,12 +619,17 @@ mod tests {
                 through: Token::MAX,
                 partitions_max: 9,
                 bytes_max: 10,
+                seals: Some((0..sealed.into()).collect()),
             },
         ];
-        for op in ops {
+        for mut op in ops {
+            if let ReplicaOp::Read(read) = &mut op {
+                read.sealed = Some(sealed);
+            }
             let (fence, token) = (Fence { ring_version: 6, since: 1 }, Token(-5));
             let now = Mono::from_millis(100);
             let frame = inbound(encode_op(fence, token, &op, now).unwrap(), Reply::ignored());
+            assert!(sealed > 0 || frame.verb < verbs::ReadUnder::CODE, "earlier releases know the verb");
             let (named, request) = request_of(frame, now).unwrap();
             assert_eq!((named, request.fence, shown(&request.op)), (token, fence, shown(&op)));
             assert!(request.from.is_some() && request.deadline == Mono::from_millis(7));
@@ -627,6 +653,8 @@ mod tests {
                 resume: Some(DecoratedKey::before(Token(7))),
             })),
             Ok(Response::Range(RangePage::default())),
+            Ok(Response::Sealed(kula_types::Horizon { epoch: 3, date: at(4) })),
+            Ok(Response::OtherSeals(5)),
             Err(ReplicaError::StaleRing { have: 4 }),
             Err(ReplicaError::Behind),
             Err(ReplicaError::UnknownTable { table: TableId([3; 16]) }),

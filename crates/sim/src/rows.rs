@@ -183,8 +183,14 @@ pub fn page(
     let keys: Vec<KeyId> = world.oracle.keys.keys().filter(|(of, _)| *of == table.id).cloned().collect();
     let ledgers = keys.into_iter().map(|id| (id.clone(), world.oracle.ledger(machine, &id))).collect();
     let (partitions_max, bytes_max) = (1 + random.below(6), 200 << random.below(8));
-    let op =
-        ReplicaOp::ReadRange { table: table.id, after: after.clone(), through: Token::MAX, partitions_max, bytes_max };
+    let op = ReplicaOp::ReadRange {
+        table: table.id,
+        after: after.clone(),
+        through: Token::MAX,
+        partitions_max,
+        bytes_max,
+        seals: None,
+    };
     ask(world, machine, after.token, op, reply);
     Some(Question { machine, slice: Slice::all(), ledgers, after })
 }
@@ -201,9 +207,11 @@ pub fn judge(world: &World, question: &Question, outcome: &Response) -> Option<S
             judge_one(world, id, ledger.clone().clip(covers), partition, covers)
         }
         Response::Range(page) => judge_page(world, question, page),
-        Response::Applied | Response::Digest { .. } | Response::Candidates(_) => {
-            Some("it answers something else than it was asked".into())
-        }
+        Response::Applied
+        | Response::Digest { .. }
+        | Response::Candidates(_)
+        | Response::Sealed(_)
+        | Response::OtherSeals(_) => Some("it answers something else than it was asked".into()),
     }
 }
 

@@ -11,6 +11,7 @@ mod narrowed;
 mod parts;
 mod purpose;
 mod repair;
+mod sealed;
 mod witness;
 
 use crate::{
@@ -64,7 +65,7 @@ pub(crate) struct Reading {
     enough: u32,
     /// The time at which values are visible or have expired, the same for every replica and for the answer.
     visible_at: Timestamp,
-    /// The table's seal from before any owner was asked.
+    /// The key's seal from before any owner was asked.
     seal: Seal,
     /// The slice of which every owner that sent data has sent everything.
     covers: Slice,
@@ -291,7 +292,7 @@ impl Reading {
                 joined.join(partition.clone());
             }
         }
-        let mut known = known.above(turn.seal(&self.plan).sealed);
+        let mut known = known.above(self.complete_below(turn));
         known.lww.take_if(|key| Some(key.ts()) <= self.plan.table.emptied_at());
         covers(&joined, &self.plan.table, &known)
     }
@@ -475,6 +476,7 @@ impl Reading {
         };
         let (key, now) = (self.plan.key.clone(), self.visible_at);
         let mut read = ReplicaRead::new(table, key, slice, wanted, now);
+        read.sealed = Some(self.claimed_epoch(turn));
         read.of_guests = self.plan.owners[owner].stands_for.is_some();
         read.columns = self.purpose.narrowing().filter(|_| !self.plan.has_fallbacks()).map(|it| it.columns.clone());
         turn.send(&mut self.plan, owner, self.times.deadline, ReplicaOp::Read(read));
@@ -810,6 +812,9 @@ impl Request for Reading {
             {
                 return self.fail(turn, overload.into());
             }
+            ReplicaAnswer::Served(Response::Sealed(sealed)) if Some(sealed) > self.plan.told_seal => {
+                return self.begin_under(turn, tag, sealed);
+            }
             answer => answer,
         };
         let (outcome, held) = match (self.stage, answer) {
@@ -829,7 +834,7 @@ impl Request for Reading {
             (_, ReplicaAnswer::Served(_) | ReplicaAnswer::Lost) => (ReplicaOutcome::Lost, None),
         };
         if let (ReplicaOutcome::Refused(error), Some(owner)) = (&outcome, self.plan.owners.get(tag.owner)) {
-            turn.other_ring(owner.node, error);
+            turn.learn_from(owner.node, error);
         }
         if !self.plan.answered(turn.view, tag, outcome) {
             turn.effects.push(Effect::Late);

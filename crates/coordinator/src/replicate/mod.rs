@@ -3,6 +3,7 @@
 //! Retries and hints carry the same timestamps and id, so duplicates are harmless. A failure is reported as not applied only
 //! if no replica can have the mutation. A hint never counts as an acknowledgement.
 
+mod fence;
 mod hints;
 mod verdict;
 
@@ -18,7 +19,7 @@ use bytes::Bytes;
 use kula_fault::{DrillMutant, Mutant, planted};
 use kula_lattice::{Basis, Mutation};
 use kula_replica::{Origin, ReplicaError, ReplicaOp, Response};
-use kula_types::{Mono, NodeId, SealVersion, Timestamp};
+use kula_types::{Horizon, Mono, NodeId, SealVersion, Timestamp};
 use verdict::Verdict;
 
 /// An encoded mutation, and the terms on which replicas take it.
@@ -27,6 +28,8 @@ pub(crate) struct Outgoing {
     pub terms: Terms,
     /// Version that the client had read, if the write may destroy versions that the client has not seen.
     pub basis: Option<Basis>,
+    /// Whether a second mutation of the same change would count beside this one, as an addition or a sibling does.
+    pub counts_each_time: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -51,6 +54,8 @@ pub(crate) enum End {
     Outranked(Timestamp),
     /// Another attempt may be stored. So may the mutation.
     MayBeTried,
+    /// Replicas refuse the mutation below this horizon, which this node knows by now. Others may have stored it.
+    Overtaken(Horizon),
 }
 
 /// The receiver of the result. A request that it returns takes the place of the replication, which then sends nothing more.
@@ -127,7 +132,7 @@ impl Replication {
     /// Reports the result. A mutation that stays in force is then completed on the remaining replicas.
     fn report(mut self: Box<Self>, turn: &mut Turn<'_, '_>, end: End) -> Option<Pending> {
         let is_completed = match &end {
-            End::Acked(_) => true,
+            End::Acked(_) | End::Overtaken(_) => true,
             End::Failed(error) => verdict::is_completed_after(error),
             End::Outranked(_) | End::MayBeTried => false,
         };
@@ -166,9 +171,10 @@ impl Replication {
     }
 
     /// Sends the same mutation again to owners that had to catch up, and hints that hand-off was too busy for.
-    fn ask_again(&mut self, turn: &mut Turn<'_, '_>) {
+    fn ask_again(&mut self, turn: &mut Turn<'_, '_>, is_overtaken: bool) {
         for owner in 0..self.plan.owners.len() {
-            if self.plan.owners[owner].retry.is_some() && turn.view.now < self.times.deadline {
+            let is_in_vain = is_overtaken && fence::is_past_mutation(&self.plan.owners[owner]);
+            if self.plan.owners[owner].retry.is_some() && !is_in_vain && turn.view.now < self.times.deadline {
                 self.send(turn, owner, self.outgoing.terms);
             }
             if self.plan.owners[owner].hint == Hint::Again {
@@ -236,6 +242,7 @@ impl Replication {
                 (owner.outcome, owner.wait) = (ReplicaOutcome::Applied, old.wait);
             }
         }
+        self.outgoing.terms = self.outgoing.terms.read_under(self.plan.ring_version, turn, &plan);
         self.plan = plan;
         self.retry_at = None;
         self.send_unasked(turn);
@@ -272,13 +279,15 @@ impl Request for Replication {
                 | Response::Page(_)
                 | Response::Digest { .. }
                 | Response::Range(_)
-                | Response::Candidates(_),
+                | Response::Candidates(_)
+                | Response::Sealed(_)
+                | Response::OtherSeals(_),
             )
             | ReplicaAnswer::Lost => ReplicaOutcome::Lost,
             ReplicaAnswer::Refused(error) => ReplicaOutcome::Refused(error),
         };
         if let (ReplicaOutcome::Refused(error), Some(owner)) = (&outcome, self.plan.owners.get(tag.owner)) {
-            turn.other_ring(owner.node, error);
+            turn.learn_from(owner.node, error);
         }
         self.accepted |= matches!(outcome, ReplicaOutcome::Applied);
         if !self.plan.answered(turn.view, tag, outcome) {
@@ -356,10 +365,15 @@ impl Request for Replication {
             {
                 return self.report(turn, End::MayBeTried);
             }
+            let overtaken_by = self.overtaken_by(turn);
+            let is_undecided = !self.is_answered() && matches!(verdict::of(&self.plan), Verdict::Waiting);
+            if let Some(horizon) = overtaken_by.filter(|_| is_undecided && !self.awaits_refusals()) {
+                return self.report(turn, End::Overtaken(horizon));
+            }
             if self.is_outdated(turn) {
                 return self.plan_again(turn);
             }
-            self.ask_again(turn);
+            self.ask_again(turn, overtaken_by.is_some());
         }
         self.proceed(turn)
     }

@@ -39,6 +39,7 @@ use crate::{
     plan::{Plan, check_read, passes},
     read::{EntryRead, Found, Purpose, Reading, RowsOptions},
     rows::RowsReading,
+    seal_mutant::SealMutant,
     shortfall::Shortfall,
     turn::{Pending, Request, Turn},
 };
@@ -71,6 +72,8 @@ pub(crate) struct Scanning {
     is_of_own_copy: bool,
     /// Until the scan is planned, the cover's layout is an empty one of ring 0.
     cover: Cover,
+    /// As in `ReplicaOp::ReadRange`. Invariant: each was seen before the cover's first question.
+    seals: Vec<u64>,
     density: Density,
     window: Option<Window>,
     /// Settled keys that wait to be shown, in order.
@@ -193,6 +196,7 @@ impl Scanning {
             visible_at,
             is_of_own_copy: false,
             cover: Cover::new(Arc::default(), reached.clone(), through, hedge_after),
+            seals: Vec::new(),
             density: Density::default(),
             window: None,
             ready: VecDeque::new(),
@@ -247,10 +251,21 @@ impl Scanning {
         // The reads of a search's candidates do the repairs.
         self.repairs =
             !self.is_search() && self.consistency == Consistency::All && settings.read_repair != ReadRepair::Off;
+        if let Some(table) = turn.view.schema.table(self.table.id).filter(|_| turn.view.ring.forgets_history()) {
+            self.note_seals(table.sealed_digest());
+        }
         self.ready.clear();
         self.window = None;
         self.retry_at = None;
         self.proceed(turn)
+    }
+
+    /// Accepts pages that are read under these seals. The cover must be renewed with it.
+    fn note_seals(&mut self, digest: u64) {
+        if digest != 0 && !self.seals.contains(&digest) {
+            self.seals.insert(0, digest);
+            self.seals.truncate(limits::SCAN_SEALS_MAX);
+        }
     }
 
     /// Shows the available rows, then ends the page or asks for more.
@@ -419,6 +434,7 @@ impl Scanning {
                 // The number doubles each round, because a node may hold mostly deleted keys.
                 partitions_max: (wanted << rounds.min(16)).min(limits::SCAN_PARTITIONS_MAX),
                 bytes_max,
+                seals: (!SealMutant::ScanIsNotTold.is_planted()).then(|| self.seals.clone()),
             },
         };
         // The exact version costs a look at each ring partition of the span.
@@ -529,6 +545,11 @@ impl Request for Scanning {
         let page = match answer {
             ReplicaAnswer::Served(Response::Range(page)) if !self.is_search() => Ok(Page::from(page)),
             ReplicaAnswer::Served(Response::Candidates(page)) if self.is_search() => Ok(Page::from(page)),
+            // The pages that are held may have values whose tombstones this owner has purged.
+            ReplicaAnswer::Served(Response::OtherSeals(digest)) if digest != 0 && !self.seals.contains(&digest) => {
+                self.note_seals(digest);
+                return self.begin_anew(turn);
+            }
             // An answer of the wrong kind counts as lost.
             ReplicaAnswer::Served(_) | ReplicaAnswer::Lost => Err(None),
             ReplicaAnswer::Refused(error) => Err(Some(error)),
@@ -537,7 +558,7 @@ impl Request for Scanning {
             Ok(page) if self.cover.is_sound(question, &page) => self.take_page(question, page),
             Ok(_) | Err(None) => self.cover.failed(question, None, false),
             Err(Some(error)) => {
-                turn.other_ring(self.cover.layout.nodes[question.node], &error);
+                turn.learn_from(self.cover.layout.nodes[question.node], &error);
                 let passes = passes(turn.view, &error);
                 if passes {
                     self.retry_at.get_or_insert(turn.retry_at(self.tries, self.times.deadline));

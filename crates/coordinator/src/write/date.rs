@@ -31,14 +31,7 @@ impl Stamp {
         let timestamp = intent.timestamp.map_or_else(|| of_cluster(turn, plan, intent), Ok)?;
         // A context, which CQL never has, asks to replace the version that it names, whoever gave the timestamp.
         let timestamp = exceeding(timestamp, seen.map(Key::ts))?;
-        let ring = turn.view.ring;
-        let epoch = match turn.seal(plan).epoch() {
-            epoch if plan.table.kind == TableKind::Causal => epoch,
-            // Rows of epoch 0 are judged by their timestamps.
-            epoch if ring.has_epochs() && plan.table.takes_timestamps() => epoch.max(1),
-            _ => 0,
-        };
-        let minted = turn.minter.mint(&plan.table, epoch, plan.token, ring.partition(plan.token), ring.partitions);
+        let minted = mint(turn, plan, intent.epoch);
         let expires = intent.ttl.map(|ttl| turn.view.wall.saturating_add(ttl));
         Ok(Stamp { timestamp, expires, minted })
     }
@@ -56,6 +49,18 @@ impl Stamp {
         let Minted { mid, previous, .. } = self.minted;
         Mutation { table: plan.table.id, token: plan.token, key: plan.key.clone(), mid, previous, delta }
     }
+}
+
+/// A new id in the key's epoch, or in one that the caller has fixed.
+pub(super) fn mint(turn: &mut Turn<'_, '_>, plan: &Plan, fixed: Option<u32>) -> Minted {
+    let ring = turn.view.ring;
+    let epoch = match fixed.unwrap_or_else(|| turn.seal(plan).epoch()) {
+        epoch if plan.table.kind == TableKind::Causal => epoch,
+        // Rows of epoch 0 are judged by their timestamps.
+        epoch if ring.has_epochs() && plan.table.takes_timestamps() => epoch.max(1),
+        _ => 0,
+    };
+    turn.minter.mint(&plan.table, epoch, plan.token, ring.partition(plan.token), ring.partitions)
 }
 
 /// The clock's timestamp, or the next one above all that the write must follow. A raised timestamp moves no clock.
@@ -129,8 +134,12 @@ pub(super) fn check_date(given: Timestamp, now: Timestamp) -> Result<Timestamp, 
 /// The earliest date from `date` on that is above the truncates and the seals of these tables. For changes that must have their final date before
 /// they are sent, as those of a logged batch do.
 pub fn above_truncates<'a>(date: Timestamp, tables: impl IntoIterator<Item = &'a Table>) -> Timestamp {
-    let too_old = tables.into_iter().filter_map(|table| too_old(table, table.seal));
-    too_old.map(Timestamp::next).fold(date, Timestamp::max)
+    tables.into_iter().fold(date, |date, table| above_seal(date, table, table.highest_seal()))
+}
+
+/// As `above_truncates`, for one key with this seal.
+pub fn above_seal(date: Timestamp, table: &Table, seal: Seal) -> Timestamp {
+    too_old(table, seal).map_or(date, |too_old| date.max(too_old.next()))
 }
 
 /// The latest date that counts as one from before a truncate or a round.

@@ -25,6 +25,9 @@ pub(super) struct Intent {
     pub is_replay: bool,
     pub ttl: Option<Duration>,
     pub op_id: Option<OpId>,
+    /// As in `KeyWrite`.
+    pub epoch: Option<u32>,
+    pub read_under: Option<u64>,
     /// The clock's timestamp from before the search in a bucket. A delayed attempt thus lies below what followed its retry.
     pub searched_at: Option<Timestamp>,
     /// Timestamp that replicas hold, and that the cluster's must exceed.
@@ -44,6 +47,8 @@ impl Intent {
             is_replay: false,
             ttl,
             op_id,
+            epoch: None,
+            read_under: None,
             searched_at: None,
             above: None,
             raised: 0,

@@ -9,10 +9,11 @@ mod date;
 mod delta;
 mod lease;
 mod once;
+mod renew;
 mod rows;
 mod stamper;
 
-pub use date::{above_truncates, check_truncate};
+pub use date::{above_seal, above_truncates, check_truncate};
 pub use rows::{check_rows, check_sizes};
 pub use stamper::{Stamper, Stamping};
 
@@ -33,9 +34,23 @@ use kula_fault::{Mutant, planted};
 use kula_lattice::{Basis, Mutation};
 use kula_schema::TableKind;
 use kula_types::{Timestamp, limits::MUTATION_BYTES_MAX};
+use renew::{Renewal, Source};
 
 pub(crate) fn begin(turn: &mut Turn<'_, '_>, write: KeyWrite, times: Times) -> Option<Pending> {
-    let KeyWrite { table, key, change, context, timestamp, ttl, op_id, consistency, deadline: _, reply } = write;
+    let KeyWrite {
+        table,
+        key,
+        change,
+        context,
+        timestamp,
+        ttl,
+        op_id,
+        epoch,
+        read_under,
+        consistency,
+        deadline: _,
+        reply,
+    } = write;
     let client =
         Client { operation: Operation::of(&change), times, given_up: 0, was_sent: false, tries: Vec::new(), reply };
     let is_strict = matches!(&change, Change::Delta(delta) if matches!(delta.kind, DeltaKind::Strict(_)));
@@ -58,16 +73,14 @@ pub(crate) fn begin(turn: &mut Turn<'_, '_>, write: KeyWrite, times: Times) -> O
         if planted(Mutant::RetryIsNew) {
             op_id = None;
         }
-        let intent = Intent { timestamp, is_replay, ..Intent::new(change, context, ttl, op_id) };
+        let intent = Intent { timestamp, is_replay, epoch, read_under, ..Intent::new(change, context, ttl, op_id) };
         if op_id.or(intent.announces()).is_some() && !plan.meets_itself() {
             return Err(CoordinatorError::IdempotencyKeyNotKept { need: plan.need, rf: plan.rf });
         }
         Ok((plan, intent))
     });
     match checked {
-        Ok((plan, intent)) if plan.table.kind == TableKind::Causal => client.write_to_bucket(turn, plan, intent),
-        Ok((plan, intent @ Intent { op_id: Some(id), .. })) => client.write_once(turn, plan, intent, id),
-        Ok((plan, intent)) => client.write(turn, plan, intent),
+        Ok((plan, intent)) => client.carry_out(turn, plan, intent),
         Err(error) => client.refuse(turn, error),
     }
 }
@@ -77,20 +90,34 @@ struct Attempt {
     mutation: Mutation,
     terms: Terms,
     basis: Option<Basis>,
-    /// The request, if the terms allow an objection: the next attempt is made from it.
+    renewal: Renewal,
+    /// As in `Outgoing`.
+    counts_each_time: bool,
+    /// The request, if the next attempt is made from it: after an objection, or for `Renewal::Anew`.
     intent: Option<Box<Intent>>,
 }
 
 impl Attempt {
     fn new(turn: &Turn<'_, '_>, plan: &Plan, intent: Intent, stamp: Stamp, terms: Terms) -> Attempt {
         let basis = delta::basis_of(&plan.table, &intent);
-        let kept = terms.allow_objection().then(|| Box::new(intent.clone()));
+        let (renewal, counts_each_time) = (intent.renewal(), intent.counts_each_time());
+        let kept = (terms.allow_objection() || renewal == Renewal::Anew).then(|| Box::new(intent.clone()));
         let delta = delta::of(&plan.table, intent, stamp, turn.view.wall);
-        Attempt { mutation: stamp.mutation(plan, delta), terms, basis, intent: kept }
+        Attempt { mutation: stamp.mutation(plan, delta), terms, basis, renewal, counts_each_time, intent: kept }
     }
 }
 
 impl Client {
+    /// Takes the first step of a request that has passed its checks.
+    #[inline]
+    fn carry_out(self, turn: &mut Turn<'_, '_>, plan: Plan, intent: Intent) -> Option<Pending> {
+        match intent.op_id {
+            _ if plan.table.kind == TableKind::Causal => self.write_to_bucket(turn, plan, intent),
+            Some(id) => self.write_once(turn, plan, intent, id),
+            None => self.write(turn, plan, intent),
+        }
+    }
+
     /// Makes a new mutation and replicates it.
     fn write(self, turn: &mut Turn<'_, '_>, plan: Plan, intent: Intent) -> Option<Pending> {
         let stamp = match Stamp::next(turn, &plan, &intent) {
@@ -101,12 +128,15 @@ impl Client {
         let terms = match &intent.change {
             Change::Delta(delta) => match delta.kind {
                 DeltaKind::New => Terms::Final,
-                DeltaKind::WithState(version) | DeltaKind::Strict(version) => Terms::State(version),
+                DeltaKind::WithState(version) | DeltaKind::Strict(version) => {
+                    Terms::State(version).read_under(intent.read_under.unwrap_or(plan.ring_version), turn, &plan)
+                }
                 DeltaKind::Announcement(id) => {
                     let announcement = stamp.mutation(&plan, delta.partition.clone());
                     return self.announce_for_caller(turn, plan, &announcement, id);
                 }
             },
+            Change::Rows(_) if intent.is_replay && intent.epoch.is_some() => Terms::ABOVE_FENCE,
             Change::Rows(_) if intent.is_replay => Terms::State(turn.seal(&plan).version()),
             Change::Rows(_) if intent.timestamp.is_none() => Terms::UnlessOutranked(stamp.timestamp),
             // Replicas would take an earlier mutation of this very attempt for another attempt.
@@ -118,24 +148,35 @@ impl Client {
     }
 
     fn replicate(self, turn: &mut Turn<'_, '_>, mut plan: Plan, attempt: Attempt) -> Option<Pending> {
-        let Attempt { mutation, terms, basis, intent } = attempt;
+        let Attempt { mutation, terms, basis, renewal, counts_each_time, intent } = attempt;
         let (encoded, mid, times) = (mutation.encode(), mutation.mid, self.times);
         if encoded.len() > MUTATION_BYTES_MAX {
             return self
                 .refuse(turn, CoordinatorError::ChangeTooLarge { bytes: encoded.len(), max: MUTATION_BYTES_MAX });
         }
-        let fenced = turn.seal(&plan).fenced.filter(|_| !matches!(terms, Terms::State(_)));
+        let fenced = terms.fence(turn.seal(&plan));
         if let Some(fenced) = fenced.filter(|fenced| mutation.delta.reaches_below(*fenced)) {
             return self.refuse(turn, CoordinatorError::BelowSeal { date: fenced.date });
         }
         let context = delta::own_context(&plan.table, &mutation.delta, mid);
-        let outgoing = Outgoing { mutation: encoded.clone(), terms, basis };
+        let outgoing = Outgoing { mutation: encoded.clone(), terms, basis, counts_each_time };
         plan.doubtful |= self.was_sent;
         let ended = move |turn: &mut Turn<'_, '_>, plan: &Plan, end: End| match (end, intent) {
             (End::Acked(acked), _) => self.answer(turn, plan, acked, Some(context)),
             (End::Failed(error), _) => self.fail(turn, plan, error, encoded),
             (End::Outranked(held), Some(intent)) => self.after_sending(plan).raise(turn, plan, *intent, held),
             (End::MayBeTried, Some(intent)) => self.after_sending(plan).search_again(turn, plan, *intent, mid),
+            (End::Overtaken(horizon), intent) => {
+                let source = match renewal {
+                    Renewal::ByCaller => None,
+                    Renewal::NewId => Some(Source::Mutation { encoded, basis }),
+                    Renewal::Anew => intent.map(|mut intent| {
+                        intent.sent.extend(plan.may_be_stored().then_some(mid));
+                        Source::Request(intent)
+                    }),
+                };
+                self.renew(turn, plan, horizon, source)
+            }
             (End::Outranked(_) | End::MayBeTried, None) => unreachable!("the terms allow no objection"),
         };
         Some(Replication::begin(turn, plan, times, outgoing, Box::new(ended)))

@@ -10,6 +10,7 @@ use super::{
     client::Client,
     date::{self, Stamp},
     delta::{self, Intent},
+    renew::Source,
     rows,
 };
 use crate::{
@@ -72,7 +73,8 @@ impl Client {
             Err(error) => return self.refuse(turn, error),
         };
         let announcement = own.mutation(&plan, idempotency::announcement(own.key(), id));
-        self.announce(turn, plan, &announcement, id, move |client, turn, plan, found| {
+        let source = Some(Source::Request(Box::new(intent.clone())));
+        self.announce(turn, plan, &announcement, id, source, move |client, turn, plan, found| {
             if let Some(recorded) = idempotency::find(&found.partition, id) {
                 return client.repeat(turn, plan, intent, recorded, found.recorded_by);
             }
@@ -96,7 +98,7 @@ impl Client {
         announcement: &Mutation,
         id: OpId,
     ) -> Option<Pending> {
-        self.announce(turn, plan, announcement, id, move |client, turn, _, found| {
+        self.announce(turn, plan, announcement, id, None, move |client, turn, _, found| {
             let tries = idempotency::tries(&found.partition, id).collect();
             Client { tries, ..client }.answer(turn, &found.plan, found.plan.need, None)
         })
@@ -109,10 +111,13 @@ impl Client {
         plan: Plan,
         announcement: &Mutation,
         id: OpId,
+        source: Option<Source>,
         then: impl FnOnce(Client, &mut Turn<'_, '_>, Plan, &Found) -> Option<Pending> + Send + 'static,
     ) -> Option<Pending> {
-        let (times, outgoing) =
-            (self.times, Outgoing { mutation: announcement.encode(), terms: Terms::Unhinted, basis: None });
+        // A caller tries again only if no node has its announcement.
+        let (times, counts_each_time) = (self.times, source.is_none());
+        let outgoing =
+            Outgoing { mutation: announcement.encode(), terms: Terms::Unhinted, basis: None, counts_each_time };
         let ended = move |turn: &mut Turn<'_, '_>, plan: &Plan, end: End| match end {
             // The announcement fixes the place of a retry among other writes, so a later failure is unknown.
             End::Acked(_) => {
@@ -121,6 +126,7 @@ impl Client {
                 })
             }
             End::Failed(error) => self.refuse(turn, error),
+            End::Overtaken(horizon) => self.renew(turn, plan, horizon, source),
             End::Outranked(_) | End::MayBeTried => unreachable!("the terms allow no objection"),
         };
         Some(Replication::begin(turn, plan, times, outgoing, Box::new(ended)))
@@ -139,7 +145,7 @@ impl Client {
         let mutation = match recorded.write {
             RecordedWrite::Put { prev, exp } => {
                 let stamp = Stamp::of_earlier(recorded.date, recorded.mid, exp, prev);
-                stamp.mutation(&plan, delta::of(&plan.table, intent, stamp, turn.view.wall))
+                stamp.mutation(&plan, delta::of(&plan.table, intent.clone(), stamp, turn.view.wall))
             }
             RecordedWrite::Delete(bytes) => match Mutation::decode(&bytes) {
                 // A fallback records the delete for a table of its own.
@@ -159,7 +165,10 @@ impl Client {
         } else if is_fenced {
             self.refuse(turn, CoordinatorError::Timeout { need: plan.need, acked: recorded_by, replicas: Vec::new() })
         } else {
-            self.replicate(turn, plan, Attempt { mutation, terms: Terms::Final, basis: None, intent: None })
+            let (renewal, intent) = (intent.renewal(), Some(Box::new(intent)));
+            let attempt =
+                Attempt { mutation, terms: Terms::Final, basis: None, renewal, counts_each_time: false, intent };
+            self.replicate(turn, plan, attempt)
         }
     }
 }

@@ -23,7 +23,7 @@ pub struct Stamping<'a> {
     pub ring: &'a Ring,
     pub table: &'a Table,
     pub key: &'a DecoratedKey,
-    /// The join of a quorum, read under the table's seal. A write to a bucket replaces all its siblings.
+    /// The join of a quorum, read under the key's seal. A write to a bucket replaces all its siblings.
     pub stored: &'a Partition,
     pub timestamp: Timestamp,
     /// The cluster's time, from which a TTL counts.
@@ -51,12 +51,12 @@ impl Stamper {
         if let Change::Rows(changes) = &change {
             rows::check(changes)?;
         }
-        let is_bucket = table.kind == TableKind::Causal;
+        let (is_bucket, seal) = (table.kind == TableKind::Causal, table.seal_at(*token));
         let mut context = is_bucket.then(|| context_of_all(stored, table, wall));
-        if let (Some(context), Some(sealed)) = (&mut context, table.seal.agreed()) {
+        if let (Some(context), Some(sealed)) = (&mut context, seal.agreed()) {
             bucket::shorten_if_long(context, stored, table, sealed);
         }
-        let epoch = table.seal.epoch().max(u32::from(!is_bucket));
+        let epoch = seal.epoch().max(u32::from(!is_bucket));
         let minted = self.minter.mint(table, epoch, *token, ring.partition(*token), ring.partitions);
         let stamp = Stamp { timestamp, expires: ttl.map(|ttl| wall.saturating_add(ttl)), minted };
         let delta = delta::of(table, Intent::new(change, context, ttl, None), stamp, wall);

@@ -1,6 +1,7 @@
 //! Counters under retries, folds and crashes, in schedules that a seed chooses step by step.
 
 use crate::replicas::{Node, Replicas, block_on};
+use kula_coordinator::CoordinatorError;
 use kula_crdt::{Cluster, CrdtError, FoldOutcome, apply, fold};
 use kula_lattice::Join;
 use kula_schema::TableKind;
@@ -27,7 +28,11 @@ fn addition(node: Rc<Node>, number: u32, first_epoch: u32) -> Task {
     Box::pin(async move {
         let request = node.request(&json!({"add": 4_i64.pow(number)}), None, Some("key")).unwrap();
         match apply(&*node, request).await {
-            Err(CrdtError::RetryTooLate { .. }) if node.prior_seal.get() > Some(first_epoch) => Ended::TooLate,
+            Err(CrdtError::RetryTooLate { .. })
+                if node.prior_seal.get().max(node.replicas.seals.get().1) > Some(first_epoch) =>
+            {
+                Ended::TooLate
+            }
             applied => applied.map(|_| Ended::Added(number)).unwrap(),
         }
     })
@@ -37,7 +42,10 @@ fn folding(node: Rc<Node>) -> Task {
     Box::pin(async move {
         let request = node.request(&json!({"add": 0}), None, None).unwrap();
         let at = request.operation.added_cells().next().unwrap();
-        Ended::Folded(fold(&*node, &request.target, at).await.unwrap())
+        match fold(&*node, &request.target, at).await {
+            Err(CrdtError::Coordinator(CoordinatorError::BelowSeal { .. })) => Ended::Folded(FoldOutcome::Yielded),
+            folded => Ended::Folded(folded.unwrap()),
+        }
     })
 }
 
@@ -72,6 +80,13 @@ fn age(nodes: &[Rc<Node>], tasks: &mut Vec<Task>) {
         }
     }
     disturb(nodes, tasks);
+}
+
+/// As `age`, but the last node takes part in no round, and learns the seal only when the replicas refuse it.
+fn age_without_one(nodes: &[Rc<Node>], tasks: &mut Vec<Task>) {
+    let [leader, other, _] = nodes else { unreachable!() };
+    age(&[leader.clone(), other.clone(), other.clone()], tasks);
+    leader.replicas.seals.set((leader.seal.get(), leader.prior_seal.get()));
 }
 
 /// A round waits for older requests, fences their late messages, and leaves the replicas equal.
@@ -162,6 +177,13 @@ fn watermarks_keep_each_addition_exact_beside_late_retries() {
     let seeds = std::env::var("KULA_COUNTER_SEEDS").map_or(500, |seeds| seeds.parse().unwrap());
     let folds: usize = (0..seeds).map(|seed| run(seed, age)).sum();
     assert!(folds as u64 >= seeds, "only {folds} folds were committed");
+}
+
+#[test]
+fn additions_and_folds_of_a_node_that_misses_rounds_stay_exact() {
+    let seeds = std::env::var("KULA_COUNTER_SEEDS").map_or(200, |seeds| seeds.parse().unwrap());
+    let folds: usize = (0..seeds).map(|seed| run(seed, age_without_one)).sum();
+    assert!(folds as u64 >= seeds / 2, "only {folds} folds were committed");
 }
 
 #[test]

@@ -116,3 +116,22 @@ fn after_an_accepted_loss_no_read_proves_that_a_sealed_first_try_is_absent() {
         assert_eq!(tries(&node), steps.is_empty());
     }
 }
+
+#[test]
+fn a_retry_through_a_node_that_knows_only_the_opening_does_not_count_a_purged_first_try_again() {
+    let node = after_first_try(true);
+    let horizon = Horizon { epoch: 1, date: kula_crdt::Cluster::now(&node) };
+    node.replicas.heal();
+    node.replicas.all.borrow_mut().iter_mut().for_each(|replica| replica.state.purge(None, horizon));
+    node.seal.set(Seal { opened: Some(horizon), ..Seal::default() });
+    assert_eq!((tries(&node), node.get().value), (false, json!(1)));
+}
+
+#[test]
+fn a_first_try_through_a_node_that_has_missed_all_rounds_is_not_its_own_rival() {
+    let present = Replicas::new(TableKind::Counter, 1).node(None);
+    pass(&present, &[Open(1), Sealed, Open(2), Sealed, Open(3), Sealed]);
+    let seal = Seal { fenced: present.seal.get().sealed, ..present.seal.get() };
+    present.replicas.seals.set((seal, present.prior_seal.get()));
+    assert_eq!((tries(&present.replicas.node(None)), present.get().value), (true, json!(1)));
+}

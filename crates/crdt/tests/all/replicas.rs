@@ -5,7 +5,7 @@ use kula_coordinator::{CoordinatorError, Delta, DeltaKind, RowSelection, RowsAns
 use kula_crdt::{Cluster, Context, CrdtError, Minter, Operation, Page, Request, Target, apply};
 use kula_lattice::{Join, OpId, Partition, Slice};
 use kula_schema::{Table, TableKind};
-use kula_types::{Actor, Consistency, Key, PartitionKey, Seal, TableId, Timestamp};
+use kula_types::{Actor, Consistency, Key, PartitionKey, Seal, TableId, Timestamp, Token};
 use serde_json::Value;
 use std::{
     cell::{Cell, RefCell},
@@ -28,6 +28,8 @@ pub struct Replicas {
     pub sent: RefCell<Vec<Partition>>,
     pub random: RefCell<Random>,
     pub now_micros: Cell<i64>,
+    /// The seal and the prior seal that the replicas know. A node that they refuse learns both.
+    pub seals: Cell<(Seal, Option<u32>)>,
     actors: Cell<u64>,
 }
 
@@ -56,6 +58,7 @@ impl Replicas {
             sent: RefCell::default(),
             random: RefCell::new(Random::new(seed)),
             now_micros: Cell::new(1_800_000_000_000_000),
+            seals: Cell::default(),
             actors: Cell::new(0),
         })
     }
@@ -166,6 +169,13 @@ impl Cluster for Node {
     }
 
     async fn write(&self, _: &Target, delta: Delta, level: Consistency) -> Result<WriteAnswer, CoordinatorError> {
+        let (seal, prior_seal) = self.replicas.seals.get();
+        let is_current = matches!(delta.kind, DeltaKind::WithState(version) if version >= seal.version());
+        if let Some(fenced) = seal.fenced.filter(|fenced| !is_current && delta.partition.reaches_below(*fenced)) {
+            self.seal.set(seal);
+            self.prior_seal.set(prior_seal);
+            return Err(CoordinatorError::BelowSeal { date: fenced.date });
+        }
         let DeltaKind::Announcement(id) = delta.kind else {
             self.replicas.sent.borrow_mut().push(delta.partition.clone());
             self.at_level(level, |replica| replica.state.join(delta.partition.clone())).await;
@@ -178,6 +188,10 @@ impl Cluster for Node {
         })
         .await;
         Ok(WriteAnswer { tries: tries.into_iter().collect(), ..WriteAnswer::default() })
+    }
+
+    fn token(&self, _: &PartitionKey) -> Token {
+        Token(0)
     }
 
     fn has_epochs(&self) -> bool {

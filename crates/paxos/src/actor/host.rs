@@ -178,10 +178,12 @@ impl Host for NodeHost {
     }
 
     fn replicate(&self, write: Replicate) -> Later<Result<(), CoordinatorError>> {
-        let Replicate { table, key, delta, seal, level: consistency, deadline } = write;
+        let Replicate { table, key, delta, seal, read_under, level: consistency, deadline } = write;
         let change = Change::Delta(Box::new(Delta { partition: delta, kind: DeltaKind::Strict(seal) }));
         let (reply, answer) = Reply::pair();
-        self.parts().coordinators.write_key(KeyWrite::new(table, key, change, consistency, deadline, reply));
+        let mut write = KeyWrite::new(table, key, change, consistency, deadline, reply);
+        write.read_under = read_under;
+        self.parts().coordinators.write_key(write);
         Box::pin(answer.map(|answer| answer.unwrap_or(Err(CoordinatorError::Stopping)).map(drop)))
     }
 

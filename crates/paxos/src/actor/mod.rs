@@ -191,7 +191,7 @@ impl Handler<InboundBatch> for InboundActor {
                 self.shared.deliver(Message { from, ask, reply: inbound.reply_of::<AskAcceptor>() });
             } else if let Ok(CatchUp { ring_version }) = inbound.read() {
                 let goal = crate::machine::sweep::Goal::CatchUp { member: from, ring_version };
-                drop(self.sweeper.tell(Sweep { asker: Some(from), goal, reply: inbound.reply_of::<CatchUp>() }));
+                drop(self.sweeper.tell(Sweep::whole(goal, inbound.reply_of::<CatchUp>())));
             }
         }
     }

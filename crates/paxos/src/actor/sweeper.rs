@@ -5,7 +5,7 @@ use crate::{
     limits, lost_votes,
     machine::{
         host::{Host, Later},
-        sweep::{Goal, sweep},
+        sweep::{Goal, everything, sweep, unswept},
     },
 };
 use actix::prelude::{Actor, AsyncContext, Handler, SpawnHandle, fut::wrap_future};
@@ -16,10 +16,10 @@ use kula_actor::{
 };
 use kula_replica::{SchemaState, Votes};
 use kula_ring::{Commit, RingChange, RingChanged};
-use kula_types::{Horizon, NodeId};
+use kula_types::{Horizon, Mono, NodeId, TableRanges};
 use kula_wire::verbs::paxos::CatchUp;
 use std::{
-    collections::BTreeMap,
+    collections::BTreeSet,
     rc::Rc,
     sync::{
         Arc,
@@ -32,18 +32,31 @@ pub(super) struct SweeperActor {
     host: Rc<NodeHost>,
     moved_through: Arc<AtomicU64>,
     ring_changed: Rc<Notify>,
-    /// The last sweep of each asker. A sweep may outlast a request, and the repeated request joins it.
-    sweeps: BTreeMap<Option<NodeId>, (Goal, future::Shared<Later<bool>>)>,
+    /// The running sweeps, and those that have just succeeded. A sweep may outlast a request, and the repeated request joins it.
+    sweeps: Vec<(Goal, future::Shared<Later<Swept>>)>,
     catching_up: Option<SpawnHandle>,
 }
 
 #[derive(Message)]
 #[rtype(result = "()")]
 pub(super) struct Sweep {
-    /// `None` for this node's part in a seal round.
-    pub asker: Option<NodeId>,
-    pub goal: Goal,
-    pub reply: Reply<bool>,
+    goal: Goal,
+    /// Gets the tokens for which the goal is not reached.
+    reply: Reply<Vec<TableRanges>>,
+}
+
+impl Sweep {
+    /// A sweep whose reply says whether all of its goal is reached.
+    pub fn whole(goal: Goal, reply: Reply<bool>) -> Sweep {
+        let reply = Reply::new(move |left: Result<Vec<TableRanges>, _>| reply.send(left.is_ok_and(|it| it.is_empty())));
+        Sweep { goal, reply }
+    }
+}
+
+#[derive(Clone)]
+struct Swept {
+    unswept: Vec<TableRanges>,
+    at: Mono,
 }
 
 #[derive(Message)]
@@ -53,6 +66,7 @@ struct MarkLost(Reply<bool>);
 /// A refused message drops its reply, and the caller asks again.
 struct Sweeper {
     actor: ActorRef<SweeperActor>,
+    schema: kula_catalog::SchemaHandle,
     moved_through: Arc<AtomicU64>,
     are_lost: Arc<AtomicBool>,
 }
@@ -66,13 +80,13 @@ pub(super) fn spawn(shared: &Arc<Shared>, thread: ActorThread) -> (ActorRef<Swee
                 host: NodeHost::new(own.clone()),
                 moved_through: moved.clone(),
                 ring_changed: Rc::default(),
-                sweeps: BTreeMap::new(),
+                sweeps: Vec::new(),
                 catching_up: None,
             }
         });
     crate::metrics::votes_lost(&parts.registry).set(0);
-    let are_lost = shared.has_lost_votes.clone();
-    parts.replicas.set_votes(Box::new(Sweeper { actor: actor.clone(), moved_through, are_lost }));
+    let (are_lost, schema) = (shared.has_lost_votes.clone(), parts.coordinators.schema().clone());
+    parts.replicas.set_votes(Box::new(Sweeper { actor: actor.clone(), schema, moved_through, are_lost }));
     let subscribed = parts.ring_actor.tell(kula_ring::Subscribe(Subscriber::from(&actor)));
     assert!(subscribed.is_ok(), "a ring that does not run yet takes a message");
     (actor, spec)
@@ -80,7 +94,11 @@ pub(super) fn spawn(shared: &Arc<Shared>, thread: ActorThread) -> (ActorRef<Swee
 
 impl Votes for Sweeper {
     fn settle(&self, horizon: Horizon, reply: Reply<bool>) {
-        drop(self.actor.tell(Sweep { asker: None, goal: Goal::Seal(horizon), reply }));
+        drop(self.actor.tell(Sweep::whole(Goal::Seal { horizon, scope: everything(&self.schema.peek()) }, reply)));
+    }
+
+    fn settle_within(&self, horizon: Horizon, scope: Vec<TableRanges>, reply: Reply<Vec<TableRanges>>) {
+        drop(self.actor.tell(Sweep { goal: Goal::Seal { horizon, scope }, reply }));
     }
 
     fn mark_lost(&self, reply: Reply<bool>) {
@@ -119,8 +137,8 @@ async fn catch_up(host: Rc<NodeHost>) {
     let gauge = crate::metrics::votes_lost(&parts.registry);
     gauge.set(1);
     slog::warn!(parts.log, "this node counts for no conditional write until it has caught up with all members"; "event" => "votes_lost");
-    let mut renewed = None;
-    while !has_caught_up(&host, &mut renewed).await {
+    let (mut renewed, mut swept) = (None, BTreeSet::new());
+    while !has_caught_up(&host, &mut renewed, &mut swept).await {
         tokio::time::sleep(limits::SWEEP_RETRY).await;
     }
     // A mark that stays only makes the next process catch up again.
@@ -130,10 +148,11 @@ async fn catch_up(host: Rc<NodeHost>) {
     slog::info!(parts.log, "this node counts for conditional writes again"; "event" => "votes_restored");
 }
 
-/// `renewed` keeps the version of the new ring between attempts.
-async fn has_caught_up(host: &NodeHost, renewed: &mut Option<u64>) -> bool {
+/// `renewed` keeps the version of the new ring between attempts, and `swept` the members that have swept under it. A
+/// sweep stays valid, so the members need not be up together.
+async fn has_caught_up(host: &NodeHost, renewed: &mut Option<u64>, swept: &mut BTreeSet<NodeId>) -> bool {
     let (state, ring) = (host.schema_state(), host.ring());
-    let others: Vec<NodeId> =
+    let mut others: Vec<NodeId> =
         ring.nodes.iter().map(|node| node.id).filter(|id| *id != host.me() && !ring.is_lost(*id)).collect();
     if state == SchemaState::Restored || ring.is_none() {
         return false;
@@ -141,18 +160,18 @@ async fn has_caught_up(host: &NodeHost, renewed: &mut Option<u64>) -> bool {
     if others.is_empty() || !ring.has_epochs() {
         return true;
     }
-    if renewed.is_none() && others.iter().all(|node| host.reaches(*node)) {
+    others.retain(|node| !swept.contains(node));
+    let reached = Vec::from_iter(others.iter().copied().filter(|node| host.reaches(*node)));
+    if renewed.is_none() && !reached.is_empty() {
         let (reply, decided) = Reply::pair();
         drop(host.parts().ring_actor.tell(Commit { change: RingChange::Renew, reply }));
         *renewed = decided.await.ok().and_then(Result::ok).map(|ring| ring.version);
     }
     let Some(ring_version) = renewed.filter(|version| *version <= ring.version) else { return false };
-    let answers = host
-        .parts()
-        .peers
-        .ask_all(others, &CatchUp { ring_version }, host.now().after(limits::BACKGROUND_TIMEOUT))
-        .await;
-    answers.values().all(|answer| *answer == Ok(true))
+    let deadline = host.now().after(limits::BACKGROUND_TIMEOUT);
+    let answers = host.parts().peers.ask_all(reached, &CatchUp { ring_version }, deadline).await;
+    swept.extend(answers.into_iter().filter(|(_, answer)| *answer == Ok(true)).map(|(node, _)| node));
+    others.iter().all(|node| swept.contains(node))
 }
 
 impl SweeperActor {
@@ -186,14 +205,18 @@ supervised!(SweeperActor);
 impl Handler<Sweep> for SweeperActor {
     type Result = ();
 
-    fn handle(&mut self, Sweep { asker, goal, reply }: Sweep, _: &mut Self::Context) {
-        let known = self.sweeps.get(&asker).filter(|(known, outcome)| *known == goal && outcome.peek() != Some(&false));
-        let outcome =
-            known.map_or_else(|| sweep(self.host.clone(), goal.clone()).boxed_local().shared(), |(_, it)| it.clone());
-        let ring = self.host.ring();
-        self.sweeps.retain(|asker, _| asker.is_none_or(|node| ring.node(node).is_some()));
-        self.sweeps.insert(asker, (goal, outcome.clone()));
-        self.host.spawn(Box::pin(outcome.map(|is_done| reply.send(is_done))));
+    fn handle(&mut self, Sweep { goal, reply }: Sweep, _: &mut Self::Context) {
+        let (host, now) = (self.host.clone(), self.host.now());
+        let is_fresh = |it: &Swept| it.unswept.is_empty() && now.since(it.at) < limits::SWEEP_KEPT;
+        self.sweeps.retain(|(_, outcome)| outcome.peek().is_none_or(is_fresh));
+        let known = self.sweeps.iter().find(|(known, _)| *known == goal).map(|(_, outcome)| outcome.clone());
+        let outcome = known.unwrap_or_else(|| {
+            let swept = unswept(host.clone(), goal.clone()).map(move |unswept| Swept { unswept, at: host.now() });
+            let outcome = swept.boxed_local().shared();
+            self.sweeps.push((goal, outcome.clone()));
+            outcome
+        });
+        self.host.spawn(Box::pin(outcome.map(|swept| reply.send(swept.unswept))));
     }
 }
 
@@ -202,6 +225,7 @@ impl Handler<MarkLost> for SweeperActor {
 
     fn handle(&mut self, MarkLost(reply): MarkLost, ctx: &mut Self::Context) {
         self.host.shared.has_lost_votes.store(true, SeqCst);
+        self.sweeps.clear();
         self.catch_up(ctx);
         reply.send(lost_votes::mark(&*self.host.parts().disk).is_ok());
     }

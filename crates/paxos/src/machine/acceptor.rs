@@ -216,8 +216,12 @@ impl Task<'_> {
         let Some(table) = schema.table(self.table).filter(|_| !may_lack_fence) else {
             return Err(if schema.is_dropped(self.table) { Refusal::Stale } else { Refusal::Behind });
         };
-        rules::admit(ballot, table.seal.epoch(), ring.version)?;
-        rules::forget_below(&mut self.register, table.seal.fenced.map_or(0, |fenced| fenced.epoch));
+        let mut seal = table.seal_at(self.key.token);
+        if planted(Mutant::HighestFenceForgets) {
+            seal.fenced = table.highest_seal().fenced;
+        }
+        rules::admit(ballot, seal.epoch(), ring.version)?;
+        rules::forget_below(&mut self.register, seal.fenced.map_or(0, |fenced| fenced.epoch));
         Ok(table.clone())
     }
 
@@ -235,10 +239,10 @@ impl Task<'_> {
 
     /// All answers of a round are read under one seal. Otherwise one could have a value whose tombstone another has purged.
     async fn read(&mut self, ask: &AskAcceptor, selections: &[Selection]) -> Result<Answer, Refusal> {
-        rules::same_version(ask.seal, self.admit(ask.ballot)?.seal.version())?;
+        rules::same_version(ask.seal, self.admit(ask.ballot)?.seal_at(self.key.token).version())?;
         let found = rows::read(self.host, self.budget, self.table, &self.key, selections).await?;
         let table = self.admit(ask.ballot)?;
-        rules::same_version(ask.seal, table.seal.version())?;
+        rules::same_version(ask.seal, table.seal_at(self.key.token).version())?;
         Ok(Answer { register: self.register.clone(), ..rows::answer(found, table.floor()) })
     }
 

@@ -11,7 +11,7 @@ use crate::{
     State, Update, limits,
     mutant::{Mutant, planted},
 };
-use kula_coordinator::{Change, CoordinatorError, RowAction, RowChange, Stamper, Stamping, above_truncates};
+use kula_coordinator::{Change, CoordinatorError, RowAction, RowChange, Stamper, Stamping, above_seal};
 use kula_lattice::{Join, Mutation, Partition, Row, Slice};
 use kula_types::{Overload, Timestamp, limits::ROW_BYTES_MAX};
 use kula_wire::{Blob, verbs::paxos::Proposal};
@@ -107,7 +107,7 @@ impl Evaluation<'_> {
         let has_unread_rows = member.request.rows.iter().zip(&covers).any(|(rows, covers)| rows.slice != *covers);
         let wall = rounds.host.wall();
         let evaluate = |state: &State| member.request.condition.as_ref().and_then(|it| (it.evaluate)(state));
-        let timestamp = above_truncates(wall, [&**table]);
+        let timestamp = above_seal(wall, table, self.round.seal);
         let mut before = State { partition: self.partition.clone(), covers, visible_at: wall, timestamp };
         let mut update = evaluate(&before);
         let mut highest =

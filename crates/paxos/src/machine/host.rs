@@ -70,6 +70,8 @@ pub struct Replicate {
     pub delta: Partition,
     /// As in `DeltaKind::Strict`.
     pub seal: SealVersion,
+    /// As in `KeyWrite`.
+    pub read_under: Option<u64>,
     pub level: Consistency,
     pub deadline: Mono,
 }

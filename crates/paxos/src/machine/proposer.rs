@@ -78,7 +78,7 @@ impl Proposer {
             && let Some(delta) = decided.applied.clone().filter(|delta| !delta.is_empty())
         {
             let decided_at = host.now();
-            let write = Replicate { table, key, delta, seal: SealVersion(0), level, deadline };
+            let write = Replicate { table, key, delta, seal: SealVersion(0), read_under: None, level, deadline };
             host.replicate(write).await.map_err(CoordinatorError::after_a_send)?;
             decided.report.phases.push(Phase { name: "replicate", took: host.now().since(decided_at) });
             decided.report.timing.replicas += host.now().since(decided_at);

@@ -19,7 +19,7 @@ use kula_lattice::{Mutation, Partition};
 use kula_placement::Ring;
 use kula_replica::ReplicaError;
 use kula_schema::Table;
-use kula_types::{Consistency, DecoratedKey, Mono, NodeId, Overload, SealVersion};
+use kula_types::{Consistency, DecoratedKey, Mono, NodeId, Overload, Seal, SealVersion};
 use kula_wire::{
     Blob,
     verbs::paxos::{Answer, AskAcceptor, Ballot, Proposal, Refusal, Selection, Step},
@@ -51,6 +51,8 @@ pub struct Round<'a> {
     pub rounds: &'a mut Rounds,
     pub ring: Arc<Ring>,
     pub table: Arc<Table>,
+    /// The key's seal.
+    pub seal: Seal,
     pub ballot: Ballot,
     electorate: Electorate,
 }
@@ -106,9 +108,10 @@ impl Rounds {
             ..Electorate::new(&ring, settings, key.token, self.host.me(), serial)
         };
         self.number = self.number.saturating_add(1).max(self.host.wall().micros().max(0).unsigned_abs());
-        let (epoch, is_local) = (table.seal.epoch(), serial == Serial::Local);
+        let seal = table.seal_at(key.token);
+        let (epoch, is_local) = (seal.epoch(), serial == Serial::Local);
         let ballot = Ballot { epoch, ring_version: ring.version, number: self.number, proposer, is_local };
-        Ok(Round { rounds: self, ring, table, ballot, electorate })
+        Ok(Round { rounds: self, ring, table, seal, ballot, electorate })
     }
 
     /// Waits after a failed round. The first retry comes at once, because a lagging clock alone causes one.
@@ -144,7 +147,7 @@ impl Round<'_> {
             round.electorate.is_for_sweep || is_finished(round, poll) || round.is_settled(poll)
         };
         let poll = self.poll(Step::Prepare(selections), is_enough).await?;
-        let fenced = self.table.seal.fenced.map_or(0, |fenced| fenced.epoch);
+        let fenced = self.seal.fenced.map_or(0, |fenced| fenced.epoch);
         let latest = rules::latest(poll.answers.iter().map(|(_, answer)| &answer.register), fenced);
         let mut is_any_quorum_current = is_finished(self, &poll);
         if planted(Mutant::VoteNotFinished) {
@@ -171,13 +174,14 @@ impl Round<'_> {
     pub async fn repair(&mut self, rows: Partition) -> Result<(), Failure> {
         let Rounds { host, subject, .. } = &*self.rounds;
         let (began, seal, level, deadline) =
-            (host.now(), self.table.seal.version(), subject.serial.quorum(), subject.deadline);
+            (host.now(), self.seal.version(), subject.serial.quorum(), subject.deadline);
         let write = |delta| {
             host.replicate(Replicate {
                 table: self.table.clone(),
                 key: subject.key.key.clone(),
                 delta,
                 seal,
+                read_under: Some(self.ring.version),
                 level,
                 deadline,
             })
@@ -218,6 +222,7 @@ impl Round<'_> {
                     key,
                     delta,
                     seal: SealVersion(0),
+                    read_under: None,
                     level: Consistency::One,
                     deadline,
                 }));
@@ -233,8 +238,7 @@ impl Round<'_> {
         let mut poll = Poll { answers: Vec::with_capacity(near.len()), refusals, pending: FuturesUnordered::new() };
         if self.may_succeed(&poll) {
             let key = Blob(subject.key.key.0.clone());
-            let ask =
-                AskAcceptor { table: self.table.id, key, ballot: self.ballot, seal: self.table.seal.version(), step };
+            let ask = AskAcceptor { table: self.table.id, key, ballot: self.ballot, seal: self.seal.version(), step };
             let answers = host.ask(&near, ask, subject.deadline).into_iter().zip(near);
             poll.pending.extend(answers.map(|(answer, node)| answer.map(move |answer| (node, answer)).boxed_local()));
         }

@@ -18,16 +18,19 @@ use crate::{
 use futures::{StreamExt, stream};
 use kula_placement::{Phase, Ring};
 use kula_replica::RangePage;
-use kula_schema::Table;
+use kula_schema::{Schema, Table};
 use kula_storage::votes;
-use kula_types::{DecoratedKey, Horizon, NodeId, Token};
+use kula_types::{DecoratedKey, Horizon, NodeId, TableRanges, Token, TokenSet, TokenSpan};
 use kula_wire::verbs::paxos::Register;
 use std::{rc::Rc, sync::Arc};
 
 /// The purpose of a sweep. This node must know its ring or epoch before the sweep begins.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Goal {
-    Seal(Horizon),
+    Seal {
+        horizon: Horizon,
+        scope: Vec<TableRanges>,
+    },
     /// The partitions that entered `Both` in this ring or an earlier one, but later than `after`.
     Move {
         ring: Arc<Ring>,
@@ -42,32 +45,45 @@ pub enum Goal {
 
 /// Whether the goal is reached.
 pub async fn sweep(host: Rc<dyn Host>, goal: Goal) -> bool {
+    unswept(host, goal).await.is_empty()
+}
+
+/// The tokens for which the goal is not reached. A seal goes on without them, so only its sweep looks past the first.
+pub async fn unswept(host: Rc<dyn Host>, goal: Goal) -> Vec<TableRanges> {
     if planted(Mutant::MoveNotSwept) && matches!(goal, Goal::Move { .. }) {
-        return true;
+        return Vec::new();
     }
     if planted(Mutant::CatchUpNotSwept) && matches!(goal, Goal::CatchUp { .. }) {
-        return true;
+        return Vec::new();
     }
     let is_ready = match goal {
-        Goal::Seal(_) => !host.has_lost_votes(),
+        Goal::Seal { .. } => !host.has_lost_votes(),
         Goal::Move { .. } => true,
         Goal::CatchUp { ring_version, .. } => host.ring().version >= ring_version,
     };
-    if goal.next_start(DecoratedKey::before(Token::MIN)).is_none() || !host.ring().has_epochs() {
-        return is_ready;
+    if is_ready && (goal.next_start(DecoratedKey::before(Token::MIN)).is_none() || !host.ring().has_epochs()) {
+        return Vec::new();
     }
     if !is_ready || !host.barrier().await {
-        return false;
+        return goal.scope(&host.schema());
     }
-    let sweep = Sweep { proposer: host.random(), host, goal };
-    for table in sweep.host.schema().tables() {
-        for shard in 0..sweep.host.shards() {
-            if sweep.shard(table, shard).await.is_none() {
-                return false;
+    let (schema, sweep) = (host.schema(), Sweep { proposer: host.random(), host, goal });
+    let mut unswept = Vec::new();
+    for TableRanges { tables, tokens } in sweep.goal.scope(&schema) {
+        for table in tables.iter().filter_map(|id| schema.table(*id)) {
+            let mut stuck = TokenSet::default();
+            for shard in 0..sweep.host.shards() {
+                sweep.shard(table, shard, &tokens, &mut stuck).await;
+            }
+            if sweep.gives_up(&stuck) {
+                return sweep.goal.scope(&schema);
+            }
+            if !stuck.is_empty() && !planted(Mutant::StuckVoteNotReported) {
+                unswept.push(TableRanges { tables: vec![table.id], tokens: stuck.intersection(&tokens) });
             }
         }
     }
-    true
+    unswept
 }
 
 struct Sweep {
@@ -77,31 +93,47 @@ struct Sweep {
 }
 
 impl Sweep {
-    async fn shard(&self, table: &Arc<Table>, shard: usize) -> Option<()> {
+    fn gives_up(&self, stuck: &TokenSet) -> bool {
+        !stuck.is_empty() && !matches!(self.goal, Goal::Seal { .. })
+    }
+
+    /// Sweeps the registers of `tokens`. One that cannot be decided adds its whole ring partition to `stuck`: its
+    /// neighbours have the same voters, and the seals need no border of their own for it.
+    async fn shard(&self, table: &Arc<Table>, shard: usize, tokens: &TokenSet, stuck: &mut TokenSet) {
         let mut next = Some(DecoratedKey::before(Token::MIN));
-        while let Some(after) = next.and_then(|after| self.goal.next_start(after)) {
+        while !self.gives_up(stuck)
+            && let Some(after) = next.and_then(|after| self.goal.next_start(first_within(tokens, after)?))
+        {
             let Ok(RangePage { rows, resume, rest }) = self.host.scan(shard, votes::table_of(table.id), after).await
             else {
                 // A move does not wait for votes that are lost anyway, because catching up may wait for the move.
-                return (self.host.has_lost_votes() && matches!(self.goal, Goal::Move { .. })).then_some(());
+                if !(self.host.has_lost_votes() && matches!(self.goal, Goal::Move { .. })) {
+                    *stuck = TokenSet::all();
+                }
+                return;
             };
             let is_due =
                 |(key, stored): &_| form::register(stored).is_none_or(|register| self.is_due(table, key, register));
             // A page ends before a partition that is too large for it.
             let keys = rows.into_iter().filter(is_due).map(|(key, _)| key).chain(rest.and(resume.clone()));
-            let decided =
-                stream::iter(keys).map(|key| self.register(table, key)).buffer_unordered(limits::SWEPT_AT_ONCE);
-            decided.collect::<Vec<_>>().await.into_iter().collect::<Option<()>>()?;
+            let keys = keys.filter(|key| tokens.contains(key.token) && !stuck.contains(key.token));
+            let decide = |key: DecoratedKey| async move { self.register(table, key.clone()).await.ok_or(key.token) };
+            let decided: Vec<_> =
+                stream::iter(keys).map(decide).buffer_unordered(limits::SWEPT_AT_ONCE).collect().await;
+            let ring = self.host.ring();
+            let spans =
+                decided.into_iter().filter_map(Result::err).flat_map(|it| ring.range_in(0, ring.partition(it)).spans());
+            *stuck = stuck.union(&spans.map(|span| TokenSpan { first: *span.start(), last: *span.end() }).collect());
             next = resume;
         }
-        Some(())
     }
 
     fn is_due(&self, table: &Table, key: &DecoratedKey, mut register: Register) -> bool {
-        rules::forget_below(&mut register, table.seal.fenced.map_or(0, |fenced| fenced.epoch));
+        let seal = table.seal_at(key.token);
+        rules::forget_below(&mut register, seal.fenced.map_or(0, |fenced| fenced.epoch));
         match &self.goal {
-            Goal::Seal(horizon) => {
-                table.seal.epoch() >= horizon.epoch && rules::holds_up_seal(&register, horizon.epoch)
+            Goal::Seal { horizon, .. } => {
+                seal.epoch() >= horizon.epoch && rules::holds_up_seal(&register, horizon.epoch)
             }
             Goal::Move { ring, .. } => {
                 // Voters that stay as they are need no new decision, and may lack the majority for one.
@@ -149,7 +181,25 @@ async fn repeat_latest(rounds: &mut Rounds) -> Result<(), Failure> {
     round.decide(promises.latest).await
 }
 
+/// The first position from `from` on that lies in `tokens`.
+fn first_within(tokens: &TokenSet, from: DecoratedKey) -> Option<DecoratedKey> {
+    let next = tokens.within(TokenSpan { first: from.token, last: Token::MAX }).next()?;
+    Some(from.max(DecoratedKey::before(next.first)))
+}
+
+/// The scope of all tokens of all tables.
+pub fn everything(schema: &Schema) -> Vec<TableRanges> {
+    vec![TableRanges::whole(schema.tables().map(|table| table.id).collect())]
+}
+
 impl Goal {
+    fn scope(&self, schema: &Schema) -> Vec<TableRanges> {
+        match self {
+            Goal::Seal { scope, .. } => scope.clone(),
+            Goal::Move { .. } | Goal::CatchUp { .. } => everything(schema),
+        }
+    }
+
     /// The first position from `from` on that the sweep must read; `None` if there is none.
     fn next_start(&self, from: DecoratedKey) -> Option<DecoratedKey> {
         let Goal::Move { ring, after } = self else { return Some(from) };

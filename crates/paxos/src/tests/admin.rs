@@ -5,7 +5,7 @@ use crate::machine::sweep::{Goal, sweep};
 use futures::future::join_all;
 use kula_lattice::{Join, Partition};
 use kula_placement::{Phase, PhaseStep, Ring, StagedChange};
-use kula_types::{Seal, Timestamp};
+use kula_types::{Seal, TableRanges, Timestamp, TokenSet, TokenSpan};
 use std::{rc::Rc, sync::Arc};
 
 impl World {
@@ -74,19 +74,37 @@ impl World {
         }
     }
 
+    /// Publishes a phase for the key's token, or for all others.
+    fn advance(&self, seal: Seal, has_key: bool) -> Vec<TableRanges> {
+        let own = TokenSet::from(TokenSpan { first: self.key.token, last: self.key.token });
+        let tokens = if has_key { own } else { TokenSet::all().without(&own) };
+        let scope = vec![TableRanges { tables: vec![self.table().id], tokens }];
+        let delta = self.schema.borrow().advance_ranges(&scope, seal, None, Timestamp::MIN);
+        Arc::make_mut(&mut self.schema.borrow_mut()).join(delta);
+        scope
+    }
+
+    /// Opens a round for the key's token, or one in which it is held.
+    pub fn open(&self, has_key: bool) -> Goal {
+        let opened = self.table().highest_seal().next_horizon(Timestamp::MIN);
+        Goal::Seal { horizon: opened.unwrap(), scope: self.advance(Seal { opened, ..Seal::default() }, has_key) }
+    }
+
     /// A round up to its fence.
     pub async fn fence(&self) {
-        let horizon = self.table().seal.next_horizon(Timestamp::MIN);
-        let advance = |seal| {
-            let delta = self.schema.borrow().advance_seals(&[self.table().id], seal);
-            Arc::make_mut(&mut self.schema.borrow_mut()).join(delta);
-        };
-        advance(Seal { opened: horizon, ..Seal::default() });
-        self.sweep_at(self.members(), Goal::Seal(horizon.unwrap())).await;
-        advance(Seal { fenced: horizon, ..Seal::default() });
-        for member in self.members() {
+        self.fence_range(true).await;
+    }
+
+    /// Only the key's owners take part, so other members go on proposing in their old epoch.
+    pub async fn fence_range(&self, has_key: bool) {
+        let (goal, ring) = (self.open(has_key), self.ring());
+        let owners = ring.owners(ring.settings(&self.table().keyspace).unwrap(), self.key.token).owners;
+        let owners = Vec::from_iter(owners.into_iter().map(index));
+        self.sweep_at(owners.clone(), goal).await;
+        self.advance(Seal { fenced: self.table().highest_seal().opened, ..Seal::default() }, has_key);
+        for owner in owners {
             sleep(self.below(30)).await;
-            self.learn(member);
+            self.learn(owner);
         }
     }
 

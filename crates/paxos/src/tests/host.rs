@@ -85,7 +85,7 @@ impl World {
         if ring_version < node.ring.borrow().owned_since(self.key.token) {
             return Err(Refusal::Stale);
         }
-        let own = node.schema.borrow().resolve("kv", "t").unwrap().seal;
+        let own = node.schema.borrow().resolve("kv", "t").unwrap().seal_at(self.key.token);
         if seal < own.version() && own.fenced.is_some_and(|fenced| delta.reaches_below(fenced)) {
             return Ok(false);
         }

@@ -7,7 +7,10 @@ use super::{
     },
     world::{World, id, member, simulate, sleep},
 };
-use crate::{Decided, limits, machine::rules};
+use crate::{
+    Decided, limits,
+    machine::{rules, sweep::unswept},
+};
 use futures::future::{join, join_all};
 use kula_coordinator::{Applied, CoordinatorError};
 use kula_placement::StagedChange;
@@ -45,6 +48,8 @@ scripts! {
     full_disks_lose_nothing: ["a"; 3], 3;
     full_disks_hold_up_no_move_or_seal: ["a"; 3], 3;
     a_new_partition_takes_nothing_of_the_reserve: ["a"; 3], 3;
+    a_held_range_keeps_its_votes_while_others_are_fenced: ["a"; 3], 3;
+    a_vote_that_cannot_be_decided_holds_only_its_own_range: ["a"; 3], 3;
 }
 
 impl World {
@@ -98,6 +103,26 @@ async fn cassandra_12126_an_answer_ends_a_write_that_it_did_not_see(world: &Rc<W
         world.times_out(0).await;
         assert!(world.via(&[1, 2], request).await.is_empty());
         assert!(world.via(&[0, 1], Read).await.is_empty());
+    }
+}
+
+async fn a_held_range_keeps_its_votes_while_others_are_fenced(world: &Rc<World>) {
+    world.reach(&[0, 1], &[0, 1], &[0]);
+    world.times_out(0).await;
+    world.fence_range(false).await;
+    assert_eq!(world.via(&[1, 2], Read).await, [1]);
+}
+
+async fn a_vote_that_cannot_be_decided_holds_only_its_own_range(world: &Rc<World>) {
+    world.with_a_beaten_vote().await;
+    world.reach(&[2], &[2], &[2]);
+    let host = world.nodes[2].process.borrow().as_ref().unwrap().host.clone();
+    for has_key in [true, false] {
+        let goal = world.open(has_key);
+        world.learn(2);
+        let left = host.run(unswept(host.clone(), goal)).await.unwrap();
+        assert_eq!(left.len(), usize::from(has_key));
+        assert!(left.iter().all(|left| left.tokens.contains(world.key.token)));
     }
 }
 

@@ -36,6 +36,7 @@ pub fn run(seed: u64) -> Vec<usize> {
         0 => (&["a"; 5], 5),
         1 => (&["a"; 3], 2),
         2 | 3 => (&["a", "a", "a", "b", "b"], 3),
+        4 => (&["a"; 5], 3),
         _ => (&["a"; 3], 3),
     };
     simulate(seed, datacentres, rf, async |world| {
@@ -123,7 +124,7 @@ async fn operator(world: &Rc<World>) {
                 continue;
             }
             _ => {
-                world.fence().await;
+                world.fence_range(world.below(3) > 0).await;
                 continue;
             }
         };

@@ -287,7 +287,10 @@ impl ReplicaActor {
         {
             back.message.refuse(&back.error);
         }
-        ranges.into_iter().for_each(|op| range::begin(&self.storage, op));
+        for op in ranges {
+            let schema = self.schema.clone();
+            range::begin(&self.storage, op.checked_by(move || schema.load()));
+        }
         searches.into_iter().for_each(|op| search::begin(&self.storage, op));
     }
 }

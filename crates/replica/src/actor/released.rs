@@ -90,7 +90,7 @@ impl From<Op> for ReplicaOp {
                 ReplicaOp::Read(ReplicaRead { of_guests, ..ReplicaRead::new(table, key, slice, wanted, now) })
             }
             Op::ReadRange { table, after, through, partitions_max, bytes_max } => {
-                ReplicaOp::ReadRange { table, after, through, partitions_max, bytes_max }
+                ReplicaOp::ReadRange { table, after, through, partitions_max, bytes_max, seals: None }
             }
             Op::Search(search) => ReplicaOp::Search(Box::new((search.0.into(), search.1))),
         }
@@ -106,6 +106,7 @@ impl From<Response> for Outcome {
             Response::Digest { digest } => Outcome::Digest { digest },
             Response::Range(page) => Outcome::Range(page),
             Response::Candidates(page) => Outcome::Range(page.into()),
+            Response::Sealed(_) | Response::OtherSeals(_) => unreachable!("an `Op` names no seal"),
         }
     }
 }

@@ -74,6 +74,7 @@ impl Process {
                 ));
             }
             Effect::PullRing { from } => step.later.push((0, Message::RingPull { from })),
+            Effect::PullSchema { from } => step.later.push((0, Message::CatalogPull { from })),
             Effect::BarrierPassed { reply } => reply.send(()),
             Effect::AnswerWrite { reply, answer, .. } => reply.send(answer),
             Effect::AnswerRead { reply, answer, .. } => reply.send(answer),

@@ -93,6 +93,10 @@ impl Cluster for Node {
         self.table.borrow().clone()
     }
 
+    fn token(&self, key: &PartitionKey) -> kula_types::Token {
+        kula_placement::Partitioner::Murmur3.token(key)
+    }
+
     fn now(&self) -> Timestamp {
         self.now.get()
     }
