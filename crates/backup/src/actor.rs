@@ -12,7 +12,7 @@ use crate::{
     newest::NewestBackup,
     table::reservation::{Hold, Reserved},
 };
-use actix::prelude::{Actor, ActorFutureExt, AsyncContext, Handler, WrapFuture};
+use actix::prelude::{Actor, ActorFutureExt, AsyncContext, Handler, SpawnHandle, WrapFuture};
 use futures::lock::Mutex;
 use kula_access::RoleStore;
 use kula_actor::{
@@ -63,6 +63,8 @@ pub(crate) struct BackupActor {
     latest: Option<TaskId>,
     /// The JSON of its report, once it is done.
     report: Option<Blob>,
+    /// The wait for the other members' end of a restore.
+    settling: Option<SpawnHandle>,
 }
 
 struct Running {
@@ -114,6 +116,7 @@ pub fn spawn(parts: Spawn) -> (Backups, [ChildSpec; 2]) {
         job_lock: Arc::clone(&job_lock),
         latest: None,
         report: None,
+        settling: None,
     };
     let mailbox = MailboxConfig { cap: limits::MAILBOX };
     let (actor, spec) = child(&node.registry, "backup", mailbox, OnPanic::Restart, thread, factory);
@@ -144,8 +147,9 @@ impl BackupActor {
             let _held = job_lock.lock().await;
             reply.send(unblocked(move || job::run(parts, kept, &newest, order, pacer)).await);
         });
-        ctx.spawn(end.into_actor(self).map(move |end, actor, _| {
+        ctx.spawn(end.into_actor(self).map(move |end, actor, ctx| {
             actor.running = None;
+            actor.settle_restore(ctx);
             let note = end.unwrap_or_else(|lost| Err(lost.into())).and_then(|Done { note, report }| {
                 actor.report = report.as_ref().map(serde_json::to_vec).transpose()?.map(|json| Blob(json.into()));
                 Ok(note)
@@ -153,6 +157,12 @@ impl BackupActor {
             tracked.send(logged(&log, task, note));
         }));
         Ok(())
+    }
+
+    fn settle_restore(&mut self, ctx: &mut KulaContext<Self>) {
+        let (node, job_lock) = (self.parts.node.clone(), Arc::clone(&self.job_lock));
+        let settling = ctx.spawn(async move { job::restore::settle(&node, &job_lock).await }.into_actor(self));
+        self.settling.replace(settling).into_iter().for_each(|earlier| _ = ctx.cancel_future(earlier));
     }
 
     fn reserve(&mut self, hold: Hold) -> Result<(), Busy> {
@@ -225,6 +235,7 @@ impl Actor for BackupActor {
     type Context = KulaContext<Self>;
 
     fn started(&mut self, ctx: &mut Self::Context) {
+        self.settle_restore(ctx);
         ctx.run_later(limits::SNAPSHOT_KEPT, Self::remove_stale_snapshot);
         ctx.run_interval(limits::AUTO_SNAPSHOT_TICK, |actor, _| actor.gauges.follow(&actor.parts.node.schema.load()));
         let (disk, job_lock) = (self.parts.node.disk.clone(), Arc::clone(&self.job_lock));

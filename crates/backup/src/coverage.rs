@@ -7,7 +7,7 @@ use crate::{Backup, backup::NodeSnapshot, format::StoredSstable};
 use kula_placement::{Holders, Level, Ring};
 use kula_schema::Table;
 use kula_storage::engine::{TokenSet, sstable::TokenSpan};
-use kula_types::{Horizon, NodeId, Seal, Token};
+use kula_types::{Horizon, NodeId, Seal, Set, Token};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -87,17 +87,15 @@ impl Backup {
     /// The ranges in pieces of which each node has all or nothing. Two nodes that lack different ends of a range leave no gap.
     pub(crate) fn cut_at_lacks(&self, table: &Table, ranges: &[TokenSpan]) -> Vec<TokenSpan> {
         let lacks = self.nodes.iter().flat_map(|snapshot| &snapshot.part.lacking).filter(|lack| lack.table == table.id);
-        let starts: BTreeSet<i64> =
-            lacks.flat_map(|lack| [Some(lack.first.0), lack.last.0.checked_add(1)]).flatten().collect();
-        let mut pieces = Vec::new();
-        for &TokenSpan { mut first, last } in ranges {
-            for start in starts.range(first.0..=last.0).filter(move |start| **start > first.0) {
-                pieces.push(TokenSpan { first, last: Token(start - 1) });
-                first = Token(*start);
-            }
-            pieces.push(TokenSpan { first, last });
-        }
-        pieces
+        cut(ranges, &lacks.flat_map(|lack| [Some(lack.first.0), lack.last.0.checked_add(1)]).flatten().collect())
+    }
+
+    /// The ranges in the pieces that a restore reads: those of `cut_at_lacks`, in each of which every snapshot has one seal.
+    pub(crate) fn pieces(&self, table: &Table, ranges: &[TokenSpan]) -> Vec<TokenSpan> {
+        let copies = self.nodes.iter().filter_map(|snapshot| snapshot.schema.table(table.id));
+        let seals: Set<_> = copies.map(|table| table.seals()).collect();
+        let starts = seals.iter().flat_map(|seals| seals.over(TokenSpan::ALL)).map(|(span, _)| span.first.0);
+        cut(&self.cut_at_lacks(table, ranges), &starts.collect())
     }
 
     /// The ranges of a table in which the nodes with a whole snapshot do not give a level.
@@ -122,7 +120,7 @@ impl Backup {
         short
     }
 
-    /// The SSTables of the owners of a range, and all guests. `range` lies within a piece of `cut_at_lacks`. Data that a former
+    /// The SSTables of the owners of a range, and all guests. `range` lies within one of `pieces`. Data that a former
     /// owner has not cleaned up is left out, because its tombstones may be gone.
     pub(crate) fn sources(&self, table: &Table, range: TokenSpan) -> Vec<Source<'_>> {
         let of_parts =
@@ -131,7 +129,7 @@ impl Backup {
         let mut sources = Vec::new();
         for snapshot in &self.nodes {
             let (is_owner, is_current) =
-                (snapshot.takes_writes(table, range), snapshot.sealed_at(table, range) == newest);
+                (snapshot.takes_writes(table, range), self.sealed_at(snapshot, table, range) == newest);
             let of_range =
                 snapshot.part.sstables.iter().filter(|it| it.table == table.id && it.meta.tokens().overlaps(range));
             for sstable in of_range.filter(|sstable| is_owner || sstable.is_guest()) {
@@ -153,16 +151,19 @@ impl Backup {
 
     /// The newest seal of a whole snapshot, unless `seal` tells of a later loss.
     fn agreed_seal(&self, table: &Table, range: TokenSpan, seal: Seal) -> Option<Horizon> {
-        Seal { sealed: self.nodes.iter().filter_map(|snapshot| snapshot.sealed_at(table, range)).max(), ..seal }
+        Seal { sealed: self.nodes.iter().filter_map(|snapshot| self.sealed_at(snapshot, table, range)).max(), ..seal }
             .agreed()
+    }
+
+    /// The seal below which a snapshot has what all owners have. A former owner may learn of a seal in which it had no part
+    /// before it learns of the ring that ended its ownership, so the backup's ring must name it too.
+    fn sealed_at(&self, snapshot: &NodeSnapshot, table: &Table, range: TokenSpan) -> Option<Horizon> {
+        let sealed = snapshot.schema.table(table.id)?.seal_at(range.last).sealed?;
+        (snapshot.is_whole(table, range) && snapshot.is_replica_in(&self.ring, table, range)).then_some(sealed)
     }
 }
 
 impl NodeSnapshot {
-    fn sealed_at(&self, table: &Table, range: TokenSpan) -> Option<Horizon> {
-        self.schema.table(table.id)?.seal.sealed.filter(|_| self.is_whole(table, range))
-    }
-
     fn takes_writes(&self, table: &Table, range: TokenSpan) -> bool {
         let Some(settings) = self.ring.settings(&table.keyspace) else { return false };
         self.ring.owners(settings, range.last).owners.contains(&self.node)
@@ -170,12 +171,29 @@ impl NodeSnapshot {
 
     /// Whether the node counted for reads of the range, by the ring that it had itself.
     fn is_whole(&self, table: &Table, range: TokenSpan) -> bool {
-        // A node that did not know the keyspace yet has acknowledged no write to it.
-        let settings = self.ring.settings(&table.keyspace);
         let mut lacking = self.part.lacking.iter().filter(|lack| lack.table == table.id);
-        settings.is_none_or(|settings| self.ring.replicas_with_data(settings, range.last).contains(&self.node))
+        self.is_replica_in(&self.ring, table, range)
             && !lacking.any(|lack| range.overlaps(TokenSpan { first: lack.first, last: lack.last }))
     }
+
+    fn is_replica_in(&self, ring: &Ring, table: &Table, range: TokenSpan) -> bool {
+        // A node that did not know the keyspace yet has acknowledged no write to it.
+        let settings = ring.settings(&table.keyspace);
+        settings.is_none_or(|settings| ring.replicas_with_data(settings, range.last).contains(&self.node))
+    }
+}
+
+/// The ranges in pieces, of which one begins at each of these tokens.
+fn cut(ranges: &[TokenSpan], starts: &BTreeSet<i64>) -> Vec<TokenSpan> {
+    let mut pieces = Vec::new();
+    for &TokenSpan { mut first, last } in ranges {
+        for start in starts.range(first.0..=last.0).filter(move |start| **start > first.0) {
+            pieces.push(TokenSpan { first, last: Token(start - 1) });
+            first = Token(*start);
+        }
+        pieces.push(TokenSpan { first, last });
+    }
+    pieces
 }
 
 /// All tokens, in ranges whose keys have the same owners.

@@ -53,7 +53,7 @@ pub use coverage::Gap;
 pub use error::{BackupError, Cause, next_step};
 pub use format::{BackupName, Manifest};
 pub use handle::Backups;
-pub use job::restore::is_restoring;
+pub use job::restore::{is_restoring, restoring_tables};
 pub use keyspaces::Coverage;
 pub use kula_schema::ArchiveScope;
 pub use node::Node;

@@ -59,10 +59,14 @@ pub const FINDINGS_MAX: usize = 1_000;
 pub const SCHEMA_TIMEOUT: Duration = Duration::from_secs(15);
 /// Longest wait for a member's answer to the start of a job.
 pub const MEMBER_TIMEOUT: Duration = Duration::from_secs(10);
+/// The pause between questions whether the other members have finished a restore. One that dies within it holds all seals.
+pub const RESTORE_SETTLED_POLL: Duration = Duration::from_millis(250);
 /// Time for which members start no other job while a table's restore is checked. It has room for two waits for them.
 pub const RESERVED_FOR: Duration = Duration::from_secs(30);
 /// Snapshots that a node makes until neither the ring nor a seal has changed during one.
 pub const SNAPSHOT_ATTEMPTS_MAX: usize = 20;
+/// The wait for the members' ring versions before a snapshot. It is short, because a seal in that time costs an attempt.
+pub const RING_VERSIONS_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time after a node's start for which it keeps the snapshot of an interrupted backup.
 pub const SNAPSHOT_KEPT: Duration = Duration::from_secs(3_600);
 

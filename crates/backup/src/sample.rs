@@ -11,7 +11,7 @@ use kula_clock::Clock;
 use kula_lattice::{Digest, Partition, Slice};
 use kula_replica::{Fence, ReplicaOp, ReplicaRead, ReplicaRequest, Response, Wanted};
 use kula_schema::Table;
-use kula_types::DecoratedKey;
+use kula_types::{DecoratedKey, Token};
 use std::ops::Bound;
 
 /// Compares partitions of the backup with the answers of a single node that was restored from it, and has had no
@@ -24,7 +24,7 @@ pub async fn read_sample(restored: &Backups, repository: &Repository, backup: &B
 fn compare_all(node: &Node, repository: &Repository, backup: &Backup) -> Result<u64, BackupError> {
     let (waiting, mut merge, ranges, mut count) = (Waiting::new()?, Merge::new(repository), backup.ranges(), 0);
     for table in backup.schema.tables() {
-        for range in &backup.cut_at_lacks(table, &ranges) {
+        for range in &backup.pieces(table, &ranges) {
             let sources = backup.sources(table, *range);
             let pieces = merge.read(table, *range, &sources)?.take(limits::SAMPLED_PER_RANGE);
             let mut pieces = pieces.collect::<Result<Vec<_>, _>>()?;
@@ -43,7 +43,7 @@ fn compare_all(node: &Node, repository: &Repository, backup: &Backup) -> Result<
 async fn compare(node: &Node, table: &Table, key: DecoratedKey, piece: Partition) -> Result<(), BackupError> {
     let last = piece.rows.keys().next_back().cloned().unwrap_or_default();
     let slice = Slice { from: Bound::Unbounded, to: Bound::Included(last) };
-    let expected = digest_as_served(table, piece.clip(&slice));
+    let expected = digest_as_served(table, key.token, piece.clip(&slice));
     let DecoratedKey { token, key } = key;
     let op = ReplicaOp::Read(ReplicaRead::new(table.id, key, slice, Wanted::Digest, node.clock.wall()));
     let (fence, deadline) = (Fence::of(node.ring.load().version), node.clock.mono().after(limits::RESTORE_WAIT_MAX));
@@ -58,8 +58,8 @@ async fn compare(node: &Node, table: &Table, key: DecoratedKey, piece: Partition
 }
 
 /// A replica leaves out sealed tombstones, and shows a truncate as a delete.
-fn digest_as_served(table: &Table, mut partition: Partition) -> Digest {
-    table.purged().into_iter().for_each(|sealed| partition.purge(table.floor(), sealed));
+fn digest_as_served(table: &Table, token: Token, mut partition: Partition) -> Digest {
+    table.purged_at(token).into_iter().for_each(|sealed| partition.purge(table.floor(), sealed));
     partition.floor = partition.floor.max(table.floor());
     partition.digest(None)
 }

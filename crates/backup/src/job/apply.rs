@@ -70,7 +70,7 @@ impl<'a> Applier<'a> {
     ) -> Result<Done, BackupError> {
         let (ranges, progress) = (backup.ranges(), &self.context.pacer.control.progress);
         let owned = |share: &Share<'_>| {
-            let pieces = backup.cut_at_lacks(share.table, &ranges);
+            let pieces = backup.pieces(share.table, &ranges);
             Vec::from_iter(pieces.into_iter().flat_map(|range| share.owned.within(range)))
         };
         let sources =

@@ -8,6 +8,7 @@ use super::{
     apply::{Applier, Share},
 };
 use crate::{Backup, BackupError, Job, Node, Repository, SourceSet, limits, merge::Merge};
+use futures::lock::Mutex;
 use kula_catalog::Command;
 use kula_clock::Clock;
 use kula_disk::{
@@ -20,13 +21,16 @@ use kula_placement::{KeyspaceSettings, Ring};
 use kula_ring::RingChange;
 use kula_schema::Schema;
 
-use kula_types::Name;
+use kula_types::{Name, NodeId, TableId};
 use kula_wire::verbs::{
     backup::{AskBackupState, BackupState, RestoreState},
     tasks::TaskId,
 };
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 pub const FILE: &str = "restore.state";
 const FORMAT: Format = Format { magic: *b"KULAREST", version: 1 };
@@ -37,6 +41,18 @@ struct StoredState {
     backup: String,
     task: TaskId,
     is_done: bool,
+    /// Whether some member may not have finished. Before cluster format 6 it is never set, because rounds ask every member.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    awaits_others: bool,
+}
+
+/// How far a restore has come, as this node knows.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Stage {
+    Begun,
+    /// This node has finished, and holds up seal rounds until all have.
+    DoneHere,
+    Done,
 }
 
 /// Fails unless a cluster with this ring can take the backup's data.
@@ -70,7 +86,7 @@ pub(super) fn run(
     {
         return Err(BackupError::refused("a restore needs a new cluster, and this node has data or a changed schema"));
     }
-    store_state(&*node.disk, job, false)?;
+    store_state(&*node.disk, job, Stage::Begun)?;
     let ring = restore_schema(context, job, &backup)?;
     let owned = kula_streaming::clean_up::owned(node.me, &ring, &backup.schema);
     // Only the restored ring tells which SSTables this node reads.
@@ -85,7 +101,7 @@ pub(super) fn run(
     if !waiting.until(context.roles.join(&backup.roles)) {
         return Err(BackupError::failed("the roles of the backup cannot be stored"));
     }
-    store_state(&*node.disk, job, true)?;
+    store_state(&*node.disk, job, if node.ring.load().forgets_history() { Stage::DoneHere } else { Stage::Done })?;
     Ok(done)
 }
 
@@ -93,7 +109,7 @@ pub(super) fn run(
 pub async fn is_new(node: &Node) -> bool {
     let (schema, mut first) = (node.schema.load(), Schema::first());
     let Some(table) = schema.tables().next() else { return false };
-    first.join(first.advance_seals(&[table.id], table.seal));
+    first.join(first.copy_seals(table));
     first.join(schema.archive_alone());
     if schema.eras().is_some() {
         first.join(Schema::with_eras());
@@ -121,9 +137,43 @@ fn read_state(disk: &dyn Disk) -> Option<StoredState> {
 }
 
 /// Records durably that this node has begun or finished its part of a job.
-pub fn store_state(disk: &dyn Disk, job: &Job, is_done: bool) -> Result<(), BackupError> {
-    let state = StoredState { backup: job.source(), task: job.task, is_done };
-    Ok(atomic::write_atomic(disk, FILE, FORMAT, &serde_json::to_vec(&state)?)?)
+pub fn store_state(disk: &dyn Disk, job: &Job, stage: Stage) -> Result<(), BackupError> {
+    let (is_done, awaits_others) = (stage != Stage::Begun, stage == Stage::DoneHere);
+    write_state(disk, &StoredState { backup: job.source(), task: job.task, is_done, awaits_others })
+}
+
+fn write_state(disk: &dyn Disk, state: &StoredState) -> Result<(), BackupError> {
+    Ok(atomic::write_atomic(disk, FILE, FORMAT, &serde_json::to_vec(state)?)?)
+}
+
+/// The tables that no round may seal; None for all. A restore holds them until this node knows that every member has finished,
+/// because its repetition would bring back what a purge has dropped.
+pub fn restoring_tables(disk: &dyn Disk) -> Option<BTreeSet<TableId>> {
+    let is_settled = read_state(disk).is_none_or(|state| state.is_done && !state.awaits_others);
+    is_settled.then(|| crate::table::ledger::unsettled(disk).into_iter().map(|restore| restore.target).collect())
+}
+
+/// Waits until each other member has said once that it is not in the middle of a restore, and records that. `job_lock` keeps a
+/// later job from storing its state meanwhile.
+pub async fn settle(node: &Node, job_lock: &Mutex<()>) {
+    let waiting = || read_state(&*node.disk).filter(|state| state.awaits_others);
+    let Some(StoredState { task, .. }) = waiting() else { return };
+    let (waiting, mut done) = (|| waiting().filter(|state| state.task == task), BTreeSet::from([node.me]));
+    let left = |done: &BTreeSet<NodeId>| {
+        Vec::from_iter(node.ring.load().nodes.iter().map(|member| member.id).filter(|member| !done.contains(member)))
+    };
+    while waiting().is_some() {
+        let deadline = node.clock.mono().after(limits::MEMBER_TIMEOUT);
+        for (member, answer) in node.peers.ask_all(left(&done), &AskBackupState, deadline).await {
+            done.extend(answer.is_ok_and(|state| state.restore.is_none_or(|it| it.is_done)).then_some(member));
+        }
+        if left(&done).is_empty() {
+            let _held = job_lock.lock().await;
+            // After a failure the loop goes on.
+            drop(waiting().map(|state| write_state(&*node.disk, &StoredState { awaits_others: false, ..state })));
+        }
+        tokio::time::sleep(limits::RESTORE_SETTLED_POLL).await;
+    }
 }
 
 fn is_begun(state: Option<&RestoreState>, job: &Job) -> bool {

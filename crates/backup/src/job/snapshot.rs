@@ -25,9 +25,9 @@ use kula_storage::{
     snapshot,
 };
 use kula_types::TableId;
-use kula_wire::verbs::backup::GuestEpoch;
+use kula_wire::verbs::{backup::GuestEpoch, repair::AskVersions};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, sync::Arc};
 
 /// Every backup uses this id, so interrupted backups leave one snapshot at most.
 pub const ID: SnapshotId = SnapshotId(0xbac0_0000);
@@ -77,12 +77,13 @@ pub fn guests(node: &Node) -> Vec<GuestEpoch> {
 }
 
 /// This node's part; None if data may have been cleaned up or purged under a newer ring or seal than the one at the flush.
-fn attempt(Context { node, waiting, .. }: &Context, job: &Job) -> Result<Option<Part>, BackupError> {
+fn attempt(context: &Context, job: &Job) -> Result<Option<Part>, BackupError> {
+    let Context { node, waiting, .. } = context;
     remove(&*node.disk)?;
     // A range that becomes whole after the flush is still incomplete in the snapshot.
     let half_restored = ledger::half_restored(node);
     let incomplete = kula_repair::incomplete::load(&*node.disk)?;
-    let before = node.catalog();
+    let before = Catalog { schema: node.schema.load(), ring: newest_ring(context)? };
     waiting.until(node.operator.snapshot_own(ID)).map_err(BackupError::failed)?;
     let Catalog { ring, schema } = node.catalog();
     if !keeps_data(&before.ring, &ring) || !has_same_seals(&before.schema, &schema) {
@@ -110,14 +111,27 @@ fn attempt(Context { node, waiting, .. }: &Context, job: &Job) -> Result<Option<
     Ok(Some(part))
 }
 
+/// This node's ring. During a transfer it waits for the newest that a member has, because its schema may already have seals of
+/// ranges that it has given up, and must not vouch for those.
+fn newest_ring(context: &Context) -> Result<Arc<Ring>, BackupError> {
+    let Context { node, waiting, .. } = context;
+    let ring = node.ring.load();
+    if ring.transfer.is_some() && ring.forgets_history() {
+        let answers = waiting.until(node.operator.ask_members(&AskVersions, limits::RING_VERSIONS_TIMEOUT));
+        let newest = answers.into_values().flatten().map(|versions| versions.ring_version).max();
+        context.wait_until("the newest ring", || Some(node.ring.load().version) >= newest)?;
+    }
+    Ok(node.ring.load())
+}
+
 /// A node drops the ranges that it gave up only after the end of their transfer.
 fn keeps_data(before: &Ring, after: &Ring) -> bool {
     let begun = |ring: &Ring| ring.transfer.as_ref().map(|transfer| transfer.begun);
     before.version == after.version || (begun(before).is_some() && begun(before) == begun(after))
 }
 
-fn has_same_seals(before: &Schema, after: &Schema) -> bool {
-    after.tables().all(|table| table.seal.sealed == before.table(table.id).and_then(|table| table.seal.sealed))
+pub(crate) fn has_same_seals(before: &Schema, after: &Schema) -> bool {
+    after.tables().all(|table| table.sealed_digest() == before.table(table.id).map_or(0, |table| table.sealed_digest()))
 }
 
 /// The table of the schema for each id under which storage keeps its data or its guests.

@@ -224,7 +224,7 @@ impl Backups {
         let recorded = sources.filter(|_| table.has_entries()).map(serde_json::to_string).transpose()?;
         let Catalog { ring, schema } = self.node.catalog();
         let with_watermarks = schema.table(restore.target).filter(|_| table.has_entries() && ring.forgets_history());
-        let epoch = with_watermarks.map_or(0, |target| target.seal.epoch().max(table.seal.epoch()));
+        let epoch = with_watermarks.map_or(0, |target| target.highest_seal().epoch().max(table.highest_seal().epoch()));
         let attempt = sources.map(|_| RestoreAttempt {
             source: source_of(restore),
             sources: recorded,

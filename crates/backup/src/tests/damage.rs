@@ -47,7 +47,7 @@ fn restored(disk: &SimDisk) -> Result<(BTreeSet<Token>, TokenSet), BackupError> 
     let backup = Backup::of_order(&repository, &name(), Some(&surveyed.source_set()), &mut |_| true)?;
     assert_eq!(backup.gaps(), surveyed.gaps());
     let (table, mut merge, mut read) = (table(), Merge::new(&repository), BTreeSet::new());
-    for range in backup.cut_at_lacks(&table, &backup.ranges()) {
+    for range in backup.pieces(&table, &backup.ranges()) {
         for piece in merge.read(&table, range, &backup.sources(&table, range))? {
             read.insert(piece?.0.token);
         }

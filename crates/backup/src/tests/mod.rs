@@ -4,6 +4,7 @@ mod archive;
 mod contract;
 mod coverage;
 mod damage;
+mod held;
 mod keyspaces;
 #[path = "../../../../xtask/src/test/level.rs"]
 mod level;

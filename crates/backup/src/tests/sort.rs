@@ -9,7 +9,7 @@ use kula_storage::{config::Reserve, engine::SpaceRule};
 use kula_types::{Horizon, Seal};
 use std::{collections::BTreeMap, ops::Bound};
 
-fn sorted(disk: &SimDisk, writes: &[(DecoratedKey, Partition)]) -> Sorted {
+pub fn sorted(disk: &SimDisk, writes: &[(DecoratedKey, Partition)]) -> Sorted {
     let mut sorter = Sorter::new(Arc::new(disk.clone()), SpaceRule::new(Reserve::Bytes(0), 0), 2_000).unwrap();
     for (DecoratedKey { token, key }, delta) in writes.iter().cloned() {
         let mid = Dot::new(Actor(1), 0, 1).unwrap();
@@ -19,10 +19,10 @@ fn sorted(disk: &SimDisk, writes: &[(DecoratedKey, Partition)]) -> Sorted {
 }
 
 /// The partitions that a restore applies, each as the join of its pieces.
-fn restored(repository: &Repository, backup: &Backup, sorted: &Sorted) -> BTreeMap<DecoratedKey, Partition> {
+pub fn restored(repository: &Repository, backup: &Backup, sorted: &Sorted) -> BTreeMap<DecoratedKey, Partition> {
     let (table, mut all) = (backup.schema.table(table().id).unwrap(), BTreeMap::<_, Partition>::new());
     let (archived, mut merge) = (sorted.open(table.id).unwrap(), Merge::new(repository));
-    for range in backup.ranges() {
+    for range in backup.pieces(table, &backup.ranges()) {
         let archived = (&archived[..], backup.archive_is_stale_below(table, range));
         for piece in merge.read_with(table, range, &backup.sources(table, range), archived).unwrap() {
             let (key, piece) = piece.unwrap();
