@@ -78,7 +78,10 @@ pub async fn unswept(host: Rc<dyn Host>, goal: Goal) -> Vec<TableRanges> {
             if sweep.gives_up(&stuck) {
                 return sweep.goal.scope(&schema);
             }
-            if !stuck.is_empty() && !planted(Mutant::StuckVoteNotReported) {
+            if planted(Mutant::StuckVoteNotReported) {
+                continue;
+            }
+            if !stuck.is_empty() {
                 unswept.push(TableRanges { tables: vec![table.id], tokens: stuck.intersection(&tokens) });
             }
         }
