@@ -11,9 +11,11 @@
 
 mod action;
 mod batch;
+pub mod batches;
 mod cell;
 mod disk;
 pub mod epochs;
+pub mod guests;
 mod hint;
 mod invariants;
 mod node;

@@ -1,6 +1,8 @@
 //! The searches behind `docs/mechanism/seal-model.md`. `--nocapture` shows counts and traces.
 
+mod batches;
 mod epochs;
+mod guests;
 mod restore;
 mod scenarios;
 

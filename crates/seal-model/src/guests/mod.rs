@@ -1,0 +1,95 @@
+//! A model of a hint whose keeper may miss any number of rounds (`docs/mechanism/hints.md`).
+//!
+//! One write to one key is followed by a delete with a higher timestamp. The key's owners act as one. Two members own
+//! nothing: the first keeps the hint, and may hand it to the second. A grace may end at any time, so it delays no purge here.
+
+mod keeper;
+mod round;
+mod world;
+
+pub use world::World;
+
+use crate::search::{Outcome, explore};
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Rule {
+    /// The fence of a sloppy keyspace waits for every member's word.
+    WordsIfSloppy,
+    /// So does the fence of a table without grace.
+    WordsWithoutGrace,
+    /// So does the next round after a keyspace has turned strict.
+    WordsAfterSloppy,
+    /// So does the next round after an upgrade, because earlier guests have no mark.
+    WordsAfterUpgrade,
+    /// A member gives its word only once it knows that the round is open.
+    WordKnowsOpened,
+    /// It has no hint then, which may be a guest that was passed on.
+    WordCoversHints,
+    /// It shows no guest then, not even a delivered one.
+    WordCoversShown,
+    /// A member takes no guest below the round that it knows.
+    RefuseLateGuests,
+    /// An owner gives a marked hint below its fence the present epoch.
+    Renew,
+    /// The write keeps its timestamp then.
+    KeepTimestamp,
+    /// Only a coordinator marks a guest. A hint that an heir keeps gets no mark.
+    MarkOnlyGuests,
+    /// A guest keeps its mark when it is handed over.
+    KeepMark,
+    /// Only guests below a fence that lacked a word are renewed.
+    RenewOnlyUnheard,
+    /// Guests for which a round has waited since are not.
+    DropAwaited,
+}
+
+#[derive(Clone, Copy, Default, Debug)]
+pub struct Scenario {
+    pub rounds: u8,
+    pub is_sloppy: bool,
+    /// Whether the cluster begins before format 6.
+    pub is_old: bool,
+    /// Whether the keyspace may change its mode once.
+    pub changes_mode: bool,
+    /// Whether the first keeper's disk may go back to when it took the hint.
+    pub has_restored_disk: bool,
+    /// Whether no write may ever be late. The design does not promise that.
+    pub forbids_late_writes: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Action {
+    /// With `is_guest` the keeper has the only copy. Otherwise the owners have the write too.
+    Write { epoch: u8, is_guest: bool },
+    Delete,
+    Learn { keeper: usize },
+    GiveWord { keeper: usize },
+    /// The hint arrives. Its keeper forgets it if it hears the answer.
+    Deliver { keeper: usize, is_heard: bool },
+    /// The guest's table is dropped, because its hint is delivered or has moved to the log of a new owner.
+    Hide { keeper: usize },
+    Bequeath,
+    RestoreDisk,
+    Open,
+    Fence,
+    Seal,
+    ChangeMode,
+    ChangeGrace,
+    Upgrade,
+}
+
+struct Setup<'a> {
+    scenario: &'a Scenario,
+    removed_rules: &'a [Rule],
+}
+
+impl Setup<'_> {
+    fn obeys(&self, rule: Rule) -> bool {
+        !self.removed_rules.contains(&rule)
+    }
+}
+
+/// Visits every state that `scenario` can reach under all rules but `removed_rules`.
+pub fn search(scenario: &Scenario, removed_rules: &[Rule]) -> Outcome<Action, World> {
+    explore(&Setup { scenario, removed_rules })
+}

@@ -1,0 +1,74 @@
+//! The searches of the model of guests.
+
+use kula_seal_model::{Outcome, Violation, guests::{Rule, Scenario, search}};
+
+fn strict() -> Scenario {
+    Scenario { rounds: 3, has_restored_disk: true, ..Scenario::default() }
+}
+
+fn sloppy() -> Scenario {
+    Scenario { is_sloppy: true, ..strict() }
+}
+
+fn turns_strict() -> Scenario {
+    Scenario { changes_mode: true, ..sloppy() }
+}
+
+fn upgrade() -> Scenario {
+    Scenario { is_old: true, ..strict() }
+}
+
+fn turns_sloppy() -> Scenario {
+    Scenario { changes_mode: true, ..strict() }
+}
+
+
+/// The first violation; None if all states are safe.
+fn violation(scenario: Scenario, removed_rules: &[Rule]) -> Option<Violation> {
+    match search(&scenario, removed_rules) {
+        Outcome::Safe { state_count, goal_count } => {
+            println!("{scenario:?} without {removed_rules:?}: {state_count} states");
+            assert!(goal_count > 0, "no round of this scenario purges anything");
+            None
+        }
+        Outcome::Violated(counterexample) => {
+            println!("without {removed_rules:?}: {counterexample}");
+            Some(counterexample.violation)
+        }
+        Outcome::TooLarge => panic!("the scenario has too many states: make it smaller"),
+    }
+}
+
+#[test]
+fn with_all_rules_no_state_breaks_an_invariant() {
+    for scenario in [strict(), sloppy(), turns_strict(), upgrade(), turns_sloppy()] {
+        assert_eq!(violation(scenario, &[]), None, "{scenario:?}");
+    }
+}
+
+#[test]
+fn each_rule_is_needed() {
+    for (rule, scenario, expected) in [
+        (Rule::WordsIfSloppy, sloppy(), Violation::Resurrected),
+        (Rule::WordsWithoutGrace, strict(), Violation::Resurrected),
+        (Rule::WordsAfterSloppy, turns_strict(), Violation::Resurrected),
+        (Rule::WordsAfterUpgrade, upgrade(), Violation::Lost),
+        (Rule::WordKnowsOpened, sloppy(), Violation::Lost),
+        (Rule::WordCoversHints, sloppy(), Violation::Lost),
+        (Rule::WordCoversShown, sloppy(), Violation::Resurrected),
+        (Rule::RefuseLateGuests, sloppy(), Violation::Lost),
+        (Rule::Renew, strict(), Violation::Lost),
+        (Rule::KeepTimestamp, strict(), Violation::Resurrected),
+        (Rule::MarkOnlyGuests, strict(), Violation::Resurrected),
+        (Rule::KeepMark, strict(), Violation::Lost),
+        (Rule::RenewOnlyUnheard, sloppy(), Violation::Resurrected),
+        (Rule::DropAwaited, turns_strict(), Violation::Resurrected),
+    ] {
+        assert_eq!(violation(scenario, &[rule]), Some(expected), "{rule:?}");
+    }
+}
+
+#[test]
+fn a_write_at_any_whose_keeper_misses_a_fence_may_become_a_late_write() {
+    assert_eq!(violation(Scenario { forbids_late_writes: true, ..strict() }, &[]), Some(Violation::Resurrected));
+}
