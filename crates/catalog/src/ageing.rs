@@ -213,3 +213,26 @@ fn the_join_of_a_schema_that_would_drop_a_table_is_refused() {
     assert_eq!(world.change(1, Change::Restore { schema: before.clone() }), Some(Changed::Restored));
     assert_eq!(world.of(1), before);
 }
+
+#[test]
+fn rounds_await_the_guests_from_before_format_6_and_those_of_a_keyspace_that_was_sloppy() {
+    use kula_placement::{KeyspaceSettings, Mode};
+    let awaited = |world: &World, table| world.of(1).resolve("shop", table).unwrap().guest_epochs().awaited;
+    // With a tombstone, the step that forgets it is the first change in format 6.
+    for has_tombstone in [false, true] {
+        let mut world = World::new(1, 0);
+        world.change(1, create_keyspace("shop", 1)).unwrap();
+        world.change(1, create_table("shop", "old", TableKind::Lww)).unwrap();
+        world.suite(has_tombstone.into());
+        assert_eq!(awaited(&world, "old"), 0);
+        world = world.finalized(100);
+        world.run_for(Duration::from_secs(3));
+        world.change(1, create_table("shop", "new", TableKind::Lww)).unwrap();
+        assert_eq!([awaited(&world, "old"), awaited(&world, "new")], [2, 0]);
+        for (mode, expected) in [(Mode::Strict, 0), (Mode::Sloppy, 0), (Mode::Strict, 2)] {
+            let settings = KeyspaceSettings { rf: 1, mode, ..KeyspaceSettings::default() };
+            world.change(1, Change::AlterKeyspace { name: name("shop"), settings }).unwrap();
+            assert_eq!(awaited(&world, "new"), expected);
+        }
+    }
+}

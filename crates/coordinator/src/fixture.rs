@@ -283,7 +283,7 @@ impl Double {
                 Ok(Response::Applied)
             }
             (ReplicaOp::KeepGuest { owner, mutation }, None) => {
-                let mutation = Mutation::decode(mutation).unwrap();
+                let mutation = Mutation::decode(&kula_handoff::mark::without(mutation)).unwrap();
                 mutation.records().into_iter().for_each(|records| self.join(records));
                 let Mutation { table, key, delta, .. } = mutation;
                 self.guests.entry(*owner).or_default().entry((table, key)).or_default().join(delta);

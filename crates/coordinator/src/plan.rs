@@ -266,7 +266,7 @@ impl Plan {
     /// Adds a fallback for each owner that `is_away`, as long as there are fallbacks within reach, those of its data
     /// centre first. Returns whether any was added.
     pub fn replace(&mut self, view: &View<'_>, is_away: impl Fn(&Owner) -> bool) -> bool {
-        if self.fallbacks.is_empty() {
+        if self.fallbacks.is_empty() || self.does_without_guest(view) {
             return false;
         }
         let before = self.owners.len();
@@ -285,6 +285,19 @@ impl Plan {
             self.owners.push(Owner { stands_for: Some(owner), attempt, ..Owner::new(node, true) });
         }
         self.owners.len() > before
+    }
+
+    /// Whether an owner may still acknowledge a write at `ANY` to a strict keyspace. A guest can become a late write there,
+    /// and a hint cannot, so the guest is the last resort.
+    fn does_without_guest(&self, view: &View<'_>) -> bool {
+        let may_take_it = |owner: &Owner| match owner.outcome {
+            ReplicaOutcome::Waiting => !owner.suspected && owner.retry.is_none(),
+            _ => matches!(owner.outcome, ReplicaOutcome::NotAsked | ReplicaOutcome::Applied),
+        };
+        self.consistency == Consistency::Any
+            && view.ring.settings(&self.table.keyspace).is_some_and(|settings| settings.mode == Mode::Strict)
+            && kula_handoff::mark::applies(view.ring, view.schema, &self.table)
+            && self.tally(may_take_it) >= self.need
     }
 
     /// Whether a fallback keeps the write for this owner or may still do so. With `overdue`, fallbacks that have not

@@ -331,7 +331,7 @@ fn show_guests(guests: u32) -> String {
 pub(crate) fn show_op(op: &ReplicaOp) -> String {
     match op {
         ReplicaOp::KeepGuest { owner, mutation } => {
-            let mutation = Mutation::decode(mutation).unwrap();
+            let mutation = Mutation::decode(&kula_handoff::mark::without(mutation)).unwrap();
             format!("keep for {} {:?}: {}", short(*owner), mutation.mid, show_partition(&mutation.delta))
         }
         ReplicaOp::Read(ReplicaRead { of_guests: true, wanted, .. }) => format!("read guests: {wanted:?}"),

@@ -40,6 +40,8 @@ pub const READS_AT_ONCE: usize = 16;
 /// Partitions of one statement or batch that are written, or lists that are read, at once. More could fill the coordinator's
 /// mailbox.
 pub const PARTITIONS_AT_ONCE: usize = 64;
+/// Attempts of a logged batch whose changes meet a new fence. A node that was away needs two; after the last a finder takes over.
+pub const BATCH_ATTEMPTS_MAX: usize = 3;
 
 const _: () = assert!(PAGE_BYTES + kula_types::limits::MUTATION_BYTES_MAX <= RESULT_BYTES_MAX);
 

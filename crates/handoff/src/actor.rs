@@ -12,7 +12,7 @@ use crate::{
     handle::{Handoff, Queue},
     limits,
     machine::Window,
-    messages::{Drain, FindOwed, Healed, HintCounts, ServeOwn, StoreBatch, TargetHints},
+    messages::{Drain, FindHinted, FindOwed, Healed, HintCounts, ServeOwn, StoreBatch, TargetHints},
     metrics::Metrics,
     outcome,
     record::Hint,
@@ -420,6 +420,16 @@ impl Handler<FindOwed> for HandoffActor {
         // Replicas stop showing the guests of an ended epoch only once it is published.
         self.publish();
         reply.send(self.service.first_owed());
+    }
+}
+
+impl Handler<FindHinted> for HandoffActor {
+    type Result = ();
+
+    fn handle(&mut self, FindHinted { reply }: FindHinted, ctx: &mut Self::Context) {
+        self.settle(ctx);
+        self.publish();
+        reply.send(self.service.dispatcher.hinted());
     }
 }
 

@@ -6,6 +6,7 @@
 
 use crate::{
     error::HandoffError,
+    extent::Hinted,
     guests::{Epoch, GuestEpochs},
     limits,
     machine::{Delivery, Window},
@@ -16,7 +17,7 @@ use crate::{
 };
 use kula_types::{Mono, NodeId};
 use std::{
-    collections::{BTreeMap, VecDeque},
+    collections::{BTreeMap, BTreeSet, VecDeque},
     mem,
 };
 
@@ -245,6 +246,17 @@ impl Dispatcher {
 
     pub fn owed(&self) -> impl Iterator<Item = (NodeId, Owed)> {
         self.store.targets().map(|(target, log)| (target, log.owed()))
+    }
+
+    /// The targets that have not acknowledged all their hints, or whose guests are still shown.
+    pub fn hinted(&mut self) -> Vec<Hinted> {
+        let hosted = BTreeSet::from_iter(self.guests().iter().filter_map(|(owner, it)| it.current.and(Some(*owner))));
+        let owed = BTreeSet::from_iter(self.owed().filter(|(_, owed)| owed.count > 0).map(|(target, _)| target));
+        let hinted = |&target| {
+            let tokens = self.store.target(target).map(|log| log.tokens()).unwrap_or_default();
+            Hinted { target, tokens, has_guests: hosted.contains(&target) }
+        };
+        owed.union(&hosted).map(hinted).collect()
     }
 
     pub fn owed_to(&mut self, target: NodeId) -> Owed {

@@ -5,7 +5,7 @@ use crate::{
     error::HandoffError,
     guests::GuestEpochs,
     limits,
-    messages::{FindOwed, Healed, HintCounts, ServeOwn, StoreBatch, StoreHint},
+    messages::{FindHinted, FindOwed, Healed, HintCounts, ServeOwn, StoreBatch, StoreHint},
     route::OwnHint,
 };
 use kula_actor::{ActorRef, Reply, Snapshot, Subscriber};
@@ -84,6 +84,16 @@ impl Handoff {
             // A refusal drops the reply.
             Some((handle, _)) => drop(handle.try_tell(FindOwed { reply })),
             None => reply.send(None),
+        }
+    }
+
+    /// As `find_owed`, with all such nodes and their tokens.
+    #[doc(hidden)]
+    pub fn find_hinted(&self, reply: Reply<Vec<crate::Hinted>>) {
+        match &self.actor {
+            // A refusal drops the reply.
+            Some((handle, _)) => drop(handle.try_tell(FindHinted { reply })),
+            None => reply.send(Vec::new()),
         }
     }
 

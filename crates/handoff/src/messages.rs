@@ -81,6 +81,13 @@ pub(crate) struct FindOwed {
     pub reply: Reply<Option<NodeId>>,
 }
 
+/// Syncs the hints that wait, then answers as `Dispatcher::hinted`.
+#[derive(Debug, Message)]
+#[rtype(result = "()")]
+pub(crate) struct FindHinted {
+    pub reply: Reply<Vec<crate::Hinted>>,
+}
+
 /// Sets the receiver of hinted writes for keys that this node now owns itself.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]

@@ -1,6 +1,6 @@
 //! Chooses the receivers of a hint whose target may no longer own the key. Pure.
 
-use crate::{HandoffError, Kept, StoreHint, record::Hint, step::Outcome};
+use crate::{HandoffError, Kept, StoreHint, mark, record::Hint, step::Outcome};
 use kula_actor::{FanIn, Lost, Message, Reply};
 use kula_fault::{Mutant, planted};
 use kula_gossip::{Membership, PeerView};
@@ -83,7 +83,7 @@ fn route_to_heir(ring: &Ring, schema: &Schema, target: NodeId, hint: &Hint, is_a
 }
 
 fn settings_of<'a>(ring: &'a Ring, schema: &Schema, hint: &Hint) -> Option<&'a KeyspaceSettings> {
-    ring.settings(&schema.table(Mutation::decode(&hint.mutation).ok()?.table)?.keyspace)
+    ring.settings(&schema.table(Mutation::decode(&mark::without(&hint.mutation)).ok()?.table)?.keyspace)
 }
 
 /// The route of a hint that `keeper` holds, by the ring alone.
@@ -230,6 +230,9 @@ mod tests {
 
         let Route::Owners(after) = route(&next_phase(&moving), &schema, leaver, &hint) else { panic!("not rerouted") };
         assert!(after.contains(&successor) && !after.contains(&leaver));
+
+        let guest = Hint { mutation: mark::with(&hint.mutation), ..hint.clone() };
+        assert_eq!(route(&next_phase(&moving), &schema, leaver, &guest), Route::Owners(after.clone()));
 
         // The leaving node's own hint for an absent owner goes to the other two, and one of them keeps it.
         let route = route_to_heir(&next_phase(&moving), &schema, after[0], &hint, |node| node == after[0]);

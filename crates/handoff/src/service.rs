@@ -287,6 +287,31 @@ mod tests {
     }
 
     #[test]
+    fn the_tokens_of_hints_are_known_after_a_restart_and_until_their_run_is_delivered() {
+        let (disk, tokens) = (Arc::new(SimDisk::new(1)), [Token::MIN, Token(-1), Token(1 << 50), Token::MAX]);
+        let keep = |service: &mut HintService, token| {
+            service.store(vec![StoreHint { token, ..hint(1, 100) }]);
+            service.commit(Timestamp::from_micros(1).unwrap()).unwrap();
+        };
+        let known = |service: &mut HintService| {
+            let hinted = service.dispatcher.hinted();
+            tokens.map(|token| hinted.iter().any(|it| it.tokens.contains(token)))
+        };
+        keep(&mut service_on(Arc::clone(&disk)), tokens[0]);
+        let (mut service, mut orders) = (service_on(disk), Vec::new());
+        keep(&mut service, tokens[3]);
+        service.deliver(View { now: NOW, reaches: &|_| true }, &mut orders).unwrap();
+        keep(&mut service, tokens[1]);
+        assert_eq!(known(&mut service), [true, true, false, true]);
+        for order in orders {
+            if let Order::Send { ticket, .. } = order {
+                service.answered(NOW, node(1), ticket, Outcome::Applied, &mut Vec::new()).unwrap();
+            }
+        }
+        assert_eq!(known(&mut service), [false, true, false, false]);
+    }
+
+    #[test]
     fn the_hint_of_a_refused_guest_is_delivered_all_the_same() {
         let mut met = 0;
         for calls_before in 0..12 {
@@ -322,7 +347,9 @@ mod tests {
         service.answered(NOW, node(1), ticket, never, &mut Vec::new()).unwrap();
         assert_eq!(service.dispatcher.forget_departed(|_| true), Ok(false));
         assert!(service.dispatcher.guests()[&node(1)].current.is_some());
+        assert!(service.dispatcher.hinted()[0].has_guests);
         service.dispatcher.healed(node(1)).unwrap();
+        assert_eq!(service.dispatcher.hinted(), []);
         assert_eq!(service.dispatcher.guests()[&node(1)].current, None);
     }
 

@@ -9,6 +9,7 @@
 
 use crate::{
     config::HandoffConfig,
+    extent::Extent,
     limits,
     record::{self, DELIVERED, Hint, RecordError},
 };
@@ -18,7 +19,7 @@ use kula_disk::{
     atomic::{StateError, read_atomic, write_atomic},
     log::{Damage, LogConfig, LogError, Loss, Position, Replay, SegmentLog},
 };
-use kula_types::{NodeId, Timestamp};
+use kula_types::{NodeId, Timestamp, TokenSet};
 use std::{mem, sync::Arc};
 
 /// The directory of all hints.
@@ -145,6 +146,9 @@ pub struct TargetLog {
     in_run: Owed,
     /// Hints appended since the run began. Invariant: their segments come after those of the run.
     in_tail: Owed,
+    /// The tokens of all hints of the run, and of those since.
+    run_extent: Extent,
+    tail_extent: Extent,
     buffer: Vec<u8>,
     findings: Vec<Finding>,
     /// Findings that were already returned, at most `QUARANTINE_MAX`. Each read of a damaged segment finds them again.
@@ -201,6 +205,8 @@ impl TargetLog {
             run: None,
             in_run: Owed::default(),
             in_tail: Owed::default(),
+            run_extent: Extent::default(),
+            tail_extent: Extent::default(),
             buffer: Vec::new(),
             findings: Vec::new(),
             reported: Vec::new(),
@@ -261,6 +267,11 @@ impl TargetLog {
         self.in_run.and(self.in_tail)
     }
 
+    /// At least the tokens of the hints that are not acknowledged yet.
+    pub fn tokens(&self) -> TokenSet {
+        self.run_extent.spans().chain(self.tail_extent.spans()).collect()
+    }
+
     /// Upper bound for the hints of this target, in bytes.
     pub fn owed_bytes_max(&self) -> u64 {
         self.sizes.owed_max
@@ -294,6 +305,7 @@ impl TargetLog {
         self.is_dirty = true;
         log.append(&payloads).map_err(|cause| LogFailure::of(self.target, cause))?;
         hints.iter().for_each(|hint| self.in_tail.add(hint.stored, hint.bytes() as u64));
+        hints.iter().for_each(|hint| self.tail_extent.add(hint.token));
         if self.buffer.capacity() > limits::BATCH_BYTES_MAX {
             self.buffer = Vec::new();
         }
@@ -331,6 +343,7 @@ impl TargetLog {
         let end = self.log.as_ref().map_or(Position::START, SegmentLog::end);
         self.run = Some(FrozenLog { replay, end, segment: self.delivered.segment });
         self.in_run = mem::take(&mut self.in_tail);
+        self.run_extent = mem::take(&mut self.tail_extent);
         Ok(self.delivered)
     }
 
@@ -397,7 +410,7 @@ impl TargetLog {
     pub fn finish_run(&mut self) -> Result<Owed, LogFailure> {
         let Some(end) = self.run.as_ref().map(|run| run.end) else { return Ok(Owed::default()) };
         self.pause(end)?;
-        self.run = None;
+        (self.run, self.run_extent) = (None, Extent::default());
         self.retire(end)?;
         Ok(mem::take(&mut self.in_run))
     }
@@ -469,7 +482,10 @@ impl TargetLog {
         let (mut no_hints, target) = (Vec::new(), self.target);
         let walked = walk(replay, &mut at, end, &mut self.findings, |position, payload| {
             match record::parse(target, payload) {
-                Ok((_, stored, _)) => self.in_tail.add(stored, payload.len() as u64),
+                Ok((token, stored, _)) => {
+                    self.in_tail.add(stored, payload.len() as u64);
+                    self.tail_extent.add(token);
+                }
                 Err(why) if no_hints.len() < limits::QUARANTINE_MAX => {
                     no_hints.push(Finding::NoHint { at: position, why });
                 }

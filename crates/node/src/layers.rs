@@ -438,6 +438,7 @@ pub fn data_with(
         catalog_actor: control.catalog.clone(),
         handoff,
         threads: shards,
+        log: base.log.clone(),
     };
     let (replicas, children) = kula_replica::spawn_with(spawn, more_inbound, &base.registry);
     base.add(children);

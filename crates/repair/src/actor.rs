@@ -184,6 +184,7 @@ impl RepairActor {
             Effect::SettleVotes { horizon, reply } => parts.replicas.votes().settle(horizon, reply),
             Effect::MarkVotesLost { reply } => parts.replicas.votes().mark_lost(reply),
             Effect::FindOwed { reply } => parts.handoff.find_owed(reply),
+            Effect::FindHinted { reply } => parts.handoff.find_hinted(reply),
             // After a refusal the next round asks again.
             Effect::CleanUp => drop(parts.streaming.tell(CleanUpExactly)),
             // A refusal drops the reply, which ends the round.

@@ -74,6 +74,10 @@ pub enum Effect {
     FindOwed {
         reply: Reply<Option<NodeId>>,
     },
+    /// As `Handoff::find_hinted`.
+    FindHinted {
+        reply: Reply<Vec<kula_handoff::Hinted>>,
+    },
     /// Ask streaming to drop all keys outside of this node's ranges.
     CleanUp,
     /// Send this to the catalogue.

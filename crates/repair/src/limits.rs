@@ -117,6 +117,17 @@ pub const BURST: Duration = Duration::from_millis(20);
 pub const READS_PER_STORE: u64 = 8;
 /// Longest time that a member waits within one step of a round. Well below `ASK_TIMEOUT`, so that it can say what it waits for.
 pub const SEAL_STEP_MAX: Duration = Duration::from_secs(30);
+/// Time that a round waits for a logged batch before the batch holds its partitions. A healthy one takes milliseconds.
+pub const BATCH_WAIT: Duration = Duration::from_secs(1);
+/// Clears of the batch log on their way to one peer, and the time for all. A silent peer delays a round by that much.
+pub const CLEARS_AT_ONCE: usize = 256;
+pub const CLEARS_TIME_MAX: Duration = Duration::from_secs(3);
+/// Time after which a round goes on without a member's list of the batch log.
+pub const BATCH_LIST_MAX: Duration = Duration::from_secs(8);
+/// Ring partitions in such a list, 3 MiB. A member with more counts as absent until finders have caught up.
+pub const UNFINISHED_PARTITIONS_MAX: usize = 1 << 17;
+/// Rounds for which a leader collects lists. The tombstones of one that it forgets ripen with a later one.
+pub const WAITING_ROUNDS_MAX: usize = 32;
 /// Longest wait before a member that was not ready is asked for a step again.
 pub const SEAL_POLL_MAX: Duration = Duration::from_secs(2);
 /// Messages in the actor's mailbox: peers' requests and operators' commands.

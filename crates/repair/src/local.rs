@@ -13,12 +13,9 @@ use kula_storage::{
     engine::{ClaimId, IncompleteReads, RangeHash, TreeRead, TreeStep, sstable::TokenSpan},
 };
 use kula_streaming::bulk::ShardRead;
-use kula_types::{ClusteringKey, DecoratedKey, Horizon, Key, Timestamp, Token};
+use kula_types::{ClusteringKey, DecoratedKey, Horizon, Key, Token};
 use kula_wire::verbs::repair::{Refused, Scope};
-use std::{
-    collections::BTreeMap,
-    ops::{Bound, ControlFlow},
-};
+use std::ops::{Bound, ControlFlow};
 use xxhash_rust::xxh3::xxh3_128;
 
 /// One table of this node.
@@ -394,9 +391,8 @@ impl Local<'_> {
         Ok(try_join_all(shards.into_iter().map(in_shard)).await?.contains(&true))
     }
 
-    /// The partitions that have a value, each with its latest date. For small tables with one row a key.
-    pub async fn value_dates(&self) -> Result<BTreeMap<DecoratedKey, Option<Timestamp>>, Refused> {
-        let mut dates = BTreeMap::new();
+    /// Passes every partition to `visit`, in normal form. For small tables with one row a key.
+    pub async fn for_each_partition(&self, mut visit: impl FnMut(DecoratedKey, Partition)) -> Result<(), Refused> {
         for shard in 0..self.node.sharding.shards() {
             let mut after = Some(DecoratedKey::before(Token::MIN));
             while let Some(position) = after {
@@ -407,11 +403,11 @@ impl Local<'_> {
                         Some(partition) => partition.normal(None),
                         None => self.part(&Rows::all_of(key.clone())).await?.partition,
                     };
-                    dates.extend(partition.has_values().then(|| (key, partition.highest_timestamp())));
+                    visit(key, partition);
                 }
             }
         }
-        Ok(dates)
+        Ok(())
     }
 
     /// The beginnings of the first ranges: at least one, and more until they take `bytes_max` of memory.

@@ -32,6 +32,7 @@ use kula_types::{Mono, NodeId, TableId, Timestamp, span::millis};
 use kula_wire::{
     Verb,
     verbs::{
+        batches::ListBatches,
         repair::{AskVersions, CatchUp, FetchRows, HashRanges, HashRows, ListKeys, Push, Refused, Unsealed, Versions},
         seal::{Blocker, DoStep},
         status::IncompleteRanges,
@@ -489,6 +490,7 @@ impl Machine {
             FetchRows::CODE => self.answer(inbound, Refused::Busy, serve::fetch_rows),
             Push::CODE => self.answer(inbound, Refused::Busy, serve::push),
             DoStep::CODE => self.answer(inbound, Blocker::Busy, seal::do_step),
+            ListBatches::CODE => self.answer(inbound, Blocker::Busy, seal::batches::answer),
             AskVersions::CODE => {
                 let versions =
                     Versions { ring_version: self.node.ring().version, schema: self.node.schema().digest().0 };
@@ -511,7 +513,7 @@ impl Machine {
         let Ok(request) = inbound.read::<V>() else { return };
         let reply = inbound.reply_of::<V>();
         // Comparisons must not crowd out the leader of a round, which has one step under way.
-        if self.serving >= self.node.served_max() + usize::from(V::CODE == DoStep::CODE) {
+        if self.serving >= self.node.served_max() + usize::from(matches!(V::CODE, DoStep::CODE | ListBatches::CODE)) {
             return reply.send(Err(busy));
         }
         self.serving += 1;

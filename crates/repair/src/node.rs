@@ -71,6 +71,7 @@ pub struct Node {
     pub put_off: RefCell<Vec<(kula_types::Horizon, crate::pass::Pass)>>,
     pub effects: RefCell<Vec<Effect>>,
     pub pacer: RefCell<Pacer>,
+    pub waiting_rounds: RefCell<seal::batches::WaitingRounds>,
     /// End of `limits::SINGLE_READS_FOR`.
     pub single_reads_until: Cell<Mono>,
     /// The use of `budget`.
@@ -130,6 +131,7 @@ impl Node {
             put_off: RefCell::default(),
             effects: RefCell::default(),
             pacer: RefCell::default(),
+            waiting_rounds: RefCell::default(),
             single_reads_until: Cell::new(now),
             limiter: RefCell::default(),
             paces: RefCell::default(),

@@ -14,6 +14,7 @@ pub mod machine;
 mod messages;
 mod metrics;
 pub mod range;
+mod renewal;
 mod schema_commands;
 #[cfg(test)]
 mod scripts;
@@ -30,6 +31,7 @@ pub use kula_storage::{RangePage, engine::SearchSpan};
 pub use messages::{
     Fence, Origin, ReplicaBatch, ReplicaOp, ReplicaRead, ReplicaRequest, Response, ResponseReply, Wanted,
 };
+pub use renewal::{LateWrite, Renewed, renewed_guest};
 pub use schema_commands::SchemaCommands;
 pub use seal::SchemaState;
 pub use votes::Votes;

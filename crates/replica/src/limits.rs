@@ -16,6 +16,8 @@ pub const FORWARDED_MAX: usize = 256;
 pub const FORWARDED_BYTES_MAX: usize = 2 * MUTATION_BYTES_MAX;
 /// Shortest time between two attempts to fetch a newer ring or schema.
 pub const PULL_EVERY: Duration = Duration::from_millis(20);
+/// Shortest time between two warnings of a shard about late writes to one table.
+pub const LATE_WARNING_EVERY: Duration = Duration::from_secs(10);
 
 /// Bytes of values in one answer or one repair: the largest value and its surroundings. The other half of a frame is
 /// for siblings without their bodies, about 40 bytes each.

@@ -11,13 +11,14 @@ use crate::{
     limits,
     messages::{Fence, Origin, ReplicaBatch, ReplicaOp, ReplicaRead, ReplicaRequest, Response, ResponseReply, Wanted},
     range::{Range, RangeOp},
+    renewal::{LateWrite, Renewed, renewed_guest},
     seal::{self, SchemaState},
     search::SearchOp,
 };
 use bytes::Bytes;
 use kula_actor::Reply;
 use kula_fault::{Mutant, Site, buggify, planted};
-use kula_handoff::GuestEpochs;
+use kula_handoff::{GuestEpochs, mark};
 use kula_lattice::{Mutation, SliceLimit, SlicePage, idempotency};
 use kula_placement::Ring;
 use kula_schema::{Schema, Table};
@@ -42,6 +43,8 @@ pub struct View<'a> {
 pub struct Effects {
     pub apply: Vec<ShardWrite>,
     pub guests: Vec<GuestWrite>,
+    /// The writes among `apply` that are guests from before their grace.
+    pub late: Vec<LateWrite>,
     /// Tables of guests that can be dropped, because their owners have all of them.
     pub drop: Vec<TableId>,
     pub read: Vec<ShardRead>,
@@ -153,6 +156,9 @@ impl Machine {
         effects: &mut Effects,
     ) -> Result<(), (ResponseReply, ReplicaError)> {
         match op {
+            ReplicaOp::Apply { mutation, origin: Origin::Hint } if mark::is_on(&mutation) => {
+                self.serve_guest(view, &mutation, deadline, reply, effects)
+            }
             ReplicaOp::Apply { mutation, origin } => match self.check_apply(view, &mutation, origin) {
                 Ok(decoded) if seal::is_stale(view.schema, &decoded, origin) => {
                     if origin != Origin::Hint {
@@ -180,14 +186,18 @@ impl Machine {
                 }
                 Err(refusal) => Err((reply, refusal)),
             },
-            ReplicaOp::KeepGuest { owner, mutation: encoded } => match self.check_apply(view, &encoded, Origin::Hint) {
-                Ok(mutation) if seal::is_late_guest(view.schema, &mutation) => Err((reply, ReplicaError::StaleSeal)),
-                Ok(mutation) => {
-                    effects.guests.push(GuestWrite { owner, mutation, encoded, reply });
-                    Ok(())
+            ReplicaOp::KeepGuest { owner, mutation: encoded } => {
+                match self.check_apply(view, &mark::without(&encoded), Origin::Hint) {
+                    Ok(mutation) if seal::is_late_guest(view.schema, &mutation) => {
+                        Err((reply, ReplicaError::StaleSeal))
+                    }
+                    Ok(mutation) => {
+                        effects.guests.push(GuestWrite { owner, mutation, encoded, reply });
+                        Ok(())
+                    }
+                    Err(refusal) => Err((reply, refusal)),
                 }
-                Err(refusal) => Err((reply, refusal)),
-            },
+            }
             ReplicaOp::Read(asked) => self.serve_read(view, asked, reply, effects),
             ReplicaOp::Search(search) => {
                 let (query, span) = *search;
@@ -244,7 +254,7 @@ impl Machine {
         };
         // A node has one table of records, for its own writes and for those of its guests.
         if of_guests && table != idempotency::TABLE {
-            let reply = seal::without_delivered_guests(view.schema, table, token, reply);
+            let reply = seal::without_fenced_guests(view.schema, table, token, sealed, reply);
             let read = |(table, reply)| of_shard(table, key.clone(), slice.clone(), columns.clone(), reply);
             effects.read.extend(join_pages(guest_tables(view, table, token), reply).map(read));
         } else {
@@ -275,6 +285,29 @@ impl Machine {
             return Err(ReplicaError::Outranked { date });
         }
         Ok(mutation)
+    }
+
+    /// Applies a guest that its keeper delivers, as an ordinary hint.
+    #[cold]
+    fn serve_guest(
+        &mut self,
+        view: View<'_>,
+        guest: &Bytes,
+        deadline: Mono,
+        reply: ResponseReply,
+        effects: &mut Effects,
+    ) -> Result<(), (ResponseReply, ReplicaError)> {
+        let (mutation, late) = match renewed_guest(view.schema, guest) {
+            Some(Renewed { mutation, late }) => (mutation.encode(), late),
+            None => (mark::without(guest), None),
+        };
+        // Each further mark would take a frame of the stack.
+        if mark::is_on(&mutation) {
+            return Err((reply, ReplicaError::Malformed));
+        }
+        self.serve(view, ReplicaOp::Apply { mutation, origin: Origin::Hint }, deadline, reply, effects)?;
+        effects.late.extend(late);
+        Ok(())
     }
 
     fn check_token(&self, schema: &Schema, table: TableId, token: Token) -> Result<(), ReplicaError> {
@@ -336,7 +369,8 @@ fn check_fence(ring: &Ring, fence: Fence, op: &ReplicaOp) -> Result<(), ReplicaE
     if fence.ring_version == ring.version && fence.since <= ring.version {
         return Ok(());
     }
-    let of_mutation = |bytes| Mutation::token_of(bytes).map_or(ring.version, |token| ring.owned_since(token));
+    let of_mutation =
+        |bytes| Mutation::token_of(&mark::without(bytes)).map_or(ring.version, |token| ring.owned_since(token));
     let owned_since = match op {
         ReplicaOp::Apply { mutation, .. } => of_mutation(mutation),
         ReplicaOp::Read(ReplicaRead { key, .. }) => ring.owned_since(ring.token(key)),

@@ -387,6 +387,60 @@ fn below_a_fence_only_state_that_was_read_under_it_is_applied() {
 }
 
 #[test]
+fn only_a_guest_that_a_fence_did_not_wait_for_gets_a_new_epoch_and_it_keeps_its_timestamp() {
+    use kula_handoff::mark;
+    use kula_types::{Dot, Horizon, Seal};
+    let ReplicaOp::Apply { mutation, .. } = Line { words: vec!["write", "lww", "k"] }.op(&ring(), &schema()) else {
+        unreachable!()
+    };
+    let write = Mutation::decode(&mutation).unwrap();
+    let in_epoch = |epoch| {
+        let mid = Dot::new(write.mid.actor(), epoch, write.mid.seq()).unwrap();
+        write.clone().redated(at(0), at(0), mid, write.previous).encode()
+    };
+    let fate = |mutation, seal, (awaited, unheard)| {
+        let (ring, mut schema) = (ring(), schema().0);
+        schema.join(schema.advance_seals(&[write.table], seal));
+        schema.join(schema.raise_guest_epochs(&[write.table], |_| kula_schema::GuestEpochs { awaited, unheard }));
+        let (op, reply) = (ReplicaOp::Apply { mutation, origin: Origin::Hint }, Reply::ignored());
+        let requests =
+            vec![ReplicaRequest { from: None, fence: Fence::of(3), deadline: Mono::from_millis(1), op, reply }];
+        let (guests, schema_state) = (&GuestEpochs::new(), crate::SchemaState::Confirmed);
+        let (view, mut effects) =
+            (View { now: Mono::default(), ring: &ring, schema: &schema, schema_state, guests }, Effects::default());
+        Machine::new("replica/0".into(), 0, Arc::new(|_| 0)).step(view, ReplicaBatch { requests }, &mut effects);
+        (effects.apply.pop().map(|write| write.encoded), effects.late.len(), effects.refused.len())
+    };
+    let horizon = |epoch| Some(Horizon { epoch, date: at(0) });
+    let fenced = Seal { opened: horizon(6), fenced: horizon(5), ..Seal::default() };
+    let (guest, dropped) = (|epoch| mark::with(&in_epoch(epoch)), (None, 0, 0));
+    assert_eq!(fate(guest(2), fenced, (0, 3)), (Some(in_epoch(6)), 0, 0));
+    assert_eq!(fate(guest(2), fenced, (7, 3)), (Some(in_epoch(6)), 0, 0), "a round is still to wait for it");
+    assert_eq!(fate(guest(2), Seal { sealed: horizon(5), ..fenced }, (0, 3)), (Some(in_epoch(6)), 1, 0), "late");
+    assert_eq!(fate(guest(5), fenced, (0, 9)), (Some(in_epoch(5)), 0, 0), "above the fence of its token");
+    assert_eq!(fate(in_epoch(2), fenced, (0, 3)), dropped, "an ordinary hint");
+    assert_eq!(fate(guest(3), fenced, (0, 3)), dropped, "its fence had all words");
+    assert_eq!(fate(guest(2), fenced, (3, 5)), dropped, "it is from when the keyspace was sloppy");
+    assert_eq!(fate(vec![0xff; 1 << 20].into(), fenced, (0, 3)), (None, 0, 1));
+}
+
+#[test]
+fn a_keeper_that_has_missed_rounds_shows_no_guest_below_the_seal_of_a_read() {
+    let op = |word| Line { words: vec![word, "lww", "k"] }.op(&ring(), &schema());
+    let ReplicaOp::Apply { mutation, .. } = op("write") else { unreachable!() };
+    let write = Mutation::decode(&mutation).unwrap();
+    let mid = kula_types::Dot::new(write.mid.actor(), 2, write.mid.seq()).unwrap();
+    let guest = write.redated(at(0), at(0), mid, 0);
+    let is_shown = |sealed| {
+        let (reply, answer) = Reply::pair();
+        let page = kula_lattice::SlicePage { partition: guest.delta.clone(), covers: kula_lattice::Slice::all() };
+        crate::seal::without_fenced_guests(&schema().0, guest.table, guest.token, Some(sealed), reply).send(Ok(page));
+        answer.now_or_never().unwrap().unwrap().unwrap().partition.has_values()
+    };
+    assert_eq!([0, 2, 3].map(is_shown), [true, true, false]);
+}
+
+#[test]
 fn a_node_that_may_lack_a_fence_takes_only_streamed_data() {
     use crate::SchemaState::{Confirmed, New, Restored};
     let (moved, schema) = (ring(), schema());

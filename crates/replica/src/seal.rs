@@ -6,7 +6,7 @@ pub use kula_catalog::SchemaState;
 use kula_lattice::{Join, Mutation, Partition, SlicePage};
 use kula_schema::{Schema, Table};
 use kula_storage::StorageError;
-use kula_types::{Horizon, Seal, TableId, Token};
+use kula_types::{Horizon, Seal, TableId, Timestamp, Token};
 
 type PageReply = Reply<Result<SlicePage, StorageError>>;
 
@@ -58,9 +58,20 @@ pub fn is_late_guest(schema: &Schema, mutation: &Mutation) -> bool {
     seal_of(schema, mutation.table, mutation.token).opened.is_some_and(|opened| mutation.delta.reaches_below(opened))
 }
 
-/// Leaves the guests below the fence out of a read. They were delivered before it, so only a restored directory has any.
-pub fn without_delivered_guests(schema: &Schema, table: TableId, token: Token, reply: PageReply) -> PageReply {
-    let Some(fenced) = seal_of(schema, table, token).fenced else { return reply };
+/// Leaves the guests below the fence out of a read, and those below the epoch that the read knows as sealed. A keeper may
+/// have missed any number of rounds while the keyspace was strict.
+pub fn without_fenced_guests(
+    schema: &Schema,
+    table: TableId,
+    token: Token,
+    sealed: Option<u32>,
+    reply: PageReply,
+) -> PageReply {
+    let own = seal_of(schema, table, token).fenced;
+    let of_read = sealed
+        .filter(|epoch| *epoch > 0)
+        .map(|epoch| Horizon { epoch, date: own.map_or(Timestamp::MIN, |own| own.date) });
+    let Some(fenced) = own.max(of_read) else { return reply };
     Reply::new(move |read: Result<Result<SlicePage, StorageError>, _>| {
         let Ok(mut read) = read else { return };
         if let Ok(SlicePage { partition, .. }) = &mut read {

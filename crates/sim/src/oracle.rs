@@ -344,6 +344,22 @@ impl Oracle {
         }
     }
 
+    /// Notes a guest in a later epoch as a further mutation of its write. It must have kept its id and its timestamps.
+    pub fn guest_renewed(&mut self, bytes: &Bytes) {
+        let Ok(Mutation { table, key, mid, delta, .. }) = Mutation::decode(bytes) else { return };
+        let state = self.keys.entry((table, key)).or_default();
+        let is_first = |sent: &&SentMutation| {
+            (sent.mid.actor(), sent.mid.seq(), sent.delta.highest_timestamp())
+                == (mid.actor(), mid.seq(), delta.highest_timestamp())
+        };
+        let Some(operation) = state.mutations.iter().find(is_first).map(|sent| sent.operation) else {
+            return self.violated(format!("the renewed guest {mid:?} is no client's write: {delta:?}"));
+        };
+        state.late.sent(mid.epoch(), &delta);
+        state.sent.join(delta.clone());
+        state.mutations.push(SentMutation { operation, mid, delta });
+    }
+
     /// The keeper's disk lost hints, and it said so.
     pub fn hints_lost(&mut self, keeper: usize) {
         self.hints.retain(|(by, ..)| *by != keeper);

@@ -438,6 +438,11 @@ impl World {
                 self.trace.line(self.now, || format!("n{name} keeps a guest {}", brief(&mutation)));
                 self.oracle.guest_kept(process.machine, &mutation);
             }
+            Observation::GuestRenewed { mutation } => {
+                self.trace.count("guests renewed");
+                self.trace.line(self.now, || format!("n{name} renews a guest {}", brief(&mutation)));
+                self.oracle.guest_renewed(&mutation);
+            }
             Observation::Sent { coordinator, request, mutation } => {
                 let key = (process.boot, coordinator, request);
                 if let Some(operation) = self.handing_over {

@@ -8,6 +8,7 @@
 #![doc = include_str!("../../../../docs/format/archive.md")]
 
 mod bases;
+mod batches;
 mod chunk;
 mod division;
 mod history;

@@ -85,11 +85,15 @@ impl<'a> Applier<'a> {
             let (counted, mut amount) =
                 (counted.entry(keyspace).or_insert_with(|| self.counted(keyspace, members)), Amount::default());
             let archived = sorted.as_ref().map_or(Ok(Vec::new()), |sorted| sorted.open(share.table.id))?;
+            let is_outlived = backup.outlived_records(share.table);
             for range in owned(share) {
                 let (sources, mut last_key, mut has_values) = (backup.sources(share.table, range), None, false);
                 let archived = (&archived[..], backup.archive_is_stale_below(share.table, range));
                 for scanned in merge.read_with(share.table, range, &sources, archived)? {
                     let (key, mut piece) = scanned?;
+                    if is_outlived(&piece) {
+                        continue;
+                    }
                     if last_key.as_ref() != Some(&key) {
                         (stored, has_values) = (stored + 1, false);
                     }

@@ -546,3 +546,37 @@ fn a_keyspace_that_the_marks_leave_out_has_a_gap_until_it_has_caught_up_or_has_a
     world.back_up();
     assert_eq!(after(&mut world, lost), (true, false));
 }
+
+#[test]
+fn a_restore_leaves_out_the_batch_records_that_the_purge_horizon_of_its_mark_has_passed() {
+    use kula_schema::{BATCH_LOG_KEYSPACE, BATCH_LOG_TABLE, TableDefinition, TableKind};
+    use kula_types::{Horizon, Seal, TableRanges, TokenSpan};
+    let (mut world, keyspace) = (World::new(), BATCH_LOG_KEYSPACE.parse().unwrap());
+    world.schema.join(Schema::with_eras());
+    world.schema.join(world.schema.create_keyspace(&keyspace, at(1)).unwrap().0);
+    let definition = TableDefinition::simple(BATCH_LOG_TABLE.parse().unwrap(), TableKind::Lww, Default::default());
+    world.schema.join(world.schema.create_table(&keyspace, &definition, at(1)).unwrap().0);
+    world.start(0);
+    world.ticks(30);
+    world.back_up();
+    world.ticks(30);
+    let (before, token) = (world.now, world.ring.token(&PartitionKey::copy_from(b"p")));
+    let scope = [TableRanges { tables: vec![table().id], tokens: TokenSpan { first: token, last: token }.into() }];
+    let seal = Seal { sealed: Some(Horizon { epoch: 1, date: at(100) }), ..Seal::default() };
+    world.schema.join(world.schema.advance_ranges(&scope, seal, Some(1), at(before)));
+    world.ticks(60);
+
+    // Each letter is a key that the batch changes. Only the range of `p` is purged.
+    let log = world.schema.batch_log().unwrap();
+    let is_left_out = |time, of: &Table, date: i64, keys: &[u8; 2]| {
+        let changes = keys.map(|key| [&table().id.0[..], &[0, 0, 0, 1, key, 0, 0, 0, 0]].concat()).concat();
+        let record = [&[1][..], &date.to_be_bytes(), &[0, 0, 0, 2], &changes].concat();
+        let cell = Cell::put(Key::of(at(date), Dot::new(Actor(1), 1, 1).unwrap()), None, record.into());
+        let slot = Partition::of_cell(ClusteringKey::default(), CellId::simple(of.value_column()), cell);
+        world.repository.at_time(at(time), None).unwrap().outlived_records(of)(&slot)
+    };
+    let after = before + 10 * SECOND;
+    assert!(is_left_out(after, &log, 100, b"ap"));
+    assert!(!is_left_out(after, &log, 101, b"ap") && !is_left_out(after, &log, 100, b"ab"));
+    assert!(!is_left_out(before, &log, 100, b"ap") && !is_left_out(after, &table(), 100, b"ap"));
+}

@@ -19,7 +19,7 @@ use bytes::Bytes;
 pub use confirmation::SchemaState;
 use kula_gossip::FactKey;
 use kula_lattice::Join;
-use kula_placement::Ring;
+use kula_placement::{Mode, Ring};
 use kula_ring::{RingChange, RingError};
 use kula_schema::{ChangeError, Keyspace, Patch, Schema, SchemaDigest, Table, Touched};
 use kula_types::{Mono, Name, NodeId, Overload, Timestamp};
@@ -381,7 +381,12 @@ impl Machine {
                 vec![Action::Commit(set), Action::StoreName(name, now)]
             }
             Command::AlterKeyspace { name, settings } => {
-                vec![Action::Commit(RingChange::SetKeyspace { name, settings })]
+                // The guests of a sloppy keyspace are quorum writes, which must not become late ones.
+                let was_sloppy = ring.settings(&name).is_some_and(|it| it.mode == Mode::Sloppy);
+                let awaits = was_sloppy && settings.mode == Mode::Strict && ring.forgets_history();
+                let delta = awaits.then(|| self.schema.await_guests(|table| table.keyspace == name));
+                let store = delta.map(|delta| Action::Store { delta, bytes_max: None });
+                store.into_iter().chain([Action::Commit(RingChange::SetKeyspace { name, settings })]).collect()
             }
             Command::DropKeyspace { name } => {
                 vec![
@@ -397,8 +402,10 @@ impl Machine {
     /// The current schema joined with a delta.
     fn joined(&self, ring: &Ring, delta: Schema) -> Schema {
         let mut next = Schema::clone(&self.schema);
-        if ring.forgets_history() {
+        if ring.forgets_history() && next.eras().is_none() {
             next.join(Schema::with_eras());
+            // Guests of earlier formats have no mark, so a fence would drop them.
+            next.join(next.await_guests(|_| true));
         }
         next.join(delta);
         next

@@ -17,6 +17,7 @@ use crate::{
 };
 use bytes::Bytes;
 use kula_fault::{DrillMutant, Mutant, planted};
+use kula_handoff::mark;
 use kula_lattice::{Basis, Mutation};
 use kula_replica::{Origin, ReplicaError, ReplicaOp, Response};
 use kula_types::{Horizon, Mono, NodeId, SealVersion, Timestamp};
@@ -159,6 +160,9 @@ impl Replication {
     fn send(&mut self, turn: &mut Turn<'_, '_>, owner: usize, terms: Terms) {
         let (mutation, to) = (self.outgoing.mutation.clone(), &self.plan.owners[owner]);
         let op = match (to.stands_for, terms) {
+            (Some(away), _) if mark::applies(turn.view.ring, turn.view.schema, &self.plan.table) => {
+                ReplicaOp::KeepGuest { owner: away, mutation: mark::with(&mutation) }
+            }
             (Some(away), _) => ReplicaOp::KeepGuest { owner: away, mutation },
             (None, Terms::State(version)) => ReplicaOp::Apply { mutation, origin: Origin::Repair(version) },
             (None, Terms::Final | Terms::Unhinted | Terms::UnlessOutranked(_) | Terms::UnlessTried(_)) => {

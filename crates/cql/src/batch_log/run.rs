@@ -1,8 +1,11 @@
 //! The steps of a batch, and of one that its coordinator did not finish.
+//!
+//! Each attempt fixes the epochs of its writes first, and then makes sure that the record is in the log. So a round that
+//! finds no record knows that its next fence refuses whatever a paused node may still send.
 
 use super::{Record, RecordError, RecordedWrite, Slot};
 use crate::{
-    limits::PARTITIONS_AT_ONCE,
+    limits::{BATCH_ATTEMPTS_MAX, PARTITIONS_AT_ONCE},
     modify::PartitionWrite,
     refusal::{Reason, Refusal},
 };
@@ -32,13 +35,23 @@ impl Record {
 pub trait Cluster {
     type Error;
 
-    /// Whether changes are taken whatever their timestamps (`Ring::has_epochs`).
-    fn has_epochs(&self) -> bool {
-        false
-    }
+    /// The epoch that a write of this key would get now; None before rows have epochs (`Ring::has_epochs`).
+    fn epoch_at(&self, table: &Table, key: &PartitionKey) -> Option<u32>;
 
-    /// An error does not tell whether the changes were carried out.
-    fn write(&self, write: PartitionWrite, durability: Durability) -> impl Future<Output = Result<(), Self::Error>>;
+    /// The date of the record that a quorum shows in a slot.
+    fn read_slot(
+        &self,
+        log: &Arc<Table>,
+        slot: &PartitionKey,
+    ) -> impl Future<Output = Result<Option<Timestamp>, Self::Error>>;
+
+    /// A write with an `epoch` is made in no other. An error does not tell whether the changes were carried out.
+    fn write(
+        &self,
+        write: PartitionWrite,
+        durability: Durability,
+        epoch: Option<u32>,
+    ) -> impl Future<Output = Result<(), Self::Error>>;
 }
 
 /// The number of owners that must have a write.
@@ -75,52 +88,103 @@ pub async fn carry_out<C: Cluster>(
     if planted(Mutant::BatchNotLogged) {
         stored = clear(log, slot.key(), slot.date());
     }
-    cluster.write(stored, Durability::Quorum).await.map_err(BatchError::Log)?;
     for (write, recorded) in writes.iter_mut().zip(record.writes) {
         write.changes = recorded.changes;
     }
     if planted(Mutant::BatchClearedEarly) {
         writes.push(clear(log, slot.key(), slot.date()));
     }
-    write_all(cluster, writes, Durability::OfRequest).await.map_err(BatchError::Late)?;
+    let batch = Batch { cluster, log, slot: slot.key(), date: slot.date(), writes };
+    let epochs = batch.epochs();
+    cluster.write(stored, Durability::Quorum, None).await.map_err(BatchError::Log)?;
+    batch.write_changes(epochs, Durability::OfRequest).await.map_err(BatchError::Late)?;
     // Otherwise the batch is carried out once more, which changes nothing.
-    let is_cleared = cluster.write(clear(log, slot.key(), slot.date()), Durability::Quorum).await.is_ok();
+    let is_cleared = batch.clear().await.is_ok();
     Ok(is_cleared.then_some(slot))
 }
 
-/// Carries out a batch that was found in the log, if it is old enough. `table` finds a table that is not dropped. After an
-/// error the record is still there.
+/// Carries out a batch that was found in the log, and says whether it was old enough and still there. `table` finds a table
+/// that is not dropped. After an error the record is still there.
 pub async fn carry_out_again<C: Cluster>(
     cluster: &C,
     log: &Arc<Table>,
-    (key, record): (&PartitionKey, Record),
+    (slot, record): (&PartitionKey, Record),
     table: impl Fn(TableId) -> Option<Arc<Table>>,
     now: Timestamp,
-) -> Result<(), BatchError<C::Error>> {
+) -> Result<bool, BatchError<C::Error>> {
     if !record.is_old(now) {
-        return Ok(());
+        return Ok(false);
     }
-    let stored = store(log, key, &record).map_err(BatchError::Refused)?;
-    cluster.write(stored, Durability::Quorum).await.map_err(BatchError::Log)?;
+    let stored = store(log, slot, &record).map_err(BatchError::Refused)?;
     let age = u64::try_from(now.micros().saturating_sub(record.date.micros())).unwrap_or_default();
     let write = |RecordedWrite { table: id, key, changes }| {
         let changes = changes.into_iter().map(|change| aged(change, Duration::from_micros(age))).collect();
         Some(PartitionWrite { table: table(id)?, key, changes })
     };
     let mut writes: Vec<PartitionWrite> = record.writes.into_iter().filter_map(write).collect();
-    // The round would have waited for a record at any replica. So this one was never acknowledged, and none of its changes was sent.
-    let is_fenced = match cluster.has_epochs() {
-        true => writes.iter().filter_map(|write| write.table.seal.fenced).any(|fenced| record.date <= fenced.date),
-        false => horizon_over(&writes, |seal| seal.fenced).is_some(),
-    };
-    if is_fenced {
+    // A record that came back after the purge of its slot would be replayed, so its own epoch is fixed too.
+    let log_epoch = cluster.epoch_at(log, slot);
+    // Without epochs the fence refuses these changes for good. Its round waited for every record, so none of them was sent.
+    if log_epoch.is_none() && horizon_over(&writes, |seal| seal.fenced).is_some() {
         writes.clear();
+    }
+    if planted(Mutant::BatchDiscarded) {
+        writes.retain(|write| write.table.highest_seal().fenced.is_none_or(|fenced| fenced.date < record.date));
     }
     if planted(Mutant::BatchReplayedInPart) {
         writes.truncate(1);
     }
-    write_all(cluster, writes, Durability::Quorum).await.map_err(BatchError::Late)?;
-    cluster.write(clear(log, key, record.date), Durability::Quorum).await.map_err(BatchError::Late)
+    let batch = Batch { cluster, log, slot, date: record.date, writes };
+    let epochs = batch.epochs();
+    if !batch.is_in_log().await.map_err(BatchError::Log)? {
+        return Ok(false);
+    }
+    cluster.write(stored, Durability::Quorum, log_epoch).await.map_err(BatchError::Log)?;
+    batch.write_changes(epochs, Durability::Quorum).await.map_err(BatchError::Late)?;
+    batch.clear().await.map_err(BatchError::Late)?;
+    Ok(true)
+}
+
+/// The changes of a batch, and the place of its record.
+struct Batch<'a, C> {
+    cluster: &'a C,
+    log: &'a Arc<Table>,
+    slot: &'a PartitionKey,
+    date: Timestamp,
+    writes: Vec<PartitionWrite>,
+}
+
+impl<C: Cluster> Batch<'_, C> {
+    fn epochs(&self) -> Vec<Option<u32>> {
+        self.writes.iter().map(|write| self.cluster.epoch_at(&write.table, &write.key)).collect()
+    }
+
+    async fn is_in_log(&self) -> Result<bool, C::Error> {
+        Ok(self.cluster.read_slot(self.log, self.slot).await? == Some(self.date))
+    }
+
+    /// `epochs` must be from before the record was stored or read. A change that a round has overtaken gets a later one.
+    async fn write_changes(&self, mut epochs: Vec<Option<u32>>, durability: Durability) -> Result<(), C::Error> {
+        let (mut done, mut attempts) = (0, 1);
+        while done < self.writes.len() {
+            let some = self.writes.iter().zip(&epochs).skip(done).take(PARTITIONS_AT_ONCE);
+            let sent = Vec::from_iter(some.map(|(write, epoch)| self.cluster.write(write.clone(), durability, *epoch)));
+            let outcome = join_all(sent).await.into_iter().try_for_each(|outcome| outcome.map(|()| done += 1));
+            if let Err(error) = outcome {
+                let later = self.epochs();
+                let may_succeed = later[done] > epochs[done] && attempts < BATCH_ATTEMPTS_MAX;
+                if !may_succeed || !self.is_in_log().await.unwrap_or(false) {
+                    return Err(error);
+                }
+                (epochs, attempts) = (later, attempts + 1);
+            }
+        }
+        Ok(())
+    }
+
+    async fn clear(&self) -> Result<(), C::Error> {
+        self.cluster.write(clear(self.log, self.slot, self.date), Durability::Quorum, None).await
+    }
 }
 
 /// The date of a horizon of the tables' seals that some change is not above.
@@ -146,22 +210,6 @@ fn aged(change: RowChange, age: Duration) -> RowChange {
     RowChange { ttl: change.ttl.map(left), ..change }
 }
 
-async fn write_all<C: Cluster>(
-    cluster: &C,
-    writes: Vec<PartitionWrite>,
-    durability: Durability,
-) -> Result<(), C::Error> {
-    let mut writes = writes.into_iter();
-    loop {
-        let some: Vec<_> =
-            writes.by_ref().take(PARTITIONS_AT_ONCE).map(|write| cluster.write(write, durability)).collect();
-        if some.is_empty() {
-            return Ok(());
-        }
-        join_all(some).await.into_iter().collect::<Result<(), _>>()?;
-    }
-}
-
 fn store(log: &Arc<Table>, key: &PartitionKey, record: &Record) -> Result<PartitionWrite, Refusal> {
     let value = record.encode();
     if value.len() > VALUE_BYTES_MAX {
@@ -170,7 +218,10 @@ fn store(log: &Arc<Table>, key: &PartitionKey, record: &Record) -> Result<Partit
     }
     let cells = vec![CellChange::Put { id: CellId::simple(log.value_column()), value }];
     let action = RowAction::Insert { clustering: ClusteringKey::default(), cells };
-    Ok(in_log(log, key, record.date, action))
+    let mut write = in_log(log, key, record.date, action);
+    // Rounds spread clears and no records, so an owner that missed the slot's last clear gets one with the record.
+    write.changes.extend(clear(log, key, record.date.saturating_sub(Duration::from_micros(1))).changes);
+    Ok(write)
 }
 
 /// Deletes the record of this date, and no later one.

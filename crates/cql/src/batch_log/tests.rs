@@ -9,7 +9,7 @@ use crate::{
 use bytes::Bytes;
 use futures::FutureExt;
 use kula_lattice::{Join, Partition};
-use kula_schema::{Table, TableKind};
+use kula_schema::{BatchOutline, Table, TableKind};
 use kula_types::{Actor, Dot, Key, PartitionKey, TableId, Timestamp};
 use proptest::{collection::vec, prelude::*};
 use std::{
@@ -25,10 +25,12 @@ enum WriteOutcome {
     Lost,
     /// The write is done, and its answer is lost.
     Unheard,
-    /// The write reaches too few owners. Only the next search of the log finds it.
+    /// The write reaches too few owners. Only the next finder sees it.
     Minority,
     /// The process dies: neither this write nor any later one of it is done.
     Death,
+    /// The write is done, and a round passes before its process goes on.
+    DoneBeforeRound,
 }
 
 /// Partitions of the log.
@@ -43,12 +45,31 @@ struct Memory {
     fates: RefCell<Vec<WriteOutcome>>,
     is_dead: Cell<bool>,
     writes: Cell<u64>,
+    /// The epoch of all keys, below which writes are fenced.
+    epoch: Cell<u32>,
+    lacks_epochs: bool,
+    /// Number of requests after which the process pauses for as long as `outlive` takes.
+    pauses_after: Cell<Option<usize>>,
 }
 
 impl Cluster for Memory {
     type Error = ();
 
-    async fn write(&self, write: PartitionWrite, _: Durability) -> Result<(), ()> {
+    fn epoch_at(&self, _: &Table, _: &PartitionKey) -> Option<u32> {
+        (!self.lacks_epochs).then(|| self.epoch.get())
+    }
+
+    async fn read_slot(&self, log: &Arc<Table>, slot: &PartitionKey) -> Result<Option<Timestamp>, ()> {
+        let mut joined = self.partitions.borrow().get(&(log.id, slot.clone())).cloned().unwrap_or_default();
+        self.minority.borrow_mut().extract_if(.., |(key, _)| key == slot).for_each(|(_, copy)| joined.join(copy));
+        self.answered();
+        Ok(BatchOutline::in_slot(log, &joined).map(|record| record.date))
+    }
+
+    async fn write(&self, write: PartitionWrite, _: Durability, epoch: Option<u32>) -> Result<(), ()> {
+        if epoch.is_some_and(|epoch| epoch < self.epoch.get()) {
+            return Err(());
+        }
         let fate = self.fates.borrow_mut().pop().unwrap_or(WriteOutcome::Done);
         self.is_dead.set(self.is_dead.get() || fate == WriteOutcome::Death);
         if self.is_dead.get() || fate == WriteOutcome::Lost {
@@ -66,7 +87,9 @@ impl Cluster for Memory {
             return Err(());
         }
         self.partitions.borrow_mut().entry((write.table.id, write.key)).or_default().join(written);
-        if fate == WriteOutcome::Done { Ok(()) } else { Err(()) }
+        self.epoch.update(|epoch| epoch + u32::from(fate == WriteOutcome::DoneBeforeRound));
+        self.answered();
+        if fate == WriteOutcome::Unheard { Err(()) } else { Ok(()) }
     }
 }
 
@@ -86,11 +109,27 @@ fn writes(batch: usize) -> Vec<PartitionWrite> {
 }
 
 impl Memory {
+    fn answered(&self) {
+        match self.pauses_after.take() {
+            Some(1) => self.outlive(),
+            left => self.pauses_after.set(left.map(|left| left - 1)),
+        }
+    }
+
+    /// Others finish the batch and delete its rows, and two rounds purge all tombstones, those of the log too.
+    fn outlive(&self) {
+        self.partitions.take();
+        self.epoch.update(|epoch| epoch + 2);
+    }
+
     /// The records that a node finds in the log.
     fn log(&self) -> Found {
         let partitions = self.partitions.borrow();
         let stored = partitions.iter().filter(|((table, _), _)| *table == log().id);
-        stored.map(|((_, key), partition)| (key.clone(), partition.clone())).chain(self.minority.take()).collect()
+        stored
+            .map(|((_, key), partition)| (key.clone(), partition.clone()))
+            .chain(self.minority.borrow().clone())
+            .collect()
     }
 
     /// Carries out the batches that a node has found in the log.
@@ -119,10 +158,14 @@ impl Memory {
     }
 }
 
+fn outline(Record { date, writes }: Record) -> BatchOutline {
+    BatchOutline { date, partitions: writes.into_iter().map(|write| (write.table, write.key)).collect() }
+}
+
 fn fates() -> impl Strategy<Value = Vec<WriteOutcome>> {
     vec(
         prop_oneof![6 => Just(WriteOutcome::Done), 1 => Just(WriteOutcome::Lost), 1 => Just(WriteOutcome::Unheard), 1 => Just(WriteOutcome::Minority),
-        1 => Just(WriteOutcome::Death)],
+        1 => Just(WriteOutcome::Death), 2 => Just(WriteOutcome::DoneBeforeRound)],
         0..8,
     )
 }
@@ -171,6 +214,7 @@ proptest! {
         let position = at % bytes.len();
         bytes[position] = byte;
         bytes.truncate(length);
+        prop_assert_eq!(BatchOutline::decode(&bytes), Record::decode(&Bytes::from(bytes.clone())).ok().map(outline));
         if let Ok(record) = Record::decode(&Bytes::from(bytes.clone())) {
             prop_assert_eq!(record.encode(), bytes);
         }
@@ -185,6 +229,7 @@ fn every_change_comes_back_from_its_record() {
             .and_then(|plan| plan.writes(Context { bound: &[], inputs: &[], moment: &moment() }, &Lists::default()));
         let record = Record::new(at(0), &writes.unwrap_or_default());
         assert_eq!(Record::decode(&record.encode()), Ok(record.clone()), "{line}");
+        assert_eq!(BatchOutline::decode(&record.encode()), Some(outline(record.clone())), "{line}");
         count += record.writes.len();
     }
     assert!(count > 30, "{count}");
@@ -216,7 +261,7 @@ fn a_batch_that_is_carried_out_late_undoes_no_later_write() {
     let context = Context { bound: &[], inputs: &[], moment: &moment() };
     for mut write in delete.writes(context, &Lists::default()).unwrap() {
         write.changes.iter_mut().for_each(|change| change.timestamp = Some(at(1)));
-        memory.write(write, Durability::Quorum).now_or_never().unwrap().unwrap();
+        memory.write(write, Durability::Quorum, None).now_or_never().unwrap().unwrap();
     }
     memory.finish(&memory.log(), 60);
     assert_eq!(memory.marks(), [[0usize; 0]; 3], "the record is not old yet");
@@ -246,8 +291,50 @@ fn a_record_that_was_found_long_ago_does_not_take_the_next_one_with_it() {
 }
 
 #[test]
-fn a_record_that_shows_up_below_a_fence_is_cleared_and_none_of_it_happens() {
-    let (memory, log) = (Memory::default(), log());
+fn a_batch_that_a_round_overtakes_goes_on_in_the_new_epoch() {
+    for done_before in 0..4 {
+        let memory = Memory::default();
+        memory.fates.replace([vec![WriteOutcome::DoneBeforeRound], vec![WriteOutcome::Done; done_before]].concat());
+        let done = carry_out(&memory, &log(), Slots::new(0).take(at(0)), writes(1)).now_or_never().unwrap();
+        assert!(done.is_ok_and(|slot| slot.is_some()) && memory.marks() == [[1]; 3], "{done_before}");
+    }
+}
+
+#[test]
+fn a_node_that_pauses_until_its_batch_is_deleted_and_purged_brings_back_neither_rows_nor_the_record() {
+    for (is_finder, requests) in (1..=5).flat_map(|requests| [(false, requests), (true, requests)]).chain([(true, 0)]) {
+        let (memory, log) = (Memory::default(), log());
+        if is_finder {
+            memory.fates.replace(vec![WriteOutcome::Unheard]);
+        }
+        memory.pauses_after.set(Some(requests + usize::from(is_finder)).filter(|_| requests > 0));
+        drop(carry_out(&memory, &log, Slots::new(0).take(at(0)), writes(1)).now_or_never().unwrap());
+        let found = memory.log();
+        if requests == 0 {
+            memory.outlive();
+        }
+        memory.finish(&found, 200);
+        memory.finish(&memory.log(), 300);
+        assert_eq!((memory.epoch.get(), memory.marks()), (2, vec![Vec::new(); 3]), "{is_finder} {requests}");
+    }
+}
+
+#[test]
+fn a_record_clears_the_earlier_ones_of_its_slot() {
+    let memory = Memory::default();
+    memory.fates.replace(vec![WriteOutcome::Unheard]);
+    carry_out(&memory, &log(), Slots::new(0).take(at(0)), writes(1)).now_or_never().unwrap().unwrap_err();
+    assert_eq!(memory.log()[0].1.floor.map(|floor| floor.ts().next()), Some(at(0)));
+}
+
+#[test]
+fn a_record_that_shows_up_below_a_fence_is_carried_out_unless_rows_have_no_epochs() {
+    assert_eq!(marks_after_a_fence(Memory::default()), [[1]; 3]);
+    assert_eq!(marks_after_a_fence(Memory { lacks_epochs: true, ..Memory::default() }), [[0usize; 0]; 3]);
+}
+
+fn marks_after_a_fence(memory: Memory) -> Vec<Vec<usize>> {
+    let log = log();
     memory.fates.replace(vec![WriteOutcome::Unheard]);
     let failed = carry_out(&memory, &log, Slots::new(0).take(at(0)), writes(1)).now_or_never().unwrap();
     assert_eq!(failed, Err(BatchError::Log(())));
@@ -257,8 +344,8 @@ fn a_record_that_shows_up_below_a_fence_is_cleared_and_none_of_it_happens() {
     let record = record_in(&log, &partition, at(200)).unwrap().unwrap();
     let table = |_| Some(Arc::new(fenced.clone()));
     carry_out_again(&memory, &log, (&key, record), table, at(200)).now_or_never().unwrap().unwrap();
-    assert_eq!(memory.marks(), [[0usize; 0]; 3]);
     assert!(record_in(&log, &memory.log()[0].1, at(200)).is_none());
+    memory.marks()
 }
 
 #[test]

@@ -12,10 +12,10 @@ use crate::{
 use kula_actor::Reply;
 use kula_coordinator::{
     Change, ClientDate, CoordinatorError, Coordinators, Counted, IndexSearch, KeyRead, KeyWrite, KeysScan, ReadAnswer,
-    ReadForm, RowSelection, RowsAnswer, RowsScan, ScanAnswer, ScanRowsAnswer, SearchAnswer, Tombstones,
+    ReadForm, RowSelection, RowsAnswer, RowsScan, ScanAnswer, ScanPosition, ScanRowsAnswer, SearchAnswer, Tombstones,
 };
 use kula_crdt::{Options, Target};
-use kula_schema::Table;
+use kula_schema::{BatchOutline, Table};
 use kula_types::{Consistency, Mono, PartitionKey, Timestamp};
 use std::{
     cell::{Cell, RefCell},
@@ -92,6 +92,11 @@ impl<'a> Cluster<'a> {
         if is_late { Err(Failure::OutOfTime) } else { Ok(()) }
     }
 
+    /// Whether changes are taken whatever their timestamps.
+    pub(super) fn has_epochs(&self) -> bool {
+        self.coordinators().ring().peek().has_epochs()
+    }
+
     /// The driver's timestamp, unless the table ignores it.
     pub fn date_for(&self, table: &Table) -> Option<Timestamp> {
         self.date.filter(|_| table.takes_timestamps() && !table.options.ignores_request_timestamps())
@@ -99,7 +104,7 @@ impl<'a> Cluster<'a> {
 
     pub(crate) async fn write_at(&self, write: PartitionWrite, consistency: Consistency) -> Result<(), Failure> {
         let timestamp = self.date_for(&write.table).map(ClientDate::OfRequest);
-        self.write_dated(write, consistency, timestamp).await
+        self.write_dated(write, consistency, timestamp, None).await
     }
 
     async fn write_dated(
@@ -107,13 +112,14 @@ impl<'a> Cluster<'a> {
         write: PartitionWrite,
         consistency: Consistency,
         timestamp: Option<ClientDate>,
+        epoch: Option<u32>,
     ) -> Result<(), Failure> {
         let PartitionWrite { table, key, changes } = write;
         let change = Change::Rows(changes);
         let traced = self.trace.map(|trace| (trace, table.clone()));
         let send = |deadline, reply| {
             let mut write = KeyWrite::new(table, key, change, consistency, deadline, reply);
-            write.timestamp = timestamp;
+            (write.timestamp, write.epoch) = (timestamp, epoch);
             self.coordinators().write_key(write);
         };
         let answer = self.ask(self.coordinators().config().write_timeout, send).await;
@@ -221,25 +227,38 @@ impl<'a> Cluster<'a> {
 impl batch_log::Cluster for Cluster<'_> {
     type Error = Failure;
 
-    fn has_epochs(&self) -> bool {
-        self.coordinators().ring().peek().has_epochs()
+    fn epoch_at(&self, table: &Table, key: &PartitionKey) -> Option<u32> {
+        let (ring, schema) = (self.coordinators().ring().peek(), self.coordinators().schema().peek());
+        let table = schema.current(table.id).map_or(table, |table| table);
+        ring.has_epochs().then(|| table.seal_at(ring.token(key)).epoch())
     }
 
-    async fn write(&self, write: PartitionWrite, durability: Durability) -> Result<(), Failure> {
+    /// A scan asks the replicas that the search has asked, so it finds a record that only one of them has.
+    async fn read_slot(&self, log: &Arc<Table>, slot: &PartitionKey) -> Result<Option<Timestamp>, Failure> {
+        let token = self.coordinators().ring().peek().token(slot);
+        let send = |deadline, reply| {
+            let (from, level) = (ScanPosition::From(token), Consistency::LocalQuorum);
+            self.coordinators().list_rows(RowsScan::new(log.clone(), from, token, level, deadline, reply));
+        };
+        let page: ScanRowsAnswer = self.ask(self.coordinators().config().read_timeout, send).await?.page;
+        let entry = page.entries.iter().find(|entry| entry.key == *slot);
+        Ok(entry.and_then(|entry| BatchOutline::in_slot(log, &entry.partition)).map(|record| record.date))
+    }
+
+    async fn write(&self, write: PartitionWrite, durability: Durability, epoch: Option<u32>) -> Result<(), Failure> {
         // Each change of a logged batch has its date already.
-        let cluster = Cluster { date: None, ..*self };
         if durability == Durability::OfRequest {
-            return cluster.write_at(write, self.level).await;
+            return self.write_dated(write, self.level, None, epoch).await;
         }
         // Data centres that are cut off from each other go on, and so does a batch whose own level can be met.
-        match cluster.write_at(write.clone(), Consistency::LocalQuorum).await {
+        match self.write_dated(write.clone(), Consistency::LocalQuorum, None, epoch).await {
             Err(Failure::Coordinator(CoordinatorError::Unavailable { .. })) => {
-                cluster.write_at(write, self.level).await
+                self.write_dated(write, self.level, None, epoch).await
             }
-            // Only a finder gets here. Its batch would stay half applied, and hold up every seal.
+            // Only a finder gets here. Its batch would stay half applied, and hold up the seal of its partitions.
             Err(Failure::Coordinator(CoordinatorError::RowTooLarge { .. })) => {
                 let timestamp = write.changes.iter().find_map(|change| change.timestamp).map(ClientDate::OfReplay);
-                cluster.write_dated(write, Consistency::LocalQuorum, timestamp).await
+                self.write_dated(write, Consistency::LocalQuorum, timestamp, epoch).await
             }
             outcome => outcome,
         }

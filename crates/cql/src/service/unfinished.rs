@@ -12,7 +12,7 @@ use crate::{
 use kula_coordinator::{CoordinatorError, ScanPosition, limits::ROWS_ANSWER_BYTES_MAX};
 use kula_placement::{Level, RingNode};
 use kula_schema::Table;
-use kula_types::{PartitionKey, Token};
+use kula_types::{PartitionKey, TableId, Timestamp, Token};
 use slog::{info, warn};
 use std::{ops::RangeInclusive, sync::Arc};
 
@@ -140,8 +140,15 @@ async fn finish(cluster: Cluster<'_>, log: &Arc<Table>, slot: &PartitionKey, rec
     // A coordinator that had not heard of a truncate logs the old id, and its changes go to the new generation.
     let logged_at = Some(record.date);
     let table = |id| schema.current(id).filter(|table| table.id == id || logged_at > table.emptied_at()).cloned();
-    match batch_log::carry_out_again(&cluster, log, (slot, record), table, now).await {
-        Ok(()) => {
+    let ring = cluster.coordinators().ring().load();
+    let (date, changed) = (record.date, Vec::from_iter(record.writes.iter().map(|it| (it.table, ring.token(&it.key)))));
+    let outcome = batch_log::carry_out_again(&cluster, log, (slot, record), table, now).await;
+    if matches!(outcome, Ok(true) | Err(BatchError::Late(_))) && ring.has_epochs() {
+        warn_if_late(cluster, date, &changed);
+    }
+    match outcome {
+        Ok(false) => {}
+        Ok(true) => {
             shared.metrics.batches_finished.inc();
             info!(shared.parts.log, "a logged batch that was left unfinished is carried out";
                 "event" => "batch_finished", "partitions" => partitions);
@@ -150,5 +157,19 @@ async fn finish(cluster: Cluster<'_>, log: &Arc<Table>, slot: &PartitionKey, rec
         Err(error) => {
             warn!(shared.parts.log, "a logged batch waits for owners: {error}"; "event" => "batch_unfinished")
         }
+    }
+}
+
+/// The schema is that after the replay, because its changes may have taken later epochs on their way.
+fn warn_if_late(cluster: Cluster<'_>, date: Timestamp, changed: &[(TableId, Token)]) {
+    let schema = cluster.coordinators().schema().load();
+    let known = changed.iter().filter_map(|(id, token)| Some((schema.table(*id)?, *token)));
+    let mut late = known.filter(|(table, token)| table.is_past_grace(*token, date));
+    if let Some((table, token)) = late.next() {
+        let partitions = 1 + late.count();
+        warn!(cluster.connection.shared.parts.log,
+            "a logged batch is replayed after gc_grace_seconds, and may bring back rows that were deleted since";
+            "event" => "late_write", "table" => format!("{}.{}", table.keyspace, table.name), "token" => token.0,
+            "partitions" => partitions);
     }
 }

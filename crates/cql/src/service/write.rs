@@ -7,7 +7,7 @@ use super::{
     stored,
 };
 use crate::{
-    batch_log::{self, BatchError, Cluster as _},
+    batch_log::{self, BatchError},
     cells::Element,
     limits::BATCH_WARNING_BYTES,
     limits::PARTITIONS_AT_ONCE,
@@ -224,7 +224,7 @@ async fn logged(cluster: Cluster<'_>, mut writes: Vec<PartitionWrite>) -> Result
     for write in &mut writes {
         write.table = schema.current(write.table.id).unwrap_or(&write.table).clone();
     }
-    // A finder discards a record from below a fence, so even a clock that lags must date it above.
+    // A finder leaves out the changes from before a truncate, so even a clock that lags must date the record above.
     let tables = writes.iter().map(|write| &*write.table);
     let now = kula_coordinator::above_truncates(cluster.coordinators().clock().wall(), tables);
     let slot = slots().take_where(now, |key| cluster.coordinators().reaches_local_quorum(&log, key));

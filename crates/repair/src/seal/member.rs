@@ -56,7 +56,7 @@ pub async fn do_step(node: &Node, DoStep { round, step }: DoStep) -> Result<Loss
             check_phase(node, &round, |seal| seal.opened)?;
             wait_for(node, |reply| Effect::SettleVotes { horizon: round.horizon, reply }, Blocker::Votes).await?;
         }
-        Step::DrainBatches => drain_batches(node).await?,
+        Step::DrainBatches => super::batches::drain(node).await?,
         Step::DrainHints => {
             // Replicas pass guests on to hand-off, so they come first.
             settle_replicas(node).await?;
@@ -137,7 +137,7 @@ async fn is_restoring(node: &Node) -> bool {
     answer.await != Ok(false)
 }
 
-fn local<'a>(node: &'a Node, table: &Table) -> Local<'a> {
+pub(super) fn local<'a>(node: &'a Node, table: &Table) -> Local<'a> {
     Local {
         node,
         scope: node.scope(table),
@@ -171,22 +171,6 @@ async fn check_hints(node: &Node) -> Result<(), Blocker> {
     let (reply, owed) = Reply::pair();
     node.effect(Effect::FindOwed { reply });
     owed.await.map_err(|_| Blocker::Busy)?.map_or(Ok(()), |target| Err(Blocker::Hints { target }))
-}
-
-/// Waits for the records that are in this node's part of the batch log now. Later ones are dated above the horizon.
-async fn drain_batches(node: &Node) -> Result<(), Blocker> {
-    let Some(log) = node.schema().batch_log() else { return Ok(()) };
-    let until = node.now.get().after(limits::SEAL_STEP_MAX);
-    let mut waiting = local(node, &log).value_dates().await.map_err(|_| Blocker::Busy)?;
-    while !waiting.is_empty() {
-        if node.now.get() >= until {
-            return Err(Blocker::Batches);
-        }
-        node.sleep(limits::RETRY).await;
-        let records = local(node, &log).value_dates().await.map_err(|_| Blocker::Busy)?;
-        waiting.retain(|slot, date| records.get(slot) == Some(date));
-    }
-    Ok(())
 }
 
 /// Whether this round's comparisons are complete. Asks for them if none is running.

@@ -3,7 +3,9 @@
 //! One member leads (`leader.rs`): it publishes the phases through the schema, and between them has every member do the same
 //! step (`member.rs`).
 
+pub mod batches;
 mod clock_watch;
+pub mod guests;
 mod leader;
 mod member;
 pub mod progress;

@@ -26,6 +26,7 @@ use kula_transport::{Inbound, TransportError};
 use kula_types::{
     Actor, ClusterId, ClusteringKey, ColumnId, DecoratedKey, Dot, Key, Mono, NodeId, PartitionKey, TableId, Timestamp,
 };
+use kula_wire::{Verb, verbs::replica};
 use std::{
     collections::{BTreeMap, VecDeque},
     ops::ControlFlow,
@@ -342,6 +343,11 @@ impl Cluster {
                 if let Some(answer) = self.members[to].lie.as_mut().and_then(|lie| lie(verb, &body)) {
                     return reply.send(Ok(answer));
                 }
+                if verb == replica::Apply::CODE {
+                    self.members[to].apply(kula_wire::decode::<replica::Apply>(&body).unwrap().mutation.0);
+                    return reply
+                        .send(Ok(kula_wire::encode::<replica::ReplicaResult>(&Ok(replica::Served::Applied)).unwrap()));
+                }
                 let now = self.now_of_replies.clone();
                 let (round_trip, delayed) = (self.round_trip, self.delayed.clone());
                 let reply = Reply::new(move |answer: Result<Bytes, _>| {
@@ -372,6 +378,10 @@ impl Cluster {
             Effect::SettleVotes { reply, .. } | Effect::MarkVotesLost { reply } => reply.send(true),
             Effect::IsRestoring { reply } => reply.send(self.is_restoring),
             Effect::FindOwed { reply } => reply.send(self.members[member].owed),
+            Effect::FindHinted { reply } => {
+                let hinted = |target| kula_handoff::Hinted { target, tokens: Default::default(), has_guests: true };
+                reply.send(self.members[member].owed.map(hinted).into_iter().collect());
+            }
             Effect::CleanUp => self.members[member].is_cleaning_up = true,
             Effect::AdvanceSeals(advance) => {
                 let kula_catalog::Command::AdvanceSeals { scope, seal, .. } = &advance.command else {

@@ -14,7 +14,9 @@ use crate::{
     machine::{Effects, Machine, ShardOf, View},
     messages::{ReplicaBatch, Settle},
     metrics::Metrics,
-    range, search,
+    range,
+    renewal::LateLog,
+    search,
     votes::{NoVotes, Votes},
 };
 use actix::prelude::{Actor, Handler};
@@ -56,6 +58,7 @@ pub struct ReplicaActor {
     /// Effects gathered during this poll of the mailbox.
     effects: Effects,
     metrics: Metrics,
+    late_log: LateLog,
 }
 
 /// The parts of a node that its replicas need.
@@ -76,6 +79,7 @@ pub struct Spawn {
     pub catalog_actor: ActorRef<CatalogActor>,
     /// Delivers guests to their owners.
     pub handoff: Handoff,
+    pub log: slog::Logger,
 }
 
 /// The replicas of a node, one for each shard.
@@ -98,7 +102,8 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> (Replicas, Vec<ChildSpec>) {
 
 /// As `spawn`, with `replica/inbound/1` and so on for further threads that decode peers' messages.
 pub fn spawn_with(spawn: Spawn, more_inbound: Vec<ActorThread>, registry: &Registry) -> (Replicas, Vec<ChildSpec>) {
-    let Spawn { ring, schema, clock, storage, threads, peers, inbound, ring_actor, catalog_actor, handoff } = spawn;
+    let Spawn { ring, schema, clock, storage, threads, peers, inbound, ring_actor, catalog_actor, handoff, log } =
+        spawn;
     assert_eq!(threads.len(), storage.shards.len(), "a replica beside each shard");
     let (handles, me) = (storage.shards.clone(), peers.me().node);
     let sharding = storage.sharding();
@@ -109,7 +114,7 @@ pub fn spawn_with(spawn: Spawn, more_inbound: Vec<ActorThread>, registry: &Regis
     let beside = |(index, (thread, shard)): (usize, (ActorThread, ActorRef<ShardActor>))| {
         let path: Arc<str> = format!("replica/{index}").into();
         let (ring, schema, metrics) = (ring.clone(), schema.clone(), metrics.clone());
-        let (clock, schema_state) = (Arc::clone(&clock), schema_state.clone());
+        let (clock, schema_state, log) = (Arc::clone(&clock), schema_state.clone(), log.clone());
         let (ring_actor, catalog_actor, storage) = (ring_actor.clone(), catalog_actor.clone(), storage.clone());
         let (shard_of, name, handoff) = (Arc::clone(&shard_of), Arc::clone(&path), handoff.clone());
         child(registry, &path, mailbox, OnPanic::Fence, thread, move || ReplicaActor {
@@ -127,6 +132,7 @@ pub fn spawn_with(spawn: Spawn, more_inbound: Vec<ActorThread>, registry: &Regis
             dropped: None,
             effects: Effects::default(),
             metrics: metrics.clone(),
+            late_log: LateLog::new(log.clone()),
         })
     };
     let (handles, mut specs): (Vec<_>, Vec<_>) = threads.into_iter().zip(handles).enumerate().map(beside).unzip();
@@ -260,6 +266,9 @@ impl ReplicaActor {
     fn flush(&mut self, _: &mut KulaContext<Self>) {
         self.metrics.count(&self.effects);
         self.effects.answer();
+        while let Some(late) = self.effects.late.pop() {
+            self.late_log.warn(self.clock.mono(), late);
+        }
         let Effects { apply, guests, drop: dropped, read, ranges, searches, pull_ring, pull_schema, .. } =
             mem::take(&mut self.effects);
         // A busy actor may refuse the message. The next request that reveals the gap sends it again.

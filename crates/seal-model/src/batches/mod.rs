@@ -52,21 +52,45 @@ pub struct Scenario {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Action {
     Begin,
-    Find { worker: usize, unasked: usize },
-    Store { worker: usize },
-    Send { worker: usize },
-    Retry { worker: usize },
-    Clear { worker: usize },
-    GiveUp { worker: usize },
-    RecordArrives { owner: usize },
-    ClearArrives { owner: usize },
-    ChangeArrives { partition: usize },
+    Find {
+        worker: usize,
+        unasked: usize,
+    },
+    Store {
+        worker: usize,
+    },
+    Send {
+        worker: usize,
+    },
+    Retry {
+        worker: usize,
+    },
+    Clear {
+        worker: usize,
+    },
+    GiveUp {
+        worker: usize,
+    },
+    RecordArrives {
+        owner: usize,
+    },
+    ClearArrives {
+        owner: usize,
+    },
+    ChangeArrives {
+        partition: usize,
+    },
     Delete,
     Open,
     Fence,
-    List { owner: usize, peer: usize },
+    List {
+        owner: usize,
+        peer: usize,
+    },
     /// `are_others_listed` stands for the log's other ranges.
-    Seal { are_others_listed: bool },
+    Seal {
+        are_others_listed: bool,
+    },
     RoundOfLog,
 }
 

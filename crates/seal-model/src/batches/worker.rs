@@ -12,9 +12,14 @@ use crate::world::require;
 pub(super) enum Worker {
     #[default]
     Idle,
-    HasRead { epoch: u8, log_epoch: u8 },
+    HasRead {
+        epoch: u8,
+        log_epoch: u8,
+    },
     /// The record is sent, and the changes follow once it is acknowledged.
-    HasStored { epoch: u8 },
+    HasStored {
+        epoch: u8,
+    },
 }
 
 impl World {

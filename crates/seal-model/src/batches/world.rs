@@ -147,6 +147,9 @@ impl fmt::Display for World {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let World { opened, fenced, sealed, remembered, purged, is_changed, workers, .. } = self;
         let slots = self.owners.map(|owner| owner.slot);
-        write!(f, "{opened}/{fenced}/{sealed} remembered {remembered} purged {purged} {slots:?} {is_changed:?} {workers:?}")
+        write!(
+            f,
+            "{opened}/{fenced}/{sealed} remembered {remembered} purged {purged} {slots:?} {is_changed:?} {workers:?}"
+        )
     }
 }

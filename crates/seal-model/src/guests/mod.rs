@@ -25,8 +25,8 @@ pub enum Rule {
     WordKnowsOpened,
     /// It has no hint then, which may be a guest that was passed on.
     WordCoversHints,
-    /// It shows no guest then, not even a delivered one.
-    WordCoversShown,
+    /// A keeper shows no guest below the seal that a read knows, which is that of any owner that answers it.
+    HideBelowRead,
     /// A member takes no guest below the round that it knows.
     RefuseLateGuests,
     /// An owner gives a marked hint below its fence the present epoch.
@@ -60,14 +60,26 @@ pub struct Scenario {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Action {
     /// With `is_guest` the keeper has the only copy. Otherwise the owners have the write too.
-    Write { epoch: u8, is_guest: bool },
+    Write {
+        epoch: u8,
+        is_guest: bool,
+    },
     Delete,
-    Learn { keeper: usize },
-    GiveWord { keeper: usize },
+    Learn {
+        keeper: usize,
+    },
+    GiveWord {
+        keeper: usize,
+    },
     /// The hint arrives. Its keeper forgets it if it hears the answer.
-    Deliver { keeper: usize, is_heard: bool },
+    Deliver {
+        keeper: usize,
+        is_heard: bool,
+    },
     /// The guest's table is dropped, because its hint is delivered or has moved to the log of a new owner.
-    Hide { keeper: usize },
+    Hide {
+        keeper: usize,
+    },
     Bequeath,
     RestoreDisk,
     Open,

@@ -15,7 +15,7 @@ impl World {
         require(self.fenced < self.opened)?;
         require(keeper.opened == self.opened || !setup.obeys(Rule::WordKnowsOpened))?;
         require(keeper.hint.is_none() || !setup.obeys(Rule::WordCoversHints))?;
-        require(!keeper.is_shown || !setup.obeys(Rule::WordCoversShown))?;
+        require(!keeper.is_shown)?;
         keeper.has_given_word = true;
         Some(())
     }

@@ -1,6 +1,9 @@
 //! The state of the model, and its invariants.
 
-use super::{Action, Setup, keeper::{Keeper, Write}};
+use super::{
+    Action, Rule, Setup,
+    keeper::{Keeper, Write},
+};
 use crate::{invariants::Violation, search::Model, world::require};
 use std::{fmt, hash::Hash};
 
@@ -93,8 +96,9 @@ impl Model for Setup<'_> {
         }
         // A keeper that knows a round knows the fence before it, and hides the guests below that.
         let shows = |keeper: &Keeper| keeper.is_shown && keeper.opened <= write.epoch + 1;
-        let is_read = world.is_sloppy && world.is_delete_purged() && world.keepers.iter().any(shows);
-        if world.has_returned || (is_read && !world.may_be_late(self, write)) { Err(Violation::Resurrected) } else { Ok(()) }
+        let is_hidden = write.epoch < world.sealed && self.obeys(Rule::HideBelowRead);
+        let is_read = world.is_sloppy && !is_hidden && world.is_delete_purged() && world.keepers.iter().any(shows);
+        if world.has_returned || is_read { Err(Violation::Resurrected) } else { Ok(()) }
     }
 
     fn is_goal(&self, world: &World) -> bool {

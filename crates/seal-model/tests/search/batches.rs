@@ -1,6 +1,9 @@
 //! The searches of the model of batches.
 
-use kula_seal_model::{Outcome, Violation, batches::{Rule, Scenario, search}};
+use kula_seal_model::{
+    Outcome, Violation,
+    batches::{Rule, Scenario, search},
+};
 
 fn three_rounds() -> Scenario {
     Scenario { rounds: 3, ..Scenario::default() }
@@ -13,7 +16,6 @@ fn purged_log() -> Scenario {
 fn without_quorum() -> Scenario {
     Scenario { rounds: 2, begins_without_quorum: true, ..Scenario::default() }
 }
-
 
 /// The first violation; None if all states are safe.
 fn violation(scenario: Scenario, removed_rules: &[Rule]) -> Option<Violation> {
@@ -58,5 +60,8 @@ fn each_rule_is_needed() {
 
 #[test]
 fn a_record_that_no_quorum_had_may_become_a_late_write() {
-    assert_eq!(violation(Scenario { forbids_late_writes: true, ..without_quorum() }, &[]), Some(Violation::Resurrected));
+    assert_eq!(
+        violation(Scenario { forbids_late_writes: true, ..without_quorum() }, &[]),
+        Some(Violation::Resurrected)
+    );
 }

@@ -1,6 +1,9 @@
 //! The searches of the model of guests.
 
-use kula_seal_model::{Outcome, Violation, guests::{Rule, Scenario, search}};
+use kula_seal_model::{
+    Outcome, Violation,
+    guests::{Rule, Scenario, search},
+};
 
 fn strict() -> Scenario {
     Scenario { rounds: 3, has_restored_disk: true, ..Scenario::default() }
@@ -21,7 +24,6 @@ fn upgrade() -> Scenario {
 fn turns_sloppy() -> Scenario {
     Scenario { changes_mode: true, ..strict() }
 }
-
 
 /// The first violation; None if all states are safe.
 fn violation(scenario: Scenario, removed_rules: &[Rule]) -> Option<Violation> {
@@ -55,7 +57,7 @@ fn each_rule_is_needed() {
         (Rule::WordsAfterUpgrade, upgrade(), Violation::Lost),
         (Rule::WordKnowsOpened, sloppy(), Violation::Lost),
         (Rule::WordCoversHints, sloppy(), Violation::Lost),
-        (Rule::WordCoversShown, sloppy(), Violation::Resurrected),
+        (Rule::HideBelowRead, turns_sloppy(), Violation::Resurrected),
         (Rule::RefuseLateGuests, sloppy(), Violation::Lost),
         (Rule::Renew, strict(), Violation::Lost),
         (Rule::KeepTimestamp, strict(), Violation::Resurrected),

@@ -119,7 +119,7 @@ fn seen(coordinator: usize, tag: Tag, op: &ReplicaOp) -> Observation {
     let request = tag.request;
     match op {
         ReplicaOp::Apply { mutation, origin: Origin::Client { .. } } | ReplicaOp::KeepGuest { mutation, .. } => {
-            Observation::Sent { coordinator, request, mutation: Some(mutation.clone()) }
+            Observation::Sent { coordinator, request, mutation: Some(kula_handoff::mark::without(mutation)) }
         }
         ReplicaOp::Apply {
             mutation,

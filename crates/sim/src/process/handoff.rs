@@ -96,7 +96,7 @@ impl Process {
         let mutation = self.handoff.waiting.pop_front().unwrap_or_default();
         step.outs.push(Out::Observation(match &outcome {
             // The oracle must learn of the hint now: a delivery run may begin at once and find that the disk lost it.
-            Ok(_) => Observation::HintKept { target, mutation },
+            Ok(_) => Observation::HintKept { target, mutation: kula_handoff::mark::without(&mutation) },
             Err(error) => Observation::Refused { what: refused::handoff(error) },
         }));
         reply.send(outcome);
@@ -138,7 +138,8 @@ impl Process {
     }
 
     pub(super) fn deliver_hint(&mut self, target: NodeId, ticket: Ticket, parcel: Parcel, step: &mut Step) {
-        let (post, heir, mutation) = (self.post.clone(), parcel.heir, parcel.hint.mutation.clone());
+        let (post, heir, mutation) =
+            (self.post.clone(), parcel.heir, kula_handoff::mark::without(&parcel.hint.mutation));
         let reply = Reply::new(move |answer| {
             let outcome = outcome::of_delivery(heir, answer);
             if heir.is_some() && outcome == Outcome::Applied {

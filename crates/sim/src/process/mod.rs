@@ -156,6 +156,9 @@ pub enum Message {
         target: NodeId,
     },
     HintsTick,
+    FindHinted {
+        reply: Reply<Vec<kula_handoff::Hinted>>,
+    },
     FindOwed {
         reply: Reply<Option<NodeId>>,
     },
@@ -301,6 +304,7 @@ impl Message {
             | Message::HintAnswered { .. }
             | Message::HintsLook { .. }
             | Message::HintsTick
+            | Message::FindHinted { .. }
             | Message::FindOwed { .. }
             | Message::DeliverHint { .. }
             | Message::Timer(Timer::Handoff) => Queue::Handoff,
@@ -364,6 +368,10 @@ pub enum Observation {
     },
     /// A replica answered that it keeps this mutation for an owner, and shows it to reads.
     GuestKept {
+        mutation: Bytes,
+    },
+    /// An owner gives a guest that has missed a fence this new form.
+    GuestRenewed {
         mutation: Bytes,
     },
     /// A coordinator sends this for a client's request.
@@ -611,6 +619,7 @@ impl Process {
             Message::StoreHints { hints } => self.store_hints(hints, step),
             Message::HintAnswered { target, ticket, outcome } => self.hint_answered(target, ticket, outcome, step),
             Message::HintsLook { target } => self.hints_look(target, step),
+            Message::FindHinted { reply } => reply.send(self.handoff.service.dispatcher.hinted()),
             Message::FindOwed { reply } => reply.send(self.handoff.service.first_owed()),
             Message::HintsTick => self.hints_tick(step),
             Message::Streaming { event } => self.streaming(*event, step),

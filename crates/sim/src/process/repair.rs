@@ -69,6 +69,7 @@ impl Process {
                 }
             }
             Effect::FindOwed { reply } => step.later.push((0, Message::FindOwed { reply })),
+            Effect::FindHinted { reply } => step.later.push((0, Message::FindHinted { reply })),
             Effect::CleanUp => step.later.push((0, kula_streaming::machine::Event::CleanUpExactly.into())),
             Effect::AdvanceSeals(advance) => {
                 step.later.push((0, Message::CatalogAsk { change: advance.command, reply: advance.reply }))

@@ -2,6 +2,7 @@
 
 use super::{Message, Observation, Post, Process, Step};
 use kula_actor::Reply;
+use kula_handoff::mark;
 use kula_lattice::Mutation;
 use kula_placement::Ring;
 use kula_replica::{
@@ -70,7 +71,7 @@ impl Process {
 /// (`--types --seals --seed 700033`).
 fn is_dropped_hint(op: &ReplicaOp, schema: &Schema) -> bool {
     let ReplicaOp::Apply { mutation, origin: Origin::Hint } = op else { return false };
-    Mutation::decode(mutation).is_ok_and(|hint| {
+    Mutation::decode(&mark::without(mutation)).is_ok_and(|hint| {
         let fenced = schema.table(hint.table).and_then(|table| table.seal.fenced);
         fenced.is_some_and(|fenced| hint.delta.reaches_below(fenced))
     })
@@ -78,16 +79,24 @@ fn is_dropped_hint(op: &ReplicaOp, schema: &Schema) -> bool {
 
 /// Tells the oracle the answer to an apply before anybody else hears of it.
 fn watched(mut request: ReplicaRequest, ring: &Ring, schema: &Schema, post: &Post) -> ReplicaRequest {
-    if is_dropped_hint(&request.op, schema) {
+    let renewed = match &request.op {
+        ReplicaOp::Apply { mutation, origin: Origin::Hint } => kula_replica::renewed_guest(schema, mutation),
+        _ => None,
+    };
+    let renewed = renewed.map(|renewed| renewed.mutation.encode());
+    if let Some(mutation) = renewed.clone() {
+        post.seen(Observation::GuestRenewed { mutation });
+    } else if is_dropped_hint(&request.op, schema) {
         return request;
     }
     let (ReplicaOp::Apply { mutation, .. } | ReplicaOp::KeepGuest { mutation, .. }) = &request.op else {
         return request;
     };
     let is_guest = matches!(&request.op, ReplicaOp::KeepGuest { .. });
-    let token = Mutation::token_of(mutation);
+    let mutation = renewed.unwrap_or_else(|| mark::without(mutation));
+    let token = Mutation::token_of(&mutation);
     let have = token.map_or(ring.version, |token| ring.owned_since(token));
-    let (mutation, post) = (mutation.clone(), post.clone());
+    let post = post.clone();
     let (planned, reply) = (request.fence.ring_version, request.reply);
     request.reply = Reply::new(move |answer: Result<Result<Response, ReplicaError>, kula_actor::Lost>| {
         if let Ok(answer) = answer {

@@ -16,7 +16,7 @@ use kula_cql::{
     modify::PartitionWrite,
 };
 use kula_fault::inside;
-use kula_schema::Table;
+use kula_schema::{BatchOutline, Table};
 use kula_types::{ClusteringKey, Consistency, PartitionKey, Timestamp, Token};
 use std::{
     cell::{Cell, RefCell},
@@ -32,24 +32,48 @@ use std::{
 /// Partitions that batches choose from.
 const PARTITIONS: usize = 5;
 
-/// Whether a write was acknowledged; None until it is answered.
-type Outcome = Rc<Cell<Option<bool>>>;
+/// The answer to a request. A read has the date of the record that it found.
+type Answer = Result<Option<Timestamp>, ()>;
+/// None until the request is answered.
+type Outcome = Rc<Cell<Option<Answer>>>;
 
-/// The writes that a batch has asked for, and that are not handed over yet.
+enum Asked {
+    Read(PartitionKey),
+    Write(PartitionWrite, Durability, Option<u32>),
+}
+
 #[derive(Clone, Default)]
-struct Outbox(Rc<RefCell<Vec<(PartitionWrite, Durability, Outcome)>>>);
+struct Outbox {
+    /// The requests of a batch that are not handed over yet.
+    asked: Rc<RefCell<Vec<(Asked, Outcome)>>>,
+    /// What its process knew when the batch was last polled.
+    known: Rc<RefCell<Option<Known>>>,
+}
+
+type Known = (Arc<kula_placement::Ring>, Arc<kula_schema::Schema>);
+
+impl Outbox {
+    async fn ask(&self, asked: Asked) -> Answer {
+        let outcome = Outcome::default();
+        self.asked.borrow_mut().push((asked, Rc::clone(&outcome)));
+        poll_fn(move |_| outcome.get().map_or(Poll::Pending, Poll::Ready)).await
+    }
+}
 
 impl Cluster for Outbox {
     type Error = ();
 
-    fn has_epochs(&self) -> bool {
-        true
+    fn epoch_at(&self, table: &Table, key: &PartitionKey) -> Option<u32> {
+        let (ring, schema) = self.known.borrow().clone()?;
+        Some(schema.current(table.id).map_or(table, |table| table).seal_at(ring.token(key)).epoch())
     }
 
-    fn write(&self, write: PartitionWrite, durability: Durability) -> impl Future<Output = Result<(), ()>> {
-        let outcome = Outcome::default();
-        self.0.borrow_mut().push((write, durability, Rc::clone(&outcome)));
-        poll_fn(move |_| outcome.get().map_or(Poll::Pending, |is_done| Poll::Ready(is_done.then_some(()).ok_or(()))))
+    async fn read_slot(&self, _: &Arc<Table>, slot: &PartitionKey) -> Answer {
+        self.ask(Asked::Read(slot.clone())).await
+    }
+
+    async fn write(&self, write: PartitionWrite, durability: Durability, epoch: Option<u32>) -> Result<(), ()> {
+        self.ask(Asked::Write(write, durability, epoch)).await.map(drop)
     }
 }
 
@@ -107,9 +131,9 @@ impl Batches {
         self.searches > 0 || !self.works.is_empty()
     }
 
-    pub fn answered(&mut self, number: usize, is_done: bool) {
+    pub fn answered(&mut self, number: usize, answer: Answer) {
         if let Some(outcome) = self.awaited.remove(&number) {
-            outcome.set(Some(is_done));
+            outcome.set(Some(answer));
             self.works.iter_mut().for_each(|work| work.is_due = true);
         }
     }
@@ -193,7 +217,7 @@ impl RowClients {
             self.batches.works.push(Work::new(process, Consistency::Quorum, outbox.clone(), async move {
                 let table = |id| Some(events.clone()).filter(|table| table.id == id);
                 let done = carry_out_again(&outbox, &log, (&entry.key, record), table, Timestamp::MAX).await;
-                done.map_or(Ended::Failed, |()| Ended::Replayed)
+                if done == Ok(true) { Ended::Replayed } else { Ended::Failed }
             }));
         }
     }
@@ -213,27 +237,53 @@ impl RowClients {
     /// False once the work is over.
     fn advance(&mut self, world: &mut World, work: &mut Work) -> bool {
         work.is_due = false;
+        let process = world.machines[work.process.machine].process.as_ref();
+        work.outbox.known.replace(process.map(|process| (process.ring.clone(), process.schema.clone())));
         if let Poll::Ready(ended) = inside(|| work.future.as_mut().poll(&mut Context::from_waker(Waker::noop()))) {
             self.ended(world, work.process, ended);
             return false;
         }
-        for (write, durability, outcome) in work.outbox.0.take() {
+        for (asked, outcome) in work.outbox.asked.take() {
+            let (write, durability, epoch) = match asked {
+                Asked::Write(write, durability, epoch) => (write, durability, epoch),
+                Asked::Read(slot) => {
+                    self.read_slot(world, work.process.machine, &slot, outcome);
+                    continue;
+                }
+            };
             work.writes += 1;
             match work.mishaps.get(&(work.writes - 1)) {
                 Some(WriteFault::Abandoned) => return false,
                 Some(WriteFault::Refused) => {
-                    outcome.set(Some(false));
+                    outcome.set(Some(Err(())));
                     work.is_due = true;
                 }
                 None => {
                     let level = if durability == Durability::Quorum { Consistency::Quorum } else { work.level };
                     let request = self.own_request(work.process.machine, level);
                     self.batches.awaited.insert(request.number, outcome);
-                    self.write(world, request, Wanted { write, date: None, ttl: None });
+                    self.write(world, request, Wanted { write, date: None, ttl: None, epoch });
                 }
             }
         }
         true
+    }
+
+    fn read_slot(&mut self, world: &mut World, machine: usize, slot: &PartitionKey, outcome: Outcome) {
+        let Some(token) = world.machines[machine].process.as_ref().map(|it| it.ring.token(slot)) else { return };
+        let (request, log) = (self.own_request(machine, Consistency::Quorum), table(world, BATCH_LOG));
+        let reply = self.page_reply(request.number, CoordinatorAnswer::Slot);
+        self.batches.awaited.insert(request.number, outcome);
+        request.hand_over(world, None, |submitted, deadline| {
+            let scan = RowsScan::new(log, ScanPosition::From(token), token, request.level, deadline, reply);
+            Event::ScanRows { scan, submitted }
+        });
+    }
+
+    pub(super) fn slot_read(&mut self, world: &World, number: usize, answer: CoordinatorResult<ScanRowsAnswer>) {
+        let log = table(world, BATCH_LOG);
+        let date = |page: ScanRowsAnswer| Some(BatchOutline::in_slot(&log, &page.entries.first()?.partition)?.date);
+        self.batches.answered(number, answer.map(date).map_err(drop));
     }
 
     fn ended(&mut self, world: &mut World, process: ProcessId, ended: Ended) {

@@ -58,6 +58,8 @@ enum CoordinatorAnswer {
     Scan(CoordinatorResult<ScanRowsAnswer>),
     Search(CoordinatorResult<SearchAnswer>),
     ViewSearch(CoordinatorResult<SearchAnswer>),
+    /// A scan of one slot of the log of batches.
+    Slot(CoordinatorResult<ScanRowsAnswer>),
     /// A scan of the log of batches, by this machine.
     Log(usize, CoordinatorResult<ScanRowsAnswer>),
 }
@@ -145,13 +147,14 @@ impl RowClients {
             let Some(answer) = self.typed.answered(number, answer) else { continue };
             match answer {
                 CoordinatorAnswer::Write(answer) => {
-                    self.batches.answered(number, answer.is_ok());
+                    self.batches.answered(number, answer.as_ref().map(|_| None).map_err(drop));
                     self.written(world, number, answer);
                 }
                 CoordinatorAnswer::Page(answer) => self.page_read(world, number, answer),
                 CoordinatorAnswer::Scan(answer) => self.scanned(world, number, answer),
                 CoordinatorAnswer::Search(answer) => self.searches.answered(world, number, answer),
                 CoordinatorAnswer::ViewSearch(answer) => self.views.answered(world, number, answer),
+                CoordinatorAnswer::Slot(answer) => self.slot_read(world, number, answer),
                 CoordinatorAnswer::Log(machine, answer) => self.log_searched(world, machine, answer),
             }
         }

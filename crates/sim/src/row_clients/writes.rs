@@ -34,6 +34,8 @@ pub(super) struct Wanted {
     pub write: PartitionWrite,
     pub date: Option<ClientDate>,
     pub ttl: Option<Duration>,
+    /// The epoch that a logged batch has fixed.
+    pub epoch: Option<u32>,
 }
 
 /// A write under way.
@@ -114,7 +116,7 @@ impl RowClients {
             _ => Some(ClientDate::OfRequest(stamp(wall))),
         };
         let write = PartitionWrite { table: table(world, EVENTS), key: target.key, changes };
-        self.write(world, request, Wanted { write, date, ttl: lifetime(random) });
+        self.write(world, request, Wanted { write, date, ttl: lifetime(random), epoch: None });
     }
 
     /// Writes to a narrow partition, because a delete far ahead would leave nothing to judge in a wide one.
@@ -126,7 +128,7 @@ impl RowClients {
         changes[0].timestamp = date.is_none().then_some(given);
         world.trace.count("writes with arbitrary timestamps");
         let write = PartitionWrite { table: table(world, EVENTS), key: target.key, changes };
-        self.write(world, request, Wanted { write, date, ttl: lifetime(random) });
+        self.write(world, request, Wanted { write, date, ttl: lifetime(random), epoch: None });
     }
 
     pub(super) fn repeat(&mut self, world: &mut World, machine: usize, random: &mut Random) {
@@ -144,7 +146,7 @@ impl RowClients {
 
     fn send(&mut self, world: &mut World, request: Request, wanted: Wanted, kind: Try) {
         let Request { number, machine, level: consistency, .. } = request;
-        let Wanted { write: PartitionWrite { table, key, changes }, date: timestamp, ttl } = wanted.clone();
+        let Wanted { write: PartitionWrite { table, key, changes }, date: timestamp, ttl, epoch } = wanted.clone();
         world.trace.line(world.now, || {
             format!("op {number}: write {key:?} at n{}, {consistency:?}, {timestamp:?}: {changes:?}", machine + 1)
         });
@@ -164,7 +166,7 @@ impl RowClients {
         let (reply, change) = (self.reply(number, CoordinatorAnswer::Write), Change::Rows(changes));
         request.hand_over(world, Some(&key.clone()), |submitted, deadline| {
             let mut write = KeyWrite::new(table, key, change, consistency, deadline, reply);
-            (write.timestamp, write.ttl) = (timestamp, ttl);
+            (write.timestamp, write.ttl, write.epoch) = (timestamp, ttl, epoch);
             Event::Write { write, submitted }
         });
     }

@@ -1,0 +1,33 @@
+//! The tokens for which hints are kept, as rounds of the seal ask for them.
+
+use kula_types::{NodeId, Token, TokenSet, TokenSpan};
+use std::collections::BTreeMap;
+
+/// Bits of a token below those that number the smallest ring partitions.
+const PARTITION_BITS: u32 = 64 - kula_placement::limits::PARTITIONS_MAX.ilog2();
+
+/// What this node keeps for one target.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[doc(hidden)]
+pub struct Hinted {
+    pub target: NodeId,
+    /// At least the tokens of the hints that are not delivered.
+    pub tokens: TokenSet,
+    /// Whether guests are shown to reads. Their hints may be delivered or lost.
+    pub has_guests: bool,
+}
+
+/// The lowest and highest token within each of the smallest ring partitions, which bounds the memory.
+#[derive(Default)]
+pub(crate) struct Extent(BTreeMap<i64, TokenSpan>);
+
+impl Extent {
+    pub fn add(&mut self, token: Token) {
+        let span = self.0.entry(token.0 >> PARTITION_BITS).or_insert(TokenSpan { first: token, last: token });
+        *span = TokenSpan { first: span.first.min(token), last: span.last.max(token) };
+    }
+
+    pub fn spans(&self) -> impl Iterator<Item = TokenSpan> {
+        self.0.values().copied()
+    }
+}

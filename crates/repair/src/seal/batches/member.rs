@@ -1,0 +1,146 @@
+//! A member's look through its copy of the batch log.
+
+use super::{meets_quorums, within};
+use crate::{limits, node::Node, seal::guests::ranges};
+use futures::future::join_all;
+use kula_lattice::Partition;
+use kula_placement::{KeyspaceSettings, Ring};
+use kula_replica::SchemaState;
+use kula_schema::{BatchOutline, Table};
+use kula_types::{DecoratedKey, Key, NodeId, TableId, Timestamp, Token, TokenSet, TokenSpan};
+use kula_wire::verbs::{
+    batches::{ListBatches, ListedBatches},
+    replica::{Apply, Fence, Origin, Served},
+    seal::Blocker,
+};
+use std::{
+    cell::RefCell,
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
+
+/// The slots that this node owns.
+#[derive(Default)]
+struct Slots {
+    /// The date of each record, and the partitions that it changes.
+    records: BTreeMap<DecoratedKey, (Timestamp, Vec<(TableId, Token)>)>,
+    /// The tombstones that some owner may lack.
+    clears: Vec<(DecoratedKey, Key)>,
+}
+
+/// Before cluster format 6: waits for the records that this node has now. Later ones are dated above the horizon.
+pub async fn drain(node: &Node) -> Result<(), Blocker> {
+    let Some(log) = node.schema().batch_log() else { return Ok(()) };
+    if wait_for_records(node, &log, limits::SEAL_STEP_MAX).await?.records.is_empty() {
+        Ok(())
+    } else {
+        Err(Blocker::Batches)
+    }
+}
+
+/// Names each record that this node has now, unless its clear is where every quorum meets it.
+pub async fn answer(node: &Node, request: ListBatches) -> Result<ListedBatches, Blocker> {
+    if node.schema_state.get() != SchemaState::Confirmed {
+        return Err(Blocker::SchemaBehind);
+    }
+    let ring = node.ring();
+    let ring_version = ring.version;
+    let Some(log) = node.schema().batch_log() else {
+        return Ok(ListedBatches {
+            ring_version,
+            has_log: false,
+            unfinished: Vec::new(),
+            unlisted: TokenSet::default(),
+        });
+    };
+    let settings = ring.settings(&log.keyspace).ok_or(Blocker::OtherRing)?;
+    let Slots { records, clears } = wait_for_records(node, &log, limits::BATCH_WAIT).await?;
+    let mut unfinished = Vec::from_iter(records.into_values().flat_map(|(_, changed)| changed));
+    unfinished.sort_unstable();
+    unfinished.dedup_by_key(|(table, token)| (*table, ring.partition(*token)));
+    if unfinished.len() > limits::UNFINISHED_PARTITIONS_MAX {
+        return Err(Blocker::Batches);
+    }
+    let mut unlisted = spread(node, (&ring, settings), &log, &clears).await;
+    let (latest, known) = (node.ring(), ring_version.min(request.ring_version));
+    if latest.version > known {
+        unlisted.extend(ranges(&latest).filter(|range| latest.owned_since(range.last) > known));
+    }
+    Ok(ListedBatches { ring_version, has_log: true, unfinished, unlisted: unlisted.into_iter().collect() })
+}
+
+/// The slots once their present records are gone, or after `patience`. Records that came meanwhile are left out.
+async fn wait_for_records(node: &Node, log: &Table, patience: Duration) -> Result<Slots, Blocker> {
+    let until = node.now.get().after(patience);
+    let mut slots = read(node, log).await?;
+    while !slots.records.is_empty() && node.now.get() < until {
+        node.sleep(limits::RETRY).await;
+        let later = read(node, log).await?;
+        slots.records.retain(|slot, record| later.records.get(slot) == Some(record));
+        slots.clears = later.clears;
+    }
+    Ok(slots)
+}
+
+async fn read(node: &Node, log: &Table) -> Result<Slots, Blocker> {
+    let (ring, mut slots) = (node.ring(), Slots::default());
+    let settings = ring.settings(&log.keyspace).ok_or(Blocker::OtherRing)?;
+    let add = |key: DecoratedKey, slot: Partition| {
+        // No clear reaches the leftovers of a range that has moved away.
+        if !ring.owners(settings, key.token).owners.contains(&node.me) {
+            return;
+        }
+        let is_everywhere = |clear: &Key| log.seal_at(key.token).agreed().is_some_and(|sealed| clear.is_below(sealed));
+        slots.clears.extend(slot.floor.filter(|clear| !is_everywhere(clear)).map(|clear| (key.clone(), clear)));
+        if let Some(BatchOutline { date, partitions }) = BatchOutline::in_slot(log, &slot) {
+            slots
+                .records
+                .insert(key, (date, partitions.iter().map(|(table, key)| (*table, ring.token(key))).collect()));
+        }
+    };
+    crate::seal::member::local(node, log).for_each_partition(add).await.map_err(|_| Blocker::Busy)?;
+    Ok(slots)
+}
+
+/// Sends the clears to the other owners, as a read repair does. Returns the tokens of those that too few have taken.
+async fn spread(
+    node: &Node,
+    (ring, settings): (&Ring, &KeyspaceSettings),
+    log: &Table,
+    clears: &[(DecoratedKey, Key)],
+) -> Vec<TokenSpan> {
+    let mut by_peer = BTreeMap::<NodeId, Vec<usize>>::new();
+    for (index, (slot, _)) in clears.iter().enumerate() {
+        let peers =
+            ring.owners(settings, slot.token).owners.into_iter().filter(|it| *it != node.me && node.reaches(*it));
+        peers.for_each(|peer| by_peer.entry(peer).or_default().push(index));
+    }
+    let taken = RefCell::new(BTreeSet::new());
+    let send_all = async |peer: NodeId, indices: Vec<usize>| {
+        for some in indices.chunks(limits::CLEARS_AT_ONCE) {
+            let answers = join_all(some.iter().map(|index| send(node, ring, log, peer, &clears[*index]))).await;
+            taken
+                .borrow_mut()
+                .extend(some.iter().zip(answers).filter_map(|(index, done)| done.map(|()| (*index, peer))));
+        }
+    };
+    within(node, limits::CLEARS_TIME_MAX, join_all(by_peer.into_iter().map(|(peer, indices)| send_all(peer, indices))))
+        .await;
+    let taken = taken.take();
+    let is_spread =
+        |index, token| meets_quorums(ring, settings, token, &|it| it == node.me || taken.contains(&(index, it)));
+    let tokens = clears.iter().map(|(slot, _)| slot.token).enumerate();
+    tokens
+        .filter(|(index, token)| !is_spread(*index, *token))
+        .map(|(_, it)| TokenSpan { first: it, last: it })
+        .collect()
+}
+
+async fn send(node: &Node, ring: &Ring, log: &Table, peer: NodeId, (slot, clear): &(DecoratedKey, Key)) -> Option<()> {
+    let mutation =
+        node.mutations(log.id, slot, Partition { floor: Some(*clear), ..Partition::default() }).pop()?.into();
+    let fence = Fence { ring_version: ring.version, since: ring.owned_since(slot.token) };
+    let origin = Origin::Comparison(log.seal_at(slot.token).version());
+    let received = node.ask(peer, &Apply { fence, token: slot.token, mutation, origin }).await.ok()?;
+    matches!(received.answer, Ok(Served::Applied)).then_some(())
+}

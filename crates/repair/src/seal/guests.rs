@@ -1,0 +1,55 @@
+//! A member's word that it keeps no guest of some tokens, and the fences that wait for it (`docs/mechanism/hints.md`).
+
+use crate::{effect::Effect, node::Node};
+use kula_actor::Reply;
+use kula_handoff::Hinted;
+use kula_placement::{KeyspaceSettings, Mode, Ring};
+use kula_schema::{Schema, Table};
+use kula_types::{NodeId, Token, TokenSet, TokenSpan};
+use kula_wire::verbs::{round::Scope, seal::Blocker};
+
+/// The tokens whose fence waits for the word of every member. Elsewhere a guest that misses the fence gets a new epoch.
+pub fn needs_words(ring: &Ring, schema: &Schema, table: &Table) -> TokenSet {
+    let is_strict = ring.settings(&table.keyspace).is_some_and(|settings| settings.mode == Mode::Strict);
+    // A record that is a guest has reached no quorum, so the log promises it no grace.
+    let is_log = || schema.batch_log().is_some_and(|log| log.id == table.id);
+    if !(is_strict && table.takes_timestamps() && (!table.options.grace().is_zero() || is_log())) {
+        return TokenSet::all();
+    }
+    let is_awaited = |seal: &kula_types::Seal| seal.fenced.map_or(0, |it| it.epoch) < table.guest_epochs().awaited;
+    if is_awaited(&table.seal) { table.seals().tokens_where(is_awaited) } else { TokenSet::default() }
+}
+
+/// The parts of the scope for which this node cannot give its word, each with the node that it owes writes. Every hint
+/// counts, because a guest that is passed on to a new owner is kept like any other.
+pub async fn held(node: &Node, scope: &Scope) -> Result<Vec<(NodeId, Scope)>, Blocker> {
+    let (reply, hinted) = Reply::pair();
+    node.effect(Effect::FindHinted { reply });
+    let hinted = hinted.await.map_err(|_| Blocker::Busy)?;
+    let (ring, schema) = (node.ring(), node.schema());
+    let held_by = |hinted: &Hinted| {
+        let settings = |table| ring.settings(&schema.table(table)?.keyspace);
+        (
+            hinted.target,
+            scope.map_by(settings, |settings, tokens| tokens.intersection(&ranges_of(&ring, settings, hinted))),
+        )
+    };
+    Ok(hinted.iter().map(held_by).filter(|(_, held)| !held.is_empty()).collect())
+}
+
+/// Whole ranges are held, so that single hints add no borders to the schema.
+fn ranges_of(
+    ring: &Ring,
+    settings: Option<&KeyspaceSettings>,
+    Hinted { target, tokens, has_guests }: &Hinted,
+) -> TokenSet {
+    let owns = |token| settings.is_none_or(|settings| ring.owners(settings, token).owners.contains(target));
+    let may_have_guests = |token| *has_guests && (ring.node(*target).is_none() || owns(token));
+    ranges(ring).filter(|range| tokens.overlaps(*range) || may_have_guests(range.last)).collect()
+}
+
+/// The spans of tokens within which no keyspace changes its owners.
+pub(super) fn ranges(ring: &Ring) -> impl Iterator<Item = TokenSpan> {
+    let segments = (0..ring.partitions).flat_map(|partition| ring.segments(partition));
+    segments.map(|segment| TokenSpan { first: Token(segment.after.0.wrapping_add(1)), last: segment.through })
+}
