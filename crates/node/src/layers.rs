@@ -407,7 +407,7 @@ pub fn data_with(
     mut opened: OpenedStorage,
     pools: Pools,
 ) -> Data {
-    opened.engine.set_tables(&Arc::new(control.schema.load().table_settings()));
+    opened.engine.set_tables(kula_replica::storage_settings(&control.schema.load()));
     let shards = base.threads.deal_out(opened.identity().shards.into());
     let threads = StorageThreads {
         shards: shards.clone(),

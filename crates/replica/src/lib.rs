@@ -32,6 +32,6 @@ pub use messages::{
     Fence, Origin, ReplicaBatch, ReplicaOp, ReplicaRead, ReplicaRequest, Response, ResponseReply, Wanted,
 };
 pub use renewal::{LateWrite, Renewed, renewed_guest};
-pub use schema_commands::SchemaCommands;
+pub use schema_commands::{SchemaCommands, storage_settings};
 pub use seal::SchemaState;
 pub use votes::Votes;

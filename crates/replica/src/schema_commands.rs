@@ -1,8 +1,8 @@
 //! The commands that bring a shard of storage in line with a schema.
 
 use kula_schema::Schema;
-use kula_storage::{IsDropped, SetDropped, SetSecondaries, SetTables, votes};
-use kula_types::TableId;
+use kula_storage::{ConfigureTables, IsDropped, SetDropped, SetSecondaries, engine::SchemaSettings, votes};
+use kula_types::{Horizons, TableId};
 use std::{
     collections::BTreeSet,
     sync::{Arc, OnceLock},
@@ -13,7 +13,7 @@ use std::{
 #[derive(kula_actor::Message)]
 #[rtype(result = "()")]
 pub struct SchemaCommands {
-    pub set: SetTables,
+    pub set: ConfigureTables,
     pub dropped: SetDropped,
     pub set_indexes: SetSecondaries,
 }
@@ -21,19 +21,31 @@ pub struct SchemaCommands {
 impl SchemaCommands {
     /// One equal set of commands for each of `shards` shards. The tables in `spared` keep their files.
     pub fn for_shards(schema: &Schema, spared: BTreeSet<TableId>, shards: usize) -> Vec<SchemaCommands> {
-        let mut settings = schema.table_settings();
-        let fences = schema.tables().filter_map(|table| Some((table.id, table.seal.fenced?.epoch)));
-        settings.extend(fences.map(|(table, epoch)| (votes::table_of(table), votes::settings_from(epoch))));
-        let settings = Arc::new(settings);
+        let settings = storage_settings(schema);
         let dropped =
             SetDropped { is_dropped: dropped_in(schema.clone(), spared), columns: Arc::new(schema.dropped_columns()) };
         let indexes = Arc::new(schema.secondaries(kula_placement::Partitioner::function_of));
         let commands = |_| SchemaCommands {
             set_indexes: SetSecondaries::new(Arc::clone(&indexes)),
-            set: SetTables { settings: Arc::clone(&settings) },
+            set: ConfigureTables::new(settings.clone()),
             dropped: dropped.clone(),
         };
         (0..shards).map(commands).collect()
+    }
+}
+
+/// The settings of a schema's tables, and of their votes.
+pub fn storage_settings(schema: &Schema) -> SchemaSettings {
+    let mut tables = schema.table_settings();
+    let lowest = schema.tables().filter_map(|table| Some((table.id, table.seal.fenced?.epoch)));
+    tables.extend(lowest.map(|(table, epoch)| (votes::table_of(table), votes::settings_from(epoch))));
+    let is_divided = |(_, horizons): &(TableId, Horizons)| horizons.as_uniform().is_none();
+    let purged = schema.tables().map(|table| (table.id, table.purge_horizons())).filter(is_divided);
+    let fences = schema.tables().map(|table| (votes::table_of(table.id), table.fences())).filter(is_divided);
+    SchemaSettings {
+        tables: Arc::new(tables),
+        purged: Arc::new(purged.collect()),
+        vote_fences: Arc::new(fences.collect()),
     }
 }
 

@@ -144,5 +144,5 @@ pub fn check_owner(world: &mut World, machine: usize, key: &KeyId) {
 
 /// The seal that all shards of a process obey.
 pub fn sealed_at(process: &Process, table: TableId) -> Option<Horizon> {
-    process.storage.shards.iter().map(|machine| machine.shard().seals().get(&table).copied()).min()?
+    process.storage.shards.iter().map(|machine| machine.shard().purged_at(table, kula_types::Token::MIN)).min()?
 }

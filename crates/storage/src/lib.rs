@@ -20,7 +20,7 @@ pub mod votes;
 
 pub use actor::released::{
     Apply, ApplyChanges, ApplyOp, DropColumns, Read, ReadColumns, ReadOp, ReadTogether, SearchIndex, SearchUntil,
-    SetIndexes, TakeSnapshot,
+    SetIndexes, SetTables, TakeSnapshot,
 };
 pub use actor::{
     CommitLogActor, IdentityActor, Losses, MoreThreads, ShardActor, StorageHandles, StorageThreads, WorkerActor, spawn,
@@ -34,12 +34,14 @@ pub use identity::{
 };
 pub use kula_types::Compression;
 #[doc(hidden)]
-pub use messages::{AppendToManifest, ClosedRequest, ShardRead, ShardReads, ShardSearch, ShardWrite, ShardWrites};
+pub use messages::{
+    AppendToManifest, ClosedRequest, ConfigureTables, ShardRead, ShardReads, ShardSearch, ShardWrite, ShardWrites,
+};
 pub use messages::{
     BindCluster, CleanUp, Command, CommandEnd, Drain, DropTables, ExtendLease, FindSstables, Flush, FlushReport,
     GetFootprints, GetIdentity, GetLarge, GetNewest, GetTableSizes, IndexSize, Inspect, Inspected, IsDropped,
-    RangePage, ReadRange, RepairRequest, RunCommand, ScrubReport, SealSnapshot, SetDropped, SetSecondaries, SetTables,
-    Settle, ShardStatistics, SnapshotPart, SnapshotTables, Statistics, Steer, SteerCommand, TableSize, UnsealedRequest,
+    RangePage, ReadRange, RepairRequest, RunCommand, ScrubReport, SealSnapshot, SetDropped, SetSecondaries, Settle,
+    ShardStatistics, SnapshotPart, SnapshotTables, Statistics, Steer, SteerCommand, TableSize, UnsealedRequest,
     UseNewestFormat, WritesChecked,
 };
 pub use open::{OpenedStorage, open, open_with_progress, renew_identity};

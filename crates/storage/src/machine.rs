@@ -42,7 +42,7 @@ use command::RunningCommand;
 pub use effect::{Effect, Wake};
 use jobs::{FlushWaiter, Jobs, table_bytes_max};
 use kula_actor::Reply;
-use kula_types::{Mono, Overload, TableId, TableSettings, Timestamp};
+use kula_types::{Mono, Overload, TableId, Timestamp};
 use merge_state::MergeState;
 use repair::Scrubber;
 use row_sizes::RowSizes;
@@ -271,7 +271,7 @@ impl ShardMachine {
     /// New merge and storage settings of the schema's tables.
     pub fn set_tables(
         &mut self,
-        settings: Arc<BTreeMap<TableId, TableSettings>>,
+        settings: impl Into<crate::engine::SchemaSettings>,
         lowest_clock: Option<Timestamp>,
         effects: &mut Vec<Effect>,
     ) {

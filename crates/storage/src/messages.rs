@@ -12,7 +12,7 @@ use bytes::Bytes;
 use kula_actor::{MailboxError, Reply};
 use kula_index::{CandidatePage, IndexId, IndexQuery};
 use kula_lattice::{Basis, Columns, Mutation, Partition, Slice, SliceLimit, SlicePage};
-use kula_types::{ClusterId, ClusteringKey, DecoratedKey, Mono, TableId, TableSettings, Timestamp, Token};
+use kula_types::{ClusterId, ClusteringKey, DecoratedKey, Mono, TableId, Timestamp, Token};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -386,9 +386,18 @@ pub struct SealSnapshot {
 
 /// Sets how the files of the schema's tables are merged and stored from now on. Tables that are missing have the default.
 /// A seal must follow every write that was checked without it, so only `replica` sends this message.
-#[derive(Debug)]
-pub struct SetTables {
-    pub settings: Arc<BTreeMap<TableId, TableSettings>>,
+#[derive(Debug, kula_actor::Message)]
+#[rtype(result = "()")]
+#[non_exhaustive]
+#[doc(hidden)]
+pub struct ConfigureTables {
+    pub settings: crate::engine::SchemaSettings,
+}
+
+impl ConfigureTables {
+    pub fn new(settings: crate::engine::SchemaSettings) -> ConfigureTables {
+        ConfigureTables { settings }
+    }
 }
 
 /// Deletes the data of tables that were dropped from the schema. Their ids are never reused.

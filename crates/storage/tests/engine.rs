@@ -874,7 +874,7 @@ fn a_file_holds_one_window_and_is_stored_as_its_table_says() {
     let [with_window, other] = [partition_id(0, 0).0, partition_id(1, 0).0];
     let window = TableSettings { window: "1h".parse().unwrap(), ..TableSettings::default() };
     let compression = TableSettings { compression: "none".parse().unwrap(), ..TableSettings::default() };
-    storage.engine.set_tables(&Arc::new(BTreeMap::from([(with_window, window), (other, compression)])));
+    storage.engine.set_tables(Arc::new(BTreeMap::from([(with_window, window), (other, compression)])));
     hours_of_writes(&mut storage, 10);
     for shard in 0..2 {
         let files = files_of(&disk, shard, with_window);

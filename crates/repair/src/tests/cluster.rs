@@ -224,7 +224,7 @@ impl Cluster {
     }
 
     fn tell_shards(&mut self, member: usize) {
-        let (settings, member) = (Arc::new(self.schema.table_settings()), &mut self.members[member]);
+        let (settings, member) = (kula_replica::storage_settings(&self.schema), &mut self.members[member]);
         for shard in 0..member.shards.len() {
             member.in_shard(shard, |machine, effects| machine.set_tables(settings.clone(), None, effects));
         }

@@ -118,7 +118,7 @@ pub fn start(
     let entropy = SeededEntropy::new(random.next());
     let peers = Peers::new(myself, Arc::clone(&opened.ages), backoff(move || entropy.roll()));
     let (replay_sharding, hlc) = (opened.engine.sharding, Arc::clone(&opened.hlc));
-    opened.engine.set_tables(&Arc::new(schema.table_settings()));
+    opened.engine.set_tables(kula_replica::storage_settings(&schema));
     let post = Post::default();
     let repair = host.repair.map(|config| {
         let accepts_alone = loss == Loss::Accept && (ring.nodes.len() == 1 || opened.identity().cluster.is_none());

@@ -246,7 +246,8 @@ impl Process {
         let commands = SchemaCommands::for_shards(&self.schema, Default::default(), self.storage.shards.len());
         for (shard, commands) in commands.into_iter().enumerate() {
             // A seal waits behind the writes that the replica has checked without it. Nothing else depends on that order.
-            self.values.has_sealed |= commands.set.settings.values().any(|settings| settings.sealed.is_some());
+            let kula_storage::engine::SchemaSettings { tables, purged, .. } = &commands.set.settings;
+            self.values.has_sealed |= !purged.is_empty() || tables.values().any(|settings| settings.sealed.is_some());
             if self.values.has_sealed {
                 step.later.push((0, Message::SetTables { shard, commands }));
             } else {

@@ -1,8 +1,8 @@
 //! The messages of earlier releases, which added actors send. Each converts to the shard's own request and decides nothing.
 
 use crate::{
-    RangePage, SetSecondaries, ShardActor, ShardRead, ShardReads, ShardSearch, ShardWrite, ShardWrites, SnapshotId,
-    SnapshotPart, SnapshotTables, StorageError,
+    ConfigureTables, RangePage, SetSecondaries, ShardActor, ShardRead, ShardReads, ShardSearch, ShardWrite,
+    ShardWrites, SnapshotId, SnapshotPart, SnapshotTables, StorageError,
     engine::{Incoming, IndexesByTable, SearchSpan},
 };
 use actix::Handler;
@@ -10,8 +10,8 @@ use bytes::Bytes;
 use kula_actor::{Lost, MailboxError, Reply};
 use kula_index::{CandidatePage, Index, Search, Secondary};
 use kula_lattice::{Basis, Mutation, Partition, Slice, SliceLimit, SlicePage};
-use kula_types::{DecoratedKey, Mono, TableId};
-use std::sync::Arc;
+use kula_types::{DecoratedKey, Mono, TableId, TableSettings};
+use std::{collections::BTreeMap, sync::Arc};
 
 /// Joins mutations, all of which must belong to this shard. Each is answered when it is as durable as the log's mode
 /// promises.
@@ -26,6 +26,14 @@ impl Apply {
     pub fn refuse(self, error: &MailboxError) {
         self.ops.into_iter().for_each(|op| op.reply.send(Err(error.into())));
     }
+}
+
+/// Sets how the files of the schema's tables are merged and stored from now on. Tables that are missing have the default.
+/// A seal must follow every write that was checked without it.
+#[derive(Debug, kula_actor::Message)]
+#[rtype(result = "()")]
+pub struct SetTables {
+    pub settings: Arc<BTreeMap<TableId, TableSettings>>,
 }
 
 /// As `Apply`, for mutations that the change log gets too.
@@ -285,6 +293,14 @@ impl Handler<SetIndexes> for ShardActor {
         let wrapped = |of: &Arc<[Index]>| of.iter().cloned().map(Secondary::Index).collect();
         let secondaries = indexes.iter().map(|(table, of)| (*table, wrapped(of))).collect();
         self.handle(SetSecondaries::new(Arc::new(secondaries)), ctx);
+    }
+}
+
+impl Handler<SetTables> for ShardActor {
+    type Result = ();
+
+    fn handle(&mut self, SetTables { settings }: SetTables, ctx: &mut Self::Context) {
+        self.handle(ConfigureTables::new(settings.into()), ctx);
     }
 }
 

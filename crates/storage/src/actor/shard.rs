@@ -11,9 +11,9 @@ use super::{
 };
 use crate::engine::sstable::BlockTerms;
 use crate::{
-    CleanUp, ClosedRequest, Drain, DropTables, FindSstables, Flush, GetFootprints, GetLarge, GetNewest, GetTableSizes,
-    ReadRange, RepairRequest, RunCommand, SetDropped, SetTables, Settle, ShardReads, ShardSearch, ShardWrites,
-    SnapshotTables, Statistics, SteerCommand, StorageError, UseNewestFormat, WritesChecked,
+    CleanUp, ClosedRequest, ConfigureTables, Drain, DropTables, FindSstables, Flush, GetFootprints, GetLarge,
+    GetNewest, GetTableSizes, ReadRange, RepairRequest, RunCommand, SetDropped, Settle, ShardReads, ShardSearch,
+    ShardWrites, SnapshotTables, Statistics, SteerCommand, StorageError, UseNewestFormat, WritesChecked,
     engine::{Job, LossSearch, SpaceStatus},
     limits,
     machine::{Effect, ShardMachine, WaitingRead},
@@ -107,10 +107,6 @@ impl Message for Settle {
 }
 
 impl Message for Flush {
-    type Result = ();
-}
-
-impl Message for SetTables {
     type Result = ();
 }
 
@@ -362,6 +358,7 @@ impl Actor for ShardActor {
             Some(read) if read.columns.is_some() => "ReadColumns",
             _ => "Read",
         });
+        ctx.count_as::<ConfigureTables>(|_| "SetTables");
         ctx.count_as::<ShardSearch>(|_| "SearchUntil");
         let attach = Attach { shard: self.machine.shard().index(), handle: ctx.actor_ref().clone() };
         if self.actors.log.tell_forced(attach).is_err() {
@@ -513,10 +510,10 @@ impl Handler<JobEnded> for ShardActor {
     }
 }
 
-impl Handler<SetTables> for ShardActor {
+impl Handler<ConfigureTables> for ShardActor {
     type Result = ();
 
-    fn handle(&mut self, SetTables { settings }: SetTables, ctx: &mut Self::Context) {
+    fn handle(&mut self, ConfigureTables { settings }: ConfigureTables, ctx: &mut Self::Context) {
         let lowest_clock = self.clock.lowest();
         self.step(ctx, |machine, effects| machine.set_tables(settings, lowest_clock, effects));
     }

@@ -10,7 +10,7 @@
 use super::{incomplete::IncompleteReads, sstable::TokenSpan};
 use crate::limits;
 use kula_fault::{Mutant, planted};
-use kula_types::{Cursor, Horizon, TableId, Timestamp, Token, Truncated};
+use kula_types::{Cursor, Horizon, Horizons, TableId, Timestamp, Token, Truncated};
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     ops::AddAssign,
@@ -50,7 +50,7 @@ pub struct TreeRead {
     pub table: TableId,
     /// The table's latest truncate, under which the hashes are made. Leaves of another one are dropped.
     pub truncated: Option<Timestamp>,
-    /// The table's seal as the asker knows it. While the shard has another one, no leaf is used or kept.
+    /// The purge horizon of the first token as the asker knows it. While the shard has another one, no leaf is used or kept.
     pub sealed: Option<Horizon>,
     pub tokens: TokenSpan,
     /// Whether the asker hands in the leaves of a marked range. Leaves that reach over an end of `tokens` are then dropped,
@@ -91,8 +91,8 @@ pub(super) struct HashTrees {
 #[derive(Debug, Default)]
 struct Tree {
     truncated: Option<Timestamp>,
-    /// The seal under which the data of all leaves and claims was read.
-    sealed: Option<Horizon>,
+    /// The purge horizons under which the data of all leaves and claims was read.
+    sealed: Horizons,
     /// By first token. Invariant: no two leaves overlap.
     leaves: BTreeMap<Token, LeafRest>,
 }
@@ -174,23 +174,32 @@ impl HashTrees {
         self.claims.retain(|claim| claim.table != table);
     }
 
-    /// Brings the trees to the seals that their tables have now. A higher seal removes the leaves that it may purge, and a
-    /// lower one all. Either ends the tree's claims.
-    pub fn set_seals(&mut self, sealed: impl Fn(TableId) -> Option<Horizon>) {
+    /// Brings the trees to the seals that their tables have now. A higher seal at some token of a leaf removes the leaf if it may
+    /// purge its data, and a lower one in any case. Either ends the claims of that token.
+    pub fn set_seals(&mut self, sealed: impl Fn(TableId) -> Horizons) {
         for (table, tree) in self.trees.iter_mut().filter(|(table, tree)| tree.sealed != sealed(**table)) {
-            let is_higher = sealed(*table) > tree.sealed;
-            tree.leaves.retain(|_, leaf| is_higher && !leaf.may_be_purged);
-            tree.sealed = sealed(*table);
-            self.claims.retain(|claim| claim.table != *table);
+            let before = std::mem::replace(&mut tree.sealed, sealed(*table));
+            let stays = |tokens: TokenSpan, may_be_purged: bool| {
+                before.over(tokens).all(|(span, old)| {
+                    tree.sealed.over(span).all(|(_, new)| new == old || (new > old && !may_be_purged))
+                })
+            };
+            tree.leaves.retain(|first, leaf| stays(TokenSpan { first: *first, last: leaf.last }, leaf.may_be_purged));
+            self.claims.retain(|claim| claim.table != *table || stays(claim.tokens, true));
         }
     }
 
-    pub fn step(&mut self, read: TreeRead) -> TreeStep {
-        let TreeRead { table, truncated, sealed, tokens, keeps, incomplete: _ } = read;
-        if self.trees.get(&table).is_some_and(|tree| tree.truncated != truncated || tree.sealed != sealed) {
+    /// `sealed` are the horizons by which the shard purges the table's reads.
+    pub fn step(&mut self, read: TreeRead, sealed: &Horizons) -> TreeStep {
+        let TreeRead { table, truncated, sealed: _, tokens, keeps, incomplete: _ } = read;
+        if self.trees.get(&table).is_some_and(|tree| tree.truncated != truncated || tree.sealed != *sealed) {
             self.remove(table);
         }
-        let tree = self.trees.entry(table).or_insert_with(|| Tree { truncated, sealed, leaves: BTreeMap::new() });
+        let tree = self.trees.entry(table).or_insert_with(|| Tree {
+            truncated,
+            sealed: sealed.clone(),
+            leaves: BTreeMap::new(),
+        });
         for end in [tokens.first, tokens.last] {
             let reaches_over = |leaf: &TokenSpan| leaf.first < tokens.first || leaf.last > tokens.last;
             if let Some(leaf) = tree.leaf_at(end).filter(|leaf| keeps && reaches_over(leaf)) {
@@ -256,20 +265,7 @@ impl HashTrees {
         bytes.extend(VERSION.to_le_bytes());
         bytes.extend(manifest.to_le_bytes());
         bytes.extend((self.leaf_bytes as u64).to_le_bytes());
-        for (table, tree) in &self.trees {
-            bytes.extend(table.0);
-            bytes.extend(tree.truncated.map_or(NEVER, Timestamp::micros).to_le_bytes());
-            bytes.extend(tree.sealed.map_or(0, |sealed| sealed.epoch).to_le_bytes());
-            bytes.extend(tree.sealed.map_or(NEVER, |sealed| sealed.date.micros()).to_le_bytes());
-            bytes.extend((tree.leaves.len() as u64).to_le_bytes());
-            for (first, LeafRest { last, keys, hash, may_be_purged }) in &tree.leaves {
-                bytes.extend(first.0.to_le_bytes());
-                bytes.extend(last.0.to_le_bytes());
-                bytes.extend(keys.to_le_bytes());
-                bytes.extend(hash.to_le_bytes());
-                bytes.push(u8::from(*may_be_purged));
-            }
-        }
+        self.trees.iter().for_each(|(table, tree)| tree.write(*table, &mut bytes));
         bytes.extend(crc32c::crc32c(&bytes).to_le_bytes());
         bytes
     }
@@ -283,9 +279,12 @@ impl HashTrees {
         let leaf_bytes = usize::try_from(fields.u64().ok()?).ok()?;
         let leaf_bytes = leaf_bytes.clamp(limits::TREE_LEAF_BYTES_MIN, limits::TREE_LEAF_BYTES_MAX);
         let mut trees = HashTrees { leaf_bytes, ..HashTrees::new(leaves_max) };
+        let mut stored: BTreeMap<TableId, StoredTree> = BTreeMap::new();
         while !fields.is_at_end() {
-            let table = TableId(fields.array().ok()?);
-            trees.trees.insert(table, Tree::read(&mut fields).ok()??);
+            stored.entry(TableId(fields.array().ok()?)).or_default().read(&mut fields).ok()?;
+        }
+        for (table, stored) in stored {
+            trees.trees.insert(table, stored.into_tree()?);
         }
         (trees.leaves() <= leaves_max).then_some(trees)
     }
@@ -310,22 +309,66 @@ impl Tree {
         Some(TreeStep::Known { last: last?, sum })
     }
 
-    /// Reads a tree; None if its leaves are out of order.
-    fn read(fields: &mut Cursor<'_>) -> Result<Option<Tree>, Truncated> {
-        let truncated = Timestamp::from_micros(fields.i64()?).ok();
+    /// Writes one section for each horizon. A leaf with several horizons is left out, and read again after the start.
+    fn write(&self, table: TableId, bytes: &mut Vec<u8>) {
+        let mut sections: BTreeMap<Option<Horizon>, Vec<(&Token, &LeafRest)>> = BTreeMap::new();
+        for (first, leaf) in &self.leaves {
+            let (piece, sealed) = self.sealed.piece_at(*first);
+            if leaf.last <= piece.last {
+                sections.entry(*sealed).or_default().push((first, leaf));
+            }
+        }
+        for (sealed, leaves) in sections {
+            bytes.extend(table.0);
+            bytes.extend(self.truncated.map_or(NEVER, Timestamp::micros).to_le_bytes());
+            bytes.extend(sealed.map_or(0, |sealed| sealed.epoch).to_le_bytes());
+            bytes.extend(sealed.map_or(NEVER, |sealed| sealed.date.micros()).to_le_bytes());
+            bytes.extend((leaves.len() as u64).to_le_bytes());
+            for (first, LeafRest { last, keys, hash, may_be_purged }) in leaves {
+                bytes.extend(first.0.to_le_bytes());
+                bytes.extend(last.0.to_le_bytes());
+                bytes.extend(keys.to_le_bytes());
+                bytes.extend(hash.to_le_bytes());
+                bytes.push(u8::from(*may_be_purged));
+            }
+        }
+    }
+}
+
+/// The sections of one table in a file.
+#[derive(Default)]
+struct StoredTree {
+    truncated: Option<Timestamp>,
+    leaves: BTreeMap<Token, (LeafRest, Option<Horizon>)>,
+}
+
+impl StoredTree {
+    /// Adds a section.
+    fn read(&mut self, fields: &mut Cursor<'_>) -> Result<(), Truncated> {
+        self.truncated = Timestamp::from_micros(fields.i64()?).ok();
         let epoch = fields.u32()?;
         let sealed = Timestamp::from_micros(fields.i64()?).ok().map(|date| Horizon { epoch, date });
-        let mut tree = Tree { truncated, sealed, leaves: BTreeMap::new() };
         for _ in 0..fields.u64()? {
             let (first, last) = (Token(fields.i64()?), Token(fields.i64()?));
-            if first > last || tree.leaves.last_key_value().is_some_and(|(_, before)| before.last >= first) {
-                return Ok(None);
-            }
             let (keys, hash) = (fields.u64()?, u128::from_le_bytes(fields.array()?));
             let may_be_purged = fields.array::<1>()? != [0];
-            tree.leaves.insert(first, LeafRest { last, keys, hash, may_be_purged });
+            self.leaves.insert(first, (LeafRest { last, keys, hash, may_be_purged }, sealed));
         }
-        Ok(Some(tree))
+        Ok(())
+    }
+
+    /// The tree; None if leaves overlap. The tokens between leaves get a neighbour's horizon.
+    fn into_tree(self) -> Option<Tree> {
+        let leading = self.leaves.values().next().and_then(|(_, sealed)| *sealed);
+        let sealed = Horizons::from_starts(leading, self.leaves.iter().map(|(first, (_, sealed))| (*first, *sealed)));
+        let mut tree = Tree { truncated: self.truncated, sealed, leaves: BTreeMap::new() };
+        for (first, (leaf, _)) in self.leaves {
+            if first > leaf.last || tree.leaf_at(first).is_some() {
+                return None;
+            }
+            tree.leaves.insert(first, leaf);
+        }
+        Some(tree)
     }
 }
 
@@ -334,6 +377,12 @@ mod tests {
     use super::*;
 
     const TABLE: TableId = TableId([1; 16]);
+
+    impl HashTrees {
+        fn ask(&mut self, read: TreeRead) -> TreeStep {
+            self.step(read, &read.sealed.into())
+        }
+    }
 
     fn span(first: i64, last: i64) -> TokenSpan {
         TokenSpan { first: Token(first), last: Token(last) }
@@ -345,7 +394,7 @@ mod tests {
 
     /// Claims the tokens 0 to 39, lets `meanwhile` happen, and hands in four leaves of one key each. The last one has a tombstone.
     fn fill(trees: &mut HashTrees, meanwhile: impl FnOnce(&mut HashTrees)) {
-        let TreeStep::Marked { claim: Some(claim), .. } = trees.step(read(span(0, 39), true)) else { panic!() };
+        let TreeStep::Marked { claim: Some(claim), .. } = trees.ask(read(span(0, 39), true)) else { panic!() };
         meanwhile(trees);
         let leaf = |at: i64| Leaf {
             tokens: span(at * 10, at * 10 + 9),
@@ -367,21 +416,21 @@ mod tests {
     fn a_write_marks_its_leaf_and_no_other_also_while_the_leaf_is_read() {
         let mut trees = HashTrees::default();
         fill(&mut trees, |trees| trees.mark(TABLE, Token(25)));
-        assert_eq!(trees.step(read(span(0, 39), false)), known(19, 2));
-        assert_eq!(trees.step(read(span(20, 39), false)), marked(29));
+        assert_eq!(trees.ask(read(span(0, 39), false)), known(19, 2));
+        assert_eq!(trees.ask(read(span(20, 39), false)), marked(29));
         trees.mark(TABLE, Token(0));
-        assert_eq!(trees.step(read(span(0, 39), false)), marked(9));
-        assert_eq!(trees.step(read(span(30, 39), false)), known(39, 1));
+        assert_eq!(trees.ask(read(span(0, 39), false)), marked(9));
+        assert_eq!(trees.ask(read(span(30, 39), false)), known(39, 1));
     }
 
     #[test]
     fn a_question_within_a_leaf_is_read_and_only_one_that_keeps_drops_the_leaf() {
         let mut trees = HashTrees::default();
         fill(&mut trees, |_| ());
-        assert_eq!(trees.step(read(span(10, 14), false)), marked(14));
-        assert_eq!(trees.step(read(span(15, 39), false)), marked(19));
+        assert_eq!(trees.ask(read(span(10, 14), false)), marked(14));
+        assert_eq!(trees.ask(read(span(15, 39), false)), marked(19));
         assert_eq!(trees.leaves(), 4);
-        trees.step(read(span(15, 39), true));
+        trees.ask(read(span(15, 39), true));
         assert_eq!(trees.leaves(), 3);
     }
 
@@ -389,7 +438,7 @@ mod tests {
     fn a_truncate_drops_the_tree_and_its_claims() {
         let mut trees = HashTrees::default();
         let truncated = TreeRead { truncated: Some(Timestamp::MAX), ..read(span(0, 39), false) };
-        fill(&mut trees, |trees| assert_eq!(trees.step(truncated), marked(39)));
+        fill(&mut trees, |trees| assert_eq!(trees.ask(truncated), marked(39)));
         assert_eq!(trees.leaves(), 0);
     }
 
@@ -399,16 +448,16 @@ mod tests {
         let under_seal = TreeRead { sealed, ..read(span(0, 39), true) };
         let mut trees = HashTrees::default();
         fill(&mut trees, |trees| {
-            trees.set_seals(|_| sealed);
-            trees.step(TreeRead { keeps: false, ..under_seal });
+            trees.set_seals(|_| sealed.into());
+            trees.ask(TreeRead { keeps: false, ..under_seal });
         });
         assert_eq!(trees.leaves(), 0);
-        let TreeStep::Marked { claim: Some(claim), .. } = trees.step(under_seal) else { panic!() };
+        let TreeStep::Marked { claim: Some(claim), .. } = trees.ask(under_seal) else { panic!() };
         trees.keep(claim, &[Leaf { tokens: span(0, 39), sum: RangeHash::default(), may_be_purged: true }]);
         let mut stored = HashTrees::decode(&trees.encode(7), 7, 4).unwrap();
-        stored.set_seals(|_| sealed);
-        assert_eq!(stored.step(under_seal), known(39, 0));
-        assert_eq!(stored.step(read(span(0, 39), false)), marked(39));
+        stored.set_seals(|_| sealed.into());
+        assert_eq!(stored.ask(under_seal), known(39, 0));
+        assert_eq!(stored.ask(read(span(0, 39), false)), marked(39));
     }
 
     #[test]
@@ -423,7 +472,7 @@ mod tests {
         let mut trees = HashTrees::default();
         fill(&mut trees, |_| ());
         let bytes = trees.encode(7);
-        assert_eq!(HashTrees::decode(&bytes, 7, 4).unwrap().step(read(span(0, 39), false)), known(39, 4));
+        assert_eq!(HashTrees::decode(&bytes, 7, 4).unwrap().ask(read(span(0, 39), false)), known(39, 4));
         assert!(HashTrees::decode(&bytes, 8, 4).is_none() && HashTrees::decode(&bytes, 7, 3).is_none());
         for at in 0..bytes.len() {
             let mut damaged = bytes.clone();
@@ -438,9 +487,38 @@ mod tests {
         let mut trees = HashTrees::default();
         fill(&mut trees, |_| ());
         let mut trees = HashTrees::decode(&trees.encode(7), 7, 4).unwrap();
-        trees.set_seals(|_| sealed);
-        assert_eq!(trees.step(TreeRead { sealed, ..read(span(0, 39), false) }), known(29, 3));
-        trees.set_seals(|_| None);
+        trees.set_seals(|_| sealed.into());
+        assert_eq!(trees.ask(TreeRead { sealed, ..read(span(0, 39), false) }), known(29, 3));
+        trees.set_seals(|_| Horizons::default());
         assert_eq!(trees.leaves(), 0);
+    }
+
+    fn sealed_in(tokens: TokenSpan) -> Horizons {
+        Horizons::default().changed(&tokens.into(), |it| *it = Some(Horizon { epoch: 3, date: Timestamp::MIN }))
+    }
+
+    #[test]
+    fn a_seal_of_some_tokens_ends_only_the_leaves_and_claims_that_have_one_of_them() {
+        for (tokens, leaves, of_claim) in [(span(40, 50), 4, 4), (span(15, 29), 4, 0), (span(35, 35), 3, 0)] {
+            let (mut trees, mut claimed) = (HashTrees::default(), HashTrees::default());
+            fill(&mut trees, |_| ());
+            trees.set_seals(|_| sealed_in(tokens));
+            fill(&mut claimed, |trees| trees.set_seals(|_| sealed_in(tokens)));
+            assert_eq!((trees.leaves(), claimed.leaves()), (leaves, of_claim), "{tokens}");
+        }
+    }
+
+    #[test]
+    fn each_stored_leaf_comes_back_under_its_own_horizon() {
+        let (mut trees, sealed) = (HashTrees::default(), sealed_in(span(15, 29)));
+        fill(&mut trees, |_| ());
+        trees.set_seals(|_| sealed.clone());
+        for (at_start, kept) in
+            [(sealed, &[0, 20, 30][..]), (Horizons::default(), &[0, 30]), (sealed_in(TokenSpan::ALL), &[0, 20])]
+        {
+            let mut stored = HashTrees::decode(&trees.encode(7), 7, 4).unwrap();
+            stored.set_seals(|_| at_start.clone());
+            assert_eq!(Vec::from_iter(stored.trees[&TABLE].leaves.keys().map(|first| first.0)), kept);
+        }
     }
 }

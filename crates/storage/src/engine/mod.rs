@@ -62,7 +62,7 @@ pub use reading::{PageRead, PartRead, RangeRead, ReadStep, SliceRead};
 pub use scan::{PageBudget, Scan, ScanError, Scanned};
 pub use scrub::{BlockId, DamagedBlock, ScrubJob, Scrubbed};
 pub use secondary::{IndexJob, IndexRead, Indexed, IndexesByTable, SearchSpan, SecondariesByTable};
-pub use settings::{ColumnsByTable, DroppedColumns, Seals, SettingsByTable};
+pub use settings::{ColumnsByTable, DroppedColumns, HorizonsByTable, SchemaSettings, Seals, SettingsByTable};
 pub(crate) use shard::Circumstances;
 pub use shard::{Footprint, TableFootprint};
 pub use shard::{Incoming, Shard, ShardBudget};

@@ -114,7 +114,7 @@ impl SliceRead {
     pub fn run(mut self) -> Result<SlicePage, StorageError> {
         join_sstables(&mut self.found, &self.sstables, &self.key, self.limit, true, &self.terms)
             .map_err(|error| StorageError::of_sstable(self.shard, self.table, error))?;
-        Ok(finish_page(self.found, self.limit, self.purge, &self.terms))
+        Ok(finish_page(self.key.token, self.found, self.limit, self.purge, &self.terms))
     }
 }
 
@@ -149,8 +149,8 @@ impl RangeRead {
         }
         if let Some(purge) = purge {
             // Purged partitions have used up the budget like the others, so a page without rows still has its `resume`.
-            page.rows.retain_mut(|(_, partition)| {
-                purge.apply(partition);
+            page.rows.retain_mut(|(key, partition)| {
+                purge.apply(key.token, partition);
                 !partition.is_empty()
             });
         }
@@ -179,13 +179,14 @@ pub(super) fn highest_tombstone(sstable: &Sstable) -> Option<Timestamp> {
 /// The answer to a read that has joined all sources of `found.covers`. The purge comes first, so that purged rows take no
 /// room in the page.
 pub(super) fn finish_page(
+    token: Token,
     mut found: SlicePage,
     limit: SliceLimit,
     purge: Option<ReadPurge>,
     terms: &BlockTerms,
 ) -> SlicePage {
     if let Some(purge) = purge {
-        purge.apply(&mut found.partition);
+        purge.apply(token, &mut found.partition);
     }
     if let Some(columns) = &terms.columns {
         found.partition.narrow(columns);

@@ -3,11 +3,32 @@
 use super::SecondariesByTable;
 use kula_index::Secondary;
 use kula_lattice::{ColumnSet, Partition};
-use kula_types::{ColumnId, Compression, Horizon, Key, TableCompression, TableId, TableSettings, Timestamp};
+use kula_types::{
+    ColumnId, Compression, Horizon, Horizons, Key, TableCompression, TableId, TableSettings, Timestamp, Token,
+};
 use std::{collections::BTreeMap, sync::Arc};
 
 /// The latest seal of each table that has one.
 pub type Seals = BTreeMap<TableId, Horizon>;
+
+pub type HorizonsByTable = BTreeMap<TableId, Horizons>;
+
+/// The settings of all tables of a schema. Cheap to clone.
+#[derive(Clone, Debug, Default)]
+pub struct SchemaSettings {
+    /// Tables that are missing have the default.
+    pub tables: Arc<BTreeMap<TableId, TableSettings>>,
+    /// The purge horizons that differ by token. They take the place of `TableSettings::sealed`.
+    pub purged: Arc<HorizonsByTable>,
+    /// The fences that differ by token, for each table of votes. Its `TableSettings::truncated` stands for the lowest.
+    pub vote_fences: Arc<HorizonsByTable>,
+}
+
+impl From<Arc<BTreeMap<TableId, TableSettings>>> for SchemaSettings {
+    fn from(tables: Arc<BTreeMap<TableId, TableSettings>>) -> Self {
+        SchemaSettings { tables, ..SchemaSettings::default() }
+    }
+}
 
 /// The ids of each table's dropped columns, in order.
 pub type DroppedColumns = BTreeMap<TableId, Arc<[ColumnId]>>;
@@ -19,15 +40,15 @@ pub type ColumnsByTable = BTreeMap<TableId, ColumnSet>;
 #[derive(Clone, Debug)]
 pub(crate) struct ReadPurge {
     table_floor: Option<Key>,
-    sealed: Option<Horizon>,
+    purged: Horizons,
     dropped_columns: ColumnSet,
 }
 
 impl ReadPurge {
     /// `joined` must be the join of all sources of its rows.
-    pub fn apply(&self, joined: &mut Partition) {
+    pub fn apply(&self, token: Token, joined: &mut Partition) {
         joined.forget(&self.dropped_columns);
-        if let Some(sealed) = self.sealed {
+        if let Some(sealed) = *self.purged.at(token) {
             joined.purge(self.table_floor, sealed);
         }
     }
@@ -38,8 +59,7 @@ impl ReadPurge {
 pub struct SettingsByTable {
     /// For tables that do not say.
     configured: Compression,
-    /// Tables that are missing have the default.
-    tables: Arc<BTreeMap<TableId, TableSettings>>,
+    schema: SchemaSettings,
     pub(super) dropped_columns: Arc<ColumnsByTable>,
     pub(super) indexes: Arc<SecondariesByTable>,
     /// The format of new SSTables.
@@ -50,19 +70,19 @@ impl SettingsByTable {
     pub fn new(configured: Compression) -> SettingsByTable {
         SettingsByTable {
             configured,
-            tables: Arc::default(),
+            schema: SchemaSettings::default(),
             dropped_columns: Arc::default(),
             indexes: Arc::default(),
             format: super::sstable::FORMAT_BEFORE_FINALIZE,
         }
     }
 
-    pub fn set(&mut self, tables: Arc<BTreeMap<TableId, TableSettings>>) {
-        self.tables = tables;
+    pub fn set(&mut self, schema: SchemaSettings) {
+        self.schema = schema;
     }
 
     pub fn of(&self, table: TableId) -> TableSettings {
-        self.tables.get(&table).copied().unwrap_or_default()
+        self.schema.tables.get(&table).copied().unwrap_or_default()
     }
 
     /// The floor of the table's latest truncate. It is durable, because a schema is stored before it is published.
@@ -70,19 +90,29 @@ impl SettingsByTable {
         self.of(table).truncated.map(Key::delete_at)
     }
 
-    pub fn seals(&self) -> Seals {
-        self.tables.iter().filter_map(|(table, settings)| Some((*table, settings.sealed?))).collect()
+    pub(super) fn purged(&self, table: TableId) -> Horizons {
+        self.schema.purged.get(&table).cloned().unwrap_or_else(|| self.of(table).sealed.into())
+    }
+
+    /// The purge horizons of the tables that have one at some token.
+    pub(super) fn all_purged(&self) -> HorizonsByTable {
+        let uniform = self.schema.tables.iter().filter(|(_, it)| it.sealed.is_some()).map(|(table, _)| table);
+        uniform.chain(self.schema.purged.keys()).map(|table| (*table, self.purged(*table))).collect()
+    }
+
+    pub(super) fn vote_fences(&self, table: TableId) -> Horizons {
+        self.schema.vote_fences.get(&table).cloned().unwrap_or_default()
     }
 
     pub(super) fn has_seals(&self) -> bool {
-        self.tables.values().any(|settings| settings.sealed.is_some())
+        !self.schema.purged.is_empty() || self.schema.tables.values().any(|settings| settings.sealed.is_some())
     }
 
     /// The purge for reads of a table; None if the table has no seal and no dropped column.
     pub(super) fn read_purge(&self, table: TableId) -> Option<ReadPurge> {
-        let (sealed, dropped_columns) = (self.of(table).sealed, self.dropped_columns(table));
-        let has_any = sealed.is_some() || !dropped_columns.is_empty();
-        has_any.then(|| ReadPurge { table_floor: self.floor(table), sealed, dropped_columns })
+        let (purged, dropped_columns) = (self.purged(table), self.dropped_columns(table));
+        let has_any = purged.as_uniform() != Some(&None) || !dropped_columns.is_empty();
+        has_any.then(|| ReadPurge { table_floor: self.floor(table), purged, dropped_columns })
     }
 
     pub(super) fn dropped_columns(&self, table: TableId) -> ColumnSet {

@@ -36,7 +36,7 @@ use super::{
     owned::OwnedTokens,
     reading::SliceRead,
     scrub::{BlockId, ScrubJob},
-    settings::{Seals, SettingsByTable},
+    settings::{HorizonsByTable, SchemaSettings, Seals, SettingsByTable},
     siblings::{self, Siblings},
     sstable::{BlockCache, BlockTerms, FileId, Sstable, SstableMeta},
     tables::{ShardStart, ShardTables, TableFinding},
@@ -46,7 +46,7 @@ use kula_disk::log::{Loss, Position};
 use kula_fault::{Mutant, Site, buggify, planted};
 use kula_lattice::{Basis, Join, Mutation, Partition, Slice, SliceLimit, SlicePage, idempotency};
 use kula_resources::{Account, Grant, Memory, Size};
-use kula_types::{DecoratedKey, Mono, Overload, TableId, TableSettings, Timestamp, Token};
+use kula_types::{DecoratedKey, Mono, Overload, TableId, Timestamp, Token};
 use std::{
     collections::{BTreeMap, BTreeSet},
     mem,
@@ -78,7 +78,7 @@ pub struct Shard {
     budget: ShardBudget,
     settings: SettingsByTable,
     /// The seals under which merges purge. Invariant: no memtable and no replay has a write from before one of them.
-    flushed_seals: Seals,
+    flushed_seals: HorizonsByTable,
     active: Memtable,
     /// The memtable that is being flushed. Invariant: its records are older than those in `active`.
     frozen: Option<Arc<Memtable>>,
@@ -146,7 +146,7 @@ impl Shard {
             index,
             budget,
             settings: SettingsByTable::new(compression),
-            flushed_seals: Seals::new(),
+            flushed_seals: HorizonsByTable::new(),
             active: Memtable::default(),
             frozen: None,
             flush_aside: None,
@@ -480,12 +480,14 @@ impl Shard {
 
     /// Replaces the settings of all tables of the schema; a missing table has the defaults. Existing files keep their
     /// format until they are merged.
-    pub fn set_tables(&mut self, tables: Arc<BTreeMap<TableId, TableSettings>>) {
-        let is_changed = |table: &TableId| tables.get(table).copied().unwrap_or_default() != self.settings.of(*table);
+    pub fn set_tables(&mut self, settings: impl Into<SchemaSettings>) {
+        let settings = settings.into();
+        let is_changed =
+            |table: &TableId| settings.tables.get(table).copied().unwrap_or_default() != self.settings.of(*table);
         let changed = Vec::from_iter(self.tables.keys().copied().filter(is_changed));
-        self.settings.set(tables);
+        self.settings.set(settings);
         changed.into_iter().for_each(|table| self.change_sstables(table, |_| ()));
-        self.trees.set_seals(|table| self.settings.of(table).sealed);
+        self.trees.set_seals(|table| self.settings.purged(table));
     }
 
     /// Lets flushes and merges write the newest format, which earlier releases cannot read.

@@ -25,7 +25,7 @@ use kula_disk::{
 };
 use kula_fault::{Mutant, planted};
 use kula_lattice::{Mutation, Partition, Slice};
-use kula_types::{DecoratedKey, Mono, TableId, TableSettings, limits::MUTATION_BYTES_MAX};
+use kula_types::{DecoratedKey, Mono, TableId, limits::MUTATION_BYTES_MAX};
 use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc};
 
 pub struct Engine {
@@ -303,7 +303,8 @@ impl Engine {
 
     /// Sets the settings of the schema's tables. Must be called before the shards run, so that the first merge obeys
     /// them.
-    pub fn set_tables(&mut self, settings: &Arc<BTreeMap<TableId, TableSettings>>) {
+    pub fn set_tables(&mut self, settings: impl Into<super::SchemaSettings>) {
+        let settings = settings.into();
         self.shards.iter_mut().for_each(|shard| shard.set_tables(settings.clone()));
     }
 

@@ -8,26 +8,26 @@ use super::{ShardMachine, effect::Effect};
 use crate::{
     StorageError,
     engine::{
-        Seals,
+        HorizonsByTable,
         compaction::{Merge, Piece},
         sstable::FileId,
     },
 };
 use kula_disk::log::Position;
-use kula_types::TableId;
+use kula_types::Horizons;
 use std::collections::BTreeMap;
 
 #[derive(Default)]
 pub(super) struct SealState {
-    /// The seals of the latest `SetTables`.
-    known: Seals,
+    /// The seals of the latest `ConfigureTables`.
+    known: HorizonsByTable,
     /// The wait until merges may purge under `known`; None once it is over.
     wait: Option<Wait>,
     /// The last append failed, and a restart may find it. Only the flush of a later one ends that.
     has_failed_append: bool,
-    /// SSTables that have caused a merge under their table's seal, or come from such a merge. Their remaining tombstones
-    /// wait for the next seal.
-    examined: BTreeMap<FileId, TableId>,
+    /// SSTables that have caused a merge under these horizons, or come from such a merge. Their remaining tombstones
+    /// wait for higher ones.
+    examined: BTreeMap<FileId, Horizons>,
 }
 
 /// The writes that were accepted before the seals came, and that are in no SSTable yet.
@@ -74,16 +74,16 @@ impl SealState {
 
     /// A piece of a merge is written.
     pub fn written(&mut self, piece: &Piece, merge: &Merge) {
-        if let Some(added) = piece.added.filter(|_| merge.purge_cause().is_some()) {
-            self.examined.insert(added.file, added.table);
+        if let Some((added, (_, horizons))) = piece.added.zip(merge.purge_cause()) {
+            self.examined.insert(added.file, horizons.clone());
         }
     }
 }
 
 impl ShardMachine {
-    /// Begins to wait for the writes of before, if the shard's settings have other seals than the last ones.
+    /// Begins to wait for the writes of before, if the shard's settings have another seal than before at any token.
     pub(super) fn notice_seals(&mut self) {
-        let seals = self.shard.seals();
+        let seals = self.shard.purge_horizons();
         if seals != self.seals.known {
             self.seals.known = seals;
             self.seals.wait = Some(Wait::Log { appends: self.writes.open_appends() });
@@ -102,14 +102,12 @@ impl ShardMachine {
             return self.begin_flush(effects);
         }
         self.seals.wait = None;
-        let before = self.shard.purge_under(self.seals.known.clone());
-        // Within a long grace most rounds move only the date, and would have the same tombstones rewritten in vain.
-        let epoch = |seals: &Seals, table: &TableId| seals.get(table).map(|horizon| horizon.epoch);
-        self.seals.examined.retain(|_, table| epoch(&before, table) == epoch(&self.seals.known, table));
+        self.shard.purge_under(self.seals.known.clone());
+        self.seals.examined.retain(|file, before| !self.shard.has_new_garbage(*file, before));
     }
 
     /// Records that a merge begins which is run for its tombstones alone.
     pub(super) fn begin_purge(&mut self, merge: &Merge) {
-        self.seals.examined.extend(merge.purge_cause().map(|file| (file, merge.table)));
+        self.seals.examined.extend(merge.purge_cause().cloned());
     }
 }

@@ -243,7 +243,7 @@ fn a_stop_at_any_block_of_a_compaction_and_the_next_start_leave_the_index_comple
                 assert!(it.check(&(5..6), 1_000), "a search is refused after a stop at block {blocks}");
             }
             it.restart(Survivors::All);
-            it.storage.set_tables(&Arc::default()).unwrap();
+            it.storage.set_tables(kula_storage::engine::SchemaSettings::default()).unwrap();
         }
         assert_ne!(it.index_files(), sstables, "nothing was compacted");
     }

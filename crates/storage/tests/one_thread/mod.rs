@@ -16,7 +16,7 @@ use kula_storage::{
     },
     snapshot::{self, SnapshotAbout},
 };
-use kula_types::{DecoratedKey, Mono, TableId, TableSettings, Timestamp, Token};
+use kula_types::{DecoratedKey, Mono, TableId, Timestamp, Token};
 use std::{
     collections::{BTreeMap, VecDeque},
     mem,
@@ -148,8 +148,12 @@ impl OneThread {
         self.run_log()
     }
 
-    pub fn set_tables(&mut self, settings: &Arc<BTreeMap<TableId, TableSettings>>) -> Result<(), StorageError> {
-        self.each_shard(|machine, effects| machine.set_tables(Arc::clone(settings), None, effects))
+    pub fn set_tables(
+        &mut self,
+        settings: impl Into<kula_storage::engine::SchemaSettings>,
+    ) -> Result<(), StorageError> {
+        let settings = settings.into();
+        self.each_shard(|machine, effects| machine.set_tables(settings.clone(), None, effects))
     }
 
     /// Surveys the SSTables a minute later, and runs the merges that follow.

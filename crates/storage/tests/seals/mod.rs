@@ -1,6 +1,7 @@
 //! Tombstones under a seal: reads leave them out at once, merges drop them from disk, and no deleted value returns.
 
 mod dead_data;
+mod held;
 mod model;
 mod windows;
 
@@ -12,12 +13,15 @@ use kula_disk::{Disk, SimDisk, log::Loss, sim::Survivors};
 use kula_lattice::{Cell, CellId, Mutation, Partition, Row};
 use kula_storage::{
     StorageConfig,
-    engine::{IncompleteReads, Job, Leaf, OwnedTokens, RangeHash, TokenSet, TreeRead, TreeStep, sstable::TokenSpan},
+    engine::{
+        IncompleteReads, Job, Leaf, OwnedTokens, RangeHash, SchemaSettings, Shard, TokenSet, TreeRead, TreeStep,
+        sstable::TokenSpan,
+    },
     open,
 };
 use kula_types::{
-    Actor, ClusteringKey, ColumnId, DecoratedKey, Dot, Horizon, Key, PartitionKey, TableId, TableSettings, Timestamp,
-    Token,
+    Actor, ClusteringKey, ColumnId, DecoratedKey, Dot, Horizon, Horizons, Key, PartitionKey, TableId, TableSettings,
+    Timestamp, Token,
 };
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
@@ -33,17 +37,25 @@ fn horizon(epoch: u32, step: i64) -> Option<Horizon> {
     Some(Horizon { epoch, date: at(step) })
 }
 
-fn settings(sealed: Option<Horizon>) -> Arc<BTreeMap<TableId, TableSettings>> {
-    Arc::new(BTreeMap::from([(TABLE, TableSettings { sealed, ..TableSettings::default() })]))
+fn settings(sealed: impl Into<Horizons>) -> SchemaSettings {
+    let horizons = sealed.into();
+    let lowest = TableSettings { sealed: horizons.lowest(TokenSpan::ALL), ..TableSettings::default() };
+    let purged = BTreeMap::from_iter(horizons.as_uniform().is_none().then_some((TABLE, horizons)));
+    SchemaSettings { purged: Arc::new(purged), ..Arc::new(BTreeMap::from([(TABLE, lowest)])).into() }
 }
 
 /// One shard with room for some thousand rows, whose merges have pieces of this size.
-fn started(disk: &SimDisk, sealed: Option<Horizon>, piece_bytes: u64) -> OneThread {
+fn started(disk: &SimDisk, sealed: impl Into<Horizons>, piece_bytes: u64) -> OneThread {
+    started_with(disk, sealed, piece_bytes, |_| ())
+}
+
+fn started_with(disk: &SimDisk, sealed: impl Into<Horizons>, piece_bytes: u64, prepare: fn(&mut Shard)) -> OneThread {
     let (memtable_heap, commitlog_total, commitlog_segment) = (64 << 20, 4 << 20, 256 << 10);
     let config = StorageConfig { shards: Some(1), memtable_heap, commitlog_total, commitlog_segment, ..tiny() };
     let mut opened = open(Arc::new(disk.clone()), &config, &clock(), Loss::Refuse).unwrap();
-    opened.engine.set_tables(&settings(sealed));
+    opened.engine.set_tables(settings(sealed));
     opened.engine.shards[0].append_to_manifest();
+    prepare(&mut opened.engine.shards[0]);
     OneThread::start_with_pieces(disk, opened, piece_bytes).unwrap()
 }
 
@@ -84,8 +96,8 @@ fn flush_each(storage: &mut OneThread, keys: Range<u64>, delta: &Partition) {
     storage.flush().unwrap();
 }
 
-fn seal(storage: &mut OneThread, sealed: Option<Horizon>) {
-    storage.set_tables(&settings(sealed)).unwrap();
+fn seal(storage: &mut OneThread, sealed: impl Into<Horizons>) {
+    storage.set_tables(settings(sealed)).unwrap();
     storage.run_jobs().unwrap();
 }
 
@@ -106,7 +118,7 @@ fn a_queue_shrinks_to_nothing_without_a_command() {
             storage.flush().unwrap();
             storage.apply(batch(messages().map(|number| (number % partitions, delete(number, step - 1))))).unwrap();
             assert!(!storage.read(TABLE, &key(0)).unwrap().is_empty());
-            storage.set_tables(&settings(horizon(epoch, step))).unwrap();
+            storage.set_tables(settings(horizon(epoch, step))).unwrap();
             assert!(storage.read(TABLE, &key(0)).unwrap().is_empty(), "reads do not wait for the merge");
             storage.run_jobs().unwrap();
             assert_eq!((storage.sstable_bytes(), storage.purged), (0, u64::from(epoch) * 200));
@@ -166,7 +178,7 @@ fn a_seal_waits_for_writes_in_the_log_in_memory_and_in_the_replay() {
             disk = disk.crash(Survivors::None);
             storage = started(&disk, horizon(1, 10), u64::MAX);
         }
-        storage.set_tables(&settings(horizon(1, 10))).unwrap();
+        storage.set_tables(settings(horizon(1, 10))).unwrap();
         storage.run_jobs_that(|job| !matches!(job, Job::Flush(_))).unwrap();
         storage.settle().unwrap();
         storage.run_jobs().unwrap();

@@ -1,5 +1,5 @@
 //! A shard against a map of joins that never forgets a tombstone: any order of writes, flushes, seals, pieces of merges and
-//! crashes shows the same rows.
+//! crashes shows the same rows. Many seals leave some ranges out.
 
 use super::*;
 use kula_lattice::{Context, Join, NewSibling};
@@ -18,9 +18,9 @@ struct Run {
     storage: OneThread,
     /// The join of all writes that storage has acknowledged.
     model: BTreeMap<u64, Partition>,
-    /// Writes on their way. They arrive in any order, but before the next seal.
+    /// Writes on their way. They arrive in any order, but before the next seal of their token.
     delayed: Vec<(u64, Partition)>,
-    sealed: Option<Horizon>,
+    sealed: Horizons,
     step: i64,
 }
 
@@ -41,7 +41,7 @@ impl Run {
             storage,
             model: BTreeMap::new(),
             delayed: Vec::new(),
-            sealed: None,
+            sealed: Horizons::default(),
             step: 0,
         }
     }
@@ -54,7 +54,8 @@ impl Run {
     fn mint(&mut self) -> (u64, Partition) {
         self.step += 1;
         let (number, position, date) = (self.below(KEYS), self.below(ROWS), at(self.step));
-        let dot = Dot::new(Actor(1), self.sealed.map_or(0, |sealed| sealed.epoch), self.step.cast_unsigned()).unwrap();
+        let epoch = self.sealed.at(key(number).token).map_or(0, |sealed| sealed.epoch);
+        let dot = Dot::new(Actor(1), epoch, self.step.cast_unsigned()).unwrap();
         let siblings = CellId::simple(ColumnId(2));
         let delayed = self.delayed.iter().filter(|(of, _)| *of == number).map(|(_, delta)| delta);
         let cells = delayed.chain(self.model.get(&number)).filter_map(|state| state.cell(&row(position), &siblings));
@@ -85,11 +86,19 @@ impl Run {
         self.storage.apply(batch(writes)).unwrap();
     }
 
-    fn seal(&mut self) {
-        let delayed = std::mem::take(&mut self.delayed);
-        self.apply(delayed);
-        self.sealed = horizon(self.sealed.map_or(1, |sealed| sealed.epoch + 1), self.step);
-        self.storage.set_tables(&settings(self.sealed)).unwrap();
+    /// All tokens but up to three ranges, whose borders are the tokens of keys.
+    fn scope(&mut self) -> TokenSet {
+        let count = self.below(4);
+        let mut token = || key(self.below(KEYS)).token;
+        TokenSet::all().without(&(0..count).map(|_| TokenSpan { first: token(), last: token() }).collect())
+    }
+
+    fn seal(&mut self, scope: &TokenSet) {
+        let due = self.delayed.extract_if(.., |(number, _)| scope.contains(key(*number).token)).collect();
+        self.apply(due);
+        let sealed = horizon(self.sealed.highest(TokenSpan::ALL).map_or(1, |sealed| sealed.epoch + 1), self.step);
+        self.sealed = self.sealed.changed(scope, |it| *it = sealed);
+        self.storage.set_tables(settings(self.sealed.clone())).unwrap();
     }
 
     fn act(&mut self) {
@@ -101,7 +110,10 @@ impl Run {
                 self.apply(writes[1..].to_vec());
             }
             7..11 => self.storage.ask_to_flush().unwrap(),
-            11..13 => self.seal(),
+            11..13 => {
+                let scope = self.scope();
+                self.seal(&scope);
+            }
             13 => self.storage.compact().unwrap(),
             14 => {
                 let steer = [Steer::Pause, Steer::Resume, Steer::Cancel][self.random.below(3)];
@@ -109,7 +121,7 @@ impl Run {
             }
             15 => {
                 self.disk = self.disk.crash(Survivors::Seeded(self.step.cast_unsigned()));
-                self.storage = started(&self.disk, self.sealed, PIECE_BYTES);
+                self.storage = started(&self.disk, self.sealed.clone(), PIECE_BYTES);
             }
             _ => {
                 for _ in 0..=self.below(6) {
@@ -125,7 +137,7 @@ impl Run {
         for (number, whole) in &self.model {
             let read = self.storage.read(TABLE, &key(*number)).unwrap();
             assert_eq!(shown(&read), shown(whole), "seed {seed}, key {number}");
-            let Some(sealed) = self.sealed else { continue };
+            let Some(sealed) = *self.sealed.at(key(*number).token) else { continue };
             let mut purged = read.clone();
             purged.purge(None, sealed);
             assert_eq!(read, purged, "seed {seed}: a read is purged");
@@ -145,7 +157,7 @@ fn any_order_of_writes_flushes_seals_merges_and_crashes_shows_the_same_rows() {
             run.check(seed);
         }
         purged += run.storage.purged;
-        run.seal();
+        run.seal(&TokenSet::all());
         run.storage.steer(Steer::Cancel).unwrap();
         run.storage.run_jobs().unwrap();
         run.storage.compact().unwrap();

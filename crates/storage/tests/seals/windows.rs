@@ -7,7 +7,7 @@ const HOUR: i64 = 3_600_000_000;
 
 fn set_hourly(storage: &mut OneThread, sealed: Option<Horizon>) {
     let hourly = TableSettings { window: "1h".parse().unwrap(), sealed, ..TableSettings::default() };
-    storage.set_tables(&Arc::new(BTreeMap::from([(TABLE, hourly)]))).unwrap();
+    storage.set_tables(Arc::new(BTreeMap::from([(TABLE, hourly)]))).unwrap();
     storage.run_jobs().unwrap();
 }
 

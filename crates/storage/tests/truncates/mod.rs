@@ -9,7 +9,7 @@ fn a_truncate_frees_the_disk_and_spares_later_writes() {
     let [table, other] = [partition_id(0, 0).0, partition_id(1, 0).0];
     let truncate = |storage: &mut OpenedStorage, micros| {
         let settings = TableSettings { truncated: Timestamp::from_micros(micros).ok(), ..TableSettings::default() };
-        storage.engine.set_tables(&Arc::new(BTreeMap::from([(table, settings)])));
+        storage.engine.set_tables(Arc::new(BTreeMap::from([(table, settings)])));
     };
     let hours =
         |table| -> BTreeSet<i64> { files_of(&disk, 0, table).into_iter().flat_map(|(hours, _)| hours).collect() };

@@ -22,12 +22,12 @@ use crate::{
             self, Compression, FileId, ScanLimits, Sstable, SstableError, SstableMeta, SstableWriter, WriteOptions,
         },
     },
-    limits,
+    limits, votes,
 };
 use kula_disk::{Disk, DiskError};
 use kula_fault::{Mutant, planted};
 use kula_lattice::{ColumnSet, Partition, idempotency};
-use kula_types::{DecoratedKey, Horizon, Key, TableId, Timestamp, Token};
+use kula_types::{DecoratedKey, Horizon, Horizons, Key, TableId, Timestamp, Token};
 use std::ops::{Bound, ControlFlow};
 
 /// A merge and its progress.
@@ -50,14 +50,17 @@ pub struct Merge {
     lowest_clock: Option<Timestamp>,
     /// Floor of the table's latest truncate.
     table_floor: Option<Key>,
+    /// The fences of a table of votes, which raise `table_floor` token by token.
+    vote_fences: Horizons,
     dropped_columns: ColumnSet,
     /// The secondary indexes of the next piece.
     pub(in crate::engine) indexes: Vec<kula_index::Secondary>,
     owned: OwnedTokens,
     /// The merge only serves to drop what this node gave up. Without enough of that it writes nothing.
     is_clean_up: bool,
-    /// Set if the merge only serves to purge this input. If other SSTables prevent that, it writes nothing.
-    purge_cause: Option<FileId>,
+    /// Set if the merge only serves to purge this input, with the horizons of its start. If other SSTables or held ranges
+    /// prevent that, it writes nothing.
+    purge_cause: Option<(FileId, Horizons)>,
     /// Valid for the next piece alone, because the other SSTables change between pieces.
     purge: Option<Purge>,
     /// Small merges of other tables. They join the first piece, so that all share one change of the manifest.
@@ -195,6 +198,7 @@ impl Merge {
             generation: 0,
             lowest_clock: None,
             table_floor: None,
+            vote_fences: Horizons::default(),
             dropped_columns: ColumnSet::default(),
             indexes: Vec::new(),
             owned: OwnedTokens::default(),
@@ -209,6 +213,11 @@ impl Merge {
     #[must_use]
     pub fn above(self, table_floor: Option<Key>) -> Merge {
         Merge { table_floor, ..self }
+    }
+
+    #[must_use]
+    pub fn without_votes_below(self, vote_fences: Horizons) -> Merge {
+        Merge { vote_fences, ..self }
     }
 
     #[must_use]
@@ -234,12 +243,12 @@ impl Merge {
 
     /// A merge that is run for the tombstones of the input `cause`.
     #[must_use]
-    pub fn for_purge_of(self, cause: FileId) -> Merge {
-        Merge { purge_cause: Some(cause), ..self }
+    pub fn for_purge_of(self, cause: FileId, under: Horizons) -> Merge {
+        Merge { purge_cause: Some((cause, under)), ..self }
     }
 
-    pub fn purge_cause(&self) -> Option<FileId> {
-        self.purge_cause
+    pub fn purge_cause(&self) -> Option<&(FileId, Horizons)> {
+        self.purge_cause.as_ref()
     }
 
     /// Keeps `bytes` of the disk free: the merge begins only if its output fits beside its inputs. Without this call a
@@ -364,9 +373,10 @@ impl Merge {
                 |input| if self.owned.is_exact { self.has_foreign_key(input) } else { self.has_given_up(input) };
             return !inputs.iter().any(is_worth);
         }
-        inputs.iter().find(|input| Some(input.meta().file) == self.purge_cause).is_some_and(|cause| {
+        let Some((file, _)) = &self.purge_cause else { return false };
+        inputs.iter().find(|input| input.meta().file == *file).is_some_and(|cause| {
             let keys = sample_keys(cause);
-            let free = keys.iter().filter(|key| purge.is_some_and(|purge| purge.seal_for(key).is_some())).count();
+            let free = keys.iter().filter(|key| purge.is_some_and(|purge| purge.is_promising(key, cause))).count();
             (free as u64) * limits::PURGE_SHARE < keys.len() as u64
         })
     }
@@ -492,7 +502,9 @@ impl Merge {
     fn reduce(&self, part: &mut Partition, open: &OpenPartition, is_first_part: bool) -> u64 {
         part.floor = open.floor;
         part.forget(&self.dropped_columns);
-        part.compact(self.lowest_clock, self.table_floor);
+        let of_votes =
+            self.vote_fences.at(open.key.token).and_then(|fence| votes::settings_from(fence.epoch).truncated);
+        part.compact(self.lowest_clock, self.table_floor.max(of_votes.map(Key::delete_at)));
         if self.table == idempotency::TABLE {
             part.forget_expired();
         }

@@ -22,6 +22,6 @@ pub use extra::{MergeSpace, MergeSpaceShare};
 pub use merge::{Merge, MergeError, MergeInput, PartlyMerged, Piece};
 pub use neighbours::Lifetime;
 pub use plan::{Candidate, MergeBounds, Plan, SmallRule, plan, plans};
-pub use purge::{Purge, PurgePlan, plan_purge};
+pub use purge::{Purge, PurgePlan, has_new_garbage, plan_purge};
 pub use relief::plan_relief;
 pub use run::{RunStep, plan_run};

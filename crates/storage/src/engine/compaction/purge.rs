@@ -17,13 +17,13 @@ use crate::{
 };
 use kula_fault::{Mutant, planted};
 use kula_lattice::{Dots, Partition, Row, limits::STUB_AFTER};
-use kula_types::{DecoratedKey, Horizon, Timestamp, span::micros};
+use kula_types::{DecoratedKey, Horizon, Horizons, Set, Timestamp, span::micros};
 use std::sync::Arc;
 
 /// The permission to purge, for one piece of a merge.
 #[derive(Clone, Debug)]
 pub struct Purge {
-    sealed: Horizon,
+    sealed: Horizons,
     /// Live SSTables beside the inputs whose values a sealed tombstone of the inputs may hide.
     outside: Vec<Arc<Sstable>>,
     /// Damaged and incomplete tokens, whose data is not all here.
@@ -54,20 +54,26 @@ impl Reach {
 
 impl Purge {
     /// `live` are all SSTables of the table.
-    pub fn new(sealed: Horizon, live: &[Arc<Sstable>], is_input: impl Fn(FileId) -> bool, unknown: TokenSet) -> Purge {
+    pub fn new(sealed: Horizons, live: &[Arc<Sstable>], is_input: impl Fn(FileId) -> bool, unknown: TokenSet) -> Purge {
         let (inputs, others): (Vec<_>, Vec<_>) = live.iter().partition(|sstable| is_input(sstable.meta().file));
         let reach = Reach::of(&inputs);
         let outside = others.into_iter().filter(|sstable| reach.includes(sstable)).cloned().collect();
         Purge { sealed, outside, unknown }
     }
 
-    /// The seal under which the key may be purged; None if older data of it may be elsewhere.
+    /// The seal under which the key may be purged; None if it has none, or if older data of it may be elsewhere.
     pub(super) fn seal_for(&self, key: &DecoratedKey) -> Option<Horizon> {
+        let sealed = (*self.sealed.at(key.token))?;
         let mut is_elsewhere = self.outside.iter().any(|sstable| sstable.may_contain(key));
         if planted(Mutant::PurgePastOlderData) {
             is_elsewhere = false;
         }
-        (!is_elsewhere && !self.unknown.contains(key.token)).then_some(self.sealed)
+        (!is_elsewhere && !self.unknown.contains(key.token)).then_some(sealed)
+    }
+
+    /// Whether the key may be purged, under a horizon that has reached some tombstones of the SSTable.
+    pub(super) fn is_promising(&self, key: &DecoratedKey, sstable: &Sstable) -> bool {
+        self.seal_for(key).is_some_and(|sealed| Garbage::of(sstable, sealed).tombstones > 0)
     }
 }
 
@@ -136,6 +142,28 @@ impl Garbage {
     fn is_worth_a_merge(self) -> bool {
         self.tombstones > 0 && self.tombstones.saturating_mul(limits::PURGE_SHARE) >= self.entries
     }
+}
+
+/// Whether an SSTable that was examined under the horizons `before` is a reason for another merge `now`.
+///
+/// Only a new epoch is, because within a long grace most rounds move only the date. While the lowest horizon stands still, the
+/// statistics go on counting its held tombstones. So a range whose horizon had passed the whole SSTable counts only with the
+/// values that have expired since.
+pub fn has_new_garbage(sstable: &Sstable, before: &Horizons, now: &Horizons) -> bool {
+    let (tokens, epoch) = (sstable.meta().tokens(), |horizon: Option<Horizon>| horizon.map(|it| it.epoch));
+    let has_more = |old: Horizon, new: Horizon| {
+        let (known, all) = (Garbage::of(sstable, old), Garbage::of(sstable, new));
+        let added = Garbage { tombstones: all.tombstones.saturating_sub(known.tombstones), ..all };
+        !sstable.is_below(old) || added.is_worth_a_merge()
+    };
+    let mut pairs = before.over(tokens).flat_map(|(span, old)| now.over(span).map(move |(_, new)| (*old, *new)));
+    let mut seen = Set::default();
+    epoch(before.lowest(tokens)) != epoch(now.lowest(tokens))
+        || pairs.any(|(old, new)| {
+            epoch(old) != epoch(new)
+                && seen.insert((old, new))
+                && old.zip(new).is_none_or(|(old, new)| has_more(old, new))
+        })
 }
 
 /// Number of `count` timestamps that are at most `micros`, if they are spread evenly over their span.

@@ -2,31 +2,38 @@
 
 use super::Shard;
 use crate::engine::{
-    compaction::{Merge, MergeBounds, Purge, PurgePlan, plan_purge},
+    compaction::{Merge, MergeBounds, Purge, PurgePlan, has_new_garbage, plan_purge},
     owned::TokenSet,
-    settings::Seals,
+    settings::HorizonsByTable,
     sstable::FileId,
 };
 use kula_disk::log::Position;
-use kula_types::{TableId, Timestamp};
+use kula_types::{Horizon, Horizons, TableId, Timestamp, Token};
 
 impl Shard {
-    /// The seals that reads obey.
-    pub fn seals(&self) -> Seals {
-        self.settings.seals()
+    /// The purge horizons that reads obey.
+    pub(crate) fn purge_horizons(&self) -> HorizonsByTable {
+        self.settings.all_purged()
     }
 
     /// The purge horizon that reads of this token obey.
-    pub fn purged_at(&self, table: TableId, _token: kula_types::Token) -> Option<kula_types::Horizon> {
-        self.settings.of(table).sealed
+    pub fn purged_at(&self, table: TableId, token: Token) -> Option<Horizon> {
+        *self.settings.purged(table).at(token)
     }
 
     /// Lets merges purge under these seals. Everything that the shard accepted before it learned them must be flushed.
-    /// Returns the seals of before.
-    pub fn purge_under(&mut self, seals: Seals) -> Seals {
+    pub fn purge_under(&mut self, seals: HorizonsByTable) {
         let is_new = |table: &&TableId| seals.get(table) != self.flushed_seals.get(table);
         self.totals.unpurged.extend(self.tables.keys().filter(is_new));
-        std::mem::replace(&mut self.flushed_seals, seals)
+        self.flushed_seals = seals;
+    }
+
+    /// Whether a merge may now drop much more from an SSTable than one under `before` could.
+    pub(crate) fn has_new_garbage(&self, file: FileId, before: &Horizons) -> bool {
+        // The manifest does not list the piece of a running merge yet.
+        let Some(table) = self.manifest.get(file).map(|meta| meta.table) else { return false };
+        let sstable = self.sstables(table).iter().find(|sstable| sstable.meta().file == file);
+        sstable.zip(self.flushed_seals.get(&table)).is_some_and(|(sstable, now)| has_new_garbage(sstable, before, now))
     }
 
     /// Log position before which all records of this shard are in memtables or SSTables.
@@ -46,7 +53,7 @@ impl Shard {
         live.iter().for_each(|sstable| merge.skip_used_up(sstable.meta()));
         let damaged = self.manifest.damaged.iter().filter(|range| range.table == merge.table);
         let unknown = damaged.map(|range| range.tokens).collect::<TokenSet>().union(&self.incomplete.of(merge.table));
-        merge.purge_next_piece(Purge::new(*sealed, live, |file| merge.needs(file), unknown));
+        merge.purge_next_piece(Purge::new(sealed.clone(), live, |file| merge.needs(file), unknown));
     }
 
     /// A merge that is worth running for the tombstones that it drops. Only SSTables for which `is_free` holds take part.
@@ -58,7 +65,8 @@ impl Shard {
         is_examined: impl Fn(FileId) -> bool,
     ) -> Option<Merge> {
         let plan_for = |table: TableId| {
-            let sealed = *self.flushed_seals.get(&table)?;
+            // Statistics know no tokens. The merge itself finds out if most of its keys are held.
+            let sealed = *self.flushed_seals.get(&table)?.values().iter().flatten().max_by_key(|it| it.date)?;
             let free: Vec<_> = self.sstables(table).iter().filter(|sstable| is_free(sstable.meta().file)).collect();
             plan_purge(&free, sealed, bounds, &is_examined)
         };
@@ -68,6 +76,7 @@ impl Shard {
         for table in Vec::from_iter(passed.filter(|table| !self.is_held_up(*table, bounds, &is_free))) {
             self.totals.unpurged.remove(&table);
         }
-        found.map(|PurgePlan { plan, cause }| self.merge_of(&plan).for_purge_of(cause))
+        let PurgePlan { plan, cause } = found?;
+        Some(self.merge_of(&plan).for_purge_of(cause, self.flushed_seals.get(&plan.table)?.clone()))
     }
 }

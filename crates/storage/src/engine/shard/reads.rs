@@ -61,7 +61,7 @@ impl Shard {
             .map_err(|error| StorageError::of_sstable(self.index, table, error))?;
         let purge = self.settings.read_purge(table);
         if sstables.is_empty() {
-            return Ok(ReadStep::Done(finish_page(found, limit, purge, &terms)));
+            return Ok(ReadStep::Done(finish_page(key.token, found, limit, purge, &terms)));
         }
         let (sstables, key) = (sstables.to_vec(), key.clone());
         Ok(ReadStep::Waits(SliceRead { shard: self.index, table, key, limit, found, sstables, purge, terms }))

@@ -64,11 +64,12 @@ impl Shard {
         if let Some(unknown) = self.skip_unknown(&mut read) {
             return unknown;
         }
-        if read.sealed != self.settings.of(read.table).sealed {
+        let purged = self.settings.purged(read.table);
+        if read.sealed != *purged.at(read.tokens.first) {
             // Reads are purged under the shard's seal, so their hashes are not valid as leaves under the asker's seal.
             return TreeStep::Marked { last: read.tokens.last, claim: None, leaf_bytes: limits::TREE_LEAF_BYTES_MAX };
         }
-        self.trees.step(read)
+        self.trees.step(read, &purged)
     }
 
     pub fn keep_leaves(&mut self, claim: ClaimId, leaves: &[Leaf]) {
