@@ -55,6 +55,9 @@ pub struct Sim {
     /// The series of seeds with rows whose clients read some columns, read with a witness, and search views
     #[arg(long, conflicts_with_all = ["mutants", "rows", "types", "members", "indexes", "actors"])]
     reads: bool,
+    /// The series of seeds with more nodes than copies, of which some stay away over many rounds of the seal
+    #[arg(long, conflicts_with = "actors")]
+    absence: bool,
     /// With --actors: the series of seeds with TLS and roles, strangers and revocations
     #[arg(long, requires = "actors", conflicts_with_all = ["mutants", "members"])]
     secure: bool,
@@ -70,8 +73,8 @@ pub struct Sim {
     /// With --rolling or --traffic: the sizes of the clusters, such as 12,36
     #[arg(long, requires = "actors")]
     nodes: Option<String>,
-    /// With rounds of the seal, so that tombstones are dropped
-    #[arg(long, conflicts_with_all = ["actors", "mutants"])]
+    /// With rounds of the seal, so that tombstones are dropped. With --actors --rolling: only their job
+    #[arg(long, conflicts_with = "mutants")]
     seals: bool,
     /// The simulator's own tests: chosen seeds, disk faults planned by hand, the scenarios of `kula sim`
     #[arg(long, exclusive = true)]
@@ -100,6 +103,7 @@ impl Sim {
             ("--members", self.members),
             ("--indexes", self.indexes),
             ("--reads", self.reads),
+            ("--absence", self.absence),
             ("--secure", self.secure),
             ("--rolling", self.rolling),
             ("--traffic", self.traffic),

@@ -28,7 +28,7 @@ pub mod hosted {
             acceptor::{Acceptor, Message},
             host::{Count, Host, Later, Replicate},
             proposer::Proposer,
-            sweep::{Goal, sweep},
+            sweep::{Goal, sweep, unswept},
         },
     };
 }

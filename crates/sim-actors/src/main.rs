@@ -45,6 +45,9 @@ struct Arguments {
     /// The series of seeds with many nodes in racks, whose jobs must finish under rolling failures
     #[arg(long, group = "fleet", conflicts_with_all = ["mutants", "members", "secure"])]
     rolling: bool,
+    /// With --rolling: only the job in which ranges must be sealed although the nodes are never all up
+    #[arg(long, requires = "rolling")]
+    seals: bool,
     /// Count the messages and bytes between nodes, idle and for some jobs
     #[arg(long, group = "fleet", conflicts_with_all = ["mutants", "members", "secure", "seed"])]
     traffic: bool,
@@ -72,7 +75,8 @@ impl Arguments {
     /// A seed of the rolling series. Several sizes take turns.
     fn roll(&self, seed: u64, keeps_lines: bool) -> Report {
         let turn = usize::try_from(seed).ok().and_then(|seed| seed.checked_rem(self.nodes.len()));
-        fleet::rolling(turn.map_or(ROLLING_NODES, |turn| self.nodes[turn]), seed, &Job::ALL, keeps_lines)
+        let jobs: &[Job] = if self.seals { &[Job::Seals] } else { &Job::ALL };
+        fleet::rolling(turn.map_or(ROLLING_NODES, |turn| self.nodes[turn]), seed, jobs, keeps_lines)
     }
 
     fn series(&self) -> Series {
@@ -187,7 +191,12 @@ fn many_rolling(arguments: &Arguments) -> ExitCode {
     let suite = Suite { first, seeds, within: None, goal: None, twice_one_in: TWICE_ONE_IN, threads };
     let outcome = suite.run(|seed| arguments.roll(seed, false).into());
     let sizes = Vec::from_iter(arguments.nodes.iter().map(|nodes| format!(" --nodes {nodes}"))).concat();
-    outcome.print(&["kill", "power loss", "racks down"], &[], &format!("cargo xtask sim --actors --rolling{sizes}"));
+    let seals = if arguments.seals { " --seals" } else { "" };
+    outcome.print(
+        &["kill", "power loss", "racks down"],
+        &[],
+        &format!("cargo xtask sim --actors --rolling{seals}{sizes}"),
+    );
     if outcome.is_good() { ExitCode::SUCCESS } else { ExitCode::FAILURE }
 }
 

@@ -349,7 +349,7 @@ impl Clients {
             let lag = world.time_lag_max(machine);
             if timestamp.is_some() {
                 world.oracle.dated_by_clients.insert((id, key.clone()));
-                crate::seals::dated_by_client(world, index, machine, id);
+                crate::seals::dated_by_client(world, index, machine, &(id, key.clone()));
             }
             if let Some(going) = self.going.get_mut(&index) {
                 going.dated = Dated { owners, knows_time, lag, ..going.dated };

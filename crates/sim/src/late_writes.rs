@@ -3,7 +3,7 @@
 
 use crate::{oracle::SentMutation, row_clients::hidden_by};
 use kula_lattice::Partition;
-use kula_types::Key;
+use kula_types::{ClusteringKey, Key};
 use std::collections::BTreeSet;
 
 /// The count of these writes in a run's summary.
@@ -15,6 +15,8 @@ pub struct LateWrites {
     /// The epoch of each round that purged further tombstones, with all that were purged from then on.
     purges: Vec<(u32, Partition)>,
     pub keys: BTreeSet<Key>,
+    /// The rows of batches whose record a quorum had before their delete. Rounds see such a record, so no replay is late.
+    pub logged_rows: BTreeSet<ClusteringKey>,
 }
 
 impl LateWrites {
@@ -27,6 +29,9 @@ impl LateWrites {
 
     /// A write is late only for the tombstones of rounds that had been opened when it was made.
     pub fn sent(&mut self, epoch: u32, delta: &Partition) {
+        if delta.rows.keys().any(|row| self.logged_rows.contains(row)) {
+            return;
+        }
         if let Some((_, tombstones)) = self.purges.iter().rfind(|(round, _)| *round <= epoch) {
             self.keys.extend(hidden_by(delta, tombstones));
         }
@@ -38,7 +43,7 @@ mod tests {
     use super::*;
     use crate::time::stamp;
     use kula_lattice::{Cell, CellId};
-    use kula_types::{Actor, ClusteringKey, ColumnId, Dot};
+    use kula_types::{Actor, ColumnId, Dot};
 
     #[test]
     fn only_a_write_below_the_tombstone_and_from_the_purging_round_on_is_forgiven() {

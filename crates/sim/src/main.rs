@@ -66,6 +66,9 @@ struct Arguments {
     /// The series of seeds with rows whose clients read some columns, read with a witness, and search views
     #[arg(long, conflicts_with_all = ["mutants", "rows", "types", "members", "indexes"])]
     reads: bool,
+    /// The series of seeds with more nodes than copies, of which some stay away over many rounds of the seal
+    #[arg(long, conflicts_with_all = ["mutants", "rows", "types", "members", "indexes", "reads", "seals"])]
+    absence: bool,
     /// Every seed runs anti-entropy and rounds of the seal. Without this, half of the seeds of --rows, --types and --members do
     #[arg(long, conflicts_with = "mutants")]
     seals: bool,
@@ -82,7 +85,7 @@ impl Arguments {
 
     /// Whether the seeds with anti-entropy run rounds too. The long seeds of the main series would take twice the time with them.
     fn has_rounds_in_half(&self) -> bool {
-        self.series().is_some()
+        self.series().is_some() && !self.absence
     }
 
     /// The chosen series; None for the main one.
@@ -94,6 +97,7 @@ impl Arguments {
             (self.members, &MEMBERS),
             (self.indexes, &INDEXES),
             (self.reads, &READS),
+            (self.absence, &ABSENCE),
         ]
         .into_iter()
         .find_map(|(is_chosen, series)| is_chosen.then_some(series))
@@ -108,7 +112,7 @@ impl Arguments {
     /// The events of the seal that a run lacks, if it was long enough to meet them.
     fn unmet_of_seals(&self, outcome: &Outcome) -> Vec<&'static str> {
         let half = if self.has_rounds_in_half() { outcome.seeds / 2 } else { 0 };
-        let seeds_with_rounds = if self.seals { outcome.seeds } else { half };
+        let seeds_with_rounds = if self.seals || self.absence { outcome.seeds } else { half };
         outcome.lacks(seals::MET.into_iter().filter(|_| seeds_with_rounds >= SEAL_SEEDS_MIN), |_| false)
     }
 }
@@ -131,6 +135,8 @@ static INDEXES: Series =
     Series { flag: " --indexes", plan: Plan::with_indexes, ci_seeds: 40, events: &row_clients::MET_WITH_INDEXES };
 static READS: Series =
     Series { flag: " --reads", plan: Plan::with_reads, ci_seeds: 40, events: &row_clients::MET_WITH_READS };
+static ABSENCE: Series =
+    Series { flag: " --absence", plan: Plan::with_absence, ci_seeds: 200, events: &seals::MET_WITH_ABSENCE };
 static MEMBERS: Series = Series { flag: " --members", plan: Plan::with_members, ci_seeds: 300, events: &members::MET };
 
 /// The full size of the main series.

@@ -14,8 +14,8 @@ use std::{
 /// The data that new owners must have, by key and node. A machine whose disk was lost has had two nodes.
 #[derive(Default)]
 pub struct Moves {
-    /// The latest ring that any node has.
-    ring: Option<Arc<Ring>>,
+    /// The rings that nodes have had, by ascending version.
+    rings: Vec<Arc<Ring>>,
     owed: BTreeMap<(KeyId, NodeId), Owed>,
     /// The latest ring under which a step was proposed without each node.
     excused: BTreeMap<NodeId, u64>,
@@ -32,7 +32,12 @@ struct Owed {
 impl Moves {
     /// The latest ring that any node has.
     pub fn ring(&self) -> Option<&Arc<Ring>> {
-        self.ring.as_ref()
+        self.rings.last()
+    }
+
+    /// The rings from this version on, the latest first.
+    pub fn rings_since(&self, version: u64) -> impl Iterator<Item = &Ring> {
+        self.rings.iter().rev().map(Arc::as_ref).take_while(move |ring| ring.version >= version)
     }
 
     pub fn excuse(&mut self, node: NodeId, ring_version: u64) {
@@ -48,10 +53,12 @@ impl Moves {
 
 /// A node has this ring, which may be new.
 pub fn ring_changed(world: &mut World, ring: &Arc<Ring>) {
-    if world.moves.ring.as_ref().is_some_and(|known| known.version >= ring.version) {
+    if world.moves.ring().is_some_and(|known| known.version >= ring.version) {
         return;
     }
-    if let Some(before) = world.moves.ring.replace(Arc::clone(ring)) {
+    let before = world.moves.ring().cloned();
+    world.moves.rings.push(Arc::clone(ring));
+    if let Some(before) = before {
         crate::members::events_between(&before, ring).for_each(|event| world.trace.count(event));
         if before.transfer.is_some() && ring.transfer.is_none() && world.machines.iter().any(|it| it.is_kept_off) {
             world.trace.count("transfers ended beside absent members");

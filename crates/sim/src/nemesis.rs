@@ -2,7 +2,7 @@
 
 use crate::{
     net::{Later, Moment},
-    plan::FaultKind,
+    plan::{FOR_GOOD, FaultKind},
     process::Host,
     scheduler::Scheduling,
     time::{Micros, SECOND, SimClock, WallClock},
@@ -25,6 +25,9 @@ impl World {
             self.schedule(fault.lasts, ScheduledEvent::Fault { index, begins: false });
             if self.begin(index, &fault.kind, fault.lasts) {
                 self.trace.count(name);
+            }
+            if let Some(machine) = fault.kind.absentee().filter(|_| fault.lasts == FOR_GOOD) {
+                self.machines[machine].is_kept_off = true;
             }
         } else {
             self.end(index, &fault.kind);
@@ -166,6 +169,14 @@ impl World {
         }
     }
 
+    /// Whether a member is dead, paused, cut off from all others, or lost.
+    pub(crate) fn is_absent(&self, node: kula_types::NodeId) -> bool {
+        let Some(&machine) = self.by_machine.get(&node) else { return true };
+        let (of, mut others) = (&self.machines[machine], (0..self.machines.len()).filter(|other| *other != machine));
+        let is_cut_off = self.machines.len() > 1 && others.all(|other| self.net.is_cut(machine, other));
+        of.process.as_ref().is_none_or(|process| process.node != node) || of.parked.is_some() || is_cut_off
+    }
+
     /// Cuts the power: peers are not notified, and some of the unsynced data is lost.
     pub fn power_off(&mut self, machine: usize, survivors: u64) {
         self.end_process(machine, false);
@@ -182,7 +193,7 @@ impl World {
     fn resume(&mut self, machine: usize) {
         let now = self.now;
         let of = &mut self.machines[machine];
-        let Some(parked) = of.parked.take() else { return };
+        let Some(parked) = of.parked.take_if(|_| !of.is_kept_off) else { return };
         of.woke_at = Some(now);
         of.scheduler.hold_until(now + parked.len() as Micros);
         let Some(process) = of.process.as_ref().map(|process| process.id) else { return };
@@ -193,6 +204,9 @@ impl World {
     }
 
     fn open(&mut self, from: usize, to: usize) {
+        if self.machines[from].is_kept_off || self.machines[to].is_kept_off {
+            return;
+        }
         let mut later = Later::new();
         self.net.open(from, to, &mut Moment { now: self.now, random: &mut self.random, later: &mut later });
         self.net_later(later);

@@ -99,7 +99,7 @@ impl Net {
         self.ways.entry((from, to)).or_default()
     }
 
-    fn is_cut(&self, from: usize, to: usize) -> bool {
+    pub(crate) fn is_cut(&self, from: usize, to: usize) -> bool {
         self.ways.get(&(from, to)).is_some_and(|way| way.cut)
     }
 

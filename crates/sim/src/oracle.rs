@@ -26,7 +26,7 @@ use kula_placement::Mode;
 use kula_placement::Partitioner;
 use kula_ring::Acceptor;
 use kula_schema::{Table, TableKind};
-use kula_types::{ClusteringKey, Consistency, Dot, Horizon, Key, Name, PartitionKey, TableId, Timestamp};
+use kula_types::{ClusteringKey, Consistency, Dot, Horizon, Key, Name, PartitionKey, Seal, TableId, Timestamp};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -60,7 +60,11 @@ pub struct KeyState {
     /// Everything that coordinators sent for clients' writes, joined, and one by one.
     pub sent: Partition,
     pub mutations: Vec<SentMutation>,
-    /// The highest seal of the key's table at any member.
+    /// Acknowledged writes that no seal has passed yet, with their epochs.
+    pub(crate) unsealed: Vec<(u32, Partition)>,
+    /// The key's highest seal at any member.
+    pub seal: Seal,
+    /// The key's highest purge horizon at any member.
     pub sealed: Option<Horizon>,
     /// The tombstones that an owner had when a seal passed them: no owner may show what they hide, purged or not.
     pub sealed_tombstones: Partition,
@@ -256,7 +260,7 @@ impl Oracle {
             return self.violated(format!("n{} applied what is no mutation", machine + 1));
         };
         // New owners get the records of operations too, which no client writes.
-        if table == idempotency::TABLE {
+        if table == idempotency::TABLE || self.is_decided(table) {
             return;
         }
         let id = (table, key);
@@ -273,6 +277,11 @@ impl Oracle {
             state.ledgers.entry(machine).or_default().join(delta);
         }
         self.dirty.entry(machine).or_default().push(id);
+    }
+
+    /// Whether this is the table of conditional writes, which has no ledgers and is judged by its answers.
+    fn is_decided(&self, table: TableId) -> bool {
+        self.tables.get(&table).is_some_and(|table| table.name.as_str() == crate::row_clients::DECIDED)
     }
 
     /// Notes content that a machine's disk was found to hold durably, however it came there.
@@ -332,7 +341,9 @@ impl Oracle {
 
     /// Notes that a hint is kept for an owner, durably.
     pub fn hinted(&mut self, keeper: usize, target: usize, bytes: &Bytes) {
-        if let Ok(Mutation { table, key, delta, .. }) = Mutation::decode(bytes) {
+        if let Ok(Mutation { table, key, delta, .. }) = Mutation::decode(bytes)
+            && !self.is_decided(table)
+        {
             self.hints.push((keeper, target, (table, key), delta));
         }
     }
@@ -382,7 +393,9 @@ impl Oracle {
         let mut lacks = Vec::new();
         for (keeper, _, key, delta) in self.hints.iter().filter(|(_, for_whom, ..)| *for_whom == target) {
             let Ok(found) = read(key) else { continue };
-            if !includes(&self.keys, key, &found, delta) {
+            // A hint below the fence is dropped. If its write was acknowledged, `end` demands it.
+            let fenced = self.keys.get(key).and_then(|state| state.seal.fenced);
+            if !fenced.is_some_and(|it| delta.reaches_below(it)) && !includes(&self.keys, key, &found, delta) {
                 lacks.push(format!(
                     "n{} kept a hint of {} for n{}, which does not have it though none is owed",
                     keeper + 1,
@@ -560,10 +573,10 @@ impl Oracle {
                 .range(from..)
                 .take_while(|(table, of, mid, _)| (*table, of, *mid) == (key.0, &key.1, sent.mid));
             let guests = guests.filter(|_| guests_count);
-            (holders.chain(guests.map(|(.., keeper)| *keeper)).collect::<Vec<usize>>(), &sent.delta)
+            (holders.chain(guests.map(|(.., keeper)| *keeper)).collect::<Vec<usize>>(), sent)
         });
         // A delete that found nothing writes nothing.
-        let Some((holders, delta)) = held.max_by_key(|(holders, _)| holders.len().min(need)) else { return };
+        let Some((holders, sent)) = held.max_by_key(|(holders, _)| holders.len().min(need)) else { return };
         if holders.len() < need {
             let what = format!(
                 "operation {operation} was acknowledged at {need} owners, and only {holders:?} of {owners:?} ever had it durably"
@@ -573,8 +586,12 @@ impl Oracle {
         if self.sent_before_loss.contains(&operation) {
             self.acknowledged_across_loss.insert(operation);
         } else {
-            let delta = delta.clone();
+            let (epoch, delta) = (sent.mid.epoch(), sent.delta.clone());
             let state = self.keys.entry(key.clone()).or_default();
+            // A guest of a strict keyspace may arrive after the seal.
+            if mode == Mode::Sloppy || level != Consistency::Any {
+                state.unsealed.push((epoch, delta.clone()));
+            }
             if is_strict_quorum(mode, level) {
                 state.promised.join(delta.clone());
             }
@@ -609,7 +626,7 @@ impl Oracle {
 
     /// Whether the machine's replica ever said so.
     pub fn said(&self, machine: usize, key: &KeyId, delta: &Partition) -> bool {
-        self.keys.get(key).is_some_and(|state| state.was_said(machine, delta, self.seals.of(key.0).fenced))
+        self.keys.get(key).is_some_and(|state| state.was_said(machine, delta))
     }
 
     /// The latest that a register's write must come after which begins now and lets the cluster date it.

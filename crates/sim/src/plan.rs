@@ -3,6 +3,7 @@
 //! A plan is plain data made before the run, so that a failing one can be shrunk: leave out operations and faults, and see
 //! whether it still fails.
 
+mod absence;
 mod clocks;
 mod hosts;
 mod members;
@@ -266,6 +267,9 @@ pub struct Fault {
     pub kind: FaultKind,
 }
 
+/// The length of an absence that outlasts the heal. The run ends it once the other members have done their work without it.
+pub const FOR_GOOD: Micros = 86_400 * SECOND;
+
 /// Parts of a run between which `Plan::with_mutant` puts faults.
 const MUTANT_FAULTS: u64 = 12;
 
@@ -280,6 +284,8 @@ pub struct Plan {
     pub spares: usize,
     /// Machines that are down from the first operation until the transfers have ended, or wait for them.
     pub absent: Vec<usize>,
+    /// The grace of all tables that take timestamps. With None only the table of rows has one, in half of the seeds.
+    pub grace_seconds: Option<u64>,
     /// Time that clients and nemesis are at work, from the forming of the cluster on.
     pub lasts: Micros,
     pub clients: usize,
@@ -306,6 +312,24 @@ impl FaultKind {
             | FaultKind::ClockFreeze { machine } => Some(*machine),
             _ => None,
         }
+    }
+
+    /// The machine that this takes out of every other's reach.
+    pub fn absentee(&self) -> Option<usize> {
+        match self {
+            FaultKind::Kill { machine }
+            | FaultKind::PowerLoss { machine, .. }
+            | FaultKind::Pause { machine }
+            | FaultKind::Isolate { machine } => Some(*machine),
+            _ => None,
+        }
+    }
+
+    fn may_lose_data(&self) -> bool {
+        matches!(
+            self,
+            FaultKind::Wipe { .. } | FaultKind::RollBack { .. } | FaultKind::Rot { .. } | FaultKind::DiskError { .. }
+        )
     }
 
     pub fn name(&self) -> &'static str {
@@ -389,7 +413,7 @@ enum Shape {
 }
 
 /// The kinds of faults in a seed: all of them in few seeds, so that each is met alone too.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Default)]
 struct Mix {
     process: bool,
     net: bool,
@@ -465,16 +489,7 @@ impl Plan {
             _ => Shape::Common,
         };
         let hosts = hosts::hosts(nodes, shape, &mut random);
-        let none = Mix {
-            process: false,
-            net: false,
-            clock: false,
-            disk: false,
-            loss: false,
-            copies: false,
-            images: false,
-            rot: false,
-        };
+        let none = Mix::default();
         let mix = match random.below(20) {
             0 => none,
             1 => Mix { copies: true, ..none },
@@ -543,6 +558,7 @@ impl Plan {
             hosts,
             spares,
             absent: Vec::new(),
+            grace_seconds: None,
             is_canary: false,
             mutant: None,
         };
@@ -562,6 +578,9 @@ impl Plan {
 
     /// The plan of a seed with a planted mistake, and with more of the faults without which the mistake rarely shows.
     pub fn with_mutant(seed: u64, mutant: Mutant) -> Plan {
+        if crate::seals::is_hunted_with_absence(mutant) {
+            return Plan { mutant: Some(mutant), ..Plan::with_absence(seed) };
+        }
         let mut plan = Plan { mutant: Some(mutant), ..plan_for(mutant, seed) };
         plan.set_repair(crate::repairs::is_hunted_with_repair(mutant));
         if crate::seals::is_hunted_with_seals(mutant) {
@@ -599,6 +618,16 @@ impl Plan {
     pub fn unkind_seed(&self) -> Option<u64> {
         let has_copies = self.faults.iter().any(|fault| matches!(fault.kind, FaultKind::Clone { .. }));
         (!has_copies && !self.is_calm()).then_some(self.seed)
+    }
+
+    /// Whether each replica keeps all that it has acknowledged.
+    pub fn keeps_all_data(&self) -> bool {
+        self.hosts.iter().all(|host| matches!(host.storage.sync, kula_storage::SyncMode::Group {}))
+            && !self.faults.iter().any(|fault| fault.kind.may_lose_data())
+    }
+
+    pub fn has_paxos(&self) -> bool {
+        self.hosts.iter().any(|host| host.has_paxos)
     }
 
     pub fn size(&self) -> usize {

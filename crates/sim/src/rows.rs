@@ -56,7 +56,7 @@ pub fn mint(world: &World, table: TableId, operation: usize, seq: u64, random: &
     let key = key(random);
     let token = kula_placement::Partitioner::Murmur3.token(&key);
     let mid = Dot::new(Actor(0x0072_6f77), 0, seq).ok()?;
-    let earliest = world.oracle.seals.of(table).opened.map_or(WALL_START, |opened| opened.date.micros() + 1);
+    let earliest = world.oracle.seals.last_opened(table).map_or(WALL_START, |opened| opened.date.micros() + 1);
     let delta = delta(mid, operation, earliest, random);
     Some(Mutation { table, token, key, mid, previous: seq - 1, delta })
 }

@@ -132,8 +132,9 @@ impl Simulation {
         self.until(base + self.world.plan.lasts);
         self.loaded = self.world.now - base;
         self.world.heal();
-        // Operations under way come to their end.
-        self.until(self.world.now + 35 * SECOND);
+        // Operations under way come to their end. Time is dear where rounds follow each other, and those faults end with the load.
+        let has_short_rounds = self.world.plan.grace_seconds.is_some();
+        self.until(self.world.now + if has_short_rounds { 3 } else { 35 } * SECOND);
         self.world.heal();
         self.end_outage();
         self.give_up_the_lost();
@@ -147,6 +148,7 @@ impl Simulation {
             self.compare();
             self.judge_batches();
             self.judge_typed();
+            self.judge_conditions();
             self.snapshot();
         }
     }
@@ -212,6 +214,15 @@ impl Simulation {
             vec![simple(REGISTERS, TableKind::Lww), simple(BUCKET, TableKind::Causal), simple(ROWS, TableKind::Lww)];
         if self.world.plan.has_rows() {
             definitions.extend(row_clients::definitions(&self.world.plan));
+        }
+        if let Some(seconds) = self.world.plan.grace_seconds {
+            definitions.retain(|definition| definition.name.as_str() != ROWS);
+            for definition in
+                definitions.iter_mut().filter(|it| it.kind == TableKind::Lww && it.name.as_str() != BATCH_LOG)
+            {
+                let set = definition.options.set_cql("gc_grace_seconds", &seconds.to_string());
+                set.unwrap_or_else(|error| unreachable!("{error}"));
+            }
         }
         let (keyspaces, log_keyspace) = (self.keyspaces(), self.log_keyspace());
         let keyspace_of = |table: &Name| if table.as_str() == BATCH_LOG { log_keyspace } else { KEYSPACE };

@@ -144,6 +144,7 @@ impl Scenario {
         let mut random = Random::new(self.seed ^ 0x7363_656e_6172_696f);
         Ok(Plan {
             absent: Vec::new(),
+            grace_seconds: None,
             spares: 0,
             seed: self.seed,
             hosts: self.hosts(),
@@ -209,6 +210,7 @@ impl Scenario {
         (0..nodes)
             .map(|index| Host {
                 repair: None,
+                has_paxos: false,
                 name: format!("n{}", index + 1),
                 address: address(index),
                 dc: "dc1".into(),

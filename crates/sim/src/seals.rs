@@ -1,6 +1,8 @@
 //! The seal in a simulated cluster: which plans have rounds, and what the oracle concludes when a seal advances
 //! (`docs/mechanism/simulation.md`, "The seal").
 
+pub mod samples;
+
 use crate::{
     oracle::{KeyId, normal},
     plan::{Command, Plan},
@@ -11,21 +13,35 @@ use crate::{
 };
 use kula_fault::Mutant;
 use kula_lattice::{Join, Partition};
-use kula_placement::Ring;
+use kula_placement::{Phase, Ring};
 use kula_schema::{Schema, Table, TableKind};
-use kula_types::{Horizon, Seal, TableId};
+use kula_types::{Horizon, Name, NodeId, Seal, TableId, Token};
 use std::{collections::BTreeMap, time::Duration};
 
 /// The events that a run of many seeds with rounds must have met.
 pub const MET: [&str; 4] =
     ["tables sealed", "runs sealed to their end", "keys read without their tombstones", "tombstones purged from disk"];
+/// The same for the seeds of `Plan::with_absence`.
+pub const MET_WITH_ABSENCE: [&str; 11] = [
+    "ranges sealed beside an absent member",
+    "ranges purged beside an absent member",
+    "ranges sealed during a transfer",
+    "buckets and typed tables sealed in part",
+    "runs sealed beside absent members",
+    "ranges made whole",
+    "guests renewed",
+    "batches replayed",
+    "rows of batches deleted",
+    "counters folded",
+    "conditions decided",
+];
 pub const OWN_DATE_REFUSED: &str = "coordinator: BelowSeal";
 
 /// The oracle's knowledge of seals.
 #[derive(Default)]
 pub struct Seals {
-    /// By table: the join of the seals that members have had.
-    highest: BTreeMap<TableId, Seal>,
+    pub(crate) samples: BTreeMap<(TableId, Token), samples::Sample>,
+    last_opened: BTreeMap<TableId, Option<Horizon>>,
     /// For each operation that its client dated: the fence that its coordinator knew. No mutation of the operation may
     /// reach below it.
     fences: BTreeMap<usize, Horizon>,
@@ -34,8 +50,14 @@ pub struct Seals {
 }
 
 impl Seals {
-    pub fn of(&self, table: TableId) -> Seal {
-        self.highest.get(&table).copied().unwrap_or_default()
+    /// The latest seal that any member has had at one of `samples::tokens`.
+    pub fn at(&self, table: TableId, token: Token) -> Seal {
+        self.samples.get(&(table, token)).map(|sample| sample.highest).unwrap_or_default()
+    }
+
+    /// The latest horizon that a member has opened anywhere in the table.
+    pub fn last_opened(&self, table: TableId) -> Option<Horizon> {
+        self.last_opened.get(&table).copied().flatten()
     }
 
     /// Whether the coordinator of an operation had to refuse this delta.
@@ -72,51 +94,77 @@ pub fn is_hunted_with_seals(mutant: Mutant) -> bool {
     matches!(mutant, Mutant::SealWithoutComparison | Mutant::SealedByAge | Mutant::PurgePastOlderData)
 }
 
+pub fn is_hunted_with_absence(mutant: Mutant) -> bool {
+    matches!(mutant, Mutant::AbsentOwnerSealed | Mutant::BatchDiscarded | Mutant::BatchesNotListed)
+}
+
+/// The owners of a token; None while a transfer has yet to change them.
+pub fn settled_owners(ring: &Ring, keyspace: &Name, token: Token) -> Option<Vec<NodeId>> {
+    let settings = ring.settings(keyspace)?;
+    let mut owners = ring.owners(settings, token).owners;
+    owners.sort();
+    if ring.transfer.is_some() && ring.phase(token) != Phase::New {
+        let sets = ring.owner_sets(settings, token);
+        if sets.before.len() != sets.after.len() || !sets.after.iter().all(|owner| sets.before.contains(owner)) {
+            return None;
+        }
+    }
+    Some(owners)
+}
+
 /// A write with a date of its client's is handed to a machine.
-pub fn dated_by_client(world: &mut World, operation: usize, machine: usize, table: TableId) {
-    let known = world.machines[machine].process.as_ref().and_then(|process| process.schema.table(table));
+pub fn dated_by_client(world: &mut World, operation: usize, machine: usize, (table, key): &KeyId) {
+    let fenced = |process: &Process| process.schema.table(*table)?.seal_at(process.ring.token(key)).fenced;
+    let fenced = world.machines[machine].process.as_deref().and_then(fenced);
     // A retry through another coordinator answers to that one's fence.
     world.oracle.seals.fences.remove(&operation);
-    world.oracle.seals.fences.extend(known.and_then(|table| table.seal.fenced).map(|fenced| (operation, fenced)));
+    world.oracle.seals.fences.extend(fenced.map(|fenced| (operation, fenced)));
 }
 
-/// A machine's process has this schema now, from its disk or from its catalogue.
+/// A machine's node has this schema now, from its disk or from its catalogue.
 pub fn schema_changed(world: &mut World, machine: usize, ring: &Ring, schema: &Schema) {
-    if world.machines[machine].is_outcast {
+    let Some(node) = world.machines[machine].node.filter(|_| world.plan.has_seals()) else { return };
+    if world.machines[machine].is_outcast || ring.is_none() {
         return;
     }
-    for table in schema.tables().filter(|table| table.seal.opened.is_some()) {
-        let highest = world.oracle.seals.highest.entry(table.id).or_default();
-        let before = highest.sealed;
-        highest.join(table.seal);
-        if let Some(sealed) = table.seal.sealed.filter(|sealed| Some(*sealed) > before) {
-            world.trace.count("tables sealed");
-            world.trace.line(world.now, || format!("n{} seals {} at {sealed:?}", machine + 1, table.name));
-            seal_advanced(world, ring, table, sealed);
+    for table in schema.tables() {
+        let opened = world.oracle.seals.last_opened.entry(table.id).or_default();
+        *opened = table.highest_seal().opened.max(*opened);
+        if let Err(why) = samples::judge(world, node, ring, table) {
+            world.oracle.violated(format!("n{} {why}", machine + 1));
         }
     }
+    let mut advanced = Vec::new();
+    for (key, state) in &mut world.oracle.keys {
+        let (Some(table), token) = (schema.table(key.0), ring.token(&key.1)) else { continue };
+        let before = (state.seal.sealed, state.sealed);
+        state.seal.join(table.seal_at(token));
+        state.sealed = state.sealed.max(table.purged_at(token));
+        advanced.extend((before != (state.seal.sealed, state.sealed)).then(|| (table, key.clone())));
+    }
+    advanced.into_iter().for_each(|(table, key)| seal_advanced(world, ring, table, &key));
 }
 
-/// The first node has a new seal. The seal proves that all owners have the tombstones below it that any owner has.
-fn seal_advanced(world: &mut World, ring: &Ring, table: &Table, sealed: Horizon) {
-    let Some(settings) = ring.settings(&table.keyspace) else { return };
-    let (round, sealed) = (sealed.epoch, table.purged().unwrap_or(sealed));
-    let keys: Vec<KeyId> = world.oracle.keys.keys().filter(|(of, _)| *of == table.id).cloned().collect();
-    for key in keys {
-        let owners = ring.preference_list(settings, ring.token(&key.1)).owners;
-        let owners: Vec<usize> = owners.iter().filter_map(|owner| world.by_machine.get(owner).copied()).collect();
-        let Some(state) = world.oracle.keys.get_mut(&key) else { continue };
-        state.sealed = Some(sealed);
-        for ledger in owners.iter().filter_map(|owner| state.ledgers.get(owner)) {
-            state.sealed_tombstones.join(tombstones_below(ledger, sealed));
-        }
-        if table.kind == TableKind::Causal && !table.has_entries() {
-            state.note_never_stored(&owners, round);
-        }
-        state.late.purged(round, &state.sealed_tombstones, &state.mutations);
-        if !state.sealed_tombstones.is_empty() && !world.oracle.seals.has_older_disk {
-            owners.into_iter().for_each(|owner| check_owner(world, owner, &key));
-        }
+/// The first node has a new seal of a key. The seal proves that all owners have what any of them has below it.
+fn seal_advanced(world: &mut World, ring: &Ring, table: &Table, key: &KeyId) {
+    // A leader that was paused may publish its seal after the key has begun to move, or has moved.
+    let (token, rings) = (ring.token(&key.1), world.moves.rings_since(0));
+    let owners = rings.chain([ring]).find_map(|ring| settled_owners(ring, &table.keyspace, token)).unwrap_or_default();
+    let owners: Vec<usize> = owners.iter().filter_map(|owner| world.by_machine.get(owner).copied()).collect();
+    let Some(state) = world.oracle.keys.get_mut(key) else { return };
+    let (Some(Horizon { epoch: round, .. }), Some(purged)) = (state.seal.sealed, state.sealed) else { return };
+    for ledger in owners.iter().filter_map(|owner| state.ledgers.get(owner)) {
+        state.sealed_tombstones.join(tombstones_below(ledger, purged));
+    }
+    if table.kind == TableKind::Causal && !table.has_entries() {
+        state.note_never_stored(&owners, round);
+    }
+    state.late.purged(round, &state.sealed_tombstones, &state.mutations);
+    if let Some(owner) = state.lacks_sealed_write(&owners, round).filter(|_| world.plan.keeps_all_data()) {
+        world.oracle.violated(format!("n{} lacks an acknowledged write of {:?} below seal {round}", owner + 1, key.1));
+    }
+    if !world.oracle.seals.has_older_disk {
+        owners.into_iter().for_each(|owner| check_owner(world, owner, key));
     }
 }
 
@@ -126,9 +174,8 @@ pub fn check_owner(world: &mut World, machine: usize, key: &KeyId) {
     let Some(process) = of.process.as_deref().filter(|_| !of.is_outcast) else { return };
     let Some(state) = world.oracle.keys.get(key).filter(|state| !state.sealed_tombstones.is_empty()) else { return };
     let Ok(held) = crate::world::found(process, key) else { return };
-    let has_tombstones = |partition: &Partition| {
-        sealed_at(process, key.0).is_some_and(|sealed| !tombstones_due(partition, sealed).is_empty())
-    };
+    let purged = purged_at(process, key.0, process.ring.token(&key.1));
+    let has_tombstones = |partition: &Partition| purged.is_some_and(|it| !tombstones_due(partition, it).is_empty());
     let wrong = if state.is_resurrected_in(&held) {
         format!("has a value that sealed tombstones hide\n  sealed {:?}", normal(&state.sealed_tombstones))
     } else if has_tombstones(&held) {
@@ -142,7 +189,7 @@ pub fn check_owner(world: &mut World, machine: usize, key: &KeyId) {
     world.oracle.violated(format!("n{} {wrong}\n  it has of {:?}: {:?}", machine + 1, key.1, normal(&held)));
 }
 
-/// The seal that all shards of a process obey.
-pub fn sealed_at(process: &Process, table: TableId) -> Option<Horizon> {
-    process.storage.shards.iter().map(|machine| machine.shard().purged_at(table, kula_types::Token::MIN)).min()?
+/// The purge horizon that a process's storage obeys.
+pub fn purged_at(process: &Process, table: TableId, token: Token) -> Option<Horizon> {
+    process.storage.shards[usize::from(process.sharding.shard_of(token))].shard().purged_at(table, token)
 }

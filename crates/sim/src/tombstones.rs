@@ -26,9 +26,9 @@ impl KeyState {
 
     /// Whether the machine's replica ever said that it has this delta. A retry from below the fence is not sent again, so an
     /// owner that joined since has only what a transfer left of it (`--rows --types --seed 900157`).
-    pub fn was_said(&self, machine: usize, delta: &Partition, fenced: Option<Horizon>) -> bool {
+    pub fn was_said(&self, machine: usize, delta: &Partition) -> bool {
         let ever = self.ever.get(&machine).cloned().unwrap_or_default();
-        let is_fenced = fenced.max(self.sealed).is_some_and(|fenced| delta.reaches_below(fenced));
+        let is_fenced = self.seal.fenced.max(self.sealed).is_some_and(|fenced| delta.reaches_below(fenced));
         joined(&ever, delta) == ever || (is_fenced && self.includes_unexpired(&ever, delta))
     }
 
@@ -68,6 +68,15 @@ impl KeyState {
         let is_held = |mid: Dot| cells().filter_map(|cell| cell.dots.as_ref()).any(|dots| dots.seen.contains(mid));
         let sealed = self.mutations.iter().map(|sent| sent.mid).filter(|mid| mid.epoch() < round);
         self.never_stored = sealed.filter(|mid| self.never_stored.contains(mid) || !is_held(*mid)).collect();
+    }
+
+    /// An owner that never had one of the acknowledged writes which the seal of `round` has passed.
+    pub(crate) fn lacks_sealed_write(&mut self, owners: &[usize], round: u32) -> Option<usize> {
+        let mut sealed = Partition::default();
+        self.unsealed.extract_if(.., |(epoch, _)| *epoch < round).for_each(|(_, delta)| sealed.join(delta));
+        let none = Partition::default();
+        let lacks = |owner: &usize| !self.includes_unexpired(self.ever.get(owner).unwrap_or(&none), &sealed);
+        owners.iter().copied().find(|owner| !sealed.is_empty() && lacks(owner))
     }
 
     /// Whether `held` has a value that a sealed tombstone hides.

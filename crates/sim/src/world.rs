@@ -647,7 +647,7 @@ impl World {
                 self.trace.line(now, || format!("n{} starts with ring {}", machine + 1, process.ring.version));
                 let node = process.node;
                 let of = &mut self.machines[machine];
-                of.wear.accepts_loss = false;
+                (of.node, of.wear.accepts_loss) = (Some(node), false);
                 // A disk that lied may have forgotten what it said is durable.
                 let known = if of.wear.lied { PeerAges::default() } else { of.wear.peer_ages.clone() };
                 self.peer_ages.insert(id.boot, known);
@@ -676,7 +676,6 @@ impl World {
                     self.oracle.hints_lost(machine);
                 }
                 let of = &mut self.machines[machine];
-                of.node = Some(node);
                 of.process = Some(Box::new(process));
                 self.step(machine, |process, step| process.started(step));
             }

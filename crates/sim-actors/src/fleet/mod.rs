@@ -7,6 +7,7 @@ mod costs;
 mod net;
 mod nodes;
 mod rolling;
+mod seals;
 mod traffic;
 
 pub use costs::{Costs, costs};

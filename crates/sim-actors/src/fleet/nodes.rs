@@ -44,6 +44,8 @@ const TRANSFER_WITHIN: Duration = Duration::from_secs(120);
 
 pub struct Fleet {
     founders: usize,
+    /// The interval of the seal's rounds; None for the default.
+    pub seal_every: Option<Duration>,
     pub network: Network,
     pub random: RefCell<Random>,
     pub began: Instant,
@@ -77,6 +79,7 @@ impl Fleet {
     pub fn new(founders: usize, seed: u64, story: Story) -> Fleet {
         Fleet {
             founders,
+            seal_every: None,
             network: Network::default(),
             random: RefCell::new(Random::new(seed)),
             began: Instant::now(),
@@ -125,6 +128,7 @@ impl Fleet {
         (config.listen.peer, config.listen.cql) = (PEER_PORT, CQL_PORT);
         config.join.expect = u32::try_from(self.founders).unwrap_or(u32::MAX);
         config.join.seeds = (0..RACKS).map(|seed| format!("{}:{PEER_PORT}", self.interface(seed).address)).collect();
+        config.repair.seal_every = self.seal_every.or(config.repair.seal_every);
         config.auth.roles = true;
         config
     }

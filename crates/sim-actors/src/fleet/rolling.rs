@@ -38,10 +38,12 @@ pub enum Job {
     Replace,
     /// A second node of the failing rack loses its disk just after a join was committed.
     ReplaceDuringJoin,
+    /// Rounds of the seal, beside a join and a leave. Nodes of all racks fail in turn.
+    Seals,
 }
 
 impl Job {
-    pub const ALL: [Job; 5] = [Job::Schema, Job::Join, Job::Leave, Job::Replace, Job::ReplaceDuringJoin];
+    pub const ALL: [Job; 6] = [Job::Schema, Job::Join, Job::Leave, Job::Replace, Job::ReplaceDuringJoin, Job::Seals];
 
     /// The name under which finished jobs are counted.
     pub fn name(self) -> &'static str {
@@ -51,12 +53,13 @@ impl Job {
             Job::Leave => "leaves",
             Job::Replace => "replacements",
             Job::ReplaceDuringJoin => "replacements during a join",
+            Job::Seals => "series of rounds",
         }
     }
 }
 
-struct Run {
-    fleet: Fleet,
+pub(super) struct Run {
+    pub fleet: Fleet,
     /// The first machine that has never run.
     unused: Cell<usize>,
     /// The time at which each key's write was acknowledged, indexed by key.
@@ -70,7 +73,8 @@ struct Run {
 pub fn rolling(nodes: usize, seed: u64, jobs: &[Job], keeps_lines: bool) -> Report {
     let (story, mut counts, mut hash, mut virtual_time) = (Story::new(keeps_lines), BTreeMap::new(), 0, 0);
     let ran = simulate(async || {
-        let fleet = Fleet::new(nodes, seed, story.clone());
+        let mut fleet = Fleet::new(nodes, seed, story.clone());
+        fleet.seal_every = Some(super::seals::SEAL_EVERY);
         let run = Run {
             fleet,
             unused: nodes.into(),
@@ -91,7 +95,9 @@ impl Run {
         self.fleet.form().await?;
         while !jobs.is_empty() {
             let job = self.draw(&mut jobs);
-            self.under_outage(job).await.map_err(|why| format!("{job:?}: {why}"))?;
+            let done =
+                if job == Job::Seals { self.seal_while_never_all_up().await } else { self.under_outage(job).await };
+            done.map_err(|why| format!("{job:?}: {why}"))?;
             self.count(job.name());
         }
         let client = self.fleet.client(0).await?;
@@ -128,11 +134,15 @@ impl Run {
         let (follow, load, roll) = (self.follow(at, feed), self.load(at, &client), self.roll(rolled));
         select_all([work.boxed_local(), follow.boxed_local(), load.boxed_local(), roll.boxed_local()]).await.0?;
 
+        self.restart(failing).await
+    }
+
+    pub(super) async fn restart(&self, machines: Vec<usize>) -> Checked {
         sleep(REQUEST_EVERY).await;
-        failing.into_iter().for_each(|machine| fleet.start(machine));
+        machines.into_iter().for_each(|machine| self.fleet.start(machine));
         // The peers refuse a node until the connections from before its power loss have ended.
         sleep(FRESH_WITHIN).await;
-        fleet.await_service().await
+        self.fleet.await_service().await
     }
 
     /// `subject` is the node that leaves or is replaced.
@@ -140,6 +150,7 @@ impl Run {
         let fleet = &self.fleet;
         match job {
             Job::Schema => return change_schema(client).await,
+            Job::Seals => unreachable!("that job has an outage of its own"),
             Job::Join => self.join(at).await?,
             Job::Leave => fleet.commit(at, PlanChange::Leave { node: name(subject) }).await?,
             Job::Replace => self.replace(at, subject).await?,
@@ -159,7 +170,7 @@ impl Run {
     }
 
     /// Adds a node to the rack of `at`. One in the failing rack would wait for the ranges of the node that is down.
-    async fn join(&self, at: usize) -> Checked {
+    pub(super) async fn join(&self, at: usize) -> Checked {
         let machine = self.unused.get().next_multiple_of(RACKS) + at;
         self.unused.set(machine + 1);
         self.fleet.start(machine);
@@ -228,7 +239,7 @@ impl Run {
         Err(format!("the feed's mark stands at {complete_until} for over {FRESH_WITHIN:?}"))
     }
 
-    fn fail(&self, machine: usize) {
+    pub(super) fn fail(&self, machine: usize) {
         let (death, counted) = [(Death::Kill, "kill"), (Death::PowerLoss, "power loss")][self.below(2)];
         self.count(counted);
         self.fleet.end(machine, death);
@@ -242,7 +253,7 @@ impl Run {
         self.acknowledged.borrow().len()
     }
 
-    fn count(&self, what: &'static str) {
+    pub(super) fn count(&self, what: &'static str) {
         *self.counts.borrow_mut().entry(what).or_default() += 1;
     }
 
@@ -250,11 +261,11 @@ impl Run {
         self.fleet.random.borrow_mut().below(end)
     }
 
-    fn draw<T>(&self, items: &mut Vec<T>) -> T {
+    pub(super) fn draw<T>(&self, items: &mut Vec<T>) -> T {
         items.swap_remove(self.below(items.len()))
     }
 
-    async fn pause(&self, millis_max: usize) {
+    pub(super) async fn pause(&self, millis_max: usize) {
         sleep(Duration::from_millis(1 + self.below(millis_max) as u64)).await;
     }
 }

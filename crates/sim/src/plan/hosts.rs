@@ -84,6 +84,7 @@ pub(super) fn hosts(nodes: usize, shape: Shape, random: &mut Random) -> Vec<Host
             sizes,
             window,
             repair: None,
+            has_paxos: false,
         })
         .collect()
 }

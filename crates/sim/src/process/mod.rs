@@ -7,6 +7,7 @@
 mod coordinator;
 mod handoff;
 mod mailboxes;
+mod paxos;
 mod peers;
 mod repair;
 mod replica;
@@ -15,6 +16,7 @@ mod storage;
 mod streaming;
 mod values;
 
+pub use paxos::PaxosEvent;
 pub use start::{Host, StartFailure, start};
 
 use crate::{
@@ -110,6 +112,9 @@ pub enum Message {
         index: usize,
         event: Box<kula_coordinator::machine::Event>,
     },
+    Paxos {
+        event: Box<PaxosEvent>,
+    },
     // Gossip.
     Gossip {
         event: Box<kula_gossip::machine::Event>,
@@ -184,7 +189,8 @@ pub enum Message {
         event: Box<kula_repair::machine::Event>,
     },
     RepairTick,
-    RepairWoken {
+    /// The end of a wait, also of one in Paxos.
+    Slept {
         reply: Reply<()>,
     },
     ForRepair {
@@ -246,6 +252,7 @@ pub enum Queue {
     Identity,
     Replica(usize),
     Coordinator(usize),
+    Paxos,
     Gossip,
     Values,
     Handoff,
@@ -283,12 +290,13 @@ impl Message {
             | Message::Inbound { service: Service::Streaming, .. } => Queue::Streaming,
             Message::Repair { .. }
             | Message::RepairTick
-            | Message::RepairWoken { .. }
+            | Message::Slept { .. }
             | Message::Misread { .. }
             | Message::Inbound { service: Service::Repair, .. } => Queue::Repair,
             Message::Coordinator { index, .. } | Message::Timer(Timer::Coordinator(index)) => {
                 Queue::Coordinator(*index)
             }
+            Message::Paxos { .. } | Message::Inbound { service: Service::Paxos, .. } => Queue::Paxos,
             Message::Gossip { .. } | Message::Timer(Timer::Gossip) => Queue::Gossip,
             Message::Ring { .. }
             | Message::RingTick
@@ -538,6 +546,8 @@ pub struct Process {
     pub storage: storage::Storage,
     replicas: Vec<kula_replica::machine::Machine>,
     coordinators: Vec<kula_coordinator::machine::Machine>,
+    /// The machines; None in a seed without conditional writes.
+    paxos: Option<paxos::PaxosActors>,
     gossip: values::GossipHost,
     values: values::Values,
     pub handoff: handoff::HandoffHost,
@@ -605,6 +615,7 @@ impl Process {
             Message::Bind { cluster } => self.bind(cluster, step),
             Message::Replica { shard, batch } => self.replica(shard, batch, step),
             Message::Coordinator { index, event } => self.coordinator(index, *event, step),
+            Message::Paxos { event } => self.paxos(*event, step),
             Message::Gossip { event } => self.gossip(*event, step),
             Message::Ring { event } => self.ring(*event, step),
             Message::RingTick => self.ring_tick(step),
@@ -633,7 +644,7 @@ impl Process {
             Message::Arrived { connection, piece } => self.arrived(connection, piece, step),
             Message::Repair { event } => self.repair(*event, step),
             Message::RepairTick => self.repair_tick(step),
-            Message::RepairWoken { reply } => reply.send(()),
+            Message::Slept { reply } => reply.send(()),
             Message::ForRepair { shard, request } => self.for_repair(shard, *request, step),
             Message::Misread { error } => {
                 for shard in 0..self.storage.shards.len() {
@@ -667,12 +678,12 @@ impl Process {
             Service::Replica => self.replica_heard(inbound, step),
             Service::Streaming => self.streaming_heard(inbound, step),
             Service::Repair => self.repair(kula_repair::machine::Event::Inbound(inbound), step),
+            Service::Paxos => self.paxos_heard(inbound, step),
             Service::Link
             | Service::Handoff
             | Service::Status
             | Service::Access
             | Service::Backup
-            | Service::Paxos
             | Service::Client
             | Service::Added(_) => drop(inbound),
         }

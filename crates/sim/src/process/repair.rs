@@ -52,7 +52,7 @@ impl Process {
             Effect::Apply { shard, requests } => {
                 step.later.push((0, Message::Replica { shard: usize::from(shard), batch: ReplicaBatch { requests } }));
             }
-            Effect::Wake { after, reply } => step.later.push((micros(after), Message::RepairWoken { reply })),
+            Effect::Wake { after, reply } => step.later.push((micros(after), Message::Slept { reply })),
             Effect::Store(state) => drop(incomplete::store(&self.storage.disk, &state)),
             Effect::StoreProgress(stored) => {
                 if let Err(error) = kula_repair::progress::store(&self.storage.disk, stored.as_deref()) {
@@ -60,7 +60,12 @@ impl Process {
                 }
             }
             Effect::DrainRequests { reply } => self.drain_requests(reply, step),
-            Effect::SettleVotes { reply, .. } | Effect::MarkVotesLost { reply } => reply.send(true),
+            Effect::SettleVotes { horizon, reply } => {
+                let scope = vec![kula_types::TableRanges::whole(self.schema.tables().map(|table| table.id).collect())];
+                let reply = kula_actor::Reply::new(move |left| reply.send(left == Ok(Vec::new())));
+                step.later.push((0, super::PaxosEvent::Settle { horizon, scope, reply }.into()));
+            }
+            Effect::MarkVotesLost { reply } => reply.send(true),
             Effect::IsRestoring { reply } => reply.send(false),
             Effect::SettleReplicas { reply } => {
                 let all = FanIn::new(reply);

@@ -72,7 +72,7 @@ impl Process {
 fn is_dropped_hint(op: &ReplicaOp, schema: &Schema) -> bool {
     let ReplicaOp::Apply { mutation, origin: Origin::Hint } = op else { return false };
     Mutation::decode(&mark::without(mutation)).is_ok_and(|hint| {
-        let fenced = schema.table(hint.table).and_then(|table| table.seal.fenced);
+        let fenced = schema.table(hint.table).and_then(|table| table.seal_at(hint.token).fenced);
         fenced.is_some_and(|fenced| hint.delta.reaches_below(fenced))
     })
 }

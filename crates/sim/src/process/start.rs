@@ -41,6 +41,7 @@ pub struct Host {
     pub window: Window,
     /// None switches anti-entropy off, so that it hides no mistake of the other mechanisms.
     pub repair: Option<RepairConfig>,
+    pub has_paxos: bool,
 }
 
 /// Why a process did not start.
@@ -149,6 +150,7 @@ pub fn start(
         membership: Membership::alone(introduction.clone(), about.clone()),
         post,
         repair,
+        paxos: None,
         identity: identity_file,
         storage: Storage::new(disk.clone(), engine.shards, engine.commit_log, sync, now),
         replicas: (0..shard_count)
@@ -205,7 +207,7 @@ pub fn start(
         born: micros(now.0),
         recalled: acceptor,
     };
-    Ok(process)
+    Ok(if host.has_paxos { process.with_paxos(random.next()) } else { process })
 }
 
 fn draw(random: &mut Random) -> FoundingRandoms {

@@ -42,6 +42,7 @@ impl From<Event> for Message {
 
 impl Process {
     pub(super) fn streaming(&mut self, event: Event, step: &mut Step) {
+        self.streaming.machine.votes_moved_through = self.votes_moved_through();
         let hints = self.hint_counts();
         let (peers, membership, schema) = (&self.peers, &self.membership, Arc::clone(&self.schema));
         let view = View {

@@ -1,6 +1,6 @@
 //! Logged batches, by `kula_cql::batch_log` itself: its futures are polled here, and their writes go to coordinators.
 //!
-//! Each part of a batch inserts a row that nothing else touches. In the end a batch has all its rows or none.
+//! Each part of a batch inserts a row of its own. In the end a batch has all its rows or none, apart from those that were deleted.
 
 use super::{
     BATCH_LOG, CoordinatorAnswer, CoordinatorResult, EVENTS, Request, RowClients,
@@ -16,6 +16,7 @@ use kula_cql::{
     modify::PartitionWrite,
 };
 use kula_fault::inside;
+use kula_placement::Mode;
 use kula_schema::{BatchOutline, Table};
 use kula_types::{ClusteringKey, Consistency, PartitionKey, Timestamp, Token};
 use std::{
@@ -31,6 +32,8 @@ use std::{
 
 /// Partitions that batches choose from.
 const PARTITIONS: usize = 5;
+/// The latest batches, of which a row may be deleted.
+const DELETED_OF_LAST: usize = 3;
 
 /// The answer to a request. A read has the date of the record that it found.
 type Answer = Result<Option<Timestamp>, ()>;
@@ -307,6 +310,32 @@ impl RowClients {
         world.losses == world.swaps
             && world.plan.are_most_clocks_right_until(world.plan_time())
             && world.machines.iter().all(is_sound)
+    }
+
+    /// Deletes a row that one of the last batches has sent. No replay may bring it back.
+    pub(super) fn delete_batched(&mut self, world: &mut World, request: Request, random: &mut Random) {
+        let (table, back) = (table(world, EVENTS), random.below(DELETED_OF_LAST));
+        let Some((&operation, sent)) = self.batches.sent.iter_mut().nth_back(back) else { return };
+        let (clustering, is_logged) =
+            (row_of(operation), world.plan.mode == Mode::Strict && world.plan.keeps_all_data());
+        let Some(key) = sent.keys.iter().nth(random.below(PARTITIONS) % sent.keys.len().max(1)).cloned() else {
+            return;
+        };
+        let Some(state) = world.oracle.keys.get_mut(&(table.id, key.clone())) else { return };
+        // A part is sent only once a quorum has the record.
+        let Some(marker) = state.sent.rows.get(&clustering).and_then(|row| row.marker.as_ref()) else { return };
+        let timestamp = Some(marker.key.ts());
+        state.late.logged_rows.extend(is_logged.then(|| clustering.clone()));
+        sent.keys.remove(&key);
+        // The other rows must now come, as after an acknowledgement.
+        sent.is_acknowledged |= is_logged;
+        world.trace.count("rows of batches deleted");
+        let changes = vec![RowChange { timestamp, ttl: None, action: RowAction::DeleteRow { clustering } }];
+        self.write(
+            world,
+            request,
+            Wanted { write: PartitionWrite { table, key, changes }, date: None, ttl: None, epoch: None },
+        );
     }
 
     /// Checks that each batch has all its rows or none, and all if it was acknowledged. The log must be empty and the

@@ -5,6 +5,7 @@
 
 mod batches;
 mod changes;
+mod conditions;
 mod model;
 mod options;
 mod plan;
@@ -35,7 +36,9 @@ use kula_schema::Table;
 use kula_types::{Consistency, Mono, PartitionKey};
 pub(crate) use model::hidden_by;
 use options::PageOptions;
-pub use plan::{MET, MET_WITH_INDEXES, MET_WITH_READS, MET_WITH_TYPES, TableCommand, definitions, plan_for};
+pub use plan::{
+    MET, MET_WITH_INDEXES, MET_WITH_READS, MET_WITH_TYPES, SEGMENT_BYTES_MIN, TableCommand, definitions, plan_for,
+};
 use reads::Reads;
 use std::{sync::Arc, time::Duration};
 use writes::Writes;
@@ -44,6 +47,8 @@ use writes::Writes;
 pub const EVENTS: &str = "events";
 /// The table of maps, in plans with types.
 pub const TYPED: &str = "typed";
+/// The table of conditional writes, in plans with Paxos.
+pub const DECIDED: &str = "decided";
 /// The log of batches.
 pub const BATCH_LOG: &str = kula_schema::BATCH_LOG_TABLE;
 /// First number of the requests that are no operation of the plan: parts of batches, and the checker's reads.
@@ -60,6 +65,7 @@ enum CoordinatorAnswer {
     ViewSearch(CoordinatorResult<SearchAnswer>),
     /// A scan of one slot of the log of batches.
     Slot(CoordinatorResult<ScanRowsAnswer>),
+    Decided(CoordinatorResult<kula_paxos::Decided>),
     /// A scan of the log of batches, by this machine.
     Log(usize, CoordinatorResult<ScanRowsAnswer>),
 }
@@ -81,6 +87,7 @@ pub struct RowClients {
     searches: searches::Searches,
     views: views::Views,
     batches: Batches,
+    conditions: conditions::Conditions,
     typed: typed::Typed,
     next_number: usize,
     /// `World::losses` at the last look.
@@ -96,6 +103,7 @@ impl RowClients {
             searches: searches::Searches::default(),
             views: views::Views::default(),
             batches: Batches::default(),
+            conditions: conditions::Conditions::default(),
             typed: typed::Typed::default(),
             next_number: OWN_REQUESTS_FROM,
             losses: 0,
@@ -129,6 +137,10 @@ impl RowClients {
             TableCommand::Search => self.search(world, request, client, random),
             TableCommand::Reindex => searches::reindex(world, machine, random),
             TableCommand::Batch => self.batch(world, request, random),
+            TableCommand::DeleteBatched => self.delete_batched(world, request, random),
+            TableCommand::Conditional => {
+                self.decide(world, request, random.below(conditions::PARTITIONS), random.percent(80))
+            }
             TableCommand::Typed => self.change_typed(world, machine, random),
             TableCommand::Replay => self.search_log(world, machine, kula_types::Token::MIN..=kula_types::Token::MAX),
         }
@@ -151,6 +163,7 @@ impl RowClients {
                     self.written(world, number, answer);
                 }
                 CoordinatorAnswer::Page(answer) => self.page_read(world, number, answer),
+                CoordinatorAnswer::Decided(answer) => self.conditions.answered(world, number, answer),
                 CoordinatorAnswer::Scan(answer) => self.scanned(world, number, answer),
                 CoordinatorAnswer::Search(answer) => self.searches.answered(world, number, answer),
                 CoordinatorAnswer::ViewSearch(answer) => self.views.answered(world, number, answer),
@@ -164,7 +177,7 @@ impl RowClients {
 
     /// Whether an answer or a batch is awaited.
     pub fn is_busy(&self) -> bool {
-        self.reads.is_busy() || self.batches.is_busy() || self.typed.is_busy()
+        self.reads.is_busy() || self.batches.is_busy() || self.typed.is_busy() || self.conditions.is_busy()
     }
 
     /// Whether a key is of these clients' tables.

@@ -1,7 +1,7 @@
 //! Plans with rows: the cluster, faults and changes of members of a seed, and other commands of its clients.
 
 use super::{
-    BATCH_LOG, EVENTS, TYPED,
+    BATCH_LOG, DECIDED, EVENTS, TYPED,
     changes::{REGULAR_NAMES, STATIC_NAMES},
 };
 use crate::{
@@ -31,6 +31,10 @@ pub enum TableCommand {
     Scan,
     /// A logged batch over several partitions.
     Batch,
+    /// The delete of a row that one of the last batches inserts.
+    DeleteBatched,
+    /// A conditional write or a serial read.
+    Conditional,
     /// A node carries out the batches that it finds in the log.
     Replay,
     /// Changes, folds or a read of a map with counters, a set and a cart.
@@ -91,7 +95,7 @@ const SECONDS: Range<u64> = 60..100;
 /// Average number of seeds for each calm one (`Plan::is_calm`).
 const CALM_ONE_IN: u64 = 10;
 /// A segment of the commit log holds the repair of a whole partition.
-const SEGMENT_BYTES_MIN: u64 = 96 << 10;
+pub const SEGMENT_BYTES_MIN: u64 = 96 << 10;
 
 impl Plan {
     /// The plan of a seed whose clients read and write rows.
@@ -234,6 +238,7 @@ pub fn definitions(plan: &Plan) -> Vec<TableDefinition> {
     let columns =
         NewColumns { partition_key, clustering, statics: declared(STATIC_NAMES), regular: declared(REGULAR_NAMES) };
     let typed = plan.has_types().then(|| TableDefinition { kind: TableKind::Map, ..simple(TYPED) });
+    let decided = plan.has_paxos().then(|| TableDefinition { columns: Some(columns.clone()), ..simple(DECIDED) });
     // Half of the runs have a grace that covers the clients' clocks.
     let mut options = TableOptions::default();
     let grace = options.set_cql("gc_grace_seconds", if (plan.seed / 8).is_multiple_of(2) { "10" } else { "0" });
@@ -241,6 +246,7 @@ pub fn definitions(plan: &Plan) -> Vec<TableDefinition> {
     [TableDefinition { columns: Some(columns), options, ..simple(EVENTS) }, simple(BATCH_LOG)]
         .into_iter()
         .chain(typed)
+        .chain(decided)
         .collect()
 }
 

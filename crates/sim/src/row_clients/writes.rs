@@ -151,7 +151,7 @@ impl RowClients {
             format!("op {number}: write {key:?} at n{}, {consistency:?}, {timestamp:?}: {changes:?}", machine + 1)
         });
         if wanted.has_own_dates() {
-            crate::seals::dated_by_client(world, number, machine, table.id);
+            crate::seals::dated_by_client(world, number, machine, &wanted.key());
         }
         let going = OperationState {
             request,

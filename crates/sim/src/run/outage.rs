@@ -13,14 +13,17 @@ impl Simulation {
         }
     }
 
-    /// Demands the end of the transfer, now that all other faults are over. The absent members then return with their old ring.
+    /// Demands the end of the transfer and further seals, now that all other faults are over. The absent members then return with their old ring.
     pub(super) fn end_outage(&mut self) {
-        if self.world.plan.absent.is_empty() {
+        if !self.world.machines.iter().any(|machine| machine.is_kept_off) {
             return;
         }
-        if !self.until_so(DRAINS_WITHIN, |world| !must_go_on(world)) && !self.is_violated() {
+        // A source that has lost data rightly waits for the absent replicas.
+        let is_whole = !self.world.machines.iter().any(|machine| machine.wear.is_rotten);
+        if is_whole && !self.until_so(DRAINS_WITHIN, |world| !must_go_on(world)) && !self.is_violated() {
             self.world.oracle.violated("a transfer waits for absent members that it does not need".into());
         }
+        self.await_seal_beside_absent();
         self.world.machines.iter_mut().for_each(|machine| machine.is_kept_off = false);
         self.world.heal();
         self.until(self.world.now + 10 * SECOND);

@@ -47,6 +47,14 @@ impl Simulation {
         is_empty
     }
 
+    /// Lets a present node carry out the batches that it finds.
+    pub(super) fn search_log_beside_absent(&mut self) {
+        let is_present = |machine: &usize| self.world.serves(*machine) && !self.world.machines[*machine].is_kept_off;
+        if let Some(machine) = (0..self.world.machines.len()).find(is_present).filter(|_| self.world.plan.has_rows()) {
+            self.row_clients.search_log(&mut self.world, machine, Token::MIN..=Token::MAX);
+        }
+    }
+
     /// Carries out the batches in these tokens of the log. False if records may be left there that the run needs gone.
     fn empty_log_slice(&mut self, machine: usize, tokens: RangeInclusive<Token>) -> bool {
         for tries in 1..=SWEEP_TRIES {
@@ -119,6 +127,21 @@ impl Simulation {
         if RowClients::are_batches_judged(&self.world) && !self.row_clients.read_typed_finally(&self.world, machine) {
             self.world.oracle.violated("a healed cluster does not answer a read of the typed value".into());
         }
+    }
+
+    /// Reads each partition of the conditional writes serially, which then shows its last version.
+    pub(super) fn judge_conditions(&mut self) {
+        let Some(machine) = self.world.running().map(|(machine, _)| machine).next() else { return };
+        for _ in 0..SWEEP_TRIES {
+            if !self.world.plan.has_paxos()
+                || self.is_violated()
+                || self.row_clients.read_decided_finally(&mut self.world, machine)
+            {
+                return;
+            }
+            self.await_row_clients();
+        }
+        self.world.oracle.violated("a healed cluster does not answer a serial read".into());
     }
 
     fn await_row_clients(&mut self) {

@@ -33,7 +33,7 @@ pub struct Machine {
     pub is_spare: bool,
     /// The machine's node has left the cluster, or is lost for good. It never starts again.
     pub has_left: bool,
-    /// The machine is one of `Plan::absent`, and does not start yet.
+    /// The machine is one of `Plan::absent`, or is away `FOR_GOOD`. It stays dead, paused or cut off through a heal.
     pub is_kept_off: bool,
     pub past: Option<OlderImage>,
     /// A bit of a file that it needs to start is flipped.
