@@ -330,15 +330,16 @@ async fn pull_from_owners(
         while !exchange.is_done() && broke_off.is_none() {
             broke_off = exchange.step().await.err();
         }
-        let pulled = asked.without(&exchange.left()).without(&exchange.skipped);
+        let pulled = asked.without(&exchange.left()).without(&exchange.findings.skipped);
         all.add(&pulled);
         if is_near(peer) {
             nearby.add(&pulled);
         }
         whole = all.enough().intersection(nearby.enough());
-        failure = failure.or(broke_off).or(exchange.failure.filter(|failure| *failure != CompareError::Unknown));
+        failure =
+            failure.or(broke_off).or(exchange.findings.failure.filter(|failure| *failure != CompareError::Unknown));
 
-        node.note(Note::Pulled { totals: exchange.totals });
+        node.note(Note::Pulled { totals: exchange.findings.totals });
     }
     // A log that is synced by periods has acknowledged the rows before they are durable, those of an earlier attempt too.
     if (is_last || !whole.is_empty()) && !flush(node).await {

@@ -144,7 +144,9 @@ impl Pass {
                 let mut exchange = Lanes::new(self.exchange(node, &table, round, &tokens));
                 let keep = |lanes: &Lanes<'_>| {
                     let is_due = |round: &&InRound| node.now.get().since(round.kept_at.get()) >= limits::PROGRESS_EVERY;
-                    if let Some(round) = round.filter(is_due).filter(|_| self.skipped.or(lanes.failure).is_none()) {
+                    if let Some(round) =
+                        round.filter(is_due).filter(|_| self.skipped.or(lanes.findings.failure).is_none())
+                    {
                         round.kept_at.set(node.now.get());
                         (round.keep)(self.rest_with(&lanes.left()));
                     }
@@ -226,8 +228,8 @@ impl Pass {
                 self.aside.push_back((table, unfinished));
             }
         }
-        self.skipped = self.skipped.or(exchange.failure);
-        *totals += exchange.totals;
+        self.skipped = self.skipped.or(exchange.findings.failure);
+        *totals += exchange.findings.totals;
     }
 }
 

@@ -3,7 +3,7 @@
 use super::{
     Exchange,
     direction::Direction,
-    queue::{Chunked, check_count, in_order_of_pair, replace_front},
+    walk::{Chunked, check_count, in_order_of_pair, replace_front},
 };
 use crate::{
     CompareError, leaves, limits,
@@ -15,6 +15,29 @@ use kula_storage::engine::sstable::TokenSpan;
 use kula_types::{DecoratedKey, Token};
 use kula_wire::verbs::repair::{HashRanges, KeyList, KeyRange, ListKeys, Tokens};
 use std::collections::BTreeMap;
+
+/// The lessons of the answers so far. A wrong one costs only bytes.
+#[derive(Clone, Copy)]
+pub(super) struct Guesses {
+    /// Most roots in the next request: twice as many as the last answer covered. An answer that needs reading covers few.
+    roots_max: usize,
+    /// Most listings in the next request. Falls when this node gets through fewer than the peer has answered.
+    listings_max: usize,
+    /// Fetched differences in a row in which only the peer lacked something (`limits::PUSH_FIRST_AFTER`).
+    pub peer_behind_count: u32,
+    /// Whether rows of the first listings were pushed over versions that the peer may still have to give.
+    pub is_listing_again: bool,
+}
+
+impl Guesses {
+    /// The first differences are fetched, and show which side is behind.
+    pub const FIRST: Guesses = Guesses {
+        roots_max: limits::RANGES_MAX,
+        listings_max: limits::PUSH_FIRST_AFTER as usize,
+        peer_behind_count: 0,
+        is_listing_again: false,
+    };
+}
 
 /// A partition as one node has listed it.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
@@ -78,8 +101,8 @@ impl From<Option<u128>> for Listed {
 impl Exchange<'_> {
     /// Compares the hashes of the first roots or children. A range that differs is divided, or listed if it has few keys.
     pub(super) async fn compare_ranges(&mut self, are_roots: bool) -> Result<(), CompareError> {
-        let queue = if are_roots { &self.roots } else { &self.children };
-        let count = if are_roots { self.batch.min(self.roots_max) } else { self.batch };
+        let queue = if are_roots { &self.walk.roots } else { &self.walk.children };
+        let count = if are_roots { self.retries.batch.min(self.guesses.roots_max) } else { self.retries.batch };
         let asked: Vec<TokenSpan> = queue.iter().take(count).copied().collect();
         let ranges = asked.iter().map(|&TokenSpan { first, last }| Tokens { first, last }).collect();
         let hashes = self.ask_about_data(HashRanges { scope: self.local.scope, ranges, are_roots }).await?.hashes;
@@ -119,24 +142,25 @@ impl Exchange<'_> {
             }
         }
         if are_roots {
-            self.roots_max = 2 * hashes.len();
+            self.guesses.roots_max = 2 * hashes.len();
             rests = in_order_of_pair(self.local.node.me, self.peer, rests.into_iter().flat_map(leaves::sectors));
         }
-        replace_front(if are_roots { &mut self.roots } else { &mut self.children }, hashes.len(), rests);
-        replace_front(&mut self.children, 0, children);
-        self.listings.extend(listings);
+        replace_front(if are_roots { &mut self.walk.roots } else { &mut self.walk.children }, hashes.len(), rests);
+        replace_front(&mut self.walk.children, 0, children);
+        self.walk.listings.extend(listings);
         for tokens in unknown {
-            self.skip(tokens, CompareError::Unknown);
-            self.earn_for_unreadable();
+            self.findings.skip(&tokens.into(), CompareError::Unknown);
+            self.credit.earn_for_unreadable();
         }
-        self.totals.keys += if are_roots { keys } else { 0 };
-        self.earn(keys);
+        self.findings.totals.keys += if are_roots { keys } else { 0 };
+        self.credit.earn(keys);
         Ok(())
     }
 
     /// Compares the keys of the first listings, as far as both nodes have listed them.
     pub(super) async fn compare_keys(&mut self) -> Result<(), CompareError> {
-        let asked: Vec<Keys> = self.listings.iter().take(self.batch.min(self.listings_max)).cloned().collect();
+        let asked: Vec<Keys> =
+            self.walk.listings.iter().take(self.retries.batch.min(self.guesses.listings_max)).cloned().collect();
         let range = |keys: &Keys| KeyRange { after: position_of(keys.after.clone()), last: keys.last };
         let lists = self
             .ask_about_data(ListKeys { scope: self.local.scope, ranges: asked.iter().map(range).collect() })
@@ -145,10 +169,11 @@ impl Exchange<'_> {
         check_count(lists.len(), asked.len())?;
         let answered = lists.len();
         let Matched { done, rests, mut sides, needed } = self.match_lists(asked, lists).await?;
-        self.listings_max = if done < answered { done } else { (2 * self.listings_max).min(limits::RANGES_MAX) };
+        self.guesses.listings_max =
+            if done < answered { done } else { (2 * self.guesses.listings_max).min(limits::RANGES_MAX) };
         // A listing of unsealed data has only parts of rows, and rows are sent whole.
         let may_push = self.direction == Direction::Both && self.local.sealed.is_none();
-        if may_push && self.peer_behind_count >= limits::PUSH_FIRST_AFTER && !self.is_listing_again {
+        if may_push && self.guesses.peer_behind_count >= limits::PUSH_FIRST_AFTER && !self.guesses.is_listing_again {
             // A key that the peer does not list may have a purged tombstone there, which swallows the push.
             let mut has_other_versions = self.local.for_transfer().is_unpurged && !needed.is_empty();
             for (key, _) in &needed {
@@ -156,15 +181,15 @@ impl Exchange<'_> {
             }
             self.push_first(needed).await?;
             if has_other_versions {
-                (self.is_listing_again, self.listings_max) = (true, done);
+                (self.guesses.is_listing_again, self.guesses.listings_max) = (true, done);
                 return Ok(());
             }
         }
-        self.is_listing_again = false;
-        replace_front(&mut self.listings, done, rests);
+        self.guesses.is_listing_again = false;
+        replace_front(&mut self.walk.listings, done, rests);
         sides.into_iter().for_each(|(key, sides)| self.queue_rows(key, &sides));
         // A difference counts only if the rows still differ when they are read. Writes under way arrive meanwhile.
-        if (1..=limits::FEW_DIFFERENCES).contains(&self.transfers.len()) {
+        if (1..=limits::FEW_DIFFERENCES).contains(&self.walk.transfers.len()) {
             self.local.node.sleep(limits::SECOND_LOOK_AFTER).await;
         }
         Ok(())
@@ -200,19 +225,19 @@ impl Exchange<'_> {
     }
 
     fn queue_rows(&mut self, key: DecoratedKey, sides: &Sides) {
-        self.earn(2 * u64::from(sides.mine != Listed::Absent));
+        self.credit.earn(2 * u64::from(sides.mine != Listed::Absent));
         let rows = Rows::all_of(key);
         match (sides.mine, sides.theirs) {
             (_, Listed::Absent) if self.direction == Direction::Pull && self.stale_below().is_none() => {}
             // All rows of a wide partition may be sealed, and so absent from a listing.
             (Listed::Wide, _) | (_, Listed::Wide) if self.local.sealed.is_some() => {
-                self.chunks.push_back(Chunked { rows, chunk_bytes: limits::CHUNK_BYTES_LARGE });
+                self.walk.chunks.push_back(Chunked { rows, chunk_bytes: limits::CHUNK_BYTES_LARGE });
             }
-            (Listed::Absent, _) | (_, Listed::Absent) => self.transfers.push_back(rows),
+            (Listed::Absent, _) | (_, Listed::Absent) => self.walk.transfers.push_back(rows),
             (Listed::Wide, _) | (_, Listed::Wide) => {
-                self.chunks.push_back(Chunked { rows, chunk_bytes: limits::CHUNK_BYTES_LARGE });
+                self.walk.chunks.push_back(Chunked { rows, chunk_bytes: limits::CHUNK_BYTES_LARGE });
             }
-            (Listed::Hash(mine), Listed::Hash(theirs)) if mine != theirs => self.transfers.push_back(rows),
+            (Listed::Hash(mine), Listed::Hash(theirs)) if mine != theirs => self.walk.transfers.push_back(rows),
             (Listed::Hash(_), Listed::Hash(_)) => {}
         }
     }

@@ -5,7 +5,7 @@
 use super::{
     Exchange,
     direction::Direction,
-    queue::{Chunked, check_count, replace_front},
+    walk::{Chunked, check_count, replace_front},
 };
 use crate::{
     CompareError, limits,
@@ -27,7 +27,7 @@ use std::ops::ControlFlow;
 impl Exchange<'_> {
     /// Compares the first chunks of a wide partition. Large chunks that differ are compared in small ones.
     pub(super) async fn compare_chunks(&mut self) -> Result<(), CompareError> {
-        let Some(Chunked { rows, chunk_bytes }) = self.chunks.front() else { return Ok(()) };
+        let Some(Chunked { rows, chunk_bytes }) = self.walk.chunks.front() else { return Ok(()) };
         let (rows, chunk_bytes) = (rows.clone(), *chunk_bytes);
         let theirs =
             self.ask_about_data(HashRows { scope: self.local.scope, rows: range_of(&rows), chunk_bytes }).await?.chunks;
@@ -68,11 +68,11 @@ impl Exchange<'_> {
         if chunk_bytes > limits::CHUNK_BYTES_SMALL {
             next.extend(differing.into_iter().map(|rows| Chunked { rows, chunk_bytes: limits::CHUNK_BYTES_SMALL }));
         } else {
-            self.transfers.extend(differing);
+            self.walk.transfers.extend(differing);
         }
         next.extend(rest.map(|from| Chunked { rows: Rows { from, ..rows }, chunk_bytes }));
-        replace_front(&mut self.chunks, 1, next);
-        self.earn(read_rows);
+        replace_front(&mut self.walk.chunks, 1, next);
+        self.credit.earn(read_rows);
         Ok(())
     }
 
@@ -80,12 +80,12 @@ impl Exchange<'_> {
     pub(super) async fn transfer(&mut self) -> Result<(), CompareError> {
         let (node, scope) = (self.local.node, self.local.scope);
         let floor = self.local.floor();
-        let asked: Vec<Rows> = self.transfers.iter().take(self.batch).cloned().collect();
+        let asked: Vec<Rows> = self.walk.transfers.iter().take(self.retries.batch).cloned().collect();
         let fetched =
             self.ask(&FetchRows { scope, ranges: asked.iter().map(range_of).collect(), skip_parts: 0 }).await?;
         check_count(fetched.ranges.len(), asked.len())?;
         let (mut for_me, mut for_them, mut rests) = (Vec::new(), Vec::new(), Vec::new());
-        let (mut done, mut differences, mut peer_behind_count) = (0, 0, self.peer_behind_count);
+        let (mut done, mut differences, mut peer_behind_count) = (0, 0, self.guesses.peer_behind_count);
         let (mut of_peer, mut covered) = (Vec::new(), Vec::new());
         for (rows, range) in asked.iter().zip(fetched.ranges) {
             let theirs = self.assemble(rows, range).await?;
@@ -115,16 +115,16 @@ impl Exchange<'_> {
             differences += u64::from(i_lack.is_some() || they_lack.is_some());
             peer_behind_count =
                 if i_lack.is_some() { 0 } else { peer_behind_count.saturating_add(u32::from(they_lack.is_some())) };
-            self.earn(2 * u64::from(!joined.is_empty()));
+            self.credit.earn(2 * u64::from(!joined.is_empty()));
             for_me.extend(i_lack.into_iter().flat_map(|delta| node.mutations(scope.table, &rows.key, delta)));
             for_them.extend(they_lack.into_iter().flat_map(|delta| node.mutations(scope.table, &rows.key, delta)));
             rests.extend(rest.map(|from| Rows { from, ..rows }));
             done += 1;
         }
         self.store(for_me, for_them).await?;
-        replace_front(&mut self.transfers, done, rests);
-        self.totals.differences += differences;
-        self.peer_behind_count = peer_behind_count;
+        replace_front(&mut self.walk.transfers, done, rests);
+        self.findings.totals.differences += differences;
+        self.guesses.peer_behind_count = peer_behind_count;
         Ok(())
     }
 
@@ -136,9 +136,9 @@ impl Exchange<'_> {
             mutations.extend(local.node.mutations(local.scope.table, &key, partition.normal(local.floor())));
         }
         // A failure leaves the keys to `transfer`, which skips only the one that cannot be stored.
-        self.store(Vec::new(), mutations).await.inspect_err(|_| self.peer_behind_count = 0)?;
-        self.totals.differences += count;
-        self.earn(count);
+        self.store(Vec::new(), mutations).await.inspect_err(|_| self.guesses.peer_behind_count = 0)?;
+        self.findings.totals.differences += count;
+        self.credit.earn(count);
         Ok(())
     }
 
@@ -149,17 +149,17 @@ impl Exchange<'_> {
 
     async fn store(&mut self, for_me: Vec<Bytes>, for_them: Vec<Bytes>) -> Result<(), CompareError> {
         let (node, scope) = (self.local.node, self.local.scope);
-        for batch in batches(for_me, self.batch) {
+        for batch in batches(for_me, self.retries.batch) {
             let bytes = bytes_of(&batch);
             self.local.yield_to_clients(bytes).await;
             node.paced(node.me, node.apply(scope, batch)).await?;
-            self.totals.fetched_bytes += bytes;
+            self.findings.totals.fetched_bytes += bytes;
         }
-        for batch in batches(for_them, self.batch) {
+        for batch in batches(for_them, self.retries.batch) {
             let (bytes, push) = (bytes_of(&batch), Push { scope, mutations: batch.into_iter().map(Blob).collect() });
             self.local.yield_to_clients(bytes).await;
             node.paced(self.peer, self.ask(&push)).await?;
-            self.totals.pushed_bytes += bytes;
+            self.findings.totals.pushed_bytes += bytes;
         }
         Ok(())
     }
