@@ -158,6 +158,7 @@ impl RepairActor {
             }
             // Fails only while the node stops.
             Effect::Shard { shard, request } => drop(parts.storage.shards[usize::from(shard)].tell_forced(request)),
+            Effect::Closed { shard, request } => drop(parts.storage.shards[usize::from(shard)].tell_forced(request)),
             Effect::Apply { shard, requests } => parts.replicas.submit(usize::from(shard), requests),
             Effect::Wake { after, reply } => drop(ctx.run_later(after, |_, _| reply.send(()))),
             Effect::Store(state) => {

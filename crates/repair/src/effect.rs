@@ -6,7 +6,7 @@ use kula_actor::Reply;
 use kula_catalog::Submit;
 use kula_replica::ReplicaRequest;
 use kula_storage::{
-    RepairRequest,
+    ClosedRequest, RepairRequest,
     engine::{Incomplete, TokenSet},
 };
 use kula_transport::TransportError;
@@ -28,6 +28,11 @@ pub enum Effect {
     Shard {
         shard: u16,
         request: RepairRequest,
+    },
+    /// As `Shard`, for a closed set.
+    Closed {
+        shard: u16,
+        request: ClosedRequest,
     },
     /// Send writes to the replica of a shard.
     Apply {
@@ -94,7 +99,7 @@ pub enum Note {
         totals: Totals,
         failure: Option<CompareError>,
     },
-    /// Ranges that are not whole were compared with one owner.
+    /// Ranges that are not whole were compared with one owner, or large partitions had a turn without a difference.
     Pulled {
         totals: Totals,
     },

@@ -257,7 +257,7 @@ fn narrow(node: &Node) {
 }
 
 async fn heal_table(node: &Node, table: &Table, is_last: bool) -> Result<(), Obstacle> {
-    let (ring, scope, wanted) = (node.ring(), node.scope(table), node.unknown(table.id));
+    let (ring, wanted) = (node.ring(), node.unknown(table.id));
     // Blocks that are isolated later may have held rows that the comparisons below have counted as present.
     let damaged = node.damaged.borrow().clone();
     // A range that this node owns again later is streamed to it anew. ADR 0024 covers its old data.
@@ -267,9 +267,11 @@ async fn heal_table(node: &Node, table: &Table, is_last: bool) -> Result<(), Obs
         return Err(Obstacle::Restoring);
     }
     let mut outcome = Ok(());
-    for (owners, tokens) in owners::by_owners(&ring, table, node.me) {
-        let tokens = tokens.intersection(&wanted);
-        if !tokens.is_empty() {
+    // The scopes must be those of the ring that names the owners.
+    let split =
+        |(owners, tokens): (_, TokenSet)| (owners, crate::scope::split(node, table, &tokens.intersection(&wanted)));
+    for (owners, parts) in Vec::from_iter(owners::by_owners(&ring, table, node.me).into_iter().map(split)) {
+        for (scope, tokens) in parts {
             let (pulled, obstacle) = pull_from_owners(node, &ring, scope, &owners, &tokens, is_last).await;
             // A pull from before the end of a restore says nothing about its rows.
             if !is_last && node.schema().table(table.id).is_some_and(|now| !attempts(now).eq(attempts(table))) {

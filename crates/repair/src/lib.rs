@@ -4,6 +4,7 @@
 //! is *incomplete* on this node, after damage or an accepted loss. See `docs/mechanism/repair.md`.
 
 mod actor;
+mod closed;
 mod config;
 mod effect;
 mod exchange;
@@ -19,6 +20,7 @@ mod node;
 mod owners;
 mod pass;
 mod schedule;
+mod scope;
 mod seal;
 mod serve;
 #[cfg(test)]

@@ -43,6 +43,26 @@ pub const LANE_STEP_MAX: Duration = Duration::from_secs(2);
 pub const LANE_TOKENS_MIN: u64 = 1 << 48;
 /// Interval at which a member stores how far it has compared for a round.
 pub const PROGRESS_EVERY: Duration = Duration::from_secs(10);
+/// Passes that run for rounds at a time, so that a slow peer does not hold up the ranges of the others.
+pub const ROUND_PASSES_MAX: usize = 3;
+/// Longest wait for the flush that closes a set. Without it the round compares the present data.
+pub const CLOSING_MAX: Duration = Duration::from_secs(10);
+/// Shortest time for which a closed set outlasts its last use: longer than a peer waits for an answer.
+pub const CLOSED_UNUSED_MIN: Duration = Duration::from_secs(120);
+/// Leaves of a closed set, from which neighbours are joined. Each takes up to 100 bytes.
+pub const CLOSED_LEAVES_MAX: usize = if cfg!(test) { 2_048 } else { 1 << 16 };
+/// Memory for the runs of a closed set, which is enough for over a gigabyte of wide partitions. Past it they are forgotten.
+pub const CLOSED_RUN_BYTES_MAX: usize = 4 << 20;
+/// Mean size of a run, at most. A difference costs each pair of owners a further read of one or two.
+pub const RUN_BYTES: u64 = 128 << 10;
+/// Size from which a run ends with the budget of its read, at a row that another owner need not end one at.
+pub const RUN_BYTES_MAX: usize = 512 << 10;
+/// The part (1/10) of `repair.seal_every` after which a round's comparison is behind.
+pub const BEHIND_SHARE: u32 = 10;
+/// The part (1/16) of the budget that a pass of anti-entropy takes while a round is behind.
+pub const BESIDE_ROUND_SHARE: u32 = 16;
+/// Shortest comparison that is reported as too slow, however short `repair.seal_every` is.
+pub const LAG_MIN: Duration = Duration::from_secs(10);
 /// Bytes of this node's data that explain one more request for unsealed data, whose answers may all be empty.
 pub const UNSEALED_STEP_BYTES: u64 = 64 << 10;
 /// Longest time that a peer may take for an answer.
@@ -65,6 +85,8 @@ pub const HALVINGS: u32 = 2;
 pub const LISTED_KEYS: u64 = 4;
 /// `LISTED_KEYS` for an answer in which nearly all ranges differ. Their children would differ too, and each level reads the data again.
 pub const DENSE_LISTED_KEYS: u64 = 128;
+/// The same for a closed set, whose hashes cost no further read, while a listing does.
+pub const DENSE_LISTED_KEYS_CLOSED: u64 = 16;
 /// Fewest ranges of an answer, and the share of them in percent that must differ, for `DENSE_LISTED_KEYS` to apply.
 pub const DENSE_RANGES_MIN: usize = 8;
 pub const DENSE_PERCENT: usize = 90;
@@ -94,6 +116,10 @@ pub const STEP_DIFFERENCES: usize = 128;
 pub const PUSH_FIRST_AFTER: u32 = 8;
 /// Steps in a row that one partition gets before it is set aside: some seconds of work, for up to 128 MiB.
 pub const TURN_STEPS: u32 = if cfg!(test) { 4 } else { 32 };
+/// Time after which a partition's turn ends with fewer steps, as under a small budget.
+pub const TURN_TIME: Duration = Duration::from_secs(2);
+/// Wide partitions that a pass sets aside before their first turn. Further ones get that turn at once, which finishes most.
+pub const ASIDE_AT_ONCE_MAX: usize = 256;
 /// Intervals without a complete comparison with a member after which the status says so.
 pub const OVERDUE_INTERVALS: u32 = 3;
 /// Sizes of the chunks of a wide partition: large ones find the region that differs, small ones its rows.

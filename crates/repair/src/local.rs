@@ -1,21 +1,27 @@
 //! Reads and hashes this node's data. Both sides of a comparison use these functions, so equal data gives equal answers.
 
 use crate::{
+    closed::{self, ClosedSet},
     effect::Effect,
     leaves::{self, Cutter, Hashed},
     limits,
     node::Node,
 };
 use futures::future::try_join_all;
+use kula_actor::Reply;
 use kula_lattice::{Digest, Partition, RowDigest, RowDigests, Slice};
+use kula_schema::Table;
 use kula_storage::{
-    RangePage, RepairRequest, StorageError, UnsealedRequest,
-    engine::{ClaimId, IncompleteReads, RangeHash, TreeRead, TreeStep, sstable::TokenSpan},
+    ClosedRequest, RangePage, RepairRequest, StorageError, UnsealedRequest,
+    engine::{IncompleteReads, RangeHash, TreeRead, TreeStep, sstable::TokenSpan},
 };
 use kula_streaming::bulk::ShardRead;
 use kula_types::{ClusteringKey, DecoratedKey, Horizon, Key, Token};
 use kula_wire::verbs::repair::{Refused, Scope};
-use std::ops::{Bound, ControlFlow};
+use std::{
+    ops::{Bound, ControlFlow},
+    time::Duration,
+};
 use xxhash_rust::xxh3::xxh3_128;
 
 /// One table of this node.
@@ -24,12 +30,37 @@ pub struct Local<'a> {
     pub node: &'a Node,
     pub scope: Scope,
     pub incomplete: IncompleteReads,
-    /// Whether reads and stores wait for the pacer. Answers have deadlines, and incomplete ranges are urgent.
-    pub yields: bool,
+    pub priority: Priority,
     /// Whether reads include the purged tombstones that are still on disk.
     pub is_unpurged: bool,
-    /// The horizon below which data is left out; None to compare all.
-    pub sealed: Option<Horizon>,
+    pub data: Data,
+    /// The set that is read in place of the present data.
+    pub closed: Option<&'a ClosedSet>,
+}
+
+/// The part of a table that is compared.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Data {
+    All,
+    /// All but the data below the agreed seal. The hashes of ranges and of large chunks are those of a closed set.
+    Unsealed,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Priority {
+    /// Answers have deadlines, and incomplete ranges count for no read.
+    Urgent,
+    /// A round yields to clients until it falls behind.
+    Round,
+    /// Anti-entropy yields to clients, and to a round that is behind.
+    Background,
+}
+
+/// The partitions of a shard from some token through `last`.
+pub struct HashedPrefix {
+    pub last: Token,
+    /// Ascending; None if the tokens are damaged or incomplete.
+    pub partitions: Option<Vec<Hashed>>,
 }
 
 /// The beginning of a range of tokens.
@@ -114,7 +145,28 @@ impl Rows {
     }
 }
 
-impl Local<'_> {
+impl<'a> Local<'a> {
+    /// All data of a table, for reads that are compared with nobody's.
+    pub fn new(node: &'a Node, table: &Table) -> Self {
+        let (ring_version, seal) = (node.ring().version, table.highest_seal());
+        Local::within(node, Scope { ring_version, table: table.id, truncated: table.truncated, seal })
+    }
+
+    pub fn within(node: &'a Node, scope: Scope) -> Self {
+        let (incomplete, priority) = (IncompleteReads::Refused, Priority::Urgent);
+        Local { node, scope, incomplete, priority, is_unpurged: false, data: Data::All, closed: None }
+    }
+
+    /// The horizon below which data is left out.
+    pub fn sealed(&self) -> Option<Horizon> {
+        self.scope.seal.agreed().filter(|_| self.data == Data::Unsealed)
+    }
+
+    /// Whether the runs of a closed set stand for the chunks of these rows.
+    pub fn has_runs(&self, rows: &Rows, chunk_bytes: u32) -> bool {
+        self.data == Data::Unsealed && chunk_bytes > limits::CHUNK_BYTES_SMALL && rows.to.is_none()
+    }
+
     /// The floor of the table's latest truncate.
     pub fn floor(&self) -> Option<Key> {
         self.scope.truncated.map(Key::delete_at)
@@ -127,16 +179,15 @@ impl Local<'_> {
             .node
             .schema()
             .table(self.scope.table)
-            .is_some_and(|table| table.takes_timestamps() && table.purged().is_some());
-        Local { is_unpurged: takes_late_writes && self.node.ring().has_epochs(), sealed: None, ..self }
+            .is_some_and(|table| table.takes_timestamps() && self.scope.seal.sealed.is_some());
+        Local { is_unpurged: takes_late_writes && self.node.ring().has_epochs(), data: Data::All, ..self }
     }
 
     /// Waits until the pacer admits the work of storing so many bytes.
     pub async fn yield_to_clients(&self, bytes: u64) {
-        if !self.yields {
-            return;
-        }
-        loop {
+        while self.priority == Priority::Background
+            || (self.priority == Priority::Round && !self.node.is_round_behind())
+        {
             let Err(wait) = self.node.pacer.borrow().admit(kula_resources::Work::Repair, self.node.now.get(), bytes)
             else {
                 return;
@@ -145,8 +196,24 @@ impl Local<'_> {
         }
     }
 
+    /// Pays for a read: by the budget, by the pacer, and with a pause if a round needs the budget.
+    async fn pay(&self, bytes: usize) {
+        let node = self.node;
+        let counted = if self.data == Data::Unsealed { &node.unsealed_read_bytes } else { &node.other_read_bytes };
+        counted.update(|sum| sum + bytes as u64);
+        node.spend(bytes).await;
+        self.yield_to_clients(bytes as u64 / limits::READS_PER_STORE).await;
+        if self.priority == Priority::Background && node.is_round_behind() {
+            let of_budget = Duration::from_micros(bytes as u64 * 1_000_000 / node.budget.get().max(1));
+            node.sleep(of_budget * limits::BESIDE_ROUND_SHARE).await;
+        }
+    }
+
     /// The hash of as many of the first tokens as the budget allows, and of one at least.
     pub async fn hash_prefix(&self, tokens: TokenSpan, keeps: bool, budget: &mut Budget) -> Result<Prefix, Refused> {
+        if self.data == Data::Unsealed {
+            return closed::hash_prefix(*self, tokens, budget).await;
+        }
         let (mut last, mut of_shards) = (tokens.last, Vec::new());
         let shards = self.node.sharding.shards_of(tokens.first, tokens.last);
         // Each shard gets the same share, or the first would read far beyond the point at which the last one stops.
@@ -172,6 +239,9 @@ impl Local<'_> {
 
     /// The hash of all these tokens.
     pub async fn hash_all(&self, tokens: TokenSpan, keeps: bool) -> Result<RangeHash, Refused> {
+        if self.data == Data::Unsealed {
+            return sum_of_prefixes(tokens, async |rest, budget| closed::hash_prefix(*self, rest, budget).await).await;
+        }
         let mut whole = RangeHash::default();
         for shard in self.node.sharding.shards_of(tokens.first, tokens.last) {
             whole += self.hash_all_in(shard, tokens, keeps).await?;
@@ -179,16 +249,14 @@ impl Local<'_> {
         Ok(whole)
     }
 
-    async fn hash_all_in(&self, shard: u16, mut tokens: TokenSpan, keeps: bool) -> Result<RangeHash, Refused> {
-        let mut whole = RangeHash::default();
-        loop {
-            let Prefix { last, sum } = self.hash_in_shard(shard, tokens, keeps, &mut Budget::of_an_answer()).await?;
-            whole += sum.ok_or(Refused::Unknown)?;
-            if last == tokens.last {
-                return Ok(whole);
-            }
-            tokens.first = Token(last.0 + 1);
-        }
+    async fn hash_all_in(&self, shard: u16, tokens: TokenSpan, keeps: bool) -> Result<RangeHash, Refused> {
+        sum_of_prefixes(tokens, async |rest, budget| self.hash_in_shard(shard, rest, keeps, budget).await).await
+    }
+
+    fn tree_read(&self, tokens: TokenSpan, keeps: bool) -> TreeRead {
+        let Scope { table, truncated, .. } = self.scope;
+        let sealed = self.node.schema().table(table).and_then(|table| table.purged_at(tokens.first));
+        TreeRead { table, truncated, sealed, tokens, keeps, incomplete: self.incomplete }
     }
 
     /// Adds up the shard's leaves, and reads the marked ranges between them.
@@ -199,20 +267,27 @@ impl Local<'_> {
         keeps: bool,
         budget: &mut Budget,
     ) -> Result<Prefix, Refused> {
-        let Scope { table, truncated, .. } = self.scope;
-        let sealed = self.sealed.or_else(|| self.node.schema().table(table)?.purged());
         let (mut whole, mut reached) = (RangeHash::default(), None);
         loop {
-            let read = TreeRead { table, truncated, sealed, tokens, keeps, incomplete: self.incomplete };
-            let request = |reply| match self.sealed {
-                Some(_) => RepairRequest::Unsealed(UnsealedRequest::ReadTree { read, reply }),
-                None => RepairRequest::ReadTree { read, reply },
-            };
+            let request = |reply| RepairRequest::ReadTree { read: self.tree_read(tokens, keeps), reply };
             let next = match self.node.ask_shard(shard, request).await? {
                 TreeStep::Known { last, sum } => Prefix { last, sum: Some(sum) },
                 TreeStep::Unknown { last } => Prefix { last, sum: None },
                 TreeStep::Marked { last, claim, leaf_bytes } => {
-                    self.read_up_to_damage(shard, TokenSpan { last, ..tokens }, leaf_bytes, claim, budget).await?
+                    let HashedPrefix { last, partitions } =
+                        self.read_up_to_damage(shard, TokenSpan { last, ..tokens }, keeps, budget).await?;
+                    let keep = |partitions: Vec<Hashed>| {
+                        let (mut cutter, mut sum) = (Cutter::new(tokens.first, leaf_bytes), RangeHash::default());
+                        partitions.into_iter().for_each(|hashed| cutter.add(hashed));
+                        let leaves = cutter.finish(last);
+                        leaves.iter().for_each(|leaf| sum += leaf.sum);
+                        if let Some(claim) = claim {
+                            self.node
+                                .effect(Effect::Shard { shard, request: RepairRequest::KeepLeaves { claim, leaves } });
+                        }
+                        sum
+                    };
+                    Prefix { last, sum: partitions.map(keep) }
                 }
             };
             let Some(sum) = next.sum else { return Ok(reached.map_or(next, |last| Prefix { last, sum: Some(whole) })) };
@@ -224,19 +299,38 @@ impl Local<'_> {
         }
     }
 
+    /// Hashes a shard's first partitions for a closed set.
+    pub async fn read_unsealed(
+        &self,
+        shard: u16,
+        tokens: TokenSpan,
+        budget: &mut Budget,
+    ) -> Result<HashedPrefix, Refused> {
+        let read = self.tree_read(tokens, false);
+        match self
+            .node
+            .ask_shard(shard, |reply| RepairRequest::Unsealed(UnsealedRequest::ReadTree { read, reply }))
+            .await?
+        {
+            TreeStep::Unknown { last } => Ok(HashedPrefix { last, partitions: None }),
+            TreeStep::Known { last, .. } | TreeStep::Marked { last, .. } => {
+                self.read_up_to_damage(shard, TokenSpan { last, ..tokens }, true, budget).await
+            }
+        }
+    }
+
     /// Reads a marked range. A damaged block that storage has not isolated makes only a narrow range around it unknown.
     async fn read_up_to_damage(
         &self,
         shard: u16,
         mut tokens: TokenSpan,
-        leaf_bytes: usize,
-        claim: Option<ClaimId>,
+        keeps: bool,
         budget: &mut Budget,
-    ) -> Result<Prefix, Refused> {
+    ) -> Result<HashedPrefix, Refused> {
         loop {
-            match self.read_marked(shard, tokens, Cutter::new(tokens.first, leaf_bytes), claim, budget).await {
+            match self.read_marked(shard, tokens, keeps, budget).await {
                 Err(Refused::Unknown) if leaves::is_narrow(tokens) => {
-                    return Ok(Prefix { last: tokens.last, sum: None });
+                    return Ok(HashedPrefix { last: tokens.last, partitions: None });
                 }
                 Err(Refused::Unknown) => tokens = leaves::children(tokens, 1)[0],
                 read => return read,
@@ -244,55 +338,45 @@ impl Local<'_> {
         }
     }
 
+    /// Hashes whole pages until the budget is used up. A wide partition is read only for a hash that is kept: a busy one would
+    /// otherwise be read again at each level of the tree, before its neighbours are compared.
     async fn read_marked(
         &self,
         shard: u16,
         tokens: TokenSpan,
-        mut cutter: Cutter,
-        claim: Option<ClaimId>,
+        keeps: bool,
         budget: &mut Budget,
-    ) -> Result<Prefix, Refused> {
-        let (mut after, mut read, mut last) = (Some(DecoratedKey::before(tokens.first)), None, tokens.last);
-        'pages: while let Some(position) = after.take() {
-            let page = self.page(shard, position, None, tokens.last).await?;
-            let (resume, purged_bytes) = (page.read.resume.clone(), page.purged_bytes);
+    ) -> Result<HashedPrefix, Refused> {
+        let (mut after, mut last, mut partitions) = (Some(DecoratedKey::before(tokens.first)), tokens.last, Vec::new());
+        'pages: while let Some(position) = after {
+            let page = self.page(shard, position, None, last).await?;
+            after = page.read.resume.clone();
+            budget.spend(page.purged_bytes);
             for (key, partition) in page.into_partitions() {
-                if let Some(read) = read.filter(|read| budget.is_used_up() && *read < key.token) {
-                    last = Cutter::end_between(read, key.token);
-                    break 'pages;
-                }
                 // A wide partition is hashed in parts, of which only digests are seen here.
                 let may_be_purged = partition.as_ref().is_none_or(Partition::may_be_purged);
-                let hashed = match partition {
-                    Some(partition) => self.hash_whole(&partition),
-                    None => self.hash_wide(key.clone()).await?,
+                let before = partitions.last().map(|it: &Hashed| it.token).filter(|before| *before < key.token);
+                let hashed = match (partition, before) {
+                    (Some(partition), _) => self.hash_whole(&partition),
+                    (None, Some(before)) if budget.is_used_up() => {
+                        last = Cutter::end_between(before, key.token);
+                        break 'pages;
+                    }
+                    (None, _) if keeps => self.hash_wide(key.clone()).await?,
+                    (None, _) => self.no_hash(limits::PAGE_BYTES),
                 };
                 budget.spend(hashed.bytes);
-                if let Some(hash) = hashed.of(&key) {
-                    cutter.add(Hashed { token: key.token, hash, bytes: hashed.bytes, may_be_purged });
-                }
-                read = Some(key.token);
+                partitions.extend(hashed.of(&key).map(|hash| Hashed {
+                    token: key.token,
+                    hash,
+                    bytes: hashed.bytes,
+                    may_be_purged,
+                }));
             }
-            budget.spend(purged_bytes);
-            // Pages of purged partitions have no key at which the answer could end.
-            let unread =
-                resume.as_ref().map(|resume| resume.token).filter(|token| Some(*token) > read.max(Some(tokens.first)));
-            if let Some(unread) = unread.filter(|_| purged_bytes > 0 && budget.is_used_up()) {
-                last = Token(unread.0 - 1);
-                break;
-            }
-            after = resume;
+            // Further keys may have the token of the last one.
+            last = after.as_ref().filter(|_| budget.is_used_up()).map_or(last, |after| after.token);
         }
-        let (leaves, mut sum) = (cutter.finish(last), RangeHash::default());
-        leaves.iter().for_each(|leaf| sum += leaf.sum);
-        if let Some(claim) = claim {
-            let request = match self.sealed {
-                Some(_) => RepairRequest::Unsealed(UnsealedRequest::KeepLeaves { claim, leaves }),
-                None => RepairRequest::KeepLeaves { claim, leaves },
-            };
-            self.node.effect(Effect::Shard { shard, request });
-        }
-        Ok(Prefix { last, sum: Some(sum) })
+        Ok(HashedPrefix { last, partitions: Some(partitions) })
     }
 
     fn hash_whole(&self, partition: &Partition) -> PartitionHash {
@@ -303,18 +387,33 @@ impl Local<'_> {
         hashed
     }
 
-    /// A partition that is too large for one answer gets a hash that no other node has. Every comparison therefore descends
-    /// to its chunks, which take as many answers as they need.
+    /// A hash that no other node has. Every comparison therefore descends to the partition's chunks, which take as many
+    /// answers as they need.
+    fn no_hash(&self, bytes: usize) -> PartitionHash {
+        PartitionHash { sum: Some(self.node.me.0.as_u128()), bytes }
+    }
+
+    /// A partition that is too large for one answer gets `no_hash`.
     async fn hash_wide(&self, key: DecoratedKey) -> Result<PartitionHash, Refused> {
         let bytes_max = self.node.budget.get().saturating_mul(limits::WIDE_HASH_TIME_MAX.as_secs());
+        if self.closed.is_some() {
+            // Runs are kept, so the comparison of the chunks goes on where this read ends.
+            let mut budget = Budget::of_an_answer();
+            let runs = closed::runs(*self, &key, ClusteringKey::default(), &mut budget).await?;
+            let mut hashed = PartitionHash { sum: None, bytes: limits::READ_BYTES_MAX - budget.0 };
+            runs.iter().filter(|run| run.hash != 0).for_each(|run| hashed.add(run.hash));
+            return Ok(if runs.last().is_some_and(|run| run.to.is_none()) {
+                hashed
+            } else {
+                self.no_hash(hashed.bytes)
+            });
+        }
         let mut hashed = PartitionHash { sum: None, bytes: size_of::<Partition>() };
         let add = |row: RowDigest| {
-            if row.digest != Digest(0) {
-                hashed.add(row.digest.0);
-            }
+            hashed.add(row.digest.0);
             hashed.bytes += row.bytes;
             if hashed.bytes as u64 > bytes_max {
-                hashed.sum = Some(self.node.me.0.as_u128());
+                hashed = self.no_hash(hashed.bytes);
                 return ControlFlow::Break(());
             }
             ControlFlow::Continue(())
@@ -475,7 +574,7 @@ impl Local<'_> {
         let rest = page.rest.filter(|rest| rows.is_inside(rest));
         let partition = page.rows.pop().map(|(_, partition)| partition).unwrap_or_default();
         let partition = partition.clip(&rows.slice_before(rest.as_ref())).normal(self.floor());
-        Ok((Part { partition, rest }, self.sealed.map_or(0, |_| purged_bytes)))
+        Ok((Part { partition, rest }, self.sealed().map_or(0, |_| purged_bytes)))
     }
 
     async fn page(
@@ -486,17 +585,19 @@ impl Local<'_> {
         through: Token,
     ) -> Result<Page, Refused> {
         let read = ShardRead { table: self.scope.table, shard, after, within, through, bytes_max: limits::PAGE_BYTES };
-        let request = |reply| {
-            let (read, incomplete) = (read.request(limits::PAGE_PARTITIONS, reply), self.incomplete);
-            if let Some(sealed) = self.sealed {
-                RepairRequest::Unsealed(UnsealedRequest::Read { read, sealed })
-            } else if self.is_unpurged {
-                RepairRequest::ReadUnpurged { read, incomplete }
-            } else {
-                RepairRequest::Read { read, incomplete }
-            }
-        };
-        let mut page = self.node.ask_shard(shard, request).await?.map_err(|error| match error {
+        let (reply, page) = Reply::pair();
+        let (read, incomplete) = (read.request(limits::PAGE_PARTITIONS, reply), self.incomplete);
+        let of_present = |request| Effect::Shard { shard, request };
+        self.node.effect(match (self.closed, self.sealed()) {
+            (Some(set), sealed) => Effect::Closed {
+                shard,
+                request: ClosedRequest::Read { tables: set.close(self.node).await, read, sealed },
+            },
+            (None, Some(sealed)) => of_present(RepairRequest::Unsealed(UnsealedRequest::Read { read, sealed })),
+            (None, None) if self.is_unpurged => of_present(RepairRequest::ReadUnpurged { read, incomplete }),
+            (None, None) => of_present(RepairRequest::Read { read, incomplete }),
+        });
+        let mut page = page.await.map_err(|_| Refused::Storage)?.map_err(|error| match error {
             StorageError::Damaged { .. } => Refused::Unknown,
             _ => Refused::Storage,
         })?;
@@ -505,11 +606,8 @@ impl Local<'_> {
         let is_full = self.scope.seal.sealed.is_some() && page.resume.is_some() && page.rest.is_none();
         let full_bytes = if is_full { limits::PAGE_PARTITIONS * size_of::<Partition>() } else { 0 };
         let mut purged_bytes = full_bytes.saturating_sub(shown_bytes);
-        let counted = if self.sealed.is_some() { &self.node.unsealed_read_bytes } else { &self.node.other_read_bytes };
-        counted.update(|bytes| bytes + (shown_bytes + purged_bytes) as u64);
-        self.node.spend(shown_bytes + purged_bytes).await;
-        self.yield_to_clients((shown_bytes + purged_bytes) as u64 / limits::READS_PER_STORE).await;
-        if let Some(sealed) = self.sealed {
+        self.pay(shown_bytes + purged_bytes).await;
+        if let Some(sealed) = self.sealed() {
             page.rows.iter_mut().for_each(|(_, partition)| partition.keep_unsealed(sealed));
             page.rows.retain(|(_, partition)| !partition.is_empty());
             let kept_bytes: usize = page.rows.iter().map(|(_, partition)| bytes_in_memory(partition)).sum();
@@ -525,6 +623,21 @@ impl Page {
         let RangePage { rows, resume, rest } = self.read;
         let wide = resume.filter(|_| rest.is_some()).map(|key| (key, None));
         rows.into_iter().map(|(key, partition)| (key, Some(partition))).chain(wide)
+    }
+}
+
+async fn sum_of_prefixes(
+    mut tokens: TokenSpan,
+    prefix: impl AsyncFn(TokenSpan, &mut Budget) -> Result<Prefix, Refused>,
+) -> Result<RangeHash, Refused> {
+    let mut whole = RangeHash::default();
+    loop {
+        let Prefix { last, sum } = prefix(tokens, &mut Budget::of_an_answer()).await?;
+        whole += sum.ok_or(Refused::Unknown)?;
+        if last == tokens.last {
+            return Ok(whole);
+        }
+        tokens.first = Token(last.0 + 1);
     }
 }
 

@@ -7,11 +7,12 @@ use crate::{
     CompareError, Heal, RunRepair,
     heal::{self, Obstacle},
     limits,
+    local::Data,
     node::Node,
     pass::{self, Pass},
     schedule::{DuePass, Schedule},
-    seal::{self, ClockWatch, Comparison, progress},
-    serve::{self, Data},
+    seal::{self, ClockWatch, comparison, progress},
+    serve,
 };
 use futures::{
     FutureExt, StreamExt,
@@ -33,7 +34,9 @@ use kula_wire::{
     Verb,
     verbs::{
         batches::ListBatches,
-        repair::{AskVersions, CatchUp, FetchRows, HashRanges, HashRows, ListKeys, Push, Refused, Unsealed, Versions},
+        repair::{
+            AskVersions, CatchUp, FetchRows, HashRanges, HashRows, Lag, ListKeys, Push, Refused, Unsealed, Versions,
+        },
         seal::{Blocker, DoStep},
         status::IncompleteRanges,
     },
@@ -244,9 +247,14 @@ impl Machine {
             let mut seen = std::collections::BTreeSet::new();
             let mut tables =
                 schema.tables().filter(|it| pass::has_anti_entropy(&ring, it) && seen.insert(&it.keyspace));
-            tables.any(|table| !crate::owners::shared(&ring, table, self.node.me, *peer).is_empty())
+            tables.any(|table| !self.node.shared(table, *peer).is_empty())
         });
         overdue
+    }
+
+    /// The comparison for a round that takes longer here than `repair.seal_every`, until a later one has ended in time.
+    pub fn lag(&self) -> Option<Lag> {
+        comparison::lag(&self.node)
     }
 
     pub fn step(&mut self, view: View<'_>, event: Event, effects: &mut Vec<Effect>) {
@@ -288,10 +296,9 @@ impl Machine {
             }
         }
         self.poll(view);
-        let wanted = self.node.comparison.borrow_mut().begin();
-        if let Some(round) = wanted {
+        while let Some(job) = comparison::next(&self.node) {
             self.spawn(async |node| {
-                Comparison::run(node, round).await;
+                job.run(node).await;
                 Ended::ComparedForRound
             });
             self.poll(view);
@@ -343,6 +350,7 @@ impl Machine {
         self.ask_to_catch_up(view);
         self.begin_round(now);
         self.tell_seals(view.schema);
+        comparison::tick(&self.node);
         let (unsealed_bytes, other_bytes) = (self.node.unsealed_read_bytes.take(), self.node.other_read_bytes.take());
         if unsealed_bytes + other_bytes > 0 {
             self.node.note(Note::Read { unsealed_bytes, other_bytes });

@@ -2,9 +2,11 @@
 
 use crate::{
     CompareError, RepairConfig,
+    closed::ClosedSets,
     effect::{Effect, Note},
     limits,
-    seal::{self, Comparison, progress::Progress},
+    owners::Sharing,
+    seal::{self, comparison::Comparisons, progress::Progress},
 };
 use bytes::Bytes;
 use futures::future::join_all;
@@ -35,6 +37,7 @@ use kula_wire::{
 use std::{
     cell::{Cell, RefCell},
     collections::BTreeMap,
+    rc::Rc,
     sync::Arc,
     time::Duration,
 };
@@ -66,9 +69,11 @@ pub struct Node {
     /// Bytes that were read for comparisons of unsealed data and for others, and are not reported yet.
     pub unsealed_read_bytes: Cell<u64>,
     pub other_read_bytes: Cell<u64>,
-    pub comparison: RefCell<Comparison>,
-    /// The interrupted passes of a round. Unlike the stored progress, they know their positions inside large partitions.
-    pub put_off: RefCell<Vec<(kula_types::Horizon, crate::pass::Pass)>>,
+    /// Bytes of rows that comparisons have sent or received since the last tick.
+    pub mended_bytes: Cell<u64>,
+    pub comparisons: RefCell<Comparisons>,
+    pub closed: RefCell<ClosedSets>,
+    sharing: RefCell<Sharing>,
     pub effects: RefCell<Vec<Effect>>,
     pub pacer: RefCell<Pacer>,
     pub waiting_rounds: RefCell<seal::batches::WaitingRounds>,
@@ -120,15 +125,17 @@ impl Node {
             progress: RefCell::new(Progress {
                 loss_counter: LossCounter { process: actor.0, losses: 0 },
                 led: None,
-                compared: None,
+                comparisons: Default::default(),
             }),
             is_progress_durable: Cell::new(false),
             is_progress_stored: Cell::new(false),
             budget: Cell::new(config.budget),
             unsealed_read_bytes: Cell::new(0),
             other_read_bytes: Cell::new(0),
-            comparison: RefCell::default(),
-            put_off: RefCell::default(),
+            mended_bytes: Cell::new(0),
+            comparisons: RefCell::default(),
+            closed: RefCell::default(),
+            sharing: RefCell::default(),
             effects: RefCell::default(),
             pacer: RefCell::default(),
             waiting_rounds: RefCell::default(),
@@ -161,18 +168,13 @@ impl Node {
         ring.nodes.iter().map(|node| node.id).filter(|node| *node != self.me && !ring.is_lost(*node)).collect()
     }
 
-    pub fn scope(&self, table: &Table) -> Scope {
-        Scope {
-            ring_version: self.ring.borrow().version,
-            table: table.id,
-            truncated: table.truncated,
-            seal: table.seal,
-        }
+    /// The tokens of a table of which this node and the peer should both have all data.
+    pub fn shared(&self, table: &Table, peer: NodeId) -> Rc<TokenSet> {
+        self.sharing.borrow_mut().between(&self.ring.borrow(), table, self.me, peer)
     }
 
-    /// Whether the ring and the table are still, or already, as the scope says.
-    pub fn has_scope(&self, scope: Scope) -> bool {
-        self.schema().table(scope.table).is_some_and(|table| self.scope(table) == scope)
+    pub fn is_round_behind(&self) -> bool {
+        self.closed.borrow().is_behind(self.now.get(), self.config.seal_every.unwrap_or_default())
     }
 
     /// The tokens of a table that are incomplete or damaged here.

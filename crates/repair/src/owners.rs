@@ -3,8 +3,12 @@
 use kula_placement::Ring;
 use kula_schema::Table;
 use kula_storage::engine::{TokenSet, sstable::TokenSpan};
-use kula_types::{NodeId, Token};
-use std::collections::BTreeMap;
+use kula_types::{Name, NodeId, Token};
+use std::{
+    collections::BTreeMap,
+    rc::Rc,
+    sync::{Arc, Weak},
+};
 
 /// Groups the tokens of a table whose writes this node gets. The key of a group is the sorted list of the nodes that
 /// have all its data. This node is in the list unless the data is still on its way here.
@@ -23,11 +27,27 @@ pub fn by_owners(ring: &Ring, table: &Table, me: NodeId) -> BTreeMap<Vec<NodeId>
     spans.into_iter().map(|(owners, spans)| (owners, spans.into_iter().collect())).collect()
 }
 
-/// The tokens of a table of which both nodes should have all data.
-pub fn shared(ring: &Ring, table: &Table, me: NodeId, peer: NodeId) -> TokenSet {
-    let mut groups = by_owners(ring, table, me);
-    groups.retain(|owners, _| owners.contains(&me) && owners.contains(&peer));
-    groups.values().flat_map(TokenSet::spans).copied().collect()
+/// Remembers the tokens that one node shares with each other owner, because finding them walks the whole ring.
+#[derive(Default)]
+pub struct Sharing {
+    ring: Weak<Ring>,
+    by_keyspace: BTreeMap<Name, BTreeMap<NodeId, Rc<TokenSet>>>,
+}
+
+impl Sharing {
+    pub fn between(&mut self, ring: &Arc<Ring>, table: &Table, me: NodeId, peer: NodeId) -> Rc<TokenSet> {
+        if self.ring.as_ptr() != Arc::as_ptr(ring) {
+            *self = Sharing { ring: Arc::downgrade(ring), by_keyspace: BTreeMap::new() };
+        }
+        let by_peer = self.by_keyspace.entry(table.keyspace.clone()).or_insert_with(|| {
+            let mut spans = BTreeMap::<NodeId, Vec<TokenSpan>>::new();
+            for (owners, tokens) in by_owners(ring, table, me).iter().filter(|(owners, _)| owners.contains(&me)) {
+                owners.iter().for_each(|owner| spans.entry(*owner).or_default().extend(tokens.spans()));
+            }
+            spans.into_iter().map(|(owner, spans)| (owner, Rc::new(spans.into_iter().collect()))).collect()
+        });
+        by_peer.get(&peer).cloned().unwrap_or_default()
+    }
 }
 
 /// The tokens of a table whose writes this node gets.

@@ -5,20 +5,19 @@ use crate::{
     effect::Note,
     exchange::{Direction, Exchange, Lanes, Unfinished, single},
     limits,
+    local::Data,
     node::Node,
-    owners,
-    seal::progress::PassLeft,
+    scope,
 };
 use kula_placement::Ring;
 use kula_schema::Table;
-use kula_storage::{
-    Progress, Steer,
-    engine::{TokenSet, sstable::TokenSpan},
-};
-use kula_types::{NodeId, TableId};
+use kula_storage::{Progress, Steer};
+use kula_types::{Mono, NodeId, TableId, TokenSet, TokenSpan};
+use kula_wire::verbs::{repair::Scope, round};
+use serde::{Deserialize, Serialize};
 use std::{
     cell::Cell,
-    collections::{BTreeMap, BTreeSet, VecDeque},
+    collections::{BTreeSet, VecDeque},
 };
 
 /// Partitions whose comparison has begun and is not finished, in the order of their next turns.
@@ -27,15 +26,24 @@ pub type Aside = VecDeque<(TableId, Unfinished)>;
 #[derive(Debug)]
 pub struct Pass {
     pub peer: NodeId,
-    /// The tables that are not finished, and the tokens that are left of the first one.
+    /// The tokens that are left of the tables that were begun, and the other tables.
+    begun: VecDeque<(TableId, TokenSet)>,
     tables: VecDeque<TableId>,
-    left: TokenSet,
     aside: Aside,
-    /// Whether the pass leaves `aside` to the next one after an interval, so that all other partitions are repaired as often as ever.
     is_in_background: bool,
-    /// The first reason for which a range was left out.
+    /// The tokens that could not be compared, and the first reason.
+    left_out: Vec<(TableId, TokenSet)>,
     pub skipped: Option<CompareError>,
+    /// The work of the last run.
     pub totals: Totals,
+}
+
+/// All that a pass has not compared, for whatever reason.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Rest {
+    pub begun: Vec<(TableId, TokenSet)>,
+    /// The number of the last tables, which were not begun.
+    pub tables: usize,
 }
 
 /// An operator's hold on the passes of a task.
@@ -46,13 +54,23 @@ pub struct Control<'a> {
     pub table_bytes: u64,
 }
 
-/// A seal round's hold on its passes, which compare only unsealed data.
+/// A seal round's hold on a pass, which compares only unsealed data.
 pub struct InRound<'a> {
+    pub scope: &'a round::Scope,
     /// The tables of which all data is compared nevertheless.
     pub whole_tables: &'a BTreeSet<TableId>,
-    /// Takes the rest of the pass once in `limits::PROGRESS_EVERY`, while nothing was left out.
-    pub keep: &'a dyn Fn(PassLeft),
-    pub kept_at: Cell<kula_types::Mono>,
+    pub steer: &'a Cell<Steer>,
+    /// Takes the rest of the pass, once in `limits::TICK`.
+    pub report: &'a dyn Fn(Rest),
+    pub reported: Cell<Mono>,
+}
+
+/// The terms of one run of a pass.
+#[derive(Clone, Copy)]
+struct Terms<'a> {
+    node: &'a Node,
+    control: Option<&'a Control<'a>>,
+    round: Option<&'a InRound<'a>>,
 }
 
 /// The tables that are compared in the background.
@@ -67,8 +85,16 @@ pub fn has_anti_entropy(ring: &Ring, table: &Table) -> bool {
 
 impl Pass {
     pub fn new(peer: NodeId, tables: Vec<TableId>) -> Pass {
-        let (tables, left, totals) = (tables.into(), TokenSpan::ALL.into(), Totals::default());
-        Pass { peer, tables, left, aside: Aside::new(), is_in_background: false, skipped: None, totals }
+        Pass {
+            peer,
+            begun: VecDeque::new(),
+            tables: tables.into(),
+            aside: Aside::new(),
+            is_in_background: false,
+            left_out: Vec::new(),
+            skipped: None,
+            totals: Totals::default(),
+        }
     }
 
     /// A pass of the schedule, which goes on with the partitions that the one before has left.
@@ -76,196 +102,208 @@ impl Pass {
         Pass { aside, is_in_background: true, ..Pass::new(peer, tables) }
     }
 
-    pub fn take_aside(&mut self) -> Aside {
-        std::mem::take(&mut self.aside)
+    /// The pass that compares the `rest` of a round's scope.
+    pub fn resumed(peer: NodeId, rest: &Rest, scope: &round::Scope) -> Pass {
+        Pass { begun: rest.begun.clone().into(), ..Pass::new(peer, rest.tables_of(scope).collect()) }
     }
 
-    /// The pass that compares what is `left` of a round's tables.
-    pub fn resumed(left: &PassLeft, tables: &[TableId]) -> Pass {
-        let pass = Pass::new(left.peer, tables[tables.len().saturating_sub(left.tables)..].to_vec());
-        Pass { left: left.tokens.iter().map(|&(first, last)| TokenSpan { first, last }).collect(), ..pass }
+    /// Whether large partitions are left, and nothing else.
+    pub fn has_only_aside(&self) -> bool {
+        self.begun.is_empty() && self.tables.is_empty() && !self.aside.is_empty()
     }
 
-    /// The rest of the pass.
-    pub fn rest(&self) -> PassLeft {
-        self.rest_with(&self.left)
+    pub fn into_aside(self) -> Aside {
+        self.aside
     }
 
-    /// A round finishes one table before it begins the next, so all partitions that are set aside belong to the first.
-    fn rest_with(&self, tokens: &TokenSet) -> PassLeft {
-        let tokens = tokens.union(&self.aside.iter().map(|(_, it)| single(it.key.token)).collect());
-        let tokens = tokens.spans().iter().map(|span| (span.first, span.last)).collect();
-        PassLeft { peer: self.peer, tables: self.tables.len(), tokens }
+    pub fn rest(&self) -> Rest {
+        let aside = self.aside.iter().map(|(table, it)| (*table, single(it.key.token).into()));
+        Rest {
+            begun: self.begun.iter().chain(&self.left_out).cloned().chain(aside).collect(),
+            tables: self.tables.len(),
+        }
     }
 
-    /// Compares the tables that are left, and reports the work of this call.
+    /// Compares the tables that are left, and reports the work of this call. A pass of the schedule returns now and then while
+    /// it `has_only_aside`, so that other passes get their turn.
     ///
     /// # Errors
     /// The reason why the pass is put off.
     pub async fn run(&mut self, node: &Node, control: Option<&Control<'_>>) -> Result<(), CompareError> {
-        self.run_with(node, control, None).await
+        self.run_on(Terms { node, control, round: None }).await
     }
 
-    /// As `run`, for a seal round.
+    /// As `run` of the schedule, for a seal round. It also tries again what earlier runs have left out.
     pub async fn run_in(&mut self, node: &Node, round: &InRound<'_>) -> Result<(), CompareError> {
-        self.run_with(node, None, Some(round)).await
+        if self.tables.is_empty() && self.aside.is_empty() {
+            self.begun.extend(self.left_out.drain(..));
+            self.skipped = None;
+        }
+        self.run_on(Terms { node, control: None, round: Some(round) }).await
     }
 
-    async fn run_with(
-        &mut self,
-        node: &Node,
-        control: Option<&Control<'_>>,
-        round: Option<&InRound<'_>>,
-    ) -> Result<(), CompareError> {
-        let mut totals = Totals::default();
-        let ended = self.compare_tables(node, control, round, &mut totals).await;
-        self.totals += totals;
-        node.note(Note::Compared { peer: self.peer, totals, failure: ended.err().or(self.skipped) });
+    async fn run_on(&mut self, terms: Terms<'_>) -> Result<(), CompareError> {
+        self.totals = Totals::default();
+        let ended = self.compare_tables(terms).await;
+        let (peer, totals) = (self.peer, self.totals);
+        let has_news = ended.is_err() || self.aside.is_empty() || totals.differences > 0;
+        terms.node.note(if has_news {
+            Note::Compared { peer, totals, failure: ended.err().or(self.skipped) }
+        } else {
+            Note::Pulled { totals }
+        });
         ended
     }
 
-    async fn compare_tables(
-        &mut self,
-        node: &Node,
-        control: Option<&Control<'_>>,
-        round: Option<&InRound<'_>>,
-        totals: &mut Totals,
-    ) -> Result<(), CompareError> {
-        // The tables of a keyspace have the same owners, and finding those walks the whole ring.
-        let mut shared_by_keyspace = BTreeMap::new();
-        while let Some(id) = self.tables.front().copied() {
-            let mut shown_bytes = 0;
-            // A table that was dropped meanwhile needs no comparison.
-            while let Some(table) = node.schema().table(id).cloned().filter(|_| !self.left.is_empty()) {
-                let scope = node.scope(&table);
-                let shared = shared_by_keyspace.entry((scope.ring_version, table.keyspace.clone()));
-                let shared = shared.or_insert_with(|| owners::shared(&node.ring(), &table, node.me, self.peer));
-                let tokens = self.readable(node, id, &shared.intersection(&self.left));
-                let mut exchange = Lanes::new(self.exchange(node, &table, round, &tokens));
-                let keep = |lanes: &Lanes<'_>| {
-                    let is_due = |round: &&InRound| node.now.get().since(round.kept_at.get()) >= limits::PROGRESS_EVERY;
-                    if let Some(round) =
-                        round.filter(is_due).filter(|_| self.skipped.or(lanes.findings.failure).is_none())
-                    {
-                        round.kept_at.set(node.now.get());
-                        (round.keep)(self.rest_with(&lanes.left()));
-                    }
-                };
-                let ended = drive(node, &mut exchange, control, &mut shown_bytes, keep).await;
-                self.take_results(id, &mut exchange, totals);
-                self.left = exchange.left();
-                // After a change of this node's ring or table, the rest is compared under the new one.
-                if ended != Err(CompareError::OtherScope) || node.has_scope(scope) {
-                    ended?;
-                }
+    async fn compare_tables(&mut self, terms: Terms<'_>) -> Result<(), CompareError> {
+        let (node, began) = (terms.node, terms.node.now.get());
+        let mut shown_bytes = 0;
+        while let Some((id, tokens)) =
+            self.begun.pop_front().or_else(|| Some((self.tables.pop_front()?, TokenSet::all())))
+        {
+            self.compare(terms, id, &tokens, None, &mut shown_bytes).await?;
+            if let Some(control) = terms.control.filter(|_| self.begun.is_empty()) {
+                control.progress.advance(control.table_bytes - std::mem::take(&mut shown_bytes));
             }
-            if round.is_some() {
-                self.compare_aside(node, control, round, totals).await?;
-            }
-            control.into_iter().for_each(|control| control.progress.advance(control.table_bytes - shown_bytes));
-            self.tables.pop_front();
-            self.left = TokenSpan::ALL.into();
         }
-        self.compare_aside(node, control, round, totals).await
-    }
-
-    /// Gives the partitions that were set aside one turn after another.
-    async fn compare_aside(
-        &mut self,
-        node: &Node,
-        control: Option<&Control<'_>>,
-        round: Option<&InRound<'_>>,
-        totals: &mut Totals,
-    ) -> Result<(), CompareError> {
-        let until = self.is_in_background.then(|| node.now.get().after(node.config.interval));
+        // The large partitions get as much time as all others had, so that passes in a row do not starve them.
+        let time = node.now.get().since(began).max(limits::SOON).min(node.config.interval);
+        let until = (self.is_in_background || terms.round.is_some()).then(|| node.now.get().after(time));
         while let Some((id, unfinished)) = self.aside.pop_front_if(|_| until.is_none_or(|until| node.now.get() < until))
         {
-            let Some(table) = node.schema().table(id).cloned() else { continue };
-            let (scope, token) = (node.scope(&table), single(unfinished.key.token).into());
-            let shared = owners::shared(&node.ring(), &table, node.me, self.peer).intersection(&token);
-            if self.readable(node, id, &shared).is_empty() {
-                continue;
-            }
-            let mut exchange =
-                Lanes::new(self.exchange(node, &table, round, &TokenSet::default()).resuming(unfinished));
             // The table's share of the progress is shown already.
-            let mut shown_bytes = control.map_or(0, |control| control.table_bytes);
-            let ended = drive(node, &mut exchange, control, &mut shown_bytes, |_| ()).await;
-            self.take_results(id, &mut exchange, totals);
-            if ended != Err(CompareError::OtherScope) || node.has_scope(scope) {
-                ended?;
-            }
+            let mut shown_bytes = terms.control.map_or(0, |control| control.table_bytes);
+            self.compare(terms, id, &single(unfinished.key.token).into(), Some(unfinished), &mut shown_bytes).await?;
         }
         Ok(())
     }
 
-    /// The tokens without those that are incomplete or damaged here, which count as left out.
-    fn readable(&mut self, node: &Node, table: TableId, tokens: &TokenSet) -> TokenSet {
-        let unknown = node.unknown(table);
-        if !tokens.intersection(&unknown).is_empty() {
-            self.skipped.get_or_insert(CompareError::Unknown);
+    /// Compares those of the tokens that have the seal of the first, or gives a partition its turn. The rest is queued again.
+    async fn compare(
+        &mut self,
+        terms: Terms<'_>,
+        id: TableId,
+        tokens: &TokenSet,
+        unfinished: Option<Unfinished>,
+        shown_bytes: &mut u64,
+    ) -> Result<(), CompareError> {
+        let node = terms.node;
+        // A table that was dropped meanwhile needs no comparison.
+        let Some(table) = node.schema().table(id).cloned() else { return Ok(()) };
+        let mut parts = scope::split(node, &table, &self.comparable(terms, &table, tokens)).into_iter();
+        let Some((scope, tokens)) = parts.next() else { return Ok(()) };
+        parts.rev().for_each(|(_, later)| self.begun.push_front((id, later)));
+        let mut lanes =
+            Lanes::new(unfinished.into_iter().fold(self.exchange(terms, scope, &tokens), Exchange::resuming));
+        let ended = self.drive(terms, id, &mut lanes, shown_bytes).await;
+        self.totals += lanes.findings.totals;
+        if let Some(failure) = lanes.findings.failure {
+            self.leave_out(id, lanes.findings.skipped.clone(), failure);
         }
+        // The round's other tables can be sealed without this one.
+        if let (Err(failure @ (CompareError::Storage | CompareError::Invalid | CompareError::Endless)), Some(_)) =
+            (ended, terms.round)
+        {
+            self.leave_out(id, lanes.left(), failure);
+            return Ok(());
+        }
+        lanes.take_unfinished().into_iter().for_each(|unfinished| self.set_aside(id, unfinished));
+        if let Some(left) = Some(lanes.left()).filter(|left| !left.is_empty()) {
+            self.begun.push_front((id, left));
+        }
+        // After a change of the owners or the seal here, the rest is compared under the new ones.
+        if ended == Err(CompareError::OtherScope) && !scope::holds(node, scope, &tokens) { Ok(()) } else { ended }
+    }
+
+    /// The tokens that both nodes own and the round wants. Those that are incomplete or damaged here are left out.
+    fn comparable(&mut self, terms: Terms<'_>, table: &Table, tokens: &TokenSet) -> TokenSet {
+        let mut tokens = tokens.intersection(&terms.node.shared(table, self.peer));
+        if let Some(wanted) = terms.round.and_then(|round| round.scope.of(table.id)) {
+            tokens = tokens.intersection(wanted);
+        }
+        let unknown = terms.node.unknown(table.id);
+        self.leave_out(table.id, tokens.intersection(&unknown), CompareError::Unknown);
         tokens.without(&unknown)
     }
 
-    fn exchange<'a>(
-        &self,
-        node: &'a Node,
-        table: &Table,
-        round: Option<&InRound<'_>>,
-        tokens: &TokenSet,
-    ) -> Exchange<'a> {
-        let exchange = Exchange::new(node, self.peer, node.scope(table), Direction::Both, tokens).in_turns();
-        let is_unsealed =
-            round.is_some_and(|round| !round.whole_tables.contains(&table.id)) && node.ring().has_epochs();
-        if is_unsealed { exchange.of_unsealed() } else { exchange }
+    fn leave_out(&mut self, table: TableId, tokens: TokenSet, failure: CompareError) {
+        if !tokens.is_empty() {
+            self.left_out.push((table, tokens));
+            self.skipped.get_or_insert(failure);
+        }
     }
 
-    fn take_results(&mut self, table: TableId, exchange: &mut Lanes<'_>, totals: &mut Totals) {
-        for unfinished in exchange.take_unfinished() {
-            // A partition that the pass before has left goes on where it was, and does not begin anew.
-            if !self.aside.iter().any(|(id, known)| (*id, &known.key) == (table, &unfinished.key)) {
-                self.aside.push_back((table, unfinished));
+    fn set_aside(&mut self, table: TableId, unfinished: Unfinished) {
+        // A partition that the pass before has left goes on where it was, and does not begin anew.
+        let is_known = || self.aside.iter().any(|(id, known)| (*id, &known.key) == (table, &unfinished.key));
+        if !self.is_in_background || !is_known() {
+            self.aside.push_back((table, unfinished));
+        }
+    }
+
+    fn exchange<'a>(&self, terms: Terms<'a>, scope: Scope, tokens: &TokenSet) -> Exchange<'a> {
+        let room = limits::ASIDE_AT_ONCE_MAX.saturating_sub(self.aside.len());
+        let exchange = Exchange::new(terms.node, self.peer, scope, Direction::Both, tokens).in_turns(room);
+        let Some(round) = terms.round else { return exchange };
+        let ring = terms.node.ring();
+        let is_understood = ring.forgets_history() || (ring.has_epochs() && scope.seal.agreed().is_some());
+        exchange.of_round(if is_understood && !round.whole_tables.contains(&scope.table) {
+            Data::Unsealed
+        } else {
+            Data::All
+        })
+    }
+
+    /// Steps an exchange to its end. `shown_bytes` is the progress that was reported for its table.
+    async fn drive(
+        &self,
+        terms: Terms<'_>,
+        table: TableId,
+        lanes: &mut Lanes<'_>,
+        shown_bytes: &mut u64,
+    ) -> Result<(), CompareError> {
+        let Terms { node, control, round } = terms;
+        let bytes_of = |tokens: TokenSet, table_bytes| -> u64 {
+            tokens.spans().iter().map(|span| TokenSpan::ALL.share(table_bytes, *span)).sum()
+        };
+        let asked_bytes = control.map_or(0, |control| bytes_of(lanes.left(), control.table_bytes));
+        let (shown_before, steer) = (*shown_bytes, control.map(|it| it.steer).or(round.map(|it| it.steer)));
+        while !lanes.is_done() {
+            if let Some(round) = round.filter(|round| node.now.get().since(round.reported.get()) >= limits::TICK) {
+                let mut rest = self.rest();
+                rest.begun.insert(0, (table, lanes.left().union(&lanes.findings.skipped)));
+                round.reported.set(node.now.get());
+                (round.report)(rest);
+            }
+            match steer.map_or(Steer::Resume, Cell::get) {
+                Steer::Resume => lanes.step().await?,
+                Steer::Pause => {
+                    lanes.settle().await;
+                    node.sleep(limits::RETRY).await;
+                }
+                Steer::Cancel => {
+                    lanes.settle().await;
+                    return Err(CompareError::Cancelled);
+                }
+            }
+            if let Some(control) = control {
+                let compared_bytes = asked_bytes.saturating_sub(bytes_of(lanes.left(), control.table_bytes));
+                let done_bytes = (shown_before + compared_bytes).clamp(*shown_bytes, control.table_bytes);
+                control.progress.advance(done_bytes - std::mem::replace(shown_bytes, done_bytes));
             }
         }
-        self.skipped = self.skipped.or(exchange.findings.failure);
-        *totals += exchange.findings.totals;
+        Ok(())
     }
 }
 
-/// Steps an exchange to its end. `shown_bytes` is the progress that was reported for its table.
-async fn drive(
-    node: &Node,
-    exchange: &mut Lanes<'_>,
-    control: Option<&Control<'_>>,
-    shown_bytes: &mut u64,
-    after_step: impl Fn(&Lanes<'_>),
-) -> Result<(), CompareError> {
-    let bytes_of = |tokens: TokenSet, table_bytes| -> u64 {
-        tokens.spans().iter().map(|span| TokenSpan::ALL.share(table_bytes, *span)).sum()
-    };
-    let asked_bytes = control.map_or(0, |control| bytes_of(exchange.left(), control.table_bytes));
-    let shown_before = *shown_bytes;
-    while !exchange.is_done() {
-        match control.map_or(Steer::Resume, |control| control.steer.get()) {
-            Steer::Resume => exchange.step().await?,
-            Steer::Pause => {
-                exchange.settle().await;
-                node.sleep(limits::RETRY).await;
-            }
-            Steer::Cancel => {
-                exchange.settle().await;
-                return Err(CompareError::Cancelled);
-            }
-        }
-        after_step(exchange);
-        if let Some(control) = control {
-            let compared_bytes = asked_bytes.saturating_sub(bytes_of(exchange.left(), control.table_bytes));
-            let done_bytes = (shown_before + compared_bytes).clamp(*shown_bytes, control.table_bytes);
-            control.progress.advance(done_bytes - std::mem::replace(shown_bytes, done_bytes));
-        }
+impl Rest {
+    pub fn is_empty(&self) -> bool {
+        self.begun.is_empty() && self.tables == 0
     }
-    Ok(())
+
+    pub fn tables_of(&self, scope: &round::Scope) -> impl Iterator<Item = TableId> {
+        scope.iter().skip(scope.iter().count().saturating_sub(self.tables)).map(|(table, _)| table)
+    }
 }
 
 /// An operator's repair: a pass with each peer for which this node leads.

@@ -24,8 +24,6 @@ struct Pair {
     is_running: bool,
     /// A pass that was put off, and the time at which it goes on.
     put_off: Option<(Pass, Mono)>,
-    /// The large partitions that the last pass has left to the next one.
-    aside: Aside,
     /// End of the last pass that left nothing out, or the time at which the pair became known.
     completed: Mono,
 }
@@ -61,7 +59,6 @@ impl Schedule {
                 began: None,
                 is_running: false,
                 put_off: None,
-                aside: Aside::new(),
                 completed: now,
             });
         }
@@ -96,11 +93,13 @@ impl Schedule {
         let ready = self.pairs.iter_mut().filter(|(peer, pair)| !pair.is_running && at(pair) <= now && reaches(**peer));
         let (peer, pair) = ready.min_by_key(|(_, pair)| at(pair))?;
         pair.is_running = true;
-        let pass = pair.put_off.take().map(|(pass, _)| pass);
+        let mut pass = pair.put_off.take().map(|(pass, _)| pass);
+        // Large partitions never put off the next comparison of all others.
+        let aside = pass.take_if(|pass| pass.has_only_aside() && pair.due <= now).map(Pass::into_aside);
         if pass.is_none() {
             (pair.began, pair.due) = (Some(now), now.after(self.interval));
         }
-        Some(DuePass { peer: *peer, pass, aside: std::mem::take(&mut pair.aside) })
+        Some(DuePass { peer: *peer, pass, aside: aside.unwrap_or_default() })
     }
 
     /// Keeps a pair from being compared before its peer's hints had time to arrive.
@@ -112,16 +111,16 @@ impl Schedule {
         }
     }
 
-    pub fn ended(&mut self, now: Mono, mut pass: Pass, outcome: Result<(), CompareError>) {
+    pub fn ended(&mut self, now: Mono, pass: Pass, outcome: Result<(), CompareError>) {
         let (soon, gap) = (now.after(self.soon()), self.gap());
         let Some(pair) = self.pairs.get_mut(&pass.peer) else { return };
         pair.is_running = false;
-        if outcome.is_ok() {
-            pair.aside = pass.take_aside();
+        if outcome.is_ok() && pass.skipped.is_some() {
+            pair.due = pair.due.min(now.after(gap));
         }
         match outcome {
-            Ok(()) if pass.skipped.is_some() => pair.due = pair.due.min(now.after(gap)),
-            Ok(()) if pair.aside.is_empty() => pair.completed = now,
+            Ok(()) if pass.has_only_aside() => pair.put_off = Some((pass, now)),
+            Ok(()) if pass.skipped.is_none() => pair.completed = now,
             // A peer that misbehaves gets no turn before its time.
             Ok(()) | Err(CompareError::Invalid | CompareError::Endless) => {}
             Err(_) => pair.put_off = Some((pass, soon)),

@@ -1,13 +1,16 @@
 //! Answers the requests of a peer that compares its data with this node's. Nothing is kept between two requests.
 
 use crate::{
+    closed,
+    exchange::single,
     limits,
-    local::{Budget, Keys, Listing, Local, Part, Rows},
+    local::{Budget, Data, Keys, Listing, Local, Part, Rows},
     node::Node,
+    scope,
 };
 use bytes::Bytes;
 use kula_lattice::{Mutation, RowDigest, codec::encode_partition};
-use kula_storage::engine::{IncompleteReads, sstable::TokenSpan};
+use kula_storage::engine::{TokenSet, sstable::TokenSpan};
 use kula_types::{ClusteringKey, DecoratedKey, PartitionKey};
 use kula_wire::{
     Blob,
@@ -19,34 +22,27 @@ use kula_wire::{
 use std::ops::ControlFlow;
 use xxhash_rust::xxh3::Xxh3;
 
-/// The part of a table that a request is about.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Data {
-    All,
-    Unsealed,
-}
-
 /// Runs `answer` on the table of the scope. The scope must also hold afterwards: a node that has given a range up meanwhile
 /// may have answered with less than an owner has.
 async fn within<T>(
     node: &Node,
     scope: Scope,
+    tokens: TokenSet,
     data: Data,
     answer: impl AsyncFnOnce(Local<'_>) -> Result<T, Refused>,
 ) -> Result<T, Refused> {
     // Storage refuses the reads of a missed restore only a moment after the schema tells of it.
     let lacks_rows = node.schema().table(scope.table).is_some_and(|table| table.has_restore_missed_by(node.me));
-    if lacks_rows || !node.has_scope(scope) {
+    if lacks_rows || !scope::holds(node, scope, &tokens) {
         return Err(Refused::OtherScope);
     }
-    let sealed = (data == Data::Unsealed).then(|| scope.seal.agreed().ok_or(Refused::Invalid)).transpose()?;
-    let incomplete = IncompleteReads::Refused;
-    let answer = answer(Local { node, scope, incomplete, yields: false, is_unpurged: false, sealed }).await;
-    if node.has_scope(scope) { answer } else { Err(Refused::OtherScope) }
+    let answer = answer(Local { data, ..Local::within(node, scope) }).await;
+    if scope::holds(node, scope, &tokens) { answer } else { Err(Refused::OtherScope) }
 }
 
 pub async fn hash_ranges(node: &Node, request: HashRanges, data: Data) -> Result<RangeHashes, Refused> {
-    within(node, request.scope, data, async |local| {
+    let tokens = request.ranges.iter().map(|&Tokens { first, last }| TokenSpan { first, last }).collect();
+    within(node, request.scope, tokens, data, async |local| {
         let (mut hashes, mut budget) = (Vec::new(), Budget::of_an_answer());
         for Tokens { first, last } in request.ranges.into_iter().take(limits::RANGES_MAX) {
             if first > last {
@@ -66,7 +62,8 @@ pub async fn hash_ranges(node: &Node, request: HashRanges, data: Data) -> Result
 }
 
 pub async fn list_keys(node: &Node, request: ListKeys, data: Data) -> Result<KeyLists, Refused> {
-    within(node, request.scope, data, async |local| {
+    let tokens = request.ranges.iter().map(|keys| TokenSpan { first: keys.after.token, last: keys.last }).collect();
+    within(node, request.scope, tokens, data, async |local| {
         let (mut lists, mut budget) = (Vec::new(), Budget::of_an_answer());
         let (mut listed, mut listed_bytes) = (0, 0);
         for KeyRange { after, last } in request.ranges.into_iter().take(limits::RANGES_MAX) {
@@ -88,8 +85,13 @@ pub async fn list_keys(node: &Node, request: ListKeys, data: Data) -> Result<Key
 }
 
 pub async fn hash_rows(node: &Node, request: HashRows, data: Data) -> Result<ChunkHashes, Refused> {
-    within(node, request.scope, data, async |local| {
-        let rows = rows_of(node, request.rows)?;
+    let rows = rows_of(node, request.rows)?;
+    within(node, request.scope, single(rows.key.token).into(), data, async |local| {
+        if local.has_runs(&rows, request.chunk_bytes) {
+            let runs = closed::runs(local, &rows.key, rows.from, &mut Budget::of_an_answer()).await?;
+            let chunk = |run: closed::Run| ChunkHash { to: run.to.map(|to| Blob(to.0)), hash: run.hash };
+            return Ok(ChunkHashes { chunks: runs.into_iter().map(chunk).collect() });
+        }
         let chunk_bytes = request.chunk_bytes.max(limits::CHUNK_BYTES_SMALL) as usize;
         let (mut chunks, mut budget) = (Vec::new(), Budget::of_an_answer());
         // The open chunk; None once the answer is full.
@@ -118,12 +120,12 @@ pub async fn hash_rows(node: &Node, request: HashRows, data: Data) -> Result<Chu
 }
 
 pub async fn fetch_rows(node: &Node, request: FetchRows) -> Result<FetchedRanges, Refused> {
-    within(node, request.scope, Data::All, async |local| {
+    let asked = request.ranges.into_iter().take(limits::RANGES_MAX).map(|range| rows_of(node, range));
+    let asked = asked.collect::<Result<Vec<_>, _>>()?;
+    let tokens = asked.iter().map(|rows| single(rows.key.token)).collect();
+    within(node, request.scope, tokens, Data::All, async |local| {
         let (mut ranges, mut bytes) = (Vec::new(), 0);
-        let asked = request.ranges.into_iter().take(limits::RANGES_MAX).map(|range| rows_of(node, range));
-        for Part { partition, rest } in
-            local.for_transfer().parts(&asked.collect::<Result<Vec<_>, _>>()?, limits::ROWS_BYTES).await?
-        {
+        for Part { partition, rest } in local.for_transfer().parts(&asked, limits::ROWS_BYTES).await? {
             let parts = if partition.is_empty() {
                 Vec::new()
             } else {
@@ -168,7 +170,8 @@ fn some_parts(parts: Vec<Blob>, skip: u32, rest: Option<Blob>) -> FetchedRange {
 }
 
 pub async fn push(node: &Node, Push { scope, mutations }: Push) -> Result<(), Refused> {
-    within(node, scope, Data::All, async |_| {
+    let tokens = mutations.iter().filter_map(|Blob(bytes)| Mutation::token_of(bytes)).map(single).collect();
+    within(node, scope, tokens, Data::All, async |_| {
         let (ring, schema) = (node.ring(), node.schema());
         let settings = schema.table(scope.table).and_then(|table| ring.settings(&table.keyspace));
         let is_ours = |Blob(bytes): &Blob| {
@@ -178,6 +181,7 @@ pub async fn push(node: &Node, Push { scope, mutations }: Push) -> Result<(), Re
         if mutations.len() > limits::RANGES_MAX || !mutations.iter().all(is_ours) {
             return Err(Refused::Invalid);
         }
+        node.mended_bytes.update(|sum| sum + mutations.iter().map(|it| it.0.len() as u64).sum::<u64>());
         node.apply(scope, mutations.into_iter().map(|blob| blob.0).collect::<Vec<Bytes>>()).await
     })
     .await

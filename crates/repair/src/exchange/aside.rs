@@ -1,11 +1,11 @@
-//! Sets a large partition aside after its turn, with the position up to which it is compared.
+//! Sets a wide partition aside, with the position up to which it is compared.
 //!
 //! The other partitions are then compared first, and large ones take turns. A position holds under any later ring and seal,
 //! as the tokens do that a pass has left, so an interruption costs one step and not the whole partition.
 
 use super::{Credit, Exchange, Stage, Walk};
 use crate::limits;
-use kula_types::DecoratedKey;
+use kula_types::{DecoratedKey, Mono};
 use std::rc::Rc;
 
 /// The rows of one partition that are not compared yet.
@@ -19,15 +19,31 @@ pub struct Unfinished {
 
 #[derive(Default)]
 pub(super) struct Turns {
-    /// The partition of the last steps, and their number.
-    current: Option<(DecoratedKey, u32)>,
+    current: Option<Turn>,
+    /// Wide partitions that may still be set aside before their first turn.
+    room: usize,
     pub aside: Vec<Unfinished>,
+}
+
+/// The steps in a row that one partition has had.
+struct Turn {
+    key: DecoratedKey,
+    began: Mono,
+    steps: u32,
 }
 
 impl Exchange<'_> {
     /// Lets the exchange set partitions aside, which its `Lanes` then hand out.
-    pub fn in_turns(self) -> Self {
-        Exchange { turns: Some(Turns::default()), ..self }
+    pub fn in_turns(self, room: usize) -> Self {
+        Exchange { turns: Some(Turns { room, ..Turns::default() }), ..self }
+    }
+
+    /// Sets a wide partition aside that was just queued, if there is room. Nobody knows yet how large it is.
+    pub(super) fn let_others_pass(&mut self, key: DecoratedKey) {
+        if let Some(turns) = self.turns.as_mut().filter(|turns| turns.room > 0) {
+            turns.room -= 1;
+            self.set_aside(key);
+        }
     }
 
     /// The exchange that gives a partition its next turn.
@@ -36,13 +52,14 @@ impl Exchange<'_> {
     }
 
     /// Counts a step that has succeeded, and ends its partition's turn if that was the last one.
-    pub(super) fn count_step(&mut self, key: Option<DecoratedKey>) {
+    pub(super) fn count_step(&mut self, key: Option<DecoratedKey>, began: Mono) {
         let (Some(turns), Some(key)) = (&mut self.turns, key) else { return };
-        let steps = 1 + turns.current.take().filter(|(current, _)| *current == key).map_or(0, |(_, steps)| steps);
-        if steps < limits::TURN_STEPS {
-            turns.current = Some((key, steps));
+        let mut turn = turns.current.take().filter(|turn| turn.key == key).unwrap_or(Turn { key, began, steps: 0 });
+        turn.steps += 1;
+        if turn.steps < limits::TURN_STEPS && self.local.node.now.get().since(turn.began) < limits::TURN_TIME {
+            turns.current = Some(turn);
         } else {
-            self.set_aside(key);
+            self.set_aside(turn.key);
         }
     }
 

@@ -1,7 +1,7 @@
 //! The comparison of one table with one peer, led by this node.
 //!
 //! An exchange narrows differences down in four stages, each with a queue (`walk.rs`): hashes of token ranges (`ranges.rs`), lists of keys
-//! (there too), hashes of chunks of a wide partition, and at last the rows themselves (`rows.rs`). The later stages go
+//! (there too), hashes of chunks of a wide partition (`chunks.rs`), and at last the rows themselves (`rows.rs`). The later stages go
 //! first, so the queues stay short. A step is one request and its pushes. It changes the queues only after it has succeeded, so an
 //! exchange that breaks off goes on where it was. `retries.rs` decides what follows a failure.
 //!
@@ -9,6 +9,7 @@
 //! join, so a wrong guess costs only bytes: the keys are listed again, and those that still differ are fetched.
 
 mod aside;
+mod chunks;
 mod credit;
 mod direction;
 mod lanes;
@@ -24,8 +25,9 @@ pub use walk::single;
 
 use crate::{
     CompareError, Totals, limits,
-    local::Local,
+    local::{Data, Local, Priority},
     node::{Node, Received},
+    scope,
 };
 use credit::Credit;
 use kula_storage::engine::{IncompleteReads, TokenSet};
@@ -74,19 +76,12 @@ impl Findings {
 
 impl<'a> Exchange<'a> {
     pub fn new(node: &'a Node, peer: NodeId, scope: Scope, direction: Direction, tokens: &TokenSet) -> Exchange<'a> {
-        let incomplete = match direction {
-            Direction::Both => IncompleteReads::Refused,
-            Direction::Pull => IncompleteReads::Served,
+        let (incomplete, priority) = match direction {
+            Direction::Both => (IncompleteReads::Refused, Priority::Background),
+            Direction::Pull => (IncompleteReads::Served, Priority::Urgent),
         };
         Exchange {
-            local: Local {
-                node,
-                scope,
-                incomplete,
-                yields: direction == Direction::Both,
-                is_unpurged: false,
-                sealed: None,
-            },
+            local: Local { incomplete, priority, ..Local::within(node, scope) },
             peer,
             direction,
             walk: Walk {
@@ -101,9 +96,9 @@ impl<'a> Exchange<'a> {
         }
     }
 
-    /// Leaves out the data below the table's seal, which all owners hold alike.
-    pub fn of_unsealed(mut self) -> Self {
-        self.local.sealed = self.local.scope.seal.agreed();
+    /// Makes this the exchange of a seal round.
+    pub fn of_round(mut self, data: Data) -> Self {
+        self.local = Local { data, priority: Priority::Round, ..self.local };
         self.credit.earn(self.local.node.data_bytes.get() / limits::UNSEALED_STEP_BYTES);
         self
     }
@@ -116,11 +111,11 @@ impl<'a> Exchange<'a> {
     pub async fn step(&mut self) -> Result<(), CompareError> {
         let Some(stage) = self.walk.stage() else { return Ok(()) };
         let node = self.local.node;
-        if !node.has_scope(self.local.scope) {
+        if !scope::holds(node, self.local.scope, &self.walk.left()) {
             return Err(CompareError::OtherScope);
         }
         self.credit.spend()?;
-        let partition = self.walk.partition_of(stage);
+        let (partition, began) = (self.walk.partition_of(stage), node.now.get());
         let stepped = match stage {
             Stage::Roots => self.compare_ranges(true).await,
             Stage::Children => self.compare_ranges(false).await,
@@ -132,7 +127,7 @@ impl<'a> Exchange<'a> {
             return self.recover(stage, failure).await;
         }
         self.retries.succeeded();
-        self.count_step(partition);
+        self.count_step(partition, began);
         Ok(())
     }
 
@@ -173,7 +168,7 @@ impl<'a> Exchange<'a> {
     where
         Unsealed<V>: Verb<Answer = Result<T, Refused>>,
     {
-        if self.local.sealed.is_some() { self.ask(&Unsealed(verb)).await } else { self.ask(&verb).await }
+        if self.local.data == Data::Unsealed { self.ask(&Unsealed(verb)).await } else { self.ask(&verb).await }
     }
 
     async fn ask<T, V: Verb<Answer = Result<T, Refused>>>(&mut self, verb: &V) -> Result<T, CompareError> {

@@ -7,9 +7,10 @@ use super::{
 };
 use crate::{
     CompareError, leaves, limits,
-    local::{Budget, Keys, Listing, Rows},
+    local::{Budget, Data, Keys, Listing, Local, Rows},
     serve::{decorated, key_at, position_of},
 };
+use futures::future::join;
 use kula_lattice::Partition;
 use kula_storage::engine::sstable::TokenSpan;
 use kula_types::{DecoratedKey, Token};
@@ -84,17 +85,27 @@ struct Differing {
 }
 
 impl Differing {
-    /// Whether a list of its keys is cheaper than the hashes of its children. `is_dense`: nearly all ranges beside it differ.
-    fn is_listed(&self, is_dense: bool) -> bool {
+    /// Whether a list of its keys is cheaper than the hashes of its children. `dense_keys` is a further bound for both sides.
+    fn is_listed(&self, dense_keys: u64) -> bool {
         self.my_keys.min(self.their_keys) <= limits::LISTED_KEYS
             || self.tokens.first == self.tokens.last
-            || (is_dense && self.my_keys.max(self.their_keys) <= limits::DENSE_LISTED_KEYS)
+            || self.my_keys.max(self.their_keys) <= dense_keys
     }
 }
 
 impl From<Option<u128>> for Listed {
     fn from(hash: Option<u128>) -> Listed {
         hash.map_or(Listed::Wide, Listed::Hash)
+    }
+}
+
+/// Hashes the first roots of a closed set while the peer does, so that neither leaves its budget unused. An error comes again.
+async fn read_ahead(local: Local<'_>, ranges: &[TokenSpan], are_roots: bool) {
+    let mut budget = Budget::of_an_answer();
+    for range in ranges.iter().filter(|_| are_roots && local.data == Data::Unsealed) {
+        if local.hash_prefix(*range, true, &mut budget).await.is_err() || budget.is_used_up() {
+            return;
+        }
     }
 }
 
@@ -105,11 +116,15 @@ impl Exchange<'_> {
         let count = if are_roots { self.retries.batch.min(self.guesses.roots_max) } else { self.retries.batch };
         let asked: Vec<TokenSpan> = queue.iter().take(count).copied().collect();
         let ranges = asked.iter().map(|&TokenSpan { first, last }| Tokens { first, last }).collect();
-        let hashes = self.ask_about_data(HashRanges { scope: self.local.scope, ranges, are_roots }).await?.hashes;
+        let (local, request) = (self.local, HashRanges { scope: self.local.scope, ranges, are_roots });
+        let (answer, ()) = join(self.ask_about_data(request), read_ahead(local, &asked, are_roots)).await;
+        let hashes = answer?.hashes;
         check_count(hashes.len(), asked.len())?;
         let (mut rests, mut differing, mut unknown) = (Vec::new(), Vec::new(), Vec::new());
-        let mut keys = 0;
-        for (range, theirs) in asked.iter().zip(&hashes) {
+        let (mut keys, mut done, until) = (0, 0, local.node.now.get().after(limits::PROGRESS_EVERY));
+        // A peer that knows its hashes answers far more than this node can read before its progress is due.
+        for (range, theirs) in asked.iter().zip(&hashes).take_while(|_| local.node.now.get() < until) {
+            done += 1;
             if theirs.through.is_some_and(|through| through < range.first || through >= range.last) {
                 return Err(CompareError::Invalid);
             }
@@ -125,8 +140,11 @@ impl Exchange<'_> {
                 differing.push(Differing { tokens, my_keys: mine.keys, their_keys: theirs.keys });
             }
         }
-        let is_dense =
-            hashes.len() >= limits::DENSE_RANGES_MIN && differing.len() * 100 >= hashes.len() * limits::DENSE_PERCENT;
+        let dense_keys = match local.data {
+            _ if done < limits::DENSE_RANGES_MIN || differing.len() * 100 < done * limits::DENSE_PERCENT => 0,
+            Data::All => limits::DENSE_LISTED_KEYS,
+            Data::Unsealed => limits::DENSE_LISTED_KEYS_CLOSED,
+        };
         let (mut children, mut listings) = (Vec::new(), Vec::new());
         for range in differing {
             if are_roots && range.my_keys.max(range.their_keys) >= limits::SECTORS_FROM_KEYS {
@@ -135,17 +153,17 @@ impl Exchange<'_> {
                     self.peer,
                     leaves::sectors(range.tokens).into_iter(),
                 ));
-            } else if range.is_listed(is_dense) {
+            } else if range.is_listed(dense_keys) {
                 listings.push(Keys { after: DecoratedKey::before(range.tokens.first), last: range.tokens.last });
             } else {
                 children.extend(leaves::children(range.tokens, limits::HALVINGS));
             }
         }
         if are_roots {
-            self.guesses.roots_max = 2 * hashes.len();
+            self.guesses.roots_max = 2 * done;
             rests = in_order_of_pair(self.local.node.me, self.peer, rests.into_iter().flat_map(leaves::sectors));
         }
-        replace_front(if are_roots { &mut self.walk.roots } else { &mut self.walk.children }, hashes.len(), rests);
+        replace_front(if are_roots { &mut self.walk.roots } else { &mut self.walk.children }, done, rests);
         replace_front(&mut self.walk.children, 0, children);
         self.walk.listings.extend(listings);
         for tokens in unknown {
@@ -172,7 +190,7 @@ impl Exchange<'_> {
         self.guesses.listings_max =
             if done < answered { done } else { (2 * self.guesses.listings_max).min(limits::RANGES_MAX) };
         // A listing of unsealed data has only parts of rows, and rows are sent whole.
-        let may_push = self.direction == Direction::Both && self.local.sealed.is_none();
+        let may_push = self.direction == Direction::Both && self.local.sealed().is_none();
         if may_push && self.guesses.peer_behind_count >= limits::PUSH_FIRST_AFTER && !self.guesses.is_listing_again {
             // A key that the peer does not list may have a purged tombstone there, which swallows the push.
             let mut has_other_versions = self.local.for_transfer().is_unpurged && !needed.is_empty();
@@ -226,11 +244,11 @@ impl Exchange<'_> {
 
     fn queue_rows(&mut self, key: DecoratedKey, sides: &Sides) {
         self.credit.earn(2 * u64::from(sides.mine != Listed::Absent));
-        let rows = Rows::all_of(key);
+        let rows = Rows::all_of(key.clone());
         match (sides.mine, sides.theirs) {
             (_, Listed::Absent) if self.direction == Direction::Pull && self.stale_below().is_none() => {}
             // All rows of a wide partition may be sealed, and so absent from a listing.
-            (Listed::Wide, _) | (_, Listed::Wide) if self.local.sealed.is_some() => {
+            (Listed::Wide, _) | (_, Listed::Wide) if self.local.sealed().is_some() => {
                 self.walk.chunks.push_back(Chunked { rows, chunk_bytes: limits::CHUNK_BYTES_LARGE });
             }
             (Listed::Absent, _) | (_, Listed::Absent) => self.walk.transfers.push_back(rows),
@@ -239,6 +257,9 @@ impl Exchange<'_> {
             }
             (Listed::Hash(mine), Listed::Hash(theirs)) if mine != theirs => self.walk.transfers.push_back(rows),
             (Listed::Hash(_), Listed::Hash(_)) => {}
+        }
+        if [sides.mine, sides.theirs].contains(&Listed::Wide) {
+            self.let_others_pass(key);
         }
     }
 

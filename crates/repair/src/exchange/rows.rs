@@ -1,11 +1,11 @@
-//! The last stages of an exchange: the chunks of a wide partition that differ, and the rows themselves.
+//! The last stage of an exchange: the rows themselves.
 //!
 //! A repair has whole rows with the floors above them, so that no reader sees a row that mixes two writes (promise P5).
 
 use super::{
     Exchange,
     direction::Direction,
-    walk::{Chunked, check_count, replace_front},
+    walk::{check_count, replace_front},
 };
 use crate::{
     CompareError, limits,
@@ -14,68 +14,16 @@ use crate::{
 use bytes::Bytes;
 use kula_fault::{Mutant, planted};
 use kula_lattice::{
-    Join, Partition, RowDigest,
+    Join, Partition,
     codec::{Input, decode_partition},
 };
 use kula_types::{ClusteringKey, DecoratedKey};
 use kula_wire::{
     Blob,
-    verbs::repair::{ChunkHash, FetchRows, FetchedRange, HashRows, Push, RowRange},
+    verbs::repair::{FetchRows, FetchedRange, Push, RowRange},
 };
-use std::ops::ControlFlow;
 
 impl Exchange<'_> {
-    /// Compares the first chunks of a wide partition. Large chunks that differ are compared in small ones.
-    pub(super) async fn compare_chunks(&mut self) -> Result<(), CompareError> {
-        let Some(Chunked { rows, chunk_bytes }) = self.walk.chunks.front() else { return Ok(()) };
-        let (rows, chunk_bytes) = (rows.clone(), *chunk_bytes);
-        let theirs =
-            self.ask_about_data(HashRows { scope: self.local.scope, rows: range_of(&rows), chunk_bytes }).await?.chunks;
-        let mut ends = ends_of(&theirs, &rows)?;
-        let mut rest = ends.last().cloned().flatten();
-        let (mut mine, mut at, mut read_rows) = (vec![Some(0_u128); ends.len()], 0, 0);
-        let (mut read_bytes, mut last, mut cut) = (0, rows.from.clone(), None);
-        let add = |row: RowDigest| {
-            at += ends[at..].iter().take_while(|end| end.as_ref().is_some_and(|end| *end <= row.position)).count();
-            // One chunk of a peer that lacks most rows may span the whole partition.
-            if read_bytes > 2 * limits::READ_BYTES_MAX && row.position > last {
-                cut = Some(row.position);
-                return ControlFlow::Break(());
-            }
-            mine[at] = mine[at].map(|sum| sum.wrapping_add(row.digest.0));
-            (read_rows, read_bytes, last) = (read_rows + 1, read_bytes + row.bytes, row.position);
-            ControlFlow::Continue(())
-        };
-        self.local.walk_rows(Rows { to: rest.clone().or(rows.to.clone()), ..rows.clone() }, add).await?;
-        if cut.is_some() {
-            // The part of a chunk before the cut has no hash of the peer, and so counts as different.
-            ends.truncate(at);
-            ends.extend((ends.last() != Some(&cut)).then(|| cut.clone()));
-            (mine[at], rest) = (None, cut);
-        }
-
-        let (mut differing, mut from) = (Vec::<Rows>::new(), rows.from.clone());
-        for ((end, theirs), mine) in ends.into_iter().zip(&theirs).zip(mine) {
-            let chunk = Rows { key: rows.key.clone(), from: from.clone(), to: end.clone().or(rows.to.clone()) };
-            match differing.last_mut() {
-                _ if Some(theirs.hash) == mine => {}
-                Some(before) if before.to.as_ref() == Some(&from) => before.to = chunk.to,
-                Some(_) | None => differing.push(chunk),
-            }
-            from = end.unwrap_or_default();
-        }
-        let mut next = Vec::new();
-        if chunk_bytes > limits::CHUNK_BYTES_SMALL {
-            next.extend(differing.into_iter().map(|rows| Chunked { rows, chunk_bytes: limits::CHUNK_BYTES_SMALL }));
-        } else {
-            self.walk.transfers.extend(differing);
-        }
-        next.extend(rest.map(|from| Chunked { rows: Rows { from, ..rows }, chunk_bytes }));
-        replace_front(&mut self.walk.chunks, 1, next);
-        self.credit.earn(read_rows);
-        Ok(())
-    }
-
     /// Fetches the first ranges of rows, reads them here, and gives each node what it lacks of their join.
     pub(super) async fn transfer(&mut self) -> Result<(), CompareError> {
         let (node, scope) = (self.local.node, self.local.scope);
@@ -149,6 +97,7 @@ impl Exchange<'_> {
 
     async fn store(&mut self, for_me: Vec<Bytes>, for_them: Vec<Bytes>) -> Result<(), CompareError> {
         let (node, scope) = (self.local.node, self.local.scope);
+        node.mended_bytes.update(|sum| sum + bytes_of(&for_me) + bytes_of(&for_them));
         for batch in batches(for_me, self.retries.batch) {
             let bytes = bytes_of(&batch);
             self.local.yield_to_clients(bytes).await;
@@ -207,15 +156,7 @@ fn lacking(joined: &Partition, held: &Partition) -> Option<Partition> {
     Some(delta)
 }
 
-/// The ends of the peer's chunks, if they ascend within the rows that were asked for. Only the last one may be None.
-fn ends_of(chunks: &[ChunkHash], rows: &Rows) -> Result<Vec<Option<ClusteringKey>>, CompareError> {
-    let ends: Vec<_> = chunks.iter().map(|chunk| chunk.to.clone().map(|to| ClusteringKey(to.0))).collect();
-    let ascend = ends.is_sorted_by(|one, next| one.is_some() && (next.is_none() || one < next));
-    let is_sound = ascend && !ends.is_empty() && ends.iter().flatten().all(|end| rows.is_inside(end));
-    if is_sound { Ok(ends) } else { Err(CompareError::Invalid) }
-}
-
-fn range_of(Rows { key, from, to }: &Rows) -> RowRange {
+pub(super) fn range_of(Rows { key, from, to }: &Rows) -> RowRange {
     RowRange { key: Blob(key.key.0.clone()), from: Blob(from.0.clone()), to: to.clone().map(|to| Blob(to.0)) }
 }
 

@@ -5,6 +5,7 @@
 
 pub mod batches;
 mod clock_watch;
+pub mod comparison;
 pub mod guests;
 mod leader;
 mod member;
@@ -12,7 +13,7 @@ pub mod progress;
 
 pub use clock_watch::ClockWatch;
 pub use leader::{is_due, lead, unfinished};
-pub use member::{Comparison, do_step};
+pub use member::do_step;
 
 use crate::{limits, pass::has_anti_entropy};
 use kula_placement::Ring;
@@ -32,9 +33,9 @@ pub fn last_sealed(schema: &Schema) -> Option<Horizon> {
     schema.tables().filter_map(|table| table.seal.sealed).max()
 }
 
-/// The horizon below which all owners hold the same, for each table that has one.
+/// The highest horizon below which the owners of some range hold the same, for each table that has one.
 pub fn agreed_seals(schema: &Schema) -> kula_storage::engine::Seals {
-    schema.tables().filter_map(|table| Some((table.id, table.seal.agreed()?))).collect()
+    schema.tables().filter_map(|table| Some((table.id, table.highest_seal().agreed()?))).collect()
 }
 
 /// The state of the schema with which a node starts. An ordinary restart keeps all fences, so it needs no other member.

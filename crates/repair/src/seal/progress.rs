@@ -5,7 +5,7 @@ use kula_disk::{
     atomic::{self, Format},
 };
 use kula_storage::{SyncMode, engine::Incomplete};
-use kula_types::{Horizon, NodeId, Token};
+use kula_types::NodeId;
 use kula_wire::verbs::seal::{LossCounter, SealRound};
 use serde::{Deserialize, Serialize};
 
@@ -16,7 +16,8 @@ const FORMAT: Format = Format { magic: *b"KulaRond", version: 1 };
 pub struct Progress {
     pub(crate) loss_counter: LossCounter,
     pub(crate) led: Option<Led>,
-    pub(crate) compared: Option<Compared>,
+    #[serde(default)]
+    pub(crate) comparisons: super::comparison::Stored,
 }
 
 /// A round that has passed its check.
@@ -24,21 +25,6 @@ pub struct Progress {
 pub(crate) struct Led {
     pub round: SealRound,
     pub loss_counters: Vec<(NodeId, LossCounter)>,
-}
-
-/// The comparisons that a member has yet to lead for a round.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Compared {
-    pub horizon: Horizon,
-    pub left: Vec<PassLeft>,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct PassLeft {
-    pub peer: NodeId,
-    /// The number of the round's last tables that are not finished, and the spans that are left of the first of these.
-    pub tables: usize,
-    pub tokens: Vec<(Token, Token)>,
 }
 
 /// The state with which a machine begins.

@@ -18,7 +18,7 @@ use kula_placement::{KeyspaceSettings, Partitioner, Ring, RingContextKey, RingNo
 use kula_replica::{ReplicaOp, Response};
 use kula_schema::Schema;
 use kula_storage::{
-    Progress, RepairRequest, ShardWrite, StorageConfig, StorageError, SyncMode,
+    Progress, ShardWrite, StorageConfig, StorageError, SyncMode,
     engine::{Incomplete, Sharding},
     machine::{self as storage, MergeConfig, ShardMachine},
 };
@@ -361,7 +361,11 @@ impl Cluster {
                 });
                 self.step(to, Event::Inbound(Inbound { from: id(member), verb, body, deadline, trace: 0, reply }));
             }
-            Effect::Shard { shard, request } => self.members[member].serve(usize::from(shard), request),
+            Effect::Shard { shard, request } => self.members[member]
+                .serve(usize::from(shard), |machine, effects| machine.repair(request, None, effects)),
+            Effect::Closed { shard, request } => {
+                self.members[member].serve(usize::from(shard), |machine, _| machine.closed(request))
+            }
             Effect::Apply { requests, .. } => {
                 for request in requests {
                     let ReplicaOp::Apply { mutation, .. } = request.op else { panic!("repair only writes") };
@@ -415,8 +419,12 @@ impl Member {
         }
     }
 
-    fn serve(&mut self, shard: usize, request: RepairRequest) {
-        let read = self.in_shard(shard, |machine, effects| machine.repair(request, None, effects));
+    fn serve(
+        &mut self,
+        shard: usize,
+        request: impl FnOnce(&mut ShardMachine, &mut Vec<storage::Effect>) -> Option<storage::WaitingRead>,
+    ) {
+        let read = self.in_shard(shard, request);
         self.reads += usize::from(read.is_some());
         match read.map(storage::WaitingRead::run) {
             Some(Ok(keys)) => self.read_keys += keys.unwrap_or(0),

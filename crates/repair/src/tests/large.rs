@@ -13,7 +13,7 @@ const SECOND: Duration = Duration::from_secs(1);
 const MINUTE: Duration = Duration::from_secs(60);
 
 /// A cluster with rounds, whose first comparison in the background is over.
-fn with_rounds(members: usize, seal_every: Duration, budget: u64) -> Cluster {
+pub fn with_rounds(members: usize, seal_every: Duration, budget: u64) -> Cluster {
     let config = RepairConfig { seal_every: Some(seal_every), interval: 43_200 * MINUTE, budget };
     let mut cluster = Cluster::with_config(members, 3, config);
     cluster.run_for(11 * SECOND);
@@ -21,27 +21,27 @@ fn with_rounds(members: usize, seal_every: Duration, budget: u64) -> Cluster {
 }
 
 /// The key of a client's write now.
-fn stamp(cluster: &Cluster, micros: i64) -> Key {
+pub fn stamp(cluster: &Cluster, micros: i64) -> Key {
     let epoch = cluster.schema.table(cluster.table).unwrap().seal.epoch().max(1);
     Key::of(at(micros), Dot::new(Actor(1), epoch, 1).unwrap())
 }
 
-fn cell(key: Key, row: u32, column: u64, bytes: usize) -> Partition {
+pub fn cell(key: Key, row: u32, column: u64, bytes: usize) -> Partition {
     let id = CellId::simple(ColumnId(column));
     Partition::of_cell(position(row), id, Cell::put(key, None, vec![b'v'; bytes].into()))
 }
 
-fn load(cluster: &mut Cluster, members: &[usize], keys: impl Iterator<Item = u32>, micros: i64) {
+pub fn load(cluster: &mut Cluster, members: &[usize], keys: impl Iterator<Item = u32>, micros: i64) {
     let key = stamp(cluster, micros);
     keys.for_each(|name| cluster.write(members, name, cell(key, 0, 1, 1_000)));
     members.iter().for_each(|member| cluster.members[*member].flush());
 }
 
-fn sealed_epoch(cluster: &Cluster) -> u32 {
+pub fn sealed_epoch(cluster: &Cluster) -> u32 {
     cluster.schema.table(cluster.table).unwrap().seal.sealed.map_or(0, |sealed| sealed.epoch)
 }
 
-fn run_rounds(cluster: &mut Cluster, count: u32) {
+pub fn run_rounds(cluster: &mut Cluster, count: u32) {
     let wanted = sealed_epoch(cluster) + count;
     for _ in 0..1_000 {
         cluster.run_for(SECOND);

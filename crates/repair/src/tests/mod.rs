@@ -1,7 +1,9 @@
 //! Whole machines against each other: what they find, what they send, and what a peer that lies can do.
 
+mod by_token;
 mod cluster;
 mod healing;
+mod keeping_up;
 mod large;
 mod large_partitions;
 mod lies;

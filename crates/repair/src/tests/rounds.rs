@@ -216,6 +216,7 @@ fn a_tombstone_is_gone_within_two_intervals_whenever_it_was_written() {
 fn a_seal_reads_no_data_again_that_has_no_tombstones() {
     let mut cluster = cluster(2, 2);
     super::fill(&mut cluster, &[0, 1], 500);
+    cluster.repair(0);
     cluster.run_for(WHILE);
     let (epoch, read_keys) = (seal(&cluster).epoch(), cluster.members[1].read_keys);
     cluster.run_for(WHILE);

@@ -193,6 +193,10 @@ pub enum Message {
     Slept {
         reply: Reply<()>,
     },
+    ForRound {
+        shard: usize,
+        request: Box<kula_storage::ClosedRequest>,
+    },
     ForRepair {
         shard: usize,
         request: Box<kula_storage::RepairRequest>,
@@ -276,6 +280,7 @@ impl Message {
             | Message::Settle { shard, .. }
             | Message::SetTables { shard, .. }
             | Message::ForRepair { shard, .. }
+            | Message::ForRound { shard, .. }
             | Message::ShardWoken { shard, .. }
             | Message::SpaceChanged { shard, .. } => Queue::Shard(*shard),
             Message::JobEnded { job, .. } => Queue::Shard(usize::from(job.shard())),
@@ -645,6 +650,7 @@ impl Process {
             Message::Repair { event } => self.repair(*event, step),
             Message::RepairTick => self.repair_tick(step),
             Message::Slept { reply } => reply.send(()),
+            Message::ForRound { shard, request } => self.for_round(shard, *request, step),
             Message::ForRepair { shard, request } => self.for_repair(shard, *request, step),
             Message::Misread { error } => {
                 for shard in 0..self.storage.shards.len() {

@@ -7,7 +7,7 @@ use kula_repair::{
     machine::{Effect, Event, View},
 };
 use kula_replica::ReplicaBatch;
-use kula_storage::RepairRequest;
+use kula_storage::{ClosedRequest, RepairRequest};
 use kula_transport::{LinkState, Outbound};
 use kula_types::span::micros;
 use kula_wire::Lane;
@@ -49,6 +49,9 @@ impl Process {
             Effect::Shard { shard, request } => {
                 step.later.push((0, Message::ForRepair { shard: usize::from(shard), request: Box::new(request) }));
             }
+            Effect::Closed { shard, request } => {
+                step.later.push((0, Message::ForRound { shard: usize::from(shard), request: Box::new(request) }));
+            }
             Effect::Apply { shard, requests } => {
                 step.later.push((0, Message::Replica { shard: usize::from(shard), batch: ReplicaBatch { requests } }));
             }
@@ -83,6 +86,12 @@ impl Process {
             // The run asks the machine for its ranges, and `hint_counts` shows repair no hints as not kept.
             Effect::Publish(_) | Effect::CaughtUp { .. } => {}
         }
+    }
+
+    pub(super) fn for_round(&mut self, shard: usize, request: ClosedRequest, step: &mut Step) {
+        let mut read = None;
+        self.shard(shard, step, |machine, _, _| read = machine.closed(request));
+        step.later.extend(read.map(|read| (0, Message::RunRead { read: Box::new(read) })));
     }
 
     pub(super) fn for_repair(&mut self, shard: usize, request: RepairRequest, step: &mut Step) {

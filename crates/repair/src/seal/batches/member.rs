@@ -1,7 +1,7 @@
 //! A member's look through its copy of the batch log.
 
 use super::{meets_quorums, within};
-use crate::{limits, node::Node, seal::guests::ranges};
+use crate::{limits, local::Local, node::Node, seal::guests::ranges};
 use futures::future::join_all;
 use kula_lattice::Partition;
 use kula_placement::{KeyspaceSettings, Ring};
@@ -98,7 +98,7 @@ async fn read(node: &Node, log: &Table) -> Result<Slots, Blocker> {
                 .insert(key, (date, partitions.iter().map(|(table, key)| (*table, ring.token(key))).collect()));
         }
     };
-    crate::seal::member::local(node, log).for_each_partition(add).await.map_err(|_| Blocker::Busy)?;
+    Local::new(node, log).for_each_partition(add).await.map_err(|_| Blocker::Busy)?;
     Ok(slots)
 }
 

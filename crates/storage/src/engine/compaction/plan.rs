@@ -122,7 +122,7 @@ pub fn plans<R: Ord>(
             None => {
                 let (settings, medium_bytes) = (settings(*table), small.bytes * limits::MEDIUM_SSTABLE_FACTOR);
                 let choice = overlapping_neighbours(candidates, settings)
-                    .or_else(|| many_small_ones(candidates, small.bytes, settings))
+                    .or_else(|| many_small_ones(candidates, small.bytes, settings, &round))
                     .or_else(|| surplus_neighbours(candidates, medium_bytes, limits::MEDIUM_SSTABLES_MAX, settings))
                     .or_else(|| surplus_neighbours(candidates, small.bytes, small.share?, settings));
                 crowded.extend(choice.map(|choice| choice.plan(bounds)));
@@ -238,11 +238,16 @@ fn surplus_neighbours<'a>(
     Some(Choice { past: 0, crowd, others: Vec::new() })
 }
 
-/// The small SSTables of a window that has too many. A quiet table flushes a few keys at a time, which seldom overlap.
-fn many_small_ones<'a>(candidates: &[&'a Candidate], small_bytes: u64, settings: TableSettings) -> Option<Choice<'a>> {
-    let mut windows: BTreeMap<i64, Vec<&Candidate>> = BTreeMap::new();
+/// The small SSTables of a window and round that has too many. A quiet table flushes a few keys at a time, which seldom overlap.
+fn many_small_ones<'a, R: Ord>(
+    candidates: &[&'a Candidate],
+    small_bytes: u64,
+    settings: TableSettings,
+    round: impl Fn(&Candidate) -> R,
+) -> Option<Choice<'a>> {
+    let mut windows: BTreeMap<(i64, R), Vec<&Candidate>> = BTreeMap::new();
     for candidate in candidates.iter().filter(|candidate| candidate.bytes < small_bytes) {
-        windows.entry(window_of(candidate, settings)).or_default().push(candidate);
+        windows.entry((window_of(candidate, settings), round(candidate))).or_default().push(candidate);
     }
     let max = limits::SMALL_SSTABLES_MAX.max(settings.scaling.threshold());
     let crowd = windows.into_values().find(|small| small.len() > max)?;
