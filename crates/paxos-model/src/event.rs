@@ -1,6 +1,6 @@
 //! The steps of the move, the seal or the loss, and the voters that follow from them.
 
-use crate::{ERA, Model, Register, Rule, SWEEPER, Scenario, Set, State};
+use crate::{ABSENT_WRITER, ERA, Model, Register, Rule, SWEEPER, Scenario, Set, State};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Stage {
@@ -15,7 +15,18 @@ pub enum Stage {
 
 impl Model {
     pub(crate) fn moves(self) -> bool {
-        !matches!(self.scenario, Scenario::Seal | Scenario::Restore)
+        !self.seals() && !matches!(self.scenario, Scenario::Held | Scenario::Restore)
+    }
+
+    pub(crate) fn seals(self) -> bool {
+        matches!(self.scenario, Scenario::Seal | Scenario::SealBesideAbsent)
+    }
+
+    /// The eras in which a writer may begin its next round.
+    pub(crate) fn eras_of(self, state: &State, writer: usize) -> impl Iterator<Item = u8> {
+        let only =
+            (self.scenario == Scenario::SealBesideAbsent && writer == ABSENT_WRITER).then_some(state.begun[writer]);
+        (0..=self.era(state)).filter(move |era| only.is_none_or(|only| only == *era))
     }
 
     /// Whether the move ends without a word from this replica.
@@ -28,6 +39,7 @@ impl Model {
         match state.stage {
             Stage::Before | Stage::Copied(_) => 0,
             Stage::Sweeping(_) => 1,
+            Stage::Done if self.scenario == Scenario::Held => 0,
             Stage::Done => 1 + u8::from(self.moves()),
         }
     }
@@ -57,7 +69,10 @@ impl Model {
         state.stage = match (state.stage, self.scenario) {
             (Stage::Before, Scenario::Restore) => Stage::Copied(state.replicas[0].register),
             (Stage::Before, Scenario::Replace | Scenario::MoveAfterLoss) => Stage::Sweeping(1),
-            (Stage::Before, Scenario::Move | Scenario::MoveBesideAbsent | Scenario::Seal) => Stage::Sweeping(0),
+            (
+                Stage::Before,
+                Scenario::Move | Scenario::MoveBesideAbsent | Scenario::Seal | Scenario::SealBesideAbsent,
+            ) => Stage::Sweeping(0),
             (Stage::Copied(register), _) => {
                 state.replicas[0].register = register;
                 Stage::Sweeping(1)
@@ -65,7 +80,7 @@ impl Model {
             (Stage::Sweeping(next @ 0..3), _) => {
                 return self.sweep(State { stage: Stage::Sweeping(next + 1), ..state }, next.into());
             }
-            (Stage::Sweeping(_), _) => {
+            (Stage::Sweeping(_), _) | (Stage::Before, Scenario::Held) => {
                 self.finish(&mut state);
                 Stage::Done
             }
@@ -81,7 +96,9 @@ impl Model {
         state.replicas[replica].era = 1;
         let Register { promised, voted, value, committed } = state.replicas[replica].register;
         let is_due = match self.scenario {
-            Scenario::Seal => voted != committed || (voted >= ERA && value & state.old != 0),
+            Scenario::Seal | Scenario::SealBesideAbsent | Scenario::Held => {
+                voted != committed || (voted >= ERA && value & state.old != 0)
+            }
             Scenario::Move
             | Scenario::MoveBesideAbsent
             | Scenario::MoveAfterLoss
@@ -99,7 +116,8 @@ impl Model {
             }
             Scenario::Replace => replicas[3].has_row |= replicas[1].has_row | replicas[2].has_row,
             Scenario::Restore => replicas[0].era = 1,
-            Scenario::Seal => {
+            Scenario::Held if self.has(Rule::FenceByToken) => {}
+            Scenario::Seal | Scenario::SealBesideAbsent | Scenario::Held => {
                 for Register { promised, voted, value, committed } in replicas.iter_mut().map(|it| &mut it.register) {
                     *value *= u8::from(*voted >= ERA);
                     [promised, voted, committed]

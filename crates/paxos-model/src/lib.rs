@@ -19,6 +19,10 @@ pub enum Scenario {
     /// The same move after replica 0 has lost its votes, so that it has to wait for replica 1.
     MoveAfterLoss,
     Seal,
+    /// A seal that does not wait for writer 1. Its first round is in the old era, however late, and its second in the new one.
+    SealBesideAbsent,
+    /// Other ranges are sealed, while this one is held and has no sweep.
+    Held,
     /// Replica 0 returns with the votes that it had at any earlier time.
     Restore,
 }
@@ -35,6 +39,10 @@ pub enum Rule {
     LostVotesDoNotCount,
     /// The replicas that sweep with all their votes meet every majority of the old ones.
     SweepsMeetQuorums,
+    /// A writer makes its mutation anew when its ballot gets a new epoch.
+    RenewMutation,
+    /// Votes are dropped by the fence of their own token.
+    FenceByToken,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -50,6 +58,7 @@ const ERA: u8 = 16;
 type Set = u8;
 /// The proposer of sweeps follows the two writers.
 const SWEEPER: usize = 2;
+const ABSENT_WRITER: usize = 1;
 /// Rounds of each proposer.
 const ROUNDS: [u8; 3] = [1, 2, 2];
 /// Rounds of all proposers together.
@@ -91,7 +100,7 @@ impl Model {
                 return None;
             }
             let starts =
-                (0..SWEEPER).flat_map(|writer| (0..=self.era(&state)).map(move |era| state.begin(writer, era)));
+                (0..SWEEPER).flat_map(|writer| self.eras_of(&state, writer).map(move |era| state.begin(writer, era)));
             let messages = (0..=SWEEPER).flat_map(|proposer| (0..4).map(move |to| self.deliver(state, proposer, to)));
             open.extend(
                 starts
@@ -115,7 +124,7 @@ mod tests {
 
     #[test]
     fn one_writer_wins_at_most() {
-        for scenario in [Move, Replace, MoveBesideAbsent, MoveAfterLoss, Seal, Restore] {
+        for scenario in [Move, Replace, MoveBesideAbsent, MoveAfterLoss, Seal, SealBesideAbsent, Held, Restore] {
             let states = Model { scenario, without: None }.search();
             println!("{scenario:?}: {states:?} states");
             assert!(states > Some(10_000), "{scenario:?}");
@@ -130,6 +139,8 @@ mod tests {
             (MoveBesideAbsent, &[Sweep, RefuseOldEra]),
             (MoveAfterLoss, &[SweepsMeetQuorums]),
             (Seal, &[Promise, FinishFirst, CommitAtQuorum, Sweep, RefuseOldEra]),
+            (SealBesideAbsent, &[RefuseOldEra, RenewMutation]),
+            (Held, &[FenceByToken]),
             (Restore, &[Sweep, RefuseOldEra, LostVotesDoNotCount]),
         ] {
             for &rule in rules {

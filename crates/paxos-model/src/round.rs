@@ -1,6 +1,6 @@
 //! A round: each step delivers one message and its answer.
 
-use crate::{Ballot, ERA, Model, ROUNDS, ROUNDS_MAX, Register, Rule, SWEEPER, Scenario, Set, State, event::Stage};
+use crate::{Ballot, ERA, Model, ROUNDS, ROUNDS_MAX, Register, Rule, SWEEPER, Set, State, event::Stage};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Round {
@@ -78,7 +78,7 @@ impl Model {
     }
 
     fn serve(self, state: &mut State, round: &mut Round, to: usize) -> Option<()> {
-        let fenced = if self.scenario == Scenario::Seal && state.stage == Stage::Done { state.old } else { 0 };
+        let fenced = if self.seals() && state.stage == Stage::Done { state.old } else { 0 };
         let (replica, Round { ballot, value, .. }) = (&mut state.replicas[to], *round);
         let register = &mut replica.register;
         if round.phase != Phase::Commit && ballot < register.promised && self.has(Rule::Promise) {
@@ -108,11 +108,9 @@ impl Model {
                 let is_settled = self.is_quorum(era, current) || (current != 0 && !self.has(Rule::CommitAtQuorum));
                 if proposer != SWEEPER && (is_settled || !self.has(Rule::FinishFirst)) {
                     value = Set::from(!has_row) << proposer;
-                    state.old = if era == 0 && self.scenario == Scenario::Seal {
-                        state.old | value
-                    } else {
-                        state.old & !value
-                    };
+                    let is_kept = state.begun[proposer] > 1 && !self.has(Rule::RenewMutation);
+                    state.old =
+                        if (era == 0 || is_kept) && self.seals() { state.old | value } else { state.old & !value };
                 }
                 Phase::Accept
             }

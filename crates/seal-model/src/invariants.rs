@@ -23,6 +23,12 @@ pub enum Violation {
     HalfBatch,
     /// The fence has passed a client's write that is still in hand, although no disk failed and no node joined.
     WriteRefused,
+    /// An epoch has two dates in one range, or an earlier date than a lower epoch.
+    Misdated,
+    /// A round has a lower prior seal than an earlier one that is sealed, so a counter's watermark may cover a retry's rival.
+    Miscounted,
+    /// A range purges tombstones whose grace has not passed.
+    PurgedEarly,
     /// A replica knows that a restore has finished and counts as whole, but lacks the restored row.
     FalselyWhole,
     /// Two incomplete replicas each need the other as a source, so only an operator can make them whole.

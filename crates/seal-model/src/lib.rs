@@ -5,7 +5,7 @@
 //! the protocol is a [`Rule`], which a search can take away to show what the rule prevents.
 //!
 //! A second model, [`epochs`], builds on these results and checks tables whose timestamps come from clients. A third,
-//! [`restore`], checks the restore of a table that already has a seal.
+//! [`restore`], checks the restore of a table that already has a seal. [`ranges`] and [`horizons`] check the seal by token.
 //!
 //! The model shares no code with the store. It checks the design; the simulation checks the code.
 
@@ -17,8 +17,10 @@ mod disk;
 pub mod epochs;
 pub mod guests;
 mod hint;
+pub mod horizons;
 mod invariants;
 mod node;
+pub mod ranges;
 mod read;
 mod replica;
 pub mod restore;

@@ -3,6 +3,8 @@
 mod batches;
 mod epochs;
 mod guests;
+mod horizons;
+mod ranges;
 mod restore;
 mod scenarios;
 

@@ -1,0 +1,58 @@
+//! A fault of C's disk, and its way back to a whole range.
+
+use super::{
+    scenario::{Fault, Rule, Setup},
+    world::{Node, World},
+};
+use crate::{
+    cell::Cell,
+    node::{NODE_COUNT, NODES, NodeId, NodeId::C, NodeSet},
+    world::require,
+};
+
+impl World {
+    pub(super) fn fail(&mut self, setup: &Setup, fault: Fault) -> Option<()> {
+        require(!self.has_had_fault && (fault != Fault::Unsynced || !self.has_confirmed(C)))?;
+        self.has_had_fault = true;
+        self.forgive_loss(C);
+        self.void_rounds(setup, C);
+        let (own, first, healing) = (self[C], World::first(setup)[C], Some(NodeSet::default()));
+        let values = own.stored.without_tombstones(own.stored).join(first.stored).compacted();
+        self[C] = match fault {
+            Fault::Damaged => Node { stored: values, healing, ..own },
+            Fault::Restored => Node { healing, is_restored: true, ..first },
+            Fault::Unsynced => Node { stored: first.stored, ..own },
+        };
+        let left = self.ring.sources().iter().map(|owner| self[owner].stored).fold(self.purged, Cell::join).compacted();
+        self.late_state.take_if(|late| left.join(late.state).compacted() != left && !setup.scenario.may_outlast_source);
+        Some(())
+    }
+
+    /// Gives up the writes that no other owner has.
+    pub(super) fn forgive_loss(&mut self, node: NodeId) {
+        let others = self.ring.sources().without(node).iter().map(|owner| self[owner].stored);
+        self.acknowledged = self.acknowledged & others.fold(Cell::default(), Cell::join).shown();
+    }
+
+    /// Enough members have C's ring and schema. A majority has decided each ring, so C then has the latest.
+    pub(super) fn confirm_schema(&mut self, setup: &Setup) -> Option<()> {
+        require(self[C].is_restored && self[C].ring == self.ring)?;
+        let agrees = |node: &NodeId| *node != C && self[*node].seal == self[C].seal;
+        require(!setup.relies_on_voters() || 2 * NODES.into_iter().filter(agrees).count() >= NODE_COUNT)?;
+        let has_owner = self.ring.sources().iter().filter(agrees).any(|owner| self[owner].ring == self.ring);
+        require(setup.allows(Rule::ConfirmWithOwner, has_owner || setup.scenario.may_miss_owners))?;
+        self[C].is_restored = false;
+        Some(())
+    }
+
+    /// C pulls the range from a node that is a whole owner under C's own ring.
+    pub(super) fn pull(&mut self, setup: &Setup, source: NodeId) -> Option<()> {
+        let (sources, ring) = (self[C].healing?.with(source), self[C].ring);
+        require(ring.serves(C) && !self[C].is_restored && ring.sources().contains(source))?;
+        require(self.is_whole(source) && self.have_same_scope(C, source))?;
+        let (whole, sealed) = (self[source].stored, setup.by_token(Rule::HealByToken, self[C].seal.sealed));
+        self.store(setup, C, whole.join(self[C].stored.tombstones_for_stale(whole, sealed)));
+        self[C].healing = (!ring.meets_quorums(sources)).then_some(sources);
+        Some(())
+    }
+}

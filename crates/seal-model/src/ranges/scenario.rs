@@ -1,0 +1,151 @@
+//! The events that a search allows, and the rules that it can remove.
+
+use crate::{node::NodeId, seal::Epoch};
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Rule {
+    /// A range with an absent owner is held.
+    AwaitAllOwners,
+    /// An owner answers no step for a range that moves under its own ring.
+    HoldMoving,
+    /// The owners have the ring of the round, as far as the range goes.
+    SameOwners,
+    /// An owner tests its ring and its data once more after all comparisons.
+    ConfirmAgain,
+    /// A loss ends an owner's part in the rounds that it has settled for.
+    LossVoidsRound,
+    /// A leader that repeats the steps does not undo that.
+    VoidStaysVoid,
+    /// A new round under an old horizon compares anew.
+    CompareForEachRound,
+    /// The files that a comparison hashes are chosen after the owner has settled.
+    SnapshotAfterSettle,
+    /// A comparison also hashes writes above the fence, which may hide older ones.
+    HashLaterWrites,
+    MajorityKnowsFence,
+    /// The majority knows it before any owner confirms.
+    MajorityBeforeConfirm,
+    /// A restored node has the schema of another owner before it takes writes.
+    ConfirmWithOwner,
+    /// A replica does not serve a read that began under a lower seal.
+    TellHigherSeal,
+    /// A read in the form of cluster format 5 counts as one that knows no seal.
+    OldReadKnowsNoSeal,
+    /// An owner takes part in a round without all members only once it has cluster format 6.
+    OwnersKnowFormat,
+    /// A repair is refused once the owners have changed.
+    RepairUnderOneRing,
+    /// A streamed page is refused after its phase.
+    PageUnderOneRing,
+    /// A new owner has the schema of an old one before the range moves.
+    TakeSchema,
+    /// That old owner knows the transfer.
+    SourceKnowsTransfer,
+    /// That old owner's schema has not gone back.
+    SourceIsConfirmed,
+    /// The search for leftovers follows that schema.
+    LeftoversAfterSchema,
+    /// A copy counts only if the receiver has the seal that its source has afterwards.
+    SealArrivesWithData,
+    /// An owner that goes stays an owner until its own data is copied.
+    AwaitHandOver,
+    /// This and the following rules take the seal of the key's token, and not that of another range.
+    FenceByToken,
+    PurgeByToken,
+    ReadByToken,
+    VersionByToken,
+    HealByToken,
+    WatermarkByToken,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Change {
+    Put,
+    Delete,
+    /// A causal put without a context.
+    Sibling,
+    /// A causal put that replaces what one owner shows, with a watermark for the sealed epochs.
+    Replace,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Fault {
+    /// The tombstones are lost, and the first value shows again.
+    Damaged,
+    /// Data, seal and ring are as at the start.
+    Restored,
+    /// A restart loses what a log with a periodic sync had acknowledged. The range still counts as whole.
+    Unsynced,
+}
+
+/// A change of the owners. Without `to` there are fewer copies afterwards, and without `from` more.
+#[derive(Clone, Copy)]
+pub struct Move {
+    pub from: Option<NodeId>,
+    pub to: Option<NodeId>,
+}
+
+#[derive(Clone, Default)]
+pub struct Scenario {
+    /// The owners at the start.
+    pub owners: Vec<NodeId>,
+    pub writes: Vec<Change>,
+    /// Whether all owners have the first write, a put, at the start. Its hints may still arrive.
+    pub starts_with_value: bool,
+    /// The highest epoch of a write.
+    pub write_epoch_max: Epoch,
+    pub horizons: Epoch,
+    /// Rounds in all. Two may run at once, under one horizon or two.
+    pub rounds: u8,
+    /// Whether a leader may repeat the steps of a round, and keep its comparisons.
+    pub may_resume: bool,
+    /// Whether comparisons hash snapshots, and not the live data.
+    pub has_snapshots: bool,
+    pub has_read: bool,
+    /// Whether one repair may be read at any time, and arrive at any later time.
+    pub has_repair: bool,
+    /// Whether that repair may outlast the only stored copy of a write that it carries.
+    pub may_outlast_source: bool,
+    pub has_late_page: bool,
+    /// The transfers, in order.
+    pub moves: Vec<Move>,
+    pub may_abort: bool,
+    /// Whether the owner that goes may be given up at any time of its transfer. It runs on under its old ring.
+    pub may_give_up: bool,
+    /// The faults of C, of which one happens.
+    pub faults: Vec<Fault>,
+    /// Whether the voters have changed so much that a restored node's majority may miss that of a round.
+    pub has_new_voters: bool,
+    /// Whether a restored node may reach none of the other owners.
+    pub may_miss_owners: bool,
+    /// Whether the cluster begins in format 5, and is finalized at any time.
+    pub has_upgrade: bool,
+    /// The epoch that is sealed in another range of the table.
+    pub sealed_elsewhere: Epoch,
+}
+
+pub(super) struct Setup<'a> {
+    pub scenario: &'a Scenario,
+    pub removed_rules: &'a [Rule],
+}
+
+impl Setup<'_> {
+    pub fn obeys(&self, rule: Rule) -> bool {
+        !self.removed_rules.contains(&rule)
+    }
+
+    /// Whether a rule that demands `condition` lets something happen.
+    pub fn allows(&self, rule: Rule, condition: bool) -> bool {
+        condition || !self.obeys(rule)
+    }
+
+    /// The key's own horizon, or without the rule that of the other range.
+    pub fn by_token(&self, rule: Rule, own: Epoch) -> Epoch {
+        if self.obeys(rule) { own } else { self.scenario.sealed_elsewhere }
+    }
+
+    /// Whether a restored node relies on the voters alone. Elsewhere a search skips their answers, which only delay a seal.
+    pub fn relies_on_voters(&self) -> bool {
+        self.scenario.may_miss_owners && !self.scenario.has_new_voters
+    }
+}
