@@ -228,14 +228,13 @@ impl StreamingActor {
             Effect::Fetch { ticket, from, fetch, within: Some(Within::Part(start)) } => {
                 self.fetch(ticket, from, &FetchFromPart { fetch, from: start }, ctx);
             }
-            Effect::Apply { ticket, rows } => {
+            Effect::Apply { ticket, rows, ring_version } => {
                 self.metrics.fetched(&rows);
                 let reply = back(ctx, move |answer: Result<(Ticket, bool), Lost>| {
                     let is_durable = answer.is_ok_and(|(_, is_durable)| is_durable);
                     Event::Intake(intake::Event::Applied { ticket, is_durable })
                 });
                 let deadline = self.parts.clock.mono().after(limits::FETCH_TIMEOUT);
-                let ring_version = self.parts.ring.peek().version;
                 let requests = apply::requests(ticket, rows, ring_version, deadline, || self.ids.mint(), reply);
                 self.apply(requests);
             }
@@ -261,6 +260,7 @@ impl StreamingActor {
             Effect::Probe(probe) => self.probe(probe, ctx),
             Effect::AskProgress { node } => self.ask_report(node, &AskProgress, ctx),
             Effect::AskReport { node } => self.ask_report(node, &AskReport, ctx),
+            Effect::AskSchema { ticket, from, page } => self.ask_schema(ticket, from, page, ctx),
             Effect::DrainRequests { begun } => self.drain_requests(begun, ctx),
             Effect::PullRing { from } => drop(self.parts.ring_actor.tell(Pull { from })),
             Effect::Commit { change } => {
@@ -300,6 +300,14 @@ impl StreamingActor {
             report: answer.ok().and_then(Result::ok).map(Into::into),
         });
         self.parts.peers.ask(node, verb, self.parts.clock.mono().after(limits::PROGRESS_TIMEOUT), reply);
+    }
+
+    fn ask_schema(&self, ticket: Ticket, from: NodeId, page: Fetched, ctx: &KulaContext<Self>) {
+        let reply = back(ctx, move |answer: Result<Result<Report, TransportError>, Lost>| {
+            let schema = answer.ok().and_then(|report| report.ok()?.schema);
+            Event::SourceSchema { ticket, page, schema }
+        });
+        self.parts.peers.ask(from, &AskReport, self.parts.clock.mono().after(limits::PROGRESS_TIMEOUT), reply);
     }
 
     fn drain_requests(&self, begun: u64, ctx: &KulaContext<Self>) {

@@ -23,6 +23,15 @@ pub struct MemberView {
     pub is_down: bool,
 }
 
+/// The facts that members report beside their progress, from cluster format 6 on.
+#[derive(Clone, Debug, Default)]
+pub struct Reported {
+    /// The members whose last report has `Report::has_lost_votes`.
+    pub lost_votes: BTreeSet<NodeId>,
+    /// `Report::schema` of each member's last report.
+    pub schemas: BTreeMap<NodeId, u128>,
+}
+
 /// The owners of each partition that moves, computed once for each ring.
 #[derive(Clone, Debug, Default)]
 pub struct MovingOwners {
@@ -123,13 +132,12 @@ pub fn conducts(ring: &Ring, me: NodeId, members: &BTreeMap<NodeId, MemberView>)
 
 /// The next change of the ring that the transfer needs, if `me` is the member that acts. `calm` is the time since the transfer
 /// began or a partition went back: members who disagree about a new owner must not move its partitions to and fro.
-/// `lost_votes` are the members whose last report has `Report::has_lost_votes`.
 pub fn next_change(
     ring: &Ring,
     moving_owners: &MovingOwners,
     me: NodeId,
     members: &BTreeMap<NodeId, MemberView>,
-    lost_votes: &BTreeSet<NodeId>,
+    Reported { lost_votes, schemas }: &Reported,
     calm: Duration,
 ) -> Option<RingChange> {
     let transfer = ring.transfer.as_ref()?;
@@ -157,12 +165,21 @@ pub fn next_change(
     // A partition of such an owner could not leave `Both`, and would take the room of others.
     let is_unready = |node: &NodeId| is_up(*node) && progress(node).is_some() && !knows_begun(node);
     let can_move = |moving: &PartitionMove| moving.is_complete(&is_up, &|node| lost_votes.contains(&node));
+    // A new owner may have missed rounds of the seal. An old owner that knows the transfer takes part in no further one,
+    // so it has every fence of the range that can still become a seal.
+    let have_one_schema = |moving: &PartitionMove| {
+        let schema_of = |node: &NodeId| schemas.get(node).filter(|_| knows_begun(node));
+        let suffices = |schema| moving.awaited(&|node| schema_of(&node) == Some(schema)).is_empty();
+        !ring.forgets_history()
+            || moving.receivers.is_empty()
+            || moving.receivers.iter().filter_map(schema_of).any(suffices)
+    };
     let step = |(&partition, moving): (&u32, &PartitionMove)| {
         let from = transfer.phases[partition as usize];
         let is_back = match from {
             Phase::Old if !can_move(moving) || is_paused || !is_calm(partition) => return None,
             Phase::Old if moving.receivers.iter().any(|node| is_up(*node) && !knows_begun(node)) => return None,
-            Phase::Old if moving.owners.iter().any(is_unready) => return None,
+            Phase::Old if moving.owners.iter().any(is_unready) || !have_one_schema(moving) => return None,
             Phase::Old => false,
             // Requests that the old owners can serve must not wait for a new owner that is down.
             Phase::Both { .. } if !moving.awaited(&is_up).is_disjoint(&moving.receivers) => true,
@@ -229,6 +246,7 @@ mod tests {
     struct World {
         ring: Ring,
         members: BTreeMap<NodeId, MemberView>,
+        reported: Reported,
     }
 
     /// A fourth node joins, and everybody is up.
@@ -243,7 +261,8 @@ mod tests {
         };
         let view = MemberView { progress: Some(told), is_down: false };
         let members = ring.nodes.iter().map(|node| (node.id, view.clone())).collect();
-        World { ring, members }
+        let schemas = ring.nodes.iter().map(|node| (node.id, 1)).collect();
+        World { ring, members, reported: Reported { schemas, ..Reported::default() } }
     }
 
     impl World {
@@ -253,7 +272,7 @@ mod tests {
                 &MovingOwners::of(&self.ring),
                 node(me).id,
                 &self.members,
-                &[].into(),
+                &self.reported,
                 limits::CALM_AFTER,
             )
         }
@@ -337,19 +356,46 @@ mod tests {
         assert!(matches!(world.next(1), Some(RingChange::EndTransfer { .. })));
     }
 
-    #[test]
-    fn no_partition_begins_beside_an_absent_owner_and_one_that_has_lost_votes() {
-        let (mut world, mut facts) = (world(), crate::fixture::ring(3, 16, 3).facts().clone());
+    /// A fourth node joins in cluster format 6, and no partition has begun.
+    fn before_first_step(rf: u32) -> World {
+        let (mut world, mut facts) = (world(), crate::fixture::ring(3, 16, rf).facts().clone());
         facts.format = 6;
         let planned = Ring::new(facts).unwrap().with_staged(StagedChange::Join { node: node(4) });
         world.learn(planned.unwrap().begin_transfer(false).unwrap());
+        world
+    }
+
+    #[test]
+    fn no_partition_begins_beside_an_absent_owner_and_one_that_has_lost_votes() {
+        let mut world = before_first_step(3);
         world.members.insert(node(3).id, MemberView { progress: None, is_down: true });
         assert!(world.next(1).is_some());
-        let (moving, lost_votes) = (MovingOwners::of(&world.ring), [node(2).id].into());
-        assert_eq!(
-            next_change(&world.ring, &moving, node(1).id, &world.members, &lost_votes, limits::CALM_AFTER),
-            None
-        );
+        world.reported.lost_votes.insert(node(2).id);
+        assert_eq!(world.next(1), None);
+    }
+
+    #[test]
+    fn a_partition_begins_once_its_receiver_and_its_source_have_one_schema_and_the_others_do_not_wait() {
+        let doubts: [fn(&mut World, NodeId); 3] = [
+            |world, node| world.reported.schemas.extend([(node, 2)]),
+            |world, node| world.reported.schemas.retain(|other, _| *other != node),
+            |world, node| world.members.extend([(node, MemberView::default())]),
+        ];
+        let mut begun_beside_a_doubt = 0;
+        for (rf, number, doubt) in (1..=3).flat_map(|rf| (1..=4).flat_map(move |at| doubts.map(|it| (rf, at, it)))) {
+            let (mut world, id) = (before_first_step(rf), node(number).id);
+            doubt(&mut world, id);
+            world.next(1).into_iter().for_each(|change| {
+                let RingChange::StepTransfer { steps } = change else { panic!("{change:?}") };
+                let arrivals = world.ring.with_steps(&steps).unwrap().unwrap().arrivals();
+                assert!(
+                    arrivals.iter().all(|it| it.node != id && it.predecessor != Some(id)),
+                    "{rf} copies, n{number}"
+                );
+                begun_beside_a_doubt += 1;
+            });
+        }
+        assert!(begun_beside_a_doubt >= 18, "{begun_beside_a_doubt}");
     }
 
     #[test]

@@ -197,6 +197,12 @@ impl Intake {
         &self.arrived
     }
 
+    /// The source and the request of a page that is awaited.
+    pub(crate) fn asked(&self, ticket: Ticket) -> Option<&Part> {
+        let is_asked = |copying: &&Copying| matches!(copying.stage, Stage::Asked(asked) if asked == ticket);
+        self.copies.values().find(is_asked)?.parts.front()
+    }
+
     /// Earliest time at which the next page may be stored; None if no page waits for the pace.
     pub fn next_page(&self) -> Option<Mono> {
         self.next_page

@@ -12,12 +12,12 @@ use crate::{
 use kula_actor::Reply;
 use kula_placement::{Arrival, Phase, Ring};
 use kula_replica::SchemaState;
-use kula_schema::Schema;
+use kula_schema::{Schema, SchemaDigest};
 use kula_storage::{
     RangePage, ReadRange, RepairRequest, StorageError,
     engine::{OwnedTokens, Sharding, TokenSet, sstable::TokenSpan},
 };
-use kula_types::{DecoratedKey, Mono, Name, NodeId, Seal, TableId};
+use kula_types::{DecoratedKey, Map, Mono, Name, NodeId, Seal, TableId};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -25,6 +25,8 @@ use std::{
 };
 
 type ByKeyspace = BTreeMap<Name, TokenSet>;
+/// Tables with the same history share one set.
+type ByTable = BTreeMap<TableId, Arc<TokenSet>>;
 
 /// The question whether a shard stores anything in a range, sealed tombstones included.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -53,8 +55,10 @@ pub(crate) struct Leftovers {
     incoming: Vec<Arrival>,
     /// The probes that have not found their range empty, the next one last. None until they are planned.
     probes: Option<Vec<Probe>>,
-    /// The tables for which the probes were planned.
-    tables: Vec<TableId>,
+    /// The incoming tokens that must be empty.
+    fenced: ByTable,
+    /// The schema from which `fenced` was derived; None if the ring has changed since.
+    schema: Option<SchemaDigest>,
     is_probing: bool,
     /// Shards that were asked to flush, and get their clean-up when they answer.
     flushing: BTreeSet<u16>,
@@ -72,7 +76,8 @@ impl Leftovers {
             ring_version: ring.version,
             incoming: incoming(me, ring),
             probes: None,
-            tables: Vec::new(),
+            fenced: ByTable::new(),
+            schema: None,
             is_probing: false,
             flushing: BTreeSet::new(),
             next_clean_up: Mono::default(),
@@ -91,27 +96,29 @@ impl Leftovers {
         self.cause.filter(|_| !self.are_gone())
     }
 
-    /// Handles a new ring in force. A range that was found empty stays so until this node takes its writes.
+    /// Handles a new ring in force. A `tick` must follow.
     pub fn take_ring(&mut self, ring: &Ring) {
-        let incoming = incoming(self.me, ring);
-        let (before, after) = (tokens_of(&self.incoming), tokens_of(&incoming));
-        let has_more = after
-            .iter()
-            .any(|(keyspace, tokens)| before.get(keyspace).is_none_or(|known| !tokens.without(known).is_empty()));
-        if has_more || (before != after && !self.are_gone()) {
+        (self.ring_version, self.incoming, self.schema) = (ring.version, incoming(self.me, ring), None);
+    }
+
+    /// Begins the search anew if more tokens must be empty now. A range that was found empty stays so until this node takes
+    /// its writes.
+    pub fn take_schema(&mut self, schema: &Schema) {
+        let digest = schema.digest();
+        if self.schema.replace(digest) == Some(digest) {
+            return;
+        }
+        let fenced = by_fenced_table(&self.incoming, schema, |tokens| tokens);
+        if !covers(&self.fenced, &fenced) || (!self.are_gone() && !covers(&fenced, &self.fenced)) {
             (self.probes, self.cause) = (None, None);
             (self.next_clean_up, self.backoff) = (Mono::default(), limits::LEFTOVERS_RETRY_MIN);
         }
-        (self.ring_version, self.incoming) = (ring.version, incoming);
+        self.fenced = fenced;
     }
 
-    /// Goes on with the search. It begins anew if other tables have fences now.
+    /// Goes on with the search.
     pub fn tick(&mut self, view: View<'_>, effects: &mut Vec<Effect>) {
-        let fenced = view.schema.tables().filter(|table| forbids_leftovers(&table.seal));
-        let tables: Vec<TableId> = fenced.map(|table| table.id).collect();
-        if tables != self.tables {
-            (self.tables, self.probes) = (tables, None);
-        }
+        self.take_schema(view.schema);
         self.probe(view, effects);
     }
 
@@ -125,7 +132,7 @@ impl Leftovers {
             self.cause = Some("waits for members to confirm its schema");
             return;
         }
-        let probes = self.probes.get_or_insert_with(|| plan(&self.incoming, view.schema, self.sharding));
+        let probes = self.probes.get_or_insert_with(|| plan(&self.fenced, self.sharding));
         self.is_probing = !probes.is_empty();
         effects.extend(probes.last().copied().map(Effect::Probe));
     }
@@ -147,9 +154,7 @@ impl Leftovers {
             }
             Ok(_) | Err(StorageError::Damaged { .. }) if probe.is_hull => {
                 probes.pop();
-                let tokens = tokens_of(&self.incoming);
-                let of_table = of_fenced_tables(&tokens, view.schema).filter(|(table, _)| *table == probe.table);
-                let spans = of_table.flat_map(|(_, all)| all.spans());
+                let spans = self.fenced.get(&probe.table).into_iter().flat_map(|all| all.spans());
                 let spans = spans.filter(|span| self.sharding.shards_of(span.first, span.last).contains(&probe.shard));
                 probes.extend(spans.map(|&tokens| Probe { tokens, is_hull: false, ..probe }));
                 self.probe(view, effects);
@@ -185,10 +190,9 @@ impl Leftovers {
         let is_due = self.flushing.remove(&shard) && view.ring_version == self.ring_version && !self.are_gone();
         let Some(through) = generation.filter(|_| is_due) else { return };
         // Owners that are away may be lost for good, and the leftovers are then the last copy.
-        let mut kept = tokens_of(self.incoming.iter().filter(|arrival| is_held_elsewhere(arrival, view.reaches)));
-        kept.values_mut().for_each(|tokens| *tokens = TokenSet::from(TokenSpan::ALL).without(tokens));
-        let by_table = of_fenced_tables(&kept, view.schema).map(|(table, tokens)| (table, Arc::new(tokens.clone())));
-        let owned = OwnedTokens { through, by_table: Arc::new(by_table.collect()), is_exact: true };
+        let dropped = self.incoming.iter().filter(|arrival| is_held_elsewhere(arrival, view.reaches));
+        let kept = by_fenced_table(dropped, view.schema, |tokens| TokenSet::all().without(&tokens));
+        let owned = OwnedTokens { through, by_table: Arc::new(kept), is_exact: true };
         effects.push(Effect::CleanUp { shard, owned });
     }
 }
@@ -223,20 +227,41 @@ fn tokens_of<'a>(arrivals: impl IntoIterator<Item = &'a Arrival>) -> ByKeyspace 
     spans.into_iter().map(|(keyspace, spans)| (keyspace.clone(), spans.into_iter().collect())).collect()
 }
 
-/// Whether a source may have purged tombstones: all members know a fence before any of them has its seal. After an accepted
-/// loss it may lack real data instead (`docs/mechanism/seal.md`, rule 7).
+/// Whether a source may have purged tombstones: no range moves before this node has its fence (`conductor.rs`). After an
+/// accepted loss it may lack real data instead (`docs/mechanism/seal.md`, rule 7).
 fn forbids_leftovers(seal: &Seal) -> bool {
     seal.fenced.is_some() && (seal.given_up.is_none() || seal.agreed().is_some())
 }
 
-fn of_fenced_tables<'a>(tokens: &'a ByKeyspace, schema: &'a Schema) -> impl Iterator<Item = (TableId, &'a TokenSet)> {
-    let fenced = schema.tables().filter(|table| forbids_leftovers(&table.seal));
-    fenced.filter_map(|table| Some((table.id, tokens.get(&table.keyspace)?)))
+/// For each table that has any: the arriving tokens whose seal forbids leftovers, after `convert`.
+fn by_fenced_table<'a>(
+    arrivals: impl IntoIterator<Item = &'a Arrival>,
+    schema: &Schema,
+    convert: impl Fn(TokenSet) -> TokenSet,
+) -> ByTable {
+    let (arriving, mut shared, mut by_table) = (tokens_of(arrivals), Map::default(), ByTable::new());
+    for table in schema.tables() {
+        let Some(arriving) = arriving.get(&table.keyspace) else { continue };
+        let tokens = shared.entry((&table.keyspace, table.seals())).or_insert_with(|| {
+            let fenced = table.seals().tokens_where(forbids_leftovers).intersection(arriving);
+            (!fenced.is_empty()).then(|| Arc::new(convert(fenced)))
+        });
+        by_table.extend(tokens.clone().map(|tokens| (table.id, tokens)));
+    }
+    by_table
 }
 
-fn plan(incoming: &[Arrival], schema: &Schema, sharding: Sharding) -> Vec<Probe> {
+/// Whether `all` has each token of `some`. Sets that tables share are compared once.
+fn covers(all: &ByTable, some: &ByTable) -> bool {
+    let mut compared = BTreeSet::new();
+    some.iter().all(|(table, some)| {
+        all.get(table).is_some_and(|all| !compared.insert([all, some].map(Arc::as_ptr)) || some.without(all).is_empty())
+    })
+}
+
+fn plan(fenced: &ByTable, sharding: Sharding) -> Vec<Probe> {
     let mut probes = Vec::new();
-    for (table, all) in of_fenced_tables(&tokens_of(incoming), schema) {
+    for (&table, all) in fenced {
         let Some((first, last)) = all.spans().first().zip(all.spans().last()) else { continue };
         let (tokens, is_hull) = (TokenSpan { first: first.first, last: last.last }, first != last);
         let shards = sharding.shards_of(tokens.first, tokens.last);
@@ -256,7 +281,7 @@ mod tests {
     };
     use kula_lattice::Join;
     use kula_placement::{PhaseStep, Replication, StagedChange};
-    use kula_types::{Horizon, Timestamp, Token};
+    use kula_types::{Horizon, TableRanges, Timestamp, Token};
 
     /// The machine of n1, with one shard that has a key in each of the 16 partitions.
     struct Host {
@@ -334,9 +359,19 @@ mod tests {
         fn becomes_ready(&mut self) -> bool {
             self.now = self.now.after(limits::LEFTOVERS_RETRY_MAX);
             (0..2).for_each(|_| self.step(Event::Tick));
+            self.is_ready()
+        }
+
+        fn advance(&mut self, key: Token, seal: Seal) {
+            let tables = self.schema.tables().map(|table| table.id).collect();
+            let scope = [TableRanges { tables, tokens: TokenSpan { first: key, last: key }.into() }];
+            self.schema.join(self.schema.advance_ranges(&scope, seal, None, key_at(40).ts()));
+        }
+
+        fn is_ready(&mut self) -> bool {
             let (sender, answers) = std::sync::mpsc::sync_channel(1);
-            self.step(Event::AskedProgress { reply: Reply::new(move |answer| sender.send(answer).unwrap()) });
-            answers.recv().unwrap().unwrap().ring_version >= self.ring.transfer.as_ref().unwrap().begun
+            self.step(Event::AskedReport { reply: Reply::new(move |answer| sender.send(answer).unwrap()) });
+            answers.recv().unwrap().unwrap().progress.ring_version >= self.ring.transfer.as_ref().unwrap().begun
         }
 
         fn step_all_partitions(&mut self, is_back: bool) {
@@ -402,6 +437,22 @@ mod tests {
         host.schema = with_fence(None);
         assert!(host.becomes_ready());
         assert_eq!(host.dropped(), host.fetched());
+    }
+
+    #[test]
+    fn only_the_seal_of_an_incoming_token_makes_its_data_a_leftover_and_the_next_report_says_so() {
+        let horizon = Some(Horizon { epoch: 2, date: key_at(30).ts() });
+        for (schema, sealed) in [(Schema::first(), None), (with_fence(Some(key_at(20).ts())), horizon)] {
+            let mut host = Host { schema, ..Host::new(3, leave()) };
+            let seal = Seal { opened: horizon, fenced: horizon, sealed, given_up: None };
+            let [incoming, other] = [host.fetched(), &host.stored - &host.fetched()].map(|keys| *keys.first().unwrap());
+            assert!(host.becomes_ready() && host.fetched().len() > 1);
+            host.advance(other, seal);
+            assert!(host.is_ready());
+            host.advance(incoming, seal);
+            assert!(!host.is_ready() && host.becomes_ready());
+            assert_eq!(host.dropped(), [incoming].into());
+        }
     }
 
     #[test]

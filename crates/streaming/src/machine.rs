@@ -4,7 +4,7 @@
 use crate::{
     arrived::Arrived,
     clean_up::{CleanUp, Flushed},
-    conductor::{self, MemberView, MovingOwners},
+    conductor::{self, MemberView, MovingOwners, Reported},
     intake::{self, Intake, Ticket},
     leftovers::{Leftovers, Probe},
     limits,
@@ -21,7 +21,7 @@ use kula_storage::{
     RangePage, StorageError,
     engine::{OwnedTokens, Sharding},
 };
-use kula_types::{Mono, NodeId};
+use kula_types::{Mono, NodeId, TokenSpan};
 use kula_wire::verbs::streaming::{Fetch, Fetched, FetchedRow, Foreground, Progress, Report};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -92,6 +92,13 @@ pub enum Event {
         node: NodeId,
         report: Option<Report>,
     },
+    /// The answer to `Effect::AskSchema`.
+    SourceSchema {
+        ticket: Ticket,
+        page: Fetched,
+        /// As in `Report`; None if there was no answer.
+        schema: Option<u128>,
+    },
     /// The answer to `Effect::DrainRequests`: whether it was done.
     RequestsDrained {
         begun: u64,
@@ -123,6 +130,14 @@ pub enum Effect {
     Apply {
         ticket: Ticket,
         rows: Vec<FetchedRow>,
+        /// A ring under which the page is wanted. Replicas refuse it once its phase is over, and rounds cover the range again.
+        ring_version: u64,
+    },
+    /// Send `AskReport` to the source of a page, and return the page in `Event::SourceSchema`.
+    AskSchema {
+        ticket: Ticket,
+        from: NodeId,
+        page: Fetched,
     },
     Store(Arrived),
     /// Return `Event::Woken` after this time.
@@ -179,8 +194,7 @@ pub struct Machine {
     members: BTreeMap<NodeId, MemberView>,
     /// Members that are up, and have not answered since the last tick.
     unanswered: BTreeSet<NodeId>,
-    /// Members whose last report has `Report::has_lost_votes`.
-    lost_votes: BTreeSet<NodeId>,
+    reported: Reported,
     /// Time of the last change of the ring.
     changed: Mono,
     /// Time when the transfer began, or a partition last went back to its old owners.
@@ -213,7 +227,7 @@ impl Machine {
             sharding,
             moving_owners: None,
             unanswered: BTreeSet::new(),
-            lost_votes: BTreeSet::new(),
+            reported: Reported::default(),
             leftovers: Leftovers::new(me, sharding, &ring),
             intake: Intake::new(me, ring, arrived),
             members: BTreeMap::new(),
@@ -263,7 +277,8 @@ impl Machine {
                 self.leftovers.take_ring(ring);
                 self.leftovers.tick(view, effects);
                 self.members.retain(|node, _| ring.node(*node).is_some() && ring.transfer.is_some());
-                self.lost_votes.retain(|node| self.members.contains_key(node));
+                self.reported.lost_votes.retain(|node| self.members.contains_key(node));
+                self.reported.schemas.retain(|node, _| self.members.contains_key(node));
                 self.conduct(view, effects);
             }
             Event::Tick => self.tick(view, effects),
@@ -304,16 +319,35 @@ impl Machine {
             }
             Event::Probed { probe, outcome } => self.leftovers.probed(view, probe, outcome, effects),
             Event::CleanUpExactly => self.clean_up.repeat_exactly(),
+            Event::Intake(intake::Event::Fetched { ticket, answer: Some(page @ Fetched::Page { next: None, .. }) }) => {
+                self.take_last_page(view, ticket, page, effects);
+            }
+            Event::SourceSchema { ticket, page, schema } => {
+                let answer = Some(if schema == Some(view.schema.digest().0) { page } else { Fetched::NotYet });
+                self.intake(view, intake::Event::Fetched { ticket, answer }, effects);
+            }
             Event::Intake(event) => self.intake(view, event, effects),
+        }
+    }
+
+    /// A round from before the transfer may publish its seal late. If the source has purged under that seal, this node must
+    /// have it too, or an owner that heals from it would keep deleted values.
+    fn take_last_page(&mut self, view: View<'_>, ticket: Ticket, page: Fetched, effects: &mut Vec<Effect>) {
+        match self.intake.asked(ticket) {
+            Some(part) if self.intake.ring().forgets_history() && has_unsealed_fence(view.schema, &part.fetch) => {
+                effects.push(Effect::AskSchema { ticket, from: part.source, page });
+            }
+            Some(_) | None => self.intake(view, intake::Event::Fetched { ticket, answer: Some(page) }, effects),
         }
     }
 
     fn intake(&mut self, view: View<'_>, event: intake::Event, effects: &mut Vec<Effect>) {
         let mut own = Vec::new();
         self.intake.step(view.now, event, view.reaches, &mut own);
+        let ring_version = self.intake.ring().version;
         effects.extend(own.into_iter().map(|effect| match effect {
             intake::Effect::Fetch { ticket, from, fetch, within } => Effect::Fetch { ticket, from, fetch, within },
-            intake::Effect::Apply { ticket, rows } => Effect::Apply { ticket, rows },
+            intake::Effect::Apply { ticket, rows } => Effect::Apply { ticket, rows, ring_version },
             intake::Effect::Store(arrived) => Effect::Store(arrived),
         }));
         if let Some(next) = self.intake.next_page().filter(|next| self.wakes.is_none_or(|wakes| wakes > *next)) {
@@ -361,15 +395,15 @@ impl Machine {
             return;
         }
         self.members.entry(self.me).or_default();
-        self.take_report(self.me, Some(self.report(view)));
+        let own = self.report(view);
+        self.take_report(self.me, Some(own));
         let ring = self.intake.ring();
         if !conductor::conducts(ring, self.me, &self.members) {
             return;
         }
         let moving_owners = self.moving_owners.get_or_insert_with(|| MovingOwners::of(ring));
         let calm = view.now.since(self.set_back);
-        if let Some(change) =
-            conductor::next_change(ring, moving_owners, self.me, &self.members, &self.lost_votes, calm)
+        if let Some(change) = conductor::next_change(ring, moving_owners, self.me, &self.members, &self.reported, calm)
             && !self.restraint.defers(view.now, self.changed, &change)
             && !awaits_wave(ring, view.now.since(self.changed), &change)
         {
@@ -386,12 +420,16 @@ impl Machine {
 
     fn take_report(&mut self, node: NodeId, report: Option<Report>) {
         let Some(member) = self.members.get_mut(&node) else { return };
-        self.lost_votes.remove(&node);
-        self.lost_votes.extend(report.iter().filter(|report| report.has_lost_votes).map(|_| node));
+        self.reported.schemas.remove(&node);
+        self.reported.schemas.extend(report.iter().filter_map(|report| Some((node, report.schema?))));
+        self.reported.lost_votes.remove(&node);
+        self.reported.lost_votes.extend(report.iter().filter(|report| report.has_lost_votes).map(|_| node));
         member.progress = report.map(|report| report.progress);
     }
 
-    fn report(&self, view: View<'_>) -> Report {
+    fn report(&mut self, view: View<'_>) -> Report {
+        // The reported ring vouches for the leftovers under the reported schema.
+        self.leftovers.take_schema(view.schema);
         let schema = (view.schema_state != SchemaState::Restored).then(|| view.schema.digest().0);
         Report { progress: self.progress(view), has_lost_votes: self.has_lost_votes, schema }
     }
@@ -481,6 +519,12 @@ impl Machine {
     }
 }
 
+fn has_unsealed_fence(schema: &Schema, fetch: &Fetch) -> bool {
+    let tables = schema.tables().filter(|table| table.keyspace.as_str() == fetch.keyspace);
+    let mut seals = tables.flat_map(|table| table.seals_over(TokenSpan { first: fetch.first, last: fetch.last }));
+    seals.any(|(_, seal)| seal.sealed < seal.fenced)
+}
+
 /// Whether another transfer began between the two rings, or a partition went back to its old owners.
 fn is_set_back(before: &Ring, after: &Ring) -> bool {
     let (Some(before), Some(after)) = (&before.transfer, &after.transfer) else { return true };
@@ -491,7 +535,10 @@ fn is_set_back(before: &Ring, after: &Ring) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::fixture::{joining, node};
+    use crate::fixture::{joining, key_at, node};
+    use kula_lattice::Join;
+    use kula_types::{Horizon, Seal};
+    use kula_wire::Blob;
     use std::sync::Mutex;
 
     #[test]
@@ -538,6 +585,54 @@ mod tests {
         kula_lattice::Join::join(&mut schema, finished);
         machine.step(View { schema: &schema, ..view }, asked(), &mut Vec::new());
         assert_eq!(answers.lock().unwrap().last(), Some(&Ok(Fetched::Damaged)));
+    }
+
+    #[test]
+    fn a_range_with_a_fence_arrives_only_with_its_sources_seal_and_under_the_ring_that_wants_it() {
+        let mut facts = joining(3, 4).facts().clone();
+        facts.format = 6;
+        let (ring, horizon) = (Arc::new(Ring::new(facts).unwrap()), Some(Horizon { epoch: 1, date: key_at(9).ts() }));
+        let table = Schema::first().resolve("kv", "default").unwrap().id;
+        let [fenced, sealed] = [None, horizon].map(|sealed| {
+            let mut schema = Schema::first();
+            schema.join(schema.advance_seals(&[table], Seal { fenced: horizon, sealed, ..Seal::default() }));
+            schema
+        });
+        for (own, of_source, is_applied) in [
+            (&fenced, Some(&sealed), false),
+            (&fenced, None, false),
+            (&fenced, Some(&fenced), true),
+            (&sealed, None, true),
+        ] {
+            let mut machine =
+                Machine::new(node(4).id, Sharding::new(1, 0).unwrap(), Arc::clone(&ring), Arrived::default());
+            let view = View {
+                now: Mono::from_millis(1),
+                ring_version: ring.version + 1,
+                schema: own,
+                schema_state: SchemaState::Confirmed,
+                hints: &HintCounts::default(),
+                foreground: Foreground::default(),
+                reaches: &|_| true,
+                is_down: &|_| false,
+            };
+            let (mut effects, mut applied_under) = (Vec::new(), None);
+            machine.step(view, Event::Tick, &mut effects);
+            while let Some(effect) = effects.pop() {
+                if let Effect::Fetch { ticket, fetch, .. } = effect {
+                    let row =
+                        FetchedRow { table, token: fetch.first, key: Blob::default(), partition: Blob::default() };
+                    let answer = Some(Fetched::Page { rows: vec![row], next: None });
+                    machine.step(view, Event::Intake(intake::Event::Fetched { ticket, answer }), &mut effects);
+                } else if let Effect::AskSchema { ticket, page, .. } = effect {
+                    let schema = of_source.map(|schema| schema.digest().0);
+                    machine.step(view, Event::SourceSchema { ticket, page, schema }, &mut effects);
+                } else if let Effect::Apply { ring_version, .. } = effect {
+                    applied_under = Some(ring_version);
+                }
+            }
+            assert_eq!(applied_under, is_applied.then_some(ring.version));
+        }
     }
 
     #[test]

@@ -9,7 +9,7 @@ mod replacements;
 
 use crate::{
     arrived::Arrived,
-    conductor::{MemberView, MovingOwners, conducts, next_change},
+    conductor::{MemberView, MovingOwners, Reported, conducts, next_change},
     fixture::{node, ring},
     intake::{Effect, Event, Intake},
     limits,
@@ -207,7 +207,8 @@ impl Model {
         if !conducts(own, at, &members) {
             return;
         }
-        let next = match next_change(own, &MovingOwners::of(own), at, &members, &[].into(), limits::CALM_AFTER) {
+        let reported = Reported { schemas: self.nodes.keys().map(|id| (*id, 0)).collect(), ..Reported::default() };
+        let next = match next_change(own, &MovingOwners::of(own), at, &members, &reported, limits::CALM_AFTER) {
             Some(RingChange::StepTransfer { steps }) => self.ring.with_steps(&steps).unwrap(),
             Some(RingChange::EndTransfer { begun }) => self.ring.with_end_of(begun).unwrap(),
             Some(change) => panic!("{change:?}"),

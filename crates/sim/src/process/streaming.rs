@@ -93,15 +93,15 @@ impl Process {
                     None => self.ask(from, &fetch, limits::FETCH_TIMEOUT, step, answered),
                 }
             }
-            Effect::Apply { ticket, rows } => {
+            Effect::Apply { ticket, rows, ring_version } => {
                 step.outs.push(Out::Observation(Observation::Streamed { rows: rows.len() as u64 }));
                 let reply = Reply::new(move |answer: Result<(Ticket, bool), Lost>| {
                     let is_durable = answer.is_ok_and(|(_, is_durable)| is_durable);
                     post.message(Event::Intake(intake::Event::Applied { ticket, is_durable }));
                 });
-                let (version, deadline) = (self.ring.version, self.now().after(limits::FETCH_TIMEOUT));
+                let deadline = self.now().after(limits::FETCH_TIMEOUT);
                 let mint = || self.streaming.ids.mint();
-                let requests = kula_streaming::requests(ticket, rows, version, deadline, mint, reply);
+                let requests = kula_streaming::requests(ticket, rows, ring_version, deadline, mint, reply);
                 step.later
                     .extend(requests.into_iter().map(|(token, request)| (0, self.request_for_shard(token, request))));
             }
@@ -144,6 +144,11 @@ impl Process {
             Effect::AskReport { node } => self.ask(node, &AskReport, limits::PROGRESS_TIMEOUT, step, move |report| {
                 post.message(Event::Reported { node, report });
             }),
+            Effect::AskSchema { ticket, from, page } => {
+                self.ask(from, &AskReport, limits::PROGRESS_TIMEOUT, step, move |report| {
+                    post.message(Event::SourceSchema { ticket, page, schema: report.and_then(|report| report.schema) });
+                })
+            }
             Effect::DrainRequests { begun } => {
                 let reply =
                     Reply::new(move |all| post.message(Event::RequestsDrained { begun, is_drained: all == Ok(true) }));
