@@ -53,6 +53,7 @@ impl World {
         self.rounds[usize::from(self.rounds_begun % 2)] =
             Some(Round { horizon, ring, step: Step::Settle, answered: none, compared, settled: none, void: none });
         self.rounds_begun += 1;
+        ring.owners.iter().for_each(|owner| self[owner].opened = self[owner].opened.max(horizon));
         self.published.fenced = self.published.fenced.max(horizon);
         if !setup.obeys(Rule::SnapshotAfterSettle) {
             ring.owners.iter().for_each(|owner| self.take_snapshot(setup, owner));
@@ -117,7 +118,11 @@ impl World {
     }
 
     fn can_answer(&self, setup: &Setup, round: &Round, owner: NodeId) -> bool {
-        let is_fit = || self.passes_check(setup, round.ring, owner) && !round.void.contains(owner);
+        let is_fit = || {
+            self.passes_check(setup, round.ring, owner)
+                && !round.void.contains(owner)
+                && setup.allows(Rule::NoEarlierRound, self[owner].opened.max(self[owner].seal.fenced) <= round.horizon)
+        };
         match round.step {
             Step::Settle => self[owner].seal.fenced >= round.horizon && is_fit(),
             Step::Compare => round.ring.owners.pairs().all(|[one, other]| round.compared[one as usize].contains(other)),

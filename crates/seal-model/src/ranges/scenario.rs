@@ -10,6 +10,8 @@ pub enum Rule {
     HoldMoving,
     /// The owners have the ring of the round, as far as the range goes.
     SameOwners,
+    /// An owner that knows of a later round answers no step of an earlier one.
+    NoEarlierRound,
     /// An owner tests its ring and its data once more after all comparisons.
     ConfirmAgain,
     /// A loss ends an owner's part in the rounds that it has settled for.

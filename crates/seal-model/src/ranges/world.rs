@@ -13,7 +13,7 @@ use crate::{
 };
 use std::{fmt, ops};
 
-/// The range's seal. No step lies between `opened` and `fenced` where nothing is drained, so `fenced` stands for both.
+/// The range's seal. Nothing is drained here, so a leader publishes `opened` and `fenced` in one action.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub(super) struct Seal {
     pub fenced: Epoch,
@@ -29,6 +29,8 @@ impl Seal {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct Node {
     pub(super) seal: Seal,
+    /// The highest horizon whose fence has waited for this node to know that it is opened.
+    pub(super) opened: Epoch,
     pub(super) ring: Ring,
     pub(super) stored: Cell,
     /// The data that comparisons hash, in a scenario with snapshots.

@@ -211,6 +211,7 @@ mod without {
         await_all_owners: AwaitAllOwners, delete() => Diverged;
         hold_moving: HoldMoving, there_and_back() => Resurrected;
         same_owners: SameOwners, there_and_back() => Diverged;
+        no_earlier_round: NoEarlierRound, Scenario { has_repair: true, ..two_leaders() } => Resurrected;
         confirm_again: ConfirmAgain, there_and_back() => Resurrected;
         loss_voids_round: LossVoidsRound, resumed_after_restart() => Diverged;
         void_stays_void: VoidStaysVoid, resumed_after_restart() => Diverged;
