@@ -112,3 +112,43 @@ impl Replication {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use crate::{
+        fixture::{self, Coordinator, node},
+        machine::{Effect, Event},
+        messages::KeyWrite,
+    };
+    use kula_placement::{Ring, RingFacts};
+    use kula_replica::ReplicaOp;
+    use kula_types::Consistency;
+
+    /// For each guest among the effects, whether it has the mark.
+    fn marks(effects: Vec<Effect>) -> Vec<bool> {
+        let mark = |effect| match effect {
+            Effect::Send { op: ReplicaOp::KeepGuest { mutation, .. }, .. } => {
+                Some(kula_handoff::mark::is_on(&mutation))
+            }
+            _ => None,
+        };
+        effects.into_iter().filter_map(mark).collect()
+    }
+
+    #[test]
+    fn a_guest_that_could_become_a_late_write_is_made_only_when_no_owner_may_answer() {
+        let guests = |table, format| {
+            let ring = fixture::ring(1, 5, 2, Default::default());
+            let ring = Ring::new(RingFacts { format, ..ring.facts().clone() }).unwrap();
+            // The owners of this partition are n2 and n3.
+            let key = (0..99).map(|it| it.to_string()).find(|it| ring.partition(ring.token(&fixture::key(it))) == 1);
+            let mut coordinator = Coordinator::new(1, 1, 0, ring);
+            coordinator.unreachable.insert(node(3));
+            let write = KeyWrite { consistency: Consistency::Any, ..fixture::put(table, &key.unwrap(), "v") };
+            [coordinator.write(write).1, coordinator.step(Event::Suspected { node: node(2) })].map(marks)
+        };
+        assert_eq!(guests("lww", 6), [vec![], vec![true]]);
+        assert_eq!(guests("lww", 5), [vec![false], vec![]]);
+        assert_eq!(guests("default", 6), [vec![false], vec![]]);
+    }
+}
