@@ -6,6 +6,7 @@
 //!
 //! A second model, [`epochs`], builds on these results and checks tables whose timestamps come from clients. A third,
 //! [`restore`], checks the restore of a table that already has a seal. [`ranges`] and [`horizons`] check the seal by token.
+//! [`batches`] and [`guests`] check the writes that an absent node keeps out of a round's sight.
 //!
 //! The model shares no code with the store. It checks the design; the simulation checks the code.
 
