@@ -165,7 +165,8 @@ async fn attempt_across_seals(node: &Node, only: Option<TableId>, is_last: bool)
 /// Notes in the tables' seals that this node may lack sealed values. Otherwise an owner that heals from it would take its own
 /// copies of them for deleted.
 async fn void_seals(node: &Node, tables: Vec<TableId>) -> Result<(), HealError> {
-    let has_rounds = node.config.seal_every.is_some() || node.schema().tables().any(|it| it.seal.opened.is_some());
+    let has_rounds =
+        node.config.seal_every.is_some() || node.schema().tables().any(|it| it.highest_seal().opened.is_some());
     let seal = Seal { given_up: Some(node.wall.get()), ..Seal::default() };
     if has_rounds && !tables.is_empty() && !node.advance_seals(&tables, seal).await {
         return Err(HealError::Comparison(CompareError::Storage));
@@ -233,17 +234,38 @@ pub async fn confirm_schema(node: &Node) -> Result<(), Obstacle> {
     let ring = node.ring();
     let mine = Versions { ring_version: ring.version, schema: node.schema().digest().0 };
     let voters = ring.voters();
-    let others: Vec<NodeId> = voters.iter().copied().filter(|voter| *voter != node.me).collect();
-    let answers = join_all(others.iter().map(|voter| node.ask(*voter, &AskVersions))).await;
-    let differs = others.iter().zip(answers).filter(|(_, answer)| !answer.as_ref().is_ok_and(|it| it.answer == mine));
-    let away: Vec<NodeId> = differs.map(|(voter, _)| *voter).collect();
+    // A node that joins owns ranges before it votes.
+    let is_restored = node.schema_state.get() == SchemaState::Restored && ring.forgets_history();
+    let others = Vec::from_iter(node.peers().into_iter().filter(|peer| is_restored || voters.contains(peer)));
+    let (mut agreeing, mut differing) = (Vec::new(), Vec::new());
+    for (peer, answer) in others.iter().zip(join_all(others.iter().map(|peer| node.ask(*peer, &AskVersions))).await) {
+        match answer {
+            Ok(received) if received.answer == mine => agreeing.push(*peer),
+            Ok(_) => differing.push(*peer),
+            Err(_) => {}
+        }
+    }
+    let (votes, away): (Vec<NodeId>, Vec<NodeId>) =
+        voters.iter().filter(|voter| **voter != node.me).partition(|voter| agreeing.contains(voter));
     let is_unchanged = node.ring().version == ring.version && node.schema().digest().0 == mine.schema;
-    let need = meets_every_majority(voters.len()).min(others.len());
-    if ring.is_none() || !is_unchanged || others.len() - away.len() < need {
+    let need = meets_every_majority(voters.len()).min(votes.len() + away.len());
+    if ring.is_none() || !is_unchanged || votes.len() < need {
         return Err(Obstacle::Away(away));
+    }
+    if is_restored && !differing.is_empty() && is_doubted_by_owners(node, &agreeing, &differing) {
+        return Err(Obstacle::Away(differing));
     }
     node.schema_state.set(SchemaState::Confirmed);
     Ok(())
+}
+
+/// Whether this node has a range whose other owners, as far as they have answered, all differ from it. Every owner knows
+/// a range's fence, while the majority that knew it may have given way to other voters.
+fn is_doubted_by_owners(node: &Node, agreeing: &[NodeId], differing: &[NodeId]) -> bool {
+    let (ring, schema) = (node.ring(), node.schema());
+    let by_keyspace: BTreeMap<_, _> = schema.tables().map(|table| (&table.keyspace, table)).collect();
+    let mut sets = by_keyspace.values().flat_map(|table| owners::by_owners(&ring, table, node.me).into_keys());
+    sets.any(|owners| owners.iter().any(|it| differing.contains(it)) && !owners.iter().any(|it| agreeing.contains(it)))
 }
 
 fn narrow(node: &Node) {

@@ -1,16 +1,22 @@
 //! Ranges that are incomplete or damaged: when they count again, and when they must not.
 
-use super::{cluster::Cluster, fill, value};
+use super::{
+    cluster::{Cluster, at, id},
+    fill, value,
+};
 use crate::{CompareError, Heal, HealError, Healed, machine::Event};
 use futures::FutureExt;
 use kula_actor::Reply;
+use kula_lattice::Join;
+use kula_replica::SchemaState;
 use kula_storage::engine::sstable::{Component, ComponentFiles};
 use kula_storage::{StorageError, engine::Incomplete};
+use kula_types::{Horizon, Seal, TableRanges, Token, TokenSpan};
 use kula_wire::{
     Verb, encode,
-    verbs::repair::{HashRanges, Refused},
+    verbs::repair::{AskVersions, HashRanges, Refused, Versions},
 };
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 const WHILE: Duration = Duration::from_secs(20);
 
@@ -192,5 +198,58 @@ fn a_damaged_block_that_spans_most_of_the_ring_is_not_blamed_on_the_peer() {
         fill(&mut cluster, &[0, 1], 6);
         damage(&mut cluster, damaged, 50);
         assert_eq!(cluster.repair(0).unfinished, [("n2".to_string(), CompareError::Unknown)]);
+    }
+}
+
+/// Seals the tokens up to `last`, and holds the others.
+fn seal_through(cluster: &mut Cluster, last: Token) {
+    let horizon = Some(Horizon { epoch: 1, date: at(10) });
+    let seal = Seal { opened: horizon, fenced: horizon, sealed: horizon, given_up: None };
+    let scope = [TableRanges { tables: vec![cluster.table], tokens: TokenSpan { first: Token::MIN, last }.into() }];
+    let delta = cluster.schema.advance_ranges(&scope, seal, Some(1), at(20));
+    Arc::make_mut(&mut cluster.schema).join(delta);
+    (0..cluster.members.len()).for_each(|member| cluster.restart(member, Incomplete::default()));
+}
+
+#[test]
+fn a_value_that_the_others_lack_was_deleted_in_a_sealed_range_and_is_the_only_copy_in_a_held_one() {
+    let mut cluster = Cluster::new(3, 3);
+    let border = cluster.key(7).token;
+    seal_through(&mut cluster, border);
+    fill(&mut cluster, &[2], 60);
+    cluster.members[2].flush();
+    cluster.restart(2, Incomplete::Everything);
+    cluster.run_for(WHILE);
+    let held = Vec::from_iter((0..60).filter(|key| cluster.key(key).token > border));
+    assert!(!held.is_empty());
+    assert_eq!(Vec::from_iter((0..60).filter(|key| cluster.read(2, key).unwrap().has_values())), held);
+}
+
+#[test]
+fn an_accepted_loss_voids_a_seal_that_only_some_ranges_have() {
+    let mut cluster = Cluster::new(2, 1);
+    seal_through(&mut cluster, Token(0));
+    cluster.restart(0, Incomplete::Everything);
+    cluster.run_for(WHILE);
+    assert!(cluster.heal(0, true).given_up > 0);
+    assert_eq!(cluster.schema.table(cluster.table).unwrap().seal_at(Token(0)).agreed(), None);
+}
+
+#[test]
+fn a_majority_does_not_confirm_a_schema_against_the_only_other_owner_of_a_range() {
+    for (rf, is_up, state) in
+        [(2, true, SchemaState::Restored), (2, false, SchemaState::Confirmed), (3, true, SchemaState::Confirmed)]
+    {
+        let mut cluster = Cluster::new(5, rf);
+        let table = cluster.schema.table(cluster.table).unwrap();
+        let sets = crate::owners::by_owners(&cluster.ring, table, id(0));
+        let other = (1..5).find(|it| sets.keys().any(|owners| owners.contains(&id(*it)))).unwrap();
+        let later = encode(&Versions { ring_version: cluster.ring.version, schema: 7 }).unwrap();
+        cluster.members[other].lie =
+            Some(Box::new(move |verb, _: &_| (verb == AskVersions::CODE).then(|| later.clone())));
+        cluster.members[other].is_up = is_up;
+        cluster.restart(0, Incomplete::Everything);
+        cluster.run_for(Duration::from_secs(3));
+        assert_eq!(cluster.members[0].machine.schema_state(), state, "{rf} copies, up: {is_up}");
     }
 }
