@@ -529,7 +529,7 @@ pub fn repair(base: &mut Base, peers: &Peers, control: &Control, data: &Data, pa
         catalog: control.catalog.clone(),
         streaming,
         drain_requests: Arc::new(move |reply| coordinators.drain(reply)),
-        is_restoring: kula_backup::is_restoring,
+        restoring_tables: kula_backup::restoring_tables,
         registry: base.registry.clone(),
         log: base.log_of("repair"),
     };

@@ -1,7 +1,7 @@
 //! The shell of anti-entropy: a timer, peers and operators → machine → peers, shards and replicas.
 
 use crate::{
-    CompareError, EndRound, Heal, MarkIncomplete, RepairConfig, RunRepair, SteerRepair, incomplete, limits,
+    CompareError, EndRound, GetHolds, Heal, MarkIncomplete, RepairConfig, RunRepair, SteerRepair, incomplete, limits,
     machine::{Effect, Event, Init, Machine, Note, View},
     metrics::Metrics,
     progress, seal,
@@ -20,13 +20,16 @@ use kula_ring::{RingChanged, RingHandle};
 use kula_storage::{StorageHandles, engine::Incomplete};
 use kula_streaming::{CleanUpExactly, StreamingActor};
 use kula_transport::{InboundBatch, LinkState, Peers};
-use kula_types::{NodeId, span::millis};
+use kula_types::{NodeId, TableId, span::millis};
 use kula_wire::{
     Lane, Service,
     verbs::{seal::Rounds, status::IncompleteRanges},
 };
 use slog::Logger;
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 /// The parts of a node that anti-entropy needs.
 #[derive(Clone)]
@@ -49,8 +52,8 @@ pub struct Spawn {
     pub streaming: ActorRef<StreamingActor>,
     /// Carries out `Effect::DrainRequests`. Coordinators are a layer above this crate.
     pub drain_requests: Arc<dyn Fn(Reply<bool>) + Send + Sync>,
-    /// Answers `Effect::IsRestoring`. Backups are a layer above this crate.
-    pub is_restoring: fn(&dyn Disk) -> bool,
+    /// Answers `Effect::FindRestores`. Backups are a layer above this crate.
+    pub restoring_tables: fn(&dyn Disk) -> Option<BTreeSet<TableId>>,
     pub registry: Registry,
     pub log: Logger,
 }
@@ -180,9 +183,12 @@ impl RepairActor {
                 parts.handoff.healed(target, Reply::ignored());
             }
             Effect::DrainRequests { reply } => (parts.drain_requests)(reply),
-            Effect::IsRestoring { reply } => reply.send((parts.is_restoring)(&*parts.disk)),
+            Effect::StorePledges { pledges, reply } => reply.send(pledges.store(&*parts.disk)),
+            Effect::FindRestores { reply } => reply.send((parts.restoring_tables)(&*parts.disk)),
             Effect::SettleReplicas { reply } => parts.replicas.settle(reply),
-            Effect::SettleVotes { horizon, reply } => parts.replicas.votes().settle(horizon, reply),
+            Effect::SettleVotes { horizon, scope, reply } => {
+                parts.replicas.votes().settle_within(horizon, scope, reply)
+            }
             Effect::MarkVotesLost { reply } => parts.replicas.votes().mark_lost(reply),
             Effect::FindOwed { reply } => parts.handoff.find_owed(reply),
             Effect::FindHinted { reply } => parts.handoff.find_hinted(reply),
@@ -247,6 +253,10 @@ impl RepairActor {
                     let why = crate::describe(blocked, &self.parts.ring.peek());
                     slog::info!(log, "the seal waits: {why}"; "event" => "seal_waits");
                 }
+            }
+            Note::Held { member, cause } => {
+                let why = crate::describe_hold(member, cause, &self.parts.ring.peek());
+                slog::info!(log, "the seal waits: {why}"; "event" => "seal_waits");
             }
             Note::Trees { leaves } => drop(self.metrics.leaves.set(i64::try_from(leaves).unwrap_or(i64::MAX))),
         }
@@ -327,6 +337,14 @@ impl Handler<Heal> for RepairActor {
     }
 }
 
+impl Handler<GetHolds> for RepairActor {
+    type Result = ();
+
+    fn handle(&mut self, get: GetHolds, ctx: &mut Self::Context) {
+        self.run(Event::GetHolds(get), ctx);
+    }
+}
+
 impl Handler<MarkIncomplete> for RepairActor {
     type Result = ();
 
@@ -344,7 +362,8 @@ impl Handler<EndRound> for RepairActor {
     type Result = ();
 
     fn handle(&mut self, EndRound { reply }: EndRound, ctx: &mut Self::Context) {
-        self.machine.iter_mut().for_each(Machine::end_round);
+        let restoring = (self.parts.restoring_tables)(&*self.parts.disk);
+        self.machine.iter_mut().for_each(|machine| machine.end_round(restoring.as_ref()));
         self.run(Event::Woken, ctx);
         reply.send(());
     }

@@ -10,9 +10,9 @@ use kula_storage::{
     engine::{Incomplete, TokenSet},
 };
 use kula_transport::TransportError;
-use kula_types::{Horizon, Mono, NodeId, TableId};
-use kula_wire::verbs::{seal::Blocked, status::IncompleteRanges};
-use std::{sync::Arc, time::Duration};
+use kula_types::{Horizon, Mono, NodeId, TableId, TableRanges};
+use kula_wire::verbs::{round::Cause, seal::Blocked, status::IncompleteRanges};
+use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 #[derive(Debug)]
 pub enum Effect {
@@ -48,6 +48,11 @@ pub enum Effect {
     Store(Arc<Incomplete>),
     /// Write `round.state`, or remove it. A removal that fails must end the process.
     StoreProgress(Option<Box<crate::progress::Progress>>),
+    /// Write `seal.state`, and answer whether it is durable.
+    StorePledges {
+        pledges: Box<crate::progress::Pledges>,
+        reply: Reply<bool>,
+    },
     /// Show these ranges to operators.
     Publish(IncompleteRanges),
     /// Tell hand-off that a node has the writes for which no hints were kept.
@@ -58,18 +63,19 @@ pub enum Effect {
     DrainRequests {
         reply: Reply<bool>,
     },
-    /// Answer whether this node has begun to restore a backup, and not finished.
-    IsRestoring {
-        reply: Reply<bool>,
+    /// Answer with the tables of the restores that this node has begun and that are not finished; None for all tables.
+    FindRestores {
+        reply: Reply<Option<BTreeSet<TableId>>>,
     },
     /// As `Replicas::settle`.
     SettleReplicas {
         reply: Reply<bool>,
     },
-    /// As `Votes::settle`.
+    /// As `Votes::settle_within`.
     SettleVotes {
         horizon: Horizon,
-        reply: Reply<bool>,
+        scope: Vec<TableRanges>,
+        reply: Reply<Vec<TableRanges>>,
     },
     /// As `Votes::mark_lost`.
     MarkVotesLost {
@@ -123,4 +129,9 @@ pub enum Note {
     },
     /// A round that this node leads waits, or was given up.
     SealBlocked(Blocked),
+    /// As `SealBlocked`, for the other causes that hold ranges.
+    Held {
+        member: NodeId,
+        cause: Cause,
+    },
 }

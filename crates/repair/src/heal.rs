@@ -53,6 +53,11 @@ pub struct Damage {
 }
 
 impl Damage {
+    /// The tokens of a table that are not whole here. Damage that is not isolated may lie anywhere in it.
+    pub fn tokens(&self, node: &Node, table: TableId) -> TokenSet {
+        if self.tables.contains(&table) { TokenSet::all() } else { node.unknown(table) }
+    }
+
     /// Whether a table of the schema is damaged. The others, with guests and with the records of Idempotency-Keys, are in no
     /// round, and no owner can bring their blocks back.
     pub fn is_in(&self, schema: &Schema) -> bool {
@@ -79,7 +84,7 @@ pub async fn inspect(node: &Node) -> Damage {
         node.damaged.borrow_mut()[shard] = inspected.damaged;
     }
     if damage.is_in(&node.schema()) {
-        node.count_loss();
+        node.count_loss(|table| damage.tokens(node, table));
     }
     node.data_bytes.set(data_bytes);
     node.note(Note::Trees { leaves });
@@ -424,7 +429,7 @@ pub fn mark_incomplete(node: &Node, table: TableId) {
 /// The write of the file is not awaited: if it is not stored, the next process only compares the ranges again.
 pub fn publish(node: &Node, incomplete: Incomplete) {
     let incomplete = Arc::new(incomplete);
-    node.count_loss();
+    node.count_loss(|table| incomplete.of(table));
     node.incomplete.replace(incomplete.clone());
     node.effect(Effect::Store(incomplete.clone()));
     for shard in 0..node.sharding.shards() {

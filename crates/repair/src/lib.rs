@@ -29,6 +29,7 @@ mod tests;
 pub use actor::{GetOverdue, Repair, RepairActor, Spawn, spawn};
 pub use config::{ConfigError, RepairConfig};
 pub use messages::{
-    CompareError, EndRound, Heal, HealError, Healed, MarkIncomplete, RepairEnd, RunRepair, SteerRepair, Totals,
+    CompareError, EndRound, GetHolds, Heal, HealError, Healed, MarkIncomplete, RepairEnd, RunRepair, SteerRepair,
+    Totals,
 };
-pub use seal::{describe, is_in_rounds, leader, progress};
+pub use seal::{describe, describe_hold, is_in_rounds, leader, progress};

@@ -156,5 +156,9 @@ pub const UNFINISHED_PARTITIONS_MAX: usize = 1 << 17;
 pub const WAITING_ROUNDS_MAX: usize = 32;
 /// Longest wait before a member that was not ready is asked for a step again.
 pub const SEAL_POLL_MAX: Duration = Duration::from_secs(2);
+/// Unfinished rounds that a member remembers. One more makes it forget the oldest, whose comparisons then begin again.
+pub const JOINED_MAX: usize = 32;
+/// Steps of rounds that are served at a time, beside the requests of comparisons: one for each round of two leaders.
+pub const STEPS_SERVED_MAX: usize = 2 * JOINED_MAX;
 /// Messages in the actor's mailbox: peers' requests and operators' commands.
 pub const MAILBOX: usize = 256;

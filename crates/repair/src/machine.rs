@@ -4,14 +4,14 @@
 //! machine calls `wake`, and its owner answers with `Event::Woken`.
 
 use crate::{
-    CompareError, Heal, RunRepair,
+    CompareError, GetHolds, Heal, RunRepair,
     heal::{self, Obstacle},
     limits,
     local::Data,
     node::Node,
     pass::{self, Pass},
     schedule::{DuePass, Schedule},
-    seal::{self, ClockWatch, comparison, progress},
+    seal::{self, Job, comparison, holds, plan, progress},
     serve,
 };
 use futures::{
@@ -37,15 +37,16 @@ use kula_wire::{
         repair::{
             AskVersions, CatchUp, FetchRows, HashRanges, HashRows, Lag, ListKeys, Push, Refused, Unsealed, Versions,
         },
+        round::{AskHolds, AskWords, CanLead, Holds, TakeStep},
         seal::{Blocker, DoStep},
         status::IncompleteRanges,
     },
 };
 use std::{
     cell::Cell,
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     rc::Rc,
-    sync::Arc,
+    sync::{Arc, Weak},
     task::{Context, Poll, Waker},
     time::Duration,
 };
@@ -77,6 +78,7 @@ pub enum Event {
     Run(RunRepair),
     Steer(Steer),
     Heal(Heal),
+    GetHolds(GetHolds),
     /// This node is a member of the first ring. No round has run without it, so its schema needs no confirmation.
     Founded,
 }
@@ -84,6 +86,7 @@ pub enum Event {
 /// The result of a task.
 enum Ended {
     Served,
+    ServedStep,
     Inspected,
     AskedToConfirm,
     Pass {
@@ -102,8 +105,10 @@ enum Ended {
         has_all: bool,
     },
     Commanded,
-    Round,
-    ComparedForRound,
+    Planned(Vec<Job>),
+    SearchedForeignData,
+    /// A part of a round, which has left its result in the node.
+    ForRound,
 }
 
 /// A kind of task of which one runs at a time.
@@ -128,6 +133,7 @@ pub struct Machine {
     schedule: Schedule,
     /// Requests of peers that are being served.
     serving: usize,
+    serving_steps: usize,
     inspecting: TaskSlot,
     confirming: TaskSlot,
     healing: TaskSlot,
@@ -135,8 +141,10 @@ pub struct Machine {
     obstacle: Option<Obstacle>,
     published: IncompleteRanges,
     catching_up: TaskSlot,
-    sealing: TaskSlot,
-    clock_watch: ClockWatch,
+    planning: TaskSlot,
+    searching_foreign_data: TaskSlot,
+    /// The schema under which finished rounds were last forgotten.
+    pruned_under: Weak<Schema>,
     /// Beginning of the last comparison with all peers that left nothing out.
     caught_up_since: Option<Mono>,
     missed: BTreeMap<NodeId, Missed>,
@@ -177,14 +185,16 @@ impl Machine {
             waker: waker(Arc::new(Wake(wake))),
             schedule: Schedule::new(init.config.interval),
             serving: 0,
+            serving_steps: 0,
             inspecting: TaskSlot::default(),
             confirming: TaskSlot::default(),
             healing: TaskSlot { is_running: false, not_before: init.now.after(limits::HEAL_AFTER) },
             obstacle: None,
             published: IncompleteRanges::default(),
             catching_up: TaskSlot::default(),
-            sealing: TaskSlot::default(),
-            clock_watch: ClockWatch::default(),
+            planning: TaskSlot::default(),
+            searching_foreign_data: TaskSlot::default(),
+            pruned_under: Weak::new(),
             caught_up_since: None,
             missed: BTreeMap::new(),
             accepts_alone: init.accepts_alone && init.ring.nodes.len() == 1,
@@ -197,6 +207,7 @@ impl Machine {
     /// Goes on with the round of the last process, if `start` has it, and stores progress from now on if that is durable.
     #[must_use]
     pub fn resuming(self, start: progress::Start) -> Machine {
+        self.node.pledges.replace(start.pledges);
         self.node.is_progress_durable.set(start.is_durable);
         self.node.is_progress_stored.set(start.stored.is_some());
         start.stored.into_iter().for_each(|stored| drop(self.node.progress.replace(stored)));
@@ -214,8 +225,14 @@ impl Machine {
     }
 
     /// Carries out an `EndRound`. The next step returns its effects.
-    pub fn end_round(&mut self) {
-        self.node.count_loss();
+    pub fn end_round(&mut self, restoring: Option<&BTreeSet<TableId>>) {
+        let is_spared = |table| restoring.is_some_and(|tables| !tables.is_empty() && !tables.contains(&table));
+        self.node.count_loss(|table| if is_spared(table) { TokenSet::default() } else { TokenSet::all() });
+    }
+
+    /// The members that hold ranges; None unless this node leads the rounds.
+    pub fn holds(&self) -> Option<Holds> {
+        self.node.leading.borrow().is_leader.then(|| holds::own(&self.node, None))
     }
 
     /// Replaces `repair.budget`.
@@ -244,7 +261,7 @@ impl Machine {
         let mut overdue = self.schedule.overdue(self.node.now.get());
         overdue.retain(|(peer, _)| {
             // The tables of a keyspace have the same owners.
-            let mut seen = std::collections::BTreeSet::new();
+            let mut seen = BTreeSet::new();
             let mut tables =
                 schema.tables().filter(|it| pass::has_anti_entropy(&ring, it) && seen.insert(&it.keyspace));
             tables.any(|table| !self.node.shared(table, *peer).is_empty())
@@ -285,6 +302,10 @@ impl Machine {
                     Ended::Commanded
                 });
             }
+            Event::GetHolds(GetHolds { about, reply }) => self.spawn(async move |node| {
+                reply.send(holds::of_leader(node, about).await);
+                Ended::ForRound
+            }),
             Event::Steer(steer) => self.steer.set(steer),
             Event::Heal(Heal { table, accepts_loss, reply }) => {
                 let steer = self.steer.clone();
@@ -299,7 +320,7 @@ impl Machine {
         while let Some(job) = comparison::next(&self.node) {
             self.spawn(async |node| {
                 job.run(node).await;
-                Ended::ComparedForRound
+                Ended::ForRound
             });
             self.poll(view);
         }
@@ -348,7 +369,7 @@ impl Machine {
         }
         self.begin_passes(now);
         self.ask_to_catch_up(view);
-        self.begin_round(now);
+        self.tend_rounds(view);
         self.tell_seals(view.schema);
         comparison::tick(&self.node);
         let (unsealed_bytes, other_bytes) = (self.node.unsealed_read_bytes.take(), self.node.other_read_bytes.take());
@@ -369,17 +390,23 @@ impl Machine {
         }
     }
 
-    fn begin_round(&mut self, now: Mono) {
-        let Some(interval) = self.node.config.seal_every else { return };
-        let is_steady = self.clock_watch.is_steady(now, self.node.wall.get(), interval);
-        let is_due = || seal::unfinished(&self.node).is_some() || (is_steady && seal::is_due(&self.node, interval));
-        if !self.sealing.is_running && is_due() && self.sealing.begin(now) {
-            self.spawn(async move |node| {
-                if let Err(blocked) = seal::lead(node, interval).await {
-                    node.note(Note::SealBlocked(blocked));
-                }
-                Ended::Round
+    fn tend_rounds(&mut self, View { now, ring, schema, .. }: View<'_>) {
+        if !std::mem::replace(&mut self.pruned_under, Arc::downgrade(schema)).ptr_eq(&self.pruned_under) {
+            seal::forget_finished(&self.node);
+        }
+        if self.node.wants_foreign_check.take() && ring.transfer.is_none() && self.searching_foreign_data.begin(now) {
+            self.spawn(async |node| {
+                // After a failure the next round searches again.
+                seal::check_foreign_data(node).await.unwrap_or_default();
+                Ended::SearchedForeignData
             });
+        }
+        let Some(interval) = self.node.config.seal_every else { return };
+        if std::mem::take(&mut self.node.leading.borrow_mut().has_news) {
+            self.planning.not_before = now;
+        }
+        if plan::has_work(&self.node, interval) && self.planning.begin(now) {
+            self.spawn(async move |node| Ended::Planned(plan::plan(node, interval).await));
         }
     }
 
@@ -417,6 +444,7 @@ impl Machine {
         let now = view.now;
         match ended {
             Ended::Served => self.serving -= 1,
+            Ended::ServedStep => self.serving_steps -= 1,
             Ended::Inspected => {
                 self.inspecting.end(now);
                 if heal::is_needed(&self.node) && self.healing.begin(now) {
@@ -447,11 +475,18 @@ impl Machine {
                 }
             }
             Ended::Commanded => self.publish(),
-            Ended::Round => {
+            Ended::Planned(jobs) => {
                 let interval = self.node.config.seal_every.unwrap_or_default();
-                self.sealing.end(now.after(limits::GAP_MIN.min(interval / 2)));
+                self.planning.end(now.after(limits::GAP_MIN.min(interval / 4)));
+                for job in jobs {
+                    self.spawn(async move |node| {
+                        job.run(node, interval).await;
+                        Ended::ForRound
+                    });
+                }
             }
-            Ended::ComparedForRound => {}
+            Ended::SearchedForeignData => self.searching_foreign_data.end(now),
+            Ended::ForRound => {}
         }
     }
 
@@ -497,7 +532,15 @@ impl Machine {
             }
             FetchRows::CODE => self.answer(inbound, Refused::Busy, serve::fetch_rows),
             Push::CODE => self.answer(inbound, Refused::Busy, serve::push),
-            DoStep::CODE => self.answer(inbound, Blocker::Busy, seal::do_step),
+            DoStep::CODE => self.answer(inbound, Blocker::Busy, seal::whole::do_step),
+            TakeStep::CODE => self.answer(inbound, Blocker::Busy.into(), seal::take_step),
+            AskWords::CODE => self.answer(inbound, Blocker::Busy, seal::words::answer),
+            CanLead::CODE => inbound.reply_of::<CanLead>().send(plan::can_lead(&self.node)),
+            AskHolds::CODE => {
+                if let Ok(AskHolds { about }) = inbound.read() {
+                    inbound.reply_of::<AskHolds>().send(holds::own(&self.node, about));
+                }
+            }
             ListBatches::CODE => self.answer(inbound, Blocker::Busy, seal::batches::answer),
             AskVersions::CODE => {
                 let versions =
@@ -520,14 +563,17 @@ impl Machine {
     ) {
         let Ok(request) = inbound.read::<V>() else { return };
         let reply = inbound.reply_of::<V>();
-        // Comparisons must not crowd out the leader of a round, which has one step under way.
-        if self.serving >= self.node.served_max() + usize::from(matches!(V::CODE, DoStep::CODE | ListBatches::CODE)) {
+        // Steps wait for comparisons, so neither kind may crowd out the other.
+        let is_step = [DoStep::CODE, TakeStep::CODE, AskWords::CODE, ListBatches::CODE].contains(&V::CODE);
+        let max = if is_step { limits::STEPS_SERVED_MAX } else { self.node.served_max() };
+        let serving = if is_step { &mut self.serving_steps } else { &mut self.serving };
+        if *serving >= max {
             return reply.send(Err(busy));
         }
-        self.serving += 1;
+        *serving += 1;
         self.spawn(async move |node| {
             reply.send(serve(node, request).await);
-            Ended::Served
+            if is_step { Ended::ServedStep } else { Ended::Served }
         });
     }
 

@@ -2,8 +2,8 @@
 
 use kula_actor::{Message, Reply};
 use kula_storage::{Progress, Steer};
-use kula_types::TableId;
-use kula_wire::verbs::repair::Refused;
+use kula_types::{TableId, Token};
+use kula_wire::verbs::{repair::Refused, round::Holds};
 use std::{fmt, ops::AddAssign};
 
 /// Compares a table, or all of them, now, even where `anti_entropy` is off. The owner with the lower id leads each
@@ -43,11 +43,30 @@ pub struct MarkIncomplete {
     pub reply: Reply<bool>,
 }
 
-/// Ends the running round of the seal, whose comparisons would miss the rows of a restore that begins now.
+/// Takes the tables of a restore that begins now out of the running rounds, whose comparisons would miss its rows. Without a
+/// restore it takes all tables out.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub struct EndRound {
     pub reply: Reply<()>,
+}
+
+/// Asks the leader of the rounds, through this node, which members hold ranges. The answer is None if it gives none, as
+/// another member does not before cluster format 6.
+#[derive(Debug, Message)]
+#[rtype(result = "()")]
+#[non_exhaustive]
+#[doc(hidden)]
+pub struct GetHolds {
+    /// The only token of interest.
+    pub about: Option<(TableId, Token)>,
+    pub reply: Reply<Option<Holds>>,
+}
+
+impl GetHolds {
+    pub fn new(about: Option<(TableId, Token)>, reply: Reply<Option<Holds>>) -> GetHolds {
+        GetHolds { about, reply }
+    }
 }
 
 /// The reason why a loss was not accepted. Nothing was given up.

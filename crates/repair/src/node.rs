@@ -6,10 +6,15 @@ use crate::{
     effect::{Effect, Note},
     limits,
     owners::Sharing,
-    seal::{self, comparison::Comparisons, progress::Progress},
+    seal::{
+        self, Layout,
+        comparison::Comparisons,
+        plan::Leading,
+        progress::{Joined, Pledges, Progress},
+    },
 };
 use bytes::Bytes;
-use futures::future::join_all;
+use futures::future::{Either, join_all, select};
 use kula_actor::Reply;
 use kula_catalog::{CatalogError, Command, Submit};
 use kula_lattice::{Mutation, Partition};
@@ -37,6 +42,7 @@ use kula_wire::{
 use std::{
     cell::{Cell, RefCell},
     collections::BTreeMap,
+    pin::pin,
     rc::Rc,
     sync::Arc,
     time::Duration,
@@ -64,6 +70,11 @@ pub struct Node {
     /// Whether `progress` may be stored, and whether a file with its loss counter may exist.
     pub is_progress_durable: Cell<bool>,
     pub is_progress_stored: Cell<bool>,
+    pub pledges: RefCell<Pledges>,
+    pub leading: RefCell<Leading>,
+    /// Set by each new round, until the search for keys outside this node's ranges begins.
+    pub wants_foreign_check: Cell<bool>,
+    layout: RefCell<Option<Rc<Layout>>>,
     /// `repair.budget`, or what an operator has set since.
     pub budget: Cell<u64>,
     /// Bytes that were read for comparisons of unsealed data and for others, and are not reported yet.
@@ -125,10 +136,15 @@ impl Node {
             progress: RefCell::new(Progress {
                 loss_counter: LossCounter { process: actor.0, losses: 0 },
                 led: None,
+                joined: Vec::new(),
                 comparisons: Default::default(),
             }),
             is_progress_durable: Cell::new(false),
             is_progress_stored: Cell::new(false),
+            pledges: RefCell::default(),
+            leading: RefCell::new(Leading::new(actor.0)),
+            wants_foreign_check: Cell::new(false),
+            layout: RefCell::default(),
             budget: Cell::new(config.budget),
             unsealed_read_bytes: Cell::new(0),
             other_read_bytes: Cell::new(0),
@@ -160,6 +176,18 @@ impl Node {
 
     pub fn reaches(&self, peer: NodeId) -> bool {
         self.links.borrow().contains_key(&peer)
+    }
+
+    /// Whether a member is this node or within its reach, and its data is not lost.
+    pub fn is_present(&self, member: NodeId) -> bool {
+        let ring = self.ring.borrow();
+        (member == self.me || self.reaches(member)) && ring.node(member).is_some() && !ring.is_lost(member)
+    }
+
+    pub fn layout(&self) -> Rc<Layout> {
+        let (ring, mut layout) = (self.ring(), self.layout.borrow_mut());
+        layout.take_if(|layout| !Arc::ptr_eq(&layout.ring, &ring));
+        layout.get_or_insert_with(|| Rc::new(Layout::new(ring))).clone()
     }
 
     /// The other members whose data is not lost.
@@ -198,6 +226,14 @@ impl Node {
             self.effect(Effect::Wake { after, reply });
             // The reply is lost only while the node stops.
             woken.await.unwrap_or_default();
+        }
+    }
+
+    /// The future's output; None if it takes longer than this.
+    pub async fn within<T>(&self, time: Duration, future: impl Future<Output = T>) -> Option<T> {
+        match select(pin!(future), pin!(self.sleep(time))).await {
+            Either::Left((output, _)) => Some(output),
+            Either::Right(_) => None,
         }
     }
 
@@ -257,12 +293,43 @@ impl Node {
         if is_durable { Ok(()) } else { Err(Refused::Storage) }
     }
 
-    /// Ends the running round of the seal, which may have counted on data that is gone now.
-    pub fn count_loss(&self) {
+    /// Takes these tokens of each table out of the running rounds, which may have counted on data that is gone now. Before
+    /// cluster format 6 it ends the round.
+    pub fn count_loss(&self, lost: impl Fn(TableId) -> TokenSet) {
         self.progress.borrow_mut().loss_counter.losses += 1;
+        if self.progress.borrow_mut().lose(lost) || !self.ring.borrow().forgets_history() {
+            self.remove_progress();
+        }
+    }
+
+    /// Unlike a write of the file, its removal cannot fail unnoticed.
+    fn remove_progress(&self) {
         if self.is_progress_stored.take() {
             self.effect(Effect::StoreProgress(None));
         }
+    }
+
+    /// Remembers a round, unless it is known: a repeated step must not bring lost tokens back.
+    pub fn join_round(&self, joined: Joined) {
+        let mut progress = self.progress.borrow_mut();
+        if progress.joined.iter().any(|known| known.round.id == joined.round.id) {
+            return;
+        }
+        if progress.joined.len() >= limits::JOINED_MAX {
+            progress.joined.remove(0);
+            progress.loss_counter.process = progress.loss_counter.process.wrapping_add(1);
+            self.remove_progress();
+        }
+        progress.joined.push(joined);
+        drop(progress);
+        self.store_progress();
+    }
+
+    /// Returns whether `pledges` are durable.
+    pub async fn store_pledges(&self) -> bool {
+        let (reply, is_stored) = Reply::pair();
+        self.effect(Effect::StorePledges { pledges: Box::new(self.pledges.borrow().clone()), reply });
+        is_stored.await == Ok(true)
     }
 
     /// Stores `progress`, so that the running round outlasts a restart. An earlier release would not remove the file after
@@ -292,8 +359,12 @@ impl Node {
 
     /// Joins `seal` into the seals of these tables. Returns whether this node has stored that; others may lack it still.
     pub async fn advance_seals(&self, tables: &[TableId], seal: Seal) -> bool {
+        self.submit(Command::advance_seals(tables.to_vec(), seal)).await
+    }
+
+    /// As `advance_seals`, for any change of seals.
+    pub async fn submit(&self, command: Command) -> bool {
         let (reply, answer) = Reply::pair();
-        let command = Command::advance_seals(tables.to_vec(), seal);
         self.effect(Effect::AdvanceSeals(Box::new(Submit { command, reply })));
         matches!(answer.await, Ok(Ok(_) | Err(CatalogError::NotEverywhere { .. })))
     }

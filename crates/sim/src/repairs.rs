@@ -79,6 +79,10 @@ pub fn noted(world: &mut World, machine: usize, note: Note) {
             let member = world.by_machine.get(&blocked.member).map_or(0, |machine| machine + 1);
             world.trace.line(world.now, || format!("n{name}'s round waits for n{member}: {:?}", blocked.by));
         }
+        Note::Held { member, cause } => {
+            let member = world.by_machine.get(&member).map_or(0, |machine| machine + 1);
+            world.trace.line(world.now, || format!("n{name}'s round waits for n{member}: {cause:?}"));
+        }
         Note::Read { unsealed_bytes, .. } => world.trace.add("unsealed bytes compared", unsealed_bytes),
         Note::Pulled { .. } | Note::Trees { .. } | Note::Sealed { .. } => {}
     }

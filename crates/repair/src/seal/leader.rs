@@ -1,165 +1,207 @@
-//! The leader's part of a round. A leader that dies leaves nothing to undo: it repeats the steps, or begins a round with a higher horizon.
+//! The steps of a round, in the order in which its leader has them done. A leader that dies leaves nothing to undo: the next
+//! one finds the open ranges in the schema, and repeats the steps.
 
-use super::{do_step, is_in_rounds, last_sealed, leader, progress::Led};
+use super::{
+    attempt::{Attempt, Ended},
+    batches, rules, without, words,
+};
 use crate::{effect::Note, limits, node::Node};
-use futures::future::join_all;
+use kula_catalog::Command;
 use kula_fault::{Mutant, planted};
-use kula_types::{NodeId, Seal, TableId, Timestamp};
-use kula_wire::verbs::seal::{Blocked, Blocker, DoStep, LossCounter, SealRound, Step};
-use std::{collections::BTreeMap, time::Duration};
+use kula_types::{NodeId, Seal};
+use kula_wire::verbs::{
+    round::{Cause, Hold, Round, Scope, Step},
+    seal::{self, Blocker},
+};
+use std::{pin::pin, time::Duration};
 
-/// Whether this node leads, and the last sealed round began an interval ago. The dates in the schema decide, so a restart
-/// of the leader does not begin the interval anew. A seal in the future makes a round due too, whose check reports it.
-pub fn is_due(node: &Node, interval: Duration) -> bool {
-    let leads = leader(&node.ring()) == Some(node.me);
-    let last = last_sealed(&node.schema());
-    let now = node.wall.get();
-    // The horizon must reach the end of the last round, or that round's tombstones would wait for one more.
-    let is_recent = |ended: Timestamp| ended <= now && now < ended.saturating_add(interval);
-    let has_paused = || !node.schema().tables().filter_map(|table| table.round_ended()).any(is_recent);
-    leads && has_paused() && last.is_none_or(|last| last.date.saturating_add(2 * interval) <= now || last.date > now)
+/// An attempt that is planned. Its tokens are in no other attempt of this node.
+pub struct Job {
+    pub number: u64,
+    pub round: Round,
+    pub purpose: Purpose,
+    /// Whether the round is one of the formats before 6, which needs every member.
+    pub is_whole: bool,
 }
 
-/// The round that this node led before it restarted, if that round is still open.
-pub fn unfinished(node: &Node) -> Option<Led> {
-    let led = node.progress.borrow().led.clone()?;
-    let (schema, horizon) = (node.schema(), Some(led.round.horizon));
-    let is_open = |table: &&TableId| {
-        schema.table(**table).is_some_and(|it| it.seal.opened == horizon && it.seal.sealed < horizon)
-    };
-    led.round.tables.iter().find(is_open)?;
-    Some(led)
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Purpose {
+    /// A new horizon, and the highest epoch of the schema by which its scope was chosen.
+    Open { known_epoch: u32 },
+    /// An open horizon under a new id.
+    TakeUp,
+    /// An open horizon under its earlier id, so that what members have compared still counts.
+    Resume,
+    /// Only the words for an open horizon. They need no owner of its tokens.
+    CollectWords,
 }
 
-/// Runs one round: the unfinished one, or a new one whose horizon lies `interval` in the past.
-pub async fn lead(node: &Node, interval: Duration) -> Result<(), Blocked> {
-    let members = node.ring().nodes.iter().map(|member| member.id).collect();
-    let mut leader = if let Some(Led { round, loss_counters }) = unfinished(node) {
-        Leader { node, round, members, loss_counters: loss_counters.into_iter().collect() }
-    } else {
-        let Some(round) = next_round(node, node.wall.get().saturating_sub(interval)) else { return Ok(()) };
-        let mut leader = Leader { node, round, members, loss_counters: BTreeMap::new() };
-        leader.on_all(Step::Check).await?;
-        let loss_counters = leader.loss_counters.clone().into_iter().collect();
-        node.progress.borrow_mut().led = Some(Led { round: leader.round.clone(), loss_counters });
-        node.store_progress();
-        leader
-    };
-    let outcome = run_steps(&mut leader).await;
-    // The file may keep a round that has failed. A repetition finds the same cause, or is safe without it.
-    node.progress.borrow_mut().led = None;
-    outcome
+impl Job {
+    pub fn new(node: &Node, round: Round, purpose: Purpose) -> Job {
+        let number = node.leading.borrow_mut().begin(&round, purpose, node.now.get());
+        Job { number, round, purpose, is_whole: !node.ring().forgets_history() }
+    }
+
+    pub async fn run(self, node: &Node, interval: Duration) {
+        let (number, scope) = (self.number, self.round.scope.clone());
+        let mut attempt = Attempt::new(node, self, interval);
+        let is_sealed = match attempt.purpose {
+            Purpose::CollectWords => {
+                collect_words(&mut attempt).await;
+                false
+            }
+            Purpose::Open { .. } | Purpose::TakeUp | Purpose::Resume => run_steps(&mut attempt).await.is_ok(),
+        };
+        if attempt.is_whole {
+            // The file may keep a round that has failed. A repetition finds the same cause, or is safe without it.
+            node.progress.borrow_mut().led = None;
+        }
+        node.leading.borrow_mut().end(number, &scope, is_sealed, node.now.get());
+    }
 }
 
-/// The steps after the check. Each may be repeated, so a leader that restarts begins here.
-async fn run_steps(leader: &mut Leader<'_>) -> Result<(), Blocked> {
-    let (node, horizon) = (leader.node, Some(leader.round.horizon));
-    leader.publish(Seal { opened: horizon, ..Seal::default() }).await?;
+async fn run_steps(attempt: &mut Attempt<'_>) -> Result<(), Ended> {
+    open(attempt).await?;
     if planted(Mutant::SealedByAge) {
-        return leader.publish(Seal { sealed: horizon, ..Seal::default() }).await;
+        return seal(attempt).await;
     }
-    leader.on_all(Step::DrainRequests).await?;
-    if node.ring().has_epochs() {
-        leader.on_all(Step::SettleVotes).await?;
+    attempt.on_all(Step::DrainRequests).await?;
+    if attempt.node.ring().has_epochs() {
+        attempt.on_all(Step::SettleVotes).await?;
     }
-    // A hint may hold the record of a batch, and a batch that is carried out may leave hints.
-    leader.on_all(Step::DrainHints).await?;
-    leader.on_all(Step::DrainBatches).await?;
-    leader.on_all(Step::DrainHints).await?;
-    leader.publish(Seal { fenced: horizon, ..Seal::default() }).await?;
-    leader.on_all(Step::Settle).await?;
-    leader.on_all(Step::Compare).await?;
-    leader.on_all(Step::Confirm).await?;
-    leader.publish(Seal { sealed: horizon, ..Seal::default() }).await?;
-    node.note(Note::Sealed { horizon: leader.round.horizon });
+    await_guests(attempt).await?;
+    fence(attempt).await?;
+    attempt.on_all(Step::Settle { joining: None }).await?;
+    list_batches(attempt).await?;
+    attempt.on_all(Step::Compare { in_parts: false }).await?;
+    attempt.on_all(Step::Confirm).await?;
+    seal(attempt).await
+}
+
+async fn open(attempt: &mut Attempt<'_>) -> Result<(), Ended> {
+    let (node, horizon) = (attempt.node, attempt.round.horizon);
+    let Purpose::Open { known_epoch } = attempt.purpose else {
+        return if attempt.is_whole { Ok(()) } else { attempt.on_all(Step::Check).await };
+    };
+    let proposer = node.leading.borrow().proposer;
+    attempt.on_all(Step::Propose { proposer, known_epoch }).await?;
+    if attempt.is_whole {
+        node.store_progress();
+    }
+    // The epoch is used up even if the outcome of its publication stays unknown.
+    node.leading.borrow_mut().note_taken(horizon);
+    // The ranges of a member that is always slow are opened too, so that an attempt of their own takes them up.
+    let scope = attempt.round.scope.union(&attempt.left_behind);
+    publish(attempt, &scope, Seal { opened: Some(horizon), ..Seal::default() }, None, false).await
+}
+
+/// Gives the present members a while to deliver their guests, and holds the tokens whose fence still lacks a needed word.
+async fn await_guests(attempt: &mut Attempt<'_>) -> Result<(), Ended> {
+    if attempt.is_whole {
+        // A hint may hold the record of a batch, and a batch that is carried out may leave hints.
+        attempt.on_whole(seal::Step::DrainHints).await?;
+        attempt.on_whole(seal::Step::DrainBatches).await?;
+        return attempt.on_whole(seal::Step::DrainHints).await;
+    }
+    let (node, horizon, scope) = (attempt.node, attempt.round.horizon, unfenced(attempt));
+    let until = node.now.get().after(attempt.patience().min(limits::SEAL_STEP_MAX));
+    let lacking = || -> Vec<NodeId> {
+        let members = words::missing(node, horizon, &scope).into_iter().map(|hold| hold.member);
+        members.filter(|member| attempt.members.contains(member)).collect()
+    };
+    let (mut reasons, mut wait) = (words::collect(node, &lacking(), horizon, &scope).await, limits::RETRY);
+    while !lacking().is_empty() && node.now.get().after(wait) < until {
+        node.sleep(wait).await;
+        (reasons, wait) = (words::collect(node, &lacking(), horizon, &scope).await, 2 * wait);
+    }
+    if !words::missing(node, horizon, &words::needed(node, horizon, &scope)).is_empty() {
+        words::share(node, &attempt.members, horizon).await;
+    }
+    hold_for_words(attempt, &reasons);
+    attempt.review()
+}
+
+async fn collect_words(attempt: &mut Attempt<'_>) {
+    let (node, horizon) = (attempt.node, attempt.round.horizon);
+    let reasons = words::collect(node, &attempt.members, horizon, &attempt.round.scope).await;
+    words::share(node, &attempt.members, horizon).await;
+    hold_for_words(attempt, &reasons);
+    node.leading.borrow_mut().has_news |= !attempt.round.scope.is_empty();
+}
+
+/// `reasons` say why members withhold their words, as far as they have answered.
+fn hold_for_words(attempt: &mut Attempt<'_>, reasons: &[Hold]) {
+    let (node, horizon) = (attempt.node, attempt.round.horizon);
+    let mut missing = words::missing(node, horizon, &words::needed(node, horizon, &attempt.round.scope));
+    for hold in &mut missing {
+        let explains =
+            |reason: &&Hold| reason.member == hold.member && !reason.scope.intersection(&hold.scope).is_empty();
+        hold.cause = reasons.iter().find(explains).map_or(hold.cause, |reason| reason.cause);
+    }
+    attempt.hold(missing);
+}
+
+fn unfenced(attempt: &Attempt<'_>) -> Scope {
+    rules::awaiting(&attempt.node.schema(), &attempt.round.scope, attempt.round.horizon, |seal| seal.fenced)
+}
+
+/// Tables that are fenced without some word are marked, so that their owners take the guests that come late.
+async fn fence(attempt: &Attempt<'_>) -> Result<(), Ended> {
+    let (horizon, scope) = (attempt.round.horizon, unfenced(attempt));
+    let missing = if attempt.is_whole { Vec::new() } else { words::missing(attempt.node, horizon, &scope) };
+    let (heard, seal) = (without(&scope, &missing), Seal { fenced: Some(horizon), ..Seal::default() });
+    publish(attempt, &scope.without(&heard), seal, None, true).await?;
+    publish(attempt, &heard, seal, None, false).await
+}
+
+async fn list_batches(attempt: &mut Attempt<'_>) -> Result<(), Ended> {
+    if attempt.is_whole {
+        return Ok(());
+    }
+    let listing = batches::list(attempt.node, attempt.round.horizon, &attempt.round.scope, &attempt.members).await;
+    let cause = Blocker::Batches.into();
+    attempt.hold(listing.held.into_iter().map(|(member, scope)| Hold { member, cause, scope }).collect());
+    let schema = attempt.node.schema();
+    let unpurged =
+        attempt.round.scope.tables_where(|table| schema.table(table).is_some_and(|it| it.takes_timestamps()));
+    for member in listing.absent {
+        attempt.report(Hold { member, cause: Cause::BatchLog, scope: unpurged.clone() });
+    }
+    attempt.review()
+}
+
+async fn seal(attempt: &Attempt<'_>) -> Result<(), Ended> {
+    let (node, Round { horizon, scope, .. }) = (attempt.node, &attempt.round);
+    let parts = match attempt.is_whole {
+        true => vec![(scope.clone(), Some(horizon.epoch))],
+        false => batches::remembered(node, scope),
+    };
+    for (part, remembers) in parts {
+        publish(attempt, &part, Seal { sealed: Some(*horizon), ..Seal::default() }, remembers, false).await?;
+    }
+    node.note(Note::Sealed { horizon: *horizon });
     Ok(())
 }
 
-fn next_round(node: &Node, date: Timestamp) -> Option<SealRound> {
-    let (ring, schema) = (node.ring(), node.schema());
-    let tables: Vec<TableId> = schema.tables().filter(|it| is_in_rounds(&ring, &schema, it)).map(|it| it.id).collect();
-    let mut highest = Seal::default();
-    schema.tables().for_each(|table| highest.join(table.seal));
-    let horizon = highest.next_horizon(date).filter(|_| !tables.is_empty())?;
-    Some(SealRound { ring_version: ring.version, horizon, tables })
-}
-
-struct Leader<'a> {
-    node: &'a Node,
-    round: SealRound,
-    members: Vec<NodeId>,
-    /// By member: its answer to the first step.
-    loss_counters: BTreeMap<NodeId, LossCounter>,
-}
-
-impl Leader<'_> {
-    async fn publish(&self, seal: Seal) -> Result<(), Blocked> {
-        let is_stored = self.node.advance_seals(&self.round.tables, seal).await;
-        if is_stored { Ok(()) } else { Err(Blocked { member: self.node.me, by: Blocker::Busy }) }
-    }
-
-    /// Has every member do a step. Members that are not ready or not reachable are asked again, for as long as it
-    /// takes. Before a round is open they get only a few tries.
-    async fn on_all(&mut self, step: Step) -> Result<(), Blocked> {
-        let (mut left, mut wait, mut silent_tries) = (self.members.clone(), limits::RETRY, 0);
-        let began = self.node.now.get();
-        loop {
-            let answers = join_all(left.iter().map(|member| self.ask(*member, step))).await;
-            silent_tries = if answers.contains(&Err(Blocker::Unreachable)) { silent_tries + 1 } else { 0 };
-            let is_fatal = |by| ends_round(by, step, silent_tries);
-            let mut first_blocked = None;
-            for (member, answer) in std::mem::take(&mut left).into_iter().zip(answers) {
-                match answer {
-                    Ok(loss_counter) if *self.loss_counters.entry(member).or_insert(loss_counter) == loss_counter => {}
-                    Ok(_) => return Err(Blocked { member, by: Blocker::MayHaveLostData }),
-                    Err(by) if is_fatal(by) => return Err(Blocked { member, by }),
-                    Err(by) => {
-                        first_blocked.get_or_insert(Blocked { member, by });
-                        left.push(member);
-                    }
-                }
-            }
-            let Some(blocked) = first_blocked else { return Ok(()) };
-            // A member that is away may have been replaced.
-            if self.node.ring().version != self.round.ring_version {
-                return Err(Blocked { member: self.node.me, by: Blocker::OtherRing });
-            }
-            // A single answer may take `SEAL_STEP_MAX`, so the number of polls says little.
-            if self.node.now.get().since(began) >= limits::SEAL_POLL_MAX {
-                self.node.note(Note::SealBlocked(blocked));
-            }
-            self.node.sleep(wait).await;
-            wait = (2 * wait).min(limits::SEAL_POLL_MAX);
+/// The catalogue answers when all live members have the change. The next step asks each of them anyway, so after a tick it
+/// is enough that this node has it.
+async fn publish(
+    attempt: &Attempt<'_>,
+    scope: &Scope,
+    seal: Seal,
+    remembers: Option<u32>,
+    lacks_words: bool,
+) -> Result<(), Ended> {
+    let node = attempt.node;
+    let lacks = |own: &Seal| own.opened < seal.opened || own.fenced < seal.fenced || own.sealed < seal.sealed;
+    let mut stored =
+        pin!(node.submit(Command::AdvanceSeals { scope: scope.to_ranges(), seal, remembers, lacks_words }));
+    while !rules::where_seal(&node.schema(), scope, lacks).is_empty() {
+        match node.within(limits::TICK, stored.as_mut()).await {
+            Some(true) => break,
+            Some(false) => return Err(attempt.fail(Blocker::Busy.into())),
+            None => {}
         }
     }
-
-    async fn ask(&self, member: NodeId, step: Step) -> Result<LossCounter, Blocker> {
-        let request = DoStep { round: self.round.clone(), step };
-        if member == self.node.me {
-            return do_step(self.node, request).await;
-        }
-        self.node.ask(member, &request).await.map_or(Err(Blocker::Unreachable), |received| received.answer)
-    }
-}
-
-/// Whether a member's answer to a step ends the round. Otherwise the member is asked again.
-fn ends_round(blocker: Blocker, step: Step, silent_tries: u32) -> bool {
-    match blocker {
-        Blocker::Unreachable => step == Step::Check && silent_tries > limits::FAILURES_MAX,
-        Blocker::SchemaBehind
-        | Blocker::Requests
-        | Blocker::Batches
-        | Blocker::Votes
-        | Blocker::Hints { .. }
-        | Blocker::Comparing
-        | Blocker::ComparisonFailed { .. }
-        | Blocker::Busy => step == Step::Check,
-        Blocker::OtherRing
-        | Blocker::OtherRound
-        | Blocker::DateAhead
-        | Blocker::Incomplete
-        | Blocker::ForeignData
-        | Blocker::RoundsOff
-        | Blocker::MayHaveLostData => true,
-    }
+    Ok(())
 }

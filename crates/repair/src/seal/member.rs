@@ -1,106 +1,208 @@
-//! A member's part of a round. Every step ends soon, with a `Blocker` if its condition does not hold yet.
+//! A member's part of a round. Every step ends soon: with a `Blocker` if it must be repeated, or with the tokens that it holds.
 
-use crate::{effect::Effect, heal, limits, local::Local, node::Node, owners, seal::comparison};
-use futures::future::{Either, select};
+use super::{
+    comparison,
+    mutant::{Mutant, planted},
+    pledges::Promise,
+    progress::Joined,
+    rules, without,
+};
+use crate::{effect::Effect, heal, limits, local::Local, node::Node};
 use kula_actor::Reply;
-use kula_fault::{Mutant, planted};
-use kula_storage::engine::{TokenSet, sstable::TokenSpan};
-use kula_types::{Horizon, Seal};
-use kula_wire::verbs::round::Scope;
-use kula_wire::verbs::seal::{Blocker, DoStep, LossCounter, SealRound, Step};
-use std::pin::pin;
+use kula_replica::SchemaState;
+use kula_types::{Horizon, Seal, TableId, TokenSet};
+use kula_wire::verbs::{
+    round::{Cause, Done, Hold, NotDone, Round, Scope, Step, TakeStep},
+    seal::Blocker,
+};
+use std::collections::BTreeSet;
 
-pub async fn do_step(node: &Node, DoStep { round, step }: DoStep) -> Result<LossCounter, Blocker> {
-    check_ring(node, &round)?;
-    if node.config.seal_every.is_none() || node.ring().format < limits::SEAL_FORMAT_MIN {
-        return Err(Blocker::RoundsOff);
-    }
+pub async fn take_step(node: &Node, TakeStep { round, step }: TakeStep) -> Result<Done, NotDone> {
+    check_standing(node, round.ring_version)?;
+    let mut part = Part { node, round, holds: Vec::new() };
+    part.check_ownership();
     match step {
+        Step::Propose { proposer, known_epoch } => {
+            check_date(node, part.round.horizon)?;
+            promise(node, Promise { horizon: part.round.horizon, proposer }, known_epoch).await?;
+            part.check_data().await?;
+            node.wants_foreign_check.set(true);
+            comparison::prepare(node, part.round.horizon).await;
+        }
         Step::Check => {
-            check_horizon(node, &round)?;
-            check_data(node, &round).await?;
-            comparison::prepare(node, round.horizon).await;
-            if !node.is_progress_stored.get() {
-                node.store_progress();
-            }
+            check_date(node, part.round.horizon)?;
+            part.check_data().await?;
         }
         Step::DrainRequests => {
-            check_phase(node, &round, |seal| seal.opened)?;
+            check_phase(node, &part.round, |seal| seal.opened)?;
             drain_requests(node).await?;
         }
         Step::SettleVotes => {
-            check_phase(node, &round, |seal| seal.opened)?;
-            wait_for(node, |reply| Effect::SettleVotes { horizon: round.horizon, reply }, Blocker::Votes).await?;
+            check_phase(node, &part.round, |seal| seal.opened)?;
+            part.hold(Blocker::Votes, settle_votes(node, part.round.horizon, &part.owned()).await?);
         }
-        Step::DrainBatches => super::batches::drain(node).await?,
-        Step::DrainHints => {
-            // Replicas pass guests on to hand-off, so they come first.
+        Step::Settle { joining } => {
+            check_phase(node, &part.round, |seal| seal.fenced)?;
             settle_replicas(node).await?;
-            check_hints(node).await?;
+            part.join(joining);
+            part.check_data().await?;
+            part.check_joined();
+            comparison::settled(node, part.round.id, &part.owned());
         }
-        Step::Settle => {
-            check_phase(node, &round, |seal| seal.fenced)?;
-            settle_replicas(node).await?;
-            comparison::retain(node, |id| id == id_of(&round));
-            comparison::settled(node, id_of(&round), &scope_of(&round));
+        Step::Compare { in_parts } => {
+            part.check_joined();
+            part.compare(in_parts).await?;
         }
-        Step::Compare => compared(node, &round)?,
         Step::Confirm => {
-            comparison::confirmed(node, id_of(&round), &scope_of(&round));
-            // A read that has an owner's value from before the comparison must not get another's answer from after the purge.
+            check_phase(node, &part.round, |seal| seal.fenced)?;
+            comparison::confirmed(node, part.round.id, &part.owned());
+            // A read that is still under way would have to begin again after the seal.
             drain_requests(node).await?;
-            // A log that is synced by periods has acknowledged the compared rows before they are durable.
-            if !heal::flush(node).await {
-                return Err(Blocker::Busy);
+            if !part.owned().is_empty() {
+                flush(node).await?;
             }
-            check_data(node, &round).await?;
+            part.check_data().await?;
+            part.check_joined();
         }
     }
-    check_ring(node, &round)?;
-    Ok(node.progress.borrow().loss_counter)
+    part.check_ownership();
+    let process = node.progress.borrow().loss_counter.process;
+    Ok(Done { process, ring_version: node.ring().version, holds: part.holds })
 }
 
-fn check_ring(node: &Node, round: &SealRound) -> Result<(), Blocker> {
+/// One step of this member. Invariant: the tokens of `holds` have left the scope of `round`.
+struct Part<'a> {
+    node: &'a Node,
+    round: Round,
+    holds: Vec<Hold>,
+}
+
+impl Part<'_> {
+    fn hold(&mut self, cause: impl Into<Cause>, scope: Scope) {
+        let scope = scope.intersection(&self.round.scope);
+        if !scope.is_empty() {
+            self.round.scope = self.round.scope.without(&scope);
+            self.holds.push(Hold { member: self.node.me, cause: cause.into(), scope });
+        }
+    }
+
+    fn owned(&self) -> Scope {
+        self.node.layout().owned(&self.node.schema(), &self.round.scope, self.node.me)
+    }
+
+    /// The member judges by its own ring and schema, because the leader's may be older.
+    fn check_ownership(&mut self) {
+        let (layout, schema) = (self.node.layout(), self.node.schema());
+        let awaiting = rules::awaiting(&schema, &self.round.scope, self.round.horizon, |seal| seal.sealed);
+        self.hold(Blocker::OtherRound, self.round.scope.without(&awaiting));
+        let owned = self.owned();
+        self.hold(Cause::Moving, owned.without(&without(&owned, &layout.moving(&schema, &owned))));
+        self.hold(Cause::Moving, layout.changed_since(&schema, &self.round.scope, self.round.ring_version));
+        if self.node.config.seal_every.is_none() {
+            self.hold(Blocker::RoundsOff, owned);
+        }
+    }
+
+    async fn check_data(&mut self) -> Result<(), Blocker> {
+        let node = self.node;
+        let (damage, restoring) = (heal::inspect(node).await, restoring_tables(node).await?);
+        let schema = node.schema();
+        // A restore writes below every fence, so it could bring back a value whose tombstone the round has purged.
+        let is_restored = |table| restoring.as_ref().is_none_or(|tables| tables.contains(&table));
+        self.hold(Cause::Restoring, self.round.scope.tables_where(is_restored));
+        let lacking = |table| match schema.table(table).is_some_and(|it| it.has_restore_missed_by(node.me)) {
+            true => TokenSet::all(),
+            false => damage.tokens(node, table),
+        };
+        self.hold(Blocker::Incomplete, self.owned().map_by(lacking, |lacking, tokens| lacking.intersection(tokens)));
+        Ok(())
+    }
+
+    /// Only the process that was checked for a new id may join. A later one would vouch for comparisons with lost data.
+    fn join(&self, process: Option<u64>) {
+        if process == Some(self.node.progress.borrow().loss_counter.process) || planted(Mutant::ResumedRoundJoined) {
+            self.node.join_round(Joined { round: self.round.clone(), intact: self.owned() });
+        }
+    }
+
+    fn check_joined(&mut self) {
+        let intact = self.node.progress.borrow().intact(self.round.id);
+        self.hold(Blocker::MayHaveLostData, self.owned().without(&intact));
+    }
+
+    /// The step waits for a short comparison, which saves the leader from asking again.
+    async fn compare(&mut self, in_parts: bool) -> Result<(), Blocker> {
+        let (owned, mut wait) = (self.owned(), limits::RETRY);
+        loop {
+            let left = left_to_compare(self.node, self.round.id, &owned);
+            if in_parts || left.iter().all(|(by, _)| *by != Blocker::Comparing) {
+                left.into_iter().for_each(|(by, scope)| self.hold(by, scope));
+                return Ok(());
+            }
+            if wait > limits::TICK {
+                return Err(Blocker::Comparing);
+            }
+            self.node.sleep(wait).await;
+            wait *= 2;
+        }
+    }
+}
+
+/// The tokens that this node has yet to compare with some peer. The call starts those comparisons.
+pub fn left_to_compare(node: &Node, id: u64, scope: &Scope) -> Vec<(Blocker, Scope)> {
+    if kula_fault::planted(kula_fault::Mutant::SealWithoutComparison) {
+        return Vec::new();
+    }
+    let mut left = comparison::left(node, id, scope);
+    left.retain(|left| node.reaches(left.peer) || !kula_fault::planted(kula_fault::Mutant::AbsentOwnerSealed));
+    let why = |left: &comparison::Left| match left.has_failed {
+        true => Blocker::ComparisonFailed { peer: left.peer },
+        false => Blocker::Comparing,
+    };
+    left.into_iter().map(|left| (why(&left), left.scope)).collect()
+}
+
+/// A member counts only with the leader's ring or a later one, and with a schema that has every fence.
+pub fn check_standing(node: &Node, ring_version: u64) -> Result<(), Blocker> {
     let ring = node.ring();
-    if ring.version != round.ring_version || ring.transfer.is_some() {
+    if ring.version < ring_version || !ring.forgets_history() {
         return Err(Blocker::OtherRing);
     }
-    if heal::is_needed(node) { Err(Blocker::Incomplete) } else { Ok(()) }
+    if node.schema_state.get() == SchemaState::Confirmed { Ok(()) } else { Err(Blocker::Incomplete) }
 }
 
 /// A horizon that is ahead of the clocks would drag the dates of all later writes along.
-fn check_horizon(node: &Node, round: &SealRound) -> Result<(), Blocker> {
-    if node.schema().tables().any(|table| table.seal.epoch() >= round.horizon.epoch) {
-        return Err(Blocker::OtherRound);
-    }
-    if round.horizon.date > node.wall.get() { Err(Blocker::DateAhead) } else { Ok(()) }
+pub fn check_date(node: &Node, horizon: Horizon) -> Result<(), Blocker> {
+    if horizon.date > node.wall.get() { Err(Blocker::DateAhead) } else { Ok(()) }
 }
 
-fn check_phase(node: &Node, round: &SealRound, phase: impl Fn(&Seal) -> Option<Horizon>) -> Result<(), Blocker> {
+/// A leader that has missed a round would open ranges that are open already, and record too low a prior seal.
+async fn promise(node: &Node, proposal: Promise, known_epoch: u32) -> Result<(), NotDone> {
+    if rules::highest_epoch(&node.schema()) > known_epoch {
+        return Err(Blocker::OtherRound.into());
+    }
+    let promised = node.pledges.borrow().promised;
+    if let Some(horizon) = promised.and_then(|promised| rules::outbids(promised, proposal, node.wall.get())) {
+        return Err(NotDone::Outbid(horizon));
+    }
+    node.pledges.borrow_mut().promised = Some(proposal);
+    if node.store_pledges().await { Ok(()) } else { Err(Blocker::Busy.into()) }
+}
+
+pub fn check_phase(node: &Node, round: &Round, phase: fn(&Seal) -> Option<Horizon>) -> Result<(), Blocker> {
+    let is_known = rules::awaiting(&node.schema(), &round.scope, round.horizon, phase).is_empty();
+    if is_known { Ok(()) } else { Err(Blocker::SchemaBehind) }
+}
+
+/// Starts a clean-up if this node has keys of ranges that it does not own. They are in no comparison, so their deleted
+/// values would outlast the tombstones on disk.
+pub async fn check_foreign_data(node: &Node) -> Result<(), Blocker> {
     let schema = node.schema();
-    for id in round.tables.iter().filter(|id| !schema.is_dropped(**id)) {
-        let seal = schema.table(*id).ok_or(Blocker::SchemaBehind)?.seal;
-        if seal.opened > Some(round.horizon) {
-            return Err(Blocker::OtherRound);
-        }
-        if phase(&seal) < Some(round.horizon) {
-            return Err(Blocker::SchemaBehind);
-        }
-    }
-    Ok(())
-}
-
-/// Data outside the ranges of this node is in no comparison, so its deleted values would outlast their tombstones on disk.
-async fn check_data(node: &Node, round: &SealRound) -> Result<(), Blocker> {
-    if heal::inspect(node).await.is_in(&node.schema()) || is_restoring(node).await {
-        return Err(Blocker::Incomplete);
-    }
-    let (ring, schema) = (node.ring(), node.schema());
-    let mut foreign_by_keyspace = std::collections::BTreeMap::new();
-    for table in round.tables.iter().filter_map(|id| schema.table(*id)) {
-        let foreign = || TokenSet::from(TokenSpan::ALL).without(&owners::owned(&ring, table, node.me));
-        for tokens in foreign_by_keyspace.entry(&table.keyspace).or_insert_with(foreign).spans() {
-            if Local::new(node, table).has_keys(*tokens).await.map_err(|_| Blocker::Busy)? {
+    let all = rules::everything(&node.ring(), &schema);
+    let foreign = all.without(&node.layout().owned(&schema, &all, node.me));
+    for (table, tokens) in foreign.iter().filter_map(|(id, tokens)| Some((schema.table(id)?, tokens))) {
+        for span in tokens.spans() {
+            if Local::new(node, table).has_keys(*span).await.map_err(|_| Blocker::Busy)? {
                 node.effect(Effect::CleanUp);
                 return Err(Blocker::ForeignData);
             }
@@ -109,56 +211,36 @@ async fn check_data(node: &Node, round: &SealRound) -> Result<(), Blocker> {
     Ok(())
 }
 
-/// A restore writes below every fence, so it could bring back a value whose tombstone the round has purged.
-async fn is_restoring(node: &Node) -> bool {
+pub async fn restoring_tables(node: &Node) -> Result<Option<BTreeSet<TableId>>, Blocker> {
+    answer_to(node, |reply| Effect::FindRestores { reply }).await.ok_or(Blocker::Busy)
+}
+
+pub async fn drain_requests(node: &Node) -> Result<(), Blocker> {
+    let drained = node.within(limits::SEAL_STEP_MAX, answer_to(node, |reply| Effect::DrainRequests { reply }));
+    if drained.await == Some(Some(true)) { Ok(()) } else { Err(Blocker::Requests) }
+}
+
+/// Returns the tokens whose conditional writes could not be decided.
+pub async fn settle_votes(node: &Node, horizon: Horizon, scope: &Scope) -> Result<Scope, Blocker> {
+    if scope.is_empty() {
+        return Ok(Scope::default());
+    }
+    let unsettled = answer_to(node, |reply| Effect::SettleVotes { horizon, scope: scope.to_ranges(), reply });
+    node.within(limits::SEAL_STEP_MAX, unsettled).await.flatten().map(Scope::from_iter).ok_or(Blocker::Votes)
+}
+
+pub async fn settle_replicas(node: &Node) -> Result<(), Blocker> {
+    let is_settled = answer_to(node, |reply| Effect::SettleReplicas { reply }).await;
+    if is_settled == Some(true) { Ok(()) } else { Err(Blocker::Busy) }
+}
+
+/// A log that is synced by periods has acknowledged the compared rows before they are durable.
+pub async fn flush(node: &Node) -> Result<(), Blocker> {
+    if heal::flush(node).await { Ok(()) } else { Err(Blocker::Busy) }
+}
+
+pub async fn answer_to<T: Send + 'static>(node: &Node, effect: impl FnOnce(Reply<T>) -> Effect) -> Option<T> {
     let (reply, answer) = Reply::pair();
-    node.effect(Effect::IsRestoring { reply });
-    answer.await != Ok(false)
-}
-
-async fn drain_requests(node: &Node) -> Result<(), Blocker> {
-    wait_for(node, |reply| Effect::DrainRequests { reply }, Blocker::Requests).await
-}
-
-async fn wait_for(node: &Node, effect: impl FnOnce(Reply<bool>) -> Effect, blocker: Blocker) -> Result<(), Blocker> {
-    let (reply, is_done) = Reply::pair();
     node.effect(effect(reply));
-    match select(is_done, pin!(node.sleep(limits::SEAL_STEP_MAX))).await {
-        Either::Left((Ok(true), _)) => Ok(()),
-        Either::Left(_) | Either::Right(_) => Err(blocker),
-    }
-}
-
-async fn settle_replicas(node: &Node) -> Result<(), Blocker> {
-    let (reply, settled) = Reply::pair();
-    node.effect(Effect::SettleReplicas { reply });
-    if settled.await == Ok(true) { Ok(()) } else { Err(Blocker::Busy) }
-}
-
-async fn check_hints(node: &Node) -> Result<(), Blocker> {
-    let (reply, owed) = Reply::pair();
-    node.effect(Effect::FindOwed { reply });
-    owed.await.map_err(|_| Blocker::Busy)?.map_or(Ok(()), |target| Err(Blocker::Hints { target }))
-}
-
-/// Whether this round's comparisons are complete. Asks for them if none is running.
-fn compared(node: &Node, round: &SealRound) -> Result<(), Blocker> {
-    check_phase(node, round, |seal| seal.fenced)?;
-    if planted(Mutant::SealWithoutComparison) {
-        return Ok(());
-    }
-    let left = comparison::left(node, id_of(round), &scope_of(round));
-    match left.iter().filter(|left| !left.scope.is_empty()).max_by_key(|left| left.has_failed) {
-        Some(left) if left.has_failed => Err(Blocker::ComparisonFailed { peer: left.peer }),
-        Some(_) => Err(Blocker::Comparing),
-        None => Ok(()),
-    }
-}
-
-fn id_of(round: &SealRound) -> u64 {
-    xxhash_rust::xxh3::xxh3_64_with_seed(&round.horizon.date.micros().to_le_bytes(), round.horizon.epoch.into())
-}
-
-fn scope_of(round: &SealRound) -> Scope {
-    Scope::new(round.tables.clone(), TokenSet::all())
+    answer.await.ok()
 }

@@ -1,19 +1,37 @@
 //! Rounds that prove when tombstones may be dropped (`docs/mechanism/seal.md`).
 //!
-//! One member leads (`leader.rs`): it publishes the phases through the schema, and between them has every member do the same
-//! step (`member.rs`).
+//! | file | decides |
+//! |---|---|
+//! | `rules`, `layout` | which tokens are open, owned or moving, when a round is due, and what a voter promises |
+//! | `plan` | who leads, and which attempts it begins |
+//! | `leader`, `attempt` | the order of an attempt's steps; whom a step waits for, and which tokens leave |
+//! | `member`, `comparison`, `batches` | what a member does in each step |
+//! | `words`, `guests` | when no guest can be left below a fence |
+//! | `progress`, `pledges` | what outlasts a restart |
+//! | `holds` | what operators are told |
+//! | `whole` | how all that maps to the rounds before cluster format 6 |
 
+mod attempt;
 pub mod batches;
 mod clock_watch;
 pub mod comparison;
 pub mod guests;
+pub mod holds;
+mod layout;
 mod leader;
 mod member;
+pub mod mutant;
+pub mod plan;
+mod pledges;
 pub mod progress;
+mod rules;
+pub mod whole;
+pub mod words;
 
 pub use clock_watch::ClockWatch;
-pub use leader::{is_due, lead, unfinished};
-pub use member::do_step;
+pub use layout::Layout;
+pub use leader::Job;
+pub use member::{check_foreign_data, take_step};
 
 use crate::{limits, pass::has_anti_entropy};
 use kula_placement::Ring;
@@ -21,9 +39,30 @@ use kula_replica::SchemaState;
 use kula_schema::{Schema, Table};
 use kula_storage::engine::Incomplete;
 use kula_types::{Horizon, NodeId};
-use kula_wire::verbs::seal::{Blocked, Blocker};
+use kula_wire::verbs::{
+    round::{Cause, Hold, Scope},
+    seal::{Blocked, Blocker},
+};
 
-/// The member that leads the rounds.
+fn without(scope: &Scope, holds: &[Hold]) -> Scope {
+    scope.without(&holds.iter().map(|hold| &hold.scope).collect())
+}
+
+/// Forgets the rounds and words that no token waits for any more.
+pub fn forget_finished(node: &crate::node::Node) {
+    let (ring, schema) = (node.ring(), node.schema());
+    let is_open = |progress::Joined { round, intact }: &progress::Joined| {
+        !rules::awaiting(&schema, &round.scope.union(intact), round.horizon, |seal| seal.sealed).is_empty()
+    };
+    node.progress.borrow_mut().joined.retain(is_open);
+    node.pledges.borrow_mut().prune(&schema);
+    if ring.forgets_history() || rules::open_horizons(&ring, &schema).is_empty() {
+        let ids = Vec::from_iter(node.progress.borrow().joined.iter().map(|joined| joined.round.id));
+        comparison::retain(node, |id| ids.contains(&id));
+    }
+}
+
+/// The member that leads the rounds before cluster format 6. Later it does so while it is able to.
 pub fn leader(ring: &Ring) -> Option<NodeId> {
     ring.nodes.iter().map(|member| member.id).min()
 }
@@ -78,6 +117,19 @@ pub fn describe(Blocked { member, by }: Blocked, ring: &Ring) -> String {
         Blocker::Busy => "is busy".into(),
         Blocker::RoundsOff if ring.format < limits::SEAL_FORMAT_MIN => "waits for `kula upgrade finalize`".into(),
         Blocker::RoundsOff => "has repair.seal_every off".into(),
+    };
+    format!("{} {why}", ring.name_of(member))
+}
+
+/// As `describe`, for any cause of a hold.
+pub fn describe_hold(member: NodeId, cause: Cause, ring: &Ring) -> String {
+    let why = match cause {
+        Cause::Step(by) => return describe(Blocked { member, by }, ring),
+        Cause::Moving => "gets or gives up ranges in a transfer",
+        Cause::Restoring => "takes part in a restore that is not finished",
+        Cause::NoWord => "may keep fallback writes for other nodes, and has not said that they are delivered",
+        Cause::NoMajority => "gets no answer from a majority of the members",
+        Cause::BatchLog => "has a part of the batch log that cannot be read",
     };
     format!("{} {why}", ring.name_of(member))
 }

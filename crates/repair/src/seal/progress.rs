@@ -1,12 +1,18 @@
 #![doc = include_str!("../../../../docs/format/round.md")]
 
+pub use super::pledges::Pledges;
+
+use super::mutant::{Mutant, planted};
 use kula_disk::{
     Disk, DiskError,
     atomic::{self, Format},
 };
 use kula_storage::{SyncMode, engine::Incomplete};
-use kula_types::NodeId;
-use kula_wire::verbs::seal::{LossCounter, SealRound};
+use kula_types::{NodeId, TableId, TokenSet};
+use kula_wire::verbs::{
+    round::{Round, Scope},
+    seal::{LossCounter, SealRound},
+};
 use serde::{Deserialize, Serialize};
 
 pub const FILE: &str = "round.state";
@@ -16,11 +22,47 @@ const FORMAT: Format = Format { magic: *b"KulaRond", version: 1 };
 pub struct Progress {
     pub(crate) loss_counter: LossCounter,
     pub(crate) led: Option<Led>,
+    /// Oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) joined: Vec<Joined>,
     #[serde(default)]
     pub(crate) comparisons: super::comparison::Stored,
 }
 
-/// A round that has passed its check.
+/// A round in which this member has settled.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Joined {
+    /// Its scope is what this node would resume as a leader.
+    pub round: Round,
+    /// The tokens that this node owned then, and in which it has lost nothing since. Invariant: it never grows.
+    pub intact: Scope,
+}
+
+impl Progress {
+    pub(crate) fn intact(&self, id: u64) -> Scope {
+        self.joined.iter().find(|joined| joined.round.id == id).map(|joined| joined.intact.clone()).unwrap_or_default()
+    }
+
+    /// Notes that these tokens of each table may lack data. Returns whether a round had counted on some.
+    pub(crate) fn lose(&mut self, lost: impl Fn(TableId) -> TokenSet) -> bool {
+        let mut is_changed = false;
+        for joined in self.joined.iter_mut().filter(|_| !planted(Mutant::LossKeepsComparisons)) {
+            let intact = joined.intact.map_by(&lost, |lost, tokens| tokens.without(&lost));
+            is_changed |= intact != joined.intact;
+            joined.intact = intact;
+        }
+        is_changed
+    }
+
+    /// Keeps this node from resuming the round for these tokens. Returns whether it has joined that round.
+    pub(crate) fn give_up(&mut self, id: u64, scope: &Scope) -> bool {
+        let Some(joined) = self.joined.iter_mut().find(|joined| joined.round.id == id) else { return false };
+        joined.round.scope = joined.round.scope.without(scope);
+        true
+    }
+}
+
+/// A round from before cluster format 6 that this node leads.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Led {
     pub round: SealRound,
@@ -31,6 +73,7 @@ pub(crate) struct Led {
 #[derive(Debug, Default)]
 pub struct Start {
     pub(crate) stored: Option<Progress>,
+    pub(crate) pledges: Pledges,
     /// Whether a restart would lose no acknowledged write, so that progress is worth storing.
     pub(crate) is_durable: bool,
 }
@@ -46,7 +89,7 @@ pub fn at_start(disk: &dyn Disk, sync: SyncMode, incomplete: &Incomplete) -> Res
     if stored.is_none() {
         store(disk, None)?;
     }
-    Ok(Start { stored, is_durable })
+    Ok(Start { stored, pledges: Pledges::load(disk), is_durable })
 }
 
 /// Replaces or removes the file.

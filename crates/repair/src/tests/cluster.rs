@@ -32,7 +32,7 @@ use std::{
     ops::ControlFlow,
     sync::{
         Arc, Mutex,
-        atomic::{AtomicBool, Ordering},
+        atomic::{AtomicBool, AtomicUsize, Ordering},
     },
     time::Duration,
 };
@@ -86,6 +86,8 @@ pub struct Cluster {
     /// Answers on their way, which become timers.
     delayed: Arc<Mutex<Vec<Delayed>>>,
     written: u64,
+    /// Bytes of all requests and answers, with their frames' headers.
+    sent_bytes: Arc<AtomicUsize>,
 }
 
 pub fn id(member: usize) -> NodeId {
@@ -142,6 +144,7 @@ impl Cluster {
             timers: BTreeMap::new(),
             delayed: Arc::default(),
             written: 0,
+            sent_bytes: Arc::default(),
             is_restoring: false,
             sync: SyncMode::Group {},
             round_trip: Duration::ZERO,
@@ -228,6 +231,10 @@ impl Cluster {
         for shard in 0..member.shards.len() {
             member.in_shard(shard, |machine, effects| machine.set_tables(settings.clone(), None, effects));
         }
+    }
+
+    pub fn sent_bytes(&self) -> usize {
+        self.sent_bytes.load(Ordering::Relaxed)
     }
 
     pub fn key(&self, name: impl ToString) -> DecoratedKey {
@@ -348,10 +355,12 @@ impl Cluster {
                     return reply
                         .send(Ok(kula_wire::encode::<replica::ReplicaResult>(&Ok(replica::Served::Applied)).unwrap()));
                 }
-                let now = self.now_of_replies.clone();
+                let (now, sent_bytes) = (self.now_of_replies.clone(), self.sent_bytes.clone());
+                sent_bytes.fetch_add(body.len() + 2 * kula_wire::limits::FRAME_HEADER_BYTES, Ordering::Relaxed);
                 let (round_trip, delayed) = (self.round_trip, self.delayed.clone());
                 let reply = Reply::new(move |answer: Result<Bytes, _>| {
                     let now = *now.lock().unwrap();
+                    sent_bytes.fetch_add(answer.as_ref().map_or(0, Bytes::len), Ordering::Relaxed);
                     assert!(answer.is_err() || now <= deadline, "verb {verb:#x} was answered after its deadline");
                     let send = move |_| reply.send(answer.map_err(|_| TransportError::Lost));
                     match round_trip.is_zero() {
@@ -379,8 +388,12 @@ impl Cluster {
             }
             Effect::CaughtUp { target } => self.members[member].caught_up.push(target),
             Effect::DrainRequests { reply } | Effect::SettleReplicas { reply } => reply.send(true),
-            Effect::SettleVotes { reply, .. } | Effect::MarkVotesLost { reply } => reply.send(true),
-            Effect::IsRestoring { reply } => reply.send(self.is_restoring),
+            Effect::SettleVotes { reply, .. } => reply.send(Vec::new()),
+            Effect::MarkVotesLost { reply } => reply.send(true),
+            Effect::FindRestores { reply } => {
+                reply.send(Some(self.is_restoring.then_some(self.table).into_iter().collect()))
+            }
+            Effect::StorePledges { pledges, reply } => reply.send(pledges.store(&self.members[member].disk)),
             Effect::FindOwed { reply } => reply.send(self.members[member].owed),
             Effect::FindHinted { reply } => {
                 let hinted = |target| kula_handoff::Hinted { target, tokens: Default::default(), has_guests: true };
@@ -388,10 +401,12 @@ impl Cluster {
             }
             Effect::CleanUp => self.members[member].is_cleaning_up = true,
             Effect::AdvanceSeals(advance) => {
-                let kula_catalog::Command::AdvanceSeals { scope, seal, .. } = &advance.command else {
+                let kula_catalog::Command::AdvanceSeals { scope, seal, remembers, .. } = &advance.command else {
                     panic!("{advance:?}")
                 };
-                self.advance_seals(&scope[0].tables, *seal);
+                let delta = self.schema.advance_ranges(scope, *seal, *remembers, at(1).saturating_add(self.now.0));
+                Arc::make_mut(&mut self.schema).join(delta);
+                (0..self.members.len()).for_each(|member| self.tell_shards(member));
                 advance.reply.send(Ok(kula_catalog::Changed::Seals));
             }
             Effect::Note(note) => self.members[member].notes.push(note),

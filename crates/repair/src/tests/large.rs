@@ -119,6 +119,8 @@ fn a_round_outlasts_restarts_of_a_member_and_of_the_leader_but_not_a_loss() {
         [(2, Incomplete::default(), true), (0, Incomplete::default(), true), (2, Incomplete::Everything, false)]
     {
         let mut cluster = with_rounds(3, 2 * SECOND, 32 << 20);
+        // Later formats keep the horizon even after a loss (`held.rs`).
+        super::held::change_facts(&mut cluster, |facts| facts.format = 5);
         cluster.members[1].owed = Some(id(2));
         cluster.run_for(10 * SECOND);
         let opened = cluster.schema.table(cluster.table).unwrap().seal.epoch();

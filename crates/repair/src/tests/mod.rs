@@ -3,6 +3,7 @@
 mod by_token;
 mod cluster;
 mod healing;
+mod held;
 mod keeping_up;
 mod large;
 mod large_partitions;

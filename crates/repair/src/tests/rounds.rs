@@ -23,6 +23,13 @@ fn cluster(members: usize, rf: u32) -> Cluster {
     Cluster::with_config(members, rf, RepairConfig { seal_every: Some(INTERVAL), ..RepairConfig::default() })
 }
 
+/// A cluster of format 5, whose rounds need every member.
+fn not_finalized(members: usize, rf: u32) -> Cluster {
+    let mut cluster = cluster(members, rf);
+    super::held::change_facts(&mut cluster, |facts| facts.format = 5);
+    cluster
+}
+
 fn delete(micros: i64) -> Partition {
     Partition { floor: Some(Key::delete_at(at(micros))), ..Partition::default() }
 }
@@ -86,7 +93,7 @@ fn hints_hold_up_the_fence_and_the_same_round_goes_on_once_they_are_delivered() 
 
 #[test]
 fn a_round_waits_for_hints_before_and_after_it_waits_for_batches() {
-    let (mut cluster, steps) = (cluster(2, 2), Rc::new(RefCell::new(Vec::new())));
+    let (mut cluster, steps) = (not_finalized(2, 2), Rc::new(RefCell::new(Vec::new())));
     let seen = steps.clone();
     cluster.members[1].lie = Some(Box::new(move |verb, body| {
         seen.borrow_mut().extend((verb == DoStep::CODE).then(|| decode::<DoStep>(body).unwrap().step));
@@ -99,7 +106,7 @@ fn a_round_waits_for_hints_before_and_after_it_waits_for_batches() {
 // Promise: R25
 #[test]
 fn a_member_that_may_have_lost_writes_in_a_restart_ends_the_round() {
-    let mut cluster = cluster(3, 3);
+    let mut cluster = not_finalized(3, 3);
     cluster.sync = kula_storage::SyncMode::Periodic { ms: 10 };
     cluster.members[1].owed = Some(id(2));
     cluster.run_for(WHILE);
@@ -113,7 +120,7 @@ fn a_member_that_may_have_lost_writes_in_a_restart_ends_the_round() {
 
 #[test]
 fn data_of_a_range_that_a_member_does_not_own_holds_up_the_round_and_is_cleaned_up() {
-    let mut cluster = cluster(3, 1);
+    let mut cluster = not_finalized(3, 1);
     cluster.write(&[0, 1, 2], 1, value(1));
     cluster.run_for(WHILE);
     assert_eq!((seal(&cluster), blocked(&cluster)[0].by), (Seal::default(), Blocker::ForeignData));
@@ -259,7 +266,7 @@ fn a_member_with_rounds_off_holds_them_up() {
 
 #[test]
 fn an_unfinished_restore_holds_rounds_up() {
-    let mut cluster = cluster(3, 3);
+    let mut cluster = not_finalized(3, 3);
     cluster.is_restoring = true;
     cluster.run_for(WHILE);
     assert_eq!((seal(&cluster), blocked(&cluster)[0].by), (Seal::default(), Blocker::Incomplete));
@@ -282,7 +289,7 @@ fn no_fence_is_set_before_the_upgrade_is_finalized() {
 /// Another leader, whose ring differed, has opened a later round while this one waited.
 #[test]
 fn of_two_open_rounds_the_earlier_one_ends_without_a_seal() {
-    let mut cluster = cluster(3, 3);
+    let mut cluster = not_finalized(3, 3);
     cluster.members[1].owed = Some(id(2));
     cluster.run_for(WHILE);
     let later = Seal { opened: seal(&cluster).next_horizon(at(2)), ..Seal::default() };
@@ -297,7 +304,7 @@ fn of_two_open_rounds_the_earlier_one_ends_without_a_seal() {
 /// No stream can begin before a purge and end after it, because a transfer is another ring.
 #[test]
 fn another_ring_ends_an_open_round() {
-    let mut cluster = cluster(3, 3);
+    let mut cluster = not_finalized(3, 3);
     cluster.members[1].owed = Some(id(2));
     cluster.run_for(WHILE);
     cluster.ring = std::sync::Arc::new(kula_placement::Ring::new(cluster.ring.facts().next()).unwrap());
@@ -316,4 +323,13 @@ fn a_link_that_breaks_for_a_moment_does_not_end_the_round() {
     (cluster.members[1].is_up, cluster.members[1].owed) = (true, None);
     cluster.run_for(WHILE);
     assert!(cluster.members[0].notes.iter().any(|note| matches!(note, Note::Sealed { horizon } if horizon.epoch == 1)));
+}
+
+#[test]
+fn from_format_6_on_data_of_other_ranges_is_cleaned_up_and_holds_nothing() {
+    let mut cluster = cluster(3, 1);
+    cluster.write(&[0, 1, 2], 1, value(1));
+    cluster.run_for(WHILE);
+    assert!(seal(&cluster).sealed.is_some());
+    assert_eq!(cluster.members.iter().filter(|member| member.is_cleaning_up).count(), 2);
 }

@@ -63,13 +63,12 @@ impl Process {
                 }
             }
             Effect::DrainRequests { reply } => self.drain_requests(reply, step),
-            Effect::SettleVotes { horizon, reply } => {
-                let scope = vec![kula_types::TableRanges::whole(self.schema.tables().map(|table| table.id).collect())];
-                let reply = kula_actor::Reply::new(move |left| reply.send(left == Ok(Vec::new())));
+            Effect::SettleVotes { horizon, scope, reply } => {
                 step.later.push((0, super::PaxosEvent::Settle { horizon, scope, reply }.into()));
             }
             Effect::MarkVotesLost { reply } => reply.send(true),
-            Effect::IsRestoring { reply } => reply.send(false),
+            Effect::FindRestores { reply } => reply.send(Some(Default::default())),
+            Effect::StorePledges { pledges, reply } => reply.send(pledges.store(&self.storage.disk)),
             Effect::SettleReplicas { reply } => {
                 let all = FanIn::new(reply);
                 for shard in 0..self.replicas.len() {

@@ -1,6 +1,6 @@
 //! A member's look through its copy of the batch log.
 
-use super::{meets_quorums, within};
+use super::meets_quorums;
 use crate::{limits, local::Local, node::Node, seal::guests::ranges};
 use futures::future::join_all;
 use kula_lattice::Partition;
@@ -124,7 +124,7 @@ async fn spread(
                 .extend(some.iter().zip(answers).filter_map(|(index, done)| done.map(|()| (*index, peer))));
         }
     };
-    within(node, limits::CLEARS_TIME_MAX, join_all(by_peer.into_iter().map(|(peer, indices)| send_all(peer, indices))))
+    node.within(limits::CLEARS_TIME_MAX, join_all(by_peer.into_iter().map(|(peer, indices)| send_all(peer, indices))))
         .await;
     let taken = taken.take();
     let is_spread =

@@ -12,7 +12,7 @@ pub use waiting::WaitingRounds;
 
 use super::guests::ranges;
 use crate::{limits, node::Node};
-use futures::future::{Either, join_all, select};
+use futures::future::join_all;
 use kula_fault::{Mutant, planted};
 use kula_placement::{Holders, KeyspaceSettings, Level, Mode, Ring};
 use kula_schema::Schema;
@@ -21,11 +21,7 @@ use kula_wire::verbs::{
     batches::{ListBatches, ListedBatches},
     round::Scope,
 };
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    pin::pin,
-    time::Duration,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 type Lists = BTreeMap<NodeId, ListedBatches>;
 
@@ -44,7 +40,7 @@ pub async fn list(node: &Node, horizon: Horizon, scope: &Scope, present: &[NodeI
         true => Some((member, answer(node, request).await.ok()?)),
         false => Some((member, node.ask(member, &request).await.ok()?.answer.ok()?)),
     };
-    let answers = join_all(present.iter().map(|member| within(node, limits::BATCH_LIST_MAX, ask(*member)))).await;
+    let answers = join_all(present.iter().map(|member| node.within(limits::BATCH_LIST_MAX, ask(*member)))).await;
     let (mut lists, schema) = (Lists::from_iter(answers.into_iter().flatten().flatten()), node.schema());
     if planted(Mutant::BatchesNotListed) {
         lists.values_mut().for_each(|list| list.unfinished.clear());
@@ -100,12 +96,4 @@ fn meets_quorums(ring: &Ring, settings: &KeyspaceSettings, token: Token, is_one:
         set.iter().copied().all(is_one) || Holders::new(ring, set, Mode::Strict).have(Level::MeetsQuorums, None, is_one)
     };
     list.sets.map_or_else(|| meets(&list.owners), |sets| meets(&sets.before) && meets(&sets.after))
-}
-
-/// The result of `work`; None if it takes longer than `time`.
-async fn within<T>(node: &Node, time: Duration, work: impl Future<Output = T>) -> Option<T> {
-    match select(pin!(work), pin!(node.sleep(time))).await {
-        Either::Left((done, _)) => Some(done),
-        Either::Right(_) => None,
-    }
 }

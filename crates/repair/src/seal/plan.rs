@@ -1,0 +1,196 @@
+//! Decides whether this node leads, and which attempts it begins. Two members may lead at once: that costs work, and no safety.
+
+use super::{
+    ClockWatch, holds,
+    leader::{Job, Purpose},
+    member, rules, whole, without, words,
+};
+use crate::{limits, node::Node};
+use kula_types::{Horizon, Mono, NodeId};
+use kula_wire::verbs::{
+    round::{CanLead, Hold, Round, Scope},
+    seal::Blocker,
+};
+use std::{collections::BTreeMap, time::Duration};
+
+/// A leader's state. None of it must outlast the process.
+#[derive(Default)]
+pub struct Leading {
+    /// A number that no other process has.
+    pub proposer: u64,
+    /// The attempts under way, by their numbers, which rise.
+    pub running: BTreeMap<u64, Running>,
+    begun: u64,
+    /// The holds that attempts have met, by the attempt's number. A later attempt for the same tokens replaces them.
+    pub holds: Vec<(u64, Hold)>,
+    pub last_took: Option<Duration>,
+    /// Whether no lower member was able to lead when this node last asked.
+    pub is_leader: bool,
+    /// Whether a new plan would find work, so that it should not wait for its time.
+    pub has_news: bool,
+    pub unfit_until: Mono,
+    /// A bound of the horizons that were promised, and may be missing from the schema.
+    taken: Option<Horizon>,
+    clock_watch: ClockWatch,
+    is_clock_steady: bool,
+    /// The links at the last plan. A member that has come back may know further words.
+    links: BTreeMap<NodeId, Mono>,
+}
+
+pub struct Running {
+    pub scope: Scope,
+    pub began: Mono,
+    /// The members that the present step has waited for.
+    pub waits: BTreeMap<NodeId, Blocker>,
+    /// The horizon, if the attempt opens it.
+    opens: Option<Horizon>,
+}
+
+impl Leading {
+    pub fn new(proposer: u64) -> Leading {
+        Leading { proposer, ..Leading::default() }
+    }
+
+    pub fn begin(&mut self, round: &Round, purpose: Purpose, began: Mono) -> u64 {
+        let opens = matches!(purpose, Purpose::Open { .. }).then_some(round.horizon);
+        self.begun += 1;
+        self.running.insert(self.begun, Running { scope: round.scope.clone(), began, waits: BTreeMap::new(), opens });
+        self.begun
+    }
+
+    pub fn narrow(&mut self, number: u64, scope: &Scope) {
+        self.running.entry(number).and_modify(|running| running.scope = scope.clone());
+    }
+
+    /// `scope` is the one with which the attempt began.
+    pub fn end(&mut self, number: u64, scope: &Scope, is_sealed: bool, now: Mono) {
+        let took = self.running.remove(&number).map(|running| now.since(running.began));
+        self.last_took = took.filter(|_| is_sealed).or(self.last_took);
+        let earlier = self.holds.iter_mut().filter(|(of, _)| *of < number);
+        earlier.for_each(|(_, hold)| hold.scope = hold.scope.without(scope));
+        self.holds.retain(|(_, hold)| !hold.scope.is_empty());
+    }
+
+    pub fn note_taken(&mut self, horizon: Horizon) {
+        self.taken = Some(rules::above_both(self.taken.unwrap_or(horizon), horizon));
+    }
+}
+
+/// Whether a plan may find work. It is called at every tick, and so watches the clock.
+pub fn has_work(node: &Node, interval: Duration) -> bool {
+    let (ring, schema, mut leading) = (node.ring(), node.schema(), node.leading.borrow_mut());
+    leading.is_clock_steady = leading.clock_watch.is_steady(node.now.get(), node.wall.get(), interval);
+    let is_due = || rules::is_due(&ring, &schema, node.wall.get(), interval);
+    if ring.forgets_history() {
+        return leading.is_clock_steady && (is_due() || !rules::open_horizons(&ring, &schema).is_empty());
+    }
+    leading.is_leader = super::leader(&ring) == Some(node.me);
+    leading.running.is_empty()
+        && (whole::unfinished(node).is_some() || (leading.is_leader && leading.is_clock_steady && is_due()))
+}
+
+/// Whether members with higher ids should leave the rounds to this one.
+pub fn can_lead(node: &Node) -> bool {
+    is_able(node) && node.now.get() >= node.leading.borrow().unfit_until
+}
+
+fn is_able(node: &Node) -> bool {
+    node.leading.borrow().is_clock_steady
+        && member::check_standing(node, 0).is_ok()
+        && node.is_present(node.me)
+        && rules::is_majority(&node.ring(), |member| node.is_present(member))
+}
+
+/// The first of these members that is within reach and able to lead.
+pub async fn first_able(node: &Node, members: impl Iterator<Item = NodeId>) -> Option<NodeId> {
+    for member in members.filter(|member| node.is_present(*member)) {
+        let asked =
+            node.within(limits::SEAL_POLL_MAX, async { node.ask(member, &CanLead).await.is_ok_and(|it| it.answer) });
+        let is_able = if member == node.me { can_lead(node) } else { asked.await == Some(true) };
+        if is_able {
+            return Some(member);
+        }
+    }
+    None
+}
+
+pub async fn plan(node: &Node, interval: Duration) -> Vec<Job> {
+    if !node.ring().forgets_history() {
+        return Vec::from_iter(whole::plan(node, interval));
+    }
+    let is_leader = first_able(node, node.peers().into_iter().filter(|peer| *peer < node.me)).await.is_none();
+    node.leading.borrow_mut().is_leader = is_leader;
+    if !is_leader {
+        let mut leading = node.leading.borrow_mut();
+        (leading.holds, leading.links) = Default::default();
+        return Vec::new();
+    }
+    let (ring, schema) = (node.ring(), node.schema());
+    let all = rules::everything(&ring, &schema);
+    let standing = holds::renew_standing(node, &all);
+    if !is_able(node) {
+        return Vec::new();
+    }
+    let idle = all.without(&node.leading.borrow().running.values().map(|running| &running.scope).collect());
+    let mut planner = Planner { node, ready: without(&idle, &standing), jobs: Vec::new() };
+    for horizon in rules::open_horizons(&ring, &schema) {
+        planner.take_up(horizon, &rules::where_seal(&schema, &idle, |seal| rules::open_horizon(seal) == Some(horizon)));
+    }
+    if rules::is_due(&ring, &schema, node.wall.get(), interval) {
+        planner.open(interval);
+    }
+    node.leading.borrow_mut().links = node.links.borrow().clone();
+    planner.jobs
+}
+
+struct Planner<'a> {
+    node: &'a Node,
+    /// The tokens that are in no attempt, do not move, and have all their owners within reach.
+    ready: Scope,
+    jobs: Vec<Job>,
+}
+
+impl Planner<'_> {
+    fn take_up(&mut self, horizon: Horizon, open: &Scope) {
+        let node = self.node;
+        let missing = words::missing(node, horizon, &words::needed(node, horizon, open));
+        let heard = without(open, &missing);
+        if missing.iter().any(|it| node.is_present(it.member)) || node.leading.borrow().links != *node.links.borrow() {
+            self.add(self.new_round(horizon, open.without(&heard)), Purpose::CollectWords);
+        }
+        let mut rest = heard.intersection(&self.ready);
+        let progress = node.progress.borrow();
+        for round in progress.joined.iter().rev().map(|joined| &joined.round).filter(|round| round.horizon == horizon) {
+            let changed = node.layout().changed_since(&node.schema(), &rest, round.ring_version);
+            let scope = rest.intersection(&round.scope).without(&changed);
+            rest = rest.without(&scope);
+            self.add(Round { scope, ..*round }, Purpose::Resume);
+        }
+        self.add(self.new_round(horizon, rest), Purpose::TakeUp);
+    }
+
+    /// Members promise an epoch to the process, so it proposes one horizon at a time.
+    fn open(&mut self, interval: Duration) {
+        let (schema, leading) = (self.node.schema(), self.node.leading.borrow());
+        let known_epoch = rules::highest_epoch(&schema);
+        let is_opening = leading.running.values().filter_map(|it| it.opens).any(|horizon| horizon.epoch > known_epoch);
+        let horizon = rules::next_horizon(&schema, leading.taken, self.node.wall.get().saturating_sub(interval));
+        drop(leading);
+        if let Some(horizon) = horizon.filter(|_| !is_opening) {
+            let scope = rules::where_seal(&schema, &self.ready, |seal| rules::open_horizon(seal).is_none());
+            self.add(self.new_round(horizon, scope), Purpose::Open { known_epoch });
+        }
+    }
+
+    fn new_round(&self, horizon: Horizon, scope: Scope) -> Round {
+        let leading = self.node.leading.borrow();
+        let id = xxhash_rust::xxh3::xxh3_64_with_seed(&leading.begun.to_le_bytes(), leading.proposer);
+        Round { id, ring_version: self.node.ring().version, horizon, scope }
+    }
+
+    fn add(&mut self, round: Round, purpose: Purpose) {
+        if !round.scope.is_empty() {
+            self.jobs.push(Job::new(self.node, round, purpose));
+        }
+    }
+}

@@ -1,0 +1,392 @@
+//! Rounds with more nodes than copies: a member holds its own ranges, and the others go on.
+
+use super::{
+    cluster::{Cluster, at, id},
+    value,
+};
+use crate::{
+    GetHolds, RepairConfig,
+    machine::{Event, Note},
+    owners,
+    seal::mutant::{Mutant, PLANTED},
+};
+use kula_lattice::{Join, Partition};
+use kula_placement::{KeyspaceSettings, Mode, Phase, PhaseStep, Ring, RingFacts, StagedChange};
+use kula_schema::{Table, TableDefinition, TableKind, TableOptions};
+use kula_storage::{SyncMode, engine::Incomplete};
+use kula_transport::Inbound;
+use kula_types::{Horizon, Key, Seal, TableId, TokenSet};
+use kula_wire::{
+    Verb, decode, encode,
+    verbs::{
+        round::{Cause, Done, NotDone, Round, Scope, Step, TakeStep},
+        seal::Blocker,
+    },
+};
+use std::{cell::RefCell, collections::BTreeSet, rc::Rc, sync::Arc, time::Duration};
+
+const INTERVAL: Duration = Duration::from_secs(8);
+
+/// A cluster whose table is sealed once. In strict mode that is an ordinary CQL table, and otherwise `kv.default`.
+fn cluster(members: usize, rf: u32, mode: Mode) -> Cluster {
+    let config = RepairConfig { seal_every: Some(INTERVAL), interval: 10_000 * INTERVAL, ..RepairConfig::default() };
+    let mut cluster = Cluster::with_config(members, rf, config);
+    change_facts(&mut cluster, |facts| facts.keyspaces.values_mut().for_each(|settings| settings.mode = mode));
+    if mode == Mode::Strict {
+        cluster.table = add_table(&mut cluster, "rows");
+    }
+    assert!(sealed_in(&mut cluster, 3).is_all());
+    cluster
+}
+
+fn add_table(cluster: &mut Cluster, name: &str) -> TableId {
+    let mut options = TableOptions::default();
+    options.set_cql("gc_grace_seconds", "1").unwrap();
+    let definition = TableDefinition::simple(name.parse().unwrap(), TableKind::Lww, options);
+    let (delta, table) = cluster.schema.create_table(&"kv".parse().unwrap(), &definition, at(1)).unwrap();
+    Arc::make_mut(&mut cluster.schema).join(delta);
+    table.id
+}
+
+fn change_ring(cluster: &mut Cluster, next: impl FnOnce(&Ring) -> Ring) {
+    cluster.ring = Arc::new(next(&cluster.ring).succeeding(&cluster.ring));
+}
+
+pub fn change_facts(cluster: &mut Cluster, change: impl FnOnce(&mut RingFacts)) {
+    let mut facts = cluster.ring.facts().next();
+    change(&mut facts);
+    change_ring(cluster, |ring| ring.with_facts(facts).unwrap());
+}
+
+fn table(cluster: &Cluster) -> Arc<Table> {
+    cluster.schema.table(cluster.table).unwrap().clone()
+}
+
+fn owned(cluster: &Cluster, member: usize) -> TokenSet {
+    owners::owned(&cluster.ring, &table(cluster), id(member))
+}
+
+/// The tokens that are sealed within so many intervals, by a round that is opened in them.
+fn sealed_in(cluster: &mut Cluster, intervals: u32) -> TokenSet {
+    let before = table(cluster).highest_seal().opened;
+    cluster.run_for(intervals * INTERVAL);
+    table(cluster).seals().tokens_where(|seal| seal.sealed > before)
+}
+
+fn held_for(cluster: &mut Cluster, intervals: u32) -> TokenSet {
+    TokenSet::all().without(&sealed_in(cluster, intervals))
+}
+
+/// The holders of a token, as the last member tells an operator.
+fn holders(cluster: &mut Cluster, tokens: &TokenSet) -> Vec<(kula_types::NodeId, Cause)> {
+    let about = Some((cluster.table, tokens.spans()[0].last));
+    let holds = cluster.command(cluster.members.len() - 1, |reply| Event::GetHolds(GetHolds::new(about, reply)));
+    holds.unwrap().held.iter().map(|held| (held.member, held.cause)).collect()
+}
+
+/// Keeps a member from doing some steps. Returns the ids of the rounds in which it is asked for them.
+fn stall(cluster: &mut Cluster, member: usize, at: fn(Step) -> bool) -> Rc<RefCell<BTreeSet<u64>>> {
+    let ids = Rc::new(RefCell::new(BTreeSet::new()));
+    let seen = ids.clone();
+    cluster.members[member].lie = Some(Box::new(move |verb, body| {
+        let asked = decode::<TakeStep>(body).ok().filter(|asked| verb == TakeStep::CODE && at(asked.step))?;
+        seen.borrow_mut().insert(asked.round.id);
+        encode(&Err::<Done, NotDone>(Blocker::Busy.into())).ok()
+    }));
+    ids
+}
+
+// Promise: R19
+#[test]
+fn tombstones_go_exactly_where_the_absent_leader_is_no_owner_and_the_rest_after_its_return() {
+    let mut cluster = cluster(6, 3, Mode::Strict);
+    let owners = |cluster: &Cluster, key: u32| {
+        Vec::from_iter((0..6).filter(|member| owned(cluster, *member).contains(cluster.key(key).token)))
+    };
+    let epoch = table(&cluster).seal.epoch();
+    let floor = Some(Key::of(at(2), kula_types::Dot::new(kula_types::Actor(1), epoch, 1).unwrap()));
+    for key in 0..40 {
+        cluster.write(&owners(&cluster, key), key, value(1));
+        cluster.write(&owners(&cluster, key)[2..], key, Partition { floor, ..Partition::default() });
+    }
+    cluster.members[0].is_up = false;
+    let held = held_for(&mut cluster, 5);
+    assert!(held == owned(&cluster, 0) && !held.is_all());
+    assert_eq!(holders(&mut cluster, &held), [(id(0), Blocker::Unreachable.into())]);
+    assert_eq!(table(&cluster).seal.epoch(), epoch, "a held range keeps its epoch");
+    let is_gone =
+        |cluster: &Cluster, key| owners(cluster, key).iter().all(|it| cluster.read(*it, key).unwrap().is_empty());
+    assert!((0..40).all(|key| is_gone(&cluster, key) != held.contains(cluster.key(key).token)));
+    cluster.members[0].is_up = true;
+    assert!(sealed_in(&mut cluster, 5).is_all() && table(&cluster).seals().as_uniform().is_some());
+    assert!((0..40).all(|key| is_gone(&cluster, key)));
+    assert_eq!(holders(&mut cluster, &held), []);
+}
+
+#[test]
+fn a_member_that_is_stuck_in_any_step_holds_its_own_ranges_under_one_horizon() {
+    let steps: [fn(Step) -> bool; 6] = [
+        |_| true,
+        |step| step == Step::DrainRequests,
+        |step| step == Step::SettleVotes,
+        |step| matches!(step, Step::Settle { .. }),
+        |step| matches!(step, Step::Compare { .. }),
+        |step| step == Step::Confirm,
+    ];
+    for (case, step) in steps.into_iter().enumerate() {
+        let mut cluster = cluster(5, 2, Mode::Strict);
+        let epoch = table(&cluster).seal.epoch();
+        stall(&mut cluster, 2, step);
+        let own = owned(&cluster, 2);
+        assert_eq!([held_for(&mut cluster, 3), held_for(&mut cluster, 3)], [own.clone(), own.clone()], "case {case}");
+        assert_eq!(table(&cluster).seal.epoch(), epoch + 1, "case {case}");
+        assert_eq!(holders(&mut cluster, &own), [(id(2), Blocker::Busy.into())], "case {case}");
+        cluster.members[2].lie = None;
+        assert!(sealed_in(&mut cluster, 3).is_all(), "case {case}");
+    }
+}
+
+#[test]
+fn the_lowest_member_with_rounds_off_holds_its_own_ranges_also_in_a_sloppy_keyspace() {
+    let mut cluster = cluster(5, 2, Mode::Sloppy);
+    cluster.config.seal_every = None;
+    cluster.restart(0, Incomplete::default());
+    let held = held_for(&mut cluster, 3);
+    assert_eq!(held, owned(&cluster, 0));
+    assert_eq!(holders(&mut cluster, &held), [(id(0), Blocker::RoundsOff.into())]);
+}
+
+#[test]
+fn an_incomplete_range_and_a_restore_hold_nothing_of_another_table() {
+    let mut cluster = cluster(3, 1, Mode::Strict);
+    let (other, lost) = (add_table(&mut cluster, "other"), TokenSet::from(owned(&cluster, 1).spans()[0]));
+    cluster.restart(1, Incomplete::Tables([(cluster.table, lost.clone())].into()));
+    assert_eq!(held_for(&mut cluster, 3), lost);
+    assert_eq!(holders(&mut cluster, &lost), [(id(1), Blocker::Incomplete.into())]);
+    cluster.is_restoring = true;
+    assert!(held_for(&mut cluster, 3).is_all());
+    assert!(cluster.schema.table(other).unwrap().seal.sealed > table(&cluster).highest_seal().opened);
+}
+
+fn begin_transfer(cluster: &mut Cluster, change: StagedChange) {
+    change_ring(cluster, |ring| ring.with_staged(change).unwrap().begin_transfer(false).unwrap());
+}
+
+fn move_all_partitions(cluster: &mut Cluster) {
+    for _ in 0..2 {
+        let phases = (0..).zip(cluster.ring.transfer.clone().unwrap().phases).filter(|(_, phase)| *phase != Phase::New);
+        let steps = Vec::from_iter(phases.map(|(partition, from)| PhaseStep { partition, from, is_back: false }));
+        change_ring(cluster, |ring| ring.with_steps(&steps).unwrap().unwrap());
+    }
+}
+
+#[test]
+fn a_transfer_holds_the_ranges_that_have_yet_to_move() {
+    let mut cluster = cluster(6, 2, Mode::Sloppy);
+    let before = Vec::from_iter((0..6).map(|member| owned(&cluster, member)));
+    begin_transfer(&mut cluster, StagedChange::Leave { node: id(3) });
+    let held = held_for(&mut cluster, 3);
+    assert!(holders(&mut cluster, &before[3]).contains(&(id(3), Cause::Moving)));
+    move_all_partitions(&mut cluster);
+    let moved = (0..6).fold(TokenSet::default(), |all, it| all.union(&before[it].without(&owned(&cluster, it))));
+    assert!(held == moved && !held.is_all());
+    assert!(sealed_in(&mut cluster, 3).is_all());
+}
+
+/// Whether a round that has compared everything must do so again after the event. Its horizon is sealed either way.
+fn is_set_back(event: impl FnOnce(&mut Cluster)) -> bool {
+    let mut cluster = cluster(4, 4, Mode::Strict);
+    let ids = stall(&mut cluster, 3, |step| step == Step::Confirm);
+    cluster.run_for(2 * INTERVAL);
+    let Seal { opened, sealed, .. } = table(&cluster).seal;
+    assert!(sealed < opened && ids.borrow().len() == 1);
+    event(&mut cluster);
+    cluster.restart(0, Incomplete::default());
+    cluster.run_for(3 * INTERVAL);
+    let is_set_back = ids.borrow().len() > 1;
+    assert_eq!(table(&cluster).highest_seal().opened, opened);
+    cluster.members[3].lie = None;
+    assert!(sealed_in(&mut cluster, 3).is_all());
+    is_set_back
+}
+
+#[test]
+fn restarts_another_leader_and_a_new_keyspace_set_no_comparison_back() {
+    assert!(!is_set_back(|cluster| cluster.crash(2)));
+    assert!(!is_set_back(|cluster| change_facts(cluster, |facts| {
+        facts.keyspaces.insert("new".parse().unwrap(), KeyspaceSettings::default());
+        facts.owned_since.clear();
+    })));
+}
+
+// Promise: R25
+#[test]
+fn a_loss_sets_a_comparison_back_even_if_it_has_healed() {
+    assert!(is_set_back(|cluster| {
+        cluster.members[2].machine.mark_incomplete(cluster.table);
+        cluster.run_for(INTERVAL);
+    }));
+    assert!(is_set_back(|cluster| {
+        cluster.sync = SyncMode::Periodic { ms: 10 };
+        cluster.crash(2);
+        cluster.sync = SyncMode::Group {};
+    }));
+}
+
+#[test]
+fn a_range_that_has_moved_away_and_back_unseen_is_compared_again() {
+    assert!(is_set_back(|cluster| {
+        begin_transfer(cluster, StagedChange::Leave { node: id(2) });
+        move_all_partitions(cluster);
+        change_ring(cluster, |ring| ring.with_abort().unwrap());
+        move_all_partitions(cluster);
+    }));
+}
+
+#[test]
+fn an_absent_stranger_holds_a_sloppy_keyspace_until_it_is_removed() {
+    let mut cluster = cluster(6, 3, Mode::Sloppy);
+    let fenced = table(&cluster).seal.fenced;
+    cluster.members[2].is_up = false;
+    cluster.run_for(3 * INTERVAL);
+    assert_eq!(table(&cluster).highest_seal().fenced, fenced);
+    let foreign = TokenSet::all().without(&owned(&cluster, 2));
+    assert_eq!(holders(&mut cluster, &foreign), [(id(2), Cause::NoWord)]);
+    begin_transfer(&mut cluster, StagedChange::Remove { node: id(2) });
+    move_all_partitions(&mut cluster);
+    assert!(sealed_in(&mut cluster, 3).is_all());
+}
+
+#[test]
+fn a_word_outlasts_its_giver_its_leader_and_a_restart_of_all_others() {
+    let mut cluster = cluster(6, 1, Mode::Sloppy);
+    let sealed = table(&cluster).seal.sealed;
+    cluster.members[1].is_up = false;
+    cluster.run_for(2 * INTERVAL);
+    (cluster.members[0].is_up, cluster.sync) = (false, SyncMode::Periodic { ms: 10 });
+    (1..6).for_each(|member| cluster.crash(member));
+    cluster.run_for(2 * INTERVAL);
+    let held = table(&cluster).seals().tokens_where(|seal| seal.sealed == sealed);
+    assert_eq!(held, owned(&cluster, 0).union(&owned(&cluster, 1)));
+}
+
+#[test]
+fn a_sloppy_keyspace_is_sealed_again_and_again_although_its_members_are_never_all_up() {
+    let mut cluster = cluster(6, 3, Mode::Sloppy);
+    for _ in 0..3 {
+        let before = table(&cluster).seals();
+        for member in 0..6 {
+            cluster.members[member].is_up = false;
+            cluster.run_for(2 * INTERVAL);
+            cluster.crash(member);
+        }
+        assert_eq!(table(&cluster).seals().zip(&before, |now, then| now.sealed > then.sealed).values(), [true]);
+    }
+}
+
+#[test]
+fn each_range_whose_owners_stay_up_for_three_intervals_is_sealed_in_them() {
+    for (seed, rf) in [(1, 3), (2, 1), (3, 2)] {
+        let mut cluster = cluster(7, rf, Mode::Strict);
+        cluster.round_trip = Duration::from_millis(200);
+        let (mut history, mut down, mut checked) = (Vec::new(), [0, 0], 0);
+        for second in 0..200_usize {
+            // The lowest members are down most often, so the leader changes in all steps.
+            let [chance, slot, one, other, ..] =
+                xxhash_rust::xxh3::xxh3_64_with_seed(&second.to_le_bytes(), seed).to_le_bytes().map(usize::from);
+            if chance % 8 == 0 {
+                cluster.crash(std::mem::replace(&mut down[slot % 2], (one % 7).min(other % 7)));
+            }
+            down.iter().for_each(|member| cluster.members[*member].is_up = false);
+            history.push((table(&cluster).seals(), owned(&cluster, down[0]).union(&owned(&cluster, down[1]))));
+            cluster.run_for(INTERVAL / 8);
+            let Some(window) = history.last_chunk::<24>() else { continue };
+            let due = window.iter().fold(TokenSet::all(), |due, (_, held)| due.without(held));
+            let stuck = table(&cluster).seals().zip(&window[0].0, |now, then| now.sealed == then.sealed);
+            assert!(stuck.tokens_where(|it| *it).intersection(&due).is_empty(), "seed {seed}, second {second}");
+            checked += usize::from(!due.is_empty());
+        }
+        assert!(checked > 50, "{checked}");
+    }
+}
+
+#[test]
+fn half_of_the_members_seal_nothing() {
+    let mut cluster = cluster(4, 1, Mode::Strict);
+    (0..2).for_each(|member| cluster.members[member].is_up = false);
+    assert!(held_for(&mut cluster, 3).is_all());
+    let own = owned(&cluster, 3);
+    assert_eq!(holders(&mut cluster, &own), [(id(3), Cause::NoMajority)]);
+}
+
+#[test]
+fn an_epoch_that_a_dead_leader_was_promised_is_given_to_no_other() {
+    let mut cluster = cluster(3, 3, Mode::Strict);
+    let last = table(&cluster).seal.opened.unwrap();
+    let (horizon, ring_version) = (Horizon { epoch: last.epoch + 1, ..last }, cluster.ring.version);
+    let mut propose = |known_epoch| {
+        let round = Round { id: 1, ring_version, horizon, scope: Scope::default() };
+        let body = encode(&TakeStep { round, step: Step::Propose { proposer: 7, known_epoch } }).unwrap();
+        let (from, verb, deadline) = (id(1), TakeStep::CODE, cluster.now.after(INTERVAL));
+        let answer =
+            cluster.command(2, |reply| Event::Inbound(Inbound { from, verb, body, deadline, trace: 0, reply }));
+        decode::<Result<Done, NotDone>>(&answer).unwrap().map(drop)
+    };
+    assert_eq!([propose(last.epoch - 1), propose(last.epoch)], [Err(Blocker::OtherRound.into()), Ok(())]);
+    cluster.sync = SyncMode::Periodic { ms: 10 };
+    cluster.crash(2);
+    for _ in 0..16 {
+        cluster.run_for(INTERVAL / 8);
+        assert_ne!(table(&cluster).seal.epoch(), horizon.epoch);
+    }
+    assert!(table(&cluster).seal.sealed > Some(horizon));
+}
+
+#[test]
+fn a_round_that_is_open_when_the_upgrade_is_finalized_is_sealed() {
+    let mut cluster = cluster(4, 2, Mode::Sloppy);
+    change_facts(&mut cluster, |facts| facts.format = 5);
+    cluster.members[1].owed = Some(id(2));
+    assert!(held_for(&mut cluster, 2).is_all());
+    let opened = table(&cluster).seal.opened;
+    cluster.members[1].owed = None;
+    change_facts(&mut cluster, |facts| facts.format = 6);
+    cluster.run_for(INTERVAL);
+    assert!(cluster.members[0].notes.contains(&Note::Sealed { horizon: opened.unwrap() }));
+}
+
+#[test]
+fn a_healthy_round_sends_no_more_bytes_than_one_that_needs_every_member() {
+    for tables in [0, 50] {
+        let [whole, by_range] = [5, 6].map(|format| {
+            let mut cluster = cluster(5, 3, Mode::Sloppy);
+            (0..tables).for_each(|table| _ = add_table(&mut cluster, &format!("t{table}")));
+            change_facts(&mut cluster, |facts| facts.format = format);
+            let (epoch, bytes) = (table(&cluster).seal.epoch(), cluster.sent_bytes());
+            assert!(sealed_in(&mut cluster, 3).is_all());
+            (cluster.sent_bytes() - bytes) / (table(&cluster).seal.epoch() - epoch) as usize
+        });
+        assert!(by_range <= whole, "{by_range} and {whole} bytes with {tables} further tables");
+    }
+}
+
+#[test]
+fn each_mutant_fails_a_test() {
+    let cases: [(Mutant, fn()); 9] = [
+        (Mutant::MovingRangeKept, a_transfer_holds_the_ranges_that_have_yet_to_move),
+        (Mutant::ChangedOwnersKept, a_range_that_has_moved_away_and_back_unseen_is_compared_again),
+        (Mutant::LossKeepsComparisons, a_loss_sets_a_comparison_back_even_if_it_has_healed),
+        (Mutant::ResumedRoundJoined, a_loss_sets_a_comparison_back_even_if_it_has_healed),
+        (Mutant::OpenRangeOpenedAgain, a_member_that_is_stuck_in_any_step_holds_its_own_ranges_under_one_horizon),
+        (Mutant::WordsNotAwaited, an_absent_stranger_holds_a_sloppy_keyspace_until_it_is_removed),
+        (Mutant::WordsNotShared, a_word_outlasts_its_giver_its_leader_and_a_restart_of_all_others),
+        (Mutant::EpochPromisedTwice, an_epoch_that_a_dead_leader_was_promised_is_given_to_no_other),
+        (Mutant::MinoritySuffices, half_of_the_members_seal_nothing),
+    ];
+    for (mutant, test) in cases {
+        PLANTED.set(Some(mutant));
+        let outcome = std::panic::catch_unwind(test);
+        PLANTED.set(None);
+        assert!(outcome.is_err(), "{mutant:?}");
+    }
+}
