@@ -16,7 +16,7 @@ pub const LEASE_LOOK: Duration = Duration::from_millis(50);
 pub const SEQUENCES_SPARE: u64 = 1 << 20;
 /// First wait before a retry where two nodes know different rings or schemas, because one of them is fetching the newer
 /// one. Doubled up to `RETRY_DOUBLINGS` times, plus up to a half at random, so that requests do not all come back at
-/// once. Also the shortest interval at which a node is asked for its ring.
+/// once. Also the shortest interval at which a node is asked for its ring or its schema.
 pub const RING_RETRY: Duration = Duration::from_millis(20);
 pub const RETRY_DOUBLINGS: u32 = 4;
 /// Answered writes of a coordinator that some owner has not acknowledged yet. They take no room from clients. At 5,000

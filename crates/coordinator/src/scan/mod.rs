@@ -547,6 +547,7 @@ impl Request for Scanning {
             ReplicaAnswer::Served(Response::Candidates(page)) if self.is_search() => Ok(Page::from(page)),
             // The pages that are held may have values whose tombstones this owner has purged.
             ReplicaAnswer::Served(Response::OtherSeals(digest)) if digest != 0 && !self.seals.contains(&digest) => {
+                turn.pull_schema(self.cover.layout.nodes[question.node]);
                 self.note_seals(digest);
                 return self.begin_anew(turn);
             }

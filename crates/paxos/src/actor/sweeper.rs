@@ -5,7 +5,7 @@ use crate::{
     limits, lost_votes,
     machine::{
         host::{Host, Later},
-        sweep::{Goal, everything, sweep, unswept},
+        sweep::{Goal, everything, fellow_voters, sweep, unswept},
     },
 };
 use actix::prelude::{Actor, AsyncContext, Handler, SpawnHandle, fut::wrap_future};
@@ -32,7 +32,7 @@ pub(super) struct SweeperActor {
     host: Rc<NodeHost>,
     moved_through: Arc<AtomicU64>,
     ring_changed: Rc<Notify>,
-    /// The running sweeps, and those that have just succeeded. A sweep may outlast a request, and the repeated request joins it.
+    /// The running sweeps, and those that have just ended. A sweep may outlast a request, and the repeated request joins it.
     sweeps: Vec<(Goal, future::Shared<Later<Swept>>)>,
     catching_up: Option<SpawnHandle>,
 }
@@ -136,9 +136,9 @@ async fn catch_up(host: Rc<NodeHost>) {
     let parts = host.parts();
     let gauge = crate::metrics::votes_lost(&parts.registry);
     gauge.set(1);
-    slog::warn!(parts.log, "this node counts for no conditional write until it has caught up with all members"; "event" => "votes_lost");
-    let (mut renewed, mut swept) = (None, BTreeSet::new());
-    while !has_caught_up(&host, &mut renewed, &mut swept).await {
+    slog::warn!(parts.log, "this node counts for no conditional write until it has caught up with the other replicas of its ranges"; "event" => "votes_lost");
+    let mut progress = CatchingUp::default();
+    while !has_caught_up(&host, &mut progress).await {
         tokio::time::sleep(limits::SWEEP_RETRY).await;
     }
     // A mark that stays only makes the next process catch up again.
@@ -148,30 +148,40 @@ async fn catch_up(host: Rc<NodeHost>) {
     slog::info!(parts.log, "this node counts for conditional writes again"; "event" => "votes_restored");
 }
 
-/// `renewed` keeps the version of the new ring between attempts, and `swept` the members that have swept under it. A
-/// sweep stays valid, so the members need not be up together.
-async fn has_caught_up(host: &NodeHost, renewed: &mut Option<u64>, swept: &mut BTreeSet<NodeId>) -> bool {
+/// The progress of catching up. A sweep stays valid, so the members need not be up together.
+#[derive(Default)]
+struct CatchingUp {
+    /// The version of the new ring.
+    renewed: Option<u64>,
+    /// The members that have swept under it.
+    swept: BTreeSet<NodeId>,
+    /// `fellow_voters` with its ring's version, because finding them walks the whole ring.
+    fellows: (u64, BTreeSet<NodeId>),
+}
+
+async fn has_caught_up(host: &NodeHost, CatchingUp { renewed, swept, fellows }: &mut CatchingUp) -> bool {
     let (state, ring) = (host.schema_state(), host.ring());
-    let mut others: Vec<NodeId> =
-        ring.nodes.iter().map(|node| node.id).filter(|id| *id != host.me() && !ring.is_lost(*id)).collect();
     if state == SchemaState::Restored || ring.is_none() {
         return false;
     }
-    if others.is_empty() || !ring.has_epochs() {
+    let others = || ring.nodes.iter().map(|node| node.id).filter(|id| *id != host.me() && !ring.is_lost(*id));
+    if others().next().is_none() || !ring.has_epochs() {
         return true;
     }
-    others.retain(|node| !swept.contains(node));
-    let reached = Vec::from_iter(others.iter().copied().filter(|node| host.reaches(*node)));
-    if renewed.is_none() && !reached.is_empty() {
+    if renewed.is_none() && others().any(|node| host.reaches(node)) {
         let (reply, decided) = Reply::pair();
         drop(host.parts().ring_actor.tell(Commit { change: RingChange::Renew, reply }));
         *renewed = decided.await.ok().and_then(Result::ok).map(|ring| ring.version);
     }
     let Some(ring_version) = renewed.filter(|version| *version <= ring.version) else { return false };
+    if fellows.0 != ring.version {
+        *fellows = (ring.version, fellow_voters(&ring, host.me()));
+    }
+    let reached = Vec::from_iter(fellows.1.difference(swept).copied().filter(|node| host.reaches(*node)));
     let deadline = host.now().after(limits::BACKGROUND_TIMEOUT);
     let answers = host.parts().peers.ask_all(reached, &CatchUp { ring_version }, deadline).await;
     swept.extend(answers.into_iter().filter(|(_, answer)| *answer == Ok(true)).map(|(node, _)| node));
-    others.iter().all(|node| swept.contains(node))
+    fellows.1.is_subset(swept)
 }
 
 impl SweeperActor {
@@ -207,16 +217,18 @@ impl Handler<Sweep> for SweeperActor {
 
     fn handle(&mut self, Sweep { goal, reply }: Sweep, _: &mut Self::Context) {
         let (host, now) = (self.host.clone(), self.host.now());
-        let is_fresh = |it: &Swept| it.unswept.is_empty() && now.since(it.at) < limits::SWEEP_KEPT;
+        let is_fresh = |it: &Swept| {
+            now.since(it.at) < if it.unswept.is_empty() { limits::SWEEP_KEPT } else { limits::FAILED_SWEEP_KEPT }
+        };
         self.sweeps.retain(|(_, outcome)| outcome.peek().is_none_or(is_fresh));
-        let known = self.sweeps.iter().find(|(known, _)| *known == goal).map(|(_, outcome)| outcome.clone());
+        let known = self.sweeps.iter().find(|(known, _)| known.covers(&goal)).map(|(_, outcome)| outcome.clone());
         let outcome = known.unwrap_or_else(|| {
             let swept = unswept(host.clone(), goal.clone()).map(move |unswept| Swept { unswept, at: host.now() });
             let outcome = swept.boxed_local().shared();
-            self.sweeps.push((goal, outcome.clone()));
+            self.sweeps.push((goal.clone(), outcome.clone()));
             outcome
         });
-        self.host.spawn(Box::pin(outcome.map(|swept| reply.send(swept.unswept))));
+        self.host.spawn(Box::pin(outcome.map(move |swept| reply.send(goal.part_of(swept.unswept)))));
     }
 }
 

@@ -21,8 +21,8 @@ use kula_replica::RangePage;
 use kula_schema::{Schema, Table};
 use kula_storage::votes;
 use kula_types::{DecoratedKey, Horizon, NodeId, TableRanges, Token, TokenSet, TokenSpan};
-use kula_wire::verbs::paxos::Register;
-use std::{rc::Rc, sync::Arc};
+use kula_wire::verbs::{paxos::Register, round::Scope};
+use std::{collections::BTreeSet, rc::Rc, sync::Arc};
 
 /// The purpose of a sweep. This node must know its ring or epoch before the sweep begins.
 #[derive(Clone, Debug, PartialEq)]
@@ -195,7 +195,39 @@ pub fn everything(schema: &Schema) -> Vec<TableRanges> {
     vec![TableRanges::whole(schema.tables().map(|table| table.id).collect())]
 }
 
+/// The members that must sweep for one that lost votes: those that share a range with it, before or after a running move.
+/// A former owner has had its votes decided anew by these.
+pub fn fellow_voters(ring: &Ring, member: NodeId) -> BTreeSet<NodeId> {
+    let (replications, mut fellows) = (ring.replications(), BTreeSet::new());
+    for segment in (0..ring.partitions).flat_map(|partition| ring.segments(partition)) {
+        for sets in replications.iter().map(|settings| ring.owner_sets(settings, segment.through)) {
+            if sets.before.contains(&member) || sets.after.contains(&member) {
+                fellows.extend(sets.before.into_iter().chain(sets.after));
+            }
+        }
+    }
+    fellows.retain(|node| *node != member && !ring.is_lost(*node));
+    fellows
+}
+
 impl Goal {
+    /// Whether a sweep for this goal serves `other` too. A round's scope may shrink between two requests.
+    pub fn covers(&self, other: &Goal) -> bool {
+        match (self, other) {
+            (Goal::Seal { horizon, scope }, Goal::Seal { horizon: of_other, scope: asked }) => {
+                horizon == of_other
+                    && Scope::from_iter(asked.clone()).without(&Scope::from_iter(scope.clone())).is_empty()
+            }
+            _ => self == other,
+        }
+    }
+
+    /// This goal's part of the tokens that a sweep which covers it has left.
+    pub fn part_of(self, unswept: Vec<TableRanges>) -> Vec<TableRanges> {
+        let Goal::Seal { scope, .. } = self else { return unswept };
+        Scope::from_iter(unswept).intersection(&Scope::from_iter(scope)).to_ranges()
+    }
+
     fn scope(&self, schema: &Schema) -> Vec<TableRanges> {
         match self {
             Goal::Seal { scope, .. } => scope.clone(),

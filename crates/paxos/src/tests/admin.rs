@@ -1,7 +1,7 @@
 //! Transfers, seal rounds and catching up, in the steps that `streaming`, `repair` and the sweeper take.
 
 use super::world::{World, id, index, sleep};
-use crate::machine::sweep::{Goal, sweep};
+use crate::machine::sweep::{Goal, fellow_voters, sweep};
 use futures::future::join_all;
 use kula_lattice::{Join, Partition};
 use kula_placement::{Phase, PhaseStep, Ring, StagedChange};
@@ -119,7 +119,7 @@ impl World {
     pub async fn catch_up(&self, node: usize) {
         self.publish(Ring::new(self.ring().facts().next()).unwrap());
         self.learn(node);
-        let others = self.members().into_iter().filter(|other| *other != node).collect();
+        let others = fellow_voters(&self.ring(), id(node)).into_iter().map(index).collect();
         self.sweep_at(others, Goal::CatchUp { member: id(node), ring_version: self.ring().version }).await;
         self.nodes[node].has_lost_votes.set(false);
     }
@@ -158,4 +158,31 @@ fn a_dead_data_centre_holds_up_a_join_into_the_other_only_if_it_has_voted() {
             assert_eq!(world.nodes[4].votes.borrow().is_empty(), !is_local);
         });
     }
+}
+
+#[test]
+fn a_node_that_lost_votes_catches_up_while_the_strangers_to_its_ranges_are_down() {
+    super::world::simulate(1, &["a"; 10], 2, async |world| {
+        let ring = world.ring();
+        let owners = ring.owners(ring.settings(&world.table().keyspace).unwrap(), world.key.token).owners;
+        let (node, fellows) = (index(owners[0]), fellow_voters(&ring, owners[0]));
+        assert!(fellows.contains(&owners[1]) && fellows.len() < 9, "{fellows:?}");
+        world.send(node, super::history::Request::Append, 1_000).await.unwrap();
+        (0..10).filter(|other| !fellows.contains(&id(*other))).for_each(|other| world.crash(other));
+        world.restore_votes(node, Partition::default());
+        world.catch_up(node).await;
+        assert!(!world.nodes[node].votes.borrow().is_empty());
+    });
+}
+
+#[test]
+fn a_sweep_serves_a_scope_that_has_shrunk_and_no_other() {
+    let scope = |first, last| {
+        let tokens = TokenSpan { first: kula_types::Token(first), last: kula_types::Token(last) }.into();
+        vec![TableRanges { tables: vec![kula_types::TableId([1; 16])], tokens }]
+    };
+    let goal = |epoch, scope| Goal::Seal { horizon: kula_types::Horizon { epoch, date: Timestamp::MIN }, scope };
+    let asked = [goal(1, scope(0, 5)), goal(1, scope(5, 10)), goal(2, scope(0, 5))];
+    assert_eq!(asked.map(|asked| goal(1, scope(0, 9)).covers(&asked)), [true, false, false]);
+    assert_eq!([4, 6].map(|first| goal(1, scope(0, 5)).part_of(scope(first, 9))), [scope(4, 5), Vec::new()]);
 }
