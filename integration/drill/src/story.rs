@@ -19,6 +19,8 @@ const BUDGET: u64 = 16;
 const SPREAD_STEP: u64 = 3;
 /// The price of a new cluster or of a transfer, each of which costs as much as several restores.
 const NEW_RING: u64 = 3;
+/// The steps from one wait for rounds beside absent nodes to the next. Each takes some ten seconds.
+const STEPS_BETWEEN_HELD: u64 = 8;
 
 pub type Story = fn(u64, &Sandbox, &mut Record) -> Outcome;
 
@@ -43,6 +45,8 @@ pub fn act(seed: u64, sandbox: &Sandbox, record: &mut Record) -> Outcome {
     let fleet = Fleet::of_seed(seed, sandbox.nodes_max()).filter(|_| !sandbox.has_mutant());
     // A fleet is too costly for a story without outages or transfers.
     let favours = favours.map(|favour| favour.max(usize::from(fleet.is_some())));
+    // Only fleets have ranges without an absent replica. Their odd seeds have an archive too.
+    let is_sealed = is_sealed || (fleet.is_some() && seed % 4 == 1);
     let layout = fleet.as_ref().map_or(Layout::one_rack(size), |fleet| fleet.layout.clone());
     let mut drill = Drill::start_cluster(dice, sandbox, record, &layout, is_sealed)?;
     (drill.fleet, drill.archive) = (fleet, Archive::of_seed(seed, sandbox));
@@ -51,7 +55,7 @@ pub fn act(seed: u64, sandbox: &Sandbox, record: &mut Record) -> Outcome {
     drill.count_if(drill.cluster.ring().racks(1) > 0, "stories with two data centres");
     actions::forget::take_turn(&mut drill, seed, 0)?;
     actions::open(&mut drill)?;
-    let (mut step, mut spent) = (0, 0);
+    let (mut step, mut spent, mut held_from) = (0, 0, 0);
     while spent < BUDGET {
         consumer::take_turn(&mut drill, seed, step, false)?;
         archive::take_turn(&mut drill, seed, step)?;
@@ -68,6 +72,9 @@ pub fn act(seed: u64, sandbox: &Sandbox, record: &mut Record) -> Outcome {
             return Ok(());
         }
         actions::outage::keep_going(&mut drill)?;
+        if drill.fleet.is_some() && step >= held_from && actions::held::take_turn(&mut drill)? {
+            held_from = step + STEPS_BETWEEN_HELD;
+        }
         let is_spread = drill.keyspace.as_ref().is_some_and(|it| it.replication.factor(0) < drill.cluster.nodes.len());
         spent += if is_spread && drill.fleet.is_none() { SPREAD_STEP } else { 1 };
         spent += if ring == (drill.cluster.number, drill.cluster.stages.len()) { 0 } else { NEW_RING };

@@ -58,7 +58,7 @@ fn task(client: &Client, arguments: &[&str]) -> String {
     shown
 }
 
-fn files(sandboxes: &Sandboxes, number: usize, folder: &str, ending: &str) -> Vec<PathBuf> {
+pub fn files(sandboxes: &Sandboxes, number: usize, folder: &str, ending: &str) -> Vec<PathBuf> {
     let all = fs::read_dir(sandboxes.of(number).data().join(folder)).unwrap().map(|entry| entry.unwrap().path());
     let mut files: Vec<PathBuf> = all.filter(|file| file.to_string_lossy().ends_with(ending)).collect();
     files.sort();
@@ -66,7 +66,7 @@ fn files(sandboxes: &Sandboxes, number: usize, folder: &str, ending: &str) -> Ve
 }
 
 /// Overwrites some bytes in place, as a disk would under a running node.
-fn overwrite(file: &std::path::Path, offset: u64) {
+pub fn overwrite(file: &std::path::Path, offset: u64) {
     use std::os::unix::fs::FileExt;
     fs::OpenOptions::new().write(true).open(file).unwrap().write_all_at(&[0xa5; 64], offset).unwrap();
 }

@@ -29,6 +29,7 @@ mod cluster_refusals;
 mod cluster_repair;
 mod cluster_replaces;
 mod cluster_seal;
+mod cluster_seal_held;
 mod cluster_sessions;
 mod cluster_sizes;
 mod cluster_sloppy;

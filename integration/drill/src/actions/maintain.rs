@@ -9,9 +9,9 @@ use crate::{
 use std::time::Duration;
 
 /// The first round that ends may have begun before the last write, the second seals it, and the third purges.
-const ROUNDS: u64 = 3;
+pub const ROUNDS: u64 = 3;
 /// Time until a logged batch that met a drop is replayed. Rounds wait for that (`docs/guarantees.md`).
-const BATCH_REPLAYED_WITHIN: Duration = Duration::from_secs(180);
+pub const BATCH_REPLAYED_WITHIN: Duration = Duration::from_secs(180);
 
 pub const MAINTAIN: Action = Action {
     weight: |drill| when(drill.has_tables() && drill.cluster.is_whole(), 5),

@@ -8,6 +8,7 @@ pub mod create;
 mod damage;
 mod end_table;
 pub mod forget;
+pub mod held;
 mod interrupt;
 mod maintain;
 mod members;

@@ -155,7 +155,7 @@ fn restore(drill: &mut Drill, source: &Source) -> Outcome {
 /// until it is purged, and a counter comes back as one sum with one date.
 fn is_union_unknown(drill: &Drill, source: &Source, target: &Table) -> bool {
     let (Source { id, table: source, .. }, has_counters) = (source, target.definition.has_counters());
-    let is_purged = drill.is_sealed && (source.definition.has_no_grace || target.definition.has_no_grace);
+    let is_purged = drill.is_sealed && source.definition.short_grace.or(target.definition.short_grace).is_some();
     fit::obstacles(id, source, target).iter().all(|obstacle| obstacle.holds != Known::Yes)
         && (((is_purged || has_counters) && source.log.hides_across(&target.log))
             || (has_counters && source.log.shares_writes(&target.log) && !target.taken.contains_key(id)))
@@ -303,8 +303,8 @@ pub fn adopt(drill: &mut Drill, source: &Table, replication: Replication, name: 
     let original = &source.definition;
     let indexed =
         |it: &Definition| BTreeMap::from_iter(it.columns.iter().map(|column| (column.name.clone(), column.is_indexed)));
-    let is_alike = (indexed(original), original.default_ttl, original.has_no_grace)
-        == (indexed(&created), created.default_ttl, created.has_no_grace);
+    let is_alike = (indexed(original), original.default_ttl, original.short_grace)
+        == (indexed(&created), created.default_ttl, created.short_grace);
     if let Some(why) =
         fit::misfit(original, &created, false).or((!is_alike).then_some("columns, indexes or options differ"))
     {

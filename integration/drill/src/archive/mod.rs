@@ -133,16 +133,35 @@ pub fn take_turn(drill: &mut Drill, seed: u64, step: u64) -> Outcome {
 
 /// Demands that a time of the present outage can be restored while it lasts.
 pub fn restore_outage(drill: &mut Drill) -> Outcome {
-    if drill.archive.as_ref().is_none_or(|archive| archive.cluster != Some(drill.cluster.number)) {
-        return Ok(());
-    }
-    look(drill)?;
-    if !can_advance(drill) {
+    if !is_followed_now(drill)? {
         return Ok(());
     }
     let began = now();
     settle(drill)?;
     restore::table(drill, began, None)
+}
+
+/// Makes a backup while ranges of this table are held, and restores the table to a later time.
+pub fn restore_held(drill: &mut Drill, name: &str) -> Outcome {
+    let is_followed = is_followed_now(drill)?;
+    backup::create(drill, "")?;
+    drill.count("backups while ranges are held");
+    if !is_followed || !is_followed_now(drill)? {
+        return Ok(());
+    }
+    let began = now();
+    write::burst(drill, name, 3)?;
+    settle(drill)?;
+    drill.count("archive: restores tried while ranges are held");
+    restore::table(drill, began, Some(name.into()))
+}
+
+fn is_followed_now(drill: &mut Drill) -> Outcome<bool> {
+    if drill.archive.as_ref().is_none_or(|archive| archive.cluster != Some(drill.cluster.number)) {
+        return Ok(false);
+    }
+    look(drill)?;
+    Ok(can_advance(drill))
 }
 
 /// The end of a story: some tables, and then the whole cluster, go back to earlier times.

@@ -45,7 +45,7 @@ pub fn column(dice: &mut Dice, name: String, table: &Definition, user_types: &[T
     Column { name, is_unfrozen: ty.can_be_unfrozen() && dice.percent(70), ty, is_static, is_indexed }
 }
 
-pub fn table(dice: &mut Dice, user_types: &[Type], is_sealed: bool) -> Definition {
+pub fn table(dice: &mut Dice, user_types: &[Type], short_grace: Option<u64>) -> Definition {
     let (partition_columns, clustering_columns) = (dice.pick(&[1, 1, 2]), dice.pick(&[0, 1, 1, 2]));
     let key = (0..partition_columns + clustering_columns).map(|index| {
         let is_clustering = index >= partition_columns;
@@ -59,7 +59,7 @@ pub fn table(dice: &mut Dice, user_types: &[Type], is_sealed: bool) -> Definitio
         partition_columns,
         columns: Vec::new(),
         default_ttl: if !has_counters && dice.percent(15) { DEFAULT_TTL } else { 0 },
-        has_no_grace: is_sealed && dice.percent(70),
+        short_grace: short_grace.filter(|_| dice.percent(70)),
     };
     let (ty, is_indexed) = if has_counters { (Type::Counter, false) } else { (Type::Int, dice.percent(25)) };
     definition.columns.push(Column { name: "c0".into(), ty, is_unfrozen: false, is_static: false, is_indexed });

@@ -16,8 +16,8 @@ pub struct Definition {
     pub columns: Vec<Column>,
     /// Seconds; 0 for none.
     pub default_ttl: u32,
-    /// Whether `gc_grace_seconds` is 0, so that seal rounds purge tombstones at once.
-    pub has_no_grace: bool,
+    /// `gc_grace_seconds`, if it is so short that seal rounds purge tombstones within a story.
+    pub short_grace: Option<u64>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -80,7 +80,7 @@ impl Definition {
         let options = [
             self.key.iter().any(|it| it.is_descending).then(|| format!("CLUSTERING ORDER BY ({orders})")),
             (self.default_ttl > 0).then(|| format!("default_time_to_live = {}", self.default_ttl)),
-            self.has_no_grace.then(|| "gc_grace_seconds = 0".to_owned()),
+            self.short_grace.map(|seconds| format!("gc_grace_seconds = {seconds}")),
         ];
         let options = joined(options.into_iter().flatten(), " AND ");
         let with = if options.is_empty() { "" } else { " WITH " };

@@ -65,7 +65,7 @@ fn definition(table: &Value, columns: &[&Value], indexes: &[&Value], types: &[Va
         partition_columns: key.iter().filter(|column| column["kind"] == "partition_key").count(),
         columns: columns.iter().filter(|column| column["position"] == -1).map(column).collect(),
         default_ttl: u32::try_from(table["default_time_to_live"].as_u64().unwrap()).unwrap(),
-        has_no_grace: table["gc_grace_seconds"] == 0,
+        short_grace: table["gc_grace_seconds"].as_u64().filter(|seconds| *seconds <= 1),
     }
 }
 
