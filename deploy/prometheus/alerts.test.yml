@@ -104,6 +104,7 @@ tests:
     input_series:
       - {series: 'kula_repair_seal_age_seconds{job="kula",instance="a"}', values: 0+300x320}
       - {series: 'kula_repair_seal_age_seconds{job="kula",instance="b"}', values: 0+300x320}
+      - {series: 'kula_repair_seal_holder_percent{job="kula",instance="a",member="n3"}', values: 50x320}
     alert_rule_test:
       - {eval_time: 23h, alertname: KulaSealOld, exp_alerts: []}
       - eval_time: 25h
@@ -111,5 +112,5 @@ tests:
         exp_alerts:
           - exp_labels: {severity: warning, job: kula}
             exp_annotations:
-              summary: No seal round has ended for a day, so tombstones pile up
+              summary: Some range has had no seal for 1d 1h 0m 0s, so tombstones pile up; n3 holds 50 %; see kula status
               runbook: docs/runbook.md#tombstones-are-not-dropped

@@ -64,7 +64,10 @@ groups:
         expr: max by (job) (kula_repair_seal_age_seconds) > 24 * 3600
         labels: {severity: warning}
         annotations:
-          summary: No seal round has ended for a day, so tombstones pile up
+          summary: >-
+            Some range has had no seal for {{ $value | humanizeDuration }}, so tombstones pile up
+            {{- range printf "topk(3, max by (member) (kula_repair_seal_holder_percent{job=%q}))" $labels.job | query -}}
+            ; {{ .Labels.member }} holds {{ .Value }} %{{ end }}; see kula status
           runbook: docs/runbook.md#tombstones-are-not-dropped
       - alert: KulaChangeLogShort
         expr: kula_change_log_seconds < 3600 and (increase(kula_change_log_trimmed_total[1h]) > 0 or kula_change_log_breaks_total > 0)

@@ -116,7 +116,7 @@ test("the cluster's figures are the sum of its nodes', whichever node is asked",
 
 test("the newest backup is shown", async (t) => {
   const page = await open(await tabOf("watcher"));
-  await sees(page, "#summary", "Newest backupNone known");
+  await sees(page, "#summary", /Oldest seal\d+ (s|min) agoNewest backupNone known/);
   const store = mkdtempSync(`${process.env.CLUSTER}/backups-`);
   t.after(() => rmSync(store, { recursive: true }));
   await kula("backup", "create", "--to", `file://${store}`);

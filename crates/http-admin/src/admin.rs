@@ -237,7 +237,7 @@ pub(crate) async fn replica(front: &Front, key: Keyed, head: &Head<'_>) -> Resul
 pub(crate) async fn tombstone(front: &Front, key: Keyed, head: &Head<'_>) -> Result<HttpResponse, Problem> {
     front.open()?;
     let deadline = front.clock().mono().after(front.read_timeout(head));
-    Ok(answer::json(&front.operator.tombstone(key.target, deadline).await?))
+    Ok(answer::json(&front.operator.tombstone_with_seal(key.target, deadline).await?))
 }
 
 /// A question or a command for an actor that was added to the node.

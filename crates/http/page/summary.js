@@ -1,13 +1,13 @@
-// The cluster in six figures, from /v1/status and the latest figures of /v1/cluster/series.
+// The cluster in seven figures, from /v1/status and the latest figures of /v1/cluster/series.
 
 import { addressOf } from "./address.js";
 import { badge, facts, html, show } from "./dom.js";
-import { NONE, ago, bytes, cores, count, dateAndTime, some } from "./format.js";
+import { NONE, ago, bytes, cores, count, dateAndTime, percent, some } from "./format.js";
 
 /** The nodes begin their parts of one backup within seconds. A part that is older by more than this is of an earlier one. */
 const SAME_BACKUP_MS = 60_000;
 
-/** @param {{ nodes: any[] } | undefined} status @param {import("./series.js").Series | undefined} series */
+/** @param {{ nodes: any[], seal: any } | undefined} status @param {import("./series.js").Series | undefined} series */
 export function showSummary(status, series) {
   if (!status || !series) return;
   const members = status.nodes.filter((node) => node.is_member);
@@ -19,6 +19,7 @@ export function showSummary(status, series) {
     ["CPU", total(latest("cpu_cores"), cores)],
     ["Memory", total(latest("memory_bytes"), bytes)],
     [link("clients", "CQL connections"), total(latest("cql_connections"), count)],
+    ["Oldest seal", oldestSeal(status.seal)],
     ["Newest backup", newestBackup(series)],
   ]));
 }
@@ -29,6 +30,16 @@ function total(parts, format) {
   if (lacking.length === parts.length) return NONE;
   const sum = parts.reduce((all, { value }) => all + (value ?? 0), 0);
   return [format(sum), lacking.length > 0 && html("small", {}, badge("warn", `without ${some(lacking, 2)}`))];
+}
+
+/** Tombstones since that time are kept in some range. @param {{ age_ms: number | null, held: object, holders: any[] }} seal */
+function oldestSeal({ age_ms, held, holders }) {
+  const warning = (words, texts) => texts.length > 0 && html("small", {}, badge("warn", `${words} ${some(texts, 2)}`));
+  return [
+    age_ms == null ? "Rounds are off" : ago(age_ms),
+    warning("behind in", Object.entries(held).map(([keyspace, share]) => `${percent(share)} of ${keyspace}`)),
+    warning("held by", [...new Set(holders.map(({ node }) => node))]),
+  ];
 }
 
 /** Each node knows only the newest backup to which it has sent all of its own data. @param {import("./series.js").Series} series */

@@ -28,6 +28,7 @@ mod readiness;
 mod released;
 pub mod samples;
 mod schema_changes;
+pub mod seals;
 pub mod series;
 mod serving;
 mod sources;
@@ -64,7 +65,7 @@ pub use table_sizes::{IndexView, IndexedTableView};
 pub use tasks::{
     MissingNode, SnapshotView, Snapshots, StartTask, StartedTask, TaskControl, TaskOutcome, TaskView, Tasks,
 };
-pub use tombstone::TombstoneView;
+pub use tombstone::{TombstoneView, TombstoneWithSeal};
 pub use upgrade::{NodeFormat, UpgradeView};
 pub use verdict::Level;
 

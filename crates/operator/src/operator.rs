@@ -94,7 +94,7 @@ pub struct Operator {
     pub(crate) sources: Arc<crate::sources::Sources>,
     pub(crate) is_restoring: Arc<std::sync::OnceLock<crate::findings::IsRestoring>>,
     pub(crate) footprints: Arc<Mutex<crate::usage::KnownFootprints>>,
-    started: Mono,
+    pub(crate) started: Mono,
     build: crate::Build,
 }
 
@@ -177,7 +177,14 @@ impl Operator {
     }
 
     /// The status of the cluster: this node asks all others for their views and compares them.
-    pub async fn status(&self) -> Status {
+    #[doc(hidden)]
+    pub async fn status_with_seal(&self) -> crate::seals::StatusWithSeal {
+        let (mut status, seals) = join(self.status_of_members(), self.seals(None, None)).await;
+        status.warnings.extend(seals.warnings());
+        crate::seals::StatusWithSeal { status, seal: seals.view() }
+    }
+
+    async fn status_of_members(&self) -> Status {
         let parts = &self.parts;
         let ring = parts.ring.load();
         let membership = parts.gossip.membership().load();

@@ -1,10 +1,22 @@
 //! The methods of earlier releases, which added actors call. Each converts to the inner request and decides nothing.
 
-use crate::{Operator, OperatorError};
+use crate::{Operator, OperatorError, TombstoneView, views::Status};
 use kula_catalog::Change;
+use kula_kv::Target;
+use kula_types::Mono;
 use std::time::Duration;
 
 impl Operator {
+    /// The status of the cluster: this node asks all others for their views and compares them.
+    pub async fn status(&self) -> Status {
+        self.status_with_seal().await.status
+    }
+
+    /// Says what keeps the tombstones of a key from being dropped.
+    pub async fn tombstone(&self, target: Target, deadline: Mono) -> Result<TombstoneView, OperatorError> {
+        Ok(self.tombstone_with_seal(target, deadline).await?.tombstone)
+    }
+
     /// Makes a change. Answers when it is durable here and every live node has it.
     ///
     /// A replication that gives keys to other owners is planned and committed at once; its data moves after the answer.

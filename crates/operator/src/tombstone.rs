@@ -1,27 +1,38 @@
 //! Explains why a key's tombstones are still kept (`docs/mechanism/seal.md`).
 
-use crate::{Operator, OperatorError, limits};
+use crate::{Operator, OperatorError, seals::SealView};
 use kula_actor::Reply;
 use kula_clock::Clock;
 use kula_kv::{Target, row};
 use kula_lattice::{Partition, Slice, limits::STUB_AFTER};
 use kula_placement::Ring;
-use kula_repair::limits::CLOCK_STEADY_MAX;
 use kula_replica::{Fence, ReplicaOp, ReplicaRead, Wanted};
 use kula_schema::Table;
 use kula_storage::{FindSstables, engine::sstable::FileId};
-use kula_types::{DecoratedKey, Horizon, Mono, Timestamp};
-use kula_wire::verbs::seal::{AskRounds, Rounds};
+use kula_types::{DecoratedKey, Horizon, Mono, PartitionKey, Timestamp};
+use kula_values::{from_text, key::partition_key, normal};
 use serde::Serialize;
-use std::time::Duration;
 
 /// The answer of `GET /v1/tombstone/{keyspace}/{table}/{key}`.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct TombstoneWithSeal {
+    #[serde(flatten)]
+    pub tombstone: TombstoneView,
+    /// Date of the newest seal of any range of the table.
+    pub newest_sealed_until: Option<String>,
+    /// Age and held share of the table, and the holders of the key's range.
+    pub seal: SealView,
+}
+
+/// The state of a key's tombstones.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct TombstoneView {
     /// Whether this node has a tombstone, an expired value or a dead dot of the key that no seal covers. None if it cannot
     /// tell: it does not own the key, its range is incomplete, or the table has clustering columns.
     pub is_kept: Option<bool>,
-    /// Date of the table's seal in RFC 3339; None before the first round.
+    /// Date of the seal of the key's range in RFC 3339; None before its first round. If the text names no partition key, the
+    /// table's oldest.
     pub sealed_until: Option<String>,
     /// The first obstacle to dropping the tombstones, as a sentence.
     pub why: String,
@@ -29,22 +40,32 @@ pub struct TombstoneView {
 
 impl Operator {
     /// Says what keeps the tombstones of a key from being dropped.
-    pub async fn tombstone(&self, target: Target, deadline: Mono) -> Result<TombstoneView, OperatorError> {
+    #[doc(hidden)]
+    pub async fn tombstone_with_seal(
+        &self,
+        target: Target,
+        deadline: Mono,
+    ) -> Result<TombstoneWithSeal, OperatorError> {
         let (ring, schema) = (self.parts().ring.load(), self.parts().schema.load());
         let table = schema.resolve(&target.keyspace, &target.table)?;
-        let key = row::stored_key(&table, target.key).ok().map(|key| DecoratedKey::new(ring.token(&key), key));
+        let stored = row::stored_key(&table, target.key.clone()).ok();
+        let token = stored.clone().or_else(|| key_of_columns(&table, &target.key)).map(|key| ring.token(&key));
+        let key = token.zip(stored).map(|(token, key)| DecoratedKey::new(token, key));
+        let sealed = token.map_or(table.seal, |token| table.seal_at(token)).sealed;
+        let seals = self.seals(Some(&table), token).await;
         let is_kept = self.keeps_tombstone(&ring, &table, key.clone(), deadline).await;
         let why = if let Some(key) = key.filter(|_| is_kept == Some(false)) {
             on_disk_in_words(&table, &self.sstables_with(&table, key, deadline).await?)
         } else if !kula_repair::is_in_rounds(&ring, &schema, &table) {
             "the table is in no round: anti_entropy is off in its keyspace, or it is the batch log before `kula upgrade finalize`".into()
         } else {
-            self.rounds_in_words(&ring, &table).await
+            with_grace(&ring, &table, seals.wait_in_words(sealed))
         };
-        Ok(TombstoneView { is_kept, sealed_until: table.seal.sealed.map(|sealed| sealed.date.to_rfc3339()), why })
+        let date = |sealed: Option<Horizon>| sealed.map(|sealed| sealed.date.to_rfc3339());
+        let tombstone = TombstoneView { is_kept, sealed_until: date(sealed), why };
+        Ok(TombstoneWithSeal { tombstone, newest_sealed_until: date(table.highest_seal().sealed), seal: seals.view() })
     }
 
-    /// Rounds cover whole tables, so what they wait for can be told even where the key cannot be read.
     async fn keeps_tombstone(
         &self,
         ring: &Ring,
@@ -71,25 +92,26 @@ impl Operator {
         let timeout = deadline.since(parts.clock.mono());
         Ok(tokio::time::timeout(timeout, answer).await.map_err(|_| OperatorError::TimedOut)??)
     }
+}
 
-    async fn rounds_in_words(&self, ring: &Ring, table: &Table) -> String {
-        let parts = self.parts();
-        let leader = kula_repair::leader(ring).unwrap_or(parts.me);
-        let rounds = if leader == parts.me {
-            Some(Rounds::clone(&parts.repair.rounds.load()))
-        } else {
-            let deadline = parts.clock.mono().after(limits::VIEW_TIMEOUT);
-            self.peers().ask_all([leader], &AskRounds, deadline).await.remove(&leader).and_then(Result::ok)
-        };
-        let words = in_words(rounds, ring, &ring.name_of(leader), table.seal.sealed);
-        match table.options.grace().as_secs() {
-            grace @ 1.. if table.takes_timestamps() && ring.has_epochs() => {
-                format!(
-                    "gc_grace_seconds keeps tombstones for {grace} s, and up to a quarter longer; besides that, {words}"
-                )
-            }
-            _ => words,
+/// The partition key of any table. Colons part the values of several columns, as in `nodetool getendpoints`.
+fn key_of_columns(table: &Table, named: &PartitionKey) -> Option<PartitionKey> {
+    let mut texts = str::from_utf8(named.as_bytes()).ok()?.splitn(table.partition_key.len(), ':');
+    let values = table.partition_key.iter().map(|column| {
+        let value = from_text(&column.ty, texts.next()?).ok()?;
+        normal(&column.ty, &value).ok().map(Vec::from)
+    });
+    partition_key(&values.collect::<Option<Vec<Vec<u8>>>>()?).ok()
+}
+
+fn with_grace(ring: &Ring, table: &Table, words: String) -> String {
+    match table.options.grace().as_secs() {
+        grace @ 1.. if table.takes_timestamps() && ring.has_epochs() => {
+            format!(
+                "gc_grace_seconds keeps tombstones for {grace} s, and up to a quarter longer; besides that, {words}"
+            )
         }
+        _ => words,
     }
 }
 
@@ -114,30 +136,6 @@ fn on_disk_in_words(table: &Table, sstables: &[FileId]) -> String {
     };
     let command = format!("kula compact {}.{}", table.keyspace, table.name);
     format!("{start}. If the key had one, reads leave it out, and {fate}; {command} merges now")
-}
-
-/// `rounds` is None if the leader did not answer.
-fn in_words(rounds: Option<Rounds>, ring: &Ring, leader: &str, sealed: Option<Horizon>) -> String {
-    let Some(Rounds { interval_ms, blocked }) = rounds else {
-        return format!("{leader} leads the rounds and cannot be reached; start it, or replace it");
-    };
-    let Some(interval) = interval_ms.map(Duration::from_millis) else {
-        return format!("rounds are off: set repair.seal_every on all nodes ({leader} leads them)");
-    };
-    if let Some(blocked) = blocked {
-        return format!("the round waits: {}", kula_repair::describe(blocked, ring));
-    }
-    let age = kula_types::span::text(interval);
-    let next = sealed.map_or_else(
-        || {
-            format!(
-                "the first begins when {leader} has run for {}",
-                kula_types::span::text(interval.min(CLOCK_STEADY_MAX))
-            )
-        },
-        |sealed| format!("the next is due at {}", sealed.date.saturating_add(2 * interval).to_rfc3339()),
-    );
-    format!("tombstones wait for a round, which comes every {age}, and are gone after two at most; {next}")
 }
 
 #[cfg(test)]

@@ -77,8 +77,9 @@ pub struct RepairActor {
     /// By peer: the failure that was logged last, so that each is logged once.
     failures: BTreeMap<NodeId, CompareError>,
     rounds: Snapshot<Rounds>,
-    /// Time since which rounds of the seal could begin; None while they cannot.
-    may_seal_since: Option<kula_types::Mono>,
+    started: kula_types::Mono,
+    /// The time of the next update of the metrics of held ranges.
+    gauges_due: kula_types::Mono,
     metrics: Metrics,
 }
 
@@ -92,6 +93,7 @@ pub fn spawn(parts: Spawn, thread: ActorThread, registry: &Registry) -> (Repair,
     parts.replicas.set_schema_state(seal::schema_state_at_start(me, &ring, &parts.incomplete));
     let (incomplete, published) = (Snapshot::new(parts.incomplete.clone()), Snapshot::new(Arc::default()));
     let (peers, shown) = (parts.peers.clone(), published.clone());
+    let now = parts.clock.mono();
     let rounds = Snapshot::new(Arc::new(Rounds { interval_ms: parts.config.seal_every.map(millis), blocked: None }));
     let shown_rounds = rounds.clone();
     let mailbox = MailboxConfig { cap: limits::MAILBOX };
@@ -102,7 +104,8 @@ pub fn spawn(parts: Spawn, thread: ActorThread, registry: &Registry) -> (Repair,
         hints: parts.handoff.counts(),
         failures: BTreeMap::new(),
         rounds: rounds.clone(),
-        may_seal_since: None,
+        started: now,
+        gauges_due: now,
         metrics: Metrics::new(&parts.registry),
         parts: parts.clone(),
     });
@@ -264,16 +267,20 @@ impl RepairActor {
 
     fn tick(&mut self, ctx: &mut KulaContext<Self>) {
         self.run(Event::Tick, ctx);
-        let sealed = seal::last_sealed(&self.parts.schema.peek());
-        let (now, ring) = (self.parts.clock.mono(), self.parts.ring.load());
-        let has_tables = self.parts.schema.peek().tables().next().is_some();
-        let may_seal = self.parts.config.seal_every.is_some() && ring.format >= limits::SEAL_FORMAT_MIN && has_tables;
-        self.may_seal_since = may_seal.then(|| self.may_seal_since.unwrap_or(now));
-        // A cluster whose first round never ends must not look as if it had just sealed.
-        let unsealed_s = self.may_seal_since.map_or(0, |since| now.since(since).as_secs().cast_signed());
-        let age_s = sealed.map(|sealed| (self.parts.clock.wall().micros() - sealed.date.micros()) / 1_000_000);
-        self.metrics.seal_age.set(age_s.unwrap_or(unsealed_s));
+        let now = self.parts.clock.mono();
+        if now >= self.gauges_due {
+            self.gauges_due = now.after(limits::SEAL_GAUGES_EVERY);
+            self.publish_seals(now.since(self.started));
+        }
         ctx.run_later(now.until_tick(limits::TICK), Self::tick);
+    }
+
+    fn publish_seals(&self, running: std::time::Duration) {
+        let Spawn { ring, schema, clock, config, registry, .. } = &self.parts;
+        let (ring, schema) = (ring.load(), schema.load());
+        let watch = crate::Watch { now: clock.wall(), interval: config.seal_every, running };
+        let holders = self.machine.as_ref().and_then(Machine::holds).map(|holds| holds.held).unwrap_or_default();
+        seal::gauges::publish(registry, &ring, &watch.age_of(&ring, &schema, schema.tables()), &holders);
     }
 }
 
@@ -366,6 +373,28 @@ impl Handler<EndRound> for RepairActor {
         self.machine.iter_mut().for_each(|machine| machine.end_round(restoring.as_ref()));
         self.run(Event::Woken, ctx);
         reply.send(());
+    }
+}
+
+/// Asks why this node's comparison for a seal round is late, if it is.
+#[derive(Message)]
+#[rtype(result = "()")]
+#[doc(hidden)]
+pub struct GetLag {
+    reply: Reply<Option<kula_wire::verbs::repair::Lag>>,
+}
+
+impl GetLag {
+    pub fn new(reply: Reply<Option<kula_wire::verbs::repair::Lag>>) -> Self {
+        GetLag { reply }
+    }
+}
+
+impl Handler<GetLag> for RepairActor {
+    type Result = ();
+
+    fn handle(&mut self, GetLag { reply }: GetLag, _: &mut Self::Context) {
+        reply.send(self.machine.as_ref().and_then(Machine::lag));
     }
 }
 

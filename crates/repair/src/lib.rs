@@ -26,10 +26,15 @@ mod serve;
 #[cfg(test)]
 mod tests;
 
-pub use actor::{GetOverdue, Repair, RepairActor, Spawn, spawn};
+pub use actor::{GetLag, GetOverdue, Repair, RepairActor, Spawn, spawn};
 pub use config::{ConfigError, RepairConfig};
 pub use messages::{
     CompareError, EndRound, GetHolds, Heal, HealError, Healed, MarkIncomplete, RepairEnd, RunRepair, SteerRepair,
     Totals,
 };
-pub use seal::{describe, describe_hold, is_in_rounds, leader, progress};
+pub use seal::{
+    age::{SealAge, Watch, is_routine},
+    describe, describe_hold,
+    gauges::percent,
+    is_in_rounds, leader, progress,
+};

@@ -8,6 +8,10 @@ pub const INTERVAL_DEFAULT: Duration = Duration::from_secs(600);
 pub const SEAL_FORMAT_MIN: u8 = 3;
 /// Default of `repair.seal_every`: as long as an Idempotency-Key is remembered, so that no retry meets a fence.
 pub const SEAL_EVERY_DEFAULT: Duration = Duration::from_secs(3_600);
+/// The time by which a round must be late before the status warns. It matters only with intervals of seconds.
+pub const SEAL_LATE_SLACK: Duration = Duration::from_secs(10);
+/// The pause between updates of the metrics of held ranges, each of which walks the ring.
+pub const SEAL_GAUGES_EVERY: Duration = Duration::from_secs(5);
 /// Longest time for which the leader's clock must have run without a jump before a round: enough for NTP to correct a
 /// machine that booted with a wrong time.
 pub const CLOCK_STEADY_MAX: Duration = Duration::from_secs(900);

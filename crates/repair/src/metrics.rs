@@ -7,7 +7,6 @@ pub(crate) struct Metrics {
     pub passes: Counter,
     pub unfinished: Counter,
     pub rounds: Counter,
-    pub seal_age: Gauge,
     pub incomplete: Gauge,
     pub leaves: Gauge,
     pub unsealed_read_bytes: Counter,
@@ -41,11 +40,6 @@ impl Metrics {
             rounds: registry.counter(
                 "kula_repair_seal_rounds",
                 "Rounds of the seal that this node led to their end.",
-                &[],
-            ),
-            seal_age: registry.gauge(
-                "kula_repair_seal_age_seconds",
-                "Age of the latest seal; 0 before the first. Younger tombstones are kept.",
                 &[],
             ),
             incomplete: registry.gauge(

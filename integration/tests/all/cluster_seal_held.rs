@@ -64,7 +64,8 @@ impl<'a> Story<'a> {
         let release = Rc::new(RefCell::new(old));
         let chosen = release.clone();
         let cluster = Cluster::start_by(sandboxes, move |number| {
-            let mut command = sandboxes.of(number).command_of(chosen.borrow().as_deref().unwrap_or(binary()), SMALL_STORE);
+            let mut command =
+                sandboxes.of(number).command_of(chosen.borrow().as_deref().unwrap_or(binary()), SMALL_STORE);
             let (address, dc) = place(number);
             command.args([format!("--name={}", name(number)), format!("--expect={size}")]);
             command.args([format!("--set=listen.advertise={address}"), format!("--set=node.dc={dc}")]);
@@ -89,7 +90,9 @@ impl<'a> Story<'a> {
         self.set_budget("repair=1048576");
         let insert = |key| format!("INSERT INTO shop.bulk (k, c, v) VALUES ({key}, 0, '{}')", "x".repeat(300_000));
         self.run(Consistency::All, (0..8 * self.cluster.size()).map(insert));
-        wait_for("a round that compares", HANG, || tombstone(self.node(), "shop.bulk", "any").to_string().contains("comparing"));
+        wait_for("a round that compares", HANG, || {
+            tombstone(self.node(), "shop.bulk", "any").to_string().contains("comparing")
+        });
         for number in 1..=self.cluster.size() {
             assert!(self.cluster.stop(number).success());
             self.cluster.spawn_with(number, &["--set=repair.budget=1048576"]);
@@ -154,7 +157,9 @@ impl<'a> Story<'a> {
     }
 
     fn wait_purged(&self, table: &str, keys: impl Iterator<Item = String>) {
-        keys.for_each(|key| _ = wait_for(&format!("the purge of {key} in {table}"), HANG, || !self.is_kept(table, &key)));
+        keys.for_each(|key| {
+            _ = wait_for(&format!("the purge of {key} in {table}"), HANG, || !self.is_kept(table, &key))
+        });
     }
 
     fn wait_warning(&self, parts: &[&str]) {
@@ -198,7 +203,9 @@ fn absent_leader(old: Option<PathBuf>) {
 
     let replace = format!("kula plan replace n{absent}");
     story.wait_warning(&[&format!("n{absent} holds"), "shop", &replace, "K0220"]);
-    wait_for("the explanation", HANG, || story.kula(&format!("explain tombstone -t shop.t {}", held[0])).contains(&replace));
+    wait_for("the explanation", HANG, || {
+        story.kula(&format!("explain tombstone -t shop.t {}", held[0])).contains(&replace)
+    });
     wait_for("the held share", HANG, || {
         let share = story.node().get("/v1/status").json()["seal"]["held"]["shop"].as_f64();
         share.is_some_and(|share| (0.35..0.65).contains(&share))
@@ -233,7 +240,8 @@ fn paused_transfer(old: Option<PathBuf>) {
     story.cluster.wait_linked();
     story.delete_all("shop.t");
 
-    let is_moving = |key: &String| tombstone(story.node(), "shop.t", key)["seal"].to_string().contains("kula plan show");
+    let is_moving =
+        |key: &String| tombstone(story.node(), "shop.t", key)["seal"].to_string().contains("kula plan show");
     keys().for_each(|key| _ = wait_for(&key, HANG, || is_moving(&key) || !story.is_kept("shop.t", &key)));
     story.wait_rounds("shop.t", 3);
     let kept = BTreeSet::from_iter(keys().filter(|key| story.is_kept("shop.t", key)));
@@ -242,7 +250,10 @@ fn paused_transfer(old: Option<PathBuf>) {
     assert!(story.node().kula(&["task", "resume", transfer]).status.success());
     story.cluster.clients().iter().for_each(wait_moved);
     let after = story.owners("shop.t");
-    assert!(kept.len() < before.len() && kept.iter().all(|key| before[key] != after[key]), "{kept:?} {before:?} {after:?}");
+    assert!(
+        kept.len() < before.len() && kept.iter().all(|key| before[key] != after[key]),
+        "{kept:?} {before:?} {after:?}"
+    );
     assert!(keys().all(|key| kept.contains(&key) || !before[&key].contains(&6)), "{kept:?} {before:?}");
     story.assert_all_goes("shop.t");
 }
@@ -297,7 +308,9 @@ fn never_all_up(old: Option<PathBuf>) {
             assert_eq!(values, Some(vec![turns.to_string(); keys().count()]), "{query}");
         }
         story.wait_rounds("shop.t", 2);
-        for (table, key) in ["shop.t", "shop.c", "kv.default"].into_iter().flat_map(|it| keys().map(move |key| (it, key))) {
+        for (table, key) in
+            ["shop.t", "shop.c", "kv.default"].into_iter().flat_map(|it| keys().map(move |key| (it, key)))
+        {
             let sealed = tombstone(story.node(), table, &key)["sealed_until"].to_string();
             seals.entry((table, key)).or_default().insert(sealed);
         }
@@ -331,7 +344,10 @@ fn cut_off_datacentre(old: Option<PathBuf>) {
         story.run(Consistency::LocalQuorum, keys().map(insert));
         for at in [5, 1] {
             story.at = at;
-            story.run(Consistency::LocalQuorum, keys().map(|key| format!("UPDATE shop.c SET n = n + 1 WHERE k = '{key}'")));
+            story.run(
+                Consistency::LocalQuorum,
+                keys().map(|key| format!("UPDATE shop.c SET n = n + 1 WHERE k = '{key}'")),
+            );
         }
         story.wait_rounds("near.t", 1);
     }

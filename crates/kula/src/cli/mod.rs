@@ -210,7 +210,7 @@ pub enum Command {
         /// A code as errors print it, `list`, or `tombstone`
         #[arg(value_name = "CODE")]
         code: String,
-        /// After `tombstone`: the key
+        /// After `tombstone`: the partition key, with colons between several columns
         #[arg(required_if_eq("code", "tombstone"))]
         key: Option<String>,
         /// Keyspace and table of that key

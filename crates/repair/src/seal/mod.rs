@@ -11,10 +11,12 @@
 //! | `holds` | what operators are told |
 //! | `whole` | how all that maps to the rounds before cluster format 6 |
 
+pub mod age;
 mod attempt;
 pub mod batches;
 mod clock_watch;
 pub mod comparison;
+pub mod gauges;
 pub mod guests;
 pub mod holds;
 mod layout;
@@ -38,7 +40,7 @@ use kula_placement::Ring;
 use kula_replica::SchemaState;
 use kula_schema::{Schema, Table};
 use kula_storage::engine::Incomplete;
-use kula_types::{Horizon, NodeId};
+use kula_types::NodeId;
 use kula_wire::verbs::{
     round::{Cause, Hold, Scope},
     seal::{Blocked, Blocker},
@@ -65,11 +67,6 @@ pub fn forget_finished(node: &crate::node::Node) {
 /// The member that leads the rounds before cluster format 6. Later it does so while it is able to.
 pub fn leader(ring: &Ring) -> Option<NodeId> {
     ring.nodes.iter().map(|member| member.id).min()
-}
-
-/// The horizon of the latest round that has ended; None before the first.
-pub fn last_sealed(schema: &Schema) -> Option<Horizon> {
-    schema.tables().filter_map(|table| table.seal.sealed).max()
 }
 
 /// The highest horizon below which the owners of some range hold the same, for each table that has one.

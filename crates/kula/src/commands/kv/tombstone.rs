@@ -4,7 +4,7 @@ use super::PLAIN;
 use crate::{
     cli::{Global, Output},
     client::{Client, Failure},
-    commands::admin::split,
+    commands::{admin::split, views::status},
     exit::Verdict,
 };
 use percent_encoding::utf8_percent_encode;
@@ -18,6 +18,9 @@ pub fn tombstone(table: &str, key: &str, global: &Global) -> Result<Verdict, Fai
         Output::Human => {
             outln!("{}", view["why"].as_str().unwrap_or_default());
             outln!("horizon of the last round: {}", view["sealed_until"].as_str().unwrap_or("no round has ended yet"));
+            if let Some(seal) = status::seal(&view["seal"]) {
+                outln!("the table's {seal}");
+            }
         }
     }
     Ok(Verdict::Ok)

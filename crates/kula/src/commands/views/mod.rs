@@ -4,7 +4,7 @@ mod actors;
 mod hints;
 mod one_actor;
 mod ring;
-mod status;
+pub mod status;
 
 pub use actors::actors;
 

@@ -13,7 +13,7 @@ pub fn verdict(status: &Value) -> Verdict {
     }
 }
 
-pub fn page(status: &Value, output_style: OutputStyle) -> String {
+pub(super) fn page(status: &Value, output_style: OutputStyle) -> String {
     let word = text(&status["verdict"]).to_ascii_uppercase();
     let paint = match verdict(status) {
         Verdict::Ok => "32",
@@ -35,6 +35,9 @@ pub fn page(status: &Value, output_style: OutputStyle) -> String {
         let each = Vec::from_iter(each).join(", ");
         page.push_str(&format!("\nsnapshots of dropped and truncated tables: {each} (kula snapshot list)"));
     }
+    if let Some(seal) = seal(&status["seal"]) {
+        page.push_str(&format!("\n{seal}"));
+    }
     for warning in list(&status["warnings"]) {
         page.push_str(&format!("\nwarning: {}", text(warning)));
     }
@@ -42,6 +45,20 @@ pub fn page(status: &Value, output_style: OutputStyle) -> String {
         page.push_str(&format!("\nnext: kula explain {code}"));
     }
     page
+}
+
+/// The age of the oldest seal, and the held share of some keyspaces. None while rounds are off, and for earlier releases.
+pub fn seal(seal: &Value) -> Option<String> {
+    const NAMED_MAX: usize = 6;
+    let (age, held) = (in_words(seal["age_ms"].as_u64()?, " "), seal["held"].as_object()?);
+    let named = held.iter().take(NAMED_MAX).map(|(keyspace, held)| format!("{} of {keyspace}", share(held)));
+    let more = (held.len() > NAMED_MAX).then(|| format!("{} more keyspaces", held.len() - NAMED_MAX));
+    let held = if held.is_empty() {
+        String::new()
+    } else {
+        format!("; held: {}", Vec::from_iter(named.chain(more)).join(", "))
+    };
+    Some(format!("seals: the oldest range is {age} behind{held}"))
 }
 
 /// The build of the node that answered, and the format that its cluster writes. None for a node of 0.1.0.

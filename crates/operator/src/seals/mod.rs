@@ -1,0 +1,136 @@
+//! What operators see of seals: the oldest range's age, the share that is held, and who holds it (`docs/mechanism/seal.md`).
+//!
+//! Age and share come from this node's schema, the holders from the leader of the rounds, and the causes of slow comparisons
+//! from each member. `words.rs` turns them into sentences.
+
+#[cfg(test)]
+mod tests;
+mod words;
+
+use crate::{Operator, limits, views::Status};
+use futures::future::join;
+use kula_actor::Reply;
+use kula_clock::Clock;
+use kula_placement::Ring;
+use kula_repair::{GetHolds, GetLag, SealAge, Watch};
+use kula_schema::Table;
+use kula_transport::TransportError;
+use kula_types::{NodeId, TableId, Token};
+use kula_wire::verbs::{
+    repair::Lag,
+    round::{Held, Holds},
+    seal::{AskRounds, Blocked, Blocker, Rounds},
+    status::AskLag,
+};
+use serde::Serialize;
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
+
+/// The answer of `GET /v1/status`.
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct StatusWithSeal {
+    #[serde(flatten)]
+    pub status: Status,
+    pub seal: SealView,
+}
+
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct SealView {
+    /// The age of the oldest range's seal; None while rounds are off.
+    pub age_ms: Option<u64>,
+    /// By keyspace: the share of the tokens that has fallen behind, above 0 and up to 1.
+    pub held: BTreeMap<String, f64>,
+    /// The largest share first.
+    pub holders: Vec<Holder>,
+}
+
+#[derive(Clone, Debug, Serialize)]
+#[non_exhaustive]
+pub struct Holder {
+    pub node: String,
+    pub share: f64,
+    /// Empty before cluster format 6, where a holder stops all of them.
+    pub keyspaces: Vec<String>,
+    /// The age of the oldest seal in these ranges; None if some have none.
+    pub age_ms: Option<u64>,
+    /// The cause and its remedy, as a sentence.
+    pub why: String,
+}
+
+/// All that this node could learn about the seals.
+pub(crate) struct Seals {
+    pub ring: Arc<Ring>,
+    pub watch: Watch,
+    pub age: SealAge,
+    /// None if no leader has answered.
+    pub holds: Option<Holds>,
+    /// The members whose comparison is late. They are asked only if rounds are behind.
+    pub lags: Vec<(NodeId, Lag)>,
+}
+
+impl Operator {
+    /// The seals of all tables, or of one. With a token, only the holders of that token are named.
+    pub(crate) async fn seals(&self, table: Option<&Arc<Table>>, token: Option<Token>) -> Seals {
+        let parts = self.parts();
+        let (ring, schema) = (parts.ring.load(), parts.schema.load());
+        let interval = parts.repair.rounds.load().interval_ms.map(Duration::from_millis);
+        let watch = Watch { now: parts.clock.wall(), interval, running: parts.clock.mono().since(self.started) };
+        let age = match table {
+            Some(table) => watch.age_of(&ring, &schema, [table].into_iter()),
+            None => watch.age_of(&ring, &schema, schema.tables()),
+        };
+        let mut holds = self.holds(&ring, table.map(|table| table.id).zip(token)).await;
+        if let Some((holds, table)) = holds.as_mut().zip(table) {
+            let keyspace = table.keyspace.to_string();
+            holds.held.retain(|held| held.keyspaces.is_empty() || held.keyspaces.contains(&keyspace));
+        }
+        let mut seals = Seals { ring, watch, age, holds, lags: Vec::new() };
+        if seals.are_behind() {
+            let (own, others) = join(self.own_lag(), self.ask_members(&AskLag, limits::VIEW_TIMEOUT)).await;
+            let others = others.into_iter().filter_map(|(node, answer)| Some((node, answer.ok()??)));
+            seals.lags = others.chain(own.map(|lag| (parts.me, lag))).collect();
+        }
+        seals
+    }
+
+    pub(crate) async fn own_lag(&self) -> Option<Lag> {
+        let (reply, answer) = Reply::pair();
+        self.parts().repair.actor.tell(GetLag::new(reply)).ok()?;
+        tokio::time::timeout(limits::PART_TIMEOUT_OF_A_VIEW, answer).await.ok()?.ok()?
+    }
+
+    async fn holds(&self, ring: &Ring, about: Option<(TableId, Token)>) -> Option<Holds> {
+        if !ring.forgets_history() {
+            return self.holds_of_whole_rounds(ring).await;
+        }
+        let (reply, answer) = Reply::pair();
+        self.parts().repair.actor.tell(GetHolds::new(about, reply)).ok()?;
+        tokio::time::timeout(limits::VIEW_TIMEOUT, answer).await.ok()?.ok()?
+    }
+
+    /// Before cluster format 6 the leader never changes, may be of an earlier release, and has one obstacle for all tokens.
+    async fn holds_of_whole_rounds(&self, ring: &Ring) -> Option<Holds> {
+        let (parts, leader) = (self.parts(), ring.nodes.iter().map(|member| member.id).min()?);
+        let (own, deadline) =
+            (Rounds::clone(&parts.repair.rounds.load()), parts.clock.mono().after(limits::VIEW_TIMEOUT));
+        let asked = (leader != parts.me).then_some(leader);
+        let Rounds { interval_ms, blocked } =
+            match self.peers().ask_all(asked, &AskRounds, deadline).await.remove(&leader) {
+                None => own,
+                Some(Err(TransportError::NotConnected)) => {
+                    Rounds { blocked: Some(Blocked { member: leader, by: Blocker::Unreachable }), ..own }
+                }
+                Some(answer) => answer.ok()?,
+            };
+        let sealed = parts.schema.load().tables().filter_map(|table| Some(table.seal.sealed?.date)).max();
+        let all = |Blocked { member, by }| Held {
+            member,
+            cause: by.into(),
+            keyspaces: Vec::new(),
+            millionths: 1_000_000,
+            sealed,
+        };
+        Some(Holds { leader, interval_ms, held: Vec::from_iter(blocked.map(all)), running_ms: None, last_ms: None })
+    }
+}
