@@ -157,6 +157,25 @@ def restart(cluster: Cluster, number: int) -> None:
     cluster.wait_linked()
 
 
+def create_held(cluster: Cluster) -> None:
+    cluster.cql("""CREATE KEYSPACE held WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 2};
+        CREATE TABLE held.t (k int PRIMARY KEY) WITH gc_grace_seconds = 20""")
+
+
+def hold_ranges(cluster: Cluster, _: int) -> None:
+    """The other ranges are sealed while a node is away, so the schema keeps several seals for one table."""
+    seen: set[str] = set()
+
+    def has_sealed_twice() -> bool:
+        seen.add(str(json.loads(cluster.first.get("/v1/tombstone/held/t/0"))["newest_sealed_until"]))
+        return len(seen) > 2
+
+    cluster.nodes[1].stop()
+    wait_for("seals beside an absent node", has_sealed_twice, HANG_SECONDS, every=0.5)
+    cluster.nodes[1].start()
+    cluster.wait_linked()
+
+
 def replace(cluster: Cluster, number: int) -> None:
     stop(cluster, 2, number)
     old, network = cluster.nodes[2], cluster.hosts[0].rpartition(".")[0]
@@ -212,6 +231,7 @@ KINDS = [
     Kind("prepared-drops", prepare_and_drop, 1, 10, measure_prepared),
     Kind("prepared", prepare, 5, 200),
     Kind("restarts", restart, 0.1, 2),
+    Kind("held-ranges", hold_ranges, 0, 1, begin=create_held),
     Kind("seals", wait_for_seal, 0, 3),
     Kind("counters", add_to_counters, 5, 50, measure_counters),
     Kind("windows", write_window, 10, 100, measure_windows),
