@@ -30,9 +30,9 @@ fn percent_read(has_deletes: bool, place: impl Fn(u32) -> (u32, u32)) -> u64 {
     while sealed_epoch(&cluster) < first + 4 {
         assert!(cluster.now.since(began) < 60 * SECOND, "only {} rounds", sealed_epoch(&cluster) - first);
         while u128::from(written) < cluster.now.since(began).as_millis() * 16 / 1_000 {
-            let (key, (name, row)) = (stamp(&cluster, 10 + i64::from(written)), place(written));
+            let (key, (name, row)) = (stamp(&cluster, 10 + 2 * i64::from(written)), place(written));
             let mut delta = cell(key, row, 1, VALUE_BYTES);
-            delta.floor = has_deletes.then(|| stamp(&cluster, 9 + i64::from(written)));
+            delta.floor = has_deletes.then(|| stamp(&cluster, 9 + 2 * i64::from(written)));
             cluster.write(&[0, 1], name, delta.clone());
             late.replace((name, delta)).into_iter().for_each(|(name, delta)| cluster.write(&[2], name, delta));
             written += 1;
@@ -47,21 +47,28 @@ fn percent_read(has_deletes: bool, place: impl Fn(u32) -> (u32, u32)) -> u64 {
 }
 
 #[test]
-fn rounds_keep_their_interval_and_read_each_write_about_once() {
-    let new_keys = percent_read(false, |write| (write, 0));
-    let overwrites = percent_read(false, |write| (write * 7 % 200, 0));
-    let deletes = percent_read(true, |write| (write, 0));
-    assert!(
-        [new_keys, overwrites, deletes].iter().all(|it| (75..=130).contains(it)),
-        "{new_keys} {overwrites} {deletes}"
-    );
+fn rounds_keep_their_interval_and_read_new_keys_about_once() {
+    let percent = percent_read(false, |write| (write, 0));
+    assert!((75..=130).contains(&percent), "{percent}");
 }
 
 #[test]
-fn rounds_read_busy_wide_partitions_less_than_twice() {
+fn rounds_keep_their_interval_and_read_overwrites_about_once() {
+    let percent = percent_read(false, |write| (write * 7 % 200, 0));
+    assert!((75..=130).contains(&percent), "{percent}");
+}
+
+#[test]
+fn rounds_keep_their_interval_and_read_writes_with_deletes_about_once() {
+    let percent = percent_read(true, |write| (write, 0));
+    assert!((75..=130).contains(&percent), "{percent}");
+}
+
+#[test]
+fn rounds_read_busy_wide_partitions_about_once() {
     let ascending = percent_read(false, |write| (write % 3, write));
     let descending = percent_read(false, |write| (write % 3, u32::MAX - write));
-    assert!(ascending.max(descending) < 200, "{ascending} {descending}");
+    assert!(ascending.max(descending) <= 150, "{ascending} {descending}");
 }
 
 /// A hash without the writes of later epochs would be the same at all owners.

@@ -67,7 +67,8 @@ impl Shard {
         let plan_for = |table: TableId| {
             // Statistics know no tokens. The merge itself finds out if most of its keys are held.
             let sealed = *self.flushed_seals.get(&table)?.values().iter().flatten().max_by_key(|it| it.date)?;
-            let free: Vec<_> = self.sstables(table).iter().filter(|sstable| is_free(sstable.meta().file)).collect();
+            let free = self.sstables(table).iter().filter(|sstable| is_free(sstable.meta().file));
+            let free: Vec<_> = free.filter(|sstable| !self.awaits_round(sstable, sealed)).collect();
             plan_purge(&free, sealed, bounds, &is_examined)
         };
         let found = self.totals.unpurged.iter().copied().find_map(plan_for);

@@ -25,24 +25,40 @@ pub(super) enum SealedBy {
     Later,
 }
 
+fn epoch_above(sstable: &Sstable) -> Option<u32> {
+    Some(sstable.statistics().contents()?.ceiling?.epoch)
+}
+
+fn is_kept_apart(sstable: &Sstable) -> bool {
+    sstable.statistics().plain_bytes >= limits::KEPT_APART_BYTES_MIN
+}
+
 impl Shard {
     /// Sets the horizons below which all owners hold the same.
     pub(crate) fn set_agreed_seals(&mut self, seals: Arc<Seals>) {
         let is_new = |table: &&TableId| seals.get(table) != self.agreed_seals.get(table);
         self.totals.unplanned.extend(self.tables.keys().filter(is_new));
+        self.totals.unpurged.extend(self.tables.keys().filter(is_new));
         self.agreed_seals = seals;
+    }
+
+    /// Whether a round has yet to read the SSTable. A merge for tombstones waits for that, or the round would read all its inputs.
+    pub(super) fn awaits_round(&self, sstable: &Sstable, purged: Horizon) -> bool {
+        let is_later = |agreed: &Horizon| epoch_above(sstable) > Some(agreed.epoch.max(purged.epoch));
+        let table = sstable.meta().table;
+        self.agreed_seals.get(&table).is_some_and(is_later) && self.sstables(table).iter().any(|it| is_kept_apart(it))
     }
 
     /// The live SSTables of a table, each with its round.
     pub(super) fn by_round(&self, table: TableId) -> impl Iterator<Item = (FileId, SealedBy)> {
-        let epoch = |sstable: &Arc<Sstable>| Some(sstable.statistics().contents()?.ceiling?.epoch);
-        let (newest, agreed) = (self.sstables(table).iter().filter_map(epoch).max(), self.agreed_seals.get(&table));
+        let (newest, agreed) =
+            (self.sstables(table).iter().filter_map(|it| epoch_above(it)).max(), self.agreed_seals.get(&table));
         self.sstables(table).iter().map(move |sstable| {
-            let round = if sstable.statistics().plain_bytes < limits::KEPT_APART_BYTES_MIN {
+            let round = if !is_kept_apart(sstable) {
                 SealedBy::Later
             } else if agreed.is_some_and(|horizon| sstable.is_below(*horizon)) {
                 SealedBy::Earlier
-            } else if epoch(sstable).is_some_and(|epoch| Some(epoch) < newest) {
+            } else if epoch_above(sstable).is_some_and(|epoch| Some(epoch) < newest) {
                 SealedBy::Running
             } else {
                 SealedBy::Later
