@@ -127,7 +127,8 @@ pub struct World {
     pub oracle: Oracle,
     pub trace: Trace,
     pub random: Random,
-    queue: BTreeMap<(Micros, u64), ScheduledEvent>,
+    /// Boxed, because the tree moves its values at each change.
+    queue: BTreeMap<(Micros, u64), Box<ScheduledEvent>>,
     scheduled: u64,
     boots: u64,
     /// For each request of a coordinator: the operation that it serves.
@@ -196,7 +197,7 @@ impl World {
 
     pub fn schedule(&mut self, after: Micros, what: ScheduledEvent) {
         self.scheduled += 1;
-        self.queue.insert((self.now + after, self.scheduled), what);
+        self.queue.insert((self.now + after, self.scheduled), Box::new(what));
     }
 
     /// The next thing up to `until`, if there is one; the time is then its.
@@ -206,7 +207,7 @@ impl World {
             Some(first) => {
                 let ((at, _), what) = first.remove_entry();
                 self.now = at;
-                Some(what)
+                Some(*what)
             }
             None => {
                 self.now = until;

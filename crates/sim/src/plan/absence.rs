@@ -16,6 +16,8 @@ use std::time::Duration;
 
 /// Registers and buckets that clients write: enough to lie in several ranges, and few enough to be deleted again.
 const KEYS: usize = 5;
+/// A small ring, because comparisons and scans pay for each range.
+const PARTITIONS: u32 = 16;
 
 impl Plan {
     pub fn with_absence(seed: u64) -> Plan {
@@ -68,7 +70,7 @@ impl Plan {
         // The catch-up after a loss of votes is in an actor, and so is not simulated.
         let has_paxos = !self.faults.iter().any(|fault| fault.kind.may_lose_data());
         for host in &mut self.hosts {
-            host.has_paxos = has_paxos;
+            (host.has_paxos, host.partitions) = (has_paxos, PARTITIONS);
             // Anti-entropy keeps its long interval, so that it hides no mistake of a round.
             host.repair = Some(RepairConfig { seal_every: Some(seal_every), ..RepairConfig::default() });
             host.storage.sync = if has_paxos { SyncMode::Group {} } else { host.storage.sync };

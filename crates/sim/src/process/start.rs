@@ -35,6 +35,7 @@ pub struct Host {
     pub rack: String,
     pub seeds: Vec<String>,
     pub expect: u32,
+    pub partitions: u32,
     pub storage: StorageConfig,
     pub coordinators: usize,
     pub sizes: Sizes,
@@ -89,7 +90,7 @@ pub fn start(
         bound: identity.cluster,
         seeds: !host.seeds.is_empty(),
         drawn: drawn.clone(),
-        partitions: kula_placement::limits::PARTITIONS_DEFAULT,
+        partitions: host.partitions,
     };
     let ring = Arc::new(kula_ring::open(disk, opening).map_err(StartFailure::Ring)?);
     let acceptor = kula_ring::load_ballots(disk, ring.version).map_err(StartFailure::Ring)?;
@@ -185,7 +186,7 @@ pub fn start(
                 join: Join {
                     seeds: host.seeds.clone(),
                     expect: host.expect,
-                    partitions: kula_placement::limits::PARTITIONS_DEFAULT,
+                    partitions: host.partitions,
                     is_bound: identity.cluster.is_some(),
                 },
                 drawn,
