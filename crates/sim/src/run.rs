@@ -132,9 +132,8 @@ impl Simulation {
         self.until(base + self.world.plan.lasts);
         self.loaded = self.world.now - base;
         self.world.heal();
-        // Operations under way come to their end. Time is dear where rounds follow each other, and those faults end with the load.
-        let has_short_rounds = self.world.plan.grace_seconds.is_some();
-        self.until(self.world.now + if has_short_rounds { 3 } else { 35 } * SECOND);
+        // Operations under way come to their end.
+        self.rest(35 * SECOND);
         self.world.heal();
         self.end_outage();
         self.give_up_the_lost();
@@ -151,6 +150,11 @@ impl Simulation {
             self.judge_conditions();
             self.snapshot();
         }
+    }
+
+    /// Lets time pass. The series with absences waits a tenth, because its rounds are dear and its faults end with the load.
+    fn rest(&mut self, span: Micros) {
+        self.until(self.world.now + if self.world.plan.grace_seconds.is_some() { span / 10 } else { span });
     }
 
     fn is_violated(&self) -> bool {

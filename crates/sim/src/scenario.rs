@@ -211,7 +211,7 @@ impl Scenario {
             .map(|index| Host {
                 repair: None,
                 has_paxos: false,
-partitions: kula_placement::limits::PARTITIONS_DEFAULT,
+                partitions: kula_placement::limits::PARTITIONS_DEFAULT,
                 name: format!("n{}", index + 1),
                 address: address(index),
                 dc: "dc1".into(),

@@ -160,7 +160,11 @@ fn seal_advanced(world: &mut World, ring: &Ring, table: &Table, key: &KeyId) {
         state.note_never_stored(&owners, round);
     }
     state.late.purged(round, &state.sealed_tombstones, &state.mutations);
-    if let Some(owner) = state.lacks_sealed_write(&owners, round).filter(|_| world.plan.keeps_all_data()) {
+    let writes = state.take_sealed_writes(round);
+    // A ledger lacks what its node stored just before a crash, so the disks decide.
+    let held = |owner: usize| crate::world::found(world.machines[owner].process.as_ref()?, key).ok();
+    let lacks = |owner: &&usize| held(**owner).is_some_and(|held| !state.includes_unexpired(&held, &writes));
+    if let Some(owner) = owners.iter().filter(|_| !writes.is_empty() && world.plan.keeps_all_data()).find(lacks) {
         world.oracle.violated(format!("n{} lacks an acknowledged write of {:?} below seal {round}", owner + 1, key.1));
     }
     if !world.oracle.seals.has_older_disk {

@@ -70,13 +70,11 @@ impl KeyState {
         self.never_stored = sealed.filter(|mid| self.never_stored.contains(mid) || !is_held(*mid)).collect();
     }
 
-    /// An owner that never had one of the acknowledged writes which the seal of `round` has passed.
-    pub(crate) fn lacks_sealed_write(&mut self, owners: &[usize], round: u32) -> Option<usize> {
+    /// Takes the acknowledged writes which the seal of `round` has passed.
+    pub(crate) fn take_sealed_writes(&mut self, round: u32) -> Partition {
         let mut sealed = Partition::default();
         self.unsealed.extract_if(.., |(epoch, _)| *epoch < round).for_each(|(_, delta)| sealed.join(delta));
-        let none = Partition::default();
-        let lacks = |owner: &usize| !self.includes_unexpired(self.ever.get(owner).unwrap_or(&none), &sealed);
-        owners.iter().copied().find(|owner| !sealed.is_empty() && lacks(owner))
+        sealed
     }
 
     /// Whether `held` has a value that a sealed tombstone hides.

@@ -175,8 +175,8 @@ fn command(random: &mut Random) -> Command {
         63..66 => TableCommand::Scan,
         66..70 => TableCommand::Batch,
         70..76 => TableCommand::DeleteBatched,
-        76 => TableCommand::Replay,
-        77..88 => TableCommand::Typed,
+        76..79 => TableCommand::Replay,
+        79..89 => TableCommand::Typed,
         _ => TableCommand::Conditional,
     };
     Command::Table { command, seed: random.next() }

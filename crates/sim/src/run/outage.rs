@@ -26,7 +26,7 @@ impl Simulation {
         self.await_seal_beside_absent();
         self.world.machines.iter_mut().for_each(|machine| machine.is_kept_off = false);
         self.world.heal();
-        self.until(self.world.now + 10 * SECOND);
+        self.rest(10 * SECOND);
     }
 }
 

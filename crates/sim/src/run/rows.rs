@@ -115,7 +115,8 @@ impl Simulation {
     /// Reads the typed value from all its owners, which then shows every acknowledged change.
     pub(super) fn judge_typed(&mut self) {
         let Some(machine) = self.world.running().map(|(machine, _)| machine).next() else { return };
-        for _ in 0..SWEEP_TRIES {
+        for tries in 0..SWEEP_TRIES {
+            self.until(self.world.now + tries * SWEEP_REST);
             if !self.world.plan.has_types()
                 || self.is_violated()
                 || self.row_clients.read_typed_finally(&self.world, machine)
@@ -132,7 +133,8 @@ impl Simulation {
     /// Reads each partition of the conditional writes serially, which then shows its last version.
     pub(super) fn judge_conditions(&mut self) {
         let Some(machine) = self.world.running().map(|(machine, _)| machine).next() else { return };
-        for _ in 0..SWEEP_TRIES {
+        for tries in 0..SWEEP_TRIES {
+            self.until(self.world.now + tries * SWEEP_REST);
             if !self.world.plan.has_paxos()
                 || self.is_violated()
                 || self.row_clients.read_decided_finally(&mut self.world, machine)

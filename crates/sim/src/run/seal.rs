@@ -37,6 +37,7 @@ impl Simulation {
         let has_log = absent == 1 && plan.rf >= 3 && !plan.has_two_datacentres() && plan.keeps_all_data();
         let mut wanted = wanted(&self.world);
         wanted.retain(|it| it.table.takes_timestamps() && !it.table.options.grace().is_zero());
+        wanted.retain(|it| has_log || !it.may_await_batch());
         let is_reached = |world: &World, it: &Wanted| if has_log { it.is_purged(world) } else { it.is_sealed(world) };
         let mut reached = 0;
         for second in 0..BESIDE_ABSENT_WITHIN / SECOND {
@@ -74,7 +75,7 @@ impl Simulation {
         let must_purge = !has_batch_records && super::repair::not_whole(&self.world).is_empty();
         let is_due = |world: &World, it: &Wanted| {
             let is_reached = if must_purge { it.is_purged(world) } else { it.is_sealed(world) };
-            !(awaits_date || has_lost || is_reached || it.is_held(world))
+            !(awaits_date || has_lost || (has_batch_records && it.may_await_batch()) || is_reached || it.is_held(world))
         };
         self.until_so(SEALS_WITHIN, |world| !wanted.iter().any(|it| is_due(world, it)));
         let is_sealed = wanted.iter().all(|it| it.is_purged(&self.world));
@@ -110,6 +111,11 @@ fn wanted(world: &World) -> Vec<Wanted> {
 }
 
 impl Wanted {
+    /// Whether a batch that lacks a quorum may hold the token.
+    fn may_await_batch(&self) -> bool {
+        self.table.name.as_str() == crate::row_clients::EVENTS
+    }
+
     fn is_sealed(&self, world: &World) -> bool {
         self.is_reached(world, |process| process.schema.table(self.table.id)?.seal_at(self.token).sealed)
     }
