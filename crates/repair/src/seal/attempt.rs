@@ -14,7 +14,7 @@ use futures::{
     future::{Either, select},
     stream::FuturesUnordered,
 };
-use kula_types::NodeId;
+use kula_types::{Mono, NodeId};
 use kula_wire::verbs::{
     round::{Cause, Done, Hold, NotDone, Round, Scope, Step, TakeStep},
     seal::{self, Blocker},
@@ -30,6 +30,8 @@ pub struct Attempt<'a> {
     pub members: Vec<NodeId>,
     /// The tokens that have left only because an owner was slow.
     pub left_behind: Scope,
+    /// The links at the beginning.
+    links: BTreeMap<NodeId, Mono>,
     number: u64,
     interval: Duration,
     /// By member: its process at the check.
@@ -56,6 +58,7 @@ impl<'a> Attempt<'a> {
             is_whole,
             members,
             left_behind: Scope::default(),
+            links: node.links.borrow().clone(),
             number,
             interval,
             processes: BTreeMap::new(),
@@ -100,8 +103,8 @@ impl<'a> Attempt<'a> {
                 Either::Left((None, _)) => return Err(Ended),
                 Either::Right(_) => {
                     timer.set(node.sleep(poll));
-                    if node.now.get().since(began) >= patience {
-                        self.leave_behind(&pending);
+                    if node.now.get().since(began) >= patience && !self.is_whole {
+                        self.leave_behind(&pending)?;
                     }
                     self.review()?;
                     pending.retain(|member, _| self.members.contains(member));
@@ -172,18 +175,20 @@ impl<'a> Attempt<'a> {
         Ok(None)
     }
 
-    /// Goes on without the slow members, if any range can.
-    fn leave_behind(&mut self, slow: &BTreeMap<NodeId, Blocker>) {
+    /// Goes on without the slow members, if any range can. Otherwise the attempt waits for them, unless a member has come back
+    /// with which a new one may get further.
+    fn leave_behind(&mut self, slow: &BTreeMap<NodeId, Blocker>) -> Result<(), Ended> {
         let stays = |member| self.members.contains(&member) && !slow.contains_key(&member);
-        if self.is_whole || !rules::is_majority(&self.node.ring(), stays) {
-            return;
-        }
         let holds = Vec::from_iter(slow.iter().map(|(it, by)| holds::of_owner(self.node, &self.round.scope, *it, *by)));
-        if !without(&self.round.scope, &holds).is_empty() {
+        if rules::is_majority(&self.node.ring(), stays) && !without(&self.round.scope, &holds).is_empty() {
             self.members.retain(|member| !slow.contains_key(member));
             self.left_behind = holds.iter().map(|hold| &hold.scope).chain([&self.left_behind]).collect();
             self.hold(holds);
+        } else if self.node.links.borrow().iter().any(|(peer, since)| self.links.get(peer) != Some(since)) {
+            self.hold(holds);
+            return Err(Ended);
         }
+        Ok(())
     }
 
     fn dismiss(&mut self, member: NodeId, by: Blocker) {

@@ -21,10 +21,12 @@ pub fn of_owner(node: &Node, scope: &Scope, member: NodeId, by: Blocker) -> Hold
 /// The holds that need no question: those of absent owners, and of a transfer.
 pub fn standing(node: &Node, scope: &Scope, is_present: impl Fn(NodeId) -> bool) -> Vec<Hold> {
     let (ring, mut holds) = (node.ring(), node.layout().moving(&node.schema(), scope));
-    let is_absent =
-        |member: &NodeId| !is_present(*member) && !ring.is_lost(*member) && !planted(Mutant::AbsentOwnerSealed);
+    let is_absent = |member: &NodeId| !is_present(*member) && !ring.is_lost(*member);
     let absent = ring.nodes.iter().map(|member| member.id).filter(is_absent);
     holds.extend(absent.map(|member| of_owner(node, scope, member, Blocker::Unreachable)));
+    if planted(Mutant::AbsentOwnerSealed) {
+        holds.retain(|hold| hold.cause == Cause::Moving);
+    }
     holds.retain(|hold| !hold.scope.is_empty());
     holds
 }

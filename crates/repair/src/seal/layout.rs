@@ -35,11 +35,14 @@ impl Placement {
             let mut members = ring.owners(settings, span.last).owners;
             members.iter().for_each(|owner| owned.entry(*owner).or_default().push(span));
             members.retain(|owner| ring.is_lost(*owner));
-            if ring.transfer.is_some() && ring.phase(span.last) != Phase::New && !planted(Mutant::MovingRangeKept) {
+            if ring.transfer.is_some() && ring.phase(span.last) != Phase::New {
                 let OwnerSets { before, after } = ring.owner_sets(settings, span.last);
                 members.extend(before.iter().chain(&after).filter(|it| before.contains(it) != after.contains(it)));
             }
             members.iter().for_each(|member| moving.entry(*member).or_default().push(span));
+        }
+        if planted(Mutant::MovingRangeKept) {
+            moving.clear();
         }
         let [owned, moving] = [owned, moving]
             .map(|spans| spans.into_iter().map(|(member, spans)| (member, TokenSet::from_iter(spans))).collect());
@@ -83,8 +86,11 @@ impl Layout {
     /// The tokens of the scope that may have had other owners since this version of the ring. A change of any keyspace
     /// resets `owned_since` of all tokens, so the ring's history clears the keyspaces in which nothing has moved.
     pub fn changed_since(&self, schema: &Schema, scope: &Scope, version: u64) -> Scope {
+        if planted(Mutant::ChangedOwnersKept) {
+            return Scope::default();
+        }
         let ring = &self.ring;
-        if ring.all_owned_since(Token::MIN, Token::MAX) <= version || planted(Mutant::ChangedOwnersKept) {
+        if ring.all_owned_since(Token::MIN, Token::MAX) <= version {
             return Scope::default();
         }
         let has_turnovers = ring.history().since(version).is_none_or(|mut turnovers| turnovers.next().is_some());

@@ -192,7 +192,7 @@ async fn publish(
     remembers: Option<u32>,
     lacks_words: bool,
 ) -> Result<(), Ended> {
-    let node = attempt.node;
+    let (node, began) = (attempt.node, attempt.node.now.get());
     let lacks = |own: &Seal| own.opened < seal.opened || own.fenced < seal.fenced || own.sealed < seal.sealed;
     let mut stored =
         pin!(node.submit(Command::AdvanceSeals { scope: scope.to_ranges(), seal, remembers, lacks_words }));
@@ -200,6 +200,10 @@ async fn publish(
         match node.within(limits::TICK, stored.as_mut()).await {
             Some(true) => break,
             Some(false) => return Err(attempt.fail(Blocker::Busy.into())),
+            // The next member leads as long as this node's catalogue hangs.
+            None if node.now.get().since(began) > attempt.patience() => {
+                node.leading.borrow_mut().unfit_until = node.now.get().after(2 * limits::TICK);
+            }
             None => {}
         }
     }

@@ -119,8 +119,12 @@ impl Part<'_> {
     }
 
     /// Only the process that was checked for a new id may join. A later one would vouch for comparisons with lost data.
-    fn join(&self, process: Option<u64>) {
-        if process == Some(self.node.progress.borrow().loss_counter.process) || planted(Mutant::ResumedRoundJoined) {
+    fn join(&self, mut process: Option<u64>) {
+        let own = Some(self.node.progress.borrow().loss_counter.process);
+        if planted(Mutant::ResumedRoundJoined) {
+            process = own;
+        }
+        if process == own {
             self.node.join_round(Joined { round: self.round.clone(), intact: self.owned() });
         }
     }
@@ -154,7 +158,9 @@ pub fn left_to_compare(node: &Node, id: u64, scope: &Scope) -> Vec<(Blocker, Sco
         return Vec::new();
     }
     let mut left = comparison::left(node, id, scope);
-    left.retain(|left| node.reaches(left.peer) || !kula_fault::planted(kula_fault::Mutant::AbsentOwnerSealed));
+    if kula_fault::planted(kula_fault::Mutant::AbsentOwnerSealed) {
+        left.retain(|left| node.reaches(left.peer));
+    }
     let why = |left: &comparison::Left| match left.has_failed {
         true => Blocker::ComparisonFailed { peer: left.peer },
         false => Blocker::Comparing,

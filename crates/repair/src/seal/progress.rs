@@ -45,8 +45,11 @@ impl Progress {
 
     /// Notes that these tokens of each table may lack data. Returns whether a round had counted on some.
     pub(crate) fn lose(&mut self, lost: impl Fn(TableId) -> TokenSet) -> bool {
+        if planted(Mutant::LossKeepsComparisons) {
+            return false;
+        }
         let mut is_changed = false;
-        for joined in self.joined.iter_mut().filter(|_| !planted(Mutant::LossKeepsComparisons)) {
+        for joined in &mut self.joined {
             let intact = joined.intact.map_by(&lost, |lost, tokens| tokens.without(&lost));
             is_changed |= intact != joined.intact;
             joined.intact = intact;

@@ -34,7 +34,10 @@ pub fn awaiting(schema: &Schema, scope: &Scope, horizon: Horizon, phase: fn(&Sea
 
 /// The horizon that was opened and is not sealed. It is taken up again, so a held range gathers no further epochs.
 pub fn open_horizon(seal: &Seal) -> Option<Horizon> {
-    seal.opened.filter(|_| seal.sealed < seal.opened && !planted(Mutant::OpenRangeOpenedAgain))
+    if planted(Mutant::OpenRangeOpenedAgain) {
+        return None;
+    }
+    seal.opened.filter(|_| seal.sealed < seal.opened)
 }
 
 pub fn open_horizons(ring: &Ring, schema: &Schema) -> BTreeSet<Horizon> {
@@ -80,16 +83,22 @@ pub fn is_due(ring: &Ring, schema: &Schema, now: Timestamp, interval: Duration) 
 /// The promised horizon that forbids a proposal. An epoch goes to one proposer, which opens it once, so it has one date.
 /// Dates do not fall as epochs rise, but one from a clock that was ahead binds nobody.
 pub fn outbids(promised: Promise, proposal: Promise, now: Timestamp) -> Option<Horizon> {
+    if planted(Mutant::EpochPromisedTwice) {
+        return None;
+    }
     let (Horizon { epoch, date }, proposed) = (promised.horizon, proposal.horizon);
     let date = if date > now { Timestamp::MIN } else { date };
     let is_taken = epoch > proposed.epoch || (epoch == proposed.epoch && promised.proposer != proposal.proposer);
-    ((is_taken || date > proposed.date) && !planted(Mutant::EpochPromisedTwice)).then_some(Horizon { epoch, date })
+    (is_taken || date > proposed.date).then_some(Horizon { epoch, date })
 }
 
 /// Whether these members are a majority of the voters. Any two such sets meet, and each meets those who confirm a schema.
 pub fn is_majority(ring: &Ring, is_among: impl Fn(NodeId) -> bool) -> bool {
+    if planted(Mutant::MinoritySuffices) {
+        return true;
+    }
     let voters = ring.voters();
-    2 * voters.iter().filter(|voter| is_among(**voter)).count() > voters.len() || planted(Mutant::MinoritySuffices)
+    2 * voters.iter().filter(|voter| is_among(**voter)).count() > voters.len()
 }
 
 /// The time for which ranges that are ready wait for those of a slow member.

@@ -51,6 +51,8 @@ pub struct Member {
     is_woken: Arc<AtomicBool>,
     pub is_up: bool,
     pub lie: Option<Lie>,
+    /// Takes the changes of seals in place of its catalogue.
+    pub broken_catalog: Option<Box<dyn FnMut(kula_catalog::Submit)>>,
     pub hints: HintCounts,
     pub notes: Vec<Note>,
     pub caught_up: Vec<NodeId>,
@@ -192,6 +194,7 @@ impl Cluster {
             is_woken,
             is_up: true,
             lie: None,
+            broken_catalog: None,
             hints: HintCounts::default(),
             notes: Vec::new(),
             caught_up: Vec::new(),
@@ -401,6 +404,9 @@ impl Cluster {
             }
             Effect::CleanUp => self.members[member].is_cleaning_up = true,
             Effect::AdvanceSeals(advance) => {
+                if let Some(broken) = &mut self.members[member].broken_catalog {
+                    return broken(*advance);
+                }
                 let kula_catalog::Command::AdvanceSeals { scope, seal, remembers, .. } = &advance.command else {
                     panic!("{advance:?}")
                 };

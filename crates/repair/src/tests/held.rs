@@ -311,6 +311,38 @@ fn each_range_whose_owners_stay_up_for_three_intervals_is_sealed_in_them() {
 }
 
 #[test]
+fn a_member_that_returns_takes_the_place_of_a_stuck_one_in_the_majority() {
+    let mut cluster = cluster(3, 1, Mode::Strict);
+    cluster.members[1].is_up = false;
+    stall(&mut cluster, 2, |_| true);
+    assert!(held_for(&mut cluster, 2).is_all());
+    cluster.members[1].is_up = true;
+    assert_eq!(held_for(&mut cluster, 3), owned(&cluster, 2));
+}
+
+#[test]
+fn a_leader_that_cannot_store_its_schema_lets_the_next_member_lead() {
+    for hangs in [false, true] {
+        let mut cluster = cluster(3, 3, Mode::Strict);
+        let mut hanging = Vec::new();
+        cluster.members[0].broken_catalog = Some(Box::new(move |change| hanging.extend(hangs.then_some(change))));
+        assert!(sealed_in(&mut cluster, 3).is_all() && sealed_in(&mut cluster, 3).is_all(), "{hangs}");
+    }
+}
+
+#[test]
+fn a_damaged_block_without_another_copy_holds_only_the_ranges_of_its_member_and_table() {
+    let mut cluster = cluster(3, 1, Mode::Strict);
+    let other = add_table(&mut cluster, "other");
+    super::fill(&mut cluster, &[0], 500);
+    super::healing::damage(&mut cluster, 0, 50);
+    let error = (0..500).find_map(|key| cluster.read(0, key).err()).unwrap();
+    cluster.members[0].shards[0].met(&error);
+    assert_eq!(held_for(&mut cluster, 3), owned(&cluster, 0));
+    assert_eq!(cluster.schema.table(other).unwrap().seal.sealed, table(&cluster).highest_seal().sealed);
+}
+
+#[test]
 fn half_of_the_members_seal_nothing() {
     let mut cluster = cluster(4, 1, Mode::Strict);
     (0..2).for_each(|member| cluster.members[member].is_up = false);
