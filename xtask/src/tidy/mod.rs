@@ -10,6 +10,7 @@ mod links;
 mod metrics;
 mod pages;
 mod released;
+mod seals;
 mod sources;
 mod tokens;
 
@@ -55,6 +56,7 @@ pub fn faults(root: &Path) -> anyhow::Result<Vec<Fault>> {
     check_skipped_tests(&sources, &mut faults);
     pages::check(&sources, &mut faults);
     released::check(&sources, &mut faults);
+    seals::check(&sources, &mut faults);
     headline::check(&sources, &mut faults);
     metrics::check(&sources, &mut faults);
     citations::check(&sources, &mut faults);

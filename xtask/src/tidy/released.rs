@@ -121,6 +121,11 @@ fn modules_of_node(sources: &[Source]) -> Vec<Module<'_>> {
     modules
 }
 
+/// The sources of the node's own code, without modules of tests.
+pub fn files_of_node(sources: &[Source]) -> BTreeSet<&str> {
+    modules_of_node(sources).iter().map(|module| module.file).collect()
+}
+
 /// All paths of the types that the modules `released` define.
 fn released_types(modules: &[Module<'_>]) -> BTreeSet<String> {
     let mut types = BTreeSet::new();

@@ -190,7 +190,7 @@ impl<C: Cluster> Batch<'_, C> {
 /// The date of a horizon of the tables' seals that some change is not above.
 pub fn horizon_over(writes: &[PartitionWrite], phase: impl Fn(&Seal) -> Option<Horizon>) -> Option<Timestamp> {
     writes.iter().find_map(|write| {
-        let date = phase(&write.table.seal)?.date;
+        let date = phase(&write.table.highest_seal())?.date;
         write.changes.iter().filter_map(|change| change.timestamp).any(|own| own <= date).then_some(date)
     })
 }
