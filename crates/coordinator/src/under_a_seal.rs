@@ -316,3 +316,18 @@ fn a_write_that_an_owner_has_is_not_made_anew_after_a_round_that_may_purge_its_d
         assert_eq!((effects.len() == 3, is_unknown), (is_renewed, !is_renewed), "{effects:?}");
     }
 }
+
+#[test]
+fn a_node_that_does_not_get_the_fence_sends_its_client_elsewhere_in_time() {
+    let mut cluster = Cluster::new();
+    cluster.owners.iter_mut().for_each(|owner| owner.refuses = Some(ReplicaError::StaleSeal));
+    let (_, sends) = cluster.coordinator.write(put("lww", "k", "v"));
+    cluster.serve(sends);
+    let refused_at = (1..5).find(|_| {
+        cluster.coordinator.advance(Duration::from_secs(1));
+        let effects = cluster.coordinator.wake();
+        let [Effect::AnswerWrite { answer: Err(error), .. }] = &cluster.serve(effects)[..] else { return false };
+        matches!(error, CoordinatorError::Overloaded { applied: crate::Applied::No, .. })
+    });
+    assert_eq!(refused_at, Some(3));
+}

@@ -7,7 +7,7 @@ use crate::{
 };
 use kula_lattice::Mutation;
 use kula_replica::ReplicaError;
-use kula_types::{Horizon, Seal, SealVersion};
+use kula_types::{Horizon, Load, Mono, Overload, Seal, SealVersion};
 
 impl Terms {
     /// The terms of a repair that is refused below any fence.
@@ -43,6 +43,15 @@ impl Replication {
         };
         let horizon = self.plan.owners.iter().filter(|owner| is_past_mutation(owner)).filter_map(cause).max()?;
         Mutation::decode(&self.outgoing.mutation).ok()?.delta.reaches_below(horizon).then_some(horizon)
+    }
+
+    /// The refusal of a write that has spent half its time waiting for an owner's fence, as on a disk that is too full for
+    /// the schema. An overload makes drivers try another node.
+    pub(super) fn lack_of_schema(&self, now: Mono) -> Option<Overload> {
+        let is_late = now.since(self.times.submitted) >= self.times.deadline.since(now);
+        let is_fenced = self.plan.owners.iter().any(|owner| owner.stands_for.is_none() && is_past_mutation(owner));
+        (is_late && is_fenced && !self.plan.may_be_stored())
+            .then(|| Overload { what: "catalog".into(), load: Load::Unsaid })
     }
 
     /// Whether further answers may still prove that no node has a mutation which must not be stored twice.

@@ -374,6 +374,9 @@ impl Request for Replication {
             if let Some(horizon) = overtaken_by.filter(|_| is_undecided && !self.awaits_refusals()) {
                 return self.report(turn, End::Overtaken(horizon));
             }
+            if let Some(overload) = self.lack_of_schema(now).filter(|_| is_undecided) {
+                return self.fail(turn, overload.into());
+            }
             if self.is_outdated(turn) {
                 return self.plan_again(turn);
             }
