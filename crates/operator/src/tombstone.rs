@@ -1,6 +1,7 @@
 //! Explains why a key's tombstones are still kept (`docs/mechanism/seal.md`).
 
 use crate::{Operator, OperatorError, seals::SealView};
+use futures::future::join;
 use kula_actor::Reply;
 use kula_clock::Clock;
 use kula_kv::{Target, row};
@@ -52,8 +53,8 @@ impl Operator {
         let token = stored.clone().or_else(|| key_of_columns(&table, &target.key)).map(|key| ring.token(&key));
         let key = token.zip(stored).map(|(token, key)| DecoratedKey::new(token, key));
         let sealed = token.map_or(table.seal, |token| table.seal_at(token)).sealed;
-        let seals = self.seals(Some(&table), token).await;
-        let is_kept = self.keeps_tombstone(&ring, &table, key.clone(), deadline).await;
+        let (seals, is_kept) =
+            join(self.seals(Some(&table), token), self.keeps_tombstone(&ring, &table, key.clone(), deadline)).await;
         let why = if let Some(key) = key.filter(|_| is_kept == Some(false)) {
             on_disk_in_words(&table, &self.sstables_with(&table, key, deadline).await?)
         } else if !kula_repair::is_in_rounds(&ring, &schema, &table) {

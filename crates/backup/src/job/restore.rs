@@ -162,6 +162,7 @@ pub async fn settle(node: &Node, job_lock: &Mutex<()>) {
     let left = |done: &BTreeSet<NodeId>| {
         Vec::from_iter(node.ring.load().nodes.iter().map(|member| member.id).filter(|member| !done.contains(member)))
     };
+    let began = node.clock.mono();
     while waiting().is_some() {
         let deadline = node.clock.mono().after(limits::MEMBER_TIMEOUT);
         for (member, answer) in node.peers.ask_all(left(&done), &AskBackupState, deadline).await {
@@ -172,7 +173,8 @@ pub async fn settle(node: &Node, job_lock: &Mutex<()>) {
             // After a failure the loop goes on.
             drop(waiting().map(|state| write_state(&*node.disk, &StoredState { awaits_others: false, ..state })));
         }
-        tokio::time::sleep(limits::RESTORE_SETTLED_POLL).await;
+        let pause = node.clock.mono().since(began) / 8;
+        tokio::time::sleep(pause.clamp(limits::RESTORE_SETTLED_POLL, limits::MEMBER_TIMEOUT)).await;
     }
 }
 

@@ -8,7 +8,7 @@ mod tests;
 mod words;
 
 use crate::{Operator, limits, views::Status};
-use futures::future::join;
+use futures::future::{OptionFuture, join};
 use kula_actor::Reply;
 use kula_clock::Clock;
 use kula_placement::Ring;
@@ -80,18 +80,24 @@ impl Operator {
             Some(table) => watch.age_of(&ring, &schema, [table].into_iter()),
             None => watch.age_of(&ring, &schema, schema.tables()),
         };
-        let mut holds = self.holds(&ring, table.map(|table| table.id).zip(token)).await;
+        // A silent member must cost one timeout, not two.
+        let lags = OptionFuture::from(age.is_overdue.then(|| self.lags()));
+        let (mut holds, lags) = join(self.holds(&ring, table.map(|table| table.id).zip(token)), lags).await;
         if let Some((holds, table)) = holds.as_mut().zip(table) {
             let keyspace = table.keyspace.to_string();
             holds.held.retain(|held| held.keyspaces.is_empty() || held.keyspaces.contains(&keyspace));
         }
-        let mut seals = Seals { ring, watch, age, holds, lags: Vec::new() };
-        if seals.are_behind() {
-            let (own, others) = join(self.own_lag(), self.ask_members(&AskLag, limits::VIEW_TIMEOUT)).await;
-            let others = others.into_iter().filter_map(|(node, answer)| Some((node, answer.ok()??)));
-            seals.lags = others.chain(own.map(|lag| (parts.me, lag))).collect();
+        let mut seals = Seals { ring, watch, age, holds, lags: lags.unwrap_or_default() };
+        if !seals.age.is_overdue && seals.is_slow() {
+            seals.lags = self.lags().await;
         }
         seals
+    }
+
+    async fn lags(&self) -> Vec<(NodeId, Lag)> {
+        let (own, others) = join(self.own_lag(), self.ask_members(&AskLag, limits::VIEW_TIMEOUT)).await;
+        let others = others.into_iter().filter_map(|(node, answer)| Some((node, answer.ok()??)));
+        others.chain(own.map(|lag| (self.parts().me, lag))).collect()
     }
 
     pub(crate) async fn own_lag(&self) -> Option<Lag> {
@@ -111,7 +117,7 @@ impl Operator {
 
     /// Before cluster format 6 the leader never changes, may be of an earlier release, and has one obstacle for all tokens.
     async fn holds_of_whole_rounds(&self, ring: &Ring) -> Option<Holds> {
-        let (parts, leader) = (self.parts(), ring.nodes.iter().map(|member| member.id).min()?);
+        let (parts, leader) = (self.parts(), kula_repair::leader(ring)?);
         let (own, deadline) =
             (Rounds::clone(&parts.repair.rounds.load()), parts.clock.mono().after(limits::VIEW_TIMEOUT));
         let asked = (leader != parts.me).then_some(leader);

@@ -31,10 +31,10 @@ impl Seals {
         }
     }
 
-    /// Whether a range is overdue, or a round takes longer than its interval.
-    pub fn are_behind(&self) -> bool {
+    /// Whether a round takes longer than its interval.
+    pub fn is_slow(&self) -> bool {
         let took = self.holds.as_ref().and_then(|holds| holds.running_ms.max(holds.last_ms));
-        self.age.is_overdue || self.watch.interval.is_some_and(|it| took > Some(millis(it + SEAL_LATE_SLACK)))
+        self.watch.interval.is_some_and(|it| took > Some(millis(it + SEAL_LATE_SLACK)))
     }
 
     pub fn warnings(&self) -> Vec<String> {
@@ -71,7 +71,7 @@ impl Seals {
             |sealed| format!("the next is due at {}", sealed.date.saturating_add(2 * interval).to_rfc3339()),
         );
         format!(
-            "tombstones wait for a round, which comes every {}, and are gone after two at most; {next}",
+            "tombstones wait for a round, which comes every {}, and are usually gone after two; {next}",
             text(interval)
         )
     }
@@ -114,7 +114,10 @@ impl Seals {
             Cause::Step(Blocker::Hints { .. }) => "; see `kula hints`".into(),
             Cause::Step(Blocker::ComparisonFailed { .. }) => "; `kula repair` says why".into(),
             Cause::Moving => "; see `kula plan show`".into(),
-            Cause::Restoring => format!("; see `kula explain {}`", codes::RESTORE_UNFINISHED.code),
+            Cause::Restoring => format!(
+                "; it ends once every participant has finished, so start those that are down ({})",
+                codes::RESTORE_UNFINISHED.code
+            ),
             Cause::NoMajority | Cause::Step(_) => String::new(),
         };
         cause + &remedy
@@ -138,7 +141,7 @@ impl Seals {
         let interval_ms = self.holds.as_ref().map_or(self.watch.interval.map(millis), |holds| holds.interval_ms);
         match (&self.holds, self.held().next()) {
             _ if interval_ms.is_none() => "rounds are off: set repair.seal_every on all nodes".into(),
-            (None, _) => "no leader of the rounds answers; they need a majority of the members".into(),
+            (None, _) => "no leader of the rounds answers in time; it may be overloaded or cut off".into(),
             (Some(_), Some(held)) => self.why(held),
             (Some(holds), None) => {
                 let (leader, steady) = (self.ring.name_of(holds.leader), text(CLOCK_STEADY_MAX));
