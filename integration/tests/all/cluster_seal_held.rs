@@ -69,6 +69,8 @@ impl<'a> Story<'a> {
             let (address, dc) = place(number);
             command.args([format!("--name={}", name(number)), format!("--expect={size}")]);
             command.args([format!("--set=listen.advertise={address}"), format!("--set=node.dc={dc}")]);
+            // Rounds cost CPU for each ring partition, and 0.3.0 lacks the setting.
+            command.args((!is_upgraded).then_some("--set=join.partitions=32"));
             command.args(SETTINGS.map(|setting| format!("--set={setting}")));
             command.args((1..=size).map(|seed| format!("--seed={}:7000", place(seed).0)));
             command
@@ -101,8 +103,12 @@ impl<'a> Story<'a> {
         self.cluster.wait_linked();
         wait_for("the upgrade", HANG, || self.node().kula(&["upgrade", "finalize"]).status.success());
         self.set_budget("repair=32MiB");
-        // Fallback writes of 0.3.0 cannot be sent again, so the first new round needs every member's word.
+        // Fallback writes of 0.3.0 cannot be sent again, so the first new rounds of each range need every member's word.
         self.wait_rounds("shop.t", 3);
+        let newest = tombstone(self.node(), "shop.t", "any")["newest_sealed_until"].take();
+        wait_for("that round in all ranges", HANG, || {
+            keys().all(|key| tombstone(self.node(), "shop.t", &key)["sealed_until"].as_str() >= newest.as_str())
+        });
     }
 
     fn set_budget(&self, rate: &str) {
