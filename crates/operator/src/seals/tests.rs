@@ -27,7 +27,8 @@ fn sealed(rounds: &[(TokenSpan, u32)]) -> Schema {
 
 /// The findings of a node that has run so many hours, if n3 holds half of the tokens for this cause.
 fn seals(schema: &Schema, running: u32, cause: Option<Cause>) -> Seals {
-    let (ring, watch) = (Arc::new(ring(6)), Watch { now: ago(0), interval: Some(HOUR), running: running * HOUR });
+    let ring = Arc::new(Ring::new(kula_placement::RingFacts { format: 6, ..ring(6).facts().clone() }).unwrap());
+    let watch = Watch { now: ago(0), interval: Some(HOUR), running: running * HOUR };
     let held =
         |cause| Held { member: id(3), cause, keyspaces: vec!["kv".into()], millionths: 500_000, sealed: Some(ago(30)) };
     let held = Vec::from_iter(cause.map(held));
