@@ -116,7 +116,10 @@ async fn spread(
         peers.for_each(|peer| by_peer.entry(peer).or_default().push(index));
     }
     let taken = RefCell::new(BTreeSet::new());
-    let send_all = async |peer: NodeId, indices: Vec<usize>| {
+    let send_all = async |peer: NodeId, mut indices: Vec<usize>| {
+        // Each round begins at another clear, so that those for which its time is too short are not always the same.
+        let first = usize::try_from(node.wall.get().micros().unsigned_abs() % indices.len() as u64).unwrap_or(0);
+        indices.rotate_left(first);
         for some in indices.chunks(limits::CLEARS_AT_ONCE) {
             let answers = join_all(some.iter().map(|index| send(node, ring, log, peer, &clears[*index]))).await;
             taken
