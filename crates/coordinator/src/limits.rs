@@ -107,6 +107,8 @@ pub const RANKED_HEDGE_AFTER: Duration = Duration::from_secs(2);
 /// Time for which a write that can no longer succeed waits for further refusals, to say `applied: no` for certain. A
 /// healthy owner refuses within a few milliseconds.
 pub const REFUSAL_LINGER: Duration = Duration::from_millis(50);
+/// Time for which a write at `ANY` waits for the owners within reach, before it makes a guest for one that is away.
+pub const GUEST_AFTER: Duration = Duration::from_millis(500);
 /// Longest search for an earlier try of a write that is not repeated before the write. After a longer one, be it that owners
 /// are slow or that this process stood still, another try may have been answered. Clients seldom try again sooner.
 pub const SEARCH_SLOW: Duration = Duration::from_millis(20);

@@ -47,6 +47,8 @@ pub(crate) struct Plan {
     pub doubtful: bool,
     /// The latest seal of the key that a replica has told this request. This node's schema may lack it.
     pub told_seal: Option<Horizon>,
+    /// Whether a guest is the last resort. One at `ANY` in a strict keyspace can become a late write, and a hint cannot.
+    pub defers_guest: bool,
     /// Whether the request takes no fallbacks under any ring.
     is_strict: bool,
     /// Set for a read that must be monotonic, whatever the keyspace allows.
@@ -225,6 +227,9 @@ impl Plan {
             Mode::Strict if consistency == Consistency::Any => fallbacks.retain(|node| *node == view.me),
             Mode::Strict | Mode::Sloppy => {}
         }
+        let defers_guest = !fallbacks.is_empty()
+            && mode == Mode::Strict
+            && kula_handoff::mark::applies(view.ring, view.schema, &table);
         let counts_losses = nodes.iter().copied().find(|node| view.reaches(*node));
         if let Some(at) = nodes.iter().position(|node| *node == view.me) {
             nodes[..=at].rotate_right(1);
@@ -248,6 +253,7 @@ impl Plan {
             fallbacks,
             first_attempt: 0,
             doubtful: false,
+            defers_guest,
             told_seal: None,
             is_strict: false,
             monotonic: None,
@@ -266,7 +272,7 @@ impl Plan {
     /// Adds a fallback for each owner that `is_away`, as long as there are fallbacks within reach, those of its data
     /// centre first. Returns whether any was added.
     pub fn replace(&mut self, view: &View<'_>, is_away: impl Fn(&Owner) -> bool) -> bool {
-        if self.fallbacks.is_empty() || self.does_without_guest(view) {
+        if self.fallbacks.is_empty() || (self.defers_guest && self.may_succeed()) {
             return false;
         }
         let before = self.owners.len();
@@ -287,17 +293,13 @@ impl Plan {
         self.owners.len() > before
     }
 
-    /// Whether an owner may still acknowledge a write at `ANY` to a strict keyspace. A guest can become a late write there,
-    /// and a hint cannot, so the guest is the last resort.
-    fn does_without_guest(&self, view: &View<'_>) -> bool {
+    /// Whether enough nodes have acknowledged a write, or are expected to.
+    fn may_succeed(&self) -> bool {
         let may_take_it = |owner: &Owner| match owner.outcome {
             ReplicaOutcome::Waiting => !owner.suspected && owner.retry.is_none(),
             _ => matches!(owner.outcome, ReplicaOutcome::NotAsked | ReplicaOutcome::Applied),
         };
-        self.consistency == Consistency::Any
-            && view.ring.settings(&self.table.keyspace).is_some_and(|settings| settings.mode == Mode::Strict)
-            && kula_handoff::mark::applies(view.ring, view.schema, &self.table)
-            && self.tally(may_take_it) >= self.need
+        self.tally(may_take_it) >= self.need
     }
 
     /// Whether a fallback keeps the write for this owner or may still do so. With `overdue`, fallbacks that have not

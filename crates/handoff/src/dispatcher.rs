@@ -253,8 +253,10 @@ impl Dispatcher {
         let hosted = BTreeSet::from_iter(self.guests().iter().filter_map(|(owner, it)| it.current.and(Some(*owner))));
         let owed = BTreeSet::from_iter(self.owed().filter(|(_, owed)| owed.count > 0).map(|(target, _)| target));
         let hinted = |&target| {
-            let tokens = self.store.target(target).map(|log| log.tokens()).unwrap_or_default();
-            Hinted { target, tokens, has_guests: hosted.contains(&target) }
+            let extents = self.store.target(target).map_or_else(Vec::new, |log| log.extents().to_vec());
+            let tables = extents.iter().flat_map(|extent| &extent.tables).copied().collect();
+            let tokens = extents.iter().flat_map(|extent| extent.spans.values()).copied().collect();
+            Hinted { target, tables, tokens, has_guests: hosted.contains(&target) }
         };
         owed.union(&hosted).map(hinted).collect()
     }

@@ -1,7 +1,9 @@
 //! The tokens for which hints are kept, as rounds of the seal ask for them.
 
-use kula_types::{NodeId, Token, TokenSet, TokenSpan};
-use std::collections::BTreeMap;
+use crate::mark;
+use kula_lattice::Mutation;
+use kula_types::{NodeId, TableId, Token, TokenSet, TokenSpan};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Bits of a token below those that number the smallest ring partitions.
 const PARTITION_BITS: u32 = 64 - kula_placement::limits::PARTITIONS_MAX.ilog2();
@@ -11,23 +13,24 @@ const PARTITION_BITS: u32 = 64 - kula_placement::limits::PARTITIONS_MAX.ilog2();
 #[doc(hidden)]
 pub struct Hinted {
     pub target: NodeId,
-    /// At least the tokens of the hints that are not delivered.
+    /// At least the tables and the tokens of the hints that are not delivered.
+    pub tables: BTreeSet<TableId>,
     pub tokens: TokenSet,
     /// Whether guests are shown to reads. Their hints may be delivered or lost.
     pub has_guests: bool,
 }
 
-/// The lowest and highest token within each of the smallest ring partitions, which bounds the memory.
 #[derive(Default)]
-pub(crate) struct Extent(BTreeMap<i64, TokenSpan>);
+pub(crate) struct Extent {
+    pub tables: BTreeSet<TableId>,
+    /// The lowest and highest token within each of the smallest ring partitions, which bounds the memory.
+    pub spans: BTreeMap<i64, TokenSpan>,
+}
 
 impl Extent {
-    pub fn add(&mut self, token: Token) {
-        let span = self.0.entry(token.0 >> PARTITION_BITS).or_insert(TokenSpan { first: token, last: token });
+    pub fn add(&mut self, token: Token, hint: &[u8]) {
+        self.tables.extend(Mutation::address_of(&hint[usize::from(mark::is_on(hint))..]).map(|(table, _)| table));
+        let span = self.spans.entry(token.0 >> PARTITION_BITS).or_insert(TokenSpan { first: token, last: token });
         *span = TokenSpan { first: span.first.min(token), last: span.last.max(token) };
-    }
-
-    pub fn spans(&self) -> impl Iterator<Item = TokenSpan> {
-        self.0.values().copied()
     }
 }

@@ -290,12 +290,14 @@ mod tests {
     fn the_tokens_of_hints_are_known_after_a_restart_and_until_their_run_is_delivered() {
         let (disk, tokens) = (Arc::new(SimDisk::new(1)), [Token::MIN, Token(-1), Token(1 << 50), Token::MAX]);
         let keep = |service: &mut HintService, token| {
-            service.store(vec![StoreHint { token, ..hint(1, 100) }]);
+            service.store(vec![StoreHint { token, mutation: crate::mark::with(&[1; 99]), ..hint(1, 0) }]);
             service.commit(Timestamp::from_micros(1).unwrap()).unwrap();
         };
         let known = |service: &mut HintService| {
             let hinted = service.dispatcher.hinted();
-            tokens.map(|token| hinted.iter().any(|it| it.tokens.contains(token)))
+            tokens.map(|token| {
+                hinted.iter().any(|it| it.tokens.contains(token) && it.tables.contains(&kula_types::TableId([1; 16])))
+            })
         };
         keep(&mut service_on(Arc::clone(&disk)), tokens[0]);
         let (mut service, mut orders) = (service_on(disk), Vec::new());

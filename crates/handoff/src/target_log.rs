@@ -19,7 +19,7 @@ use kula_disk::{
     atomic::{StateError, read_atomic, write_atomic},
     log::{Damage, LogConfig, LogError, Loss, Position, Replay, SegmentLog},
 };
-use kula_types::{NodeId, Timestamp, TokenSet};
+use kula_types::{NodeId, Timestamp};
 use std::{mem, sync::Arc};
 
 /// The directory of all hints.
@@ -267,9 +267,9 @@ impl TargetLog {
         self.in_run.and(self.in_tail)
     }
 
-    /// At least the tokens of the hints that are not acknowledged yet.
-    pub fn tokens(&self) -> TokenSet {
-        self.run_extent.spans().chain(self.tail_extent.spans()).collect()
+    /// The extents that have all hints which are not acknowledged yet.
+    pub(crate) fn extents(&self) -> [&Extent; 2] {
+        [&self.run_extent, &self.tail_extent]
     }
 
     /// Upper bound for the hints of this target, in bytes.
@@ -305,7 +305,7 @@ impl TargetLog {
         self.is_dirty = true;
         log.append(&payloads).map_err(|cause| LogFailure::of(self.target, cause))?;
         hints.iter().for_each(|hint| self.in_tail.add(hint.stored, hint.bytes() as u64));
-        hints.iter().for_each(|hint| self.tail_extent.add(hint.token));
+        hints.iter().for_each(|hint| self.tail_extent.add(hint.token, &hint.mutation));
         if self.buffer.capacity() > limits::BATCH_BYTES_MAX {
             self.buffer = Vec::new();
         }
@@ -482,9 +482,9 @@ impl TargetLog {
         let (mut no_hints, target) = (Vec::new(), self.target);
         let walked = walk(replay, &mut at, end, &mut self.findings, |position, payload| {
             match record::parse(target, payload) {
-                Ok((token, stored, _)) => {
+                Ok((token, stored, mutation)) => {
                     self.in_tail.add(stored, payload.len() as u64);
-                    self.tail_extent.add(token);
+                    self.tail_extent.add(token, mutation);
                 }
                 Err(why) if no_hints.len() < limits::QUARANTINE_MAX => {
                     no_hints.push(Finding::NoHint { at: position, why });

@@ -48,6 +48,8 @@ pub enum Data {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Priority {
+    /// The batch log is small, and no tombstone ripens unless it is listed in time. So the budget does not count it.
+    Unmetered,
     /// Answers have deadlines, and incomplete ranges count for no read.
     Urgent,
     /// A round yields to clients until it falls behind.
@@ -201,7 +203,9 @@ impl<'a> Local<'a> {
         let node = self.node;
         let counted = if self.data == Data::Unsealed { &node.unsealed_read_bytes } else { &node.other_read_bytes };
         counted.update(|sum| sum + bytes as u64);
-        node.spend(bytes).await;
+        if self.priority != Priority::Unmetered {
+            node.spend(bytes).await;
+        }
         self.yield_to_clients(bytes as u64 / limits::READS_PER_STORE).await;
         if self.priority == Priority::Background && node.is_round_behind() {
             let of_budget = Duration::from_micros(bytes as u64 * 1_000_000 / node.budget.get().max(1));

@@ -14,7 +14,7 @@ use std::sync::Arc;
 /// A guest under the present epoch of its key.
 pub struct Renewed {
     pub mutation: Mutation,
-    /// Set if a tombstone that would hide the write may be purged.
+    /// Set if a tombstone that would hide the write may be purged. The finder of a late record warns by itself.
     pub late: Option<LateWrite>,
 }
 
@@ -41,7 +41,10 @@ pub fn renewed_guest(schema: &Schema, hint: &Bytes) -> Option<Renewed> {
     // Actor and sequence number stay, so that the write keeps its place among those with its timestamp.
     let mid = Dot::new(old.actor(), seal.epoch(), old.seq()).ok()?;
     let mutation = guest.redated(Timestamp::MIN, Timestamp::MIN, mid, previous);
-    Some(Renewed { mutation, late: is_late.then(|| LateWrite { table: table.clone(), token }) })
+    Some(Renewed {
+        mutation,
+        late: (is_late && !table.is_internal()).then(|| LateWrite { table: table.clone(), token }),
+    })
 }
 
 /// The warnings of late writes. A returning node may deliver millions, so each table gets one line in a period.

@@ -1,4 +1,4 @@
-//! A logged batch (`docs/mechanism/batch.md`), whose log has the same owners as the key, before cluster format 4.
+//! A logged batch (`docs/mechanism/batch.md`), whose log has the same owners as the key, before cluster format 6.
 //!
 //! The model has one of the batch's changes. Once that is sent, the others may have been carried out, so it must succeed
 //! too. A finder that is still at work when another has finished is a request that outlives `clear_record`.

@@ -1,8 +1,8 @@
 //! The records of the batch log that a restore to a time leaves out.
 //!
 //! The archive lacks the log, so a record of the backup stays although its batch was finished. Its replay is harmless while
-//! the tombstones of all later deletes are there. Rounds purge none of those before the batch is finished, and the archive
-//! then has its changes.
+//! the tombstones of all later deletes are there. An unfinished batch holds the purge horizon if rounds can see its record,
+//! so one that the horizon has passed has its changes in the archive, or was out of sight for longer than the grace.
 
 use crate::Backup;
 use kula_lattice::Partition;

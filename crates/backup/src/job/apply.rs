@@ -80,6 +80,7 @@ impl<'a> Applier<'a> {
         progress.expect(stored_bytes + shares.iter().map(sorted_bytes).sum::<u64>());
         merge.expect(sources().flat_map(|(_, sources)| sources));
         let (mut stored, mut report, mut counted) = (0, Report::default(), BTreeMap::new());
+        let mut outlived = 0;
         for share in shares {
             let Table { id, keyspace, name, .. } = share.target;
             let (counted, mut amount) =
@@ -92,6 +93,7 @@ impl<'a> Applier<'a> {
                 for scanned in merge.read_with(share.table, range, &sources, archived)? {
                     let (key, mut piece) = scanned?;
                     if is_outlived(&piece) {
+                        outlived += 1;
                         continue;
                     }
                     if last_key.as_ref() != Some(&key) {
@@ -114,7 +116,12 @@ impl<'a> Applier<'a> {
         self.send_batch(0)?;
         self.ring_version()?;
         self.context.flush()?;
-        Ok(Done { note: format!("partitions restored: {stored}"), report: Some(report) })
+        let left_out = if outlived > 0 {
+            format!("; batch log records left out as past their grace: {outlived}")
+        } else {
+            String::new()
+        };
+        Ok(Done { note: format!("partitions restored: {stored}{left_out}"), report: Some(report) })
     }
 
     /// The tokens whose partitions this node reports: those of which it is the first owner among `members`.

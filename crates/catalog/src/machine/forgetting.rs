@@ -34,11 +34,7 @@ impl Machine {
 
     pub(super) fn forget(&mut self, context: &StepContext) {
         if self.storing.is_none() && self.may_forget(context) && self.unconfirmed(context).next().is_none() {
-            let next = match self.schema.eras() {
-                Some(_) => self.schema.forget(self.forgetting.threshold),
-                None => self.joined(context.ring, kula_schema::Schema::default()),
-            };
-            self.store(Origin::Forgetting, next);
+            self.store(Origin::Forgetting, self.schema.forget(self.forgetting.threshold));
         }
     }
 

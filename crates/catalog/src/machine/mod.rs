@@ -267,7 +267,11 @@ impl Machine {
         Ok(self.history.answer(&self.schema, pull)?)
     }
 
-    fn store(&mut self, origin: Origin, next: Schema) {
+    fn store(&mut self, origin: Origin, mut next: Schema) {
+        // Guests of earlier formats have no mark, so a fence would drop them. Each node knows the latest epoch of its own.
+        if self.schema.eras().is_none() && next.eras().is_some() {
+            next.join(self.schema.await_guests(|table| next.current(table.id).is_some()));
+        }
         self.storing = Some(Storing { touched: next.touched_since(&self.schema), schema: Arc::new(next), origin });
     }
 
@@ -402,10 +406,8 @@ impl Machine {
     /// The current schema joined with a delta.
     fn joined(&self, ring: &Ring, delta: Schema) -> Schema {
         let mut next = Schema::clone(&self.schema);
-        if ring.forgets_history() && next.eras().is_none() {
+        if ring.forgets_history() {
             next.join(Schema::with_eras());
-            // Guests of earlier formats have no mark, so a fence would drop them.
-            next.join(next.await_guests(|_| true));
         }
         next.join(delta);
         next

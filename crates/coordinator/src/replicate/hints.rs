@@ -137,7 +137,7 @@ mod tests {
 
     #[test]
     fn a_guest_that_could_become_a_late_write_is_made_only_when_no_owner_may_answer() {
-        let guests = |table, format| {
+        let guests = |table, format, is_suspected| {
             let ring = fixture::ring(1, 5, 2, Default::default());
             let ring = Ring::new(RingFacts { format, ..ring.facts().clone() }).unwrap();
             // The owners of this partition are n2 and n3.
@@ -145,10 +145,17 @@ mod tests {
             let mut coordinator = Coordinator::new(1, 1, 0, ring);
             coordinator.unreachable.insert(node(3));
             let write = KeyWrite { consistency: Consistency::Any, ..fixture::put(table, &key.unwrap(), "v") };
-            [coordinator.write(write).1, coordinator.step(Event::Suspected { node: node(2) })].map(marks)
+            let first = coordinator.write(write).1;
+            if is_suspected {
+                return [first, coordinator.step(Event::Suspected { node: node(2) })].map(marks);
+            }
+            coordinator.advance(crate::limits::GUEST_AFTER);
+            [first, coordinator.wake()].map(marks)
         };
-        assert_eq!(guests("lww", 6), [vec![], vec![true]]);
-        assert_eq!(guests("lww", 5), [vec![false], vec![]]);
-        assert_eq!(guests("default", 6), [vec![false], vec![]]);
+        for is_suspected in [true, false] {
+            assert_eq!(guests("lww", 6, is_suspected), [vec![], vec![true]]);
+            assert_eq!(guests("lww", 5, is_suspected), [vec![false], vec![]]);
+            assert_eq!(guests("default", 6, is_suspected), [vec![false], vec![]]);
+        }
     }
 }

@@ -187,6 +187,13 @@ impl Replication {
         }
     }
 
+    /// The time from which silent owners no longer put a guest off. One with a stalled disk is never suspected.
+    fn guest_at(&self) -> Option<Mono> {
+        let Times { submitted, deadline, .. } = self.times;
+        (self.plan.defers_guest && !self.accepted)
+            .then(|| submitted.after(limits::GUEST_AFTER.min(deadline.since(submitted) / 4)))
+    }
+
     fn wait_to_retry(&mut self, turn: &Turn<'_, '_>) {
         if self.plan.asks_retry() && self.retry_at.is_none() {
             self.retry_at = Some(turn.retry_at(self.tries, self.times.deadline));
@@ -256,7 +263,8 @@ impl Replication {
 
 impl Request for Replication {
     fn wake_at(&self) -> Mono {
-        self.retry_at.map_or(self.until, |at| at.min(self.until))
+        let until = self.guest_at().map_or(self.until, |at| at.min(self.until));
+        self.retry_at.map_or(until, |at| at.min(until))
     }
 
     fn bytes(&self) -> usize {
@@ -352,6 +360,7 @@ impl Request for Replication {
 
     fn woken(mut self: Box<Self>, turn: &mut Turn<'_, '_>) -> Option<Pending> {
         let now = turn.view.now;
+        self.plan.defers_guest &= self.guest_at().is_none_or(|at| now < at);
         if !self.is_answered() && now >= self.until {
             return match verdict::of(&self.plan) {
                 // The answer waited only for hints.

@@ -38,6 +38,11 @@ pub trait Cluster {
     /// The epoch that a write of this key would get now; None before rows have epochs (`Ring::has_epochs`).
     fn epoch_at(&self, table: &Table, key: &PartitionKey) -> Option<u32>;
 
+    /// Whether finders of an earlier release may run, which discard the records that a fence has passed.
+    fn has_discards(&self) -> bool {
+        false
+    }
+
     /// The date of the record that a quorum shows in a slot.
     fn read_slot(
         &self,
@@ -124,12 +129,18 @@ pub async fn carry_out_again<C: Cluster>(
     let mut writes: Vec<PartitionWrite> = record.writes.into_iter().filter_map(write).collect();
     // A record that came back after the purge of its slot would be replayed, so its own epoch is fixed too.
     let log_epoch = cluster.epoch_at(log, slot);
-    // Without epochs the fence refuses these changes for good. Its round waited for every record, so none of them was sent.
-    if log_epoch.is_none() && horizon_over(&writes, |seal| seal.fenced).is_some() {
+    let is_fenced = match log_epoch {
+        Some(_) => {
+            writes.iter().filter_map(|it| it.table.highest_seal().fenced).any(|fenced| record.date <= fenced.date)
+        }
+        None => horizon_over(&writes, |seal| seal.fenced).is_some(),
+    };
+    // Rounds before format 6 wait for every record, so none of these changes was sent, and none must be.
+    if is_fenced && cluster.has_discards() {
         writes.clear();
     }
-    if planted(Mutant::BatchDiscarded) {
-        writes.retain(|write| write.table.highest_seal().fenced.is_none_or(|fenced| fenced.date < record.date));
+    if planted(Mutant::BatchDiscarded) && is_fenced {
+        writes.clear();
     }
     if planted(Mutant::BatchReplayedInPart) {
         writes.truncate(1);

@@ -233,6 +233,11 @@ impl batch_log::Cluster for Cluster<'_> {
         ring.has_epochs().then(|| table.seal_at(ring.token(key)).epoch())
     }
 
+    /// A node may learn of format 6 by its ring or by its schema first.
+    fn has_discards(&self) -> bool {
+        !self.coordinators().ring().peek().forgets_history() && self.coordinators().schema().peek().eras().is_none()
+    }
+
     /// A scan asks the replicas that the search has asked, so it finds a record that only one of them has.
     async fn read_slot(&self, log: &Arc<Table>, slot: &PartitionKey) -> Result<Option<Timestamp>, Failure> {
         let token = self.coordinators().ring().peek().token(slot);

@@ -143,7 +143,7 @@ async fn finish(cluster: Cluster<'_>, log: &Arc<Table>, slot: &PartitionKey, rec
     let ring = cluster.coordinators().ring().load();
     let (date, changed) = (record.date, Vec::from_iter(record.writes.iter().map(|it| (it.table, ring.token(&it.key)))));
     let outcome = batch_log::carry_out_again(&cluster, log, (slot, record), table, now).await;
-    if matches!(outcome, Ok(true) | Err(BatchError::Late(_))) && ring.has_epochs() {
+    if matches!(outcome, Ok(true) | Err(BatchError::Late(_))) && !batch_log::Cluster::has_discards(&cluster) {
         warn_if_late(cluster, date, &changed);
     }
     match outcome {
@@ -163,7 +163,7 @@ async fn finish(cluster: Cluster<'_>, log: &Arc<Table>, slot: &PartitionKey, rec
 /// The schema is that after the replay, because its changes may have taken later epochs on their way.
 fn warn_if_late(cluster: Cluster<'_>, date: Timestamp, changed: &[(TableId, Token)]) {
     let schema = cluster.coordinators().schema().load();
-    let known = changed.iter().filter_map(|(id, token)| Some((schema.table(*id)?, *token)));
+    let known = changed.iter().filter_map(|(id, token)| Some((schema.current(*id)?, *token)));
     let mut late = known.filter(|(table, token)| table.is_past_grace(*token, date));
     if let Some((table, token)) = late.next() {
         let partitions = 1 + late.count();

@@ -4,16 +4,16 @@ use crate::{effect::Effect, node::Node};
 use kula_actor::Reply;
 use kula_handoff::Hinted;
 use kula_placement::{KeyspaceSettings, Mode, Ring};
-use kula_schema::{Schema, Table};
+use kula_schema::Table;
 use kula_types::{NodeId, Token, TokenSet, TokenSpan};
 use kula_wire::verbs::{round::Scope, seal::Blocker};
 
 /// The tokens whose fence waits for the word of every member. Elsewhere a guest that misses the fence gets a new epoch.
-pub fn needs_words(ring: &Ring, schema: &Schema, table: &Table) -> TokenSet {
+pub fn needs_words(ring: &Ring, table: &Table) -> TokenSet {
     let is_strict = ring.settings(&table.keyspace).is_some_and(|settings| settings.mode == Mode::Strict);
-    // A record that is a guest has reached no quorum, so the log promises it no grace.
-    let is_log = || schema.batch_log().is_some_and(|log| log.id == table.id);
-    if !(is_strict && table.takes_timestamps() && (!table.options.grace().is_zero() || is_log())) {
+    // The nodes' own tables have no grace, and need none: a batch's record that is a guest has reached no quorum.
+    let has_grace = !table.options.grace().is_zero() || table.is_internal();
+    if !(is_strict && table.takes_timestamps() && has_grace) {
         return TokenSet::all();
     }
     let is_awaited = |seal: &kula_types::Seal| seal.fenced.map_or(0, |it| it.epoch) < table.guest_epochs().awaited;
@@ -28,11 +28,9 @@ pub async fn held(node: &Node, scope: &Scope) -> Result<Vec<(NodeId, Scope)>, Bl
     let hinted = hinted.await.map_err(|_| Blocker::Busy)?;
     let (ring, schema) = (node.ring(), node.schema());
     let held_by = |hinted: &Hinted| {
-        let settings = |table| ring.settings(&schema.table(table)?.keyspace);
-        (
-            hinted.target,
-            scope.map_by(settings, |settings, tokens| tokens.intersection(&ranges_of(&ring, settings, hinted))),
-        )
+        let kind =
+            |id| (schema.table(id).and_then(|table| ring.settings(&table.keyspace)), hinted.tables.contains(&id));
+        (hinted.target, scope.map_by(kind, |kind, tokens| tokens.intersection(&ranges_of(&ring, kind, hinted))))
     };
     Ok(hinted.iter().map(held_by).filter(|(_, held)| !held.is_empty()).collect())
 }
@@ -40,12 +38,12 @@ pub async fn held(node: &Node, scope: &Scope) -> Result<Vec<(NodeId, Scope)>, Bl
 /// Whole ranges are held, so that single hints add no borders to the schema.
 fn ranges_of(
     ring: &Ring,
-    settings: Option<&KeyspaceSettings>,
-    Hinted { target, tokens, has_guests }: &Hinted,
+    (settings, has_hints): (Option<&KeyspaceSettings>, bool),
+    Hinted { target, tokens, has_guests, .. }: &Hinted,
 ) -> TokenSet {
     let owns = |token| settings.is_none_or(|settings| ring.owners(settings, token).owners.contains(target));
     let may_have_guests = |token| *has_guests && (ring.node(*target).is_none() || owns(token));
-    ranges(ring).filter(|range| tokens.overlaps(*range) || may_have_guests(range.last)).collect()
+    ranges(ring).filter(|range| (has_hints && tokens.overlaps(*range)) || may_have_guests(range.last)).collect()
 }
 
 /// The spans of tokens within which no keyspace changes its owners.

@@ -399,7 +399,12 @@ impl Cluster {
             Effect::StorePledges { pledges, reply } => reply.send(pledges.store(&self.members[member].disk)),
             Effect::FindOwed { reply } => reply.send(self.members[member].owed),
             Effect::FindHinted { reply } => {
-                let hinted = |target| kula_handoff::Hinted { target, tokens: Default::default(), has_guests: true };
+                let hinted = |target| kula_handoff::Hinted {
+                    target,
+                    tables: Default::default(),
+                    tokens: Default::default(),
+                    has_guests: true,
+                };
                 reply.send(self.members[member].owed.map(hinted).into_iter().collect());
             }
             Effect::CleanUp => self.members[member].is_cleaning_up = true,

@@ -1,7 +1,12 @@
 //! A member's look through its copy of the batch log.
 
 use super::meets_quorums;
-use crate::{limits, local::Local, node::Node, seal::guests::ranges};
+use crate::{
+    limits,
+    local::{Local, Priority},
+    node::Node,
+    seal::guests::ranges,
+};
 use futures::future::join_all;
 use kula_lattice::Partition;
 use kula_placement::{KeyspaceSettings, Ring};
@@ -72,9 +77,10 @@ pub async fn answer(node: &Node, request: ListBatches) -> Result<ListedBatches, 
 /// The slots once their present records are gone, or after `patience`. Records that came meanwhile are left out.
 async fn wait_for_records(node: &Node, log: &Table, patience: Duration) -> Result<Slots, Blocker> {
     let until = node.now.get().after(patience);
-    let mut slots = read(node, log).await?;
+    let (mut slots, mut pause) = (read(node, log).await?, limits::RETRY);
     while !slots.records.is_empty() && node.now.get() < until {
-        node.sleep(limits::RETRY).await;
+        node.sleep(pause.min(until.since(node.now.get()))).await;
+        pause = (4 * pause).min(limits::SEAL_POLL_MAX);
         let later = read(node, log).await?;
         slots.records.retain(|slot, record| later.records.get(slot) == Some(record));
         slots.clears = later.clears;
@@ -98,7 +104,8 @@ async fn read(node: &Node, log: &Table) -> Result<Slots, Blocker> {
                 .insert(key, (date, partitions.iter().map(|(table, key)| (*table, ring.token(key))).collect()));
         }
     };
-    Local::new(node, log).for_each_partition(add).await.map_err(|_| Blocker::Busy)?;
+    let local = Local { priority: Priority::Unmetered, ..Local::new(node, log) };
+    local.for_each_partition(add).await.map_err(|_| Blocker::Busy)?;
     Ok(slots)
 }
 
