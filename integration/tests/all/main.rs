@@ -24,6 +24,7 @@ mod cluster_faults;
 mod cluster_forgets;
 mod cluster_forming;
 mod cluster_grows;
+mod cluster_late;
 mod cluster_lost;
 mod cluster_refusals;
 mod cluster_repair;

@@ -412,10 +412,8 @@ impl Cluster {
                 if let Some(broken) = &mut self.members[member].broken_catalog {
                     return broken(*advance);
                 }
-                let kula_catalog::Command::AdvanceSeals { scope, seal, remembers, .. } = &advance.command else {
-                    panic!("{advance:?}")
-                };
-                let delta = self.schema.advance_ranges(scope, *seal, *remembers, at(1).saturating_add(self.now.0));
+                let (delta, _) =
+                    advance.command.delta(&self.schema, &self.ring, at(1).saturating_add(self.now.0)).unwrap();
                 Arc::make_mut(&mut self.schema).join(delta);
                 (0..self.members.len()).for_each(|member| self.tell_shards(member));
                 advance.reply.send(Ok(kula_catalog::Changed::Seals));

@@ -7,6 +7,7 @@ mod held;
 mod keeping_up;
 mod large;
 mod large_partitions;
+mod late;
 mod lies;
 mod rounds;
 
