@@ -28,7 +28,7 @@ pub struct MemberView {
 pub struct Reported {
     /// The members whose last report has `Report::has_lost_votes`.
     pub lost_votes: BTreeSet<NodeId>,
-    /// `Report::schema` of each member's last report.
+    /// `Report::schema` of each member's last report, which covers the seals of the moving ranges.
     pub schemas: BTreeMap<NodeId, u128>,
 }
 
@@ -167,7 +167,7 @@ pub fn next_change(
     let can_move = |moving: &PartitionMove| moving.is_complete(&is_up, &|node| lost_votes.contains(&node));
     // A new owner may have missed rounds of the seal. An old owner that knows the transfer takes part in no further one,
     // so it has every fence of the range that can still become a seal.
-    let have_one_schema = |moving: &PartitionMove| {
+    let have_same_seals = |moving: &PartitionMove| {
         let schema_of = |node: &NodeId| schemas.get(node).filter(|_| knows_begun(node));
         let suffices = |schema| moving.awaited(&|node| schema_of(&node) == Some(schema)).is_empty();
         !ring.forgets_history()
@@ -179,7 +179,7 @@ pub fn next_change(
         let is_back = match from {
             Phase::Old if !can_move(moving) || is_paused || !is_calm(partition) => return None,
             Phase::Old if moving.receivers.iter().any(|node| is_up(*node) && !knows_begun(node)) => return None,
-            Phase::Old if moving.owners.iter().any(is_unready) || !have_one_schema(moving) => return None,
+            Phase::Old if moving.owners.iter().any(is_unready) || !have_same_seals(moving) => return None,
             Phase::Old => false,
             // Requests that the old owners can serve must not wait for a new owner that is down.
             Phase::Both { .. } if !moving.awaited(&is_up).is_disjoint(&moving.receivers) => true,

@@ -24,7 +24,7 @@ use std::{
     time::Duration,
 };
 
-type ByKeyspace = BTreeMap<Name, TokenSet>;
+pub(crate) type ByKeyspace = BTreeMap<Name, TokenSet>;
 /// Tables with the same history share one set.
 type ByTable = BTreeMap<TableId, Arc<TokenSet>>;
 
@@ -108,6 +108,10 @@ impl Leftovers {
         if self.schema.replace(digest) == Some(digest) {
             return;
         }
+        // A generation that has begun during the search has no leftovers, so truncates and drops do not set the search back.
+        let current = |(table, tokens)| Some((schema.current(table)?.id, tokens));
+        self.fenced = std::mem::take(&mut self.fenced).into_iter().filter_map(current).collect();
+        self.probes.iter_mut().for_each(|probes| probes.retain(|probe| schema.table(probe.table).is_some()));
         let fenced = by_fenced_table(&self.incoming, schema, |tokens| tokens);
         if !covers(&self.fenced, &fenced) || (!self.are_gone() && !covers(&fenced, &self.fenced)) {
             (self.probes, self.cause) = (None, None);
@@ -218,7 +222,7 @@ fn is_held_elsewhere(Arrival { quorum, .. }: &Arrival, reaches: &dyn Fn(NodeId) 
     quorum.owners.iter().filter(|owner| reaches(**owner)).count() >= need && quorum.choose(reaches).is_ok()
 }
 
-fn tokens_of<'a>(arrivals: impl IntoIterator<Item = &'a Arrival>) -> ByKeyspace {
+pub(crate) fn tokens_of<'a>(arrivals: impl IntoIterator<Item = &'a Arrival>) -> ByKeyspace {
     let mut spans: BTreeMap<&Name, Vec<TokenSpan>> = BTreeMap::new();
     for arrival in arrivals {
         let more = arrival.range.spans().into_iter().map(|span| TokenSpan { first: *span.start(), last: *span.end() });
@@ -452,6 +456,17 @@ mod tests {
             host.advance(incoming, seal);
             assert!(!host.is_ready() && host.becomes_ready());
             assert_eq!(host.dropped(), [incoming].into());
+        }
+    }
+
+    #[test]
+    fn a_truncate_before_each_report_keeps_no_node_from_being_ready() {
+        let mut host = Host::new(3, leave());
+        assert!(host.becomes_ready());
+        for _ in 0..3 {
+            let [keyspace, table] = ["kv", "default"].map(|name| name.parse().unwrap());
+            host.schema.join(host.schema.truncate_table(&keyspace, &table, key_at(40).ts()).unwrap().0);
+            assert!(host.is_ready());
         }
     }
 

@@ -20,6 +20,7 @@ pub mod machine;
 mod metrics;
 #[cfg(test)]
 mod model;
+mod moving_seals;
 mod pace;
 pub mod parts;
 mod restraint;

@@ -8,6 +8,7 @@ use crate::{
     intake::{self, Intake, Ticket},
     leftovers::{Leftovers, Probe},
     limits,
+    moving_seals::MovingSeals,
     restraint::{Restraint, awaits_wave},
     source::{Page, ShardRead, Within},
 };
@@ -191,6 +192,7 @@ pub struct Machine {
     intake: Intake,
     /// Computed from the ring in force, once this node advances it.
     moving_owners: Option<MovingOwners>,
+    moving_seals: MovingSeals,
     members: BTreeMap<NodeId, MemberView>,
     /// Members that are up, and have not answered since the last tick.
     unanswered: BTreeSet<NodeId>,
@@ -226,6 +228,7 @@ impl Machine {
             me,
             sharding,
             moving_owners: None,
+            moving_seals: MovingSeals::default(),
             unanswered: BTreeSet::new(),
             reported: Reported::default(),
             leftovers: Leftovers::new(me, sharding, &ring),
@@ -272,7 +275,7 @@ impl Machine {
                 }
                 self.clean_up.take_ring(self.intake.ring(), &ring);
                 self.intake(view, intake::Event::Ring(ring), effects);
-                self.moving_owners = None;
+                (self.moving_owners, self.moving_seals) = Default::default();
                 let ring = self.intake.ring();
                 self.leftovers.take_ring(ring);
                 self.leftovers.tick(view, effects);
@@ -323,7 +326,8 @@ impl Machine {
                 self.take_last_page(view, ticket, page, effects);
             }
             Event::SourceSchema { ticket, page, schema } => {
-                let answer = Some(if schema == Some(view.schema.digest().0) { page } else { Fetched::NotYet });
+                let own = self.moving_seals.digest(self.intake.ring(), view.schema);
+                let answer = Some(if schema == Some(own) { page } else { Fetched::NotYet });
                 self.intake(view, intake::Event::Fetched { ticket, answer }, effects);
             }
             Event::Intake(event) => self.intake(view, event, effects),
@@ -430,7 +434,8 @@ impl Machine {
     fn report(&mut self, view: View<'_>) -> Report {
         // The reported ring vouches for the leftovers under the reported schema.
         self.leftovers.take_schema(view.schema);
-        let schema = (view.schema_state != SchemaState::Restored).then(|| view.schema.digest().0);
+        let is_vouched = view.schema_state != SchemaState::Restored && self.intake.ring().forgets_history();
+        let schema = is_vouched.then(|| self.moving_seals.digest(self.intake.ring(), view.schema));
         Report { progress: self.progress(view), has_lost_votes: self.has_lost_votes, schema }
     }
 
@@ -598,7 +603,10 @@ mod tests {
             schema.join(schema.advance_seals(&[table], Seal { fenced: horizon, sealed, ..Seal::default() }));
             schema
         });
+        let mut changed = fenced.clone();
+        changed.join(fenced.create_keyspace(&"other".parse().unwrap(), key_at(9).ts()).unwrap().0);
         for (own, of_source, is_applied) in [
+            (&fenced, Some(&changed), true),
             (&fenced, Some(&sealed), false),
             (&fenced, None, false),
             (&fenced, Some(&fenced), true),
@@ -625,7 +633,7 @@ mod tests {
                     let answer = Some(Fetched::Page { rows: vec![row], next: None });
                     machine.step(view, Event::Intake(intake::Event::Fetched { ticket, answer }), &mut effects);
                 } else if let Effect::AskSchema { ticket, page, .. } = effect {
-                    let schema = of_source.map(|schema| schema.digest().0);
+                    let schema = of_source.map(|schema| MovingSeals::default().digest(&ring, schema));
                     machine.step(view, Event::SourceSchema { ticket, page, schema }, &mut effects);
                 } else if let Effect::Apply { ring_version, .. } = effect {
                     applied_under = Some(ring_version);

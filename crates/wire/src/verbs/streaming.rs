@@ -139,7 +139,7 @@ pub struct Report {
     pub progress: Progress,
     /// Whether the receiver's sweep may have missed Paxos votes that it once gave.
     pub has_lost_votes: bool,
-    /// Digest of the schema that the receiver has under the reported ring; None if that schema may have gone back.
+    /// Digest of the receiver's seals and restores in the ranges that move; None if its schema may have gone back.
     pub schema: Option<u128>,
 }
 
