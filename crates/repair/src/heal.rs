@@ -23,7 +23,7 @@ use kula_storage::{
 };
 use kula_types::{NodeId, Seal, TableId, Timestamp};
 use kula_wire::verbs::{
-    repair::{AskVersions, Scope, Versions},
+    repair::{AskVersions, Scope},
     status::IncompleteRanges,
 };
 use std::{
@@ -237,24 +237,28 @@ async fn confirm_versions(node: &Node) -> Result<(), Obstacle> {
 /// Asks whether enough members have this node's ring and schema. If so, its replicas know every fence.
 pub async fn confirm_schema(node: &Node) -> Result<(), Obstacle> {
     let ring = node.ring();
-    let mine = Versions { ring_version: ring.version, schema: node.schema().digest().0 };
+    let at_first = node.schema().digest().0;
     let voters = ring.voters();
     // A node that joins owns ranges before it votes.
     let is_restored = node.schema_state.get() == SchemaState::Restored && ring.forgets_history();
     let others = Vec::from_iter(node.peers().into_iter().filter(|peer| is_restored || voters.contains(peer)));
     let (mut agreeing, mut differing) = (Vec::new(), Vec::new());
-    for (peer, answer) in others.iter().zip(join_all(others.iter().map(|peer| node.ask(*peer, &AskVersions))).await) {
+    // Rounds go on meanwhile. A schema only grows, so this node has all of a peer's if the two were ever equal.
+    let agrees = async |peer: NodeId| {
+        let theirs = node.ask(peer, &AskVersions).await.ok()?.answer;
+        Some(theirs.ring_version == ring.version && [at_first, node.schema().digest().0].contains(&theirs.schema))
+    };
+    for (peer, answer) in others.iter().zip(join_all(others.iter().map(|peer| agrees(*peer))).await) {
         match answer {
-            Ok(received) if received.answer == mine => agreeing.push(*peer),
-            Ok(_) => differing.push(*peer),
-            Err(_) => {}
+            Some(true) => agreeing.push(*peer),
+            Some(false) => differing.push(*peer),
+            None => {}
         }
     }
     let (votes, away): (Vec<NodeId>, Vec<NodeId>) =
         voters.iter().filter(|voter| **voter != node.me).partition(|voter| agreeing.contains(voter));
-    let is_unchanged = node.ring().version == ring.version && node.schema().digest().0 == mine.schema;
     let need = meets_every_majority(voters.len()).min(votes.len() + away.len());
-    if ring.is_none() || !is_unchanged || votes.len() < need {
+    if ring.is_none() || node.ring().version != ring.version || votes.len() < need {
         return Err(Obstacle::Away(away));
     }
     if is_restored && !differing.is_empty() && is_doubted_by_owners(node, &agreeing, &differing) {

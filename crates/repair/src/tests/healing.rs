@@ -253,3 +253,16 @@ fn a_majority_does_not_confirm_a_schema_against_the_only_other_owner_of_a_range(
         assert_eq!(cluster.members[0].machine.schema_state(), state, "{rf} copies, up: {is_up}");
     }
 }
+
+#[test]
+fn a_schema_is_confirmed_although_it_changes_within_every_round_trip() {
+    let mut cluster = Cluster::new(5, 2);
+    cluster.round_trip = Duration::from_secs(3);
+    cluster.restart(0, Incomplete::Everything);
+    for epoch in 1..=12 {
+        let opened = Some(Horizon { epoch, date: at(10) });
+        cluster.advance_seals(&[cluster.table], Seal { opened, ..Seal::default() });
+        cluster.run_for(Duration::from_secs(1));
+    }
+    assert_eq!(cluster.members[0].machine.schema_state(), SchemaState::Confirmed);
+}
