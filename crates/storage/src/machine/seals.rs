@@ -9,12 +9,12 @@ use crate::{
     StorageError,
     engine::{
         HorizonsByTable,
-        compaction::{Merge, Piece},
+        compaction::{Merge, Piece, has_new_garbage},
         sstable::FileId,
     },
 };
 use kula_disk::log::Position;
-use kula_types::Horizons;
+use kula_types::{Horizons, Map};
 use std::collections::BTreeMap;
 
 #[derive(Default)]
@@ -25,9 +25,15 @@ pub(super) struct SealState {
     wait: Option<Wait>,
     /// The last append failed, and a restart may find it. Only the flush of a later one ends that.
     has_failed_append: bool,
-    /// SSTables that have caused a merge under these horizons, or come from such a merge. Their remaining tombstones
-    /// wait for higher ones.
-    examined: BTreeMap<FileId, Horizons>,
+    /// SSTables that have caused a merge for their tombstones, or come from such a merge. Their remaining tombstones
+    /// wait for higher horizons.
+    examined: BTreeMap<FileId, Examined>,
+}
+
+struct Examined {
+    under: Horizons,
+    /// Whether sealed tombstones may be left, so that any new epoch is a reason to try again.
+    is_obstructed: bool,
 }
 
 /// The writes that were accepted before the seals came, and that are in no SSTable yet.
@@ -75,7 +81,7 @@ impl SealState {
     /// A piece of a merge is written.
     pub fn written(&mut self, piece: &Piece, merge: &Merge) {
         if let Some((added, (_, horizons))) = piece.added.zip(merge.purge_cause()) {
-            self.examined.insert(added.file, horizons.clone());
+            self.examined.insert(added.file, Examined { under: horizons.clone(), is_obstructed: piece.is_obstructed });
         }
     }
 }
@@ -103,11 +109,19 @@ impl ShardMachine {
         }
         self.seals.wait = None;
         self.shard.purge_under(self.seals.known.clone());
-        self.seals.examined.retain(|file, before| !self.shard.has_new_garbage(*file, before));
+        // Many files share their horizons, and a comparison walks all borders.
+        let (mut compared, epochs) = (Map::default(), |horizons: &Horizons| horizons.map(|it| it.map(|it| it.epoch)));
+        self.seals.examined.retain(|file, Examined { under, is_obstructed }| {
+            let Some((sstable, now)) = self.shard.with_flushed_seals(*file) else { return true };
+            let has_risen = *compared.entry((under.clone(), now)).or_insert_with(|| epochs(under) != epochs(now));
+            !(has_risen && (*is_obstructed || has_new_garbage(sstable, under, now)))
+        });
     }
 
     /// Records that a merge begins which is run for its tombstones alone.
     pub(super) fn begin_purge(&mut self, merge: &Merge) {
-        self.seals.examined.extend(merge.purge_cause().cloned());
+        // The cause outlasts the merge only if that is skipped or fails.
+        let cause = merge.purge_cause().cloned();
+        self.seals.examined.extend(cause.map(|(file, under)| (file, Examined { under, is_obstructed: true })));
     }
 }

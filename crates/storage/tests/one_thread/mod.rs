@@ -180,6 +180,11 @@ impl OneThread {
         })
     }
 
+    pub fn set_incomplete(&mut self, incomplete: kula_storage::engine::Incomplete) {
+        let request = || RepairRequest::SetIncomplete(incomplete.clone().into());
+        self.each_shard(|machine, effects| drop(machine.repair(request(), None, effects))).unwrap();
+    }
+
     pub fn steer(&mut self, steer: Steer) -> Result<(), StorageError> {
         self.each_shard(|machine, effects| machine.steer_command(steer, None, effects))
     }

@@ -1,7 +1,7 @@
 //! A table of which rounds hold the negative tokens, and seal the others.
 
 use super::*;
-use kula_storage::votes;
+use kula_storage::{engine::Incomplete, votes};
 
 const KEYS: u64 = 200;
 
@@ -52,6 +52,22 @@ fn tombstones_and_expired_values_go_beside_a_held_range_when_their_turn_comes() 
     for (epoch, step, rows) in [(1, 10, 1), (2, 20, 2), (3, 30, 2), (4, 2 * DAY, 3)] {
         seal(&mut storage, divided(None, horizon(epoch, step)));
         assert_eq!(storage.purged, rows * count_free(), "round {epoch}");
+    }
+}
+
+#[test]
+fn a_purge_that_an_incomplete_range_has_prevented_is_made_up_beside_a_held_range() {
+    // With the first of these borders the merge is skipped, and with the second it purges a part.
+    for first in [Token::MIN, Token(i64::MAX / 8 * 5)] {
+        let (mut storage, tokens) = (finalized(&SimDisk::new(1)), TokenSpan { first, last: Token::MAX });
+        storage.apply(batch((0..KEYS).map(|number| (number, delete(0, 2))))).unwrap();
+        storage.flush().unwrap();
+        storage.set_incomplete(Incomplete::Tables([(TABLE, tokens.into())].into()));
+        seal(&mut storage, divided(None, horizon(2, 10)));
+        assert!(storage.purged < count_free() && (storage.purged == 0) == (first == Token::MIN));
+        storage.set_incomplete(Incomplete::default());
+        seal(&mut storage, divided(None, horizon(3, 20)));
+        assert_eq!(storage.purged, count_free());
     }
 }
 

@@ -74,6 +74,7 @@ struct Written {
     /// The last token of the piece; None if the merge is complete.
     end: Option<Token>,
     purged: u64,
+    is_obstructed: bool,
 }
 
 /// The partition that is being merged. A wide one is scanned in parts.
@@ -122,6 +123,8 @@ pub struct Piece {
     pub damage: Vec<DamageChange>,
     /// Number of tombstones that were dropped under a seal.
     pub purged: u64,
+    /// Whether a merge for tombstones has kept many sealed ones, because older data of their keys may be elsewhere.
+    pub is_obstructed: bool,
     /// Whether this is the last piece of the merge.
     pub is_last: bool,
 }
@@ -137,6 +140,7 @@ impl Piece {
             partly_merged: None,
             damage: Vec::new(),
             purged: 0,
+            is_obstructed: false,
             is_last: true,
         }
     }
@@ -316,7 +320,7 @@ impl Merge {
         }
         let file = draw_file_id(disk).map_err(SstableError::Disk)?;
         let written = self.write(disk, &directory, (&inputs, through), file, purge.as_ref(), pace);
-        let Written { added, end, purged } = match written {
+        let Written { added, end, purged, is_obstructed } = match written {
             Ok(written) => written,
             Err(error) => {
                 // No manifest lists the file, so the next start deletes it if this fails.
@@ -339,7 +343,8 @@ impl Merge {
             let begun = self.inputs.iter().filter(|input| input.meta.first <= through);
             PartlyMerged { files: begun.map(|input| input.meta.file).collect(), through }
         });
-        Ok(Piece { added, used_up, partly_merged, purged, is_last: end.is_none(), ..Piece::of_nothing(self.shard) })
+        let is_last = end.is_none();
+        Ok(Piece { added, used_up, partly_merged, purged, is_obstructed, is_last, ..Piece::of_nothing(self.shard) })
     }
 
     /// Runs the companions and adds their results to `piece`. One that cannot end is left out, and planned again later.
@@ -447,7 +452,7 @@ impl Merge {
         let options = WriteOptions { format: self.format, ..WriteOptions::new(self.table, self.compression) };
         let mut writer: Option<SstableWriter> = None;
         let mut open: Option<OpenPartition> = None;
-        let (mut check_space_at, mut purged) = (0, 0);
+        let (mut check_space_at, mut purged, mut kept, mut obstructed, mut end) = (0, 0, 0, 0, through);
         for scanned in self.remaining(inputs, through) {
             if planted(Mutant::DamageMergedAway) && scanned.is_err() {
                 break;
@@ -465,7 +470,8 @@ impl Merge {
             if let Some(token) = open.as_ref().map(|open| open.key.token)
                 && self.ends_between(token, key.token, written)
             {
-                return Ok(Written { added: finish(writer, disk, directory)?, end: Some(token), purged });
+                end = token;
+                break;
             }
             if pace(partition.heap_bytes()).is_break() {
                 return Err(MergeError::Stopped);
@@ -486,6 +492,9 @@ impl Merge {
             if partition.is_empty() {
                 continue;
             }
+            kept += 1;
+            let withheld = purge.filter(|_| open.sealed.is_none() && self.purge_cause.is_some());
+            obstructed += u64::from(withheld.is_some_and(|purge| purge.covers_some_of(&key, &partition)));
             let writer = match &mut writer {
                 Some(writer) => writer,
                 None => writer.insert(SstableWriter::create(disk, directory, file, self.generation, options)?),
@@ -495,7 +504,8 @@ impl Merge {
                 added => added?,
             }
         }
-        Ok(Written { added: finish(writer, disk, directory)?, end: (through < Token::MAX).then_some(through), purged })
+        let (end, is_obstructed) = ((end < Token::MAX).then_some(end), obstructed * limits::PURGE_SHARE > kept);
+        Ok(Written { added: finish(writer, disk, directory)?, end, purged, is_obstructed })
     }
 
     /// Drops what may be dropped from a part of the open partition. Returns the number of purged tombstones.

@@ -71,6 +71,15 @@ impl Purge {
         (!is_elsewhere && !self.unknown.contains(key.token)).then_some(sealed)
     }
 
+    /// Whether the key's seal lets some of this data go, wherever its older data is.
+    pub(super) fn covers_some_of(&self, key: &DecoratedKey, part: &Partition) -> bool {
+        self.sealed.at(key.token).is_some_and(|sealed| {
+            let mut purged = part.clone();
+            purged.purge(None, sealed);
+            count_parts(&purged) < count_parts(part)
+        })
+    }
+
     /// Whether the key may be purged, under a horizon that has reached some tombstones of the SSTable.
     pub(super) fn is_promising(&self, key: &DecoratedKey, sstable: &Sstable) -> bool {
         self.seal_for(key).is_some_and(|sealed| Garbage::of(sstable, sealed).tombstones > 0)

@@ -2,10 +2,10 @@
 
 use super::Shard;
 use crate::engine::{
-    compaction::{Merge, MergeBounds, Purge, PurgePlan, has_new_garbage, plan_purge},
+    compaction::{Merge, MergeBounds, Purge, PurgePlan, plan_purge},
     owned::TokenSet,
     settings::HorizonsByTable,
-    sstable::FileId,
+    sstable::{FileId, Sstable},
 };
 use kula_disk::log::Position;
 use kula_types::{Horizon, Horizons, TableId, Timestamp, Token};
@@ -28,12 +28,11 @@ impl Shard {
         self.flushed_seals = seals;
     }
 
-    /// Whether a merge may now drop much more from an SSTable than one under `before` could.
-    pub(crate) fn has_new_garbage(&self, file: FileId, before: &Horizons) -> bool {
-        // The manifest does not list the piece of a running merge yet.
-        let Some(table) = self.manifest.get(file).map(|meta| meta.table) else { return false };
-        let sstable = self.sstables(table).iter().find(|sstable| sstable.meta().file == file);
-        sstable.zip(self.flushed_seals.get(&table)).is_some_and(|(sstable, now)| has_new_garbage(sstable, before, now))
+    /// An SSTable and the horizons under which merges purge it; None for the piece of a running merge.
+    pub(crate) fn with_flushed_seals(&self, file: FileId) -> Option<(&Sstable, &Horizons)> {
+        let table = self.manifest.get(file)?.table;
+        let sstable = self.sstables(table).iter().find(|sstable| sstable.meta().file == file)?;
+        Some((sstable, self.flushed_seals.get(&table)?))
     }
 
     /// Log position before which all records of this shard are in memtables or SSTables.
