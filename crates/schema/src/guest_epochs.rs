@@ -1,6 +1,6 @@
 //! The epochs that decide how seal rounds treat a table's guests, from cluster format 6 on (`docs/mechanism/hints.md`).
 
-use crate::{Schema, Table, canonical::Canonical};
+use crate::{Schema, Table, canonical::Canonical, restores::is_zero};
 use kula_types::TableId;
 use serde::{Deserialize, Serialize};
 
@@ -10,8 +10,10 @@ use serde::{Deserialize, Serialize};
 #[doc(hidden)]
 pub struct GuestEpochs {
     /// Guests below this epoch cannot be sent again, so rounds need every member's word until the fence has reached it.
+    #[serde(default, skip_serializing_if = "is_zero")]
     pub awaited: u32,
     /// The highest fence that was published without the word of some member.
+    #[serde(default, skip_serializing_if = "is_zero")]
     pub unheard: u32,
 }
 

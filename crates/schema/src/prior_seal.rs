@@ -26,7 +26,7 @@ mod tests {
     use super::*;
     use crate::{Schema, TableDefinition, TableKind, TableOptions, form};
     use kula_lattice::Join;
-    use kula_types::{Horizon, Timestamp};
+    use kula_types::{Horizon, TableRanges, Timestamp};
 
     #[test]
     fn only_the_opening_of_a_round_moves_the_prior_seal_and_both_travel_together() {
@@ -44,7 +44,8 @@ mod tests {
             (11, true, Some(10)),
         ] {
             let (mut peer, horizon) = (schema.clone(), Some(Horizon { epoch, date }));
-            schema.join(schema.open_round(&[table.id], Seal { opened: horizon, ..Seal::default() }));
+            let scope = [TableRanges::whole(vec![table.id])];
+            schema.join(schema.advance_ranges(&scope, Seal { opened: horizon, ..Seal::default() }, None, date));
             let touched = schema.touched_since(&peer);
             peer.apply([form::decode_patch(&form::encode_patch(&schema.patch([&touched])).unwrap()).unwrap()]);
             let sealed = horizon.filter(|_| succeeds);

@@ -4,7 +4,7 @@
 //! lacks the restored rows. Records end with the table's generation.
 
 use crate::{Schema, Table, canonical::Canonical};
-use kula_types::{NodeId, Seal, TableId, Timestamp};
+use kula_types::{Horizon, NodeId, Seal, TableId, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,7 +40,7 @@ pub struct RestoreRecord {
     pub epoch: u32,
 }
 
-fn is_zero(epoch: &u32) -> bool {
+pub(crate) fn is_zero(epoch: &u32) -> bool {
     *epoch == 0
 }
 
@@ -114,7 +114,13 @@ impl Schema {
     /// The delta that must be in force before restored rows enter a table. They may lie below its seal, where the replicas
     /// then differ as after an accepted loss. New writes must lie above the horizon of `source`, the table that had the rows.
     pub fn unseal_for_restore(&self, target: TableId, source: &Table, now: Timestamp) -> Schema {
-        let opened = self.table(target).and_then(|table| table.highest_seal().opened).max(source.highest_seal().opened);
+        let own = self.table(target).map(|table| table.highest_seal()).unwrap_or_default();
+        // A round will seal this horizon. That of another cluster must neither lower the date nor give an epoch a second one.
+        let above_own = |theirs: Horizon| {
+            own.next_horizon(theirs.date).map(|next| Horizon { epoch: next.epoch.max(theirs.epoch), ..next })
+        };
+        let opened =
+            source.highest_seal().opened.filter(|theirs| Some(*theirs) > own.opened).and_then(above_own).or(own.opened);
         // No round that has begun may count as a later one, whatever this node's clock shows.
         let given_up = opened.map(|it| it.date).max(Some(now));
         self.advance_seals(&[target], Seal { opened, given_up, ..Seal::default() })

@@ -77,11 +77,13 @@ fn check_quarters(table: &Table, quarters: &[Schema]) {
         for at in [span.first, span.last] {
             assert_eq!((table.seal_at(at), table.prior_seal_at(at)), (it.seal, it.prior_seal));
             assert_eq!((table.purged_at(at), table.round_ended_at(at)), (it.purged(), it.round_ended()));
-            assert_eq!((*table.fences().at(at), *table.agreed_horizons().at(at)), (it.seal.fenced, it.seal.agreed()));
+            assert_eq!(*table.fences().at(at), it.seal.fenced);
         }
     }
     assert_eq!(table.seal, table.lowest_seal_over(TokenSpan::ALL));
-    assert_eq!(table.highest_seal(), table.highest_seal_over(TokenSpan::ALL));
+    let mut highest = Seal::default();
+    uniform.iter().for_each(|it| highest.join(it.seal));
+    assert_eq!(table.highest_seal(), highest);
     assert_eq!(table.purged(), table.purge_horizons().lowest(TokenSpan::ALL));
     assert_eq!(table.divided_seal.is_none(), uniform.iter().all(|it| it.seal_states() == uniform[0].seal_states()));
 }
@@ -151,7 +153,7 @@ fn the_grace_of_a_range_begins_with_the_first_remembered_round_that_seals_it() {
 
 /// Two of 30 nodes are always down, for 16 hours and for 5 days each. Rounds are 8 hours apart, and the grace is 10 days.
 #[test]
-fn a_year_of_rolling_outages_keeps_the_seal_small_and_leaves_no_trace() {
+fn a_year_of_rolling_outages_keeps_the_seal_small_and_leaves_no_border() {
     let mut schema = first();
     let table = create(&mut schema, TableKind::Lww, 240);
     let (mut healthy, mut bytes_max) = (schema.clone(), 0);
@@ -213,9 +215,27 @@ fn new_truncated_and_restored_tables_count_as_sealed_in_no_held_range() {
     schema.join(schema.unseal_for_restore(id, &Table::unnamed(id, TableKind::Lww), hour(0)));
     assert_eq!(schema.table(id).unwrap().seal.opened, horizon(5));
     publish(&mut schema, &TokenSet::all(), sealed(5), None, hour(6));
-    assert_eq!(schema.table(id).unwrap().agreed_horizons().values(), [None]);
+    assert_eq!(schema.table(id).unwrap().seals().map(Seal::agreed).values(), [None]);
     round(&mut schema, &free, 7);
-    assert_eq!(schema.table(id).unwrap().agreed_horizons().values(), [None, horizon(7)]);
+    assert_eq!(schema.table(id).unwrap().seals().map(Seal::agreed).values(), [None, horizon(7)]);
+}
+
+#[test]
+fn a_restore_from_another_cluster_lowers_no_date_and_gives_no_epoch_a_second_one() {
+    let at = |(epoch, hours)| Some(Horizon { epoch, date: hour(hours) });
+    for (theirs, opened) in
+        [((100, 1), (100, 4)), ((100, 7), (100, 7)), ((5, 7), (6, 7)), ((5, 1), (5, 4)), ((2, 1), (5, 4))]
+    {
+        let mut schema = first();
+        let id = create(&mut schema, TableKind::Counter, 0);
+        round(&mut schema, &TokenSet::all(), 5);
+        let mut source = Table::unnamed(id, TableKind::Counter);
+        source.seal.opened = at(theirs);
+        for _attempt in 0..2 {
+            schema.join(schema.unseal_for_restore(id, &source, hour(9)));
+            assert_eq!(schema.table(id).unwrap().seal.opened, at(opened));
+        }
+    }
 }
 
 #[test]

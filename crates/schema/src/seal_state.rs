@@ -32,7 +32,6 @@ pub(crate) struct DividedSeal {
     pub digest: u128,
     pub seals: ByToken<Seal>,
     pub fenced: Horizons,
-    pub agreed: Horizons,
     pub purged: Horizons,
     pub sealed_digest: u64,
     pub highest: Seal,
@@ -105,7 +104,6 @@ impl DividedSeal {
         DividedSeal {
             digest: hashed_by_token(&states, |hash, state| state.hashed(hash)).hash_128(),
             fenced: seals.map(|seal| seal.fenced).sharing(divisions),
-            agreed: seals.map(Seal::agreed).sharing(divisions),
             sealed_digest: digest_of(&seals.map(|seal| seal.sealed)),
             round_ended: states.values().iter().filter_map(|state| state.retention.as_ref()?.round_ended()).max(),
             states,

@@ -32,7 +32,8 @@ impl Table {
     }
 
     /// As `round_ended`, for one token.
-    pub fn round_ended_at(&self, token: Token) -> Option<Timestamp> {
+    #[cfg(test)]
+    pub(crate) fn round_ended_at(&self, token: Token) -> Option<Timestamp> {
         self.divided_seal.as_ref().map_or(&self.retention, |it| &it.states.at(token).retention).as_ref()?.round_ended()
     }
 
@@ -44,12 +45,6 @@ impl Table {
 
     pub fn lowest_seal_over(&self, tokens: TokenSpan) -> Seal {
         self.seals_over(tokens).map(|(_, seal)| seal).reduce(Seal::meet).unwrap_or_default()
-    }
-
-    pub fn highest_seal_over(&self, tokens: TokenSpan) -> Seal {
-        let mut highest = Seal::default();
-        self.seals_over(tokens).for_each(|(_, seal)| highest.join(seal));
-        highest
     }
 
     /// The highest horizon of each phase at any token.
@@ -64,10 +59,6 @@ impl Table {
 
     pub fn fences(&self) -> Horizons {
         self.divided_seal.as_ref().map_or(self.seal.fenced.into(), |it| it.fenced.clone())
-    }
-
-    pub fn agreed_horizons(&self) -> Horizons {
-        self.divided_seal.as_ref().map_or(self.seal.agreed().into(), |it| it.agreed.clone())
     }
 
     pub fn purge_horizons(&self) -> Horizons {
@@ -92,12 +83,6 @@ impl Schema {
         self.changing_seals(&[TableRanges::whole(tables.to_vec())], |state, rules| {
             state.end_round(seal, remembers, rules, now);
         })
-    }
-
-    /// As `advance_ranges`, for a phase before `sealed` at all tokens.
-    #[doc(hidden)]
-    pub fn open_round(&self, tables: &[TableId], seal: Seal) -> Schema {
-        self.changing_seals(&[TableRanges::whole(tables.to_vec())], |state, rules| state.open_round(seal, rules))
     }
 
     /// The delta that publishes a phase of a round for its scope, from cluster format 6 on. At the tokens that it seals, the
