@@ -324,3 +324,46 @@ fn masked((delta, table): (Schema, Arc<Table>), masks: &[NewMask]) -> Result<(Sc
 fn gone(what: &str) -> ChangeError {
     ChangeError::Impossible { problem: format!("{what} was dropped meanwhile") }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use kula_placement::RingFacts;
+    use kula_types::{Horizon, Token, TokenSpan};
+
+    const UPPER: TokenSpan = TokenSpan { first: Token(0), last: Token::MAX };
+    const HORIZON: Option<Horizon> = Some(Horizon { epoch: 3, date: Timestamp::MIN });
+
+    /// The first table after a phase was published for these groups of its tokens.
+    fn advanced(format: u8, groups: &[TokenSpan], seal: Seal, lacks_words: bool) -> Result<Arc<Table>, ChangeError> {
+        let ring = Ring::new(RingFacts { format, ..crate::scripts::ring_of(1).facts().clone() }).unwrap();
+        let mut schema = Schema::first();
+        let table = schema.resolve("kv", "default").unwrap().id;
+        let scope = groups.iter().map(|span| TableRanges { tables: vec![table], tokens: (*span).into() }).collect();
+        let command = Command::AdvanceSeals { scope, seal, remembers: None, lacks_words };
+        schema.join(command.delta(&schema, &ring, Timestamp::MIN)?.0);
+        Ok(schema.table(table).unwrap().clone())
+    }
+
+    #[test]
+    fn before_format_6_a_phase_is_published_for_whole_tables_only() {
+        let fence = Seal { fenced: HORIZON, ..Seal::default() };
+        for format in 3..=5 {
+            for groups in [&[UPPER][..], &[TokenSpan::ALL, UPPER]] {
+                assert!(matches!(advanced(format, groups, fence, false), Err(ChangeError::FeatureNotFinalized { .. })));
+            }
+            let table = advanced(format, &[TokenSpan::ALL], fence, true).unwrap();
+            assert_eq!((table.seal.fenced, table.guest_epochs()), (HORIZON, GuestEpochs::default()));
+        }
+    }
+
+    #[test]
+    fn only_a_fence_that_lacks_words_is_marked_and_it_stays_within_its_scope() {
+        for (fenced, lacks_words, unheard) in [(HORIZON, true, 3), (HORIZON, false, 0), (None, true, 0)] {
+            let seal = Seal { opened: HORIZON, fenced, ..Seal::default() };
+            let table = advanced(6, &[UPPER], seal, lacks_words).unwrap();
+            assert_eq!(table.guest_epochs(), GuestEpochs { awaited: 0, unheard });
+            assert_eq!([-1, 0].map(|token| table.seal_at(Token(token))), [Seal::default(), seal]);
+        }
+    }
+}

@@ -8,7 +8,7 @@ use kula_placement::{
     KeyspaceSettings, Partitioner, Ring, RingContextKey, RingFacts, RingNode, Secret, form::RingForm,
 };
 use kula_schema::{Schema, TableDefinition, TableKind, TableOptions, form};
-use kula_types::{ClusterId, Name, NodeId, Timestamp, Token};
+use kula_types::{ClusterId, Horizon, Name, NodeId, Seal, TableRanges, Timestamp, Token, TokenSpan};
 
 /// Names and numbers take about as much in memory as in JSON; the densest, `[0,0,..]`, becomes indexes of two bytes, kept
 /// twice with what lookups need.
@@ -93,7 +93,14 @@ fn schemas() -> Vec<Bytes> {
     // With a table of columns of its own, a user type, and what was dropped of them.
     let columns = include_bytes!("../../../crates/schema/testdata/columns_schema.json").trim_ascii_end();
     let forgetful = (0..3).fold(dropped.clone(), |schema, _| schema.forget(1));
-    let made = [Schema::default(), forgetful, first, shop, long, dropped, empty];
+    // Each round seals other tokens, so the tables have seals by token.
+    let held = (1..=3).fold(joined(&shop, Schema::with_eras()), |schema, epoch: u32| {
+        let tokens = TokenSpan { first: Token(i64::from(epoch) << 60), last: Token::MAX }.into();
+        let scope = [TableRanges { tables: schema.tables().map(|table| table.id).collect(), tokens }];
+        let seal = Seal { sealed: Some(Horizon { epoch, date: at(10) }), ..Seal::default() };
+        joined(&schema, schema.advance_ranges(&scope, seal, Some(epoch), at(20)))
+    });
+    let made = [Schema::default(), forgetful, first, shop, long, dropped, empty, held];
     made.iter().map(encoded).chain([Bytes::from_static(columns)]).collect()
 }
 
