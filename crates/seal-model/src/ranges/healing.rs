@@ -14,6 +14,7 @@ impl World {
     pub(super) fn fail(&mut self, setup: &Setup, fault: Fault) -> Option<()> {
         require(!self.has_had_fault && (fault != Fault::Unsynced || !self.has_confirmed(C)))?;
         self.has_had_fault = true;
+        self.spent_fence = if setup.scenario.fences_after_loss { self.published.fenced } else { 0 };
         self.forgive_loss(C);
         self.void_rounds(setup, C);
         let (own, first, healing) = (self[C], World::first(setup)[C], Some(NodeSet::default()));

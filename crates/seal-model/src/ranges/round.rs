@@ -121,6 +121,7 @@ impl World {
         let is_fit = || {
             self.passes_check(setup, round.ring, owner)
                 && !round.void.contains(owner)
+                && (owner != NodeId::C || round.horizon > self.spent_fence)
                 && setup.allows(Rule::NoEarlierRound, self[owner].opened.max(self[owner].seal.fenced) <= round.horizon)
         };
         match round.step {

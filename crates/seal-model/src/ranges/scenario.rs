@@ -108,6 +108,8 @@ pub struct Scenario {
     pub has_repair: bool,
     /// Whether that repair may outlast the only stored copy of a write that it carries.
     pub may_outlast_source: bool,
+    /// Whether an owner that has lost data takes part only in rounds with a later fence. The node has no such rule.
+    pub fences_after_loss: bool,
     pub has_late_page: bool,
     /// The transfers, in order.
     pub moves: Vec<Move>,

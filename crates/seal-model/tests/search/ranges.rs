@@ -252,6 +252,16 @@ mod known_gap {
     }
 
     #[test]
+    fn a_restart_with_a_periodic_sync_has_that_gap_too_and_a_new_fence_after_each_loss_would_close_it() {
+        for fault in [Fault::Unsynced, Fault::Damaged, Fault::Restored] {
+            let late = Scenario { may_outlast_source: true, faults: vec![fault], ..repair_meets_damage() };
+            let late = of_two(Scenario { horizons: 2, rounds: 2, ..late });
+            assert_violated(&late, &[], Violation::Diverged);
+            assert_safe(search(&Scenario { fences_after_loss: true, ..late }, &[]));
+        }
+    }
+
+    #[test]
     fn a_restored_node_misses_a_fence_that_neither_its_voters_nor_an_owner_within_reach_knows() {
         assert_violated(&Scenario { has_new_voters: true, ..restored_among_strangers() }, &[], Violation::Diverged);
     }
