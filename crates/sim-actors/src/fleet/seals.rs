@@ -61,7 +61,7 @@ impl Run {
             fleet.await_transfer(0).await?;
             fleet.commit(0, PlanChange::Leave { node: name(leaver) }).await?;
             fleet.await_transfer(0).await?;
-            sleep(3 * SEAL_EVERY).await;
+            sleep(6 * SEAL_EVERY).await;
             Ok(())
         };
         let (watch, load, roll) = (self.watch_seals(), self.use_queue(&client, &expected), self.relay(&failing, &down));

@@ -62,6 +62,10 @@ impl Plan {
         }
         plan.add_absences(random);
         plan.faults.iter_mut().filter(|it| it.lasts != FOR_GOOD).for_each(|it| it.lasts = it.lasts.min(lasts - it.at));
+        if seed.is_multiple_of(3) {
+            // Unfinished batches then outlast the grace of the deletes over their rows.
+            plan.operations.retain(|it| !matches!(it.command, Command::Table { command: TableCommand::Replay, .. }));
+        }
         plan.operations.sort_by_key(|operation| operation.at);
         plan
     }

@@ -30,13 +30,13 @@ impl Simulation {
         let Some(ring) = self.world.moves.ring().filter(|_| self.world.plan.has_seals()) else { return };
         let absent = ring.nodes.iter().filter(|member| self.world.is_absent(member.id)).count();
         let plan = &self.world.plan;
-        if plan.mode != Mode::Strict || plan.has_clock_faults() {
+        if plan.has_clock_faults() {
             return;
         }
         // Purges need a majority of each range of the batch log, in each data centre.
         let has_log = absent == 1 && plan.rf >= 3 && !plan.has_two_datacentres() && plan.keeps_all_data();
         let mut wanted = wanted(&self.world);
-        wanted.retain(|it| it.table.takes_timestamps() && !it.table.options.grace().is_zero());
+        wanted.retain(|it| !it.awaits_all_members(&self.world));
         wanted.retain(|it| has_log || !it.may_await_batch());
         let is_reached = |world: &World, it: &Wanted| if has_log { it.is_purged(world) } else { it.is_sealed(world) };
         let mut reached = 0;
@@ -72,10 +72,11 @@ impl Simulation {
         let awaits_date = self.world.time_ahead_max() > 0 && wanted.iter().any(is_ahead);
         // A lost member gives no word about its guests, and unreadable records of batches hold purges.
         let has_lost = self.world.machines.iter().any(|machine| machine.has_new_disk);
-        let must_purge = !has_batch_records && super::repair::not_whole(&self.world).is_empty();
+        let must_purge = !has_lost && !has_batch_records && super::repair::not_whole(&self.world).is_empty();
         let is_due = |world: &World, it: &Wanted| {
             let is_reached = if must_purge { it.is_purged(world) } else { it.is_sealed(world) };
-            !(awaits_date || has_lost || (has_batch_records && it.may_await_batch()) || is_reached || it.is_held(world))
+            let must_wait = (has_lost && it.awaits_all_members(world)) || (has_batch_records && it.may_await_batch());
+            !(awaits_date || must_wait || is_reached || it.is_held(world))
         };
         self.until_so(SEALS_WITHIN, |world| !wanted.iter().any(|it| is_due(world, it)));
         let is_sealed = wanted.iter().all(|it| it.is_purged(&self.world));
@@ -111,6 +112,11 @@ fn wanted(world: &World) -> Vec<Wanted> {
 }
 
 impl Wanted {
+    /// Whether the table's fence needs every member's word about its guests.
+    fn awaits_all_members(&self, world: &World) -> bool {
+        world.plan.mode != Mode::Strict || !self.table.takes_timestamps() || self.table.options.grace().is_zero()
+    }
+
     /// Whether a batch that lacks a quorum may hold the token.
     fn may_await_batch(&self) -> bool {
         self.table.name.as_str() == crate::row_clients::EVENTS
