@@ -304,12 +304,10 @@ impl RowClients {
     }
 
     /// Whether the batches of this run must be whole in the end. A part that was acknowledged by one owner goes with that
-    /// owner's data, and the age of a record is the cluster's time, which is wrong if most clocks are.
+    /// owner's data.
     pub fn are_batches_judged(world: &World) -> bool {
         let is_sound = |machine: &crate::world::Machine| !machine.wear.is_rotten && !machine.wear.lied;
-        world.losses == world.swaps
-            && world.plan.are_most_clocks_right_until(world.plan_time())
-            && world.machines.iter().all(is_sound)
+        world.losses == world.swaps && world.machines.iter().all(is_sound)
     }
 
     /// Deletes a row that one of the last batches has sent. No replay may bring it back.
@@ -342,11 +340,7 @@ impl RowClients {
     /// replicas equal.
     pub fn judge_batches(&self, world: &mut World) {
         let Some((machine, _)) = world.running().next().filter(|_| RowClients::are_batches_judged(world)) else {
-            return self
-                .batches
-                .sent
-                .iter()
-                .for_each(|_| world.trace.count("forgiven: batches after a loss or wrong time"));
+            return self.batches.sent.iter().for_each(|_| world.trace.count("forgiven: batches after a loss"));
         };
         let events = table(world, EVENTS).id;
         for (operation, Sent { keys, is_acknowledged }) in &self.batches.sent {

@@ -270,7 +270,7 @@ impl Typed {
         let is_final = level == Consistency::All;
         self.is_final_read_done |= is_final;
         // Lost disks and wrong clocks take acknowledged changes and records of tries with them.
-        if !RowClients::are_batches_judged(world) {
+        if !RowClients::are_batches_judged(world) || !world.plan.are_most_clocks_right_until(world.plan_time()) {
             world.trace.count("forgiven: typed reads after a loss or wrong time");
         } else if is_final || world.plan.mode == Mode::Strict {
             match self.history.judge(span, is_final, world.plan.mode == Mode::Strict, &page.value) {
