@@ -9,7 +9,7 @@ use crate::{
     cluster_grows::{commit, wait_moved},
     cluster_repair::{files, overwrite},
     cluster_seal::{compact, is_on_disk},
-    harness::{Client, HANG, SMALL_STORE, binary},
+    harness::{Client, HANG, binary},
     level::Level,
     upgrade::released,
     wan::{Site, Wan},
@@ -64,8 +64,7 @@ impl<'a> Story<'a> {
         let release = Rc::new(RefCell::new(old));
         let chosen = release.clone();
         let cluster = Cluster::start_by(sandboxes, move |number| {
-            let mut command =
-                sandboxes.of(number).command_of(chosen.borrow().as_deref().unwrap_or(binary()), SMALL_STORE);
+            let mut command = sandboxes.of(number).command_of(chosen.borrow().as_deref().unwrap_or(binary()), &[]);
             let (address, dc) = place(number);
             command.args([format!("--name={}", name(number)), format!("--expect={size}")]);
             command.args([format!("--set=listen.advertise={address}"), format!("--set=node.dc={dc}")]);

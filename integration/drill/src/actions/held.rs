@@ -53,7 +53,10 @@ pub fn take_turn(drill: &mut Drill) -> Outcome<bool> {
     drill.count("waits for seal rounds beside absent nodes");
     write::burst(drill, &names[0], 3)?;
     drill.table_names().try_for_each(|name| drill.reader(&name).scan())?;
-    archive::restore_held(drill, &names[0]).map(|()| true)
+    if held > 0.0 {
+        archive::restore_held(drill, &names[0])?;
+    }
+    Ok(true)
 }
 
 /// The share of the ring's partitions that have an absent replica in some data centre.
