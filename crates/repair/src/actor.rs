@@ -80,6 +80,8 @@ pub struct RepairActor {
     started: kula_types::Mono,
     /// The time of the next update of the metrics of held ranges.
     gauges_due: kula_types::Mono,
+    /// The latest horizon in the count of rounds. Its ranges may be sealed in several parts.
+    counted: Option<kula_types::Horizon>,
     metrics: Metrics,
 }
 
@@ -106,6 +108,7 @@ pub fn spawn(parts: Spawn, thread: ActorThread, registry: &Registry) -> (Repair,
         rounds: rounds.clone(),
         started: now,
         gauges_due: now,
+        counted: None,
         metrics: Metrics::new(&parts.registry),
         parts: parts.clone(),
     });
@@ -247,7 +250,8 @@ impl RepairActor {
             Note::Sealed { horizon } => {
                 slog::info!(log, "tombstones up to {} may be dropped", horizon.date.to_rfc3339(); "event" => "sealed",
                     "epoch" => horizon.epoch);
-                self.metrics.rounds.inc();
+                self.metrics.rounds.inc_by(u64::from(Some(horizon) > self.counted));
+                self.counted = self.counted.max(Some(horizon));
                 self.rounds.store(Arc::new(Rounds { blocked: None, ..*self.rounds.load() }));
             }
             Note::SealBlocked(blocked) => {

@@ -37,7 +37,7 @@ use kula_wire::{
         repair::{
             AskVersions, CatchUp, FetchRows, HashRanges, HashRows, Lag, ListKeys, Push, Refused, Unsealed, Versions,
         },
-        round::{AskHolds, AskWords, CanLead, Holds, TakeStep},
+        round::{AskHolds, AskJoined, AskWords, CanLead, Holds, JoinedRounds, TakeStep},
         seal::{Blocker, DoStep},
         status::IncompleteRanges,
     },
@@ -536,6 +536,12 @@ impl Machine {
             TakeStep::CODE => self.answer(inbound, Blocker::Busy.into(), seal::take_step),
             AskWords::CODE => self.answer(inbound, Blocker::Busy, seal::words::answer),
             CanLead::CODE => inbound.reply_of::<CanLead>().send(plan::can_lead(&self.node)),
+            AskJoined::CODE => {
+                if let Ok(AskJoined { known }) = inbound.read() {
+                    let rounds = self.node.progress.borrow().rounds_beside(&known);
+                    inbound.reply_of::<AskJoined>().send(JoinedRounds { rounds });
+                }
+            }
             AskHolds::CODE => {
                 if let Ok(AskHolds { about }) = inbound.read() {
                     inbound.reply_of::<AskHolds>().send(holds::own(&self.node, about));

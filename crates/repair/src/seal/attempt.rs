@@ -25,7 +25,7 @@ pub struct Attempt<'a> {
     pub node: &'a Node,
     pub round: Round,
     pub purpose: Purpose,
-    pub is_whole: bool,
+    pub needs_all: bool,
     /// The members that have done all steps so far.
     pub members: Vec<NodeId>,
     /// The tokens that have left only because an owner was slow.
@@ -48,14 +48,14 @@ enum Order {
 }
 
 impl<'a> Attempt<'a> {
-    pub fn new(node: &'a Node, Job { number, round, purpose, is_whole }: Job, interval: Duration) -> Attempt<'a> {
+    pub fn new(node: &'a Node, Job { number, round, purpose, needs_all }: Job, interval: Duration) -> Attempt<'a> {
         let mut members: Vec<NodeId> = node.ring().nodes.iter().map(|member| member.id).collect();
-        members.retain(|member| is_whole || node.is_present(*member));
+        members.retain(|member| needs_all || node.is_present(*member));
         Attempt {
             node,
             round,
             purpose,
-            is_whole,
+            needs_all,
             members,
             left_behind: Scope::default(),
             links: node.links.borrow().clone(),
@@ -70,7 +70,7 @@ impl<'a> Attempt<'a> {
     }
 
     pub async fn on_all(&mut self, step: Step) -> Result<(), Ended> {
-        self.carry_out(if self.is_whole { Order::Whole(whole::step_for(step)) } else { Order::Ranges(step) }).await
+        self.carry_out(if self.needs_all { Order::Whole(whole::step_for(step)) } else { Order::Ranges(step) }).await
     }
 
     pub async fn on_whole(&mut self, step: seal::Step) -> Result<(), Ended> {
@@ -79,10 +79,11 @@ impl<'a> Attempt<'a> {
 
     /// Asks each member until it has done the step or has left.
     async fn carry_out(&mut self, order: Order) -> Result<(), Ended> {
-        let (node, began, poll) = (self.node, self.node.now.get(), self.patience().min(limits::SEAL_POLL_MAX));
+        let (node, began, poll) = (self.node, self.node.now.get(), limits::TICK);
         // Comparisons take long in a healthy cluster too, and members name the tokens that they have finished.
         let is_comparison = matches!(order, Order::Ranges(Step::Compare { .. }));
-        let patience = self.patience() + if is_comparison { self.interval + 2 * poll } else { Duration::ZERO };
+        let patience = self.patience()
+            + if is_comparison { self.interval.max(limits::PATIENCE_MIN) + 2 * poll } else { Duration::ZERO };
         let mut pending: BTreeMap<NodeId, Blocker> = self.members.iter().map(|it| (*it, Blocker::Busy)).collect();
         if matches!(order, Order::Ranges(Step::SettleVotes | Step::Compare { .. })) {
             // Only owners have a part in these steps.
@@ -103,12 +104,14 @@ impl<'a> Attempt<'a> {
                 Either::Left((None, _)) => return Err(Ended),
                 Either::Right(_) => {
                     timer.set(node.sleep(poll));
-                    if node.now.get().since(began) >= patience && !self.is_whole {
+                    if node.now.get().since(began) >= patience && !self.needs_all {
                         self.leave_behind(&pending)?;
                     }
                     self.review()?;
                     pending.retain(|member, _| self.members.contains(member));
-                    holds::note_waits(node, self.number, &pending);
+                    if node.now.get().since(began) >= limits::SEAL_POLL_MAX {
+                        holds::note_waits(node, self.number, &pending);
+                    }
                 }
             }
         }
@@ -124,13 +127,13 @@ impl<'a> Attempt<'a> {
         waited: Option<Duration>,
     ) -> impl Future<Output = (NodeId, Result<Done, NotDone>)> + use<'a> {
         let (node, round) = (self.node, self.round.clone());
-        let pause_max = self.patience().min(limits::SEAL_POLL_MAX);
-        let pause = waited.map_or(Duration::ZERO, |waited| (waited / 4).clamp(limits::RETRY, pause_max));
+
+        let pause = waited.map_or(Duration::ZERO, |waited| (waited / 4).clamp(limits::RETRY, limits::SEAL_POLL_MAX));
         if let Order::Ranges(Step::Settle { joining }) = &mut order {
             *joining = self.processes.get(&member).copied().filter(|_| self.purpose != Purpose::Resume);
         }
         if let Order::Ranges(Step::Compare { in_parts }) = &mut order {
-            *in_parts = waited >= Some(self.interval);
+            *in_parts = waited >= Some(self.interval.max(limits::PATIENCE_MIN));
         }
         async move {
             node.sleep(pause).await;
@@ -165,7 +168,11 @@ impl<'a> Attempt<'a> {
                 leading.has_news = true;
                 return Err(Ended);
             }
-            Err(NotDone::Blocked(by)) if self.is_whole => return Ok(Some(by)),
+            Err(NotDone::Blocked(by)) if self.needs_all => return Ok(Some(by)),
+            // The leader's clock dates the end of the round, from which the grace counts.
+            Err(NotDone::Blocked(by @ Blocker::DateAhead)) if member == self.node.me => {
+                return Err(self.fail(by.into()));
+            }
             Err(NotDone::Blocked(Blocker::OtherRound)) => return Err(self.fail(Blocker::SchemaBehind.into())),
             Err(NotDone::Blocked(by @ (Blocker::Unreachable | Blocker::Incomplete | Blocker::DateAhead))) => {
                 self.dismiss(member, by);
@@ -199,7 +206,7 @@ impl<'a> Attempt<'a> {
     /// Applies the present ring, schema and links to the scope, and says whether the attempt can go on.
     pub fn review(&mut self) -> Result<(), Ended> {
         let (node, schema) = (self.node, self.node.schema());
-        if !self.is_whole {
+        if !self.needs_all {
             self.members.retain(|member| node.is_present(*member));
             self.round.scope = rules::awaiting(&schema, &self.round.scope, self.round.horizon, |seal| seal.sealed);
             self.hold(holds::standing(node, &self.round.scope, |member| self.members.contains(&member)));

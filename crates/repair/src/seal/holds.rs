@@ -90,7 +90,10 @@ pub async fn of_leader(node: &Node, about: Option<(TableId, Token)>) -> Option<H
     if !ring.forgets_history() {
         return (super::leader(&ring) == Some(node.me)).then(|| own(node, about));
     }
-    match plan::first_able(node, ring.nodes.iter().map(|member| member.id)).await.filter(|leader| *leader != node.me) {
+    match plan::first_able(node, ring.nodes.iter().map(|member| member.id), limits::TICK)
+        .await
+        .filter(|leader| *leader != node.me)
+    {
         Some(leader) => {
             Some(node.within(limits::SEAL_POLL_MAX, node.ask(leader, &AskHolds { about })).await?.ok()?.answer)
         }
@@ -100,14 +103,14 @@ pub async fn of_leader(node: &Node, about: Option<(TableId, Token)>) -> Option<H
 
 pub fn own(node: &Node, about: Option<(TableId, Token)>) -> Holds {
     let (ring, schema, leading) = (node.ring(), node.schema(), node.leading.borrow());
-    let (all, is_whole) = (rules::everything(&ring, &schema), !ring.forgets_history());
-    let mut holds = if is_whole { Vec::new() } else { standing_now(node, &all) };
-    let recorded = leading.holds.iter().filter(|(of, hold)| *of != OF_PLAN && (is_whole || !is_standing(hold)));
+    let (all, needs_all) = (rules::everything(&ring, &schema), !ring.forgets_history());
+    let mut holds = if needs_all { Vec::new() } else { standing_now(node, &all) };
+    let recorded = leading.holds.iter().filter(|(of, hold)| *of != OF_PLAN && (needs_all || !is_standing(hold)));
     holds.extend(recorded.map(|(_, hold)| hold.clone()));
     for running in leading.running.values() {
         let hold = |(member, by): (&NodeId, &Blocker)| {
             let own = of_owner(node, &running.scope, *member, *by);
-            if is_whole || own.scope.is_empty() { Hold { scope: running.scope.clone(), ..own } } else { own }
+            if needs_all || own.scope.is_empty() { Hold { scope: running.scope.clone(), ..own } } else { own }
         };
         holds.extend(running.waits.iter().map(hold));
     }

@@ -21,7 +21,7 @@ pub struct Job {
     pub round: Round,
     pub purpose: Purpose,
     /// Whether the round is one of the formats before 6, which needs every member.
-    pub is_whole: bool,
+    pub needs_all: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -34,12 +34,14 @@ pub enum Purpose {
     Resume,
     /// Only the words for an open horizon. They need no owner of its tokens.
     CollectWords,
+    /// Only the check, for tokens that an earlier one has held, so that operators see a cause end before the next round.
+    CheckAgain,
 }
 
 impl Job {
     pub fn new(node: &Node, round: Round, purpose: Purpose) -> Job {
         let number = node.leading.borrow_mut().begin(&round, purpose, node.now.get());
-        Job { number, round, purpose, is_whole: !node.ring().forgets_history() }
+        Job { number, round, purpose, needs_all: !node.ring().forgets_history() }
     }
 
     pub async fn run(self, node: &Node, interval: Duration) {
@@ -50,9 +52,13 @@ impl Job {
                 collect_words(&mut attempt).await;
                 false
             }
+            Purpose::CheckAgain => {
+                attempt.on_all(Step::Check).await.unwrap_or_default();
+                false
+            }
             Purpose::Open { .. } | Purpose::TakeUp | Purpose::Resume => run_steps(&mut attempt).await.is_ok(),
         };
-        if attempt.is_whole {
+        if attempt.needs_all {
             // The file may keep a round that has failed. A repetition finds the same cause, or is safe without it.
             node.progress.borrow_mut().led = None;
         }
@@ -71,7 +77,7 @@ async fn run_steps(attempt: &mut Attempt<'_>) -> Result<(), Ended> {
     }
     await_guests(attempt).await?;
     fence(attempt).await?;
-    attempt.on_all(Step::Settle { joining: None }).await?;
+    settle(attempt).await?;
     list_batches(attempt).await?;
     attempt.on_all(Step::Compare { in_parts: false }).await?;
     attempt.on_all(Step::Confirm).await?;
@@ -81,11 +87,11 @@ async fn run_steps(attempt: &mut Attempt<'_>) -> Result<(), Ended> {
 async fn open(attempt: &mut Attempt<'_>) -> Result<(), Ended> {
     let (node, horizon) = (attempt.node, attempt.round.horizon);
     let Purpose::Open { known_epoch } = attempt.purpose else {
-        return if attempt.is_whole { Ok(()) } else { attempt.on_all(Step::Check).await };
+        return if attempt.needs_all { Ok(()) } else { attempt.on_all(Step::Check).await };
     };
     let proposer = node.leading.borrow().proposer;
     attempt.on_all(Step::Propose { proposer, known_epoch }).await?;
-    if attempt.is_whole {
+    if attempt.needs_all {
         node.store_progress();
     }
     // The epoch is used up even if the outcome of its publication stays unknown.
@@ -97,7 +103,7 @@ async fn open(attempt: &mut Attempt<'_>) -> Result<(), Ended> {
 
 /// Gives the present members a while to deliver their guests, and holds the tokens whose fence still lacks a needed word.
 async fn await_guests(attempt: &mut Attempt<'_>) -> Result<(), Ended> {
-    if attempt.is_whole {
+    if attempt.needs_all {
         // A hint may hold the record of a batch, and a batch that is carried out may leave hints.
         attempt.on_whole(seal::Step::DrainHints).await?;
         attempt.on_whole(seal::Step::DrainBatches).await?;
@@ -148,14 +154,24 @@ fn unfenced(attempt: &Attempt<'_>) -> Scope {
 /// Tables that are fenced without some word are marked, so that their owners take the guests that come late.
 async fn fence(attempt: &Attempt<'_>) -> Result<(), Ended> {
     let (horizon, scope) = (attempt.round.horizon, unfenced(attempt));
-    let missing = if attempt.is_whole { Vec::new() } else { words::missing(attempt.node, horizon, &scope) };
+    let missing = if attempt.needs_all { Vec::new() } else { words::missing(attempt.node, horizon, &scope) };
     let (heard, seal) = (without(&scope, &missing), Seal { fenced: Some(horizon), ..Seal::default() });
     publish(attempt, &scope.without(&heard), seal, None, true).await?;
     publish(attempt, &heard, seal, None, false).await
 }
 
+/// Tokens that leave during the first settling of an id have an owner that may not have joined, so they need a new one.
+async fn settle(attempt: &mut Attempt<'_>) -> Result<(), Ended> {
+    let before = attempt.round.scope.clone();
+    let outcome = attempt.on_all(Step::Settle { joining: None }).await;
+    if attempt.purpose != Purpose::Resume {
+        attempt.node.progress.borrow_mut().give_up(attempt.round.id, &before.without(&attempt.round.scope));
+    }
+    outcome
+}
+
 async fn list_batches(attempt: &mut Attempt<'_>) -> Result<(), Ended> {
-    if attempt.is_whole {
+    if attempt.needs_all {
         return Ok(());
     }
     let listing = batches::list(attempt.node, attempt.round.horizon, &attempt.round.scope, &attempt.members).await;
@@ -172,7 +188,7 @@ async fn list_batches(attempt: &mut Attempt<'_>) -> Result<(), Ended> {
 
 async fn seal(attempt: &Attempt<'_>) -> Result<(), Ended> {
     let (node, Round { horizon, scope, .. }) = (attempt.node, &attempt.round);
-    let parts = match attempt.is_whole {
+    let parts = match attempt.needs_all {
         true => vec![(scope.clone(), Some(horizon.epoch))],
         false => batches::remembered(node, scope),
     };
@@ -201,7 +217,7 @@ async fn publish(
             Some(true) => break,
             Some(false) => return Err(attempt.fail(Blocker::Busy.into())),
             // The next member leads as long as this node's catalogue hangs.
-            None if node.now.get().since(began) > attempt.patience() => {
+            None if node.now.get().since(began) >= limits::LEADER_SILENCE_MAX => {
                 node.leading.borrow_mut().unfit_until = node.now.get().after(2 * limits::TICK);
             }
             None => {}

@@ -25,6 +25,9 @@ pub async fn take_step(node: &Node, TakeStep { round, step }: TakeStep) -> Resul
         Step::Propose { proposer, known_epoch } => {
             check_date(node, part.round.horizon)?;
             promise(node, Promise { horizon: part.round.horizon, proposer }, known_epoch).await?;
+            // The leader may know the highest epoch, and still lack a lower one that another leader has opened.
+            let is_open = |seal: &Seal| rules::open_horizon(seal).is_some();
+            part.hold(Blocker::OtherRound, rules::where_seal(&node.schema(), &part.owned(), is_open));
             part.check_data().await?;
             node.wants_foreign_check.set(true);
             comparison::prepare(node, part.round.horizon).await;

@@ -3,12 +3,15 @@
 use super::{
     ClockWatch, holds,
     leader::{Job, Purpose},
-    member, rules, whole, without, words,
+    member,
+    progress::Joined,
+    rules, whole, without, words,
 };
 use crate::{limits, node::Node};
-use kula_types::{Horizon, Mono, NodeId};
+use futures::future::join_all;
+use kula_types::{Horizon, Mono, NodeId, Timestamp};
 use kula_wire::verbs::{
-    round::{CanLead, Hold, Round, Scope},
+    round::{AskJoined, CanLead, Cause, Hold, Round, Scope},
     seal::Blocker,
 };
 use std::{collections::BTreeMap, time::Duration};
@@ -82,7 +85,8 @@ pub fn has_work(node: &Node, interval: Duration) -> bool {
     leading.is_clock_steady = leading.clock_watch.is_steady(node.now.get(), node.wall.get(), interval);
     let is_due = || rules::is_due(&ring, &schema, node.wall.get(), interval);
     if ring.forgets_history() {
-        return leading.is_clock_steady && (is_due() || !rules::open_horizons(&ring, &schema).is_empty());
+        return leading.is_clock_steady
+            && (is_due() || !leading.holds.is_empty() || !rules::open_horizons(&ring, &schema).is_empty());
     }
     leading.is_leader = super::leader(&ring) == Some(node.me);
     leading.running.is_empty()
@@ -102,11 +106,14 @@ fn is_able(node: &Node) -> bool {
 }
 
 /// The first of these members that is within reach and able to lead.
-pub async fn first_able(node: &Node, members: impl Iterator<Item = NodeId>) -> Option<NodeId> {
+pub async fn first_able(node: &Node, members: impl Iterator<Item = NodeId>, wait: Duration) -> Option<NodeId> {
     for member in members.filter(|member| node.is_present(*member)) {
-        let asked =
-            node.within(limits::SEAL_POLL_MAX, async { node.ask(member, &CanLead).await.is_ok_and(|it| it.answer) });
-        let is_able = if member == node.me { can_lead(node) } else { asked.await == Some(true) };
+        let is_able = match member == node.me {
+            true => can_lead(node),
+            false => {
+                node.within(wait, node.ask(member, &CanLead)).await.and_then(Result::ok).is_some_and(|it| it.answer)
+            }
+        };
         if is_able {
             return Some(member);
         }
@@ -118,12 +125,16 @@ pub async fn plan(node: &Node, interval: Duration) -> Vec<Job> {
     if !node.ring().forgets_history() {
         return Vec::from_iter(whole::plan(node, interval));
     }
-    let is_leader = first_able(node, node.peers().into_iter().filter(|peer| *peer < node.me)).await.is_none();
+    let lower = node.peers().into_iter().filter(|peer| *peer < node.me);
+    let is_leader = first_able(node, lower, limits::LEADER_SILENCE_MAX).await.is_none();
     node.leading.borrow_mut().is_leader = is_leader;
     if !is_leader {
         let mut leading = node.leading.borrow_mut();
         (leading.holds, leading.links) = Default::default();
         return Vec::new();
+    }
+    if has_other_links(node) && !rules::open_horizons(&node.ring(), &node.schema()).is_empty() {
+        adopt_rounds(node).await;
     }
     let (ring, schema) = (node.ring(), node.schema());
     let all = rules::everything(&ring, &schema);
@@ -138,9 +149,26 @@ pub async fn plan(node: &Node, interval: Duration) -> Vec<Job> {
     }
     if rules::is_due(&ring, &schema, node.wall.get(), interval) {
         planner.open(interval);
+    } else {
+        planner.check_again();
     }
     node.leading.borrow_mut().links = node.links.borrow().clone();
     planner.jobs
+}
+
+fn has_other_links(node: &Node) -> bool {
+    node.leading.borrow().links != *node.links.borrow()
+}
+
+/// Learns the rounds that began without this node. It can resume them for all tokens but its own.
+async fn adopt_rounds(node: &Node) {
+    let request = AskJoined { known: node.progress.borrow().joined.iter().map(|joined| joined.round.id).collect() };
+    let peers = node.peers().into_iter().filter(|peer| node.reaches(*peer));
+    let answers = join_all(peers.map(|peer| node.within(limits::TICK, node.ask(peer, &request)))).await;
+    for round in answers.into_iter().flatten().flatten().flat_map(|received| received.answer.rounds) {
+        let scope = round.scope.without(&node.layout().owned(&node.schema(), &round.scope, node.me));
+        node.join_round(Joined { round: Round { scope, ..round }, intact: Scope::default() });
+    }
 }
 
 struct Planner<'a> {
@@ -155,7 +183,7 @@ impl Planner<'_> {
         let node = self.node;
         let missing = words::missing(node, horizon, &words::needed(node, horizon, open));
         let heard = without(open, &missing);
-        if missing.iter().any(|it| node.is_present(it.member)) || node.leading.borrow().links != *node.links.borrow() {
+        if missing.iter().any(|it| node.is_present(it.member)) || has_other_links(node) {
             self.add(self.new_round(horizon, open.without(&heard)), Purpose::CollectWords);
         }
         let mut rest = heard.intersection(&self.ready);
@@ -179,6 +207,17 @@ impl Planner<'_> {
         if let Some(horizon) = horizon.filter(|_| !is_opening) {
             let scope = rules::where_seal(&schema, &self.ready, |seal| rules::open_horizon(seal).is_none());
             self.add(self.new_round(horizon, scope), Purpose::Open { known_epoch });
+        }
+    }
+
+    fn check_again(&mut self) {
+        let (schema, leading) = (self.node.schema(), self.node.leading.borrow());
+        let holds = leading.holds.iter().map(|(_, hold)| hold).filter(|hold| hold.cause != Cause::BatchLog);
+        let held = self.ready.intersection(&holds.map(|hold| &hold.scope).collect());
+        drop(leading);
+        if let Some(horizon) = rules::next_horizon(&schema, None, Timestamp::MIN) {
+            let scope = rules::where_seal(&schema, &held, |seal| rules::open_horizon(seal).is_none());
+            self.add(self.new_round(horizon, scope), Purpose::CheckAgain);
         }
     }
 

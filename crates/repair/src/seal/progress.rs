@@ -29,7 +29,7 @@ pub struct Progress {
     pub(crate) comparisons: super::comparison::Stored,
 }
 
-/// A round in which this member has settled.
+/// A round in which this member has settled, or of which it has learnt as a leader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Joined {
     /// Its scope is what this node would resume as a leader.
@@ -41,6 +41,10 @@ pub(crate) struct Joined {
 impl Progress {
     pub(crate) fn intact(&self, id: u64) -> Scope {
         self.joined.iter().find(|joined| joined.round.id == id).map(|joined| joined.intact.clone()).unwrap_or_default()
+    }
+
+    pub(crate) fn rounds_beside(&self, known: &[u64]) -> Vec<Round> {
+        self.joined.iter().map(|joined| &joined.round).filter(|round| !known.contains(&round.id)).cloned().collect()
     }
 
     /// Notes that these tokens of each table may lack data. Returns whether a round had counted on some.

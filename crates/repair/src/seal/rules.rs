@@ -103,5 +103,5 @@ pub fn is_majority(ring: &Ring, is_among: impl Fn(NodeId) -> bool) -> bool {
 
 /// The time for which ranges that are ready wait for those of a slow member.
 pub fn patience(interval: Duration) -> Duration {
-    (interval / 4).max(limits::TICK)
+    (interval / 4).max(limits::PATIENCE_MIN)
 }

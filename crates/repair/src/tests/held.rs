@@ -343,6 +343,33 @@ fn a_damaged_block_without_another_copy_holds_only_the_ranges_of_its_member_and_
 }
 
 #[test]
+fn a_leader_that_returns_resumes_the_comparison_that_began_without_it() {
+    let mut cluster = cluster(5, 1, Mode::Strict);
+    cluster.members[0].is_up = false;
+    let ids = stall(&mut cluster, 3, |step| matches!(step, Step::Compare { .. }));
+    cluster.run_for(4 * INTERVAL);
+    let before = ids.take();
+    (0..2).for_each(|member| cluster.crash(member));
+    cluster.run_for(3 * INTERVAL);
+    assert!(before.len() == 1 && ids.take() == before);
+}
+
+#[test]
+fn a_cause_that_has_ended_is_not_shown_until_the_next_round() {
+    let mut cluster = cluster(3, 3, Mode::Strict);
+    let epoch = |cluster: &Cluster| cluster.schema.resolve("kv", "default").unwrap().seal.epoch();
+    let before = epoch(&cluster);
+    cluster.is_restoring = true;
+    while epoch(&cluster) == before {
+        cluster.run_for(INTERVAL / 8);
+    }
+    assert_eq!(holders(&mut cluster, &TokenSet::all())[0].1, Cause::Restoring);
+    cluster.is_restoring = false;
+    cluster.run_for(INTERVAL / 2);
+    assert_eq!((holders(&mut cluster, &TokenSet::all()), epoch(&cluster)), (Vec::new(), before + 1));
+}
+
+#[test]
 fn half_of_the_members_seal_nothing() {
     let mut cluster = cluster(4, 1, Mode::Strict);
     (0..2).for_each(|member| cluster.members[member].is_up = false);

@@ -122,6 +122,20 @@ pub struct Words {
     pub others: Vec<Word>,
 }
 
+/// A leader that was away asks for the unfinished rounds of a member, so that it can resume them.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AskJoined {
+    /// The ids of the rounds that the leader has already.
+    #[serde(deserialize_with = "crate::list::grown")]
+    pub known: Vec<u64>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JoinedRounds {
+    #[serde(deserialize_with = "crate::list::grown")]
+    pub rounds: Vec<Round>,
+}
+
 /// Asks a member with a lower id whether it is able to lead.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CanLead;
@@ -198,4 +212,11 @@ impl Verb for AskHolds {
     const NAME: &'static str = "ask_holds";
     const LANE: Lane = Lane::Bulk;
     type Answer = Holds;
+}
+
+impl Verb for AskJoined {
+    const CODE: u16 = 0x0924;
+    const NAME: &'static str = "ask_joined_rounds";
+    const LANE: Lane = Lane::Bulk;
+    type Answer = JoinedRounds;
 }

@@ -40,6 +40,8 @@ fn the_bytes_of_rounds() {
     let horizon = Horizon { epoch: 3, date: Timestamp::from_micros(4).unwrap() };
     let scope = Scope::new(vec![table], TokenSet::all());
     let round = Round { id: 5, ring_version: 6, horizon, scope: scope.clone() };
+    golden(&mut out, "ask_joined_rounds", &AskJoined { known: vec![5] });
+    golden(&mut out, "joined_rounds", &JoinedRounds { rounds: vec![round.clone()] });
     golden(&mut out, "round_step", &TakeStep { round, step: Step::Propose { proposer: 7, known_epoch: 2 } });
     let (settle, compare) = (Step::Settle { joining: Some(8) }, Step::Compare { in_parts: true });
     golden(&mut out, "steps", &[Step::Check, Step::DrainRequests, Step::SettleVotes, settle, compare, Step::Confirm]);
