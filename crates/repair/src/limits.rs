@@ -160,8 +160,9 @@ pub const UNFINISHED_PARTITIONS_MAX: usize = 1 << 17;
 pub const WAITING_ROUNDS_MAX: usize = 32;
 /// Longest wait before a member that was not ready is asked for a step again.
 pub const SEAL_POLL_MAX: Duration = Duration::from_secs(2);
-/// Shortest time for which a round waits for a slow member. A busy machine needs that long for a flush.
-pub const PATIENCE_MIN: Duration = Duration::from_secs(3);
+/// Shortest time for which a round waits for a slow member. With less, a cluster that is busy all over divides each round
+/// into several, which makes it busier.
+pub const PATIENCE_MIN: Duration = Duration::from_secs(10);
 /// Time without a sign of work after which the next member leads too. A second leader adds load to a cluster that is only busy.
 pub const LEADER_SILENCE_MAX: Duration = Duration::from_secs(10);
 /// Unfinished rounds that a member remembers. One more makes it forget the oldest, whose comparisons then begin again.

@@ -33,7 +33,7 @@ pub struct Attempt<'a> {
     /// The links at the beginning.
     links: BTreeMap<NodeId, Mono>,
     number: u64,
-    interval: Duration,
+    pub interval: Duration,
     /// By member: its process at the check.
     processes: BTreeMap<NodeId, u64>,
 }
@@ -65,10 +65,6 @@ impl<'a> Attempt<'a> {
         }
     }
 
-    pub fn patience(&self) -> Duration {
-        rules::patience(self.interval)
-    }
-
     pub async fn on_all(&mut self, step: Step) -> Result<(), Ended> {
         self.carry_out(if self.needs_all { Order::Whole(whole::step_for(step)) } else { Order::Ranges(step) }).await
     }
@@ -82,7 +78,7 @@ impl<'a> Attempt<'a> {
         let (node, began, poll) = (self.node, self.node.now.get(), limits::TICK);
         // Comparisons take long in a healthy cluster too, and members name the tokens that they have finished.
         let is_comparison = matches!(order, Order::Ranges(Step::Compare { .. }));
-        let patience = self.patience()
+        let patience = rules::patience(self.interval)
             + if is_comparison { self.interval.max(limits::PATIENCE_MIN) + 2 * poll } else { Duration::ZERO };
         let mut pending: BTreeMap<NodeId, Blocker> = self.members.iter().map(|it| (*it, Blocker::Busy)).collect();
         if matches!(order, Order::Ranges(Step::SettleVotes | Step::Compare { .. })) {

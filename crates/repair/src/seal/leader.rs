@@ -110,7 +110,7 @@ async fn await_guests(attempt: &mut Attempt<'_>) -> Result<(), Ended> {
         return attempt.on_whole(seal::Step::DrainHints).await;
     }
     let (node, horizon, scope) = (attempt.node, attempt.round.horizon, unfenced(attempt));
-    let until = node.now.get().after(attempt.patience().min(limits::SEAL_STEP_MAX));
+    let until = node.now.get().after((attempt.interval / 4).clamp(limits::TICK, limits::SEAL_STEP_MAX));
     let lacking = || -> Vec<NodeId> {
         let members = words::missing(node, horizon, &scope).into_iter().map(|hold| hold.member);
         members.filter(|member| attempt.members.contains(member)).collect()

@@ -25,12 +25,13 @@ use kula_wire::{
 };
 use std::{cell::RefCell, collections::BTreeSet, rc::Rc, sync::Arc, time::Duration};
 
-const INTERVAL: Duration = Duration::from_secs(8);
+const INTERVAL: Duration = Duration::from_secs(40);
 
 /// A cluster whose table is sealed once. In strict mode that is an ordinary CQL table, and otherwise `kv.default`.
 fn cluster(members: usize, rf: u32, mode: Mode) -> Cluster {
     let config = RepairConfig { seal_every: Some(INTERVAL), interval: 10_000 * INTERVAL, ..RepairConfig::default() };
     let mut cluster = Cluster::with_config(members, rf, config);
+    cluster.tick = INTERVAL / 8;
     change_facts(&mut cluster, |facts| facts.keyspaces.values_mut().for_each(|settings| settings.mode = mode));
     if mode == Mode::Strict {
         cluster.table = add_table(&mut cluster, "rows");
@@ -84,13 +85,13 @@ fn holders(cluster: &mut Cluster, tokens: &TokenSet) -> Vec<(kula_types::NodeId,
     holds.unwrap().held.iter().map(|held| (held.member, held.cause)).collect()
 }
 
-/// Keeps a member from doing some steps. Returns the ids of the rounds in which it is asked for them.
+/// Keeps a member from doing some steps. Returns the ids of the table's rounds in which it is asked for them.
 fn stall(cluster: &mut Cluster, member: usize, at: fn(Step) -> bool) -> Rc<RefCell<BTreeSet<u64>>> {
     let ids = Rc::new(RefCell::new(BTreeSet::new()));
-    let seen = ids.clone();
+    let (seen, table) = (ids.clone(), cluster.table);
     cluster.members[member].lie = Some(Box::new(move |verb, body| {
         let asked = decode::<TakeStep>(body).ok().filter(|asked| verb == TakeStep::CODE && at(asked.step))?;
-        seen.borrow_mut().insert(asked.round.id);
+        seen.borrow_mut().extend(asked.round.scope.of(table).map(|_| asked.round.id));
         encode(&Err::<Done, NotDone>(Blocker::Busy.into())).ok()
     }));
     ids
@@ -288,12 +289,12 @@ fn a_sloppy_keyspace_is_sealed_again_and_again_although_its_members_are_never_al
 fn each_range_whose_owners_stay_up_for_three_intervals_is_sealed_in_them() {
     for (seed, rf) in [(1, 3), (2, 1), (3, 2)] {
         let mut cluster = cluster(7, rf, Mode::Strict);
-        cluster.round_trip = Duration::from_millis(200);
+        cluster.round_trip = Duration::from_millis(900);
         let (mut history, mut down, mut checked) = (Vec::new(), [0, 0], 0);
-        for second in 0..200_usize {
+        for tick in 0..200_usize {
             // The lowest members are down most often, so the leader changes in all steps.
             let [chance, slot, one, other, ..] =
-                xxhash_rust::xxh3::xxh3_64_with_seed(&second.to_le_bytes(), seed).to_le_bytes().map(usize::from);
+                xxhash_rust::xxh3::xxh3_64_with_seed(&tick.to_le_bytes(), seed).to_le_bytes().map(usize::from);
             if chance % 8 == 0 {
                 cluster.crash(std::mem::replace(&mut down[slot % 2], (one % 7).min(other % 7)));
             }
@@ -303,7 +304,7 @@ fn each_range_whose_owners_stay_up_for_three_intervals_is_sealed_in_them() {
             let Some(window) = history.last_chunk::<24>() else { continue };
             let due = window.iter().fold(TokenSet::all(), |due, (_, held)| due.without(held));
             let stuck = table(&cluster).seals().zip(&window[0].0, |now, then| now.sealed == then.sealed);
-            assert!(stuck.tokens_where(|it| *it).intersection(&due).is_empty(), "seed {seed}, second {second}");
+            assert!(stuck.tokens_where(|it| *it).intersection(&due).is_empty(), "seed {seed}, tick {tick}");
             checked += usize::from(!due.is_empty());
         }
         assert!(checked > 50, "{checked}");
