@@ -178,7 +178,8 @@ impl RowClients {
         }
         match answer {
             Ok(_) => self.acknowledged(world, going),
-            Err(Some(error @ CoordinatorError::BelowSeal { .. })) => {
+            // A batch fixes its epochs, and takes later ones after this refusal.
+            Err(Some(error @ CoordinatorError::BelowSeal { .. })) if going.wanted.epoch.is_none() => {
                 world.oracle.violated(format!("write {number}: {error}"))
             }
             Err(Some(error)) if error.applied() == Applied::No => {
