@@ -17,6 +17,8 @@ pub struct LateWrites {
     pub keys: BTreeSet<Key>,
     /// The rows of batches whose record a quorum had before their delete. Rounds see such a record, so no replay is late.
     pub logged_rows: BTreeSet<ClusteringKey>,
+    /// One was late nevertheless. Whether its row shows again depends only on compaction.
+    pub has_late_replay: bool,
 }
 
 impl LateWrites {
@@ -29,11 +31,10 @@ impl LateWrites {
 
     /// A write is late only for the tombstones of rounds that had been opened when it was made.
     pub fn sent(&mut self, epoch: u32, delta: &Partition) {
-        if delta.rows.keys().any(|row| self.logged_rows.contains(row)) {
-            return;
-        }
         if let Some((_, tombstones)) = self.purges.iter().rfind(|(round, _)| *round <= epoch) {
-            self.keys.extend(hidden_by(delta, tombstones));
+            let hidden = hidden_by(delta, tombstones);
+            self.has_late_replay |= !hidden.is_empty() && delta.rows.keys().any(|row| self.logged_rows.contains(row));
+            self.keys.extend(hidden);
         }
     }
 }

@@ -34,6 +34,8 @@ pub fn is_hunted_with_members(mutant: Mutant) -> bool {
             | Mutant::LocalLevelOfAnyDatacentre
             | Mutant::EachQuorumIsQuorum
             | Mutant::LeaversNotCopied
+            | Mutant::ArrivalNotDurable
+            | Mutant::FirstAttemptBelieved
     )
 }
 

@@ -587,6 +587,11 @@ impl Plan {
             return plan.with_seals();
         }
         let (mut random, machine) = (Random::new(seed), plan.hosts.len() - 1);
+        match mutant {
+            Mutant::ArrivalNotDurable => plan.mailbox_max = Some(1),
+            Mutant::FirstAttemptBelieved => plan.interrupt_joins(&mut random),
+            _ => {}
+        }
         for part in 1..MUTANT_FAULTS {
             let kind = match mutant {
                 // Damage on one machine only, because a quorum must stay whole.

@@ -160,6 +160,9 @@ fn seal_advanced(world: &mut World, ring: &Ring, table: &Table, key: &KeyId) {
         state.note_never_stored(&owners, round);
     }
     state.late.purged(round, &state.sealed_tombstones, &state.mutations);
+    if state.late.has_late_replay {
+        return world.oracle.violated(format!("a logged batch is replayed over a purged delete in {:?}", key.1));
+    }
     let writes = state.take_sealed_writes(round);
     // A ledger lacks what its node stored just before a crash, so the disks decide.
     let held = |owner: usize| crate::world::found(world.machines[owner].process.as_ref()?, key).ok();

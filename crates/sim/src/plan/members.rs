@@ -113,6 +113,16 @@ impl Plan {
         }
     }
 
+    /// Kills each node that joins while it fetches, for so long that its partitions go back.
+    pub(super) fn interrupt_joins(&mut self, random: &mut Random) {
+        for operation in &self.operations {
+            if let Command::Members(MemberCommand::Join { machine }) = operation.command {
+                let at = operation.at + SECOND / 2 + random.next() % (2 * SECOND);
+                self.faults.push(Fault { at, lasts: 40 * SECOND, kind: FaultKind::Kill { machine } });
+            }
+        }
+    }
+
     /// Loses one disk. An operator replaces its member, or gives it up, often in the middle of a transfer.
     pub(super) fn lose_a_disk(&mut self, random: &mut Random) {
         let (nodes, machine) = (self.hosts.len() - self.spares, random.below(self.hosts.len()));
