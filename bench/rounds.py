@@ -23,6 +23,7 @@ READS_MAX = 2.0
 @dataclass
 class RoundEnd:
     at: float
+    oldest_seal: float
     read: list[float]
     written: list[float]
 
@@ -36,7 +37,8 @@ def next_round(nodes: list[Node], until: float) -> RoundEnd:
     seconds = until - time.monotonic()
     wait_for("a round", lambda: total(nodes, "kula_repair_seal_rounds_total") > before, seconds, every=0.2)
     read = [node.metric('kula_repair_read_bytes_total{data="unsealed"}') for node in nodes]
-    return RoundEnd(time.monotonic(), read, [node.metric("kula_commitlog_bytes_total") for node in nodes])
+    written = [node.metric("kula_commitlog_bytes_total") for node in nodes]
+    return RoundEnd(time.monotonic(), nodes[0].metric("kula_repair_seal_age_seconds"), read, written)
 
 
 def link_bytes(nodes: list[Node]) -> int:
@@ -78,12 +80,16 @@ def report(nodes: list[Node], ends: list[RoundEnd]) -> bool:
         return False
     slowdown, reads = sum(took[-5:]) / sum(took[:5]), []
     print("seconds from seal to seal:", *(f"{seconds:.1f}" for seconds in took))
+    # A slow round seals its ranges in parts, each of which counts as a round. The oldest seal still shows the delay.
+    ages = [end.oldest_seal for end in ends[1:]]
+    print("age of the oldest seal:", *(f"{age:.0f}" for age in ages))
     print(f"the last five took {slowdown:.2f} times the first five")
+    is_ageing = sum(age - 1 for age in ages[-5:]) > SLOWDOWN_MAX * sum(ages[:5])
     for at, node in enumerate(nodes):
         written = ends[-1].written[at] - ends[0].written[at]
         reads.append((ends[-1].read[at] - ends[0].read[at]) / written)
         print(f"{node.name}: {written / sum(took) / 2**20:.1f} MiB/s written; rounds read {reads[-1]:.2f} times that")
-    return len(took) == ROUNDS and slowdown <= SLOWDOWN_MAX and max(reads) <= READS_MAX
+    return len(took) == ROUNDS and slowdown <= SLOWDOWN_MAX and max(reads) <= READS_MAX and not is_ageing
 
 
 def main() -> None:

@@ -23,6 +23,7 @@ mod schedule;
 mod scope;
 mod seal;
 mod serve;
+mod spending;
 #[cfg(test)]
 mod tests;
 

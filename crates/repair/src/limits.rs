@@ -107,9 +107,13 @@ pub const SINGLE_READS_FOR: Duration = Duration::from_secs(60);
 pub const READ_BYTES_MAX: usize = 4 << 20;
 /// Time of `repair.budget` that the hash of one wide partition may take. Ten such reads at once still end within `ASK_TIMEOUT`.
 pub const WIDE_HASH_TIME_MAX: Duration = Duration::from_secs(4);
+/// Time for which a partition that took longer is not read for a hash again. The budget finds at most 900 in it.
+pub const TOO_LARGE_FOR: Duration = Duration::from_secs(3_600);
 /// Partitions and bytes of one read of a shard, which holds up a client's read for about a millisecond.
 pub const PAGE_PARTITIONS: usize = 256;
 pub const PAGE_BYTES: usize = 256 << 10;
+/// Size below which a read does not queue behind whole pages for the budget.
+pub const SMALL_READ_BYTES: usize = PAGE_BYTES / 4;
 /// Keys, and bytes of them, after which a listing ends.
 pub const LIST_KEYS_MAX: usize = 512;
 pub const LIST_BYTES_MAX: usize = 256 << 10;

@@ -12,6 +12,7 @@ use crate::{
         plan::Leading,
         progress::{Joined, Pledges, Progress},
     },
+    spending::Spending,
 };
 use bytes::Bytes;
 use futures::future::{Either, join_all, select};
@@ -20,7 +21,7 @@ use kula_catalog::{CatalogError, Command, Submit};
 use kula_lattice::{Mutation, Partition};
 use kula_placement::Ring;
 use kula_replica::{Origin, Response, SchemaState};
-use kula_resources::{Pacer, RateLimiter};
+use kula_resources::Pacer;
 use kula_schema::{Schema, Table};
 use kula_storage::{
     RepairRequest,
@@ -90,8 +91,10 @@ pub struct Node {
     pub waiting_rounds: RefCell<seal::batches::WaitingRounds>,
     /// End of `limits::SINGLE_READS_FOR`.
     pub single_reads_until: Cell<Mono>,
+    /// The partitions that were lately too large for a hash, each with the time until which that is not tried again.
+    pub too_large: RefCell<BTreeMap<(TableId, kula_types::Token), Mono>>,
     /// The use of `budget`.
-    limiter: RefCell<RateLimiter>,
+    spending: RefCell<Spending>,
     /// By node that stores rows, this one included: how fast it takes them.
     paces: RefCell<BTreeMap<NodeId, Pace>>,
     /// Source of the ids of mutations, and the number of the last one.
@@ -156,7 +159,8 @@ impl Node {
             pacer: RefCell::default(),
             waiting_rounds: RefCell::default(),
             single_reads_until: Cell::new(now),
-            limiter: RefCell::default(),
+            too_large: RefCell::default(),
+            spending: RefCell::default(),
             paces: RefCell::default(),
             ids: RefCell::new(MutationIds::new(actor)),
         }
@@ -239,9 +243,7 @@ impl Node {
 
     /// Counts bytes that were read, and waits as long as `repair.budget` demands.
     pub async fn spend(&self, bytes: usize) {
-        let now = self.now.get();
-        self.limiter.borrow_mut().charge(now, bytes as u64, self.budget.get().max(1));
-        let debt = self.limiter.borrow().debt(now);
+        let debt = self.spending.borrow_mut().charge(self.now.get(), bytes, self.budget.get());
         if debt > limits::BURST {
             self.sleep(debt - limits::BURST / 2).await;
         }

@@ -1,7 +1,7 @@
 //! A pass: the comparison of several tables with one peer. It can be put off, and then goes on where it was.
 
 use crate::{
-    CompareError, RepairEnd, Totals,
+    CompareError, RepairEnd, Totals, closed,
     effect::Note,
     exchange::{Direction, Exchange, Lanes, Unfinished, single},
     limits,
@@ -200,10 +200,16 @@ impl Pass {
         if let Some(failure) = lanes.findings.failure {
             self.leave_out(id, lanes.findings.skipped.clone(), failure);
         }
+        // After a change of the owners or the seal here, the rest is compared under the new ones.
+        let is_outdated = ended == Err(CompareError::OtherScope) && !scope::holds(node, scope, &tokens);
+        let ended = if is_outdated { Ok(()) } else { ended };
         // The round's other tables can be sealed without this one.
-        if let (Err(failure @ (CompareError::Storage | CompareError::Invalid | CompareError::Endless)), Some(_)) =
-            (ended, terms.round)
-        {
+        let is_of_table = |failure: &CompareError| match failure {
+            CompareError::Storage | CompareError::Unknown | CompareError::Invalid | CompareError::Endless => true,
+            CompareError::OtherScope => !self.tables.is_empty() || !self.begun.is_empty(),
+            CompareError::Unreachable | CompareError::Silent | CompareError::Busy | CompareError::Cancelled => false,
+        };
+        if let Some(failure) = terms.round.and(ended.err()).filter(is_of_table) {
             self.leave_out(id, lanes.left(), failure);
             return Ok(());
         }
@@ -211,8 +217,7 @@ impl Pass {
         if let Some(left) = Some(lanes.left()).filter(|left| !left.is_empty()) {
             self.begun.push_front((id, left));
         }
-        // After a change of the owners or the seal here, the rest is compared under the new ones.
-        if ended == Err(CompareError::OtherScope) && !scope::holds(node, scope, &tokens) { Ok(()) } else { ended }
+        ended
     }
 
     /// The tokens that both nodes own and the round wants. Those that are incomplete or damaged here are left out.
@@ -244,14 +249,12 @@ impl Pass {
     fn exchange<'a>(&self, terms: Terms<'a>, scope: Scope, tokens: &TokenSet) -> Exchange<'a> {
         let room = limits::ASIDE_AT_ONCE_MAX.saturating_sub(self.aside.len());
         let exchange = Exchange::new(terms.node, self.peer, scope, Direction::Both, tokens).in_turns(room);
-        let Some(round) = terms.round else { return exchange };
-        let ring = terms.node.ring();
-        let is_understood = ring.forgets_history() || (ring.has_epochs() && scope.seal.agreed().is_some());
-        exchange.of_round(if is_understood && !round.whole_tables.contains(&scope.table) {
-            Data::Unsealed
-        } else {
-            Data::All
-        })
+        let Some(round) = terms.round else {
+            return if self.is_in_background { exchange.in_background() } else { exchange };
+        };
+        let is_closed =
+            closed::is_compared_closed(&terms.node.ring(), scope.seal) && !round.whole_tables.contains(&scope.table);
+        exchange.of_round(if is_closed { Data::Unsealed } else { Data::All })
     }
 
     /// Steps an exchange to its end. `shown_bytes` is the progress that was reported for its table.

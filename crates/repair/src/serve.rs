@@ -1,4 +1,4 @@
-//! Answers the requests of a peer that compares its data with this node's. Nothing is kept between two requests.
+//! Answers the requests of a peer that compares its data with this node's. No answer depends on an earlier request.
 
 use crate::{
     closed,

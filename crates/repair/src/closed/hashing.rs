@@ -1,6 +1,6 @@
 //! Hashes the data of a closed set, and keeps the hashes for all peers and all levels of a comparison.
 
-use super::{ClosedSet, leaves::Leaves};
+use super::{ClosedSet, find, leaves::Leaves};
 use crate::{
     exchange::single,
     limits,
@@ -47,6 +47,12 @@ pub(super) struct Hashes {
     reading: BTreeMap<(Tree, Start), Shared<oneshot::Receiver<()>>>,
 }
 
+impl Hashes {
+    pub fn is_reading_ranges(&self) -> bool {
+        self.reading.keys().any(|(_, start)| matches!(start, Start::Token { .. }))
+    }
+}
+
 struct Reader<'a> {
     local: Local<'a>,
     set: &'a ClosedSet,
@@ -55,7 +61,7 @@ struct Reader<'a> {
 
 /// As `Local::hash_prefix`. Hashes that are known cost nothing of the budget.
 pub async fn hash_prefix(local: Local<'_>, tokens: TokenSpan, budget: &mut Budget) -> Result<Prefix, Refused> {
-    let (set, tokens) = local.node.closed.borrow().find(local.node.now.get(), local.scope.table, tokens);
+    let (set, tokens) = find(local.node, local.scope.table, tokens);
     Reader::new(local, &set).hash_prefix(tokens, budget).await
 }
 
@@ -66,7 +72,7 @@ pub async fn runs(
     mut from: ClusteringKey,
     budget: &mut Budget,
 ) -> Result<Vec<Run>, Refused> {
-    let (set, _) = local.node.closed.borrow().find(local.node.now.get(), local.scope.table, single(key.token));
+    let (set, _) = find(local.node, local.scope.table, single(key.token));
     let (reader, mut runs, mut bytes) = (Reader::new(local, &set), Vec::new(), 0);
     while bytes < limits::LIST_BYTES_MAX {
         let start = Start::Row { key: key.clone(), position: from.clone() };

@@ -10,17 +10,14 @@ mod leaves;
 pub use hashing::{Run, hash_prefix, runs};
 
 use crate::{effect::Effect, heal, limits, node::Node, owners};
-use futures::{
-    future::{Either, select},
-    lock::Mutex,
-};
+use futures::lock::Mutex;
+use kula_placement::Ring;
 use kula_storage::{ClosedRequest, engine::ClosedTables};
-use kula_types::{Mono, TableId, TokenSet, TokenSpan};
+use kula_types::{Mono, Seal, TableId, TokenSet, TokenSpan};
 use kula_wire::verbs::{repair::Lag, round::Scope};
 use lag::Effort;
 use std::{
     cell::{Cell, RefCell},
-    pin::pin,
     rc::Rc,
     sync::Arc,
     time::Duration,
@@ -58,7 +55,7 @@ impl ClosedSet {
             return tables.clone();
         }
         let tables = Arc::new(self.lowest_horizons(node));
-        if !tables.is_empty() && flush_within(node, limits::CLOSING_MAX).await {
+        if !tables.is_empty() && node.within(limits::CLOSING_MAX, heal::flush(node)).await == Some(true) {
             for shard in 0..node.sharding.shards() {
                 node.effect(Effect::Closed { shard, request: ClosedRequest::Pin(tables.clone()) });
             }
@@ -71,15 +68,31 @@ impl ClosedSet {
         let of_table = |(id, tokens): (TableId, &TokenSet)| {
             let table = schema.table(id).filter(|table| owners::is_replicated(&ring, table))?;
             let seals = tokens.spans().iter().flat_map(|span| table.seals_over(*span));
-            Some((id, seals.map(|(_, seal)| seal.agreed()).min()?))
+            Some((id, seals.filter(|(_, seal)| is_compared_closed(&ring, *seal)).map(|(_, seal)| seal.agreed()).min()?))
         };
         self.scope.borrow().iter().filter_map(of_table).collect()
     }
 }
 
-/// Whether a flush has succeeded in that time. A full disk holds one up without an end.
-pub async fn flush_within(node: &Node, time: Duration) -> bool {
-    matches!(select(pin!(heal::flush(node)), pin!(node.sleep(time))).await, Either::Left((true, _)))
+/// Whether a round compares tokens with this seal in a closed set. After an accepted loss it compares all their data, of which
+/// the ordinary hash trees know most. Earlier releases also do so before the first seal.
+pub fn is_compared_closed(ring: &Ring, seal: Seal) -> bool {
+    if seal.sealed.is_some() { ring.has_epochs() && seal.agreed().is_some() } else { ring.forgets_history() }
+}
+
+/// The set of the first of these tokens, and as many of them as it has. Tokens of no round get a set that reads the present
+/// data, for one request.
+fn find(node: &Node, table: TableId, tokens: TokenSpan) -> (Rc<ClosedSet>, TokenSpan) {
+    let (now, mut sets) = (node.now.get(), node.closed.borrow_mut());
+    let found = sets.find(now, table, tokens).or_else(|| {
+        // A member that restarts after its own comparisons is asked by its peers, and not by the leader.
+        let progress = node.progress.borrow();
+        let joined =
+            progress.joined.iter().rfind(|it| it.intact.of(table).is_some_and(|own| own.contains(tokens.first)))?;
+        sets.cover(now, joined.round.id, &joined.intact);
+        sets.find(now, table, tokens)
+    });
+    found.unwrap_or_else(|| (Rc::default(), tokens))
 }
 
 impl ClosedSets {
@@ -121,15 +134,13 @@ impl ClosedSets {
         self.sets.retain(|set| keeps(set.round));
     }
 
-    /// The set of the first of these tokens, and as many of them as it has. Tokens without one get a set that reads the
-    /// present data, for one request.
-    fn find(&self, now: Mono, table: TableId, tokens: TokenSpan) -> (Rc<ClosedSet>, TokenSpan) {
+    fn find(&self, now: Mono, table: TableId, tokens: TokenSpan) -> Option<(Rc<ClosedSet>, TokenSpan)> {
         let of_set = |set: &Rc<ClosedSet>| {
             let own = set.scope.borrow().of(table)?.within(tokens).next().filter(|own| own.first == tokens.first)?;
             set.used.set(now);
             Some((set.clone(), own))
         };
-        self.sets.iter().find_map(of_set).unwrap_or_else(|| (Rc::default(), tokens))
+        self.sets.iter().find_map(of_set)
     }
 
     /// Counts the work since the last tick, and drops the sets that nobody uses.
@@ -155,6 +166,11 @@ impl ClosedSets {
     pub fn is_behind(&self, now: Mono, interval: Duration) -> bool {
         let at_work = self.sets.iter().filter(|set| now.since(set.used.get()) <= 2 * limits::TICK);
         at_work.filter_map(|set| set.began.get()).any(|began| now.since(began) > interval / limits::BEHIND_SHARE)
+    }
+
+    /// Whether a round uses the budget just now, for more than the turn of a large partition.
+    pub fn is_reading_ranges(&self) -> bool {
+        self.sets.iter().any(|set| set.hashes.borrow().is_reading_ranges())
     }
 
     pub fn lag(&self) -> Option<Lag> {

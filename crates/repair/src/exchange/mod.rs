@@ -77,7 +77,7 @@ impl Findings {
 impl<'a> Exchange<'a> {
     pub fn new(node: &'a Node, peer: NodeId, scope: Scope, direction: Direction, tokens: &TokenSet) -> Exchange<'a> {
         let (incomplete, priority) = match direction {
-            Direction::Both => (IncompleteReads::Refused, Priority::Background),
+            Direction::Both => (IncompleteReads::Refused, Priority::Requested),
             Direction::Pull => (IncompleteReads::Served, Priority::Urgent),
         };
         Exchange {
@@ -94,6 +94,11 @@ impl<'a> Exchange<'a> {
             turns: None,
             findings: Findings::default(),
         }
+    }
+
+    pub fn in_background(mut self) -> Self {
+        self.local.priority = Priority::Background;
+        self
     }
 
     /// Makes this the exchange of a seal round.

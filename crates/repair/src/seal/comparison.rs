@@ -6,8 +6,8 @@
 
 use crate::{
     CompareError,
-    closed::{self, ClosedSet},
-    limits,
+    closed::ClosedSet,
+    heal, limits,
     node::Node,
     pass::{InRound, Pass, Rest},
 };
@@ -91,7 +91,7 @@ pub async fn prepare(node: &Node, horizon: Horizon) {
     let is_open = node.schema().tables().any(|table| table.highest_seal().epoch() >= horizon.epoch);
     if is_new && !is_open && node.ring().has_epochs() && !node.peers().is_empty() {
         let interval = node.config.seal_every.unwrap_or_default();
-        closed::flush_within(node, limits::CLOSING_MAX.min(interval / limits::BEHIND_SHARE)).await;
+        node.within(limits::CLOSING_MAX.min(interval / limits::BEHIND_SHARE), heal::flush(node)).await;
     }
 }
 

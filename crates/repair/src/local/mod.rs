@@ -1,19 +1,17 @@
 //! Reads and hashes this node's data. Both sides of a comparison use these functions, so equal data gives equal answers.
 
-use crate::{
-    closed::{self, ClosedSet},
-    effect::Effect,
-    leaves::{self, Cutter, Hashed},
-    limits,
-    node::Node,
-};
+mod hashes;
+
+pub use hashes::Prefix;
+
+use crate::{closed::ClosedSet, effect::Effect, limits, node::Node};
 use futures::future::try_join_all;
 use kula_actor::Reply;
 use kula_lattice::{Digest, Partition, RowDigest, RowDigests, Slice};
 use kula_schema::Table;
 use kula_storage::{
     ClosedRequest, RangePage, RepairRequest, StorageError, UnsealedRequest,
-    engine::{IncompleteReads, RangeHash, TreeRead, TreeStep, sstable::TokenSpan},
+    engine::{IncompleteReads, sstable::TokenSpan},
 };
 use kula_streaming::bulk::ShardRead;
 use kula_types::{ClusteringKey, DecoratedKey, Horizon, Key, Token};
@@ -22,7 +20,6 @@ use std::{
     ops::{Bound, ControlFlow},
     time::Duration,
 };
-use xxhash_rust::xxh3::xxh3_128;
 
 /// One table of this node.
 #[derive(Clone, Copy)]
@@ -54,23 +51,10 @@ pub enum Priority {
     Urgent,
     /// A round yields to clients until it falls behind.
     Round,
-    /// Anti-entropy yields to clients, and to a round that is behind.
+    /// An operator's repair, and one after missed writes, yield to clients.
+    Requested,
+    /// A pass of the schedule also yields to a round that is behind.
     Background,
-}
-
-/// The partitions of a shard from some token through `last`.
-pub struct HashedPrefix {
-    pub last: Token,
-    /// Ascending; None if the tokens are damaged or incomplete.
-    pub partitions: Option<Vec<Hashed>>,
-}
-
-/// The beginning of a range of tokens.
-#[derive(Clone, Copy, Debug)]
-pub struct Prefix {
-    pub last: Token,
-    /// The hash; None if the tokens are damaged or incomplete.
-    pub sum: Option<RangeHash>,
 }
 
 /// The partitions after a position, through the token `last`.
@@ -164,9 +148,12 @@ impl<'a> Local<'a> {
         self.scope.seal.agreed().filter(|_| self.data == Data::Unsealed)
     }
 
-    /// Whether the runs of a closed set stand for the chunks of these rows.
+    /// Whether the runs of a closed set stand for the chunks of these rows. Earlier releases cut chunks by size.
     pub fn has_runs(&self, rows: &Rows, chunk_bytes: u32) -> bool {
-        self.data == Data::Unsealed && chunk_bytes > limits::CHUNK_BYTES_SMALL && rows.to.is_none()
+        self.data == Data::Unsealed
+            && chunk_bytes > limits::CHUNK_BYTES_SMALL
+            && rows.to.is_none()
+            && self.node.ring().forgets_history()
     }
 
     /// The floor of the table's latest truncate.
@@ -187,7 +174,7 @@ impl<'a> Local<'a> {
 
     /// Waits until the pacer admits the work of storing so many bytes.
     pub async fn yield_to_clients(&self, bytes: u64) {
-        while self.priority == Priority::Background
+        while matches!(self.priority, Priority::Requested | Priority::Background)
             || (self.priority == Priority::Round && !self.node.is_round_behind())
         {
             let Err(wait) = self.node.pacer.borrow().admit(kula_resources::Work::Repair, self.node.now.get(), bytes)
@@ -207,223 +194,10 @@ impl<'a> Local<'a> {
             node.spend(bytes).await;
         }
         self.yield_to_clients(bytes as u64 / limits::READS_PER_STORE).await;
-        if self.priority == Priority::Background && node.is_round_behind() {
+        if self.priority == Priority::Background && node.is_round_behind() && node.closed.borrow().is_reading_ranges() {
             let of_budget = Duration::from_micros(bytes as u64 * 1_000_000 / node.budget.get().max(1));
             node.sleep(of_budget * limits::BESIDE_ROUND_SHARE).await;
         }
-    }
-
-    /// The hash of as many of the first tokens as the budget allows, and of one at least.
-    pub async fn hash_prefix(&self, tokens: TokenSpan, keeps: bool, budget: &mut Budget) -> Result<Prefix, Refused> {
-        if self.data == Data::Unsealed {
-            return closed::hash_prefix(*self, tokens, budget).await;
-        }
-        let (mut last, mut of_shards) = (tokens.last, Vec::new());
-        let shards = self.node.sharding.shards_of(tokens.first, tokens.last);
-        // Each shard gets the same share, or the first would read far beyond the point at which the last one stops.
-        let share = budget.0 / shards.len();
-        for shard in shards {
-            let mut own = Budget(share);
-            let prefix = self.hash_in_shard(shard, TokenSpan { last, ..tokens }, keeps, &mut own).await?;
-            budget.spend(share - own.0);
-            let Some(sum) = prefix.sum else { return Ok(prefix) };
-            last = prefix.last;
-            of_shards.push((shard, last, sum));
-        }
-        let mut whole = RangeHash::default();
-        for (shard, reached, sum) in of_shards {
-            whole += if reached == last {
-                sum
-            } else {
-                self.hash_all_in(shard, TokenSpan { last, ..tokens }, keeps).await?
-            };
-        }
-        Ok(Prefix { last, sum: Some(whole) })
-    }
-
-    /// The hash of all these tokens.
-    pub async fn hash_all(&self, tokens: TokenSpan, keeps: bool) -> Result<RangeHash, Refused> {
-        if self.data == Data::Unsealed {
-            return sum_of_prefixes(tokens, async |rest, budget| closed::hash_prefix(*self, rest, budget).await).await;
-        }
-        let mut whole = RangeHash::default();
-        for shard in self.node.sharding.shards_of(tokens.first, tokens.last) {
-            whole += self.hash_all_in(shard, tokens, keeps).await?;
-        }
-        Ok(whole)
-    }
-
-    async fn hash_all_in(&self, shard: u16, tokens: TokenSpan, keeps: bool) -> Result<RangeHash, Refused> {
-        sum_of_prefixes(tokens, async |rest, budget| self.hash_in_shard(shard, rest, keeps, budget).await).await
-    }
-
-    fn tree_read(&self, tokens: TokenSpan, keeps: bool) -> TreeRead {
-        let Scope { table, truncated, .. } = self.scope;
-        let sealed = self.node.schema().table(table).and_then(|table| table.purged_at(tokens.first));
-        TreeRead { table, truncated, sealed, tokens, keeps, incomplete: self.incomplete }
-    }
-
-    /// Adds up the shard's leaves, and reads the marked ranges between them.
-    async fn hash_in_shard(
-        &self,
-        shard: u16,
-        mut tokens: TokenSpan,
-        keeps: bool,
-        budget: &mut Budget,
-    ) -> Result<Prefix, Refused> {
-        let (mut whole, mut reached) = (RangeHash::default(), None);
-        loop {
-            let request = |reply| RepairRequest::ReadTree { read: self.tree_read(tokens, keeps), reply };
-            let next = match self.node.ask_shard(shard, request).await? {
-                TreeStep::Known { last, sum } => Prefix { last, sum: Some(sum) },
-                TreeStep::Unknown { last } => Prefix { last, sum: None },
-                TreeStep::Marked { last, claim, leaf_bytes } => {
-                    let HashedPrefix { last, partitions } =
-                        self.read_up_to_damage(shard, TokenSpan { last, ..tokens }, keeps, budget).await?;
-                    let keep = |partitions: Vec<Hashed>| {
-                        let (mut cutter, mut sum) = (Cutter::new(tokens.first, leaf_bytes), RangeHash::default());
-                        partitions.into_iter().for_each(|hashed| cutter.add(hashed));
-                        let leaves = cutter.finish(last);
-                        leaves.iter().for_each(|leaf| sum += leaf.sum);
-                        if let Some(claim) = claim {
-                            self.node
-                                .effect(Effect::Shard { shard, request: RepairRequest::KeepLeaves { claim, leaves } });
-                        }
-                        sum
-                    };
-                    Prefix { last, sum: partitions.map(keep) }
-                }
-            };
-            let Some(sum) = next.sum else { return Ok(reached.map_or(next, |last| Prefix { last, sum: Some(whole) })) };
-            whole += sum;
-            if next.last == tokens.last || budget.is_used_up() {
-                return Ok(Prefix { last: next.last, sum: Some(whole) });
-            }
-            (reached, tokens.first) = (Some(next.last), Token(next.last.0 + 1));
-        }
-    }
-
-    /// Hashes a shard's first partitions for a closed set.
-    pub async fn read_unsealed(
-        &self,
-        shard: u16,
-        tokens: TokenSpan,
-        budget: &mut Budget,
-    ) -> Result<HashedPrefix, Refused> {
-        let read = self.tree_read(tokens, false);
-        match self
-            .node
-            .ask_shard(shard, |reply| RepairRequest::Unsealed(UnsealedRequest::ReadTree { read, reply }))
-            .await?
-        {
-            TreeStep::Unknown { last } => Ok(HashedPrefix { last, partitions: None }),
-            TreeStep::Known { last, .. } | TreeStep::Marked { last, .. } => {
-                self.read_up_to_damage(shard, TokenSpan { last, ..tokens }, true, budget).await
-            }
-        }
-    }
-
-    /// Reads a marked range. A damaged block that storage has not isolated makes only a narrow range around it unknown.
-    async fn read_up_to_damage(
-        &self,
-        shard: u16,
-        mut tokens: TokenSpan,
-        keeps: bool,
-        budget: &mut Budget,
-    ) -> Result<HashedPrefix, Refused> {
-        loop {
-            match self.read_marked(shard, tokens, keeps, budget).await {
-                Err(Refused::Unknown) if leaves::is_narrow(tokens) => {
-                    return Ok(HashedPrefix { last: tokens.last, partitions: None });
-                }
-                Err(Refused::Unknown) => tokens = leaves::children(tokens, 1)[0],
-                read => return read,
-            }
-        }
-    }
-
-    /// Hashes whole pages until the budget is used up. A wide partition is read only for a hash that is kept: a busy one would
-    /// otherwise be read again at each level of the tree, before its neighbours are compared.
-    async fn read_marked(
-        &self,
-        shard: u16,
-        tokens: TokenSpan,
-        keeps: bool,
-        budget: &mut Budget,
-    ) -> Result<HashedPrefix, Refused> {
-        let (mut after, mut last, mut partitions) = (Some(DecoratedKey::before(tokens.first)), tokens.last, Vec::new());
-        'pages: while let Some(position) = after {
-            let page = self.page(shard, position, None, last).await?;
-            after = page.read.resume.clone();
-            budget.spend(page.purged_bytes);
-            for (key, partition) in page.into_partitions() {
-                // A wide partition is hashed in parts, of which only digests are seen here.
-                let may_be_purged = partition.as_ref().is_none_or(Partition::may_be_purged);
-                let before = partitions.last().map(|it: &Hashed| it.token).filter(|before| *before < key.token);
-                let hashed = match (partition, before) {
-                    (Some(partition), _) => self.hash_whole(&partition),
-                    (None, Some(before)) if budget.is_used_up() => {
-                        last = Cutter::end_between(before, key.token);
-                        break 'pages;
-                    }
-                    (None, _) if keeps => self.hash_wide(key.clone()).await?,
-                    (None, _) => self.no_hash(limits::PAGE_BYTES),
-                };
-                budget.spend(hashed.bytes);
-                partitions.extend(hashed.of(&key).map(|hash| Hashed {
-                    token: key.token,
-                    hash,
-                    bytes: hashed.bytes,
-                    may_be_purged,
-                }));
-            }
-            // Further keys may have the token of the last one.
-            last = after.as_ref().filter(|_| budget.is_used_up()).map_or(last, |after| after.token);
-        }
-        Ok(HashedPrefix { last, partitions: Some(partitions) })
-    }
-
-    fn hash_whole(&self, partition: &Partition) -> PartitionHash {
-        let mut hashed = PartitionHash { sum: None, bytes: bytes_in_memory(partition) };
-        let rows = RowDigests::new(self.floor()).next(partition, &Slice::all());
-        let digests = partition.head_digest(self.floor()).into_iter().chain(rows.iter().map(|row| row.digest));
-        digests.for_each(|digest| hashed.add(digest.0));
-        hashed
-    }
-
-    /// A hash that no other node has. Every comparison therefore descends to the partition's chunks, which take as many
-    /// answers as they need.
-    fn no_hash(&self, bytes: usize) -> PartitionHash {
-        PartitionHash { sum: Some(self.node.me.0.as_u128()), bytes }
-    }
-
-    /// A partition that is too large for one answer gets `no_hash`.
-    async fn hash_wide(&self, key: DecoratedKey) -> Result<PartitionHash, Refused> {
-        let bytes_max = self.node.budget.get().saturating_mul(limits::WIDE_HASH_TIME_MAX.as_secs());
-        if self.closed.is_some() {
-            // Runs are kept, so the comparison of the chunks goes on where this read ends.
-            let mut budget = Budget::of_an_answer();
-            let runs = closed::runs(*self, &key, ClusteringKey::default(), &mut budget).await?;
-            let mut hashed = PartitionHash { sum: None, bytes: limits::READ_BYTES_MAX - budget.0 };
-            runs.iter().filter(|run| run.hash != 0).for_each(|run| hashed.add(run.hash));
-            return Ok(if runs.last().is_some_and(|run| run.to.is_none()) {
-                hashed
-            } else {
-                self.no_hash(hashed.bytes)
-            });
-        }
-        let mut hashed = PartitionHash { sum: None, bytes: size_of::<Partition>() };
-        let add = |row: RowDigest| {
-            hashed.add(row.digest.0);
-            hashed.bytes += row.bytes;
-            if hashed.bytes as u64 > bytes_max {
-                hashed = self.no_hash(hashed.bytes);
-                return ControlFlow::Break(());
-            }
-            ControlFlow::Continue(())
-        };
-        self.walk_rows(Rows::all_of(key), add).await?;
-        Ok(hashed)
     }
 
     /// Passes the digests of the rows to `visit` in order, until it breaks. The floor and the static row come first, at the
@@ -630,40 +404,6 @@ impl Page {
     }
 }
 
-async fn sum_of_prefixes(
-    mut tokens: TokenSpan,
-    prefix: impl AsyncFn(TokenSpan, &mut Budget) -> Result<Prefix, Refused>,
-) -> Result<RangeHash, Refused> {
-    let mut whole = RangeHash::default();
-    loop {
-        let Prefix { last, sum } = prefix(tokens, &mut Budget::of_an_answer()).await?;
-        whole += sum.ok_or(Refused::Unknown)?;
-        if last == tokens.last {
-            return Ok(whole);
-        }
-        tokens.first = Token(last.0 + 1);
-    }
-}
-
 fn bytes_in_memory(partition: &Partition) -> usize {
     size_of::<Partition>() + partition.heap_bytes()
-}
-
-/// The digests of a partition, added up.
-struct PartitionHash {
-    /// The sum; None if the normal form is empty.
-    sum: Option<u128>,
-    /// Size of the partition in memory.
-    bytes: usize,
-}
-
-impl PartitionHash {
-    fn add(&mut self, digest: u128) {
-        self.sum = Some(self.sum.unwrap_or(0).wrapping_add(digest));
-    }
-
-    /// The hash with the key, so that equal rows under different keys do not cancel out.
-    fn of(&self, key: &DecoratedKey) -> Option<u128> {
-        Some(xxh3_128(&[&self.sum?.to_le_bytes(), key.key.as_bytes()].concat()))
-    }
 }

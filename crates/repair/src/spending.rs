@@ -1,0 +1,50 @@
+//! Shares `repair.budget` among the reads of all comparisons. Pure.
+//!
+//! In one queue, each read of a small partition would wait for a whole page of every large one that is being compared.
+//! So small reads may pass with up to half of the budget, and the others wait longer for that.
+
+use crate::limits;
+use kula_resources::RateLimiter;
+use kula_types::Mono;
+use std::time::Duration;
+
+#[derive(Default)]
+pub struct Spending {
+    all: RateLimiter,
+    passing: RateLimiter,
+}
+
+impl Spending {
+    /// Counts a read, and returns the time until its reader may go on.
+    pub fn charge(&mut self, now: Mono, bytes: usize, budget: u64) -> Duration {
+        self.all.charge(now, bytes as u64, budget.max(1));
+        let mut passing = self.passing;
+        passing.charge(now, 2 * bytes as u64, budget.max(1));
+        if bytes >= limits::SMALL_READ_BYTES || passing.debt(now) >= self.all.debt(now) {
+            return self.all.debt(now);
+        }
+        self.passing = passing;
+        passing.debt(now)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// The percent of the budget that readers of these sizes get.
+    fn shares<const N: usize>(sizes: [usize; N]) -> [u64; N] {
+        let (mut spending, mut readers) = (Spending::default(), sizes.map(|bytes| (Mono::default(), bytes, 0)));
+        while let Some((now, bytes, read)) = readers.iter_mut().min().filter(|it| it.0 < Mono::from_millis(100_000)) {
+            (*now, *read) = (now.after(spending.charge(*now, *bytes, limits::BUDGET_MIN)), *read + *bytes as u64);
+        }
+        readers.map(|(_, _, read)| read / limits::BUDGET_MIN)
+    }
+
+    #[test]
+    fn small_reads_get_half_of_the_budget_beside_pages_and_all_of_it_alone() {
+        let [small, one, other] = shares([4_000, limits::PAGE_BYTES, limits::PAGE_BYTES]);
+        assert!((49..=51).contains(&small) && (48..=51).contains(&(one + other)), "{small} {one} {other}");
+        assert!((97..=100).contains(&shares([4_000; 3]).iter().sum::<u64>()));
+    }
+}
