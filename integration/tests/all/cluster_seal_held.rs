@@ -125,7 +125,7 @@ impl<'a> Story<'a> {
     fn run(&self, level: Consistency, statements: impl IntoIterator<Item = String>) {
         let mut cql = self.sandboxes.cql(self.at, CLIENT);
         cql.options.consistency = level;
-        statements.into_iter().for_each(|statement| drop(cql.query(&statement).expect(&statement)));
+        statements.into_iter().for_each(|statement| drop(cql.query(&statement).unwrap()));
     }
 
     fn fill(&self, table: &str) {
