@@ -579,7 +579,12 @@ impl Plan {
     /// The plan of a seed with a planted mistake, and with more of the faults without which the mistake rarely shows.
     pub fn with_mutant(seed: u64, mutant: Mutant) -> Plan {
         if crate::seals::is_hunted_with_absence(mutant) {
-            return Plan { mutant: Some(mutant), ..Plan::with_absence(seed) };
+            let mut plan = Plan { mutant: Some(mutant), ..Plan::with_absence(seed) };
+            if mutant == Mutant::BatchesNotListed {
+                // An absent owner would keep the tombstones that this mistake purges.
+                plan.faults.clear();
+            }
+            return plan;
         }
         let mut plan = Plan { mutant: Some(mutant), ..plan_for(mutant, seed) };
         plan.set_repair(crate::repairs::is_hunted_with_repair(mutant));
