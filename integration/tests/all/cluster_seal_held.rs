@@ -45,6 +45,10 @@ fn tombstone(client: &Client, table: &str, key: &str) -> Value {
     client.get(&format!("/v1/tombstone/{}/{key}", table.replace('.', "/"))).json()
 }
 
+fn is_owner(client: &Client, table: &str, key: &str) -> bool {
+    !client.get(&format!("/v1/replica/{}/{key}", table.replace('.', "/"))).text().contains("K0408")
+}
+
 fn sandboxes(story: &str, old: Option<&PathBuf>, nodes: usize) -> Sandboxes {
     Sandboxes::new(&format!("held_{story}_{}", if old.is_some() { "upgraded" } else { "new" }), nodes)
 }
@@ -90,9 +94,17 @@ impl<'a> Story<'a> {
         self.run(Consistency::All, ["CREATE TABLE shop.bulk (k int, c int, v text, PRIMARY KEY (k, c))".into()]);
         self.set_budget("repair=1048576");
         let insert = |key| format!("INSERT INTO shop.bulk (k, c, v) VALUES ({key}, 0, '{}')", "x".repeat(300_000));
-        self.run(Consistency::All, (0..8 * self.cluster.size()).map(insert));
+        let mut written_under: Option<Value> = None;
         wait_for("a round that compares", HANG, || {
-            tombstone(self.node(), "shop.bulk", "any").to_string().contains("comparing")
+            let view = tombstone(self.node(), "shop.bulk", "any");
+            let is_comparing = written_under.is_some() && view.to_string().contains("comparing");
+            let sealed = Some(view["sealed_until"].clone());
+            // A round can pass unseen, so each one gets the same rows anew.
+            if !is_comparing && written_under != sealed {
+                self.run(Consistency::All, (0..8 * self.cluster.size()).map(insert));
+                written_under = sealed;
+            }
+            is_comparing
         });
         for number in 1..=self.cluster.size() {
             assert!(self.cluster.stop(number).success());
@@ -139,10 +151,8 @@ impl<'a> Story<'a> {
 
     /// All nodes must be up.
     fn owners(&self, table: &str) -> Owners {
-        let of = |key: &str| {
-            let path = format!("/v1/replica/{}/{key}", table.replace('.', "/"));
-            (1..=self.cluster.size()).filter(|it| !self.cluster.node(*it).get(&path).text().contains("K0408")).collect()
-        };
+        let of =
+            |key: &str| (1..=self.cluster.size()).filter(|it| is_owner(self.cluster.node(*it), table, key)).collect();
         keys().map(|key| (key.clone(), of(&key))).collect()
     }
 
@@ -156,9 +166,19 @@ impl<'a> Story<'a> {
         });
     }
 
-    /// Whether some running replica keeps a tombstone of the key.
+    /// Whether some running replica keeps a tombstone of the key. An owner that cannot tell is asked again.
     fn is_kept(&self, table: &str, key: &str) -> bool {
-        self.cluster.clients().iter().any(|client| tombstone(client, table, key)["is_kept"] == true)
+        let mut is_kept = false;
+        wait_for(&format!("the answers of the owners of {key} in {table}"), HANG, || {
+            let mut unsure = Vec::new();
+            is_kept = self.cluster.clients().into_iter().any(|client| {
+                let answer = tombstone(&client, table, key)["is_kept"].as_bool();
+                unsure.extend(answer.is_none().then_some(client));
+                answer == Some(true)
+            });
+            is_kept || !unsure.iter().any(|client| is_owner(client, table, key))
+        });
+        is_kept
     }
 
     fn wait_purged(&self, table: &str, keys: impl Iterator<Item = String>) {
@@ -175,9 +195,17 @@ impl<'a> Story<'a> {
     /// The end of a story in which all rows were deleted, and nothing holds a range any more.
     fn assert_all_goes(&self, table: &str) {
         let rows = || read(&self.sandboxes.cql(self.at, CLIENT), Consistency::All, &format!("SELECT k FROM {table}"));
-        assert_eq!(rows(), Some(Vec::new()));
+        let assert_no_rows = || {
+            let mut answer = None;
+            wait_for("an answer of all replicas", HANG, || {
+                answer = rows();
+                answer.is_some()
+            });
+            assert_eq!(answer, Some(Vec::new()));
+        };
+        assert_no_rows();
         self.wait_purged(table, keys());
-        assert_eq!(rows(), Some(Vec::new()));
+        assert_no_rows();
         wait_for("the end of the warnings", HANG, || !self.kula("status").contains("K0220"));
         self.cluster.assert_calm();
     }
@@ -280,6 +308,8 @@ fn damaged_only_copy(old: Option<PathBuf>) {
 
     let held = keys().find(|key| owners[key].contains(&2)).unwrap();
     let sealed = || tombstone(story.node(), "once.t", &held)["sealed_until"].take();
+    // The warning comes from the leader, whose last seal of the range may still be on its way to this node.
+    story.wait_rounds("once.t", 1);
     let before = sealed();
     ["shop.t", "once.t"].into_iter().for_each(|table| story.delete_all(table));
     story.wait_purged("shop.t", keys());

@@ -65,7 +65,7 @@ pub(crate) struct Seals {
     pub age: SealAge,
     /// None if no leader has answered.
     pub holds: Option<Holds>,
-    /// The members whose comparison is late. They are asked only if rounds are behind.
+    /// The members whose comparison is late. They are asked only if rounds are behind, and from cluster format 6 on.
     pub lags: Vec<(NodeId, Lag)>,
 }
 
@@ -95,8 +95,10 @@ impl Operator {
     }
 
     async fn lags(&self) -> Vec<(NodeId, Lag)> {
-        let (own, others) = join(self.own_lag(), self.ask_members(&AskLag, limits::VIEW_TIMEOUT)).await;
-        let others = others.into_iter().filter_map(|(node, answer)| Some((node, answer.ok()??)));
+        let may_ask = self.parts().ring.load().forgets_history();
+        let asked = OptionFuture::from(may_ask.then(|| self.ask_members(&AskLag, limits::VIEW_TIMEOUT)));
+        let (own, others) = join(self.own_lag(), asked).await;
+        let others = others.unwrap_or_default().into_iter().filter_map(|(node, answer)| Some((node, answer.ok()??)));
         others.chain(own.map(|lag| (self.parts().me, lag))).collect()
     }
 

@@ -30,9 +30,15 @@ pub struct Left {
     pub has_failed: bool,
 }
 
-/// The comparisons in `round.state`.
+/// The comparisons in `round.state`. There are none before cluster format 6, because release 0.3.0 lacks their form.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stored(Vec<StoredPart>);
+
+impl Stored {
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct StoredPart {
@@ -181,7 +187,7 @@ pub fn tick(node: &Node) {
         node.progress.borrow_mut().comparisons = stored;
         node.store_progress();
     }
-    if !running.is_empty() {
+    if !running.is_empty() && node.ring().forgets_history() {
         store_at.get_or_insert(now.after(limits::PROGRESS_EVERY));
     }
 }

@@ -25,7 +25,7 @@ pub struct Progress {
     /// Oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) joined: Vec<Joined>,
-    #[serde(default)]
+    #[serde(default, skip_serializing_if = "super::comparison::Stored::is_empty")]
     pub(crate) comparisons: super::comparison::Stored,
 }
 

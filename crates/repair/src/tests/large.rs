@@ -155,6 +155,26 @@ fn a_member_that_restarts_goes_on_with_its_comparison_where_it_was() {
 }
 
 #[test]
+fn the_stored_progress_has_new_keys_only_from_format_6_on() {
+    for (format, expected) in [(5, "led loss_counter"), (6, "comparisons joined led loss_counter")] {
+        let mut cluster = with_rounds(2, 20 * SECOND, 1 << 20);
+        super::held::change_facts(&mut cluster, |facts| facts.format = format);
+        let key = stamp(&cluster, 1);
+        (0..400).for_each(|name| cluster.write(&[0, 1], name, cell(key, 0, 1, 100_000)));
+        cluster.members.iter_mut().for_each(|member| member.flush());
+        let mut keys = std::collections::BTreeSet::<String>::new();
+        for _ in 0..12 {
+            cluster.run_for(5 * SECOND);
+            let start = crate::progress::at_start(&cluster.members[0].disk, cluster.sync, &Incomplete::default());
+            if let serde_json::Value::Object(stored) = serde_json::to_value(start.unwrap().stored).unwrap() {
+                keys.extend(stored.keys().cloned());
+            }
+        }
+        assert_eq!(Vec::from_iter(keys).join(" "), expected);
+    }
+}
+
+#[test]
 fn rounds_end_among_100_members_of_which_one_restarts_every_ten_minutes() {
     let config = RepairConfig { interval: 43_200 * MINUTE, ..RepairConfig::default() };
     let mut cluster = Cluster::with_config(100, 3, config);

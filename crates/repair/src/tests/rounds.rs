@@ -301,6 +301,21 @@ fn of_two_open_rounds_the_earlier_one_ends_without_a_seal() {
     assert!(matches!(first, Some(Note::Sealed { horizon }) if horizon.epoch == 3), "{first:?}");
 }
 
+#[test]
+fn from_format_6_on_an_overtaken_epoch_is_never_sealed_and_the_later_one_is_taken_up() {
+    let mut cluster = cluster(3, 3);
+    cluster.members[1].owed = Some(id(2));
+    cluster.run_for(WHILE);
+    assert_eq!((seal(&cluster).epoch(), seal(&cluster).sealed), (1, None));
+    let later = Seal { opened: seal(&cluster).next_horizon(at(2)), ..Seal::default() };
+    let tables = Vec::from_iter(cluster.schema.tables().map(|table| table.id));
+    cluster.advance_seals(&tables, later);
+    cluster.members[1].owed = None;
+    cluster.run_for(2 * WHILE);
+    let epoch = |note: &Note| if let Note::Sealed { horizon } = note { Some(horizon.epoch) } else { None };
+    assert_eq!(cluster.members.iter().flat_map(|member| &member.notes).filter_map(epoch).min(), Some(2));
+}
+
 /// No stream can begin before a purge and end after it, because a transfer is another ring.
 #[test]
 fn another_ring_ends_an_open_round() {
