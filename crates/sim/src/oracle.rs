@@ -371,6 +371,18 @@ impl Oracle {
         state.mutations.push(SentMutation { operation, mid, delta });
     }
 
+    /// A hint has met its target's fence, so only its renewal is owed. If its write was acknowledged, `end` demands it.
+    pub fn hint_fenced(&mut self, target: usize, hint: &Bytes, renewed: Option<&Bytes>) {
+        let Ok(Mutation { table, key, delta, .. }) = Mutation::decode(hint) else { return };
+        let key = (table, key);
+        let met =
+            self.hints.extract_if(.., |(_, for_whom, of, kept)| *for_whom == target && *of == key && *kept == delta);
+        let keepers = Vec::from_iter(met.map(|(keeper, ..)| keeper));
+        if let Some(renewed) = renewed {
+            keepers.into_iter().for_each(|keeper| self.hinted(keeper, target, renewed));
+        }
+    }
+
     /// The keeper's disk lost hints, and it said so.
     pub fn hints_lost(&mut self, keeper: usize) {
         self.hints.retain(|(by, ..)| *by != keeper);
@@ -393,9 +405,7 @@ impl Oracle {
         let mut lacks = Vec::new();
         for (keeper, _, key, delta) in self.hints.iter().filter(|(_, for_whom, ..)| *for_whom == target) {
             let Ok(found) = read(key) else { continue };
-            // A hint below the fence is dropped. If its write was acknowledged, `end` demands it.
-            let fenced = self.keys.get(key).and_then(|state| state.seal.fenced);
-            if !fenced.is_some_and(|it| delta.reaches_below(it)) && !includes(&self.keys, key, &found, delta) {
+            if !includes(&self.keys, key, &found, delta) {
                 lacks.push(format!(
                     "n{} kept a hint of {} for n{}, which does not have it though none is owed",
                     keeper + 1,

@@ -439,6 +439,12 @@ impl World {
                 self.trace.line(self.now, || format!("n{name} keeps a guest {}", brief(&mutation)));
                 self.oracle.guest_kept(process.machine, &mutation);
             }
+            Observation::HintFenced { hint, renewed } => {
+                if renewed.is_none() {
+                    self.trace.count("forgiven: hints dropped at a fence");
+                }
+                self.oracle.hint_fenced(process.machine, &hint, renewed.as_ref());
+            }
             Observation::GuestRenewed { mutation } => {
                 self.trace.count("guests renewed");
                 self.trace.line(self.now, || format!("n{name} renews a guest {}", brief(&mutation)));

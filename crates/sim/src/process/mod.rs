@@ -383,6 +383,11 @@ pub enum Observation {
     GuestKept {
         mutation: Bytes,
     },
+    /// An owner has acknowledged a hint below its fence, and has stored only its renewal, if any.
+    HintFenced {
+        hint: Bytes,
+        renewed: Option<Bytes>,
+    },
     /// An owner gives a guest that has missed a fence this new form.
     GuestRenewed {
         mutation: Bytes,

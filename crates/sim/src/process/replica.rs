@@ -86,13 +86,14 @@ fn watched(mut request: ReplicaRequest, ring: &Ring, schema: &Schema, post: &Pos
     let renewed = renewed.map(|renewed| renewed.mutation.encode());
     if let Some(mutation) = renewed.clone() {
         post.seen(Observation::GuestRenewed { mutation });
-    } else if is_dropped_hint(&request.op, schema) {
-        return request;
     }
     let (ReplicaOp::Apply { mutation, .. } | ReplicaOp::KeepGuest { mutation, .. }) = &request.op else {
         return request;
     };
     let is_guest = matches!(&request.op, ReplicaOp::KeepGuest { .. });
+    let is_dropped = renewed.is_none() && is_dropped_hint(&request.op, schema);
+    let fenced = (is_dropped || renewed.is_some())
+        .then(|| Observation::HintFenced { hint: mark::without(mutation), renewed: renewed.clone() });
     let mutation = renewed.unwrap_or_else(|| mark::without(mutation));
     let token = Mutation::token_of(&mutation);
     let have = token.map_or(ring.version, |token| ring.owned_since(token));
@@ -100,7 +101,11 @@ fn watched(mut request: ReplicaRequest, ring: &Ring, schema: &Schema, post: &Pos
     let (planned, reply) = (request.fence.ring_version, request.reply);
     request.reply = Reply::new(move |answer: Result<Result<Response, ReplicaError>, kula_actor::Lost>| {
         if let Ok(answer) = answer {
-            if matches!(answer, Ok(Response::Applied)) {
+            let is_acknowledged = matches!(answer, Ok(Response::Applied));
+            if is_acknowledged && let Some(fenced) = fenced {
+                post.seen(fenced);
+            }
+            if is_acknowledged && !is_dropped {
                 post.seen(if is_guest {
                     Observation::GuestKept { mutation }
                 } else {

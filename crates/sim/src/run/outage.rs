@@ -1,7 +1,10 @@
 //! Members that stay down through all transfers of a run, which must end without them.
 
-use super::{DRAINS_WITHIN, Simulation};
-use crate::{time::SECOND, world::World};
+use super::{DRAINS_WITHIN, Simulation, repair::not_whole};
+use crate::{
+    time::SECOND,
+    world::{Machine, World},
+};
 use kula_placement::{OwnerSets, Phase};
 use kula_types::NodeId;
 
@@ -18,10 +21,14 @@ impl Simulation {
         if !self.world.machines.iter().any(|machine| machine.is_kept_off) {
             return;
         }
-        // A source that has lost data rightly waits for the absent replicas.
-        let is_whole = !self.world.machines.iter().any(|machine| machine.wear.is_rotten);
-        if is_whole && !self.until_so(DRAINS_WITHIN, |world| !must_go_on(world)) && !self.is_violated() {
-            self.world.oracle.violated("a transfer waits for absent members that it does not need".into());
+        if !self.until_so(DRAINS_WITHIN, |world| !must_go_on(world)) && !self.is_violated() {
+            // A source that has lost data rightly waits for the absent replicas.
+            let is_damaged = |machine: &Machine| machine.wear.is_rotten && !machine.is_kept_off;
+            if not_whole(&self.world).into_iter().any(|machine| is_damaged(&self.world.machines[machine])) {
+                self.world.trace.count("forgiven: transfers that wait beside damage");
+            } else {
+                self.world.oracle.violated("a transfer waits for absent members that it does not need".into());
+            }
         }
         self.await_seal_beside_absent();
         self.world.machines.iter_mut().for_each(|machine| machine.is_kept_off = false);
