@@ -63,7 +63,7 @@ pub(crate) struct BackupActor {
     latest: Option<TaskId>,
     /// The JSON of its report, once it is done.
     report: Option<Blob>,
-    /// The wait for the other members' end of a restore.
+    /// The task that waits until the other members have finished a restore.
     settling: Option<SpawnHandle>,
 }
 

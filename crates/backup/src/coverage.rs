@@ -90,7 +90,7 @@ impl Backup {
         cut(ranges, &lacks.flat_map(|lack| [Some(lack.first.0), lack.last.0.checked_add(1)]).flatten().collect())
     }
 
-    /// The ranges in the pieces that a restore reads: those of `cut_at_lacks`, in each of which every snapshot has one seal.
+    /// Cuts the ranges as `cut_at_lacks` does, and further, so that each snapshot has one seal in each piece.
     pub(crate) fn pieces(&self, table: &Table, ranges: &[TokenSpan]) -> Vec<TokenSpan> {
         let copies = self.nodes.iter().filter_map(|snapshot| snapshot.schema.table(table.id));
         let seals: Set<_> = copies.map(|table| table.seals()).collect();
@@ -183,7 +183,7 @@ impl NodeSnapshot {
     }
 }
 
-/// The ranges in pieces, of which one begins at each of these tokens.
+/// Cuts the ranges so that a piece begins at each of these tokens.
 fn cut(ranges: &[TokenSpan], starts: &BTreeSet<i64>) -> Vec<TokenSpan> {
     let mut pieces = Vec::new();
     for &TokenSpan { mut first, last } in ranges {

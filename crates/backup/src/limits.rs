@@ -59,7 +59,8 @@ pub const FINDINGS_MAX: usize = 1_000;
 pub const SCHEMA_TIMEOUT: Duration = Duration::from_secs(15);
 /// Longest wait for a member's answer to the start of a job.
 pub const MEMBER_TIMEOUT: Duration = Duration::from_secs(10);
-/// The first pause between questions whether the other members have finished a restore. One that dies within it holds all seals.
+/// The first pause between polls for the other members' end of a restore. A member that dies during the pause holds all
+/// seals.
 pub const RESTORE_SETTLED_POLL: Duration = Duration::from_millis(250);
 /// Time for which members start no other job while a table's restore is checked. It has room for two waits for them.
 pub const RESERVED_FOR: Duration = Duration::from_secs(30);

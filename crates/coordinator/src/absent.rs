@@ -288,7 +288,7 @@ fn a_write(seed: u64) {
     }
     assert!(form < 5 || copies == 0 || stored.highest_timestamp() == Some(given), "{why}");
     assert!(world.epochs.iter().all(|epoch| *epoch <= fixed.unwrap_or(world.seal("a").epoch().max(1))), "{why}");
-    // A sibling that a silent owner may have is the one write of a returning coordinator that stays unknown.
+    // A returning coordinator's write stays unknown only if it is a sibling that a silent owner may have stored.
     if phases == 0 && !(form < 2 && world.silent.is_some()) {
         assert_eq!(answer.is_ok(), fixed.is_none() || !was_fenced, "{why}");
     }

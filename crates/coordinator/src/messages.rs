@@ -29,7 +29,7 @@ pub struct KeyWrite {
     /// The epoch of the mutation, if the caller has fixed it; None for the key's. Such a write never gets a later one.
     /// Below the fence it fails, once this node knows that fence.
     pub epoch: Option<u32>,
-    /// For a delta with state: the ring's version from before that state was read.
+    /// The ring's version from before the delta's state was read, if the delta has state.
     pub read_under: Option<u64>,
     pub consistency: Consistency,
     /// At most `kula_types::limits::DEADLINE_MS_MAX` from now; a later deadline is shortened to that.

@@ -47,7 +47,8 @@ pub(crate) struct Plan {
     pub doubtful: bool,
     /// The latest seal of the key that a replica has told this request. This node's schema may lack it.
     pub told_seal: Option<Horizon>,
-    /// Whether a guest is the last resort. One at `ANY` in a strict keyspace can become a late write, and a hint cannot.
+    /// Whether a guest is the last resort. A guest at `ANY` in a strict keyspace can become a late write, and a hint
+    /// cannot.
     pub defers_guest: bool,
     /// Whether the request takes no fallbacks under any ring.
     is_strict: bool,

@@ -3,9 +3,9 @@
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum SealMutant {
-    /// A read claims a seal that it has not seen, so no replica tells it.
+    /// A read claims a seal that it has not seen, so no replica makes it begin again.
     ReadIsNotTold,
-    /// The same for a scan.
+    /// No replica makes a scan begin again under a newer seal.
     ScanIsNotTold,
     /// A key has the highest seal of its table.
     HighestSealUsed,

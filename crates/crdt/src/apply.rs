@@ -76,7 +76,7 @@ struct Applying<'a, C> {
     cluster: &'a C,
     target: Target,
     level: Consistency,
-    /// From before anything was read.
+    /// The key's table and seal from before the first read.
     known: Known,
     /// The owners of the latest read.
     read_from: Option<WriteAnswer>,

@@ -18,7 +18,7 @@ pub struct Target {
 pub(crate) struct Known {
     pub table: Arc<Table>,
     pub seal: Seal,
-    /// As `Table::prior_seal_at`.
+    /// The value of `Table::prior_seal_at` for the key.
     pub prior_seal: Option<u32>,
 }
 

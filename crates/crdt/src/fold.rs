@@ -40,7 +40,7 @@ struct Folding<'a, C> {
     cluster: &'a C,
     target: &'a Target,
     at: &'a CellAt,
-    /// From before anything was read.
+    /// The key's table and seal from before the first read.
     known: Known,
 }
 

@@ -5,15 +5,15 @@ use kula_lattice::Mutation;
 use kula_types::{NodeId, TableId, Token, TokenSet, TokenSpan};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// Bits of a token below those that number the smallest ring partitions.
+/// The number of low bits in which the tokens of one smallest ring partition differ.
 const PARTITION_BITS: u32 = 64 - kula_placement::limits::PARTITIONS_MAX.ilog2();
 
-/// What this node keeps for one target.
+/// A summary of the hints and guests that this node keeps for one target.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[doc(hidden)]
 pub struct Hinted {
     pub target: NodeId,
-    /// At least the tables and the tokens of the hints that are not delivered.
+    /// A superset of the tables and tokens of the undelivered hints.
     pub tables: BTreeSet<TableId>,
     pub tokens: TokenSet,
     /// Whether guests are shown to reads. Their hints may be delivered or lost.

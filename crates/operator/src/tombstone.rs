@@ -95,7 +95,7 @@ impl Operator {
     }
 }
 
-/// The partition key of any table. Colons part the values of several columns, as in `nodetool getendpoints`.
+/// The partition key of any table. Colons separate the values of several columns, as in `nodetool getendpoints`.
 fn key_of_columns(table: &Table, named: &PartitionKey) -> Option<PartitionKey> {
     let mut texts = str::from_utf8(named.as_bytes()).ok()?.splitn(table.partition_key.len(), ':');
     let values = table.partition_key.iter().map(|column| {

@@ -55,5 +55,5 @@ pub const WARN_EVERY: Duration = Duration::from_secs(60);
 pub const COUNTERS_CACHED_MAX: usize = 4_096;
 /// Time for which a finished sweep answers its repeated request, whose first one may have timed out just before.
 pub const SWEEP_KEPT: Duration = Duration::from_secs(60);
-/// The same for a sweep that has left tokens. It is short, because it delays the next attempt at them.
+/// Time for which a sweep with unswept tokens is kept. It is short, because it delays the next attempt at them.
 pub const FAILED_SWEEP_KEPT: Duration = Duration::from_secs(2);

@@ -29,7 +29,7 @@ pub enum Effect {
         shard: u16,
         request: RepairRequest,
     },
-    /// As `Shard`, for a closed set.
+    /// A request to a shard about a closed set.
     Closed {
         shard: u16,
         request: ClosedRequest,
@@ -71,7 +71,7 @@ pub enum Effect {
     SettleReplicas {
         reply: Reply<bool>,
     },
-    /// As `Votes::settle_within`.
+    /// A call of `Votes::settle_within`.
     SettleVotes {
         horizon: Horizon,
         scope: Vec<TableRanges>,
@@ -85,7 +85,7 @@ pub enum Effect {
     FindOwed {
         reply: Reply<Option<NodeId>>,
     },
-    /// As `Handoff::find_hinted`.
+    /// A call of `Handoff::find_hinted`.
     FindHinted {
         reply: Reply<Vec<kula_handoff::Hinted>>,
     },
@@ -129,7 +129,7 @@ pub enum Note {
     },
     /// A round that this node leads waits, or was given up.
     SealBlocked(Blocked),
-    /// As `SealBlocked`, for the other causes that hold ranges.
+    /// Ranges are held for a cause that `SealBlocked` cannot name.
     Held {
         member: NodeId,
         cause: Cause,

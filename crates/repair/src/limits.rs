@@ -53,13 +53,13 @@ pub const ROUND_PASSES_MAX: usize = 3;
 pub const CLOSING_MAX: Duration = Duration::from_secs(10);
 /// Shortest time for which a closed set outlasts its last use: longer than a peer waits for an answer.
 pub const CLOSED_UNUSED_MIN: Duration = Duration::from_secs(120);
-/// Leaves of a closed set, from which neighbours are joined. Each takes up to 100 bytes.
+/// The number of leaves at which a closed set joins neighbours. A leaf takes up to 100 bytes.
 pub const CLOSED_LEAVES_MAX: usize = if cfg!(test) { 2_048 } else { 1 << 16 };
 /// Memory for the runs of a closed set, which is enough for over a gigabyte of wide partitions. Past it they are forgotten.
 pub const CLOSED_RUN_BYTES_MAX: usize = 4 << 20;
-/// Mean size of a run, at most. A difference costs each pair of owners a further read of one or two.
+/// The largest mean size of a run. A difference makes each pair of owners read one or two runs again.
 pub const RUN_BYTES: u64 = 128 << 10;
-/// Size from which a run ends with the budget of its read, at a row that another owner need not end one at.
+/// Size from which a run may be cut where the read's budget ends. Other owners may cut it at another row.
 pub const RUN_BYTES_MAX: usize = 512 << 10;
 /// The part (1/10) of `repair.seal_every` after which a round's comparison is behind.
 pub const BEHIND_SHARE: u32 = 10;
@@ -107,7 +107,8 @@ pub const SINGLE_READS_FOR: Duration = Duration::from_secs(60);
 pub const READ_BYTES_MAX: usize = 4 << 20;
 /// Time of `repair.budget` that the hash of one wide partition may take. Ten such reads at once still end within `ASK_TIMEOUT`.
 pub const WIDE_HASH_TIME_MAX: Duration = Duration::from_secs(4);
-/// Time for which a partition that took longer is not read for a hash again. The budget finds at most 900 in it.
+/// Time for which a partition that was too large to hash is not tried again. The budget allows for at most 900 such
+/// partitions in that time.
 pub const TOO_LARGE_FOR: Duration = Duration::from_secs(3_600);
 /// Partitions and bytes of one read of a shard, which holds up a client's read for about a millisecond.
 pub const PAGE_PARTITIONS: usize = 256;

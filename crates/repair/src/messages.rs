@@ -51,8 +51,8 @@ pub struct EndRound {
     pub reply: Reply<()>,
 }
 
-/// Asks the leader of the rounds, through this node, which members hold ranges. The answer is None if it gives none, as
-/// another member does not before cluster format 6.
+/// Asks the leader of the rounds, through this node, which members hold ranges. The reply is None if the leader does
+/// not answer. Before cluster format 6 a leader answers only on its own node.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 #[non_exhaustive]

@@ -73,7 +73,7 @@ pub struct Node {
     pub is_progress_stored: Cell<bool>,
     pub pledges: RefCell<Pledges>,
     pub leading: RefCell<Leading>,
-    /// Set by each new round, until the search for keys outside this node's ranges begins.
+    /// Whether a search for keys outside this node's ranges is due. Each new round sets this.
     pub wants_foreign_check: Cell<bool>,
     layout: RefCell<Option<Rc<Layout>>>,
     /// `repair.budget`, or what an operator has set since.

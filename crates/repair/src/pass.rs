@@ -38,11 +38,11 @@ pub struct Pass {
     pub totals: Totals,
 }
 
-/// All that a pass has not compared, for whatever reason.
+/// The tables and tokens that a pass has not compared, for whatever reason.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Rest {
     pub begun: Vec<(TableId, TokenSet)>,
-    /// The number of the last tables, which were not begun.
+    /// The number of tables at the end of the list that were not begun.
     pub tables: usize,
 }
 
@@ -54,7 +54,7 @@ pub struct Control<'a> {
     pub table_bytes: u64,
 }
 
-/// A seal round's hold on a pass, which compares only unsealed data.
+/// The link between a seal round and its pass, which compares only unsealed data.
 pub struct InRound<'a> {
     pub scope: &'a round::Scope,
     /// The tables of which all data is compared nevertheless.
@@ -133,7 +133,7 @@ impl Pass {
         self.run_on(Terms { node, control, round: None }).await
     }
 
-    /// As `run` of the schedule, for a seal round. It also tries again what earlier runs have left out.
+    /// Runs the pass for a seal round. Unlike `run`, it also retries what earlier runs have left out.
     pub async fn run_in(&mut self, node: &Node, round: &InRound<'_>) -> Result<(), CompareError> {
         if self.tables.is_empty() && self.aside.is_empty() {
             self.begun.extend(self.left_out.drain(..));

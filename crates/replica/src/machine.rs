@@ -43,7 +43,7 @@ pub struct View<'a> {
 pub struct Effects {
     pub apply: Vec<ShardWrite>,
     pub guests: Vec<GuestWrite>,
-    /// The writes among `apply` that are guests from before their grace.
+    /// The guests among `apply` that have arrived after their table's grace.
     pub late: Vec<LateWrite>,
     /// Tables of guests that can be dropped, because their owners have all of them.
     pub drop: Vec<TableId>,

@@ -199,6 +199,6 @@ pub enum Response {
     Candidates(CandidatePage),
     /// The key's seal, in place of data. This replica may have purged a tombstone that the read's other answers need.
     Sealed(Horizon),
-    /// The same for a scan: this replica's `Table::sealed_digest`.
+    /// This replica's `Table::sealed_digest`, in place of a page, because the scan did not name it.
     OtherSeals(u64),
 }

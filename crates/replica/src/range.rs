@@ -25,7 +25,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 /// A request for a page that passed the replica's checks.
 pub struct RangeOp {
     pub(crate) range: Range,
-    /// As in `ReplicaOp::ReadRange`.
+    /// The digests of `ReplicaOp::ReadRange`.
     pub(crate) seals: Option<Vec<u64>>,
     pub(crate) reply: ResponseReply,
 }

@@ -14,7 +14,7 @@ use std::sync::Arc;
 /// A guest under the present epoch of its key.
 pub struct Renewed {
     pub mutation: Mutation,
-    /// Set if a tombstone that would hide the write may be purged. The finder of a late record warns by itself.
+    /// A warning, if a tombstone that would hide the write may be purged. The finder of a late record logs its own.
     pub late: Option<LateWrite>,
 }
 
@@ -35,7 +35,7 @@ pub fn renewed_guest(schema: &Schema, hint: &Bytes) -> Option<Renewed> {
     if old.epoch() >= fenced || was_delivered {
         return None;
     }
-    // The epoch covers a client whose timestamps are no times.
+    // The epoch is tested too, because a client's timestamps need not come from a clock.
     let is_late = table.purged_at(token).is_some_and(|purged| old.epoch() <= purged.epoch)
         || guest.delta.lowest_value_timestamp().is_some_and(|time| table.is_past_grace(token, time));
     // Actor and sequence number stay, so that the write keeps its place among those with its timestamp.

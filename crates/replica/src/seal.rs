@@ -36,7 +36,8 @@ pub fn unknown_to_read(table: &Table, token: Token, began_with: u32) -> Option<H
     table.seal_at(token).sealed.filter(|sealed| sealed.epoch > began_with)
 }
 
-/// The same for a scan. No epoch can stand for all its tokens, because a held range is sealed later under a lower one.
+/// The digest of the table's seals, if a scan did not name it. No single epoch can stand for all tokens, because a held
+/// range is sealed later under a lower epoch.
 pub fn unknown_to_scan(table: &Table, began_with: &[u64]) -> Option<u64> {
     Some(table.sealed_digest()).filter(|own| *own != 0 && !began_with.contains(own))
 }

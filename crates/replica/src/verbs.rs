@@ -230,7 +230,7 @@ fn request_of(inbound: Inbound, now: Mono) -> Result<(Token, ReplicaRequest), In
             }
             Err(_) => Err(inbound),
         },
-        // A verb without a seal stands for none, because its sender may have missed the end of the upgrade.
+        // A read that names no seal counts as knowing none, because its sender may have missed the end of the upgrade.
         verbs::Read::CODE => decoded(inbound, |read| read_of(AnyRead::Whole(read), 0)),
         verbs::ReadColumns::CODE => decoded(inbound, |read| read_of(AnyRead::Columns(read), 0)),
         verbs::ReadGuests::CODE => decoded(inbound, |read| read_of(AnyRead::Guests(read), 0)),

@@ -115,7 +115,8 @@ impl Schema {
     /// then differ as after an accepted loss. New writes must lie above the horizon of `source`, the table that had the rows.
     pub fn unseal_for_restore(&self, target: TableId, source: &Table, now: Timestamp) -> Schema {
         let own = self.table(target).map(|table| table.highest_seal()).unwrap_or_default();
-        // A round will seal this horizon. That of another cluster must neither lower the date nor give an epoch a second one.
+        // A round will seal this horizon. Another cluster's horizon must not lower the date, or give an epoch two
+        // dates.
         let above_own = |theirs: Horizon| {
             own.next_horizon(theirs.date).map(|next| Horizon { epoch: next.epoch.max(theirs.epoch), ..next })
         };

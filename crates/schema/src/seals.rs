@@ -1,4 +1,4 @@
-//! A table's seal as a function of the token (`docs/mechanism/seal.md`): the questions to it, and the deltas of a round.
+//! A table's seal as a function of the token (`docs/mechanism/seal.md`): its accessors, and the deltas of a round.
 
 use crate::{
     Schema, Table,
@@ -7,7 +7,7 @@ use crate::{
 use kula_types::{ByToken, Horizon, Horizons, Map, Seal, TableId, TableRanges, Timestamp, Token, TokenSpan};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-/// All that a round needs to know of a table beside its state.
+/// The properties of a table that a round needs beside its seal's state.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(crate) struct SealRules {
     pub has_entries: bool,

@@ -76,11 +76,11 @@ struct Round {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Default)]
 pub struct World {
     now: u8,
-    /// By leader and range.
+    /// The schemas, by leader and range.
     schemas: [[Range; 2]; 2],
     /// The promise of a voter that the majorities of both leaders share.
     promised: Horizon,
-    /// By range and epoch.
+    /// The rounds, by range and epoch.
     rounds: [[Option<Round>; EPOCHS]; 2],
     has_two_dates: bool,
 }

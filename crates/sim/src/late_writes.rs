@@ -17,7 +17,7 @@ pub struct LateWrites {
     pub keys: BTreeSet<Key>,
     /// The rows of batches whose record a quorum had before their delete. Rounds see such a record, so no replay is late.
     pub logged_rows: BTreeSet<ClusteringKey>,
-    /// One was late nevertheless. Whether its row shows again depends only on compaction.
+    /// Whether such a batch was replayed late. Its row may then show again, depending only on compaction.
     pub has_late_replay: bool,
 }
 

@@ -152,7 +152,8 @@ impl Simulation {
         }
     }
 
-    /// Lets time pass. The series with absences waits a tenth, because its rounds are dear and its faults end with the load.
+    /// Lets time pass. The series with absences waits a tenth as long, because its rounds are slow to simulate and its
+    /// faults end with the load.
     fn rest(&mut self, span: Micros) {
         self.until(self.world.now + if self.world.plan.grace_seconds.is_some() { span / 10 } else { span });
     }

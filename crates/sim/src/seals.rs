@@ -21,7 +21,7 @@ use std::{collections::BTreeMap, time::Duration};
 /// The events that a run of many seeds with rounds must have met.
 pub const MET: [&str; 4] =
     ["tables sealed", "runs sealed to their end", "keys read without their tombstones", "tombstones purged from disk"];
-/// The same for the seeds of `Plan::with_absence`.
+/// The situations that a run of seeds of `Plan::with_absence` must have met.
 pub const MET_WITH_ABSENCE: [&str; 11] = [
     "ranges sealed beside an absent member",
     "ranges purged beside an absent member",

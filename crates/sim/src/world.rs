@@ -127,7 +127,7 @@ pub struct World {
     pub oracle: Oracle,
     pub trace: Trace,
     pub random: Random,
-    /// Boxed, because the tree moves its values at each change.
+    /// The values are boxed, because the tree moves them at each change.
     queue: BTreeMap<(Micros, u64), Box<ScheduledEvent>>,
     scheduled: u64,
     boots: u64,

@@ -97,7 +97,7 @@ pub enum Event {
     SourceSchema {
         ticket: Ticket,
         page: Fetched,
-        /// As in `Report`; None if there was no answer.
+        /// The source's `Report::schema`; None if there was no answer.
         schema: Option<u128>,
     },
     /// The answer to `Effect::DrainRequests`: whether it was done.

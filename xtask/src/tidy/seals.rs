@@ -14,13 +14,13 @@ const LOWEST_IS_MEANT: &[&str] = &[
     "crates/schema/",
     // Whole files of votes go by the lowest fence.
     "crates/replica/src/schema_commands.rs",
-    // These skip the walk over the tokens if even the lowest seal is high enough.
+    // These files skip the walk over the tokens if even the lowest seal is high enough.
     "crates/repair/src/seal/guests.rs",
     "crates/repair/src/seal/age.rs",
     "crates/repair/src/seal/rules.rs",
     // A round before cluster format 6 covers all tokens.
     "crates/repair/src/seal/whole.rs",
-    // These show an operator the oldest range.
+    // These files show an operator the oldest range.
     "crates/operator/src/seals/mod.rs",
     "crates/operator/src/tombstone.rs",
     // Only `given_up` is read, which is the same for all tokens.

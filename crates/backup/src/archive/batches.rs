@@ -10,7 +10,7 @@ use kula_placement::Ring;
 use kula_schema::{BatchOutline, Schema, Table};
 
 impl Backup {
-    /// The test for the partitions of a table that are not restored.
+    /// Returns a predicate that is true for the partitions which the restore leaves out.
     pub(crate) fn outlived_records<'a>(&'a self, table: &'a Table) -> impl Fn(&Partition) -> bool + 'a {
         let is_log = self.replay.is_some() && self.schema.batch_log().is_some_and(|log| log.id == table.id);
         move |slot| {

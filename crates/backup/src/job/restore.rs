@@ -46,7 +46,7 @@ struct StoredState {
     awaits_others: bool,
 }
 
-/// How far a restore has come, as this node knows.
+/// The progress of a restore, as far as this node knows.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Stage {
     Begun,

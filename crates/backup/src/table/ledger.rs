@@ -1,7 +1,8 @@
 //! The file `table-restores.state`: the restores of single tables that this node has begun or finished.
 //!
-//! One that some member has not finished holds its table's seal, so a repetition meets the dots of its first attempt and
-//! adds no counter twice. A finished one is not repeated. A record ends with the table that took the data.
+//! A restore that some member has not finished holds its table's seal, so a repetition meets the dots of its first
+//! attempt and adds no counter twice. A finished restore is not repeated. A record ends with the table that took the
+//! data.
 
 use crate::{BackupError, Node, limits};
 use kula_actor::Reply;

@@ -268,7 +268,8 @@ impl Machine {
     }
 
     fn store(&mut self, origin: Origin, mut next: Schema) {
-        // Guests of earlier formats have no mark, so a fence would drop them. Each node knows the latest epoch of its own.
+        // Guests of earlier formats have no mark, so a fence would drop them. Each node knows the latest epoch of its
+        // own guests.
         if self.schema.eras().is_none() && next.eras().is_some() {
             next.join(self.schema.await_guests(|table| next.current(table.id).is_some()));
         }

@@ -18,7 +18,7 @@ impl Reading {
         self.seal.sealed.max(self.plan.told_seal)
     }
 
-    /// Whether replicas tell their seals. One that has done so proves it, whatever this node's ring says.
+    /// Whether replicas answer a stale read with their seal. One such answer proves it, whatever this node's ring says.
     fn is_told(&self, turn: &Turn<'_, '_>) -> bool {
         turn.view.ring.forgets_history() || self.plan.told_seal.is_some()
     }

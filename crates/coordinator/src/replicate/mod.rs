@@ -187,7 +187,8 @@ impl Replication {
         }
     }
 
-    /// The time from which silent owners no longer put a guest off. One with a stalled disk is never suspected.
+    /// The time from which a guest is made without waiting for silent owners. An owner with a stalled disk is never
+    /// suspected, so the wait needs this bound.
     fn guest_at(&self) -> Option<Mono> {
         let Times { submitted, deadline, .. } = self.times;
         (self.plan.defers_guest && !self.accepted)

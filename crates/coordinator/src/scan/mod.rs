@@ -72,7 +72,7 @@ pub(crate) struct Scanning {
     is_of_own_copy: bool,
     /// Until the scan is planned, the cover's layout is an empty one of ring 0.
     cover: Cover,
-    /// As in `ReplicaOp::ReadRange`. Invariant: each was seen before the cover's first question.
+    /// The digests for `ReplicaOp::ReadRange`. Invariant: each was seen before the cover's first request.
     seals: Vec<u64>,
     density: Density,
     window: Option<Window>,

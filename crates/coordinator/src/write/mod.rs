@@ -91,7 +91,7 @@ struct Attempt {
     terms: Terms,
     basis: Option<Basis>,
     renewal: Renewal,
-    /// As in `Outgoing`.
+    /// Whether a second mutation of this change would count twice (see `Outgoing`).
     counts_each_time: bool,
     /// The request, if the next attempt is made from it: after an objection, or for `Renewal::Anew`.
     intent: Option<Box<Intent>>,

@@ -19,7 +19,7 @@ use bytes::Bytes;
 use kula_lattice::{Basis, Mutation};
 use kula_types::{Horizon, Timestamp};
 
-/// The way to a mutation in a later epoch.
+/// The method by which an overtaken write gets a mutation in a later epoch.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Renewal {
     /// The caller has made the dots or fixed the epoch, so only the caller can try again.
@@ -41,7 +41,7 @@ impl Intent {
         }
     }
 
-    /// As in `Outgoing`.
+    /// Whether a second mutation of this change would count twice (see `Outgoing`).
     pub(super) fn counts_each_time(&self) -> bool {
         match &self.change {
             Change::PutSibling { .. } => self.op_id.is_none() && !SealMutant::StoredSiblingRenewed.is_planted(),

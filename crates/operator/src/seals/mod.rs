@@ -41,7 +41,7 @@ pub struct SealView {
     pub age_ms: Option<u64>,
     /// By keyspace: the share of the tokens that has fallen behind, above 0 and up to 1.
     pub held: BTreeMap<String, f64>,
-    /// The largest share first.
+    /// The members that hold ranges, with the largest share first.
     pub holders: Vec<Holder>,
 }
 
@@ -50,7 +50,7 @@ pub struct SealView {
 pub struct Holder {
     pub node: String,
     pub share: f64,
-    /// Empty before cluster format 6, where a holder stops all of them.
+    /// The held keyspaces. The list is empty before cluster format 6, where a holder stops all keyspaces.
     pub keyspaces: Vec<String>,
     /// The age of the oldest seal in these ranges; None if some have none.
     pub age_ms: Option<u64>,
@@ -58,12 +58,12 @@ pub struct Holder {
     pub why: String,
 }
 
-/// All that this node could learn about the seals.
+/// The state of the seals, as far as this node could learn it.
 pub(crate) struct Seals {
     pub ring: Arc<Ring>,
     pub watch: Watch,
     pub age: SealAge,
-    /// None if no leader has answered.
+    /// The leader's report; None if no leader has answered.
     pub holds: Option<Holds>,
     /// The members whose comparison is late. They are asked only if rounds are behind, and from cluster format 6 on.
     pub lags: Vec<(NodeId, Lag)>,

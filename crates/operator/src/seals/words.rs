@@ -54,7 +54,7 @@ impl Seals {
         held.iter().map(|warning| format!("{warning} ({})", codes::RANGES_HELD.code)).chain(behind).collect()
     }
 
-    /// What an unsealed tombstone waits for. `sealed` is the seal at its token.
+    /// The reason why an unsealed tombstone waits. `sealed` is the seal at its token.
     pub fn wait_in_words(&self, sealed: Option<Horizon>) -> String {
         if let Some(held) = self.held().find(|held| !is_routine(held.cause)) {
             return format!("the range is held: {}", self.why(held));

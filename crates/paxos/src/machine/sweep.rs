@@ -48,7 +48,8 @@ pub async fn sweep(host: Rc<dyn Host>, goal: Goal) -> bool {
     unswept(host, goal).await.is_empty()
 }
 
-/// The tokens for which the goal is not reached. A seal goes on without them, so only its sweep looks past the first.
+/// The tokens for which the goal is not reached. A seal goes on without them, so only a seal's sweep continues after
+/// the first failure.
 pub async fn unswept(host: Rc<dyn Host>, goal: Goal) -> Vec<TableRanges> {
     if planted(Mutant::MoveNotSwept) && matches!(goal, Goal::Move { .. }) {
         return Vec::new();
@@ -222,7 +223,7 @@ impl Goal {
         }
     }
 
-    /// This goal's part of the tokens that a sweep which covers it has left.
+    /// Narrows the unswept tokens of a wider sweep to those of this goal.
     pub fn part_of(self, unswept: Vec<TableRanges>) -> Vec<TableRanges> {
         let Goal::Seal { scope, .. } = self else { return unswept };
         Scope::from_iter(unswept).intersection(&Scope::from_iter(scope)).to_ranges()

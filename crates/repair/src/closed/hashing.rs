@@ -111,7 +111,7 @@ impl<'a> Reader<'a> {
         if let Some(other) = other.filter(|other| other.peek().is_none()) {
             let began = node.now.get();
             _ = other.await;
-            // An answer has a deadline, so the wait counts as if it had been reading.
+            // An answer has a deadline, so waiting uses up its budget as reading would.
             let bytes = millis(node.now.get().since(began)).saturating_mul(node.budget.get() / 1_000);
             budget.spend(usize::try_from(bytes).unwrap_or(usize::MAX));
             return None;

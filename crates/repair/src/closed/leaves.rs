@@ -1,6 +1,7 @@
 //! The hashes of a closed set's partitions. Pure.
 //!
-//! No write marks them, so each token has a leaf of its own while there is room, and a difference is found without any read.
+//! No write makes these hashes stale. So each token has a leaf of its own while there is room, and a difference is
+//! found without any read.
 
 use kula_storage::engine::RangeHash;
 use kula_types::{Token, TokenSpan};

@@ -38,7 +38,7 @@ pub struct ClosedSet {
 
 #[derive(Default)]
 pub struct ClosedSets {
-    /// Invariant: no token of a table is in two of them.
+    /// Invariant: no token of a table is in two sets.
     sets: Vec<Rc<ClosedSet>>,
     /// The last comparison that took too long, and the time at which it was last at work.
     lag: Option<(Lag, Mono)>,
@@ -80,8 +80,8 @@ pub fn is_compared_closed(ring: &Ring, seal: Seal) -> bool {
     if seal.sealed.is_some() { ring.has_epochs() && seal.agreed().is_some() } else { ring.forgets_history() }
 }
 
-/// The set of the first of these tokens, and as many of them as it has. Tokens of no round get a set that reads the present
-/// data, for one request.
+/// The closed set that has the first of these tokens, and the part of them that it covers. Tokens outside all rounds
+/// get a set that reads the present data, for one request.
 fn find(node: &Node, table: TableId, tokens: TokenSpan) -> (Rc<ClosedSet>, TokenSpan) {
     let (now, mut sets) = (node.now.get(), node.closed.borrow_mut());
     let found = sets.find(now, table, tokens).or_else(|| {

@@ -3,11 +3,11 @@
 use crate::{CompareError, limits};
 use std::cell::Cell;
 
-/// All lanes of an exchange share one, and so do the partitions that it sets aside.
+/// The steps that a peer may still cause. An exchange's lanes and the partitions that it sets aside share one credit.
 #[derive(Debug)]
 pub(super) struct Credit {
     steps: Cell<u64>,
-    /// Steps that ranges which one side cannot read may still add.
+    /// The steps that are still allowed for ranges which one side cannot read.
     for_unreadable: Cell<u64>,
 }
 

@@ -17,7 +17,7 @@ use kula_types::{DecoratedKey, Token};
 use kula_wire::verbs::repair::{HashRanges, KeyList, KeyRange, ListKeys, Tokens};
 use std::collections::BTreeMap;
 
-/// The lessons of the answers so far. A wrong one costs only bytes.
+/// Estimates from the peer's answers so far. A wrong estimate costs only bytes.
 #[derive(Clone, Copy)]
 pub(super) struct Guesses {
     /// Most roots in the next request: twice as many as the last answer covered. An answer that needs reading covers few.
@@ -99,7 +99,8 @@ impl From<Option<u128>> for Listed {
     }
 }
 
-/// Hashes the first roots of a closed set while the peer does, so that neither leaves its budget unused. An error comes again.
+/// Hashes the first roots of a closed set while the peer does, so that neither leaves its budget unused. Errors are
+/// ignored, because the comparison meets them again.
 async fn read_ahead(local: Local<'_>, ranges: &[TokenSpan], are_roots: bool) {
     let mut budget = Budget::of_an_answer();
     for range in ranges.iter().filter(|_| are_roots && local.data == Data::Unsealed) {

@@ -20,7 +20,7 @@ use xxhash_rust::xxh3::xxh3_128;
 /// The partitions of a shard from some token through `last`.
 pub struct HashedPrefix {
     pub last: Token,
-    /// Ascending; None if the tokens are damaged or incomplete.
+    /// The partitions in ascending order; None if the tokens are damaged or incomplete.
     pub partitions: Option<Vec<Hashed>>,
 }
 

@@ -22,7 +22,7 @@ pub struct Watch {
 pub struct SealAge {
     /// The age of the oldest range's seal. A range without one counts from the creation of its table or the start of this node.
     pub oldest: Duration,
-    /// Whether that is more than healthy rounds leave.
+    /// Whether the oldest seal is older than healthy rounds would leave it.
     pub is_overdue: bool,
     /// By keyspace: the share of the tokens that are overdue or have missed their table's last seal, in the table where it is
     /// largest. Keyspaces without such tokens are left out.
@@ -59,15 +59,15 @@ impl Watch {
         seal.sealed.map_or(unsealed, |sealed| self.since(sealed.date)).min(self.since(table.created))
     }
 
-    /// A horizon lies an interval back and the next comes an interval later, which leaves a third for the round. A cluster that
-    /// was restored or switched off has old seals, and gets the time for its first round.
+    /// A horizon lies one interval back and the next comes one interval later, so a third interval is allowed for the
+    /// round. A cluster that was restored or switched off has old seals, and gets the time for its first round.
     fn is_overdue(self, age: Duration) -> bool {
         let bound = |interval: Duration| 3 * interval + limits::SEAL_LATE_SLACK;
         self.interval.is_some_and(|it| age > bound(it) && self.running > bound(it.min(limits::CLOCK_STEADY_MAX)))
     }
 }
 
-/// Whether healthy rounds wait for this too, so that it is worth a word only once they are late.
+/// Whether this cause also delays healthy rounds, so that it is reported only once they are late.
 pub fn is_routine(cause: Cause) -> bool {
     use Blocker::{Busy, Comparing, Hints, OtherRing, OtherRound, Requests, SchemaBehind, Votes};
     matches!(

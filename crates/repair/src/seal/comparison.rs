@@ -56,7 +56,7 @@ pub struct Comparisons {
     store_at: Option<Mono>,
 }
 
-/// The tokens of a round that one request was the first to ask for.
+/// The tokens that one request of the leader has added to a round's comparison.
 pub struct Part {
     round: u64,
     scope: Scope,
@@ -101,7 +101,7 @@ pub async fn prepare(node: &Node, horizon: Horizon) {
     }
 }
 
-/// Must follow each settling of the replicas: a hash from before it may lack a write below the fence.
+/// This call must follow each settling of the replicas: an earlier hash may lack a write below the fence.
 pub fn settled(node: &Node, round: u64, scope: &Scope) {
     node.closed.borrow_mut().settled(node.now.get(), round, scope);
 }

@@ -18,7 +18,7 @@ pub fn of_owner(node: &Node, scope: &Scope, member: NodeId, by: Blocker) -> Hold
     Hold { member, cause: by.into(), scope: node.layout().owned(&node.schema(), scope, member) }
 }
 
-/// The holds that need no question: those of absent owners, and of a transfer.
+/// The holds that the leader knows without asking: those of absent owners, and of a transfer.
 pub fn standing(node: &Node, scope: &Scope, is_present: impl Fn(NodeId) -> bool) -> Vec<Hold> {
     let (ring, mut holds) = (node.ring(), node.layout().moving(&node.schema(), scope));
     let is_absent = |member: &NodeId| !is_present(*member) && !ring.is_lost(*member);

@@ -17,7 +17,7 @@ type ByMember = BTreeMap<NodeId, TokenSet>;
 
 pub struct Layout {
     pub ring: Arc<Ring>,
-    /// One for each distinct replication, because each takes a walk of the ring.
+    /// One placement for each distinct replication, because each takes a walk of the ring.
     placements: Vec<Placement>,
     by_keyspace: BTreeMap<Name, usize>,
 }

@@ -32,9 +32,9 @@ pub enum Purpose {
     TakeUp,
     /// An open horizon under its earlier id, so that what members have compared still counts.
     Resume,
-    /// Only the words for an open horizon. They need no owner of its tokens.
+    /// The attempt only collects words for an open horizon, for which the tokens' owners need not be up.
     CollectWords,
-    /// Only the check, for tokens that an earlier one has held, so that operators see a cause end before the next round.
+    /// The attempt only repeats the check for held tokens, so that operators see a cause end before the next round.
     CheckAgain,
 }
 

@@ -1,4 +1,4 @@
-//! Decides whether this node leads, and which attempts it begins. Two members may lead at once: that costs work, and no safety.
+//! Decides whether this node leads, and which attempts it begins. Two leaders at once waste work, but are safe.
 
 use super::{
     ClockWatch, holds,
@@ -16,7 +16,7 @@ use kula_wire::verbs::{
 };
 use std::{collections::BTreeMap, time::Duration};
 
-/// A leader's state. None of it must outlast the process.
+/// A leader's state, which need not outlast the process.
 #[derive(Default)]
 pub struct Leading {
     /// A number that no other process has.

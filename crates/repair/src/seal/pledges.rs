@@ -29,7 +29,7 @@ pub(crate) struct Promise {
 }
 
 impl Pledges {
-    /// A file that cannot be read has none. The other members have the same pledges.
+    /// An unreadable file counts as empty, because the other members have the same pledges.
     pub(crate) fn load(disk: &dyn Disk) -> Pledges {
         let json = atomic::read_atomic(disk, FILE, FORMAT).ok().flatten();
         json.and_then(|json| serde_json::from_slice(&json).ok()).unwrap_or_default()
@@ -44,7 +44,7 @@ impl Pledges {
         self.words.iter().filter(move |word| word.horizon == horizon)
     }
 
-    /// Whether the word says nothing that these do not.
+    /// Whether `words` already imply `word`.
     pub(crate) fn is_among(word: &Word, words: &[Word]) -> bool {
         let shares = |other: &&Word| other.members.iter().any(|member| word.members.contains(member));
         let covering =

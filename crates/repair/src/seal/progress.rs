@@ -32,7 +32,7 @@ pub struct Progress {
 /// A round in which this member has settled, or of which it has learnt as a leader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Joined {
-    /// Its scope is what this node would resume as a leader.
+    /// The round, with the scope that this node would resume as a leader.
     pub round: Round,
     /// The tokens that this node owned then, and in which it has lost nothing since. Invariant: it never grows.
     pub intact: Scope,

@@ -1,5 +1,5 @@
-//! The edge to rounds before cluster format 6, which cover whole tables and need every member. Release 0.3.0 may lead
-//! them or take part, so they keep its verb and its loss counters.
+//! The adapter for rounds before cluster format 6, which cover whole tables and need every member. Release 0.3.0 may
+//! lead them or take part, so they keep its verb and its loss counters.
 
 use super::{
     batches, comparison,
@@ -16,7 +16,7 @@ use kula_wire::verbs::{
 };
 use std::time::Duration;
 
-/// Such a horizon is never used twice, so it can name the round.
+/// Before cluster format 6 a horizon is never used twice, so it can serve as the round's id.
 fn converted(SealRound { ring_version, horizon, tables }: SealRound) -> Round {
     let id = horizon.date.micros().cast_unsigned() ^ u64::from(horizon.epoch).reverse_bits();
     Round { id, ring_version, horizon, scope: Scope::new(tables, TokenSet::all()) }

@@ -78,7 +78,7 @@ fn a_write_below_the_fence_or_the_later_one_that_replaced_it_reaches_all_owners(
     load(&mut cluster, ALL, 0..3_000, 1);
     cluster.write(ALL, "key", cell(stamp(&cluster, 1), 0, 1, 1));
     run_rounds(&mut cluster, 1);
-    // More keys than leaves, so that the descent cuts through some.
+    // The keys outnumber the leaves, so that the descent cuts through some leaves.
     load(&mut cluster, ALL, 0..3_000, 2);
     let below = stamp(&cluster, 2);
     let dot = kula_types::Dot::new(kula_types::Actor(1), below.epoch() + 1, 1).unwrap();

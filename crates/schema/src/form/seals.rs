@@ -1,5 +1,5 @@
-//! The stored form of seals that differ by token. Tables refer to them by position, and so they do to their divisions and
-//! horizons, each of which is stored once.
+//! The stored form of seals that differ by token. Tables refer to seals by position, and seals likewise to their
+//! divisions and horizons, so each is stored once.
 
 use super::{SchemaFormError, check};
 use crate::{

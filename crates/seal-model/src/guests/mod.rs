@@ -15,15 +15,15 @@ use crate::search::{Outcome, explore};
 pub enum Rule {
     /// The fence of a sloppy keyspace waits for every member's word.
     WordsIfSloppy,
-    /// So does the fence of a table without grace.
+    /// The fence of a table without grace waits for every member's word.
     WordsWithoutGrace,
-    /// So does the next round after a keyspace has turned strict.
+    /// The first round after a keyspace has turned strict waits for every member's word.
     WordsAfterSloppy,
-    /// So does the next round after an upgrade, because earlier guests have no mark.
+    /// The first round after an upgrade waits for every member's word, because earlier guests have no mark.
     WordsAfterUpgrade,
     /// A member gives its word only once it knows that the round is open.
     WordKnowsOpened,
-    /// It has no hint then, which may be a guest that was passed on.
+    /// A member gives its word only once it has no hint, because a hint may be a guest that was passed on.
     WordCoversHints,
     /// A keeper shows no guest below the seal that a read knows, which is that of any owner that answers it.
     HideBelowRead,
@@ -31,7 +31,7 @@ pub enum Rule {
     RefuseLateGuests,
     /// An owner gives a marked hint below its fence the present epoch.
     Renew,
-    /// The write keeps its timestamp then.
+    /// A renewed write keeps its timestamp.
     KeepTimestamp,
     /// Only a coordinator marks a guest. A hint that an heir keeps gets no mark.
     MarkOnlyGuests,
@@ -39,7 +39,7 @@ pub enum Rule {
     KeepMark,
     /// Only guests below a fence that lacked a word are renewed.
     RenewOnlyUnheard,
-    /// Guests for which a round has waited since are not.
+    /// A guest is not renewed if a later round has waited for it.
     DropAwaited,
 }
 

@@ -1,4 +1,4 @@
-//! All that can happen, and which of it a scenario allows.
+//! The actions of the model, and which of them a scenario allows.
 
 use super::{
     scenario::{Change, Fault, Setup},

@@ -29,7 +29,7 @@ pub(super) struct Read {
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct LateState {
     pub state: Cell,
-    /// As in the sender's ring.
+    /// The value of `since` in the sender's ring.
     pub since: u8,
     /// The seal's version from before the read; None for a streamed page.
     pub version: Option<u8>,

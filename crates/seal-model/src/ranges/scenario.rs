@@ -16,7 +16,7 @@ pub enum Rule {
     ConfirmAgain,
     /// A loss ends an owner's part in the rounds that it has settled for.
     LossVoidsRound,
-    /// A leader that repeats the steps does not undo that.
+    /// An owner that has lost data stays out of the round, even if a leader repeats the steps.
     VoidStaysVoid,
     /// A new round under an old horizon compares anew.
     CompareForEachRound,
@@ -25,7 +25,7 @@ pub enum Rule {
     /// A comparison also hashes writes above the fence, which may hide older ones.
     HashLaterWrites,
     MajorityKnowsFence,
-    /// The majority knows it before any owner confirms.
+    /// A majority knows the fence before any owner confirms.
     MajorityBeforeConfirm,
     /// A restored node has the schema of another owner before it takes writes.
     ConfirmWithOwner,

@@ -168,7 +168,7 @@ mod safe {
         healing_beside_former_owner,
     }
 
-    /// Only the first runs without `KULA_LONG`.
+    /// Only the first scenario runs without `KULA_LONG`.
     #[test]
     fn combinations() {
         let of_three = |scenario| Scenario { owners: super::delete().owners, ..scenario };

@@ -37,7 +37,7 @@ const DELETED_OF_LAST: usize = 3;
 
 /// The answer to a request. A read has the date of the record that it found.
 type Answer = Result<Option<Timestamp>, ()>;
-/// None until the request is answered.
+/// A request's answer; None until it arrives.
 type Outcome = Rc<Cell<Option<Answer>>>;
 
 enum Asked {
@@ -49,7 +49,7 @@ enum Asked {
 struct Outbox {
     /// The requests of a batch that are not handed over yet.
     asked: Rc<RefCell<Vec<(Asked, Outcome)>>>,
-    /// What its process knew when the batch was last polled.
+    /// The process's knowledge when the batch was last polled.
     known: Rc<RefCell<Option<Known>>>,
 }
 

@@ -14,7 +14,7 @@ use std::sync::Arc;
 
 /// Longest time from the moment when all owners are equal until every table is sealed past that moment.
 const SEALS_WITHIN: Micros = 180 * SECOND;
-/// The same beside absent members, from the end of all other faults.
+/// The time allowed for a seal beside absent members, from the end of all other faults.
 const BESIDE_ABSENT_WITHIN: Micros = 60 * SECOND;
 
 /// A horizon that a token must reach.

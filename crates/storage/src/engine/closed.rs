@@ -16,7 +16,7 @@ pub type ClosedTables = BTreeMap<TableId, Option<Horizon>>;
 
 pub(super) struct Pinned {
     pub owner: Weak<ClosedTables>,
-    /// Newest first. A table that is missing is read as it is now, which only makes more ranges differ.
+    /// The SSTables, newest first. A missing table is read as it is now, which only makes more ranges differ.
     pub sstables: BTreeMap<TableId, Vec<Arc<Sstable>>>,
 }
 

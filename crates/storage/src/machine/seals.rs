@@ -87,7 +87,7 @@ impl SealState {
 }
 
 impl ShardMachine {
-    /// Begins to wait for the writes of before, if the shard's settings have another seal than before at any token.
+    /// Begins to wait for earlier writes, if the seal in the shard's settings has changed at any token.
     pub(super) fn notice_seals(&mut self) {
         let seals = self.shard.purge_horizons();
         if seals != self.seals.known {
@@ -120,7 +120,7 @@ impl ShardMachine {
 
     /// Records that a merge begins which is run for its tombstones alone.
     pub(super) fn begin_purge(&mut self, merge: &Merge) {
-        // The cause outlasts the merge only if that is skipped or fails.
+        // The SSTable that caused the merge remains only if the merge is skipped or fails.
         let cause = merge.purge_cause().cloned();
         self.seals.examined.extend(cause.map(|(file, under)| (file, Examined { under, is_obstructed: true })));
     }

@@ -224,7 +224,7 @@ pub enum Served {
     RangeUntilWide(RangePage),
     /// The key's seal, in place of data, because the read began with a lower one. From cluster format 6 on.
     Sealed(Horizon),
-    /// The same for a scan: the digest of the table's seals.
+    /// The digest of the table's seals, in place of a page, because the scan did not name it.
     OtherSeals(u64),
 }
 

@@ -1,4 +1,4 @@
-//! A member's look through its copy of the batch log.
+//! A member's search for unfinished batches in its copy of the batch log.
 
 use super::meets_quorums;
 use crate::{
@@ -43,7 +43,7 @@ pub async fn drain(node: &Node) -> Result<(), Blocker> {
     }
 }
 
-/// Names each record that this node has now, unless its clear is where every quorum meets it.
+/// Lists each record that this node has now, unless every quorum has an owner with the record's clear.
 pub async fn answer(node: &Node, request: ListBatches) -> Result<ListedBatches, Blocker> {
     if node.schema_state.get() != SchemaState::Confirmed {
         return Err(Blocker::SchemaBehind);

@@ -28,7 +28,7 @@ type Lists = BTreeMap<NodeId, ListedBatches>;
 pub struct Listing {
     /// The parts of the scope that unfinished batches change, by the member that has their records.
     pub held: Vec<(NodeId, Scope)>,
-    /// The members for want of which a range of the log was not listed.
+    /// The members whose missing answers left a range of the log unlisted.
     pub absent: Vec<NodeId>,
 }
 
@@ -54,7 +54,7 @@ pub async fn list(node: &Node, horizon: Horizon, scope: &Scope, present: &[NodeI
     Listing { held: held.filter(|(_, held)| !held.is_empty()).collect(), absent: absent.into_iter().collect() }
 }
 
-/// Divides a scope that is about to be sealed by the epoch whose tombstones begin to ripen with that.
+/// Divides a scope that is about to be sealed into parts, each with the epoch whose grace begins with this seal.
 pub fn remembered(node: &Node, scope: &Scope) -> Vec<(Scope, Option<u32>)> {
     node.waiting_rounds.borrow().remembered(scope)
 }

@@ -10,7 +10,7 @@ use std::cmp::Reverse;
 
 #[derive(Default)]
 pub struct WaitingRounds {
-    /// Oldest first, at most `limits::WAITING_ROUNDS_MAX`.
+    /// The waiting rounds, oldest first; at most `limits::WAITING_ROUNDS_MAX`.
     rounds: Vec<Waiting>,
     last_number: u64,
 }

@@ -155,9 +155,9 @@ impl Garbage {
 
 /// Whether an SSTable that was examined under the horizons `before` is a reason for another merge `now`.
 ///
-/// Only a new epoch is, because within a long grace most rounds move only the date. While the lowest horizon stands still, the
-/// statistics go on counting its held tombstones. So a range whose horizon had passed the whole SSTable counts only with the
-/// values that have expired since.
+/// Only a new epoch is a reason, because within a long grace most rounds move only the date. While the lowest horizon
+/// stands still, the statistics go on counting its held tombstones. So a range whose horizon had passed the whole
+/// SSTable counts only with the values that have expired since.
 pub fn has_new_garbage(sstable: &Sstable, before: &Horizons, now: &Horizons) -> bool {
     let (tokens, epoch) = (sstable.meta().tokens(), |horizon: Option<Horizon>| horizon.map(|it| it.epoch));
     let has_more = |old: Horizon, new: Horizon| {

@@ -152,12 +152,12 @@ pub struct Holds {
     pub leader: NodeId,
     /// The leader's `repair.seal_every`; None if it is off.
     pub interval_ms: Option<u64>,
-    /// The largest share first. Several members may hold one range.
+    /// The holds, with the largest share first. Several members may hold one range.
     #[serde(deserialize_with = "crate::list::grown")]
     pub held: Vec<Held>,
     /// The age of the oldest attempt under way.
     pub running_ms: Option<u64>,
-    /// The time that the last attempt took which sealed something.
+    /// The duration of the last attempt that sealed something.
     pub last_ms: Option<u64>,
 }
 

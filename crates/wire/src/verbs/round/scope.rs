@@ -7,13 +7,13 @@ use std::collections::BTreeMap;
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(transparent)]
 pub struct Scope {
-    /// Invariant: ascending by their tokens, which differ and are not empty. A table is in one group at most.
+    /// Invariant: the groups ascend by their tokens, which differ and are not empty. A table is in one group at most.
     groups: Vec<Group>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 struct Group {
-    /// Invariant: ascending, and not empty.
+    /// Invariant: the list is ascending, and not empty.
     #[serde(deserialize_with = "crate::list::grown")]
     tables: Vec<TableId>,
     tokens: TokenSet,
