@@ -164,8 +164,8 @@ fn rounds_go_on_after_a_node_was_away_and_purge_what_nobody_misses() {
 
 #[test]
 fn ranges_are_sealed_and_purged_while_a_node_stays_away() {
-    let report = run(&Plan::with_absence(2), false);
-    assert!(report.violations.is_empty(), "cargo xtask sim --absence --seed 2: {}", report.violations[0]);
+    let report = run(&Plan::with_absence(3), false);
+    assert!(report.violations.is_empty(), "cargo xtask sim --absence --seed 3: {}", report.violations[0]);
     for what in ["ranges purged beside an absent member", "runs sealed beside absent members", "conditions decided"] {
         assert!(report.trace.counts().contains_key(what), "{what} was not met");
     }
