@@ -11,7 +11,7 @@ use std::{
 };
 
 /// `deploy/prometheus/alerts.yml` has a rule for each.
-const EVENTS: [&str; 37] = [
+const EVENTS: [&str; 38] = [
     "accept_failed",
     "actor_failed",
     "anti_entropy_repaired",
@@ -31,6 +31,7 @@ const EVENTS: [&str; 37] = [
     "hints_not_kept",
     "incomplete",
     "index_unusable",
+    "late_write",
     "lease_ran_out",
     "log_full",
     "loss_accepted",
