@@ -28,7 +28,12 @@ fn who_asks_for_the_sample_and_has_another_data_set_is_told() {
         fs::write(clone.join("kula-cluster/packages.deb822"), data).unwrap();
         fs::write(clone.join("kula-cluster/imported"), "1 record\n").unwrap();
         let path = format!("{}:{}", clone.join("bin").display(), std::env::var("PATH").unwrap());
-        let ran = Command::new(clone.join("deploy/up")).arg("--sample").env("PATH", path).output().unwrap();
+        let ran = Command::new(clone.join("deploy/up"))
+            .arg("--sample")
+            .env("PATH", path)
+            .env_remove("KULA_BINARY")
+            .output()
+            .unwrap();
         assert!(ran.status.success(), "{}", String::from_utf8_lossy(&ran.stderr));
         String::from_utf8(ran.stdout).unwrap()
     };
