@@ -1,6 +1,6 @@
 //! A model of the horizons of two ranges under two leaders: their epochs, dates, prior seals and graces (ADR 0056).
 //!
-//! It has no data, and takes the steps between `opened` and `sealed` as proved. Each leader acts on its own schema, and gets
+//! The model has no data, and takes the steps between `opened` and `sealed` as proved. Each leader acts on its own schema, and gets
 //! the other's when it will. A round covers either range or both, and any leader may finish it at any later time.
 
 use crate::{

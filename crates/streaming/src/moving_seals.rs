@@ -44,7 +44,7 @@ fn digest_of(schema: &Schema, moving: &ByKeyspace) -> u128 {
     sum
 }
 
-/// None if none of the tokens has a fence.
+/// The result is None if none of the tokens has a fence.
 fn hash_of_fenced(seals: &ByToken<Seal>, tokens: &TokenSet) -> Option<u128> {
     let mut hash = None;
     let epoch = |horizon: Option<Horizon>| horizon.map_or(0, |horizon| horizon.epoch.into());

@@ -121,7 +121,7 @@ impl Memory {
         }
     }
 
-    /// Others finish the batch and delete its rows, and two rounds purge all tombstones, those of the log too.
+    /// Other nodes finish the batch and delete its rows, and two rounds purge all tombstones, those of the log too.
     fn outlive(&self) {
         self.partitions.take();
         self.epoch.update(|epoch| epoch + 2);

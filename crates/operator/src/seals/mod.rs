@@ -1,4 +1,4 @@
-//! What operators see of seals: the oldest range's age, the share that is held, and who holds it (`docs/mechanism/seal.md`).
+//! The operator's view of seals: the oldest range's age, the share that is held, and who holds it (`docs/mechanism/seal.md`).
 //!
 //! Age and share come from this node's schema, the holders from the leader of the rounds, and the causes of slow comparisons
 //! from each member. `words.rs` turns them into sentences.

@@ -21,7 +21,7 @@ use std::ops::ControlFlow;
 struct Matched {
     /// Start of the next chunk; None at the end of the rows.
     to: Option<ClusteringKey>,
-    /// None if the two nodes have not hashed the same rows.
+    /// This node's hash; None if the two nodes have not hashed the same rows.
     mine: Option<u128>,
     theirs: u128,
 }
