@@ -140,7 +140,7 @@ impl RepairActor {
                 actor: kula_types::Actor::of(me, parts.entropy.draw().unwrap_or_else(|error| panic!("{error}"))),
                 now,
             };
-            // Past the mailbox's bound: the machine wakes once until it is polled again. Fails only while the node stops.
+            // Past the mailbox's bound: the machine wakes once until it gets the event. Fails only while the node stops.
             let mut machine =
                 Machine::new(init, move || drop(handle.tell_forced(Woken))).resuming(start.unwrap_or_default());
             machine.pace_by(parts.registry.pacer().clone());

@@ -46,7 +46,10 @@ use std::{
     cell::Cell,
     collections::{BTreeMap, BTreeSet},
     rc::Rc,
-    sync::{Arc, Weak},
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicBool, Ordering},
+    },
     task::{Context, Poll, Waker},
     time::Duration,
 };
@@ -130,6 +133,8 @@ pub struct Machine {
     node: Rc<Node>,
     tasks: FuturesUnordered<LocalBoxFuture<'static, Ended>>,
     waker: Waker,
+    /// Whether an `Event::Woken` is on its way. Every step arms the waker anew, so each would add one to a busy mailbox.
+    is_woken: Arc<AtomicBool>,
     schedule: Schedule,
     /// Requests of peers that are being served.
     serving: usize,
@@ -178,11 +183,19 @@ impl TaskSlot {
 }
 
 impl Machine {
-    /// `wake` must be quick, and lead to an `Event::Woken`.
+    /// `wake` must be quick, and lead to an `Event::Woken`. It is not called again before that event.
     pub fn new(init: Init, wake: impl Fn() + Send + Sync + 'static) -> Machine {
+        let is_woken = Arc::new(AtomicBool::new(false));
+        let was_woken = is_woken.clone();
+        let wake_once = move || {
+            if !was_woken.swap(true, Ordering::AcqRel) {
+                wake();
+            }
+        };
         Machine {
             tasks: FuturesUnordered::new(),
-            waker: waker(Arc::new(Wake(wake))),
+            waker: waker(Arc::new(Wake(wake_once))),
+            is_woken,
             schedule: Schedule::new(init.config.interval),
             serving: 0,
             serving_steps: 0,
@@ -288,7 +301,8 @@ impl Machine {
         }
         match event {
             Event::Tick => self.tick(view),
-            Event::Woken => {}
+            // Unlike a store, a swap lets the poll below see the replies whose wakes were left out.
+            Event::Woken => _ = self.is_woken.swap(false, Ordering::AcqRel),
             Event::Founded if self.schema_state() == SchemaState::New => {
                 self.node.schema_state.set(SchemaState::Confirmed)
             }

@@ -223,7 +223,8 @@ impl<'a> Attempt<'a> {
         for hold in holds {
             self.round.scope = self.round.scope.without(&hold.scope);
             // These tokens can never be sealed under this id.
-            let is_void = matches!(hold.cause, Cause::Moving | Cause::Step(Blocker::MayHaveLostData));
+            let is_void =
+                matches!(hold.cause, Cause::Moving | Cause::Step(Blocker::MayHaveLostData | Blocker::OtherRound));
             let needs_new_id = is_void && self.node.progress.borrow_mut().give_up(self.round.id, &hold.scope);
             self.node.leading.borrow_mut().has_news |= needs_new_id;
             self.report(hold);

@@ -132,9 +132,13 @@ impl Part<'_> {
         }
     }
 
+    /// A healthy member may have no record of some tokens: it was too slow to join, or another leader has sealed them.
     fn check_joined(&mut self) {
-        let intact = self.node.progress.borrow().intact(self.round.id);
-        self.hold(Blocker::MayHaveLostData, self.owned().without(&intact));
+        let joined = self.node.progress.borrow().joined.iter().find(|it| it.round.id == self.round.id).cloned();
+        let (recorded, intact) = joined.map(|joined| (joined.round.scope, joined.intact)).unwrap_or_default();
+        let void = self.owned().without(&intact);
+        self.hold(Blocker::MayHaveLostData, void.intersection(&recorded));
+        self.hold(Blocker::OtherRound, void);
     }
 
     /// The step waits for a short comparison, which saves the leader from asking again.

@@ -97,13 +97,15 @@ pub fn describe(Blocked { member, by }: Blocked, ring: &Ring) -> String {
     let why = match by {
         Blocker::Unreachable => "cannot be reached; start it, or replace it".into(),
         Blocker::OtherRing => "has another ring, or data is being moved".into(),
-        Blocker::OtherRound => "knows a later round".into(),
+        Blocker::OtherRound => "knows a later round, or has no record of this one".into(),
         Blocker::DateAhead => {
             "has a clock before the round's date: it lags, or clocks were ahead in an earlier round".into()
         }
         Blocker::Incomplete => "has damaged or incomplete ranges, or an unfinished restore".into(),
         Blocker::ForeignData => "is still dropping data of ranges that it no longer owns".into(),
-        Blocker::MayHaveLostData => "has found damage during the round, or may have lost writes in a restart".into(),
+        Blocker::MayHaveLostData => {
+            "has found damage or begun a restore during the round, or may have lost writes in a restart".into()
+        }
         Blocker::SchemaBehind => "does not have the latest schema".into(),
         Blocker::Requests => "has requests from before the round".into(),
         Blocker::Batches => "has logged batches that are not finished".into(),

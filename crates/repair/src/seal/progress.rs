@@ -39,10 +39,6 @@ pub(crate) struct Joined {
 }
 
 impl Progress {
-    pub(crate) fn intact(&self, id: u64) -> Scope {
-        self.joined.iter().find(|joined| joined.round.id == id).map(|joined| joined.intact.clone()).unwrap_or_default()
-    }
-
     pub(crate) fn rounds_beside(&self, known: &[u64]) -> Vec<Round> {
         self.joined.iter().map(|joined| &joined.round).filter(|round| !known.contains(&round.id)).cloned().collect()
     }

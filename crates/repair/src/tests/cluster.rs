@@ -186,11 +186,12 @@ impl Cluster {
             now: self.now,
         };
         let flag = is_woken.clone();
+        let wake = move || assert!(!flag.swap(true, Ordering::Relaxed), "a second wake would pile up in the mailbox");
         Member {
             disk,
             shards: engine.shards.into_iter().map(machine).collect(),
             sharding,
-            machine: Machine::new(init, move || flag.store(true, Ordering::Relaxed)).resuming(progress),
+            machine: Machine::new(init, wake).resuming(progress),
             is_woken,
             is_up: true,
             lie: None,

@@ -20,7 +20,7 @@ use kula_wire::{
     Verb, decode, encode,
     verbs::{
         round::{Cause, Done, NotDone, Round, Scope, Step, TakeStep},
-        seal::Blocker,
+        seal::{Blocked, Blocker},
     },
 };
 use std::{cell::RefCell, collections::BTreeSet, rc::Rc, sync::Arc, time::Duration};
@@ -353,6 +353,29 @@ fn a_leader_that_returns_resumes_the_comparison_that_began_without_it() {
     (0..2).for_each(|member| cluster.crash(member));
     cluster.run_for(3 * INTERVAL);
     assert!(before.len() == 1 && ids.take() == before);
+}
+
+fn is_blamed_for_a_loss(cluster: &Cluster, member: usize) -> bool {
+    let note = Note::SealBlocked(Blocked { member: id(member), by: Blocker::MayHaveLostData });
+    cluster.members.iter().any(|leader| leader.notes.contains(&note))
+}
+
+#[test]
+fn a_slow_member_is_blamed_for_no_loss_by_the_next_leader_and_a_damaged_one_is() {
+    let steps: [fn(Step) -> bool; 2] = [|step| matches!(step, Step::Settle { .. }), |step| step == Step::Confirm];
+    for (step, has_loss) in [(steps[0], false), (steps[1], false), (steps[1], true)] {
+        let mut cluster = cluster(4, 4, Mode::Strict);
+        stall(&mut cluster, 3, step);
+        cluster.run_for(2 * INTERVAL);
+        if has_loss {
+            cluster.members[3].machine.mark_incomplete(cluster.table);
+            cluster.run_for(INTERVAL);
+        }
+        cluster.crash(0);
+        cluster.members[3].lie = None;
+        assert!(sealed_in(&mut cluster, 4).is_all());
+        assert_eq!(is_blamed_for_a_loss(&cluster, 3), has_loss);
+    }
 }
 
 #[test]
