@@ -2,8 +2,9 @@
 //!
 //! Each story is played in a new cluster, and in one that came from release 0.3.0 in the middle of a round.
 
+mod restores;
+
 use crate::{
-    backup::{backup, json_of, store_in},
     cluster::{Cluster, Sandboxes, name, wait_for},
     cluster_cql_schema::{CLIENT, read, replicate},
     cluster_grows::{commit, wait_moved},
@@ -15,6 +16,7 @@ use crate::{
     wan::{Site, Wan},
 };
 use kula_cql::protocol::Consistency;
+use restores::backup_and_restores;
 use serde_json::{Value, json};
 use std::{
     cell::RefCell,
@@ -398,31 +400,6 @@ fn cut_off_datacentre(old: Option<PathBuf>) {
 }
 
 #[test]
-fn a_backup_with_held_ranges_is_restored_onto_another_ring_whose_rounds_even_the_seals_out() {
-    if Level::All.skips("it waits for many rounds") {
-        return;
-    }
-    let (lost, successor) = (sandboxes("backup", None, 5), sandboxes("restored", None, 2));
-    let (mut story, store) = (Story::start(&lost, None), store_in(&lost.home));
-    let (owners, deleted) = (story.owners("shop.t"), || keys().step_by(2));
-    story.cluster.kill(5);
-    story.run(Consistency::Quorum, deleted().map(|key| format!("DELETE FROM shop.t WHERE k = '{key}'")));
-    story.wait_purged("shop.t", deleted().filter(|key| !owners[key].contains(&5)));
-    json_of(&mut backup(story.node(), "create --to", &store));
-    json_of(&mut backup(story.node(), "verify --restore --from", &store));
-    drop(story);
-
-    let cluster = Cluster::start_with(&successor, &["--set=repair.seal_every=1s", "--set=join.partitions=16"]);
-    let story = Story { sandboxes: &successor, cluster, at: 1 };
-    json_of(&mut backup(story.node(), "restore --from", &store));
-    story.wait_purged("shop.t", deleted());
-    wait_for("one seal for all ranges", HANG, || story.node().get("/v1/status").json()["seal"]["held"] == json!({}));
-    let rows = read(&successor.cql(2, CLIENT), Consistency::All, "SELECT k FROM shop.t").unwrap();
-    assert_eq!(BTreeSet::from_iter(rows), keys().skip(1).step_by(2).collect());
-    story.cluster.assert_calm();
-}
-
-#[test]
 fn the_status_names_the_budget_while_rounds_are_behind() {
     if Level::All.skips("it waits for a slow round") {
         return;
@@ -466,3 +443,4 @@ play!(paused_transfer, All, All, a_paused_transfer_holds_only_the_ranges_that_mo
 play!(damaged_only_copy, All, Ci, a_damaged_block_holds_only_its_range_of_its_table);
 play!(never_all_up, All, All, every_range_is_sealed_again_and_again_while_nodes_are_down_in_turn);
 play!(cut_off_datacentre, All, All, a_data_centre_that_is_cut_off_for_many_rounds_loses_nothing);
+play!(backup_and_restores, All, All, a_backup_and_a_time_with_held_ranges_are_restored_here_and_onto_another_ring);

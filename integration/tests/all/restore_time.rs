@@ -29,14 +29,14 @@ const SHOP: &str = "
 type Commands<'a> = &'a dyn Fn(&str) -> Command;
 
 /// Its process is killed on drop.
-struct Follower {
+pub struct Follower {
     process: Child,
     output: PathBuf,
 }
 
 impl Follower {
     /// Returns once the follower has stored a chunk.
-    fn start(sandbox: &Sandbox, name: &str, command: Commands) -> Follower {
+    pub fn start(sandbox: &Sandbox, name: &str, command: Commands) -> Follower {
         let output = sandbox.directory.join(name);
         let file = File::create(&output).unwrap();
         let process = command(FOLLOW).stdout(file.try_clone().unwrap()).stderr(file).spawn().unwrap();
@@ -65,7 +65,7 @@ fn newest(command: Commands) -> Option<SystemTime> {
 }
 
 /// The newest restorable time, once that has all writes so far. No later write begins before it.
-fn settled(command: Commands, node: &Client) -> String {
+pub fn settled(command: Commands, node: &Client) -> String {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap().as_secs();
     wait_for("a restorable time", HANG, || {
         let metrics = node.get("/metrics").text();
