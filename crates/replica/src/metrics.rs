@@ -16,7 +16,7 @@ pub(crate) struct Metrics {
 }
 
 /// Labels in the order of the indices that `reason` returns.
-const REASONS: [&str; 6] = ["ring", "expired", "unknown_table", "invalid", "overloaded", "storage"];
+const REASONS: [&str; 7] = ["ring", "expired", "unknown_table", "invalid", "overloaded", "seal", "storage"];
 
 impl Metrics {
     pub fn new(registry: &Registry) -> Self {
@@ -68,17 +68,31 @@ fn reason(refusal: &ReplicaError) -> usize {
         ReplicaError::UnknownTable { .. } => 2,
         ReplicaError::InvalidMutation(_) | ReplicaError::Malformed | ReplicaError::Misplaced => 3,
         ReplicaError::Overloaded { .. } => 4,
+        ReplicaError::StaleSeal => 5,
         // Storage returns these errors, so they are not among the refusals counted here.
         ReplicaError::DiskFull { .. }
         | ReplicaError::TooLarge { .. }
         | ReplicaError::Outranked { .. }
-        | ReplicaError::StaleSeal
         | ReplicaError::TriedBefore
         | ReplicaError::SiblingCap { .. }
         | ReplicaError::Damaged
         | ReplicaError::IndexBuilding { .. }
         | ReplicaError::Unreachable
         | ReplicaError::Closed
-        | ReplicaError::Fenced => 5,
+        | ReplicaError::Fenced => 6,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_refusal_below_the_fence_is_no_fault_of_storage() {
+        let (registry, mut effects) = (Registry::new(), Effects::default());
+        effects.refused.push((kula_actor::Reply::ignored(), ReplicaError::StaleSeal));
+        Metrics::new(&registry).count(&effects);
+        let text = registry.render_metrics();
+        assert!(text.contains(r#"{reason="seal"} 1"#) && text.contains(r#"{reason="storage"} 0"#), "{text}");
     }
 }
