@@ -137,3 +137,30 @@ fn every_crash_image_of_appended_patches_has_the_acknowledged_schema_or_the_next
         assert!(schemas.iter().skip(image.mark().try_into().unwrap()).take(2).any(|it| *it == found), "{image}");
     }
 }
+
+/// Each write is the first after a start, and so replaces the file.
+#[test]
+fn a_full_disk_takes_a_growing_schema_up_to_the_reserve_and_no_crash_or_snapshot_suffers() {
+    let disk = SimDisk::recording(1);
+    let mut schemas = vec![state::open(&disk, None).unwrap()];
+    disk.link(FILE, "snapshot").unwrap();
+    let linked = disk.peek("snapshot", 0, 512).unwrap();
+    state::StateFile::default().reserve(&disk, 4_000).unwrap();
+    disk.set_space(Some(0));
+    loop {
+        let (last, mut file) = (schemas.last().unwrap(), state::StateFile::default());
+        let next = with_a_table(last, &format!("t{}", schemas.len()));
+        if let Err(error) = file.write(&disk, &next, &next.patch([&next.touched_since(last)])) {
+            assert!(matches!(error, CatalogError::DiskFull) && next.bytes() > 4_000 && schemas.len() > 4, "{error}");
+            break;
+        }
+        disk.mark(schemas.len() as u64);
+        file.reserve(&disk, 4_000).unwrap();
+        schemas.push(next);
+    }
+    assert_eq!(disk.peek("snapshot", 0, 512).unwrap(), linked);
+    for image in CrashImages::of(&disk.journal(), 7) {
+        let found = state::open(&image.disk(), None).unwrap();
+        assert!(schemas.iter().skip(image.mark().try_into().unwrap()).take(2).any(|it| *it == found), "{image}");
+    }
+}

@@ -59,6 +59,13 @@ pub fn defined_bytes_max(ring: &kula_placement::Ring) -> usize {
     if ring.forgets_history() { DEFINED_BYTES_MAX } else { CREATED_BYTES_MAX }
 }
 
+/// The largest encoded schema that a full disk must still take: this one, with the seals of its tables and with the borders
+/// of the ranges that the node then holds. The steps are coarse, so that few changes resize the reserve.
+pub(crate) fn reserved_bytes(schema: &kula_schema::Schema, partitions: u32) -> usize {
+    let bytes = schema.bytes() + (schema.definitions() << 10) + 16 * partitions as usize + (8 << 10);
+    bytes.next_multiple_of(32 << 10).min(JOINED_BYTES_MAX)
+}
+
 // A table's seal and remembered rounds take up to 1 KiB, which `Schema::bytes` leaves out.
 const _: () = assert!(JOINED_BYTES_MAX + (kula_schema::limits::TABLES_MAX << 10) < kula_schema::limits::FORM_BYTES_MAX);
 const _: () = assert!(kula_schema::limits::FORM_BYTES_MAX <= kula_disk::limits::STATE_BYTES_MAX);

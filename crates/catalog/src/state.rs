@@ -3,7 +3,7 @@
 //! A change is stored atomically, before it is published. The first schema is made only together with the first
 //! ring, so a directory that lost its schema does not start without its tables.
 
-use crate::{CatalogError, Event, Machine};
+use crate::{CatalogError, Event, Machine, limits};
 use kula_disk::{
     Disk, DiskError,
     atomic::{self, Format},
@@ -62,11 +62,13 @@ pub struct StateFile {
     journal: Journal,
     /// `Schema::bytes` at the last checkpoint.
     checkpoint_bytes: usize,
+    /// The length of a schema for which the whole reserve is there; 0 if that is unknown.
+    reserved_bytes: usize,
 }
 
 impl Default for StateFile {
     fn default() -> Self {
-        StateFile { journal: Journal::new(FILE, FORMAT), checkpoint_bytes: 0 }
+        StateFile { journal: Journal::new(FILE, FORMAT), checkpoint_bytes: 0, reserved_bytes: 0 }
     }
 }
 
@@ -76,9 +78,23 @@ impl StateFile {
         let outcome = match machine.to_store()? {
             next if *next == **machine.schema() => Ok(()),
             next if next.eras().is_none() => store(disk, next),
-            next => self.write(disk, next, &machine.patch_to_store()?),
+            next => self
+                .write(disk, next, &machine.patch_to_store()?)
+                .and_then(|()| self.reserve(disk, limits::reserved_bytes(next, machine.partitions))),
         };
         Some(Event::Stored { outcome })
+    }
+
+    /// Rounds go on without a node whose disk is full, and it can coordinate writes only while it learns their epochs.
+    pub(crate) fn reserve(&mut self, disk: &dyn Disk, bytes: usize) -> Result<(), CatalogError> {
+        if self.reserved_bytes != bytes {
+            self.reserved_bytes = match self.journal.reserve(disk, bytes).map_err(CatalogError::from) {
+                Ok(()) => bytes,
+                Err(error) if error.fences() => return Err(error),
+                Err(_) => 0,
+            };
+        }
+        Ok(())
     }
 
     pub(crate) fn write(&mut self, disk: &dyn Disk, next: &Schema, patch: &Patch) -> Result<(), CatalogError> {
@@ -95,9 +111,14 @@ impl StateFile {
             return Ok(());
         }
         self.checkpoint_bytes = next.bytes();
-        match self.journal.checkpoint(disk, &form::encode(next)?).map_err(CatalogError::from) {
+        let whole = form::encode(next)?;
+        match self.journal.checkpoint(disk, &whole).map_err(CatalogError::from) {
             // The checkpoint was only to free space, and both the old file and the new one have the change.
             Err(error) if is_appended && !error.fences() => Ok(()),
+            Err(CatalogError::DiskFull) => {
+                self.reserved_bytes = 0;
+                self.journal.checkpoint_in_reserve(disk, whole)?.then_some(()).ok_or(CatalogError::DiskFull)
+            }
             outcome => outcome,
         }
     }

@@ -8,7 +8,7 @@ use crate::{Access, Disk, DiskError, File, journal, limits, name::parent_of};
 use kula_fault::{Mutant, planted};
 use std::ops::Range;
 
-const HEADER_BYTES: usize = 24;
+pub(crate) const HEADER_BYTES: usize = 24;
 /// Each copy has its own blocks, so that one unreadable block does not damage both.
 pub(crate) const BLOCK_BYTES: usize = 4096;
 const VERSION_AT: usize = 8;
@@ -62,7 +62,7 @@ pub(crate) fn replace(disk: &dyn Disk, name: &str, bytes: &[u8]) -> Result<(), D
     sync_name(disk, name)
 }
 
-fn sync_name(disk: &dyn Disk, name: &str) -> Result<(), DiskError> {
+pub(crate) fn sync_name(disk: &dyn Disk, name: &str) -> Result<(), DiskError> {
     if planted(Mutant::NameNotSynced) {
         return Ok(());
     }
@@ -88,31 +88,35 @@ fn write_temporary(disk: &dyn Disk, temporary: &str, bytes: &[u8]) -> Result<(),
 /// `read_beside` finds the other one.
 pub fn write_in_turn(disk: &dyn Disk, name: &str, format: Format, payload: &[u8]) -> Result<(), DiskError> {
     assert!(payload.len() <= limits::STATE_BYTES_MAX, "a state file of {} bytes", payload.len());
-    let beside = format!("{name}.tmp");
-    if let Err(error) = write_over(disk, &beside, &twice(&encode(format, payload))) {
+    replace_in_turn(disk, name, &format!("{name}.tmp"), &twice(&encode(format, payload)))
+}
+
+pub(crate) fn replace_in_turn(disk: &dyn Disk, name: &str, beside: &str, bytes: &[u8]) -> Result<(), DiskError> {
+    if let Err(error) = write_over(disk, beside, bytes) {
         if !error.is_temporary() {
             // After a failed sync the contents of this file are uncertain.
-            drop(disk.unlink(&beside));
+            drop(disk.unlink(beside));
         }
         return Err(error);
     }
-    match disk.exchange(&beside, name) {
-        Err(DiskError::NotFound { .. } | DiskError::Unsupported { .. }) => disk.rename(&beside, name)?,
+    match disk.exchange(beside, name) {
+        Err(DiskError::NotFound { .. } | DiskError::Unsupported { .. }) => disk.rename(beside, name)?,
         exchanged => exchanged?,
     }
     let synced = sync_name(disk, name);
     if synced.is_err() {
         // A power loss may restore this file's old name, so it must not be overwritten later.
-        drop(disk.unlink(&beside));
+        drop(disk.unlink(beside));
     }
     synced
 }
 
-fn write_over(disk: &dyn Disk, name: &str, bytes: &[u8]) -> Result<(), DiskError> {
-    let file = match disk.open(name, Access::ReadWrite) {
-        Err(error) if error.is_not_found() => disk.create(name)?,
-        opened => opened?,
-    };
+pub(crate) fn open_or_create(disk: &dyn Disk, name: &str) -> Result<Box<dyn File>, DiskError> {
+    open(disk, name, Access::ReadWrite)?.map_or_else(|| disk.create(name), Ok)
+}
+
+pub(crate) fn write_over(disk: &dyn Disk, name: &str, bytes: &[u8]) -> Result<(), DiskError> {
+    let file = open_or_create(disk, name)?;
     let (before, after) = (file.len()?, bytes.len() as u64);
     if let Err(error) = file.write_at(bytes, 0) {
         // Frees only the space that this write took: the rest is reserved for the next value.
@@ -184,7 +188,7 @@ pub fn mend_all(disk: &dyn Disk, names: impl IntoIterator<Item = String>) -> Vec
     names.into_iter().filter(|name| mend(disk, name) == Ok(true)).collect()
 }
 
-fn open(disk: &dyn Disk, name: &str, access: Access) -> Result<Option<Box<dyn File>>, DiskError> {
+pub(crate) fn open(disk: &dyn Disk, name: &str, access: Access) -> Result<Option<Box<dyn File>>, DiskError> {
     match disk.open(name, access) {
         Ok(file) => Ok(Some(file)),
         Err(error) if error.is_not_found() => Ok(None),

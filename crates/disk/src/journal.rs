@@ -5,8 +5,9 @@
 
 use crate::{
     Access, Disk, DiskError,
-    atomic::{self, BLOCK_BYTES, Copies, Format, StateError},
+    atomic::{self, BLOCK_BYTES, Copies, Format, HEADER_BYTES, StateError},
     limits,
+    reserve::{self, Spare},
 };
 
 /// The bit in a file's version that announces a journal.
@@ -78,12 +79,36 @@ impl Journal {
     /// Replaces the file by a whole value, as `atomic::write_atomic` does and with its bound. An owner whose value has
     /// shrunk calls this to free the space.
     pub fn checkpoint(&mut self, disk: &dyn Disk, whole: &[u8]) -> Result<(), DiskError> {
+        self.checkpoint_by(whole, |name, bytes| atomic::replace(disk, name, bytes))
+    }
+
+    /// Sets the space aside that `checkpoint_in_reserve` needs for values of up to this length.
+    pub fn reserve(&self, disk: &dyn Disk, whole_bytes: usize) -> Result<(), DiskError> {
+        reserve::resize(disk, &self.name, 2 * half_bytes(HEADER_BYTES + whole_bytes) as u64)
+    }
+
+    /// As `checkpoint`, without new space. Spaces follow the text, so that the file keeps all of its spare's room.
+    /// Returns false, with nothing written, if the reserve is too small.
+    pub fn checkpoint_in_reserve(&mut self, disk: &dyn Disk, mut text: Vec<u8>) -> Result<bool, DiskError> {
+        let Some(spare) = Spare::find(disk, &self.name, 2 * half_bytes(HEADER_BYTES + text.len()))? else {
+            return Ok(false);
+        };
+        let half = spare.bytes / 2 / BLOCK_BYTES * BLOCK_BYTES;
+        text.resize((half / 2 - HEADER_BYTES).min(limits::STATE_BYTES_MAX).max(text.len()), b' ');
+        self.checkpoint_by(&text, |name, bytes| spare.replace(disk, name, bytes)).map(|()| true)
+    }
+
+    fn checkpoint_by(
+        &mut self,
+        whole: &[u8],
+        replace: impl FnOnce(&str, &[u8]) -> Result<(), DiskError>,
+    ) -> Result<(), DiskError> {
         assert!(whole.len() <= limits::STATE_BYTES_MAX, "a state file of {} bytes", whole.len());
         self.tail = None;
         let mut half = atomic::encode(Format { version: self.format.version | HAS_JOURNAL, ..self.format }, whole);
         let tail = Tail::after(&half);
         half.resize(tail.half_bytes, UNUSED);
-        atomic::replace(disk, &self.name, &half.repeat(2))?;
+        replace(&self.name, &half.repeat(2))?;
         self.tail = Some(tail);
         Ok(())
     }

@@ -13,6 +13,7 @@ pub mod limits;
 pub mod log;
 mod name;
 mod os;
+mod reserve;
 mod seam;
 pub mod sim;
 

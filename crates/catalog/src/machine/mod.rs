@@ -153,6 +153,8 @@ pub struct Machine {
     /// Digest of `schema`.
     digest: SchemaDigest,
     state: SchemaState,
+    /// The number of partitions in the ring of the last step.
+    pub(crate) partitions: u32,
     running: Option<Operation>,
     /// An operation whose next action waits while an era is turning.
     held: Option<Operation>,
@@ -225,6 +227,7 @@ impl Machine {
             digest: schema.digest(),
             schema,
             state: SchemaState::Confirmed,
+            partitions: 0,
             running: None,
             held: None,
             waiting: VecDeque::new(),
@@ -279,6 +282,7 @@ impl Machine {
     pub fn step(&mut self, context: &StepContext, event: Event, effects: &mut Vec<Effect>) {
         let awaited = matches!(event, Event::Stored { .. } | Event::Request { .. });
         assert!(awaited || self.storing.is_none(), "the disk's outcome comes before other events");
+        self.partitions = context.ring.partitions;
         match event {
             Event::Request { id, now, change } => {
                 self.enqueue(Waiting { id, now, change, asked: context.now, settled: false }, effects)
