@@ -217,22 +217,39 @@ fn the_join_of_a_schema_that_would_drop_a_table_is_refused() {
 #[test]
 fn rounds_await_the_guests_from_before_format_6_and_those_of_a_keyspace_that_was_sloppy() {
     use kula_placement::{KeyspaceSettings, Mode};
-    let awaited = |world: &World, table| world.of(1).resolve("shop", table).unwrap().guest_epochs().awaited;
+    let awaited = |world: &World, table| world.of(1).resolve("shop", table).unwrap().awaiting_guests().is_all();
     // With a tombstone, the step that forgets it is the first change in format 6.
     for has_tombstone in [false, true] {
         let mut world = World::new(1, 0);
         world.change(1, create_keyspace("shop", 1)).unwrap();
         world.change(1, create_table("shop", "old", TableKind::Lww)).unwrap();
         world.suite(has_tombstone.into());
-        assert_eq!(awaited(&world, "old"), 0);
+        assert!(!awaited(&world, "old"));
         world = world.finalized(100);
         world.run_for(Duration::from_secs(3));
         world.change(1, create_table("shop", "new", TableKind::Lww)).unwrap();
-        assert_eq!([awaited(&world, "old"), awaited(&world, "new")], [2, 0]);
-        for (mode, expected) in [(Mode::Strict, 0), (Mode::Sloppy, 0), (Mode::Strict, 2)] {
+        assert_eq!([awaited(&world, "old"), awaited(&world, "new")], [true, false]);
+        for (mode, expected) in [(Mode::Strict, false), (Mode::Sloppy, false), (Mode::Strict, true)] {
             let settings = KeyspaceSettings { rf: 1, mode, ..KeyspaceSettings::default() };
             world.change(1, Change::AlterKeyspace { name: name("shop"), settings }).unwrap();
             assert_eq!(awaited(&world, "new"), expected);
+        }
+    }
+}
+
+#[test]
+fn a_member_with_a_full_disk_learns_every_round_also_after_a_restart() {
+    let mut world = World::new(1, 0).finalized(100);
+    world.change(1, table("t")).unwrap();
+    let disk = world.disks[&node_id(3)].0.clone();
+    disk.set_space(Some(0));
+    for epoch in 1..40 {
+        let seal = Seal { sealed: Some(Horizon { epoch, date: Timestamp::MIN }), ..Seal::default() };
+        let tables = world.of(1).tables().map(|table| table.id).collect();
+        world.change(1, Change::AdvanceSeals { tables, seal }).unwrap();
+        assert_eq!(crate::open(&disk.crash(Survivors::None), None).unwrap(), *world.of(1), "round {epoch}");
+        if epoch > 30 {
+            world.restart(3, world.of(3));
         }
     }
 }

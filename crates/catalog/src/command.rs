@@ -4,8 +4,8 @@ use crate::Changed;
 use kula_lattice::Join;
 use kula_placement::{KeyspaceSettings, Ring};
 use kula_schema::{
-    ArchiveScope, ChangeError, GuestEpochs, Mask, RestoreSource, SEARCH_MODE, Schema, ShownName, TIMESTAMPS, Table,
-    TableChange, TableDefinition, TableOptions, TypeChange, ViewDefinition,
+    ArchiveScope, ChangeError, Mask, RestoreSource, SEARCH_MODE, Schema, ShownName, TIMESTAMPS, Table, TableChange,
+    TableDefinition, TableOptions, TypeChange, ViewDefinition,
 };
 use kula_types::{Name, NodeId, Seal, TableId, TableRanges, Timestamp};
 use kula_values::{Field, Identifier, Type};
@@ -213,11 +213,10 @@ impl Command {
             Command::AlterView { table, name, options } => (change_view(table, name, Some(options))?, Changed::Altered),
             Command::DropView { table, name } => (change_view(table, name, None)?, Changed::Dropped),
             Command::AdvanceSeals { scope, seal, remembers, lacks_words } if ring.forgets_history() => {
-                let mut delta = schema.advance_ranges(scope, *seal, *remembers, now);
-                if let Some(fenced) = seal.fenced.filter(|_| *lacks_words) {
-                    let epochs = GuestEpochs { awaited: 0, unheard: fenced.epoch };
-                    delta.join(schema.raise_guest_epochs(&tables_of(scope), |_| epochs));
-                }
+                let delta = match *lacks_words {
+                    true => schema.fence_without_words(scope, *seal),
+                    false => schema.advance_ranges(scope, *seal, *remembers, now),
+                };
                 (delta, Changed::Seals)
             }
             Command::AdvanceSeals { scope, seal, .. } if ring.has_epochs() => {
@@ -353,7 +352,7 @@ mod tests {
                 assert!(matches!(advanced(format, groups, fence, false), Err(ChangeError::FeatureNotFinalized { .. })));
             }
             let table = advanced(format, &[TokenSpan::ALL], fence, true).unwrap();
-            assert_eq!((table.seal.fenced, table.guest_epochs()), (HORIZON, GuestEpochs::default()));
+            assert_eq!((table.seal.fenced, table.unheard_at(Token(0))), (HORIZON, 3..3));
         }
     }
 
@@ -362,7 +361,7 @@ mod tests {
         for (fenced, lacks_words, unheard) in [(HORIZON, true, 3), (HORIZON, false, 0), (None, true, 0)] {
             let seal = Seal { opened: HORIZON, fenced, ..Seal::default() };
             let table = advanced(6, &[UPPER], seal, lacks_words).unwrap();
-            assert_eq!(table.guest_epochs(), GuestEpochs { awaited: 0, unheard });
+            assert_eq!([-1, 0].map(|token| table.unheard_at(Token(token)).len()), [0, unheard]);
             assert_eq!([-1, 0].map(|token| table.seal_at(Token(token))), [Seal::default(), seal]);
         }
     }

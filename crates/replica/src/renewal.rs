@@ -6,7 +6,7 @@ use crate::limits;
 use bytes::Bytes;
 use kula_handoff::mark;
 use kula_lattice::Mutation;
-use kula_schema::{GuestEpochs, Schema, Table};
+use kula_schema::{Schema, Table};
 use kula_types::{Dot, Mono, Timestamp, Token};
 use slog::{Logger, warn};
 use std::sync::Arc;
@@ -28,18 +28,15 @@ pub fn renewed_guest(schema: &Schema, hint: &Bytes) -> Option<Renewed> {
     let guest = mark::is_on(hint).then(|| Mutation::decode(&mark::without(hint)))?.ok()?;
     let table = schema.table(guest.table).filter(|table| table.takes_timestamps())?;
     let (token, old, previous) = (guest.token, guest.mid, guest.previous);
-    let (seal, GuestEpochs { awaited, unheard }) = (table.seal_at(token), table.guest_epochs());
-    let fenced = seal.fenced?.epoch;
-    // A fence with all words proves that the guest was delivered, so this copy is a duplicate or from a restored disk.
-    let was_delivered = old.epoch() >= unheard || (old.epoch() < awaited && awaited <= fenced);
-    if old.epoch() >= fenced || was_delivered {
+    // A fence with all words proves that the guests below it were delivered, so a copy of one is a duplicate.
+    if !table.unheard_at(token).contains(&old.epoch()) {
         return None;
     }
     // The epoch is tested too, because a client's timestamps need not come from a clock.
     let is_late = table.purged_at(token).is_some_and(|purged| old.epoch() <= purged.epoch)
         || guest.delta.lowest_value_timestamp().is_some_and(|time| table.is_past_grace(token, time));
     // Actor and sequence number stay, so that the write keeps its place among those with its timestamp.
-    let mid = Dot::new(old.actor(), seal.epoch(), old.seq()).ok()?;
+    let mid = Dot::new(old.actor(), table.seal_at(token).epoch(), old.seq()).ok()?;
     let mutation = guest.redated(Timestamp::MIN, Timestamp::MIN, mid, previous);
     Some(Renewed {
         mutation,

@@ -398,10 +398,14 @@ fn only_a_guest_that_a_fence_did_not_wait_for_gets_a_new_epoch_and_it_keeps_its_
         let mid = Dot::new(write.mid.actor(), epoch, write.mid.seq()).unwrap();
         write.clone().redated(at(0), at(0), mid, write.previous).encode()
     };
-    let fate = |mutation, seal, (awaited, unheard)| {
+    let horizon = |epoch| Some(Horizon { epoch, date: at(0) });
+    let fate = |mutation, seal, heard| {
         let (ring, mut schema) = (ring(), schema().0);
-        schema.join(schema.advance_seals(&[write.table], seal));
-        schema.join(schema.raise_guest_epochs(&[write.table], |_| kula_schema::GuestEpochs { awaited, unheard }));
+        schema.join(schema.advance_seals(&[write.table], Seal { fenced: horizon(heard), ..Seal::default() }));
+        // A node that misses the next fence turns the keyspace strict.
+        let of_lagging_node = schema.await_guests(|_| true);
+        schema.join(schema.fence_without_words(&[kula_types::TableRanges::whole(vec![write.table])], seal));
+        schema.join(of_lagging_node);
         let (op, reply) = (ReplicaOp::Apply { mutation, origin: Origin::Hint }, Reply::ignored());
         let requests =
             vec![ReplicaRequest { from: None, fence: Fence::of(3), deadline: Mono::from_millis(1), op, reply }];
@@ -411,17 +415,16 @@ fn only_a_guest_that_a_fence_did_not_wait_for_gets_a_new_epoch_and_it_keeps_its_
         Machine::new("replica/0".into(), 0, Arc::new(|_| 0)).step(view, ReplicaBatch { requests }, &mut effects);
         (effects.apply.pop().map(|write| write.encoded), effects.late.len(), effects.refused.len())
     };
-    let horizon = |epoch| Some(Horizon { epoch, date: at(0) });
     let fenced = Seal { opened: horizon(6), fenced: horizon(5), ..Seal::default() };
     let (guest, dropped) = (|epoch| mark::with(&in_epoch(epoch)), (None, 0, 0));
-    assert_eq!(fate(guest(2), fenced, (0, 3)), (Some(in_epoch(6)), 0, 0));
-    assert_eq!(fate(guest(2), fenced, (7, 3)), (Some(in_epoch(6)), 0, 0), "a round is still to wait for it");
-    assert_eq!(fate(guest(2), Seal { sealed: horizon(5), ..fenced }, (0, 3)), (Some(in_epoch(6)), 1, 0), "late");
-    assert_eq!(fate(guest(5), fenced, (0, 9)), (Some(in_epoch(5)), 0, 0), "above the fence of its token");
-    assert_eq!(fate(in_epoch(2), fenced, (0, 3)), dropped, "an ordinary hint");
-    assert_eq!(fate(guest(3), fenced, (0, 3)), dropped, "its fence had all words");
-    assert_eq!(fate(guest(2), fenced, (3, 5)), dropped, "it is from when the keyspace was sloppy");
-    assert_eq!(fate(vec![0xff; 1 << 20].into(), fenced, (0, 3)), (None, 0, 1));
+    assert_eq!(fate(guest(2), fenced, 2), (Some(in_epoch(6)), 0, 0));
+    assert_eq!(fate(guest(4), fenced, 2), (Some(in_epoch(6)), 0, 0));
+    assert_eq!(fate(guest(2), Seal { sealed: horizon(5), ..fenced }, 2), (Some(in_epoch(6)), 1, 0), "late");
+    assert_eq!(fate(guest(5), fenced, 2), (Some(in_epoch(5)), 0, 0), "above the fence of its token");
+    assert_eq!(fate(in_epoch(2), fenced, 2), dropped, "an ordinary hint");
+    assert_eq!(fate(guest(3), fenced, 5), dropped, "its fence had all words");
+    assert_eq!(fate(guest(2), fenced, 3), dropped, "an earlier fence had all words");
+    assert_eq!(fate(vec![0xff; 1 << 20].into(), fenced, 2), (None, 0, 1));
 }
 
 #[test]

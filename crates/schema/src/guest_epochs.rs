@@ -1,50 +1,96 @@
-//! The epochs that decide how seal rounds treat a table's guests, from cluster format 6 on (`docs/mechanism/hints.md`).
+//! The epochs that decide how seal rounds treat the guests of a token, from cluster format 6 on (`docs/mechanism/hints.md`).
+//!
+//! Both only rise, and are joined by their maximum. Each is left out while it equals what the fence implies, so a fence
+//! with every member's word removes them.
 
-use crate::{Schema, Table, canonical::Canonical, restores::is_zero};
-use kula_types::TableId;
+use crate::{Schema, Table, canonical::Canonical, restores::is_zero, seal_state::SealState};
+use kula_types::{Seal, TableRanges, Token, TokenSet};
 use serde::{Deserialize, Serialize};
 
-/// Both epochs hold for all tokens, and only rise.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-#[doc(hidden)]
-pub struct GuestEpochs {
-    /// Guests below this epoch cannot be sent again, so rounds need every member's word until the fence has reached it.
+pub(crate) struct GuestEpochs {
+    /// Fences need every member's word until `heard` has reached this epoch; 0 once it has. The value comes from one
+    /// node's schema, which may lag, so it proves nothing about a guest.
     #[serde(default, skip_serializing_if = "is_zero")]
     pub awaited: u32,
-    /// The highest fence that was published without the word of some member.
-    #[serde(default, skip_serializing_if = "is_zero")]
-    pub unheard: u32,
+    /// The epoch of the latest fence that had every member's word; None if that is the present fence.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub heard: Option<u32>,
+}
+
+fn fence_of(seal: Seal) -> u32 {
+    seal.fenced.map_or(0, |fenced| fenced.epoch)
 }
 
 impl GuestEpochs {
-    pub(crate) fn is_unset(&self) -> bool {
+    /// The normal form of these epochs beside a seal.
+    pub fn new(seal: Seal, heard: u32, awaited: u32) -> GuestEpochs {
+        GuestEpochs {
+            awaited: if heard < awaited { awaited } else { 0 },
+            heard: (heard < fence_of(seal)).then_some(heard),
+        }
+    }
+
+    pub fn is_unset(&self) -> bool {
         *self == GuestEpochs::default()
     }
 
-    pub(crate) fn join(&mut self, other: GuestEpochs) {
-        (self.awaited, self.unheard) = (self.awaited.max(other.awaited), self.unheard.max(other.unheard));
-    }
-
-    pub(crate) fn hashed(self, hash: Canonical) -> Canonical {
-        if self.is_unset() { hash } else { hash.text("guests").number(self.awaited.into()).number(self.unheard.into()) }
+    pub fn hashed(self, hash: Canonical) -> Canonical {
+        let hash = if self.awaited == 0 { hash } else { hash.text("awaited").number(self.awaited.into()) };
+        self.heard.into_iter().fold(hash, |hash, epoch| hash.text("heard").number(epoch.into()))
     }
 }
 
+impl SealState {
+    /// The epoch below which all guests are delivered.
+    pub fn heard(&self) -> u32 {
+        self.guest_epochs.heard.unwrap_or(fence_of(self.seal))
+    }
+
+    /// Notes that every member has given its word for the fence of `seal`, if it has one.
+    pub fn hear(&mut self, seal: Seal) {
+        self.guest_epochs.heard = Some(self.heard().max(fence_of(seal)));
+    }
+
+    pub fn normal_guest_epochs(&self) -> GuestEpochs {
+        GuestEpochs::new(self.seal, self.heard(), self.guest_epochs.awaited)
+    }
+}
+
+#[doc(hidden)]
 impl Table {
-    #[doc(hidden)]
-    pub fn guest_epochs(&self) -> GuestEpochs {
-        self.guest_epochs
+    /// The epochs below the token's fence of which some member may still keep a guest.
+    pub fn unheard_at(&self, token: Token) -> std::ops::Range<u32> {
+        let epochs = self.divided_seal.as_ref().map_or(self.guest_epochs, |it| it.states.at(token).guest_epochs);
+        let fence = fence_of(self.seal_at(token));
+        epochs.heard.unwrap_or(fence)..fence
+    }
+
+    /// The tokens that `Schema::await_guests` still holds.
+    pub fn awaiting_guests(&self) -> TokenSet {
+        let (states, awaits) = (self.seal_states().by_token(), |state: &SealState| state.guest_epochs.awaited > 0);
+        if states.values().iter().any(awaits) { states.tokens_where(awaits) } else { TokenSet::default() }
     }
 }
 
+#[doc(hidden)]
 impl Schema {
-    /// The delta that raises the epochs of each table to those that `at_least` gives for it.
-    #[doc(hidden)]
-    pub fn raise_guest_epochs(&self, tables: &[TableId], at_least: impl Fn(&Table) -> GuestEpochs) -> Schema {
-        self.changing(tables, |table| {
-            let epochs = at_least(table);
-            table.guest_epochs.join(epochs);
+    /// As `advance_ranges`, for a fence that lacks some member's word.
+    pub fn fence_without_words(&self, scope: &[TableRanges], seal: Seal) -> Schema {
+        self.changing_seals(scope, |state, rules| {
+            state.guest_epochs.heard = Some(state.heard());
+            state.open_round(seal, rules);
+        })
+    }
+
+    /// The delta after which the next round of these tables waits for the guests of all members. Tables without clients'
+    /// timestamps always do.
+    pub fn await_guests(&self, is_one: impl Fn(&Table) -> bool) -> Schema {
+        let tables = self.tables().filter(|it| it.takes_timestamps() && is_one(it)).map(|it| it.id).collect();
+        // Rows have epoch 1 before the first round too.
+        self.changing_seals(&[TableRanges::whole(tables)], |state, _| {
+            state.guest_epochs.awaited = state.seal.epoch().max(1) + 1;
         })
     }
 }

@@ -58,7 +58,6 @@ pub use cql_options::{CQL_OPTIONS, CqlOption, GRACE, TIMESTAMPS};
 pub use definition::{ColumnError, NewColumn, NewColumns, TableDefinition};
 pub use dropped_columns::ColumnDrop;
 pub use eras::Eras;
-pub use guest_epochs::GuestEpochs;
 pub use indexes::{IndexDefinition, IndexPart, IndexedColumn, SAI_OPTIONS, SEARCH_MODE};
 pub use masks::Mask;
 pub use options::{OptionError, OptionRegisters, TIME_TO_LIVE_SECONDS_MAX, TableOptions};

@@ -5,7 +5,7 @@
 //! member, which has stored every fact before any node forgets it.
 
 use crate::{
-    Eras, GuestEpochs, Schema, Table,
+    Eras, Schema, Table,
     derived::live_table,
     fact_map::FactId,
     facts::{Fact, Facts},
@@ -36,7 +36,6 @@ pub struct Patch {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct SharedSeal {
     pub states: SealStates,
-    pub guest_epochs: GuestEpochs,
     pub tables: Vec<FactId>,
 }
 
@@ -83,9 +82,9 @@ impl Schema {
         }
         let mut positions = Map::default();
         for table in seals.difference(&whole).filter_map(|id| live_table(self.facts.get(*id))) {
-            let (states, guest_epochs) = (table.seal_states(), table.guest_epochs);
-            let position = *positions.entry((states.clone(), guest_epochs)).or_insert_with(|| {
-                patch.seals.push(SharedSeal { states, guest_epochs, tables: Vec::new() });
+            let states = table.seal_states();
+            let position = *positions.entry(states.clone()).or_insert_with(|| {
+                patch.seals.push(SharedSeal { states, tables: Vec::new() });
                 patch.seals.len() - 1
             });
             patch.seals[position].tables.push(table.identity().0);
@@ -129,11 +128,10 @@ impl Patch {
         facts.add_all(&self.facts);
         self.forgotten.into_iter().for_each(|id| facts.remove(id));
         let mut pool = SealPool::default();
-        for SharedSeal { states, guest_epochs, tables } in self.seals {
+        for SharedSeal { states, tables } in self.seals {
             for id in tables {
                 let Some(mut table) = live_table(facts.get(id)).map(|table| Table::clone(table)) else { continue };
                 table.join_seal_states(states.clone(), &mut pool);
-                table.guest_epochs.join(guest_epochs);
                 facts.tables.insert(TableId(id), TableFact::Alive(Arc::new(table)));
             }
         }

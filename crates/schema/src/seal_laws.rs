@@ -1,6 +1,6 @@
 //! Seals by token against one uniform table for each range, and their size in long histories.
 
-use crate::{GuestEpochs, Schema, Table, TableDefinition, TableKind, TableOptions, form};
+use crate::{Schema, Table, TableDefinition, TableKind, TableOptions, form};
 use kula_lattice::Join;
 use kula_types::{Horizon, Seal, TableId, TableRanges, Timestamp, Token, TokenSet, TokenSpan};
 use proptest::prelude::*;
@@ -58,6 +58,15 @@ fn round(schema: &mut Schema, tokens: &TokenSet, epoch: u32) {
     publish(schema, tokens, sealed(epoch), Some(epoch), hour(epoch));
 }
 
+fn fenced(epoch: u32) -> Seal {
+    Seal { fenced: horizon(epoch), ..Seal::default() }
+}
+
+fn fence_without_words(schema: &mut Schema, tokens: &TokenSet, epoch: u32) {
+    let scope = TableRanges { tables: schema.tables().map(|table| table.id).collect(), tokens: tokens.clone() };
+    schema.join(schema.fence_without_words(&[scope], fenced(epoch)));
+}
+
 fn patch(before: &Schema, after: &Schema) -> Vec<u8> {
     form::encode_patch(&after.patch([&after.touched_since(before)])).unwrap()
 }
@@ -78,6 +87,8 @@ fn check_quarters(table: &Table, quarters: &[Schema]) {
             assert_eq!((table.seal_at(at), table.prior_seal_at(at)), (it.seal, it.prior_seal));
             assert_eq!((table.purged_at(at), table.round_ended_at(at)), (it.purged(), it.round_ended()));
             assert_eq!(*table.fences().at(at), it.seal.fenced);
+            assert_eq!(table.seal_states().by_token().at(at).guest_epochs, it.guest_epochs);
+            assert_eq!(table.unheard_at(at), it.unheard_at(at));
         }
     }
     assert_eq!(table.seal, table.lowest_seal_over(TokenSpan::ALL));
@@ -94,28 +105,34 @@ proptest! {
     /// Three leaders publish any phase for any quarters, also of older rounds, and meet now and then.
     #[test]
     fn each_range_has_the_seal_that_a_table_of_its_own_would_have(
-        steps in prop::collection::vec((0..8u8, 0..3usize, 0..16u64, 0..3u32), 40),
+        steps in prop::collection::vec((0..11u8, 0..3usize, 0..16u64, 0..3u32), 40),
     ) {
         let mut start = first();
-        let tables = [TableKind::Lww, TableKind::Counter].map(|kind| create(&mut start, kind, 8));
+        for kind in [TableKind::Lww, TableKind::Counter] {
+            create(&mut start, kind, 8);
+        }
         let mut nodes = vec![(start.clone(), vec![start; 4]); 3];
         for (now, (kind, node, mask, age)) in (3..).zip(steps) {
             let (before, other, third) = (nodes[node].0.clone(), nodes[(node + 1) % 3].clone(), nodes[(node + 2) % 3].0.clone());
             let ((schema, quarters), epoch) = (&mut nodes[node], now - age);
             let seal = match kind {
                 0 => Seal { opened: horizon(epoch), ..Seal::default() },
-                1 => Seal { fenced: horizon(epoch), ..Seal::default() },
+                1 => fenced(epoch),
                 2 => Seal { given_up: Some(hour(epoch)), ..Seal::default() },
                 _ => sealed(epoch),
             };
             let (is_in_scope, remembers) = (|number: u64| (mask >> number) & 1 == 1, (kind > 3).then_some(epoch));
-            publish(schema, &ranges(4, is_in_scope), seal, remembers, hour(now));
+            let change = |schema: &mut Schema, tokens| match kind {
+                8 | 9 => fence_without_words(schema, &tokens, epoch),
+                _ => publish(schema, &tokens, seal, remembers, hour(now)),
+            };
+            change(schema, ranges(4, is_in_scope));
             for (_, quarter) in (0..).zip(&mut *quarters).filter(|(number, _)| is_in_scope(*number)) {
-                publish(quarter, &TokenSet::all(), seal, remembers, hour(now));
+                change(quarter, TokenSet::all());
             }
-            if kind == 1 {
-                schema.join(schema.raise_guest_epochs(&tables, |_| GuestEpochs { awaited: age, unheard: epoch }));
-            } else if kind > 5 {
+            if kind == 10 {
+                quarters.iter_mut().chain([&mut *schema]).for_each(|it| it.join(it.await_guests(|_| true)));
+            } else if (6..=8).contains(&kind) {
                 schema.join(other.0.clone());
                 quarters.iter_mut().zip(other.1).for_each(|(own, theirs)| own.join(theirs));
             }
@@ -246,7 +263,7 @@ fn a_stored_seal_has_fixed_bytes_and_is_refused_if_it_contradicts_itself() {
         [form::encode(&schema).unwrap(), patch(&first(), &schema)].map(|it| String::from_utf8(it).unwrap());
     let golden = concat!(
         r#""divided_seals":{"divisions":[[32768,1]],"horizons":[{"epoch":1,"date":0}],"#,
-        r#""seals":[{"division":0,"regions":[[[null,null,null],[],null,null],[[0,0,0],[],null,null]]}]}"#
+        r#""seals":[{"division":0,"regions":[[[null,null,null],[],null,null,null,0],[[0,0,0],[],null,null,null,0]]}]}"#
     );
     assert!(stored.contains(golden) && sent.contains(golden), "{stored}");
     for (right, wrong) in [
@@ -254,6 +271,8 @@ fn a_stored_seal_has_fixed_bytes_and_is_refused_if_it_contradicts_itself() {
         (r#""divided_seal":0"#, r#""divided_seal":0,"prior_seal":1"#),
         (r#""division":0"#, r#""division":1"#),
         ("[32768,1]", "[32768,1,1,2]"),
+        ("null,0]]", "1,0]]"),
+        ("null,0]]", "null,1]]"),
         ("[0,0,0]", "[0,0,1]"),
         ("[0,0,0]", "[null,0,0]"),
         ("[0,0,0]", "[null,null,null]"),
@@ -261,5 +280,28 @@ fn a_stored_seal_has_fixed_bytes_and_is_refused_if_it_contradicts_itself() {
     ] {
         assert!(form::decode(stored.replace(right, wrong).as_bytes()).is_err(), "{wrong}");
         assert!(form::decode_patch(sent.replace(right, wrong).as_bytes()).is_err(), "{wrong}");
+    }
+}
+
+#[test]
+fn a_fence_with_all_words_leaves_no_byte_of_an_outage_or_an_upgrade() {
+    let (mut start, all) = (first(), TokenSet::all());
+    let table = create(&mut start, TableKind::Lww, 8);
+    round(&mut start, &all, 2);
+    let (mut outage, upgrade) = (start.clone(), joined(&start, &start.await_guests(|_| true)));
+    fence_without_words(&mut outage, &all, 3);
+    assert_eq!(outage.table(table).unwrap().unheard_at(Token::MIN), 2..3);
+    let (mut healthy, bytes) = (start, |schema: &Schema| form::encode(schema).unwrap().len());
+    publish(&mut healthy, &all, fenced(4), None, hour(4));
+    for before in [joined(&outage, &upgrade), outage, upgrade] {
+        let mut schema = before.clone();
+        for half in 0..2 {
+            assert!(bytes(&schema) > bytes(&healthy));
+            publish(&mut schema, &ranges(2, |it| it == half), fenced(4), None, hour(4));
+        }
+        // A node that returns with the earlier schema brings nothing back.
+        for after in [joined(&schema, &before), patched(&before, &patch(&before, &schema)), schema] {
+            assert_eq!((bytes(&after), after.digest()), (bytes(&healthy), healthy.digest()));
+        }
     }
 }

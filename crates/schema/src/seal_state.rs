@@ -3,7 +3,7 @@
 //! Every rule applies token by token, so a range that rounds leave out inherits nothing from the others. A healthy table has
 //! one state for all tokens. The states of the others are large, and tables with the same history share them.
 
-use crate::{Table, canonical::Canonical, retention::Retention};
+use crate::{Table, canonical::Canonical, guest_epochs::GuestEpochs, retention::Retention};
 use kula_types::{ByToken, Division, Horizon, Horizons, Map, Seal, Set, Timestamp, TokenSpan};
 use std::{
     fmt,
@@ -17,6 +17,7 @@ pub(crate) struct SealState {
     pub seal: Seal,
     pub prior_seal: Option<u32>,
     pub retention: Option<Box<Retention>>,
+    pub guest_epochs: GuestEpochs,
 }
 
 /// The states of all tokens of a table.
@@ -52,7 +53,9 @@ impl SealState {
         let mut seal = self.seal;
         seal.join(other.seal);
         let retention = (&self.retention).max(&other.retention).clone();
-        SealState { seal, prior_seal: self.prior_seal.max(other.prior_seal), retention }
+        let awaited = self.guest_epochs.awaited.max(other.guest_epochs.awaited);
+        let guest_epochs = GuestEpochs::new(seal, self.heard().max(other.heard()), awaited);
+        SealState { seal, prior_seal: self.prior_seal.max(other.prior_seal), retention, guest_epochs }
     }
 
     fn hashed(&self, hash: Canonical) -> Canonical {
@@ -60,7 +63,7 @@ impl SealState {
         let hash = [opened, fenced, sealed].iter().fold(hash, hashed_horizon);
         let hash = given_up.iter().fold(hash, |hash, at| hash.text("given up").number(at.micros().cast_unsigned()));
         let hash = self.prior_seal.into_iter().fold(hash, |hash, epoch| hash.text("prior seal").number(epoch.into()));
-        self.retention.iter().fold(hash, |hash, retention| retention.hashed(hash))
+        self.retention.iter().fold(self.guest_epochs.hashed(hash), |hash, retention| retention.hashed(hash))
     }
 }
 
@@ -100,6 +103,7 @@ impl DividedSeal {
             seal: seals.values().iter().copied().fold(highest, Seal::meet),
             prior_seal: states.values().iter().map(|state| state.prior_seal).min().flatten(),
             retention: purged.lowest(TokenSpan::ALL).map(Retention::new),
+            guest_epochs: GuestEpochs::default(),
         };
         DividedSeal {
             digest: hashed_by_token(&states, |hash, state| state.hashed(hash)).hash_128(),
@@ -146,16 +150,22 @@ impl SealPool {
 
 impl Table {
     pub(crate) fn seal_states(&self) -> SealStates {
-        let uniform = || SealState { seal: self.seal, prior_seal: self.prior_seal, retention: self.retention.clone() };
+        let uniform = || SealState {
+            seal: self.seal,
+            prior_seal: self.prior_seal,
+            retention: self.retention.clone(),
+            guest_epochs: self.guest_epochs,
+        };
         self.divided_seal.clone().map_or_else(|| SealStates::Uniform(uniform()), SealStates::Divided)
     }
 
     pub(crate) fn set_seal_states(&mut self, states: SealStates) {
-        let (SealState { seal, prior_seal, retention }, divided) = match states {
+        let (SealState { seal, prior_seal, retention, guest_epochs }, divided) = match states {
             SealStates::Uniform(state) => (state, None),
             SealStates::Divided(divided) => (divided.lowest.clone(), Some(divided)),
         };
         (self.seal, self.prior_seal, self.retention, self.divided_seal) = (seal, prior_seal, retention, divided);
+        self.guest_epochs = guest_epochs;
     }
 
     pub(crate) fn join_seal_states(&mut self, theirs: SealStates, pool: &mut SealPool) {

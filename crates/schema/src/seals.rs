@@ -86,26 +86,26 @@ impl Schema {
     }
 
     /// The delta that publishes a phase of a round for its scope, from cluster format 6 on. At the tokens that it seals, the
-    /// grace of the epochs below `remembers` begins `now`.
+    /// grace of the epochs below `remembers` begins `now`. A fence must have every member's word.
     #[doc(hidden)]
     pub fn advance_ranges(&self, scope: &[TableRanges], seal: Seal, remembers: Option<u32>, now: Timestamp) -> Schema {
-        self.changing_seals(scope, |state, rules| match seal.sealed {
-            None => state.open_round(seal, rules),
-            Some(_) => state.end_round(seal, remembers, rules, now),
+        self.changing_seals(scope, |state, rules| {
+            match seal.sealed {
+                None => state.open_round(seal, rules),
+                Some(_) => state.end_round(seal, remembers, rules, now),
+            }
+            state.hear(seal);
         })
     }
 
     /// The delta that gives a table all that rounds have recorded in another version of it.
     #[doc(hidden)]
     pub fn copy_seals(&self, from: &Table) -> Schema {
-        self.changing(&[from.id], |table| {
-            table.join_seal_states(from.seal_states(), &mut SealPool::default());
-            table.guest_epochs.join(from.guest_epochs);
-        })
+        self.changing(&[from.id], |table| table.join_seal_states(from.seal_states(), &mut SealPool::default()))
     }
 
     /// The delta that changes the state of each token in the scope. Tables with equal states and rules share the result.
-    fn changing_seals(&self, scope: &[TableRanges], change: impl Fn(&mut SealState, SealRules)) -> Schema {
+    pub(crate) fn changing_seals(&self, scope: &[TableRanges], change: impl Fn(&mut SealState, SealRules)) -> Schema {
         let (mut changed, mut pool) = (BTreeMap::new(), SealPool::default());
         for TableRanges { tables, tokens } in scope {
             let mut results = Map::default();
@@ -114,7 +114,10 @@ impl Schema {
                 let (has_entries, takes_timestamps) = (table.has_entries(), table.takes_timestamps());
                 let rules = SealRules { has_entries, takes_timestamps, grace: table.options.grace() };
                 let result = results.entry((table.seal_states(), rules)).or_insert_with_key(|(states, _)| {
-                    pool.share(states.by_token().changed(tokens, |state| change(state, rules)))
+                    pool.share(states.by_token().changed(tokens, |state| {
+                        change(state, rules);
+                        state.guest_epochs = state.normal_guest_epochs();
+                    }))
                 });
                 table.set_seal_states(result.clone());
             }

@@ -159,7 +159,8 @@ pub struct Table {
     pub(crate) retention: Option<Box<Retention>>,
     /// The seal by token; None if all tokens have one. Invariant: `seal`, `prior_seal` and `retention` are its lowest.
     pub(crate) divided_seal: Option<Arc<DividedSeal>>,
-    pub(crate) guest_epochs: crate::GuestEpochs,
+    /// Unset while `divided_seal` has them by token.
+    pub(crate) guest_epochs: crate::guest_epochs::GuestEpochs,
     pub(crate) indexes: BTreeMap<Identifier, IndexRegister>,
     pub(crate) views: crate::views::Views,
     pub(crate) masks: crate::masks::Masks,
@@ -390,7 +391,6 @@ impl Table {
         self.join_views(&theirs.views);
         self.join_masks(&theirs.masks);
         self.join_seal_states(theirs.seal_states(), seals);
-        self.guest_epochs.join(theirs.guest_epochs);
         for (name, register) in &theirs.indexes {
             if self.indexes.get(name) < Some(register) {
                 self.indexes.insert(name.clone(), register.clone());

@@ -4,20 +4,22 @@ use crate::{effect::Effect, node::Node};
 use kula_actor::Reply;
 use kula_handoff::Hinted;
 use kula_placement::{KeyspaceSettings, Mode, Ring};
-use kula_schema::Table;
+use kula_schema::{Schema, Table};
 use kula_types::{NodeId, Token, TokenSet, TokenSpan};
 use kula_wire::verbs::{round::Scope, seal::Blocker};
 
 /// The tokens whose fence waits for the word of every member. Elsewhere a guest that misses the fence gets a new epoch.
-pub fn needs_words(ring: &Ring, table: &Table) -> TokenSet {
+pub fn needs_words(ring: &Ring, schema: &Schema, table: &Table) -> TokenSet {
     let is_strict = ring.settings(&table.keyspace).is_some_and(|settings| settings.mode == Mode::Strict);
     // The nodes' own tables have no grace, and need none: a batch's record that is a guest has reached no quorum.
     let has_grace = !table.options.grace().is_zero() || table.is_internal();
-    if !(is_strict && table.takes_timestamps() && has_grace) {
-        return TokenSet::all();
+    // The first change in cluster format 6 notes the guests without a mark. It may be this very fence.
+    let knows_upgrade = schema.eras().is_some();
+    if is_strict && table.takes_timestamps() && has_grace && knows_upgrade {
+        table.awaiting_guests()
+    } else {
+        TokenSet::all()
     }
-    let is_awaited = |seal: &kula_types::Seal| seal.fenced.map_or(0, |it| it.epoch) < table.guest_epochs().awaited;
-    if is_awaited(&table.seal) { table.seals().tokens_where(is_awaited) } else { TokenSet::default() }
 }
 
 /// The parts of the scope for which this node cannot give its word, each with the node that it owes writes. Every hint

@@ -23,7 +23,7 @@ pub fn needed(node: &Node, horizon: Horizon, scope: &Scope) -> Scope {
         return Scope::default();
     }
     let (ring, schema) = (node.ring(), node.schema());
-    let needs = |table| schema.table(table).map(|table| guests::needs_words(&ring, table)).unwrap_or_default();
+    let needs = |table| schema.table(table).map(|table| guests::needs_words(&ring, &schema, table)).unwrap_or_default();
     rules::awaiting(&schema, scope, horizon, |seal| seal.fenced)
         .map_by(needs, |needs, tokens| needs.intersection(tokens))
 }

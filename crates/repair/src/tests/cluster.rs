@@ -416,6 +416,9 @@ impl Cluster {
                 let (delta, _) =
                     advance.command.delta(&self.schema, &self.ring, at(1).saturating_add(self.now.0)).unwrap();
                 Arc::make_mut(&mut self.schema).join(delta);
+                if self.ring.forgets_history() {
+                    Arc::make_mut(&mut self.schema).join(Schema::with_eras());
+                }
                 (0..self.members.len()).for_each(|member| self.tell_shards(member));
                 advance.reply.send(Ok(kula_catalog::Changed::Seals));
             }

@@ -176,9 +176,10 @@ fn only_a_table_whose_guests_can_be_renewed_in_a_grace_does_without_words() {
         create(&mut cluster, ["b", "t", "9"], TableKind::Lww, sloppy),
         create(&mut cluster, ["c", "t", "9"], TableKind::Causal, strict()),
     ];
-    let needs = |table: Arc<Table>| needs_words(&cluster.ring, &table);
+    let needs = |table: Arc<Table>| needs_words(&cluster.ring, &cluster.schema, &table);
     assert!(waiting.map(needs).iter().all(TokenSet::is_all));
     assert!([shop(&cluster), cluster.schema.batch_log().unwrap()].map(needs).iter().all(TokenSet::is_empty));
+    assert!(needs_words(&cluster.ring, &Schema::first(), &shop(&cluster)).is_all(), "a round is open at the upgrade");
 }
 
 #[test]
@@ -189,15 +190,17 @@ fn an_upgraded_table_waits_for_all_words_once_and_then_notes_the_fences_that_lac
     let mut run = |is_up, owed| {
         (cluster.members[5].is_up, cluster.members[5].owed) = (is_up, owed);
         cluster.run_for(WHILE);
-        (epochs(&cluster, key)[0], shop(&cluster).guest_epochs().unheard)
+        (epochs(&cluster, key)[0], shop(&cluster).unheard_at(cluster.key(key).token))
     };
-    assert_eq!(run(false, None), (0, 0));
-    assert_eq!(run(true, Some(id(0))), (0, 0));
+    assert_eq!(run(false, None), (0, 0..0));
+    assert_eq!(run(true, Some(id(0))), (0, 0..0));
     let (mut sealed, unheard) = run(true, None);
-    assert!(sealed > 2 && unheard == 0, "{sealed} {unheard}");
+    assert!(sealed > 2 && unheard.is_empty(), "{sealed} {unheard:?}");
     for (is_up, owed) in [(true, Some(id(0))), (false, None)] {
         let (later, unheard) = run(is_up, owed);
-        assert!(later > sealed + 1 && unheard >= later, "{sealed} {later} {unheard}");
+        assert!(later > sealed + 1 && unheard.contains(&(later - 1)), "{sealed} {later} {unheard:?}");
         sealed = later;
     }
+    assert!(run(true, None).1.is_empty());
+    assert!(shop(&cluster).awaiting_guests().is_empty());
 }

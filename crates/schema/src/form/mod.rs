@@ -11,9 +11,10 @@ mod seals;
 mod types;
 
 use crate::{
-    Eras, GuestEpochs,
+    Eras,
     fact_map::FactId,
     facts::{Fact, Facts},
+    guest_epochs::GuestEpochs,
     ids::{Shape, TypeId},
     indexes::IndexRegister,
     limits,
@@ -82,10 +83,11 @@ struct WriteTable<'a> {
 impl Serialize for WriteTable<'_> {
     fn serialize<S: serde::Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         let WriteTable { table, divided_seal } = *self;
-        let mut form = TableForm { divided_seal, guest_epochs: table.guest_epochs, ..table_form(table) };
+        let mut form = TableForm { divided_seal, ..table_form(table) };
         if divided_seal.is_none() {
             form.seal = (table.seal != Seal::default()).then(|| Box::new(table.seal));
             (form.retention, form.prior_seal) = (table.retention.clone(), table.prior_seal);
+            form.guest_epochs = table.guest_epochs;
         }
         form.serialize(to)
     }

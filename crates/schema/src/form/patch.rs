@@ -6,7 +6,8 @@ use super::{
     to_bytes,
 };
 use crate::{
-    GuestEpochs, Patch,
+    Patch,
+    guest_epochs::GuestEpochs,
     patch::SharedSeal,
     retention::Retention,
     seal_state::{SealState, SealStates},
@@ -40,11 +41,11 @@ pub fn encode_patch(patch: &Patch) -> Result<Vec<u8>, SchemaFormError> {
     let hex = |ids: &[_]| ids.iter().copied().map(Hex).collect();
     let mut writer = SealWriter::default();
     let seal = |it: &SharedSeal| {
-        let (SealState { seal, prior_seal, retention }, divided_seal) = match &it.states {
+        let (SealState { seal, prior_seal, retention, guest_epochs }, divided_seal) = match &it.states {
             SealStates::Uniform(state) => (state.clone(), None),
             SealStates::Divided(divided) => (SealState::default(), Some(writer.position_of(divided))),
         };
-        let (guest_epochs, tables) = (it.guest_epochs, hex(&it.tables));
+        let tables = hex(&it.tables);
         SealForm { seal: Box::new(seal), retention, prior_seal, divided_seal, guest_epochs, tables }
     };
     let seals = patch.seals.iter().map(seal).collect();
@@ -56,8 +57,8 @@ pub fn decode_patch(bytes: &[u8]) -> Result<Patch, SchemaFormError> {
     let ids = |ids: Vec<Hex>| ids.into_iter().map(|id| id.0).collect();
     let divided = changed.divided_seals.read()?;
     let seal = |SealForm { seal, retention, prior_seal, divided_seal, guest_epochs, tables }| {
-        let own = SealStates::Uniform(SealState { seal: *seal, prior_seal, retention });
-        Ok(SharedSeal { states: states_of(own, divided_seal, &divided)?, guest_epochs, tables: ids(tables) })
+        let own = SealStates::Uniform(SealState { seal: *seal, prior_seal, retention, guest_epochs });
+        Ok(SharedSeal { states: states_of(own, divided_seal, &divided)?, tables: ids(tables) })
     };
     let seals = seals.into_iter().map(seal).collect::<Result<_, SchemaFormError>>()?;
     Ok(Patch { facts: facts_of(changed, &divided)?, seals, forgotten: ids(forgotten) })

@@ -3,6 +3,7 @@
 
 use super::{SchemaFormError, check};
 use crate::{
+    guest_epochs::GuestEpochs,
     retention::Retention,
     seal_state::{DividedSeal, SealPool, SealState, SealStates},
 };
@@ -25,10 +26,10 @@ struct SealForm {
     regions: Vec<StateForm>,
 }
 
-/// The phases, the purge horizon followed by the remembered rounds, the prior seal, and `given_up`. It has no names of
-/// fields, because a seal may have hundreds of regions.
+/// The phases, the purge horizon followed by the remembered rounds, the prior seal, `given_up`, and the guests' `heard`
+/// and `awaited`. It has no names of fields, because a seal may have hundreds of regions.
 #[derive(Serialize, Deserialize)]
-struct StateForm([Option<usize>; 3], Vec<usize>, Option<u32>, Option<Timestamp>);
+struct StateForm([Option<usize>; 3], Vec<usize>, Option<u32>, Option<Timestamp>, Option<u32>, u32);
 
 /// A list without repetitions.
 struct Distinct<T> {
@@ -88,20 +89,24 @@ impl DividedForm {
 }
 
 impl StateForm {
-    fn of(SealState { seal, prior_seal, retention }: &SealState, horizons: &mut Distinct<Horizon>) -> StateForm {
+    fn of(
+        SealState { seal, prior_seal, retention, guest_epochs }: &SealState,
+        horizons: &mut Distinct<Horizon>,
+    ) -> StateForm {
         let phases = [seal.opened, seal.fenced, seal.sealed].map(|phase| Some(horizons.position_of(&phase?)));
         let retention = retention.iter().flat_map(|it| it.horizons()).map(|it| horizons.position_of(it));
-        StateForm(phases, retention.collect(), *prior_seal, seal.given_up)
+        StateForm(phases, retention.collect(), *prior_seal, seal.given_up, guest_epochs.heard, guest_epochs.awaited)
     }
 
     fn read(&self, horizons: &[Horizon]) -> Result<SealState, SchemaFormError> {
-        let StateForm(phases, retention, prior_seal, given_up) = self;
+        let StateForm(phases, retention, prior_seal, given_up, heard, awaited) = self;
         let [opened, fenced, sealed] = phases.map(|phase| phase.map(|it| item(horizons, it)).transpose());
         let retention = retention.iter().map(|it| item(horizons, *it)).collect::<Result<Vec<_>, _>>()?;
         checked(SealState {
             seal: Seal { opened: opened?, fenced: fenced?, sealed: sealed?, given_up: *given_up },
             prior_seal: *prior_seal,
             retention: Retention::of_horizons(&retention),
+            guest_epochs: GuestEpochs { heard: *heard, awaited: *awaited },
         })
     }
 }
@@ -123,6 +128,7 @@ fn checked(state: SealState) -> Result<SealState, SchemaFormError> {
     check("a purge horizon is not sealed", state.retention.iter().all(|it| it.is_within(state.seal)))?;
     check("a prior seal is no earlier seal", crate::prior_seal::is_within(state.prior_seal, state.seal))?;
     check("the phases of a seal are out of order", state.seal.is_valid())?;
+    check("the epochs of guests do not fit the fence", state.guest_epochs == state.normal_guest_epochs())?;
     Ok(state)
 }
 

@@ -13,7 +13,7 @@ pub(super) enum Hint {
 pub(super) struct Write {
     pub epoch: u8,
     hint: Hint,
-    /// Whether it is a guest of a strict keyspace, or one that was below the fence from the start.
+    /// Whether it is a guest of a strict keyspace, one that was below the fence from the start, or one among lagging nodes.
     pub may_miss_fence: bool,
 }
 
@@ -25,6 +25,8 @@ pub(super) struct Keeper {
     /// Whether sloppy reads find the write here.
     pub is_shown: bool,
     pub has_given_word: bool,
+    /// Whether it has yet to learn of format 6. The first keeper is the coordinator of the write.
+    pub is_old: bool,
 }
 
 impl Keeper {
@@ -38,16 +40,23 @@ impl Keeper {
 impl World {
     pub(super) fn write(&mut self, setup: &Setup<'_>, epoch: u8, is_guest: bool) -> Option<()> {
         require(self.write.is_none() && epoch <= self.opened)?;
-        let hint = if is_guest && !self.is_old { Hint::Marked } else { Hint::Plain };
+        let is_old = self.is_old || (self.keepers[0].is_old && epoch <= self.keepers[0].opened);
+        let hint = if is_guest && !is_old { Hint::Marked } else { Hint::Plain };
         if is_guest {
             self.keepers[0].keep_guest(setup, epoch, hint)?;
         } else {
             require(epoch >= self.fenced)?;
             (self.is_stored, self.keepers[0].hint) = (true, Some(hint));
         }
-        let may_miss_fence = hint == Hint::Marked && (!self.is_sloppy || epoch < self.fenced);
+        let may_miss_fence =
+            hint == Hint::Marked && (!self.is_sloppy || epoch < self.fenced || setup.scenario.has_lagging_nodes);
         self.write = Some(Write { epoch, hint, may_miss_fence });
         Some(())
+    }
+
+    pub(super) fn learn(&mut self, keeper: usize) {
+        self.keepers[keeper].opened = self.opened;
+        self.keepers[keeper].is_old &= !self.has_eras;
     }
 
     pub(super) fn bequeath(&mut self, setup: &Setup<'_>) -> Option<()> {
@@ -79,8 +88,8 @@ impl World {
     }
 
     fn renews(&self, setup: &Setup<'_>, epoch: u8) -> bool {
-        let is_unheard = epoch < self.unheard || !setup.obeys(Rule::RenewOnlyUnheard);
-        let was_awaited = epoch < self.awaited && self.awaited <= self.fenced && setup.obeys(Rule::DropAwaited);
+        let is_unheard = epoch >= self.heard || !setup.obeys(Rule::RenewOnlyUnheard);
+        let was_awaited = epoch < self.awaited && self.awaited <= self.fenced && !setup.obeys(Rule::OnlyWordsProve);
         setup.obeys(Rule::Renew) && is_unheard && !was_awaited
     }
 }

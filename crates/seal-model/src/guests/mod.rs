@@ -21,6 +21,8 @@ pub enum Rule {
     WordsAfterSloppy,
     /// The first round after an upgrade waits for every member's word, because earlier guests have no mark.
     WordsAfterUpgrade,
+    /// A fence waits for every member's word as long as no change of the schema has noted the upgrade.
+    WordsBeforeEras,
     /// A member gives its word only once it knows that the round is open.
     WordKnowsOpened,
     /// A member gives its word only once it has no hint, because a hint may be a guest that was passed on.
@@ -37,10 +39,10 @@ pub enum Rule {
     MarkOnlyGuests,
     /// A guest keeps its mark when it is handed over.
     KeepMark,
-    /// Only guests below a fence that lacked a word are renewed.
+    /// No guest below a fence that had all words is renewed.
     RenewOnlyUnheard,
-    /// A guest is not renewed if a later round has waited for it.
-    DropAwaited,
+    /// A fence that has passed the awaited epoch does not count as one with all words.
+    OnlyWordsProve,
 }
 
 #[derive(Clone, Copy, Default, Debug)]
@@ -49,8 +51,10 @@ pub struct Scenario {
     pub is_sloppy: bool,
     /// Whether the cluster begins before format 6.
     pub is_old: bool,
-    /// Whether the keyspace may change its mode once.
-    pub changes_mode: bool,
+    /// The number of times that the keyspace may change its mode.
+    pub mode_changes: u8,
+    /// Whether a node that has missed rounds may change the mode, and a leader or coordinator may miss that change.
+    pub has_lagging_nodes: bool,
     /// Whether the first keeper's disk may go back to when it took the hint.
     pub has_restored_disk: bool,
     /// Whether no write may ever be late. The design does not promise that.
@@ -83,9 +87,15 @@ pub enum Action {
     Bequeath,
     RestoreDisk,
     Open,
-    Fence,
+    /// With `is_behind` the leader takes the keyspace for one that has always been strict.
+    Fence {
+        is_behind: bool,
+    },
     Seal,
-    ChangeMode,
+    /// The node that makes the change knows the rounds up to this one.
+    ChangeMode {
+        known: u8,
+    },
     ChangeGrace,
     Upgrade,
 }

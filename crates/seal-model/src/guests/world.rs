@@ -1,7 +1,7 @@
 //! The state of the model, and its invariants.
 
 use super::{
-    Action, Rule, Setup,
+    Action, Rule, Scenario, Setup,
     keeper::{Keeper, Write},
 };
 use crate::{invariants::Violation, search::Model, world::require};
@@ -19,15 +19,18 @@ pub struct World {
     pub(super) opened: u8,
     pub(super) fenced: u8,
     pub(super) sealed: u8,
-    /// Fences need all words until they have reached this epoch.
+    /// Fences need all words until `heard` has reached this epoch.
     pub(super) awaited: u8,
-    /// The latest fence that lacked a word.
-    pub(super) unheard: u8,
-    /// The latest such fence that the guarantees allow: of a strict keyspace and a table with a grace.
+    /// The latest fence that had all words.
+    pub(super) heard: u8,
+    /// The latest fence without some word that the guarantees allow: of a strict keyspace and a table with a grace.
     pub(super) excused: u8,
     pub(super) is_sloppy: bool,
     pub(super) has_grace: bool,
     pub(super) is_old: bool,
+    /// Whether the schema has changed in format 6.
+    pub(super) has_eras: bool,
+    pub(super) mode_changes: u8,
 }
 
 impl World {
@@ -37,7 +40,8 @@ impl World {
     }
 
     pub(super) fn may_be_late(&self, setup: &Setup<'_>, write: Write) -> bool {
-        write.may_miss_fence && write.epoch < self.excused && !setup.scenario.forbids_late_writes
+        let excused = if setup.scenario.has_lagging_nodes { self.fenced } else { self.excused };
+        write.may_miss_fence && (self.heard..excused).contains(&write.epoch) && !setup.scenario.forbids_late_writes
     }
 
     fn delete(&mut self) -> Option<()> {
@@ -52,12 +56,16 @@ impl Model for Setup<'_> {
     type World = World;
 
     fn start(&self) -> World {
-        World { is_sloppy: self.scenario.is_sloppy, is_old: self.scenario.is_old, has_grace: true, ..World::default() }
+        let Scenario { is_sloppy, is_old, .. } = *self.scenario;
+        let keepers = [Keeper { is_old, ..Keeper::default() }, Keeper::default()];
+        World { keepers, is_sloppy, is_old, has_eras: !is_old, has_grace: true, ..World::default() }
     }
 
     fn actions(&self) -> Vec<Action> {
-        let mut all = vec![Action::Delete, Action::Bequeath, Action::RestoreDisk, Action::Open, Action::Fence];
-        all.extend([Action::Seal, Action::ChangeMode, Action::ChangeGrace, Action::Upgrade]);
+        let mut all = vec![Action::Delete, Action::Bequeath, Action::RestoreDisk, Action::Open];
+        all.extend([Action::Seal, Action::ChangeGrace, Action::Upgrade]);
+        all.extend([false, true].map(|is_behind| Action::Fence { is_behind }));
+        all.extend((0..=self.scenario.rounds).map(|known| Action::ChangeMode { known }));
         for epoch in 0..self.scenario.rounds {
             all.extend([true, false].map(|is_guest| Action::Write { epoch, is_guest }));
         }
@@ -73,18 +81,18 @@ impl Model for Setup<'_> {
         match action {
             Action::Write { epoch, is_guest } => world.write(self, epoch, is_guest)?,
             Action::Delete => world.delete()?,
-            Action::Learn { keeper } => world.keepers[keeper].opened = world.opened,
+            Action::Learn { keeper } => world.learn(keeper),
             Action::GiveWord { keeper } => world.give_word(self, keeper)?,
             Action::Deliver { keeper, is_heard } => world.deliver(self, keeper, is_heard)?,
             Action::Hide { keeper } => world.keepers[keeper].is_shown = false,
             Action::Bequeath => world.bequeath(self)?,
             Action::RestoreDisk => world.restore_disk(self)?,
             Action::Open => world.open(self)?,
-            Action::Fence => world.fence(self)?,
+            Action::Fence { is_behind } => world.fence(self, is_behind)?,
             Action::Seal => world.sealed = world.fenced,
-            Action::ChangeMode => world.change_mode(self)?,
+            Action::ChangeMode { known } => world.change_mode(self, known)?,
             Action::ChangeGrace => world.has_grace ^= true,
-            Action::Upgrade => world.upgrade(self)?,
+            Action::Upgrade => world.is_old = false,
         }
         (world != *before).then_some(world)
     }
@@ -112,8 +120,8 @@ impl Model for Setup<'_> {
 
 impl fmt::Display for World {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let World { opened, fenced, sealed, awaited, unheard, .. } = self;
+        let World { opened, fenced, sealed, awaited, heard, .. } = self;
         let keepers = self.keepers.map(|keeper| (keeper.opened, keeper.hint, keeper.is_shown));
-        write!(f, "{opened}/{fenced}/{sealed} awaited {awaited} unheard {unheard} {keepers:?}")
+        write!(f, "{opened}/{fenced}/{sealed} awaited {awaited} heard {heard} {keepers:?}")
     }
 }

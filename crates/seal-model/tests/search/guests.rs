@@ -14,7 +14,7 @@ fn sloppy() -> Scenario {
 }
 
 fn turns_strict() -> Scenario {
-    Scenario { changes_mode: true, ..sloppy() }
+    Scenario { mode_changes: 1, ..sloppy() }
 }
 
 fn upgrade() -> Scenario {
@@ -22,7 +22,11 @@ fn upgrade() -> Scenario {
 }
 
 fn turns_sloppy() -> Scenario {
-    Scenario { changes_mode: true, ..strict() }
+    Scenario { mode_changes: 1, ..strict() }
+}
+
+fn lagging() -> Scenario {
+    Scenario { rounds: 2, mode_changes: 2, has_lagging_nodes: true, ..strict() }
 }
 
 /// The first violation; None if all states are safe.
@@ -43,7 +47,7 @@ fn violation(scenario: Scenario, removed_rules: &[Rule]) -> Option<Violation> {
 
 #[test]
 fn with_all_rules_no_state_breaks_an_invariant() {
-    for scenario in [strict(), sloppy(), turns_strict(), upgrade(), turns_sloppy()] {
+    for scenario in [strict(), sloppy(), turns_strict(), upgrade(), turns_sloppy(), lagging()] {
         assert_eq!(violation(scenario, &[]), None, "{scenario:?}");
     }
 }
@@ -64,7 +68,8 @@ fn each_rule_is_needed() {
         (Rule::MarkOnlyGuests, strict(), Violation::Resurrected),
         (Rule::KeepMark, strict(), Violation::Lost),
         (Rule::RenewOnlyUnheard, sloppy(), Violation::Resurrected),
-        (Rule::DropAwaited, turns_strict(), Violation::Resurrected),
+        (Rule::OnlyWordsProve, lagging(), Violation::Lost),
+        (Rule::WordsBeforeEras, upgrade(), Violation::Lost),
     ] {
         assert_eq!(violation(scenario, &[rule]), Some(expected), "{rule:?}");
     }
