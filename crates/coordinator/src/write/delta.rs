@@ -120,26 +120,33 @@ pub(super) fn own_context(table: &Table, delta: &Partition, mid: Dot) -> Context
 }
 
 /// `wall` is the cluster's time.
-pub(super) fn of(table: &Table, intent: Intent, stamp: Stamp, wall: Timestamp) -> Partition {
+pub(super) fn of(
+    table: &Table,
+    change: Change,
+    context: Option<&Context>,
+    op_id: Option<OpId>,
+    stamp: Stamp,
+    wall: Timestamp,
+) -> Partition {
     let Stamp { timestamp: stamp, expires, minted } = stamp;
-    let Intent { change, context, op_id, .. } = intent;
-    let context = context.unwrap_or_default();
+    let empty = Context::default();
+    let context = context.unwrap_or(&empty);
     let cell = |cell| Partition::of_cell(ClusteringKey::default(), causal_cell(table), cell);
     match change {
         Change::Rows(changes) => rows::delta(changes, op_id, Defaults { date: stamp, expires, wall, mid: minted.mid }),
         Change::Delta(delta) => delta.partition,
         Change::PutSibling { body } => {
             let sibling = NewSibling { hlc: stamp, op_id, exp: expires, body };
-            cell(Cell::causal_put(&context, minted.mid, minted.key_previous, sibling))
+            cell(Cell::causal_put(context, minted.mid, minted.key_previous, sibling))
         }
         Change::DeleteSiblings if op_id.is_some() => {
             let never_shown = NewSibling { hlc: stamp, op_id, exp: idempotency::OF_DELETE, body: Bytes::new() };
-            let mut delete = Cell::causal_put(&context, minted.mid, minted.key_previous, never_shown);
+            let mut delete = Cell::causal_put(context, minted.mid, minted.key_previous, never_shown);
             // The hidden sibling has no value from the start, so that no merge changes it.
             let siblings = delete.dots.iter_mut().flat_map(|dots| dots.live.iter_mut());
             siblings.for_each(|(_, live)| live.body = Body::STUB);
             cell(delete)
         }
-        Change::DeleteSiblings => cell(Cell::causal_delete(&context, minted.mid, minted.key_previous)),
+        Change::DeleteSiblings => cell(Cell::causal_delete(context, minted.mid, minted.key_previous)),
     }
 }

@@ -101,8 +101,13 @@ impl Attempt {
     fn new(turn: &Turn<'_, '_>, plan: &Plan, intent: Intent, stamp: Stamp, terms: Terms) -> Attempt {
         let basis = delta::basis_of(&plan.table, &intent);
         let (renewal, counts_each_time) = (intent.renewal(), intent.counts_each_time());
-        let kept = (terms.allow_objection() || renewal == Renewal::Anew).then(|| Box::new(intent.clone()));
-        let delta = delta::of(&plan.table, intent, stamp, turn.view.wall);
+        let delta_of =
+            |change| delta::of(&plan.table, change, intent.context.as_ref(), intent.op_id, stamp, turn.view.wall);
+        let (delta, kept) = if terms.allow_objection() || renewal == Renewal::Anew {
+            (delta_of(intent.change.clone()), Some(Box::new(intent)))
+        } else {
+            (delta_of(intent.change), None)
+        };
         Attempt { mutation: stamp.mutation(plan, delta), terms, basis, renewal, counts_each_time, intent: kept }
     }
 }

@@ -145,7 +145,8 @@ impl Client {
         let mutation = match recorded.write {
             RecordedWrite::Put { prev, exp } => {
                 let stamp = Stamp::of_earlier(recorded.date, recorded.mid, exp, prev);
-                stamp.mutation(&plan, delta::of(&plan.table, intent.clone(), stamp, turn.view.wall))
+                let (change, context) = (intent.change.clone(), intent.context.as_ref());
+                stamp.mutation(&plan, delta::of(&plan.table, change, context, intent.op_id, stamp, turn.view.wall))
             }
             RecordedWrite::Delete(bytes) => match Mutation::decode(&bytes) {
                 // A fallback records the delete for a table of its own.
