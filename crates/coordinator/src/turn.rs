@@ -51,6 +51,55 @@ pub(crate) trait Request: Send {
 
 pub(crate) type Pending = Box<dyn Request>;
 
+/// A request that awaits no node, only its time or its turn. The methods are those of `Request`.
+pub(crate) trait Idle: Send + 'static {
+    fn wake_at(&self) -> Mono;
+
+    fn bytes(&self) -> usize {
+        0
+    }
+
+    fn woken(self, turn: &mut Turn<'_, '_>) -> Option<Pending>;
+}
+
+impl<T: Idle> Request for T {
+    fn wake_at(&self) -> Mono {
+        Idle::wake_at(self)
+    }
+
+    fn bytes(&self) -> usize {
+        Idle::bytes(self)
+    }
+
+    fn is_answered(&self) -> bool {
+        false
+    }
+
+    fn waits_for(&self, _: NodeId) -> bool {
+        false
+    }
+
+    /// The answer belongs to an attempt that was given up.
+    fn replied(self: Box<Self>, turn: &mut Turn<'_, '_>, _: Tag, _: ReplicaAnswer) -> Option<Pending> {
+        turn.effects.push(Effect::Late);
+        Some(self)
+    }
+
+    fn hinted(self: Box<Self>, _: &mut Turn<'_, '_>, _: NodeId, _: HintAnswer) -> Option<Pending> {
+        Some(self)
+    }
+
+    fn suspected(self: Box<Self>, _: &mut Turn<'_, '_>, _: NodeId) -> Option<Pending> {
+        Some(self)
+    }
+
+    fn woken(self: Box<Self>, turn: &mut Turn<'_, '_>) -> Option<Pending> {
+        Idle::woken(*self, turn)
+    }
+
+    fn abandon(self: Box<Self>, _: &mut Turn<'_, '_>) {}
+}
+
 /// The parts of the coordinator that a request uses in one step, and the effects of the step.
 pub(crate) struct Turn<'a, 'v> {
     pub view: &'a View<'v>,

@@ -9,15 +9,15 @@ mod tests;
 
 use super::{Purpose, Reading, Stage};
 use crate::{
-    events::{Effect, HintAnswer, ReplicaAnswer, Tag, Times},
+    events::{Effect, Tag, Times},
     limits,
     plan::Plan,
     report::ReplicaOutcome,
-    turn::{Pending, Request, Turn},
+    turn::{Idle, Pending, Turn},
 };
 use kula_lattice::{Columns, Slice, SliceLimit};
 use kula_replica::ReplicaError;
-use kula_types::{Mono, NodeId, Overload, TableId, Token};
+use kula_types::{Mono, Overload, TableId, Token};
 use std::{collections::VecDeque, time::Duration};
 
 #[derive(Default)]
@@ -191,26 +191,14 @@ impl Reading {
     }
 }
 
-impl Request for Waiting {
+impl Idle for Waiting {
     fn wake_at(&self) -> Mono {
         gives_up_at(self.times)
     }
 
-    fn bytes(&self) -> usize {
-        0
-    }
-
-    fn is_answered(&self) -> bool {
-        false
-    }
-
-    fn waits_for(&self, _: NodeId) -> bool {
-        false
-    }
-
     /// Begins the read anew if it is called, and refuses it if its time is up.
-    fn woken(self: Box<Self>, turn: &mut Turn<'_, '_>) -> Option<Pending> {
-        let Waiting { purpose, plan, times, refusal } = *self;
+    fn woken(self, turn: &mut Turn<'_, '_>) -> Option<Pending> {
+        let Waiting { purpose, plan, times, refusal } = self;
         match if turn.view.now < gives_up_at(times) { plan.again(turn.view) } else { Err(refusal.into()) } {
             Ok(plan) => Reading::ask(turn, plan, times, purpose),
             Err(error) => {
@@ -219,19 +207,4 @@ impl Request for Waiting {
             }
         }
     }
-
-    fn replied(self: Box<Self>, turn: &mut Turn<'_, '_>, _: Tag, _: ReplicaAnswer) -> Option<Pending> {
-        turn.effects.push(Effect::Late);
-        Some(self)
-    }
-
-    fn hinted(self: Box<Self>, _: &mut Turn<'_, '_>, _: NodeId, _: HintAnswer) -> Option<Pending> {
-        Some(self)
-    }
-
-    fn suspected(self: Box<Self>, _: &mut Turn<'_, '_>, _: NodeId) -> Option<Pending> {
-        Some(self)
-    }
-
-    fn abandon(self: Box<Self>, _: &mut Turn<'_, '_>) {}
 }

@@ -2,11 +2,11 @@
 
 use super::Scanning;
 use crate::{
-    events::{Effect, HintAnswer, ReplicaAnswer, Tag, Times},
+    events::{Effect, Times},
     messages::{KeysScan, RowsScan},
-    turn::{Pending, Request, Turn},
+    turn::{Idle, Pending, Turn},
 };
-use kula_types::{Load, Mono, NodeId, Overload};
+use kula_types::{Load, Mono, Overload};
 use std::sync::Arc;
 
 pub(crate) enum AnyScan {
@@ -38,26 +38,14 @@ pub(crate) struct Queued {
     pub path: Arc<str>,
 }
 
-impl Request for Queued {
+impl Idle for Queued {
     fn wake_at(&self) -> Mono {
         self.times.deadline
     }
 
-    fn bytes(&self) -> usize {
-        0
-    }
-
-    fn is_answered(&self) -> bool {
-        false
-    }
-
-    fn waits_for(&self, _: NodeId) -> bool {
-        false
-    }
-
     /// A wake before the deadline means that the scan's turn has come.
-    fn woken(self: Box<Self>, turn: &mut Turn<'_, '_>) -> Option<Pending> {
-        let Queued { scan, times, path } = *self;
+    fn woken(self, turn: &mut Turn<'_, '_>) -> Option<Pending> {
+        let Queued { scan, times, path } = self;
         if turn.view.now >= times.deadline {
             turn.effects.push(scan.refuse(times, turn.view.now, Overload { what: path, load: Load::Late }));
             return None;
@@ -67,18 +55,4 @@ impl Request for Queued {
             AnyScan::Rows(scan) => Scanning::begin_rows(turn, scan, times),
         }
     }
-
-    fn replied(self: Box<Self>, _: &mut Turn<'_, '_>, _: Tag, _: ReplicaAnswer) -> Option<Pending> {
-        Some(self)
-    }
-
-    fn hinted(self: Box<Self>, _: &mut Turn<'_, '_>, _: NodeId, _: HintAnswer) -> Option<Pending> {
-        Some(self)
-    }
-
-    fn suspected(self: Box<Self>, _: &mut Turn<'_, '_>, _: NodeId) -> Option<Pending> {
-        Some(self)
-    }
-
-    fn abandon(self: Box<Self>, _: &mut Turn<'_, '_>) {}
 }

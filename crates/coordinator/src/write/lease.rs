@@ -3,12 +3,11 @@
 use super::{client::Client, delta::Intent};
 use crate::{
     error::CoordinatorError,
-    events::{HintAnswer, ReplicaAnswer, Tag},
     limits,
     plan::Plan,
-    turn::{Pending, Request, Turn},
+    turn::{Idle, Pending, Turn},
 };
-use kula_types::{Mono, NodeId};
+use kula_types::Mono;
 
 struct Waiting<F> {
     client: Client,
@@ -36,7 +35,7 @@ impl Client {
     }
 }
 
-impl<F> Request for Waiting<F>
+impl<F> Idle for Waiting<F>
 where
     F: FnOnce(Client, &mut Turn<'_, '_>, Plan, Intent) -> Option<Pending> + Send + 'static,
 {
@@ -48,33 +47,11 @@ where
         self.bytes
     }
 
-    fn is_answered(&self) -> bool {
-        false
-    }
-
-    fn waits_for(&self, _: NodeId) -> bool {
-        false
-    }
-
-    fn replied(self: Box<Self>, _: &mut Turn<'_, '_>, _: Tag, _: ReplicaAnswer) -> Option<Pending> {
-        Some(self)
-    }
-
-    fn hinted(self: Box<Self>, _: &mut Turn<'_, '_>, _: NodeId, _: HintAnswer) -> Option<Pending> {
-        Some(self)
-    }
-
-    fn suspected(self: Box<Self>, _: &mut Turn<'_, '_>, _: NodeId) -> Option<Pending> {
-        Some(self)
-    }
-
-    fn woken(self: Box<Self>, turn: &mut Turn<'_, '_>) -> Option<Pending> {
-        let Waiting { client, plan, intent, step, .. } = *self;
+    fn woken(self, turn: &mut Turn<'_, '_>) -> Option<Pending> {
+        let Waiting { client, plan, intent, step, .. } = self;
         if turn.view.now >= client.times.deadline {
             return client.refuse(turn, CoordinatorError::ClockLease);
         }
         client.replan(turn, &plan, |client, turn, plan| step(client, turn, plan, intent))
     }
-
-    fn abandon(self: Box<Self>, _: &mut Turn<'_, '_>) {}
 }
