@@ -6,6 +6,7 @@
 //! Values name their operation, so one read proves where it comes from. Content that a fault destroyed is taken out of the
 //! ledger.
 
+mod decisions;
 mod losses;
 mod order;
 
@@ -260,7 +261,7 @@ impl Oracle {
             return self.violated(format!("n{} applied what is no mutation", machine + 1));
         };
         // New owners get the records of operations too, which no client writes.
-        if table == idempotency::TABLE || self.is_decided(table) {
+        if table == idempotency::TABLE {
             return;
         }
         let id = (table, key);
@@ -277,11 +278,6 @@ impl Oracle {
             state.ledgers.entry(machine).or_default().join(delta);
         }
         self.dirty.entry(machine).or_default().push(id);
-    }
-
-    /// Whether this is the table of conditional writes, which has no ledgers and is judged by its answers.
-    fn is_decided(&self, table: TableId) -> bool {
-        self.tables.get(&table).is_some_and(|table| table.name.as_str() == crate::row_clients::DECIDED)
     }
 
     /// Notes content that a machine's disk was found to hold durably, however it came there.
@@ -341,9 +337,7 @@ impl Oracle {
 
     /// Notes that a hint is kept for an owner, durably.
     pub fn hinted(&mut self, keeper: usize, target: usize, bytes: &Bytes) {
-        if let Ok(Mutation { table, key, delta, .. }) = Mutation::decode(bytes)
-            && !self.is_decided(table)
-        {
+        if let Ok(Mutation { table, key, delta, .. }) = Mutation::decode(bytes) {
             self.hints.push((keeper, target, (table, key), delta));
         }
     }

@@ -469,6 +469,7 @@ impl World {
                     self.oracle.mutation_sent(Some(dated), operation, &mutation);
                 }
             }
+            Observation::Committed { mutation } => self.oracle.committed(&mutation),
             Observation::LogSynced => self.oracle.synced(process.machine),
             Observation::Promised { acceptor } => self.oracle.promised(process.machine, acceptor),
             Observation::AppliedStale { planned, have } => {

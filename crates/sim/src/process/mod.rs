@@ -392,6 +392,10 @@ pub enum Observation {
     GuestRenewed {
         mutation: Bytes,
     },
+    /// A proposer sends the commit of a conditional write.
+    Committed {
+        mutation: Bytes,
+    },
     /// A coordinator sends this for a client's request.
     Sent {
         coordinator: usize,

@@ -1,6 +1,6 @@
 //! The actors of Paxos (`paxos/src/actor`): one proposer, one acceptor and the sweeps, on a `Host` that posts messages.
 
-use super::{Message, Post, Process, Step};
+use super::{Message, Observation, Post, Process, Step};
 use crate::time::micros;
 use bytes::Bytes;
 use futures::{FutureExt, StreamExt, stream::FuturesUnordered};
@@ -27,7 +27,7 @@ use kula_types::{
 };
 use kula_wire::{
     Verb,
-    verbs::paxos::{Answer, AskAcceptor, Refusal},
+    verbs::paxos::{self, Answer, AskAcceptor, Refusal},
 };
 use std::{
     cell::{Cell, RefCell},
@@ -253,6 +253,11 @@ impl Host for PostingHost {
     }
 
     fn ask(&self, voters: &[NodeId], ask: AskAcceptor, deadline: Mono) -> Vec<Later<Result<Answer, Refusal>>> {
+        if let paxos::Step::Commit(proposal) = &ask.step
+            && let Some(mutation) = &proposal.mutation
+        {
+            self.post.seen(Observation::Committed { mutation: mutation.0.clone() });
+        }
         voters.iter().map(|voter| self.ask_voter(*voter, &ask, deadline)).collect()
     }
 

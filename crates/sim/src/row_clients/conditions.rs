@@ -26,10 +26,18 @@ struct Version {
     writer: usize,
 }
 
+/// A request under way.
+struct OperationState {
+    partition: usize,
+    /// The latest version that was known when it began.
+    least: usize,
+    /// Replicas that must have its commit.
+    need: usize,
+}
+
 #[derive(Default)]
 pub(super) struct Conditions {
-    /// For each request under way: its partition, and the latest version that was known when it began.
-    going: BTreeMap<usize, (usize, usize)>,
+    going: BTreeMap<usize, OperationState>,
     /// For each partition: the writer of each version that an answer has shown.
     writers: [BTreeMap<usize, usize>; PARTITIONS],
     /// Operations that were answered "not applied".
@@ -58,7 +66,7 @@ impl Conditions {
     }
 
     pub fn answered(&mut self, world: &mut World, number: usize, answer: CoordinatorResult<Decided>) {
-        let Some((partition, least)) = self.going.remove(&number) else { return };
+        let Some(OperationState { partition, least, need }) = self.going.remove(&number) else { return };
         let decided = match answer {
             Ok(decided) => decided,
             Err(error) => {
@@ -70,6 +78,10 @@ impl Conditions {
         world.trace.count("conditions decided");
         world.trace.line(world.now, || format!("op {number}: decided after {rows:?}"));
         self.read_finally.extend((number >= super::OWN_REQUESTS_FROM).then_some(partition));
+        if let Some(update) = &decided.applied {
+            let key = (table(world, DECIDED).id, key_of(partition));
+            world.oracle.decided(number, &key, update, need);
+        }
         if let Err(why) = self.judge(partition, least, &rows, decided.applied.map(|_| number)) {
             world.oracle.violated(format!("condition {number} {why}: {rows:?}"));
         }
@@ -104,14 +116,15 @@ impl RowClients {
             return;
         }
         world.trace.line(world.now, || format!("op {number}: decide{partition} at n{}, writes: {writes}", machine + 1));
-        let latest = self.conditions.writers[partition].keys().next_back().copied().unwrap_or(0);
-        self.conditions.going.insert(number, (partition, latest));
+        let need = world.fewest_needed(machine, Consistency::Quorum);
+        let least = self.conditions.writers[partition].keys().next_back().copied().unwrap_or(0);
+        self.conditions.going.insert(number, OperationState { partition, least, need });
         let evaluate = Box::new(move |state: &State| Some(next_version(state, number)));
         let (table, reply) = (table(world, DECIDED), self.reply(number, CoordinatorAnswer::Decided));
         world.step(machine, |process, step| {
             let decide = Decide {
                 table,
-                key: PartitionKey::copy_from(format!("decide{partition}").as_bytes()),
+                key: key_of(partition),
                 serial: Serial::Global,
                 rows: vec![Rows::deleted(Slice::all())],
                 condition: writes.then_some(Condition { evaluate, bytes: 0, commit: Consistency::Quorum }),
@@ -131,6 +144,10 @@ impl RowClients {
         }
         unread.is_empty()
     }
+}
+
+fn key_of(partition: usize) -> PartitionKey {
+    PartitionKey::copy_from(format!("decide{partition}").as_bytes())
 }
 
 fn next_version(state: &State, writer: usize) -> Update {

@@ -182,7 +182,11 @@ impl RowClients {
 
     /// Whether a key is of these clients' tables.
     pub fn owns(world: &World, (table, _): &KeyId) -> bool {
-        world.oracle.tables.get(table).is_some_and(|table| [EVENTS, BATCH_LOG, TYPED].contains(&table.name.as_str()))
+        world
+            .oracle
+            .tables
+            .get(table)
+            .is_some_and(|table| [EVENTS, BATCH_LOG, TYPED, DECIDED].contains(&table.name.as_str()))
     }
 
     fn own_request(&mut self, machine: usize, level: Consistency) -> Request {

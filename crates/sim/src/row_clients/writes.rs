@@ -178,8 +178,7 @@ impl RowClients {
         }
         match answer {
             Ok(_) => self.acknowledged(world, going),
-            // A batch fixes its epochs, and takes later ones after this refusal.
-            Err(Some(error @ CoordinatorError::BelowSeal { .. })) if going.wanted.epoch.is_none() => {
+            Err(Some(error @ CoordinatorError::BelowSeal { .. })) if !is_epoch_overtaken(world, &going) => {
                 world.oracle.violated(format!("write {number}: {error}"))
             }
             Err(Some(error)) if error.applied() == Applied::No => {
@@ -231,6 +230,17 @@ impl RowClients {
             self.writes.repeatable.push((going.request, going.wanted));
         }
     }
+}
+
+/// Whether a round has passed the epoch that a batch fixed for this write, as its coordinator knows. The batch then takes a later one.
+fn is_epoch_overtaken(world: &World, OperationState { request, wanted, .. }: &OperationState) -> bool {
+    let process = world.machines[request.machine].process.as_ref();
+    let horizon = process.and_then(|process| {
+        let seal = process.schema.table(wanted.write.table.id)?.seal_at(process.ring.token(&wanted.write.key));
+        // Fallbacks refuse an old epoch before the fence.
+        if request.owners_met(world) == 0 { seal.opened } else { seal.fenced }
+    });
+    wanted.epoch.zip(horizon).is_some_and(|(epoch, horizon)| epoch < horizon.epoch)
 }
 
 /// The mistake in the mutations that were sent for a write, if there is one.
