@@ -2,6 +2,7 @@
 //!
 //! The model has no data, and takes the steps between `opened` and `sealed` as proved. Each leader acts on its own schema, and gets
 //! the other's when it will. A round covers either range or both, and any leader may finish it at any later time.
+//! A range may be opened again before it is sealed, as after a loss.
 
 use crate::{
     invariants::{Violation, ensure},
@@ -22,10 +23,10 @@ pub enum Rule {
     StorePromise,
     /// A later epoch has no earlier date than one that was only promised.
     DateAfterPromise,
-    /// A range that was opened is sealed under that horizon before it gets another.
-    FinishOpened,
-    /// A leader opens no range whose owners have a fence that it does not know.
-    KnowOwnersFence,
+    /// A table with counters is sealed only with the word of every member, and so of both leaders.
+    AwaitWords,
+    /// A member gives its word only for the latest horizon that it knows.
+    WordForLatest,
     /// A range remembers only the rounds that sealed it.
     RememberOwnRounds,
     /// A range's grace runs from its own seal, not from the first under that horizon.
@@ -40,6 +41,7 @@ pub struct Scenario {
     pub ticks: u8,
     /// The ticks by which the second leader's horizons lie further back than the first's.
     pub lag: u8,
+    pub has_counters: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
@@ -70,6 +72,7 @@ struct Range {
 struct Round {
     date: u8,
     prior_seal: u8,
+    has_words: bool,
     sealed_at: Option<u8>,
 }
 
@@ -95,21 +98,14 @@ pub enum Action {
     Tick,
 }
 
-struct Setup {
-    scenario: Scenario,
-    without: Option<Rule>,
+type Setup<'a> = crate::setup::Setup<'a, Scenario, Rule>;
+
+/// Visits every state that `scenario` can reach under all rules but `removed_rules`.
+pub fn search(scenario: &Scenario, removed_rules: &[Rule]) -> Outcome<Action, World> {
+    explore(&Setup::new(scenario, removed_rules))
 }
 
-/// Visits every state that `scenario` can reach under all rules but one.
-pub fn search(scenario: Scenario, without: Option<Rule>) -> Outcome<Action, World> {
-    explore(&Setup { scenario, without })
-}
-
-impl Setup {
-    fn obeys(&self, rule: Rule) -> bool {
-        self.without != Some(rule)
-    }
-
+impl Setup<'_> {
     fn next_horizon(&self, world: &World, leader: usize) -> Horizon {
         let known = world.schemas[leader][0].opened.max(world.schemas[leader][1].opened);
         let promised = |rule| if self.obeys(rule) { world.promised } else { known };
@@ -126,14 +122,24 @@ impl Setup {
         world.promised = horizon;
         for &at in scope {
             let (range, rounds) = (&mut world.schemas[leader][at], &mut world.rounds[at]);
-            let mut unknown = rounds[usize::from(range.opened.epoch) + 1..].iter().flatten();
-            require(unknown.all(|round| round.sealed_at.is_none()) || !self.obeys(Rule::KnowOwnersFence))?;
-            require(range.opened == range.sealed || !self.obeys(Rule::FinishOpened))?;
-            (range.opened, range.prior_seal) = (horizon, range.prior_seal.max(range.sealed.epoch));
-            let round = Round { date: horizon.date, prior_seal: range.prior_seal, sealed_at: None };
+            range.opened = horizon;
+            if self.scenario.has_counters {
+                range.prior_seal = range.prior_seal.max(range.sealed.epoch);
+            }
+            let round = Round { date: horizon.date, prior_seal: range.prior_seal, has_words: false, sealed_at: None };
             world.has_two_dates |= rounds[usize::from(horizon.epoch)].get_or_insert(round).date != horizon.date;
         }
         Some(())
+    }
+
+    /// The leaders give their words as soon as they may.
+    fn give_words(&self, world: &mut World) {
+        for (at, rounds) in world.rounds.iter_mut().enumerate() {
+            let [one, other] = world.schemas.map(|schema| usize::from(schema[at].opened.epoch));
+            if let Some(round) = &mut rounds[one.min(other)] {
+                round.has_words |= self.scenario.has_counters && self.allows(Rule::WordForLatest, one == other);
+            }
+        }
     }
 
     fn seal(&self, world: &mut World, leader: usize, at: usize) -> Option<()> {
@@ -141,7 +147,9 @@ impl Setup {
         require(range.sealed < range.opened)?;
         range.sealed = range.opened;
         let (epoch, Retention { purged, ended }) = (usize::from(range.sealed.epoch), &mut range.retention);
-        world.rounds[at][epoch].as_mut()?.sealed_at.get_or_insert(world.now);
+        let round = world.rounds[at][epoch].as_mut()?;
+        require(self.allows(Rule::AwaitWords, round.has_words || !self.scenario.has_counters))?;
+        round.sealed_at.get_or_insert(world.now);
         purged.date = purged.date.max(range.sealed.date);
         for (ripe, end) in (0..).zip(ended.iter_mut()) {
             if end.take_if(|end| *end + GRACE <= range.sealed.date).is_some() {
@@ -168,7 +176,7 @@ impl Range {
     }
 }
 
-impl Model for Setup {
+impl Model for Setup<'_> {
     type Action = Action;
     type World = World;
 
@@ -192,6 +200,7 @@ impl Model for Setup {
             Action::RestartVoter => next.promised = (!self.obeys(Rule::StorePromise)).then(Horizon::default)?,
             Action::Tick => next.now = self.scenario.ticks.min(world.now + 1),
         }
+        self.give_words(&mut next);
         (next != *world).then_some(next)
     }
 
@@ -213,9 +222,10 @@ impl Model for Setup {
         Ok(())
     }
 
-    /// One range purges while the other is held.
+    /// One range purges, or has a prior seal, while the other is held.
     fn is_goal(&self, world: &World) -> bool {
-        let goes_on = |one: &Range, held: &Range| one.retention.purged.epoch > 0 && held.sealed < held.opened;
+        let goes_on =
+            |one: &Range, held: &Range| one.retention.purged.epoch + one.prior_seal > 0 && held.sealed < held.opened;
         world.schemas.iter().any(|[one, other]| goes_on(one, other) || goes_on(other, one))
     }
 

@@ -30,6 +30,7 @@ mod rule;
 mod scenario;
 mod seal;
 mod search;
+mod setup;
 mod transfer;
 mod world;
 mod write;

@@ -94,7 +94,7 @@ pub(crate) fn explore<M: Model>(model: &M) -> Outcome<M::Action, M::World> {
 
 fn set_up<'a>(scenario: &'a Scenario, removed_rules: &'a [Rule]) -> Setup<'a> {
     assert!(scenario.writes.len() <= WRITES_MAX && scenario.rounds <= ROUNDS_MAX, "the scenario has too many stamps");
-    let mut setup = Setup { scenario, removed_rules, backup: World::default() };
+    let mut setup = Setup::new(scenario, removed_rules);
     for &action in &scenario.prelude {
         let Some(next) = setup.backup.after(&setup, action) else { panic!("the prelude cannot do {action:?}") };
         setup.backup = next;

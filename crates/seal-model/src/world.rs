@@ -37,24 +37,9 @@ pub struct World {
     pub(crate) wrong_answer: Option<Violation>,
 }
 
-/// The facts that no action changes.
-pub struct Setup<'a> {
-    pub scenario: &'a Scenario,
-    pub removed_rules: &'a [Rule],
-    /// The world after the prelude.
-    pub backup: World,
-}
+pub(crate) type Setup<'a> = crate::setup::Setup<'a, Scenario, Rule, World>;
 
 impl Setup<'_> {
-    pub fn obeys(&self, rule: Rule) -> bool {
-        !self.removed_rules.contains(&rule)
-    }
-
-    /// Whether a rule that demands `condition` lets something happen.
-    pub fn allows(&self, rule: Rule, condition: bool) -> bool {
-        condition || !self.obeys(rule)
-    }
-
     pub fn plan(&self, write: u8) -> WritePlan {
         self.scenario.writes[usize::from(write)]
     }

@@ -24,5 +24,5 @@ pub fn search(scenario: &Scenario, removed_rules: &[Rule]) -> Outcome<Action, Wo
         scenario.writes.len() <= row::WRITES_MAX && scenario.rounds <= round::ROUNDS_MAX,
         "the scenario is too long"
     );
-    explore(&scenario::Setup { scenario, removed_rules })
+    explore(&scenario::Setup::new(scenario, removed_rules))
 }

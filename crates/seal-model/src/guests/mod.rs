@@ -100,18 +100,9 @@ pub enum Action {
     Upgrade,
 }
 
-struct Setup<'a> {
-    scenario: &'a Scenario,
-    removed_rules: &'a [Rule],
-}
-
-impl Setup<'_> {
-    fn obeys(&self, rule: Rule) -> bool {
-        !self.removed_rules.contains(&rule)
-    }
-}
+type Setup<'a> = crate::setup::Setup<'a, Scenario, Rule>;
 
 /// Visits every state that `scenario` can reach under all rules but `removed_rules`.
 pub fn search(scenario: &Scenario, removed_rules: &[Rule]) -> Outcome<Action, World> {
-    explore(&Setup { scenario, removed_rules })
+    explore(&Setup::new(scenario, removed_rules))
 }

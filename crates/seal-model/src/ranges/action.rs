@@ -35,6 +35,8 @@ pub enum Action {
     AbortMove,
     GiveUp,
     Finalize,
+    ProposeVoter,
+    ChangeVoters,
     Fail(Fault),
     ConfirmSchema,
     Pull(NodeId),
@@ -80,6 +82,8 @@ impl Model for Setup<'_> {
         allow(scenario.may_abort, &[Action::AbortMove]);
         allow(scenario.may_give_up, &[Action::GiveUp]);
         allow(scenario.has_upgrade, &[Action::Finalize]);
+        allow(scenario.has_new_voter, &[Action::ProposeVoter, Action::ChangeVoters]);
+        allow(scenario.has_new_voter, &NODES.map(Action::LearnRing));
         allow(has_faults, &[Action::ConfirmSchema]);
         actions
     }
@@ -111,6 +115,8 @@ impl Model for Setup<'_> {
             Action::AbortMove => next.abort_move()?,
             Action::GiveUp => next.give_up(self)?,
             Action::Finalize => next.finalize()?,
+            Action::ProposeVoter => next.propose_voter()?,
+            Action::ChangeVoters => next.change_voters(self)?,
             Action::Fail(fault) => next.fail(self, fault)?,
             Action::ConfirmSchema => next.confirm_schema(self)?,
             Action::Pull(source) => next.pull(self, source)?,

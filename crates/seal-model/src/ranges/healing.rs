@@ -6,7 +6,7 @@ use super::{
 };
 use crate::{
     cell::Cell,
-    node::{NODE_COUNT, NODES, NodeId, NodeId::C, NodeSet},
+    node::{NodeId, NodeId::C, NodeSet},
     world::require,
 };
 
@@ -14,7 +14,11 @@ impl World {
     pub(super) fn fail(&mut self, setup: &Setup, fault: Fault) -> Option<()> {
         require(!self.has_had_fault && (fault != Fault::Unsynced || !self.has_confirmed(C)))?;
         self.has_had_fault = true;
-        self.spent_fence = if setup.scenario.fences_after_loss { self.published.fenced } else { 0 };
+        if setup.obeys(Rule::NewEpochAfterLoss) {
+            // A restored node learns from the majority what was opened.
+            let fenced = if fault == Fault::Restored { self.published.fenced } else { self[C].seal.fenced };
+            self.spent = self[C].opened.max(fenced);
+        }
         self.forgive_loss(C);
         self.void_rounds(setup, C);
         let (own, first, healing) = (self[C], World::first(setup)[C], Some(NodeSet::default()));
@@ -24,8 +28,6 @@ impl World {
             Fault::Restored => Node { healing, is_restored: true, ..first },
             Fault::Unsynced => Node { stored: first.stored, ..own },
         };
-        let left = self.ring.sources().iter().map(|owner| self[owner].stored).fold(self.purged, Cell::join).compacted();
-        self.late_state.take_if(|late| left.join(late.state).compacted() != left && !setup.scenario.may_outlast_source);
         Some(())
     }
 
@@ -38,8 +40,9 @@ impl World {
     /// Enough members have C's ring and schema. A majority has decided each ring, so C then has the latest.
     pub(super) fn confirm_schema(&mut self, setup: &Setup) -> Option<()> {
         require(self[C].is_restored && self[C].ring == self.ring)?;
+        let voters = self.ring.voters;
         let agrees = |node: &NodeId| *node != C && self[*node].seal == self[C].seal;
-        require(!setup.relies_on_voters() || 2 * NODES.into_iter().filter(agrees).count() >= NODE_COUNT)?;
+        require(!setup.relies_on_voters() || 2 * voters.iter().filter(agrees).count() >= voters.iter().count())?;
         let has_owner = self.ring.sources().iter().filter(agrees).any(|owner| self[owner].ring == self.ring);
         require(setup.allows(Rule::ConfirmWithOwner, has_owner || setup.scenario.may_miss_owners))?;
         self[C].is_restored = false;

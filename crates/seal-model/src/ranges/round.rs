@@ -10,7 +10,7 @@ use super::{
 };
 use crate::{
     cell::Cell,
-    node::{NODE_COUNT, NODES, NodeId, NodeSet},
+    node::{NODE_COUNT, NodeId, NodeSet},
     seal::Epoch,
     world::require,
 };
@@ -121,7 +121,7 @@ impl World {
         let is_fit = || {
             self.passes_check(setup, round.ring, owner)
                 && !round.void.contains(owner)
-                && (owner != NodeId::C || round.horizon > self.spent_fence)
+                && (owner != NodeId::C || round.horizon > self.spent)
                 && setup.allows(Rule::NoEarlierRound, self[owner].opened.max(self[owner].seal.fenced) <= round.horizon)
         };
         match round.step {
@@ -133,10 +133,9 @@ impl World {
 
     /// Whether the step waits for a majority to know the fence, or in format 5 for the coordinator of a read.
     fn waits_for_strangers(&self, setup: &Setup, round: &Round) -> bool {
-        let knowing = NODES.into_iter().filter(|node| self[*node].seal.fenced >= round.horizon).count();
-        let lacks_majority = !setup.allows(Rule::MajorityKnowsFence, 2 * knowing > NODE_COUNT);
+        let lacks_majority = || !setup.allows(Rule::MajorityKnowsFence, self.has_majority(setup, round.horizon));
         let counted_at = if setup.obeys(Rule::MajorityBeforeConfirm) { Step::Compare } else { Step::Confirm };
-        (round.step == counted_at && lacks_majority && setup.relies_on_voters())
+        (round.step == counted_at && setup.relies_on_voters() && lacks_majority())
             || (round.step == Step::Confirm && !round.ring.is_finalized && self.read.is_some())
     }
 

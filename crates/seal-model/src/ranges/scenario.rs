@@ -14,6 +14,10 @@ pub enum Rule {
     NoEarlierRound,
     /// An owner tests its ring and its data once more after all comparisons.
     ConfirmAgain,
+    /// An owner that has lost data takes part only in rounds that were opened afterwards.
+    NewEpochAfterLoss,
+    /// A new owner knows which round was opened before it came.
+    TakeOpened,
     /// A loss ends an owner's part in the rounds that it has settled for.
     LossVoidsRound,
     /// An owner that has lost data stays out of the round, even if a leader repeats the steps.
@@ -27,6 +31,10 @@ pub enum Rule {
     MajorityKnowsFence,
     /// A majority knows the fence before any owner confirms.
     MajorityBeforeConfirm,
+    /// The voters change only once majorities of the old and the next ones know the same fence.
+    HandOverFences,
+    /// Meanwhile a round needs both majorities.
+    JointMajority,
     /// A restored node has the schema of another owner before it takes writes.
     ConfirmWithOwner,
     /// A replica does not serve a read that began under a lower seal.
@@ -106,10 +114,6 @@ pub struct Scenario {
     pub has_read: bool,
     /// Whether one repair may be read at any time, and arrive at any later time.
     pub has_repair: bool,
-    /// Whether that repair may outlast the only stored copy of a write that it carries.
-    pub may_outlast_source: bool,
-    /// Whether an owner that has lost data takes part only in rounds with a later fence. The node has no such rule.
-    pub fences_after_loss: bool,
     pub has_late_page: bool,
     /// The transfers, in order.
     pub moves: Vec<Move>,
@@ -118,8 +122,10 @@ pub struct Scenario {
     pub may_give_up: bool,
     /// The faults of C, of which one happens.
     pub faults: Vec<Fault>,
-    /// Whether the voters have changed so much that a restored node's majority may miss that of a round.
-    pub has_new_voters: bool,
+    /// Whether N becomes a voter at any time, and is none before.
+    pub has_new_voter: bool,
+    /// Whether voters were given up for lost, so that a restored node's majority may miss that of a round.
+    pub has_lost_voters: bool,
     /// Whether a restored node may reach none of the other owners.
     pub may_miss_owners: bool,
     /// Whether the cluster begins in format 5, and is finalized at any time.
@@ -128,21 +134,9 @@ pub struct Scenario {
     pub sealed_elsewhere: Epoch,
 }
 
-pub(super) struct Setup<'a> {
-    pub scenario: &'a Scenario,
-    pub removed_rules: &'a [Rule],
-}
+pub(super) type Setup<'a> = crate::setup::Setup<'a, Scenario, Rule>;
 
 impl Setup<'_> {
-    pub fn obeys(&self, rule: Rule) -> bool {
-        !self.removed_rules.contains(&rule)
-    }
-
-    /// Whether a rule that demands `condition` lets something happen.
-    pub fn allows(&self, rule: Rule, condition: bool) -> bool {
-        condition || !self.obeys(rule)
-    }
-
     /// The key's own horizon, or without the rule that of the other range.
     pub fn by_token(&self, rule: Rule, own: Epoch) -> Epoch {
         if self.obeys(rule) { own } else { self.scenario.sealed_elsewhere }
@@ -150,6 +144,6 @@ impl Setup<'_> {
 
     /// Whether a restored node relies on the voters alone. Elsewhere a search skips their answers, which only delay a seal.
     pub fn relies_on_voters(&self) -> bool {
-        self.scenario.may_miss_owners && !self.scenario.has_new_voters
+        self.scenario.may_miss_owners && !self.scenario.has_lost_voters
     }
 }

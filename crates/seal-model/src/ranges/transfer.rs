@@ -9,7 +9,7 @@ use super::{
 };
 use crate::{
     cell::Cell,
-    node::{NodeId, NodeSet},
+    node::{NODES, NodeId, NodeSet},
     world::require,
 };
 
@@ -23,6 +23,9 @@ pub(super) struct Ring {
     pub next: Option<NodeSet>,
     pub is_both: bool,
     pub lost: NodeSet,
+    pub voters: NodeSet,
+    /// The voters after a transfer that has moved all its data.
+    pub next_voters: Option<NodeSet>,
     /// Whether the cluster format is 6.
     pub is_finalized: bool,
 }
@@ -30,7 +33,8 @@ pub(super) struct Ring {
 impl Ring {
     pub fn first(setup: &Setup) -> Ring {
         let owners = setup.scenario.owners.iter().copied().collect();
-        Ring { owners, is_finalized: !setup.scenario.has_upgrade, ..Ring::default() }
+        let voters = NODES.into_iter().filter(|node| *node != NodeId::N || !setup.scenario.has_new_voter).collect();
+        Ring { owners, voters, is_finalized: !setup.scenario.has_upgrade, ..Ring::default() }
     }
 
     /// The sets of owners in each of which a request needs its level.
@@ -58,7 +62,7 @@ impl Ring {
 }
 
 impl World {
-    fn decide(&mut self, ring: Ring) {
+    pub(super) fn decide(&mut self, ring: Ring) {
         let version = self.ring.version + 1;
         let since = if ring.is_both || self.ring.is_both { version } else { self.ring.since };
         (self.ring, self.copied) = (Ring { version, since, ..ring }, NodeSet::default());
@@ -81,7 +85,7 @@ impl World {
         require(!self.ring.lost.contains(node))?;
         self[node].ring = self.ring;
         // The state of a node that never serves again has no future, and would only multiply the states.
-        if self.is_stranger(node) && self.has_made_all_moves(setup) {
+        if self.is_stranger(node) && self.has_made_all_moves(setup) && !setup.relies_on_voters() {
             self[node] = Node { ring: self.ring, ..Node::default() };
         }
         Some(())
@@ -115,6 +119,10 @@ impl World {
             let before = self[to].seal;
             if setup.obeys(Rule::TakeSchema) {
                 self.learn(setup, to, self[source].seal);
+            }
+            // Only an owner that loses data needs this, and elsewhere it would multiply the states.
+            if setup.obeys(Rule::TakeOpened) && to == NodeId::C && !setup.scenario.faults.is_empty() {
+                self[to].opened = self[to].opened.max(self[source].opened);
             }
             let searched_under = if setup.obeys(Rule::LeftoversAfterSchema) { self[to].seal } else { before };
             if searched_under.fenced > 0 {

@@ -65,8 +65,8 @@ pub struct World {
     pub(super) read: Option<Read>,
     pub(super) late_state: Option<LateState>,
     pub(super) has_had_fault: bool,
-    /// The fence at the time of the fault, in a scenario with `fences_after_loss`.
-    pub(super) spent_fence: Epoch,
+    /// The latest round that C knew as opened at its fault.
+    pub(super) spent: Epoch,
     /// The values that were acknowledged at `ONE`. Only the invariants read this and the following fields.
     pub(super) acknowledged: Stamps,
     /// All tombstones that a whole owner has purged.

@@ -22,5 +22,5 @@ use crate::search::{Outcome, explore};
 
 /// Visits every state that `scenario` can reach under all rules but `removed_rules`.
 pub fn search(scenario: &Scenario, removed_rules: &[Rule]) -> Outcome<Action, World> {
-    explore(&scenario::Setup { scenario, removed_rules })
+    explore(&scenario::Setup::new(scenario, removed_rules))
 }

@@ -68,13 +68,4 @@ pub struct Scenario {
     pub promise: Promise,
 }
 
-pub(super) struct Setup<'a> {
-    pub scenario: &'a Scenario,
-    pub removed_rules: &'a [Rule],
-}
-
-impl Setup<'_> {
-    pub fn obeys(&self, rule: Rule) -> bool {
-        !self.removed_rules.contains(&rule)
-    }
-}
+pub(super) type Setup<'a> = crate::setup::Setup<'a, Scenario, Rule>;

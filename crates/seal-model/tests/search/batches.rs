@@ -1,7 +1,8 @@
 //! The searches of the model of batches.
 
+use crate::verdicts::{assert_safe, assert_violated};
 use kula_seal_model::{
-    Outcome, Violation,
+    Violation,
     batches::{Rule, Scenario, search},
 };
 
@@ -17,26 +18,11 @@ fn without_quorum() -> Scenario {
     Scenario { rounds: 2, begins_without_quorum: true, ..Scenario::default() }
 }
 
-/// The first violation; None if all states are safe.
-fn violation(scenario: Scenario, removed_rules: &[Rule]) -> Option<Violation> {
-    match search(&scenario, removed_rules) {
-        Outcome::Safe { state_count, goal_count } => {
-            println!("{scenario:?} without {removed_rules:?}: {state_count} states");
-            assert!(goal_count > 0, "no round of this scenario purges anything");
-            None
-        }
-        Outcome::Violated(counterexample) => {
-            println!("without {removed_rules:?}: {counterexample}");
-            Some(counterexample.violation)
-        }
-        Outcome::TooLarge => panic!("the scenario has too many states: make it smaller"),
-    }
-}
-
 #[test]
 fn with_all_rules_no_state_breaks_an_invariant() {
     for scenario in [three_rounds(), purged_log(), without_quorum()] {
-        assert_eq!(violation(scenario, &[]), None, "{scenario:?}");
+        println!("{scenario:?}");
+        assert_safe(search(&scenario, &[]));
     }
 }
 
@@ -54,14 +40,12 @@ fn each_rule_is_needed() {
         (Rule::RememberFirstRound, three_rounds(), Violation::Resurrected),
         (Rule::PurgeInLaterRound, three_rounds(), Violation::Resurrected),
     ] {
-        assert_eq!(violation(scenario, &[rule]), Some(expected), "{rule:?}");
+        println!("{rule:?}");
+        assert_violated(search(&scenario, &[rule]), expected);
     }
 }
 
 #[test]
 fn a_record_that_no_quorum_had_may_become_a_late_write() {
-    assert_eq!(
-        violation(Scenario { forbids_late_writes: true, ..without_quorum() }, &[]),
-        Some(Violation::Resurrected)
-    );
+    assert_violated(search(&Scenario { forbids_late_writes: true, ..without_quorum() }, &[]), Violation::Resurrected);
 }

@@ -1,32 +1,14 @@
 //! The searches of the model with timestamps apart from epochs.
 
+use crate::verdicts::{assert_safe, assert_violated, safe, without};
 use kula_seal_model::{
-    Outcome, Violation,
+    Violation,
     epochs::{
         Change::{self, DeleteCell, DeleteRow, Put, PutWithTtl},
         Column::{X, Y},
         Promise, Rule, Scenario, WritePlan, search,
     },
 };
-
-fn assert_safe(scenario: &Scenario, removed_rules: &[Rule]) -> usize {
-    match search(scenario, removed_rules) {
-        Outcome::Safe { state_count, goal_count } => {
-            assert!(goal_count > 0, "no round of this scenario purges anything");
-            state_count
-        }
-        Outcome::Violated(counterexample) => panic!("{scenario:?}\n{counterexample}"),
-        Outcome::TooLarge => panic!("the scenario has too many states: make it smaller"),
-    }
-}
-
-fn assert_violated(scenario: &Scenario, removed_rules: &[Rule], violation: Violation) {
-    let Outcome::Violated(counterexample) = search(scenario, removed_rules) else {
-        panic!("no violation without {removed_rules:?}")
-    };
-    println!("{counterexample}");
-    assert_eq!(counterexample.violation, violation, "{counterexample}");
-}
 
 /// Acknowledged writes with their timestamps, in three rounds: two purge a tombstone, and the third seals a late write.
 fn writes(writes: &[(Change, u8)]) -> Scenario {
@@ -94,62 +76,36 @@ fn every_pair_of_writes_is_safe_in_every_order_of_timestamps() {
     for [first, second] in pairs.filter(|pair| *pair != [Put(X); 2]) {
         for timestamp in [10, 20, 30] {
             let scenario = Scenario { has_fault: true, ..writes(&[(first, 20), (second, timestamp)]) };
-            state_count += assert_safe(&scenario, &[]);
+            state_count += assert_safe(search(&scenario, &[]));
         }
     }
     println!("{state_count} states");
 }
 
-/// With all rules, no state of these scenarios breaks an invariant.
-mod safe {
-    macro_rules! tests {
-        ($($scenario:ident,)*) => {$(
-            #[test]
-            fn $scenario() {
-                println!("{} states", super::assert_safe(&super::$scenario(), &[]));
-            }
-        )*};
-    }
-
-    tests! {
-        put_and_delete,
-        backfill,
-        compaction_races_late_write,
-        two_levels,
-        hidden_tombstone,
-        retried_delete,
-        expiry,
-        grace_and_failing_rounds,
-        timeouts,
-        healing,
-        healing_of_backfill,
-        healing_of_expired,
-    }
+safe! {
+    put_and_delete,
+    backfill,
+    compaction_races_late_write,
+    two_levels,
+    hidden_tombstone,
+    retried_delete,
+    expiry,
+    grace_and_failing_rounds,
+    timeouts,
+    healing,
+    healing_of_backfill,
+    healing_of_expired,
 }
 
-/// Each rule is needed: a scenario that is safe with it breaks an invariant without it.
-mod without {
-    use super::{Rule, Violation};
-
-    macro_rules! tests {
-        ($($name:ident: $($rule:ident)+, $scenario:ident => $violation:ident;)*) => {$(
-            #[test]
-            fn $name() {
-                super::assert_violated(&super::$scenario(), &[$(Rule::$rule),+], Violation::$violation);
-            }
-        )*};
-    }
-
-    tests! {
-        further_round: FurtherRound, put_and_delete => Resurrected;
-        exchange_unpurged: ExchangeUnpurged, backfill => Diverged;
-        heal_by_sealed: HealBySealed, healing => Resurrected;
-        heal_with_own_key: HealWithOwnKey, healing_of_expired => Lost;
-        fence_by_epoch_for_future_timestamps: FenceByEpoch, put_and_delete => Resurrected;
-        fence_by_epoch_for_old_timestamps: FenceByEpoch, backfill => WriteRefused;
-        both_flushes: FlushAtConfirm FlushBeforePurge, compaction_races_late_write => Resurrected;
-        grace_from_expiry: GraceFromExpiry, expiry => Resurrected;
-    }
+without! {
+    further_round: FurtherRound, put_and_delete() => Resurrected;
+    exchange_unpurged: ExchangeUnpurged, backfill() => Diverged;
+    heal_by_sealed: HealBySealed, healing() => Resurrected;
+    heal_with_own_key: HealWithOwnKey, healing_of_expired() => Lost;
+    fence_by_epoch_for_future_timestamps: FenceByEpoch, put_and_delete() => Resurrected;
+    fence_by_epoch_for_old_timestamps: FenceByEpoch, backfill() => WriteRefused;
+    both_flushes: FlushAtConfirm FlushBeforePurge, compaction_races_late_write() => Resurrected;
+    grace_from_expiry: GraceFromExpiry, expiry() => Resurrected;
 }
 
 /// Rules that another rule covers, as far as the invariants go.
@@ -159,8 +115,8 @@ mod redundant {
     /// A write that is not late is fenced before either flush. The first model, which has delayed state, needs the later one.
     #[test]
     fn either_flush_is_enough() {
-        assert_safe(&healing_of_backfill(), &[Rule::FlushAtConfirm]);
-        assert_safe(&healing_of_backfill(), &[Rule::FlushBeforePurge]);
+        assert_safe(search(&healing_of_backfill(), &[Rule::FlushAtConfirm]));
+        assert_safe(search(&healing_of_backfill(), &[Rule::FlushBeforePurge]));
     }
 }
 
@@ -172,8 +128,7 @@ mod known_gap {
     #[test]
     fn a_hidden_tombstone_loses_its_grace() {
         assert_violated(
-            &Scenario { promise: Promise::EachTombstoneHides, ..hidden_tombstone() },
-            &[],
+            search(&Scenario { promise: Promise::EachTombstoneHides, ..hidden_tombstone() }, &[]),
             Violation::Resurrected,
         );
     }
@@ -182,7 +137,7 @@ mod known_gap {
     #[test]
     fn a_restored_tombstone_deletes_a_sealed_late_write() {
         let scenario = Scenario { promise: Promise::SealedLateWriteStays, rounds: 4, memtable_count: 1, ..backfill() };
-        assert_safe(&scenario, &[]);
-        assert_violated(&Scenario { has_fault: true, memtable_count: 0, ..scenario }, &[], Violation::Lost);
+        assert_safe(search(&scenario, &[]));
+        assert_violated(search(&Scenario { has_fault: true, memtable_count: 0, ..scenario }, &[]), Violation::Lost);
     }
 }

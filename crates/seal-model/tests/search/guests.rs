@@ -1,7 +1,8 @@
 //! The searches of the model of guests.
 
+use crate::verdicts::{assert_safe, assert_violated};
 use kula_seal_model::{
-    Outcome, Violation,
+    Violation,
     guests::{Rule, Scenario, search},
 };
 
@@ -29,26 +30,11 @@ fn lagging() -> Scenario {
     Scenario { rounds: 2, mode_changes: 2, has_lagging_nodes: true, ..strict() }
 }
 
-/// The first violation; None if all states are safe.
-fn violation(scenario: Scenario, removed_rules: &[Rule]) -> Option<Violation> {
-    match search(&scenario, removed_rules) {
-        Outcome::Safe { state_count, goal_count } => {
-            println!("{scenario:?} without {removed_rules:?}: {state_count} states");
-            assert!(goal_count > 0, "no round of this scenario purges anything");
-            None
-        }
-        Outcome::Violated(counterexample) => {
-            println!("without {removed_rules:?}: {counterexample}");
-            Some(counterexample.violation)
-        }
-        Outcome::TooLarge => panic!("the scenario has too many states: make it smaller"),
-    }
-}
-
 #[test]
 fn with_all_rules_no_state_breaks_an_invariant() {
     for scenario in [strict(), sloppy(), turns_strict(), upgrade(), turns_sloppy(), lagging()] {
-        assert_eq!(violation(scenario, &[]), None, "{scenario:?}");
+        println!("{scenario:?}");
+        assert_safe(search(&scenario, &[]));
     }
 }
 
@@ -71,11 +57,12 @@ fn each_rule_is_needed() {
         (Rule::OnlyWordsProve, lagging(), Violation::Lost),
         (Rule::WordsBeforeEras, upgrade(), Violation::Lost),
     ] {
-        assert_eq!(violation(scenario, &[rule]), Some(expected), "{rule:?}");
+        println!("{rule:?}");
+        assert_violated(search(&scenario, &[rule]), expected);
     }
 }
 
 #[test]
 fn a_write_at_any_whose_keeper_misses_a_fence_may_become_a_late_write() {
-    assert_eq!(violation(Scenario { forbids_late_writes: true, ..strict() }, &[]), Some(Violation::Resurrected));
+    assert_violated(search(&Scenario { forbids_late_writes: true, ..strict() }, &[]), Violation::Resurrected);
 }

@@ -7,150 +7,106 @@ mod horizons;
 mod ranges;
 mod restore;
 mod scenarios;
+mod verdicts;
 
-use kula_seal_model::{Outcome, Rule, Scenario, Violation, search};
+use kula_seal_model::{Rule, Scenario, Violation, search};
+use scenarios::*;
+use verdicts::{assert_safe, assert_violated, safe, without};
 
-fn assert_safe(scenario: &Scenario, removed_rules: &[Rule]) {
-    match search(scenario, removed_rules) {
-        Outcome::Safe { state_count, goal_count } => {
-            println!("{state_count} states, {goal_count} of them after a purge");
-            assert!(goal_count > 0, "no round of this scenario purges anything");
-        }
-        Outcome::Violated(counterexample) => panic!("{counterexample}"),
-        Outcome::TooLarge => panic!("the scenario has too many states: make it smaller"),
-    }
+safe! {
+    late_writes,
+    late_state,
+    slow_read,
+    two_rounds,
+    siblings,
+    causal_delete_of_plain_value,
+    hints,
+    guest,
+    late_guest_is_read,
+    batch,
+    owner_fails,
+    owner_of_siblings_fails,
+    restarts,
+    batch_meets_restart,
+    delete_after_a_seal,
+    hint_is_lost,
+    guest_is_restored,
+    two_transfers,
+    node_joins,
+    retry_meets_transfer,
+    restored_hint_meets_transfer,
+    restored_hint_meets_join,
 }
 
-fn assert_violated(scenario: &Scenario, removed_rules: &[Rule], violation: Violation) {
-    let Outcome::Violated(counterexample) = search(scenario, removed_rules) else {
-        panic!("no violation without {removed_rules:?}")
-    };
-    println!("{counterexample}");
-    assert_eq!(counterexample.violation, violation, "{counterexample}");
-}
-
-/// With all rules, no state of these scenarios breaks an invariant.
-mod safe {
-    macro_rules! tests {
-        ($($scenario:ident,)*) => {$(
-            #[test]
-            fn $scenario() {
-                crate::assert_safe(&crate::scenarios::$scenario(), &[]);
-            }
-        )*};
-    }
-
-    tests! {
-        late_writes,
-        late_state,
-        slow_read,
-        two_rounds,
-        siblings,
-        causal_delete_of_plain_value,
-        hints,
-        guest,
-        late_guest_is_read,
-        batch,
-        owner_fails,
-        owner_of_siblings_fails,
-        restarts,
-        batch_meets_restart,
-        delete_after_a_seal,
-        hint_is_lost,
-        guest_is_restored,
-        two_transfers,
-        node_joins,
-        retry_meets_transfer,
-        restored_hint_meets_transfer,
-        restored_hint_meets_join,
-    }
-}
-
-/// Each rule is needed: a scenario that is safe with it breaks an invariant without it.
-mod without {
-    use kula_seal_model::{Rule, Violation};
-
-    macro_rules! tests {
-        ($($name:ident: $($rule:ident)+, $scenario:ident => $violation:ident;)*) => {$(
-            #[test]
-            fn $name() {
-                crate::assert_violated(&crate::scenarios::$scenario(), &[$(Rule::$rule),+], Violation::$violation);
-            }
-        )*};
-    }
-
-    tests! {
-        check_no_transfer: CheckNoTransfer, two_transfers => Diverged;
-        check_whole: CheckWhole, owner_fails => Diverged;
-        empty_before_transfer: EmptyBeforeTransfer, two_transfers => Resurrected;
-        await_opened: AwaitOpened, late_writes => WriteRefused;
-        drain_requests: DrainRequests, late_writes => WriteRefused;
-        batches_after_requests: BatchesAfterRequests, batch => HalfBatch;
-        hints_before_batches: HintsBeforeBatches, batch => HalfBatch;
-        drain_batches: DrainBatches, batch => HalfBatch;
-        drain_hints_and_guests: DrainHints DrainGuests, guest => Lost;
-        await_fenced: AwaitFenced, late_writes => Diverged;
-        settle: Settle, late_state => Diverged;
-        compare_all_pairs: CompareAllPairs, late_writes => Diverged;
-        confirm_requests: ConfirmRequests, slow_read => Resurrected;
-        same_ring: SameRing, two_transfers => Diverged;
-        same_loss_counter: SameLossCounter, owner_fails => Diverged;
-        keep_counter_only_if_durable: KeepCounterOnlyIfDurable, restarts => Diverged;
-        compare_all_unsealed: CompareAllUnsealed, late_writes => Diverged;
-        stamp_above_opened: StampAboveOpened, late_writes => WriteRefused;
-        fence_writes: FenceWrites, late_writes => Diverged;
-        confirm_schema_of_owner: ConfirmSchema, owner_fails => Diverged;
-        confirm_schema_of_fallback: ConfirmSchema, guest_is_restored => Resurrected;
-        confirm_schema_of_new_node: ConfirmSchema, restored_hint_meets_join => Resurrected;
-        refuse_guests: RefuseGuests, late_guest_is_read => Diverged;
-        hide_fenced_guests: HideFencedGuests, guest_is_restored => Resurrected;
-        drop_fenced_hints: DropFencedHints, hints => Resurrected;
-        skip_fenced_retries: SkipFencedRetries, retry_meets_transfer => Resurrected;
-        version_state: VersionState, late_state => Resurrected;
-        version_counts_fence: VersionCountsFence, owner_fails => Diverged;
-        version_counts_seal: VersionCountsSeal, late_state => Resurrected;
-        keep_cell_with_later_dots: KeepCellWithLaterDots, siblings => Diverged;
-        merge_all_older_data: MergeAllOlderData, late_writes => Resurrected;
-        flush_before_drop: FlushBeforeDrop, late_state => Resurrected;
-        pull_under_same_seal: PullUnderSameSeal, owner_fails => Resurrected;
-        delete_stale_values: DeleteStaleValues, owner_fails => Resurrected;
-        pull_from_quorum: PullFromQuorum, owner_fails => Resurrected;
-    }
+without! {
+    check_no_transfer: CheckNoTransfer, two_transfers() => Diverged;
+    check_whole: CheckWhole, owner_fails() => Diverged;
+    empty_before_transfer: EmptyBeforeTransfer, two_transfers() => Resurrected;
+    await_opened: AwaitOpened, late_writes() => WriteRefused;
+    drain_requests: DrainRequests, late_writes() => WriteRefused;
+    batches_after_requests: BatchesAfterRequests, batch() => HalfBatch;
+    hints_before_batches: HintsBeforeBatches, batch() => HalfBatch;
+    drain_batches: DrainBatches, batch() => HalfBatch;
+    drain_hints_and_guests: DrainHints DrainGuests, guest() => Lost;
+    await_fenced: AwaitFenced, late_writes() => Diverged;
+    settle: Settle, late_state() => Diverged;
+    compare_all_pairs: CompareAllPairs, late_writes() => Diverged;
+    confirm_requests: ConfirmRequests, slow_read() => Resurrected;
+    same_ring: SameRing, two_transfers() => Diverged;
+    same_loss_counter: SameLossCounter, owner_fails() => Diverged;
+    keep_counter_only_if_durable: KeepCounterOnlyIfDurable, restarts() => Diverged;
+    compare_all_unsealed: CompareAllUnsealed, late_writes() => Diverged;
+    stamp_above_opened: StampAboveOpened, late_writes() => WriteRefused;
+    fence_writes: FenceWrites, late_writes() => Diverged;
+    confirm_schema_of_owner: ConfirmSchema, owner_fails() => Diverged;
+    confirm_schema_of_fallback: ConfirmSchema, guest_is_restored() => Resurrected;
+    confirm_schema_of_new_node: ConfirmSchema, restored_hint_meets_join() => Resurrected;
+    refuse_guests: RefuseGuests, late_guest_is_read() => Diverged;
+    hide_fenced_guests: HideFencedGuests, guest_is_restored() => Resurrected;
+    drop_fenced_hints: DropFencedHints, hints() => Resurrected;
+    skip_fenced_retries: SkipFencedRetries, retry_meets_transfer() => Resurrected;
+    version_state: VersionState, late_state() => Resurrected;
+    version_counts_fence: VersionCountsFence, owner_fails() => Diverged;
+    version_counts_seal: VersionCountsSeal, late_state() => Resurrected;
+    keep_cell_with_later_dots: KeepCellWithLaterDots, siblings() => Diverged;
+    merge_all_older_data: MergeAllOlderData, late_writes() => Resurrected;
+    flush_before_drop: FlushBeforeDrop, late_state() => Resurrected;
+    pull_under_same_seal: PullUnderSameSeal, owner_fails() => Resurrected;
+    delete_stale_values: DeleteStaleValues, owner_fails() => Resurrected;
+    pull_from_quorum: PullFromQuorum, owner_fails() => Resurrected;
 }
 
 /// Rules that another rule covers, as far as the invariants go.
 mod redundant {
-    use crate::{assert_safe, scenarios};
-    use kula_seal_model::Rule;
+    use super::*;
 
     /// A guest table outlives its hints, and the comparison makes up for all other hints.
     #[test]
     fn waiting_for_hints_or_for_guests_is_enough() {
-        assert_safe(&scenarios::hints(), &[Rule::DrainHints]);
-        assert_safe(&scenarios::guest(), &[Rule::DrainHints]);
-        assert_safe(&scenarios::guest(), &[Rule::DrainGuests]);
+        assert_safe(search(&scenarios::hints(), &[Rule::DrainHints]));
+        assert_safe(search(&scenarios::guest(), &[Rule::DrainHints]));
+        assert_safe(search(&scenarios::guest(), &[Rule::DrainGuests]));
     }
 
     /// A node drops such data before it gets the range back. The check makes it do so early, so that transfers seldom wait.
     #[test]
     fn data_of_other_ranges_never_serves_again() {
-        assert_safe(&scenarios::two_transfers(), &[Rule::CheckNoForeignData]);
+        assert_safe(search(&scenarios::two_transfers(), &[Rule::CheckNoForeignData]));
     }
 
     /// The finder's own check only lets it clear the record.
     #[test]
     fn replicas_refuse_a_fenced_batch_anyway() {
-        assert_safe(&scenarios::batch(), &[Rule::SkipFencedBatches]);
+        assert_safe(search(&scenarios::batch(), &[Rule::SkipFencedBatches]));
     }
 }
 
 /// Faults that the protocol has with all its rules. The page lists them, and a mend must move its test to `safe`.
 mod known_gap {
-    use crate::{assert_violated, scenarios};
-    use kula_seal_model::{Scenario, Violation};
+    use super::*;
 
     #[test]
     fn a_record_that_arrives_after_the_wait_for_batches_may_be_half_done() {
-        assert_violated(&Scenario { has_late_record: true, ..scenarios::batch() }, &[], Violation::HalfBatch);
+        assert_violated(search(&Scenario { has_late_record: true, ..scenarios::batch() }, &[]), Violation::HalfBatch);
     }
 }

@@ -1,28 +1,10 @@
 //! The searches of the model of a restore below the seal.
 
+use crate::verdicts::{assert_safe, assert_violated, safe, without};
 use kula_seal_model::{
-    Outcome, Violation,
+    Violation,
     restore::{Promise, Rule, Scenario, search},
 };
-
-fn assert_safe(scenario: &Scenario, removed_rules: &[Rule]) {
-    match search(scenario, removed_rules) {
-        Outcome::Safe { state_count, goal_count } => {
-            println!("{state_count} states");
-            assert!(goal_count > 0, "no run of this scenario ends with three whole replicas");
-        }
-        Outcome::Violated(counterexample) => panic!("{counterexample}"),
-        Outcome::TooLarge => panic!("the scenario has too many states: make it smaller"),
-    }
-}
-
-fn assert_violated(scenario: &Scenario, removed_rules: &[Rule], violation: Violation) {
-    let Outcome::Violated(counterexample) = search(scenario, removed_rules) else {
-        panic!("no violation without {removed_rules:?}")
-    };
-    println!("{counterexample}");
-    assert_eq!(counterexample.violation, violation, "{counterexample}");
-}
 
 fn round() -> Scenario {
     Scenario { attempts: 1, rounds: 1, ..Scenario::default() }
@@ -65,61 +47,35 @@ fn deleted_row_and_fault_without_restore() -> Scenario {
 #[test]
 fn skipping_the_absent_node_loses_rows() {
     let scenario = Scenario { promise: Promise::NoLoss, ..fault() };
-    assert_violated(&scenario, &[Rule::MarkGivenUp, Rule::ListedIsIncomplete], Violation::Lost);
+    assert_violated(search(&scenario, &[Rule::MarkGivenUp, Rule::ListedIsIncomplete]), Violation::Lost);
 }
 
-/// With all rules, no state of these scenarios breaks an invariant.
-mod safe {
-    macro_rules! tests {
-        ($($scenario:ident,)*) => {$(
-            #[test]
-            fn $scenario() {
-                super::assert_safe(&super::$scenario(), &[]);
-            }
-        )*};
-    }
-
-    tests! {
-        all_in_one_attempt,
-        two_rounds_and_fault,
-        repeated_with_round,
-        repeated_with_fault,
-        deleted_row,
-        deleted_row_and_fault_without_restore,
-    }
+safe! {
+    all_in_one_attempt,
+    two_rounds_and_fault,
+    repeated_with_round,
+    repeated_with_fault,
+    deleted_row,
+    deleted_row_and_fault_without_restore,
 }
 
-/// Each rule is needed: a scenario that is safe with it breaks an invariant without it.
-mod without {
-    use super::{Rule, Violation};
-
-    macro_rules! tests {
-        ($($name:ident: $($rule:ident)+, $scenario:ident => $violation:ident;)*) => {$(
-            #[test]
-            fn $name() {
-                super::assert_violated(&super::$scenario(), &[$(Rule::$rule),+], Violation::$violation);
-            }
-        )*};
-    }
-
-    tests! {
-        ledger_before_mark: LedgerBeforeMark, round => Diverged;
-        ledger_fails_check: LedgerFailsCheck, round => Diverged;
-        ledger_counts_as_loss: LedgerCountsAsLoss, slow_clock => Diverged;
-        healing_waits_for_finish: HealingWaitsForFinish, fault => Lost;
-        mark_given_up: MarkGivenUp, round => Diverged;
-        mark_each_attempt: MarkEachAttempt, repeated_with_round => Diverged;
-        mark_covers_opened: MarkCoversOpened, slow_clock => Diverged;
-        all_schemas_before_rows: AllSchemasBeforeRows, fault => Lost;
-        any_schema_before_rows: OwnSchemaBeforeRows AllSchemasBeforeRows, fault => Lost;
-        same_given_up: SameGivenUp, round => Diverged;
-        no_tombstones_unless_agreed: NoTombstonesUnlessAgreed, fault => Lost;
-        compare_all_unless_agreed: CompareAllUnlessAgreed, round => Diverged;
-        finish_after_all: FinishAfterAll, round => Lost;
-        listed_is_incomplete: ListedIsIncomplete, round => FalselyWhole;
-        listing_restarts_healing: ListingRestartsHealing, fault => FalselyWhole;
-        two_sources: TwoSources, fault => Lost;
-    }
+without! {
+    ledger_before_mark: LedgerBeforeMark, round() => Diverged;
+    ledger_fails_check: LedgerFailsCheck, round() => Diverged;
+    ledger_counts_as_loss: LedgerCountsAsLoss, slow_clock() => Diverged;
+    healing_waits_for_finish: HealingWaitsForFinish, fault() => Lost;
+    mark_given_up: MarkGivenUp, round() => Diverged;
+    mark_each_attempt: MarkEachAttempt, repeated_with_round() => Diverged;
+    mark_covers_opened: MarkCoversOpened, slow_clock() => Diverged;
+    all_schemas_before_rows: AllSchemasBeforeRows, fault() => Lost;
+    any_schema_before_rows: OwnSchemaBeforeRows AllSchemasBeforeRows, fault() => Lost;
+    same_given_up: SameGivenUp, round() => Diverged;
+    no_tombstones_unless_agreed: NoTombstonesUnlessAgreed, fault() => Lost;
+    compare_all_unless_agreed: CompareAllUnlessAgreed, round() => Diverged;
+    finish_after_all: FinishAfterAll, round() => Lost;
+    listed_is_incomplete: ListedIsIncomplete, round() => FalselyWhole;
+    listing_restarts_healing: ListingRestartsHealing, fault() => FalselyWhole;
+    two_sources: TwoSources, fault() => Lost;
 }
 
 /// Rules that another rule covers, as far as the invariants go.
@@ -131,7 +87,7 @@ mod redundant {
     #[test]
     fn three_rules_are_never_needed_alone() {
         let rules = [Rule::OwnSchemaBeforeRows, Rule::LedgerFailsConfirm, Rule::IncompleteFailsRound];
-        assert_safe(&all_in_one_attempt(), &rules);
+        assert_safe(search(&all_in_one_attempt(), &rules));
     }
 }
 
@@ -142,19 +98,19 @@ mod known_gap {
     /// Healing gives no tombstones until the seal is agreed again, so a disk from before the delete keeps its row.
     #[test]
     fn a_rolled_back_disk_brings_a_deleted_row_back() {
-        assert_violated(&Scenario { rounds: 1, has_fault: true, ..deleted_row() }, &[], Violation::Resurrected);
+        assert_violated(search(&Scenario { rounds: 1, has_fault: true, ..deleted_row() }, &[]), Violation::Resurrected);
     }
 
     /// The absent member is incomplete already, so a single fault leaves one whole replica where healing needs two.
     #[test]
     fn a_fault_beside_an_absent_member_needs_an_operator() {
-        assert_violated(&Scenario { promise: Promise::HealsUnaided, ..fault() }, &[], Violation::Stuck);
+        assert_violated(search(&Scenario { promise: Promise::HealsUnaided, ..fault() }, &[]), Violation::Stuck);
     }
 
     /// The second restore counts the incomplete member of the first towards its quorum, and lists another.
     #[test]
     fn two_restores_with_different_absent_members_need_an_operator() {
         let scenario = Scenario { attempts: 2, promise: Promise::HealsUnaided, ..Scenario::default() };
-        assert_violated(&scenario, &[], Violation::Stuck);
+        assert_violated(search(&scenario, &[]), Violation::Stuck);
     }
 }
