@@ -106,6 +106,9 @@ pub(crate) fn waits_in_words(ring: &Ring, awaited: &Awaited) -> Vec<String> {
         (!names.is_empty()).then(|| names.join(", "))
     };
     let certain = names(&awaited.nodes).map(|names| match awaited.partitions {
+        0 if !awaited.nodes.iter().all(|node| ring.is_leaving(*node)) => {
+            format!("the transfer waits for {names} (down): its end needs a majority of the members that stay")
+        }
         0 => format!("the transfer waits for {names} (down): a node that leaves must hand over its hints"),
         count => format!("the transfer waits for {names} (down): {count} partitions cannot move"),
     });

@@ -7,7 +7,7 @@
 #[cfg(test)]
 mod tests;
 
-use crate::{Holders, Level, OwnerSets, Phase, Ring, RingNode};
+use crate::{Holders, Level, OwnerSets, Phase, Ring, RingNode, voters::is_majority};
 use kula_types::NodeId;
 use std::collections::BTreeSet;
 
@@ -151,6 +151,11 @@ impl Ring {
             awaited.nodes.extend(nodes);
             awaited.for_conditions.extend(moving.lacking(Some(Level::Quorum), &is_present, &is_present));
         }
+        let is_counted = |node| is_present(node) || awaited.nodes.contains(&node);
+        let lacks_majority =
+            |next: &Vec<NodeId>| is_majority(&self.voters(), &is_counted) && !is_majority(next, &is_counted);
+        let next_voters = self.next_voters().filter(lacks_majority).unwrap_or_default();
+        awaited.nodes.extend(next_voters.into_iter().filter(|node| absent.contains(node)));
         awaited.for_conditions.retain(|node| !awaited.nodes.contains(node));
         awaited
     }

@@ -27,6 +27,7 @@ mod stranded;
 mod transfer;
 #[cfg(test)]
 mod transfer_tests;
+mod voters;
 mod walk;
 
 pub use arrival::{Arrival, Quorum};

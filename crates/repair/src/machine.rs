@@ -224,6 +224,9 @@ impl Machine {
         self.node.is_progress_durable.set(start.is_durable);
         self.node.is_progress_stored.set(start.stored.is_some());
         start.stored.into_iter().for_each(|stored| drop(self.node.progress.replace(stored)));
+        if !self.node.progress.borrow().lists_spent {
+            self.node.progress.borrow_mut().spent.add_loss(&self.node.schema(), |_| TokenSet::all());
+        }
         self
     }
 

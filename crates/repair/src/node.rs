@@ -141,6 +141,8 @@ impl Node {
                 led: None,
                 joined: Vec::new(),
                 comparisons: Default::default(),
+                spent: Default::default(),
+                lists_spent: false,
             }),
             is_progress_durable: Cell::new(false),
             is_progress_stored: Cell::new(false),
@@ -299,7 +301,8 @@ impl Node {
     /// cluster format 6 it ends the round.
     pub fn count_loss(&self, lost: impl Fn(TableId) -> TokenSet) {
         self.progress.borrow_mut().loss_counter.losses += 1;
-        if self.progress.borrow_mut().lose(lost) || !self.ring.borrow().forgets_history() {
+        let is_spent = self.progress.borrow_mut().spent.add_loss(&self.schema(), &lost);
+        if self.progress.borrow_mut().lose(lost) || is_spent || !self.ring.borrow().forgets_history() {
             self.remove_progress();
         }
     }
@@ -339,7 +342,12 @@ impl Node {
     pub fn store_progress(&self) {
         if self.is_progress_durable.get() && self.ring.borrow().has_epochs() {
             self.is_progress_stored.set(true);
-            self.effect(Effect::StoreProgress(Some(Box::new(self.progress.borrow().clone()))));
+            let mut progress = Box::new(self.progress.borrow().clone());
+            progress.lists_spent = self.ring.borrow().forgets_history();
+            if !progress.lists_spent {
+                progress.spent = Default::default();
+            }
+            self.effect(Effect::StoreProgress(Some(progress)));
         }
     }
 

@@ -28,7 +28,7 @@ pub struct MemberView {
 pub struct Reported {
     /// The members whose last report has `Report::has_lost_votes`.
     pub lost_votes: BTreeSet<NodeId>,
-    /// `Report::schema` of each member's last report, which covers the seals of the moving ranges.
+    /// `Report::schema` of each member's last report, which covers the seals of the moving ranges, and at the end all seals.
     pub schemas: BTreeMap<NodeId, u128>,
 }
 
@@ -149,7 +149,12 @@ pub fn next_change(
         return None;
     }
     if transfer.is_moved() {
-        return is_over(ring, transfer, members).then_some(RingChange::EndTransfer { begun: transfer.begun });
+        // Rounds count on a majority that knows their fences, which must outlast a change of the voters.
+        let is_shared = |seals| ring.is_joint_majority(&|node| schemas.get(&node) == Some(seals));
+        let are_fences_known =
+            ring.next_voters().is_none() || BTreeSet::from_iter(schemas.values()).into_iter().any(is_shared);
+        return (are_fences_known && is_over(ring, transfer, members))
+            .then_some(RingChange::EndTransfer { begun: transfer.begun });
     }
     let is_paused = transfer.is_paused;
     // A partition that went back has changed since the transfer began.
@@ -396,6 +401,23 @@ mod tests {
             });
         }
         assert!(begun_beside_a_doubt >= 18, "{begun_beside_a_doubt}");
+    }
+
+    #[test]
+    fn the_voters_change_once_majorities_of_the_old_and_the_next_ones_know_the_same_seals() {
+        let mut world = before_first_step(3);
+        while let Some(change @ RingChange::StepTransfer { .. }) = world.next(1) {
+            world.take(&change);
+            world.arrive();
+        }
+        for (seals, ends) in [([1, 1, 2, 1], true), ([1, 1, 1, 2], true), ([1, 1, 2, 2], false), ([1, 2, 2, 1], false)]
+        {
+            world.reported.schemas = (1..).map(|number| node(number).id).zip(seals).collect();
+            assert_eq!(world.next(1).is_some(), ends, "{seals:?}");
+        }
+        let absent = [3, 4].map(|number| node(number).id);
+        assert_eq!(world.ring.awaited(&|node| !absent.contains(&node)).nodes, absent.into());
+        assert_eq!(world.ring.awaited(&|node| node != absent[0]).nodes, [].into());
     }
 
     #[test]

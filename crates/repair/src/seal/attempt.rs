@@ -221,6 +221,10 @@ impl<'a> Attempt<'a> {
         holds.iter_mut().for_each(|hold| hold.scope = hold.scope.intersection(&self.round.scope));
         holds.retain(|hold| !hold.scope.is_empty());
         for hold in holds {
+            if hold.cause == Blocker::MayHaveLostData.into() {
+                let mut leading = self.node.leading.borrow_mut();
+                leading.has_news |= leading.spent.add(self.round.horizon, &hold.scope);
+            }
             self.round.scope = self.round.scope.without(&hold.scope);
             // These tokens can never be sealed under this id.
             let is_void =

@@ -25,10 +25,11 @@ pub async fn take_step(node: &Node, TakeStep { round, step }: TakeStep) -> Resul
         Step::Propose { proposer, known_epoch } => {
             check_date(node, part.round.horizon)?;
             promise(node, Promise { horizon: part.round.horizon, proposer }, known_epoch).await?;
-            // The leader may know the highest epoch, and still lack a lower one that another leader has opened.
-            let is_open = |seal: &Seal| rules::open_horizon(seal).is_some();
-            part.hold(Blocker::OtherRound, rules::where_seal(&node.schema(), &part.owned(), is_open));
             part.check_data().await?;
+            // A start without the file would spend the new horizon.
+            if !node.is_progress_stored.get() {
+                node.store_progress();
+            }
             node.wants_foreign_check.set(true);
             comparison::prepare(node, part.round.horizon).await;
         }
@@ -118,6 +119,8 @@ impl Part<'_> {
             false => damage.tokens(node, table),
         };
         self.hold(Blocker::Incomplete, self.owned().map_by(lacking, |lacking, tokens| lacking.intersection(tokens)));
+        let spent = node.progress.borrow().spent.under(self.round.horizon);
+        self.hold(Blocker::MayHaveLostData, self.owned().intersection(&spent));
         Ok(())
     }
 
@@ -189,7 +192,7 @@ pub fn check_date(node: &Node, horizon: Horizon) -> Result<(), Blocker> {
     if horizon.date > node.wall.get() { Err(Blocker::DateAhead) } else { Ok(()) }
 }
 
-/// A leader that has missed a round would open ranges that are open already, and record too low a prior seal.
+/// A leader that has missed a round would open ranges that are open already, and set their comparisons back.
 async fn promise(node: &Node, proposal: Promise, known_epoch: u32) -> Result<(), NotDone> {
     if rules::highest_epoch(&node.schema()) > known_epoch {
         return Err(Blocker::OtherRound.into());

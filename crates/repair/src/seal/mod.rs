@@ -27,6 +27,7 @@ pub mod plan;
 mod pledges;
 pub mod progress;
 mod rules;
+mod spent;
 pub mod whole;
 pub mod words;
 
@@ -58,6 +59,8 @@ pub fn forget_finished(node: &crate::node::Node) {
     };
     node.progress.borrow_mut().joined.retain(is_open);
     node.pledges.borrow_mut().prune(&schema);
+    node.progress.borrow_mut().spent.prune(&schema);
+    node.leading.borrow_mut().spent.prune(&schema);
     if ring.forgets_history() || rules::open_horizons(&ring, &schema).is_empty() {
         let ids = Vec::from_iter(node.progress.borrow().joined.iter().map(|joined| joined.round.id));
         comparison::retain(node, |id| ids.contains(&id));

@@ -7,6 +7,7 @@ pub enum Mutant {
     ChangedOwnersKept,
     LossKeepsComparisons,
     ResumedRoundJoined,
+    LossKeepsHorizon,
     OpenRangeOpenedAgain,
     WordsNotAwaited,
     WordsNotShared,
@@ -21,7 +22,9 @@ thread_local! {
 
 #[cfg(test)]
 pub fn planted(mutant: Mutant) -> bool {
-    PLANTED.get() == Some(mutant)
+    // The new horizon after a loss would make up for these two.
+    let is_masked = matches!(PLANTED.get(), Some(Mutant::LossKeepsComparisons | Mutant::ResumedRoundJoined));
+    PLANTED.get() == Some(mutant) || (is_masked && mutant == Mutant::LossKeepsHorizon)
 }
 
 #[cfg(not(test))]

@@ -5,7 +5,9 @@ use super::{
     leader::{Job, Purpose},
     member,
     progress::Joined,
-    rules, whole, without, words,
+    rules,
+    spent::Spent,
+    whole, without, words,
 };
 use crate::{limits, node::Node};
 use futures::future::join_all;
@@ -26,6 +28,8 @@ pub struct Leading {
     begun: u64,
     /// The holds that attempts have met, by the attempt's number. A later attempt for the same tokens replaces them.
     pub holds: Vec<(u64, Hold)>,
+    /// The tokens for which owners have reported a loss. They wait for the next horizon.
+    pub(super) spent: Spent,
     pub last_took: Option<Duration>,
     /// Whether no lower member was able to lead when this node last asked.
     pub is_leader: bool,
@@ -144,11 +148,14 @@ pub async fn plan(node: &Node, interval: Duration) -> Vec<Job> {
     }
     let idle = all.without(&node.leading.borrow().running.values().map(|running| &running.scope).collect());
     let mut planner = Planner { node, ready: without(&idle, &standing), jobs: Vec::new() };
+    let mut taken_up = Scope::default();
     for horizon in rules::open_horizons(&ring, &schema) {
-        planner.take_up(horizon, &rules::where_seal(&schema, &idle, |seal| rules::open_horizon(seal) == Some(horizon)));
+        let open = rules::open_under(&schema, &idle, horizon).without(&node.leading.borrow().spent.under(horizon));
+        planner.take_up(horizon, &open);
+        taken_up = taken_up.union(&open);
     }
     if rules::is_due(&ring, &schema, node.wall.get(), interval) {
-        planner.open(interval);
+        planner.open(interval, &taken_up);
     } else {
         planner.check_again();
     }
@@ -198,15 +205,14 @@ impl Planner<'_> {
     }
 
     /// Members promise an epoch to the process, so it proposes one horizon at a time.
-    fn open(&mut self, interval: Duration) {
+    fn open(&mut self, interval: Duration, taken_up: &Scope) {
         let (schema, leading) = (self.node.schema(), self.node.leading.borrow());
         let known_epoch = rules::highest_epoch(&schema);
         let is_opening = leading.running.values().filter_map(|it| it.opens).any(|horizon| horizon.epoch > known_epoch);
         let horizon = rules::next_horizon(&schema, leading.taken, self.node.wall.get().saturating_sub(interval));
         drop(leading);
         if let Some(horizon) = horizon.filter(|_| !is_opening) {
-            let scope = rules::where_seal(&schema, &self.ready, |seal| rules::open_horizon(seal).is_none());
-            self.add(self.new_round(horizon, scope), Purpose::Open { known_epoch });
+            self.add(self.new_round(horizon, self.ready.without(taken_up)), Purpose::Open { known_epoch });
         }
     }
 

@@ -2,7 +2,10 @@
 
 pub use super::pledges::Pledges;
 
-use super::mutant::{Mutant, planted};
+use super::{
+    mutant::{Mutant, planted},
+    spent::Spent,
+};
 use kula_disk::{
     Disk, DiskError,
     atomic::{self, Format},
@@ -27,6 +30,11 @@ pub struct Progress {
     pub(crate) joined: Vec<Joined>,
     #[serde(default, skip_serializing_if = "super::comparison::Stored::is_empty")]
     pub(crate) comparisons: super::comparison::Stored,
+    #[serde(default, skip_serializing_if = "Spent::is_empty")]
+    pub(crate) spent: Spent,
+    /// Whether the file was written with `spent`, as it is from cluster format 6 on.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) lists_spent: bool,
 }
 
 /// A round in which this member has settled, or of which it has learnt as a leader.

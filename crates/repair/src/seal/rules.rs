@@ -32,12 +32,16 @@ pub fn awaiting(schema: &Schema, scope: &Scope, horizon: Horizon, phase: fn(&Sea
     where_seal(schema, &alive, |seal| seal.opened <= Some(horizon) && phase(seal) < Some(horizon))
 }
 
-/// The horizon that was opened and is not sealed. It is taken up again, so a held range gathers no further epochs.
+/// The horizon that was opened and is not sealed. Unless it is spent, it is taken up again, so a held range gathers no further epochs.
 pub fn open_horizon(seal: &Seal) -> Option<Horizon> {
     if planted(Mutant::OpenRangeOpenedAgain) {
         return None;
     }
     seal.opened.filter(|_| seal.sealed < seal.opened)
+}
+
+pub fn open_under(schema: &Schema, scope: &Scope, horizon: Horizon) -> Scope {
+    where_seal(schema, scope, |seal| open_horizon(seal) == Some(horizon))
 }
 
 pub fn open_horizons(ring: &Ring, schema: &Schema) -> BTreeSet<Horizon> {
@@ -97,8 +101,7 @@ pub fn is_majority(ring: &Ring, is_among: impl Fn(NodeId) -> bool) -> bool {
     if planted(Mutant::MinoritySuffices) {
         return true;
     }
-    let voters = ring.voters();
-    2 * voters.iter().filter(|voter| is_among(**voter)).count() > voters.len()
+    ring.is_joint_majority(&is_among)
 }
 
 /// The time for which ranges that are ready wait for those of a slow member.

@@ -76,7 +76,8 @@ pub async fn answer(node: &Node, AskWords { horizon, scope, known }: AskWords) -
         node.store_pledges().await;
     }
     let hold = |by: Blocker, scope| Hold { member: node.me, cause: by.into(), scope };
-    let known_open = rules::where_seal(&node.schema(), &scope, |seal| seal.opened >= Some(horizon));
+    // A member that has opened a later horizon may have done so with a lower prior seal (ADR 0047).
+    let known_open = rules::where_seal(&node.schema(), &scope, |seal| seal.opened == Some(horizon));
     let mut holds = vec![hold(Blocker::SchemaBehind, scope.without(&known_open))];
     if !known_open.is_empty() {
         // Replicas pass guests on to hand-off, so they come first.

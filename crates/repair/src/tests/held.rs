@@ -19,7 +19,7 @@ use kula_types::{Horizon, Key, Seal, TableId, TokenSet};
 use kula_wire::{
     Verb, decode, encode,
     verbs::{
-        round::{Cause, Done, NotDone, Round, Scope, Step, TakeStep},
+        round::{AskWords, Cause, Done, NotDone, Round, Scope, Step, TakeStep, Words},
         seal::{Blocked, Blocker},
     },
 };
@@ -196,6 +196,13 @@ fn a_transfer_holds_the_ranges_that_have_yet_to_move() {
 
 /// Whether a round that has compared everything must do so again after the event. Its horizon is sealed either way.
 fn is_set_back(event: impl FnOnce(&mut Cluster)) -> bool {
+    let (is_set_back, is_fenced_anew) = course_after(event);
+    assert!(!is_fenced_anew);
+    is_set_back
+}
+
+/// Whether a round that has compared everything does so again after the event, and whether under a later fence.
+fn course_after(event: impl FnOnce(&mut Cluster)) -> (bool, bool) {
     let mut cluster = cluster(4, 4, Mode::Strict);
     let ids = stall(&mut cluster, 3, |step| step == Step::Confirm);
     cluster.run_for(2 * INTERVAL);
@@ -205,10 +212,11 @@ fn is_set_back(event: impl FnOnce(&mut Cluster)) -> bool {
     cluster.restart(0, Incomplete::default());
     cluster.run_for(3 * INTERVAL);
     let is_set_back = ids.borrow().len() > 1;
-    assert_eq!(table(&cluster).highest_seal().opened, opened);
+    let is_fenced_anew = table(&cluster).seal.fenced > opened;
+    assert!(is_fenced_anew || table(&cluster).highest_seal().opened == opened);
     cluster.members[3].lie = None;
     assert!(sealed_in(&mut cluster, 3).is_all());
-    is_set_back
+    (is_set_back, is_fenced_anew)
 }
 
 #[test]
@@ -223,15 +231,77 @@ fn restarts_another_leader_and_a_new_keyspace_set_no_comparison_back() {
 // Promise: R25
 #[test]
 fn a_loss_sets_a_comparison_back_even_if_it_has_healed() {
-    assert!(is_set_back(|cluster| {
-        cluster.members[2].machine.mark_incomplete(cluster.table);
-        cluster.run_for(INTERVAL);
-    }));
-    assert!(is_set_back(|cluster| {
-        cluster.sync = SyncMode::Periodic { ms: 10 };
-        cluster.crash(2);
-        cluster.sync = SyncMode::Group {};
-    }));
+    assert!(course_after(heals).0 && course_after(loses_unsynced_writes).0);
+}
+
+fn heals(cluster: &mut Cluster) {
+    cluster.members[2].machine.mark_incomplete(cluster.table);
+    cluster.run_for(INTERVAL);
+}
+
+fn loses_unsynced_writes(cluster: &mut Cluster) {
+    cluster.sync = SyncMode::Periodic { ms: 10 };
+    cluster.crash(2);
+    cluster.sync = SyncMode::Group {};
+}
+
+#[test]
+fn after_any_loss_a_later_fence_refuses_the_repairs_that_were_read_before() {
+    let is_restored = |cluster: &mut Cluster| {
+        cluster.restart(2, Incomplete::Everything);
+        cluster.run_for(3 * INTERVAL);
+    };
+    for (case, loss) in [heals, loses_unsynced_writes, is_restored].into_iter().enumerate() {
+        let and_a_restart = |cluster: &mut Cluster| {
+            loss(cluster);
+            cluster.crash(2);
+        };
+        assert_eq!([course_after(loss), course_after(and_a_restart)], [(true, true); 2], "case {case}");
+    }
+}
+
+#[test]
+fn a_loss_before_the_owner_has_settled_spends_the_horizon_only_in_its_own_ranges() {
+    let mut cluster = cluster(5, 2, Mode::Strict);
+    (1..5).for_each(|member| drop(stall(&mut cluster, member, |step| matches!(step, Step::Settle { .. }))));
+    cluster.run_for(2 * INTERVAL);
+    let Seal { fenced, sealed, .. } = table(&cluster).seal;
+    assert!(sealed < fenced);
+    loses_unsynced_writes(&mut cluster);
+    cluster.members.iter_mut().for_each(|member| member.lie = None);
+    let mut under_old_fence = TokenSet::default();
+    for _ in 0..3 * INTERVAL.as_secs() {
+        cluster.run_for(Duration::from_secs(1));
+        under_old_fence = under_old_fence.union(&table(&cluster).seals().tokens_where(|seal| seal.sealed == fenced));
+    }
+    assert_eq!(under_old_fence, TokenSet::all().without(&owned(&cluster, 2)));
+    assert!(table(&cluster).seal.sealed > fenced);
+}
+
+#[test]
+fn a_member_gives_no_word_for_an_earlier_horizon() {
+    let mut cluster = cluster(3, 3, Mode::Sloppy);
+    let latest = table(&cluster).seal.opened.unwrap();
+    for (horizon, is_given) in [(latest, true), (Horizon { epoch: latest.epoch - 1, ..latest }, false)] {
+        let scope = Scope::new(vec![cluster.table], TokenSet::all());
+        let body = encode(&AskWords { horizon, scope, known: Vec::new() }).unwrap();
+        let (from, verb, deadline) = (id(1), AskWords::CODE, cluster.now.after(INTERVAL));
+        let answer =
+            cluster.command(2, |reply| Event::Inbound(Inbound { from, verb, body, deadline, trace: 0, reply }));
+        assert_eq!(decode::<Result<Words, Blocker>>(&answer).unwrap().unwrap().holds.is_empty(), is_given);
+    }
+}
+
+#[test]
+fn at_the_end_of_a_transfer_a_round_also_needs_a_majority_of_the_members_that_stay() {
+    let mut cluster = cluster(5, 1, Mode::Strict);
+    begin_transfer(&mut cluster, StagedChange::Leave { node: id(2) });
+    (3..5).for_each(|member| cluster.members[member].is_up = false);
+    assert!(!sealed_in(&mut cluster, 3).is_empty());
+    move_all_partitions(&mut cluster);
+    assert!(sealed_in(&mut cluster, 3).is_empty());
+    cluster.members[3].is_up = true;
+    assert_eq!(held_for(&mut cluster, 3), owned(&cluster, 4));
 }
 
 #[test]
@@ -264,7 +334,7 @@ fn a_word_outlasts_its_giver_its_leader_and_a_restart_of_all_others() {
     let sealed = table(&cluster).seal.sealed;
     cluster.members[1].is_up = false;
     cluster.run_for(2 * INTERVAL);
-    (cluster.members[0].is_up, cluster.sync) = (false, SyncMode::Periodic { ms: 10 });
+    cluster.members[0].is_up = false;
     (1..6).for_each(|member| cluster.crash(member));
     cluster.run_for(2 * INTERVAL);
     let held = table(&cluster).seals().tokens_where(|seal| seal.sealed == sealed);
@@ -455,7 +525,8 @@ fn a_healthy_round_sends_no_more_bytes_than_one_that_needs_every_member() {
 
 #[test]
 fn each_mutant_fails_a_test() {
-    let cases: [(Mutant, fn()); 9] = [
+    let cases: [(Mutant, fn()); 10] = [
+        (Mutant::LossKeepsHorizon, after_any_loss_a_later_fence_refuses_the_repairs_that_were_read_before),
         (Mutant::MovingRangeKept, a_transfer_holds_the_ranges_that_have_yet_to_move),
         (Mutant::ChangedOwnersKept, a_range_that_has_moved_away_and_back_unseen_is_compared_again),
         (Mutant::LossKeepsComparisons, a_loss_sets_a_comparison_back_even_if_it_has_healed),

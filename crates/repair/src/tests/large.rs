@@ -119,7 +119,6 @@ fn a_round_outlasts_restarts_of_a_member_and_of_the_leader_but_not_a_loss() {
         [(2, Incomplete::default(), true), (0, Incomplete::default(), true), (2, Incomplete::Everything, false)]
     {
         let mut cluster = with_rounds(3, 2 * SECOND, 32 << 20);
-        // Later formats keep the horizon even after a loss (`held.rs`).
         super::held::change_facts(&mut cluster, |facts| facts.format = 5);
         cluster.members[1].owed = Some(id(2));
         cluster.run_for(10 * SECOND);
@@ -156,7 +155,7 @@ fn a_member_that_restarts_goes_on_with_its_comparison_where_it_was() {
 
 #[test]
 fn the_stored_progress_has_new_keys_only_from_format_6_on() {
-    for (format, expected) in [(5, "led loss_counter"), (6, "comparisons joined led loss_counter")] {
+    for (format, expected) in [(5, "led loss_counter"), (6, "comparisons joined led lists_spent loss_counter")] {
         let mut cluster = with_rounds(2, 20 * SECOND, 1 << 20);
         super::held::change_facts(&mut cluster, |facts| facts.format = format);
         let key = stamp(&cluster, 1);

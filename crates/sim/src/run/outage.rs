@@ -46,7 +46,7 @@ fn must_go_on(world: &World) -> bool {
     let unmoved = (0u32..).zip(&transfer.phases).filter(|(_, phase)| **phase != Phase::New);
     let mut ranges = unmoved.flat_map(|(partition, _)| ring.segments(partition));
     let replications = ring.replications();
-    is_majority(&ring.voters(), is_up)
+    has_majority(ring, is_up)
         && transfer.leaving.iter().all(|node| is_up(*node))
         && ranges.all(|range| {
             let mut owners = replications.iter().map(|settings| ring.owner_sets(settings, range.through));
@@ -69,6 +69,13 @@ fn must_move(
     };
     let mut changing = before.iter().chain(after).copied().filter(|node| before.contains(node) != after.contains(node));
     changing.all(|node| is_up(node) && are_enough(before, after) && are_enough(&near(node, before), &near(node, after)))
+}
+
+/// Whether a majority of the voters is up, and at the end of a transfer also one of the members that stay.
+pub(super) fn has_majority(ring: &kula_placement::Ring, is_up: impl Fn(NodeId) -> bool) -> bool {
+    let staying = ring.nodes.iter().map(|node| node.id).filter(|node| !ring.is_leaving(*node) && !ring.is_lost(*node));
+    let is_ending = ring.transfer.as_ref().is_some_and(|transfer| transfer.is_moved());
+    is_majority(&ring.voters(), &is_up) && (!is_ending || is_majority(&Vec::from_iter(staying), &is_up))
 }
 
 fn is_majority(nodes: &[NodeId], counts: impl Fn(NodeId) -> bool) -> bool {

@@ -141,12 +141,12 @@ impl Wanted {
     /// Whether the token moves, has an owner that is absent or damaged, or no majority of the members is left.
     fn is_held(&self, world: &World) -> bool {
         let Some(ring) = world.running().map(|(_, it)| &it.ring).max_by_key(|ring| ring.version) else { return true };
-        let (voters, not_whole) = (ring.voters(), super::repair::not_whole(world));
+        let not_whole = super::repair::not_whole(world);
         let is_damaged = |machine: &usize| {
             not_whole.contains(machine) || (world.plan.rf == 1 && world.machines[*machine].wear.is_rotten)
         };
         let holds = |owner: &NodeId| world.is_absent(*owner) || world.by_machine.get(owner).is_none_or(is_damaged);
-        2 * voters.iter().filter(|voter| world.is_absent(**voter)).count() >= voters.len()
+        !super::outage::has_majority(ring, |voter| !world.is_absent(voter))
             || settled_owners(ring, &self.table.keyspace, self.token).is_none_or(|owners| owners.iter().any(holds))
     }
 }
