@@ -50,7 +50,8 @@ impl Operator {
         let (ring, schema) = (self.parts().ring.load(), self.parts().schema.load());
         let table = schema.resolve(&target.keyspace, &target.table)?;
         let stored = row::stored_key(&table, target.key.clone()).ok();
-        let token = stored.clone().or_else(|| key_of_columns(&table, &target.key)).map(|key| ring.token(&key));
+        let named = stored.clone().or_else(|| key_of_columns(&table, &target.key));
+        let token = named.as_ref().map(|key| ring.token(key));
         let key = token.zip(stored).map(|(token, key)| DecoratedKey::new(token, key));
         let sealed = token.map_or(table.seal, |token| table.seal_at(token)).sealed;
         let (seals, is_kept) =
@@ -60,7 +61,13 @@ impl Operator {
         } else if !kula_repair::is_in_rounds(&ring, &schema, &table) {
             "the table is in no round: anti_entropy is off in its keyspace, or it is the batch log before `kula upgrade finalize`".into()
         } else {
-            with_grace(&ring, &table, seals.wait_in_words(sealed))
+            let words = with_grace(&ring, &table, seals.wait_in_words(sealed));
+            match named.map(|key| self.check_owner(&ring, &table, &key)) {
+                None => format!("{}, so this is about the whole table: {words}", no_key_in_words(&table)),
+                Some(Err(error)) => format!("{error}. If the key has a tombstone: {words}"),
+                Some(Ok(())) if is_kept.is_none() => format!("if the key has a tombstone: {words}"),
+                Some(Ok(())) => words,
+            }
         };
         let date = |sealed: Option<Horizon>| sealed.map(|sealed| sealed.date.to_rfc3339());
         let tombstone = TombstoneView { is_kept, sealed_until: date(sealed), why };
@@ -103,6 +110,11 @@ fn key_of_columns(table: &Table, named: &PartitionKey) -> Option<PartitionKey> {
         normal(&column.ty, &value).ok().map(Vec::from)
     });
     partition_key(&values.collect::<Option<Vec<Vec<u8>>>>()?).ok()
+}
+
+fn no_key_in_words(table: &Table) -> String {
+    let types = Vec::from_iter(table.partition_key.iter().map(|column| column.ty.to_string()));
+    format!("the text is no partition key of the form {}", types.join(":"))
 }
 
 fn with_grace(ring: &Ring, table: &Table, words: String) -> String {

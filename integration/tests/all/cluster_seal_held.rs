@@ -241,6 +241,8 @@ fn absent_leader(old: Option<PathBuf>) {
     wait_for("the explanation", HANG, || {
         story.kula(&format!("explain tombstone -t shop.t {}", held[0])).contains(&replace)
     });
+    let foreign = keys().find(|key| !owners[key].contains(&story.at)).unwrap();
+    assert!(story.kula(&format!("explain tombstone -t shop.t {foreign}")).contains("does not own this key"));
     wait_for("the held share", HANG, || {
         let share = story.node().get("/v1/status").json()["seal"]["held"]["shop"].as_f64();
         share.is_some_and(|share| (0.35..0.65).contains(&share))

@@ -75,3 +75,32 @@ fn rounds_that_are_behind_name_their_cause_also_before_the_first_seal() {
         assert_warns(&seals, &["n2 has compared 9 MiB in 2 h", "repair.budget", "K0221"]);
     }
 }
+
+#[test]
+fn a_node_that_has_just_started_sees_a_held_table_beside_a_sealed_one() {
+    let mut schema = sealed(&[(TokenSpan::ALL, 30)]);
+    let definition = TableDefinition::simple("t".parse().unwrap(), TableKind::Lww, TableOptions::default());
+    let (delta, table) = schema.create_table(&"kv".parse().unwrap(), &definition, ago(9)).unwrap();
+    schema.join(delta);
+    let seal = Seal { sealed: Some(Horizon { epoch: 2, date: ago(1) }), ..Seal::default() };
+    schema.join(schema.advance_ranges(&[TableRanges::whole(vec![table.id])], seal, Some(2), ago(1)));
+    assert_eq!([0, 900].map(|running| kula_repair::percent(seals(&schema, running, None).view().held["kv"])), [100; 2]);
+}
+
+#[test]
+fn many_absent_members_hide_no_other_cause() {
+    let mut seals = seals(&sealed(&[(TokenSpan::ALL, 30)]), 900, Some(Blocker::Unreachable.into()));
+    let held = &mut seals.holds.as_mut().unwrap().held;
+    let first = held[0].clone();
+    held.extend([4, 5].map(|member| Held { member: id(member), ..first.clone() }));
+    held.extend([Cause::BatchLog, Blocker::Batches.into()].map(|cause| Held { cause, ..first.clone() }));
+    let (warnings, parts) = (seals.warnings(), ["cannot be reached", "batch log", "start those", "tombstones: 2"]);
+    assert!(warnings.len() == 4 && warnings.iter().zip(parts).all(|(it, part)| it.contains(part)), "{warnings:?}");
+}
+
+#[test]
+fn no_round_is_announced_for_the_past() {
+    let seals = seals(&Schema::first(), 1, None);
+    let has_time = |hours| seals.wait_in_words(Some(Horizon { epoch: 1, date: ago(hours) })).contains("due at");
+    assert_eq!([1, 3].map(has_time), [true, false]);
+}

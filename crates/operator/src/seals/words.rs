@@ -40,10 +40,15 @@ impl Seals {
     pub fn warnings(&self) -> Vec<String> {
         // A transfer is no fault, so it is named only once some range has missed a round.
         let is_harmless = |cause| is_routine(cause) || (cause == Cause::Moving && self.age.held.is_empty());
-        let lasting = Vec::from_iter(self.held().filter(|held| !is_harmless(held.cause)));
+        let mut lasting = Vec::from_iter(self.held().filter(|held| !is_harmless(held.cause)));
+        // The largest holder of each cause comes first, so that the members of a rack hide no other cause.
+        lasting.sort_by_cached_key(|held| self.held().find(|first| first.cause == held.cause) != Some(*held));
         let mut held = Vec::from_iter(lasting.iter().take(HOLDERS_NAMED_MAX).map(|held| self.warning(held)));
         if lasting.len() > held.len() {
-            held.push(format!("`kula status --json` names {} more holders of tombstones", lasting.len() - held.len()));
+            held.push(format!(
+                "further holders of tombstones: {}; `kula status --json` names them",
+                lasting.len() - held.len()
+            ));
         }
         // A holder explains an old range, but not a slow comparison of the others.
         let cause = self.slowest().or_else(|| (self.age.is_overdue && held.is_empty()).then(|| self.obstacle()));
@@ -68,11 +73,15 @@ impl Seals {
         let (interval, leader) = (Duration::from_millis(interval_ms), self.ring.name_of(holds.leader));
         let next = sealed.map_or_else(
             || format!("the first begins when {leader} has run for {}", text(interval.min(CLOCK_STEADY_MAX))),
-            |sealed| format!("the next is due at {}", sealed.date.saturating_add(2 * interval).to_rfc3339()),
+            |sealed| match sealed.date.saturating_add(2 * interval) {
+                due if due > self.watch.now => format!("the next is due at {}", due.to_rfc3339()),
+                _ => "the next is under way or about to begin".into(),
+            },
         );
         format!(
-            "tombstones wait for a round, which comes every {}, and are usually gone after two; {next}",
-            text(interval)
+            "tombstones wait for a round, which comes every {}, and are usually gone after two, expired values {} later; {next}",
+            text(interval),
+            text(kula_lattice::limits::STUB_AFTER)
         )
     }
 
@@ -97,7 +106,7 @@ impl Seals {
             keyspaces.push("more".into());
         }
         let keyspaces = if keyspaces.is_empty() { "all keyspaces".into() } else { listed(&keyspaces) };
-        let age = age_ms.map_or("not sealed yet".into(), |age| format!("sealed up to {} ago", in_words(age, " ")));
+        let age = age_ms.map_or("some not sealed yet".into(), |age| format!("sealed up to {} ago", in_words(age, " ")));
         format!("{node} holds the tombstones in up to {} % of {keyspaces}, {age}: {why}", percent(share).max(1))
     }
 
@@ -107,7 +116,14 @@ impl Seals {
         let replace = format!("`kula plan replace {node}` or `kula plan remove {node}`");
         let remedy = match held.cause {
             Cause::Step(Blocker::Unreachable) => format!(" with {replace}"),
-            Cause::NoWord | Cause::BatchLog => format!("; if it is down, start it, or run {replace}"),
+            Cause::NoWord => format!("; if it is down, start it, or run {replace}"),
+            Cause::BatchLog => {
+                format!(", so new tombstones stay in sealed ranges too; if it is down, start it, or run {replace}")
+            }
+            Cause::Step(Blocker::Batches) => {
+                "; it only keeps their records, and they wait for the replicas of their rows: start those that are down"
+                    .into()
+            }
             Cause::Step(Blocker::Incomplete) => {
                 "; `kula scrub` names them, and with `--accept-loss` gives them up".into()
             }

@@ -33,21 +33,25 @@ impl Watch {
     pub fn age_of<'a>(mut self, ring: &Ring, schema: &Schema, tables: impl Iterator<Item = &'a Arc<Table>>) -> SealAge {
         self.interval = self.interval.filter(|_| ring.format >= limits::SEAL_FORMAT_MIN);
         let has_replicas = |table: &Table| ring.settings(&table.keyspace).is_some_and(|it| ring.rf_effective(it) > 0);
+        // A recent seal of any table shows that rounds run, so a node that has just started judges as the others do.
+        let long_running = Watch { running: Duration::MAX, ..self };
+        let mut newest = schema.tables().filter_map(|table| table.highest_seal().sealed);
+        let judge = if newest.any(|it| !long_running.is_overdue(self.since(it.date))) { long_running } else { self };
         // Thousands of tables share a few histories, and a share costs a walk over the ring.
         let (mut found, mut shares) = (SealAge::default(), Map::default());
         for table in tables.filter(|table| is_in_rounds(ring, schema, table) && has_replicas(table)) {
             let (newest, oldest) = (table.highest_seal().sealed, self.age(table, &table.seal));
-            let is_held = |seal: &Seal| seal.sealed < newest || self.is_overdue(self.age(table, seal));
+            let is_held = |seal: &Seal| seal.sealed < newest || judge.is_overdue(self.age(table, seal));
             found.oldest = found.oldest.max(oldest);
             if is_held(&table.seal) {
                 let seals = table.seals();
-                let share = shares.entry((seals.clone(), self.is_overdue(oldest)));
+                let share = shares.entry((seals.clone(), judge.is_overdue(oldest)));
                 let share = *share.or_insert_with(|| seals.tokens_where(is_held).fraction());
                 let largest = found.held.entry(table.keyspace.clone()).or_default();
                 *largest = largest.max(share);
             }
         }
-        SealAge { is_overdue: self.is_overdue(found.oldest), ..found }
+        SealAge { is_overdue: judge.is_overdue(found.oldest), ..found }
     }
 
     pub fn since(self, time: Timestamp) -> Duration {

@@ -114,6 +114,11 @@ pub fn own(node: &Node, about: Option<(TableId, Token)>) -> Holds {
         };
         holds.extend(running.waits.iter().map(hold));
     }
+    if about.is_none() {
+        // An absent member's missing word has no remedy of its own, and would split its share in two.
+        let of_absent = holds.iter_mut().filter(|hold| hold.cause == Cause::NoWord && !node.is_present(hold.member));
+        of_absent.for_each(|hold| hold.cause = Blocker::Unreachable.into());
+    }
     let mut held = Vec::new();
     while let Some(&Hold { member, cause, .. }) = holds.first() {
         let alike = Vec::from_iter(holds.extract_if(.., |hold| (hold.member, hold.cause) == (member, cause)));

@@ -323,6 +323,8 @@ fn an_absent_stranger_holds_a_sloppy_keyspace_until_it_is_removed() {
     assert_eq!(table(&cluster).highest_seal().fenced, fenced);
     let foreign = TokenSet::all().without(&owned(&cluster, 2));
     assert_eq!(holders(&mut cluster, &foreign), [(id(2), Cause::NoWord)]);
+    let held = cluster.members[0].machine.holds().unwrap().held;
+    assert_eq!(Vec::from_iter(held.iter().map(|held| (held.member, held.millionths))), [(id(2), 1_000_000)]);
     begin_transfer(&mut cluster, StagedChange::Remove { node: id(2) });
     move_all_partitions(&mut cluster);
     assert!(sealed_in(&mut cluster, 3).is_all());

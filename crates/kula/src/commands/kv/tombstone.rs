@@ -18,7 +18,12 @@ pub fn tombstone(table: &str, key: &str, global: &Global) -> Result<Verdict, Fai
         Output::Human => {
             outln!("{}", view["why"].as_str().unwrap_or_default());
             outln!("horizon of the last round: {}", view["sealed_until"].as_str().unwrap_or("no round has ended yet"));
-            if let Some(seal) = status::seal(&view["seal"]) {
+            // The node lists the table's share under its keyspace.
+            let mut seal = view["seal"].clone();
+            if let Some(share) = view["seal"]["held"].as_object().and_then(|held| held.values().next()) {
+                seal["held"] = serde_json::json!({ format!("{keyspace}.{table}"): share });
+            }
+            if let Some(seal) = status::seal(&seal) {
                 outln!("the table's {seal}");
             }
         }
