@@ -170,18 +170,26 @@ fn the_archive_goes_on_without_a_sloppy_keyspace_and_one_with_a_single_copy_and_
     assert!(world.keyspaces.iter().all(|name| world.reader.progress.proven(name).is_some()));
 }
 
+fn with_one_keyspace(is_written: bool) -> (World, ArchiveMarks) {
+    let world = World::new(cluster_of((1..=3).map(racked), &[("shop", "3", Mode::Sloppy)]), None, ALL);
+    let mut marks = ArchiveMarks::default();
+    marks.follow(world.cluster.ring(), [keyspace()].into(), at(0));
+    if is_written {
+        marks.note_write(&keyspace());
+    }
+    (world, marks)
+}
+
+fn empty_page(has_hole: bool) -> PageFacts {
+    let (last, head) = (place(0), place(0));
+    PageFacts { last, head, time: None, has_hole, ring_version: 1, has_guests: false, handed_over: None }
+}
+
 #[test]
 fn a_gap_of_the_only_keyspace_ends_the_archive_unless_that_keyspace_is_known_to_be_unused() {
     for (is_written, lost, goes_on) in [(false, 2, true), (true, 2, false), (false, 3, false)] {
-        let world = World::new(cluster_of((1..=3).map(racked), &[("shop", "3", Mode::Sloppy)]), None, ALL);
-        let (mut progress, mut marks) = (world.reader.progress, ArchiveMarks::default());
-        marks.follow(world.cluster.ring(), [keyspace()].into(), at(0));
-        if is_written {
-            marks.note_write(&keyspace());
-        }
-        let (last, head) = (place(0), place(0));
-        let page =
-            PageFacts { last, head, time: None, has_hole: true, ring_version: 1, has_guests: false, handed_over: None };
+        let (world, mut marks) = with_one_keyspace(is_written);
+        let (mut progress, page) = (world.reader.progress, empty_page(true));
         (1..=lost).for_each(|number| progress.received(id(number), &page, at(1)));
         assert_eq!(marks.pass_gaps(&mut progress, &world.keyspaces, at(1)).is_ok(), goes_on);
         assert_eq!(marks.shortfalls(&progress)[&keyspace()].lost_until, Some(at(1)));
@@ -191,22 +199,8 @@ fn a_gap_of_the_only_keyspace_ends_the_archive_unless_that_keyspace_is_known_to_
 #[test]
 fn the_only_keyspace_holds_marks_back_unless_it_is_known_to_be_unused() {
     for (is_written, up, advances) in [(false, 1, true), (true, 1, false), (false, 0, false)] {
-        let world = World::new(cluster_of((1..=3).map(racked), &[("shop", "3", Mode::Sloppy)]), None, ALL);
-        let (mut progress, mut marks) = (world.reader.progress, ArchiveMarks::default());
-        marks.follow(world.cluster.ring(), [keyspace()].into(), at(0));
-        if is_written {
-            marks.note_write(&keyspace());
-        }
-        let (last, head) = (place(0), place(0));
-        let page = PageFacts {
-            last,
-            head,
-            time: None,
-            has_hole: false,
-            ring_version: 1,
-            has_guests: false,
-            handed_over: None,
-        };
+        let (world, mut marks) = with_one_keyspace(is_written);
+        let (mut progress, page) = (world.reader.progress, empty_page(false));
         let mut marked = None;
         for now in (1..=30).map(at) {
             (1..=up).for_each(|number| progress.sent(id(number), &page, now, 1));
@@ -228,16 +222,7 @@ fn after_a_gap(mode: Mode, third: fn(i64) -> Option<bool>) -> [(bool, Timestamp)
     [1..=30, 31..=90].map(|seconds| {
         for now in seconds {
             for (number, has_hole) in (1..).zip([Some(now == 10), Some(now == 10), third(now), Some(false)]) {
-                let (Some(has_hole), last, head) = (has_hole, place(0), place(0)) else { continue };
-                let page = PageFacts {
-                    last,
-                    head,
-                    time: None,
-                    has_hole,
-                    ring_version: 1,
-                    has_guests: false,
-                    handed_over: None,
-                };
+                let Some(page) = has_hole.map(empty_page) else { continue };
                 progress.received(id(number), &page, at(now));
                 progress.sent(id(number), &page, at(now), 1);
             }
@@ -266,10 +251,9 @@ fn a_write_in_flight_at_a_gap_is_read_from_all_logs_or_counts_as_lost() {
 #[test]
 fn a_page_from_a_ring_that_the_feed_does_not_know_proves_nothing() {
     let cluster = cluster_of((1..=1).map(racked), &[("shop", "1", Mode::Strict)]);
-    let (mut progress, last, head) = (World::new(cluster, None, ALL).reader.progress, place(0), place(0));
+    let mut progress = World::new(cluster, None, ALL).reader.progress;
     for (ring_version, until) in [(2, None), (1, Some(at(1)))] {
-        let page =
-            PageFacts { last, head, time: None, has_hole: false, ring_version, has_guests: false, handed_over: None };
+        let page = PageFacts { ring_version, ..empty_page(false) };
         progress.sent(id(1), &page, at(1), 0);
         progress.prove(at(1));
         assert_eq!(progress.proven(&keyspace()).map(|proven| proven.until), until);
@@ -285,9 +269,7 @@ fn a_time_counts_only_after_the_fallbacks_have_delivered_and_the_logs_were_read_
     let mut second = |ring: &Ring, now: i64, has_guests: bool| {
         progress.follow(&Members { ring, keyspaces: &[keyspace()], dc: None, tokens: ALL }, at(now)).unwrap();
         for node in &ring.nodes {
-            let (last, head, has_guests) = (place(0), place(0), has_guests && node.id == id(1));
-            let page =
-                PageFacts { last, head, time: None, has_hole: false, ring_version: 1, has_guests, handed_over: None };
+            let page = PageFacts { has_guests: has_guests && node.id == id(1), ..empty_page(false) };
             progress.sent(node.id, &page, at(now), 1);
         }
         progress.prove(at(now));
@@ -308,9 +290,8 @@ fn marks_advance_although_the_nodes_are_always_a_ring_ahead_of_the_feed() {
     let world = World::new(cluster_of((1..=1).map(racked), &[("shop", "1", Mode::Strict)]), None, ALL);
     let (mut ring, mut progress) = (world.cluster.ring().clone(), world.reader.progress);
     for now in 1..5 {
-        let (last, head, ring_version) = (place(0), place(0), ring.version + 1);
-        let page =
-            PageFacts { last, head, time: None, has_hole: false, ring_version, has_guests: false, handed_over: None };
+        let ring_version = ring.version + 1;
+        let page = PageFacts { ring_version, ..empty_page(false) };
         progress.sent(id(1), &page, at(now), ring_version);
         progress.prove(at(now));
         assert_eq!(progress.proven(&keyspace()).map(|proven| proven.until), Some(at(now - 1)).filter(|_| now > 1));
