@@ -7,7 +7,7 @@ use crate::{
     Applied, ClientDate, CoordinatorError, KeyRead, KeyWrite, ReadForm, RowSelection, WriteAnswer,
     fixture::{self, Coordinator, Double, Sent, WALL_START, answered, delete, get, key, list, node, put, shown, table},
     machine::{Effect, Event},
-    seal_mutant::{PLANTED, SealMutant},
+    seal_mutant::{self, SealMutant},
 };
 use kula_actor::Reply;
 use kula_clock::Random;
@@ -308,8 +308,8 @@ fn a_write_with_an_old_epoch_succeeds_and_counts_once() {
 #[test]
 fn each_mutant_fails_a_seed() {
     use SealMutant::*;
-    for mutant in [ReadIsNotTold, ScanIsNotTold, HighestSealUsed, StoredSiblingRenewed, FixedEpochRenewed] {
-        PLANTED.set(Some(mutant));
+    for &mutant in seal_mutant::ALL {
+        seal_mutant::plant(&[mutant]);
         let request = if matches!(mutant, ReadIsNotTold | ScanIsNotTold) { a_read } else { a_write };
         assert!(std::panic::catch_unwind(|| (0..SEEDS).for_each(request)).is_err(), "{mutant:?}");
     }

@@ -13,6 +13,7 @@ mod drill;
 mod list;
 mod mutant;
 mod site;
+mod test_mutants;
 #[cfg(not(any(debug_assertions, feature = "mutants")))]
 mod unarmed;
 

@@ -8,7 +8,7 @@ use crate::{
     GetHolds, RepairConfig,
     machine::{Event, Note},
     owners,
-    seal::mutant::{Mutant, PLANTED},
+    seal::mutant::{self, Mutant, plant},
 };
 use kula_lattice::{Join, Partition};
 use kula_placement::{KeyspaceSettings, Mode, Phase, PhaseStep, Ring, RingFacts, StagedChange};
@@ -527,7 +527,7 @@ fn a_healthy_round_sends_no_more_bytes_than_one_that_needs_every_member() {
 
 #[test]
 fn each_mutant_fails_a_test() {
-    let cases: [(Mutant, fn()); 10] = [
+    let cases: [(Mutant, fn()); mutant::ALL.len()] = [
         (Mutant::LossKeepsHorizon, after_any_loss_a_later_fence_refuses_the_repairs_that_were_read_before),
         (Mutant::MovingRangeKept, a_transfer_holds_the_ranges_that_have_yet_to_move),
         (Mutant::ChangedOwnersKept, a_range_that_has_moved_away_and_back_unseen_is_compared_again),
@@ -540,9 +540,13 @@ fn each_mutant_fails_a_test() {
         (Mutant::MinoritySuffices, half_of_the_members_seal_nothing),
     ];
     for (mutant, test) in cases {
-        PLANTED.set(Some(mutant));
+        // The new horizon after a loss would make up for these two.
+        match mutant {
+            Mutant::LossKeepsComparisons | Mutant::ResumedRoundJoined => plant(&[mutant, Mutant::LossKeepsHorizon]),
+            _ => plant(&[mutant]),
+        }
         let outcome = std::panic::catch_unwind(test);
-        PLANTED.set(None);
+        plant(&[]);
         assert!(outcome.is_err(), "{mutant:?}");
     }
 }

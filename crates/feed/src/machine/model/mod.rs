@@ -7,10 +7,7 @@
 mod cluster;
 mod stories;
 
-use super::{
-    Ask, LogReader, Members, Pace, Places, PlacesV1, Progress, Trouble,
-    mutant::{self, PLANTED},
-};
+use super::{Ask, LogReader, Members, Pace, Places, PlacesV1, Progress, Trouble, mutant};
 use cluster::{Cluster, at, id, keyspace, member, place};
 use kula_clock::Random;
 use kula_placement::{KeyspaceSettings, Level, Mode, Replication};
@@ -256,7 +253,7 @@ fn former_replicas_of_a_part_do_not_count_again_when_other_tokens_leave_them() {
 #[test]
 fn the_model_finds_each_mutant() {
     for mutant in mutant::ALL {
-        PLANTED.set(Some(*mutant));
+        mutant::plant(&[*mutant]);
         let found = (0..600).find(|seed| matches!(World::drawn(*seed).run_with_faults(), Err(End::Wrong(_))));
         println!("{mutant:?}: {found:?}");
         assert!(found.is_some(), "{mutant:?} survives");
