@@ -362,6 +362,7 @@ impl<'a> Local<'a> {
         within: Option<ClusteringKey>,
         through: Token,
     ) -> Result<Page, Refused> {
+        let is_range = within.is_none();
         let read = ShardRead { table: self.scope.table, shard, after, within, through, bytes_max: limits::PAGE_BYTES };
         let (reply, page) = Reply::pair();
         let (read, incomplete) = (read.request(limits::PAGE_PARTITIONS, reply), self.incomplete);
@@ -380,8 +381,9 @@ impl<'a> Local<'a> {
             _ => Refused::Storage,
         })?;
         let shown_bytes: usize = page.rows.iter().map(|(_, partition)| bytes_in_memory(partition)).sum();
-        // A page ends early only when it is full, so the rest of a full one was sealed.
-        let is_full = self.scope.seal.sealed.is_some() && page.resume.is_some() && page.rest.is_none();
+        // A page of a range ends early only when it is full, so the rest of a full one was sealed. The page of a single
+        // partition always has a `resume`.
+        let is_full = is_range && self.scope.seal.sealed.is_some() && page.resume.is_some() && page.rest.is_none();
         let full_bytes = if is_full { limits::PAGE_PARTITIONS * size_of::<Partition>() } else { 0 };
         let mut purged_bytes = full_bytes.saturating_sub(shown_bytes);
         self.pay(shown_bytes + purged_bytes).await;

@@ -156,3 +156,20 @@ fn a_member_that_restarts_while_its_peers_compare_reads_its_data_once_for_all_of
     let (read, _) = read_bytes(&cluster, 2);
     assert!(has_begun && (8 << 20..20 << 20).contains(&read), "{read}");
 }
+
+#[test]
+fn a_seal_adds_nothing_to_the_budget_that_scattered_differences_take() {
+    for behind in [0, 1] {
+        let [unsealed, sealed] = [None, Some(2 * SECOND)].map(|seal_every| {
+            let mut cluster = Cluster::with_config(2, 2, RepairConfig { seal_every, ..RepairConfig::default() });
+            cluster.run_for(15 * SECOND);
+            assert_eq!(sealed_epoch(&cluster) > 0, seal_every.is_some());
+            load(&mut cluster, &[0, 1], 0..100, 1);
+            load(&mut cluster, &[1 - behind], (0..100).step_by(15), 2);
+            assert_eq!(cluster.repair(0).totals.differences, 7);
+            cluster.run_for(2 * SECOND);
+            read_bytes(&cluster, behind).1
+        });
+        assert_eq!(sealed, unsealed, "member {behind}");
+    }
+}

@@ -96,7 +96,7 @@ fn a_pair_without_a_comparison_for_three_intervals_is_overdue_at_the_member_that
 #[test]
 fn a_returned_member_gets_the_small_partitions_before_much_of_a_busy_large_one_is_read() {
     // A round that is comparing the large partition too leaves half of the budget.
-    for (away, seal_every, seconds, quiet_seconds) in [(0, None, 40, 0), (1, Some(5 * SECOND), 60, 45)] {
+    for (away, seal_every, seconds) in [(0, None, 40), (1, Some(5 * SECOND), 60)] {
         let config = RepairConfig { budget: limits::BUDGET_MIN, seal_every, ..RepairConfig::default() };
         let mut cluster = Cluster::with_config(2, 2, config);
         (0..ROWS).for_each(|row| cluster.write(&[0, 1], "huge", put(position(row), 5, 57_000)));
@@ -112,7 +112,6 @@ fn a_returned_member_gets_the_small_partitions_before_much_of_a_busy_large_one_i
             cluster.write(&[0, 1], "huge", put(position(row), 5, 1_000));
             cluster.run_for(SECOND);
         }
-        cluster.run_for(SECOND * quiet_seconds);
         assert_eq!((0..500).filter(|key| is_equal(&cluster, *key)).count(), 500, "member {away}");
     }
 }
