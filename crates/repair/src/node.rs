@@ -139,6 +139,7 @@ impl Node {
             progress: RefCell::new(Progress {
                 loss_counter: LossCounter { process: actor.0, losses: 0 },
                 led: None,
+                compared: None,
                 joined: Vec::new(),
                 comparisons: Default::default(),
                 spent: Default::default(),

@@ -59,6 +59,8 @@ pub struct InRound<'a> {
     pub scope: &'a round::Scope,
     /// The tables of which all data is compared nevertheless.
     pub whole_tables: &'a BTreeSet<TableId>,
+    /// Whether large partitions are finished before the next table, because only one position is stored.
+    pub keeps_order: bool,
     pub steer: &'a Cell<Steer>,
     /// Takes the rest of the pass, once in `limits::TICK`.
     pub report: &'a dyn Fn(Rest),
@@ -158,10 +160,8 @@ impl Pass {
     async fn compare_tables(&mut self, terms: Terms<'_>) -> Result<(), CompareError> {
         let (node, began) = (terms.node, terms.node.now.get());
         let mut shown_bytes = 0;
-        while let Some((id, tokens)) =
-            self.begun.pop_front().or_else(|| Some((self.tables.pop_front()?, TokenSet::all())))
-        {
-            self.compare(terms, id, &tokens, None, &mut shown_bytes).await?;
+        while let Some((id, tokens, unfinished)) = self.take_next(terms) {
+            self.compare(terms, id, &tokens, unfinished, &mut shown_bytes).await?;
             if let Some(control) = terms.control.filter(|_| self.begun.is_empty()) {
                 control.progress.advance(control.table_bytes - std::mem::take(&mut shown_bytes));
             }
@@ -176,6 +176,14 @@ impl Pass {
             self.compare(terms, id, &single(unfinished.key.token).into(), Some(unfinished), &mut shown_bytes).await?;
         }
         Ok(())
+    }
+
+    fn take_next(&mut self, terms: Terms<'_>) -> Option<(TableId, TokenSet, Option<Unfinished>)> {
+        if let Some((id, unfinished)) = self.aside.pop_front_if(|_| terms.round.is_some_and(|it| it.keeps_order)) {
+            return Some((id, single(unfinished.key.token).into(), Some(unfinished)));
+        }
+        let (id, tokens) = self.begun.pop_front().or_else(|| Some((self.tables.pop_front()?, TokenSet::all())))?;
+        Some((id, tokens, None))
     }
 
     /// Compares those of the tokens that have the seal of the first, or gives a partition its turn. The rest is queued again.

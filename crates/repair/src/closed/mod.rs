@@ -13,7 +13,7 @@ use crate::{effect::Effect, heal, limits, node::Node, owners};
 use futures::lock::Mutex;
 use kula_placement::Ring;
 use kula_storage::{ClosedRequest, engine::ClosedTables};
-use kula_types::{Mono, Seal, TableId, TokenSet, TokenSpan};
+use kula_types::{Mono, Seal, TableId, Token, TokenSet, TokenSpan};
 use kula_wire::verbs::{repair::Lag, round::Scope};
 use lag::Effort;
 use std::{
@@ -22,6 +22,10 @@ use std::{
     sync::Arc,
     time::Duration,
 };
+
+/// Before cluster format 6 a member does not store whether it has settled. No round has this id, so any settling replaces
+/// a set that was made under it.
+const UNKNOWN_ROUND: u64 = 0;
 
 #[derive(Default)]
 pub struct ClosedSet {
@@ -86,13 +90,23 @@ fn find(node: &Node, table: TableId, tokens: TokenSpan) -> (Rc<ClosedSet>, Token
     let (now, mut sets) = (node.now.get(), node.closed.borrow_mut());
     let found = sets.find(now, table, tokens).or_else(|| {
         // A member that restarts after its own comparisons is asked by its peers, and not by the leader.
-        let progress = node.progress.borrow();
-        let joined =
-            progress.joined.iter().rfind(|it| it.intact.of(table).is_some_and(|own| own.contains(tokens.first)))?;
-        sets.cover(now, joined.round.id, &joined.intact);
+        let (round, scope) = running_round(node, table, tokens.first)?;
+        sets.cover(now, round, &scope);
         sets.find(now, table, tokens)
     });
     found.unwrap_or_else(|| (Rc::default(), tokens))
+}
+
+/// The id of the round that compares a token, and this node's part of its scope.
+fn running_round(node: &Node, table: TableId, token: Token) -> Option<(u64, Scope)> {
+    let (schema, progress) = (node.schema(), node.progress.borrow());
+    if node.ring().forgets_history() {
+        let joined = progress.joined.iter().rfind(|it| it.intact.of(table).is_some_and(|own| own.contains(token)))?;
+        return Some((joined.round.id, joined.intact.clone()));
+    }
+    let is_fenced = |seal: Seal| seal.sealed < seal.fenced;
+    let fenced = Vec::from_iter(schema.tables().filter(|it| is_fenced(it.highest_seal())).map(|it| it.id));
+    fenced.contains(&table).then(|| (UNKNOWN_ROUND, Scope::new(fenced, TokenSet::all())))
 }
 
 impl ClosedSets {

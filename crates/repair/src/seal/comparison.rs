@@ -4,6 +4,7 @@
 //! request, so the machine runs them as tasks. The pairs are those of the present ring: the round itself leaves out the tokens
 //! whose owners have changed, or have lost data.
 
+use super::{compared::Compared, whole};
 use crate::{
     CompareError,
     closed::ClosedSet,
@@ -15,7 +16,7 @@ use futures::future::join_all;
 use kula_placement::Ring;
 use kula_storage::{RepairRequest, Steer, UnsealedRequest};
 use kula_types::{Horizon, Mono, NodeId, TableId, Token, TokenSet, TokenSpan};
-use kula_wire::verbs::{repair::Lag, round::Scope};
+use kula_wire::verbs::{repair::Lag, round::Scope, seal::SealRound};
 use serde::{Deserialize, Serialize};
 use std::{
     cell::{Cell, RefCell},
@@ -30,7 +31,7 @@ pub struct Left {
     pub has_failed: bool,
 }
 
-/// The comparisons in `round.state`. There are none before cluster format 6, because release 0.3.0 lacks their form.
+/// The comparisons in `round.state` from cluster format 6 on. Earlier formats have `Compared`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Stored(Vec<StoredPart>);
 
@@ -60,6 +61,8 @@ pub struct Comparisons {
 pub struct Part {
     round: u64,
     scope: Scope,
+    /// The round as its leader has sent it, if it is one from before cluster format 6.
+    whole: Option<SealRound>,
     steer: Cell<Steer>,
     /// The peers with which something is left.
     pairs: RefCell<BTreeMap<NodeId, Pair>>,
@@ -121,7 +124,20 @@ pub fn retain(node: &Node, keeps: impl Fn(u64) -> bool) {
     let mut stored = std::mem::take(&mut node.progress.borrow_mut().comparisons);
     stored.0.retain(|part| keeps(part.round));
     node.progress.borrow_mut().comparisons = stored;
+    node.progress.borrow_mut().compared.take_if(|compared| !keeps(whole::id_of(compared.horizon)));
     node.closed.borrow_mut().retain(keeps);
+}
+
+/// Makes the only part of a round from before cluster format 6, with what the last process has left of it. After a loss of
+/// data the leader ends that round, whatever is compared.
+pub fn take_up_whole(node: &Node, whole: SealRound) {
+    let (round, parts) = (whole::id_of(whole.horizon), &mut node.comparisons.borrow_mut().parts);
+    if parts.iter().all(|part| part.round != round) {
+        let scope = Scope::new(whole.tables.clone(), TokenSet::all());
+        let stored = node.progress.borrow().compared.clone().filter(|stored| stored.horizon == whole.horizon);
+        let rests = stored.unwrap_or_else(|| Compared::nothing(&whole, led_peers(node, &scope))).rests(&whole);
+        parts.push(Rc::new(Part { whole: Some(whole), ..Part::of(StoredPart { round, scope, rests }) }));
+    }
 }
 
 pub fn lag(node: &Node) -> Option<Lag> {
@@ -151,6 +167,11 @@ pub fn left(node: &Node, round: u64, scope: &Scope) -> Vec<Left> {
         }
     }
     left
+}
+
+/// The peers whose comparison of a scope this node leads.
+fn led_peers(node: &Node, scope: &Scope) -> impl Iterator<Item = NodeId> {
+    node.peers().into_iter().filter(|peer| node.me < *peer && !shared(node, *peer, scope).is_empty())
 }
 
 /// The part of a scope that this node and the peer both own.
@@ -183,11 +204,16 @@ pub fn tick(node: &Node) {
     if store_at.take_if(|at| *at <= now).is_some() {
         let mut stored = node.progress.borrow().comparisons.clone();
         stored.0.retain(|stored| parts.iter().all(|part| part.round != stored.round));
-        stored.0.extend(parts.iter().map(|part| part.stored()));
+        for part in parts.iter() {
+            match &part.whole {
+                Some(whole) => node.progress.borrow_mut().compared = Some(Compared::of(whole, &part.stored().rests)),
+                None => stored.0.push(part.stored()),
+            }
+        }
         node.progress.borrow_mut().comparisons = stored;
         node.store_progress();
     }
-    if !running.is_empty() && node.ring().forgets_history() {
+    if !running.is_empty() {
         store_at.get_or_insert(now.after(limits::PROGRESS_EVERY));
     }
 }
@@ -197,24 +223,22 @@ impl Comparisons {
     fn cover(&mut self, node: &Node, round: u64, scope: &Scope) {
         if self.parts.iter().all(|part| part.round != round) {
             let Stored(stored) = &node.progress.borrow().comparisons;
-            self.parts.extend(stored.iter().filter(|part| part.round == round).cloned().map(Part::of));
+            self.parts.extend(stored.iter().filter(|part| part.round == round).cloned().map(Part::of).map(Rc::new));
         }
         let known = self.parts.iter().filter(|part| part.round == round);
         let scope = known.fold(scope.clone(), |new, part| new.without(&part.scope));
         if !scope.is_empty() {
             let all = Rest { begun: Vec::new(), tables: scope.iter().count() };
-            let peers =
-                node.peers().into_iter().filter(|peer| node.me < *peer && !shared(node, *peer, &scope).is_empty());
-            let rests = peers.map(|peer| (peer, all.clone())).collect();
-            self.parts.push(Part::of(StoredPart { round, scope, rests }));
+            let rests = led_peers(node, &scope).map(|peer| (peer, all.clone())).collect();
+            self.parts.push(Rc::new(Part::of(StoredPart { round, scope, rests })));
         }
     }
 }
 
 impl Part {
-    fn of(StoredPart { round, scope, rests }: StoredPart) -> Rc<Part> {
+    fn of(StoredPart { round, scope, rests }: StoredPart) -> Part {
         let pairs = rests.into_iter().map(|(peer, rest)| (peer, Pair { rest, pass: None, state: State::Idle }));
-        Rc::new(Part { round, scope, steer: Cell::new(Steer::Resume), pairs: RefCell::new(pairs.collect()) })
+        Part { round, scope, whole: None, steer: Cell::new(Steer::Resume), pairs: RefCell::new(pairs.collect()) }
     }
 
     fn stored(&self) -> StoredPart {
@@ -255,9 +279,8 @@ impl Part {
         let Some(mut pass) = self.pairs.borrow_mut().get_mut(&peer).map(resume) else { return };
         let report = &|rest| _ = self.pairs.borrow_mut().entry(peer).and_modify(|pair| pair.rest = rest);
         let (whole_tables, reported) = (&tables_without_epochs(node).await, node.now.clone());
-        let outcome = pass
-            .run_in(node, &InRound { scope: &self.scope, whole_tables, steer: &self.steer, report, reported })
-            .await;
+        let (scope, steer, keeps_order) = (&self.scope, &self.steer, self.whole.is_some());
+        let outcome = pass.run_in(node, &InRound { scope, whole_tables, keeps_order, steer, report, reported }).await;
         let (now, rest) = (node.now.get(), pass.rest());
         let state = match outcome {
             _ if rest.is_empty() => return drop(self.pairs.borrow_mut().remove(&peer)),

@@ -9,12 +9,13 @@
 //! | `words`, `guests` | when no guest can be left below a fence |
 //! | `progress`, `pledges` | what outlasts a restart |
 //! | `holds` | what operators are told |
-//! | `whole` | how all that maps to the rounds before cluster format 6 |
+//! | `whole`, `compared` | how all that maps to the rounds before cluster format 6 |
 
 pub mod age;
 mod attempt;
 pub mod batches;
 mod clock_watch;
+mod compared;
 pub mod comparison;
 pub mod gauges;
 pub mod guests;

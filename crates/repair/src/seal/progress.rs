@@ -25,6 +25,8 @@ const FORMAT: Format = Format { magic: *b"KulaRond", version: 1 };
 pub struct Progress {
     pub(crate) loss_counter: LossCounter,
     pub(crate) led: Option<Led>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) compared: Option<super::compared::Compared>,
     /// Oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) joined: Vec<Joined>,

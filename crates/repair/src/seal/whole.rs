@@ -9,7 +9,7 @@ use super::{
     rules,
 };
 use crate::{effect::Effect, heal, limits, node::Node};
-use kula_types::{NodeId, TableId, TokenSet};
+use kula_types::{Horizon, NodeId, TableId, TokenSet};
 use kula_wire::verbs::{
     round::{self, Done, Hold, NotDone, Round, Scope},
     seal::{Blocker, DoStep, LossCounter, SealRound, Step},
@@ -17,9 +17,12 @@ use kula_wire::verbs::{
 use std::time::Duration;
 
 /// Before cluster format 6 a horizon is never used twice, so it can serve as the round's id.
+pub fn id_of(horizon: Horizon) -> u64 {
+    horizon.date.micros().cast_unsigned() ^ u64::from(horizon.epoch).reverse_bits()
+}
+
 fn converted(SealRound { ring_version, horizon, tables }: SealRound) -> Round {
-    let id = horizon.date.micros().cast_unsigned() ^ u64::from(horizon.epoch).reverse_bits();
-    Round { id, ring_version, horizon, scope: Scope::new(tables, TokenSet::all()) }
+    Round { id: id_of(horizon), ring_version, horizon, scope: Scope::new(tables, TokenSet::all()) }
 }
 
 pub fn step_for(step: round::Step) -> Step {
@@ -110,8 +113,8 @@ fn ends_round(blocker: Blocker) -> bool {
     }
 }
 
-pub async fn do_step(node: &Node, DoStep { round, step }: DoStep) -> Result<LossCounter, Blocker> {
-    let round = converted(round);
+pub async fn do_step(node: &Node, DoStep { round: whole, step }: DoStep) -> Result<LossCounter, Blocker> {
+    let round = converted(whole.clone());
     check_round(node, &round)?;
     match step {
         Step::Check => {
@@ -150,6 +153,7 @@ pub async fn do_step(node: &Node, DoStep { round, step }: DoStep) -> Result<Loss
         }
         Step::Compare => {
             member::check_phase(node, &round, |seal| seal.fenced)?;
+            comparison::take_up_whole(node, whole);
             member::left_to_compare(node, round.id, &round.scope).first().map_or(Ok(()), |(by, _)| Err(*by))?;
         }
         Step::Confirm => {

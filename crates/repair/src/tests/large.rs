@@ -138,7 +138,17 @@ fn a_round_outlasts_restarts_of_a_member_and_of_the_leader_but_not_a_loss() {
 
 #[test]
 fn a_member_that_restarts_goes_on_with_its_comparison_where_it_was() {
+    restart_until_sealed(6);
+}
+
+#[test]
+fn before_format_6_a_member_that_restarts_goes_on_with_its_comparison_too() {
+    restart_until_sealed(5);
+}
+
+fn restart_until_sealed(format: u8) {
     let mut cluster = with_rounds(3, 20 * SECOND, 1 << 20);
+    super::held::change_facts(&mut cluster, |facts| facts.format = format);
     let key = stamp(&cluster, 1);
     (0..400).for_each(|name| cluster.write(&[0, 1, 2], name, cell(key, 0, 1, 100_000)));
     cluster.members.iter_mut().for_each(|member| member.flush());
@@ -155,7 +165,8 @@ fn a_member_that_restarts_goes_on_with_its_comparison_where_it_was() {
 
 #[test]
 fn the_stored_progress_has_new_keys_only_from_format_6_on() {
-    for (format, expected) in [(5, "led loss_counter"), (6, "comparisons joined led lists_spent loss_counter")] {
+    for (format, expected) in [(5, "compared led loss_counter"), (6, "comparisons joined led lists_spent loss_counter")]
+    {
         let mut cluster = with_rounds(2, 20 * SECOND, 1 << 20);
         super::held::change_facts(&mut cluster, |facts| facts.format = format);
         let key = stamp(&cluster, 1);
