@@ -533,7 +533,8 @@ pub fn repair(base: &mut Base, peers: &Peers, control: &Control, data: &Data, pa
         registry: base.registry.clone(),
         log: base.log_of("repair"),
     };
-    let (repair, child) = kula_repair::spawn(spawn, base.threads.start_in_background(c"repair"), &base.registry);
+    // The budget and the pacer bound this work. At a low priority, a round would wait for a core at each page it reads.
+    let (repair, child) = kula_repair::spawn(spawn, base.threads.start(c"repair"), &base.registry);
     base.add([child]);
     let subscribed = control.ring_actor.tell(kula_ring::Subscribe(Subscriber::from(&repair.actor)));
     assert!(subscribed.is_ok(), "a ring that does not run yet takes a message");

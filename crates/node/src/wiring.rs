@@ -12,7 +12,7 @@
 //!       ├─ handoff                        a thread: it syncs hints
 //!       ├─ streaming                      beside ring and catalog: data on its way to new owners
 //!       ├─ pacer                          beside gossip: adjusts the rates of background work
-//!       ├─ repair                         a thread of low priority: it hashes data
+//!       ├─ repair                         a thread: it hashes data
 //!       ├─ operator · tasks               other nodes' questions for the status; operators' long jobs
 //!       ├─ changes                        beside gossip: passes other nodes' feeds to the change log
 //!       ├─ access · access/passwords      roles, beside ring and catalog; with roles on, a thread that hashes passwords
