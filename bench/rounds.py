@@ -18,6 +18,10 @@ ROUNDS_BEFORE = 2
 LOAD_SECONDS_MAX = 140
 SLOWDOWN_MAX = 1.2
 READS_MAX = 2.0
+# The first pass of anti-entropy is over by then.
+START_SECONDS = 13
+QUIET_SECONDS = 7
+IDLE_ROUNDS = 7
 
 
 @dataclass
@@ -48,13 +52,22 @@ def link_bytes(nodes: list[Node]) -> int:
     return sum(int(word.partition(":")[2]) for word in words if word.startswith("bytes_received:"))
 
 
-def idle(nodes: list[Node]) -> None:
-    until, counts = time.monotonic() + 30, []
-    for _ in range(4):
-        next_round(nodes, until)
-        counts.append((link_bytes(nodes), total(nodes, 'kula_repair_bytes_total{kind="traffic"}')))
-    sent, hashes = ((last - first) / 2 for first, last in zip(counts[1], counts[3], strict=True))
-    print(f"an idle round: {sent:,.0f} bytes between the nodes, {hashes:,.0f} of them for comparisons", flush=True)
+def quiet_rate(options: argparse.Namespace) -> float:
+    """The bytes a second that three idle nodes send each other without rounds."""
+    with ExitStack() as stack:
+        nodes = cluster(stack, options, 3, "repair.seal_every=off")
+        time.sleep(START_SECONDS)
+        began, before = time.monotonic(), link_bytes(nodes)
+        time.sleep(QUIET_SECONDS)
+        return (link_bytes(nodes) - before) / (time.monotonic() - began)
+
+
+def idle(nodes: list[Node], quiet: float) -> None:
+    time.sleep(START_SECONDS)
+    counts = [(next_round(nodes, time.monotonic() + 30).at, link_bytes(nodes)) for _ in range(IDLE_ROUNDS + 1)]
+    (began, before), (ended, after) = counts[0], counts[-1]
+    sent = (after - before - quiet * (ended - began)) / IDLE_ROUNDS
+    print(f"an idle round: {sent:,.0f} bytes between the nodes, beside {quiet:,.0f} a second without it", flush=True)
 
 
 def steady(stack: ExitStack, nodes: list[Node], words: str) -> list[RoundEnd]:
@@ -112,10 +125,11 @@ def main() -> None:
             nodes[0].load("create")
             rate = nodes[0].load(f"{words} --span 10s", nodes=nodes)["operations"] // 20
             print(f"three nodes sustain {2 * rate:,} puts a second", flush=True)
+    quiet = quiet_rate(options)
     with ExitStack() as stack:
         nodes = cluster(stack, options, 3, *settings)
         nodes[0].load("create")
-        idle(nodes)
+        idle(nodes, quiet)
         if not report(nodes, steady(stack, nodes, f"{words} --rate {rate}")):
             raise SystemExit("the rounds have not kept up")
 

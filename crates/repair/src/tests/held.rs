@@ -512,7 +512,7 @@ fn a_round_that_is_open_when_the_upgrade_is_finalized_is_sealed() {
 
 #[test]
 fn a_healthy_round_sends_no_more_bytes_than_one_that_needs_every_member() {
-    for tables in [0, 50] {
+    for (tables, expected) in [(0, 6_226), (50, 124_326)] {
         let [whole, by_range] = [5, 6].map(|format| {
             let mut cluster = cluster(5, 3, Mode::Sloppy);
             (0..tables).for_each(|table| _ = add_table(&mut cluster, &format!("t{table}")));
@@ -522,6 +522,7 @@ fn a_healthy_round_sends_no_more_bytes_than_one_that_needs_every_member() {
             (cluster.sent_bytes() - bytes) / (table(&cluster).seal.epoch() - epoch) as usize
         });
         assert!(by_range <= whole, "{by_range} and {whole} bytes with {tables} further tables");
+        assert_eq!(by_range, expected, "the messages of a round have changed");
     }
 }
 
