@@ -26,10 +26,8 @@ pub async fn take_step(node: &Node, TakeStep { round, step }: TakeStep) -> Resul
             check_date(node, part.round.horizon)?;
             promise(node, Promise { horizon: part.round.horizon, proposer }, known_epoch).await?;
             part.check_data().await?;
-            // A start without the file would spend the new horizon.
-            if !node.is_progress_stored.get() {
-                node.store_progress();
-            }
+            // A start without a file of this format would spend the new horizon.
+            node.store_progress();
             node.wants_foreign_check.set(true);
             comparison::prepare(node, part.round.horizon).await;
         }

@@ -344,6 +344,22 @@ fn a_word_outlasts_its_giver_its_leader_and_a_restart_of_all_others() {
 }
 
 #[test]
+fn words_are_collected_again_after_restarts_that_may_have_lost_writes() {
+    let mut cluster = cluster(6, 1, Mode::Sloppy);
+    cluster.members[1].is_up = false;
+    cluster.run_for(2 * INTERVAL);
+    let spent = table(&cluster).highest_seal().opened;
+    (cluster.members[0].is_up, cluster.sync) = (false, SyncMode::Periodic { ms: 10 });
+    (1..6).for_each(|member| cluster.crash(member));
+    assert!(held_for(&mut cluster, 2).is_all());
+    cluster.members[1].is_up = false;
+    cluster.crash(0);
+    cluster.run_for(2 * INTERVAL);
+    let held = table(&cluster).seals().tokens_where(|seal| seal.sealed <= spent);
+    assert_eq!(held, owned(&cluster, 0).union(&owned(&cluster, 1)));
+}
+
+#[test]
 fn a_sloppy_keyspace_is_sealed_again_and_again_although_its_members_are_never_all_up() {
     let mut cluster = cluster(6, 3, Mode::Sloppy);
     for _ in 0..3 {
@@ -511,6 +527,20 @@ fn a_round_that_is_open_when_the_upgrade_is_finalized_is_sealed() {
 }
 
 #[test]
+fn a_round_that_is_open_during_the_restarts_of_an_upgrade_gives_way_to_the_next() {
+    let mut cluster = cluster(4, 2, Mode::Sloppy);
+    change_facts(&mut cluster, |facts| facts.format = 5);
+    cluster.members[1].owed = Some(id(2));
+    assert!(held_for(&mut cluster, 2).is_all());
+    let opened = table(&cluster).seal.opened;
+    (0..4).for_each(|member| cluster.crash(member));
+    cluster.members[1].owed = None;
+    change_facts(&mut cluster, |facts| facts.format = 6);
+    cluster.run_for(3 * INTERVAL);
+    assert!(table(&cluster).seal.sealed > opened);
+}
+
+#[test]
 fn a_healthy_round_sends_no_more_bytes_than_one_that_needs_every_member() {
     for (tables, expected) in [(0, 6_226), (50, 124_326)] {
         let [whole, by_range] = [5, 6].map(|format| {
@@ -543,7 +573,11 @@ fn each_mutant_fails_a_test() {
     for (mutant, test) in cases {
         // The new horizon after a loss would make up for these two.
         match mutant {
-            Mutant::LossKeepsComparisons | Mutant::ResumedRoundJoined => plant(&[mutant, Mutant::LossKeepsHorizon]),
+            Mutant::LossKeepsComparisons | Mutant::ResumedRoundJoined => {
+                plant(&[Mutant::LossKeepsHorizon]);
+                test();
+                plant(&[mutant, Mutant::LossKeepsHorizon]);
+            }
             _ => plant(&[mutant]),
         }
         let outcome = std::panic::catch_unwind(test);

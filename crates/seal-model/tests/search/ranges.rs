@@ -94,6 +94,10 @@ fn removal() -> Scenario {
     of_two(Scenario { moves: vec![THERE], may_give_up: true, ..put_and_delete() })
 }
 
+fn repair_outlasts_removal() -> Scenario {
+    Scenario { moves: vec![THERE], may_give_up: true, horizons: 1, ..repair_outlasts(&[]) }
+}
+
 fn there_and_back() -> Scenario {
     of_two(Scenario { moves: vec![THERE, BACK], ..delete() })
 }
@@ -146,6 +150,7 @@ safe! {
     repair_outlasts_loss_of_new_owner,
     move_beside_absent_owner,
     removal,
+    repair_outlasts_removal,
     there_and_back,
     aborted_and_repeated,
     more_copies,
