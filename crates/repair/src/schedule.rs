@@ -15,6 +15,8 @@ pub struct Schedule {
     pairs: BTreeMap<NodeId, Pair>,
     /// The peers that lead a pair with this node and are out of reach, each with the time since when.
     absent_leaders: BTreeMap<NodeId, Mono>,
+    /// The time by which the hints and requests of the last change have arrived. An earlier pass may miss their writes.
+    settled: Mono,
 }
 
 struct Pair {
@@ -38,7 +40,7 @@ pub struct DuePass {
 
 impl Schedule {
     pub fn new(interval: Duration) -> Schedule {
-        Schedule { interval, pairs: BTreeMap::new(), absent_leaders: BTreeMap::new() }
+        Schedule { interval, pairs: BTreeMap::new(), absent_leaders: BTreeMap::new(), settled: Mono::default() }
     }
 
     pub fn soon(&self) -> Duration {
@@ -76,9 +78,10 @@ impl Schedule {
         ages.filter(|(_, age)| *age > self.interval.saturating_mul(limits::OVERDUE_INTERVALS)).collect()
     }
 
-    /// Makes all pairs due soon.
+    /// Makes all pairs due soon. A pass that is due earlier keeps its time, so that a flapping link starves none, and is repeated.
     pub fn hurry(&mut self, now: Mono) {
         let (soon, gap) = (now.after(self.soon()), self.gap());
+        self.settled = soon;
         for pair in self.pairs.values_mut() {
             pair.due = pair.due.min(pair.began.map_or(soon, |began| began.after(gap).max(soon)));
         }
@@ -89,6 +92,7 @@ impl Schedule {
         if self.pairs.values().filter(|pair| pair.is_running).count() >= limits::PASSES_MAX {
             return None;
         }
+        let next_after = if now < self.settled { self.gap() } else { self.interval };
         let at = |pair: &Pair| pair.put_off.as_ref().map_or(pair.due, |(_, resumes)| *resumes);
         let ready = self.pairs.iter_mut().filter(|(peer, pair)| !pair.is_running && at(pair) <= now && reaches(**peer));
         let (peer, pair) = ready.min_by_key(|(_, pair)| at(pair))?;
@@ -97,7 +101,7 @@ impl Schedule {
         // Large partitions never put off the next comparison of all others.
         let aside = pass.take_if(|pass| pass.has_only_aside() && pair.due <= now).map(Pass::into_aside);
         if pass.is_none() {
-            (pair.began, pair.due) = (Some(now), now.after(self.interval));
+            (pair.began, pair.due) = (Some(now), now.after(next_after));
         }
         Some(DuePass { peer: *peer, pass, aside: aside.unwrap_or_default() })
     }
@@ -131,15 +135,16 @@ impl Schedule {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use proptest::{collection::vec, prelude::*};
 
-    #[test]
-    fn a_pair_is_compared_once_in_the_interval_and_soon_after_a_change_but_not_more_often_than_the_gap() {
+    /// The seconds at which the passes of a pair begin, if other links change at these.
+    fn passes(changes: &[u64]) -> Vec<u64> {
         let (at, peer) = (|seconds: u64| Mono::from_millis(seconds * 1_000), NodeId(uuid::Uuid::from_u128(2)));
         let mut schedule = Schedule::new(Duration::from_secs(600));
         schedule.set_peers(at(0), &[peer]);
         let mut began = Vec::new();
         for second in 0..1_000 {
-            if [100, 111, 112].contains(&second) {
+            if changes.contains(&second) {
                 schedule.hurry(at(second));
             }
             if schedule.next(at(second), |_| true).is_some() {
@@ -147,6 +152,29 @@ mod tests {
                 schedule.ended(at(second), Pass::new(peer, Vec::new()), Ok(()));
             }
         }
-        assert_eq!(began, [10, 110, 140, 740]);
+        began
+    }
+
+    #[test]
+    fn a_pair_is_compared_once_in_the_interval_and_soon_after_a_change_but_not_more_often_than_the_gap() {
+        assert_eq!(passes(&[100, 111, 112]), [10, 110, 140, 740]);
+    }
+
+    #[test]
+    fn a_pass_that_begins_before_the_hints_of_a_change_have_arrived_is_repeated() {
+        assert_eq!(passes(&[10]), [10, 40, 640]);
+        assert_eq!(passes(&[100, 109]), [10, 110, 140, 740]);
+        assert_eq!(passes(&[605]), [10, 610, 640]);
+    }
+
+    proptest! {
+        #[test]
+        fn each_change_is_followed_by_a_pass_after_its_hints(changes in vec(0u64..900, 0..60)) {
+            let began = passes(&changes);
+            prop_assert!(began.windows(2).all(|two| two[1] - two[0] >= 30));
+            for change in changes {
+                prop_assert!(began.iter().any(|at| (change + 10..change + 40).contains(at)), "{change}: {began:?}");
+            }
+        }
     }
 }
