@@ -351,7 +351,9 @@ fn words_are_collected_again_after_restarts_that_may_have_lost_writes() {
     let spent = table(&cluster).highest_seal().opened;
     (cluster.members[0].is_up, cluster.sync) = (false, SyncMode::Periodic { ms: 10 });
     (1..6).for_each(|member| cluster.crash(member));
-    assert!(held_for(&mut cluster, 2).is_all());
+    // A restarted member leads after one interval. Its first round learns of the losses, and the second opens those ranges.
+    assert!(held_for(&mut cluster, 3).is_all());
+    assert_eq!(table(&cluster).seals().tokens_where(|seal| seal.opened <= spent), owned(&cluster, 0));
     cluster.members[1].is_up = false;
     cluster.crash(0);
     cluster.run_for(2 * INTERVAL);
