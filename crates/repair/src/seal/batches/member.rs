@@ -2,7 +2,7 @@
 
 use super::meets_quorums;
 use crate::{
-    limits,
+    CompareError, limits,
     local::{Local, Priority},
     node::Node,
     seal::guests::ranges,
@@ -15,7 +15,7 @@ use kula_schema::{BatchOutline, Table};
 use kula_types::{DecoratedKey, Key, NodeId, TableId, Timestamp, Token, TokenSet, TokenSpan};
 use kula_wire::verbs::{
     batches::{ListBatches, ListedBatches},
-    replica::{Apply, Fence, Origin, Served},
+    replica::{Apply, Fence, Origin, Refused, ReplicaResult, Served},
     seal::Blocker,
 };
 use std::{
@@ -123,34 +123,54 @@ async fn spread(
         peers.for_each(|peer| by_peer.entry(peer).or_default().push(index));
     }
     let taken = RefCell::new(BTreeSet::new());
+    let is_spread = |index: usize| {
+        let has_clear = |owner| owner == node.me || taken.borrow().contains(&(index, owner));
+        meets_quorums(ring, settings, clears[index].0.token, &has_clear)
+    };
     let send_all = async |peer: NodeId, mut indices: Vec<usize>| {
         // Each round begins at another clear, so that those for which its time is too short are not always the same.
         let first = usize::try_from(node.wall.get().micros().unsigned_abs() % indices.len() as u64).unwrap_or(0);
         indices.rotate_left(first);
-        for some in indices.chunks(limits::CLEARS_AT_ONCE) {
-            let answers = join_all(some.iter().map(|index| send(node, ring, log, peer, &clears[*index]))).await;
-            taken
-                .borrow_mut()
-                .extend(some.iter().zip(answers).filter_map(|(index, done)| done.map(|()| (*index, peer))));
+        // One missing clear leaves its whole range unlisted, and the next round sends all of them again.
+        let mut pause = limits::RETRY;
+        loop {
+            let mut again = Vec::new();
+            for some in indices.chunks(limits::CLEARS_AT_ONCE) {
+                let answers = join_all(some.iter().map(|index| send(node, ring, log, peer, &clears[*index]))).await;
+                for (index, answer) in some.iter().zip(answers) {
+                    match answer {
+                        Ok(Ok(Served::Applied)) => drop(taken.borrow_mut().insert((*index, peer))),
+                        Ok(Err(Refused::Overloaded { .. } | Refused::Expired | Refused::Behind))
+                        | Err(CompareError::Silent) => again.push(*index),
+                        _ => {}
+                    }
+                }
+            }
+            again.retain(|index| !is_spread(*index));
+            if again.is_empty() {
+                break;
+            }
+            node.sleep(pause).await;
+            pause = if again.len() < indices.len() { limits::RETRY } else { 2 * pause };
+            indices = again;
         }
     };
     node.within(limits::CLEARS_TIME_MAX, join_all(by_peer.into_iter().map(|(peer, indices)| send_all(peer, indices))))
         .await;
-    let taken = taken.take();
-    let is_spread =
-        |index, token| meets_quorums(ring, settings, token, &|it| it == node.me || taken.contains(&(index, it)));
     let tokens = clears.iter().map(|(slot, _)| slot.token).enumerate();
-    tokens
-        .filter(|(index, token)| !is_spread(*index, *token))
-        .map(|(_, it)| TokenSpan { first: it, last: it })
-        .collect()
+    tokens.filter(|(index, _)| !is_spread(*index)).map(|(_, it)| TokenSpan { first: it, last: it }).collect()
 }
 
-async fn send(node: &Node, ring: &Ring, log: &Table, peer: NodeId, (slot, clear): &(DecoratedKey, Key)) -> Option<()> {
-    let mutation =
-        node.mutations(log.id, slot, Partition { floor: Some(*clear), ..Partition::default() }).pop()?.into();
+async fn send(
+    node: &Node,
+    ring: &Ring,
+    log: &Table,
+    peer: NodeId,
+    (slot, clear): &(DecoratedKey, Key),
+) -> Result<ReplicaResult, CompareError> {
+    let rows = Partition { floor: Some(*clear), ..Partition::default() };
+    let mutation = node.mutations(log.id, slot, rows).pop().ok_or(CompareError::Invalid)?.into();
     let fence = Fence { ring_version: ring.version, since: ring.owned_since(slot.token) };
     let origin = Origin::Comparison(log.seal_at(slot.token).version());
-    let received = node.ask(peer, &Apply { fence, token: slot.token, mutation, origin }).await.ok()?;
-    matches!(received.answer, Ok(Served::Applied)).then_some(())
+    Ok(node.ask(peer, &Apply { fence, token: slot.token, mutation, origin }).await?.answer)
 }
