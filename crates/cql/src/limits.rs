@@ -42,6 +42,8 @@ pub const READS_AT_ONCE: usize = 16;
 pub const PARTITIONS_AT_ONCE: usize = 64;
 /// Attempts of a logged batch whose changes meet a new fence. A node that was away needs two; after the last a finder takes over.
 pub const BATCH_ATTEMPTS_MAX: usize = 3;
+/// Tries of each request of a finder. After the last one the batch waits for the next search.
+pub(crate) const REPLAY_TRIES_MAX: usize = 3;
 
 const _: () = assert!(PAGE_BYTES + kula_types::limits::MUTATION_BYTES_MAX <= RESULT_BYTES_MAX);
 

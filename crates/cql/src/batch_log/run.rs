@@ -5,7 +5,7 @@
 
 use super::{Record, RecordError, RecordedWrite, Slot};
 use crate::{
-    limits::{BATCH_ATTEMPTS_MAX, PARTITIONS_AT_ONCE},
+    limits::{BATCH_ATTEMPTS_MAX, PARTITIONS_AT_ONCE, REPLAY_TRIES_MAX},
     modify::PartitionWrite,
     refusal::{Reason, Refusal},
 };
@@ -99,7 +99,7 @@ pub async fn carry_out<C: Cluster>(
     if planted(Mutant::BatchClearedEarly) {
         writes.push(clear(log, slot.key(), slot.date()));
     }
-    let batch = Batch { cluster, log, slot: slot.key(), date: slot.date(), writes };
+    let batch = Batch { cluster, log, slot: slot.key(), date: slot.date(), writes, tries: 1 };
     let epochs = batch.epochs();
     cluster.write(stored, Durability::Quorum, None).await.map_err(BatchError::Log)?;
     batch.write_changes(epochs, Durability::OfRequest).await.map_err(BatchError::Late)?;
@@ -145,12 +145,12 @@ pub async fn carry_out_again<C: Cluster>(
     if planted(Mutant::BatchReplayedInPart) {
         writes.truncate(1);
     }
-    let batch = Batch { cluster, log, slot, date: record.date, writes };
+    let batch = Batch { cluster, log, slot, date: record.date, writes, tries: REPLAY_TRIES_MAX };
     let epochs = batch.epochs();
     if !batch.is_in_log().await.map_err(BatchError::Log)? {
         return Ok(false);
     }
-    cluster.write(stored, Durability::Quorum, log_epoch).await.map_err(BatchError::Log)?;
+    batch.write(&stored, Durability::Quorum, log_epoch).await.map_err(BatchError::Log)?;
     batch.write_changes(epochs, Durability::Quorum).await.map_err(BatchError::Late)?;
     batch.clear().await.map_err(BatchError::Late)?;
     Ok(true)
@@ -163,6 +163,8 @@ struct Batch<'a, C> {
     slot: &'a PartitionKey,
     date: Timestamp,
     writes: Vec<PartitionWrite>,
+    /// The tries of each request. A failed replay begins anew, so with one try a large batch might never pass busy replicas.
+    tries: usize,
 }
 
 impl<C: Cluster> Batch<'_, C> {
@@ -170,8 +172,22 @@ impl<C: Cluster> Batch<'_, C> {
         self.writes.iter().map(|write| self.cluster.epoch_at(&write.table, &write.key)).collect()
     }
 
+    async fn repeat<T, F: Future<Output = Result<T, C::Error>>>(&self, request: impl Fn() -> F) -> Result<T, C::Error> {
+        for _ in 1..self.tries {
+            if let Ok(answer) = request().await {
+                return Ok(answer);
+            }
+        }
+        request().await
+    }
+
+    /// All tries have the same epoch, so a fence treats a later one like a first one that was delayed.
+    async fn write(&self, write: &PartitionWrite, durability: Durability, epoch: Option<u32>) -> Result<(), C::Error> {
+        self.repeat(|| self.cluster.write(write.clone(), durability, epoch)).await
+    }
+
     async fn is_in_log(&self) -> Result<bool, C::Error> {
-        Ok(self.cluster.read_slot(self.log, self.slot).await? == Some(self.date))
+        Ok(self.repeat(|| self.cluster.read_slot(self.log, self.slot)).await? == Some(self.date))
     }
 
     /// `epochs` must be from before the record was stored or read. A change that a round has overtaken gets a later one.
@@ -179,7 +195,7 @@ impl<C: Cluster> Batch<'_, C> {
         let (mut done, mut attempts) = (0, 1);
         while done < self.writes.len() {
             let some = self.writes.iter().zip(&epochs).skip(done).take(PARTITIONS_AT_ONCE);
-            let sent = Vec::from_iter(some.map(|(write, epoch)| self.cluster.write(write.clone(), durability, *epoch)));
+            let sent = Vec::from_iter(some.map(|(write, epoch)| self.write(write, durability, *epoch)));
             let outcome = join_all(sent).await.into_iter().try_for_each(|outcome| outcome.map(|()| done += 1));
             if let Err(error) = outcome {
                 let later = self.epochs();
@@ -194,7 +210,7 @@ impl<C: Cluster> Batch<'_, C> {
     }
 
     async fn clear(&self) -> Result<(), C::Error> {
-        self.cluster.write(clear(self.log, self.slot, self.date), Durability::Quorum, None).await
+        self.repeat(|| self.cluster.write(clear(self.log, self.slot, self.date), Durability::Quorum, None)).await
     }
 }
 

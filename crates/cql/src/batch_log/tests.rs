@@ -325,6 +325,19 @@ fn a_node_that_pauses_until_its_batch_is_deleted_and_purged_brings_back_neither_
 }
 
 #[test]
+fn a_finder_finishes_a_batch_although_no_two_writes_in_a_row_succeed() {
+    for fault in [WriteOutcome::Lost, WriteOutcome::Unheard, WriteOutcome::Minority] {
+        let memory = Memory::default();
+        memory.fates.replace(vec![WriteOutcome::Unheard]);
+        carry_out(&memory, &log(), Slots::new(0).take(at(0)), writes(1)).now_or_never().unwrap().unwrap_err();
+        memory.fates.replace([WriteOutcome::Done, fault, fault].repeat(10));
+        memory.finish(&memory.log(), 200);
+        assert_eq!(memory.marks(), [[1]; 3], "{fault:?}");
+        assert!(record_in(&log(), &memory.log()[0].1, at(200)).is_none(), "{fault:?}");
+    }
+}
+
+#[test]
 fn a_record_clears_the_earlier_ones_of_its_slot() {
     let memory = Memory::default();
     memory.fates.replace(vec![WriteOutcome::Unheard]);
