@@ -185,33 +185,45 @@ impl RowClients {
 
     /// Lets a node carry out the batches in these tokens of the log, however young: their age only saves work.
     pub fn search_log(&mut self, world: &mut World, machine: usize, tokens: RangeInclusive<Token>) {
+        self.batches.is_log_empty = true;
+        self.read_log_page(world, machine, ScanPosition::From(*tokens.start()), *tokens.end());
+    }
+
+    fn read_log_page(&mut self, world: &mut World, machine: usize, from: ScanPosition, through: Token) {
         let (request, table) = (self.own_request(machine, Consistency::Quorum), table(world, BATCH_LOG));
-        let reply = self.page_reply(request.number, move |answer| CoordinatorAnswer::Log(machine, answer));
+        let reply = self.page_reply(request.number, move |answer| CoordinatorAnswer::Log(machine, through, answer));
         self.batches.searches += 1;
         request.hand_over(world, None, |submitted, deadline| {
-            let from = ScanPosition::From(*tokens.start());
-            let scan = RowsScan::new(table, from, *tokens.end(), request.level, deadline, reply);
+            let scan = RowsScan::new(table, from, through, request.level, deadline, reply);
             Event::ScanRows { scan, submitted }
         });
     }
 
     pub fn is_log_empty(&self) -> bool {
-        self.batches.is_log_empty
+        self.batches.is_log_empty && self.batches.searches == 0
     }
 
     pub(super) fn log_searched(
         &mut self,
         world: &mut World,
         machine: usize,
+        through: Token,
         answer: CoordinatorResult<ScanRowsAnswer>,
     ) {
         self.batches.searches -= 1;
-        self.batches.is_log_empty = answer.as_ref().is_ok_and(|page| page.entries.is_empty() && page.next.is_none());
+        self.batches.is_log_empty &= answer.as_ref().is_ok_and(|page| page.entries.is_empty());
         let page = match answer {
             Ok(page) => page,
             Err(error) => return failed(world, 0, "scans of rows failed", error.as_ref()),
         };
-        let Some(process) = world.machines[machine].process.as_ref().map(|process| process.id) else { return };
+        let Some(process) = world.machines[machine].process.as_ref().map(|process| process.id) else {
+            self.batches.is_log_empty = false;
+            return;
+        };
+        match page.next {
+            Some(next) if world.machines[machine].parked.is_none() => self.read_log_page(world, machine, next, through),
+            next => self.batches.is_log_empty &= next.is_none(),
+        }
         for entry in page.entries {
             let (log, events, outbox) = (table(world, BATCH_LOG), known_events(world, machine), Outbox::default());
             let Some(Ok(record)) = record_in(&log, &entry.partition, page.visible_at) else {

@@ -67,7 +67,7 @@ enum CoordinatorAnswer {
     Slot(CoordinatorResult<ScanRowsAnswer>),
     Decided(CoordinatorResult<kula_paxos::Decided>),
     /// A scan of the log of batches, by this machine.
-    Log(usize, CoordinatorResult<ScanRowsAnswer>),
+    Log(usize, kula_types::Token, CoordinatorResult<ScanRowsAnswer>),
 }
 
 /// The node and the options of a request.
@@ -168,7 +168,7 @@ impl RowClients {
                 CoordinatorAnswer::Search(answer) => self.searches.answered(world, number, answer),
                 CoordinatorAnswer::ViewSearch(answer) => self.views.answered(world, number, answer),
                 CoordinatorAnswer::Slot(answer) => self.slot_read(world, number, answer),
-                CoordinatorAnswer::Log(machine, answer) => self.log_searched(world, machine, answer),
+                CoordinatorAnswer::Log(machine, through, answer) => self.log_searched(world, machine, through, answer),
             }
         }
         self.advance_batches(world);
