@@ -44,6 +44,8 @@ pub(super) struct Conditions {
     denied: BTreeSet<usize>,
     /// Partitions that have answered since the load ended.
     read_finally: BTreeSet<usize>,
+    /// Partitions for which a request was made.
+    asked: BTreeSet<usize>,
 }
 
 impl Version {
@@ -118,6 +120,7 @@ impl RowClients {
         world.trace.line(world.now, || format!("op {number}: decide{partition} at n{}, writes: {writes}", machine + 1));
         let need = world.fewest_needed(machine, Consistency::Quorum);
         let least = self.conditions.writers[partition].keys().next_back().copied().unwrap_or(0);
+        self.conditions.asked.insert(partition);
         self.conditions.going.insert(number, OperationState { partition, least, need });
         let evaluate = Box::new(move |state: &State| Some(next_version(state, number)));
         let (table, reply) = (table(world, DECIDED), self.reply(number, CoordinatorAnswer::Decided));
@@ -133,6 +136,11 @@ impl RowClients {
             };
             process.handle(Message::from(PaxosEvent::Decide(decide)), step);
         });
+    }
+
+    /// The keys that may have Paxos state, each with its keyspace.
+    pub fn conditional_keys(&self, world: &World) -> Vec<(kula_types::Name, PartitionKey)> {
+        self.conditions.asked.iter().map(|it| (table(world, DECIDED).keyspace.clone(), key_of(*it))).collect()
     }
 
     /// Reads the partitions that the checker has not read yet. Returns true if there are none.

@@ -6,7 +6,7 @@ use crate::{
     world::{Machine, World},
 };
 use kula_placement::{OwnerSets, Phase};
-use kula_types::NodeId;
+use kula_types::{Name, NodeId, PartitionKey};
 
 impl Simulation {
     pub(super) fn begin_outage(&mut self) {
@@ -26,6 +26,8 @@ impl Simulation {
             let is_damaged = |machine: &Machine| machine.wear.is_rotten && !machine.is_kept_off;
             if not_whole(&self.world).into_iter().any(|machine| is_damaged(&self.world.machines[machine])) {
                 self.world.trace.count("forgiven: transfers that wait beside damage");
+            } else if self.row_clients.conditional_keys(&self.world).iter().any(|key| lacks_voters(&self.world, key)) {
+                self.world.trace.count("forgiven: transfers that wait for a Paxos majority");
             } else {
                 self.world.oracle.violated("a transfer waits for absent members that it does not need".into());
             }
@@ -52,6 +54,17 @@ fn must_go_on(world: &World) -> bool {
             let mut owners = replications.iter().map(|settings| ring.owner_sets(settings, range.through));
             owners.all(|owners| must_move(&owners, is_up, |one, other| ring.are_distant(one, other)))
         })
+}
+
+/// Whether a key is moving to other replicas while its Paxos state cannot be decided again.
+fn lacks_voters(world: &World, (keyspace, key): &(Name, PartitionKey)) -> bool {
+    let Some(ring) = world.moves.ring() else { return false };
+    let (Some(settings), token) = (ring.settings(keyspace), ring.token(key)) else { return false };
+    let OwnerSets { before, after } = ring.owner_sets(settings, token);
+    let is_up = |node| !world.is_absent(node);
+    matches!(ring.phase(token), Phase::Both { .. })
+        && (before.len() != after.len() || before.iter().any(|node| !after.contains(node)))
+        && !(is_majority(&before, is_up) && is_majority(&after, is_up))
 }
 
 /// Whether a range has the replicas that its move needs. Runs with an outage lose no disk, and move no node to another
