@@ -141,7 +141,7 @@ async fn spread(
                     match answer {
                         Ok(Ok(Served::Applied)) => drop(taken.borrow_mut().insert((*index, peer))),
                         Ok(Err(Refused::Overloaded { .. } | Refused::Expired | Refused::Behind))
-                        | Err(CompareError::Silent) => again.push(*index),
+                        | Err(CompareError::Silent | CompareError::Unreachable) => again.push(*index),
                         _ => {}
                     }
                 }
