@@ -298,7 +298,9 @@ impl Simulation {
     /// Everybody runs and has had its hints.
     fn drain(&mut self) -> bool {
         let is_moved = |world: &World| world.running().all(|(_, process)| process.ring.transfer.is_none());
-        if !self.until_so(DRAINS_WITHIN, is_moved) && !self.is_violated() {
+        let has_ended = self.until_so(DRAINS_WITHIN, is_moved)
+            || (self.give_up_only_copies() && self.until_so(DRAINS_WITHIN, is_moved));
+        if !has_ended && !self.is_violated() {
             let rings = self.world.running().map(|(machine, process)| (machine + 1, process.ring.version));
             let what = format!("a transfer does not end though all is well: {:?}", rings.collect::<Vec<_>>());
             self.world.oracle.violated(what);

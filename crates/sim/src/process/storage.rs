@@ -5,11 +5,12 @@
 
 use super::{Message, Observation, Out, Process, Step, fence};
 use crate::time::{MILLISECOND, Micros, SECOND, micros};
+use kula_actor::Reply;
 use kula_clock::{Clock, Random};
 use kula_disk::{Disk, SimDisk};
 use kula_fault::{Mutant, planted};
 use kula_storage::{
-    ShardRead, StorageError, SyncMode,
+    Command, Progress, RunCommand, ShardRead, StorageError, SyncMode,
     engine::{CommitLog, Job, Shard},
     limits,
     machine::{
@@ -111,6 +112,15 @@ impl Process {
                 Effect::Free { .. } | Effect::Scrubbed { .. } | Effect::Waits { .. } => {}
                 Effect::Fence { why } => fence(step, why),
             }
+        }
+    }
+
+    /// Begins an operator's scrub of all tables in each shard.
+    pub fn scrub(&mut self, accept_loss: bool, step: &mut Step) {
+        let command = Command::Scrub { accept_loss };
+        for shard in 0..self.storage.shards.len() {
+            let run = RunCommand { command, table: None, progress: Progress::default(), reply: Reply::ignored() };
+            self.shard(shard, step, |machine, lowest, effects| machine.run_command(run, lowest, effects));
         }
     }
 

@@ -65,6 +65,13 @@ impl Process {
         }
     }
 
+    /// Whether a new owner has reported to this node that `source` cannot read its data.
+    pub fn is_told_of_damage_at(&self, source: NodeId) -> bool {
+        let cause = format!("{} cannot read", self.ring.name_of(source));
+        let mut reports = self.streaming.machine.members().values().filter_map(|member| member.progress.as_ref());
+        reports.any(|progress| progress.cause.starts_with(&cause))
+    }
+
     pub(super) fn hint_counts(&self) -> HintCounts {
         let now = self.wall();
         let targets = self.handoff.service.dispatcher.owed().map(|(target, owed)| TargetHints {

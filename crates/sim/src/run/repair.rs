@@ -12,6 +12,8 @@ use kula_repair::{Heal, machine::Event};
 
 /// Longest time from the last fault until all ranges are whole, and from then until all owners are equal (promise P8).
 const WITHIN: Micros = 60 * SECOND;
+/// Time that the operator gives each step of a scrub.
+const SCRUB_STEP: Micros = 10 * SECOND;
 
 impl Simulation {
     /// Waits until no range is incomplete. Where too few whole owners are left, the operator accepts the loss.
@@ -31,12 +33,46 @@ impl Simulation {
             return self.world.oracle.violated(what);
         }
         for machine in machines {
-            let heal = Event::Heal(Heal { table: None, accepts_loss: true, reply: Reply::ignored() });
-            self.world.step(machine, |process, step| process.handle(heal.into(), step));
+            self.accept_loss(machine);
         }
         // Damaged blocks stay unknown, because only a scrub gives them up.
         self.within(|world| not_whole(world).iter().all(|machine| world.machines[*machine].wear.is_rotten));
         self.until(self.world.now + 2 * SECOND);
+    }
+
+    fn accept_loss(&mut self, machine: usize) {
+        let heal = Event::Heal(Heal { table: None, accepts_loss: true, reply: Reply::ignored() });
+        self.world.step(machine, |process, step| process.handle(heal.into(), step));
+    }
+
+    /// A partition whose only copy is damaged cannot move, so the operator runs `kula scrub`, and then again with
+    /// `--accept-loss`. Returns false if no such partition is moving.
+    pub(super) fn give_up_only_copies(&mut self) -> bool {
+        let holds_up_move = |(machine, process): &(usize, &Process)| {
+            self.world.plan.rf == 1
+                && self.world.machines[*machine].wear.is_rotten
+                && self.world.running().any(|(_, member)| member.is_told_of_damage_at(process.node))
+        };
+        let Some((machine, _)) = self.world.running().find(holds_up_move) else { return false };
+        self.world.trace.count("only copies given up for a transfer");
+        self.world.step(machine, |process, step| process.scrub(false, step));
+        self.until(self.world.now + SCRUB_STEP);
+        self.accept_loss(machine);
+        self.until(self.world.now + SCRUB_STEP);
+        let keys = self.unreadable_keys(machine);
+        let ring = self.world.moves.ring();
+        let places = Vec::from_iter(keys.iter().map(|key| (key, ring.map(|it| it.partition(it.token(&key.1))))));
+        self.world.trace.line(self.world.now, || format!("n{} gives up keys, by partition: {places:?}", machine + 1));
+        keys.iter().for_each(|key| self.world.oracle.damaged(machine, key));
+        self.world.moves.forget(&keys);
+        self.world.losses += 1;
+        self.world.step(machine, |process, step| process.scrub(true, step));
+        self.until(self.world.now + SCRUB_STEP);
+        true
+    }
+
+    fn unreadable_keys(&self, machine: usize) -> Vec<KeyId> {
+        self.world.oracle.keys.keys().filter(|key| !self.can_read(machine, key)).cloned().collect()
     }
 
     pub(super) fn await_equal_owners(&mut self) {

@@ -172,6 +172,12 @@ fn ranges_are_sealed_and_purged_while_a_node_stays_away() {
 }
 
 #[test]
+fn a_transfer_ends_once_a_damaged_only_copy_is_given_up() {
+    let report = run(&Plan::with_absence(1_000_959), false);
+    assert!(report.violations.is_empty(), "cargo xtask sim --absence --seed 1000959: {}", report.violations[0]);
+}
+
+#[test]
 fn a_node_whose_disk_went_back_takes_writes_and_part_in_rounds_again() {
     let lasts = 30 * SECOND;
     let back = Fault { at: 2 * SECOND, lasts: 12 * SECOND, kind: FaultKind::RollBack { machine: 1 } };
