@@ -71,6 +71,8 @@ pub struct KeyState {
     pub sealed_tombstones: Partition,
     /// The join of the announcements of writes with an Idempotency-Key, which have no value.
     pub announced: Partition,
+    /// The announcements as they were sent, because the join keeps only the latest.
+    pub(crate) announcements: Vec<Mutation>,
     pub late: LateWrites,
     /// Unacknowledged writes that no owner had when their epoch was sealed. Replicas refuse them from then on.
     pub(crate) never_stored: BTreeSet<Dot>,
@@ -194,6 +196,7 @@ impl Oracle {
             if announcement == mutation.delta {
                 let state = self.keys.entry((mutation.table, mutation.key.clone())).or_default();
                 state.announced.join(announcement.clone());
+                state.announcements.push(mutation.clone());
                 return state.sent.join(announcement);
             }
         }
@@ -353,10 +356,13 @@ impl Oracle {
     pub fn guest_renewed(&mut self, bytes: &Bytes) {
         let Ok(Mutation { table, key, mid, delta, .. }) = Mutation::decode(bytes) else { return };
         let state = self.keys.entry((table, key)).or_default();
-        let is_first = |sent: &&SentMutation| {
-            (sent.mid.actor(), sent.mid.seq(), sent.delta.highest_timestamp())
-                == (mid.actor(), mid.seq(), delta.highest_timestamp())
-        };
+        let identity = |mid: Dot, delta: &Partition| (mid.actor(), mid.seq(), delta.highest_timestamp());
+        let renewed = identity(mid, &delta);
+        if delta.rows.is_empty() && state.announcements.iter().any(|sent| identity(sent.mid, &sent.delta) == renewed) {
+            state.announced.join(delta.clone());
+            return state.sent.join(delta);
+        }
+        let is_first = |sent: &&SentMutation| identity(sent.mid, &sent.delta) == renewed;
         let Some(operation) = state.mutations.iter().find(is_first).map(|sent| sent.operation) else {
             return self.violated(format!("the renewed guest {mid:?} is no client's write: {delta:?}"));
         };

@@ -172,6 +172,12 @@ fn ranges_are_sealed_and_purged_while_a_node_stays_away() {
 }
 
 #[test]
+fn the_announcement_of_a_write_at_any_may_be_renewed() {
+    let report = run(&Plan::with_absence(1_100_427), false);
+    assert!(report.violations.is_empty(), "cargo xtask sim --absence --seed 1100427: {}", report.violations[0]);
+}
+
+#[test]
 fn a_transfer_ends_once_a_damaged_only_copy_is_given_up() {
     let report = run(&Plan::with_absence(1_000_959), false);
     assert!(report.violations.is_empty(), "cargo xtask sim --absence --seed 1000959: {}", report.violations[0]);
