@@ -26,6 +26,8 @@ impl Simulation {
             let is_damaged = |machine: &Machine| machine.wear.is_rotten && !machine.is_kept_off;
             if not_whole(&self.world).into_iter().any(|machine| is_damaged(&self.world.machines[machine])) {
                 self.world.trace.count("forgiven: transfers that wait beside damage");
+            } else if lacks_readable_source(&self.world) {
+                self.world.trace.count("forgiven: transfers whose damaged source has no substitute");
             } else if self.row_clients.conditional_keys(&self.world).iter().any(|key| lacks_voters(&self.world, key)) {
                 self.world.trace.count("forgiven: transfers that wait for a Paxos majority");
             } else {
@@ -54,6 +56,18 @@ fn must_go_on(world: &World) -> bool {
             let mut owners = replications.iter().map(|settings| ring.owner_sets(settings, range.through));
             owners.all(|owners| must_move(&owners, is_up, |one, other| ring.are_distant(one, other)))
         })
+}
+
+/// Whether a new owner reports a damaged source, and too few other owners are up to stand in for it. Repair does not
+/// list damaged records of Idempotency-Keys, so such a source may count as whole.
+fn lacks_readable_source(world: &World) -> bool {
+    let Some(ring) = world.moves.ring() else { return false };
+    let rotten = world.running().filter(|(machine, _)| world.machines[*machine].wear.is_rotten);
+    rotten.map(|(_, process)| process.node).filter(|node| !world.is_absent(*node)).any(|source| {
+        let is_usable = |node| node != source && !world.is_absent(node);
+        world.running().any(|(_, member)| member.is_told_of_damage_at(source))
+            && ring.arrivals().iter().any(|it| it.sources().contains(&source) && it.quorum.choose(is_usable).is_err())
+    })
 }
 
 /// Whether a key is moving to other replicas while its Paxos state cannot be decided again.
