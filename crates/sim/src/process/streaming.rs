@@ -72,7 +72,7 @@ impl Process {
         reports.any(|progress| progress.cause.starts_with(&cause))
     }
 
-    pub(super) fn hint_counts(&self) -> HintCounts {
+    pub fn hint_counts(&self) -> HintCounts {
         let now = self.wall();
         let targets = self.handoff.service.dispatcher.owed().map(|(target, owed)| TargetHints {
             target,

@@ -30,6 +30,8 @@ impl Simulation {
                 self.world.trace.count("forgiven: transfers whose damaged source has no substitute");
             } else if self.row_clients.conditional_keys(&self.world).iter().any(|key| lacks_voters(&self.world, key)) {
                 self.world.trace.count("forgiven: transfers that wait for a Paxos majority");
+            } else if leaves_with_only_copy(&self.world) {
+                self.world.trace.count("forgiven: leaves that wait with the only copy of a write");
             } else {
                 self.world.oracle.violated("a transfer waits for absent members that it does not need".into());
             }
@@ -68,6 +70,14 @@ fn lacks_readable_source(world: &World) -> bool {
         world.running().any(|(_, member)| member.is_told_of_damage_at(source))
             && ring.arrivals().iter().any(|it| it.sources().contains(&source) && it.quorum.choose(is_usable).is_err())
     })
+}
+
+/// Whether all data has moved, and a member that leaves still keeps a write for its only replica, which is absent.
+fn leaves_with_only_copy(world: &World) -> bool {
+    let Some(transfer) = world.moves.ring().and_then(|ring| ring.transfer.as_ref()) else { return false };
+    let leaving = world.running().filter(|(_, process)| transfer.leaving.contains(&process.node));
+    let mut hints = leaving.flat_map(|(_, process)| process.hint_counts().targets);
+    world.plan.rf == 1 && transfer.is_moved() && hints.any(|kept| kept.count > 0 && world.is_absent(kept.target))
 }
 
 /// Whether a key is moving to other replicas while its Paxos state cannot be decided again.
