@@ -1,6 +1,7 @@
 //! The form in which `round.state` keeps a member's comparisons before cluster format 6. Release 0.3.0 reads and writes it too.
 //!
-//! It has one position for each peer, in the leader's order of the tables. All that follows the position counts as not compared.
+//! The file has one position for each peer, in the leader's order of the tables.
+//! All that follows the position counts as not compared.
 
 use crate::pass::Rest;
 use kula_types::{Horizon, NodeId, TableId, Token, TokenSet, TokenSpan};
