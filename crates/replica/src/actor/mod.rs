@@ -286,11 +286,13 @@ impl ReplicaActor {
         if !apply.is_empty() {
             apply_to(&self.shard, apply);
         }
-        let hint = |guest: GuestWrite| {
-            let shard = self.shard.clone();
-            guest.into_hint(move |op| apply_to(&shard, vec![op]))
-        };
-        self.handoff.store(guests.into_iter().map(hint).collect());
+        if !guests.is_empty() {
+            let hint = |guest: GuestWrite| {
+                let shard = self.shard.clone();
+                guest.into_hint(move |op| apply_to(&shard, vec![op]))
+            };
+            self.handoff.store(guests.into_iter().map(hint).collect());
+        }
         if !read.is_empty()
             && let Err(back) = self.shard.try_tell(ShardReads::new(read))
         {
