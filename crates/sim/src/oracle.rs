@@ -358,7 +358,11 @@ impl Oracle {
         let state = self.keys.entry((table, key)).or_default();
         let identity = |mid: Dot, delta: &Partition| (mid.actor(), mid.seq(), delta.highest_timestamp());
         let renewed = identity(mid, &delta);
-        if delta.rows.is_empty() && state.announcements.iter().any(|sent| identity(sent.mid, &sent.delta) == renewed) {
+        let is_original = |sent: &Mutation| {
+            identity(sent.mid, &sent.delta) == renewed
+                && sent.clone().redated(Timestamp::MIN, Timestamp::MIN, mid, sent.previous).delta == delta
+        };
+        if state.announcements.iter().any(is_original) {
             state.announced.join(delta.clone());
             return state.sent.join(delta);
         }

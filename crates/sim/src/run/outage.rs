@@ -2,10 +2,11 @@
 
 use super::{DRAINS_WITHIN, Simulation, repair::not_whole};
 use crate::{
+    seals::settled_owners,
     time::SECOND,
     world::{Machine, World},
 };
-use kula_placement::{OwnerSets, Phase};
+use kula_placement::{Arrival, OwnerSets, Phase};
 use kula_types::{Name, NodeId, PartitionKey};
 
 impl Simulation {
@@ -66,9 +67,15 @@ fn lacks_readable_source(world: &World) -> bool {
     let Some(ring) = world.moves.ring() else { return false };
     let rotten = world.running().filter(|(machine, _)| world.machines[*machine].wear.is_rotten);
     rotten.map(|(_, process)| process.node).filter(|node| !world.is_absent(*node)).any(|source| {
-        let is_usable = |node| node != source && !world.is_absent(node);
+        let hides_quorum = |owners: &[NodeId]| is_majority(owners, |node| node == source || world.is_absent(node));
+        let has_no_substitute = |arrival: &Arrival| {
+            let Some(settings) = ring.settings(&arrival.keyspace) else { return false };
+            let owners = ring.owner_sets(settings, arrival.range.through).before;
+            let near = Vec::from_iter(owners.iter().copied().filter(|it| !ring.are_distant(*it, arrival.node)));
+            owners.contains(&source) && (hides_quorum(&owners) || hides_quorum(&near))
+        };
         world.running().any(|(_, member)| member.is_told_of_damage_at(source))
-            && ring.arrivals().iter().any(|it| it.sources().contains(&source) && it.quorum.choose(is_usable).is_err())
+            && ring.arrivals().iter().any(has_no_substitute)
     })
 }
 
@@ -87,7 +94,7 @@ fn lacks_voters(world: &World, (keyspace, key): &(Name, PartitionKey)) -> bool {
     let OwnerSets { before, after } = ring.owner_sets(settings, token);
     let is_up = |node| !world.is_absent(node);
     matches!(ring.phase(token), Phase::Both { .. })
-        && (before.len() != after.len() || before.iter().any(|node| !after.contains(node)))
+        && settled_owners(ring, keyspace, token).is_none()
         && !(is_majority(&before, is_up) && is_majority(&after, is_up))
 }
 
