@@ -51,6 +51,8 @@ pub struct Member {
     is_woken: Arc<AtomicBool>,
     pub is_up: bool,
     pub lie: Option<Lie>,
+    /// Whether a request with this verb finds the link down, although the member counts as up.
+    pub is_cut: Box<dyn FnMut(u16) -> bool>,
     /// Takes the changes of seals in place of its catalogue.
     pub broken_catalog: Option<Box<dyn FnMut(kula_catalog::Submit)>>,
     pub hints: HintCounts,
@@ -195,6 +197,7 @@ impl Cluster {
             is_woken,
             is_up: true,
             lie: None,
+            is_cut: Box::new(|_| false),
             broken_catalog: None,
             hints: HintCounts::default(),
             notes: Vec::new(),
@@ -348,7 +351,7 @@ impl Cluster {
         match effect {
             Effect::Ask { to, verb, body, deadline, reply } => {
                 let to = (0..self.members.len()).find(|it| id(*it) == to).unwrap();
-                if !self.members[to].is_up || !self.members[member].is_up {
+                if !self.members[to].is_up || !self.members[member].is_up || (self.members[to].is_cut)(verb) {
                     return reply.send(Err(TransportError::NotConnected));
                 }
                 if let Some(answer) = self.members[to].lie.as_mut().and_then(|lie| lie(verb, &body)) {

@@ -119,18 +119,37 @@ fn nothing_is_purged_until_every_quorum_has_the_clear_of_a_record_that_an_absent
     assert_eq!(cluster.read(holders[1], slot).unwrap(), clear());
 }
 
+/// A range of the log whose first owner has 20 clears and whose third is absent. The index is that of the second.
+fn with_clears_to_spread() -> (Cluster, usize) {
+    let mut cluster = cluster();
+    let (first, holders) = slot_without(&cluster, &[]);
+    let partition = |slot: u32| cluster.ring.partition(cluster.key(slot).token);
+    for slot in Vec::from_iter((0..100_000).filter(|slot| partition(*slot) == partition(first)).take(20)) {
+        cluster.write(&holders[..1], slot, clear());
+    }
+    cluster.members[holders[2]].is_up = false;
+    (cluster, holders[1])
+}
+
+#[test]
+fn tombstones_ripen_beside_an_absent_node_although_a_link_breaks_in_every_round() {
+    let ((mut cluster, second), mut asked) = (with_clears_to_spread(), 0);
+    let key = key_of_leader(&cluster);
+    cluster.members[second].is_cut = Box::new(move |verb| {
+        asked += u32::from(verb == Apply::CODE);
+        verb == Apply::CODE && asked.is_multiple_of(3)
+    });
+    cluster.run_for(WHILE);
+    assert!(epochs(&cluster, key)[1] > 0, "{:?}", epochs(&cluster, key));
+}
+
 #[test]
 fn tombstones_ripen_beside_an_absent_node_although_a_busy_one_refuses_some_clears_in_every_round() {
     for refusal in [Refused::Overloaded { path: String::new(), depth: 1, cap: 1 }, Refused::Expired, Refused::Behind] {
-        let mut cluster = cluster();
-        let (key, (first, holders)) = (key_of_leader(&cluster), slot_without(&cluster, &[]));
-        let partition = |slot: u32| cluster.ring.partition(cluster.key(slot).token);
-        for slot in Vec::from_iter((0..100_000).filter(|slot| partition(*slot) == partition(first)).take(20)) {
-            cluster.write(&holders[..1], slot, clear());
-        }
-        cluster.members[holders[2]].is_up = false;
+        let (mut cluster, second) = with_clears_to_spread();
+        let key = key_of_leader(&cluster);
         let (answer, mut asked) = (encode::<ReplicaResult>(&Err(refusal.clone())).unwrap(), 0);
-        cluster.members[holders[1]].lie = Some(Box::new(move |verb, _| {
+        cluster.members[second].lie = Some(Box::new(move |verb, _| {
             asked += u32::from(verb == Apply::CODE);
             (verb == Apply::CODE && asked.is_multiple_of(3)).then(|| answer.clone())
         }));
