@@ -154,6 +154,8 @@ pub const READS_PER_STORE: u64 = 8;
 pub const SEAL_STEP_MAX: Duration = Duration::from_secs(30);
 /// Time that a round waits for a logged batch before the batch holds its partitions. A healthy one takes milliseconds.
 pub const BATCH_WAIT: Duration = Duration::from_secs(1);
+/// The last pause of a listing that waits for a broken link. A peer that is still unreachable then counts as absent.
+pub(crate) const RECONNECT_PAUSE_MAX: Duration = Duration::from_millis(400);
 /// Clears of the batch log on their way to one peer, and the time for all. A silent peer delays a round by that much.
 pub const CLEARS_AT_ONCE: usize = 256;
 pub const CLEARS_TIME_MAX: Duration = Duration::from_secs(3);

@@ -144,6 +144,21 @@ fn tombstones_ripen_beside_an_absent_node_although_a_link_breaks_in_every_round(
 }
 
 #[test]
+fn tombstones_ripen_beside_an_absent_node_although_each_first_request_for_a_list_is_lost() {
+    let (mut cluster, _) = with_clears_to_spread();
+    let key = key_of_leader(&cluster);
+    for member in &mut cluster.members {
+        let mut last_verb = 0;
+        member.is_cut = Box::new(move |verb| {
+            let is_list = verb == kula_wire::verbs::batches::ListBatches::CODE;
+            verb != Apply::CODE && std::mem::replace(&mut last_verb, verb) != verb && is_list
+        });
+    }
+    cluster.run_for(WHILE);
+    assert!(epochs(&cluster, key)[1] > 0, "{:?}", epochs(&cluster, key));
+}
+
+#[test]
 fn tombstones_ripen_beside_an_absent_node_although_a_busy_one_refuses_some_clears_in_every_round() {
     for refusal in [Refused::Overloaded { path: String::new(), depth: 1, cap: 1 }, Refused::Expired, Refused::Behind] {
         let (mut cluster, second) = with_clears_to_spread();

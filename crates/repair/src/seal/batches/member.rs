@@ -118,8 +118,7 @@ async fn spread(
 ) -> Vec<TokenSpan> {
     let mut by_peer = BTreeMap::<NodeId, Vec<usize>>::new();
     for (index, (slot, _)) in clears.iter().enumerate() {
-        let peers =
-            ring.owners(settings, slot.token).owners.into_iter().filter(|it| *it != node.me && node.reaches(*it));
+        let peers = ring.owners(settings, slot.token).owners.into_iter().filter(|it| *it != node.me);
         peers.for_each(|peer| by_peer.entry(peer).or_default().push(index));
     }
     let taken = RefCell::new(BTreeSet::new());
@@ -147,7 +146,7 @@ async fn spread(
                 }
             }
             again.retain(|index| !is_spread(*index));
-            if again.is_empty() {
+            if again.is_empty() || (pause > limits::RECONNECT_PAUSE_MAX && !node.reaches(peer)) {
                 break;
             }
             node.sleep(pause).await;

@@ -38,7 +38,7 @@ pub async fn list(node: &Node, horizon: Horizon, scope: &Scope, present: &[NodeI
     let request = ListBatches { ring_version: ring.version };
     let ask = async |member: NodeId| match member == node.me {
         true => Some((member, answer(node, request).await.ok()?)),
-        false => Some((member, node.ask(member, &request).await.ok()?.answer.ok()?)),
+        false => Some((member, list_of(node, member, request).await?)),
     };
     let answers = join_all(present.iter().map(|member| node.within(limits::BATCH_LIST_MAX, ask(*member)))).await;
     let (mut lists, schema) = (Lists::from_iter(answers.into_iter().flatten().flatten()), node.schema());
@@ -52,6 +52,19 @@ pub async fn list(node: &Node, horizon: Horizon, scope: &Scope, present: &[NodeI
     node.waiting_rounds.borrow_mut().add(number, horizon.epoch, scope, &all_named, &unlisted);
     let held = named.iter().map(|(member, named)| (*member, named.intersection(scope)));
     Listing { held: held.filter(|(_, held)| !held.is_empty()).collect(), absent: absent.into_iter().collect() }
+}
+
+/// A peer's list. The request outlasts a reconnection, because beside an absent node one missing list delays all purges.
+async fn list_of(node: &Node, peer: NodeId, request: ListBatches) -> Option<ListedBatches> {
+    let mut pause = limits::RETRY;
+    loop {
+        match node.ask(peer, &request).await {
+            Ok(received) => return received.answer.ok(),
+            Err(_) if pause > limits::RECONNECT_PAUSE_MAX => return None,
+            Err(_) => node.sleep(pause).await,
+        }
+        pause *= 2;
+    }
 }
 
 /// Divides a scope that is about to be sealed into parts, each with the epoch whose grace begins with this seal.
