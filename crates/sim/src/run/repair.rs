@@ -55,6 +55,10 @@ impl Simulation {
         };
         let Some((machine, _)) = self.world.running().find(holds_up_move) else { return false };
         self.world.trace.count("only copies given up for a transfer");
+        // A restart empties the cache, in which a damaged block may still be readable.
+        self.world.end_process(machine, false);
+        self.world.heal();
+        self.until(self.world.now + SCRUB_STEP);
         self.world.step(machine, |process, step| process.scrub(false, step));
         self.until(self.world.now + SCRUB_STEP);
         self.accept_loss(machine);
