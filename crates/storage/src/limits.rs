@@ -53,6 +53,8 @@ pub const SLICE_ROWS_MAX: usize = 10_000;
 /// size. Bounds the memory of a page, whatever the partitions hold. Less where a quarter of a shard's memory is less,
 /// because a new owner takes each part as one write.
 pub const WIDE_BYTES: usize = 256 << 10;
+/// Most SSTables in which a shard's own thread looks for a wide partition. Each costs about as much as a read by key.
+pub(crate) const GLANCED_SSTABLES_MAX: usize = 16;
 /// Most rows that are read to find out whether something hides a write. The shard's thread waits meanwhile.
 pub const OUTRANK_ROWS_MAX: usize = 256;
 /// Largest rise of a write's timestamp for rows that were not read: about the difference between synchronised clocks.

@@ -9,7 +9,7 @@ use kula_disk::{SimDisk, log::Loss, sim::Target};
 use kula_lattice::{Cell, CellId, Mutation, Partition, RangeFloors, Row, Slice, SliceLimit};
 use kula_storage::{
     OpenedStorage, StorageConfig, StorageError,
-    engine::{Incoming, PageBudget, Shard},
+    engine::{Incoming, IncompleteReads, PageBudget, Shard},
     limits::WIDE_BYTES,
     open,
 };
@@ -211,10 +211,50 @@ fn rows_of_a_deleted_partition_take_no_room_in_a_page() {
     assert_eq!(page.unwrap().partition.rows.keys().next(), Some(&position(1_000)));
 }
 
+/// Partitions of all widths, whose rows are spread over the memtable and up to three SSTables.
+fn a_scan_finds_a_wide_partition_without_reading_its_rows() {
+    const ROWS: [u32; 8] = [1, 900, 0, 3, 2_400, 900, 60, 900];
+    let key_of = |index: usize| DecoratedKey::new(Token(index.try_into().unwrap()), key().key);
+    let check = |shard: &Shard, parts: u32| {
+        for (from, through) in (0..=ROWS.len()).flat_map(|from| [(from, from), (from, ROWS.len())]) {
+            let (after, last) =
+                (from.checked_sub(1).map_or(DecoratedKey::before(Token::MIN), key_of), key_of(through).token);
+            let begin = || {
+                shard
+                    .begin_read_range(TABLE, after.clone(), last, PageBudget::of(9, 1), IncompleteReads::Refused)
+                    .unwrap()
+            };
+            // The whole read brings the blocks into the cache.
+            let (whole, read) = (begin().run().unwrap(), begin());
+            let region = Region::new(ALLOCATOR);
+            let page = read.page_without_rows();
+            assert!(region.change().bytes_allocated < 32 << 10, "{:?}", region.change());
+            let rows = ROWS.iter().take(through + 1).skip(from).find(|rows| **rows > 0);
+            match rows.map(|rows| rows * parts / 3) {
+                None | Some(800..) => assert_eq!(page, Some(whole), "{from} to {through}"),
+                Some(_) => assert!(page.is_none_or(|page| page == whole), "{from} to {through}"),
+            }
+        }
+    };
+    let mut stored = Stored::new(0);
+    for part in 0..3 {
+        for (index, count) in ROWS.into_iter().enumerate().filter(|(_, count)| *count > part) {
+            let rows = (part..count).step_by(3).map(|number| (position(number), row(STORED_AT))).collect();
+            let write = Mutation { token: key_of(index).token, ..mutation(Partition { rows, ..Partition::default() }) };
+            let encoded = write.encode();
+            stored.storage.engine.apply(vec![(write, encoded)]).unwrap();
+        }
+        check(stored.shard(), part + 1);
+        stored.storage.engine.flush(0).unwrap();
+        check(stored.shard(), part + 1);
+    }
+}
+
 #[test]
 fn a_partition_of_ten_times_the_rows_and_range_deletes_takes_no_more_work() {
     a_page_decodes_few_rows_that_it_leaves_out();
     rows_of_a_deleted_partition_take_no_room_in_a_page();
+    a_scan_finds_a_wide_partition_without_reading_its_rows();
     let [mut small, mut large] = SIZES.map(Stored::new);
     for place in ["in memory", "on disk"] {
         for (name, task) in TASKS {

@@ -389,7 +389,12 @@ impl Scanning {
     ) -> Option<Pending> {
         if let Listing::Rows(rows) = &mut self.listing {
             rows.passed += read.tombstones;
+            let room = rows.bytes_left;
             rows.add(id.clone(), read.page.partition, read.page.next);
+            // The next partition is likely as large, and its rows beyond the page's end would be read twice.
+            if rows.bytes_left < (room / 2).min(limits::ROWS_PAGE_BYTES_MAX) {
+                rows.bytes_left = 0;
+            }
         }
         self.go_on_after(turn, id)
     }

@@ -201,6 +201,10 @@ impl<'a> Collector<'a> {
         }
         let mut rest = piece.rest.clone();
         while let Some((key, cells)) = if plan.order.is_reverse() { rows.next_back() } else { rows.next() } {
+            if self.sieve.rejects_at_once(cells) {
+                self.budget.rejected_rows += 1;
+                continue;
+            }
             let offer = self.offer(Some(key), cells, passed)?;
             passed += usize::from(offer == Offer::Counted);
             if passed >= rows_max || offer == Offer::PastPartition {

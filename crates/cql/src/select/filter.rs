@@ -157,7 +157,12 @@ impl BoundFilter<'_> {
         self.cell.is_some_and(|id| {
             let cell =
                 ShownCells::open(row, visible_at).find(|cell| cell.column >= id).filter(|cell| cell.column == id);
-            cell.is_none_or(|cell| !self.holds_for(|| std::iter::once(cell.body)))
+            cell.is_none_or(|cell| match &self.test {
+                BoundTest::OneOf(values) if values.len() == 1 && self.analyzer.is_identity() => {
+                    compare(&self.columns[0].1, cell.body, &values[0][0]).is_ne()
+                }
+                _ => !self.holds_for(|| std::iter::once(cell.body)),
+            })
         })
     }
 

@@ -68,6 +68,13 @@ impl<'a> Sieve<'a> {
         Ok(self.partition_filters.iter().all(|filter| filter.passes(&self.inputs)))
     }
 
+    /// Whether one cell of an encoded row shows that it fails a filter. Most rows of a filtered scan get no other look.
+    #[inline]
+    pub fn rejects_at_once(&self, cells: Cells) -> bool {
+        let Cells::Encoded { row, visible_at, .. } = cells else { return false };
+        self.row_filters.iter().any(|filter| filter.rejects_encoded(row, visible_at))
+    }
+
     /// Whether a row exists and lies in the slices, which needs none of its values. The static row has no key.
     #[inline]
     pub fn admits(&mut self, key: Option<&[u8]>, cells: Cells) -> bool {
@@ -81,11 +88,6 @@ impl<'a> Sieve<'a> {
     pub fn passes(&mut self, key: Option<&[u8]>, cells: Cells) -> Result<bool, Refusal> {
         if self.row_filters.is_empty() {
             return Ok(true);
-        }
-        if let Cells::Encoded { row, visible_at, .. } = cells
-            && self.row_filters.iter().any(|filter| filter.rejects_encoded(row, visible_at))
-        {
-            return Ok(false);
         }
         let plan = self.plan;
         plan.tested_inputs.take_row(&plan.table, key, &mut self.key_values, cells, self.context, &mut self.inputs)?;

@@ -23,7 +23,7 @@ pub struct ShownCells<'a> {
 }
 
 impl<'a> ShownCells<'a> {
-    #[inline]
+    #[inline(always)]
     pub fn open(row: &'a [u8], now: Timestamp) -> Self {
         let mut cells = ShownCells { has_marker: false, reader: Reader::new(row), left: 0, column: ColumnId(0), now };
         cells.left = cells.head().unwrap_or(0);
@@ -31,7 +31,7 @@ impl<'a> ShownCells<'a> {
     }
 
     /// Reads up to the cells, and returns their number.
-    #[inline]
+    #[inline(always)]
     fn head(&mut self) -> Option<u64> {
         let flags = self.reader.byte()?;
         if flags & ROW_FLOOR != 0 {
@@ -48,7 +48,7 @@ impl<'a> ShownCells<'a> {
     }
 
     /// Passes over a key, and returns the byte with its tag.
-    #[inline]
+    #[inline(always)]
     fn skip_key(&mut self) -> Option<u8> {
         let flags = self.reader.byte()?;
         let (bytes, varints) = match flags & KEY_TAG_MASK {
@@ -65,7 +65,7 @@ impl<'a> ShownCells<'a> {
     }
 
     /// Reads a value, and returns its body if it is shown.
-    #[inline]
+    #[inline(always)]
     fn value(&mut self) -> Option<&'a [u8]> {
         let flags = self.skip_key()?;
         let has_expired = flags & VALUE_EXPIRES != 0 && self.reader.word()?.cast_signed() <= self.now.micros();
@@ -76,7 +76,7 @@ impl<'a> ShownCells<'a> {
 impl<'a> Iterator for ShownCells<'a> {
     type Item = ShownCell<'a>;
 
-    #[inline]
+    #[inline(always)]
     fn next(&mut self) -> Option<ShownCell<'a>> {
         loop {
             self.left = self.left.checked_sub(1)?;

@@ -429,8 +429,10 @@ impl Handler<ReadRange> for ShardActor {
 
     fn handle(&mut self, read: ReadRange, ctx: &mut Self::Context) {
         let read = watch_range(&mut self.meters, self.machine.shard(), read, self.clock.mono());
-        if let Some(read) = self.machine.read_range(read) {
-            self.read_elsewhere(read, ctx);
+        let Some(read) = self.machine.read_range(read) else { return };
+        match read.unless_without_rows() {
+            Some(read) => self.read_elsewhere(read, ctx),
+            None => self.metrics.read_range(0),
         }
     }
 }

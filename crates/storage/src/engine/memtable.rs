@@ -144,10 +144,11 @@ impl Memtable {
         &self,
         table: TableId,
         from: Bound<DecoratedKey>,
+        through: kula_types::Token,
         wide_bytes: usize,
     ) -> impl Iterator<Item = (DecoratedKey, Option<Partition>)> {
         let limit = SliceLimit { bytes: wide_bytes, ..SliceLimit::NONE };
-        self.entries(table, from).map(move |(key, entry)| {
+        self.entries(table, from).take_while(move |(key, _)| key.token <= through).map(move |(key, entry)| {
             let covers = entry.covered(&Slice::all(), limit);
             (key, covers.is_all().then(|| entry.partition(&covers)))
         })

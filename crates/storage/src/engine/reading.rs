@@ -6,9 +6,9 @@ use super::{
     closed::UnsealedRead,
     scan::{PageBudget, Scan, ScanOptions},
     settings::ReadPurge,
-    sstable::{BlockTerms, Contents, Sstable, SstableError},
+    sstable::{BlockTerms, Contents, Glance, ScanLimits, Sstable, SstableError},
 };
-use crate::{RangePage, StorageError};
+use crate::{RangePage, StorageError, limits};
 use kula_fault::{Mutant, planted};
 use kula_lattice::{Partition, Slice, SliceLimit, SlicePage, Slot};
 use kula_types::{ClusteringKey, DecoratedKey, Horizon, Key, TableId, Timestamp, Token};
@@ -122,6 +122,32 @@ impl RangeRead {
     pub(crate) fn leave_out_sealed(&mut self, sealed: Horizon) {
         let in_memory = self.memory.rows.iter().filter_map(|(_, partition)| partition.lowest_value_timestamp()).min();
         leave_out_sealed(&mut self.sstables, sealed, in_memory);
+    }
+
+    /// The page, if it is cheap to tell that it has no rows: the range is empty, or begins with a wide partition. A scan of
+    /// wide partitions asks for several such pages between any two. Never waits for the device, and leaves errors to `run`.
+    pub fn page_without_rows(&self) -> Option<RangePage> {
+        let in_memory = match self.memory.rows.first() {
+            Some((key, partition)) => Some((key, if partition.rows.len() > 1 { partition.heap_bytes() } else { 0 })),
+            None => {
+                self.memory.resume.as_ref().map(|key| (key, if self.memory.rest.is_some() { usize::MAX } else { 0 }))
+            }
+        };
+        let is_likely = self.sstables.is_empty()
+            || in_memory.is_some_and(|(_, bytes)| bytes > self.wide_bytes)
+            || self.sstables.iter().any(|it| it.statistics().blocks > it.statistics().partitions);
+        if !is_likely || self.damage.is_some() || self.sstables.len() > limits::GLANCED_SSTABLES_MAX {
+            return None;
+        }
+        let mut firsts = Vec::from_iter(in_memory.map(|(key, heap_bytes)| Glance { key: key.clone(), heap_bytes }));
+        for sstable in &self.sstables {
+            let scan = sstable.scan(Bound::Excluded(self.after.clone()), ScanLimits::all());
+            firsts.extend(scan.glance(self.through, self.wide_bytes).ok()?);
+        }
+        let Some(key) = firsts.iter().map(|first| &first.key).min() else { return Some(RangePage::default()) };
+        let parts = firsts.iter().filter(|first| first.key == *key).map(|first| first.heap_bytes);
+        let is_wide = parts.fold(0, usize::saturating_add) > self.wide_bytes;
+        is_wide.then(|| RangePage { rows: Vec::new(), resume: Some(key.clone()), rest: Some(ClusteringKey::default()) })
     }
 
     /// Reads the page. May wait for the device.

@@ -126,7 +126,6 @@ impl<'a> Scan<'a> {
         from: &Bound<DecoratedKey>,
         table_floor: Option<Key>,
     ) {
-        let through = self.through;
         let above_floor = move |(key, mut partition): (DecoratedKey, Option<Partition>)| {
             if let Some(partition) = partition.as_mut().filter(|_| table_floor.is_some()) {
                 partition.compact(None, table_floor);
@@ -137,8 +136,8 @@ impl<'a> Scan<'a> {
             Some(Ok((key, partition)))
         };
         for memtable in memtables {
-            let partitions = memtable.scan_narrow(table, from.clone(), self.wide_bytes);
-            self.add(partitions.take_while(move |(key, _)| key.token <= through).filter_map(above_floor));
+            let partitions = memtable.scan_narrow(table, from.clone(), self.through, self.wide_bytes);
+            self.add(partitions.filter_map(above_floor));
         }
     }
 

@@ -37,6 +37,16 @@ impl WaitingRead {
         self
     }
 
+    /// The same read; None if it was answered here, with `RangeRead::page_without_rows`.
+    pub fn unless_without_rows(self) -> Option<WaitingRead> {
+        let WaitingRead::Range { read: PageRead::Whole(read), reply } = self else { return Some(self) };
+        let Some(page) = read.page_without_rows() else {
+            return Some(WaitingRead::Range { read: PageRead::Whole(read), reply });
+        };
+        reply.send(Ok(page));
+        None
+    }
+
     /// Reads and answers. Returns the number of partitions in a page of them.
     pub fn run(self) -> Result<Option<usize>, StorageError> {
         match self {

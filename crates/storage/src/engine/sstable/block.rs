@@ -289,6 +289,14 @@ impl<'a> Rows<'a> {
         Rows { fields: Cursor::new(bytes), before: None, failed: false }
     }
 
+    /// As `next`, for a caller that checks the order of the rows itself.
+    #[inline(always)]
+    pub fn next_in_any_order(&mut self) -> Option<Result<RowExtent<'a>, DamageKind>> {
+        self.before = None;
+        self.next()
+    }
+
+    #[inline(always)]
     fn read(&mut self) -> Result<RowExtent<'a>, DamageKind> {
         let begin = self.fields.position();
         let length = self.fields.length()?;
@@ -312,6 +320,7 @@ impl<'a> Rows<'a> {
 impl<'a> Iterator for Rows<'a> {
     type Item = Result<RowExtent<'a>, DamageKind>;
 
+    #[inline(always)]
     fn next(&mut self) -> Option<Self::Item> {
         if self.failed || self.fields.is_at_end() {
             return None;

@@ -52,6 +52,7 @@ pub(super) use ranges::Taken;
 pub use reader::Sstable;
 pub use rebuild::{Rebuild, Rebuilt};
 pub use sample::Sample;
+pub(super) use scan::Glance;
 pub use scan::{Scan, ScanLimits};
 pub use statistics::{
     ClusteringSpan, ComponentDigest, Contents, Format, LogSpan, PartitionSizes, SstableMeta, Statistics, TimestampSpan,

@@ -424,6 +424,10 @@ fn take_rows(block: &Bytes, segment: &Segment, slice: &Slice, rows: &mut RowsBui
         let row = row?;
         match side(slice, row.clustering) {
             Ordering::Less => {}
+            Ordering::Equal if slice.to == Bound::Unbounded => {
+                taken = Some(row.whole.start..segment.rows_extent().end);
+                break;
+            }
             Ordering::Equal => taken = Some(taken.map_or(row.whole.start, |taken| taken.start)..row.whole.end),
             Ordering::Greater => {
                 past_end = true;
@@ -464,7 +468,9 @@ pub(super) fn copy_rows(
     if rows.is_empty() && bytes.len() <= BLOCK_BYTES_ZSTD {
         *rows = RowsBuilder::with_capacity(bytes.len());
     }
-    for row in Rows::of(bytes) {
+    // `RowsBuilder::finish` refuses rows that are out of order.
+    let mut found = Rows::of(bytes);
+    while let Some(row) = found.next_in_any_order() {
         let row = row?;
         if !rows.try_push(row.clustering, &bytes[row.row]) {
             let mut decoded = Vec::new();

@@ -1,11 +1,12 @@
 //! Reads a table in order, one block at a time. Used by range reads, compaction and repair.
 
 use super::{
-    block::Block,
+    block::{Block, Segment},
     cache::Caching,
     component::ReadAhead,
     error::{DamageKind, SstableError},
-    position::scan_start,
+    large::BlockTerms,
+    position::{put_partition, put_row, scan_start},
     reader::{Sstable, copy_rows, read_header},
     walk::Walk,
 };
@@ -47,6 +48,13 @@ pub struct Scan<'a> {
     ahead: ReadAhead,
     /// The partition that may go on in the next segment.
     open: Option<Open>,
+}
+
+/// The first partition of a scan, before its rows are read.
+pub(in crate::engine) struct Glance {
+    pub key: DecoratedKey,
+    /// An estimate of `Partition::heap_bytes`; 0 if the partition lies in one block, and so may be a single row.
+    pub heap_bytes: usize,
 }
 
 enum ScanState<'a> {
@@ -98,6 +106,27 @@ impl<'a> Scan<'a> {
     /// Whether the last piece that was returned is followed by more of its partition.
     pub fn is_within_partition(&self) -> bool {
         self.open.is_some()
+    }
+
+    /// The first partition, unless it lies past `through`. Its size is counted up to `enough_bytes`. Reads at most two data
+    /// blocks, and fails with `WouldWait` if one needs the device.
+    pub(in crate::engine) fn glance(self, through: Token, enough_bytes: usize) -> Result<Option<Glance>, SstableError> {
+        let mut walk = Walk::seek(self.table, &scan_start(&self.from).unwrap_or_default(), false)?;
+        loop {
+            let block = walk.block(&BlockTerms::default())?;
+            let is_passed = |it: &Segment| is_before((it.token, it.key), &self.from);
+            let first = Block::parse(&block)
+                .and_then(|block| block.segments().find(|it| !it.as_ref().is_ok_and(is_passed)).transpose());
+            match first.map_err(|why| walk.damaged(why))? {
+                Some(segment) if segment.token > through => return Ok(None),
+                Some(segment) => {
+                    let key = DecoratedKey::new(segment.token, PartitionKey::copy_from(segment.key));
+                    return Ok(Some(Glance { key, heap_bytes: estimate(walk, &block, &segment, enough_bytes)? }));
+                }
+                None if walk.advance()? => {}
+                None => return Ok(None),
+            }
+        }
     }
 
     fn step(&mut self) -> Result<Option<(DecoratedKey, Partition)>, SstableError> {
@@ -185,6 +214,23 @@ impl Iterator for Scan<'_> {
         }
         step.transpose()
     }
+}
+
+/// The value of `Glance::heap_bytes`: the index tells how many blocks the partition fills, and its first segment what rows they have.
+fn estimate(mut walk: Walk<'_>, block: &Bytes, first: &Segment, enough_bytes: usize) -> Result<usize, SstableError> {
+    if !first.continues || first.rows_extent().is_empty() {
+        return Ok(0);
+    }
+    let (mut rows, mut prefix) = (RowsBuilder::default(), Vec::new());
+    copy_rows(block, first.rows_extent(), Bytes::slice, &mut rows).map_err(|why| walk.damaged(why))?;
+    let mut bytes = Partition { rows: rows.finish().unwrap_or_default(), ..Partition::default() }.heap_bytes();
+    let of_block = bytes * block.len() / first.rows_extent().len();
+    put_partition(&mut prefix, first.token, first.key);
+    put_row(&mut prefix, &[]);
+    while bytes <= enough_bytes && walk.advance()? && walk.below().is_some_and(|next| next.starts_with(&prefix)) {
+        bytes += of_block;
+    }
+    Ok(bytes)
 }
 
 fn is_before((token, key): (Token, &[u8]), from: &Bound<DecoratedKey>) -> bool {

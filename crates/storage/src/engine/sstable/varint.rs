@@ -9,13 +9,18 @@ pub(super) trait ReadVarint {
     fn varint(&mut self) -> Result<u64, DamageKind>;
 
     /// Reads a varint that is the length of something in the remaining bytes.
+    #[inline(always)]
     fn length(&mut self) -> Result<usize, DamageKind> {
         usize::try_from(self.varint()?).map_err(|_| DamageKind::Truncated)
     }
 }
 
 impl ReadVarint for Cursor<'_> {
+    #[inline(always)]
     fn varint(&mut self) -> Result<u64, DamageKind> {
+        if let [0..0x80, ..] = self.rest() {
+            return Ok(self.u8()?.into());
+        }
         read_varint(|| self.u8().map_err(DamageKind::from), DamageKind::Varint)
     }
 }
