@@ -44,6 +44,9 @@ pub const PARTITIONS_AT_ONCE: usize = 64;
 pub const BATCH_ATTEMPTS_MAX: usize = 3;
 /// Tries of each request of a finder. After the last one the batch waits for the next search.
 pub(crate) const REPLAY_TRIES_MAX: usize = 3;
+/// Time for which the record of a finished batch waits for the next batch of its slot, which clears it without a write of its own.
+/// A seal round waits ten times as long for a record.
+pub(crate) const BATCH_CLEAR_AFTER: std::time::Duration = std::time::Duration::from_millis(100);
 
 const _: () = assert!(PAGE_BYTES + kula_types::limits::MUTATION_BYTES_MAX <= RESULT_BYTES_MAX);
 

@@ -291,6 +291,25 @@ fn a_logged_batch_that_its_coordinator_left_half_done_is_finished_by_another_nod
 }
 
 #[test]
+fn finished_batches_leave_no_record_after_a_pause_or_a_stop() {
+    let sandboxes = Sandboxes::new("cql_batch_clears", 1);
+    let mut cluster = Cluster::start(&sandboxes);
+    let cql = sandboxes.cql(1, CLIENT);
+    create_table(&cql, 1);
+    let batch = "BEGIN BATCH DELETE FROM shop.t WHERE k = 1; DELETE FROM shop.t WHERE k = 2 APPLY BATCH";
+    let records = |cql: &Blocking| cql.rows("SELECT key FROM system_distributed.batches").unwrap().len();
+    let leave_a_record =
+        || wait_for("a record", HANG, || (0..3).all(|_| cql.query(batch).is_ok()) && records(&cql) > 0);
+    leave_a_record();
+    wait_for("its clear", HANG, || records(&cql) == 0);
+    leave_a_record();
+    assert!(cluster.stop(1).success());
+    cluster.restart(1);
+    assert_eq!(records(&sandboxes.cql(1, CLIENT)), 0);
+    assert!(!sandboxes.of(1).log().contains("left unfinished"));
+}
+
+#[test]
 fn with_nodes_down_no_logged_batch_begins_in_vain_and_the_readable_part_of_the_log_is_finished() {
     let sandboxes = Sandboxes::new("cql_batch_ranges", 4);
     let mut cluster = Cluster::start(&sandboxes);

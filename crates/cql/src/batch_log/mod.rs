@@ -10,5 +10,5 @@ mod slots;
 mod tests;
 
 pub use record::{Record, RecordError, RecordedWrite};
-pub use run::{BatchError, Cluster, Durability, carry_out, carry_out_again, horizon_over, record_in};
-pub use slots::{Slot, Slots};
+pub use run::{BatchError, Cluster, Durability, carry_out, carry_out_again, clear_leftover, horizon_over, record_in};
+pub use slots::{Leftover, Slot, Slots};

@@ -12,6 +12,8 @@ use kula_types::{ClusteringKey, ColumnId, PartitionKey, TableId, Timestamp, span
 use std::{ops::Bound, time::Duration};
 
 const VERSION: u8 = 1;
+/// Room for a partition with one small row.
+const USUAL_WRITE_BYTES: usize = 256;
 
 /// Everything that is needed to carry out a batch, once more if need be.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -48,16 +50,7 @@ impl Record {
     }
 
     pub fn encode(&self) -> Bytes {
-        let mut out = vec![VERSION];
-        out.put_i64(self.date.micros());
-        put_count(&mut out, self.writes.len());
-        for RecordedWrite { table, key, changes } in &self.writes {
-            out.put_slice(&table.0);
-            put_bytes(&mut out, key.as_bytes());
-            put_count(&mut out, changes.len());
-            changes.iter().for_each(|change| put_change(&mut out, change, self.date));
-        }
-        out.into()
+        encode(self.date, self.writes.iter().map(|write| (write.table, &write.key, &write.changes[..])))
     }
 
     pub fn decode(bytes: &Bytes) -> Result<Record, RecordError> {
@@ -73,6 +66,24 @@ impl Record {
         })?;
         if reader.peek().is_empty() { Ok(Record { date, writes }) } else { Err(RecordError { expected: "end" }) }
     }
+}
+
+/// The bytes of the record with these changes of partitions.
+pub(super) fn encode<'a>(
+    date: Timestamp,
+    writes: impl ExactSizeIterator<Item = (TableId, &'a PartitionKey, &'a [RowChange])>,
+) -> Bytes {
+    let mut out = Vec::with_capacity(writes.len() * USUAL_WRITE_BYTES);
+    out.put_u8(VERSION);
+    out.put_i64(date.micros());
+    put_count(&mut out, writes.len());
+    for (table, key, changes) in writes {
+        out.put_slice(&table.0);
+        put_bytes(&mut out, key.as_bytes());
+        put_count(&mut out, changes.len());
+        changes.iter().for_each(|change| put_change(&mut out, change, date));
+    }
+    out.into()
 }
 
 /// Counts and lengths fit, because a record is a value, which is far smaller.

@@ -3,12 +3,13 @@
 //! Each attempt fixes the epochs of its writes first, and then makes sure that the record is in the log. So a round that
 //! finds no record knows that its next fence refuses whatever a paused node may still send.
 
-use super::{Record, RecordError, RecordedWrite, Slot};
+use super::{Leftover, Record, RecordError, RecordedWrite, Slot, record};
 use crate::{
     limits::{BATCH_ATTEMPTS_MAX, PARTITIONS_AT_ONCE, REPLAY_TRIES_MAX},
     modify::PartitionWrite,
     refusal::{Reason, Refusal},
 };
+use bytes::Bytes;
 use futures::future::join_all;
 use kula_coordinator::{CellChange, RowAction, RowChange};
 use kula_fault::{Mutant, planted};
@@ -81,20 +82,21 @@ pub enum BatchError<E> {
     Late(E),
 }
 
-/// Carries out a batch. `log` is the table of the log. Answers the slot if it can be used again.
+/// Carries out a batch. `log` is the table of the log. Answers the slot if it can be used again. The caller must
+/// see to the `Slot::leftover` of that slot, and after an error to that of the given one.
 pub async fn carry_out<C: Cluster>(
     cluster: &C,
     log: &Arc<Table>,
-    slot: Slot,
+    mut slot: Slot,
     mut writes: Vec<PartitionWrite>,
 ) -> Result<Option<Slot>, BatchError<C::Error>> {
-    let record = Record::new(slot.date(), &writes);
-    let mut stored = store(log, slot.key(), &record).map_err(BatchError::Refused)?;
+    for change in writes.iter_mut().flat_map(|write| &mut write.changes) {
+        change.timestamp.get_or_insert(slot.date());
+    }
+    let record = record::encode(slot.date(), writes.iter().map(|it| (it.table.id, &it.key, &it.changes[..])));
+    let mut stored = store(log, slot.key(), slot.date(), record).map_err(BatchError::Refused)?;
     if planted(Mutant::BatchNotLogged) {
         stored = clear(log, slot.key(), slot.date());
-    }
-    for (write, recorded) in writes.iter_mut().zip(record.writes) {
-        write.changes = recorded.changes;
     }
     if planted(Mutant::BatchClearedEarly) {
         writes.push(clear(log, slot.key(), slot.date()));
@@ -103,9 +105,17 @@ pub async fn carry_out<C: Cluster>(
     let epochs = batch.epochs();
     cluster.write(stored, Durability::Quorum, None).await.map_err(BatchError::Log)?;
     batch.write_changes(epochs, Durability::OfRequest).await.map_err(BatchError::Late)?;
-    // Otherwise the batch is carried out once more, which changes nothing.
-    let is_cleared = batch.clear().await.is_ok();
-    Ok(is_cleared.then_some(slot))
+    // Without a clear the batch is carried out once more, which changes nothing.
+    let is_reusable = slot.is_busy || batch.clear().await.is_ok();
+    slot.finished = slot.is_busy.then_some(slot.date());
+    Ok(is_reusable.then_some(slot))
+}
+
+/// Takes the last step of a batch that has left its record. Answers the slot if it can be used again.
+pub async fn clear_leftover(cluster: &impl Cluster, log: &Arc<Table>, leftover: Leftover) -> Option<Slot> {
+    let Leftover { slot, is_reusable } = leftover;
+    cluster.write(clear(log, slot.key(), slot.date()), Durability::Quorum, None).await.ok()?;
+    is_reusable.then_some(slot)
 }
 
 /// Carries out a batch that was found in the log, and says whether it was old enough and still there. `table` finds a table
@@ -120,7 +130,7 @@ pub async fn carry_out_again<C: Cluster>(
     if !record.is_old(now) {
         return Ok(false);
     }
-    let stored = store(log, slot, &record).map_err(BatchError::Refused)?;
+    let stored = store(log, slot, record.date, record.encode()).map_err(BatchError::Refused)?;
     let age = u64::try_from(now.micros().saturating_sub(record.date.micros())).unwrap_or_default();
     let write = |RecordedWrite { table: id, key, changes }| {
         let changes = changes.into_iter().map(|change| aged(change, Duration::from_micros(age))).collect();
@@ -195,7 +205,7 @@ impl<C: Cluster> Batch<'_, C> {
         let (mut done, mut attempts) = (0, 1);
         while done < self.writes.len() {
             let some = self.writes.iter().zip(&epochs).skip(done).take(PARTITIONS_AT_ONCE);
-            let sent = Vec::from_iter(some.map(|(write, epoch)| self.write(write, durability, *epoch)));
+            let sent = some.map(|(write, epoch)| self.write(write, durability, *epoch));
             let outcome = join_all(sent).await.into_iter().try_for_each(|outcome| outcome.map(|()| done += 1));
             if let Err(error) = outcome {
                 let later = self.epochs();
@@ -237,26 +247,28 @@ fn aged(change: RowChange, age: Duration) -> RowChange {
     RowChange { ttl: change.ttl.map(left), ..change }
 }
 
-fn store(log: &Arc<Table>, key: &PartitionKey, record: &Record) -> Result<PartitionWrite, Refusal> {
-    let value = record.encode();
+fn store(log: &Arc<Table>, key: &PartitionKey, date: Timestamp, value: Bytes) -> Result<PartitionWrite, Refusal> {
     if value.len() > VALUE_BYTES_MAX {
         let what = "bytes of a logged batch over several partitions";
         return Err(Reason::TooMany { what, max: VALUE_BYTES_MAX, found: value.len() }.into());
     }
     let cells = vec![CellChange::Put { id: CellId::simple(log.value_column()), value }];
     let action = RowAction::Insert { clustering: ClusteringKey::default(), cells };
-    let mut write = in_log(log, key, record.date, action);
-    // Rounds spread clears and no records, so an owner that missed the slot's last clear gets one with the record.
-    write.changes.extend(clear(log, key, record.date.saturating_sub(Duration::from_micros(1))).changes);
-    Ok(write)
+    // Rounds spread clears and no records, so the record brings the clear of the slot's earlier ones.
+    let earlier = (date.saturating_sub(Duration::from_micros(1)), RowAction::DeletePartition);
+    Ok(in_log(log, key, [(date, action), earlier]))
 }
 
 /// Deletes the record of this date, and no later one.
 fn clear(log: &Arc<Table>, key: &PartitionKey, date: Timestamp) -> PartitionWrite {
-    in_log(log, key, date, RowAction::DeletePartition)
+    in_log(log, key, [(date, RowAction::DeletePartition)])
 }
 
-fn in_log(log: &Arc<Table>, key: &PartitionKey, date: Timestamp, action: RowAction) -> PartitionWrite {
-    let change = RowChange { timestamp: Some(date), ttl: None, action };
-    PartitionWrite { table: log.clone(), key: key.clone(), changes: vec![change] }
+fn in_log(
+    log: &Arc<Table>,
+    key: &PartitionKey,
+    actions: impl IntoIterator<Item = (Timestamp, RowAction)>,
+) -> PartitionWrite {
+    let changes = actions.into_iter().map(|(date, action)| RowChange { timestamp: Some(date), ttl: None, action });
+    PartitionWrite { table: log.clone(), key: key.clone(), changes: changes.collect() }
 }

@@ -1,6 +1,6 @@
 //! Batches over partitions in memory, with writes that are lost and processes that die.
 
-use super::{BatchError, Cluster, Durability, Record, Slots, carry_out, carry_out_again, record_in};
+use super::{BatchError, Cluster, Durability, Record, Slots, carry_out, carry_out_again, clear_leftover, record_in};
 use crate::{
     fixture::{NOW, delta, moment, planned},
     modify::{Lists, PartitionWrite},
@@ -149,6 +149,23 @@ impl Memory {
         }
     }
 
+    fn records(&self) -> usize {
+        self.log().iter().filter_map(|(_, slot)| record_in(&log(), slot, at(0))).count()
+    }
+
+    fn clear_leftovers(&self, slots: &mut Slots) {
+        for leftover in slots.take_leftovers() {
+            slots.give_back_cleared(clear_leftover(self, &log(), leftover).now_or_never().unwrap());
+        }
+    }
+
+    /// Carries out a batch that must succeed, and returns the number of its writes.
+    fn succeed(&self, slots: &mut Slots, seconds: i64, is_served: bool) -> u64 {
+        let (before, slot) = (self.writes.get(), slots.take_where(at(seconds), |_| is_served));
+        slots.give_back(carry_out(self, &log(), slot, writes(1)).now_or_never().unwrap().unwrap().unwrap());
+        self.writes.get() - before
+    }
+
     /// The batches that have marked each of the three partitions.
     fn marks(&self) -> Vec<Vec<usize>> {
         let paths = |write: PartitionWrite| {
@@ -179,7 +196,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(500))]
 
     #[test]
-    fn each_batch_happens_whole_or_not_at_all(steps in vec((any::<bool>(), 0i64..200, fates()), 1..8)) {
+    fn each_batch_happens_whole_or_not_at_all(steps in vec((any::<bool>(), prop_oneof![Just(0), 0i64..200], fates()), 1..12)) {
         let (memory, log) = (Memory::default(), log());
         let (mut slots, mut seconds, mut acknowledged) = (Slots::new(0), 0, Vec::new());
         for (batch, (is_batch, pause, fates)) in steps.iter().enumerate() {
@@ -187,16 +204,19 @@ proptest! {
             memory.is_dead.set(false);
             memory.fates.replace(fates.clone());
             if !is_batch {
+                memory.clear_leftovers(&mut slots);
                 memory.finish(&memory.log(), seconds);
                 continue;
             }
-            match carry_out(&memory, &log, slots.take(at(seconds)), writes(batch)).now_or_never().unwrap() {
+            let slot = slots.take(at(seconds));
+            let earlier = slot.leftover();
+            match carry_out(&memory, &log, slot, writes(batch)).now_or_never().unwrap() {
                 Ok(slot) => {
                     acknowledged.push(batch);
                     slot.into_iter().for_each(|slot| slots.give_back(slot));
                 }
                 Err(BatchError::Refused(refusal)) => panic!("{refusal}"),
-                Err(BatchError::Log(()) | BatchError::Late(())) => {}
+                Err(BatchError::Log(()) | BatchError::Late(())) => earlier.into_iter().for_each(|it| slots.strand(it)),
             }
             if memory.is_dead.get() {
                 slots = Slots::new(batch as u128 + 1);
@@ -381,4 +401,34 @@ fn a_batch_takes_a_slot_whose_replicas_are_up_and_makes_no_new_ones_in_vain() {
         number
     };
     assert_eq!([1, 5, 1, 200, 200, 6].map(&mut take), [1, 5, 1, 1, 1, 6]);
+}
+
+#[test]
+fn batches_in_quick_succession_write_to_the_log_once_each() {
+    let (memory, mut slots) = (Memory::default(), Slots::new(0));
+    let mut run = |seconds, is_served| (memory.succeed(&mut slots, seconds, is_served), memory.records());
+    assert_eq!([0, 0, 0, 1, 1].map(|seconds| run(seconds, true)), [(5, 0), (4, 1), (4, 1), (5, 0), (4, 1)]);
+    assert_eq!([false, true].map(|is_served| run(1, is_served)), [(5, 0), (4, 1)]);
+    memory.clear_leftovers(&mut slots);
+    assert_eq!((memory.records(), slots.take_leftovers().len()), (0, 0));
+    assert_eq!((memory.succeed(&mut slots, 1, true), memory.records(), memory.log().len()), (4, 1, 1));
+}
+
+#[test]
+fn the_clear_of_a_leftover_spares_the_record_of_a_failed_batch_in_its_slot() {
+    use WriteOutcome::{Done, Lost, Unheard};
+    for (fates, records) in [(vec![Lost], 0), (vec![Unheard], 1), (vec![Lost, Done, Done], 1)] {
+        let (memory, mut slots) = (Memory::default(), Slots::new(0));
+        assert_eq!([0, 0].map(|seconds| memory.succeed(&mut slots, seconds, true)), [5, 4]);
+        let slot = slots.take(at(0));
+        let earlier = slot.leftover().unwrap();
+        memory.fates.replace(fates);
+        carry_out(&memory, &log(), slot, writes(2)).now_or_never().unwrap().unwrap_err();
+        slots.strand(earlier);
+        memory.clear_leftovers(&mut slots);
+        memory.succeed(&mut slots, 1, true);
+        assert_eq!(memory.records(), records);
+        memory.finish(&memory.log(), 200);
+        assert_eq!(memory.marks(), [&[1, 2][..=records]; 3]);
+    }
 }

@@ -8,7 +8,7 @@ use super::{
     arbiter,
     cluster::Cluster,
     connection::{Connection, StatementService},
-    limits,
+    limits, log_slots,
     shared::{Parts, Shared},
     topology::{self, Topology},
     unfinished,
@@ -90,6 +90,7 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> Result<(Handles, Vec<ChildSpe
         topology: Topology::new(),
         linked: Map::default(),
     }));
+    let stopping = shared.clone();
     let (actor, spec) = child(registry, "cql/cluster", MailboxConfig::default(), OnPanic::Restart, thread, move || {
         let (shared, server, published) = (shared.clone(), server.clone(), published.clone());
         ClusterActor {
@@ -102,6 +103,7 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> Result<(Handles, Vec<ChildSpe
             claims_freed_in: None,
         }
     });
+    let spec = spec.drain(|| log_slots::clear_before_stop(stopping));
     Ok((Handles { cluster: actor, clients }, [spec].into_iter().chain(workers).collect()))
 }
 
@@ -229,6 +231,7 @@ impl Actor for ClusterActor {
     fn started(&mut self, ctx: &mut Self::Context) {
         self.publish(ctx);
         self.announce(ctx);
+        ctx.spawn(log_slots::keep_clearing(self.shared.clone()).into_actor(self));
         ctx.run_interval(limits::RESOLVE_EVERY, Self::resolve);
     }
 }

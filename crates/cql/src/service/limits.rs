@@ -36,6 +36,8 @@ pub const RESOLVES_AT_ONCE: usize = 16;
 pub const SHOWN_TEXT_CHARS_MAX: usize = 400;
 /// Interval at which a node looks for logged batches that were left unfinished.
 pub const BATCH_SEARCH_EVERY: Duration = Duration::from_secs(30);
+/// Time that a stop waits until the records of finished batches are cleared. Those that stay are replayed.
+pub const LAST_CLEARS_TIME_MAX: Duration = Duration::from_secs(2);
 /// Pause before the first search. A node that starts may be the owner for which a batch has waited.
 pub const BATCH_SEARCH_FIRST: Duration = Duration::from_secs(2);
 /// Unreadable ranges of the batch log that one warning names. It counts the others.

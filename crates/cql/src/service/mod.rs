@@ -14,6 +14,7 @@ mod conditional;
 mod connection;
 mod failure;
 pub mod limits;
+mod log_slots;
 mod lookups;
 mod metrics;
 mod names;

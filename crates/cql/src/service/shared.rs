@@ -3,6 +3,7 @@
 use super::{
     clients::Clients,
     failure, limits,
+    log_slots::LogSlots,
     metrics::Metrics,
     names::Names,
     prepared::{PreparedStatement, PreparedStatements},
@@ -10,7 +11,6 @@ use super::{
     topology,
 };
 use crate::{
-    batch_log::Slots,
     protocol::ErrorMessage,
     system::{ClusterView, NodeAddress},
 };
@@ -62,7 +62,7 @@ pub struct Shared {
     pub searches: Semaphore,
     /// The memory of all pages that `SELECT`s are still reading rows for.
     pub pages: kula_resources::Account,
-    pub slots: Mutex<Slots>,
+    pub slots: LogSlots,
     /// The bound on lines about slow statements, which come in floods.
     pub slow_lines: Mutex<kula_actor::LineBudget>,
     /// The fact about wrong clocks that this node announced last.
@@ -91,7 +91,7 @@ impl Shared {
             scans: Semaphore::new(limits::SCANS_AT_ONCE),
             searches: Semaphore::new(limits::SEARCHES_AT_ONCE),
             pages: registry.memory().cql_pages.clone(),
-            slots: Mutex::new(Slots::new(u128::from_le_bytes(process))),
+            slots: LogSlots::new(u128::from_le_bytes(process)),
             client_clocks: Mutex::default(),
             slow_lines: Mutex::default(),
             creating: tokio::sync::Mutex::new(()),

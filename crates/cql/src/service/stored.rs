@@ -71,7 +71,7 @@ async fn table(
         }
         Ok(())
     };
-    let created = tokio::time::timeout(timeout, create).await.unwrap_or(Err(OperatorError::TimedOut));
+    let created = tokio::time::timeout(timeout, Box::pin(create)).await.unwrap_or(Err(OperatorError::TimedOut));
     // The table may be there in spite of an error: another node was first, or not every node has it yet.
     schema()
         .resolve(keyspace, table)

@@ -26,11 +26,7 @@ use kula_crdt::Target;
 use kula_lattice::Slice;
 use kula_schema::Table;
 use kula_types::Timestamp;
-use std::{
-    cell::Cell,
-    sync::{Arc, PoisonError},
-    time::Duration,
-};
+use std::{cell::Cell, sync::Arc, time::Duration};
 
 /// The changes that a statement makes with these values. Lists are read first if it names their elements.
 pub(crate) async fn changes(
@@ -219,7 +215,6 @@ async fn logged(cluster: Cluster<'_>, mut writes: Vec<PartitionWrite>) -> Result
         .map_err(|error| Failure::from(error).of_write(cluster.consistency, WriteKind::Batch))?;
     let shared = &cluster.connection.shared;
     let log = stored::batch_log(shared).await?;
-    let slots = || shared.slots.lock().unwrap_or_else(PoisonError::into_inner);
     let schema = cluster.coordinators().schema().load();
     for write in &mut writes {
         write.table = schema.current(write.table.id).unwrap_or(&write.table).clone();
@@ -227,7 +222,7 @@ async fn logged(cluster: Cluster<'_>, mut writes: Vec<PartitionWrite>) -> Result
     // A finder leaves out the changes from before a truncate, so even a clock that lags must date the record above.
     let tables = writes.iter().map(|write| &*write.table);
     let now = kula_coordinator::above_truncates(cluster.coordinators().clock().wall(), tables);
-    let slot = slots().take_where(now, |key| cluster.coordinators().reaches_local_quorum(&log, key));
+    let slot = shared.slots.lock().take_where(now, |key| cluster.coordinators().reaches_local_quorum(&log, key));
     // Each change gets its final timestamp here, so a retry or a replay changes nothing.
     for PartitionWrite { table, changes, .. } in &mut writes {
         let date = cluster.date_for(table).unwrap_or(slot.date());
@@ -235,13 +230,18 @@ async fn logged(cluster: Cluster<'_>, mut writes: Vec<PartitionWrite>) -> Result
     }
     // A round waits only for the batches that began before it was opened.
     if let Some(date) = batch_log::horizon_over(&writes, |seal| seal.opened).filter(|_| !cluster.has_epochs()) {
-        slots().give_back(slot);
+        shared.slots.give_back(slot);
         let refused = Failure::Coordinator(CoordinatorError::BelowSeal { date });
         return Err(refused.of_write(cluster.consistency, WriteKind::Batch));
     }
-    match batch_log::carry_out(&cluster, &log, slot, writes).await {
+    let earlier = slot.leftover();
+    let outcome = batch_log::carry_out(&cluster, &log, slot, writes).await;
+    if let Some(earlier) = earlier.filter(|_| outcome.is_err()) {
+        shared.slots.strand(earlier);
+    }
+    match outcome {
         Ok(free) => {
-            free.into_iter().for_each(|slot| slots().give_back(slot));
+            free.into_iter().for_each(|slot| shared.slots.give_back(slot));
             Ok(())
         }
         Err(BatchError::Refused(refusal)) => Err(failure::of_refusal(&refusal, "")),
