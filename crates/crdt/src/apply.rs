@@ -20,7 +20,10 @@ use kula_lattice::{
     idempotency,
 };
 use kula_types::{Consistency, Dot, Key, Timestamp};
-use std::collections::BTreeMap;
+use std::{
+    borrow::Borrow,
+    collections::{BTreeMap, BTreeSet},
+};
 use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 #[derive(Clone, Debug)]
@@ -74,7 +77,7 @@ struct MintedCell {
 
 struct Applying<'a, C> {
     cluster: &'a C,
-    target: Target,
+    target: &'a Target,
     level: Consistency,
     /// The key's table and seal from before the first read.
     known: Known,
@@ -88,11 +91,11 @@ struct Applying<'a, C> {
 }
 
 /// Carries out an operation. With an op-id it takes effect once, however often and through whichever nodes it is sent.
-pub async fn apply(cluster: &impl Cluster, request: Request) -> Result<Written, CrdtError> {
-    let Request { target, operation, context, op_id, level } = request;
+pub async fn apply(cluster: &impl Cluster, request: impl Borrow<Request>) -> Result<Written, CrdtError> {
+    let Request { ref target, ref operation, ref context, op_id, level } = *request.borrow();
     let mut applying = Applying {
         cluster,
-        known: Known::now(cluster, &target),
+        known: Known::now(cluster, target),
         target,
         level,
         read_from: None,
@@ -101,10 +104,10 @@ pub async fn apply(cluster: &impl Cluster, request: Request) -> Result<Written, 
         to_fold: Vec::new(),
     };
     for _ in 0..limits::EPOCHS_OF_OPERATION_MAX {
-        match applying.run(&operation, context.as_ref(), op_id).await {
+        match applying.run(operation, context.as_ref(), op_id).await {
             // A round has overtaken the delta and no replica has it, so one with new dots does not count twice.
             Err(CrdtError::Coordinator(CoordinatorError::BelowSeal { .. })) => {
-                applying.known = Known::now(cluster, &applying.target);
+                applying.known = Known::now(cluster, target);
             }
             Err(error) if applying.has_written => return Err(error.after_a_write()),
             written => return written,
@@ -123,12 +126,37 @@ impl<C: Cluster> Applying<'_, C> {
         if planted(Mutant::RemovalIgnoresContext) {
             context = None;
         }
-        let copied_runs = removals.len() * context.map_or(0, |context| context.dots.len());
-        check_limit("removed elements times intervals of the context", copied_runs, limits::REMOVED_RUNS_MAX)?;
         let added = |(at, effect): (&CellAt, &Effect)| {
             (at.clone(), Change { effect: Some(effect.clone()), ..Change::default() })
         };
-        let mut changes: Changes = additions.iter().map(added).collect();
+        // The boxes keep the future of a plain addition small.
+        let minted = if removals.is_empty() {
+            self.mint(additions.iter().map(added))
+        } else {
+            let changes =
+                Box::pin(self.with_removals(additions.iter().map(added).collect(), removals, context)).await?;
+            self.mint(changes)
+        };
+        let to_fold = std::mem::take(&mut self.to_fold);
+        let delta = match op_id {
+            // A try that finds nothing to remove is announced too: its retry must not take what is added meanwhile.
+            Some(op_id) => Box::pin(self.announced_delta(minted, op_id, context.is_some())).await?,
+            None => first_try(minted),
+        };
+        if delta.partition.is_empty() {
+            return Ok(Written { answer: self.read_from.take().unwrap_or_default(), to_fold });
+        }
+        Ok(Written { answer: self.cluster.write(self.target, delta, self.level).await?, to_fold })
+    }
+
+    async fn with_removals(
+        &mut self,
+        mut changes: Changes,
+        removals: &BTreeSet<Removal>,
+        context: Option<&Context>,
+    ) -> Result<Changes, CrdtError> {
+        let copied_runs = removals.len() * context.map_or(0, |context| context.dots.len());
+        check_limit("removed elements times intervals of the context", copied_runs, limits::REMOVED_RUNS_MAX)?;
         for removal in removals {
             match (removal.clone(), context) {
                 (Removal::Cell(at), Some(context)) => {
@@ -145,17 +173,7 @@ impl<C: Cluster> Applying<'_, C> {
                 (Removal::Below(prefix), _) => self.remove(path::rows_below(&prefix), context, &mut changes).await?,
             }
         }
-        let minted = self.mint(changes);
-        let to_fold = std::mem::take(&mut self.to_fold);
-        let delta = match op_id {
-            // A try that finds nothing to remove is announced too: its retry must not take what is added meanwhile.
-            Some(op_id) => self.announced_delta(minted, op_id, context.is_some()).await?,
-            None => first_try(minted),
-        };
-        if delta.partition.is_empty() {
-            return Ok(Written { answer: self.read_from.take().unwrap_or_default(), to_fold });
-        }
-        Ok(Written { answer: self.cluster.write(&self.target, delta, self.level).await?, to_fold })
+        Ok(changes)
     }
 
     /// Notes the removal of the rows of a slice. If they are many, the first ones are written at once.
@@ -167,7 +185,7 @@ impl<C: Cluster> Applying<'_, C> {
     ) -> Result<(), CrdtError> {
         let mut selection = RowSelection { slices: vec![slice], ..crate::selection(None, limits::REMOVED_AT_ONCE) };
         loop {
-            let page = self.cluster.read(&self.target, selection.clone(), self.read_level()).await?;
+            let page = self.cluster.read(self.target, selection.clone(), self.read_level()).await?;
             for (at, dots) in cells(&page.partition) {
                 if let Some(change) = removal(&at, dots, context)? {
                     let known = changes.entry(at).or_default();
@@ -180,8 +198,8 @@ impl<C: Cluster> Applying<'_, C> {
             let is_removal = |change: &Change| change.effect.is_none();
             let removals = changes.values().filter(|change| is_removal(change)).count();
             if removals >= limits::REMOVED_AT_ONCE || (removals > 0 && next.is_some()) {
-                let delta = first_try(self.mint(changes.extract_if(.., |_, change| is_removal(change)).collect()));
-                self.cluster.write(&self.target, delta, self.level).await?;
+                let delta = first_try(self.mint(changes.extract_if(.., |_, change| is_removal(change))));
+                self.cluster.write(self.target, delta, self.level).await?;
                 self.has_written = true;
             }
             let Some(next) = next else { return Ok(()) };
@@ -194,24 +212,25 @@ impl<C: Cluster> Applying<'_, C> {
     }
 
     /// Gives the changes their dots, and notes the folds that they make due.
-    fn mint(&mut self, changes: Changes) -> Minted {
-        let (target, epoch) = (&self.target, self.known.seal.epoch());
+    fn mint(&mut self, changes: impl IntoIterator<Item = (CellAt, Change)>) -> Minted {
+        let changes = changes.into_iter();
+        let mut cells = Vec::with_capacity(changes.size_hint().0);
+        cells.extend(changes.map(|(at, change)| MintedCell { at, change, prev: 0, reset_dot: None }));
+        let (target, epoch) = (self.target, self.known.seal.epoch());
         let date = self.known.date_from(self.cluster.now());
         let sealed =
             self.known.seal.agreed().filter(|_| self.cluster.has_epochs()).and_then(|it| Seen::all_below(it.epoch));
-        let is_private = changes.keys().any(|at| at.kind() == Some(EntryCell::Counter))
+        let is_private = cells.iter().any(|cell| cell.at.kind() == Some(EntryCell::Counter))
             && self.cluster.has_epochs()
             && !self.cluster.reaches_quorum(target);
         let minted = self.cluster.with_minter(|minter: &mut Minter| {
             let minter = if is_private { &mut minter.private().minter } else { minter };
             let (dot, mut key_prev) = (minter.next(epoch), None);
-            let mut cells = Vec::with_capacity(changes.len());
-            for (at, change) in changes {
-                let prev = match at.kind() {
-                    Some(EntryCell::Counter) => minter.link(target, Some(&at), dot),
+            for MintedCell { at, prev, .. } in &mut cells {
+                *prev = match at.kind() {
+                    Some(EntryCell::Counter) => minter.link(target, Some(at), dot),
                     _ => *key_prev.get_or_insert_with(|| minter.link(target, None, dot)),
                 };
-                cells.push(MintedCell { at, change, prev, reset_dot: None });
             }
             for cell in cells.iter_mut().filter(|cell| cell.change.reset.is_some()) {
                 let dot = minter.next(epoch);
@@ -232,7 +251,7 @@ impl<C: Cluster> Applying<'_, C> {
         let announcement =
             Delta { partition: Partition { statics, ..Partition::default() }, kind: DeltaKind::Announcement(op_id) };
         self.own_tries.push(minted.dot);
-        let mut others = self.cluster.write(&self.target, announcement, self.level).await?.tries;
+        let mut others = self.cluster.write(self.target, announcement, self.level).await?.tries;
         others.retain(|other| other.dot().is_none_or(|dot| !self.own_tries.contains(&dot)));
         if planted(Mutant::RetryIsSole) {
             others.clear();
@@ -253,14 +272,14 @@ impl<C: Cluster> Applying<'_, C> {
         let mut stored = Vec::with_capacity(cells.len());
         for some in cells.chunks(limits::READS_AT_ONCE) {
             let read = async |cell: &MintedCell| {
-                let answer = self.cluster.read(&self.target, cell.at.selection(), self.level).await?;
+                let answer = self.cluster.read(self.target, cell.at.selection(), self.level).await?;
                 Ok::<_, CrdtError>((cell.at.dots_in(&answer.partition).cloned().unwrap_or_default(), answer.has_guests))
             };
             stored.extend(try_join_all(some.iter().map(read)).await?);
         }
         // Owners may have sealed a round of which this node knows only the fence, or from cluster format 6 on only the
         // opening. They refuse the delta if it has missed that too.
-        let seal = Known::now(self.cluster, &self.target).seal;
+        let seal = Known::now(self.cluster, self.target).seal;
         let may_be_sealed = if self.cluster.forgets_history() { seal.opened } else { seal.fenced };
         let is_sealed = may_be_sealed.is_some_and(|horizon| first <= horizon.date);
         // A removed element is purged by its epoch alone. A counter keeps its dead dots until the horizon's date passes its total.

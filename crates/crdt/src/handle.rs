@@ -116,11 +116,13 @@ impl Crdts {
         let keys = || good_keys(&self.shared.coordinators.ring().peek(), cluster.now());
         let context = context.map(|text| Context::open(text, &target, &keys())).transpose()?;
         let op_id = idempotency_key.map(|key| operation.id(&target.table, key));
-        let counters = operation.added_cells().filter(|at| at.kind() == Some(EntryCell::Counter)).cloned().collect();
-        let written = apply(&cluster, Request { target: target.clone(), operation, context, op_id, level }).await;
+        let request = Request { target, operation, context, op_id, level };
+        let written = apply(&cluster, &request).await;
+        let Request { target, operation, .. } = request;
         if let Err(CrdtError::TooManyAdditions { .. }) = &written {
             // A full counter takes no addition that could start its fold, and the refusal does not say which one it is.
-            self.fold(&target, counters);
+            let counters = operation.added_cells().filter(|at| at.kind() == Some(EntryCell::Counter));
+            self.fold(&target, counters.cloned().collect());
         }
         let written = written?;
         self.fold(&target, written.to_fold);

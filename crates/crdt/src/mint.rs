@@ -11,7 +11,7 @@ use crate::{
 use kula_fault::AgeingMutant;
 use kula_lattice::Chains;
 use kula_types::{Actor, Dot};
-use xxhash_rust::xxh3::Xxh3Default;
+use xxhash_rust::xxh3::xxh3_64_with_seed;
 
 /// Last sequence of the dots that any fold may take. Higher ones are *private* (`subtotal.rs`).
 const SHARED_SEQ_MAX: u64 = Dot::SEQ_MAX / 2;
@@ -69,16 +69,14 @@ impl Minter {
         if AgeingMutant::CountersKeepHistory.is_planted() {
             return self.chains.link(0, dot);
         }
-        let mut hasher = Xxh3Default::new();
         // An addition may follow a truncate into the next generation, so its chain must go on there.
-        hasher.update(&target.table.identity().0);
-        // Without the length, row "23" of key "1" would share the chain of row "3" of key "12".
-        hasher.update(&target.key.as_bytes().len().to_le_bytes());
-        hasher.update(target.key.as_bytes());
+        let mut chain = xxh3_64_with_seed(&target.table.identity().0, 0);
+        // Each part is hashed by itself, or row "23" of key "1" would share the chain of row "3" of key "12".
+        chain = xxh3_64_with_seed(target.key.as_bytes(), chain);
         if let Some(CellAt { row, id }) = counter {
-            hasher.update(row.as_ref().map_or(&[], |row| row.as_bytes()));
-            hasher.update(&id.column.0.to_le_bytes());
+            chain = xxh3_64_with_seed(row.as_ref().map_or(&[], |row| row.as_bytes()), chain);
+            chain = xxh3_64_with_seed(&id.column.0.to_le_bytes(), chain);
         }
-        self.chains.link(hasher.digest(), dot)
+        self.chains.link(chain, dot)
     }
 }

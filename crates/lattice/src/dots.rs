@@ -1,7 +1,7 @@
 //! The dot store: siblings as in Dynamo (§4.4), implemented as a delta-CRDT with an exact causal context (Almeida et
 //! al., "Delta State Replicated Data Types", 2018; Preguiça et al., "Dotted Version Vectors", 2010).
 
-use crate::{Body, Join, Seen, SortedMap, register::compare_expiry};
+use crate::{Body, Join, Run, Seen, SortedMap, register::compare_expiry};
 use kula_fault::{Mutant, planted};
 use kula_types::{Dot, Key, Timestamp};
 use std::{cmp::Ordering, fmt};
@@ -60,6 +60,16 @@ impl Dots {
         self.live.is_empty() && self.seen.is_empty()
     }
 
+    /// False only if no live dot is in the set. An addition to a counter has seen nothing but itself, and so visits few entries.
+    fn may_have_live_in(&self, seen: &Seen) -> bool {
+        let live = self.live.as_slice();
+        let is_met = |run: &Run| {
+            let next = live.get(live.partition_point(|(dot, _)| (dot.actor(), dot.seq()) <= (run.actor, run.prev)));
+            next.is_some_and(|(dot, _)| dot.actor() == run.actor && dot.seq() <= run.seq)
+        };
+        seen.len() > live.len() || seen.watermark().is_some() || seen.iter().any(is_met)
+    }
+
     /// First live dot that is missing from `seen`. None unless the invariant is broken.
     pub fn unseen(&self) -> Option<Dot> {
         let broken = |(dot, live): &(Dot, Live)| {
@@ -81,7 +91,9 @@ impl Join for Dots {
     fn join(&mut self, mut other: Self) {
         // Each side must be compared with the other side's `seen` from before the join. Dots that both sides have
         // survive both passes, so the order of the passes does not matter.
-        self.live.retain(|dot, _| !other.seen.contains(*dot) || other.live.contains(dot));
+        if self.may_have_live_in(&other.seen) {
+            self.live.retain(|dot, _| !other.seen.contains(*dot) || other.live.contains(dot));
+        }
         other.live.retain(|dot, _| !self.seen.contains(*dot) || self.live.contains(dot));
         if planted(Mutant::TwinByValue) {
             other.live.retain(|_, theirs| !self.live.values().any(|mine| mine.body == theirs.body));

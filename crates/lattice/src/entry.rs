@@ -63,6 +63,43 @@ const RELEASED: u8 = 8;
 /// Least bytes of a dot: actor, epoch and sequence.
 const DOT_BYTES_MIN: usize = 10;
 
+/// The entries of sole additions from -8,192 to 8,191, by their zigzag number. Each takes the first two or all three of its bytes.
+static SMALL_ADDITIONS: [[[u8; 3]; 128]; 128] = {
+    let (mut all, mut low, mut high) = ([[[0; 3]; 128]; 128], 0_u8, 0_u8);
+    while high < 128 {
+        all[high as usize][low as usize] = [ADD, if high == 0 { low } else { low | 0x80 }, high];
+        (low, high) = if low == 127 { (0, high + 1) } else { (low + 1, high) };
+    }
+    all
+};
+
+fn small_addition(zigzag: u64) -> Option<Bytes> {
+    let index = usize::try_from(zigzag).ok()?;
+    Some(Bytes::from_static(&SMALL_ADDITIONS.get(index / 128)?[index % 128][..if index < 128 { 2 } else { 3 }]))
+}
+
+/// The zigzag number of an entry of `SMALL_ADDITIONS`.
+#[inline]
+fn small_amount(body: &[u8]) -> Option<u64> {
+    match *body {
+        [ADD, low @ 0..0x80] => Some(low.into()),
+        [ADD, low @ 0x80..=0xff, high @ 1..0x80] => Some(u64::from(high) << 7 | u64::from(low & 0x7f)),
+        _ => None,
+    }
+}
+
+/// Whether a body adds at most 2^41, or is malformed: its number has at most six bytes of seven bits.
+pub(crate) fn is_short_addition(body: &[u8]) -> bool {
+    body.len() <= 7 && body.first() == Some(&ADD)
+}
+
+const _: () = assert!(1 << 41 < crate::limits::AMOUNT_LARGE);
+
+/// A copy of any body. A counter has dozens of small additions, whose copies need neither memory nor a reference count.
+pub fn copy_of(body: &[u8]) -> Bytes {
+    small_amount(body).and_then(small_addition).unwrap_or_else(|| Bytes::copy_from_slice(body))
+}
+
 impl EntryCell {
     const fn path(self) -> &'static [u8] {
         match self {
@@ -85,6 +122,11 @@ impl EntryCell {
 
 impl Entry {
     pub fn encode(&self) -> Bytes {
+        if let Entry::Sole(Effect::Add(amount)) = self
+            && let Some(small) = small_addition(zigzag(*amount))
+        {
+            return small;
+        }
         let mut out = Vec::with_capacity(4);
         match self {
             Entry::Sole(effect) => effect.encode(&mut out),
@@ -116,7 +158,15 @@ impl Entry {
     }
 
     /// The entry in these bytes; None if they are malformed.
+    #[inline]
     pub fn decode(body: &Bytes) -> Option<Entry> {
+        match small_amount(body) {
+            Some(zigzag) => Some(Entry::Sole(Effect::Add(signed(zigzag)))),
+            None => Entry::decode_any(body),
+        }
+    }
+
+    fn decode_any(body: &Bytes) -> Option<Entry> {
         let mut input = Input::new(body);
         let entry = match input.byte().ok()? {
             RETRY => {
@@ -203,13 +253,20 @@ fn read_dot(input: &mut Input<'_>) -> Option<Dot> {
 }
 
 /// Zigzag, as in Protocol Buffers: numbers near zero are short.
+fn zigzag(number: i64) -> u64 {
+    ((number << 1) ^ (number >> 63)).cast_unsigned()
+}
+
+fn signed(zigzag: u64) -> i64 {
+    (zigzag >> 1).cast_signed() ^ -(zigzag & 1).cast_signed()
+}
+
 fn put_signed(number: i64, out: &mut Vec<u8>) {
-    put_varint(((number << 1) ^ (number >> 63)).cast_unsigned(), out);
+    put_varint(zigzag(number), out);
 }
 
 fn read_signed(input: &mut Input<'_>) -> Option<i64> {
-    let zigzag = input.varint().ok()?;
-    Some((zigzag >> 1).cast_signed() ^ -(zigzag & 1).cast_signed())
+    input.varint().ok().map(signed)
 }
 
 #[cfg(test)]
@@ -244,6 +301,21 @@ mod tests {
         fn any_bytes_are_an_entry_or_none(tag in 0..8u8, rest in vec(any::<u8>(), 0..40)) {
             if let Some(entry) = Entry::decode(&[vec![tag], rest].concat().into()) {
                 prop_assert_eq!(Entry::decode(&entry.encode()), Some(entry));
+            }
+        }
+    }
+
+    #[test]
+    fn small_additions_have_the_bytes_of_any_other_and_share_them() {
+        for amount in -8_200..8_200 {
+            let (entry, mut plain) = (Entry::Sole(Effect::Add(amount)).encode(), Vec::new());
+            Effect::Add(amount).encode(&mut plain);
+            assert_eq!(entry, plain);
+            assert_eq!(copy_of(&plain).as_ptr() == entry.as_ptr(), (-8_192..8_192).contains(&amount), "{amount}");
+        }
+        for [low, high] in (0..=u16::MAX).map(u16::to_le_bytes) {
+            for body in [vec![ADD, low], vec![ADD, low, high]].map(Bytes::from) {
+                assert_eq!((Entry::decode(&body), copy_of(&body)), (Entry::decode_any(&body), body));
             }
         }
     }

@@ -4,7 +4,7 @@
 
 use crate::{
     Dots, Live, OpId,
-    entry::{Effect, Entry, Total},
+    entry::{Effect, Entry, Total, is_short_addition},
     limits::{AMOUNT_LARGE, ENTRIES_MANY, ENTRIES_MAX},
 };
 use bytes::Bytes;
@@ -30,6 +30,7 @@ pub struct Tally {
 pub struct UnreadableEntry;
 
 impl Live {
+    #[inline]
     pub fn entry(&self) -> Result<Entry, UnreadableEntry> {
         self.body.bytes().and_then(Entry::decode).ok_or(UnreadableEntry)
     }
@@ -103,7 +104,8 @@ impl Dots {
             }
             Ok(_) | Err(UnreadableEntry) => false,
         };
-        self.live.len() >= ENTRIES_MANY || self.live.values().any(is_large)
+        let is_short = |live: &Live| live.body.bytes().is_some_and(|body| is_short_addition(body));
+        self.live.len() >= ENTRIES_MANY || self.live.values().any(|live| !is_short(live) && is_large(live))
     }
 
     /// Whether `joined`, which is this cell with a client's write, has more than `ENTRIES_MAX` entries, or a sum past 64

@@ -135,14 +135,15 @@ impl<'a> Cluster<'a> {
         let has_deletes = !changes.is_empty();
         if has_deletes {
             let deletes = PartitionWrite { table: target.table.clone(), key: target.key.clone(), changes };
-            Cluster { date: None, ..*self }.write_at(deletes, self.level).await?;
+            Box::pin(Cluster { date: None, ..*self }.write_at(deletes, self.level)).await?;
         }
         let _turn = self.connection.turns.acquire().await;
         let deadline = self.deadline(self.coordinators().config().write_timeout);
-        let (table, options) = (target.table.clone(), Options { level: self.level, deadline });
+        let traced = self.trace.map(|trace| (trace, target.table.clone()));
+        let options = Options { level: self.level, deadline };
         let answer = self.connection.shared.parts.crdts.apply(target, operation, None, None, options).await;
         let answer = answer.map_err(|error| Failure::from(if has_deletes { error.after_a_write() } else { error }));
-        if let Some(trace) = self.trace {
+        if let Some((trace, table)) = traced {
             trace.note("write", &table, answer.as_ref().map(|answer| (answer.timing, &answer.replicas[..])));
         }
         answer.map(drop)

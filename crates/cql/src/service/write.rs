@@ -160,7 +160,8 @@ async fn merging(cluster: Cluster<'_>, writes: Vec<PartitionWrite>, kind: WriteK
     let wall = cluster.coordinators().clock().wall();
     let check = |write: &PartitionWrite| kula_coordinator::check_rows(&write.key, &write.changes, None, wall);
     writes.iter().try_for_each(check).map_err(|error| Failure::from(error).of_write(cluster.consistency, kind))?;
-    let merging: Vec<_> = writes.iter().map(MergingWrite::of).collect::<Result<_, _>>().map_err(refused)?;
+    let merging: smallvec::SmallVec<[_; 1]> =
+        writes.iter().map(MergingWrite::of).collect::<Result<_, _>>().map_err(refused)?;
     let targets = writes.into_iter().map(|PartitionWrite { table, key, .. }| Target { table, key });
     let writes = targets.zip(merging).map(|(target, write)| cluster.write_merging(target, write));
     // Drivers do not retry after a timeout of this kind.
@@ -188,12 +189,11 @@ async fn several_partitions(
 
 async fn unlogged(
     cluster: Cluster<'_>,
-    writes: impl Iterator<Item = impl Future<Output = Result<(), Failure>>>,
+    mut writes: impl ExactSizeIterator<Item = impl Future<Output = Result<(), Failure>>>,
     kind: WriteKind,
 ) -> Result<(), ErrorMessage> {
     let (mut first_failure, mut may_be_stored) = (None, false);
-    let mut writes = writes.peekable();
-    while first_failure.is_none() && writes.peek().is_some() {
+    while first_failure.is_none() && writes.len() > 0 {
         for outcome in futures::future::join_all(writes.by_ref().take(PARTITIONS_AT_ONCE)).await {
             may_be_stored |= outcome.as_ref().err().is_none_or(Failure::is_unknown);
             first_failure = first_failure.or(outcome.err());

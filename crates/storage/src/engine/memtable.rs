@@ -402,7 +402,7 @@ fn range_bytes(ranges: &RangeFloors) -> usize {
 pub(super) fn detach_row(row: &mut Row, encoded_bytes: usize) {
     let pins = |bytes: &Bytes| !bytes.is_empty() && bytes.len().saturating_mul(PINNED_RATIO_MAX) < encoded_bytes;
     let detach_body = |body: &mut Body| match body {
-        Body::Full(bytes) if pins(bytes) => *bytes = Bytes::copy_from_slice(bytes),
+        Body::Full(bytes) if pins(bytes) => *bytes = kula_lattice::entry::copy_of(bytes),
         Body::Full(_) | Body::Absent(_) => {}
     };
     if let Some(marker) = &mut row.marker {
