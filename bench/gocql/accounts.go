@@ -1,0 +1,103 @@
+// The kernel's accounts of CPU time and wake-ups.
+
+package main
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"time"
+	"unsafe"
+)
+
+const (
+	// Servers are idle once they use at most idleCPU within idleWindow.
+	idleWindow = 100 * time.Millisecond
+	idleCPU    = 10 * time.Millisecond
+	// The unit of /proc/stat.
+	tick = 10 * time.Millisecond
+)
+
+// cpuOf is the user and system time of these processes, with that of their ended threads.
+func cpuOf(pids ...int) (sum time.Duration, err error) {
+	for _, pid := range pids {
+		// Linux's number of the clock that clock_getcpuclockid(3) returns.
+		clock := ^pid<<3 | 2
+		var used syscall.Timespec
+		if _, _, errno := syscall.Syscall(syscall.SYS_CLOCK_GETTIME, uintptr(clock), uintptr(unsafe.Pointer(&used)), 0); errno != 0 {
+			return 0, fmt.Errorf("there is no process %d: %w", pid, errno)
+		}
+		sum += time.Duration(used.Nano())
+	}
+	return sum, nil
+}
+
+// The machine's time includes the kernel's own threads, which work for the servers too.
+type usage struct{ servers, generator, machine time.Duration }
+
+func usageOf(pids []int) (used usage, err error) {
+	stat, err := os.ReadFile("/proc/stat")
+	if err != nil {
+		return used, err
+	}
+	var user, nice, system, idle, wait, hard, soft time.Duration
+	if _, err = fmt.Sscanf(string(stat), "cpu %d %d %d %d %d %d %d", &user, &nice, &system, &idle, &wait, &hard, &soft); err != nil {
+		return used, err
+	}
+	used.machine = (user + nice + system + hard + soft) * tick
+	if used.generator, err = cpuOf(os.Getpid()); err == nil {
+		used.servers, err = cpuOf(pids...)
+	}
+	return used, err
+}
+
+// settled is the usage once the servers are idle, or after most. Flushes and merges belong to the turn that caused them.
+func settled(pids []int, most time.Duration) (usage, error) {
+	last, err := usageOf(pids)
+	for began := time.Now(); err == nil && time.Since(began) < most; {
+		time.Sleep(idleWindow)
+		before := last
+		if last, err = usageOf(pids); last.servers-before.servers <= idleCPU {
+			break
+		}
+	}
+	return last, err
+}
+
+// wakeUps has the voluntary context switches of each thread. A sum would fall when a thread ends.
+type wakeUps map[string]int64
+
+func wakeUpsOf(pids []int) wakeUps {
+	all := wakeUps{}
+	for _, pid := range pids {
+		threads, _ := filepath.Glob(fmt.Sprintf("/proc/%d/task/*", pid))
+		for _, thread := range threads {
+			all[thread] = statusField(thread, "voluntary_ctxt_switches")
+		}
+	}
+	return all
+}
+
+func (after wakeUps) since(before wakeUps) (sum int64) {
+	for thread, count := range after {
+		sum += max(0, count-before[thread])
+	}
+	return sum
+}
+
+func residentBytes(pids []int) (sum int64) {
+	for _, pid := range pids {
+		sum += statusField(fmt.Sprintf("/proc/%d", pid), "VmRSS") << 10
+	}
+	return sum
+}
+
+// statusField is 0 for a thread that has ended.
+func statusField(directory, name string) (value int64) {
+	status, _ := os.ReadFile(directory + "/status")
+	_, rest, _ := strings.Cut(string(status), "\n"+name+":")
+	_, _ = fmt.Sscan(rest, &value)
+	return value
+}
