@@ -1,4 +1,4 @@
-//! One table: its sides run at the same time and take turns at each work. A side that fails is named and leaves.
+//! One table: its sides take turns at each work. A side that fails is named and leaves.
 
 use super::{
     Run,
@@ -12,12 +12,20 @@ pub struct Comparison<'a> {
     sides: Vec<Side<'a>>,
     /// The seed of the last round. Each round has a new one, or its gets would find the keys of the last in a cache.
     seed: u64,
+    /// Whether a side's processes are stopped outside its own turns.
+    pauses: bool,
 }
 
 /// The figures of one side at one work.
 pub struct Measured {
     pub contender: Contender,
     pub series: Series,
+}
+
+impl Measured {
+    pub fn new(contender: Contender) -> Self {
+        Measured { series: Series { label: contender.label(), turns: Vec::new() }, contender }
+    }
 }
 
 impl<'a> Comparison<'a> {
@@ -29,13 +37,38 @@ impl<'a> Comparison<'a> {
         contenders: Vec<Contender>,
         nodes: u32,
     ) -> Self {
+        Comparison { run, columns, sides: Vec::new(), seed: 0, pauses: false }.with_sides(title, contenders, nodes)
+    }
+
+    /// As `start`, but only one side runs at a time.
+    pub fn start_paused(
+        run: &'a Run<'a>,
+        title: &str,
+        columns: &'static [Column],
+        contenders: Vec<Contender>,
+        nodes: u32,
+    ) -> Self {
+        Comparison { run, columns, sides: Vec::new(), seed: 0, pauses: true }.with_sides(title, contenders, nodes)
+    }
+
+    fn with_sides(mut self, title: &str, contenders: Vec<Contender>, nodes: u32) -> Self {
         let size = if nodes == 1 { "One node".into() } else { format!("{nodes} nodes") };
-        println!("{}", table::head(&format!("{size}, {title}"), columns));
-        let start = |(number, contender): (u32, Contender)| {
+        println!("{}", table::head(&format!("{size}, {title}"), self.columns));
+        for (number, contender) in (1..).zip(contenders) {
             let label = contender.label();
-            Side::start(run, contender, number, nodes).map_err(|error| run.fail(&label, &error)).ok()
-        };
-        Comparison { run, columns, sides: (1..).zip(contenders).filter_map(start).collect(), seed: 0 }
+            let started = Side::start(self.run, contender, number, nodes)
+                .and_then(|mut side| if self.pauses { side.pause().map(|()| side) } else { Ok(side) });
+            self.sides.extend(started.map_err(|error| self.run.fail(&label, &error)).ok());
+        }
+        self
+    }
+
+    /// Creates the table of `work`, and warms up on it.
+    pub fn warm_up(&mut self, work: Work) {
+        self.at_each(|side| {
+            side.patient_turn(Work { operation: Operation::Create, ..work })?;
+            side.warm_up(work)
+        });
     }
 
     /// Warms up, and writes all keys of `work`: a share of them in each round.
@@ -48,9 +81,9 @@ impl<'a> Comparison<'a> {
     pub fn load_whole(&mut self, work: Work) {
         let few = Work { keys: super::parts::KEYS_MIN, ..work };
         self.fill(few);
-        self.at_each(|side| side.level_off(few));
+        let name = self.level_off("load", few);
         let all = self.measure(Work { operation: Operation::Load, ..work }, 1);
-        self.print("load", &all);
+        self.print(&name, &all);
     }
 
     /// Creates the table of `work`, and writes each of its keys. Neither is measured.
@@ -71,8 +104,15 @@ impl<'a> Comparison<'a> {
 
     /// As `rows`, once each side's CPU for a request is level.
     pub fn warm_rows(&mut self, name: &str, work: Work) -> Vec<Measured> {
-        self.at_each(|side| side.level_off(work));
-        self.rows(name, work)
+        let name = self.level_off(name, work);
+        self.rows(&name, work)
+    }
+
+    /// Returns the `name` of the row, with a remark if a side was still getting cheaper.
+    fn level_off(&mut self, name: &str, work: Work) -> String {
+        let mut are_level = true;
+        self.at_each(|side| side.level_off(work).map(|is_level| are_level &= is_level));
+        if are_level { name.into() } else { format!("{name} (Cassandra not level)") }
     }
 
     /// Measures `work` and prints a row for each pair of sides.
@@ -94,12 +134,17 @@ impl<'a> Comparison<'a> {
         self.print(name, &all);
     }
 
-    fn print(&self, name: &str, all: &[Measured]) {
+    pub fn print(&self, name: &str, all: &[Measured]) {
         for ours in all.iter().filter(|side| !side.contender.is_peer) {
             let mut peers = all.iter().filter(|other| ours.contender.is_compared_with(&other.contender));
             // The first row is there even without a peer.
             for theirs in [peers.next()].into_iter().chain(peers.map(Some)) {
                 println!("{}", table::row(name, self.columns, &ours.series, theirs.map(|theirs| &theirs.series)));
+                if let Some(java) =
+                    theirs.filter(|theirs| theirs.contender.is_cassandra() && theirs.series.turns.len() > 1)
+                {
+                    println!("{}", table::row(name, self.columns, &ours.series, Some(&java.series.best(self.columns))));
+                }
             }
         }
     }
@@ -115,10 +160,7 @@ impl<'a> Comparison<'a> {
 
     /// Gives each side that can do `work` one turn a round. Returns the sides that finished all rounds.
     pub fn measure(&mut self, work: Work, rounds: u8) -> Vec<Measured> {
-        let unmeasured = |side: &Side| Measured {
-            contender: side.contender.clone(),
-            series: Series { label: side.contender.label(), turns: Vec::new() },
-        };
+        let unmeasured = |side: &Side| Measured::new(side.contender.clone());
         let mut all: Vec<_> = self.sides.iter().filter(|side| side.contender.can_do(&work)).map(unmeasured).collect();
         for round in 0..rounds {
             self.seed += 1;
@@ -151,6 +193,14 @@ impl<'a> Comparison<'a> {
         if self.sides.iter().all(|side| side.contender.is_peer) {
             self.sides.clear();
         }
+        let mut step = |side: &mut Side| {
+            if !self.pauses {
+                return step(side);
+            }
+            side.resume()?;
+            step(side)?;
+            side.pause()
+        };
         self.sides
             .retain_mut(|side| step(side).map_err(|error| self.run.fail(&side.contender.label(), &error)).is_ok());
     }

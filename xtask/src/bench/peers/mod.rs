@@ -1,11 +1,13 @@
 //! `cargo xtask bench peers`: the same work on Kula and on other stores, in turns, as Markdown (`bench/README.md`).
 //!
-//! This program starts servers and prints tables. All requests and their timing come from `kula bench load`, which is
-//! optimised code.
+//! This program starts servers and prints tables. All requests and their timing come from `kula bench load` or
+//! `bench/gocql`, which are optimised code.
 
 #![allow(clippy::disallowed_methods, reason = "a bench reads the clock and has files of its own")]
 
+mod application;
 mod comparison;
+mod maintenance;
 mod parts;
 mod process;
 mod side;
@@ -18,8 +20,8 @@ use crate::{
     tidy::read,
 };
 use anyhow::{Context, ensure};
-use clap::{Args, value_parser};
-use parts::{KEYS_MIN, Part};
+use clap::{Args, ValueEnum, builder::PossibleValuesParser, value_parser};
+use parts::{KEYS_MIN, Part, THROUGH_GOCQL};
 use process::{Process, Scratch, command, own_cgroup, proc_field};
 use side::{Contender, Operation};
 use std::{
@@ -29,6 +31,9 @@ use std::{
     time::Duration,
 };
 use store::{CommitLogSync, Found, Limits, Protocol, Store};
+
+/// The name of the sides that run `--kula`.
+const OURS: &str = "Kula";
 
 #[derive(Args)]
 pub struct Peers {
@@ -44,6 +49,9 @@ pub struct Peers {
     /// Operations of each part; mixed is half puts and half gets
     #[arg(long, value_name = "NAME,..", value_delimiter = ',', default_value = "put,get,mixed")]
     operations: Vec<Operation>,
+    /// Shapes of the part statements [default: all]
+    #[arg(long, value_name = "NAME,..", value_delimiter = ',', value_parser = PossibleValuesParser::new(application::shapes()))]
+    shapes: Vec<String>,
     #[command(flatten)]
     kula: Nodes,
     /// A configuration key for every node of Kula, also of --before
@@ -52,6 +60,12 @@ pub struct Peers {
     /// The binary of Kula that generates the load for all sides [default: that of --kula]
     #[arg(long, value_name = "FILE")]
     generator: Option<PathBuf>,
+    /// The program of bench/gocql [default: it is built first, with Go]
+    #[arg(long, value_name = "FILE", env = "KULA_GOCQL")]
+    gocql: Option<PathBuf>,
+    /// A profile-guided build of Kula, which gets rows of its own beside each peer
+    #[arg(long, value_name = "FILE")]
+    guided: Option<PathBuf>,
     /// Another binary of Kula as a peer
     #[arg(long, value_name = "FILE")]
     before: Option<PathBuf>,
@@ -73,12 +87,15 @@ pub struct Peers {
     /// Turns of each side in a row of a table
     #[arg(long, default_value_t = 3, value_parser = value_parser!(u8).range(1..=99))]
     rounds: u8,
-    /// Length of a turn; those of faults and idle are four times as long
+    /// Length of a turn; those of moderate, stalls, faults and idle are four times as long
     #[arg(long, default_value = "5", value_parser = seconds)]
     seconds: Duration,
     /// Load before Cassandra is measured, in which Java compiles it
     #[arg(long, value_name = "SECONDS", default_value = "60", value_parser = seconds)]
     warm_up: Duration,
+    /// Longest further load before a row, until Cassandra's CPU for a request is level
+    #[arg(long, value_name = "SECONDS", default_value = "600", value_parser = seconds)]
+    level_max: Duration,
     /// Longest wait after a turn for flushes and merges
     #[arg(long, value_name = "SECONDS", default_value = "30", value_parser = seconds)]
     settle: Duration,
@@ -88,7 +105,7 @@ pub struct Peers {
     /// Keys of the part large
     #[arg(long, default_value_t = 2_000_000, value_parser = value_parser!(u64).range(KEYS_MIN..=1_000_000_000))]
     large_keys: u64,
-    /// Requests a second of open loops, the same for all sides [default: half of each side's peak]
+    /// Requests a second of open loops, the same for all sides [default: 1500 through gocql, else half of each side's peak]
     #[arg(long, value_parser = value_parser!(u32).range(1..))]
     rate: Option<u32>,
     /// Length of the part hour
@@ -113,6 +130,9 @@ pub struct Run<'a> {
     flags: &'a Peers,
     root: &'a Path,
     generator: PathBuf,
+    gocql: PathBuf,
+    /// The wanted parts that can run.
+    parts: Vec<Part>,
     contenders: Vec<Contender>,
     directory: Scratch,
     /// The kernel's counters of the block device below `directory`.
@@ -136,10 +156,43 @@ impl Peers {
         self.print_head(root, &mount("FSTYPE"));
         let contenders = self.contenders(&binary)?;
         let device_stat = format!("/sys/dev/block/{}/stat", mount("MAJ:MIN")).into();
-        let run = Run { flags: self, root, generator, contenders, directory, device_stat, failure_count: Cell::new(0) };
+        let parts = self.parts(root)?;
+        let gocql = std::path::absolute(self.gocql.clone().unwrap_or_else(|| root.join("target/gocql/load")))?;
+        let run = Run {
+            flags: self,
+            root,
+            generator,
+            gocql,
+            parts,
+            contenders,
+            directory,
+            device_stat,
+            failure_count: Cell::new(0),
+        };
         run.tables()?;
         ensure!(run.failure_count.get() == 0, "sides that failed: {}; the tables name them", run.failure_count.get());
         Ok(())
+    }
+
+    /// Builds `bench/gocql` if a wanted part needs it. A part that cannot run is an error only if it was named.
+    fn parts(&self, root: &Path) -> anyhow::Result<Vec<Part>> {
+        let mut parts = if self.only.is_empty() { Part::value_variants().to_vec() } else { self.only.clone() };
+        let prepare = || -> anyhow::Result<()> {
+            ensure!(self.protocols.contains(&Protocol::Cql), "gocql needs cql among --protocols");
+            if self.gocql.is_none() {
+                let built = Process::piped(&mut command(root.join("bench/gocql/build"), None, None))?.output();
+                built.context("bench/gocql/build has failed")?;
+            }
+            Ok(())
+        };
+        if parts.iter().any(|part| THROUGH_GOCQL.contains(part))
+            && let Err(error) = prepare()
+        {
+            ensure!(self.only.is_empty(), "{error:#}");
+            println!("- The parts {} are skipped: {error:#}", commas(THROUGH_GOCQL.map(word)));
+            parts.retain(|part| !THROUGH_GOCQL.contains(part));
+        }
+        Ok(parts)
     }
 
     fn print_head(&self, root: &Path, file_system: &str) {
@@ -151,7 +204,7 @@ impl Peers {
         println!("## Beside peers, {}, commit `{}`\n", date(root), commit(root));
         println!("{} cores ({cpu}) for servers and generator, {gibibytes:.0} GiB, {kernel}, {file_system}.", cores());
         println!("Rounds: {rounds}; a turn: {seconds:?}; settling: at most {settle:?}; Java's warm-up: {warm_up:?}.");
-        println!("QUORUM, 64 connections, uniform keys and a closed loop, unless a row says otherwise.");
+        println!("QUORUM, uniform keys and a closed loop, unless a row says otherwise; see bench/README.md.");
         println!("A cell has the medians of A / B, **the median of A ÷ B**, and that ratio's range over the rounds.\n");
     }
 
@@ -167,7 +220,10 @@ impl Peers {
             }
             Err(error) => println!("- {name} is skipped: {error:#}"),
         };
-        add("Kula", false, &self.protocols, Ok(Store::kula(binary, &self.set)?));
+        add(OURS, false, &self.protocols, Ok(Store::kula(binary, &self.set)?));
+        if let Some(guided) = &self.guided {
+            add("guided", false, &self.protocols, Ok(Store::kula(guided, &self.set)?));
+        }
         let before = self.before.as_deref().context("no --before is given");
         let shared: Vec<_> = self.protocols.iter().copied().filter(|one| self.before_protocols.contains(one)).collect();
         add("before", true, &shared, before.and_then(|before| Store::kula(before, &self.set)));

@@ -12,6 +12,16 @@ use clap::ValueEnum;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Part {
+    /// Puts and gets of 1 KiB through gocql, at full load and one at a time
+    Driver,
+    /// The same at one fixed rate for all sides
+    Moderate,
+    /// Rows, JSON, collections, counters, batches and a filter through gocql
+    Statements,
+    /// Latency beside a repair, a backup, a join, its cleanup and a leave; three nodes of Kula
+    Maintenance,
+    /// Latency of reads while one of three nodes of Kula is stopped for 200 ms of each second
+    Stalls,
     /// Values of 1 KiB, uniform keys, 64 connections, closed loop
     Basic,
     /// A blob, a row of ten columns and a time series over CQL, with a driver's timestamps
@@ -52,6 +62,8 @@ pub enum Part {
     Hour,
 }
 
+/// The parts that need `bench/gocql`.
+pub const THROUGH_GOCQL: [Part; 5] = [Part::Driver, Part::Moderate, Part::Statements, Part::Maintenance, Part::Stalls];
 /// The parts that share the servers and the data of one table.
 const SHARING: [Part; 6] = [Part::Basic, Part::Zipf, Part::Connections, Part::Pipeline, Part::Open, Part::Scans];
 /// Each `--shape` with the names of its put and its get.
@@ -66,7 +78,7 @@ const HOUR_INTERVALS: u32 = 12;
 pub const KEYS_MIN: u64 = 100;
 
 /// The connections of a load with a `--shape`, and the requests under way on each.
-const fn under_way(nodes: u32) -> [u32; 2] {
+pub const fn under_way(nodes: u32) -> [u32; 2] {
     [2 * nodes, 64 / nodes]
 }
 
@@ -74,6 +86,9 @@ impl Run<'_> {
     /// Prints the tables of all wanted parts.
     pub fn tables(&self) -> anyhow::Result<()> {
         for &nodes in &self.flags.nodes {
+            if self.has(Part::Driver) || self.has(Part::Moderate) || self.has(Part::Statements) {
+                self.application(nodes);
+            }
             if SHARING.into_iter().any(|part| self.has(part)) {
                 self.requests(nodes);
             }
@@ -96,6 +111,12 @@ impl Run<'_> {
             if self.has(Part::Cores) {
                 self.cores(nodes);
             }
+        }
+        if self.has(Part::Maintenance) {
+            self.maintenance();
+        }
+        if self.has(Part::Stalls) {
+            self.stalls();
         }
         if self.has(Part::Large) {
             self.large();
@@ -132,11 +153,12 @@ impl Run<'_> {
             is_open: false,
             event: None,
             shape: None,
+            is_gocql: false,
         }
     }
 
-    fn has(&self, part: Part) -> bool {
-        self.flags.only.is_empty() || self.flags.only.contains(&part)
+    pub fn has(&self, part: Part) -> bool {
+        self.parts.contains(&part)
     }
 
     /// The contenders that can run as `nodes` servers: Redis has no quorums.
@@ -144,9 +166,9 @@ impl Run<'_> {
         self.contenders.iter().filter(|side| nodes == 1 || side.protocol != Protocol::Resp).cloned().collect()
     }
 
-    /// Kula in each protocol.
+    /// The binary of `--kula` in each protocol.
     fn ours(&self) -> impl Iterator<Item = Contender> {
-        self.contenders.iter().filter(|side| !side.is_peer).cloned()
+        self.contenders.iter().filter(|side| side.name == super::OURS).cloned()
     }
 
     /// A table whose sides have the keys of `work`. `detail` ends its title.
@@ -220,8 +242,7 @@ impl Run<'_> {
     ) -> (Comparison<'_>, Work) {
         let [connections, pipeline] = under_way(nodes);
         let work = Work { connections, pipeline, shape: Some("blob"), ..self.work(Operation::Put) };
-        // With named cores Kula has a request thread for each, as Cassandra has.
-        let limits = Limits { cpus: (nodes == 1).then(|| commas(allowed_cpus())), mebibytes: None };
+        let limits = if nodes == 1 { Limits::all_cores() } else { Limits::default() };
         let sides = sides.into_iter().filter(|side| side.can_do(&work));
         let sides = sides.map(|side| Contender { limits: limits.clone(), ..side }).collect();
         (Comparison::start(self, title, columns, sides, nodes), work)

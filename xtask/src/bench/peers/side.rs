@@ -84,6 +84,8 @@ pub struct Work {
     pub event: Option<Event>,
     /// `--shape` of the generator.
     pub shape: Option<&'static str>,
+    /// Whether the generator is `bench/gocql`, whose open loops have the same rate for all sides.
+    pub is_gocql: bool,
 }
 
 /// A side before it is started.
@@ -109,6 +111,10 @@ impl Contender {
         matches!(self.store, Store::Kula { .. })
     }
 
+    pub fn is_cassandra(&self) -> bool {
+        matches!(self.store, Store::Cassandra { .. })
+    }
+
     pub fn can_do(&self, work: &Work) -> bool {
         (work.pipeline == 1 || self.protocol != Protocol::Http)
             && (!matches!(work.operation, Operation::Scan | Operation::Conditional | Operation::Serial)
@@ -123,11 +129,18 @@ impl Contender {
     }
 }
 
-struct Server {
-    address: Ipv4Addr,
+pub struct Server {
+    pub address: Ipv4Addr,
     command: Command,
-    process: Process,
-    log: PathBuf,
+    pub process: Process,
+    pub log: PathBuf,
+}
+
+impl Server {
+    pub fn restart(&mut self) -> anyhow::Result<()> {
+        self.process = Process::start(&mut self.command)?;
+        Ok(())
+    }
 }
 
 /// Invariant: `servers` is not empty, and is dropped before its cgroups and its directory.
@@ -136,9 +149,9 @@ pub struct Side<'a> {
     /// Operations a second in a closed loop, set before an open one.
     pub peak: f64,
     run: &'a Run<'a>,
-    servers: Vec<Server>,
+    pub servers: Vec<Server>,
     cgroups: Vec<Scratch>,
-    directory: Scratch,
+    pub directory: Scratch,
 }
 
 impl<'a> Side<'a> {
@@ -148,24 +161,50 @@ impl<'a> Side<'a> {
         let addresses: Vec<_> = (1..=nodes).map(|node| Ipv4Addr::from_bits(first.wrapping_add(node))).collect();
         let directory = Scratch::directory(run.directory.path.join(number.to_string()))?;
         let mut side = Side { contender, peak: 0.0, run, servers: Vec::new(), cgroups: Vec::new(), directory };
-        let Contender { store, protocol, limits, .. } = &side.contender;
-        for (index, &address) in addresses.iter().enumerate() {
-            ensure!(address.is_loopback(), "--base is a loopback address");
-            // The load must not reach somebody else's server.
-            let port = protocol.port();
-            ensure!(TcpStream::connect((address, port)).is_err(), "{address}:{port} is in use; try another --base");
-            let directory = side.directory.path.join(address.to_string());
-            std::fs::create_dir(&directory)?;
-            side.cgroups.extend(limits.mebibytes.map(|limit| run.cgroup(&address.to_string(), limit)).transpose()?);
-            let mut command = command(store.program(), limits.cpus.as_deref(), side.cgroups.last());
-            command.args(store.configure(&directory, &addresses, index, limits)?).current_dir(&directory);
-            let log = directory.join("log");
-            let file = File::create(&log)?;
-            let process = Process::start(command.stdout(file.try_clone()?).stderr(file))?;
-            side.servers.push(Server { address, command, process, log });
+        for &address in &addresses {
+            let server = side.start_server(&addresses, address)?;
+            side.servers.push(server);
         }
         side.wait_until_ready()?;
         Ok(side)
+    }
+
+    /// Starts a further server, which gets no connections and whose process is not counted.
+    pub fn start_newcomer(&mut self) -> anyhow::Result<Server> {
+        let seeds: Vec<_> = self.servers.iter().map(|server| server.address).collect();
+        let address = Ipv4Addr::from_bits(self.last()?.address.to_bits() + 1);
+        self.start_server(&seeds, address)
+    }
+
+    fn start_server(&mut self, seeds: &[Ipv4Addr], address: Ipv4Addr) -> anyhow::Result<Server> {
+        let Contender { store, protocol, limits, .. } = &self.contender;
+        ensure!(address.is_loopback(), "--base is a loopback address");
+        // The load must not reach somebody else's server.
+        let port = protocol.port();
+        ensure!(TcpStream::connect((address, port)).is_err(), "{address}:{port} is in use; try another --base");
+        let directory = self.directory.path.join(address.to_string());
+        std::fs::create_dir(&directory)?;
+        self.cgroups.extend(limits.mebibytes.map(|limit| self.run.cgroup(&address.to_string(), limit)).transpose()?);
+        let mut command = command(store.program(), limits.cpus.as_deref(), self.cgroups.last());
+        command.args(store.configure(&directory, seeds, address, limits)?).current_dir(&directory);
+        let log = directory.join("log");
+        let file = File::create(&log)?;
+        let process = Process::start(command.stdout(file.try_clone()?).stderr(file))?;
+        Ok(Server { address, command, process, log })
+    }
+
+    pub fn last(&mut self) -> anyhow::Result<&mut Server> {
+        self.servers.last_mut().context("a side has servers")
+    }
+
+    pub fn pause(&mut self) -> anyhow::Result<()> {
+        self.servers.iter_mut().try_for_each(|server| server.process.signal("STOP"))
+    }
+
+    /// Continues the servers, and waits for the links that a long pause has cut.
+    pub fn resume(&mut self) -> anyhow::Result<()> {
+        self.servers.iter_mut().try_for_each(|server| server.process.signal("CONT"))?;
+        self.wait_until_ready()
     }
 
     /// Runs puts and gets that are not measured.
@@ -181,14 +220,17 @@ impl<'a> Side<'a> {
         Ok(())
     }
 
-    /// Repeats `work` until Java has compiled it.
-    pub fn level_off(&mut self, work: Work) -> anyhow::Result<()> {
-        let (mut least, mut level_turns) = (f64::INFINITY, 0);
-        while level_turns < LEVEL_TURNS && matches!(self.contender.store, Store::Cassandra { .. }) {
+    /// Repeats `work` until Java has compiled it. Returns false if `--level-max` has passed before.
+    pub fn level_off(&mut self, work: Work) -> anyhow::Result<bool> {
+        let (began, mut least, mut level_turns) = (Instant::now(), f64::INFINITY, 0);
+        while level_turns < LEVEL_TURNS && self.contender.is_cassandra() {
+            if began.elapsed() > self.run.flags.level_max {
+                return Ok(false);
+            }
             let cpu = self.turn(work, 0)?["node_cpu_us"].as_f64().unwrap_or(f64::NAN);
             (least, level_turns) = if cpu < LEVEL_SHARE * least { (cpu, 0) } else { (least, level_turns + 1) };
         }
-        Ok(())
+        Ok(true)
     }
 
     /// A turn that is not measured, repeated while a new table has not reached all servers.
@@ -241,7 +283,7 @@ impl<'a> Side<'a> {
     /// Runs the generator once. Returns its JSON with the further keys that the columns of a table name.
     pub fn turn(&mut self, work: Work, seed: u64) -> anyhow::Result<Value> {
         let reads_before = self.run.device_reads();
-        let generator = self.generator(work, seed)?;
+        let generator = Process::piped(&mut self.generator(work, seed))?;
         if let Some(event) = work.event {
             self.cause(event, work.span / 4)?;
         }
@@ -270,7 +312,7 @@ impl<'a> Side<'a> {
         Ok(figures)
     }
 
-    fn generator(&self, work: Work, seed: u64) -> anyhow::Result<Process> {
+    pub fn generator(&self, work: Work, seed: u64) -> Command {
         let Contender { protocol, limits, .. } = &self.contender;
         let Work { operation, first_key, keys, value_bytes, connections, pipeline, .. } = work;
         let servers = &self.servers[..self.servers.len() - usize::from(work.event.is_some())];
@@ -283,12 +325,17 @@ impl<'a> Side<'a> {
             "--nodes={nodes} --pids={pids} --span={span}ms --settle={settle}ms --seed={seed} --first-key={first_key} \
              --keys={keys} --value-bytes={value_bytes} --connections={connections} --pipeline={pipeline}"
         );
-        let mut generator = command(&self.run.generator, limits.cpus.as_deref(), None);
-        generator.args(["bench", "load", &word(protocol), &word(operation)]).args(flags.split(' '));
+        let (program, words, rate) = if work.is_gocql {
+            (&self.run.gocql, Vec::new(), f64::from(self.run.moderate_rate()))
+        } else {
+            let rate = self.run.flags.rate.map_or(self.peak / 2.0, f64::from);
+            (&self.run.generator, vec!["bench".into(), "load".into(), word(protocol)], rate)
+        };
+        let mut generator = command(program, limits.cpus.as_deref(), None);
+        generator.args(words).arg(word(operation)).args(flags.split(' '));
         generator.args(work.is_zipf.then_some("--zipf")).args(work.shape.map(|shape| format!("--shape={shape}")));
-        Process::piped(generator.args(
-            work.is_open.then(|| format!("--rate={:.0}", self.run.flags.rate.map_or(self.peak / 2.0, f64::from))),
-        ))
+        generator.args(work.is_open.then(|| format!("--rate={rate:.0}")));
+        generator
     }
 
     fn cause(&mut self, event: Event, quarter: Duration) -> anyhow::Result<()> {
@@ -305,13 +352,13 @@ impl<'a> Side<'a> {
             Event::Kill => {
                 last.process.kill();
                 sleep(quarter);
-                last.process = Process::start(&mut last.command)?;
+                last.restart()?;
             }
         }
         Ok(())
     }
 
-    fn wait_until_ready(&mut self) -> anyhow::Result<()> {
+    pub fn wait_until_ready(&mut self) -> anyhow::Result<()> {
         let began = Instant::now();
         while let Err(error) = self.check_ready() {
             self.check_running()?;
@@ -330,7 +377,7 @@ impl<'a> Side<'a> {
             // A status asks all nodes, so three of a large cluster are enough.
             self.servers.iter().take(3).try_for_each(|server| kula(binary, server.address, "status"))?;
         }
-        self.generator(self.run.work(Operation::Create), 0)?.output().map(drop)
+        Process::piped(&mut self.generator(self.run.work(Operation::Create), 0))?.output().map(drop)
     }
 
     fn check_running(&mut self) -> anyhow::Result<()> {

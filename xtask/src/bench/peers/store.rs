@@ -71,6 +71,13 @@ pub struct Limits {
     pub mebibytes: Option<u32>,
 }
 
+impl Limits {
+    /// With named cores Kula has a request thread for each, as Cassandra has.
+    pub fn all_cores() -> Limits {
+        Limits { cpus: Some(super::commas(super::process::allowed_cpus())), mebibytes: None }
+    }
+}
+
 impl Store {
     pub fn kula(binary: &Path, set: &[String]) -> anyhow::Result<Found> {
         let binary = std::path::absolute(binary)?;
@@ -110,15 +117,16 @@ impl Store {
         }
     }
 
-    /// Writes the files of the server at `addresses[index]` into its working `directory`, and returns its arguments.
+    /// Writes the files of the server at `address` into its working `directory`, and returns its arguments.
+    /// `addresses` are those of the first servers; one that is not among them comes next.
     pub fn configure(
         &self,
         directory: &Path,
         addresses: &[Ipv4Addr],
-        index: usize,
+        address: Ipv4Addr,
         limits: &Limits,
     ) -> anyhow::Result<Vec<String>> {
-        let (address, count) = (addresses[index], addresses.len());
+        let (index, count) = (addresses.iter().take_while(|&&other| other != address).count(), addresses.len());
         let words = |line: String| line.split(' ').map(String::from).collect::<Vec<_>>();
         Ok(match self {
             Store::Kula { set, .. } => {

@@ -23,7 +23,14 @@ const DISK: Column = Column { title: "disk, MiB", key: "disk_bytes", show: mebib
 const READS: Column = Column { title: "device reads/op", key: "device_reads", show: short };
 const FILES: Column = Column { title: "open files", key: "open_files", show: |count| count.to_string() };
 const THREADS: Column = Column { title: "threads", key: "threads", show: |count| count.to_string() };
+const WAKE_UPS: Column = Column { title: "wake-ups/op", key: "wake_ups", show: short };
+const MACHINE: Column = Column { title: "machine CPU/op", key: "machine_cpu_us", show: span };
+const CORES: Column = Column { title: "% of the cores", key: "cores_percent", show: short };
+const SECONDS: Column = Column { title: "seconds", key: "wall_s", show: short };
+const LONGEST: Column = Column { title: "longest", key: "max_us", show: span };
 
+pub const DRIVER: &[Column] = &[CPU, WAKE_UPS, RATE, P50, P99, P999, CORES, RESIDENT, GENERATOR, MACHINE];
+pub const TAIL: &[Column] = &[P50, P99, P999, LONGEST, SECONDS, CORES];
 pub const REQUESTS: &[Column] = &[RATE, P50, P99, P999, CPU, RESIDENT, WRITTEN, GENERATOR];
 pub const MEMORY: &[Column] = &[RATE, P50, P99, P999, CPU, RESIDENT, WRITTEN, DISK, READS];
 pub const GROWTH: &[Column] = &[RATE, P99, P999, CPU, RESIDENT, WRITTEN, DISK, FILES, THREADS];
@@ -38,6 +45,19 @@ pub const IDLE: &[Column] = &[
 pub struct Series {
     pub label: String,
     pub turns: Vec<Value>,
+}
+
+impl Series {
+    /// The series in which each round has the best figure of any round, column by column.
+    pub fn best(&self, columns: &[Column]) -> Series {
+        let mut turns = self.turns.clone();
+        for &Column { key, .. } in columns {
+            let figures = sorted(turns.iter().filter_map(|turn| turn[key].as_f64()));
+            let best = if key == RATE.key { figures.last() } else { figures.first() };
+            turns.iter_mut().for_each(|turn| turn[key] = best.copied().into());
+        }
+        Series { label: format!("{}, best round", self.label), turns }
+    }
 }
 
 pub fn head(title: &str, columns: &[Column]) -> String {
@@ -93,6 +113,14 @@ mod tests {
             label: label.into(),
             turns: rates.iter().map(|rate| json!({ "per_second": rate, "errors": 1 })).collect(),
         }
+    }
+
+    #[test]
+    fn the_best_round_has_the_highest_rate_and_the_least_cpu() {
+        let turn = |(rate, cpu)| json!({ "per_second": rate, "node_cpu_us": cpu, "errors": 1 });
+        let all = Series { label: "b".into(), turns: [(100, 20), (400, 30), (200, 50)].map(turn).into() };
+        let columns = [RATE, CPU, P999];
+        assert_eq!(row("put", &columns, &all.best(&columns), None), "| put | b, best round | 400 | 20.0 µs | – | 3 |");
     }
 
     #[test]
