@@ -5,6 +5,7 @@
 //! Lower crates cannot receive events of higher ones, so this actor turns such events into commands (`CONTRIBUTING.md`,
 //! "Layers").
 
+use crate::config::PeerCompression;
 use actix::prelude::{Actor, AsyncContext, Handler};
 use kula_actor::{
     ActorRef, ActorThread, ChildSpec, KulaContext, MailboxConfig, OnPanic, Registry, Reply, child, supervised,
@@ -47,6 +48,7 @@ pub(crate) struct Parts {
     pub schema: SchemaHandle,
     pub gossip: Gossip,
     pub peers: Peers,
+    pub compression: PeerCompression,
     pub identity: ActorRef<IdentityActor>,
     /// The way to the shards, which need the options of tables and the ids of dropped ones.
     pub replicas: Replicas,
@@ -87,6 +89,7 @@ impl MembershipActor {
         let membership = self.parts.gossip.membership().load();
         let Changes { admission, members, bind } = self.member_tracker.look(&ring, &membership);
         self.parts.peers.admit(admission);
+        self.parts.peers.compress_to(self.parts.compression.peers(&ring, membership.me));
         if let Some(Members { voters, others }) = members {
             self.parts.gossip.set_voters(voters);
             self.parts.clock.set_members(others);

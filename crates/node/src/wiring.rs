@@ -135,7 +135,7 @@ pub async fn assemble(
     let cluster = cluster(&mut base, config, port, &identity, storage.ages.clone(), files.control)?;
     let replication = replication(&mut base, config, &cluster, storage, files.repair)?;
     let readiness = Readiness::starting();
-    membership(&mut base, &cluster, &replication.data, readiness.clone());
+    membership(&mut base, config, &cluster, &replication.data, readiness.clone());
     let operator = operation(&mut base, loaded, &cluster, &replication, readiness.clone());
     let AccessHandles { access, store } = access(&mut base, config, &cluster, files.roles, operator.clone())?;
     let backups = backups(&mut base, config, &cluster, &replication, store, operator.clone());
@@ -277,13 +277,14 @@ fn coordination(base: &mut Base, config: &Config, cluster: &Cluster, data: &Data
 }
 
 /// Creates the actor that passes the events of gossip, ring and catalog on to the lower layers.
-fn membership(base: &mut Base, cluster: &Cluster, data: &Data, readiness: Readiness) {
+fn membership(base: &mut Base, config: &Config, cluster: &Cluster, data: &Data, readiness: Readiness) {
     let Cluster { peers, gossip, control, .. } = cluster;
     let parts = membership::Parts {
         ring: control.ring.clone(),
         schema: control.schema.clone(),
         gossip: gossip.clone(),
         peers: peers.clone(),
+        compression: config.listen.peer_compression,
         identity: data.storage.identity.clone(),
         replicas: data.replicas.clone(),
         readiness,

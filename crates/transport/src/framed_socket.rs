@@ -5,13 +5,14 @@
 //! being read, `limits::OUTPUT_BYTES` and one frame being written.
 
 use crate::{
+    compression::{self, Compression, Compressor, Decompressor},
     error::Disconnect,
     limits::{COPIED_BELOW, OUTPUT_BYTES, READ_BYTES, READ_BYTES_HANDSHAKE},
 };
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use kula_net::{Output, Socket};
-use kula_types::Timestamp;
-use kula_wire::{Frame, FrameDecoder, limits::HANDSHAKE_FRAME_BYTES_MAX};
+use kula_types::{NodeId, Timestamp};
+use kula_wire::{Frame, FrameDecoder, Lane, limits::HANDSHAKE_FRAME_BYTES_MAX, verbs::link::COMPRESSED};
 use std::{
     pin::Pin,
     task::{Context, Poll, ready},
@@ -23,7 +24,12 @@ pub(crate) struct FramedSocket {
     socket: Socket,
     decoder: FrameDecoder,
     input: BytesMut,
-    read_bytes: usize,
+    is_trusted: bool,
+    decompressor: Option<Decompressor>,
+    /// The node's policy and the peer, from the handshake until the output is compressed.
+    policy: Option<(Compression, NodeId)>,
+    /// The stage between `tail` and `pieces`.
+    compressor: Option<Compressor>,
     /// Complete pieces of output, oldest first. `tail` follows them and gathers small frames.
     pieces: Output,
     tail: BytesMut,
@@ -40,7 +46,10 @@ impl FramedSocket {
             socket,
             decoder: FrameDecoder::new(HANDSHAKE_FRAME_BYTES_MAX),
             input: BytesMut::new(),
-            read_bytes: READ_BYTES_HANDSHAKE,
+            is_trusted: false,
+            decompressor: None,
+            policy: None,
+            compressor: None,
             pieces: Output::default(),
             tail: BytesMut::new(),
             is_unflushed: false,
@@ -50,13 +59,30 @@ impl FramedSocket {
 
     pub fn trust(&mut self) {
         self.decoder.trust();
-        self.read_bytes = READ_BYTES;
+        self.is_trusted = true;
     }
 
-    /// One read of the socket.
+    /// Compresses the output as soon as the policy names the peer.
+    pub fn compress_by(&mut self, policy: &Compression, peer: NodeId) {
+        self.policy = Some((policy.clone(), peer));
+    }
+
+    /// One read. More may be ready although the socket has nothing, so only `Pending` promises a wake-up.
     pub fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Disconnect>> {
-        self.input.reserve(self.read_bytes);
-        let read = ready!(poll_read_buf(Pin::new(&mut self.socket), cx, &mut self.input));
+        if self.decompressor.as_ref().is_none_or(Decompressor::is_drained) {
+            ready!(self.poll_socket(cx))?;
+        }
+        if let Some(decompressor) = &mut self.decompressor {
+            self.input.extend_from_slice(decompressor.step()?);
+        }
+        Poll::Ready(Ok(()))
+    }
+
+    fn poll_socket(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Disconnect>> {
+        let input = self.decompressor.as_mut().map_or(&mut self.input, |decompressor| &mut decompressor.input);
+        let read_bytes = if self.is_trusted { READ_BYTES } else { READ_BYTES_HANDSHAKE };
+        input.reserve(read_bytes);
+        let read = ready!(poll_read_buf(Pin::new(&mut self.socket), cx, input));
         Poll::Ready(match read {
             Ok(0) => Err(Disconnect::Closed),
             Ok(_) => Ok(()),
@@ -66,32 +92,67 @@ impl FramedSocket {
 
     /// The next complete frame, with its sender's time.
     pub fn next_frame(&mut self) -> Result<Option<(Frame, Timestamp)>, Disconnect> {
-        self.decoder.decode(&mut self.input).map_err(|error| Disconnect::Garbage(error.to_string()))
+        let next = self.decoder.decode(&mut self.input).map_err(|error| Disconnect::Garbage(error.to_string()))?;
+        if next.as_ref().is_none_or(|(frame, _)| frame.verb != COMPRESSED) {
+            return Ok(next);
+        }
+        if !self.is_trusted || self.decompressor.is_some() {
+            return Err(Disconnect::Garbage("compression begins before the handshake, or twice".into()));
+        }
+        self.decompressor = Some(Decompressor::new(std::mem::take(&mut self.input))?);
+        Ok(None)
     }
 
     /// Whether another frame may be pushed.
     pub fn wants(&self) -> bool {
-        self.pieces.len() + self.tail.len() < OUTPUT_BYTES
+        self.pieces.len() + self.bytes_to_compress() + self.tail.len() < OUTPUT_BYTES
     }
 
     pub fn has_output(&self) -> bool {
-        !self.pieces.is_empty() || !self.tail.is_empty() || self.is_unflushed
+        !self.pieces.is_empty() || !self.tail.is_empty() || self.is_unflushed || self.bytes_to_compress() > 0
+    }
+
+    fn bytes_to_compress(&self) -> usize {
+        self.compressor.as_ref().map_or(0, Compressor::waiting_bytes)
     }
 
     pub fn push(&mut self, frame: &Frame, clock: Timestamp) {
+        // Urgent frames begin no stream: the welcome must be plain, and pings are not worth a stream's memory.
+        if frame.lane != Lane::Urgent
+            && let Some(compressor) = self.policy.as_ref().and_then(|(policy, peer)| policy.stream_to(*peer))
+        {
+            compression::marker().write(clock, &mut self.tail);
+            self.end_tail();
+            (self.policy, self.compressor) = (None, Some(compressor));
+        }
         if frame.body.len() < COPIED_BELOW {
             frame.write(clock, &mut self.tail);
             return;
         }
         self.tail.extend_from_slice(&frame.head(clock));
-        self.pieces.push(self.tail.split().freeze());
-        self.pieces.push(frame.body.clone());
+        self.end_tail();
+        self.queue(frame.body.clone());
+    }
+
+    fn end_tail(&mut self) {
+        let piece = self.tail.split().freeze();
+        self.queue(piece);
+    }
+
+    fn queue(&mut self, piece: Bytes) {
+        match &mut self.compressor {
+            Some(compressor) => compressor.push(piece),
+            None => self.pieces.push(piece),
+        }
     }
 
     /// Writes until the socket takes no more. Ready when everything is written and flushed.
     pub fn poll_write(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Disconnect>> {
         if !self.tail.is_empty() {
-            self.pieces.push(self.tail.split().freeze());
+            self.end_tail();
+        }
+        if let Some(compressor) = self.compressor.as_mut().filter(|_| self.pieces.is_empty()) {
+            self.pieces.push(compressor.step()?);
         }
         while !self.pieces.is_empty() {
             match ready!(self.pieces.poll_write(&mut self.socket, cx)) {
@@ -102,6 +163,10 @@ impl FramedSocket {
         }
         ready!(Pin::new(&mut self.socket).poll_flush(cx)).map_err(|error| Disconnect::Broken(error.to_string()))?;
         self.is_unflushed = false;
+        if self.bytes_to_compress() > 0 {
+            cx.waker().wake_by_ref();
+            return Poll::Pending;
+        }
         Poll::Ready(Ok(()))
     }
 
@@ -114,9 +179,8 @@ impl FramedSocket {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use bytes::Bytes;
     use futures::future::poll_fn;
-    use kula_wire::{Kind, Lane, limits::FRAME_BYTES_MAX};
+    use kula_wire::{Kind, limits::FRAME_BYTES_MAX};
     use tokio::io::AsyncWriteExt;
 
     #[tokio::test]

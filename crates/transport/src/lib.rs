@@ -8,6 +8,7 @@
 pub mod acceptance;
 mod admission;
 mod certified;
+mod compression;
 pub mod directory;
 pub mod dry_run;
 mod encoded_message;

@@ -76,6 +76,13 @@ pub const BULK_ONE_IN: u32 = 8;
 pub const OUTPUT_BYTES: usize = 128 << 10;
 /// Bodies shorter than this are copied behind their header. Longer ones are written without a copy.
 pub const COPIED_BELOW: usize = 4 << 10;
+/// Bytes that a connection compresses before other tasks of the thread run.
+pub(crate) const COMPRESSED_PER_POLL: usize = OUTPUT_BYTES / 2;
+/// The window of a compressed connection, as a power of two. It holds the field names of recent requests, and a larger one
+/// would take more memory for each peer.
+pub(crate) const WINDOW_LOG: u32 = 14;
+/// The largest window that a peer may choose, which leaves room for later releases.
+pub(crate) const WINDOW_LOG_MAX: u32 = 17;
 /// Buffer size of one read.
 pub const READ_BYTES: usize = 64 << 10;
 /// Buffer size of one read before the handshake is finished.

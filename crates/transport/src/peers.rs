@@ -24,7 +24,7 @@ use kula_actor::{
 use kula_clock::{Clock, ClusterClock, DirectoryAges};
 use kula_net::{Listener, Net};
 use kula_tls::NodeTls;
-use kula_types::{Mono, NodeId, Token};
+use kula_types::{Mono, NodeId, Set, Token};
 use kula_wire::{Lane, Service, Verb};
 use slog::Logger;
 use std::{
@@ -177,6 +177,12 @@ impl Peers {
     #[doc(hidden)]
     pub fn allow_rests(&self) {
         self.shared.may_rest.store(true, Ordering::Relaxed);
+    }
+
+    /// Compresses what is sent to these peers, which must know cluster format 6. A connection that is compressed stays so.
+    #[doc(hidden)]
+    pub fn compress_to(&self, peers: Set<NodeId>) {
+        self.shared.compression.peers.store(Arc::new(peers));
     }
 
     /// Sends the messages for a crate to its subscriber. Call it before the actors run.

@@ -48,8 +48,14 @@ fn assert_nothing_failed(outcome: &Outcome) {
     assert!(outcome.failed.is_empty() && outcome.wrong.is_empty(), "{:#?} {:#?}", outcome.failed, outcome.wrong);
 }
 
+/// A line of JSON with random fields.
+fn json(random: &mut StdRng) -> Vec<u8> {
+    let (id, cents): (u32, u16) = random.random();
+    format!("{{\"order\":\"{id:08x}\",\"cents\":{cents}}}\n").into_bytes()
+}
+
 /// Bytes on the line for each byte of values of 8 KB that get all six copies.
-fn bytes_on_the_line(client: &Client, wan: &Wan) -> f64 {
+fn bytes_on_the_line(client: &Client, wan: &Wan, piece: fn(&mut StdRng) -> Vec<u8>) -> f64 {
     const WRITERS: u32 = 4;
     const WRITES: u32 = 25;
     const VALUE_BYTES: u32 = 8_192;
@@ -59,7 +65,8 @@ fn bytes_on_the_line(client: &Client, wan: &Wan) -> f64 {
             scope.spawn(move || {
                 let mut random = StdRng::seed_from_u64(writer.into());
                 for number in 0..WRITES {
-                    let value: Vec<u8> = (0..VALUE_BYTES).map(|_| random.random()).collect();
+                    let value: Vec<u8> =
+                        std::iter::repeat_with(|| piece(&mut random)).flatten().take(VALUE_BYTES as usize).collect();
                     let path = format!("/kv/t/lww/large-{writer}-{number}");
                     let answer = client.ask("PUT", &path, &[], &value);
                     assert_eq!((answer.status, answer.header("Kula-Replicas")), (204, "6/6"), "{}", answer.text());
@@ -75,9 +82,11 @@ fn bytes_on_the_line(client: &Client, wan: &Wan) -> f64 {
 fn a_write_crosses_once_and_reaches_every_owner_though_the_node_that_passes_it_on_is_killed() {
     let sandboxes = Sandboxes::new("cluster_forwards", 6);
     let (mut cluster, wan) = start(&sandboxes);
-    let ratio = bytes_on_the_line(cluster.node(1), &wan);
+    let ratio = bytes_on_the_line(cluster.node(1), &wan, |random| random.random::<[u8; 32]>().into());
     println!("a write of 8 KB takes {ratio:.3} times its bytes on the line");
     assert!((1.0..=1.1).contains(&ratio), "{ratio}");
+    let ratio = bytes_on_the_line(cluster.node(1), &wan, json);
+    assert!(ratio <= 0.6, "JSON takes {ratio} times its bytes");
 
     let coordinators = clients(&cluster, [1, 2, 3], "each_quorum");
     let load = Load { coordinators: &coordinators, tables: TABLES, tag: "forwarded", deadline: DEADLINE };

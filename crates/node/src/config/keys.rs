@@ -95,6 +95,11 @@ pub const KEYS: &[Key] = &[
         "The IP address that CQL drivers are told, if they reach the node through NAT. Without it, that of listen.advertise.",
     ),
     number("listen.peer", "7000", "The port that the cluster's other nodes speak to; 0 takes a free one."),
+    text(
+        "listen.peer_compression",
+        "dc",
+        "The nodes to which this one sends compressed: dc for other data centres, rack for other racks too, all, or none.",
+    ),
     number("listen.http", "7080", "The HTTP port; 0 takes a free one and logs it."),
     number("listen.cql", "9042", "The port for CQL drivers, the same at all nodes; 0 takes a free one and logs it."),
     list(

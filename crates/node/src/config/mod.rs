@@ -5,9 +5,11 @@ mod environment;
 pub mod keys;
 mod load;
 mod memory;
+mod peer_compression;
 
 pub use load::{Layers, Loaded, Origin, effective, load};
 pub use memory::memory_bytes;
+pub use peer_compression::PeerCompression;
 
 use kula_actor::ActorConfig;
 use kula_autoscale::AutoscaleConfig;
@@ -68,6 +70,7 @@ pub struct ListenSection {
     /// The IP address that CQL drivers are told instead; empty if they reach the node as its peers do.
     pub cql_advertise: String,
     pub peer: u16,
+    pub peer_compression: PeerCompression,
     pub http: u16,
     /// The former name of `node.threads`. The field lets a file with that name parse; `load` moves the value.
     #[serde(skip_serializing)]
@@ -262,6 +265,7 @@ impl Default for ListenSection {
             advertise: String::new(),
             cql_advertise: String::new(),
             peer: 7000,
+            peer_compression: PeerCompression::Dc,
             http: 7080,
             http_workers: cores().min(64),
             cql: 9042,

@@ -289,6 +289,7 @@ impl LinkActor {
         self.registration = Some(Registration::taken(peer.node, &self.shared));
         if let Some(socket) = &mut self.socket {
             socket.trust();
+            socket.compress_by(&self.shared.compression, peer.node);
         }
         self.last_cut = None;
         if let Role::Side { peer: answered, .. } = &self.role {

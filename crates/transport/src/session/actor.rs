@@ -198,6 +198,7 @@ impl SessionActor {
                 let peer = &hello.introduction;
                 self.registration = Some(Registration::taken(peer.node, &self.shared));
                 self.socket.trust();
+                self.socket.compress_by(&self.shared.compression, peer.node);
                 self.slot.introduced();
                 self.shared.refusals().forget(peer.node);
                 self.shared.peer_connected(peer.node, &self.from);

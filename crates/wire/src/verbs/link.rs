@@ -90,6 +90,9 @@ pub enum Refusal {
     StrangerWithMembersName { member: String },
 }
 
+/// The verb of an empty frame, behind which its sender's bytes are compressed (`docs/format/frame.md`).
+pub const COMPRESSED: u16 = 0x0103;
+
 /// The heartbeat of a link.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Ping {
