@@ -6,12 +6,13 @@
 
 use crate::{config::RetryBudget, limits};
 use kula_types::{Map, Mono, NodeId};
+use smallvec::SmallVec;
 use std::time::Duration;
 
 #[derive(Debug)]
 pub(crate) struct Speeds {
     nodes: Map<NodeId, Speed>,
-    /// Estimate of the 95th percentile of all owners' latencies.
+    /// Estimate of the 99th percentile of all owners' latencies.
     hedge_after: Duration,
     /// Percent of a hedge that each read earns.
     budget: u32,
@@ -19,12 +20,16 @@ pub(crate) struct Speeds {
     earned: u32,
 }
 
+/// Indices of owners. Three copies in each of two data centres need no allocation.
+pub(crate) type Order = SmallVec<[usize; 6]>;
+
 /// Cost of one hedge, in percent.
 const A_HEDGE: u32 = 100;
 
 #[derive(Clone, Copy, Debug)]
 struct Speed {
-    /// Moving mean of the latency, at least as long as a read waited before it asked another owner.
+    /// Moving mean of the latency, at least twice what a read waited in vain. A silent owner thus ranks behind all
+    /// that answer within the hedge's delay.
     answers_in: Duration,
     believed_until: Mono,
     /// Whether one read is measuring the owner again. Its result replaces the estimate.
@@ -40,9 +45,9 @@ impl Speeds {
 
     /// Records that an owner answered a read within `took`.
     pub fn answered(&mut self, now: Mono, node: NodeId, took: Duration) {
-        // A step up is 19 times a step down, so the estimate settles where one answer in 20 is slower.
+        // A step up is 99 times a step down, so the estimate settles where one answer in 100 is slower.
         let (step, slower) = (self.hedge_after / 256, took > self.hedge_after);
-        let next = if slower { self.hedge_after + step * 19 } else { self.hedge_after.saturating_sub(step) };
+        let next = if slower { self.hedge_after + step * 99 } else { self.hedge_after.saturating_sub(step) };
         self.hedge_after = next.clamp(limits::HEDGE_MIN, limits::HEDGE_MAX);
         if let Some(speed) = self.entry(now, node, took) {
             speed.answers_in = if speed.on_trial { took } else { speed.answers_in - speed.answers_in / 8 + took / 8 };
@@ -53,15 +58,15 @@ impl Speeds {
     /// Records that an owner had not answered after `waited`, when another was asked.
     pub fn outwaited(&mut self, now: Mono, node: NodeId, waited: Duration) {
         if let Some(speed) = self.entry(now, node, waited) {
-            speed.answers_in = speed.answers_in.max(waited);
+            speed.answers_in = speed.answers_in.max(2 * waited);
             (speed.on_trial, speed.believed_until) = (false, now.after(limits::SPEED_BELIEVED));
         }
     }
 
     /// Indices of `nodes` in the order to ask them: this node, then by latency. Nodes with about the same latency keep
     /// their given order, so that different keys are read from different nodes.
-    pub fn order(&mut self, now: Mono, me: NodeId, nodes: impl Iterator<Item = NodeId>) -> Vec<usize> {
-        let mut ranked: Vec<(u32, usize)> =
+    pub fn order(&mut self, now: Mono, me: NodeId, nodes: impl Iterator<Item = NodeId>) -> Order {
+        let mut ranked: SmallVec<[(u32, usize); 6]> =
             nodes.enumerate().map(|(index, node)| (if node == me { 0 } else { self.rank(now, node) }, index)).collect();
         ranked.sort_unstable();
         ranked.into_iter().map(|(_, index)| index).collect()
@@ -118,7 +123,7 @@ mod tests {
     use crate::fixture::node;
 
     fn order(speeds: &mut Speeds, now: Mono) -> Vec<usize> {
-        speeds.order(now, node(1), (1..=3).map(node))
+        speeds.order(now, node(1), (1..=3).map(node)).to_vec()
     }
 
     #[test]
@@ -150,18 +155,28 @@ mod tests {
     }
 
     #[test]
-    fn the_delay_settles_near_the_95th_percentile_and_stays_in_its_bounds() {
+    fn the_delay_settles_near_the_99th_percentile_and_stays_in_its_bounds() {
         let (mut speeds, now) = (Speeds::new(RetryBudget::default()), Mono::from_millis(1));
+        let mut slower = 0;
         for n in 0..20_000u64 {
             // Evenly from 0 to 40 ms, in no order.
-            speeds.answered(now, node(2), Duration::from_micros(n * 7_919 % 40_000));
+            let took = Duration::from_micros(n * 7_919 % 40_000);
+            slower += u32::from(took > speeds.hedge_after());
+            speeds.answered(now, node(2), took);
         }
-        let settled = speeds.hedge_after();
-        assert!((Duration::from_millis(34)..Duration::from_millis(40)).contains(&settled), "{settled:?}");
+        assert!((180..260).contains(&slower), "{slower}");
         (0..20_000).for_each(|_| speeds.answered(now, node(2), Duration::ZERO));
         assert_eq!(speeds.hedge_after(), limits::HEDGE_MIN);
         (0..20_000).for_each(|_| speeds.answered(now, node(2), Duration::from_secs(9)));
         assert_eq!(speeds.hedge_after(), limits::HEDGE_MAX);
+    }
+
+    #[test]
+    fn a_silent_owner_goes_behind_one_that_takes_nearly_the_delay() {
+        let (mut speeds, now) = (Speeds::new(RetryBudget::default()), Mono::from_millis(1));
+        (2..=3).for_each(|owner| speeds.answered(now, node(owner), Duration::from_millis(5)));
+        speeds.outwaited(now, node(2), Duration::from_millis(6));
+        assert_eq!(order(&mut speeds, now), [0, 2, 1]);
     }
 
     // Promise: P15

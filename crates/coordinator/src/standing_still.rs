@@ -172,6 +172,18 @@ fn reads_that_earned_no_hedge_wait_a_moment_and_do_not_fail() {
     assert!(world.longest <= limits::HEDGE_TIMEOUT + limits::HEDGE_FIRST, "{:?}", world.longest);
 }
 
+#[test]
+fn later_reads_avoid_it_although_no_read_could_hedge() {
+    let mut world = World::new(Bounds::default());
+    (0..100).for_each(|key| world.get(key));
+    world.coordinator.machine.spend_all_hedges();
+    world.load(25, 0, 0);
+    let held = world.held;
+    (0..100).for_each(|key| world.get(key));
+    assert!(held > 0);
+    assert_eq!((world.hedges, world.held), (0, held));
+}
+
 /// The behaviour of one of five owners.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 enum OwnerBehaviour {

@@ -21,10 +21,11 @@ impl Reading {
         if let Some(other) = self.other() {
             let started = self.times.started;
             let timeout = limits::HEDGE_TIMEOUT.min(self.times.deadline.since(started) / 4);
+            // Later reads avoid these owners even if this one has no budget.
+            for owner in self.plan.owners.iter().filter(|owner| owner.is_waiting()) {
+                turn.speeds.outwaited(now, owner.node, now.since(owner.sent_at));
+            }
             if turn.speeds.spend() || now.since(started) >= timeout {
-                for owner in self.plan.owners.iter().filter(|owner| owner.is_waiting()) {
-                    turn.speeds.outwaited(now, owner.node, now.since(owner.sent_at));
-                }
                 self.ask_as_well(turn, other);
             }
         }

@@ -22,6 +22,7 @@ use crate::{
     report::ReplicaOutcome,
     rows::{Gathered, RowsReading},
     siblings::{ShownSiblings, covers, exists, shown_siblings},
+    speed::Order,
     turn::{Pending, Request, Turn},
 };
 use kula_actor::Reply;
@@ -76,7 +77,7 @@ pub(crate) struct Reading {
     /// By owner: the kind of answer that was last asked for.
     wanted: Vec<Wanted>,
     /// Indices of owners in the order in which they are asked.
-    order: Vec<usize>,
+    order: Order,
     /// The join of the owners' states.
     joined: Partition,
     /// As in `Found`.
