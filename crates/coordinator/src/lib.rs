@@ -26,6 +26,7 @@ mod metrics;
 mod mint;
 #[cfg(test)]
 mod model;
+mod nearest;
 mod peers;
 mod plan;
 mod read;

@@ -58,6 +58,10 @@ pub const READS_SAVED_MAX: u32 = 2_000;
 pub const HEDGE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time for which an owner's measured latency is trusted. Then one read measures it again.
 pub const SPEED_BELIEVED: Duration = Duration::from_secs(10);
+/// Hedge delays for which a near owner must lag before data comes from a farther one. Hedges cover shorter pauses.
+pub(crate) const LAG_DELAYS: u32 = 2;
+/// Answers of the own rack, each slower than `HEDGE_MIN`, after which one read measures another rack.
+pub(crate) const OTHER_RACK_ONE_IN: u32 = 256;
 /// Nodes whose latency is remembered: as many as there are peers.
 pub const SPEEDS_MAX: usize = kula_transport::limits::PEERS_MAX;
 /// Bytes of siblings in one answer; two siblings are always shown, however large. Bounds what a client must hold at

@@ -106,6 +106,7 @@ pub(crate) struct Turn<'a, 'v> {
     pub hlc: &'a Hlc,
     pub minter: &'a mut Minter,
     pub speeds: &'a mut Speeds,
+    pub nearest: &'a mut crate::nearest::Nearest,
     pub line: &'a mut crate::read::Line,
     pub layouts: &'a mut crate::scan::Layouts,
     pub request: u64,

@@ -24,6 +24,7 @@ impl Reading {
             // Later reads avoid these owners even if this one has no budget.
             for owner in self.plan.owners.iter().filter(|owner| owner.is_waiting()) {
                 turn.speeds.outwaited(now, owner.node, now.since(owner.sent_at));
+                turn.nearest.lags(turn.view, owner.node);
             }
             if turn.speeds.spend() || now.since(started) >= timeout {
                 self.ask_as_well(turn, other);

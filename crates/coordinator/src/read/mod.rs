@@ -158,6 +158,7 @@ impl Reading {
             let owner = &plan.owners[*owner];
             (owner.stands_for.is_some(), !plan.is_in_all_sets(owner))
         });
+        turn.nearest.put_first(turn.view, &plan, &mut order, turn.speeds.hedge_after());
         if let Some(witness) = plan.witness() {
             order.sort_by_key(|owner| *owner != witness);
         }
@@ -848,7 +849,9 @@ impl Request for Reading {
             Some(Held::Data(part)) if self.stage == Stage::Fetching => self.fetched(turn, part),
             None if self.stage == Stage::Fetching => self.ask_a_holder(turn),
             Some(held) => {
-                turn.speeds.answered(turn.view.now, owner.node, turn.view.now.since(owner.sent_at));
+                let took = turn.view.now.since(owner.sent_at);
+                turn.speeds.answered(turn.view.now, owner.node, took);
+                turn.nearest.answered(turn.view, owner.node, took, matches!(held, Held::Data(_)));
                 self.hold(tag.owner, held);
                 self.proceed(turn)
             }
