@@ -293,7 +293,10 @@ impl Double {
             (ReplicaOp::ReadRange { table, after, through, partitions_max, .. }, None) => {
                 Ok(Response::Range(self.page(*table, after, *through, *partitions_max)))
             }
-            (ReplicaOp::Read(ReplicaRead { of_guests, table, key, wanted, slice, columns, .. }), None) => {
+            (
+                ReplicaOp::Read(ReplicaRead { of_guests, table, key, wanted, digests_page, slice, columns, .. }),
+                None,
+            ) => {
                 let of_guests = *of_guests && *table != idempotency::TABLE;
                 let places: Vec<_> = if of_guests { self.guests.values().collect() } else { vec![&self.partitions] };
                 let mut partition = Partition::default();
@@ -312,7 +315,7 @@ impl Double {
                         let mut page = SlicePage { partition, covers: slice.clone() };
                         let rows = limit.rows.min(self.page_max.unwrap_or(usize::MAX));
                         page.trim(SliceLimit { rows, ..*limit });
-                        Response::Page(page)
+                        if *digests_page { Response::Digest { digest: page.digest() } } else { Response::Page(page) }
                     }
                     Wanted::Digest => Response::Digest { digest: partition.digest(None) },
                 })

@@ -6,10 +6,10 @@
 //! length prefix, so different normal forms give different streams. Only the hash leaves the process, and only nodes of
 //! the same protocol version compare hashes, so a new version may change the layout.
 
-use crate::{Cell, CellId, Dots, Partition, RangeFloors, Row, Slice, codec::RowCursor};
+use crate::{Cell, CellId, Dots, Partition, RangeFloors, Row, Slice, SlicePage, codec::RowCursor};
 use kula_fault::{Mutant, planted};
 use kula_types::{ClusteringKey, ColumnId, Key, Timestamp};
-use std::fmt;
+use std::{fmt, ops::Bound};
 use xxhash_rust::xxh3::{Xxh3, xxh3_128};
 
 /// Equal digests mean equal normal forms, except for a collision of 128-bit hashes.
@@ -67,6 +67,25 @@ impl Partition {
         for (clustering, row) in self.rows.iter() {
             walk.position = Position::Row(clustering.as_bytes());
             walk.row(row, self.floor_over(clustering, over_all));
+        }
+        Digest(walk.hash.digest128())
+    }
+}
+
+impl SlicePage {
+    /// The digest of the rows and of the slice that they cover. A page that ends earlier says nothing about the rest.
+    #[doc(hidden)]
+    pub fn digest(&self) -> Digest {
+        let mut walk = Walk { hash: Hasher::default(), position: Position::Nowhere };
+        walk.bytes(&self.partition.digest(None).0.to_le_bytes());
+        for bound in [&self.covers.from, &self.covers.to] {
+            let (kind, key) = match bound {
+                Bound::Unbounded => (0, &[][..]),
+                Bound::Included(key) => (1, key.as_bytes()),
+                Bound::Excluded(key) => (2, key.as_bytes()),
+            };
+            walk.number(kind);
+            walk.bytes(key);
         }
         Digest(walk.hash.digest128())
     }

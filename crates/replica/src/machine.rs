@@ -226,7 +226,7 @@ impl Machine {
         &self,
         view: View<'_>,
         // The time of visibility is the coordinator's business: whole partitions go back to it.
-        ReplicaRead { of_guests, table, key, slice, wanted, columns, sealed, now: _ }: ReplicaRead,
+        ReplicaRead { of_guests, table, key, slice, wanted, digests_page, columns, sealed, now: _ }: ReplicaRead,
         reply: ResponseReply,
         effects: &mut Effects,
     ) -> Result<(), (ResponseReply, ReplicaError)> {
@@ -246,7 +246,7 @@ impl Machine {
             return Ok(());
         }
         let (key, limit) = (DecoratedKey::new(token, key), limit_of(&wanted));
-        let reply = read(wanted, of_schema.and_then(Table::floor), reply);
+        let reply = read(wanted, digests_page, of_schema.and_then(Table::floor), reply);
         let of_shard = |table, key, slice, columns, reply| {
             let mut read = ShardRead::new(table, key, slice, limit, reply);
             read.columns = columns;
@@ -418,13 +418,19 @@ fn limit_of(wanted: &Wanted) -> SliceLimit {
 
 /// The floor of a truncate is answered as a delete of the partition. So it also hides what an owner sends that has not heard
 /// of the truncate, and states that differ only below it have one digest.
-fn read(wanted: Wanted, table_floor: Option<Key>, reply: ResponseReply) -> Reply<Result<SlicePage, StorageError>> {
+fn read(
+    wanted: Wanted,
+    digests_page: bool,
+    table_floor: Option<Key>,
+    reply: ResponseReply,
+) -> Reply<Result<SlicePage, StorageError>> {
     Reply::new(move |read: Result<Result<SlicePage, StorageError>, _>| {
         let outcome = |SlicePage { mut partition, covers }| match wanted {
             Wanted::Data => {
                 partition.outline(bodies_bytes_max());
                 Response::Data(partition)
             }
+            Wanted::Page(_) if digests_page => Response::Digest { digest: SlicePage { partition, covers }.digest() },
             Wanted::Page(_) => {
                 partition.outline(bodies_bytes_max());
                 Response::Page(SlicePage { partition, covers })

@@ -114,6 +114,8 @@ pub struct ReplicaRead {
     pub key: PartitionKey,
     pub slice: Slice,
     pub wanted: Wanted,
+    /// Whether a `Wanted::Page` is answered by its digest. Peers understand that from cluster format 6 on.
+    pub digests_page: bool,
     /// The coordinator's time for deciding visibility. A replica never uses its own clock for that.
     pub now: Timestamp,
     /// The columns to which large rows may be narrowed; None for all. A replica that sends them whole is right too.
@@ -126,7 +128,17 @@ pub struct ReplicaRead {
 impl ReplicaRead {
     #[inline]
     pub fn new(table: TableId, key: PartitionKey, slice: Slice, wanted: Wanted, now: Timestamp) -> Self {
-        ReplicaRead { of_guests: false, table, key, slice, wanted, now, columns: None, sealed: None }
+        ReplicaRead {
+            of_guests: false,
+            table,
+            key,
+            slice,
+            wanted,
+            digests_page: false,
+            now,
+            columns: None,
+            sealed: None,
+        }
     }
 }
 

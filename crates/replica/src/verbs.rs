@@ -84,7 +84,7 @@ fn encode_op(fence: Fence, token: Token, op: &ReplicaOp, now: Mono) -> Result<En
         ReplicaOp::KeepGuest { owner, mutation } => {
             encoded(&verbs::KeepGuest { fence: fence.into(), owner: *owner, token, mutation: mutation.clone().into() })
         }
-        ReplicaOp::Read(ReplicaRead { of_guests, table, key, slice, wanted, now, columns, sealed }) => {
+        ReplicaOp::Read(ReplicaRead { of_guests, table, key, slice, wanted, digests_page, now, columns, sealed }) => {
             let read = verbs::Read {
                 fence: fence.into(),
                 table: *table,
@@ -92,7 +92,7 @@ fn encode_op(fence: Fence, token: Token, op: &ReplicaOp, now: Mono) -> Result<En
                 key: key.0.clone().into(),
                 from: bound(&slice.from),
                 to: bound(&slice.to),
-                answer: wanted_sent(wanted),
+                answer: wanted_sent(wanted, *digests_page),
                 now: *now,
             };
             let read = match columns {
@@ -164,11 +164,14 @@ fn search_of(
     )))
 }
 
-fn wanted_sent(wanted: &Wanted) -> verbs::Wanted {
+fn wanted_sent(wanted: &Wanted, digests_page: bool) -> verbs::Wanted {
     match wanted {
         Wanted::Data => verbs::Wanted::Data,
         Wanted::Digest => verbs::Wanted::Digest,
         Wanted::Part(named) => verbs::Wanted::Part(named.clone()),
+        Wanted::Page(SliceLimit { rows, bytes, is_reverse }) if digests_page => {
+            verbs::Wanted::PageDigest { rows_max: wide(*rows), bytes_max: wide(*bytes), is_reverse: *is_reverse }
+        }
         Wanted::Page(SliceLimit { rows, bytes, is_reverse }) => {
             verbs::Wanted::Page { rows_max: wide(*rows), bytes_max: wide(*bytes), is_reverse: *is_reverse }
         }
@@ -272,16 +275,19 @@ fn read_of(read: AnyRead, sealed: u32) -> (Token, verbs::Fence, ReplicaOp) {
         }
     };
     let verbs::Read { fence, table, token, key, from, to, answer, now } = read;
+    let digests_page = matches!(answer, verbs::Wanted::PageDigest { .. });
     let wanted = match answer {
         verbs::Wanted::Data => Wanted::Data,
         verbs::Wanted::Digest => Wanted::Digest,
         verbs::Wanted::Part(named) => Wanted::Part(named),
-        verbs::Wanted::Page { rows_max, bytes_max, is_reverse } => {
+        verbs::Wanted::Page { rows_max, bytes_max, is_reverse }
+        | verbs::Wanted::PageDigest { rows_max, bytes_max, is_reverse } => {
             Wanted::Page(SliceLimit { rows: narrow(rows_max), bytes: narrow(bytes_max), is_reverse })
         }
     };
     let (key, slice, sealed) = (PartitionKey(key.0), slice_of(from, to), Some(sealed));
-    (token, fence, ReplicaOp::Read(ReplicaRead { of_guests, table, key, slice, wanted, now, columns, sealed }))
+    let read = ReplicaRead { of_guests, table, key, slice, wanted, digests_page, now, columns, sealed };
+    (token, fence, ReplicaOp::Read(read))
 }
 
 fn request<V: Verb<Answer = verbs::ReplicaResult>>(
@@ -605,6 +611,7 @@ mod tests {
             read(Slice::all(), Wanted::Data),
             read(slice.clone(), Wanted::Page(SliceLimit { rows: 5, bytes: 6, is_reverse: true })),
             read(slice, Wanted::Digest),
+            ReplicaOp::Read(ReplicaRead { wanted: Wanted::Page(SliceLimit::NONE), digests_page: true, ..digest() }),
             read(Slice::all(), Wanted::Part(vec![Dot::new(Actor(1), 0, 2).unwrap()])),
             ReplicaOp::KeepGuest { owner, mutation: Bytes::from_static(b"mutation") },
             ReplicaOp::Read(ReplicaRead { of_guests: true, ..digest() }),

@@ -212,6 +212,13 @@ pub(crate) fn golden<M: Serialize + DeserializeOwned + PartialEq + Debug>(out: &
 }
 
 #[test]
+fn the_bytes_that_ask_for_the_digest_of_a_page() {
+    let mut out = String::new();
+    golden(&mut out, "wanted", &Wanted::PageDigest { rows_max: 5, bytes_max: 6, is_reverse: true });
+    assert_eq!(out, "wanted 04050601\n");
+}
+
+#[test]
 fn the_bytes_of_reads_under_a_seal() {
     use crate::verbs::replica::{AnyRead, ReadColumns, ReadRangeUnder, ReadUnder};
     let (fence, table, key) = (Fence { ring_version: 6, since: 1 }, TableId([9; 16]), Blob(Bytes::from_static(b"k")));

@@ -18,6 +18,7 @@ use crate::{
     error::{Applied, CoordinatorError},
     events::{Effect, HintAnswer, ReplicaAnswer, Tag, Times},
     messages::{KeyRead, ReadAnswer, ReadForm},
+    nearest::Distance,
     plan::{Owner, Plan},
     report::ReplicaOutcome,
     rows::{Gathered, RowsReading},
@@ -129,6 +130,17 @@ pub(crate) fn begin(turn: &mut Turn<'_, '_>, read: KeyRead, times: Times) -> Opt
     }
 }
 
+/// Whether pages are first compared by their digests. Pages of equal rows can end at different places, which then costs a
+/// second round trip. That is worth it only where it keeps rows from crossing racks.
+fn compares_pages(turn: &Turn<'_, '_>, plan: &Plan, purpose: &Purpose) -> bool {
+    let is_far =
+        |owner: &Owner| plan.helps(owner, plan.need) && Distance::of(turn.view, owner.node) > Distance::OwnRack;
+    matches!(purpose, Purpose::Rows { page, .. } if !page.options.is_of_scan)
+        && plan.need > 1
+        && turn.view.ring.forgets_history()
+        && plan.owners.iter().any(is_far)
+}
+
 impl Reading {
     /// Sends the first requests.
     pub fn ask(turn: &mut Turn<'_, '_>, plan: Plan, times: Times, purpose: Purpose) -> Option<Pending> {
@@ -162,15 +174,14 @@ impl Reading {
         if let Some(witness) = plan.witness() {
             order.sort_by_key(|owner| *owner != witness);
         }
-        // Each owner's page ends elsewhere, so digests of them say nothing.
-        let is_paged = purpose.limit() != SliceLimit::NONE;
+        let joins_pages = purpose.limit() != SliceLimit::NONE && !compares_pages(turn, &plan, &purpose);
         let bytes = if let Purpose::Rows { page, .. } = &purpose { page.held_bytes } else { 0 };
         let mut reading = Box::new(Reading {
             covers: purpose.slice(),
             purpose,
             times,
             // A fallback holds only a part of the data, so its digest would always differ.
-            stage: if plan.has_fallbacks() || is_paged { Stage::Widened } else { Stage::Asking },
+            stage: if plan.has_fallbacks() || joins_pages { Stage::Widened } else { Stage::Asking },
             enough: plan.need,
             visible_at,
             seal: turn.seal(&plan),
@@ -211,14 +222,14 @@ impl Reading {
         begins && !covers.is_void() && slice.common(covers) == *covers
     }
 
-    fn hold(&mut self, owner: usize, held: Held) {
+    fn hold(&mut self, owner: usize, held: Held, page_digest: Option<Digest>) {
         if let Held::Data(partition) = &held {
             self.bytes += partition.heap_bytes();
         }
         // Reports of rows show no digests, and `agree` computes those that it needs.
         let is_needed = !matches!(self.purpose, Purpose::Rows { .. });
         self.plan.owners[owner].digest = match &held {
-            Held::Data(partition) => is_needed.then(|| partition.digest(None)),
+            Held::Data(partition) => page_digest.or_else(|| is_needed.then(|| partition.digest(None))),
             Held::Digest(digest) => Some(*digest),
         };
         self.held[owner] = Some(held);
@@ -247,7 +258,9 @@ impl Reading {
                 if self.has_record(&partition) {
                     self.recorded_by = self.answered();
                 }
-                self.joined = partition;
+                // A late page may have narrowed `covers`.
+                let is_paged = self.purpose.limit() != SliceLimit::NONE;
+                self.joined = if is_paged { partition.clip(&self.covers).normal(None) } else { partition };
                 self.complete(turn)
             }
             (Stage::Asking, Some(_)) => {
@@ -472,12 +485,14 @@ impl Reading {
         (self.wanted[owner], self.held[owner]) = (wanted.clone(), None);
         let is_record = matches!(self.purpose, Purpose::FindRecord { .. });
         let (table, slice) = (if is_record { idempotency::TABLE } else { self.plan.table.id }, self.purpose.slice());
-        let wanted = match (wanted, self.purpose.limit()) {
-            (Wanted::Data, limit) if limit != SliceLimit::NONE => Wanted::Page(limit),
-            (wanted, _) => wanted,
+        let (wanted, digests_page) = match (wanted, self.purpose.limit()) {
+            (Wanted::Data, limit) if limit != SliceLimit::NONE => (Wanted::Page(limit), false),
+            (Wanted::Digest, limit) if limit != SliceLimit::NONE => (Wanted::Page(limit), true),
+            (wanted, _) => (wanted, false),
         };
         let (key, now) = (self.plan.key.clone(), self.visible_at);
         let mut read = ReplicaRead::new(table, key, slice, wanted, now);
+        read.digests_page = digests_page;
         read.sealed = Some(self.claimed_epoch(turn));
         read.of_guests = self.plan.owners[owner].stands_for.is_some();
         read.columns = self.purpose.narrowing().filter(|_| !self.plan.has_fallbacks()).map(|it| it.columns.clone());
@@ -819,11 +834,15 @@ impl Request for Reading {
             }
             answer => answer,
         };
+        let mut page_digest = None;
         let (outcome, held) = match (self.stage, answer) {
             (Stage::Asking | Stage::Widened | Stage::Fetching, ReplicaAnswer::Served(Response::Data(partition))) => {
                 (ReplicaOutcome::Data, Some(Held::Data(partition)))
             }
-            (Stage::Widened, ReplicaAnswer::Served(Response::Page(page))) if self.is_sound(&page.covers) => {
+            (Stage::Asking | Stage::Widened, ReplicaAnswer::Served(Response::Page(page)))
+                if self.is_sound(&page.covers) =>
+            {
+                page_digest = (self.stage == Stage::Asking).then(|| page.digest());
                 self.covers = self.covers.common(&page.covers);
                 (ReplicaOutcome::Data, Some(Held::Data(page.partition)))
             }
@@ -852,7 +871,7 @@ impl Request for Reading {
                 let took = turn.view.now.since(owner.sent_at);
                 turn.speeds.answered(turn.view.now, owner.node, took);
                 turn.nearest.answered(turn.view, owner.node, took, matches!(held, Held::Data(_)));
-                self.hold(tag.owner, held);
+                self.hold(tag.owner, held, page_digest);
                 self.proceed(turn)
             }
             None if matches!(owner.outcome, ReplicaOutcome::Applied) => {

@@ -5,6 +5,8 @@
 //! count, whichever owner knows of it; so while rows are missing the next page is asked for. Memory is bounded: a page of
 //! each owner, and the rows of the answer.
 
+#[cfg(test)]
+mod digests;
 mod gathered;
 #[cfg(test)]
 mod model;

@@ -206,6 +206,12 @@ pub enum Wanted {
         bytes_max: u64,
         is_reverse: bool,
     },
+    /// The digest of that page and of the slice that it covers. From cluster format 6 on.
+    PageDigest {
+        rows_max: u64,
+        bytes_max: u64,
+        is_reverse: bool,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
