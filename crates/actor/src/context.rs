@@ -255,7 +255,11 @@ where
         if let Some(began) = began {
             ctx.record(counter, self.sent, began);
         }
-        if ctx.turn_began.elapsed() >= limits::TURN_MAX {
+        let turn = ctx.turn_began.elapsed();
+        if turn >= kula_resources::limits::WORK_BEFORE_YIELD {
+            kula_resources::courtesy::offer();
+        }
+        if turn >= limits::TURN_MAX {
             ctx.turns_left = 0;
         }
     }

@@ -249,7 +249,7 @@ impl Base {
             feeds: Arc::default(),
             log: log.clone(),
             talking: threads.start(c"gossip"),
-            syncing: threads.start(c"metadata"),
+            syncing: threads.start_courteous(c"metadata"),
             threads,
             inner: Vec::new(),
             outer: Vec::new(),
@@ -412,14 +412,14 @@ pub fn data_with(
     let threads = StorageThreads {
         shards: shards.clone(),
         commit_log: base.threads.start(c"commit-log"),
-        flush: base.threads.start(c"flush"),
+        flush: base.threads.start_courteous(c"flush"),
         compaction: base.threads.start_in_background(c"compaction"),
         readers: (0..pools.read).map(|_| base.threads.start(c"disk-reads")).collect(),
         // The lease of timestamps must be renewed within a second, however long a change of the schema takes.
         identity: base.threads.start(c"identity"),
     };
     let more = MoreThreads {
-        flush: (1..pools.flush).map(|_| base.threads.start(c"flush")).collect(),
+        flush: (1..pools.flush).map(|_| base.threads.start_courteous(c"flush")).collect(),
         compaction: (1..pools.compaction).map(|_| base.threads.start_in_background(c"compaction")).collect(),
         change_log: Some(base.threads.start(c"change-log")),
     };
@@ -534,7 +534,7 @@ pub fn repair(base: &mut Base, peers: &Peers, control: &Control, data: &Data, pa
         log: base.log_of("repair"),
     };
     // The budget and the pacer bound this work. At a low priority, a round would wait for a core at each page it reads.
-    let (repair, child) = kula_repair::spawn(spawn, base.threads.start(c"repair"), &base.registry);
+    let (repair, child) = kula_repair::spawn(spawn, base.threads.start_courteous(c"repair"), &base.registry);
     base.add([child]);
     let subscribed = control.ring_actor.tell(kula_ring::Subscribe(Subscriber::from(&repair.actor)));
     assert!(subscribed.is_ok(), "a ring that does not run yet takes a message");

@@ -6,6 +6,7 @@ use kula_actor::ActorThread;
 use kula_clock::{Clock, Entropy, SystemClock, SystemEntropy};
 use kula_disk::{Disk, OsDisk};
 use kula_net::{Net, OsNet};
+use kula_resources::courtesy::{self, Manner};
 use std::{ffi::CStr, sync::Arc};
 
 /// The machine under a node.
@@ -78,10 +79,19 @@ impl Threads {
         thread
     }
 
-    /// As `start`, for work that no client waits for. While all cores are busy, the thread gets a tenth of the time of
-    /// others.
-    pub(crate) fn start_in_background(&mut self, name: &'static CStr) -> ActorThread {
+    /// As `start`, for a thread that offers its core to others between the steps of long work.
+    pub(crate) fn start_courteous(&mut self, name: &'static CStr) -> ActorThread {
         let thread = self.start(name);
+        if let Some(arbiter) = self.arbiters.iter().flatten().next_back() {
+            arbiter.spawn_fn(|| courtesy::set_manner(Some(Manner::default())));
+        }
+        thread
+    }
+
+    /// As `start_courteous`, for work that no client waits for. While all cores are busy, the thread gets a tenth of the
+    /// time of others.
+    pub(crate) fn start_in_background(&mut self, name: &'static CStr) -> ActorThread {
+        let thread = self.start_courteous(name);
         if let Some(arbiter) = self.arbiters.iter().flatten().next_back() {
             // On Linux each thread has its own niceness. If setting it fails, the work is done all the same.
             arbiter.spawn_fn(|| {

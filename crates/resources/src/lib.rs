@@ -1,6 +1,8 @@
 //! The resources that a node's parts share: memory, client connections, and the time that clients leave for background work.
 
 mod connections;
+#[doc(hidden)]
+pub mod courtesy;
 pub mod limits;
 mod memory;
 mod pacer;

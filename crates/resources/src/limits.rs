@@ -35,3 +35,13 @@ pub const BURST: Duration = Duration::from_millis(8);
 pub const RUNNING_FOR: Duration = Duration::from_secs(2);
 /// Time without work after which its rate falls back to its floor. The span outlasts the pause between two waves of a transfer.
 pub const RATE_KEPT_FOR: Duration = Duration::from_secs(10);
+
+/// Least work of a background thread between two yields, each of which is a system call.
+pub const WORK_BEFORE_YIELD: Duration = Duration::from_micros(100);
+/// Yields take at most this part (1/5) of a thread's time. On a saturated core each costs a whole slice, and flushes must keep up.
+pub(crate) const YIELD_SHARE: u32 = 5;
+/// Time whose share a thread may use in advance. A slow yield means that a request is on its way, and needs the next yield too.
+pub(crate) const YIELD_CREDIT: Duration = Duration::from_millis(100);
+/// Work and sleep of a thread that rests, which thus takes about a fifth of a core.
+pub(crate) const WORK_BEFORE_REST: Duration = Duration::from_micros(200);
+pub(crate) const REST: Duration = Duration::from_micros(800);

@@ -55,6 +55,7 @@ impl MutationIds {
 }
 
 pub(crate) fn encode(table: TableId, DecoratedKey { token, key }: DecoratedKey, mid: Dot, delta: Partition) -> Bytes {
+    kula_resources::courtesy::offer();
     Mutation { table, token, key, mid, previous: mid.seq() - 1, delta }.encode()
 }
 

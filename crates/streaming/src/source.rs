@@ -138,6 +138,7 @@ impl Page {
 
     /// Adds the parts of a partition until the page must be cut. Returns the start of the first part that was left out.
     fn add(&mut self, table: TableId, key: &DecoratedKey, partition: Partition) -> Option<PartStart> {
+        kula_resources::courtesy::offer();
         self.bytes += key.key.as_bytes().len() + partition.heap_bytes();
         for part in parts::in_order(partition, limits::PART_BYTES).filter(|part| !part.content.is_empty()) {
             if self.encoded_bytes >= limits::PAGE_CUT_BYTES {

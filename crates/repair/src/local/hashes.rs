@@ -204,6 +204,7 @@ impl Local<'_> {
     }
 
     pub(super) fn hash_whole(&self, partition: &Partition) -> PartitionHash {
+        kula_resources::courtesy::offer();
         let mut hashed = PartitionHash { sum: None, bytes: bytes_in_memory(partition) };
         let rows = RowDigests::new(self.floor()).next(partition, &Slice::all());
         let digests = partition.head_digest(self.floor()).into_iter().chain(rows.iter().map(|row| row.digest));

@@ -6,7 +6,6 @@
 
 mod change_log;
 mod commit_log;
-mod courtesy;
 mod identity;
 mod losses;
 mod read_costs;

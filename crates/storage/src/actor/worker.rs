@@ -1,6 +1,6 @@
 //! A worker: runs one job after another on its own thread, so that neither reads nor writes wait for it.
 
-use super::{ShardActor, courtesy::Courtesy};
+use super::ShardActor;
 use crate::{
     StorageError,
     engine::{Done, Job, JobError},
@@ -11,7 +11,7 @@ use actix::{Actor, Handler, Message};
 use kula_actor::{ActorRef, KulaContext, Rates};
 use kula_clock::Clock;
 use kula_disk::Disk;
-use kula_resources::{Pacer, Work};
+use kula_resources::{Pacer, Work, courtesy};
 use std::{
     ops::ControlFlow,
     sync::{
@@ -115,18 +115,13 @@ impl Handler<RunJob> for WorkerActor {
     type Result = ();
 
     fn handle(&mut self, RunJob { mut job, shard }: RunJob, _ctx: &mut Self::Context) {
-        let mut courtesy = Courtesy::default();
         let (work, mut unpaid_bytes) = (job.work(), 0);
         let mut pace = |bytes: usize| {
             unpaid_bytes += bytes as u64;
             if let Some(work) = work.filter(|_| unpaid_bytes >= limits::COMPACTION_RATE_STEP_BYTES) {
                 self.keep_rate(work, std::mem::take(&mut unpaid_bytes));
             }
-            let now = self.clock.mono();
-            if courtesy.is_due(now) {
-                std::thread::yield_now();
-                courtesy.yielded(now, self.clock.mono());
-            }
+            courtesy::offer();
             if self.is_stopping.load(Ordering::Relaxed) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         };
         let outcome = job.run(&*self.disk, &mut pace);
@@ -152,6 +147,8 @@ impl Handler<Free> for WorkerActor {
     type Result = ();
 
     fn handle(&mut self, Free { flushed }: Free, _ctx: &mut Self::Context) {
-        drop(flushed);
+        if let Job::Flush(flush) = flushed {
+            flush.free(courtesy::offer);
+        }
     }
 }

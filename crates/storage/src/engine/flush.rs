@@ -161,6 +161,13 @@ impl FlushJob {
         }
     }
 
+    /// Frees the memtable of a flush that has ended, and calls `pause` between small steps.
+    pub(crate) fn free(self, pause: impl FnMut()) {
+        if let Some(memtable) = Arc::into_inner(self.memtable) {
+            memtable.free(pause);
+        }
+    }
+
     /// Deletes the SSTables of earlier attempts, unless the manifest on disk names them or cannot be read.
     pub fn abandon(self, disk: &dyn Disk) {
         let shard = self.writer.shard;

@@ -185,6 +185,11 @@ impl Memtable {
         self.heap_bytes
     }
 
+    /// Frees the partitions one by one, and calls `pause` after each.
+    pub(super) fn free(self, mut pause: impl FnMut()) {
+        self.tables.into_values().for_each(|partitions| partitions.free(&mut pause));
+    }
+
     /// Estimate of the bytes of the encoded contents.
     pub fn plain_bytes(&self) -> usize {
         self.joined_bytes.min(self.heap_bytes)

@@ -74,6 +74,14 @@ impl<V> TokenMap<V> {
         self.entries(from).map(|(token, key, value)| (DecoratedKey::new(token, PartitionKey::copy_from(key)), value))
     }
 
+    /// Frees the values one by one, and calls `pause` after each.
+    pub fn free(self, mut pause: impl FnMut()) {
+        for of_token in self.tokens {
+            drop(of_token);
+            pause();
+        }
+    }
+
     /// The token of each partition.
     pub fn tokens(&self) -> impl Iterator<Item = Token> {
         self.entries(Bound::Unbounded).map(|(token, ..)| token)

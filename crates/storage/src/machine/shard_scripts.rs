@@ -461,3 +461,18 @@ fn the_sstables_that_a_merge_has_replaced_are_closed_on_another_thread() {
     });
     assert_eq!(Vec::from_iter(last_owners), [1, 1]);
 }
+
+#[test]
+fn a_flushed_memtable_is_freed_in_steps() {
+    let mut script = Script::on(SimDisk::new(1));
+    ["write 1 2 3 4 5", "flush"].into_iter().for_each(|line| script.line(line));
+    let (mut job, mut effects, mut pauses) = (script.jobs.pop_front().unwrap(), Vec::new(), 0);
+    let outcome = job.run(&script.disk, &mut |_| ControlFlow::Continue(()));
+    script.machine.ended(job, outcome, None, &mut effects);
+    for effect in effects {
+        if let Effect::Free { flushed: Job::Flush(flush) } = effect {
+            flush.free(|| pauses += 1);
+        }
+    }
+    assert_eq!(pauses, 5);
+}

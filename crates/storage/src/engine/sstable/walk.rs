@@ -54,6 +54,8 @@ impl<'a> Walk<'a> {
 
     /// Goes to the next data block. False: there is none.
     pub fn advance(&mut self) -> Result<bool, SstableError> {
+        // Scrubs, and merges that skip given-up ranges, read many blocks between two results.
+        kula_resources::courtesy::offer();
         let within = self.bottom.advance();
         if within.map_err(|why| self.table.index.damaged(self.top.extent().offset, self.tokens(), why))? {
             return Ok(true);

@@ -342,6 +342,8 @@ impl<'a> SstableWriter<'a> {
         self.blocks += 1;
         self.plain_bytes += block.len() as u64;
         self.block.clear();
+        // A flush adds a wide partition in one call.
+        kula_resources::courtesy::offer();
         self.index.add(&self.block_separator, extent)
     }
 
