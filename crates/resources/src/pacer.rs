@@ -40,6 +40,8 @@ struct State {
     asked_until: Mono,
     /// Shards whose compaction has fallen behind.
     shards_behind: usize,
+    /// Shards whose writes will soon need the room that their flush frees.
+    urgent_flushes: usize,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -226,6 +228,20 @@ impl Pacer {
         state.shards_behind = state.shards_behind.saturating_add_signed(if is_behind { 1 } else { -1 });
     }
 
+    /// Notes that a shard's flush has become urgent, or no longer is.
+    #[doc(hidden)]
+    pub fn set_flush_urgent(&self, is_urgent: bool) {
+        let mut state = self.state();
+        state.urgent_flushes = state.urgent_flushes.saturating_add_signed(if is_urgent { 1 } else { -1 });
+    }
+
+    /// Whether flushes may sleep between their steps. One shard in a hurry ends that for all, because they share their threads.
+    #[doc(hidden)]
+    pub fn lets_flushes_rest(&self) -> bool {
+        let state = self.state();
+        state.has_clients && state.urgent_flushes == 0 && state.shards_behind == 0
+    }
+
     fn state(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -295,5 +311,19 @@ mod tests {
         assert!(done[0] < 600 && done[1] == 256_000, "{done:?}");
         pacer.set_behind(false);
         assert!(pacer.rate(Work::Compaction).is_some());
+    }
+
+    #[test]
+    fn flushes_rest_only_beside_clients_and_while_no_shard_is_in_a_hurry() {
+        let pacer = Pacer::default();
+        assert!(!pacer.lets_flushes_rest());
+        pacer.tick(Mono::default(), WELL);
+        for set in [Pacer::set_flush_urgent, Pacer::set_behind] {
+            let rests = [true, true, false, false].map(|hurries| {
+                set(&pacer, hurries);
+                pacer.lets_flushes_rest()
+            });
+            assert_eq!(rests, [false, false, false, true]);
+        }
     }
 }

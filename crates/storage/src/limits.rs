@@ -62,6 +62,13 @@ pub const OUTRANK_GUESS_MAX: Duration = Duration::from_millis(10);
 /// The same for a damaged block, which cannot be read instead. Beyond it the shard refuses the write, and other replicas decide.
 pub const OUTRANK_DAMAGED_MAX: Duration = Duration::from_secs(60);
 
+/// A flush is urgent once its shard's new memtable has this part (1/8) of the frozen one's size. Most of the room for writes
+/// during a flush is then still free.
+pub(crate) const FLUSH_URGENT_SHARE: usize = 8;
+/// Time for which a thread's flushes may rest. A truncate or a snapshot waits at most so much longer.
+pub(crate) const FLUSH_RESTS_FOR: Duration = Duration::from_secs(2);
+/// Time without a flush after which a thread's next ones may rest again.
+pub(crate) const FLUSH_RESTS_AGAIN_AFTER: Duration = Duration::from_secs(1);
 /// First and longest delay before a flush is repeated after the disk was full.
 pub const FLUSH_RETRY_MIN: Duration = Duration::from_millis(250);
 pub const FLUSH_RETRY_MAX: Duration = Duration::from_secs(10);

@@ -231,6 +231,7 @@ impl ShardMachine {
 
     /// Flushes because the commit log is too long and its oldest segment has records of this shard.
     pub fn flush_for_log(&mut self, effects: &mut Vec<Effect>) {
+        self.jobs.is_log_waiting = !self.shard.is_clean();
         self.jobs.flush_again |= !self.shard.is_active_empty() && !self.shard.is_flushing();
         self.begin_flush(effects);
     }

@@ -51,6 +51,7 @@ pub struct ShardActor {
     has_many_sstables: bool,
     /// Whether the pacer counts this shard among those whose compaction is behind.
     is_behind: bool,
+    is_flush_urgent: bool,
     logger: Logger,
 }
 
@@ -165,6 +166,7 @@ impl ShardActor {
             is_disk_tight: false,
             has_many_sstables: false,
             is_behind: false,
+            is_flush_urgent: false,
             clock,
             actors,
             draining: None,
@@ -185,6 +187,10 @@ impl ShardActor {
         if self.machine.is_behind() != self.is_behind {
             self.is_behind = !self.is_behind;
             self.actors.pacer.set_behind(self.is_behind);
+        }
+        if self.machine.is_flush_urgent() != self.is_flush_urgent {
+            self.is_flush_urgent = !self.is_flush_urgent;
+            self.actors.pacer.set_flush_urgent(self.is_flush_urgent);
         }
         effects.into_iter().for_each(|effect| self.run(effect, ctx));
         answer

@@ -12,6 +12,7 @@ use kula_actor::{ActorRef, KulaContext, Rates};
 use kula_clock::Clock;
 use kula_disk::Disk;
 use kula_resources::{Pacer, Work, courtesy};
+use kula_types::Mono;
 use std::{
     ops::ControlFlow,
     sync::{
@@ -28,6 +29,9 @@ pub struct WorkerActor {
     is_stopping: Arc<AtomicBool>,
     rates: Arc<Rates>,
     pacer: Pacer,
+    /// End of the last flush, and of the time in which the flushes that follow each other may rest.
+    flushed: Option<Mono>,
+    rests_until: Mono,
 }
 
 /// Runs a job. Answered by `JobEnded`.
@@ -89,7 +93,20 @@ impl WorkerActor {
         rates: Arc<Rates>,
         pacer: Pacer,
     ) -> Self {
-        WorkerActor { disk, clock, is_stopping, rates, pacer }
+        WorkerActor { disk, clock, is_stopping, rates, pacer, flushed: None, rests_until: Mono::default() }
+    }
+
+    /// Lets the flush that begins now sleep between its steps, while it is not urgent.
+    fn rest_during_flush(&mut self) -> courtesy::Resting {
+        let now = self.clock.mono();
+        if self.flushed.is_none_or(|ended| now.since(ended) >= limits::FLUSH_RESTS_AGAIN_AFTER) {
+            self.rests_until = now.after(limits::FLUSH_RESTS_FOR);
+        }
+        let (clock, until) = (self.clock.clone(), self.rests_until);
+        let (pacer, is_stopping) = (self.pacer.clone(), self.is_stopping.clone());
+        courtesy::rest_while(move || {
+            clock.mono() < until && pacer.lets_flushes_rest() && !is_stopping.load(Ordering::Relaxed)
+        })
     }
 
     /// Waits until `storage.compaction_rate` and the pacer allow these bytes, or the node stops.
@@ -115,6 +132,7 @@ impl Handler<RunJob> for WorkerActor {
     type Result = ();
 
     fn handle(&mut self, RunJob { mut job, shard }: RunJob, _ctx: &mut Self::Context) {
+        let resting = matches!(job, Job::Flush(_)).then(|| self.rest_during_flush());
         let (work, mut unpaid_bytes) = (job.work(), 0);
         let mut pace = |bytes: usize| {
             unpaid_bytes += bytes as u64;
@@ -125,6 +143,9 @@ impl Handler<RunJob> for WorkerActor {
             if self.is_stopping.load(Ordering::Relaxed) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         };
         let outcome = job.run(&*self.disk, &mut pace);
+        if resting.is_some() {
+            self.flushed = Some(self.clock.mono());
+        }
         // Fails if the shard has stopped. The log still has all data, and the next start replays it.
         drop(shard.tell_forced(JobEnded { job, outcome }));
     }

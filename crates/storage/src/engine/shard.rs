@@ -371,6 +371,17 @@ impl Shard {
         self.may_freeze() && (is_due || (!self.active.is_empty() && buggify(Site::FlushEarly)))
     }
 
+    /// Whether writes may soon need the memory that the running flush frees.
+    pub(crate) fn is_flush_urgent(&self) -> bool {
+        let frozen_bytes = self.frozen.as_ref().map(|frozen| frozen.heap_bytes());
+        frozen_bytes.is_some_and(|bytes| {
+            let of_all = self.memory.account();
+            self.active.heap_bytes() > bytes / crate::limits::FLUSH_URGENT_SHARE
+                || self.is_full(bytes / 2)
+                || of_all.held() > of_all.bytes_max() / 2
+        })
+    }
+
     /// Whether no other job holds the manifest, so that a flush can begin.
     fn may_freeze(&self) -> bool {
         if planted(Mutant::ManifestOverwritten) {

@@ -217,6 +217,7 @@ impl ShardMachine {
         self.shard.count_memory(self.writes.pending_bytes);
         self.jobs.retry = limits::FLUSH_RETRY_MIN;
         self.jobs.flush_waits = None;
+        self.jobs.is_log_waiting = false;
         effects.push(Effect::Flushed { until, report });
         let ended = self.jobs.flushes_begun;
         for waiter in self.jobs.flush_waiters.extract_if(.., |waiter| waiter.flush <= ended) {

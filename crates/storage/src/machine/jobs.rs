@@ -30,6 +30,8 @@ pub(super) struct Jobs {
     pub flushes_begun: u64,
     /// Another flush must follow as soon as the manifest is free.
     pub flush_again: bool,
+    /// Whether the commit log waits for the running flush, or for the next.
+    pub is_log_waiting: bool,
     pub flush_waiters: Vec<FlushWaiter>,
     /// Delay before the next retry on a full disk. Doubles with each failure.
     pub retry: Duration,
@@ -73,6 +75,7 @@ impl Default for Jobs {
         Jobs {
             flushes_begun: 0,
             flush_again: false,
+            is_log_waiting: false,
             flush_waiters: Vec::new(),
             retry: limits::FLUSH_RETRY_MIN,
             flush_waits: None,
@@ -140,6 +143,11 @@ impl ShardMachine {
     /// Whether merges must run at full speed, because writes would otherwise soon be slowed or lack disk space.
     pub fn is_behind(&self) -> bool {
         self.shard.is_behind() || self.space.is_tight || self.jobs.flush_waits.is_some()
+    }
+
+    /// Whether the running flush must have full speed, because writes will soon need its memory or its part of the commit log.
+    pub(crate) fn is_flush_urgent(&self) -> bool {
+        (self.jobs.is_log_waiting && self.shard.is_flushing()) || self.shard.is_flush_urgent()
     }
 
     /// Manifest change that removes SSTables without reading them: of dropped or truncated tables, or of ranges that were given up.

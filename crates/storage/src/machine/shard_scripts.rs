@@ -476,3 +476,21 @@ fn a_flushed_memtable_is_freed_in_steps() {
     }
     assert_eq!(pauses, 5);
 }
+
+#[test]
+fn a_flush_is_urgent_once_writes_catch_up_with_it_or_the_log_waits_for_it() {
+    let mut script = Script::on(SimDisk::new(1));
+    for is_for_log in [true, false] {
+        (100..180).for_each(|key| script.write(&key.to_string(), None));
+        ["flush", "write 1 2"].into_iter().for_each(|line| script.line(line));
+        assert!(!script.machine.is_flush_urgent());
+        if is_for_log {
+            script.event(|machine, _, effects| machine.flush_for_log(effects));
+        } else {
+            (200..220).for_each(|key| script.write(&key.to_string(), None));
+        }
+        assert!(script.machine.is_flush_urgent());
+        script.line("run all");
+        assert!(!script.machine.is_flush_urgent());
+    }
+}
