@@ -5,6 +5,7 @@
 
 use crate::BackupError;
 use kula_actor::Reply;
+use kula_resources::courtesy;
 use std::{
     collections::VecDeque,
     panic::{AssertUnwindSafe, catch_unwind},
@@ -18,7 +19,7 @@ use std::{
 };
 
 /// Threads that are started when calls need them, and end with the last clone of the pool. Calls begin in their order.
-/// A thread has the priority of the one that started it.
+/// A thread has the priority of the one that started it, and a call offers its core as its caller does.
 #[derive(Clone)]
 pub(crate) struct Pool(Arc<Owner>);
 
@@ -62,8 +63,10 @@ impl Pool {
             }
             queue.spare_threads -= 1;
         }
+        let manner = courtesy::manner();
         queue.calls.push_back(Box::new(move || {
             if handle.strong_count() > 0 {
+                courtesy::set_manner(manner);
                 drop(sender.send(call()));
             }
         }));

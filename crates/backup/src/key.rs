@@ -3,6 +3,7 @@
 use crate::{BackupError, format::Base64, limits};
 use argon2::{Algorithm, Argon2, Params, Version};
 use kula_clock::Entropy;
+use kula_resources::courtesy::in_steps;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, MAX_TAG_LEN, NONCE_LEN, Nonce, UnboundKey};
 use serde::{Deserialize, Serialize};
 
@@ -37,7 +38,8 @@ impl StoreKey {
     /// The digest of the bytes that these pieces make together.
     pub fn digest_of_pieces(&self, pieces: &[impl AsRef<[u8]>]) -> String {
         let mut hasher = blake3::Hasher::new_keyed(&self.subkey("kula backup 1 digest"));
-        pieces.iter().for_each(|piece| _ = hasher.update(piece.as_ref()));
+        let steps = pieces.iter().flat_map(|piece| piece.as_ref().chunks(limits::STEP_BYTES));
+        in_steps(steps).for_each(|step| _ = hasher.update(step));
         hasher.finalize().to_string()
     }
 
@@ -54,7 +56,8 @@ impl StoreKey {
         entropy.fill(&mut nonce)?;
         stored.extend_from_slice(&nonce);
         let start = stored.len();
-        stored.extend_from_slice(plain);
+        stored.reserve(plain.len() + MAX_TAG_LEN);
+        in_steps(plain.chunks(limits::STEP_BYTES)).for_each(|step| stored.extend_from_slice(step));
         let (nonce, place) = (Nonce::assume_unique_for_key(nonce), Aad::from(segment.to_le_bytes()));
         let tag = self.cipher(object)?.seal_in_place_separate_tag(nonce, place, &mut stored[start..]);
         stored.extend_from_slice(tag.map_err(BackupError::failed)?.as_ref());

@@ -6,6 +6,10 @@ use std::time::Duration;
 pub const SEGMENT_BYTES: usize = 512 << 10;
 /// Plain bytes of one object. A larger one would hold up the commit log on the same disk for longer. Part of the format.
 pub const OBJECT_BYTES: usize = 8 * SEGMENT_BYTES;
+/// Bytes that are read, hashed or written before the thread offers its core.
+pub(crate) const STEP_BYTES: usize = 64 << 10;
+/// Rate of the pacer below which a backup sleeps between its steps. Threads that sleep so could not keep a much higher one.
+pub(crate) const RESTS_BELOW_RATE: u64 = 64 << 20;
 /// Segments that a restore requests ahead of its reads, for all open SSTables together, and at least and most for one.
 /// Sixteen hide a round trip of 30 ms at 270 MB/s.
 pub const SEGMENTS_AHEAD: usize = 128;

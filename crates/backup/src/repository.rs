@@ -12,7 +12,7 @@ use crate::{
 use bytes::Bytes;
 use kula_clock::Entropy;
 use kula_operator::TaskControl;
-use kula_resources::Memory;
+use kula_resources::{Memory, courtesy::in_steps};
 use kula_types::NodeId;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::{collections::BTreeSet, ops::Range, sync::Arc};
@@ -182,7 +182,7 @@ impl Repository {
             return Err(BackupError::Missing { object });
         };
         let mut places = Vec::new();
-        for (number, segment) in numbers.zip(stored.chunks_mut(STORED_SEGMENT_BYTES)) {
+        for (number, segment) in numbers.zip(in_steps(stored.chunks_mut(STORED_SEGMENT_BYTES))) {
             let start = places.len() * STORED_SEGMENT_BYTES + NONCE_BYTES;
             places.push(start..start + self.access.key.decrypt(&object, number, segment)?.len());
         }

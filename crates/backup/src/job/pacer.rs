@@ -3,7 +3,7 @@
 use crate::{BackupError, limits};
 use kula_clock::Clock;
 use kula_operator::TaskControl;
-use kula_resources::Work;
+use kula_resources::{Work, courtesy};
 use std::{sync::Arc, thread::sleep};
 
 /// Clones share their state. The waits block.
@@ -38,6 +38,13 @@ impl Pacer {
             let Err(wait) = self.of_node.admit(Work::Backup, self.clock.mono(), bytes) else { return Ok(()) };
             sleep(wait.min(limits::POLL));
         }
+    }
+
+    /// Lets this thread and its calls sleep between their steps while the rate is low. An object is hashed, encrypted and
+    /// written only once it is full, which would be a burst at any rate.
+    pub(super) fn rest(&self) -> courtesy::Resting {
+        let pacer = self.of_node.clone();
+        courtesy::rest_while(move || pacer.rate(Work::Backup).is_some_and(|rate| rate < limits::RESTS_BELOW_RATE))
     }
 
     /// A short pause before the next look at a condition, which the task shows as its cause.

@@ -6,7 +6,7 @@ use crate::{
     background::{Call, Pool, in_parallel},
     format::{Content, FILES, Part, StoredSstable},
     header,
-    limits::{self, OBJECT_BYTES, SEGMENT_BYTES},
+    limits::{self, OBJECT_BYTES, STEP_BYTES},
     lock::{Holder, Lock, Waiter},
     newest::NewestBackup,
     reuse::{Reuse, Turn},
@@ -66,6 +66,7 @@ fn send_part(
     pacer.control.progress.expect(new.iter().map(|sstable| sstable.meta.bytes()).sum());
     let mut note = format!("SSTables: {} new, {} in the store already", new.len() - bad_count, part.sstables.len());
     let (mut sender, mut damaged_count) = (Sender::new(repository, reuse.clone(), pacer), 0);
+    let resting = pacer.rest();
     for sstable in new {
         match sender.send(&*node.disk, &snapshot::ID.shard_folder(sstable.shard), &sstable.meta)? {
             Some(content) => part.sstables.push(StoredSstable { content, ..sstable }),
@@ -76,6 +77,7 @@ fn send_part(
         }
     }
     part.sent_bytes = sender.finish()?;
+    drop(resting);
     if reuse.verified_bytes() > 0 {
         note += &format!("; {} bytes of the store verified", reuse.verified_bytes());
     }
@@ -191,9 +193,11 @@ impl<'a> Sender<'a> {
         let mut offset = 0;
         while offset < bytes {
             let start = self.object.len();
-            let count =
-                (SEGMENT_BYTES - start % SEGMENT_BYTES).min(usize::try_from(bytes - offset).unwrap_or(usize::MAX));
+            let fitting = (OBJECT_BYTES - start).min(usize::try_from(bytes - offset).unwrap_or(usize::MAX));
+            let count = fitting.min(STEP_BYTES);
             self.pacer.admit(count as u64)?;
+            kula_resources::courtesy::offer();
+            self.object.reserve(fitting);
             self.object.resize(start + count, 0);
             match file.read_exact_at(&mut self.object[start..], offset) {
                 Err(error) if error.is_unreadable() => return Ok(false),

@@ -1,9 +1,10 @@
 //! A store in a folder. An object gets its name only after its bytes are synced, so a crash leaves no partial one.
 
 use super::{Existing, Listed, Objects, Page};
-use crate::BackupError;
+use crate::{BackupError, limits::STEP_BYTES};
 use bytes::Bytes;
 use kula_disk::{Access, Disk, DiskError, OsDisk};
+use kula_resources::courtesy::in_steps;
 use std::{io::ErrorKind, ops::Range, path::Path};
 
 /// Directory of the objects that are being written.
@@ -31,7 +32,9 @@ impl Folder {
             unless_it_exists(disk.create_dir(directory).and_then(|()| disk.sync_dir(parent(directory))))?;
         }
         let file = disk.create(temporary)?;
-        file.write_at(bytes, 0)?;
+        for (offset, step) in (0..).step_by(STEP_BYTES).zip(in_steps(bytes.chunks(STEP_BYTES))) {
+            file.write_at(step, offset)?;
+        }
         file.sync_data()?;
         match existing {
             Existing::Kept => unless_it_exists(disk.link(temporary, name))?,

@@ -47,6 +47,29 @@ fn a_finished_backup_survives_a_power_loss_and_each_flipped_cut_or_missing_objec
 }
 
 #[test]
+fn an_object_is_written_in_small_steps_and_synced_no_more_often_for_that() {
+    use kula_disk::sim::Target;
+    let calls = |bytes| {
+        let (disk, plain) = (SimDisk::new(1), Vec::from_iter((0..=250u8).cycle().take(bytes)));
+        repository(&disk).put_data("aa", &plain).unwrap();
+        assert!(repository(&disk).segments("aa", 0..2).unwrap().concat() == plain);
+        [disk.calls(Target::Write), disk.calls(Target::Sync)]
+    };
+    let [writes, syncs] = calls(1);
+    assert_eq!(calls(2 * SEGMENT_BYTES), [writes + 16, syncs]);
+}
+
+#[test]
+fn a_call_offers_its_core_only_if_its_caller_does() {
+    use kula_resources::courtesy::{Manner, manner, set_manner};
+    let pool = crate::background::Pool::new(1);
+    for offers in [true, false] {
+        set_manner(offers.then(Manner::default));
+        assert_eq!(pool.start(|| Ok(manner().is_some())).wait(), Ok(offers));
+    }
+}
+
+#[test]
 fn an_object_is_valid_under_no_other_name() {
     let disk = SimDisk::new(1);
     repository(&disk).put_data("aa", b"plain").unwrap();
