@@ -21,6 +21,7 @@ use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     ops::RangeInclusive,
     sync::Arc,
+    time::Duration,
 };
 
 /// The cause of a node that is slowed down, and has no partition that is stuck.
@@ -88,8 +89,10 @@ pub struct Intake {
     /// `streaming.rate`; None for no bound.
     rate_max: Option<u64>,
     limiter: RateLimiter,
-    /// Earliest time at which the next page may be stored; None if no page waits for the pace.
+    /// Earliest time at which the next page may be stored or asked for; None if no page waits for the pace.
     next_page: Option<Mono>,
+    /// Earliest time at which a further partition may begin.
+    next_start: Mono,
     copies: BTreeMap<u32, Copying>,
     next_ticket: u64,
     /// Bytes fetched for the transfer under way, since this process started.
@@ -159,6 +162,7 @@ impl Intake {
             limiter: RateLimiter::default(),
             rate_max: None,
             next_page: None,
+            next_start: Mono::default(),
             copies,
             next_ticket: 0,
             bytes: 0,
@@ -189,6 +193,18 @@ impl Intake {
         (bytes / limits::PAGE_BYTES).clamp(1, limits::FETCHES_MAX)
     }
 
+    /// Time between the starts of two partitions: that of a page at the pacer's rate.
+    fn starts_apart(&self) -> Duration {
+        let millis = self.pacer.rate(Work::Streaming).map_or(0, |rate| limits::PAGE_BYTES as u64 * 1_000 / rate);
+        Duration::from_millis(millis).min(limits::STARTS_APART_MAX)
+    }
+
+    fn portion_bytes(&self) -> usize {
+        let in_span = |rate| usize::try_from(rate * kula_types::span::millis(limits::PORTION_SPAN) / 1_000).ok();
+        let bytes = self.pacer.rate(Work::Streaming).and_then(in_span).unwrap_or(usize::MAX);
+        bytes.clamp(limits::PORTION_BYTES_MIN, limits::PAGE_BYTES)
+    }
+
     pub fn ring(&self) -> &Arc<Ring> {
         &self.ring
     }
@@ -203,7 +219,7 @@ impl Intake {
         self.copies.values().find(is_asked)?.parts.front()
     }
 
-    /// Earliest time at which the next page may be stored; None if no page waits for the pace.
+    /// Earliest time at which the next page may be stored or asked for; None if no page waits for the pace.
     pub fn next_page(&self) -> Option<Mono> {
         self.next_page
     }
@@ -305,7 +321,7 @@ impl Intake {
         if due.is_empty() {
             self.cause.clear();
         }
-        let fetches_max = self.fetches_max();
+        let (fetches_max, mut start_at) = (self.fetches_max(), None);
         for partition in due {
             // Partitions whose source is unreachable do not count towards the limit of concurrent fetches.
             let is_active = |copying: &&Copying| copying.parts.front().is_none_or(|part| reaches(part.source));
@@ -323,14 +339,22 @@ impl Intake {
             if self.copies.contains_key(&partition) {
                 continue;
             }
+            if now < self.next_start && self.copies.values().any(|copying| !copying.waits_to_retry(now)) {
+                start_at = Some(self.next_start);
+                break;
+            }
             let arrivals = &self.wanted[&partition];
             match parts_of(arrivals, reaches, &[]) {
-                Ok(parts) => drop(self.copies.insert(partition, Copying::new(arrivals[0].since, parts))),
+                Ok(parts) => {
+                    self.copies.insert(partition, Copying::new(arrivals[0].since, parts));
+                    self.next_start = now.after(self.starts_apart());
+                }
                 // A partition whose sources are away holds up no other one.
                 Err(source) => self.cause = format!("waits for {}", self.name_of(source)),
             }
         }
         self.resume(now, effects);
+        self.next_page = self.next_page.into_iter().chain(start_at).min();
     }
 
     fn name_of(&self, node: NodeId) -> String {
@@ -399,6 +423,7 @@ impl Intake {
         reaches: &dyn Fn(NodeId) -> bool,
         effects: &mut Vec<Effect>,
     ) {
+        let portion_bytes = self.portion_bytes();
         let is_asked = |copying: &Copying| matches!(copying.stage, Stage::Asked(asked) if asked == ticket);
         let Some((partition, copying)) = self.copies.iter_mut().find(|(_, copying)| is_asked(copying)) else { return };
         let Some(part) = copying.parts.front() else { return };
@@ -412,7 +437,7 @@ impl Intake {
                 return Stage::Waiting { until: now, page: None };
             }
             self.bytes += bytes_of(&rows) as u64;
-            copying.portions = portions(rows);
+            copying.portions = portions(rows, portion_bytes);
             Stage::Waiting { until: now, page: copying.portions.pop_front().map(|rows| (rows, next)) }
         };
         let (stage, cause) = match answer {
@@ -488,11 +513,11 @@ impl Intake {
     }
 }
 
-/// Divides a page into portions of about `limits::PAGE_BYTES`, because clients' writes wait behind each.
-fn portions(rows: Vec<FetchedRow>) -> VecDeque<Vec<FetchedRow>> {
-    let (mut portions, mut bytes) = (VecDeque::<Vec<FetchedRow>>::new(), limits::PAGE_BYTES);
+/// Divides a page into portions of about `bytes_max`, because clients' writes wait behind each.
+fn portions(rows: Vec<FetchedRow>, bytes_max: usize) -> VecDeque<Vec<FetchedRow>> {
+    let (mut portions, mut bytes) = (VecDeque::<Vec<FetchedRow>>::new(), bytes_max);
     for row in rows {
-        if bytes >= limits::PAGE_BYTES {
+        if bytes >= bytes_max {
             portions.push_back(Vec::new());
             bytes = 0;
         }
@@ -678,6 +703,24 @@ mod tests {
         let [Effect::Fetch { ticket, fetch: stuck, .. }] = &effects[..] else { panic!("{effects:?}") };
         let effects = step(&mut intake, 1_000, Event::Fetched { ticket: *ticket, answer: Some(Fetched::NotYet) });
         assert!(matches!(&effects[..], [Effect::Fetch { fetch, .. }] if fetch != stuck), "{effects:?}");
+    }
+
+    #[test]
+    fn beside_clients_partitions_begin_one_by_one_and_a_page_is_stored_in_quarters() {
+        for (requests, fetches, stored_rows) in [(0, limits::FETCHES_MAX, 128), (100, 1, 32)] {
+            let mut intake = Intake::new(node(4).id, Arc::new(joining(3, 4)), Arrived::default());
+            intake.pacer.tick(Mono::default(), kula_wire::verbs::streaming::Foreground { requests, slow: 0 });
+            let effects = step(&mut intake, 1_000, Event::Tick);
+            assert_eq!(effects.len(), fetches);
+            assert_eq!(intake.next_page(), (requests > 0).then(|| Mono::from_millis(1_010)));
+            assert_eq!(step(&mut intake, 1_010, Event::Tick).len(), usize::from(requests > 0));
+            let Effect::Fetch { ticket, fetch, .. } = &effects[0] else { panic!("{effects:?}") };
+            let (table, partition) = (kula_types::TableId([7; 16]), Blob(vec![0; 1 << 10].into()));
+            let rows = vec![FetchedRow { table, token: fetch.first, key: Blob::default(), partition }; 128];
+            let answer = Some(Fetched::Page { rows, next: None });
+            let effects = step(&mut intake, 1_010, Event::Fetched { ticket: *ticket, answer });
+            assert!(matches!(&effects[..], [Effect::Apply { rows, .. }] if rows.len() == stored_rows));
+        }
     }
 
     /// A wake-up that was due stayed due during the pause, so the actor woke itself without end.

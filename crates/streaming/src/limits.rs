@@ -16,6 +16,11 @@ pub const PAGE_BYTES: usize = 128 << 10;
 /// The same for a receiver in another data centre, which stores such a page in portions of `PAGE_BYTES`. The pages under way
 /// then fill 100 ms at 160 MB/s.
 pub const DISTANT_PAGE_BYTES: usize = 512 << 10;
+/// While the pacer limits the rate, a portion has the bytes of this time, and at least so many: each one costs a sync.
+pub(crate) const PORTION_SPAN: Duration = Duration::from_millis(4);
+pub(crate) const PORTION_BYTES_MIN: usize = PAGE_BYTES / 4;
+/// Longest time between the starts of two partitions meanwhile. Otherwise each wave makes the sources read all first pages at once.
+pub(crate) const STARTS_APART_MAX: Duration = Duration::from_millis(10);
 /// Reads of shards for one page. With many tables and shards most of them may be empty, and a page must not outlast its deadline.
 pub const PAGE_READS_MAX: usize = 512;
 /// Bytes of the pages that are stored at the same time on a node that does nothing else.
