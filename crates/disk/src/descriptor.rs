@@ -3,9 +3,10 @@
 //! The last close of a deleted file frees its blocks, which takes tens of milliseconds for an SSTable. Shards close such
 //! files after each merge, on threads that serve requests (ADR 0021).
 
-use crate::limits;
+use crate::{gradual, limits};
 use rustix::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::{
+    collections::VecDeque,
     sync::{LazyLock, mpsc},
     thread,
 };
@@ -13,9 +14,22 @@ use std::{
 /// The queue of the thread that closes deleted files; disconnected if the system had no thread to spare.
 static CLOSER: LazyLock<mpsc::SyncSender<OwnedFd>> = LazyLock::new(|| {
     let (queue, files) = mpsc::sync_channel(limits::CLOSES_QUEUED_MAX);
-    drop(thread::Builder::new().name("close".into()).spawn(move || files.into_iter().for_each(drop)));
+    drop(thread::Builder::new().name("close".into()).spawn(move || close_all(&files)));
     queue
 });
+
+fn close_all(queue: &mpsc::Receiver<OwnedFd>) {
+    let mut waiting = VecDeque::new();
+    while let Some(file) = waiting.pop_front().or_else(|| queue.recv().ok()) {
+        let goes_on = || {
+            thread::sleep(limits::FREED_STEP_PAUSE);
+            waiting.extend(queue.try_iter().take(limits::CLOSES_HURRIED_FROM - waiting.len()));
+            waiting.len() < limits::CLOSES_HURRIED_FROM
+        };
+        // After an error the close frees the whole file.
+        gradual::free(file, goes_on).unwrap_or_default();
+    }
+}
 
 /// Invariant: `Some` until it is dropped.
 #[derive(Debug)]

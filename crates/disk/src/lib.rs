@@ -8,6 +8,7 @@ mod descriptor;
 mod direct;
 mod error;
 mod file_pool;
+mod gradual;
 pub mod journal;
 pub mod limits;
 pub mod log;

@@ -20,6 +20,15 @@ pub(crate) const ZERO_FILL_BYTES: usize = 256 << 10;
 pub(crate) const CLOSED_ELSEWHERE_BYTES: i64 = 1 << 20;
 /// Deleted files that wait to be closed. Each still holds a file descriptor.
 pub(crate) const CLOSES_QUEUED_MAX: usize = 32;
+/// Waiting files from which deleted ones are freed at once, so that the queue keeps room and the disk gets its space back.
+pub(crate) const CLOSES_HURRIED_FROM: usize = CLOSES_QUEUED_MAX / 4;
+/// Bytes of a deleted file that are freed at a time, and the pause before each step.
+pub(crate) const FREED_STEP_BYTES: u64 = 2 << 20;
+pub(crate) const FREED_STEP_PAUSE: std::time::Duration = std::time::Duration::from_millis(4);
+/// Most steps of one file, so that a full disk has its space back within about half a second.
+pub(crate) const FREED_STEPS_MAX: u64 = 128;
+/// Written bytes that go to the device together, ahead of their sync.
+pub(crate) const WRITE_BACK_BYTES: u64 = 256 << 10;
 /// Files for reading share this part (1/4) of the process's descriptors. Clients may take a half.
 pub(crate) const POOLED_FILES_SHARE: u64 = 4;
 /// Direct reads and writes begin and end at multiples of this, and so does their memory; no device asks for more.

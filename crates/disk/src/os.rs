@@ -8,6 +8,7 @@ use crate::{
     descriptor::Descriptor,
     direct::{Blocks, DirectAppender, aligned},
     file_pool::{DELETED, FilePool, Unpooled},
+    gradual,
     limits::{self, DIRECT_ALIGNMENT},
     name::{check_dir, check_name},
 };
@@ -445,7 +446,9 @@ impl File for OsFile {
     fn write_at(&self, bytes: &[u8], offset: u64) -> Result<(), DiskError> {
         let written = match &self.appender {
             Some(appender) => appender.lock().unwrap_or_else(PoisonError::into_inner).append(self, bytes, offset),
-            None => self.write_all(bytes, offset),
+            None => self
+                .write_all(bytes, offset)
+                .and_then(|()| gradual::write_back(self.file.as_fd(), offset..offset + bytes.len() as u64)),
         };
         written.map_err(self.failed(Operation::Write))
     }
