@@ -1,10 +1,10 @@
 //! The stream of an HTTP connection, which holds the connection's slot and ends when the slot is taken away.
 
-use crate::{refusal::Refusal, share::Share};
+use crate::{refusal::Refusal, share::Share, storm::Retries};
 use kula_resources::{Bounds, ClientMemory, Cut, Full, Memory, Slot, Slots};
 use kula_tls::ClientCertificate;
 use std::{
-    cell::{Cell, OnceCell},
+    cell::{Cell, OnceCell, RefCell},
     io,
     net::IpAddr,
     pin::Pin,
@@ -22,6 +22,7 @@ pub struct ConnectionSlots(Arc<Slots<Share>>);
 pub struct HeldSlot {
     slot: Slot<Share>,
     has_logged_in: Cell<bool>,
+    pub(crate) retries: RefCell<Retries>,
     /// The stop of the server; set once the connection carries a stream of events.
     stopping: OnceCell<CancellationToken>,
 }
@@ -44,9 +45,14 @@ impl ConnectionSlots {
         Arc::new(ConnectionSlots(Slots::new(bounds, share)))
     }
 
+    pub(crate) fn has_room(&self, client: IpAddr) -> bool {
+        self.0.has_room(client)
+    }
+
     pub fn enter<T>(&self, client: IpAddr, inner: T) -> AdmittedStream<T> {
         let (slot, cut) = self.0.enter(client);
-        let held = HeldSlot { slot, has_logged_in: Cell::new(false), stopping: OnceCell::new() };
+        let held =
+            HeldSlot { slot, has_logged_in: Cell::new(false), retries: RefCell::default(), stopping: OnceCell::new() };
         AdmittedStream { inner, certificate: None, held: SlotGuard(Rc::new(held)), cut }
     }
 }

@@ -52,7 +52,7 @@ pub struct Endpoint {
     hosts: HostNames,
     pub(crate) serving_level: kula_types::Consistency,
     traces: Arc<Traces>,
-    clock: Arc<dyn Clock>,
+    pub(crate) clock: Arc<dyn Clock>,
     opened: Mono,
     /// Progress of the replay of the commit log.
     pub replay: Progress,
@@ -226,6 +226,11 @@ pub(crate) async fn serve(request: HttpRequest, mut payload: Payload, endpoint: 
         // Cannot happen: `server` gives every connection a slot.
         return HttpResponse::InternalServerError().finish();
     };
+    let wait = held.retries.borrow_mut().begin(|| endpoint.clock.mono());
+    if !wait.is_zero() && !request.path().starts_with("/healthz/") {
+        // The box keeps the timer out of the future that every request allocates.
+        Box::pin(tokio::time::sleep(wait)).await;
+    }
     let head = Head::parse(&request);
     let trace = head.as_ref().ok().and_then(|head| head.trace);
     let line = endpoint.request_line(trace);
@@ -244,6 +249,8 @@ pub(crate) async fn serve(request: HttpRequest, mut payload: Payload, endpoint: 
         Ok(Err(full)) => Err(translate::overloaded(&full, applied)),
         Err(problem) => Err(problem),
     };
+    let is_overload = |problem: &Problem| [&codes::OVERLOADED, &codes::TIMEOUT].contains(&problem.code);
+    held.retries.borrow_mut().end(response.as_ref().is_err_and(is_overload));
     let is_broken = response.as_ref().is_err_and(|problem| problem.close);
     let mut response = response.unwrap_or_else(|problem| {
         let trace = trace.map_or_else(|| endpoint.traces.next(), str::to_string);

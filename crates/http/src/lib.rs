@@ -36,6 +36,7 @@ mod scan;
 mod server;
 mod share;
 pub mod sse;
+mod storm;
 mod tls;
 pub mod translate;
 mod turns;

@@ -20,6 +20,21 @@ pub const CONNECTIONS_RESERVE: usize = 64;
 pub const CONNECTIONS_WARNING_EVERY: Duration = Duration::from_secs(10);
 /// Accepted connections of one thread that have no slot yet.
 pub const CONNECTIONS_ARRIVING: usize = 16;
+/// Connections a second without a slot that are answered at once: so many of all clients, and beyond that so many of each
+/// address, which covers its health checks.
+pub(crate) const REFUSALS_PROMPT: u32 = 32;
+pub(crate) const REFUSALS_PROMPT_PER_CLIENT: u32 = 4;
+/// Further ones wait: at most so many for each slot, because the kernel buffers their requests, and so many in all.
+pub(crate) const DELAYED_PER_SLOT: usize = 3;
+pub(crate) const DELAYED_MAX: usize = 3_000;
+/// They take at most this part (1/8) of the file descriptors beyond those that a small node needs.
+pub(crate) const DELAYED_DESCRIPTORS_SHARE: u64 = 8;
+pub(crate) const DELAYED_DESCRIPTORS_FROM: u64 = 2_048;
+/// Connections that end their wait each second while all places are taken, so that `BACKLOG` empties in half a second.
+pub(crate) const DELAYED_A_SECOND: u32 = 2_000;
+/// Shortest and longest time between the starts of two requests of a connection whose requests keep failing for overload.
+pub(crate) const RETRIES_APART_MIN: Duration = Duration::from_millis(4);
+pub(crate) const RETRIES_APART_MAX: Duration = Duration::from_millis(256);
 /// Connections that wait to be accepted.
 pub const BACKLOG: i32 = 1_024;
 /// Time after which a client that reads nothing of its response is cut, because the response holds memory that others

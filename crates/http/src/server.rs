@@ -6,6 +6,7 @@ use crate::{
     connection_slots::{AdmittedStream, ConnectionSlots},
     endpoint::{self, Endpoint},
     limits,
+    storm::{self, Redials},
     tls::{self, Secured},
     turns::OneByOne,
 };
@@ -17,11 +18,12 @@ use kula_clock::Clock;
 use kula_net::Socket;
 use kula_resources::{Bounds, Memory};
 use kula_tls::{ClientCertificate, NodeTls};
+use rustix::process::{Resource, getrlimit};
 use std::{
     io,
     net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener},
     rc::Rc,
-    sync::Arc,
+    sync::{Arc, Mutex, PoisonError},
     time::Duration,
 };
 use tokio::{
@@ -76,6 +78,7 @@ type Connection = AdmittedStream<OneByOne<Socket>>;
 /// Turns accepted sockets into connections.
 #[derive(Clone)]
 struct Acceptor {
+    redials: Arc<Mutex<Redials>>,
     slots: Arc<ConnectionSlots>,
     endpoint: web::Data<Endpoint>,
     tls: Option<NodeTls>,
@@ -84,11 +87,28 @@ struct Acceptor {
 }
 
 impl Acceptor {
+    /// Leaves a connection without a slot unread for a while, if its client keeps opening such connections.
+    async fn delay(&self, stream: &TcpStream, client: IpAddr) {
+        let now = self.endpoint.clock.mono();
+        let delay = self.redials.lock().unwrap_or_else(PoisonError::into_inner).delay(now, client);
+        if !delay.is_zero() {
+            tokio::select! {
+                biased;
+                true = skips_delay(stream) => {}
+                () = self.endpoint.stopping.cancelled() => {}
+                () = tokio::time::sleep(delay) => {}
+            }
+        }
+    }
+
     async fn accept(self: Rc<Self>, stream: TcpStream) -> Result<(Connection, Option<SocketAddr>), DispatchError> {
         set_options(&stream, self.answer_gap);
         let peer = stream.peer_addr().ok();
         // A connection without an address has been closed by its client already.
         let client = peer.map_or(IpAddr::V4(Ipv4Addr::UNSPECIFIED), |peer| peer.ip());
+        if !self.slots.has_room(client) {
+            self.delay(&stream, client).await;
+        }
         // The slot comes first, so that the bounds on connections also bound unfinished handshakes.
         let mut slot = self.slots.enter(client, ());
         let secured = tokio::select! {
@@ -104,6 +124,13 @@ impl Acceptor {
         })?;
         Ok((slot.with(OneByOne::new(socket), certificate), peer))
     }
+}
+
+/// Whether a connection has ended, or its first bytes ask for health or status. TLS hides the request.
+async fn skips_delay(stream: &TcpStream) -> bool {
+    let mut first = [0; 16];
+    let has_ended = matches!(stream.peek(&mut first).await, Ok(0) | Err(_));
+    has_ended || ["GET /healthz/", "HEAD /healthz/", "GET /v1/status"].iter().any(|it| first.starts_with(it.as_bytes()))
 }
 
 /// Opens the port and serves on `config.threads`. Until `HttpServer::admit` is called, every request for data is answered
@@ -131,11 +158,14 @@ pub fn open_within(
         reserve: limits::CONNECTIONS_RESERVE,
         has_logins: config.has_logins,
     };
+    let delayed_max = storm::delayed_max(bounds.all, getrlimit(Resource::Nofile).current);
+    let redials = Arc::new(Mutex::new(Redials::new(delayed_max)));
     // More than the connections with a slot, so that the server never stops accepting: a refused client must learn why.
-    let places = bounds.all + bounds.reserve + config.threads.len() * limits::CONNECTIONS_ARRIVING;
+    let places = bounds.all + bounds.reserve + delayed_max + config.threads.len() * limits::CONNECTIONS_ARRIVING;
     let slots = ConnectionSlots::new(bounds, memory);
     let (tls, answer_gap) = (config.tls.clone(), config.answer_gap);
-    let acceptor = Acceptor { slots: slots.clone(), endpoint: endpoint.clone(), tls, answer_gap, log: log.clone() };
+    let acceptor =
+        Acceptor { redials, slots: slots.clone(), endpoint: endpoint.clone(), tls, answer_gap, log: log.clone() };
     let stopping = endpoint.stopping.clone();
     let (running, workers_ended) = mpsc::channel(1);
     let start_worker = |thread: &ActorThread| {

@@ -71,6 +71,11 @@ impl<S> Slots<S> {
         (Slot { slots: self.clone(), client, slot: Cell::new(Some(slot)), share: known.share.clone() }, Cut(cut))
     }
 
+    /// Whether a new connection of this client would get a slot outside the reserve.
+    pub fn has_room(&self, client: IpAddr) -> bool {
+        self.state().connections.check_room(client.to_canonical()).is_ok()
+    }
+
     fn state(&self) -> MutexGuard<'_, State<S>> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -149,15 +149,18 @@ impl Connections {
     }
 
     fn take_ordinary(&mut self, client: IpAddr) -> Result<(), Full> {
+        self.check_room(client)?;
+        *self.clients.entry(client).or_default() += 1;
+        self.ordinary += 1;
+        Ok(())
+    }
+
+    pub fn check_room(&self, client: IpAddr) -> Result<(), Full> {
         let held = self.clients.get(&client).copied().unwrap_or(0);
         match self.bounds.per_client {
             Some(max) if held >= max => Err(Full::Client { max }),
             _ if self.ordinary >= self.bounds.all => Err(Full::All { max: self.bounds.all }),
-            _ => {
-                self.clients.insert(client, held + 1);
-                self.ordinary += 1;
-                Ok(())
-            }
+            _ => Ok(()),
         }
     }
 
