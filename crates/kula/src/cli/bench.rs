@@ -359,7 +359,10 @@ pub struct BenchOverload {
     /// Connections before and after the overload: enough that the node uses all of its share
     #[arg(long, default_value_t = 256)]
     pub connections: usize,
-    /// Connections of the overload at each node, which takes at most 1,024
+    /// Overload by clients of one address that retry at once: the nodes refuse most of their connections, and --factor is unused
+    #[arg(long)]
+    pub storm: bool,
+    /// Connections of the overload at each node: at most 1,024, except in a storm
     #[arg(long, value_name = "CONNECTIONS", default_value_t = 1000)]
     pub overload_connections: usize,
     /// Bytes of a value

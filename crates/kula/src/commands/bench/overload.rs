@@ -87,11 +87,13 @@ impl Drop for CpuLimit {
 
 pub fn run(wanted: &BenchOverload, global: &Global) -> anyhow::Result<()> {
     ensure!(wanted.cpu > 0.0 && wanted.cpu <= 1.0, "--cpu is a share of one core, such as 0.2");
-    ensure!((1..=1_024).contains(&wanted.overload_connections), "--overload-connections is 1 to 1024");
+    let most = if wanted.storm { 5_000 } else { 1_024 };
+    ensure!((1..=most).contains(&wanted.overload_connections), "--overload-connections is 1 to {most}");
     let files = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: files.maximum, ..files }).context("cannot allow more open files")?;
-    // All load comes from one address.
-    let (own, _) = OwnCluster::start(wanted.nodes, &["listen.connections_per_client=0".into()])?;
+    // All load comes from one address. In a storm it keeps the connections of the peak, and some for the bench's own requests.
+    let per_client = if wanted.storm { wanted.connections / wanted.nodes as usize + 8 } else { 0 };
+    let (own, _) = OwnCluster::start(wanted.nodes, &[format!("listen.connections_per_client={per_client}")])?;
     let nodes: Vec<String> = own.members().iter().map(Member::url).collect();
     make_table(&nodes[0], &wanted.table, global)?;
     let load = |connections, rate| {
@@ -112,11 +114,21 @@ pub fn run(wanted: &BenchOverload, global: &Global) -> anyhow::Result<()> {
     let named = |name: &str, phase: Phase| Phase { name: name.into(), ..phase };
 
     let peak = named("peak", runtime.block_on(ordinary.phase(Mix::Put, wanted.peak_span, &pids))?);
-    let much = load(
-        wanted.overload_connections.saturating_mul(nodes.len()),
-        Some(peak.per_second() * f64::from(wanted.factor)),
-    )?;
-    let overload = named("overload", runtime.block_on(much.measure(Mix::Put, wanted.span, &pids))?);
+    let connections = wanted.overload_connections.saturating_mul(nodes.len());
+    let (overload, excess) = if wanted.storm {
+        let storm = Load { redial_after: Some(Duration::ZERO), ..load(connections, None)? };
+        let lasts = async {
+            tokio::time::sleep(wanted.span).await;
+            Ok(())
+        };
+        // The wait for the last refusals, during which nothing is sent, is no part of the phase.
+        let [during, _] = runtime.block_on(storm.around(Mix::Put, Duration::ZERO, lasts))?;
+        (named("storm", during), "retries at once".to_string())
+    } else {
+        let much = load(connections, Some(peak.per_second() * f64::from(wanted.factor)))?;
+        let phase = runtime.block_on(much.measure(Mix::Put, wanted.span, &pids))?;
+        (named("overload", phase), format!("{} times the peak", wanted.factor))
+    };
     // A backlog must drain beside the ordinary load.
     runtime.block_on(ordinary.measure(Mix::Put, wanted.recovery, &[]))?;
     let after = named("after", runtime.block_on(ordinary.measure(Mix::Put, wanted.peak_span, &pids))?);
@@ -125,11 +137,10 @@ pub fn run(wanted: &BenchOverload, global: &Global) -> anyhow::Result<()> {
     let share = |phase: &Phase| phase.per_second() / peak.per_second();
     let (served, recovered) = (share(&overload), share(&after));
     let title = format!(
-        "{} at {:.0} % of a core, puts of {} B; {} times the peak over {} connections a node for {}",
+        "{} at {:.0} % of a core, puts of {} B; {excess} over {} connections a node for {}",
         nodes_word(wanted.nodes),
         wanted.cpu * 100.0,
         wanted.value_bytes,
-        wanted.factor,
         wanted.overload_connections,
         humantime::format_duration(wanted.span),
     );

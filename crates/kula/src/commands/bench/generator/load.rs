@@ -69,8 +69,8 @@ pub struct Load {
     pub pipeline: usize,
     pub requests: Requests,
     pub rate: Option<f64>,
-    /// Whether a connection that breaks is counted and made again, so that a node may die under load. Otherwise the run ends.
-    pub redials: bool,
+    /// Pause after which a broken connection is counted and made again, so that a node may die under load. With None the run ends.
+    pub redial_after: Option<Duration>,
     /// The seed of the next run. Each run has its own, or its gets would find the keys of the last in a cache.
     pub seed: Cell<u64>,
     /// Number of the writes that were acknowledged.
@@ -90,7 +90,7 @@ impl Load {
             pipeline: 1,
             requests: Requests::new(shape.keys, shape.value_bytes)?,
             rate: shape.rate,
-            redials: true,
+            redial_after: Some(REDIAL_AFTER),
             seed: Cell::new(1),
             writes: Cell::new(0),
         })
@@ -147,9 +147,8 @@ impl Load {
                     self.writes.update(|writes| writes + u64::from(is_write && outcome.is_ok()));
                     Ok(outcome)
                 }
-                Err(error) if !self.redials => Err(error),
-                Err(_) => {
-                    tokio::time::sleep(REDIAL_AFTER).await;
+                Err(error) => {
+                    tokio::time::sleep(self.redial_after.ok_or(error)?).await;
                     let opening = tokio::time::timeout(ANSWER_MAX, Connection::open(&self.target, &self.hosts[at]));
                     if let Ok(Ok(opened)) = opening.await {
                         connections[at].replace(Rc::new(opened));

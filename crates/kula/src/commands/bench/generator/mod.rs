@@ -73,7 +73,7 @@ fn load_of(wanted: &BenchLoad) -> anyhow::Result<Load> {
         requests,
         rate,
         // With another connection the load would be another one.
-        redials: false,
+        redial_after: None,
         seed: Cell::new(wanted.seed),
         writes: Cell::new(0),
     })
