@@ -168,6 +168,7 @@ pub(crate) fn put(table: &str, key: &str, value: &str) -> KeyWrite {
         op_id: None,
         epoch: None,
         read_under: None,
+        wants_reports: true,
         consistency: Consistency::Quorum,
         deadline: Mono::default(),
         reply: Reply::ignored(),

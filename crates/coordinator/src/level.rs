@@ -44,8 +44,9 @@ impl Demand {
 
 impl Level {
     pub fn new(rule: LevelRule<'_>, list: &PreferenceList) -> Result<Level, CoordinatorError> {
-        let LevelRule { settings, consistency, .. } = rule;
-        if let (Some(need), None) = (required(settings, consistency, list.owners.len())?, &list.sets) {
+        if list.sets.is_none()
+            && let Some(need) = required(rule.settings, simplified(rule, &list.owners), list.owners.len())?
+        {
             return Ok(Level { need, sets: Vec::new() });
         }
         let mut sets = match &list.sets {
@@ -105,6 +106,17 @@ impl Level {
     /// Whether an owner counts in each set.
     pub fn is_in_all_sets(&self, node: NodeId) -> bool {
         self.sets.iter().all(|set| set.iter().any(|demand| demand.owners.contains(&node)))
+    }
+}
+
+/// The level without regard to data centres, if all owners are in the coordinator's.
+fn simplified(LevelRule { ring, me, consistency, .. }: LevelRule<'_>, owners: &[NodeId]) -> Consistency {
+    let dc_of = |node: NodeId| ring.node(node).map(|node| &node.dc);
+    let are_local = |own| !owners.is_empty() && owners.iter().all(|owner| dc_of(*owner) == own);
+    match consistency {
+        Consistency::LocalOne if are_local(dc_of(me)) => Consistency::One,
+        Consistency::LocalQuorum | Consistency::EachQuorum if are_local(dc_of(me)) => Consistency::Quorum,
+        other => other,
     }
 }
 
@@ -205,5 +217,26 @@ mod tests {
         assert!(is_met(&shrinks, &[1, 2, 3]) && !is_met(&shrinks, &[2, 3]));
         assert!(grows.demands(&[]).eq([(&nodes(&[1])[..], 1), (&nodes(&[1, 2, 3])[..], 2)]));
         assert!(one_moves.meets_itself(4) && !level(Consistency::One, &[1, 2, 3], &[1, 2, 4]).meets_itself(4));
+    }
+
+    #[test]
+    fn a_simplified_level_counts_as_its_demands_do() {
+        let (ring, settings) = (&fixture::two_datacentres(), &KeyspaceSettings::default());
+        let subset = |bits: usize| (1..=6).filter(move |node| (bits >> (node - 1)) & 1 == 1).map(fixture::node);
+        for consistency in [Consistency::LocalOne, Consistency::LocalQuorum, Consistency::EachQuorum] {
+            for owners in 0..64 {
+                let list = PreferenceList { owners: subset(owners).collect(), fallbacks: Vec::new(), sets: None };
+                let (level, rf) = (level_of(ring, consistency, &list), count(list.owners.len()));
+                let set =
+                    demands(LevelRule { ring, me: fixture::node(1), settings, consistency }, &list.owners).unwrap();
+                let full = Level { need: set.iter().map(|demand| demand.need).sum(), sets: vec![set] };
+                assert_eq!(level.sets.is_empty(), (1..8).contains(&owners));
+                assert_eq!((level.need, level.meets_itself(rf)), (full.need, full.meets_itself(rf)));
+                for served in (0..64).map(|served| subset(served & owners)) {
+                    assert_eq!(level.tally(served.clone()), full.tally(served.clone()));
+                    assert_eq!(level.tally_of_one_set(served.clone()).min(level.need), full.tally_of_one_set(served));
+                }
+            }
+        }
     }
 }

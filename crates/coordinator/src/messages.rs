@@ -31,6 +31,8 @@ pub struct KeyWrite {
     pub epoch: Option<u32>,
     /// The ring's version from before the delta's state was read, if the delta has state.
     pub read_under: Option<u64>,
+    /// Whether the answer needs its `replicas`. An error always has them.
+    pub wants_reports: bool,
     pub consistency: Consistency,
     /// At most `kula_types::limits::DEADLINE_MS_MAX` from now; a later deadline is shortened to that.
     pub deadline: Mono,
@@ -58,6 +60,7 @@ impl KeyWrite {
             op_id: None,
             epoch: None,
             read_under: None,
+            wants_reports: true,
             consistency,
             deadline,
             reply,
@@ -176,6 +179,8 @@ pub struct KeyRead {
     pub tombstones: Tombstones,
     /// Whether the read of a large row may wait for memory. A caller that keeps many answers would wait for its own memory.
     pub takes_turns: bool,
+    /// For rows: as in `KeyWrite`.
+    pub wants_reports: bool,
 }
 
 /// The part of a partition that a read wants, with the reply for an answer of that form.
@@ -202,6 +207,7 @@ impl KeyRead {
             resolve_lww: false,
             columns: None,
             takes_turns: true,
+            wants_reports: true,
             tombstones: Tombstones::Dropped,
         }
     }

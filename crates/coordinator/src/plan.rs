@@ -15,6 +15,9 @@ use kula_schema::Table;
 use kula_types::{Consistency, Horizon, Mono, NodeId, PartitionKey, Token, limits::KEY_BYTES_MAX};
 use std::{sync::Arc, time::Duration};
 
+/// One small item for each owner. The usual replication factors need no allocation.
+pub(crate) type ByOwner<T> = smallvec::SmallVec<[T; 4]>;
+
 /// The owners of a request's key, and their answers so far.
 #[derive(Debug)]
 pub(crate) struct Plan {
@@ -220,7 +223,7 @@ impl Plan {
             view.ring.owners(settings, token)
         };
         let level = Level::new(LevelRule { ring: view.ring, me: view.me, settings, consistency }, &list)?;
-        let PreferenceList { owners: mut nodes, mut fallbacks, .. } = list;
+        let PreferenceList { owners: nodes, mut fallbacks, .. } = list;
         match mode {
             // A guest is stored as a hint, so without hinted hand-off there are no fallbacks.
             _ if !settings.hinted_handoff => fallbacks.clear(),
@@ -231,12 +234,13 @@ impl Plan {
         let defers_guest = !fallbacks.is_empty()
             && mode == Mode::Strict
             && kula_handoff::mark::applies(view.ring, view.schema, &table);
-        let counts_losses = nodes.iter().copied().find(|node| view.reaches(*node));
-        if let Some(at) = nodes.iter().position(|node| *node == view.me) {
+        let mut nodes: ByOwner<(NodeId, bool)> = nodes.into_iter().map(|node| (node, view.reaches(node))).collect();
+        let counts_losses = nodes.iter().find_map(|(node, is_reached)| is_reached.then_some(*node));
+        if let Some(at) = nodes.iter().position(|(node, _)| *node == view.me) {
             nodes[..=at].rotate_right(1);
         }
         let rf = u32::try_from(nodes.len()).unwrap_or(u32::MAX);
-        let owners: Vec<Owner> = nodes.into_iter().map(|node| Owner::new(node, view.reaches(node))).collect();
+        let owners: Vec<Owner> = nodes.into_iter().map(|(node, is_reached)| Owner::new(node, is_reached)).collect();
         Ok(Plan {
             table,
             key,

@@ -119,6 +119,9 @@ impl PeerSender for RemoteReplicas {
                 None => self.send(owner, requests),
             }
         }
+        if far.is_empty() {
+            return;
+        }
         let Routes { direct, forwarded } = route(far);
         direct.into_iter().for_each(|addressed| self.send_directly(addressed));
         forwarded.into_iter().for_each(|group| self.forward(group));

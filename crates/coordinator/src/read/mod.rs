@@ -19,7 +19,7 @@ use crate::{
     events::{Effect, HintAnswer, ReplicaAnswer, Tag, Times},
     messages::{KeyRead, ReadAnswer, ReadForm},
     nearest::Distance,
-    plan::{Owner, Plan},
+    plan::{ByOwner, Owner, Plan},
     report::ReplicaOutcome,
     rows::{Gathered, RowsReading},
     siblings::{ShownSiblings, covers, exists, shown_siblings},
@@ -76,7 +76,7 @@ pub(crate) struct Reading {
     /// Bytes of the data received from owners, including data that was dropped since.
     bytes: usize,
     /// By owner: the kind of answer that was last asked for.
-    wanted: Vec<Wanted>,
+    wanted: ByOwner<Wanted>,
     /// Indices of owners in the order in which they are asked.
     order: Order,
     /// The join of the owners' states.
@@ -124,6 +124,7 @@ pub(crate) fn begin(turn: &mut Turn<'_, '_>, read: KeyRead, times: Times) -> Opt
                 read_repair: plan.read_repair,
                 is_of_scan: false,
                 takes_turns: read.takes_turns,
+                wants_reports: read.wants_reports,
             };
             RowsReading::begin(turn, plan, Gathered::new(selection, read.tombstones), narrowing, options, times, reply)
         }
@@ -187,7 +188,7 @@ impl Reading {
             seal: turn.seal(&plan),
             held: plan.owners.iter().map(|_| None).collect(),
             bytes,
-            wanted: vec![Wanted::Digest; plan.owners.len()],
+            wanted: ByOwner::from_elem(Wanted::Digest, plan.owners.len()),
             order,
             joined: Partition::default(),
             recorded_by: 0,

@@ -67,6 +67,8 @@ pub(crate) struct RowsOptions {
     pub is_of_scan: bool,
     /// As in `KeyRead`.
     pub takes_turns: bool,
+    /// As in `KeyRead`.
+    pub wants_reports: bool,
 }
 
 /// Continues the request that needed the read.

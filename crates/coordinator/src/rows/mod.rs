@@ -104,7 +104,7 @@ impl RowsReading {
             rf: plan.rf,
             has_guests,
             attempt: plan.last_attempt(),
-            replicas: plan.reports(turn.view),
+            replicas: if self.options.wants_reports { plan.reports(turn.view) } else { Vec::new() },
         };
         if self.gathered.is_full() || self.gathered.resume().is_none() {
             return self.answer(turn);

@@ -357,7 +357,8 @@ impl Scanning {
             Listing::Rows(rows) => {
                 let gathered = rows.gathering(from);
                 let id = DecoratedKey::new(plan.token, plan.key.clone());
-                let options = RowsOptions { visible_at, read_repair, is_of_scan: true, takes_turns: false };
+                let options =
+                    RowsOptions { visible_at, read_repair, is_of_scan: true, takes_turns: false, wants_reports: false };
                 let then = Box::new(move |turn: &mut Turn<'_, '_>, read, attempt| match read {
                     Ok(answer) => Box::new(Scanning { attempt, ..*self }).rows_apart(turn, id, answer),
                     Err(error) => self.fail(turn, error),

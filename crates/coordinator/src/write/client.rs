@@ -22,6 +22,8 @@ pub(super) struct Client {
     pub was_sent: bool,
     /// As in `WriteAnswer`.
     pub tries: Vec<Key>,
+    /// As in `KeyWrite`.
+    pub wants_reports: bool,
     pub reply: Reply<Result<WriteAnswer, CoordinatorError>>,
 }
 
@@ -67,7 +69,7 @@ impl Client {
 
     pub fn answer(self, turn: &mut Turn<'_, '_>, plan: &Plan, acked: u32, context: Option<Context>) -> Option<Pending> {
         let timing = self.times.timing(turn.view.now);
-        let replicas = plan.reports(turn.view);
+        let replicas = if self.wants_reports { plan.reports(turn.view) } else { Vec::new() };
         let guests = plan.guests();
         let acked = acked.saturating_sub(guests);
         if self.given_up > 0 {

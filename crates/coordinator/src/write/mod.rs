@@ -47,12 +47,20 @@ pub(crate) fn begin(turn: &mut Turn<'_, '_>, write: KeyWrite, times: Times) -> O
         op_id,
         epoch,
         read_under,
+        wants_reports,
         consistency,
         deadline: _,
         reply,
     } = write;
-    let client =
-        Client { operation: Operation::of(&change), times, given_up: 0, was_sent: false, tries: Vec::new(), reply };
+    let client = Client {
+        operation: Operation::of(&change),
+        times,
+        given_up: 0,
+        was_sent: false,
+        tries: Vec::new(),
+        wants_reports,
+        reply,
+    };
     let is_strict = matches!(&change, Change::Delta(delta) if matches!(delta.kind, DeltaKind::Strict(_)));
     let has_state =
         is_strict || matches!(&change, Change::Delta(delta) if matches!(delta.kind, DeltaKind::WithState(_)));

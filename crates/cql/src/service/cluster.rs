@@ -119,7 +119,7 @@ impl<'a> Cluster<'a> {
         let traced = self.trace.map(|trace| (trace, table.clone()));
         let send = |deadline, reply| {
             let mut write = KeyWrite::new(table, key, change, consistency, deadline, reply);
-            (write.timestamp, write.epoch) = (timestamp, epoch);
+            (write.timestamp, write.epoch, write.wants_reports) = (timestamp, epoch, self.trace.is_some());
             self.coordinators().write_key(write);
         };
         let answer = self.ask(self.coordinators().config().write_timeout, send).await;
@@ -317,6 +317,7 @@ impl Reader for Cluster<'_> {
                 let mut read = KeyRead::new(table.clone(), key, ReadForm::Rows(selection, reply), self.level, deadline);
                 (read.columns, read.tombstones) = (columns.cloned(), self.tombstones());
                 read.takes_turns = !self.are_together.is_some_and(Cell::get);
+                read.wants_reports = self.trace.is_some();
                 self.coordinators().read_key(read);
             };
             self.read(send).await
