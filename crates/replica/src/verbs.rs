@@ -17,10 +17,15 @@ use kula_storage::engine::SearchSpan;
 use kula_transport::{BodyReply, Inbound, Outbound, TransportError};
 use kula_types::{ClusteringKey, DecoratedKey, Key, Mono, Overload, PartitionKey, SealVersion, Token, span::micros};
 use kula_wire::{
-    Blob, Lane, MessageError, Verb, decode_answer, encode,
+    Blob, Lane, MessageError, Verb, decode_answer, encode, encode_answer,
     verbs::replica::{self as verbs, AnyRead, Refused, Served},
 };
 use std::{ops::Bound, sync::Arc, time::Duration};
+
+/// The encoded acknowledgement of a write, which is the most frequent answer.
+const APPLIED: &[u8] = &[0, 0];
+/// Room for the flags, the floor and the count before the rows of an encoded partition.
+const PARTITION_HEAD_BYTES: usize = 48;
 
 #[derive(Debug)]
 struct Encoded {
@@ -295,13 +300,16 @@ fn request<V: Verb<Answer = verbs::ReplicaResult>>(
     fence: verbs::Fence,
     op: ReplicaOp,
 ) -> ReplicaRequest {
-    let (from, deadline) = (Some(inbound.from), inbound.deadline);
-    let back = inbound.reply_of::<V>();
-    // If the outcome is lost, the peer's reply is dropped too, which means *unknown*.
-    let reply = kula_actor::Reply::new(move |served: Result<Result<Response, ReplicaError>, kula_actor::Lost>| {
-        if let Ok(served) = served {
-            back.send(answer_of(served));
+    let (from, deadline, back) = (Some(inbound.from), inbound.deadline, inbound.reply);
+    // If the outcome is lost or too large, the peer's reply is dropped, which means *unknown*.
+    let reply = Reply::new(move |served: Result<Result<Response, ReplicaError>, Lost>| match served {
+        Ok(Ok(Response::Applied)) => back.send(Bytes::from_static(APPLIED)),
+        Ok(served) => {
+            if let Ok(body) = encode_answer::<V::Answer>(&answer_of(served)) {
+                back.send(body);
+            }
         }
+        Err(Lost) => {}
     });
     ReplicaRequest { from, fence: Fence { ring_version: fence.ring_version, since: fence.since }, deadline, op, reply }
 }
@@ -364,7 +372,8 @@ fn candidates_of(verbs::RangePage { rows, resume }: verbs::RangePage) -> Candida
 }
 
 fn blob_of(partition: &Partition) -> Blob {
-    let mut bytes = Vec::new();
+    let mut bytes =
+        Vec::with_capacity(PARTITION_HEAD_BYTES + partition.rows.encoded().map_or(0, |rows| rows.bytes().len()));
     encode_partition(partition, &mut bytes);
     Blob(bytes.into())
 }
@@ -535,6 +544,11 @@ mod tests {
 
     fn at(micros: i64) -> Timestamp {
         Timestamp::from_micros(micros).unwrap()
+    }
+
+    #[test]
+    fn the_constant_is_the_encoded_acknowledgement() {
+        assert_eq!(encode_answer(&answer_of(Ok(Response::Applied))).unwrap(), APPLIED);
     }
 
     fn partition() -> Partition {

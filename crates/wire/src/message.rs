@@ -27,18 +27,49 @@ pub enum MessageError {
     Trailing { extra: usize },
 }
 
-/// Room for the small fields of a usual message, before its blob and after it.
+/// Room for a read or a digest, or for the fields before a blob.
+const SHORT_BYTES: usize = 256;
+/// Room for the small fields after a blob.
 const FIELDS_BYTES: usize = 96;
 
-/// A body being encoded. It grows by more than a write needs, so that the fields after a blob do not move the blob.
-struct Output(Vec<u8>);
+/// A body being encoded. It stays on the stack while it is short, so that a usual message gets its buffer once.
+#[allow(clippy::large_enum_variant, reason = "the array saves an allocation")]
+enum Output {
+    Short { buffer: [u8; SHORT_BYTES], len: usize },
+    Long(Vec<u8>),
+}
+
+impl Output {
+    /// The body grows by more than a write needs, so that the fields after a blob do not move the blob.
+    fn write_long(&mut self, bytes: &[u8]) {
+        match self {
+            Output::Short { buffer, len } => {
+                let mut body = Vec::with_capacity(*len + bytes.len() + FIELDS_BYTES);
+                body.extend_from_slice(&buffer[..*len]);
+                body.extend_from_slice(bytes);
+                *self = Output::Long(body);
+            }
+            Output::Long(body) => {
+                if body.capacity() - body.len() < bytes.len() {
+                    body.reserve(bytes.len() + FIELDS_BYTES);
+                }
+                body.extend_from_slice(bytes);
+            }
+        }
+    }
+}
 
 impl Writer for Output {
+    #[inline]
     fn write(&mut self, bytes: &[u8]) -> Result<(), EncodeError> {
-        if self.0.capacity() - self.0.len() < bytes.len() {
-            self.0.reserve(bytes.len() + FIELDS_BYTES);
+        if let Output::Short { buffer, len } = self
+            && let Some(room) = buffer.get_mut(*len..*len + bytes.len())
+        {
+            room.copy_from_slice(bytes);
+            *len += bytes.len();
+        } else {
+            self.write_long(bytes);
         }
-        self.0.extend_from_slice(bytes);
         Ok(())
     }
 }
@@ -54,14 +85,17 @@ pub fn encode_answer<T: Serialize + ?Sized>(answer: &T) -> Result<Bytes, Message
 }
 
 fn encode_within<T: Serialize + ?Sized>(message: &T, max: usize) -> Result<Bytes, MessageError> {
-    let mut output = Output(Vec::new());
+    let mut output = Output::Short { buffer: [0; _], len: 0 };
     let written = bincode::serde::encode_into_writer(message, &mut output, bincode::config::standard());
     // Does not happen: bincode can encode every plain struct.
     written.map_err(|_| MessageError::Malformed)?;
-    let Output(body) = output;
+    let body = match output {
+        Output::Short { ref buffer, len } => Bytes::copy_from_slice(&buffer[..len]),
+        Output::Long(body) => body.into(),
+    };
     match body.len() {
         bytes if bytes > max => Err(MessageError::TooLarge { bytes, max }),
-        _ => Ok(body.into()),
+        _ => Ok(body),
     }
 }
 
@@ -91,5 +125,23 @@ fn decode_within<T: DeserializeOwned, const LIMIT: usize>(body: &[u8]) -> Result
     match body.len() - consumed {
         0 => Ok(message),
         extra => Err(MessageError::Trailing { extra }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Blob;
+
+    #[test]
+    fn a_body_is_the_same_wherever_it_leaves_the_stack() {
+        for len in 0..2 * SHORT_BYTES {
+            let blob = Blob((0..=u8::MAX).cycle().take(len).collect());
+            let message = (7u8, &blob, u64::MAX, &blob, true);
+            assert_eq!(
+                encode(&message).unwrap(),
+                bincode::serde::encode_to_vec(message, bincode::config::standard()).unwrap()
+            );
+        }
     }
 }
