@@ -9,6 +9,10 @@ use std::{mem, time::Duration};
 const STEPS_MAX: usize = 32;
 /// Age beyond which steps are merged first: no quick request began that long ago.
 const STEP_AGE_MAX: Duration = Duration::from_millis(100);
+/// Steps from which a list grows only if merging those beyond `SETTLED_AGE` frees no place.
+const FEW_STEPS: usize = 8;
+/// Age beyond which all steps may become one. A write that takes longer may get a new date needlessly.
+const SETTLED_AGE: Duration = Duration::from_secs(2);
 /// Least time that a write takes.
 const SHORTEST_WRITE: Duration = Duration::from_micros(300);
 
@@ -17,7 +21,7 @@ const SHORTEST_WRITE: Duration = Duration::from_micros(300);
 pub(super) struct Arrivals {
     /// Steps in ascending order of both fields. The last step is stored separately, because most partitions are written
     /// once and need no list.
-    earlier: Box<[Step]>,
+    earlier: Vec<Step>,
     last: Option<Step>,
 }
 
@@ -38,12 +42,13 @@ impl Arrivals {
         }
         self.last = Some(Step { at: now, highest: date });
         if now > last.at {
-            let mut earlier = Vec::with_capacity(self.earlier.len() + 1);
-            earlier.extend(self.earlier.iter().copied().chain([last]));
-            if earlier.len() == STEPS_MAX {
-                Arrivals::merge_two(&mut earlier, now);
+            if self.earlier.len() == self.earlier.capacity() {
+                self.make_room(now);
             }
-            self.earlier = earlier.into();
+            self.earlier.push(last);
+            if self.earlier.len() == STEPS_MAX {
+                Arrivals::merge_two(&mut self.earlier, now);
+            }
         } else {
             self.last = Some(Step { at: last.at, highest: date });
         }
@@ -61,7 +66,18 @@ impl Arrivals {
     }
 
     pub fn heap_bytes(&self) -> usize {
-        self.earlier.len() * mem::size_of::<Step>()
+        self.earlier.capacity() * mem::size_of::<Step>()
+    }
+
+    /// Frees several places at once, so that most writes do not read the list, which is seldom in the processor's cache.
+    fn make_room(&mut self, now: Mono) {
+        let settled = self.earlier.partition_point(|step| now.since(step.at) > SETTLED_AGE);
+        if self.earlier.len() >= FEW_STEPS && settled > 1 {
+            self.earlier[0].highest = self.earlier[settled - 1].highest;
+            self.earlier.drain(1..settled);
+        } else {
+            self.earlier.reserve_exact(self.earlier.len().max(1));
+        }
     }
 
     /// Merges the two steps that are closest together relative to their age. The later timestamp then counts from the
@@ -125,6 +141,19 @@ mod tests {
                 let began = (begun + 3_000).saturating_sub(slow);
                 let there = arrivals.highest_by(at(began));
                 assert!(there < Some(date(began)), "{began} refused for {there:?}");
+            }
+        }
+    }
+
+    #[test]
+    fn a_key_that_is_seldom_written_keeps_few_steps_and_forgets_no_date() {
+        let (mut arrivals, date) = (Arrivals::default(), |millis: u32| Timestamp::from_micros(millis.into()).unwrap());
+        for now in (0..50_000u32).step_by(500) {
+            arrivals.note(Mono::from_millis(now.into()), date(now));
+            assert!(arrivals.earlier.capacity() <= FEW_STEPS);
+            for then in (0..=now).step_by(500) {
+                let found = arrivals.highest_by(Mono::from_millis(then.into())).unwrap();
+                assert!(found == date(then) || (found > date(then) && now - then > 2_000), "{then} at {now}");
             }
         }
     }

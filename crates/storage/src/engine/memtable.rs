@@ -25,12 +25,6 @@ use std::{
     ops::Bound,
 };
 
-/// Bytes that an entry takes in a tree whose nodes are two thirds full on average.
-const fn in_tree(bytes: usize) -> usize {
-    bytes + bytes / 2
-}
-
-const PARTITION_BYTES: usize = in_tree(Partitions::ENTRY_BYTES);
 const ROW_BYTES: usize = 2 * mem::size_of::<TreeRow>() + 4;
 /// Bytes of a tree of rows and of its first node.
 const TREE_BYTES: usize = mem::size_of::<BTreeSet<TreeRow>>() + 12 * mem::size_of::<TreeRow>();
@@ -95,7 +89,7 @@ impl Memtable {
         let Mutation { table, token, key, delta, .. } = mutation;
         let mut new_bytes = 0;
         let entry = self.tables.entry(table).or_default().get_or_insert_with(token, key.as_bytes(), || {
-            new_bytes = PARTITION_BYTES + key.as_bytes().len();
+            new_bytes = Partitions::entry_bytes(key.as_bytes());
             Entry::default()
         });
         let Joined { before, after, siblings } = entry.join(delta, (encoded_bytes, now), |clustering, row| {

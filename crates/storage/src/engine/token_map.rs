@@ -2,23 +2,27 @@
 //!
 //! A node of a `BTreeMap` is searched from its first key on. Eleven tokens fill two cache lines where whole keys fill seven,
 //! and a memtable is too large for the processor's cache. Keys that share a token have a tree of their own, so no choice of keys
-//! makes a search linear.
+//! makes a search linear. A value lies outside the tree, in one block with its key, so that the nodes are small and close together.
 
 use kula_types::{DecoratedKey, PartitionKey, Token};
+use smallvec::SmallVec;
 use std::{
     collections::{BTreeMap, btree_map},
     mem,
     ops::{Bound, RangeBounds},
 };
 
+/// Keys up to this length, such as a UUID, need no block of their own.
+const SHORT_KEY_BYTES: usize = 23;
+
 pub(super) struct TokenMap<V> {
-    tokens: BTreeMap<Token, OfToken<V>>,
+    tokens: BTreeMap<Token, Box<OfToken<V>>>,
     len: usize,
 }
 
 /// The keys are copies, because the caller's may share a large buffer.
 enum OfToken<V> {
-    One(Box<[u8]>, V),
+    One(SmallVec<[u8; SHORT_KEY_BYTES]>, V),
     Many(BTreeMap<Box<[u8]>, V>),
 }
 
@@ -29,15 +33,18 @@ impl<V> Default for TokenMap<V> {
 }
 
 impl<V> TokenMap<V> {
-    /// Bytes of a partition in a node of the tree.
-    pub const ENTRY_BYTES: usize = size_of::<(Token, OfToken<V>)>();
+    /// Bytes that a partition with this key takes, if the nodes of the tree are half full.
+    pub const fn entry_bytes(key: &[u8]) -> usize {
+        let apart = if key.len() > SHORT_KEY_BYTES { key.len() } else { 0 };
+        2 * size_of::<(Token, Box<V>)>() + size_of::<OfToken<V>>().next_multiple_of(16) + apart
+    }
 
     pub fn len(&self) -> usize {
         self.len
     }
 
     pub fn get(&self, key: &DecoratedKey) -> Option<&V> {
-        match self.tokens.get(&key.token)? {
+        match &**self.tokens.get(&key.token)? {
             OfToken::One(held, value) => (**held == *key.key.as_bytes()).then_some(value),
             OfToken::Many(all) => all.get(key.key.as_bytes()),
         }
@@ -51,17 +58,19 @@ impl<V> TokenMap<V> {
         };
         let of_token = match self.tokens.entry(token) {
             btree_map::Entry::Vacant(place) => {
-                let OfToken::One(_, value) = place.insert(OfToken::One(key.into(), make())) else {
+                let OfToken::One(_, value) =
+                    &mut **place.insert(Box::new(OfToken::One(SmallVec::from_slice(key), make())))
+                else {
                     unreachable!("just made")
                 };
                 return value;
             }
-            btree_map::Entry::Occupied(place) => place.into_mut(),
+            btree_map::Entry::Occupied(place) => &mut **place.into_mut(),
         };
         if matches!(of_token, OfToken::One(held, _) if **held != *key)
             && let OfToken::One(held, value) = mem::replace(of_token, OfToken::Many(BTreeMap::new()))
         {
-            *of_token = OfToken::Many(BTreeMap::from([(held, value)]));
+            *of_token = OfToken::Many(BTreeMap::from([(held.into_boxed_slice(), value)]));
         }
         match of_token {
             OfToken::One(_, value) => value,
@@ -97,13 +106,14 @@ impl<V> TokenMap<V> {
         self.tokens.range(first..).flat_map(move |(token, of_token)| {
             let from = if *token == first { from.as_ref().map(|key| key.key.as_bytes()) } else { Bound::Unbounded };
             let wanted = (from, Bound::Unbounded);
-            let (one, many) = match of_token {
+            let (one, many) = match &**of_token {
                 OfToken::One(key, value) => {
-                    (RangeBounds::<[u8]>::contains(&wanted, &**key).then_some((key, value)), None)
+                    (RangeBounds::<[u8]>::contains(&wanted, &**key).then_some((&**key, value)), None)
                 }
                 OfToken::Many(all) => (None, Some(all.range::<[u8], _>(wanted))),
             };
-            one.into_iter().chain(many.into_iter().flatten()).map(|(key, value)| (*token, &**key, value))
+            let many = many.into_iter().flatten().map(|(key, value)| (&**key, value));
+            one.into_iter().chain(many).map(|(key, value)| (*token, key, value))
         })
     }
 }
@@ -115,7 +125,7 @@ mod tests {
 
     fn keys() -> impl Strategy<Value = DecoratedKey> {
         let tokens = select(vec![i64::MIN, -1, 0, 7, i64::MAX]);
-        (tokens, vec(0..3u8, 0..3))
+        (tokens, prop_oneof![vec(0..3u8, 0..3), vec(Just(1), SHORT_KEY_BYTES..SHORT_KEY_BYTES + 3)])
             .prop_map(|(token, key)| DecoratedKey::new(Token(token), PartitionKey::copy_from(&key)))
     }
 
