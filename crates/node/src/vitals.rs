@@ -27,11 +27,11 @@ const SHORT_MEMORY_READINGS: u32 = 20;
 /// Open files are counted one by one, so only once in this many intervals.
 const FILES_ONE_IN: u64 = 10;
 
-static ON_SHORT_MEMORY: std::sync::OnceLock<fn(bool)> = std::sync::OnceLock::new();
+static ON_SHORT_MEMORY: std::sync::OnceLock<fn(bool, usize)> = std::sync::OnceLock::new();
 
-/// Names the function that is told, several times a second, whether the process holds over half of `node.memory`. It is
-/// for the binary, which alone knows its allocator. Only the first call counts.
-pub fn on_short_memory(tell: fn(bool)) {
+/// Names the function that is told, several times a second, whether the process holds over half of `node.memory`, and
+/// that size. It is for the binary, which alone knows its allocator. Only the first call counts.
+pub fn on_short_memory(tell: fn(bool, usize)) {
     ON_SHORT_MEMORY.get_or_init(|| tell);
 }
 
@@ -113,7 +113,7 @@ impl Vitals {
             let bytes = resident_bytes("RssAnon:").and_then(|bytes| usize::try_from(bytes).ok()).unwrap_or(0);
             let is_short = bytes > memory.total() / 2;
             memory.set_resident(bytes);
-            ON_SHORT_MEMORY.get().inspect(|tell| tell(is_short));
+            ON_SHORT_MEMORY.get().inspect(|tell| tell(is_short, memory.total()));
             if is_short {
                 kula_resources::freed::collect_everywhere();
             }
