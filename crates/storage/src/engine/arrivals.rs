@@ -9,9 +9,7 @@ use std::{mem, time::Duration};
 const STEPS_MAX: usize = 32;
 /// Age beyond which steps are merged first: no quick request began that long ago.
 const STEP_AGE_MAX: Duration = Duration::from_millis(100);
-/// Steps from which a list grows only if merging those beyond `SETTLED_AGE` frees no place.
-const FEW_STEPS: usize = 8;
-/// Age beyond which all steps may become one. A write that takes longer may get a new date needlessly.
+/// Age beyond which all steps of a full list become one.
 const SETTLED_AGE: Duration = Duration::from_secs(2);
 /// Least time that a write takes.
 const SHORTEST_WRITE: Duration = Duration::from_micros(300);
@@ -43,11 +41,11 @@ impl Arrivals {
         self.last = Some(Step { at: now, highest: date });
         if now > last.at {
             if self.earlier.len() == self.earlier.capacity() {
-                self.make_room(now);
+                self.earlier.reserve_exact(self.earlier.len().max(1));
             }
             self.earlier.push(last);
             if self.earlier.len() == STEPS_MAX {
-                Arrivals::merge_two(&mut self.earlier, now);
+                self.make_room(now);
             }
         } else {
             self.last = Some(Step { at: last.at, highest: date });
@@ -72,11 +70,11 @@ impl Arrivals {
     /// Frees several places at once, so that most writes do not read the list, which is seldom in the processor's cache.
     fn make_room(&mut self, now: Mono) {
         let settled = self.earlier.partition_point(|step| now.since(step.at) > SETTLED_AGE);
-        if self.earlier.len() >= FEW_STEPS && settled > 1 {
+        if settled > 1 {
             self.earlier[0].highest = self.earlier[settled - 1].highest;
             self.earlier.drain(1..settled);
         } else {
-            self.earlier.reserve_exact(self.earlier.len().max(1));
+            Arrivals::merge_two(&mut self.earlier, now);
         }
     }
 
@@ -146,11 +144,11 @@ mod tests {
     }
 
     #[test]
-    fn a_key_that_is_seldom_written_keeps_few_steps_and_forgets_no_date() {
+    fn a_key_that_is_seldom_written_merges_many_steps_at_once_and_forgets_no_date() {
         let (mut arrivals, date) = (Arrivals::default(), |millis: u32| Timestamp::from_micros(millis.into()).unwrap());
         for now in (0..50_000u32).step_by(500) {
             arrivals.note(Mono::from_millis(now.into()), date(now));
-            assert!(arrivals.earlier.capacity() <= FEW_STEPS);
+            assert!(arrivals.earlier.capacity() <= STEPS_MAX && (now != 16_000 || arrivals.earlier.len() == 5));
             for then in (0..=now).step_by(500) {
                 let found = arrivals.highest_by(Mono::from_millis(then.into())).unwrap();
                 assert!(found == date(then) || (found > date(then) && now - then > 2_000), "{then} at {now}");
