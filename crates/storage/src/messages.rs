@@ -506,7 +506,7 @@ pub struct Drain {
 #[rtype(result = "()")]
 pub struct UseNewestFormat;
 
-/// The cluster has format 6, so a shard may append its edits to the manifest.
+/// The cluster has format 6, so a shard may append its edits to the manifest and write SSTables of format 4.
 #[derive(Debug, Default, kula_actor::Message)]
 #[rtype(result = "()")]
 #[non_exhaustive]

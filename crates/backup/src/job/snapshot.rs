@@ -20,7 +20,7 @@ use kula_storage::{
     SnapshotId,
     engine::{
         Manifest,
-        sstable::{FORMAT_BEFORE_FINALIZE, FORMAT_VERSION, TokenSpan},
+        sstable::{FORMAT_BEFORE_FINALIZE, FORMAT_DENSE, FORMAT_VERSION, TokenSpan},
     },
     snapshot,
 };
@@ -92,7 +92,13 @@ fn attempt(context: &Context, job: &Job) -> Result<Option<Part>, BackupError> {
     let (guests, me) = (guests(node), job.members.iter().find(|member| member.id == node.me));
     let roles = kula_access::form::load(&*node.disk)?;
     let mut part = Part {
-        sstable_format: if ring.has_epochs() { FORMAT_VERSION } else { FORMAT_BEFORE_FINALIZE },
+        sstable_format: if ring.forgets_history() {
+            FORMAT_VERSION
+        } else if ring.has_epochs() {
+            FORMAT_DENSE
+        } else {
+            FORMAT_BEFORE_FINALIZE
+        },
         ring: (&*before.ring).into(),
         schema: Base64(kula_schema::form::encode(&schema)?),
         roles: Base64(kula_access::form::encode(&roles)),

@@ -501,14 +501,19 @@ impl Shard {
         self.trees.set_seals(|table| self.settings.purged(table));
     }
 
-    /// Lets flushes and merges write the newest format, which earlier releases cannot read.
+    /// Lets flushes and merges write the newest format that the cluster allows, which must have format 4 or later.
     pub fn use_newest_format(&mut self) {
-        self.settings.format = super::sstable::FORMAT_VERSION;
+        self.settings.format =
+            if self.writer.appends { super::sstable::FORMAT_VERSION } else { super::sstable::FORMAT_DENSE };
     }
 
-    /// Lets flushes and merges append their edits to the manifest, which needs cluster format 6.
+    /// Lets flushes and merges append their edits to the manifest, which needs cluster format 6. That also allows narrow
+    /// blocks in `use_newest_format`, whichever call comes first.
     pub fn append_to_manifest(&mut self) {
         self.writer.appends = true;
+        if self.settings.format == super::sstable::FORMAT_DENSE {
+            self.use_newest_format();
+        }
     }
 
     /// Number of live SSTables whose filter is not in memory.

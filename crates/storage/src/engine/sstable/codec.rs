@@ -5,6 +5,7 @@ use super::{
     dense,
     error::DamageKind,
     limits::{COMPRESSION_GAIN_SHARE, FRAME_RATIO_MAX, ZSTD_HASH_LOG, ZSTD_LEVEL, ZSTD_MATCH_BYTES_MIN},
+    narrow::{self, Narrower},
     varint::ReadVarint,
 };
 use bytes::Bytes;
@@ -26,6 +27,8 @@ pub(super) enum Codec {
     Zstd,
     DenseLz4,
     DenseZstd,
+    NarrowLz4,
+    DenseNarrowLz4,
 }
 
 impl Codec {
@@ -36,6 +39,8 @@ impl Codec {
             Codec::Zstd => 2,
             Codec::DenseLz4 => 3,
             Codec::DenseZstd => 4,
+            Codec::NarrowLz4 => 5,
+            Codec::DenseNarrowLz4 => 6,
         }
     }
 
@@ -46,6 +51,8 @@ impl Codec {
             2 => Ok(Codec::Zstd),
             3 => Ok(Codec::DenseLz4),
             4 => Ok(Codec::DenseZstd),
+            5 => Ok(Codec::NarrowLz4),
+            6 => Ok(Codec::DenseNarrowLz4),
             _ => Err(DamageKind::Unsupported),
         }
     }
@@ -63,6 +70,10 @@ impl Codec {
     pub fn unpack(self, body: Bytes, plain_bytes: usize) -> Result<Bytes, DamageKind> {
         let plain = match self {
             Codec::Raw => return Ok(body),
+            Codec::NarrowLz4 | Codec::DenseNarrowLz4 => {
+                let inner = if self == Codec::NarrowLz4 { Codec::Lz4 } else { Codec::DenseLz4 };
+                return inner.unpack(narrow::unpack(&body).ok_or(DamageKind::Decompression)?.into(), plain_bytes);
+            }
             Codec::DenseLz4 | Codec::DenseZstd => {
                 let mut fields = Cursor::new(&body);
                 let streams_bytes = Some(fields.length()?).filter(|bytes| *bytes <= streams_bytes_max(plain_bytes));
@@ -117,6 +128,8 @@ pub(super) struct Packer {
     /// As long as the largest result so far could have been, so that it is not filled with zeros for each frame.
     packed: Vec<u8>,
     pub is_dense: bool,
+    /// None in a format without narrow blocks.
+    pub narrower: Option<Box<Narrower>>,
     /// Buffers of `dense::split`: each stream, and all of them together.
     streams: (Vec<Vec<u8>>, Vec<u8>),
 }
@@ -126,17 +139,21 @@ impl Packer {
         let lz4 = (compression != Compression::None).then(|| Box::new(CompressTable::large()));
         // Without memory for zstd's tables blocks are stored as LZ4.
         let zstd = (compression == Compression::Zstd).then(|| zstd_compressor().ok()).flatten();
-        Packer { lz4, zstd, packed: Vec::new(), is_dense: false, streams: Default::default() }
+        Packer { lz4, zstd, packed: Vec::new(), is_dense: false, narrower: None, streams: Default::default() }
     }
 
     /// The codec and the body of a frame with these plain bytes.
     pub fn pack<'a>(&'a mut self, plain: &'a [u8]) -> (Codec, &'a [u8]) {
-        match self.pack_dense(plain).or_else(|| self.compress(plain)) {
-            Some((codec, length)) if length + plain.len() / COMPRESSION_GAIN_SHARE < plain.len() => {
-                (codec, &self.packed[..length])
-            }
-            Some(_) | None => (Codec::Raw, plain),
+        let Some((codec, length)) = self.pack_dense(plain).or_else(|| self.compress(plain)) else {
+            return (Codec::Raw, plain);
+        };
+        let mut best = (codec, &self.packed[..length]);
+        if let (Codec::Lz4 | Codec::DenseLz4, Some(narrower)) = (codec, &mut self.narrower)
+            && let Some(body) = narrower.pack(best.1).filter(|body| is_readable(plain, body.len()))
+        {
+            best = (if codec == Codec::Lz4 { Codec::NarrowLz4 } else { Codec::DenseNarrowLz4 }, body);
         }
+        if best.1.len() + plain.len() / COMPRESSION_GAIN_SHARE < plain.len() { best } else { (Codec::Raw, plain) }
     }
 
     /// The codec, and the length of the result in `packed`.

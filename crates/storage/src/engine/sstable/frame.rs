@@ -13,7 +13,9 @@ use crc32c::{crc32c, crc32c_append};
 use kula_types::Cursor;
 
 /// The highest format version that this program reads and writes.
-pub const FORMAT_VERSION: u16 = 3;
+pub const FORMAT_VERSION: u16 = 4;
+/// The version of the cluster formats 4 and 5, which has dense blocks and no narrow ones.
+pub const FORMAT_DENSE: u16 = 3;
 /// The version that is written until the cluster's upgrade is finalized, because earlier releases read it.
 pub const FORMAT_BEFORE_FINALIZE: u16 = 2;
 pub(super) const FILE_HEADER_BYTES: usize = 48;
@@ -110,6 +112,12 @@ pub(super) struct FrameWriter {
 impl FrameWriter {
     pub fn new(seed: Seed, compression: Compression) -> Self {
         FrameWriter { seed, packer: Packer::new(compression) }
+    }
+
+    /// Allows the codecs of this format version.
+    pub fn in_format(mut self, version: u16) -> Self {
+        self.packer.narrower = (version > FORMAT_DENSE).then(Box::default);
+        self
     }
 
     /// Sets whether the next blocks are data blocks that are split into streams.
@@ -231,7 +239,9 @@ fn open_frame(seed: &Seed, offset: u64, stored: &[u8], at: usize) -> Result<Fram
     let plain = usize::try_from(plain_bytes).map_err(|_| DamageKind::Truncated)?;
     let honest = match codec {
         Codec::Raw => plain == body,
-        Codec::Lz4 | Codec::Zstd | Codec::DenseLz4 | Codec::DenseZstd => plain <= body.saturating_mul(FRAME_RATIO_MAX),
+        Codec::Lz4 | Codec::Zstd | Codec::DenseLz4 | Codec::DenseZstd | Codec::NarrowLz4 | Codec::DenseNarrowLz4 => {
+            plain <= body.saturating_mul(FRAME_RATIO_MAX)
+        }
     };
     if !honest || plain > FRAME_PLAIN_BYTES_MAX {
         return Err(DamageKind::Bomb { stored: stored_bytes.into(), plain: plain_bytes.into() });
@@ -386,10 +396,10 @@ mod tests {
         let other = Seed::new(FileId([7; 16]), 4, Component::Data);
         assert!(matches!(other.check_file_header(&header), Err(DamageKind::Misplaced)));
         let mut newer = header;
-        newer[6] = 4;
+        newer[6] = 5;
         assert!(matches!(seed().check_file_header(&newer), Err(DamageKind::Checksum)));
         let crc = crc32c(&newer[..44]);
         newer[44..].copy_from_slice(&crc.to_le_bytes());
-        assert!(matches!(seed().check_file_header(&newer), Ok(FileHeader::TooNew { version: 4 })));
+        assert!(matches!(seed().check_file_header(&newer), Ok(FileHeader::TooNew { version: 5 })));
     }
 }

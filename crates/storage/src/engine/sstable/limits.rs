@@ -11,6 +11,15 @@ pub const DENSE_ROW_BYTES_MAX: usize = 768;
 /// Plain bytes of a dense block with LZ4, as a multiple of the target. It takes about the room of another block on disk.
 pub const DENSE_BLOCK_FACTOR: usize = 3;
 
+/// Bytes of LZ4 that may be stored narrow. Fewer do not repay their alphabet, and more would need a buffer that the node's
+/// memory does not count.
+pub const NARROW_BYTES: std::ops::Range<usize> = 512..LARGE_BLOCK_BYTES;
+/// A block is stored narrow only if that saves this share (1/8) of it, because each read pays for another pass.
+pub const NARROW_GAIN_SHARE: usize = 8;
+/// An alphabet is chosen from so many bytes of one block in so many, because the choice takes four passes and a sort.
+pub const NARROW_SAMPLE_BYTES: usize = 16 << 10;
+pub const NARROW_BLOCKS_PER_SAMPLE: usize = 64;
+
 /// Slots that a table's statistics list. A table with more is never skipped for a newer row.
 pub const SLOTS_MAX: usize = 1_024;
 

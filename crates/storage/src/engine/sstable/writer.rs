@@ -38,7 +38,7 @@ pub struct WriteOptions {
     pub compression: Compression,
     /// The span of the commit log that the table makes superfluous, if it comes from a memtable.
     pub log: Option<LogSpan>,
-    /// `FORMAT_BEFORE_FINALIZE` or `FORMAT_VERSION`.
+    /// From `FORMAT_BEFORE_FINALIZE` to `FORMAT_VERSION`.
     pub format: u16,
     /// Whether a small table becomes one file, if the format allows it.
     pub may_be_one_file: bool,
@@ -89,7 +89,7 @@ impl<'a> TableFiles<'a> {
             table_files: self,
             component,
             file: (!self.is_deferred).then(|| self.create_file(component)).transpose()?,
-            frames: FrameWriter::new(seed, compression),
+            frames: FrameWriter::new(seed, compression).in_format(self.format),
             buffer: seed.file_header(self.format).to_vec(),
             written_bytes: 0,
             synced_bytes: 0,

@@ -14,7 +14,7 @@ fn inserted(number: u64, bodies: Vec<Vec<u8>>) -> Row {
     Row { marker: Cell::put(key, None, bytes::Bytes::new()).lww, cells: cells.collect(), ..Row::default() }
 }
 
-fn key_of(number: u64) -> DecoratedKey {
+pub(super) fn key_of(number: u64) -> DecoratedKey {
     let token = Token(number.wrapping_mul(0x9E37_79B9_7F4A_7C15).cast_signed());
     DecoratedKey::new(token, PartitionKey::copy_from(&number.to_be_bytes()))
 }
@@ -36,10 +36,11 @@ fn fifteen_columns(rows: u64) -> Model {
     (0..rows).map(|number| (key_of(number), Partition::of_row(ClusteringKey::default(), row(number)))).collect()
 }
 
-fn bytes_on_disk(model: &Model, format: u16) -> u64 {
+pub(super) fn bytes_on_disk(model: &Model, format: u16) -> u64 {
     let (disk, _, sstable) = table_of(WriteOptions { format, ..options(BLOCK_BYTES_DEFAULT, Compression::Lz4) }, model);
     let found: Model = sstable.scan(Bound::Unbounded, ScanLimits::all()).map(Result::unwrap).collect();
     assert_eq!(found, *model);
+    assert_eq!(sstable.verify(&disk, ""), Ok(()));
     disk.files().iter().map(|(_, bytes)| bytes).sum()
 }
 
@@ -47,8 +48,7 @@ fn bytes_on_disk(model: &Model, format: u16) -> u64 {
 fn a_row_takes_few_bytes_beside_its_values() {
     const ROWS: u64 = 4_000;
     for (model, value_bytes, other_bytes_max) in [(series(ROWS), 8, 8), (fifteen_columns(ROWS), 90, 30)] {
-        let [before, dense] =
-            [FORMAT_BEFORE_FINALIZE, FORMAT_VERSION].map(|format| bytes_on_disk(&model, format) / ROWS);
+        let [before, dense] = [FORMAT_BEFORE_FINALIZE, FORMAT_DENSE].map(|format| bytes_on_disk(&model, format) / ROWS);
         println!("{value_bytes} B of values: {before} B in format 2, {dense} B in format 3");
         assert!(dense <= value_bytes + other_bytes_max, "{dense} B a row, {before} B before");
     }

@@ -190,7 +190,7 @@ fn bless(model: &Model) {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("testdata/sstable-v3");
     let disk = OsDisk::open_or_create(&root).unwrap();
     remove(&disk, "", FILE).unwrap();
-    let options = WriteOptions { format: FORMAT_VERSION, ..options(400, Compression::Zstd) };
+    let options = WriteOptions { format: FORMAT_DENSE, ..options(400, Compression::Zstd) };
     let mut writer = SstableWriter::create(&disk, "", FILE, GENERATION, options).unwrap();
     for (key, partition) in model {
         writer.add(key, partition).unwrap();

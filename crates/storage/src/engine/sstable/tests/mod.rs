@@ -3,14 +3,15 @@
 mod damage;
 mod dense;
 mod golden;
+mod narrow;
 mod one_file;
 mod rebuild;
 mod round_trip;
 mod wide;
 
 use super::{
-    Compression, FORMAT_BEFORE_FINALIZE, FORMAT_VERSION, FileId, Sstable, SstableError, SstableMeta, SstableWriter,
-    WriteOptions,
+    Compression, FORMAT_BEFORE_FINALIZE, FORMAT_DENSE, FORMAT_VERSION, FileId, Sstable, SstableError, SstableMeta,
+    SstableWriter, WriteOptions,
 };
 use kula_disk::SimDisk;
 use kula_lattice::{Cell, CellId, Partition};

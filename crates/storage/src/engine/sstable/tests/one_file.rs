@@ -2,7 +2,7 @@
 
 use super::{FILE, GENERATION, Model, noise, one_row, options, small_model, table_of};
 use crate::engine::sstable::{
-    BlockCache, Component, Compression, FORMAT_VERSION, FileId, Rebuild, Sstable, WriteOptions, unlisted,
+    BlockCache, Component, Compression, FORMAT_DENSE, FORMAT_VERSION, FileId, Rebuild, Sstable, WriteOptions, unlisted,
 };
 use kula_disk::Disk;
 use kula_lattice::{Cell, CellId, Partition, Slice};
@@ -38,7 +38,7 @@ fn a_small_table_is_one_file_and_a_large_one_eight() {
 
 #[test]
 fn the_bytes_of_one_file_stay_as_they_are() {
-    let (disk, ..) = table_of(newest(), &model_of(1, 4));
+    let (disk, ..) = table_of(WriteOptions { format: FORMAT_DENSE, ..newest() }, &model_of(1, 4));
     let file = disk.open(&Component::Data.file_name("", FILE), kula_disk::Access::Read).unwrap();
     let mut bytes = vec![0; usize::try_from(file.len().unwrap()).unwrap()];
     file.read_exact_at(&mut bytes, 0).unwrap();

@@ -23,7 +23,7 @@ fn model() -> impl Strategy<Value = Model> {
 
 fn write_options() -> impl Strategy<Value = WriteOptions> {
     let block_bytes = select(vec![64, 200, 1000, BLOCK_BYTES_DEFAULT]);
-    let format = select(vec![FORMAT_BEFORE_FINALIZE, FORMAT_VERSION]);
+    let format = select(vec![FORMAT_BEFORE_FINALIZE, FORMAT_DENSE, FORMAT_VERSION]);
     (block_bytes, select(vec![Compression::None, Compression::Lz4, Compression::Zstd]), format)
         .prop_map(|(block_bytes, compression, format)| WriteOptions { format, ..options(block_bytes, compression) })
 }
