@@ -27,6 +27,12 @@ pub const SYNC_PERIOD_MS_MAX: u64 = 60_000;
 
 /// Largest batch of the log before a sync, in bytes. A larger one only adds latency.
 pub const LOG_BATCH_BYTES_MAX: usize = 4 << 20;
+/// Appends that share a message to the log. Further ones take a new message, so that a stalled log's mailbox fills up.
+pub const LOG_MESSAGE_APPENDS_MAX: usize = 16;
+/// Largest record that a shard copies next to the others of its message, and the bytes of all those copies. The log reads a
+/// larger record as fast from where it lies.
+pub const LOG_COPIED_RECORD_BYTES_MAX: usize = 4 << 10;
+pub const LOG_COPIED_BYTES_MAX: usize = 32 << 10;
 /// Most bytes of a shard that wait for the log: two of the largest mutations, or several thousand small ones.
 pub const LOG_PENDING_BYTES_MAX: usize = 2 * kula_types::limits::MUTATION_BYTES_MAX;
 /// Most rows of a partition that a memtable puts into any page, and from which it drops nothing for a tombstone.

@@ -1,6 +1,6 @@
 //! The binary format of a segment. The documentation of the parent module has its table and rules.
 
-use super::Position;
+use super::{Payload, Position};
 
 pub(super) const VERSION: u16 = 1;
 pub(super) const HEADER_BYTES: usize = 64;
@@ -143,24 +143,17 @@ pub(super) fn record_bytes(payload_bytes: u32) -> u64 {
     (u64::from(RECORD_HEADER_BYTES) + u64::from(payload_bytes)).next_multiple_of(u64::from(ALIGNMENT))
 }
 
-/// A payload in two pieces, such as a header and a body that lies elsewhere.
-pub(super) type Pair<'a> = [&'a [u8]; 2];
-
-pub(super) fn pair_bytes([head, body]: &Pair<'_>) -> usize {
-    head.len() + body.len()
-}
-
 /// A record that is about to be written. The fields are those of `RecordHeader`.
 #[derive(Clone, Copy)]
 pub(super) struct NewRecord<'a> {
     pub kind: RecordKind,
-    pub payload: Pair<'a>,
+    pub payload: Payload<'a>,
     pub synced_upto: u32,
 }
 
 impl NewRecord<'_> {
     pub(super) fn payload_bytes(&self) -> u32 {
-        u32::try_from(pair_bytes(&self.payload)).unwrap_or(u32::MAX)
+        u32::try_from(self.payload.bytes()).unwrap_or(u32::MAX)
     }
 }
 
@@ -169,15 +162,14 @@ pub(super) fn encode_record(buffer: &mut Vec<u8>, record: NewRecord<'_>, seed: S
     let NewRecord { kind, payload, synced_upto } = record;
     let seed = seed.at(offset);
     let mut header = [0; RECORD_HEADER_BYTES as usize];
-    let (header_at, payload_at) = (buffer.len(), buffer.len() + header.len());
-    [&header[..], payload[0], payload[1]].into_iter().for_each(|piece| buffer.extend_from_slice(piece));
-    header[4..8].copy_from_slice(&crc32c::crc32c_append(seed, &buffer[payload_at..]).to_le_bytes());
+    header[4..8].copy_from_slice(&payload.checksum.seeded(seed).to_le_bytes());
     header[8..12].copy_from_slice(&record.payload_bytes().to_le_bytes());
     header[12..16].copy_from_slice(&synced_upto.to_le_bytes());
     header[16] = kind as u8;
     let checksum = crc32c::crc32c_append(seed, &header[4..]);
     header[0..4].copy_from_slice(&checksum.to_le_bytes());
-    buffer[header_at..payload_at].copy_from_slice(&header);
+    buffer.extend_from_slice(&header);
+    payload.pieces.into_iter().for_each(|piece| buffer.extend_from_slice(piece));
     buffer.resize(buffer.len().next_multiple_of(ALIGNMENT as usize), 0);
 }
 
@@ -207,7 +199,7 @@ mod tests {
     fn the_bytes_of_version_1_stay_what_they_are() {
         let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
         let mut record = Vec::new();
-        let new = NewRecord { kind: RecordKind::Data, payload: [b"ku", b"la"], synced_upto: 8192 };
+        let new = NewRecord { kind: RecordKind::Data, payload: Payload::new(b"ku", b"la"), synced_upto: 8192 };
         encode_record(&mut record, new, HEADER.seed(), 8200);
         insta::assert_snapshot!(format!("{}\n{}", hex(&HEADER.encode()), hex(&record)));
     }
@@ -233,7 +225,7 @@ mod tests {
         ) {
             let payload_bytes = payload.len() as u32;
             let mut record = Vec::new();
-            let new = NewRecord { kind: RecordKind::Data, payload: [&[], &payload], synced_upto: RECORDS_AT };
+            let new = NewRecord { kind: RecordKind::Data, payload: Payload::new(&[], &payload), synced_upto: RECORDS_AT };
             encode_record(&mut record, new, HEADER.seed(), offset);
             prop_assert_eq!(record.len() as u64, record_bytes(payload_bytes));
             let decoded = RecordHeader::decode(&record, HEADER.seed(), offset, 1 << 20).unwrap();

@@ -3,6 +3,7 @@
 mod error;
 mod format;
 mod live;
+mod payload;
 mod reader;
 mod replay;
 mod segment_log;
@@ -10,6 +11,7 @@ mod segments;
 
 pub use error::{Damage, DamageKind, LogError};
 pub use live::{Entry, LiveRecords};
+pub use payload::{Checksum, Payload};
 pub use replay::{Loss, Replay, Replayed};
 pub use segment_log::SegmentLog;
 

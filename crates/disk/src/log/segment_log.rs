@@ -7,11 +7,8 @@
 //! failed write or sync the file is uncertain, so the log accepts nothing more.
 
 use super::{
-    LiveRecords, LogConfig, LogError, Position, Replay,
-    format::{
-        HEADER_COPIES_AT, NewRecord, Pair, RECORDS_AT, RecordKind, Seed, SegmentHeader, encode_record, pair_bytes,
-        record_bytes,
-    },
+    LiveRecords, LogConfig, LogError, Payload, Position, Replay,
+    format::{HEADER_COPIES_AT, NewRecord, RECORDS_AT, RecordKind, Seed, SegmentHeader, encode_record, record_bytes},
     replay::segment_name,
     segments::{self, Found, Span, spare_name},
 };
@@ -104,14 +101,14 @@ impl SegmentLog {
     /// Appends payloads in order, with one `write_at` for each segment, and returns the position of the first. They are
     /// durable after `sync`. If the batch does not fit the active segment, that segment is synced and a new one begins.
     pub fn append(&mut self, payloads: &[&[u8]]) -> Result<Position, LogError> {
-        self.append_pairs(&payloads.iter().map(|payload| [&[][..], *payload]).collect::<Vec<_>>())
+        self.append_payloads(&payloads.iter().map(|payload| Payload::new(&[], payload)).collect::<Vec<_>>())
     }
 
-    /// As `append`, for payloads that come in two pieces each, so that the caller need not copy them together.
-    pub fn append_pairs(&mut self, payloads: &[[&[u8]; 2]]) -> Result<Position, LogError> {
+    /// As `append`, for payloads that have their checksums.
+    pub fn append_payloads(&mut self, payloads: &[Payload<'_>]) -> Result<Position, LogError> {
         self.check_poison()?;
         let bytes_max = self.config.record_bytes_max;
-        if let Some(bytes) = payloads.iter().map(pair_bytes).find(|bytes| *bytes as u64 > u64::from(bytes_max)) {
+        if let Some(bytes) = payloads.iter().map(Payload::bytes).find(|bytes| *bytes as u64 > u64::from(bytes_max)) {
             return Err(LogError::RecordTooLarge { bytes, bytes_max });
         }
         if self.active.as_ref().is_some_and(|active| active.end > RECORDS_AT) && buggify(Site::SegmentRolledEarly) {
@@ -165,7 +162,7 @@ impl SegmentLog {
             // Without room for this record, the header of the next segment will carry the information.
             return Ok(());
         }
-        self.write(RecordKind::Marker, &[[&[], &[]]]).map(drop)
+        self.write(RecordKind::Marker, &[Payload::new(&[], &[])]).map(drop)
     }
 
     /// Prepares a spare segment, so that the next change of segments allocates no disk space.
@@ -332,9 +329,9 @@ impl SegmentLog {
     }
 
     /// Number of the payloads that fit the active segment.
-    fn fitting(&self, payloads: &[Pair<'_>]) -> usize {
+    fn fitting(&self, payloads: &[Payload<'_>]) -> usize {
         let mut bytes_left = self.bytes_left();
-        let fits = |payload: &&Pair<'_>| {
+        let fits = |payload: &&Payload<'_>| {
             let bytes = stored_bytes(payload);
             let fits = bytes <= bytes_left;
             bytes_left = bytes_left.saturating_sub(bytes);
@@ -344,7 +341,7 @@ impl SegmentLog {
     }
 
     /// Writes records, which fit, in one call; the first of a segment once its name is durable.
-    fn write(&mut self, kind: RecordKind, payloads: &[Pair<'_>]) -> Result<Position, LogError> {
+    fn write(&mut self, kind: RecordKind, payloads: &[Payload<'_>]) -> Result<Position, LogError> {
         if self.active.as_ref().is_some_and(|active| active.end == RECORDS_AT) {
             self.sync_names()?;
             self.tell_span(0)?;
@@ -456,8 +453,8 @@ impl SegmentLog {
 }
 
 /// Bytes that a payload takes in a segment.
-fn stored_bytes(payload: &Pair<'_>) -> u64 {
-    u32::try_from(pair_bytes(payload)).map_or(u64::MAX, record_bytes)
+fn stored_bytes(payload: &Payload<'_>) -> u64 {
+    u32::try_from(payload.bytes()).map_or(u64::MAX, record_bytes)
 }
 
 impl fmt::Debug for SegmentLog {

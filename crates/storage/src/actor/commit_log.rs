@@ -1,6 +1,7 @@
 //! The commit log's thread: a sync blocks it. All decisions are in the machine (`machine/commit_log.rs`).
 
 use super::ShardActor;
+use super::appends::Append;
 use super::change_log::{Copier, ReadChanges};
 use super::shard::{FlushForLog, Logged, SpaceChanged};
 use super::watches::{AwaitChanges, Watch, Watches, is_idle};
@@ -11,7 +12,6 @@ use crate::{
     metrics::LogMetrics,
 };
 use actix::{Actor, AsyncContext, Handler, Message};
-use bytes::Bytes;
 use kula_actor::{ActorRef, KulaContext, Lost, Reply};
 use kula_clock::Clock;
 use kula_disk::log::Position;
@@ -40,14 +40,6 @@ pub(super) struct Attach {
     pub handle: ActorRef<ShardActor>,
 }
 
-/// Append these encoded mutations of a shard that is attached. Answered by `Logged`, in the order of the appends.
-pub(super) struct Append {
-    pub shard: u16,
-    pub encoded: Vec<Bytes>,
-    /// Positions in `encoded` of the mutations that the change log gets too.
-    pub changes: Vec<usize>,
-}
-
 /// The change log has durable copies of its records before `until`.
 #[derive(Message)]
 #[rtype(result = "()")]
@@ -62,10 +54,6 @@ pub(super) struct ShardFlushed {
 }
 
 impl Message for Attach {
-    type Result = ();
-}
-
-impl Message for Append {
     type Result = ();
 }
 
@@ -177,11 +165,12 @@ impl Handler<Attach> for CommitLogActor {
 impl Handler<Append> for CommitLogActor {
     type Result = ();
 
-    fn handle(&mut self, Append { shard, encoded, changes }: Append, ctx: &mut Self::Context) {
-        if self.watches().gathered(changes.iter().filter_map(|position| encoded.get(*position))) {
+    fn handle(&mut self, append: Append, ctx: &mut Self::Context) {
+        let records = append.take();
+        if self.watches().gathered(records.changes.iter()) {
             ctx.after_drain(Self::write);
         }
-        self.step(CommitLogEvent::Append { shard, encoded, changes }, ctx);
+        self.step(CommitLogEvent::Prepared { records }, ctx);
     }
 }
 

@@ -4,6 +4,7 @@
 //! A shard sends the writes that it accepts to the log, joins them into memory once they are durable, and answers. A
 //! panic in any of these actors fences the node.
 
+mod appends;
 mod change_log;
 mod commit_log;
 mod identity;

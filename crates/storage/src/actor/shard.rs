@@ -5,7 +5,8 @@
 
 use super::{
     CommitLogActor, Losses, WorkerActor,
-    commit_log::{Append, Attach, ShardFlushed},
+    appends::NewestAppend,
+    commit_log::{Attach, ShardFlushed},
     read_costs::{watch_range, watch_read},
     worker::{Free, JobEnded, ReadEnded, RunJob, RunRead},
 };
@@ -40,6 +41,7 @@ pub struct ShardActor {
     pub(super) machine: ShardMachine,
     clock: Arc<dyn Clock>,
     actors: Actors,
+    newest_append: NewestAppend,
     /// Set when the node stops: replies that wait until all writes are answered.
     draining: Option<Vec<Reply<()>>>,
     /// Damage that was logged already.
@@ -169,6 +171,7 @@ impl ShardActor {
             is_flush_urgent: false,
             clock,
             actors,
+            newest_append: NewestAppend::default(),
             draining: None,
             damage_said: BTreeSet::new(),
             metrics,
@@ -245,7 +248,7 @@ impl ShardActor {
     }
 
     fn append(&mut self, encoded: Vec<Bytes>, changes: Vec<usize>) {
-        let append = Append { shard: self.machine.shard().index(), encoded, changes };
+        let Some(append) = self.newest_append.add(self.machine.shard().index(), &encoded, &changes) else { return };
         if let Err(error) = self.actors.log.tell(append) {
             self.metrics.refused(self.machine.append_refused(&StorageError::from(&error)));
         }

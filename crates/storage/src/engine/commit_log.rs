@@ -7,13 +7,14 @@
 
 use super::{
     layout,
+    records::Records,
     space::{SpaceRule, SpaceStatus},
 };
 use crate::{StorageError, config::Reserve, limits};
 use kula_disk::{
     Disk, Space,
     limits::LOG_SPARES_DEFAULT,
-    log::{LogConfig, LogError, Position, Replay, SegmentLog},
+    log::{LogConfig, LogError, Payload, Position, Replay, SegmentLog},
 };
 use kula_fault::{Mutant, planted};
 use kula_types::{Overload, limits::MUTATION_BYTES_MAX};
@@ -30,7 +31,7 @@ const MARK: u8 = 0;
 const MUTATION: u8 = 1;
 /// Kind of a record with a mutation that the change log gets too.
 const CHANGE: u8 = 2;
-const HEADER_BYTES: usize = 3;
+pub(super) const HEADER_BYTES: usize = 3;
 #[allow(clippy::cast_possible_truncation, reason = "a constant far below 4 Gi, checked below")]
 const RECORD_BYTES_MAX: u32 = (MUTATION_BYTES_MAX + HEADER_BYTES) as u32;
 const _: () = assert!(RECORD_BYTES_MAX as usize == MUTATION_BYTES_MAX + HEADER_BYTES);
@@ -58,14 +59,6 @@ impl CommitLogConfig {
         let suits_disk = disk.space().map_or(u64::MAX, |space| (space.total_bytes / 16).max(least));
         u32::try_from(configured.min(suits_disk)).unwrap_or(u32::MAX)
     }
-}
-
-/// The encoded mutations of one shard in one batch.
-pub struct Records<'a> {
-    pub shard: u16,
-    pub encoded: &'a [bytes::Bytes],
-    /// Indexes of the mutations that the change log gets too, ascending.
-    pub changes: &'a [usize],
 }
 
 pub struct CommitLog {
@@ -250,14 +243,8 @@ impl CommitLog {
 
     /// Appends all records, and returns the position behind them. They are durable after `sync`. A write takes about
     /// `limits::LOG_BATCH_BYTES_MAX` of them, because it needs a copy in memory.
-    pub fn append(&mut self, batch: &[Records<'_>]) -> Result<Position, LogError> {
-        let all = batch.iter().flat_map(|records| {
-            let [low, high] = records.shard.to_le_bytes();
-            let kind =
-                move |index: usize| if records.changes.binary_search(&index).is_ok() { CHANGE } else { MUTATION };
-            records.encoded.iter().enumerate().map(move |(index, encoded)| ([kind(index), low, high], encoded))
-        });
-        let mut rest = all.peekable();
+    pub fn append(&mut self, batch: &[Records]) -> Result<Position, LogError> {
+        let mut rest = batch.iter().flat_map(Records::payloads).peekable();
         let first = self.append_some(&mut rest)?;
         while rest.peek().is_some() {
             self.append_some(&mut rest).map_err(|error| match error {
@@ -283,19 +270,15 @@ impl CommitLog {
     }
 
     /// Writes the next records, and returns the position of the first.
-    fn append_some<'a>(
-        &mut self,
-        rest: &mut impl Iterator<Item = ([u8; HEADER_BYTES], &'a bytes::Bytes)>,
-    ) -> Result<Position, LogError> {
-        let (mut records, mut bytes) = (Vec::new(), 0);
+    fn append_some<'a>(&mut self, rest: &mut impl Iterator<Item = Payload<'a>>) -> Result<Position, LogError> {
+        let (mut payloads, mut bytes) = (Vec::new(), 0);
         while bytes < limits::LOG_BATCH_BYTES_MAX
-            && let Some((header, encoded)) = rest.next()
+            && let Some(payload) = rest.next()
         {
-            records.push((header, encoded));
-            bytes += HEADER_BYTES + encoded.len();
+            bytes += payload.bytes();
+            payloads.push(payload);
         }
-        let payloads: Vec<[&[u8]; 2]> = records.iter().map(|(header, encoded)| [&header[..], &encoded[..]]).collect();
-        self.log.append_pairs(&payloads)
+        self.log.append_payloads(&payloads)
     }
 
     /// Makes the appended records durable.
@@ -447,6 +430,11 @@ impl CommitLog {
     }
 }
 
+pub(super) fn record_header(shard: u16, is_change: bool) -> [u8; HEADER_BYTES] {
+    let [low, high] = shard.to_le_bytes();
+    [if is_change { CHANGE } else { MUTATION }, low, high]
+}
+
 /// The shard of a record and its encoded mutation; None for an empty record.
 pub fn parse_record(record: &[u8], shards: u16) -> Result<Option<(u16, &[u8])>, RecordError> {
     if record == [MARK] {
@@ -492,7 +480,7 @@ mod tests {
 
     fn append(log: &mut CommitLog, shard: u16, count: usize) -> Position {
         let encoded = vec![bytes::Bytes::from(vec![shard.to_le_bytes()[0]; 400]); count];
-        let until = log.append(&[Records { shard, encoded: &encoded, changes: &[] }]).unwrap();
+        let until = log.append(&[Records::new(shard, &encoded, &[])]).unwrap();
         log.sync().unwrap();
         until
     }
@@ -500,10 +488,7 @@ mod tests {
     #[test]
     fn a_batch_of_several_writes_is_replayed_whole_and_is_unknown_if_a_later_one_finds_no_space() {
         let encoded = Vec::from_iter((0..12).map(|number| bytes::Bytes::from(vec![number; 1 << 20])));
-        let batch = [
-            Records { shard: 0, encoded: &encoded[..5], changes: &[] },
-            Records { shard: 1, encoded: &encoded[5..], changes: &[1] },
-        ];
+        let batch = [Records::new(0, &encoded[..5], &[]), Records::new(1, &encoded[5..], &[1])];
         let config =
             CommitLogConfig { total: 64 << 20, segment: 6 << 20, extent: LogExtent::NONE, reserve: Reserve::Bytes(0) };
         let replayed = |disk: &SimDisk| {

@@ -25,6 +25,7 @@ mod manifest_log;
 mod memtable;
 mod owned;
 mod reading;
+mod records;
 mod replay_meter;
 mod scan;
 mod scrub;
@@ -44,9 +45,7 @@ mod token_map;
 pub use change_log::{ChangeLog, ChangeLogConfig, ChangeLogStatus, ChangePage, ChangeQuery, ChangesFrom, LogPlace};
 #[doc(hidden)]
 pub use closed::ClosedTables;
-pub use commit_log::{
-    CommitLog, CommitLogConfig, LogExtent, RecordError, Records, SharedExtent, Unflushed, parse_record,
-};
+pub use commit_log::{CommitLog, CommitLogConfig, LogExtent, RecordError, SharedExtent, Unflushed, parse_record};
 pub use damaged_range::{DamageChange, DamagedRange};
 pub use edit::{EditJob, Edited};
 pub use flush::{FlushError, FlushJob, Flushed};
@@ -59,6 +58,7 @@ pub use manifest::{Manifest, PartitionFence};
 pub use memtable::Memtable;
 pub use owned::{OwnedTokens, TokenSet};
 pub use reading::{PageRead, PartRead, RangeRead, ReadStep, SliceRead};
+pub use records::Records;
 pub use scan::{PageBudget, Scan, ScanError, Scanned};
 pub use scrub::{BlockId, DamagedBlock, ScrubJob, Scrubbed};
 pub use secondary::{IndexJob, IndexRead, Indexed, IndexesByTable, SearchSpan, SecondariesByTable};

@@ -5,12 +5,13 @@
 
 use super::{
     change_log::{ChangeLog, Recopy},
-    commit_log::{self, CommitLog, CommitLogConfig, LogExtent, Records, Unflushed},
+    commit_log::{self, CommitLog, CommitLogConfig, LogExtent, Unflushed},
     compaction::{Merge, MergeBounds, MergeError},
     edit::EditJob,
     flush::{FlushError, FlushJob, Flushed},
     incomplete::Incomplete,
     layout,
+    records::Records,
     replay_meter::ReplayMeter,
     shard::{Shard, ShardBudget, Shared},
     sharding::Sharding,
@@ -241,10 +242,10 @@ impl Engine {
             mutations.push(mutation);
             records.push(encoded);
         }
-        let records: Vec<Records<'_>> = (0..)
+        let records: Vec<Records> = (0..)
             .zip(&of_shard)
             .filter(|(_, (_, encoded))| !encoded.is_empty())
-            .map(|(shard, (_, encoded))| Records { shard, encoded, changes: &[] })
+            .map(|(shard, (_, encoded))| Records::new(shard, encoded, &[]))
             .collect();
         let until = self.commit_log.append(&records)?;
         self.commit_log.sync()?;

@@ -23,6 +23,8 @@ pub enum CommitLogEvent {
     Attached { shard: u16 },
     /// Encoded mutations of a shard, answered by one `Logged`. The change log also gets those at the positions `changes`.
     Append { shard: u16, encoded: Vec<Bytes>, changes: Vec<usize> },
+    /// As `Append`, for appends whose records the shard has prepared on its own thread.
+    Prepared { records: Records },
     /// A reader has come: pass on all changes that were acknowledged. Begins a change log if there is none.
     PassOnChanges,
     /// The change log has durable copies of its records before `until`.
@@ -88,8 +90,9 @@ pub enum CommitLogEffect {
 pub struct CommitLogMachine {
     log: CommitLog,
     sync: SyncMode,
-    /// The batch that is being gathered, by shard. The shards bound it by limiting what they have in flight.
     shards: BTreeMap<u16, Gathered>,
+    /// The batch that is being gathered. The shards bound it by limiting what they have in flight.
+    batch: Vec<Records>,
     gathered_bytes: usize,
     is_write_due: bool,
     /// The batch that was written and is not answered yet.
@@ -110,9 +113,6 @@ pub struct CommitLogMachine {
 
 #[derive(Default)]
 struct Gathered {
-    encoded: Vec<Bytes>,
-    /// As in `Records`.
-    changes: Vec<usize>,
     appends: usize,
     /// The shard was asked to flush and has not finished doing so.
     is_asked_to_flush: bool,
@@ -137,6 +137,7 @@ impl CommitLogMachine {
             log,
             sync,
             shards: BTreeMap::new(),
+            batch: Vec::new(),
             gathered_bytes: 0,
             is_write_due: false,
             written: None,
@@ -165,13 +166,9 @@ impl CommitLogMachine {
                 Ok(())
             }
             CommitLogEvent::Append { shard, encoded, changes } => {
-                if !changes.is_empty()
-                    && let Some(gathered) = self.shards.get_mut(&shard)
-                {
-                    gathered.changes.extend(changes.into_iter().map(|position| gathered.encoded.len() + position));
-                }
-                self.append(now, shard, encoded, effects)
+                self.append(now, Records::new(shard, &encoded, &changes), effects)
             }
+            CommitLogEvent::Prepared { records } => self.append(now, records, effects),
             CommitLogEvent::PassOnChanges => self.pass_on_changes(now, effects),
             CommitLogEvent::Copied { until } => {
                 self.log.copied(until);
@@ -201,19 +198,13 @@ impl CommitLogMachine {
         &self.log
     }
 
-    fn append(
-        &mut self,
-        now: Mono,
-        shard: u16,
-        mut encoded: Vec<Bytes>,
-        effects: &mut Vec<CommitLogEffect>,
-    ) -> Result<(), LogError> {
-        let Some(gathered) = self.shards.get_mut(&shard) else {
+    fn append(&mut self, now: Mono, records: Records, effects: &mut Vec<CommitLogEffect>) -> Result<(), LogError> {
+        let Some(gathered) = self.shards.get_mut(&records.shard) else {
             unreachable!("a shard attaches before it appends");
         };
-        self.gathered_bytes += encoded.iter().map(Bytes::len).sum::<usize>();
-        gathered.encoded.append(&mut encoded);
-        gathered.appends += 1;
+        self.gathered_bytes += records.bytes;
+        gathered.appends += records.appends;
+        self.batch.push(records);
         if self.gathered_bytes >= limits::LOG_BATCH_BYTES_MAX && self.written.is_none() {
             return self.write(now, effects);
         }
@@ -243,13 +234,14 @@ impl CommitLogMachine {
         let mut written =
             Written { appends: Vec::new(), records: 0, bytes: mem::take(&mut self.gathered_bytes), outcome };
         for (shard, gathered) in self.shards.iter_mut().filter(|(_, gathered)| gathered.appends > 0) {
-            written.records += gathered.encoded.len();
             written.appends.push((*shard, mem::take(&mut gathered.appends)));
-            for index in gathered.changes.drain(..).filter(|_| is_written) {
-                self.change_bytes += gathered.encoded[index].len();
-                self.changes.push(mem::take(&mut gathered.encoded[index]));
+        }
+        for records in self.batch.drain(..) {
+            written.records += records.payloads().len();
+            if is_written {
+                self.change_bytes += records.changes.iter().map(Bytes::len).sum::<usize>();
+                self.changes.extend(records.changes);
             }
-            gathered.encoded.clear();
         }
         self.written = Some(written);
         if is_written && is_sync_due {
@@ -268,11 +260,9 @@ impl CommitLogMachine {
         if let Err(full) = self.log.check_not_full() {
             return Ok(Err(full));
         }
-        let gathered = self.shards.iter().filter(|(_, gathered)| gathered.appends > 0);
-        let batch: Vec<Records<'_>> = gathered
-            .map(|(shard, gathered)| Records { shard: *shard, encoded: &gathered.encoded, changes: &gathered.changes })
-            .collect();
-        match self.log.append(&batch) {
+        // The sort is stable, so the records of each shard keep their order.
+        self.batch.sort_by_key(|records| records.shard);
+        match self.log.append(&self.batch) {
             Ok(until) => {
                 self.has_unsynced = true;
                 self.is_settled = false;
@@ -285,7 +275,7 @@ impl CommitLogMachine {
 
     /// Promises and votes are synced in every mode, because a forgotten one lets two conditional writes win.
     fn has_gathered_votes(&self) -> bool {
-        self.shards.values().flat_map(|gathered| &gathered.encoded).any(|encoded| crate::votes::is_mutation(encoded))
+        self.batch.iter().any(|records| records.has_votes)
     }
 
     /// Whether a batch that is written now must be synced before it is acknowledged.
