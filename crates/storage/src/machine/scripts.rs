@@ -106,3 +106,22 @@ macro_rules! scripts {
 }
 
 scripts!(group_commit, periodic_sync, a_log_past_its_bound, a_disk_that_fills_up);
+
+#[test]
+fn all_appends_of_a_message_are_answered_after_the_sync_or_refused_together() {
+    let mut machine = machine(SyncMode::Group {}, None);
+    let mut answers = |event| {
+        let mut effects = Vec::new();
+        machine.step(Mono::default(), event, &mut effects);
+        effects.iter().map(shown).filter(|line| line.contains("logged")).collect::<String>()
+    };
+    answers(CommitLogEvent::Attached { shard: 1 });
+    let batches = Vec::from_iter((0..8).map(|_| {
+        let encoded = [Bytes::from(vec![0; 1_000])];
+        let mut records = crate::engine::Records::new(1, &encoded, &[]);
+        (0..2).for_each(|_| records.add(&encoded, &[]));
+        [CommitLogEvent::Prepared { records }, CommitLogEvent::Write, CommitLogEvent::Sync].map(&mut answers)
+    }));
+    assert_eq!(batches[0], ["", "", "to shard 1: 3 logged, ok"]);
+    assert!(batches[7].concat().starts_with("to shard 1: 3 logged, storage/commitlog has as much"), "{batches:?}");
+}
