@@ -114,7 +114,13 @@ impl Partition {
 
     /// The highest timestamp of all values, markers, floors and live siblings; None if there are none.
     pub fn highest_timestamp(&self) -> Option<Timestamp> {
-        self.extent().highest
+        self.only_timestamp().or_else(|| self.extent().highest)
+    }
+
+    /// The timestamp of all parts, if that is known without a look at each row.
+    pub(crate) fn only_timestamp(&self) -> Option<Timestamp> {
+        let has_only_rows = self.floor.is_none() && self.statics.is_none() && self.ranges.is_empty();
+        self.rows.encoded().filter(|_| has_only_rows)?.written().map(Key::ts)
     }
 
     /// The number of tombstones. That of a whole collection is left out, because each assignment of one writes it.

@@ -47,7 +47,7 @@ pub use columns::Columns;
 pub use context::{Context, ContextError, ContextKey};
 pub use digest::{Digest, RowDigest, RowDigests};
 pub use dots::{Dots, Live, OpId};
-pub use encoded::{EncodedRow, EncodedRows, PartValue, RowPart, RowsBuilder, Slot};
+pub use encoded::{EncodedRow, EncodedRows, PackedRows, PartValue, PlainRow, RowPart, RowsBuilder, Slot};
 pub use extent::Extent;
 pub use join::Join;
 pub use loss::{Basis, Finding, LossKind, LostWrite};

@@ -38,3 +38,8 @@ pub const ENCODED_ROW_BYTES_MAX: usize = 16 << 10;
 
 /// Bytes of the encoded rows of one partition, whose offsets have 32 bits.
 pub const ENCODED_ROWS_BYTES_MAX: usize = 1 << 30;
+
+/// Bytes of one buffer of `PackedRows`. A row that is added in the middle moves all later ones.
+pub const PACKED_BYTES_MAX: usize = 4 << 10;
+/// Largest row of `PackedRows`, with its key. A buffer of its own adds little to a larger one.
+pub const PACKED_ROW_BYTES_MAX: usize = 512;

@@ -12,7 +12,7 @@ impl Partition {
     /// saw.
     pub fn date(&self) -> Option<Timestamp> {
         if self.rows.encoded().is_some() && self.statics.is_none() {
-            return self.extent().lowest;
+            return self.only_timestamp().or_else(|| self.extent().lowest);
         }
         let rows = self.rows.values().chain(self.statics.as_deref()).filter_map(date_of_row);
         let ranges = self.ranges.iter().filter_map(|(_, floor)| floor);

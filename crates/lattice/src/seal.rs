@@ -24,7 +24,10 @@ impl Partition {
         let mut floors = self.floor.into_iter().chain(self.ranges.iter().filter_map(|(_, floor)| floor));
         floors.any(|floor| is_below(floor, horizon))
             || self.rows_with_dots().any(|row| row.reaches_below(horizon))
-            || self.rows.encoded().is_some_and(|rows| rows.any_part(|part| is_below(part.key, horizon)))
+            || self.rows.encoded().is_some_and(|rows| match rows.written() {
+                Some(key) => is_below(key, horizon),
+                None => rows.any_part(|part| is_below(part.key, horizon)),
+            })
     }
 
     /// Whether some later seal may purge a part: a floor, a value with a lifetime, or a dead dot.

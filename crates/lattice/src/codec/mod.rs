@@ -4,6 +4,7 @@
 //! `parts` has keys, registers, cells and rows; `dots` the dot store; this file partitions and mutations; `input` the
 //! checked reader. Untrusted bytes cause errors, never panics, and a count in them never determines an allocation.
 
+mod borrowed;
 mod cursor;
 mod dots;
 mod error;
@@ -13,6 +14,7 @@ mod shown;
 mod streams;
 mod uniform;
 
+pub use borrowed::RowHead;
 pub(crate) use cursor::compare_paths;
 pub use cursor::{CellRef, Collections, RowCursor, ValueRef, split_clustering};
 pub use error::DecodeError;
@@ -56,8 +58,27 @@ impl Mutation {
     /// Sizes are not checked here. `decode` refuses mutations over `MUTATION_BYTES_MAX` and keys over `KEY_BYTES_MAX`,
     /// so check a client's data before you make a mutation from it.
     pub fn encode(&self) -> Bytes {
+        let mut out = self.encode_identity(0);
+        encode_partition(&self.delta, &mut out);
+        Bytes::from(out)
+    }
+
+    /// The start of the encoding of this mutation with `count` rows in place of its own. The caller appends the clustering
+    /// key and the bytes of each, in ascending order, and has room for `bytes` of them.
+    #[doc(hidden)]
+    pub fn encode_before_rows(&self, count: usize, bytes: usize) -> Vec<u8> {
+        let mut out = self.encode_identity(bytes);
+        encode_head(&self.delta, count > 0, &mut out);
+        if count > 0 {
+            put_varint(count as u64, &mut out);
+        }
+        out
+    }
+
+    /// All that stands before the delta, with room for the delta and `more` bytes.
+    fn encode_identity(&self, more: usize) -> Vec<u8> {
         assert!(self.previous < self.mid.seq(), "previous {} of {:?}", self.previous, self.mid);
-        let mut out = Vec::with_capacity(MUTATION_HEAD_HINT + self.key.0.len() + partition_hint(&self.delta));
+        let mut out = Vec::with_capacity(MUTATION_HEAD_HINT + self.key.0.len() + partition_hint(&self.delta) + more);
         out.push(MUTATION_VERSION);
         out.extend_from_slice(&self.table.0);
         out.extend_from_slice(&self.token.to_ordered_bytes());
@@ -66,8 +87,7 @@ impl Mutation {
         put_varint(u64::from(self.mid.epoch()), &mut out);
         put_varint(self.mid.seq(), &mut out);
         put_varint(self.mid.seq() - self.previous, &mut out);
-        encode_partition(&self.delta, &mut out);
-        Bytes::from(out)
+        out
     }
 
     /// The token of an encoded mutation, without the rest. None if there is none; `decode` says why.

@@ -44,11 +44,12 @@ pub(super) struct Keys {
 
 impl Keys {
     /// Writes a byte with the key's tag and `flags`, then the key.
+    #[inline]
     pub(super) fn put(&mut self, key: Key, flags: u8, out: &mut Vec<u8>) {
-        if self.last == Some(key) {
-            out.push(KEY_SAME | flags);
-            return;
-        }
+        if self.last == Some(key) { out.push(KEY_SAME | flags) } else { self.put_new(key, flags, out) }
+    }
+
+    fn put_new(&mut self, key: Key, flags: u8, out: &mut Vec<u8>) {
         self.last = Some(key);
         let (ts, mid) = key.parts();
         let tag = match mid {

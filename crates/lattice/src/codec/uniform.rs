@@ -4,11 +4,12 @@
 //! each cell only repeats two bytes of flags. The reader accepts only bytes that `decode_row` accepts.
 
 use super::{cursor::Reader, parts::*};
-use kula_types::Timestamp;
+use kula_types::{Key, Timestamp};
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct UniformRow {
     pub timestamp: Timestamp,
+    pub epoch: u32,
     pub exp: Option<Timestamp>,
     pub cells: usize,
     /// Bytes of the encoded row.
@@ -35,6 +36,30 @@ impl UniformRow {
             }
             visit(reader.bytes()?);
         }
-        Some(UniformRow { timestamp: marker.key.ts(), exp: marker.exp, cells, len: bytes.len() - reader.rest.len() })
+        let (timestamp, epoch) = (marker.key.ts(), marker.key.epoch());
+        Some(UniformRow { timestamp, epoch, exp: marker.exp, cells, len: bytes.len() - reader.rest.len() })
+    }
+
+    /// Whether two valid rows each have one key for their marker and for values of the same columns, and `new` has the later.
+    pub fn overwrites(new: &[u8], old: &[u8]) -> bool {
+        #[inline(always)]
+        fn open(row: &mut Reader<'_>) -> Option<(Key, usize)> {
+            row.byte().filter(|flags| *flags == ROW_MARKER | ROW_CELLS)?;
+            Some((row.value()?.key, row.count(ROW_CELLS)?))
+        }
+        #[inline(always)]
+        fn next_column(row: &mut Reader<'_>) -> Option<u64> {
+            row.byte().filter(|flags| *flags == CELL_VALUE)?;
+            let column = row.word()?;
+            if row.byte().filter(|flags| flags & !VALUE_EXPIRES == KEY_SAME)? & VALUE_EXPIRES != 0 {
+                row.word()?;
+            }
+            row.bytes().map(|_| column)
+        }
+        let (mut new, mut old) = (Reader::new(new), Reader::new(old));
+        let (Some((key, cells)), Some((old_key, old_cells))) = (open(&mut new), open(&mut old)) else { return false };
+        key > old_key
+            && cells == old_cells
+            && (0..cells).all(|_| next_column(&mut new).is_some_and(|column| Some(column) == next_column(&mut old)))
     }
 }

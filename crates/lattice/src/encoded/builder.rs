@@ -57,6 +57,17 @@ impl RowsBuilder {
         self.end_entry(page_bytes);
     }
 
+    /// As `push_entry`, for neighbouring entries, each with its end in `entries` and its page bytes.
+    pub(super) fn push_entries(&mut self, entries: &[u8], each: impl Iterator<Item = (usize, usize, Facts)>) {
+        for (end, page_bytes, facts) in each {
+            let extent = Extent::new(self.bytes.len() + end, page_bytes);
+            self.index.push(extent.unwrap_or_else(|| unreachable!("the rows and those before them are bounded")));
+            self.page_bytes += page_bytes;
+            self.facts.add(facts);
+        }
+        self.bytes.extend_from_slice(entries);
+    }
+
     fn end_entry(&mut self, page_bytes: usize) {
         let extent = Extent::new(self.bytes.len(), page_bytes);
         self.index.push(extent.unwrap_or_else(|| unreachable!("the row and those before it are bounded")));

@@ -4,9 +4,13 @@
 //! valid, have no dots, and their own floors hide nothing in them. So decoding them cannot fail, and changes no result.
 
 mod builder;
+mod packed;
+mod plain;
 mod row;
 
 pub use builder::RowsBuilder;
+pub use packed::PackedRows;
+pub use plain::PlainRow;
 pub use row::EncodedRow;
 
 use crate::{
@@ -48,6 +52,17 @@ struct Facts {
     has_marker_bodies: bool,
     /// The first time at which a value or a row is not shown.
     first_end: Option<Timestamp>,
+    written: Written,
+}
+
+/// The timestamp and epoch of all values and floors. The rows of most mutations have one, so their checks read no row.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+enum Written {
+    #[default]
+    Never,
+    At(Timestamp, u32),
+    /// They differ, or are unknown.
+    Anytime,
 }
 
 /// One value or floor of a row.
@@ -85,6 +100,19 @@ impl Facts {
         self.has_floors |= other.has_floors;
         self.has_marker_bodies |= other.has_marker_bodies;
         other.first_end.into_iter().for_each(|end| self.ends_at(end));
+        self.note(other.written);
+    }
+
+    #[inline]
+    fn note(&mut self, written: Written) {
+        if self.written != written && written != Written::Never {
+            self.written = if self.written == Written::Never { written } else { Written::Anytime };
+        }
+    }
+
+    #[inline]
+    fn note_key(&mut self, key: Key) {
+        self.note(Written::At(key.ts(), key.epoch()));
     }
 
     fn ends_at(&mut self, end: Timestamp) {
@@ -94,6 +122,7 @@ impl Facts {
     /// Notes a value, and returns the heap bytes of its body. None if a floor hides it.
     #[inline(always)]
     fn value(&mut self, value: ValueRef<'_>, floor: Option<Key>) -> Option<usize> {
+        self.note_key(value.key);
         match (value.body, value.exp) {
             (None, _) => self.ends_at(Timestamp::MIN),
             (Some(_), Some(exp)) => self.ends_at(exp),
@@ -108,6 +137,7 @@ impl Facts {
         let Some(row) = UniformRow::read(bytes, |body| heap += value_heap_bytes(body.len())) else {
             return self.inspect_part_by_part(bytes);
         };
+        self.note(Written::At(row.timestamp, row.epoch));
         row.exp.into_iter().for_each(|exp| self.ends_at(exp));
         (row.len <= ENCODED_ROW_BYTES_MAX).then_some((row.len, heap + row.cells * size_of::<(CellId, Cell)>()))
     }
@@ -115,6 +145,7 @@ impl Facts {
     fn inspect_part_by_part(&mut self, bytes: &[u8]) -> Option<(usize, usize)> {
         let mut row = RowCursor::open(bytes)?;
         let (mut heap, mut has_floors, mut has_values) = (0, row.floor.is_some(), row.marker.is_some());
+        row.floor.into_iter().for_each(|floor| self.note_key(floor));
         if let Some(marker) = row.marker {
             heap += self.value(marker, row.floor)?;
             self.has_marker_bodies |= heap > 0;
@@ -124,6 +155,7 @@ impl Facts {
             if last.replace(column) >= Some(column) || Some(floor) <= row.floor {
                 return None;
             }
+            self.note_key(floor);
             (heap, has_floors) = (heap + size_of::<(ColumnId, Key)>(), true);
         }
         let (mut last, mut enclosing): (Option<(ColumnId, &[u8])>, _) = (None, None);
@@ -134,7 +166,8 @@ impl Facts {
                 _ => {}
             }
             heap += size_of::<(CellId, Cell)>() + cell.path.len();
-            if cell.floor.is_some() {
+            if let Some(floor) = cell.floor {
+                self.note_key(floor);
                 (cell.floor > enclosing).then_some(())?;
                 has_floors = true;
             }
@@ -182,6 +215,8 @@ impl EncodedRows {
     /// The first `count` entries of `bytes`, without a copy. None unless all are plain.
     pub(crate) fn parse(bytes: &Bytes, count: usize) -> Option<EncodedRows> {
         let (mut index, mut facts, mut end, mut last) = (Index::new(), Facts::default(), 0, None);
+        // The count is untrusted, so the index takes no more than the bytes do.
+        index.reserve_exact(count.min(bytes.len() / size_of::<Extent>()));
         for _ in 0..count {
             let (clustering, row) = split_clustering(&bytes[end..])?;
             if last.replace(clustering).is_some_and(|last| last >= clustering) {
@@ -196,11 +231,26 @@ impl EncodedRows {
 
     /// A copy of each row.
     pub fn copies(&self) -> impl Iterator<Item = EncodedRow> {
-        self.entries().zip(&self.index).map(|(entry, extent)| EncodedRow {
-            entry: entry.into(),
-            page_bytes: extent.page_bytes,
-            known: row::Known::of(self.facts, entry),
+        self.plain_rows().map(|row| row.copy())
+    }
+
+    #[doc(hidden)]
+    pub fn plain_rows(&self) -> impl ExactSizeIterator<Item = PlainRow<'_>> {
+        // A deleted row must not make its neighbours look deleted to the pages that lack it.
+        let are_alike = self.len() == 1 || self.facts.first_end != Some(Timestamp::MIN);
+        self.entries().zip(&self.index).map(move |(entry, extent)| match are_alike {
+            true => PlainRow { entry, page_bytes: extent.page_bytes, facts: self.facts },
+            false => PlainRow::of(entry).unwrap_or_else(|| unreachable!("the entry is plain")),
         })
+    }
+
+    /// A key with the timestamp and epoch that all values and floors are known to have.
+    pub(crate) fn written(&self) -> Option<Key> {
+        if let Written::At(timestamp, epoch) = self.facts.written {
+            Some(Key::delete_in(timestamp, epoch))
+        } else {
+            None
+        }
     }
 
     /// All entries. The keys, paths and bodies that the iterators return are parts of this buffer.
@@ -326,6 +376,9 @@ impl EncodedRows {
 
     /// The join without what it hides. None if two versions of a row each have a part that the other does not replace.
     pub(crate) fn join(&self, other: &EncodedRows) -> Option<EncodedRows> {
+        if self.bytes == other.bytes {
+            return Some(self.clone());
+        }
         let mut picks: SmallVec<[(&EncodedRows, usize); 2]> = SmallVec::new();
         let (mut mine, mut theirs) = (0, 0);
         while mine < self.len() && theirs < other.len() {

@@ -1,6 +1,6 @@
 //! One encoded row in a buffer of its own, as a memtable keeps it.
 
-use super::{Facts, RowsBuilder, decode_entry, split};
+use super::{Facts, PlainRow, RowsBuilder, Written, decode_entry, split};
 use crate::{
     Row,
     codec::{RowCursor, encode_row, put_bytes},
@@ -45,6 +45,26 @@ impl EncodedRow {
         encoded
     }
 
+    /// The row, if it is plain.
+    #[doc(hidden)]
+    pub fn plain(&self) -> Option<PlainRow<'_>> {
+        match self.known.facts(&self.entry) {
+            Some(facts) => Some(PlainRow { entry: &self.entry, page_bytes: self.page_bytes, facts }),
+            None => PlainRow::of(&self.entry),
+        }
+    }
+
+    /// Becomes a copy of `row`, in the same buffer if that has its length.
+    #[doc(hidden)]
+    pub fn overwrite(&mut self, row: &PlainRow<'_>) {
+        if self.entry.len() == row.entry.len() {
+            self.entry.copy_from_slice(row.entry);
+            (self.page_bytes, self.known) = (row.page_bytes, Known::of(row.facts, row.entry));
+        } else {
+            *self = row.copy();
+        }
+    }
+
     #[inline]
     pub fn clustering(&self) -> &[u8] {
         split(&self.entry).0
@@ -85,7 +105,7 @@ impl EncodedRow {
 }
 
 impl Known {
-    pub fn of(Facts { has_floors, has_marker_bodies, first_end }: Facts, entry: &[u8]) -> Known {
+    pub fn of(Facts { has_floors, has_marker_bodies, first_end, written: _ }: Facts, entry: &[u8]) -> Known {
         // Any eight bytes that spell the time will do, whichever field they belong to.
         let offset_of = |end: Timestamp| {
             let (row, wanted) = (split(entry).1, end.micros().to_le_bytes());
@@ -109,7 +129,7 @@ impl Known {
             }
             None => None,
         };
-        Some(Facts { has_floors, has_marker_bodies: false, first_end })
+        Some(Facts { has_floors, has_marker_bodies: false, first_end, written: Written::Anytime })
     }
 }
 

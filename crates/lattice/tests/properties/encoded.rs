@@ -106,6 +106,7 @@ proptest! {
         prop_assert_eq!(encoded.digest(floor), structs.digest(floor));
         prop_assert_eq!(RowDigests::new(floor).next(&encoded, &slice), RowDigests::new(floor).next(&structs, &slice));
         prop_assert_eq!(encoded.extent(), structs.extent());
+        prop_assert_eq!(encoded.highest_timestamp(), structs.highest_timestamp());
         prop_assert_eq!(encoded.date(), structs.date());
         let floors = structs.rows.values().flat_map(|row| row.cells.values().map(|cell| cell.floor).chain([row.floor]));
         prop_assert!(encoded.rows.encoded().is_none_or(|rows| rows.tombstones() == floors.flatten().count()));
@@ -166,6 +167,23 @@ proptest! {
                 let mut joined = new.clone();
                 joined.join(old.clone());
                 prop_assert_eq!(&plain(joined), new);
+            }
+        }
+    }
+
+    #[test]
+    fn plain_rows_join_as_their_structs_do(
+        rows in prop::collection::vec(prop_oneof![inserted_row(), lattice::row().prop_map(plain)], 8),
+    ) {
+        let rows: Vec<_> = rows.iter().filter(|row| !row.is_bottom()).map(|row| (row, EncodedRow::of(b"k", row))).collect();
+        for ((one, new), (other, old)) in rows.iter().flat_map(|one| rows.iter().map(move |other| (one, other))) {
+            let (new, old, mut joined) = (new.plain().unwrap(), old.plain().unwrap(), Row::clone(one));
+            joined.join(Row::clone(other));
+            let joined = plain(joined);
+            prop_assert!(!new.supersedes(&old) || joined == **one);
+            match new.join(&old) {
+                Some(found) => prop_assert_eq!(found.decode().1, joined),
+                None => prop_assert!(one.extent().lowest <= other.extent().highest),
             }
         }
     }
