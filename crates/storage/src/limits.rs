@@ -37,6 +37,8 @@ pub const LOG_COPIED_BYTES_MAX: usize = 32 << 10;
 pub const LOG_PENDING_BYTES_MAX: usize = 2 * kula_types::limits::MUTATION_BYTES_MAX;
 /// Most rows of a partition that a memtable puts into any page, and from which it drops nothing for a tombstone.
 pub const FEW_ROWS_MAX: usize = 32;
+/// Most rows with buffers of their own in one leaf of a wide partition. A new row moves those after it.
+pub const LEAF_ROWS_MAX: usize = 31;
 /// Most heap bytes of a row with dots, with its clustering key, that a memtable keeps encoded: a few cells, or a
 /// value of about 500 bytes. Each write to such a row copies it, and a larger one would save a smaller share.
 pub const ENCODED_ROW_HEAP_BYTES_MAX: usize = 1 << 10;

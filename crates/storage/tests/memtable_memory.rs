@@ -65,10 +65,33 @@ fn measure(row: fn(Timestamp, Dot) -> Row) -> Memory {
     }
 }
 
+/// Writes batches of 20 rows to one partition. Returns the memory of a row, and the allocations of the joins.
+fn measure_batches(position: fn(u64) -> u64) -> (Memory, usize) {
+    let (region, mut memtable, mut allocations) = (Region::new(ALLOCATOR), Memtable::default(), 0);
+    for sequence in 1..=KEYS as u64 / 20 {
+        let (mid, date) = (Dot::new(Actor(1), 0, sequence).unwrap(), Timestamp::from_micros(1).unwrap());
+        let row = |row| (ClusteringKey::copy_from(&position(sequence * 20 + row).to_be_bytes()), register(date, mid));
+        let delta = Partition { rows: (0..20).map(row).collect(), ..Partition::default() };
+        let key = PartitionKey::copy_from(b"k");
+        let encoded = Mutation { table: TABLE, token: Token(1), key, mid, previous: sequence - 1, delta }.encode();
+        let (mutation, join) = (Mutation::decode_lazily(&encoded).unwrap(), Region::new(ALLOCATOR));
+        memtable.join(Position { segment: 1, offset: 1 }, mutation, encoded.len(), Mono::default());
+        allocations += join.change().allocations + join.change().reallocations;
+    }
+    let allocated = (region.change().bytes_allocated - region.change().bytes_deallocated) / KEYS;
+    (Memory { allocated, counted: memtable.heap_bytes() / KEYS }, allocations)
+}
+
 #[test]
 fn a_value_of_100_bytes_takes_less_than_500_and_all_of_it_is_counted() {
     let measured = [measure(register), measure(sibling), measure(fifteen_columns)];
-    println!("{measured:?}");
+    let (rising, falling) = (measure_batches(|at| at), measure_batches(|at| !at));
+    let scattered = measure_batches(|at| at.wrapping_mul(0x9E37_79B9_7F4A_7C15));
+    println!("{measured:?} {rising:?} {falling:?} {scattered:?}");
+    for ((memory, allocations), bytes_max) in [(rising, 200), (falling, 260), (scattered, 290)] {
+        assert!(memory.allocated <= memory.counted && memory.counted < bytes_max, "{memory:?}");
+        assert!(allocations < KEYS / 2, "{allocations} allocations for {KEYS} rows of one partition");
+    }
     for memory in measured {
         assert!(memory.allocated <= memory.counted && memory.counted < 500, "{memory:?}");
     }

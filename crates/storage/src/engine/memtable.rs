@@ -6,10 +6,11 @@
 
 use super::{
     arrivals::Arrivals,
-    encoded_row::{NewRow, StoredRow, TreeRow},
+    encoded_row::{NewRow, StoredRow},
     siblings::Siblings,
     sizes::{Item, Scope, Sizes},
     token_map::TokenMap,
+    wide_rows::WideRows,
 };
 use crate::limits::{FEW_ROWS_MAX, PINNED_RATIO_MAX, SIZE_NOTED_FROM, SLICE_ROWS_MAX};
 use bytes::Bytes;
@@ -19,15 +20,7 @@ use kula_lattice::{
     Body, CellId, Join, Mutation, Partition, RangeFloors, Row, RowsBuilder, Slice, SliceLimit, SlicePage, SortedMap,
 };
 use kula_types::{ClusteringKey, DecoratedKey, Key, Mono, PartitionKey, TableId, Timestamp};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    mem,
-    ops::Bound,
-};
-
-const ROW_BYTES: usize = 2 * mem::size_of::<TreeRow>() + 4;
-/// Bytes of a tree of rows and of its first node.
-const TREE_BYTES: usize = mem::size_of::<BTreeSet<TreeRow>>() + 12 * mem::size_of::<TreeRow>();
+use std::{collections::BTreeMap, mem, ops::Bound};
 
 type Partitions = TokenMap<Entry>;
 
@@ -75,8 +68,7 @@ enum Rows {
     #[default]
     None,
     One(StoredRow),
-    #[allow(clippy::box_collection, reason = "the box keeps the entries of all other partitions small")]
-    Many(Box<BTreeSet<TreeRow>>),
+    Many(Box<WideRows>),
 }
 
 impl Memtable {
@@ -161,7 +153,7 @@ impl Memtable {
     pub(super) fn sizes(&self) -> impl Iterator<Item = (TableId, u64, u64)> {
         const SAMPLES: usize = 32;
         self.tables.iter().map(|(table, partitions)| {
-            let sampled: usize = partitions.values().take(SAMPLES).map(|entry| entry.rows.bytes()).sum();
+            let sampled: usize = partitions.values().take(SAMPLES).map(|entry| entry.rows.heap_bytes()).sum();
             (*table, partitions.len() as u64, (sampled * partitions.len() / partitions.len().clamp(1, SAMPLES)) as u64)
         })
     }
@@ -219,7 +211,8 @@ impl Entry {
         }
         total.after += self.arrivals.heap_bytes();
         let Partition { floor, mut statics, ranges, rows } = delta;
-        total.before += self.rows.drop_deleted(floor, &ranges);
+        total.before += self.rows.heap_bytes();
+        self.rows.drop_deleted(floor, &ranges);
         if floor.is_some() || statics.is_some() || !ranges.is_empty() {
             total.after += if self.head.is_none() { mem::size_of::<Head>() } else { 0 };
             let head = self.head.get_or_insert_default();
@@ -240,21 +233,24 @@ impl Entry {
                 total.after += range_bytes(&head.ranges);
             }
         }
-        let mut join = |new: NewRow| {
-            let Joined { before, after, siblings } = self.rows.join(new, |at, row| note_large(Some(at), row));
-            total = Joined {
-                before: total.before + before,
-                after: total.after + after,
-                siblings: total.siblings.max(siblings),
-            };
+        let joined = |held: Option<StoredRow>, new: NewRow<'_>| {
+            let before = held.as_ref().map_or(0, StoredRow::heap_bytes);
+            let (row, siblings) = StoredRow::joined(held, new);
+            total.siblings = total.siblings.max(siblings);
+            if let Some((at, row)) = row.decoded().filter(|_| before.max(row.heap_bytes()) as u64 >= SIZE_NOTED_FROM) {
+                note_large(Some(at), row);
+            }
+            row
+        };
+        let detached = |(clustering, mut row)| {
+            detach_row(&mut row, encoded_bytes);
+            NewRow::Decoded(clustering, row)
         };
         match rows.encoded() {
-            Some(rows) => rows.copies().map(NewRow::Plain).for_each(join),
-            None => rows.into_iter().for_each(|(clustering, mut row)| {
-                detach_row(&mut row, encoded_bytes);
-                join(NewRow::Decoded(clustering, row));
-            }),
+            Some(rows) => self.rows.join(rows.plain_rows().map(NewRow::Plain), joined),
+            None => self.rows.join(rows.into_iter().map(detached), joined),
         }
+        total.after += self.rows.heap_bytes();
         total
     }
 
@@ -280,88 +276,64 @@ impl Entry {
 }
 
 impl Rows {
-    /// Joins a row. `note_large` gets it if it is or was large.
-    fn join(&mut self, new: NewRow, note_large: impl FnOnce(&ClusteringKey, &Row)) -> Joined {
-        let mut before = 0;
-        let (held, mut place_bytes) = match mem::take(self) {
-            Rows::None => (None, 0),
-            Rows::One(held) if held.clustering() == new.clustering() => (Some(held), 0),
-            Rows::One(other) => {
-                *self = Rows::Many(Box::new(BTreeSet::from([other.into()])));
-                (None, TREE_BYTES + 2 * ROW_BYTES)
-            }
-            Rows::Many(mut rows) => {
-                // A time series adds its rows at one end, where there is none to search for.
-                let ends = rows.first().zip(rows.last());
-                let is_within = ends
-                    .is_some_and(|(first, last)| (first.clustering()..=last.clustering()).contains(&new.clustering()));
-                let held = if is_within { rows.take(new.clustering()).map(|held| held.row) } else { None };
-                *self = Rows::Many(rows);
-                (held, ROW_BYTES)
-            }
-        };
-        if let Some(held) = &held {
-            (before, place_bytes) = (held.heap_bytes(), 0);
+    /// As `WideRows::join`.
+    fn join<'a>(
+        &mut self,
+        mut rows: impl ExactSizeIterator<Item = NewRow<'a>>,
+        mut joined: impl FnMut(Option<StoredRow>, NewRow<'a>) -> StoredRow,
+    ) {
+        while let Some(new) = rows.next() {
+            let mut wide = match mem::take(self) {
+                Rows::None => {
+                    *self = Rows::One(joined(None, new));
+                    continue;
+                }
+                Rows::One(held) if held.clustering() == new.clustering() => {
+                    *self = Rows::One(joined(Some(held), new));
+                    continue;
+                }
+                Rows::One(other) => Box::new(WideRows::of(other, 1 + rows.len())),
+                Rows::Many(wide) => wide,
+            };
+            wide.join(std::iter::once(new).chain(rows), joined);
+            *self = Rows::Many(wide);
+            return;
         }
-        let (row, siblings) = StoredRow::joined(held, new);
-        let after = row.heap_bytes() + place_bytes;
-        if let Some((clustering, row)) = row.decoded().filter(|_| before.max(after) as u64 >= SIZE_NOTED_FROM) {
-            note_large(clustering, row);
-        }
-        match self {
-            Rows::Many(rows) => drop(rows.insert(row.into())),
-            Rows::None | Rows::One(_) => *self = Rows::One(row),
-        }
-        Joined { before, after, siblings }
     }
 
-    /// Estimate of the rows' memory, from the first one.
-    fn bytes(&self) -> usize {
+    fn heap_bytes(&self) -> usize {
         match self {
             Rows::None => 0,
             Rows::One(row) => row.heap_bytes(),
-            Rows::Many(rows) => rows.len() * rows.first().map_or(0, |row| row.heap_bytes()),
+            Rows::Many(rows) => rows.heap_bytes(),
         }
     }
 
     /// The rows, if there are more than a page always takes.
-    fn many(&self) -> Option<&BTreeSet<TreeRow>> {
-        if let Rows::Many(rows) = self { Some(&**rows).filter(|rows| rows.len() > FEW_ROWS_MAX) } else { None }
+    fn many(&self) -> Option<&WideRows> {
+        if let Rows::Many(rows) = self { Some(&**rows).filter(|rows| rows.count() > FEW_ROWS_MAX) } else { None }
     }
 
-    /// Drops what new tombstones hide in a wide partition, so that reads need not pass over it. Returns the freed bytes.
-    fn drop_deleted(&mut self, floor: Option<Key>, ranges: &RangeFloors) -> usize {
+    /// Drops what new tombstones hide in a wide partition, so that reads need not pass over it.
+    fn drop_deleted(&mut self, floor: Option<Key>, ranges: &RangeFloors) {
         // Rows of counters keep their dots, so every tombstone would visit them again.
-        if (floor.is_none() && ranges.is_empty())
-            || self.many().and_then(BTreeSet::first).is_none_or(|row| row.has_dots())
-        {
-            return 0;
+        if (floor.is_none() && ranges.is_empty()) || self.many().is_none_or(WideRows::begins_with_dots) {
+            return;
         }
-        let Rows::Many(rows) = self else { return 0 };
+        let Rows::Many(rows) = self else { return };
         let ends = ranges.iter().skip(1).map(|(next, _)| Bound::Excluded(&next[..]));
         let ranges = ranges.iter().zip(ends.chain([Bound::Unbounded]));
         let ranges = ranges.map(|((start, floor), end)| ((Bound::Included(&start[..]), end), floor));
-        let mut freed = 0;
         for (range, floor) in ranges.chain([((Bound::Unbounded, Bound::Unbounded), floor)]).filter(|it| it.1.is_some())
         {
-            let keys: Vec<Box<[u8]>> = rows.range::<[u8], _>(range).map(|row| row.clustering().into()).collect();
-            for row in keys.iter().filter_map(|key| rows.take(&**key)).collect::<Vec<_>>() {
-                let (before, kept) = (ROW_BYTES + row.heap_bytes(), row.row.above(floor));
-                freed += before.saturating_sub(kept.as_ref().map_or(0, |row| ROW_BYTES + row.heap_bytes()));
-                rows.extend(kept.map(TreeRow::from));
-            }
+            rows.drop_below(range, floor);
         }
-        freed
     }
 
     /// The part of the slice that a page covers.
     fn covered(&self, slice: &Slice, limit: SliceLimit) -> Slice {
-        match self.many().filter(|_| !slice.is_void()) {
-            Some(rows) => limit.covered_by_key(
-                slice,
-                within(rows, slice).map(|row| (row, row.page_bytes())),
-                StoredRow::clustering,
-            ),
+        match self.many().filter(|_| !slice.is_void() && !slice.is_row()) {
+            Some(rows) => rows.covered(slice, limit),
             None => slice.clone(),
         }
     }
@@ -371,26 +343,11 @@ impl Rows {
         let mut found = RowsBuilder::default();
         match self {
             Rows::One(row) => row.copy_to(&mut found),
-            Rows::Many(rows) if !slice.is_void() => {
-                let (count, bytes) =
-                    within(rows, slice).fold((0, 1), |(count, bytes), row| (count + 1, bytes + row.encoded_bytes()));
-                found = RowsBuilder::with_capacity(bytes);
-                found.reserve_rows(count);
-                within(rows, slice).for_each(|row| row.copy_to(&mut found));
-            }
+            Rows::Many(rows) if !slice.is_void() => found = rows.range(slice),
             Rows::None | Rows::Many(_) => {}
         }
         found.finish().unwrap_or_else(|| unreachable!("the rows are sorted"))
     }
-}
-
-#[allow(clippy::mutable_key_type, reason = "rows are ordered by their clustering keys alone")]
-fn within<'a>(rows: &'a BTreeSet<TreeRow>, slice: &Slice) -> impl DoubleEndedIterator<Item = &'a StoredRow> + use<'a> {
-    rows.range::<[u8], _>((
-        slice.from.as_ref().map(ClusteringKey::as_bytes),
-        slice.to.as_ref().map(ClusteringKey::as_bytes),
-    ))
-    .map(|row| &row.row)
 }
 
 fn range_bytes(ranges: &RangeFloors) -> usize {

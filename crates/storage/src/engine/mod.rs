@@ -41,6 +41,7 @@ mod store;
 mod survey;
 mod tables;
 mod token_map;
+mod wide_rows;
 
 pub use change_log::{ChangeLog, ChangeLogConfig, ChangeLogStatus, ChangePage, ChangeQuery, ChangesFrom, LogPlace};
 #[doc(hidden)]

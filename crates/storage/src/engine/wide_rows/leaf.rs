@@ -1,0 +1,167 @@
+//! Neighbouring rows of a wide partition: in one buffer while all are small and plain, and else each in its own.
+
+use crate::{engine::encoded_row::StoredRow, limits::LEAF_ROWS_MAX};
+use kula_lattice::{PackedRows, PlainRow, RowsBuilder};
+use std::{
+    cmp::Ordering,
+    ops::{Bound, Range},
+};
+
+/// Bytes of a row's place in a list that is half full.
+const PLACE_BYTES: usize = 2 * size_of::<StoredRow>();
+
+/// The position of the row with a key, or as `Err` that which it would get.
+pub(super) type Found = Result<usize, usize>;
+
+/// Invariant: the keys strictly ascend.
+pub(super) enum Leaf {
+    Packed(PackedRows),
+    Loose { rows: Vec<StoredRow>, heap_bytes: usize },
+}
+
+impl Leaf {
+    fn loose(rows: Vec<StoredRow>) -> Leaf {
+        Leaf::Loose { heap_bytes: rows.iter().map(bytes_of).sum(), rows }
+    }
+
+    #[inline]
+    pub fn count(&self) -> usize {
+        match self {
+            Leaf::Packed(rows) => rows.len(),
+            Leaf::Loose { rows, .. } => rows.len(),
+        }
+    }
+
+    /// A full leaf has at least two rows.
+    #[inline]
+    pub fn is_full(&self) -> bool {
+        match self {
+            Leaf::Packed(rows) => rows.is_full(),
+            Leaf::Loose { rows, .. } => rows.len() > LEAF_ROWS_MAX,
+        }
+    }
+
+    pub fn heap_bytes(&self) -> usize {
+        match self {
+            Leaf::Packed(rows) => rows.heap_bytes(),
+            Leaf::Loose { heap_bytes, .. } => *heap_bytes,
+        }
+    }
+
+    #[inline]
+    pub fn clustering(&self, at: usize) -> &[u8] {
+        match self {
+            Leaf::Packed(rows) => rows.clustering(at),
+            Leaf::Loose { rows, .. } => rows[at].clustering(),
+        }
+    }
+
+    #[inline]
+    pub fn page_bytes(&self, at: usize) -> usize {
+        match self {
+            Leaf::Packed(rows) => rows.page_bytes(at),
+            Leaf::Loose { rows, .. } => rows[at].page_bytes(),
+        }
+    }
+
+    pub fn encoded_bytes(&self, range: Range<usize>) -> usize {
+        match self {
+            Leaf::Packed(rows) => rows.entries(range).len(),
+            Leaf::Loose { rows, .. } => rows[range].iter().map(StoredRow::encoded_bytes).sum(),
+        }
+    }
+
+    /// Searches the rows from `low` on, and looks at `guess` first.
+    #[inline]
+    pub fn search(&self, key: &[u8], mut low: usize, mut guess: usize) -> Found {
+        let mut high = self.count();
+        while low < high {
+            let at = guess.clamp(low, high - 1);
+            match self.clustering(at).cmp(key) {
+                Ordering::Less => low = at + 1,
+                Ordering::Equal => return Ok(at),
+                Ordering::Greater => high = at,
+            }
+            guess = low.midpoint(high);
+        }
+        Err(low)
+    }
+
+    /// The positions of the rows between two bounds.
+    pub fn within(&self, from: Bound<&[u8]>, to: Bound<&[u8]>) -> Range<usize> {
+        let position = |found: Found, is_after: bool| found.map_or_else(|at| at, |at| at + usize::from(is_after));
+        let start = match from {
+            Bound::Unbounded => 0,
+            Bound::Included(key) => position(self.search(key, 0, 0), false),
+            Bound::Excluded(key) => position(self.search(key, 0, 0), true),
+        };
+        start..match to {
+            Bound::Unbounded => self.count(),
+            Bound::Included(key) => position(self.search(key, start, usize::MAX), true),
+            Bound::Excluded(key) => position(self.search(key, start, usize::MAX), false),
+        }
+    }
+
+    /// Copies a row into the buffer if it is new or replaces the whole of an old one. Returns whether it did.
+    #[inline]
+    pub fn try_pack(&mut self, found: Found, new: &PlainRow<'_>) -> bool {
+        let Leaf::Packed(rows) = self else { return false };
+        found.ok().is_none_or(|at| new.supersedes(&rows.row(at))) && rows.try_put(found, new)
+    }
+
+    /// Replaces a row, or the lack of one, by what `change` makes of it.
+    pub fn change(&mut self, found: Found, change: impl FnOnce(Option<StoredRow>) -> Option<StoredRow>) {
+        let (Ok(at) | Err(at)) = found;
+        match self {
+            Leaf::Loose { rows, heap_bytes } => {
+                let held = found.ok().map(|at| rows.remove(at));
+                *heap_bytes -= held.as_ref().map_or(0, bytes_of);
+                if let Some(row) = change(held) {
+                    *heap_bytes += bytes_of(&row);
+                    rows.insert(at, row);
+                }
+            }
+            Leaf::Packed(packed) => {
+                let copy = |packed: &PackedRows, at| StoredRow::Encoded(packed.row(at).copy());
+                let changed = change(found.ok().map(|at| copy(packed, at)));
+                if changed.as_ref().and_then(StoredRow::plain).is_some_and(|row| packed.try_put(found, &row)) {
+                    return;
+                }
+                packed.remove(at..at + usize::from(found.is_ok()));
+                if let Some(row) = changed {
+                    let mut rows: Vec<_> = (0..packed.len()).map(|at| copy(packed, at)).collect();
+                    rows.insert(at, row);
+                    *self = Leaf::loose(rows);
+                }
+            }
+        }
+    }
+
+    /// Moves the rows at one end to a leaf without spare room.
+    pub fn take(&mut self, range: Range<usize>) -> Leaf {
+        match self {
+            Leaf::Packed(rows) => Leaf::Packed(rows.take(range)),
+            // The next rows may be small again.
+            Leaf::Loose { rows, .. } if range.len() == rows.len() => {
+                std::mem::replace(self, Leaf::Packed(PackedRows::default()))
+            }
+            Leaf::Loose { rows, heap_bytes } => {
+                let taken = Leaf::loose(rows.drain(range).collect());
+                rows.shrink_to(2 * rows.len());
+                *heap_bytes -= taken.heap_bytes();
+                taken
+            }
+        }
+    }
+
+    pub fn copy_to(&self, range: Range<usize>, page: &mut RowsBuilder) {
+        match self {
+            Leaf::Packed(rows) => rows.copy_to(range, page),
+            Leaf::Loose { rows, .. } => rows[range].iter().for_each(|row| row.copy_to(page)),
+        }
+    }
+}
+
+fn bytes_of(row: &StoredRow) -> usize {
+    PLACE_BYTES + row.heap_bytes()
+}
