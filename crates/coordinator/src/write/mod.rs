@@ -7,6 +7,7 @@ mod bucket;
 mod client;
 mod date;
 mod delta;
+mod encode;
 mod lease;
 mod once;
 mod renew;
@@ -27,13 +28,14 @@ use crate::{
     row_change::RowAction,
     turn::{Pending, Turn},
 };
+use bytes::Bytes;
 use client::Client;
 use date::Stamp;
 use delta::Intent;
 use kula_fault::{Mutant, planted};
-use kula_lattice::{Basis, Mutation};
+use kula_lattice::{Basis, Context, Mutation, Partition};
 use kula_schema::TableKind;
-use kula_types::{Timestamp, limits::MUTATION_BYTES_MAX};
+use kula_types::{Dot, Horizon, Timestamp, limits::MUTATION_BYTES_MAX};
 use renew::{Renewal, Source};
 
 pub(crate) fn begin(turn: &mut Turn<'_, '_>, write: KeyWrite, times: Times) -> Option<Pending> {
@@ -93,9 +95,45 @@ pub(crate) fn begin(turn: &mut Turn<'_, '_>, write: KeyWrite, times: Times) -> O
     }
 }
 
+/// The bytes of a mutation, and all else that its coordinator needs of it.
+struct Encoded {
+    bytes: Bytes,
+    mid: Dot,
+    /// The fence, if the mutation reaches below it.
+    fenced: Option<Horizon>,
+    /// The context for the answer.
+    context: Context,
+}
+
+impl Encoded {
+    fn of(turn: &Turn<'_, '_>, plan: &Plan, mutation: &Mutation, terms: Terms) -> Encoded {
+        let fenced = terms.fence(turn.seal(plan)).filter(|fenced| mutation.delta.reaches_below(*fenced));
+        let context = delta::own_context(&plan.table, &mutation.delta, mutation.mid);
+        Encoded { bytes: mutation.encode(), mid: mutation.mid, fenced, context }
+    }
+
+    /// As `of`, for changes of rows that need no delta. The answer for a simple table takes its context from one.
+    fn of_rows(turn: &Turn<'_, '_>, plan: &Plan, intent: &Intent, stamp: Stamp, terms: Terms) -> Option<Encoded> {
+        let Change::Rows(changes) = &intent.change else { return None };
+        if intent.op_id.is_some() || plan.table.is_simple() {
+            return None;
+        }
+        let mid = stamp.minted.mid;
+        let defaults = rows::Defaults { date: stamp.timestamp, expires: stamp.expires, wall: turn.view.wall, mid };
+        let bytes = encode::mutation(&stamp.mutation(plan, Partition::default()), changes, &defaults)?;
+        let is_reached = |fenced: &Horizon| changes.iter().any(|change| defaults.keys_of(change).own.is_below(*fenced));
+        Some(Encoded {
+            bytes,
+            mid,
+            fenced: terms.fence(turn.seal(plan)).filter(is_reached),
+            context: Context::default(),
+        })
+    }
+}
+
 /// A mutation that is ready for its replicas.
 struct Attempt {
-    mutation: Mutation,
+    mutation: Encoded,
     terms: Terms,
     basis: Option<Basis>,
     renewal: Renewal,
@@ -109,14 +147,17 @@ impl Attempt {
     fn new(turn: &Turn<'_, '_>, plan: &Plan, intent: Intent, stamp: Stamp, terms: Terms) -> Attempt {
         let basis = delta::basis_of(&plan.table, &intent);
         let (renewal, counts_each_time) = (intent.renewal(), intent.counts_each_time());
-        let delta_of =
-            |change| delta::of(&plan.table, change, intent.context.as_ref(), intent.op_id, stamp, turn.view.wall);
-        let (delta, kept) = if terms.allow_objection() || renewal == Renewal::Anew {
-            (delta_of(intent.change.clone()), Some(Box::new(intent)))
-        } else {
-            (delta_of(intent.change), None)
+        let by_delta = |change| {
+            let delta = delta::of(&plan.table, change, intent.context.as_ref(), intent.op_id, stamp, turn.view.wall);
+            Encoded::of(turn, plan, &stamp.mutation(plan, delta), terms)
         };
-        Attempt { mutation: stamp.mutation(plan, delta), terms, basis, renewal, counts_each_time, intent: kept }
+        let is_kept = terms.allow_objection() || renewal == Renewal::Anew;
+        let (mutation, kept) = match Encoded::of_rows(turn, plan, &intent, stamp, terms) {
+            Some(mutation) => (mutation, is_kept.then(|| Box::new(intent))),
+            None if is_kept => (by_delta(intent.change.clone()), Some(Box::new(intent))),
+            None => (by_delta(intent.change), None),
+        };
+        Attempt { mutation, terms, basis, renewal, counts_each_time, intent: kept }
     }
 }
 
@@ -162,16 +203,14 @@ impl Client {
 
     fn replicate(self, turn: &mut Turn<'_, '_>, mut plan: Plan, attempt: Attempt) -> Option<Pending> {
         let Attempt { mutation, terms, basis, renewal, counts_each_time, intent } = attempt;
-        let (encoded, mid, times) = (mutation.encode(), mutation.mid, self.times);
+        let (Encoded { bytes: encoded, mid, fenced, context }, times) = (mutation, self.times);
         if encoded.len() > MUTATION_BYTES_MAX {
             return self
                 .refuse(turn, CoordinatorError::ChangeTooLarge { bytes: encoded.len(), max: MUTATION_BYTES_MAX });
         }
-        let fenced = terms.fence(turn.seal(&plan));
-        if let Some(fenced) = fenced.filter(|fenced| mutation.delta.reaches_below(*fenced)) {
+        if let Some(fenced) = fenced {
             return self.refuse(turn, CoordinatorError::BelowSeal { date: fenced.date });
         }
-        let context = delta::own_context(&plan.table, &mutation.delta, mid);
         let outgoing = Outgoing { mutation: encoded.clone(), terms, basis, counts_each_time };
         plan.doubtful |= self.was_sent;
         let ended = move |turn: &mut Turn<'_, '_>, plan: &Plan, end: End| match (end, intent) {

@@ -6,7 +6,7 @@
 //! A later write rises above that announcement, so a delayed attempt cannot undo it.
 
 use super::{
-    Attempt,
+    Attempt, Encoded,
     client::Client,
     date::{self, Stamp},
     delta::{self, Intent},
@@ -167,6 +167,7 @@ impl Client {
             self.refuse(turn, CoordinatorError::Timeout { need: plan.need, acked: recorded_by, replicas: Vec::new() })
         } else {
             let (renewal, intent) = (intent.renewal(), Some(Box::new(intent)));
+            let mutation = Encoded::of(turn, &plan, &mutation, Terms::Final);
             let attempt =
                 Attempt { mutation, terms: Terms::Final, basis: None, renewal, counts_each_time: false, intent };
             self.replicate(turn, plan, attempt)

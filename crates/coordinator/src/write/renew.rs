@@ -2,7 +2,7 @@
 //! "A coordinator with an old epoch"). Rounds go on without a coordinator that is away, so this is ordinary when it returns.
 
 use super::{
-    Attempt,
+    Attempt, Encoded,
     client::Client,
     date,
     delta::{self, Intent},
@@ -83,7 +83,7 @@ impl Client {
                 let (first, id) = (delta::decoded(&encoded), date::mint(turn, &plan, None));
                 let renewed = first.redated(Timestamp::MIN, Timestamp::MIN, id.mid, id.previous);
                 let attempt = Attempt {
-                    mutation: Mutation { table: plan.table.id, ..renewed },
+                    mutation: Encoded::of(turn, &plan, &Mutation { table: plan.table.id, ..renewed }, Terms::Final),
                     terms: Terms::Final,
                     basis,
                     renewal: Renewal::NewId,

@@ -141,19 +141,36 @@ enum Part {
     Head(Partition),
 }
 
-fn delta_of(RowChange { timestamp, ttl, action }: RowChange, op_id: Option<OpId>, defaults: Defaults) -> Part {
-    let mut date = timestamp.unwrap_or(defaults.date);
-    if planted(Mutant::OwnTimestampCapped) {
-        date = date.min(defaults.date);
+/// The keys and the expiry that a change gives to what it writes. All keys have one timestamp and epoch.
+pub(super) struct ChangeKeys {
+    pub own: Key,
+    pub delete: Key,
+    /// The floor just below `own`.
+    pub replace: Key,
+    pub expires: Option<Timestamp>,
+}
+
+impl Defaults {
+    #[inline]
+    pub fn keys_of(&self, change: &RowChange) -> ChangeKeys {
+        let mut date = change.timestamp.unwrap_or(self.date);
+        if planted(Mutant::OwnTimestampCapped) {
+            date = date.min(self.date);
+        }
+        let expires = change.ttl.map_or(self.expires, |ttl| Some(self.wall.saturating_add(ttl)));
+        let (own, delete) = (Key::of(date, self.mid), Key::delete_in(date, self.mid.epoch()));
+        let mut replace = Key::before(date, self.mid);
+        if planted(Mutant::ReplacementDeletesItself) {
+            replace = delete;
+        }
+        ChangeKeys { own, delete, replace, expires }
     }
-    let expires = ttl.map_or(defaults.expires, |ttl| Some(defaults.wall.saturating_add(ttl)));
-    let (own, delete) = (Key::of(date, defaults.mid), Key::delete_in(date, defaults.mid.epoch()));
-    let mut replace = Key::before(date, defaults.mid);
-    if planted(Mutant::ReplacementDeletesItself) {
-        replace = delete;
-    }
+}
+
+fn delta_of(change: RowChange, op_id: Option<OpId>, defaults: Defaults) -> Part {
+    let ChangeKeys { own, delete, replace, expires } = defaults.keys_of(&change);
     let row_of = |cells: Vec<CellChange>| changed_row(cells, own, replace, expires);
-    match action {
+    match change.action {
         RowAction::Insert { clustering, cells } => {
             let marker = Some(idempotency::marker(own, expires, op_id));
             Part::Row(clustering, Row { marker, ..row_of(cells) })
