@@ -17,10 +17,12 @@ use kula_lattice::{Row, Tally, UnreadableEntry, entry::EntryCell};
 use kula_types::ColumnId;
 use kula_values::{
     Native, Type, ValueError, assemble,
-    key::{element_path, element_value},
+    key::{append_element_path, append_element_value, element_path},
     parts,
 };
-use std::borrow::Cow;
+
+/// Elements for which room is reserved, which saves a small collection its reallocations.
+const FEW_ELEMENTS: usize = 8;
 
 /// An element or a field in a cell of its own.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -59,8 +61,12 @@ pub fn list_path(id: uuid::Uuid) -> Result<Bytes, ValueError> {
 
 /// The path of a field, which also is the only one of its position.
 pub fn field_path(position: usize) -> Bytes {
+    Bytes::copy_from_slice(&field_bytes(position))
+}
+
+fn field_bytes(position: usize) -> [u8; 2] {
     // A type has at most 4,096 parts.
-    Bytes::copy_from_slice(&u16::try_from(position).unwrap_or(u16::MAX).to_be_bytes())
+    u16::try_from(position).unwrap_or(u16::MAX).to_be_bytes()
 }
 
 /// The path of a set's element, or of the entry with this key of a map.
@@ -71,22 +77,28 @@ pub fn key_path(key: &Type, value: &[u8]) -> Result<Bytes, ValueError> {
 /// The elements or fields of a value, each with its path. `new_id` gives the time of each element of a list. Fields that
 /// are null have no cell.
 pub fn elements(ty: &Type, value: &Bytes, mut new_id: impl FnMut() -> uuid::Uuid) -> Result<Vec<Element>, ValueError> {
-    let mut elements = Vec::new();
-    let mut entry_path = None;
+    // All paths share one buffer. `found` has the end of each path, and the value.
+    let (mut paths, mut found) = (Vec::with_capacity(16 * FEW_ELEMENTS), Vec::with_capacity(FEW_ELEMENTS));
     for (position, part) in parts(ty, value)?.enumerate() {
-        let part = part?;
-        let Some(part_value) = part.value else { continue };
+        let Some(mut part) = part?.value else { continue };
         match ty {
-            Type::Set(key) => elements.push(Element { path: key_path(key, part_value)?, value: Bytes::new() }),
-            Type::Map(key, _) => match entry_path.take() {
-                None => entry_path = Some(key_path(key, part_value)?),
-                Some(path) => elements.push(Element { path, value: value.slice_ref(part_value) }),
-            },
-            Type::List(_) => elements.push(Element { path: list_path(new_id())?, value: value.slice_ref(part_value) }),
-            _ => elements.push(Element { path: field_path(position), value: value.slice_ref(part_value) }),
+            Type::Set(key) => append_element_path(key, std::mem::take(&mut part), &mut paths)?,
+            Type::Map(key, _) if position.is_multiple_of(2) => {
+                append_element_path(key, part, &mut paths)?;
+                continue;
+            }
+            Type::Map(..) => {}
+            Type::List(_) => append_element_path(&Native::Timeuuid.into(), new_id().as_bytes(), &mut paths)?,
+            _ => paths.extend_from_slice(&field_bytes(position)),
         }
+        found.push((paths.len(), part));
     }
-    Ok(elements)
+    let (paths, mut start) = (Bytes::from(paths), 0);
+    let element = |(end, part)| Element {
+        path: paths.slice(std::mem::replace(&mut start, end)..end),
+        value: value.slice_ref(part),
+    };
+    Ok(found.into_iter().map(element).collect())
 }
 
 /// The value that a column has with these cells, which are sorted by path. None if there are none: a collection without
@@ -103,21 +115,32 @@ pub fn value_of_slices<'a>(
     ty: &Type,
     cells: impl Iterator<Item = (&'a [u8], &'a [u8])>,
 ) -> Result<Option<Vec<u8>>, ValueError> {
-    let mut parts: Vec<Option<Cow<[u8]>>> = Vec::new();
-    for (path, value) in cells {
-        match ty {
-            Type::Set(key) => parts.push(Some(element_value(key, path)?.into())),
-            Type::Map(key, _) => parts.extend([Some(element_value(key, path)?.into()), Some(value.into())]),
-            Type::User(user) => {
+    let mut cells = cells.peekable();
+    match ty {
+        _ if cells.peek().is_none() => Ok(None),
+        Type::Set(key) | Type::Map(key, _) => {
+            // All keys share one buffer.
+            let (mut keys, mut found) = (Vec::with_capacity(16 * FEW_ELEMENTS), Vec::with_capacity(FEW_ELEMENTS));
+            for (path, value) in cells {
+                let start = keys.len();
+                append_element_value(key, path, &mut keys)?;
+                found.push((start..keys.len(), value));
+            }
+            let each = if matches!(ty, Type::Map(..)) { 2 } else { 1 };
+            let parts = found.into_iter().flat_map(|(key, value)| [&keys[key], value].into_iter().take(each));
+            assemble(ty, parts.map(Some)).map(Some)
+        }
+        Type::User(user) => {
+            // Some drivers leave a field out, and do not make it null, if the value ends before it.
+            let mut fields = vec![None; user.fields.len()];
+            for (path, value) in cells {
                 let position = path.try_into().map_or(usize::MAX, |path| usize::from(u16::from_be_bytes(path)));
-                if position < user.fields.len() {
-                    // Some drivers leave a field out, and do not make it null, if the value ends before it.
-                    parts.resize(user.fields.len(), None);
-                    parts[position] = Some(value.into());
+                if let Some(field) = fields.get_mut(position) {
+                    *field = Some(value);
                 }
             }
-            _ => parts.push(Some(value.into())),
+            if fields.iter().all(Option::is_none) { Ok(None) } else { assemble(ty, fields).map(Some) }
         }
+        _ => assemble(ty, cells.map(|(_, value)| Some(value))).map(Some),
     }
-    if parts.is_empty() { Ok(None) } else { assemble(ty, parts).map(Some) }
 }

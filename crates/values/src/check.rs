@@ -73,12 +73,12 @@ pub fn normal<'a>(ty: &Type, value: &'a [u8]) -> Result<Cow<'a, [u8]>, ValueErro
         let Part { ty, value } = part?;
         normal_parts.push(value.map(|value| normal(ty, value)).transpose()?);
     }
-    match ty {
-        Type::Set(element) => sort(element, 1, &mut normal_parts),
-        Type::Map(key, _) => sort(key, 2, &mut normal_parts),
-        _ => {}
-    }
-    assemble(ty, normal_parts).map(Cow::Owned)
+    let assembled = match ty {
+        Type::Set(element) => assemble(ty, sorted(element, 1, &normal_parts)),
+        Type::Map(key, _) => assemble(ty, sorted(key, 2, &normal_parts)),
+        _ => assemble(ty, normal_parts),
+    };
+    assembled.map(Cow::Owned)
 }
 
 /// Whether a checked set or map has no other within, and its elements or keys strictly ascend, as most drivers send them.
@@ -98,16 +98,19 @@ fn has_order_within(ty: &Type) -> bool {
 }
 
 /// Sorts groups of parts by the first of each.
-fn sort(first: &Type, group_len: usize, parts: &mut Vec<Option<Cow<[u8]>>>) {
+fn sorted<'a>(
+    first: &Type,
+    group_len: usize,
+    parts: &'a [Option<Cow<'a, [u8]>>],
+) -> impl Iterator<Item = Option<&'a [u8]>> {
     let order = |a: &[Option<Cow<[u8]>>], b: &[Option<Cow<[u8]>>]| match (&a[0], &b[0]) {
         (Some(a), Some(b)) => compare(first, a, b),
         (a, b) => a.is_some().cmp(&b.is_some()),
     };
-    let mut groups: Vec<Vec<_>> = parts.chunks(group_len).map(<[_]>::to_vec).collect();
+    let mut groups: Vec<_> = parts.chunks(group_len).collect();
     groups.sort_by(|a, b| order(a, b));
     // The sort is stable, so that the last of equals is the last that was sent.
     groups.reverse();
     groups.dedup_by(|later, kept| order(later, kept).is_eq());
-    groups.reverse();
-    *parts = groups.into_iter().flatten().collect();
+    groups.into_iter().rev().flatten().map(Option::as_deref)
 }

@@ -56,18 +56,38 @@ pub(super) fn append_column(column: &KeyColumn, rest: &mut &[u8], out: &mut Vec<
 /// The path of a cell that holds an element of a set or an entry of a map, from the element or the entry's key: in the
 /// order of values, as the column of a clustering key is.
 pub fn element_path(ty: &Type, value: &[u8]) -> Result<Vec<u8>, ValueError> {
-    let mut path = Vec::new();
-    put(ty, Some(value), 0, &mut path)?;
-    super::bounded_form(path, value.len())
+    let mut path = Vec::with_capacity(expected_len(ty, value));
+    append_element_path(ty, value, &mut path).map(|()| path)
+}
+
+/// As `element_path`, to the end of `out`.
+pub fn append_element_path(ty: &Type, value: &[u8], out: &mut Vec<u8>) -> Result<(), ValueError> {
+    let start = out.len();
+    put(ty, Some(value), 0, out)?;
+    super::check_form(out.len() - start, value.len())
 }
 
 /// The element of a set, or the key of an entry of a map, from the path of its cell.
 pub fn element_value(ty: &Type, path: &[u8]) -> Result<Vec<u8>, ValueError> {
-    let mut rest = path;
-    let value = take_column(&KeyColumn { ty: ty.clone(), order: Order::Ascending }, &mut rest)?;
-    match rest.is_empty() {
-        true => Ok(value),
-        false => Err(ValueError::bytes(ty, "its path goes on after its end", path)),
+    let mut value = Vec::new();
+    append_element_value(ty, path, &mut value).map(|()| value)
+}
+
+/// As `element_value`, to the end of `out`.
+pub fn append_element_value(ty: &Type, path: &[u8], out: &mut Vec<u8>) -> Result<(), ValueError> {
+    let mut reader = Reader { rest: path, inverted: 0, depth: 0 };
+    match reader.append_value(ty, out)? {
+        false => Err(ValueError::bytes(ty, "a key has no null", &[])),
+        true if reader.rest.is_empty() => Ok(()),
+        true => Err(ValueError::bytes(ty, "its path goes on after its end", path)),
+    }
+}
+
+/// The length of a value's form, which is exact for the usual keys. A full vector becomes `Bytes` without an allocation.
+pub(super) fn expected_len(ty: &Type, value: &[u8]) -> usize {
+    match ty {
+        Type::Native(native) if native.value_len().is_some() => value.len() + 1,
+        _ => value.len() + 3,
     }
 }
 
@@ -139,9 +159,9 @@ fn put_native(native: Native, value: &[u8], out: &mut Vec<u8>) -> Result<(), Val
 
 /// Each zero is followed by FF, and two zeros mark the end.
 fn put_escaped(value: &[u8], out: &mut Vec<u8>) {
-    for byte in value {
-        out.push(*byte);
-        out.extend((*byte == 0).then_some(0xFF));
+    for run in value.split_inclusive(|byte| *byte == 0) {
+        out.extend_from_slice(run);
+        out.extend((run.last() == Some(&0)).then_some(0xFF));
     }
     out.extend_from_slice(&[0, 0]);
 }

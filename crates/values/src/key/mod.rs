@@ -13,8 +13,8 @@ use kula_types::{ClusteringKey, limits::KEY_BYTES_MAX};
 use serde::{Deserialize, Serialize};
 use std::ops::{Bound, Range};
 
-pub use form::{element_path, element_value, put_sortable};
-pub use partition::{partition_key, partition_key_values};
+pub use form::{append_element_path, append_element_value, element_path, element_value, put_sortable};
+pub use partition::{is_partition_key_of, partition_key, partition_key_values};
 
 /// The order in which the values of a clustering column are stored.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Hash, Serialize, Deserialize)]
@@ -167,16 +167,20 @@ fn beginning<V: AsRef<[u8]>>(columns: &[KeyColumn], values: &[V]) -> Result<Vec<
     if values.len() > columns.len() {
         return Err(ValueError::ColumnCount { expected: columns.len(), found: values.len() });
     }
-    // Most forms add a few bytes to their value.
-    let mut key = Vec::with_capacity(values.iter().map(|value| value.as_ref().len() + 4).sum());
+    let lengths = columns.iter().zip(values).map(|(column, value)| form::expected_len(&column.ty, value.as_ref()));
+    let mut key = Vec::with_capacity(lengths.sum());
     columns.iter().zip(values).try_for_each(|(column, value)| form::put_column(column, value.as_ref(), &mut key))?;
     Ok(key)
 }
 
 /// As `bounded`, with an error that counts the bytes which the user has `sent`.
 fn bounded_form(form: Vec<u8>, sent: usize) -> Result<Vec<u8>, ValueError> {
-    match form.len() {
-        ..=KEY_BYTES_MAX => Ok(form),
+    check_form(form.len(), sent).map(|()| form)
+}
+
+fn check_form(stored: usize, sent: usize) -> Result<(), ValueError> {
+    match stored {
+        ..=KEY_BYTES_MAX => Ok(()),
         stored => Err(ValueError::StoredLength { sent, stored, max: KEY_BYTES_MAX }),
     }
 }

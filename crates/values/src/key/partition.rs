@@ -11,7 +11,7 @@ pub fn partition_key<V: AsRef<[u8]>>(values: &[V]) -> Result<PartitionKey, Value
     let key = match values {
         [value] => value.as_ref().to_vec(),
         values => {
-            let mut key = Vec::new();
+            let mut key = Vec::with_capacity(values.iter().map(|value| value.as_ref().len() + 3).sum());
             for value in values.iter().map(AsRef::as_ref) {
                 let too_long = |_| ValueError::KeyLength { max: KEY_BYTES_MAX, found: value.len() };
                 key.extend_from_slice(&u16::try_from(value.len()).map_err(too_long)?.to_be_bytes());
@@ -26,6 +26,20 @@ pub fn partition_key<V: AsRef<[u8]>>(values: &[V]) -> Result<PartitionKey, Value
         1..=KEY_BYTES_MAX => Ok(PartitionKey(Bytes::from(key))),
         found => Err(ValueError::KeyLength { max: KEY_BYTES_MAX, found }),
     }
+}
+
+/// Whether `partition_key` makes this key of the values. None stands for a value that is not known, and matches nothing.
+pub fn is_partition_key_of<'a>(
+    mut values: impl ExactSizeIterator<Item = Option<&'a [u8]>>,
+    key: &PartitionKey,
+) -> bool {
+    if values.len() == 1 {
+        return values.next() == Some(Some(key.as_bytes()));
+    }
+    let rest = values.try_fold(key.as_bytes(), |rest, value| {
+        rest.strip_prefix(&u16::try_from(value?.len()).ok()?.to_be_bytes())?.strip_prefix(value?)?.strip_prefix(&[0])
+    });
+    rest.is_some_and(<[u8]>::is_empty)
 }
 
 /// The value of each of `columns` columns from a partition's key. They share the key's memory.

@@ -45,6 +45,17 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(1_500))]
 
     #[test]
+    fn a_partition_key_is_recognised_by_its_values_alone(
+        pairs in prop::collection::vec([prop::collection::vec(0..2_u8, 0..3), prop::collection::vec(0..2_u8, 0..3)], 1..3),
+    ) {
+        let side = |at: usize| pairs.iter().map(|pair| &pair[at][..]).collect::<Vec<_>>();
+        if let Ok(key) = partition_key(&side(0)) {
+            prop_assert!(is_partition_key_of(side(0).into_iter().map(Some), &key));
+            prop_assert_eq!(is_partition_key_of(side(1).into_iter().map(Some), &key), side(0) == side(1));
+        }
+    }
+
+    #[test]
     fn keys_compare_as_their_values((columns, a, b) in table()) {
         let (a_key, b_key) = (clustering_key(&columns, &a).unwrap(), clustering_key(&columns, &b).unwrap());
         prop_assert_eq!(a_key.cmp(&b_key), compare_rows(&columns, &a, &b), "{:?} {:?}", a_key, b_key);
