@@ -93,6 +93,17 @@ impl Condition {
         self.value_of(&self.terms[0], context)
     }
 
+    /// Whether each request gives exactly one value, for one column.
+    pub fn has_only_value(&self) -> bool {
+        self.columns == 1 && self.is_single()
+    }
+
+    /// As `only_value`, if there is one that needs no evaluation.
+    #[inline]
+    pub fn given<'a>(&'a self, bound: &'a [Datum]) -> Option<&'a [u8]> {
+        self.terms.first().filter(|_| self.has_only_value())?.given(bound).map(|value| &value[..])
+    }
+
     /// The values that the columns may have together, each with as many parts as there are columns.
     pub fn values(&self, context: Context) -> Result<Vec<Vec<Bytes>>, Refusal> {
         let value_error = |error| Refusal::from(Reason::Value { name: self.name.to_string(), error });
@@ -226,6 +237,15 @@ pub(crate) fn width(conditions: &[Condition]) -> usize {
 
 /// Every combination of the values that the conditions allow.
 pub(crate) fn combinations(conditions: &[Condition], context: Context) -> Result<Vec<Vec<Bytes>>, Refusal> {
+    if conditions.iter().all(Condition::has_only_value) {
+        let mut bytes = 0;
+        let value = |condition: &Condition| {
+            let value = condition.only_value(context)?;
+            bytes += value.len();
+            check_bytes(bytes).map(|()| value)
+        };
+        return Ok(vec![conditions.iter().map(value).collect::<Result<_, _>>()?]);
+    }
     let mut combinations: Vec<Vec<Bytes>> = vec![Vec::new()];
     for (at, condition) in conditions.iter().enumerate() {
         let values = condition.values(context)?;

@@ -77,25 +77,31 @@ impl Markers {
     /// The value of each marker, checked and in its normal form. Values with names may come in any order, and one value
     /// serves all markers of its name.
     pub fn bind(&self, values: &Values) -> Result<Vec<Datum>, Refusal> {
-        let mut bound = self.bind_markers(values)?;
+        let mut bound = Vec::with_capacity(self.len());
+        self.bind_into(values, &mut bound).map(|()| bound)
+    }
+
+    /// As `bind`, in place of the values that `bound` has.
+    pub(crate) fn bind_into(&self, values: &Values, bound: &mut Vec<Datum>) -> Result<(), Refusal> {
+        bound.clear();
+        self.bind_markers(values, bound)?;
         let mut room = Room::default();
         for (marker, document) in self.documents.iter().rev() {
             let columns = document.read(&bound[usize::from(*marker)], &mut room)?;
             bound.extend(columns.into_iter().rev());
         }
-        Ok(bound)
+        Ok(())
     }
 
-    fn bind_markers(&self, values: &Values) -> Result<Vec<Datum>, Refusal> {
+    fn bind_markers(&self, values: &Values, bound: &mut Vec<Datum>) -> Result<(), Refusal> {
         if !values.has_names() {
             if values.len() != self.len() {
                 return Err(Reason::MarkerCount { expected: self.len(), found: values.len() }.into());
             }
-            let mut bound = Vec::with_capacity(self.len());
             for (marker, sent) in self.iter().zip(values.iter()) {
                 bound.push(marker.datum(values, sent.value)?);
             }
-            return Ok(bound);
+            return Ok(());
         }
         let named: kula_types::Map<&str, BoundValue> =
             values.iter().filter_map(|sent| Some((sent.name?, sent.value))).collect();
@@ -103,11 +109,12 @@ impl Markers {
             Some(value) => marker.datum(values, *value),
             None => Err(Reason::Unbound { name: marker.name.to_string() }.into()),
         };
-        self.iter().map(value).collect()
+        self.iter().try_for_each(|marker| value(marker).map(|datum| bound.push(datum)))
     }
 }
 
 impl Marker {
+    #[inline(always)]
     fn datum(&self, values: &Values, value: BoundValue) -> Result<Datum, Refusal> {
         let bytes = match value {
             BoundValue::Null => return Ok(Datum::Null),

@@ -100,14 +100,14 @@ impl Reader {
         }
     }
 
-    /// A list of entries behind a count of 16 bits. The count reserves nothing.
+    /// A list of entries behind a count of 16 bits. The count reserves a few entries at most.
     pub fn list<T>(
         &mut self,
         what: &'static str,
         mut entry: impl FnMut(&mut Self) -> Result<T, BodyError>,
     ) -> Result<Vec<T>, BodyError> {
         let count = self.u16(what)?;
-        let mut entries = Vec::new();
+        let mut entries = Vec::with_capacity(usize::from(count).min(self.rest.len()).min(64));
         for _ in 0..count {
             entries.push(entry(self)?);
         }

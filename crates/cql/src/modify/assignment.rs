@@ -175,7 +175,18 @@ impl Assignment {
     }
 
     /// Appends the changes of cells. `list` has the elements of the column if they were read.
+    #[inline]
     pub fn changes(&self, context: Context, list: &[Element], out: &mut Vec<CellChange>) -> Result<(), Refusal> {
+        if let Operation::Set(term) = &self.operation
+            && let Some(value) = term.given(context.bound).filter(|_| !self.ty.is_multi_cell())
+        {
+            out.push(CellChange::Put { id: CellId::simple(self.column), value: value.clone() });
+            return Ok(());
+        }
+        self.evaluate(context, list, out)
+    }
+
+    fn evaluate(&self, context: Context, list: &[Element], out: &mut Vec<CellChange>) -> Result<(), Refusal> {
         let refused = |error| Refusal::from(Reason::Value { name: self.name.to_string(), error });
         let term = match &self.operation {
             Operation::Set(term) | Operation::Add(term) | Operation::Prepend(term) | Operation::Remove(term) => term,

@@ -13,7 +13,7 @@ use kula_lattice::Slice;
 use kula_types::{ClusteringKey, PartitionKey};
 use kula_values::{
     ValueError,
-    key::{clustering_key, partition_key},
+    key::{clustering_key, is_partition_key_of, partition_key},
 };
 use smallvec::SmallVec;
 use std::{ops::Bound, slice};
@@ -119,7 +119,12 @@ impl Keys {
     }
 
     pub fn partition_keys(&self, context: Context) -> Result<Few<PartitionKey>, Refusal> {
-        keys_of(&self.partition, context, partition_key)
+        keys_of(&self.partition, context, |values| partition_key(values))
+    }
+
+    /// Whether the constants and markers name this partition, and no other.
+    pub fn name_only(&self, key: &PartitionKey, context: Context) -> bool {
+        is_partition_key_of(self.partition.iter().map(|condition| condition.given(context.bound)), key)
     }
 
     /// The rows' keys, of a statement whose extent is `Rows`.
@@ -142,19 +147,18 @@ impl Keys {
 fn keys_of<K>(
     conditions: &[Condition],
     context: Context,
-    key: impl Fn(&[Bytes]) -> Result<K, ValueError>,
+    key: impl Fn(&[&[u8]]) -> Result<K, ValueError>,
 ) -> Result<Few<K>, Refusal> {
-    if !conditions.iter().all(|condition| condition.columns == 1 && condition.is_single()) {
-        return distinct(combinations(conditions, context)?).iter().map(|values| key(values).map_err(in_key)).collect();
+    type Parts<'a> = SmallVec<[&'a [u8]; 4]>;
+    let mut given = Parts::new();
+    given.extend(conditions.iter().map_while(|condition| condition.given(context.bound)));
+    if given.len() == conditions.len() {
+        check_bytes(given.iter().map(|value| value.len()).sum())?;
+        return Ok(Few::from_buf([key(&given).map_err(in_key)?]));
     }
-    let (mut values, mut bytes) = (SmallVec::<[Bytes; 4]>::new(), 0);
-    for condition in conditions {
-        let value = condition.only_value(context)?;
-        bytes += value.len();
-        check_bytes(bytes)?;
-        values.push(value);
-    }
-    Ok(Few::from_buf([key(&values).map_err(in_key)?]))
+    let of_values =
+        |values: &Vec<Bytes>| key(&values.iter().map(|value| &value[..]).collect::<Parts>()).map_err(in_key);
+    distinct(combinations(conditions, context)?).iter().map(of_values).collect()
 }
 
 /// A key that `IN` names twice is changed once: an append to a list would otherwise be made twice.

@@ -44,6 +44,10 @@ pub(super) struct Step {
     pub ttl: Option<Box<Term>>,
     pub action: Action,
     pub guard: Option<Guard<Comparison>>,
+    /// Number of the assignments to static columns.
+    pub statics: usize,
+    /// Whether an assignment needs its list.
+    pub reads_lists: bool,
 }
 
 /// The clause after `IF`.
@@ -111,7 +115,7 @@ impl Plan {
 
     /// Whether a statement names list elements by position or value.
     pub fn reads_lists(&self) -> bool {
-        self.steps.iter().flat_map(Step::assignments).any(Assignment::needs_list)
+        self.steps.iter().any(|step| step.reads_lists)
     }
 
     /// The lists to read before `writes`. Nearly always there are none.
@@ -153,49 +157,59 @@ impl Plan {
 
     /// The changes of each partition, each once. There may be none.
     pub fn writes(&self, context: Context, lists: &Lists) -> Result<Vec<PartitionWrite>, Refusal> {
+        let mut writes = Writes::of_statements(self.steps.len());
+        self.add_writes(context, lists, &mut writes).map(|()| writes.finish())
+    }
+
+    /// As `writes`, after those of the request's earlier statements.
+    pub(crate) fn add_writes(&self, context: Context, lists: &Lists, writes: &mut Writes) -> Result<(), Refusal> {
         let date = self.timestamp.as_ref().map(|term| timestamp(term, context)).transpose()?.flatten();
-        let mut writes = Vec::with_capacity(self.steps.len());
-        let mut bytes_left = MUTATION_BYTES_MAX;
-        for step in &self.steps {
-            step.write(context, lists, date, &mut bytes_left, &mut writes)?;
-        }
-        if writes.len() < 2 {
-            return Ok(writes);
-        }
-        let mut joined = Writes::default();
-        joined.add(writes)?;
-        Ok(joined.finish())
+        let mut bytes = 0;
+        self.steps.iter().try_for_each(|step| step.write(context, lists, date, &mut bytes, writes))
     }
 }
+
+/// Partitions of a request that are searched one by one, which needs no map.
+const SEARCHED_PARTITIONS: usize = 8;
+/// Most changes for which a partition gets room in advance.
+const EXPECTED_CHANGES_MAX: usize = 256;
 
 /// Collects the changes of a request's statements, and joins those of the same partition in their order.
 #[derive(Debug, Default)]
 pub struct Writes {
     partitions: Vec<PartitionWrite>,
-    /// Position of each partition in `partitions`.
+    /// Position of each partition after the first `SEARCHED_PARTITIONS`.
     positions: Map<(TableId, PartitionKey), usize>,
     bytes: usize,
+    /// Changes for which the next partition gets room. Most batches have one partition.
+    expected: usize,
 }
 
 impl Writes {
+    pub(crate) fn of_statements(count: usize) -> Writes {
+        Writes { expected: count, ..Writes::default() }
+    }
+
     /// Refuses changes that make the request larger than one mutation may be.
     pub fn add(&mut self, writes: Vec<PartitionWrite>) -> Result<(), Refusal> {
         for write in writes {
-            self.bytes += write.bytes();
-            if self.bytes > MUTATION_BYTES_MAX {
-                let (max, found) = (MUTATION_BYTES_MAX, self.bytes);
-                return Err(Reason::TooMany { what: "bytes of a write", max, found }.into());
-            }
-            let position = match self.partitions.last() {
-                Some(last) if (last.table.id, &last.key) == (write.table.id, &write.key) => self.partitions.len() - 1,
-                _ => *self.positions.entry((write.table.id, write.key.clone())).or_insert(self.partitions.len()),
-            };
-            match self.partitions.get_mut(position) {
-                Some(known) => known.changes.extend(write.changes),
-                None => self.partitions.push(write),
-            }
+            count_bytes(&mut self.bytes, write.bytes())?;
+            self.join(write);
         }
         Ok(())
+    }
+
+    fn join(&mut self, write: PartitionWrite) {
+        let (count, mut searched) = (self.partitions.len(), self.partitions.iter().take(SEARCHED_PARTITIONS));
+        let position = match searched.position(|known| (known.table.id, &known.key) == (write.table.id, &write.key)) {
+            Some(position) => position,
+            None if count < SEARCHED_PARTITIONS => count,
+            None => *self.positions.entry((write.table.id, write.key.clone())).or_insert(count),
+        };
+        match self.partitions.get_mut(position) {
+            Some(known) => known.changes.extend(write.changes),
+            None => self.partitions.push(write),
+        }
     }
 
     pub fn finish(self) -> Vec<PartitionWrite> {
@@ -203,12 +217,27 @@ impl Writes {
     }
 }
 
-impl Step {
+/// Adds to a sum, which one mutation must be able to hold.
+fn count_bytes(sum: &mut usize, bytes: usize) -> Result<(), Refusal> {
+    *sum += bytes;
+    match *sum {
+        ..=MUTATION_BYTES_MAX => Ok(()),
+        found => Err(Reason::TooMany { what: "bytes of a write", max: MUTATION_BYTES_MAX, found }.into()),
+    }
+}
+
+impl Action {
     pub fn assignments(&self) -> &[Assignment] {
-        match &self.action {
+        match self {
             Action::Insert(assignments) | Action::Update(assignments) => assignments,
             Action::Delete => &[],
         }
+    }
+}
+
+impl Step {
+    pub fn assignments(&self) -> &[Assignment] {
+        self.action.assignments()
     }
 
     /// The keys of the rows; none if the statement is about static columns alone.
@@ -223,34 +252,48 @@ impl Step {
         ListOf { table: self.stored.id, key: key.clone(), row: row.cloned(), column: assignment.column }
     }
 
+    /// `plan_bytes` has the bytes of the plan's changes so far, each with its partition key.
     fn write(
         &self,
         context: Context,
         lists: &Lists,
         date: Option<Timestamp>,
-        bytes_left: &mut usize,
-        writes: &mut Vec<PartitionWrite>,
+        plan_bytes: &mut usize,
+        writes: &mut Writes,
     ) -> Result<(), Refusal> {
         let own = self.timestamp.as_ref().map(|term| timestamp(term, context)).transpose()?.flatten();
         let (timestamp, ttl) = (own.or(date), self.ttl(context)?);
-        let keys = self.keys.partition_keys(context)?;
-        for key in &keys {
-            let actions = match &self.action {
-                Action::Delete => self.deletes(context)?,
-                Action::Insert(_) | Action::Update(_) => self.changes(context, lists, key)?,
-            };
-            check_count(keys.len().saturating_mul(actions.len()))?;
-            for action in &actions {
-                super::indexed::check(&self.table, action)?;
-                let bytes = size(action) + key.as_bytes().len();
-                let found = MUTATION_BYTES_MAX.saturating_sub(*bytes_left) + bytes;
-                let too_many = Reason::TooMany { what: "bytes of a write", max: MUTATION_BYTES_MAX, found };
-                *bytes_left = bytes_left.checked_sub(bytes).ok_or(too_many)?;
+        // Appends the changes of one of the statement's partitions, and returns their bytes with the key's.
+        let mut append = |key: &PartitionKey, key_count: usize, changes: &mut Vec<RowChange>| {
+            let first = changes.len();
+            let push = |action| changes.push(RowChange { timestamp, ttl, action });
+            match &self.action {
+                Action::Delete => self.deletes(context)?.into_iter().for_each(push),
+                Action::Insert(_) | Action::Update(_) => self.changes(context, lists, key, push)?,
             }
-            if !actions.is_empty() {
-                let mut changes = Vec::with_capacity(actions.len());
-                changes.extend(actions.into_iter().map(|action| RowChange { timestamp, ttl, action }));
-                writes.push(PartitionWrite { table: self.stored.clone(), key: key.clone(), changes });
+            check_count(key_count.saturating_mul(changes.len() - first))?;
+            let mut bytes = if changes.len() > first { key.as_bytes().len() } else { 0 };
+            for RowChange { action, .. } in &changes[first..] {
+                super::indexed::check(&self.table, action)?;
+                let size = size(action);
+                count_bytes(plan_bytes, size + key.as_bytes().len())?;
+                bytes += size;
+            }
+            Ok::<_, Refusal>(bytes)
+        };
+        if let Some(last) = writes.partitions.last_mut()
+            && last.table.id == self.stored.id
+            && self.keys.name_only(&last.key, context)
+        {
+            return count_bytes(&mut writes.bytes, append(&last.key, 1, &mut last.changes)?);
+        }
+        let keys = self.keys.partition_keys(context)?;
+        let key_count = keys.len();
+        for key in keys {
+            let mut changes = Vec::with_capacity(std::mem::take(&mut writes.expected).clamp(1, EXPECTED_CHANGES_MAX));
+            count_bytes(&mut writes.bytes, append(&key, key_count, &mut changes)?)?;
+            if !changes.is_empty() {
+                writes.join(PartitionWrite { table: self.stored.clone(), key, changes });
             }
         }
         Ok(())
@@ -271,26 +314,31 @@ impl Step {
     }
 
     /// Changes of static cells come first.
-    fn changes(&self, context: Context, lists: &Lists, key: &PartitionKey) -> Result<Few<RowAction>, Refusal> {
-        let mut actions = Few::new();
+    fn changes(
+        &self,
+        context: Context,
+        lists: &Lists,
+        key: &PartitionKey,
+        mut push: impl FnMut(RowAction),
+    ) -> Result<(), Refusal> {
         let rows = self.rows(context)?;
         // `IN ()` names no row, and then the statement leaves the static columns alone too.
         if rows.is_empty() && self.keys.extent(&self.table) == Extent::Rows {
-            return Ok(actions);
+            return Ok(());
         }
-        let cells = self.cells(context, lists, key, None)?;
+        let cells = if self.statics == 0 { Vec::new() } else { self.cells(context, lists, key, None)? };
         if !cells.is_empty() {
-            actions.push(RowAction::UpdateStatics { cells });
+            push(RowAction::UpdateStatics { cells });
         }
         for clustering in rows {
             let cells = self.cells(context, lists, key, Some(&clustering))?;
             match self.action {
-                Action::Insert(_) => actions.push(RowAction::Insert { clustering, cells }),
+                Action::Insert(_) => push(RowAction::Insert { clustering, cells }),
                 _ if cells.is_empty() => {}
-                _ => actions.push(RowAction::Update { clustering, cells }),
+                _ => push(RowAction::Update { clustering, cells }),
             }
         }
-        Ok(actions)
+        Ok(())
     }
 
     /// The changes of a row's cells, or of the static ones.
@@ -302,7 +350,11 @@ impl Step {
         row: Option<&ClusteringKey>,
     ) -> Result<Vec<CellChange>, Refusal> {
         let assignments = || self.assignments().iter().filter(|assignment| assignment.is_static == row.is_none());
-        let mut cells = Vec::with_capacity(assignments().count());
+        let mut cells = Vec::with_capacity(row.map_or(self.statics, |_| self.assignments().len() - self.statics));
+        if !self.reads_lists && lists.is_empty() {
+            assignments().try_for_each(|assignment| assignment.changes(context, &[], &mut cells))?;
+            return Ok(cells);
+        }
         let mut changed: Map<ColumnId, ChangedList> = Map::default();
         for assignment in assignments().filter(|assignment| assignment.needs_list()) {
             let read = || ChangedList::new(lists.get(&self.list(key, row, assignment)).cloned().unwrap_or_default());
@@ -328,11 +380,20 @@ impl Step {
         if matches!(self.action, Action::Delete) {
             return Ok(None);
         }
-        let value = self.ttl.as_ref().map(|term| term.evaluate(context)).transpose()?;
-        let value = match value {
-            None | Some(Datum::Unset) => return Ok(self.table.default_ttl),
-            Some(Datum::Value(value)) if !value.is_empty() => value,
-            Some(Datum::Null | Datum::Value(_)) => return Ok(None),
+        let Some(term) = &self.ttl else { return Ok(self.table.default_ttl) };
+        // A constant is borrowed, because all threads would share its reference count.
+        let evaluated;
+        let datum = match term.constant_value() {
+            Some(constant) => constant,
+            None => {
+                evaluated = term.evaluate(context)?;
+                &evaluated
+            }
+        };
+        let value = match datum {
+            Datum::Unset => return Ok(self.table.default_ttl),
+            Datum::Value(value) if !value.is_empty() => value,
+            Datum::Null | Datum::Value(_) => return Ok(None),
         };
         match value[..].try_into().map(i32::from_be_bytes) {
             Ok(0) => Ok(None),

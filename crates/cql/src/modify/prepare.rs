@@ -99,7 +99,9 @@ fn step(
         markers.table = Some(Arc::clone(table));
         markers.partition_key = keys.markers();
     }
-    Ok(Step { table: Arc::clone(table), stored, keys, timestamp, ttl, action, guard })
+    let statics = action.assignments().iter().filter(|assignment| assignment.is_static).count();
+    let reads_lists = action.assignments().iter().any(Assignment::needs_list);
+    Ok(Step { table: Arc::clone(table), stored, keys, timestamp, ttl, action, guard, statics, reads_lists })
 }
 
 /// Refuses statements that have no meaning for values that merge.

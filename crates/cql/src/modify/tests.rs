@@ -385,6 +385,15 @@ fn a_removal_from_a_list_makes_one_tombstone_for_each_element_however_often_its_
 }
 
 #[test]
+fn a_batch_has_each_partition_once_in_the_order_of_its_first_statement() {
+    let ids = (0..12).flat_map(|id| [id, id]).chain((0..12).rev());
+    let updates: Vec<_> = ids.map(|id| format!("UPDATE people SET name = 'a' WHERE id = {id};")).collect();
+    let found = writes(&format!("BEGIN BATCH {} APPLY BATCH", updates.concat()), &Lists::default()).unwrap();
+    let found = found.iter().map(|write| (*write.key.as_bytes().last().unwrap(), write.changes.len()));
+    assert_eq!(found.collect::<Vec<_>>(), (0..12).map(|id| (id, 3)).collect::<Vec<_>>());
+}
+
+#[test]
 fn the_keys_of_a_batch_count_towards_its_size() {
     let text = format!("DELETE FROM orders WHERE customer = '{}'", "x".repeat(60_000));
     let delete = writes(&text, &Lists::default()).unwrap();

@@ -88,7 +88,9 @@ impl<'a, R: Reader> Rows<'a, R> {
             Source::View(view) => Origin::View(view),
             Source::Virtual => {
                 let first_key = plan.restrictions.first_key(context)?;
-                let rows = reader.virtual_rows(&plan.table, first_key.as_deref()).await.map_err(SelectError::Read)?;
+                let rows = Box::pin(reader.virtual_rows(&plan.table, first_key.as_deref()))
+                    .await
+                    .map_err(SelectError::Read)?;
                 Origin::Computed(Computed::new(plan, rows, context)?)
             }
         };

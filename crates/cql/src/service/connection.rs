@@ -72,12 +72,12 @@ impl Service for StatementService {
 
 impl RequestHandler for Handler {
     fn answer(&mut self, request: StatementRequest, session: &Session, reply: Reply<Response>) {
-        let StatementRequest { is_traced, operation } = request;
+        let StatementRequest { is_traced, mut operation } = request;
         self.0.client.get().inspect(|client| client.count_request());
-        let request = Request::new(self.0.clone(), session, is_traced);
+        let mut request = Request::new(self.0.clone(), session, is_traced);
         // The task ends by its deadlines, or with the worker's thread. A panic drops `reply`, which tells the client.
         // The future has several KiB. Without the box, the runtime copies it many times between its start and its end.
-        tokio::task::spawn_local(Box::pin(async move { reply.send(request.answer(operation).await) }));
+        tokio::task::spawn_local(Box::pin(async move { reply.send(request.answer(&mut operation).await) }));
     }
 
     /// A certificate that names no role may serve the transport alone, so its client is asked for a password too.

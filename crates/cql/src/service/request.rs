@@ -65,10 +65,11 @@ impl Request {
         Request { connection, client, version, keyspace, caller: None, trace, warnings: RefCell::default() }
     }
 
-    pub(crate) async fn answer(mut self, operation: Operation) -> Response {
-        self.shared().metrics.count_request(&operation);
+    /// The arguments are borrowed, because each future that takes one by value holds two copies of it.
+    pub(crate) async fn answer(&mut self, operation: &mut Operation) -> Response {
+        self.shared().metrics.count_request(operation);
         let role = self.connection.role.get().map(Arc::as_ref);
-        match self.shared().parts.access.as_ref().map(|access| Caller::admit(access, role, &operation)).transpose() {
+        match self.shared().parts.access.as_ref().map(|access| Caller::admit(access, role, operation)).transpose() {
             Ok(caller) => self.caller = caller,
             Err(error) => {
                 if let AccessError::NoLogin { role } = &error {
@@ -111,21 +112,21 @@ impl Request {
         &self.connection.shared
     }
 
-    async fn serve(&self, operation: Operation) -> Result<QueryResult, ErrorMessage> {
+    async fn serve(&self, operation: &mut Operation) -> Result<QueryResult, ErrorMessage> {
         self.shared().check_serving()?;
         match operation {
             Operation::Query { text, parameters } => {
-                let statement = Arc::new(self.statement(text, parameters.options.keyspace.as_ref())?);
-                self.run(&statement, statement.columns(), &parameters).await
+                let statement = Arc::new(self.statement(std::mem::take(text), parameters.options.keyspace.as_ref())?);
+                self.run(&statement, statement.columns(), parameters).await
             }
-            Operation::Prepare { text, keyspace } => self.prepare(&text, keyspace.as_ref()),
+            Operation::Prepare { text, keyspace } => self.prepare(text, keyspace.as_ref()),
             Operation::Execute { id, result_metadata_id, parameters } => {
-                let (id, prepared) = self.prepared(&id)?;
-                let columns = self.columns_to_send(&id, &prepared, result_metadata_id, parameters.skips_metadata)?;
-                self.run(&prepared.statement, columns, &parameters).await
+                let (id, prepared) = self.prepared(id)?;
+                let columns =
+                    self.columns_to_send(&id, &prepared, result_metadata_id.take(), parameters.skips_metadata)?;
+                self.run(&prepared.statement, columns, parameters).await
             }
-            // Boxed, so that the tasks of all other requests stay small.
-            Operation::Batch(batch) => Box::pin(self.batch(batch)).await,
+            Operation::Batch(batch) => self.batch(batch).await,
         }
     }
 
@@ -219,7 +220,10 @@ impl Request {
                     .await;
                 }
                 let moment = self.moment_of_write(cluster, plan.reads_lists());
-                let writes = write::changes(cluster, statement, plan, &bound, &moment).await?;
+                let mut writes = modify::Writes::of_statements(plan.tables().count());
+                write::add_changes(&cluster, statement, plan, &bound, &moment, &mut writes).await?;
+                drop(bound);
+                let writes = write::finish(&cluster, writes);
                 self.warnings.borrow_mut().extend(client_clock::watch(cluster, self.client.ip(), moment.now, &writes));
                 self.warnings.borrow_mut().extend(write::size_warning(&writes, kind));
                 write::carry_out(cluster, writes, kind).await.map(|()| QueryResult::Void)
@@ -405,9 +409,9 @@ impl Request {
     }
 
     /// A batch whose statements come one by one. All are checked before the first is written.
-    async fn batch(&self, batch: Batch) -> Result<QueryResult, ErrorMessage> {
-        let Batch { kind, statements, options } = batch;
-        let kind = match kind {
+    async fn batch(&self, batch: &mut Batch) -> Result<QueryResult, ErrorMessage> {
+        let (statements, options) = (std::mem::take(&mut batch.statements), &batch.options);
+        let kind = match batch.kind {
             BatchKind::Logged => WriteKind::Batch,
             BatchKind::Unlogged => WriteKind::UnloggedBatch,
             BatchKind::Counter => WriteKind::Counter,
@@ -415,45 +419,47 @@ impl Request {
         if let Some(trace) = &self.trace {
             trace.begin(&format!("a batch of {} statements", statements.len()), options.consistency);
         }
-        let cluster = self.cluster_for_write(&options)?;
-        let (mut steps, mut timeout) = (Vec::with_capacity(statements.len()), None);
-        // Most batches repeat one statement.
-        let mut last: Option<(Bytes, Arc<Statement>)> = None;
-        for protocol::BatchStatement { statement, values } in statements {
-            let statement = match statement {
-                protocol::StatementId::Text(text) => Arc::new(self.statement(text, options.keyspace.as_ref())?),
-                protocol::StatementId::Prepared(id) => match last.as_ref().filter(|(last_id, _)| *last_id == id) {
-                    Some((_, statement)) => statement.clone(),
-                    None => {
-                        let statement = self.prepared(&id)?.1.statement.clone();
-                        last.insert((id, statement)).1.clone()
-                    }
-                },
+        let cluster = self.cluster_for_write(options)?;
+        // Most batches repeat one statement, which is found and checked once for each run of it.
+        let (mut runs, mut timeout) = (Vec::new(), None);
+        for run in statements.chunk_by(|one, other| one.statement == other.statement) {
+            let statement = match &run[0].statement {
+                protocol::StatementId::Text(text) => Arc::new(self.statement(text.clone(), options.keyspace.as_ref())?),
+                protocol::StatementId::Prepared(id) => self.prepared(id)?.1.statement.clone(),
             };
-            if statement.modification().is_none_or(|plan| plan.batch.is_some()) {
+            let Some(plan) = statement.modification().filter(|plan| plan.batch.is_none()) else {
                 return Err(refused(Reason::rule("a batch", "holds INSERT, UPDATE and DELETE, and nothing else")));
-            }
+            };
             self.authorize(&statement.plan)?;
-            let bound = bind(&statement, &values)?;
-            timeout = timeout.into_iter().chain(statement.timeout(&bound)?).min();
-            steps.push(BoundStatement { bound, statement });
+            for sent in run.iter().filter(|_| !plan.timeouts.is_empty()) {
+                timeout = timeout.into_iter().chain(statement.timeout(&bind(&statement, &sent.values)?)?).min();
+            }
+            runs.push((statement, run));
         }
         let cluster = self.within(cluster, timeout);
-        let _timed = steps.first().and_then(|first| Timed::begin(self.shared(), first.statement.clone(), true));
-        let plans = || steps.iter().filter_map(|step| Some((step, step.statement.modification()?)));
-        if plans().any(|(_, plan)| plan.is_conditional()) {
-            let masks = self.masks(plans().flat_map(|(_, plan)| plan.tables()));
-            return conditional::carry_out(cluster, steps, kind, options.serial_consistency, self.moment(), masks)
-                .await;
+        let _timed = runs.first().and_then(|(first, _)| Timed::begin(self.shared(), first.clone(), true));
+        let plans = || runs.iter().filter_map(|(statement, _)| statement.modification());
+        let each = runs.iter().flat_map(|(statement, run)| run.iter().map(move |sent| (statement, &sent.values)));
+        if plans().any(modify::Plan::is_conditional) {
+            let steps = each.map(|(statement, values)| {
+                bind(statement, values).map(|bound| BoundStatement { statement: statement.clone(), bound })
+            });
+            let (steps, serial) = (steps.collect::<Result<_, _>>()?, options.serial_consistency);
+            let masks = self.masks(plans().flat_map(modify::Plan::tables));
+            return Box::pin(conditional::carry_out(cluster, steps, kind, serial, self.moment(), masks)).await;
         }
         // One moment, so that elements which the statements append to a list keep their order.
-        let moment = self.moment_of_write(cluster, plans().any(|(_, plan)| plan.reads_lists()));
-        let mut writes = modify::Writes::default();
-        for (BoundStatement { statement, bound }, plan) in plans() {
-            let changes = write::changes(cluster, statement, plan, bound, &moment).await?;
-            writes.add(changes).map_err(|refusal| statement.refused(&refusal))?;
+        let moment = self.moment_of_write(cluster, plans().any(modify::Plan::reads_lists));
+        let (mut writes, mut bound) = (modify::Writes::of_statements(statements.len()), Vec::new());
+        for (statement, values) in each {
+            let Some(plan) = statement.modification() else { unreachable!("each statement was checked") };
+            plan.markers.bind_into(values, &mut bound).map_err(|refusal| statement.refused(&refusal))?;
+            write::add_changes(&cluster, statement, plan, &bound, &moment, &mut writes).await?;
         }
-        let writes = writes.finish();
+        // The values are released while they are in the processor's cache.
+        drop((bound, runs));
+        drop(statements);
+        let writes = write::finish(&cluster, writes);
         self.warnings.borrow_mut().extend(client_clock::watch(cluster, self.client.ip(), moment.now, &writes));
         self.warnings.borrow_mut().extend(write::size_warning(&writes, kind));
         write::carry_out(cluster, writes, kind).await.map(|()| QueryResult::Void)

@@ -165,6 +165,12 @@ impl Shared {
     /// types now; an error if it no longer fits the schema.
     pub fn prepared(&self, id: &StatementId) -> Result<Option<Arc<PreparedStatement>>, ErrorMessage> {
         let known = self.prepared.read().unwrap_or_else(PoisonError::into_inner).get(id);
+        // `names` would change a reference count that all threads share.
+        let names = self.names.peek();
+        let is_current = known.as_ref().is_none_or(|known| known.statement.generation >= names.generation);
+        if is_current && Arc::ptr_eq(&names.schema, &self.parts.coordinators.schema().peek()) {
+            return Ok(known);
+        }
         let names = self.names();
         match known {
             Some(known) if known.statement.generation < names.generation => {

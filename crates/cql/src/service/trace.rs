@@ -144,10 +144,9 @@ impl Trace {
         let mut writes = Writes::default();
         for SystemRow(values) in rows {
             let bound: Vec<Datum> = values.into_iter().map(|value| value.map_or(Datum::Unset, Datum::Value)).collect();
-            let changes = write::changes(cluster, &statement, plan, &bound, moment).await?;
-            writes.add(changes).map_err(|refusal| statement.refused(&refusal))?;
+            write::add_changes(&cluster, &statement, plan, &bound, moment, &mut writes).await?;
         }
-        Ok(writes.finish())
+        Ok(write::finish(&cluster, writes))
     }
 
     fn session_row(&self, id: Uuid, duration: Duration) -> SystemRow {

@@ -13,7 +13,7 @@ use crate::{
     limits::PARTITIONS_AT_ONCE,
     limits::RESULT_BYTES_MAX,
     markers::Datum,
-    modify::{ListOf, Lists, MergingWrite, PartitionWrite, Plan},
+    modify::{ListOf, Lists, MergingWrite, PartitionWrite, Plan, Writes},
     moment::Moment,
     protocol::{Consistency, ErrorMessage, WriteKind},
     refusal::{Reason, Refusal},
@@ -28,18 +28,26 @@ use kula_schema::Table;
 use kula_types::Timestamp;
 use std::{cell::Cell, sync::Arc, time::Duration};
 
-/// The changes that a statement makes with these values. Lists are read first if it names their elements.
-pub(crate) async fn changes(
-    cluster: Cluster<'_>,
+/// Adds the changes that a statement makes with these values. Lists are read first if it names their elements.
+pub(crate) async fn add_changes(
+    cluster: &Cluster<'_>,
     statement: &Statement,
     plan: &Plan,
     bound: &[Datum],
     moment: &Moment,
-) -> Result<Vec<PartitionWrite>, ErrorMessage> {
-    let context = Context { bound, inputs: &[], moment };
-    let wanted = plan.lists(context).map_err(|refusal| statement.refused(&refusal))?;
-    let lists = if wanted.is_empty() { Lists::default() } else { Box::pin(read_lists(cluster, wanted)).await? };
-    let mut writes = plan.writes(context, &lists).map_err(|refusal| statement.refused(&refusal))?;
+    writes: &mut Writes,
+) -> Result<(), ErrorMessage> {
+    let (context, mut lists) = (Context { bound, inputs: &[], moment }, Lists::default());
+    if plan.reads_lists() {
+        let wanted = plan.lists(context).map_err(|refusal| statement.refused(&refusal))?;
+        lists = Box::pin(read_lists(*cluster, wanted)).await?;
+    }
+    plan.add_writes(context, &lists, writes).map_err(|refusal| statement.refused(&refusal))
+}
+
+/// The changes of all statements of a request, with the lifetimes that its client means.
+pub(crate) fn finish(cluster: &Cluster<'_>, writes: Writes) -> Vec<PartitionWrite> {
+    let mut writes = writes.finish();
     if let Some(now) = cluster.now {
         count_lifetimes_from(
             now,
@@ -47,7 +55,7 @@ pub(crate) async fn changes(
             writes.iter_mut().flat_map(|write| &mut write.changes),
         );
     }
-    Ok(writes)
+    writes
 }
 
 /// Lifetimes count from the coordinator's time, `wall`. The client wants them to count from `now`.

@@ -135,6 +135,13 @@ impl Term {
         }
     }
 
+    /// The bytes of a constant or of a marker, without a reference count. None for null, unset and all other terms.
+    #[inline]
+    pub(crate) fn given<'a>(&'a self, bound: &'a [Datum]) -> Option<&'a Bytes> {
+        let datum = self.constant_value().or_else(|| bound.get(usize::from(self.marker_number()?)))?;
+        if let Datum::Value(value) = datum { Some(value) } else { None }
+    }
+
     pub fn evaluate(&self, context: Context) -> Result<Datum, Refusal> {
         match &self.node {
             Node::Constant(value) => Ok(value.clone()),
