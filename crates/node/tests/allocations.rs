@@ -25,17 +25,18 @@ static ALLOCATOR: &StatsAlloc<System> = &INSTRUMENTED_SYSTEM;
 /// Requests of each statement. The cheapest counts, because timers allocate beside some.
 const REQUESTS: i64 = 120;
 
-const TABLES: [&str; 4] = [
+const TABLES: [&str; 5] = [
     "CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}",
     "CREATE TABLE shop.blobs (id bigint PRIMARY KEY, payload blob)",
     "CREATE TABLE shop.rows (id bigint PRIMARY KEY, a bigint, b bigint, c bigint, d bigint, e bigint, f bigint, \
      g bigint, h bigint, i bigint, j bigint, k bigint, l bigint, m bigint, n bigint, o bigint)",
     "CREATE TABLE shop.series (id int, at bigint, reading bigint, PRIMARY KEY (id, at)) \
      WITH CLUSTERING ORDER BY (at DESC)",
+    "CREATE TABLE shop.tagged (id bigint PRIMARY KEY, tags set<int>)",
 ];
 
 /// Each statement with the rows of its answer, and its most allocations and reallocations.
-const STATEMENTS: [(&str, usize, usize); 6] = [
+const STATEMENTS: [(&str, usize, usize); 8] = [
     ("INSERT INTO shop.blobs (id, payload) VALUES (?, ?)", 0, 69),
     ("SELECT payload FROM shop.blobs WHERE id = ?", 1, 53),
     (
@@ -47,10 +48,17 @@ const STATEMENTS: [(&str, usize, usize); 6] = [
     ("SELECT * FROM shop.rows WHERE id = ?", 1, 53),
     ("INSERT INTO shop.series (id, at, reading) VALUES (1, ?, ?)", 0, 73),
     ("SELECT at, reading FROM shop.series WHERE id = 1 LIMIT 100", 100, 65),
+    (
+        "INSERT INTO shop.tagged (id, tags) VALUES (?, {1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, \
+         19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30})",
+        0,
+        85,
+    ),
+    ("SELECT tags FROM shop.tagged WHERE id = ?", 1, 70),
 ];
 
 /// Rows of an unlogged batch in one partition, and its most allocations and reallocations.
-const BATCH: (i64, usize) = (20, 286);
+const BATCH: (i64, usize) = (20, 150);
 
 #[tokio::test]
 async fn a_request_allocates_a_bounded_number_of_times_whatever_its_columns_and_rows() {
@@ -82,6 +90,7 @@ async fn a_request_allocates_a_bounded_number_of_times_whatever_its_columns_and_
     };
     tokio::time::timeout(Duration::from_secs(60), LocalSet::new().run_until(run)).await.unwrap();
     let bounds: Vec<usize> = STATEMENTS.iter().map(|(_, _, most)| *most).chain([BATCH.1]).collect();
+    println!("{counts:?}");
     assert!(counts.iter().zip(&bounds).all(|(count, most)| count <= most), "{counts:?} exceeds {bounds:?}");
 }
 
