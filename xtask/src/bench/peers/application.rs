@@ -69,7 +69,7 @@ const HEAVY: &[Group] = &[
     },
     Group { keys: None, statements: &[trained("conditional", Put, "UPDATE .. IF EXISTS", 64)] },
     Group { keys: None, statements: &[trained("logged", Put, "logged batch over three tables", 64)] },
-    Group { keys: Some(100), statements: &[trained("batch", Put, "unlogged batch of 20 rows", 32)] },
+    Group { keys: None, statements: &[trained("batch", Put, "unlogged batch of 20 rows", 32)] },
 ];
 
 fn statements() -> impl Iterator<Item = &'static Statement> {
@@ -138,7 +138,8 @@ impl Run<'_> {
             let Statement { shape, operation, name, under_way, is_trained } = *statement;
             let work = Work { shape: Some(shape), operation, keys: group.keys.unwrap_or(work.keys), ..work };
             if index == 0 {
-                comparison.fill(work);
+                // Batches only insert, so they need their tables and no rows.
+                comparison.fill(if matches!(shape, "logged" | "batch") { Work { keys: 1, ..work } } else { work });
             }
             let remark = if is_trained { "" } else { " (untrained)" };
             comparison.warm_rows(&format!("{name}{remark}"), work.with_under_way(under_way));

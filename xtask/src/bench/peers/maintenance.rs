@@ -167,7 +167,12 @@ fn maintain(side: &mut Side, work: Work) -> anyhow::Result<Value> {
     load.during("join", || commit(side, &joining))?;
     sleep(CLEANUP_AFTER);
     load.during("cleanup", || {
-        side.servers.iter().try_for_each(|server| wait(|| Ok(is_cleaned_up(&read(&server.log)?).then_some(()))))
+        side.servers.iter().try_for_each(|server| {
+            wait(|| {
+                let silence = server.log.metadata()?.modified()?.elapsed().unwrap_or_default();
+                Ok(is_cleaned_up(&read(&server.log)?, silence).then_some(()))
+            })
+        })
     })?;
     sleep(REST);
     let leaving = plan(side, "leave")?;
@@ -235,15 +240,16 @@ fn differences(side: &Side) -> anyhow::Result<u64> {
     Ok(sum)
 }
 
-/// Whether each shard that has data has ended a cleanup.
-fn is_cleaned_up(log: &str) -> bool {
+/// Whether each shard that has data has ended a cleanup. One with nothing to drop logs nothing, so after some `silence` of
+/// the log only those count that have begun.
+fn is_cleaned_up(log: &str, silence: Duration) -> bool {
     let shards = |event: &str| -> BTreeSet<String> {
         let lines = log.lines().filter(|line| line.contains(event));
         let entries = lines.filter_map(|line| serde_json::from_str::<Value>(line).ok());
         entries.filter(|entry| entry["event"] == event).map(|entry| entry["actor"].to_string()).collect()
     };
     let ended = shards("cleanup_ended");
-    !ended.is_empty() && ended.is_superset(&shards("flushed"))
+    !ended.is_empty() && ended.is_superset(&shards(if silence < REST { "flushed" } else { "cleanup_begun" }))
 }
 
 fn wait<T>(mut look: impl FnMut() -> anyhow::Result<Option<T>>) -> anyhow::Result<T> {
@@ -267,9 +273,10 @@ mod tests {
         for (event, shard) in
             [("flushed", 0), ("flushed", 1), ("cleanup_ended", 1), ("cleanup_begun", 0), ("cleanup_ended", 0)]
         {
-            assert!(!is_cleaned_up(&log), "{log}");
+            assert!(!is_cleaned_up(&log, Duration::ZERO), "{log}");
+            assert_eq!(is_cleaned_up(&log, REST), event == "cleanup_begun", "{log}");
             log += &format!("{{\"actor\":\"storage/shard/{shard}\",\"event\":\"{event}\"}}\n");
         }
-        assert!(is_cleaned_up(&(log + "{\"event\":\"flushed\",\"act")));
+        assert!(is_cleaned_up(&(log + "{\"event\":\"flushed\",\"act"), Duration::ZERO));
     }
 }
