@@ -81,7 +81,7 @@ impl FramedSocket {
     fn poll_socket(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), Disconnect>> {
         let input = self.decompressor.as_mut().map_or(&mut self.input, |decompressor| &mut decompressor.input);
         let read_bytes = if self.is_trusted { READ_BYTES } else { READ_BYTES_HANDSHAKE };
-        input.reserve(read_bytes);
+        make_room(input, read_bytes);
         let read = ready!(poll_read_buf(Pin::new(&mut self.socket), cx, input));
         Poll::Ready(match read {
             Ok(0) => Err(Disconnect::Closed),
@@ -176,6 +176,14 @@ impl FramedSocket {
     }
 }
 
+/// Makes room for a read. Frames share the buffer until they are served, so to ask for all of `bytes` each time would
+/// allocate a buffer for each read.
+fn make_room(input: &mut BytesMut, bytes: usize) {
+    if !input.try_reclaim(bytes) && input.capacity() - input.len() < crate::limits::READ_BYTES_MIN {
+        input.reserve(bytes);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -198,6 +206,23 @@ mod tests {
             let room = socket.input.capacity();
             assert!(room <= 2 * (sent + READ_BYTES), "{room} bytes of room for {sent} that came");
         }
+    }
+
+    #[tokio::test]
+    async fn small_frames_share_a_buffer_although_each_came_in_a_read_of_its_own() {
+        let (near, far) = tokio::io::duplex(READ_BYTES);
+        let (mut near, mut far) = (FramedSocket::new(Box::new(near)), FramedSocket::new(Box::new(far)));
+        far.trust();
+        let (lane, body, mut held) = (Lane::Request, Bytes::from(vec![3; 1_000]), Vec::new());
+        let frame = Frame { kind: Kind::OneWay, lane, verb: 1, request: 0, deadline_ms: 0, trace: 0, body };
+        for _ in 0..200 {
+            near.push(&frame, Timestamp::MAX);
+            poll_fn(|cx| near.poll_write(cx)).await.unwrap();
+            poll_fn(|cx| far.poll_read(cx)).await.unwrap();
+            held.push(far.next_frame().unwrap().unwrap().0.body);
+        }
+        let buffers = held.chunk_by(|a, b| a.as_ptr().wrapping_add(frame.wire_bytes()) == b.as_ptr()).count();
+        assert!(buffers <= 5 && held.iter().all(|body| *body == frame.body), "{buffers}");
     }
 
     #[tokio::test(start_paused = true)]

@@ -85,6 +85,8 @@ pub(crate) const WINDOW_LOG: u32 = 14;
 pub(crate) const WINDOW_LOG_MAX: u32 = 17;
 /// Buffer size of one read.
 pub const READ_BYTES: usize = 64 << 10;
+/// Room that is enough for a read while frames still hold the front of the buffer.
+pub const READ_BYTES_MIN: usize = 16 << 10;
 /// Buffer size of one read before the handshake is finished.
 pub const READ_BYTES_HANDSHAKE: usize = 4 << 10;
 /// Reads of one connection before other tasks of the thread run.
