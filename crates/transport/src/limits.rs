@@ -31,7 +31,7 @@ pub const STALL_MAX: Duration = Duration::from_secs(5);
 /// First wait before a reconnect. Doubles up to `RECONNECT_MAX`.
 pub const RECONNECT_FIRST: Duration = Duration::from_millis(50);
 pub const RECONNECT_MAX: Duration = Duration::from_secs(2);
-/// Interval between checks of the requests' deadlines. Clients' deadlines are seconds.
+/// Shortest interval between checks of the requests' deadlines, and so the most by which a timeout is late. Clients' deadlines are seconds.
 pub const SWEEP_EVERY: Duration = Duration::from_millis(25);
 /// Requests of one link that wait to be sent or answered: as many as the fastest measured peer answers in 400 ms,
 /// and the hints for a distant one.

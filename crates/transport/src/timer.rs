@@ -12,26 +12,27 @@ use tokio::time::{Instant, Sleep, sleep};
 #[derive(Default)]
 pub(crate) struct Timer {
     sleep: Option<Pin<Box<Sleep>>>,
-    due: Mono,
+    /// The time for which `sleep` is set; `None` once it has fired.
+    due: Option<Mono>,
 }
 
 impl Timer {
-    /// Ready at `due`; wakes the task then.
+    /// Ready at `due`, or at an earlier one that was given before: each frame moves `due`, and a timer is dear to move.
     pub fn poll(&mut self, now: Mono, due: Mono, cx: &mut Context<'_>) -> Poll<()> {
         if due <= now {
             return Poll::Ready(());
         }
         let left = due.since(now);
         let sleep = self.sleep.get_or_insert_with(|| Box::pin(sleep(left)));
-        if self.due != due {
-            self.due = due;
+        if self.due.is_none_or(|set| due < set) {
+            self.due = Some(due);
             sleep.as_mut().reset(Instant::now() + left);
         }
         match sleep.as_mut().poll(cx) {
             Poll::Pending => Poll::Pending,
             Poll::Ready(()) => {
                 // The timer rounds to milliseconds, so `due` may still be ahead; the next poll sets it again.
-                self.due = Mono::default();
+                self.due = None;
                 Poll::Ready(())
             }
         }

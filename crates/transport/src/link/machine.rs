@@ -98,6 +98,7 @@ pub struct Machine<W> {
     rests_until: Mono,
     /// Nothing has arrived since the last request or ping was sent.
     is_unanswered: bool,
+    /// Invariant: at most `limits::SWEEP_EVERY` after each deadline in `asked`.
     sweep_at: Mono,
     lanes: Lanes<Outbound<W>>,
     next_request: u64,
@@ -201,6 +202,8 @@ impl<W> Machine<W> {
                     self.is_unanswered = true;
                     if let Some(reply) = reply {
                         let deadline = deadline.unwrap_or(now.after(DEADLINE_DEFAULT));
+                        let sweep_at = deadline.after(limits::SWEEP_EVERY);
+                        self.sweep_at = if self.asked.is_empty() { sweep_at } else { sweep_at.min(self.sweep_at) };
                         self.asked.insert(request, (deadline, reply));
                     }
                     (Kind::Request, request)
@@ -235,9 +238,10 @@ impl<W> Machine<W> {
                     }
                 }
                 if self.sweep_at <= now {
-                    self.sweep_at = now.after(limits::SWEEP_EVERY);
                     let late = self.asked.extract_if(|_, (deadline, _)| *deadline <= now);
                     effects.extend(late.map(|(_, (_, late))| Effect::Answer(late, Err(TransportError::TimedOut))));
+                    let earliest = self.asked.values().map(|(deadline, _)| *deadline).min();
+                    self.sweep_at = earliest.unwrap_or(now).after(limits::SWEEP_EVERY);
                 }
             }
             State::Waiting { .. } | State::Connecting { .. } | State::Handshaking { .. } => {}

@@ -120,6 +120,20 @@ fn deadlines_pass_before_and_after_sending() {
 }
 
 #[test]
+fn a_busy_link_ticks_only_for_pings_and_for_deadlines_that_have_passed() {
+    let (mut story, mut ticks) = (Story::up(), Vec::new());
+    for now in 0..1_500 {
+        let within = if now == 300 || now == 700 { 500 } else { 5_000 };
+        story.at(now).step(ask("read", Lane::Request, now + within));
+        story.frames();
+        if story.machine.due() <= Mono::from_millis(now) {
+            ticks.push((now, story.step(Event::Tick).len()));
+        }
+    }
+    assert_eq!(ticks, [(0, 0), (825, 1), (1_000, 0), (1_225, 1)]);
+}
+
+#[test]
 fn a_silent_peer_is_pinged_each_second_and_cut_within_five() {
     let mut story = Story::up();
     let mut told = Vec::new();
