@@ -14,6 +14,7 @@ use crate::{
     machine::{Effect, Event, HintAnswer, Machine, ReplicaAnswer, Tag, View, coordinator_of, index_of},
     messages::{IndexSearch, KeyRead, KeyWrite, KeysScan, ReadForm, RowsScan, ScanPosition},
     metrics::Metrics,
+    pauses::Pauses,
     peers::PeerSender,
     remote::suspect_of,
     submitted,
@@ -53,6 +54,7 @@ pub struct CoordinatorActor {
     to_handoff: Vec<StoreHint>,
     /// The only timer, and the time at which it fires.
     timer: Option<(Mono, SpawnHandle)>,
+    pauses: Pauses,
 }
 
 /// The parts that a coordinator keeps across restarts.
@@ -185,6 +187,7 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> (Coordinators, Vec<ChildSpec>
             to_peers: Map::default(),
             to_handoff: Vec::new(),
             timer: None,
+            pauses: Pauses::default(),
         });
         let stopping = handle.clone();
         let spec = spec.drain(move || async move { stopping.ask_forced(Drain).await.unwrap_or_default() });
@@ -497,10 +500,15 @@ impl CoordinatorActor {
         self.arm(ctx);
     }
 
-    /// Sets the one timer to the earliest wake. A timer that would fire too early is kept, because that is harmless and
-    /// rare.
+    /// Sets the one timer to the earliest wake. A timer that would fire too early is kept while requests are open.
     fn arm(&mut self, ctx: &mut KulaContext<Self>) {
-        let Some(wake_at) = self.machine.wake_at() else { return };
+        let Some(wake_at) = self.machine.wake_at() else {
+            let now = self.parts.clock.mono();
+            if let Some((_, unused)) = self.timer.take_if(|(fires_at, _)| !self.pauses.keeps_timer(now, *fires_at)) {
+                ctx.cancel_future(unused);
+            }
+            return;
+        };
         match self.timer {
             Some((fires_at, _)) if fires_at <= wake_at => return,
             Some((_, handle)) => drop(ctx.cancel_future(handle)),

@@ -27,6 +27,7 @@ mod mint;
 #[cfg(test)]
 mod model;
 mod nearest;
+mod pauses;
 mod peers;
 mod plan;
 mod read;

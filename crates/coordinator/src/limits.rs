@@ -42,6 +42,8 @@ pub const HINT_TIMEOUT: Duration = Duration::from_secs(2);
 pub const HINT_BATCH_BYTES: usize = 1 << 20;
 /// Answers for which a buffer keeps its memory between batches: more than a usual group commit brings.
 pub const SPARE_ANSWERS_MAX: usize = 512;
+/// Requests that must be likely to come before an unused timer fires, or it is cancelled. The margin covers uneven arrivals.
+pub const TIMER_SHARERS_MIN: u32 = 8;
 /// Wait before the first hedge, while no latencies are known.
 pub const HEDGE_FIRST: Duration = Duration::from_millis(20);
 /// Bounds of the wait before a hedge. A shorter wait would hedge reads whose answers are on their way; a longer one
