@@ -3,10 +3,12 @@
 //!
 //! A connection is an ordered byte stream that may stall, break or lose an unknown part at its end.
 
+mod movable;
 mod os;
 mod output;
 
-pub use os::{OsNet, move_to_this_thread};
+pub use movable::movable;
+pub use os::OsNet;
 pub use output::Output;
 
 use bytes::BytesMut;

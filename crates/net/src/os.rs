@@ -6,7 +6,6 @@ use futures::{
     future::{self, BoxFuture},
 };
 use std::{
-    any::Any,
     io,
     net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs, UdpSocket},
     sync::atomic::{AtomicUsize, Ordering::Relaxed},
@@ -93,16 +92,6 @@ impl Listener for TcpListener {
     fn address(&self) -> io::Result<String> {
         Ok(self.local_addr()?.to_string())
     }
-}
-
-/// Registers a socket of [`OsNet`] with this thread's runtime. Otherwise the thread that accepted the socket must wake
-/// this one for each read. Other sockets are returned as they are.
-pub fn move_to_this_thread(socket: Socket) -> io::Result<Socket> {
-    if !(&*socket as &dyn Any).is::<TcpStream>() {
-        return Ok(socket);
-    }
-    let Ok(stream) = (socket as Box<dyn Any>).downcast::<TcpStream>() else { unreachable!("the type was checked") };
-    Ok(Box::new(TcpStream::from_std(stream.into_std()?)?))
 }
 
 fn prepared(stream: TcpStream) -> io::Result<Socket> {

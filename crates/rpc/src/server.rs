@@ -101,7 +101,6 @@ impl Shared {
     async fn serve(&self, socket: Socket, address: IpAddr) -> Result<End, End> {
         // The slot comes first, so that the bounds on connections also bound unfinished handshakes.
         let mut slot = self.config.http.slots.enter(address, ());
-        let socket = kula_net::move_to_this_thread(socket).map_err(|_| End::Closed)?;
         let handshake = timeout(limits::HANDSHAKE_TIME_MAX, login::handshake(self, slot.held(), socket, address));
         let (caller, frames) = tokio::select! {
             biased;

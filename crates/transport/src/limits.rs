@@ -4,16 +4,28 @@ use std::time::Duration;
 
 /// Links that a node keeps. A larger cluster would need another topology than full mesh.
 pub const PEERS_MAX: usize = 256;
-/// Request threads of a node for each of its connections to members, once it has more than one for each member.
-pub const THREADS_PER_CONNECTION: usize = 2;
-/// Connections to one member, the link's own included: what 64 threads have for each of two members.
-pub const CONNECTIONS_PER_MEMBER_MAX: usize = 16;
+/// Other members up to which each request thread has its own side link to each. With more, a thread has too few
+/// requests for one member to share a system call.
+pub const OWN_SIDE_LINKS_MEMBERS_MAX: usize = 8;
+/// Such side links of one node: what 64 threads have for two members, and a quarter of the sessions.
+pub const OWN_SIDE_LINKS_MAX: usize = 128;
+/// Side links to one member where threads share them.
+pub const SHARED_SIDE_LINKS_MAX: usize = 16;
+/// Requests within `HEARTBEAT_EVERY` from which a side link saves more wake-ups than its pings cost.
+pub const SIDE_LINK_REQUESTS_MIN: u32 = 8;
+/// Time for which a side link stays open with fewer requests.
+pub const SIDE_LINK_IDLE_MAX: Duration = Duration::from_secs(10);
+/// A side link takes a large request if its size times the number of open requests is within this. So a backlog of
+/// large requests forms at the link alone, whose session bounds the memory that they take at the peer.
+pub const SIDE_LINK_BYTES: usize = 512 << 10;
+/// Silence after which a side link takes no requests, because its peer may have closed it behind a partition.
+pub const SIDE_LINK_SILENCE_MAX: Duration = Duration::from_secs(2);
 /// Inbound connections: two for each peer, for the moment when a new one replaces an old one.
 pub const SESSIONS_MAX: usize = 2 * PEERS_MAX;
 /// Inbound connections without a finished handshake. A further one replaces the oldest of the host with most.
 pub const HANDSHAKING_MAX: usize = 64;
-/// Children of the nursery. Twice the sessions, because an ended session counts until its task is gone.
-pub const NURSERY_CAP: usize = PEERS_MAX + 2 * SESSIONS_MAX;
+/// Children of the nursery: links, side links, and twice the sessions, because an ended session counts until its task is gone.
+pub const NURSERY_CAP: usize = PEERS_MAX + 3 * SESSIONS_MAX;
 /// Longest time for making a connection.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Longest time for the two frames of a handshake (`docs/promises.md`, P24).

@@ -66,6 +66,7 @@ pub struct Peers {
 pub fn spawn(spawn: Spawn, registry: &Registry) -> (Peers, Vec<ChildSpec>) {
     let Spawn { me, admission, net, tls, listener, clock, ages, roll, threads, log } = spawn;
     assert!(!threads.is_empty(), "links and sessions run somewhere");
+    crate::route::number_threads(&threads);
     let restarts = Backoff::new(limits::RECONNECT_FIRST, limits::RECONNECT_MAX);
     let (nursery, children) = Nursery::new("transport/peers", limits::NURSERY_CAP, restarts, log.clone());
     let backoff = backoff(move || roll());
@@ -246,22 +247,17 @@ impl Peers {
         self.route(to, None, outbound);
     }
 
-    /// As `send`, for a request about the partition with this token. It may overtake messages about other tokens, and
-    /// large ones, because a node with many threads spreads such requests over several connections.
+    /// As `send`, for a request about the partition with this token. It may overtake other messages, and be overtaken,
+    /// because a node with several threads spreads such requests over several connections.
     pub fn send_by_token(&self, to: NodeId, token: Token, outbound: Outbound<BodyReply>) {
         self.route(to, Some(token), outbound);
     }
 
     fn route(&self, to: NodeId, token: Option<Token>, outbound: Outbound<BodyReply>) {
-        let refused = match self.shared.routes.peek().get(&to).filter(|_| self.shared.may_send(to, outbound.verb)) {
-            None => (outbound.reply, TransportError::NotConnected),
-            Some(route) => match route.link_for(to, token, outbound.body.len()).try_tell(Send { to, outbound }) {
-                Ok(()) => return,
-                Err(refused) => (refused.message.outbound.reply, not_taken(refused.error)),
-            },
-        };
-        if let (Some(reply), error) = refused {
-            reply.send(Err(error));
+        if let Some(route) = self.shared.routes.peek().get(&to).filter(|_| self.shared.may_send(to, outbound.verb)) {
+            Send { to, outbound }.over(route.link_for(token));
+        } else if let Some(reply) = outbound.reply {
+            reply.send(Err(TransportError::NotConnected));
         }
     }
 
@@ -270,13 +266,6 @@ impl Peers {
             // Fails only while the node stops.
             drop(order(directory));
         }
-    }
-}
-
-fn not_taken(error: MailboxError) -> TransportError {
-    match error {
-        MailboxError::Overloaded(overload) => TransportError::Overloaded(overload),
-        MailboxError::Closed { .. } => TransportError::NotConnected,
     }
 }
 

@@ -182,11 +182,11 @@ impl Shared {
         self.services.store(Arc::new(services));
     }
 
-    /// The subscriber for the session with this number.
-    pub fn service(&self, service: Service, session: usize) -> Option<Subscriber<InboundBatch>> {
+    /// The subscriber for a session on the thread with this number.
+    pub fn service(&self, service: Service, thread: usize) -> Option<Subscriber<InboundBatch>> {
         let services = self.services.peek();
         let subscribers = services.get(&service)?;
-        subscribers.get(session.checked_rem(subscribers.len())?).cloned()
+        subscribers.get(thread.checked_rem(subscribers.len())?).cloned()
     }
 
     pub fn listen(&self, subscriber: Subscriber<LinkEvent>) {
@@ -268,8 +268,7 @@ impl Shared {
     /// Tells the links to a peer that the peer has just connected to this node.
     pub fn peer_connected(&self, node: NodeId, from: &str) {
         let routes = self.routes.peek();
-        let Some(Route { link, sides, .. }) = routes.get(&node) else { return };
-        for link in sides.iter().map(|side| &side.handle).chain([link]) {
+        for link in routes.get(&node).into_iter().flat_map(Route::connections) {
             // Fails if the link has stopped.
             drop(link.tell_forced(PeerConnected { from: from.parse().ok() }));
         }
@@ -282,6 +281,12 @@ impl Shared {
     /// Remembers a refused node. True if it must be logged.
     pub fn note_refusal(&self, refused: RefusedPeer) -> bool {
         lock(&self.refusals).note(refused)
+    }
+
+    /// The number of request threads that share a side link to a member.
+    pub fn sharers(&self) -> usize {
+        let others = self.admission.peek().members.keys().filter(|member| **member != self.me.node).count();
+        crate::route::sharers(self.threads.len(), others)
     }
 
     /// The thread of the link or session with this number.

@@ -6,11 +6,11 @@ use crate::{
     limits,
     link::{self, LinkActor, Role},
     messages::{LinkState, PeerState},
-    route::{Route, SideLink, side_links},
+    route::{Route, side_threads},
     shared::Shared,
 };
 use actix::prelude::{Actor, ActorFutureExt, AsyncContext, Handler, WrapFuture};
-use kula_actor::{ActorRef, KulaContext, Message, Snapshot};
+use kula_actor::{ActorRef, KulaContext, Message};
 use kula_types::{Map, NodeId};
 use kula_wire::verbs::link::Introduction;
 use slog::{debug, warn};
@@ -87,16 +87,24 @@ impl DirectoryActor {
     fn open(&mut self, address: &str, label: &str, name: String, member: Option<NodeId>) {
         let state = PeerState { address: address.to_owned(), node: member, name, link: LinkState::Connecting };
         self.shared.change_link_states(|states| drop(states.insert(address.to_owned(), state)));
-        let link = self.start(label, address, member, Role::Link);
-        self.handles.insert(address.to_owned(), Route { link, label: label.to_owned(), member, sides: Vec::new() });
-    }
-
-    fn start(&mut self, label: &str, address: &str, member: Option<NodeId>, role: Role) -> ActorRef<LinkActor> {
         // Sessions take the threads from the first on, so links begin with the last.
         let threads = self.shared.threads.len();
-        let thread = self.shared.thread(threads - 1 - self.next_thread % threads);
+        let thread = threads - 1 - self.next_thread % threads;
         self.next_thread += 1;
-        let (handle, spec) = link::spec(&self.shared, label, address, member, role, thread);
+        let link = self.launch(label, address, member, Role::Link, thread);
+        let (label, sides, by_sender) = (label.to_owned(), BTreeMap::new(), Vec::new());
+        self.handles.insert(address.to_owned(), Route { link, thread, label, member, sides, by_sender });
+    }
+
+    fn launch(
+        &self,
+        label: &str,
+        address: &str,
+        member: Option<NodeId>,
+        role: Role,
+        thread: usize,
+    ) -> ActorRef<LinkActor> {
+        let (handle, spec) = link::spec(&self.shared, label, address, member, role, self.shared.thread(thread));
         if let Err(error) = self.shared.nursery.start(spec) {
             // Requests to this peer are refused, as by any link that is not up.
             warn!(self.shared.log, "a link cannot be started"; "event" => "peer_refused", "address" => address, "why" => %error);
@@ -112,32 +120,40 @@ impl DirectoryActor {
         }
     }
 
-    fn stop(&self, Route { link, sides, .. }: &Route) {
-        sides.iter().map(|side| &side.handle).chain([link]).for_each(|link| self.shared.nursery.stop(link.path()));
+    fn stop(&self, route: &Route) {
+        route.connections().for_each(|link| self.shared.nursery.stop(link.path()));
     }
 
-    /// The route over the link at this address and so many side links, of which the missing ones are started.
-    fn route(&mut self, address: &str, sides: usize) -> Option<Route> {
+    /// The route over the link at this address and a side link for every `sharers` threads. Missing ones are started.
+    fn route(&mut self, address: &str, sharers: usize) -> Option<Route> {
         let mut route = self.handles.get(address)?.clone();
-        for number in route.sides.len()..sides {
-            let peer = Snapshot::new(Arc::new(None));
-            let handle =
-                self.start(&route.label, address, route.member, Role::Side { number: number + 1, peer: peer.clone() });
-            route.sides.push(SideLink { handle, peer });
+        route.by_sender.clear();
+        for thread in side_threads(self.shared.threads.len(), sharers, route.thread) {
+            let side = route.sides.entry(thread).or_insert_with(|| {
+                self.launch(
+                    &route.label,
+                    address,
+                    route.member,
+                    Role::Side { thread, link: route.link.clone() },
+                    thread,
+                )
+            });
+            // A full nursery has closed the handle.
+            route.by_sender.push(if side.connected() { side.clone() } else { route.link.clone() });
         }
         self.handles.insert(address.to_owned(), route.clone());
-        route.sides.truncate(sides);
         Some(route)
     }
 
     fn publish(&mut self) {
-        let admission = self.shared.admission.load();
-        let others = admission.members.keys().filter(|member| **member != self.shared.me.node).count();
-        let sides = side_links(self.shared.threads.len(), others);
+        let (admission, sharers) = (self.shared.admission.load(), self.shared.sharers());
         let addresses: Vec<(NodeId, String)> =
             self.machine.routes().into_iter().map(|(node, address)| (node, address.to_owned())).collect();
         let route = |(node, address): (NodeId, String)| {
-            Some((node, self.route(&address, if admission.members.contains_key(&node) { sides } else { 0 })?))
+            Some((
+                node,
+                self.route(&address, if admission.members.contains_key(&node) { sharers } else { usize::MAX })?,
+            ))
         };
         let routes: Map<NodeId, Route> = addresses.into_iter().filter_map(route).collect();
         self.shared.routes.store(Arc::new(routes));

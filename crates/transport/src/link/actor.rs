@@ -3,26 +3,32 @@
 //! In each poll of the actor the mailbox comes first and the socket after it, so the messages of many senders leave in
 //! one write.
 
-use super::machine::{Effect, Event, Machine, Outbound};
+use super::{
+    demand::Demand,
+    machine::{Effect, Event, Machine, Outbound},
+};
 use crate::{
     directory::{Found, FoundAt, LinkedAt},
     encoded_message::BodyReply,
-    error::Disconnect,
+    error::{Disconnect, TransportError},
     framed_socket::FramedSocket,
     handshake::{Destination, hello, judge_welcome},
     limits,
     messages::LinkState,
+    route,
     shared::{Registration, Shared},
     timer::{StallDetector, Timer},
 };
 use actix::prelude::{Actor, ActorFuture, AsyncContext, Handler, Message};
 use futures::future::{BoxFuture, select_ok};
-use kula_actor::{ActorRef, ActorThread, ChildSpec, KulaContext, MailboxConfig, OnPanic, Snapshot, child, supervised};
+use kula_actor::{
+    ActorRef, ActorThread, ChildSpec, KulaContext, MailboxConfig, MailboxError, OnPanic, child, supervised,
+};
 use kula_clock::Clock;
 use kula_fault::{Site, buggify};
 use kula_net::Socket;
 use kula_tls::PeerName;
-use kula_types::NodeId;
+use kula_types::{Mono, NodeId};
 use kula_wire::{
     decode,
     verbs::link::{Refusal, Welcome},
@@ -45,6 +51,20 @@ pub(crate) struct Send {
     pub outbound: Outbound<BodyReply>,
 }
 
+impl Send {
+    /// Hands the message to a link or side link. A refusal goes to its reply.
+    pub fn over(self, link: &ActorRef<LinkActor>) {
+        if let Err(refused) = link.try_tell(self)
+            && let Some(reply) = refused.message.outbound.reply
+        {
+            reply.send(Err(match refused.error {
+                MailboxError::Overloaded(overload) => TransportError::Overloaded(overload),
+                MailboxError::Closed { .. } => TransportError::NotConnected,
+            }));
+        }
+    }
+}
+
 /// The peer has just connected to this node, so it is up, and the link connects without further delay.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
@@ -57,11 +77,13 @@ pub(crate) enum Role {
     /// The connection whose state is that of the peer.
     Link,
     /// A further connection to the address of a link (`route.rs`). It has the link's handshake, and no state of the peer.
-    Side { number: usize, peer: Snapshot<Option<NodeId>> },
+    /// It is open only on demand, and passes the requests that it cannot carry on to `link`.
+    Side { thread: usize, link: ActorRef<LinkActor> },
 }
 
 pub struct LinkActor {
     role: Role,
+    demand: Demand,
     machine: Machine<BodyReply>,
     address: String,
     /// The host of the peer's last connection with the port of `address`, if that is a name. A cached name can be stale.
@@ -90,13 +112,14 @@ pub(crate) fn spec(
 ) -> (ActorRef<LinkActor>, ChildSpec) {
     let path = match &role {
         Role::Link => format!("transport/link/{label}"),
-        Role::Side { number, .. } => format!("transport/link/{label}/{number}"),
+        Role::Side { thread, .. } => format!("transport/link/{label}/{}", thread + 1),
     };
     let (name, peer): (Arc<str>, Arc<str>) = (path.as_str().into(), label.into());
     let (address, own) = (address.to_owned(), Arc::clone(shared));
     let mailbox = MailboxConfig { cap: limits::MAILBOX_LINK };
     child(&shared.registry, &path, mailbox, OnPanic::Restart, thread, move || LinkActor {
         role: role.clone(),
+        demand: Demand::default(),
         machine: Machine::new(Arc::clone(&name), Arc::clone(&peer), own.backoff.clone(), own.clock.mono())
             .within(&own.registry.memory().peer_requests),
         address: address.clone(),
@@ -133,6 +156,9 @@ impl ActorFuture<LinkActor> for Drive {
 impl LinkActor {
     fn drive(&mut self, cx: &mut Context<'_>) {
         let now = self.shared.clock.mono();
+        if self.socket.is_none() && self.connecting.is_none() && !self.is_wanted(now) {
+            return;
+        }
         self.poll_connect(cx);
         if self.machine.due() <= now {
             self.step(Event::Tick);
@@ -156,6 +182,10 @@ impl LinkActor {
         if self.timer.poll(now, due, cx).is_ready() {
             cx.waker().wake_by_ref();
         }
+    }
+
+    fn is_wanted(&self, now: Mono) -> bool {
+        matches!(self.role, Role::Link) || self.demand.lasts(now)
     }
 
     /// Takes the connection that is made first: `named`, or one to the peer's origin.
@@ -183,6 +213,10 @@ impl LinkActor {
                 };
                 (self.socket, self.certified) = (Some(FramedSocket::new(socket)), certified);
                 let hello = hello(&self.shared.me, &self.shared.admission.load());
+                if let Role::Side { thread, .. } = self.role {
+                    let trace = route::trace_of_thread(thread, self.shared.threads.len());
+                    self.machine.trace_hello(if self.shared.sharers() == 1 { trace } else { 0 });
+                }
                 self.step(Event::Connected { hello });
             }
             Err(error) => self.step(Event::Broken(Disconnect::Connect(error.to_string()))),
@@ -204,14 +238,14 @@ impl LinkActor {
     }
 
     fn take_frames(&mut self) {
-        let mut last_clock = None;
+        let (now, mut last_clock) = (self.shared.clock.mono(), None);
         while let Some(socket) = &mut self.socket {
             match socket.next_frame() {
                 Ok(Some((frame, clock))) => {
                     if let Some(registration) = &self.registration {
                         registration.hear_clock(clock, &mut last_clock);
                     }
-                    self.step(Event::Received(frame));
+                    self.step_at(now, Event::Received(frame));
                 }
                 Ok(None) => return,
                 Err(cut) => return self.step(Event::Broken(cut)),
@@ -241,8 +275,12 @@ impl LinkActor {
     }
 
     fn step(&mut self, event: Event<BodyReply>) {
+        self.step_at(self.shared.clock.mono(), event);
+    }
+
+    fn step_at(&mut self, now: Mono, event: Event<BodyReply>) {
         assert!(!buggify(Site::LinkPanics), "a planted panic");
-        self.machine.step(self.shared.clock.mono(), event, &mut self.effects);
+        self.machine.step(now, event, &mut self.effects);
         self.run_effects();
     }
 
@@ -252,19 +290,25 @@ impl LinkActor {
             match effect {
                 Effect::Connect => self.connect(self.shared.net.connect(&self.address)),
                 Effect::Judge(body) => self.judge(&body),
-                Effect::Ping => {
-                    let peer = self.registration.as_ref().map(|registration| registration.node);
-                    if let Some(turn) = peer.and_then(|peer| self.shared.next_turn(peer)) {
-                        self.machine.rest_until(turn);
-                    }
-                    self.step(self.shared.judge(|context| context.ping(peer)));
-                }
+                Effect::Ping => self.ping(),
                 Effect::Answer(reply, answer) => reply.send(answer),
                 Effect::Disconnect { why, was_up, again } => self.cut(why, was_up, again),
             }
         }
         debug_assert!(self.effects.is_empty(), "a nested step runs its own effects");
         self.effects = effects;
+    }
+
+    /// An idle link may rest, and an idle side link closes: one that rested would keep a restarted peer out.
+    fn ping(&mut self) {
+        if !self.is_wanted(self.shared.clock.mono()) && self.machine.open_requests() == 0 {
+            return self.step(Event::Broken(Disconnect::Closed));
+        }
+        let peer = self.registration.as_ref().map(|registration| registration.node);
+        if let (Role::Link, Some(turn)) = (&self.role, peer.and_then(|peer| self.shared.next_turn(peer))) {
+            self.machine.rest_until(turn);
+        }
+        self.step(self.shared.judge(|context| context.ping(peer)));
     }
 
     fn judge(&mut self, body: &[u8]) {
@@ -292,8 +336,7 @@ impl LinkActor {
             socket.compress_by(&self.shared.compression, peer.node);
         }
         self.last_cut = None;
-        if let Role::Side { peer: answered, .. } = &self.role {
-            answered.store(Arc::new(Some(peer.node)));
+        if matches!(self.role, Role::Side { .. }) {
             return self.step(Event::Welcomed { node: peer.node });
         }
         info!(self.shared.log, "connected"; "event" => "link_up", "peer" => &peer.name, "address" => &self.address);
@@ -316,14 +359,13 @@ impl LinkActor {
             return self.machine.step(self.shared.clock.mono(), Event::PeerConnected, &mut self.effects);
         }
         self.stall_detector = StallDetector::default();
-        if let Role::Side { number, peer } = &self.role {
-            peer.store(Arc::new(None));
+        if let Role::Side { thread, .. } = self.role {
             self.registration = None;
             // Failed attempts to connect are reported by the link.
-            if was_up {
+            if was_up && self.is_wanted(self.shared.clock.mono()) {
                 self.shared.count_cut("out", &why);
                 info!(self.shared.log, "a side link was cut"; "event" => "link_down",
-                    "address" => &self.address, "side_link" => number, "why" => %why);
+                    "address" => &self.address, "side_link" => thread + 1, "why" => %why);
             }
             return;
         }
@@ -347,15 +389,6 @@ impl LinkActor {
     }
 }
 
-/// The successor of a side link that has panicked begins without a connection.
-impl Drop for LinkActor {
-    fn drop(&mut self) {
-        if let Role::Side { peer, .. } = &self.role {
-            peer.store(Arc::new(None));
-        }
-    }
-}
-
 impl Actor for LinkActor {
     type Context = KulaContext<Self>;
 
@@ -370,7 +403,14 @@ impl Handler<Send> for LinkActor {
     type Result = ();
 
     fn handle(&mut self, Send { to, outbound }: Send, _: &mut Self::Context) {
-        self.step(Event::Send { to, outbound });
+        let now = self.shared.clock.mono();
+        if let Role::Side { link, .. } = &self.role {
+            self.demand.count_request(now);
+            if !self.machine.carries(now, to, outbound.body.len()) {
+                return Send { to, outbound }.over(link);
+            }
+        }
+        self.step_at(now, Event::Send { to, outbound });
     }
 }
 

@@ -105,6 +105,7 @@ pub struct Machine<W> {
     /// Requests that wait for an answer, with their deadlines, by request id.
     asked: Map<u64, (Mono, W)>,
     assembly: Assembly,
+    hello_trace: u64,
 }
 
 /// Deadline for requests without one, so that no request waits for ever.
@@ -134,6 +135,7 @@ impl<W> Machine<W> {
             next_request: 1,
             asked: Map::default(),
             assembly: Assembly::default(),
+            hello_trace: 0,
         }
     }
 
@@ -156,15 +158,32 @@ impl<W> Machine<W> {
                     *until = now;
                 }
             }
-            Event::Pinging { ping } => self.own(Ping::CODE, ping),
+            Event::Pinging { ping } => self.own(Ping::CODE, ping, 0),
             Event::Send { to, outbound } => self.send(to, outbound, effects),
             Event::Received(frame) => self.hear(now, frame, effects),
         }
     }
 
+    /// Sets the trace id of later hellos, with which a side link asks for a thread.
+    pub(super) fn trace_hello(&mut self, trace: u64) {
+        self.hello_trace = trace;
+    }
+
     /// Lets the link rest after the ping that is due, which tells the peer so.
     pub fn rest_until(&mut self, end: Mono) {
         self.rests_until = end;
+    }
+
+    /// Requests that wait to be sent or answered.
+    pub(super) fn open_requests(&self) -> usize {
+        self.asked.len() + self.lanes.len()
+    }
+
+    /// Whether a side link carries a request of this size itself, or leaves it to its link.
+    pub(super) fn carries(&self, now: Mono, to: NodeId, bytes: usize) -> bool {
+        matches!(self.state, State::Up { node, .. } if node == to)
+            && now.since(self.heard) < limits::SIDE_LINK_SILENCE_MAX
+            && (bytes <= limits::SMALL_REQUEST_BYTES || bytes * (self.open_requests() + 1) <= limits::SIDE_LINK_BYTES)
     }
 
     /// Time at which the next `Tick` is due.
@@ -251,12 +270,12 @@ impl<W> Machine<W> {
     fn connected(&mut self, now: Mono, hello: Bytes) {
         self.state = State::Handshaking { until: now.after(limits::HANDSHAKE_TIMEOUT) };
         self.heard = now;
-        self.own(Hello::CODE, hello);
+        self.own(Hello::CODE, hello, self.hello_trace);
     }
 
     /// Queues a hello or a ping of the link itself. They are too few to need a bound.
-    fn own(&mut self, verb: u16, body: Bytes) {
-        let outbound = Outbound { lane: Lane::Urgent, verb, body, deadline: None, trace: 0, reply: None };
+    fn own(&mut self, verb: u16, body: Bytes, trace: u64) {
+        let outbound = Outbound { lane: Lane::Urgent, verb, body, deadline: None, trace, reply: None };
         self.lanes.push_forced(Lane::Urgent, 0, outbound);
     }
 
@@ -264,8 +283,8 @@ impl<W> Machine<W> {
         // By now another node may answer at this link's address than when the sender chose the link.
         let refused = if !matches!(self.state, State::Up { node, .. } if node == to) {
             (outbound.reply, TransportError::NotConnected)
-        } else if self.asked.len() + self.lanes.len() >= limits::REQUESTS_MAX {
-            let full = Overload::count(&self.path, self.asked.len() + self.lanes.len(), limits::REQUESTS_MAX);
+        } else if self.open_requests() >= limits::REQUESTS_MAX {
+            let full = Overload::count(&self.path, self.open_requests(), limits::REQUESTS_MAX);
             (outbound.reply, TransportError::Overloaded(full))
         } else {
             let push = if is_read_by_key(outbound.verb) { Lanes::push_unordered } else { Lanes::push };

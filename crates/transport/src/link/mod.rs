@@ -1,6 +1,7 @@
 //! Outgoing connections: one link for each peer.
 
 mod actor;
+mod demand;
 pub mod machine;
 #[cfg(test)]
 mod scripts;

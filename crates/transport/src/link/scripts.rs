@@ -219,3 +219,15 @@ fn an_idle_link_rests_and_one_that_is_used_notices_a_dead_peer_within_five_secon
     assert_eq!((idle[0].as_str(), cut(&idle).as_str()), ("20000: Request 0x0102 #3 0ms", "23500"));
     assert_eq!(cut(&after_a_rest(Some(6_100))), "10500");
 }
+
+#[test]
+fn a_side_link_carries_no_backlog_of_large_requests_and_nothing_once_its_peer_is_silent() {
+    let carries =
+        |story: &Story, now| [100, 64 << 10].map(|bytes| story.machine.carries(Mono::from_millis(now), N2, bytes));
+    assert_eq!(carries(&Story::new(), 0), [false, false]);
+    let mut story = Story::up();
+    assert_eq!([carries(&story, 1_999), carries(&story, 2_000)], [[true, true], [false, false]]);
+    assert!(!story.machine.carries(Mono::default(), NodeId(uuid::Uuid::from_u128(3)), 100));
+    (0..8).for_each(|_| drop(story.step(ask("open", Lane::Request, 900))));
+    assert_eq!(carries(&story, 0), [true, false]);
+}

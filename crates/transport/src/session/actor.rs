@@ -10,6 +10,7 @@ use crate::{
     limits,
     messages::{Inbound, InboundBatch, LinkState, RefusedPeer},
     preface::PeersOnly,
+    route::thread_in_trace,
     shared::{Registration, Shared, Slot},
     timer::{StallDetector, Timer},
 };
@@ -20,7 +21,7 @@ use kula_clock::Clock;
 use kula_fault::{Site, buggify};
 use kula_net::Socket;
 use kula_tls::PeerName;
-use kula_types::NodeId;
+use kula_types::{Mono, NodeId};
 use kula_wire::{
     Frame, Kind, Service, decode,
     verbs::link::{Fault, Hello, Introduction, Refusal},
@@ -40,50 +41,59 @@ struct Respond {
     answer: Result<Bytes, Fault>,
 }
 
-struct SessionActor {
+/// Empty once its session has moved to another thread.
+struct SessionActor(Option<Session>);
+
+struct Session {
     machine: Machine,
     socket: FramedSocket,
     certified: PeerName,
     shared: Arc<Shared>,
     slot: Slot,
+    /// The number of the thread, as for `Shared::thread`.
+    thread: usize,
+    /// The thread for which the peer's hello has asked. Invariant: no reply holds this actor's handle yet.
+    moves_to: Option<usize>,
     registration: Option<Registration>,
     hello: Option<Hello>,
     from: String,
     timer: Timer,
     stall_detector: StallDetector,
     /// The frames of the current read, by crate.
-    batches: Vec<(Service, Vec<(u64, Inbound)>)>,
+    batches: Vec<(Service, Vec<Inbound>)>,
+    /// The id and verb of each of those frames, for the faults if a crate refuses its batch.
+    gathered: Vec<(u64, u16)>,
 }
 
 /// The session of a socket that was accepted from address `from`, at `transport/session/<slot>`.
 pub(crate) fn spec(shared: &Arc<Shared>, slot: Slot, socket: Socket, from: String) -> ChildSpec {
-    let path = format!("transport/session/{}", slot.number);
-    let thread = shared.thread(slot.number);
-    let mailbox = MailboxConfig { cap: limits::MAILBOX_SESSION };
-    let (own, name) = (Arc::clone(shared), path.clone());
-    let (_, spec) = child_passing(&shared.registry, &path, mailbox, thread, move || {
-        let (socket, certified) = layered(&own, socket, &from);
-        SessionActor {
-            machine: Machine::new(&name, own.clock.mono()).within(&own.registry.memory().peer_requests),
-            socket: FramedSocket::new(socket),
-            certified,
-            shared: own,
-            slot,
-            registration: None,
-            hello: None,
-            from,
-            timer: Timer::default(),
-            stall_detector: StallDetector::default(),
-            batches: Vec::new(),
-        }
-    });
-    spec
+    let (socket, certified) = layered(shared, socket, &from);
+    let session = Session {
+        machine: Machine::new(&path_of(&slot), shared.clock.mono()).within(&shared.registry.memory().peer_requests),
+        socket: FramedSocket::new(socket),
+        certified,
+        shared: Arc::clone(shared),
+        thread: slot.number,
+        moves_to: None,
+        slot,
+        registration: None,
+        hello: None,
+        from,
+        timer: Timer::default(),
+        stall_detector: StallDetector::default(),
+        batches: Vec::new(),
+        gathered: Vec::new(),
+    };
+    session.into_spec(shared)
 }
 
-/// The socket with its preface and TLS. Runs on the session's thread: a socket that stayed with the listener's would need a
-/// wake-up of both threads for each read. A socket that cannot move counts as closed.
+fn path_of(slot: &Slot) -> String {
+    format!("transport/session/{}", slot.number)
+}
+
+/// The socket with its preface and TLS. It follows the session to its thread, and a client to that of its front end.
 fn layered(shared: &Shared, socket: Socket, from: &str) -> (Socket, PeerName) {
-    let socket = kula_net::move_to_this_thread(socket).unwrap_or_else(|_| Box::new(tokio::io::empty()));
+    let socket = kula_net::movable(socket);
     let socket = match shared.clients.get() {
         Some(clients) => PeersOnly::wrap(socket, from, clients),
         None => socket,
@@ -101,27 +111,45 @@ impl ActorFuture<SessionActor> for Drive {
 
     fn poll(
         self: Pin<&mut Self>,
-        session: &mut SessionActor,
+        actor: &mut SessionActor,
         ctx: &mut KulaContext<SessionActor>,
         cx: &mut Context<'_>,
     ) -> Poll<()> {
-        match session.drive(ctx, cx) {
-            Ok(()) => Poll::Pending,
-            Err(cut) => {
-                session.cut(&cut);
-                ctx.stop();
-                Poll::Ready(())
-            }
+        let Some(session) = &mut actor.0 else { return Poll::Ready(()) };
+        match (session.drive(ctx, cx), session.moves_to) {
+            (Ok(()), None) => return Poll::Pending,
+            (Ok(()), Some(thread)) => actor.0.take().into_iter().for_each(|session| session.move_to(thread)),
+            (Err(cut), _) => session.cut(&cut),
         }
+        ctx.stop();
+        Poll::Ready(())
     }
 }
 
-impl SessionActor {
-    fn drive(&mut self, ctx: &mut KulaContext<Self>, cx: &mut Context<'_>) -> Result<(), Disconnect> {
+impl Session {
+    fn into_spec(self, shared: &Shared) -> ChildSpec {
+        let (path, thread) = (path_of(&self.slot), shared.thread(self.thread));
+        let mailbox = MailboxConfig { cap: limits::MAILBOX_SESSION };
+        child_passing(&shared.registry, &path, mailbox, thread, move || SessionActor(Some(self))).1
+    }
+
+    /// Goes on as a new actor of the same path. The timer stays behind, because it belongs to this thread's runtime.
+    fn move_to(self, thread: usize) {
+        let shared = Arc::clone(&self.shared);
+        let moved = Session { thread, moves_to: None, timer: Timer::default(), ..self };
+        // A refusal closes the connection, which the peer opens again.
+        drop(shared.nursery.start(moved.into_spec(&shared)));
+    }
+
+    fn drive(&mut self, ctx: &mut KulaContext<SessionActor>, cx: &mut Context<'_>) -> Result<(), Disconnect> {
         if self.slot.poll_evicted(cx).is_ready() {
             return Err(Disconnect::Evicted);
         }
         self.read(ctx, cx)?;
+        if self.moves_to.is_some() {
+            // The new thread sends the welcome, so that no request waits for the move.
+            return Ok(());
+        }
         let deaf = !self.machine.reads();
         self.write(cx)?;
         if deaf && self.machine.reads() {
@@ -148,7 +176,7 @@ impl SessionActor {
         Ok(())
     }
 
-    fn read(&mut self, ctx: &mut KulaContext<Self>, cx: &mut Context<'_>) -> Result<(), Disconnect> {
+    fn read(&mut self, ctx: &mut KulaContext<SessionActor>, cx: &mut Context<'_>) -> Result<(), Disconnect> {
         for turn in 1.. {
             // Reading is paused until the peer takes its answers. `drive` wakes this task once there is room, because
             // the socket does not.
@@ -170,18 +198,22 @@ impl SessionActor {
         Ok(())
     }
 
-    fn take_frames(&mut self, ctx: &mut KulaContext<Self>) -> Result<(), Disconnect> {
+    fn take_frames(&mut self, ctx: &mut KulaContext<SessionActor>) -> Result<(), Disconnect> {
         let (now, mut last_clock) = (self.shared.clock.mono(), None);
         while let Some((frame, clock)) = self.socket.next_frame()? {
             if let Some(registration) = &self.registration {
                 registration.hear_clock(clock, &mut last_clock);
             }
             assert!(!buggify(Site::SessionPanics), "a planted panic");
+            let trace = frame.trace;
             match self.machine.hear(now, frame)? {
                 FrameAction::Done => {}
-                FrameAction::Hello { request, body } => self.judge(request, &body)?,
+                FrameAction::Hello { request, body } => {
+                    self.judge(request, &body)?;
+                    self.moves_to = self.peer().and(thread_in_trace(trace, self.shared.threads.len()));
+                }
                 FrameAction::Pinged { body } => self.pinged(&body)?,
-                FrameAction::Inbound { service, frame } => self.gather(service, frame, ctx)?,
+                FrameAction::Inbound { service, frame } => self.gather(now, service, frame, ctx)?,
             }
         }
         Ok(())
@@ -269,7 +301,13 @@ impl SessionActor {
         }
     }
 
-    fn gather(&mut self, service: Service, frame: Frame, ctx: &mut KulaContext<Self>) -> Result<(), Disconnect> {
+    fn gather(
+        &mut self,
+        now: Mono,
+        service: Service,
+        frame: Frame,
+        ctx: &mut KulaContext<SessionActor>,
+    ) -> Result<(), Disconnect> {
         let Some(from) = self.peer() else { return Ok(()) };
         let is_member = self.shared.may_receive(&self.certified, from, frame.verb)?;
         if !is_member {
@@ -283,15 +321,16 @@ impl SessionActor {
             }
             return Ok(());
         }
+        self.moves_to = None;
         let (request, handle) = (frame.request, ctx.actor_ref().clone());
-        let inbound = Inbound::of_frame(from, frame, self.shared.clock.mono(), move |answer| {
+        let inbound = Inbound::of_frame(from, frame, now, move |answer| {
             // Fails if the session has ended.
             drop(handle.tell_forced(Respond { request, answer }));
         });
-        // The request id is kept here, because a crate that refuses the batch does not return its frames.
+        self.gathered.push((request, inbound.verb));
         match self.batches.iter_mut().find(|(known, _)| *known == service) {
-            Some((_, frames)) => frames.push((request, inbound)),
-            None => self.batches.push((service, vec![(request, inbound)])),
+            Some((_, frames)) => frames.push(inbound),
+            None => self.batches.push((service, vec![inbound])),
         }
         Ok(())
     }
@@ -302,10 +341,8 @@ impl SessionActor {
 
     /// Sends each crate its frames. Frames that a crate refuses are answered with a fault.
     fn hand_over(&mut self) {
-        for (service, frames) in std::mem::take(&mut self.batches) {
-            let (requests, frames): (Vec<_>, Vec<_>) =
-                frames.into_iter().map(|(request, inbound)| ((request, inbound.verb), inbound)).unzip();
-            let refused = match self.shared.service(service, self.slot.number) {
+        for (service, frames) in self.batches.drain(..) {
+            let refused = match self.shared.service(service, self.thread) {
                 None => None,
                 Some(subscriber) => match subscriber.try_publish(InboundBatch { frames }) {
                     Ok(()) => continue,
@@ -314,10 +351,11 @@ impl SessionActor {
             };
             // The replies of the refused batch were dropped, and will report `Lost`. Those reports come later and are
             // ignored, because the requests are answered here.
-            for (request, verb) in requests {
-                self.machine.respond(request, Err(fault(refused.as_ref(), verb)));
+            for (request, verb) in self.gathered.iter().filter(|(_, verb)| Service::of(*verb) == Some(service)) {
+                self.machine.respond(*request, Err(fault(refused.as_ref(), *verb)));
             }
         }
+        self.gathered.clear();
     }
 
     fn write(&mut self, cx: &mut Context<'_>) -> Result<(), Disconnect> {
@@ -375,6 +413,8 @@ impl Handler<Respond> for SessionActor {
     type Result = ();
 
     fn handle(&mut self, respond: Respond, _: &mut Self::Context) {
-        self.machine.respond(respond.request, respond.answer);
+        if let Some(session) = &mut self.0 {
+            session.machine.respond(respond.request, respond.answer);
+        }
     }
 }

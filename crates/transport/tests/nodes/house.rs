@@ -73,6 +73,7 @@ impl Handler<Fill> for EchoService {
 
 pub struct Node {
     pub peers: Peers,
+    pub registry: Registry,
     pub service: ActorRef<EchoService>,
     pub seen: Seen,
     pub clock: Arc<crate::stepped::SteppedClock>,
@@ -110,11 +111,11 @@ impl Node {
     }
 
     pub async fn start_logging(me: LocalNode, room_cap: usize, log: slog::Logger) -> Node {
-        Node::start_on(me, room_cap, log, 1).await
+        Node::start_on(me, room_cap, log, vec![ActorThread::Local]).await
     }
 
-    /// A node that counts on so many threads. All of them are this one.
-    pub async fn start_on(mut me: LocalNode, room_cap: usize, log: slog::Logger, threads: usize) -> Node {
+    /// A node whose links and sessions run on these threads.
+    pub async fn start_on(mut me: LocalNode, room_cap: usize, log: slog::Logger, threads: Vec<ActorThread>) -> Node {
         let listener = OsNet.listen(&me.address).await.unwrap();
         me.address = listener.address().unwrap();
         let (registry, clock, seen) = (Registry::new(), crate::stepped::clock(), Seen::default());
@@ -128,7 +129,7 @@ impl Node {
             clock: Arc::new(ClusterClock::new(clock.clone(), None)),
             ages: ages.clone(),
             roll: Arc::new(|| 0.0),
-            threads: vec![ActorThread::Local; threads],
+            threads,
             log: log.clone(),
         };
         let (peers, specs) = spawn(parts, &registry);
@@ -143,7 +144,7 @@ impl Node {
         specs.into_iter().for_each(|spec| tree.add(spec));
         let (stop, stopped) = oneshot::channel();
         let tree = spawn_local(async move { tree.run(stopped).await.unwrap() });
-        Node { peers, service, seen, clock, ages, me, stop: Some(stop), tree }
+        Node { peers, registry, service, seen, clock, ages, me, stop: Some(stop), tree }
     }
 
     pub async fn stop(mut self) {
