@@ -109,6 +109,11 @@ impl Outbox {
         self.task.wake();
     }
 
+    /// Number of messages that wait.
+    pub fn depth(&self) -> usize {
+        self.queue().waiting.len()
+    }
+
     /// Exchanges the waiting messages for an empty queue.
     pub fn take(&self, empty: &mut VecDeque<Outgoing>) -> OutboxState {
         assert!(empty.is_empty());

@@ -494,8 +494,9 @@ impl Future for ConnectionTask {
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Disconnect> {
         let task = self.get_mut();
         // The runtime runs a task that its own thread woke before those that other threads woke. Without the yield, each answer
-        // from another thread would get a system call of its own.
-        task.has_yielded = task.serving > 1 && !task.has_yielded && pin!(yield_now()).poll(cx).is_pending();
+        // from another thread would get a system call of its own. The yield costs one too, so it needs answers both here and to come.
+        let may_gather = task.serving > 1 && !task.has_yielded && (1..task.serving).contains(&task.outbox.depth());
+        task.has_yielded = may_gather && pin!(yield_now()).poll(cx).is_pending();
         if task.has_yielded {
             return Poll::Pending;
         }
