@@ -1,4 +1,4 @@
-//! A line between two data centres: a proxy before each node's peer port, which delays, limits, counts and cuts the frames
+//! A line between two data centres: a proxy before each node's peer port, which delays, limits, counts and cuts the bytes
 //! that cross. Tests cannot leave that to the kernel, which may lack a queueing discipline that delays.
 
 use std::{
@@ -17,9 +17,6 @@ use std::{
 const DELAY: Duration = Duration::from_millis(25);
 /// Time that a byte takes at 10 Mbit/s.
 const BYTE: Duration = Duration::from_nanos(800);
-/// Offset of the lane in a frame with its length (`docs/format/frame.md`), and the lane of gossip and heartbeats.
-const LANE_AT: usize = 10;
-const URGENT: u8 = 0;
 
 /// A node behind the proxy.
 #[derive(Clone)]
@@ -38,7 +35,7 @@ struct Line {
     sites: Vec<Site>,
     is_cut: AtomicBool,
     is_over: AtomicBool,
-    /// By the side that sends: when the line has carried all earlier frames, and the bytes of frames that are not urgent.
+    /// By the side that sends: when the line has carried all earlier bytes, and their number.
     free_at: [Mutex<Instant>; 2],
     bytes: [AtomicU64; 2],
 }
@@ -66,7 +63,7 @@ impl Wan {
         self.0.is_cut.store(is_cut, Relaxed);
     }
 
-    /// Bytes of requests, hints and their answers that this side has sent across, with their frames.
+    /// All bytes that this side has sent across, with gossip and heartbeats.
     pub fn bytes_from(&self, side: usize) -> u64 {
         self.0.bytes[side].load(Relaxed)
     }
@@ -99,39 +96,39 @@ impl Line {
         self.carry(caller, node, crosses.then_some(side))
     }
 
-    /// Copies frames until either end closes. `crosses_from` is the sender's side, if the receiver is on the other one.
+    /// Copies bytes, which may be compressed, until either end closes.
+    /// `crosses_from` is the sender's side, if the receiver is on the other one.
     fn carry(self: Arc<Self>, mut from: TcpStream, mut to: TcpStream, crosses_from: Option<usize>) -> io::Result<()> {
         to.set_nodelay(true)?;
-        let ((sender, frames), line) = (mpsc::sync_channel::<(Instant, Vec<u8>)>(4_096), Arc::clone(&self));
+        let ((sender, pieces), line) = (mpsc::sync_channel::<(Instant, Vec<u8>)>(4_096), Arc::clone(&self));
         spawn(move || {
             let wait_for_line = || {
                 while crosses_from.is_some() && line.is_cut.load(Relaxed) {
                     sleep(DELAY);
                 }
             };
-            for (arrives, frame) in frames {
+            for (arrives, piece) in pieces {
                 sleep(arrives.saturating_duration_since(Instant::now()));
                 wait_for_line();
-                if to.write_all(&frame).is_err() {
+                if to.write_all(&piece).is_err() {
                     break;
                 }
             }
             wait_for_line();
             to.shutdown(Shutdown::Both).ok();
         });
-        loop {
-            let frame = read_frame(&mut from)?;
-            let arrives = crosses_from.map_or_else(Instant::now, |side| self.send(side, &frame));
-            sender.send((arrives, frame)).map_err(|_| io::ErrorKind::BrokenPipe)?;
+        let mut buffer = [0; 16 << 10];
+        while let bytes @ 1.. = from.read(&mut buffer)? {
+            let arrives = crosses_from.map_or_else(Instant::now, |side| self.send(side, bytes));
+            sender.send((arrives, buffer[..bytes].to_vec())).map_err(|_| io::ErrorKind::BrokenPipe)?;
         }
+        Ok(())
     }
 
-    /// Puts a frame on the line, and returns when it arrives.
-    fn send(&self, side: usize, frame: &[u8]) -> Instant {
-        let bytes = u32::try_from(frame.len()).unwrap();
-        if frame[LANE_AT] != URGENT {
-            self.bytes[side].fetch_add(bytes.into(), Relaxed);
-        }
+    /// Puts bytes on the line, and returns when they arrive.
+    fn send(&self, side: usize, bytes: usize) -> Instant {
+        let bytes = u32::try_from(bytes).unwrap();
+        self.bytes[side].fetch_add(bytes.into(), Relaxed);
         let mut free_at = self.free_at[side].lock().unwrap();
         *free_at = (*free_at).max(Instant::now()) + BYTE * bytes;
         *free_at + DELAY
