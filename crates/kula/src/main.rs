@@ -32,7 +32,7 @@ use next::Invocation;
 use std::process::ExitCode;
 
 fn main() -> ExitCode {
-    kula_node::on_short_memory(allocator::return_memory_at_once);
+    kula_node::watch_memory(allocator::return_memory_at_once);
     kula_node::collect_freed_with(allocator::collect_freed);
     let parsed = command().try_get_matches().and_then(|matches| {
         let name = name_of(&matches);

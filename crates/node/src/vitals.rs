@@ -27,12 +27,19 @@ const SHORT_MEMORY_READINGS: u32 = 20;
 /// Open files are counted one by one, so only once in this many intervals.
 const FILES_ONE_IN: u64 = 10;
 
-static ON_SHORT_MEMORY: std::sync::OnceLock<fn(bool, usize)> = std::sync::OnceLock::new();
+type MemoryWatcher = Box<dyn Fn(bool, usize) + Send + Sync>;
 
-/// Names the function that is told, several times a second, whether the process holds over half of `node.memory`, and
-/// that size. It is for the binary, which alone knows its allocator. Only the first call counts.
-pub fn on_short_memory(tell: fn(bool, usize)) {
-    ON_SHORT_MEMORY.get_or_init(|| tell);
+static ON_SHORT_MEMORY: std::sync::OnceLock<MemoryWatcher> = std::sync::OnceLock::new();
+
+/// Names the function that is told, several times a second, whether the process holds over half of `node.memory`. It is
+/// for the binary, which alone knows its allocator. Only the first call counts.
+pub fn on_short_memory(tell: fn(bool)) {
+    watch_memory(move |is_short, _| tell(is_short));
+}
+
+/// As `on_short_memory`, for a function that also needs the bytes of `node.memory`.
+pub fn watch_memory(tell: impl Fn(bool, usize) + Send + Sync + 'static) {
+    ON_SHORT_MEMORY.get_or_init(|| Box::new(tell));
 }
 
 pub struct Vitals {
