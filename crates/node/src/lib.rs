@@ -41,8 +41,8 @@ use kula_ring::{JoinHandle, Removed};
 use kula_types::span::millis;
 use signals::Stop;
 use std::{net::SocketAddr, time::Duration};
-pub use vitals::{on_short_memory, watch_memory};
 use vitals::{ServiceManager, Vitals};
+pub use vitals::{on_short_memory, watch_memory};
 
 /// Interval at which a node looks whether it still belongs to the ring.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
