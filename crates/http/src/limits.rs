@@ -24,10 +24,10 @@ pub const CONNECTIONS_ARRIVING: usize = 16;
 /// address, which covers its health checks.
 pub(crate) const REFUSALS_PROMPT: u32 = 32;
 pub(crate) const REFUSALS_PROMPT_PER_CLIENT: u32 = 4;
-/// Further ones wait: at most so many for each slot, because the kernel buffers their requests, and so many in all.
+/// Further connections wait: at most so many for each slot, because the kernel buffers their requests, and so many in all.
 pub(crate) const DELAYED_PER_SLOT: usize = 3;
 pub(crate) const DELAYED_MAX: usize = 3_000;
-/// They take at most this part (1/8) of the file descriptors beyond those that a small node needs.
+/// Waiting connections take at most this part (1/8) of the file descriptors beyond those that a small node needs.
 pub(crate) const DELAYED_DESCRIPTORS_SHARE: u64 = 8;
 pub(crate) const DELAYED_DESCRIPTORS_FROM: u64 = 2_048;
 /// Connections that end their wait each second while all places are taken, so that `BACKLOG` empties in half a second.

@@ -61,7 +61,7 @@ enum Written {
     #[default]
     Never,
     At(Timestamp, u32),
-    /// They differ, or are unknown.
+    /// The timestamps or epochs differ, or are unknown.
     Anytime,
 }
 

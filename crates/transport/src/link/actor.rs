@@ -77,7 +77,7 @@ pub(crate) enum Role {
     /// The connection whose state is that of the peer.
     Link,
     /// A further connection to the address of a link (`route.rs`). It has the link's handshake, and no state of the peer.
-    /// It is open only on demand, and passes the requests that it cannot carry on to `link`.
+    /// A side link is open only on demand, and passes the requests that it cannot carry on to `link`.
     Side { thread: usize, link: ActorRef<LinkActor> },
 }
 

@@ -128,7 +128,7 @@ pub(super) struct Packer {
     /// As long as the largest result so far could have been, so that it is not filled with zeros for each frame.
     packed: Vec<u8>,
     pub is_dense: bool,
-    /// None in a format without narrow blocks.
+    /// The packer of narrow blocks; None in a format that lacks them.
     pub narrower: Option<Box<Narrower>>,
     /// Buffers of `dense::split`: each stream, and all of them together.
     streams: (Vec<Vec<u8>>, Vec<u8>),

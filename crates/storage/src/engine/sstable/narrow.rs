@@ -19,7 +19,7 @@ const FOREIGN: u8 = 0x80;
 /// Packs the blocks of one file. Neighbouring blocks are alike, so they share the cost of finding an alphabet.
 #[derive(Default)]
 pub(super) struct Narrower {
-    /// None if no alphabet shrank the last sample.
+    /// The alphabet that shrank the last sample most; None if none shrank it.
     alphabet: Option<Alphabet>,
     blocks: usize,
     packed: Vec<u8>,
