@@ -17,6 +17,9 @@ const keys = 4
 // Each fault lasts longer than this, so that requests end with an unknown outcome.
 const requestTimeout = 2 * time.Second
 
+// The longest pause between two visits of a client.
+const beat = 60 * time.Millisecond
+
 var began = time.Now()
 
 // connect opens a session that uses one node only, so that a node that is cut off keeps its clients.
@@ -47,11 +50,19 @@ func (c *client) run(until context.Context) {
 	for ; until.Err() == nil; time.Sleep(200 * time.Millisecond) {
 		if session, err := connect(c.node, requestTimeout); err == nil {
 			for until.Err() == nil && c.visit(session, c.random.Intn(keys)) == nil {
-				time.Sleep(time.Duration(c.random.Intn(60)) * time.Millisecond)
+				time.Sleep(c.pause())
 			}
 			session.Close()
 		}
 	}
+}
+
+// pause ends half of the time on a beat that all clients share, so that requests collide however fast the nodes are.
+func (c *client) pause() time.Duration {
+	if c.random.Intn(2) == 0 {
+		return beat - time.Since(began)%beat
+	}
+	return time.Duration(c.random.Int63n(int64(beat)))
 }
 
 // visit sends two requests for one row, so that the second has a chance to expect the right value.

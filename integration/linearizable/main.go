@@ -23,6 +23,9 @@ const hang = 5 * time.Minute
 // Writes that must be applied during each fault, and again after it.
 const writesPerStep = 60
 
+// Applied writes within which a planted bug must show.
+const mutantWritesMax = 6000
+
 func main() {
 	nodes := cluster{nodes: map[int]*exec.Cmd{}}
 	flag.StringVar(&nodes.binary, "kula", "kula", "the binary")
@@ -41,7 +44,15 @@ func main() {
 	stop := startClients(random, record)
 	if nodes.mutant != "" {
 		expected, *rounds = porcupine.Illegal, 0
-		waitForWrites(record, 10*writesPerStep)
+		// The bug shows only in a race, so no fixed number of writes is sure to meet it.
+		for record.applied.Load() < mutantWritesMax {
+			waitForWrites(record, 5*writesPerStep)
+			stop()
+			if !porcupine.CheckOperations(register, record.operations()) {
+				break
+			}
+			stop = startClients(random, record)
+		}
 	}
 	for range *rounds {
 		faults(&nodes, random, record)
