@@ -199,7 +199,7 @@ fn start_follower(drill: &mut Drill) {
     let mut follower =
         Running::start(drill.sandbox, FIRST_OUTPUT + drill.archive().started, &drill.node().url(), &line);
     // A follower learns of the other members from its first node, which the next step may stop.
-    drop(follower.wait_until(|it| it.printed().contains("times can")));
+    drop(follower.wait_until(|it| ["times can", "time stands still"].iter().any(|said| it.printed().contains(said))));
     drill.archive().followers.push(follower);
 }
 
