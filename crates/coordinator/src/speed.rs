@@ -14,6 +14,8 @@ pub(crate) struct Speeds {
     nodes: Map<NodeId, Speed>,
     /// Estimate of the 99th percentile of all owners' latencies.
     hedge_after: Duration,
+    /// Time at which that estimate last rose.
+    raised_at: Mono,
     /// Percent of a hedge that each read earns.
     budget: u32,
     /// Saved budget, in percent of a hedge.
@@ -40,15 +42,19 @@ impl Speeds {
     pub fn new(budget: RetryBudget) -> Self {
         let budget = u32::from(budget.percent);
         let earned = limits::READS_SAVED_MAX * budget;
-        Speeds { nodes: Map::default(), hedge_after: limits::HEDGE_FIRST, budget, earned }
+        Speeds { nodes: Map::default(), hedge_after: limits::HEDGE_FIRST, raised_at: Mono::default(), budget, earned }
     }
 
     /// Records that an owner answered a read within `took`.
     pub fn answered(&mut self, now: Mono, node: NodeId, took: Duration) {
         // A step up is 99 times a step down, so the estimate settles where one answer in 100 is slower.
-        let (step, slower) = (self.hedge_after / 256, took > self.hedge_after);
-        let next = if slower { self.hedge_after + step * 99 } else { self.hedge_after.saturating_sub(step) };
-        self.hedge_after = next.clamp(limits::HEDGE_MIN, limits::HEDGE_MAX);
+        let step = self.hedge_after / 256;
+        if took <= self.hedge_after {
+            self.hedge_after = (self.hedge_after - step).max(limits::HEDGE_MIN);
+        } else if now.since(self.raised_at) >= self.hedge_after {
+            // A stall releases all its answers at once, and counts once.
+            (self.hedge_after, self.raised_at) = ((self.hedge_after + step * 99).min(limits::HEDGE_MAX), now);
+        }
         if let Some(speed) = self.entry(now, node, took) {
             speed.answers_in = if speed.on_trial { took } else { speed.answers_in - speed.answers_in / 8 + took / 8 };
             (speed.on_trial, speed.believed_until) = (false, now.after(limits::SPEED_BELIEVED));
@@ -156,19 +162,30 @@ mod tests {
 
     #[test]
     fn the_delay_settles_near_the_99th_percentile_and_stays_in_its_bounds() {
-        let (mut speeds, now) = (Speeds::new(RetryBudget::default()), Mono::from_millis(1));
+        let (mut speeds, second) = (Speeds::new(RetryBudget::default()), |n| Mono::from_millis(n * 1_000));
         let mut slower = 0;
         for n in 0..20_000u64 {
             // Evenly from 0 to 40 ms, in no order.
             let took = Duration::from_micros(n * 7_919 % 40_000);
             slower += u32::from(took > speeds.hedge_after());
-            speeds.answered(now, node(2), took);
+            speeds.answered(second(n), node(2), took);
         }
         assert!((180..260).contains(&slower), "{slower}");
-        (0..20_000).for_each(|_| speeds.answered(now, node(2), Duration::ZERO));
+        (20_000..40_000).for_each(|n| speeds.answered(second(n), node(2), Duration::ZERO));
         assert_eq!(speeds.hedge_after(), limits::HEDGE_MIN);
-        (0..20_000).for_each(|_| speeds.answered(now, node(2), Duration::from_secs(9)));
+        (40_000..60_000).for_each(|n| speeds.answered(second(n), node(2), Duration::from_secs(9)));
         assert_eq!(speeds.hedge_after(), limits::HEDGE_MAX);
+    }
+
+    #[test]
+    fn one_stall_raises_the_delay_once_however_many_reads_it_holds() {
+        let after = |reads| {
+            let mut speeds = Speeds::new(RetryBudget::default());
+            (0..reads).for_each(|_| speeds.answered(Mono::from_millis(500), node(2), Duration::from_millis(200)));
+            speeds.hedge_after()
+        };
+        assert!(after(1) > after(0));
+        assert_eq!(after(50), after(1));
     }
 
     #[test]
