@@ -22,8 +22,8 @@ impl Process {
             Message::Search { question, .. } => question.reply.send(Err((&full).into())),
             Message::RunRead { read } => read.refuse(&full),
             // The shard takes back the writes that it has just put down for the log.
-            Message::Log { event: CommitLogEvent::Append { shard, .. } } => {
-                self.storage.shards[usize::from(shard)].append_refused(&StorageError::from(&full));
+            Message::Log { event: CommitLogEvent::Append { records } } => {
+                self.storage.shards[usize::from(records.shard)].append_refused(&StorageError::from(&full));
             }
             Message::StoreHints { hints } => self.handoff.shed(hints, &HandoffError::from(&full)),
             // The next request that shows it asks again.

@@ -94,7 +94,9 @@ impl Process {
         for effect in effects {
             match effect {
                 Effect::Append { encoded, .. } => {
-                    let event = CommitLogEvent::Append { shard: number(shard), encoded, changes: Vec::new() };
+                    let event = CommitLogEvent::Append {
+                        records: kula_storage::engine::Records::new(number(shard), &encoded, &[]),
+                    };
                     step.later.push((0, Message::Log { event }));
                 }
                 Effect::Run { job, after } => step.later.push((micros(after), Message::RunJob { job: Box::new(job) })),

@@ -170,7 +170,7 @@ impl Handler<Append> for CommitLogActor {
         if self.watches().gathered(records.changes.iter()) {
             ctx.after_drain(Self::write);
         }
-        self.step(CommitLogEvent::Prepared { records }, ctx);
+        self.step(CommitLogEvent::Append { records }, ctx);
     }
 }
 

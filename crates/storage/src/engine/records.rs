@@ -13,7 +13,7 @@ use std::ops::Range;
 /// The records of one or more appends of a shard, in order.
 #[derive(Debug, Default)]
 pub struct Records {
-    pub(crate) shard: u16,
+    pub shard: u16,
     pub(crate) appends: usize,
     /// Bytes of the mutations.
     pub(crate) bytes: usize,

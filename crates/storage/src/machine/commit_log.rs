@@ -21,10 +21,8 @@ use std::{collections::BTreeMap, mem, time::Duration};
 pub enum CommitLogEvent {
     /// A shard has started. Precedes the shard's first append.
     Attached { shard: u16 },
-    /// Encoded mutations of a shard, answered by one `Logged`. The change log also gets those at the positions `changes`.
-    Append { shard: u16, encoded: Vec<Bytes>, changes: Vec<usize> },
-    /// As `Append`, for appends whose records the shard has prepared on its own thread.
-    Prepared { records: Records },
+    /// Appends of a shard, answered by `Logged`.
+    Append { records: Records },
     /// A reader has come: pass on all changes that were acknowledged. Begins a change log if there is none.
     PassOnChanges,
     /// The change log has durable copies of its records before `until`.
@@ -165,10 +163,7 @@ impl CommitLogMachine {
                 self.ask_to_flush(effects);
                 Ok(())
             }
-            CommitLogEvent::Append { shard, encoded, changes } => {
-                self.append(now, Records::new(shard, &encoded, &changes), effects)
-            }
-            CommitLogEvent::Prepared { records } => self.append(now, records, effects),
+            CommitLogEvent::Append { records } => self.append(now, records, effects),
             CommitLogEvent::PassOnChanges => self.pass_on_changes(now, effects),
             CommitLogEvent::Copied { until } => {
                 self.log.copied(until);

@@ -32,8 +32,8 @@ fn event(machine: &CommitLogMachine, words: &[&str]) -> CommitLogEvent {
     match words {
         ["attach", number] => CommitLogEvent::Attached { shard: shard(number) },
         ["append", number, sizes @ ..] => {
-            let encoded = sizes.iter().map(|bytes| Bytes::from(vec![0; bytes.parse().unwrap()])).collect();
-            CommitLogEvent::Append { shard: shard(number), encoded, changes: Vec::new() }
+            let encoded: Vec<_> = sizes.iter().map(|bytes| Bytes::from(vec![0; bytes.parse().unwrap()])).collect();
+            CommitLogEvent::Append { records: crate::engine::Records::new(shard(number), &encoded, &[]) }
         }
         ["write"] => CommitLogEvent::Write,
         ["sync"] => CommitLogEvent::Sync,

@@ -326,9 +326,9 @@ impl OneThread {
         event(&mut self.shards[usize::from(shard)], &mut effects);
         for effect in effects {
             match effect {
-                Effect::Append { encoded, .. } => {
-                    self.events.push_back(CommitLogEvent::Append { shard, encoded, changes: Vec::new() })
-                }
+                Effect::Append { encoded, .. } => self.events.push_back(CommitLogEvent::Append {
+                    records: kula_storage::engine::Records::new(shard, &encoded, &[]),
+                }),
                 Effect::Flushed { until, .. } => self.events.push_back(CommitLogEvent::Flushed { shard, until }),
                 Effect::Run { job, after } if after.is_zero() => self.jobs.push_back(job),
                 Effect::Run { job, .. } => self.later_jobs.push(job),

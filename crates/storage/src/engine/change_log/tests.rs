@@ -1,6 +1,7 @@
 //! The change log beside a real commit log: a reader gets every acknowledged change, or learns of a hole.
 
 use super::*;
+use crate::engine::Records;
 use crate::{
     StorageConfig, SyncMode,
     engine::Engine,
@@ -66,7 +67,7 @@ impl Node {
     }
 
     fn write(&mut self, number: u64) {
-        self.step(CommitLogEvent::Append { shard: 0, encoded: vec![mutation(number)], changes: vec![0] });
+        self.step(CommitLogEvent::Append { records: Records::new(0, &[mutation(number)], &[0]) });
     }
 
     /// The turn of the change log's thread.
@@ -128,11 +129,9 @@ fn a_reader_gets_each_acknowledged_change_in_order_and_twice_only_after_a_power_
                     (disk, has_crashed) = (disk.crash(Survivors::Torn(random.next())), true);
                     node = Node::start(&disk, SyncMode::Group {}, Loss::Refuse);
                 }
-                4 | 5 => node.step(CommitLogEvent::Append {
-                    shard: 0,
-                    encoded: vec![mutation(number); 3],
-                    changes: Vec::new(),
-                }),
+                4 | 5 => {
+                    node.step(CommitLogEvent::Append { records: Records::new(0, &vec![mutation(number); 3], &[]) })
+                }
                 _ => {
                     node.write(number);
                     written.push(number);
