@@ -19,6 +19,7 @@ mod manual_restart;
 mod metrics;
 mod nursery;
 mod observer;
+mod orders;
 mod rates;
 mod registry;
 mod reply;

@@ -8,6 +8,7 @@ use crate::{
     actor_ref::ActorRef,
     child::{Escalation, Exit, OnPanic, Order, Reporter},
     context::{Factory, KulaContext},
+    orders::Orders,
     reply::Reply,
     stats,
 };
@@ -25,10 +26,11 @@ use std::{
 };
 use tokio::sync::mpsc;
 
-pub(crate) struct Runner<A: Actor<Context = KulaContext<A>> + Supervised> {
-    body: Generation<A>,
+/// The type is not generic, so that the actors of a thread share its code in the processor's caches.
+pub(crate) struct Runner {
+    body: Box<dyn Body>,
     on_panic: OnPanic,
-    ordered: mpsc::UnboundedReceiver<Order>,
+    orders: Orders,
     reporter: Reporter,
     generation: u64,
     /// Answered after the first poll of the new generation, when `started` has run.
@@ -42,8 +44,8 @@ enum Next {
     TurnOver,
 }
 
-impl<A: Actor<Context = KulaContext<A>> + Supervised> Runner<A> {
-    pub fn new(
+impl Runner {
+    pub fn new<A: Actor<Context = KulaContext<A>> + Supervised>(
         unread: Unread<A>,
         factory: Factory<A>,
         on_panic: OnPanic,
@@ -51,8 +53,8 @@ impl<A: Actor<Context = KulaContext<A>> + Supervised> Runner<A> {
         reporter: Reporter,
     ) -> Self {
         let handle = unread.handle.clone();
-        let body = Generation { stage: Stage::Waiting(unread), alive: false, handle, factory };
-        Runner { body, on_panic, ordered, reporter, generation: 0, starting: None }
+        let body = Box::new(Generation { stage: Stage::Waiting(unread), alive: false, handle, factory });
+        Runner { body, on_panic, orders: Orders::new(ordered), reporter, generation: 0, starting: None }
     }
 
     pub async fn run(mut self) {
@@ -77,7 +79,7 @@ impl<A: Actor<Context = KulaContext<A>> + Supervised> Runner<A> {
 
     /// Waits for an order or the end of the generation. Orders go first, so that a busy actor can be stopped.
     fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Next> {
-        if let Poll::Ready(order) = self.ordered.poll_recv(cx) {
+        if let Poll::Ready(order) = self.orders.poll(cx) {
             return Poll::Ready(Next::Ordered(order));
         }
         let life = self.body.poll_life(cx);
@@ -90,7 +92,7 @@ impl<A: Actor<Context = KulaContext<A>> + Supervised> Runner<A> {
     fn start(&mut self, generation: u64, done: Reply<()>) {
         self.generation = generation;
         if generation > 1 {
-            self.body.handle.stats().count_restart();
+            self.body.stats().count_restart();
         }
         match self.body.begin_life() {
             Ok(()) => self.starting = Some(done),
@@ -103,11 +105,11 @@ impl<A: Actor<Context = KulaContext<A>> + Supervised> Runner<A> {
 
     /// Replaces a running actor. One that has failed or was halted is left to its supervisor.
     fn restart(&mut self, done: Reply<()>) {
-        if !self.body.alive || self.starting.is_some() {
+        if !self.body.is_alive() || self.starting.is_some() {
             return;
         }
         self.body.end_life(true);
-        self.body.handle.stats().count_restart();
+        self.body.stats().count_restart();
         match self.body.begin_life() {
             Ok(()) => self.starting = Some(done),
             Err(exit) => self.report(exit),
@@ -117,7 +119,7 @@ impl<A: Actor<Context = KulaContext<A>> + Supervised> Runner<A> {
     fn report(&mut self, exit: Exit) {
         let exit = match (self.on_panic, exit) {
             (OnPanic::Fence, exit @ (Exit::Panicked(_) | Exit::Stopped)) => {
-                Exit::Over(Escalation::Fenced { path: Arc::clone(self.body.handle.path()), cause: exit.to_string() })
+                Exit::Over(Escalation::Fenced { path: Arc::clone(self.body.stats().path()), cause: exit.to_string() })
             }
             (_, exit) => exit,
         };
@@ -163,8 +165,18 @@ fn close<A: Actor<Context = KulaContext<A>>>(handle: &ActorRef<A>, drop_mailbox:
     handle.stats().close();
 }
 
+/// A `Generation` of any type of actor.
+trait Body {
+    fn stats(&self) -> &stats::Stats;
+    fn is_alive(&self) -> bool;
+    fn begin_life(&mut self) -> Result<(), Exit>;
+    fn poll_life(&mut self, cx: &mut Context<'_>) -> Poll<Next>;
+    fn end_life(&mut self, hooks: bool);
+    fn close(&mut self);
+}
+
 /// The mailbox and, while a generation runs, the actor.
-struct Generation<A: Actor<Context = KulaContext<A>>> {
+struct Generation<A: Actor<Context = KulaContext<A>> + Supervised> {
     stage: Stage<A>,
     alive: bool,
     handle: ActorRef<A>,
@@ -178,7 +190,15 @@ enum Stage<A: Actor<Context = KulaContext<A>>> {
     Closed,
 }
 
-impl<A: Actor<Context = KulaContext<A>> + Supervised> Generation<A> {
+impl<A: Actor<Context = KulaContext<A>> + Supervised> Body for Generation<A> {
+    fn stats(&self) -> &stats::Stats {
+        self.handle.stats()
+    }
+
+    fn is_alive(&self) -> bool {
+        self.alive
+    }
+
     /// Puts a new actor behind the mailbox. Drops the old one with the replies that it held.
     fn begin_life(&mut self) -> Result<(), Exit> {
         assert!(!self.alive, "{:?}: one generation at a time", self.handle);
@@ -210,9 +230,7 @@ impl<A: Actor<Context = KulaContext<A>> + Supervised> Generation<A> {
         self.alive = true;
         Ok(())
     }
-}
 
-impl<A: Actor<Context = KulaContext<A>>> Generation<A> {
     /// Polls the actor: at most `limits::HANDLED_PER_POLL` messages, then its futures.
     fn poll_life(&mut self, cx: &mut Context<'_>) -> Poll<Next> {
         let Stage::Born(life) = &mut self.stage else { return Poll::Pending };
@@ -261,7 +279,7 @@ impl<A: Actor<Context = KulaContext<A>>> Generation<A> {
     }
 }
 
-impl<A: Actor<Context = KulaContext<A>>> Drop for Generation<A> {
+impl<A: Actor<Context = KulaContext<A>> + Supervised> Drop for Generation<A> {
     fn drop(&mut self) {
         self.end_life(false);
         self.close();
