@@ -196,19 +196,17 @@ impl Machine {
             Event::Scan { scan, submitted } => self.queue_scan(view, AnyScan::Keys(scan), submitted, effects),
             Event::ScanRows { scan, submitted } => self.queue_scan(view, AnyScan::Rows(scan), submitted, effects),
             Event::SearchRows { search, submitted } => self.begin_search(view, search, submitted, effects),
-            Event::Replied { tag, answer } => match self.take(tag.request) {
+            Event::Replied { tag, answer } => match self.requests.get(&tag.request) {
                 None => effects.push(Effect::Late),
                 Some(pending) => {
                     let answer = self.unless_full(answer, pending.bytes());
-                    self.turn(view, tag.request, effects, |turn| pending.replied(turn, tag, answer));
+                    self.resume(view, tag.request, effects, |pending, turn| pending.replied(turn, tag, answer));
                 }
             },
             Event::Hinted { request, target, answer } => {
                 effects.push(Effect::Hinted(answer));
                 // A request that has ended does not need the answer: its hints are with hand-off.
-                if let Some(pending) = self.take(request) {
-                    self.turn(view, request, effects, |turn| pending.hinted(turn, target, answer));
-                }
+                self.resume(view, request, effects, |pending, turn| pending.hinted(turn, target, answer));
             }
             Event::Suspected { node } => self.suspected(view, node, effects),
             Event::Barrier { reply } => {
@@ -222,8 +220,7 @@ impl Machine {
             Event::Woken => self.wake(view, effects),
         }
         while let Some(request) = self.next_scan().or_else(|| self.line.call(view.now)) {
-            let pending = self.take(request);
-            self.turn(view, request, effects, |turn| pending?.woken(turn));
+            self.resume(view, request, effects, |pending, turn| pending.woken(turn));
         }
         while self.stragglers.len() > self.bounds.stragglers || self.stragglers_bytes > self.bounds.stragglers_bytes {
             let Some(oldest) = self.stragglers.first().copied() else { break };
@@ -247,12 +244,10 @@ impl Machine {
     /// Ends an answered request early to make room. Owners that have not acknowledged its write get hints; a repair is
     /// left to the next read.
     fn crowd_out(&mut self, view: &View<'_>, straggler: u64, effects: &mut Vec<Effect>) {
-        if let Some(pending) = self.take(straggler) {
-            self.turn(view, straggler, effects, |turn| {
-                pending.abandon(turn);
-                None
-            });
-        }
+        self.resume(view, straggler, effects, |pending, turn| {
+            pending.abandon(turn);
+            None
+        });
     }
 
     /// Looks at every request, which is cheap enough because nodes seldom fail.
@@ -261,9 +256,7 @@ impl Machine {
         let mut waiting: Vec<u64> = self.requests.iter().filter_map(waits).collect();
         waiting.sort_unstable();
         for request in waiting {
-            if let Some(pending) = self.take(request) {
-                self.turn(view, request, effects, |turn| pending.suspected(turn, node));
-            }
+            self.resume(view, request, effects, |pending, turn| pending.suspected(turn, node));
         }
     }
 
@@ -277,7 +270,7 @@ impl Machine {
             }
             None => {
                 let request = self.next_request();
-                self.turn(view, request, effects, |turn| crate::write::begin(turn, write, times));
+                self.turn(view, request, None, effects, |turn| crate::write::begin(turn, write, times));
             }
         }
     }
@@ -288,7 +281,7 @@ impl Machine {
             Some(overload) => effects.push(Effect::refuse_read(read.form, times.timing(view.now), overload.into())),
             None => {
                 let request = self.next_request();
-                self.turn(view, request, effects, |turn| crate::read::begin(turn, read, times));
+                self.turn(view, request, None, effects, |turn| crate::read::begin(turn, read, times));
             }
         }
     }
@@ -301,7 +294,7 @@ impl Machine {
             None => {
                 let (request, queued) = (self.next_request(), Queued { scan, times, path: Arc::clone(&self.path) });
                 self.queued_scans.push_back(request);
-                self.turn(view, request, effects, |_| Some(Box::new(queued)));
+                self.turn(view, request, None, effects, |_| Some(Box::new(queued)));
             }
         }
     }
@@ -319,7 +312,7 @@ impl Machine {
             }
             None => {
                 let request = self.next_request();
-                self.turn(view, request, effects, |turn| Scanning::begin_search(turn, search, times));
+                self.turn(view, request, None, effects, |turn| Scanning::begin_search(turn, search, times));
             }
         }
     }
@@ -327,17 +320,16 @@ impl Machine {
     fn wake(&mut self, view: &View<'_>, effects: &mut Vec<Effect>) {
         // Each woken request ends or asks for a later wake, so the loop ends.
         while let Some((_, request)) = self.wakes.first().copied().filter(|(at, _)| *at <= view.now) {
-            if let Some(pending) = self.take(request) {
-                self.turn(view, request, effects, |turn| pending.woken(turn));
-            }
+            self.resume(view, request, effects, |pending, turn| pending.woken(turn));
         }
     }
 
-    /// Runs one step of a request, and keeps the request if it continues.
+    /// Runs one step of a request, and keeps the request if it continues. `old_wake` is its entry in `wakes`.
     fn turn(
         &mut self,
         view: &View<'_>,
         request: u64,
+        old_wake: Option<Mono>,
         effects: &mut Vec<Effect>,
         act: impl FnOnce(&mut Turn<'_, '_>) -> Option<Pending>,
     ) {
@@ -361,6 +353,13 @@ impl Machine {
         if !self.line.is_empty() && pending.as_ref().is_none_or(|pending| pending.is_answered()) {
             self.line.leave(request);
         }
+        let wake = pending.as_ref().map(|pending| pending.wake_at());
+        if wake != old_wake {
+            if let Some(at) = old_wake {
+                self.wakes.remove(&(at, request));
+            }
+            self.wakes.extend(wake.map(|at| (at, request)));
+        }
         if let Some(pending) = pending {
             if pending.is_answered() {
                 self.stragglers.insert(request);
@@ -368,21 +367,26 @@ impl Machine {
             }
             self.memory.add(pending.bytes());
             self.scans += usize::from(pending.is_of_scan());
-            self.wakes.insert((pending.wake_at(), request));
             self.requests.insert(request, pending);
         }
         debug_assert_eq!(self.requests.len(), self.wakes.len());
     }
 
-    fn take(&mut self, request: u64) -> Option<Pending> {
-        let pending = self.requests.remove(&request)?;
-        self.wakes.remove(&(pending.wake_at(), request));
+    /// Runs one step of a request, unless it has ended.
+    fn resume(
+        &mut self,
+        view: &View<'_>,
+        request: u64,
+        effects: &mut Vec<Effect>,
+        act: impl FnOnce(Pending, &mut Turn<'_, '_>) -> Option<Pending>,
+    ) {
+        let Some(pending) = self.requests.remove(&request) else { return self.line.leave(request) };
         self.scans -= usize::from(pending.is_of_scan());
-        if self.stragglers.remove(&request) {
+        if pending.is_answered() && self.stragglers.remove(&request) {
             self.stragglers_bytes -= pending.bytes();
         }
         self.memory.remove(pending.bytes());
-        Some(pending)
+        self.turn(view, request, Some(pending.wake_at()), effects, |turn| act(pending, turn));
     }
 
     fn next_request(&mut self) -> u64 {

@@ -2,7 +2,7 @@
 //! outcome.
 //!
 //! A request that certainly did not start is refused with the reason. After any other loss the reply is dropped, which
-//! means *unknown*. There is no batching here, because a link writes all queued requests at once. Writes for another
+//! means *unknown*. The requests of one turn reach a link as one message. Writes for another
 //! data centre go through one node there (`forward`).
 
 use crate::{
@@ -18,7 +18,7 @@ use kula_replica::{
     verbs,
 };
 use kula_transport::{LinkState, Peers};
-use kula_types::{Map, Mono, NodeId, Token};
+use kula_types::{Map, NodeId, Token};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// The replicas of all other nodes.
@@ -34,12 +34,6 @@ impl RemoteReplicas {
     pub fn new(peers: Peers, membership: Snapshot<Membership>, clock: Arc<dyn Clock>) -> Self {
         let awaited = Arc::new(Mutex::new(Awaited::new(peers.me().boot)));
         RemoteReplicas { peers, membership, clock, awaited }
-    }
-
-    fn send_one(&self, node: NodeId, name: &Arc<str>, now: Mono, token: Token, request: ReplicaRequest) {
-        if let Some(outbound) = verbs::outbound(request, token, Arc::clone(name), now) {
-            self.peers.send_by_token(node, token, outbound);
-        }
     }
 
     fn send_directly(&self, Addressed { owner, token, request }: Addressed) {
@@ -80,8 +74,12 @@ impl RemoteReplicas {
 /// Whether a request may reach the node: its link is up, this node does not suspect it, and gossip has not declared it
 /// DOWN.
 pub fn reaches(membership: &Membership, node: NodeId, link: Option<&LinkState>) -> bool {
+    is_well(membership, node) && matches!(link, Some(LinkState::Up { .. }))
+}
+
+fn is_well(membership: &Membership, node: NodeId) -> bool {
     let well = |peer: &PeerView| !peer.suspected_here && peer.state != State::Down;
-    membership.nodes.get(&node).is_none_or(well) && matches!(link, Some(LinkState::Up { .. }))
+    membership.nodes.get(&node).is_none_or(well)
 }
 
 /// The node whose answers may not come, if that is what the event says.
@@ -94,14 +92,16 @@ pub fn suspect_of(event: &GossipEvent) -> Option<NodeId> {
 
 impl PeerSender for RemoteReplicas {
     fn reaches(&self, node: NodeId) -> bool {
-        reaches(&self.membership.peek(), node, self.peers.link_state(node).as_ref())
+        is_well(&self.membership.peek(), node) && self.peers.is_linked(node)
     }
 
     fn send(&self, node: NodeId, requests: Vec<(Token, ReplicaRequest)>) {
         // The other node's name, for paths in its refusals.
         let name: Arc<str> = self.membership.peek().name_of(node).into();
         let now = self.clock.mono();
-        requests.into_iter().for_each(|(token, request)| self.send_one(node, &name, now, token, request));
+        let Some(&(first, _)) = requests.first() else { return };
+        let encoded = |(token, request)| verbs::outbound(request, token, Arc::clone(&name), now);
+        self.peers.send_together(node, first, requests.into_iter().filter_map(encoded));
     }
 
     fn send_all(&self, requests: &mut Map<NodeId, Vec<(Token, ReplicaRequest)>>) {

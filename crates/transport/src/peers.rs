@@ -222,6 +222,12 @@ impl Peers {
         self.shared.links_by_node.peek().get(&node).cloned()
     }
 
+    /// Whether `link_state` is `Up`.
+    #[doc(hidden)]
+    pub fn is_linked(&self, node: NodeId) -> bool {
+        matches!(self.shared.links_by_node.peek().get(&node), Some(LinkState::Up { .. }))
+    }
+
     /// The member that refuses this node because of its data directory, if that refusal counts (`acceptance`). Then
     /// this node must not serve.
     pub fn refused_by(&self) -> Option<RefusedBy> {
@@ -244,20 +250,29 @@ impl Peers {
 
     /// Sends a message that is encoded already. A request is refused at once if there is no connection.
     pub fn send(&self, to: NodeId, outbound: Outbound<BodyReply>) {
-        self.route(to, None, outbound);
+        self.route(None, Send { to, outbounds: [outbound].into() });
     }
 
     /// As `send`, for a request about the partition with this token. It may overtake other messages, and be overtaken,
     /// because a node with several threads spreads such requests over several connections.
     pub fn send_by_token(&self, to: NodeId, token: Token, outbound: Outbound<BodyReply>) {
-        self.route(to, Some(token), outbound);
+        self.send_together(to, token, [outbound]);
     }
 
-    fn route(&self, to: NodeId, token: Option<Token>, outbound: Outbound<BodyReply>) {
-        if let Some(route) = self.shared.routes.peek().get(&to).filter(|_| self.shared.may_send(to, outbound.verb)) {
-            Send { to, outbound }.over(route.link_for(token));
-        } else if let Some(reply) = outbound.reply {
-            reply.send(Err(TransportError::NotConnected));
+    /// As `send_by_token`, for several requests that take the connection of this token in one message.
+    #[doc(hidden)]
+    pub fn send_together(&self, to: NodeId, token: Token, outbounds: impl IntoIterator<Item = Outbound<BodyReply>>) {
+        let outbounds = outbounds.into_iter();
+        let mut send = Send { to, outbounds: smallvec::SmallVec::with_capacity(outbounds.size_hint().1.unwrap_or(0)) };
+        send.outbounds.extend(outbounds);
+        self.route(Some(token), send);
+    }
+
+    fn route(&self, token: Option<Token>, send: Send) {
+        let may_send = |outbound: &Outbound<BodyReply>| self.shared.may_send(send.to, outbound.verb);
+        match self.shared.routes.peek().get(&send.to).filter(|_| send.outbounds.iter().all(may_send)) {
+            Some(route) => send.over(route.link_for(token)),
+            None => send.refuse(&TransportError::NotConnected),
         }
     }
 

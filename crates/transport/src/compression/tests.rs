@@ -141,3 +141,13 @@ async fn only_one_valid_stream_of_an_introduced_peer_is_read() {
     assert_eq!(read(true, &stream(17, marker())).await, (0, true));
     assert_eq!(read(true, &[7; 50]).await, (0, true));
 }
+
+#[test]
+fn both_directions_of_a_connection_take_less_than_half_a_mebibyte() {
+    let mut compressor = Pair::new(1).compression.stream_to(PEER).unwrap();
+    compressor.push(vec![7; COMPRESSED_PER_POLL].into());
+    let mut decompressor = Decompressor::new(compressor.step().unwrap().into()).unwrap();
+    assert!(!decompressor.step().unwrap().is_empty());
+    let bytes = compressor.context.sizeof() + decompressor.context.sizeof() + decompressor.output.capacity();
+    assert!(bytes < 512 << 10, "{bytes}");
+}

@@ -34,6 +34,7 @@ use kula_wire::{
     verbs::link::{Refusal, Welcome},
 };
 use slog::{debug, info, warn};
+use smallvec::SmallVec;
 use std::{
     io, mem,
     net::SocketAddr,
@@ -43,25 +44,30 @@ use std::{
     time::Duration,
 };
 
-/// Sends a message to `to`. Refused if another node answers at this link's address by now.
+/// Sends messages to `to`. They are refused if another node answers at this link's address by now.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
 pub(crate) struct Send {
     pub to: NodeId,
-    pub outbound: Outbound<BodyReply>,
+    pub outbounds: SmallVec<[Outbound<BodyReply>; 1]>,
 }
 
 impl Send {
-    /// Hands the message to a link or side link. A refusal goes to its reply.
+    /// Hands the messages to a link or side link. A refusal goes to their replies.
     pub fn over(self, link: &ActorRef<LinkActor>) {
-        if let Err(refused) = link.try_tell(self)
-            && let Some(reply) = refused.message.outbound.reply
-        {
-            reply.send(Err(match refused.error {
+        if let Err(refused) = link.try_tell(self) {
+            refused.message.refuse(&match refused.error {
                 MailboxError::Overloaded(overload) => TransportError::Overloaded(overload),
                 MailboxError::Closed { .. } => TransportError::NotConnected,
-            }));
+            });
         }
+    }
+
+    pub fn refuse(self, error: &TransportError) {
+        self.outbounds
+            .into_iter()
+            .filter_map(|outbound| outbound.reply)
+            .for_each(|reply| reply.send(Err(error.clone())));
     }
 }
 
@@ -402,15 +408,18 @@ supervised!(LinkActor);
 impl Handler<Send> for LinkActor {
     type Result = ();
 
-    fn handle(&mut self, Send { to, outbound }: Send, _: &mut Self::Context) {
+    fn handle(&mut self, Send { to, outbounds }: Send, _: &mut Self::Context) {
         let now = self.shared.clock.mono();
-        if let Role::Side { link, .. } = &self.role {
-            self.demand.count_request(now);
-            if !self.machine.carries(now, to, outbound.body.len()) {
-                return Send { to, outbound }.over(link);
+        for outbound in outbounds {
+            if let Role::Side { link, .. } = &self.role {
+                self.demand.count_request(now);
+                if !self.machine.carries(now, to, outbound.body.len()) {
+                    Send { to, outbounds: [outbound].into() }.over(link);
+                    continue;
+                }
             }
+            self.step_at(now, Event::Send { to, outbound });
         }
-        self.step_at(now, Event::Send { to, outbound });
     }
 }
 

@@ -16,7 +16,7 @@ use crate::{
 };
 use actix::prelude::{Actor, ActorContext, ActorFuture, AsyncContext, Handler, Message};
 use bytes::Bytes;
-use kula_actor::{ChildSpec, KulaContext, MailboxConfig, MailboxError, child_passing, supervised};
+use kula_actor::{ActorRef, ChildSpec, KulaContext, MailboxConfig, MailboxError, child_passing, supervised};
 use kula_clock::Clock;
 use kula_fault::{Site, buggify};
 use kula_net::Socket;
@@ -29,16 +29,35 @@ use kula_wire::{
 use slog::{debug, info, warn};
 use std::{
     pin::Pin,
-    sync::Arc,
+    sync::{Arc, Mutex, PoisonError},
     task::{Context, Poll},
 };
 
-/// A crate's answer to a request.
+/// Announces that `Answers` is no longer empty.
 #[derive(Debug, Message)]
 #[rtype(result = "()")]
-struct Respond {
-    request: u64,
-    answer: Result<Bytes, Fault>,
+struct Respond;
+
+/// The crates' answers by request, on their way from any thread. A shard answers many requests at once, so they share a message.
+struct Answers {
+    /// At most `limits::SERVING_MAX`.
+    waiting: Mutex<Vec<(u64, Result<Bytes, Fault>)>>,
+    session: ActorRef<SessionActor>,
+}
+
+impl Answers {
+    fn put(&self, request: u64, answer: Result<Bytes, Fault>) {
+        let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
+        // The replies of other requests may outlive the session, and must not keep this answer's memory.
+        if !self.session.connected() {
+            return waiting.clear();
+        }
+        waiting.push((request, answer));
+        if waiting.len() == 1 {
+            drop(waiting);
+            drop(self.session.tell_forced(Respond));
+        }
+    }
 }
 
 /// Empty once its session has moved to another thread.
@@ -54,6 +73,8 @@ struct Session {
     thread: usize,
     /// The thread for which the peer's hello has asked. Invariant: no reply holds this actor's handle yet.
     moves_to: Option<usize>,
+    /// None until the first request, after which the session keeps its thread.
+    answers: Option<Arc<Answers>>,
     registration: Option<Registration>,
     hello: Option<Hello>,
     from: String,
@@ -75,6 +96,7 @@ pub(crate) fn spec(shared: &Arc<Shared>, slot: Slot, socket: Socket, from: Strin
         shared: Arc::clone(shared),
         thread: slot.number,
         moves_to: None,
+        answers: None,
         slot,
         registration: None,
         hello: None,
@@ -322,11 +344,9 @@ impl Session {
             return Ok(());
         }
         self.moves_to = None;
-        let (request, handle) = (frame.request, ctx.actor_ref().clone());
-        let inbound = Inbound::of_frame(from, frame, now, move |answer| {
-            // Fails if the session has ended.
-            drop(handle.tell_forced(Respond { request, answer }));
-        });
+        let first = || Arc::new(Answers { waiting: Mutex::default(), session: ctx.actor_ref().clone() });
+        let (request, answers) = (frame.request, Arc::clone(self.answers.get_or_insert_with(first)));
+        let inbound = Inbound::of_frame(from, frame, now, move |answer| answers.put(request, answer));
         self.gathered.push((request, inbound.verb));
         match self.batches.iter_mut().find(|(known, _)| *known == service) {
             Some((_, frames)) => frames.push(inbound),
@@ -412,9 +432,9 @@ supervised!(SessionActor);
 impl Handler<Respond> for SessionActor {
     type Result = ();
 
-    fn handle(&mut self, respond: Respond, _: &mut Self::Context) {
-        if let Some(session) = &mut self.0 {
-            session.machine.respond(respond.request, respond.answer);
-        }
+    fn handle(&mut self, Respond: Respond, _: &mut Self::Context) {
+        let Some(Session { machine, answers: Some(answers), .. }) = &mut self.0 else { return };
+        let waiting = std::mem::take(&mut *answers.waiting.lock().unwrap_or_else(PoisonError::into_inner));
+        waiting.into_iter().for_each(|(request, answer)| machine.respond(request, answer));
     }
 }

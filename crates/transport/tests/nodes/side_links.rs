@@ -198,3 +198,31 @@ fn between_equal_nodes_a_request_and_its_answer_stay_on_the_thread_of_their_send
         assert!(arbiters.iter().all(Arbiter::stop));
     });
 }
+
+#[test]
+fn requests_that_are_sent_together_share_their_messages_at_the_link_and_at_the_session() {
+    in_system(async {
+        let (a, b) = (start(1, 1, "127.88.40.7:0", 1).await, start(2, 1, "127.88.40.7:0", 1).await);
+        introduce(&[&a, &b]);
+        a.connected(2).await;
+        let (replies, answers): (Vec<_>, Vec<_>) = (0..100).map(|_| Reply::pair()).unzip();
+        let deadline = Some(a.after(10_000));
+        let request = |reply| Outbound {
+            lane: Lane::Request,
+            verb: ECHO,
+            body: Bytes::new(),
+            deadline,
+            trace: 0,
+            reply: Some(reply),
+        };
+        a.peers.send_together(id(2), Token(0), replies.into_iter().map(request));
+        for answer in answers {
+            answer.await.unwrap().unwrap();
+        }
+        for (node, path) in [(a, "transport/link/"), (b, "transport/session/")].each_ref() {
+            let actors = node.registry.snapshot().into_iter().filter(|actor| actor.path.starts_with(path));
+            let taken: u64 = actors.map(|actor| node.registry.actor(&actor.path).unwrap().taken()).sum();
+            assert!((1..10).contains(&taken), "{path}: {taken}");
+        }
+    });
+}
