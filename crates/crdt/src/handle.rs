@@ -87,11 +87,13 @@ pub(crate) struct TimedCluster<'a> {
     deadline: Mono,
     /// The ring's version from before the first request.
     ring_version: u64,
+    /// As in `KeyWrite`.
+    wants_reports: bool,
 }
 
 impl<'a> TimedCluster<'a> {
     pub fn new(shared: &'a Shared, deadline: Mono) -> Self {
-        TimedCluster { shared, deadline, ring_version: shared.coordinators.ring().peek().version }
+        TimedCluster { shared, deadline, ring_version: shared.coordinators.ring().peek().version, wants_reports: true }
     }
 }
 
@@ -112,11 +114,21 @@ impl Crdts {
         idempotency_key: Option<&[u8]>,
         Options { level, deadline }: Options,
     ) -> Result<WriteAnswer, CrdtError> {
-        let cluster = TimedCluster::new(&self.shared, deadline);
-        let keys = || good_keys(&self.shared.coordinators.ring().peek(), cluster.now());
+        let keys = || good_keys(&self.shared.coordinators.ring().peek(), self.shared.coordinators.clock().wall());
         let context = context.map(|text| Context::open(text, &target, &keys())).transpose()?;
         let op_id = idempotency_key.map(|key| operation.id(&target.table, key));
-        let request = Request { target, operation, context, op_id, level };
+        self.carry_out(Request { target, operation, context, op_id, level }, deadline, true).await
+    }
+
+    /// The rest of `apply`. Without `wants_reports`, the answer may lack the list of replicas.
+    #[doc(hidden)]
+    pub async fn carry_out(
+        &self,
+        request: Request,
+        deadline: Mono,
+        wants_reports: bool,
+    ) -> Result<WriteAnswer, CrdtError> {
+        let cluster = TimedCluster { wants_reports, ..TimedCluster::new(&self.shared, deadline) };
         let written = apply(&cluster, &request).await;
         let Request { target, operation, .. } = request;
         if let Err(CrdtError::TooManyAdditions { .. }) = &written {
@@ -261,7 +273,7 @@ impl Cluster for TimedCluster<'_> {
         let change = Change::Delta(Box::new(delta));
         let send = |reply| {
             let mut write = KeyWrite::new(table, key, change, consistency, deadline, reply);
-            write.read_under = Some(self.ring_version);
+            (write.read_under, write.wants_reports) = (Some(self.ring_version), self.wants_reports);
             self.shared.coordinators.write_key(write);
         };
         ask(send).await

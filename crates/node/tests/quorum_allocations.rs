@@ -1,4 +1,4 @@
-//! Bounds the allocations of puts and gets with three copies: the nodes and their client, in one thread.
+//! Bounds the allocations of statements with three copies: the nodes and their client, in one thread.
 //!
 //! The allocator counts for the whole process, so this file has one test.
 
@@ -28,15 +28,22 @@ const REQUESTS: usize = 5;
 /// The cheapest run counts, because timers allocate beside some.
 const RUNS: usize = 30;
 
-const TABLES: [&str; 2] = [
+const TABLES: [&str; 3] = [
     "CREATE KEYSPACE shop WITH replication = {'class': 'NetworkTopologyStrategy', 'replication_factor': 3}",
     "CREATE TABLE shop.blobs (id blob PRIMARY KEY, payload blob)",
+    "CREATE TABLE shop.hits (id blob PRIMARY KEY, count counter)",
 ];
 
 /// Each statement with the rows of its answer, and its most allocations and reallocations.
-const STATEMENTS: [(&str, usize, usize); 2] = [
+const STATEMENTS: [(&str, usize, usize); 4] = [
     ("INSERT INTO shop.blobs (id, payload) VALUES (?, ?)", 0, 185),
     ("SELECT payload FROM shop.blobs WHERE id = ?", 1, 84),
+    ("UPDATE shop.hits SET count = count + 1 WHERE id = ?", 0, 999),
+    (
+        "BEGIN BATCH INSERT INTO shop.blobs (id, payload) VALUES (?, ?); DELETE FROM shop.blobs WHERE id = 0x00; APPLY BATCH",
+        0,
+        999,
+    ),
 ];
 
 async fn node(number: u64, seed: Option<&Assembled>) -> Assembled {

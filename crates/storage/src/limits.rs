@@ -203,6 +203,9 @@ pub const LOSS_READS_BURST: u32 = 5_000;
 pub const LOSS_BLIND_CHECKS_PER_SECOND: u32 = 50;
 /// Such checks that a shard which had none for a while may make at once.
 pub const LOSS_BLIND_CHECKS_BURST: u32 = 1_000;
+/// Reports of a shard's findings, each of which wakes a thread, and the time for which a quiet shard saves them up.
+pub const LOSS_REPORTS_PER_SECOND: u64 = 5;
+pub const LOSS_REPORTS_BURST: Duration = Duration::from_secs(10);
 
 /// Fewest threads, by default, for reads that wait for the device.
 pub const READERS: usize = 4;

@@ -14,7 +14,7 @@ use kula_coordinator::{
     Change, ClientDate, CoordinatorError, Coordinators, Counted, IndexSearch, KeyRead, KeyWrite, KeysScan, ReadAnswer,
     ReadForm, RowSelection, RowsAnswer, RowsScan, ScanAnswer, ScanPosition, ScanRowsAnswer, SearchAnswer, Tombstones,
 };
-use kula_crdt::{Options, Target};
+use kula_crdt::{Request, Target};
 use kula_schema::{BatchOutline, Table};
 use kula_types::{Consistency, Mono, PartitionKey, Timestamp};
 use std::{
@@ -140,8 +140,8 @@ impl<'a> Cluster<'a> {
         let _turn = self.connection.turns.acquire().await;
         let deadline = self.deadline(self.coordinators().config().write_timeout);
         let traced = self.trace.map(|trace| (trace, target.table.clone()));
-        let options = Options { level: self.level, deadline };
-        let answer = self.connection.shared.parts.crdts.apply(target, operation, None, None, options).await;
+        let request = Request { target, operation, context: None, op_id: None, level: self.level };
+        let answer = self.connection.shared.parts.crdts.carry_out(request, deadline, traced.is_some()).await;
         let answer = answer.map_err(|error| Failure::from(if has_deletes { error.after_a_write() } else { error }));
         if let Some((trace, table)) = traced {
             trace.note("write", &table, answer.as_ref().map(|answer| (answer.timing, &answer.replicas[..])));

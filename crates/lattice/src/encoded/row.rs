@@ -39,7 +39,7 @@ impl EncodedRow {
         let mut encoded = EncodedRow { entry: entry[..].into(), page_bytes: 0, known: Known::Nothing };
         let mut facts = Facts::default();
         let plain = facts.inspect(split(&entry).1).map(|(_, heap)| heap);
-        let heap = plain.unwrap_or_else(|| encoded.decode().1.heap_bytes());
+        let heap = plain.unwrap_or_else(|| row.heap_bytes());
         encoded.page_bytes = (clustering.len() + heap).try_into().unwrap_or(u32::MAX);
         encoded.known = plain.map_or(Known::Nothing, |_| Known::of(facts, &entry));
         encoded

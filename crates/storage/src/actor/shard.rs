@@ -7,6 +7,7 @@ use super::{
     CommitLogActor, Losses, WorkerActor,
     appends::NewestAppend,
     commit_log::{Attach, ShardFlushed},
+    losses::NextReport,
     read_costs::{watch_range, watch_read},
     worker::{Free, JobEnded, ReadEnded, RunJob, RunRead},
 };
@@ -42,6 +43,7 @@ pub struct ShardActor {
     clock: Arc<dyn Clock>,
     actors: Actors,
     newest_append: NewestAppend,
+    next_report: NextReport,
     /// Set when the node stops: replies that wait until all writes are answered.
     draining: Option<Vec<Reply<()>>>,
     /// Damage that was logged already.
@@ -172,6 +174,7 @@ impl ShardActor {
             clock,
             actors,
             newest_append: NewestAppend::default(),
+            next_report: NextReport::default(),
             draining: None,
             damage_said: BTreeSet::new(),
             metrics,
@@ -220,7 +223,11 @@ impl ShardActor {
                 self.watch_sstables();
                 slog::info!(self.logger, "flushed"; "event" => "flushed", "tables" => report.tables, "bytes" => report.bytes);
             }
-            Effect::Checked { checked } => self.actors.losses.publish(checked),
+            Effect::Checked { checked } => match self.next_report.add(self.clock.mono(), checked) {
+                Some(wait) if wait.is_zero() => self.report_losses(ctx),
+                Some(wait) => drop(ctx.run_later(wait, Self::report_losses)),
+                None => {}
+            },
             Effect::SearchLoss { search } => self.search_loss(*search, ctx),
             Effect::Free { flushed } => drop(self.actors.flush.tell_forced(Free { flushed })),
             Effect::Merged { tables, bytes, purged } => {
@@ -245,6 +252,10 @@ impl ShardActor {
             Effect::IndexFailed { error } => self.say_index_unusable(&error),
             Effect::Fence { why } => ctx.fence(why),
         }
+    }
+
+    fn report_losses(&mut self, _: &mut KulaContext<Self>) {
+        self.actors.losses.publish(self.next_report.take());
     }
 
     fn append(&mut self, encoded: Vec<Bytes>, changes: Vec<usize>) {

@@ -67,22 +67,33 @@ impl StoredRow {
             }
             NewRow::Decoded(clustering, row) => (clustering, row),
         };
-        if let Some(held) = held {
-            let new = std::mem::replace(&mut row, held.into_row());
-            row.join(new);
+        match held {
+            Some(StoredRow::Decoded(mut held)) => {
+                held.1.join(row);
+                held.2 = SliceLimit::bytes_of(&held.0, &held.1);
+                if is_kept_decoded(&held.1, held.2) {
+                    let siblings = Siblings::most_in_row(&held.1);
+                    return (StoredRow::Decoded(held), siblings);
+                }
+                row = held.1;
+            }
+            Some(held) => {
+                let new = std::mem::replace(&mut row, held.into_row());
+                row.join(new);
+            }
+            None => {}
         }
         let siblings = Siblings::most_in_row(&row);
         (StoredRow::of(&clustering, row), siblings)
     }
 
     fn of(clustering: &ClusteringKey, mut row: Row) -> StoredRow {
-        let (has_dots, page_bytes) = (has_dots(&row), SliceLimit::bytes_of(clustering, &row));
-        let bytes_max = if has_dots { ENCODED_ROW_HEAP_BYTES_MAX } else { ENCODED_ROW_WITHOUT_DOTS_BYTES_MAX };
-        if page_bytes > bytes_max {
+        let page_bytes = SliceLimit::bytes_of(clustering, &row);
+        if is_kept_decoded(&row, page_bytes) {
             // The key is copied, because it outlives its buffer once the values are overwritten.
             return StoredRow::Decoded(Box::new((ClusteringKey::copy_from(clustering.as_bytes()), row, page_bytes)));
         }
-        if !has_dots {
+        if !has_dots(&row) {
             // A row stays encoded on its way out only if it hides nothing.
             row.compact(None, None);
         }
@@ -153,6 +164,41 @@ impl StoredRow {
     }
 }
 
+/// Whether a row is large, or has a cell that collects entries, as a counter that is in use does.
+fn is_kept_decoded(row: &Row, page_bytes: usize) -> bool {
+    match row.cells.values().filter_map(|cell| cell.dots.as_ref()).map(|dots| dots.live.len()).max() {
+        Some(entries) => entries > 1 || page_bytes > ENCODED_ROW_HEAP_BYTES_MAX,
+        None => page_bytes > ENCODED_ROW_WITHOUT_DOTS_BYTES_MAX,
+    }
+}
+
 fn has_dots(row: &Row) -> bool {
     row.cells.values().any(|cell| cell.dots.is_some())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use kula_lattice::{Body, Cell, CellId, Dots, Live};
+    use kula_types::{Actor, ColumnId, Dot, Timestamp};
+
+    /// A write with one entry, which replaces those after `prev`.
+    fn entry(seq: u64, prev: u64) -> NewRow<'static> {
+        let live = Live { hlc: Timestamp::MAX, op_id: None, exp: None, body: Body::Full("1".into()), prev };
+        let dots = Some(Box::new(Dots::one(Dot::new(Actor(1), 0, seq).unwrap(), live)));
+        NewRow::Decoded(
+            ClusteringKey::default(),
+            Row::of_cell(CellId::simple(ColumnId(1)), Cell { dots, ..Cell::default() }),
+        )
+    }
+
+    #[test]
+    fn a_row_is_not_encoded_again_for_each_entry_that_it_collects() {
+        let mut held = None;
+        for (seq, prev, entries) in [(1, 0, 1), (2, 1, 2), (3, 2, 3), (4, 0, 1)] {
+            let (row, siblings) = StoredRow::joined(held, entry(seq, prev));
+            assert_eq!((siblings.count, row.decoded().is_some()), (entries, entries > 1));
+            held = Some(row);
+        }
+    }
 }

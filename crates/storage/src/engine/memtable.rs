@@ -105,6 +105,10 @@ impl Memtable {
         Some(SlicePage { partition, covers })
     }
 
+    pub(super) fn contains(&self, table: TableId, key: &DecoratedKey) -> bool {
+        self.tables.get(&table).is_some_and(|partitions| partitions.get(key).is_some())
+    }
+
     /// The highest timestamp that had arrived in this partition by `then`.
     pub fn highest_by(&self, table: TableId, key: &DecoratedKey, then: Mono) -> Option<Timestamp> {
         self.tables.get(&table)?.get(key)?.arrivals.highest_by(then)

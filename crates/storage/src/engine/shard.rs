@@ -295,6 +295,12 @@ impl Shard {
     /// later version of the key than the memtables.
     pub fn search_loss(&self, write: &Mutation, basis: Basis) -> LossStep {
         let key = DecoratedKey::new(write.token, write.key.clone());
+        if basis == Basis::Nothing
+            && !self.memtables().any(|memtable| memtable.contains(write.table, &key))
+            && !self.sstables(write.table).iter().any(|sstable| sstable.may_contain(&key))
+        {
+            return LossStep::Done(None);
+        }
         let limit = SliceLimit { rows: 1, ..SliceLimit::NONE };
         let found = self.in_memory(write.table, &key, &write.delta.touches(), limit);
         let newest = found.partition.highest_timestamp();
