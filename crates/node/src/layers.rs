@@ -411,10 +411,10 @@ pub fn data_with(
     let shards = base.threads.deal_out(opened.identity().shards.into());
     let threads = StorageThreads {
         shards: shards.clone(),
-        commit_log: base.threads.start(c"commit-log"),
+        commit_log: base.threads.start_for_disk(c"commit-log"),
         flush: base.threads.start_courteous(c"flush"),
         compaction: base.threads.start_in_background(c"compaction"),
-        readers: (0..pools.read).map(|_| base.threads.start(c"disk-reads")).collect(),
+        readers: (0..pools.read).map(|_| base.threads.start_for_disk(c"disk-reads")).collect(),
         // The lease of timestamps must be renewed within a second, however long a change of the schema takes.
         identity: base.threads.start(c"identity"),
     };

@@ -55,6 +55,12 @@ impl Threads {
         Threads { arbiters: None, for_requests: vec![ActorThread::Local] }
     }
 
+    /// As `shared`, but the node takes the one thread for this many request threads, so that it has side links.
+    #[doc(hidden)]
+    pub fn shared_as(request_threads: usize) -> Threads {
+        Threads { arbiters: None, for_requests: vec![ActorThread::Local; request_threads.max(1)] }
+    }
+
     /// The request threads.
     pub fn for_requests(&self) -> &[ActorThread] {
         &self.for_requests
@@ -68,8 +74,21 @@ impl Threads {
     /// Starts a thread for an actor that may block, or whose steps are long. `top -H` and `perf` show the first 15
     /// bytes of `name`.
     pub(crate) fn start(&mut self, name: &'static CStr) -> ActorThread {
+        self.start_as(name, Arbiter::new)
+    }
+
+    /// As `start`, for an actor without sockets. A message wakes such a thread by a futex, and needs no system call while it is busy.
+    pub(crate) fn start_for_disk(&mut self, name: &'static CStr) -> ActorThread {
+        let runtime = || {
+            let built = tokio::runtime::Builder::new_current_thread().enable_time().build();
+            built.unwrap_or_else(|error| unreachable!("a runtime without sockets opens nothing: {error}"))
+        };
+        self.start_as(name, || Arbiter::with_tokio_rt(runtime))
+    }
+
+    fn start_as(&mut self, name: &'static CStr, start: impl FnOnce() -> Arbiter) -> ActorThread {
         let Some(arbiters) = &mut self.arbiters else { return ActorThread::Local };
-        let arbiter = Arbiter::new();
+        let arbiter = start();
         arbiter.spawn_fn(move || {
             let _is_unnamed = rustix::thread::set_name(name).is_err();
         });

@@ -154,7 +154,7 @@ impl Machine {
             net: Arc::new(SimNet),
             clock: Arc::new(HostClock::new(self.wall.clone())),
             entropy: Arc::new(SeededEntropy::new(seed)),
-            threads: Threads::shared(),
+            threads: Threads::shared_as(if self.seed.is_multiple_of(2) { 2 } else { 1 }),
         };
         let loaded = Loaded { config: self.config.clone(), origins: BTreeMap::new() };
         let log = self.story.logger(&self.name);
