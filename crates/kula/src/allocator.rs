@@ -1,12 +1,59 @@
 //! The binary's allocator, and how soon it gives freed memory back to the kernel.
 
+mod cache;
+
+use cache::Cache;
+use mimalloc::MiMalloc;
 use std::{
+    alloc::{GlobalAlloc, Layout},
     ffi::{c_int, c_long},
     sync::OnceLock,
 };
 
 #[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+static ALLOCATOR: ThreadCaches = ThreadCaches;
+
+thread_local! {
+static CACHE: Cache<MiMalloc> = const { Cache::new(MiMalloc) };
+}
+
+/// mimalloc behind the cache of the calling thread.
+struct ThreadCaches;
+
+#[inline]
+fn with_cache<T>(call: impl Fn(&Cache<MiMalloc>) -> T + Copy) -> T {
+    /// A thread that is ending has no cache any more, but its blocks still need the sizes of their classes.
+    #[cold]
+    #[inline(never)]
+    fn with_new<T>(call: impl Fn(&Cache<MiMalloc>) -> T) -> T {
+        call(&Cache::new(MiMalloc))
+    }
+    CACHE.try_with(call).unwrap_or_else(move |_| with_new(call))
+}
+
+// SAFETY: each call passes its arguments on unchanged, and any cache can free the blocks of another.
+#[allow(unsafe_code, reason = "an allocator handles raw memory")]
+unsafe impl GlobalAlloc for ThreadCaches {
+    #[inline(never)]
+    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
+        with_cache(move |cache| unsafe { cache.alloc(layout) })
+    }
+
+    #[inline(never)]
+    unsafe fn dealloc(&self, block: *mut u8, layout: Layout) {
+        with_cache(move |cache| unsafe { cache.dealloc(block, layout) })
+    }
+
+    #[inline(never)]
+    unsafe fn alloc_zeroed(&self, layout: Layout) -> *mut u8 {
+        with_cache(move |cache| unsafe { cache.alloc_zeroed(layout) })
+    }
+
+    #[inline(never)]
+    unsafe fn realloc(&self, block: *mut u8, old: Layout, size: usize) -> *mut u8 {
+        with_cache(move |cache| unsafe { cache.realloc(block, old, size) })
+    }
+}
 
 /// `mi_option_purge_delay` of mimalloc 2, in milliseconds. The crate has no name for it.
 const PURGE_DELAY: c_int = 15;
@@ -43,8 +90,9 @@ pub fn return_memory_at_once(is_at_once: bool, node_bytes: usize) {
     mi_option_set(PURGE_DELAY, if is_at_once { 0 } else { usual });
 }
 
-/// Takes back the blocks of this thread that other threads have freed.
+/// Empties the cache of this thread, and takes back its blocks that other threads have freed.
 pub fn collect_freed() {
+    with_cache(Cache::empty);
     mi_collect(false);
 }
 
