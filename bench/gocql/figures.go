@@ -20,6 +20,10 @@ type figures map[string]any
 
 func micros(span time.Duration) float64 { return float64(span) / float64(time.Microsecond) }
 
+func percentOfCores(cpu, wall time.Duration) float64 {
+	return 100 * cpu.Seconds() / wall.Seconds() / float64(runtime.NumCPU())
+}
+
 // summarise leaves out each quantile that has too few samples.
 func summarise(samples []sample, wall, serverCPU time.Duration) figures {
 	var latencies []time.Duration
@@ -49,7 +53,7 @@ func summarise(samples []sample, wall, serverCPU time.Duration) figures {
 	}
 	if count > 0 && serverCPU > 0 {
 		result["node_cpu_us"] = micros(serverCPU) / float64(count)
-		result["cores_percent"] = 100 * serverCPU.Seconds() / wall.Seconds() / float64(runtime.NumCPU())
+		result["cores_percent"] = percentOfCores(serverCPU, wall)
 	}
 	return result
 }
@@ -71,6 +75,10 @@ func measure(o *options, count int64, send sender) (figures, error) {
 		return nil, err
 	}
 	wall, woken := time.Since(began), wakeUpsOf(o.pids).since(wokenBefore)
+	during, err := cpuOf(o.pids...)
+	if err != nil {
+		return nil, err
+	}
 	after, err := settled(o.pids, o.settle)
 	if err != nil {
 		return nil, err
@@ -83,6 +91,7 @@ func measure(o *options, count int64, send sender) (figures, error) {
 	result["client_cpu_us"] = micros(after.generator-before.generator) / operations
 	result["machine_cpu_us"] = micros(after.machine-before.machine) / operations
 	if len(o.pids) > 0 {
+		result["cores_percent"] = percentOfCores(during-before.servers, wall)
 		result["wake_ups"], result["node_resident_bytes"] = float64(woken)/operations, residentBytes(o.pids)
 	}
 	return result, nil

@@ -94,3 +94,19 @@ fn every_front_end_bounds_each_client_and_all_says_why_and_takes_slots_back() {
         wait_for("slots to be given back", HANG, || front.open_all(&sandbox, 5).0.len() == PER_CLIENT);
     }
 }
+
+#[test]
+fn an_http_client_that_redials_at_once_gets_few_refusals_a_second_and_others_are_served() {
+    if !crate::harness::has_open_files() {
+        return;
+    }
+    let (sandbox, [_, http, _]) = (Sandbox::new("redials"), front_ends());
+    let _node = Node::start(&sandbox, &["--set=listen.connections_per_client=4", "--set=listen.http_connections=64"]);
+    let (_held, _) = http.open_all(&sandbox, 1);
+    // A slow machine only lowers the count.
+    let began = std::time::Instant::now();
+    let tries = (0..).take_while(|_| began.elapsed().as_secs() < 2);
+    let refusals = tries.filter(|_| http.open(&sandbox, 1).is_err()).count();
+    assert!((1..=150).contains(&refusals), "{refusals}");
+    assert!(http.open(&sandbox, 2).is_ok());
+}
