@@ -120,7 +120,7 @@ fn all_appends_of_a_message_are_answered_after_the_sync_or_refused_together() {
         let encoded = [Bytes::from(vec![0; 1_000])];
         let mut records = crate::engine::Records::new(1, &encoded, &[]);
         (0..2).for_each(|_| records.add(&encoded, &[]));
-        [CommitLogEvent::Prepared { records }, CommitLogEvent::Write, CommitLogEvent::Sync].map(&mut answers)
+        [CommitLogEvent::Append { records }, CommitLogEvent::Write, CommitLogEvent::Sync].map(&mut answers)
     }));
     assert_eq!(batches[0], ["", "", "to shard 1: 3 logged, ok"]);
     assert!(batches[7].concat().starts_with("to shard 1: 3 logged, storage/commitlog has as much"), "{batches:?}");
