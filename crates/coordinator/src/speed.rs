@@ -14,8 +14,8 @@ pub(crate) struct Speeds {
     nodes: Map<NodeId, Speed>,
     /// Estimate of the 99th percentile of all owners' latencies.
     hedge_after: Duration,
-    /// Time at which that estimate last rose.
-    raised_at: Mono,
+    /// End of the pause after a rise of that estimate. A stall releases all its answers at once, and must count once.
+    held_until: Mono,
     /// Percent of a hedge that each read earns.
     budget: u32,
     /// Saved budget, in percent of a hedge.
@@ -42,18 +42,19 @@ impl Speeds {
     pub fn new(budget: RetryBudget) -> Self {
         let budget = u32::from(budget.percent);
         let earned = limits::READS_SAVED_MAX * budget;
-        Speeds { nodes: Map::default(), hedge_after: limits::HEDGE_FIRST, raised_at: Mono::default(), budget, earned }
+        Speeds { nodes: Map::default(), hedge_after: limits::HEDGE_FIRST, held_until: Mono::default(), budget, earned }
     }
 
     /// Records that an owner answered a read within `took`.
     pub fn answered(&mut self, now: Mono, node: NodeId, took: Duration) {
-        // A step up is 99 times a step down, so the estimate settles where one answer in 100 is slower.
-        let step = self.hedge_after / 256;
-        if took <= self.hedge_after {
-            self.hedge_after = (self.hedge_after - step).max(limits::HEDGE_MIN);
-        } else if now.since(self.raised_at) >= self.hedge_after {
-            // A stall releases all its answers at once, and counts once.
-            (self.hedge_after, self.raised_at) = ((self.hedge_after + step * 99).min(limits::HEDGE_MAX), now);
+        if now >= self.held_until {
+            // A step up is 99 times a step down, so the estimate settles where one answer in 100 is slower.
+            let (step, slower) = (self.hedge_after / 256, took > self.hedge_after);
+            let next = if slower { self.hedge_after + step * 99 } else { self.hedge_after.saturating_sub(step) };
+            self.hedge_after = next.clamp(limits::HEDGE_MIN, limits::HEDGE_MAX);
+            if slower {
+                self.held_until = now.after(self.hedge_after);
+            }
         }
         if let Some(speed) = self.entry(now, node, took) {
             speed.answers_in = if speed.on_trial { took } else { speed.answers_in - speed.answers_in / 8 + took / 8 };
@@ -186,6 +187,17 @@ mod tests {
         };
         assert!(after(1) > after(0));
         assert_eq!(after(50), after(1));
+    }
+
+    #[test]
+    fn many_quick_answers_do_not_pull_the_delay_below_a_distant_owner() {
+        for apart in [10, 100, 1_000].map(Duration::from_micros) {
+            let mut speeds = Speeds::new(RetryBudget::default());
+            for n in 0..100_000 {
+                speeds.answered(Mono(apart * n), node(2), Duration::from_millis(if n % 3 == 0 { 80 } else { 1 }));
+            }
+            assert!((78..115).contains(&speeds.hedge_after().as_millis()), "{apart:?}: {speeds:?}");
+        }
     }
 
     #[test]
