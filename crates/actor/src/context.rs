@@ -116,17 +116,6 @@ impl<A: Actor<Context = KulaContext<A>>> KulaContext<A> {
         self.handle.stats()
     }
 
-    /// Ends a turn that has used up its time.
-    fn keep_time(&mut self) {
-        let turn = self.turn_began.elapsed();
-        if turn >= kula_resources::limits::WORK_BEFORE_YIELD {
-            kula_resources::courtesy::offer();
-        }
-        if turn >= limits::TURN_MAX {
-            self.turns_left = 0;
-        }
-    }
-
     /// Records a handled message for the taps.
     #[cold]
     fn record(&self, counter: usize, sent: Option<Instant>, began: Instant) {
@@ -266,9 +255,12 @@ where
         if let Some(began) = began {
             ctx.record(counter, self.sent, began);
         }
-        // The turn ends anyway after the last message.
-        if !self.admitted || ctx.stats().depth() > 0 {
-            ctx.keep_time();
+        let turn = ctx.turn_began.elapsed();
+        if turn >= kula_resources::limits::WORK_BEFORE_YIELD {
+            kula_resources::courtesy::offer();
+        }
+        if turn >= limits::TURN_MAX {
+            ctx.turns_left = 0;
         }
     }
 }
