@@ -50,6 +50,8 @@ pub const HEDGE_FIRST: Duration = Duration::from_millis(20);
 /// would be felt by clients.
 pub const HEDGE_MIN: Duration = Duration::from_millis(2);
 pub const HEDGE_MAX: Duration = Duration::from_millis(200);
+/// Time within which answers count as one batch, and lower that wait once.
+pub const HEDGE_STEPS_APART: Duration = Duration::from_micros(100);
 /// Hedges for each 100 reads, by default: load that a busy cluster can still bear.
 pub const RETRY_BUDGET_PERCENT_DEFAULT: u8 = 10;
 /// Reads whose unspent budget is saved, by default 200 hedges. That is twice the number of reads under way to one node

@@ -2,7 +2,7 @@
 //! outcome.
 //!
 //! A request that certainly did not start is refused with the reason. After any other loss the reply is dropped, which
-//! means *unknown*. The requests of one turn reach a link as one message. Writes for another
+//! means *unknown*. A turn's requests for a near node reach its link as one message. Writes for another
 //! data centre go through one node there (`forward`).
 
 use crate::{

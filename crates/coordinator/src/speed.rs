@@ -14,7 +14,7 @@ pub(crate) struct Speeds {
     nodes: Map<NodeId, Speed>,
     /// Estimate of the 99th percentile of all owners' latencies.
     hedge_after: Duration,
-    /// End of the pause after a rise of that estimate. A stall releases all its answers at once, and must count once.
+    /// End of the pause after a step of that estimate. The answers of one batch or one stall must count once.
     held_until: Mono,
     /// Percent of a hedge that each read earns.
     budget: u32,
@@ -52,9 +52,7 @@ impl Speeds {
             let (step, slower) = (self.hedge_after / 256, took > self.hedge_after);
             let next = if slower { self.hedge_after + step * 99 } else { self.hedge_after.saturating_sub(step) };
             self.hedge_after = next.clamp(limits::HEDGE_MIN, limits::HEDGE_MAX);
-            if slower {
-                self.held_until = now.after(self.hedge_after);
-            }
+            self.held_until = now.after(if slower { self.hedge_after } else { limits::HEDGE_STEPS_APART });
         }
         if let Some(speed) = self.entry(now, node, took) {
             speed.answers_in = if speed.on_trial { took } else { speed.answers_in - speed.answers_in / 8 + took / 8 };
@@ -169,7 +167,7 @@ mod tests {
             // Evenly from 0 to 40 ms, in no order.
             let took = Duration::from_micros(n * 7_919 % 40_000);
             slower += u32::from(took > speeds.hedge_after());
-            speeds.answered(second(n), node(2), took);
+            (0..1 + n % 32).for_each(|_| speeds.answered(second(n), node(2), took));
         }
         assert!((180..260).contains(&slower), "{slower}");
         (20_000..40_000).for_each(|n| speeds.answered(second(n), node(2), Duration::ZERO));
