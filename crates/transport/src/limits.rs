@@ -54,7 +54,7 @@ pub const SERVING_MAX: usize = REQUESTS_MAX;
 pub const SERVING_BYTES_MAX: usize = LANE_BYTES_MAX[1];
 /// Requests up to this size are served also while large ones fill the memory of a small node.
 pub const SMALL_REQUEST_BYTES: usize = 4 << 10;
-/// Messages to a link that wait for its thread. A coordinator's message has all requests of one turn.
+/// Messages to a link that wait for its thread. A coordinator's message can have all requests of one turn.
 pub const MAILBOX_LINK: usize = 8_192;
 /// Messages to a session. Answers wait beside the mailbox; there are at most `SERVING_MAX`.
 pub const MAILBOX_SESSION: usize = 8_192;

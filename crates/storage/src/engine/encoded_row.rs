@@ -1,7 +1,7 @@
 //! A row that a memtable keeps by itself: one buffer with its clustering key and the bytes that an SSTable would have.
 //!
 //! The structs of a decoded row and its cells take several times the memory of a small value. A row that writes extend
-//! piece by piece is decoded once it is large, so that a write does not copy it.
+//! piece by piece is decoded once it is large or a cell has several entries, so that a write does not copy it.
 
 use super::siblings::Siblings;
 use crate::limits::{ENCODED_ROW_HEAP_BYTES_MAX, ENCODED_ROW_WITHOUT_DOTS_BYTES_MAX};

@@ -48,10 +48,6 @@ struct Answers {
 impl Answers {
     fn put(&self, request: u64, answer: Result<Bytes, Fault>) {
         let mut waiting = self.waiting.lock().unwrap_or_else(PoisonError::into_inner);
-        // The replies of other requests may outlive the session, and must not keep this answer's memory.
-        if !self.session.connected() {
-            return waiting.clear();
-        }
         waiting.push((request, answer));
         if waiting.len() == 1 {
             drop(waiting);
@@ -345,8 +341,13 @@ impl Session {
         }
         self.moves_to = None;
         let first = || Arc::new(Answers { waiting: Mutex::default(), session: ctx.actor_ref().clone() });
-        let (request, answers) = (frame.request, Arc::clone(self.answers.get_or_insert_with(first)));
-        let inbound = Inbound::of_frame(from, frame, now, move |answer| answers.put(request, answer));
+        let (request, answers) = (frame.request, Arc::downgrade(self.answers.get_or_insert_with(first)));
+        let inbound = Inbound::of_frame(from, frame, now, move |answer| {
+            // A slow request must not keep the answers of a session that has ended.
+            if let Some(answers) = answers.upgrade() {
+                answers.put(request, answer);
+            }
+        });
         self.gathered.push((request, inbound.verb));
         match self.batches.iter_mut().find(|(known, _)| *known == service) {
             Some((_, frames)) => frames.push(inbound),
