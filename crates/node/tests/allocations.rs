@@ -37,28 +37,28 @@ const TABLES: [&str; 5] = [
 
 /// Each statement with the rows of its answer, and its most allocations and reallocations.
 const STATEMENTS: [(&str, usize, usize); 8] = [
-    ("INSERT INTO shop.blobs (id, payload) VALUES (?, ?)", 0, 69),
-    ("SELECT payload FROM shop.blobs WHERE id = ?", 1, 53),
+    ("INSERT INTO shop.blobs (id, payload) VALUES (?, ?)", 0, 67),
+    ("SELECT payload FROM shop.blobs WHERE id = ?", 1, 47),
     (
         "INSERT INTO shop.rows (id, a, b, c, d, e, f, g, h, i, j, k, l, m, n, o) \
          VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)",
         0,
-        69,
+        67,
     ),
-    ("SELECT * FROM shop.rows WHERE id = ?", 1, 53),
-    ("INSERT INTO shop.series (id, at, reading) VALUES (1, ?, ?)", 0, 73),
-    ("SELECT at, reading FROM shop.series WHERE id = 1 LIMIT 100", 100, 65),
+    ("SELECT * FROM shop.rows WHERE id = ?", 1, 47),
+    ("INSERT INTO shop.series (id, at, reading) VALUES (1, ?, ?)", 0, 66),
+    ("SELECT at, reading FROM shop.series WHERE id = 1 LIMIT 100", 100, 54),
     (
         "INSERT INTO shop.tagged (id, tags) VALUES (?, {1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16, 17, 18, \
          19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30})",
         0,
-        85,
+        75,
     ),
-    ("SELECT tags FROM shop.tagged WHERE id = ?", 1, 70),
+    ("SELECT tags FROM shop.tagged WHERE id = ?", 1, 54),
 ];
 
 /// Rows of an unlogged batch in one partition, and its most allocations and reallocations.
-const BATCH: (i64, usize) = (20, 150);
+const BATCH: (i64, usize) = (20, 110);
 
 #[tokio::test]
 async fn a_request_allocates_a_bounded_number_of_times_whatever_its_columns_and_rows() {

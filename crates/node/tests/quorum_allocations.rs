@@ -36,27 +36,28 @@ const TABLES: [&str; 3] = [
 
 /// Each statement with the rows of its answer, and its most allocations and reallocations.
 const STATEMENTS: [(&str, usize, usize); 4] = [
-    ("INSERT INTO shop.blobs (id, payload) VALUES (?, ?)", 0, 185),
-    ("SELECT payload FROM shop.blobs WHERE id = ?", 1, 84),
-    ("UPDATE shop.hits SET count = count + 1 WHERE id = ?", 0, 999),
+    ("INSERT INTO shop.blobs (id, payload) VALUES (?, ?)", 0, 179),
+    ("SELECT payload FROM shop.blobs WHERE id = ?", 1, 80),
+    ("UPDATE shop.hits SET count = count + 1 WHERE id = ?", 0, 212),
     (
         "BEGIN BATCH INSERT INTO shop.blobs (id, payload) VALUES (?, ?); DELETE FROM shop.blobs WHERE id = 0x00; APPLY BATCH",
         0,
-        999,
+        410,
     ),
 ];
 
-async fn node(number: u64, seed: Option<&Assembled>) -> Assembled {
+async fn node(number: u8) -> Assembled {
     let mut config = Config::default();
     config.node.name = format!("n{number}");
-    config.listen.address = Ipv4Addr::LOCALHOST.into();
-    (config.listen.peer, config.listen.cql, config.join.expect) = (0, 0, 3);
-    config.join.seeds.extend(seed.map(|seed| seed.peers.me().address.clone()));
+    config.listen.address = Ipv4Addr::new(127, 88, 83, number).into();
+    (config.listen.peer, config.listen.cql, config.join.expect) = (17_083, 0, 3);
+    // The first node needs a seed too, or it would form a ring alone.
+    config.join.seeds.push("127.88.83.1:17083".into());
     let world = World {
-        disk: Arc::new(SimDisk::new(number)),
+        disk: Arc::new(SimDisk::new(number.into())),
         net: Arc::new(OsNet),
         clock: Arc::new(SystemClock::new()),
-        entropy: Arc::new(SeededEntropy::new(number)),
+        entropy: Arc::new(SeededEntropy::new(number.into())),
         threads: Threads::shared(),
     };
     let (loaded, log) = (Loaded { config, origins: Default::default() }, slog::Logger::root(slog::Discard, slog::o!()));
@@ -66,14 +67,15 @@ async fn node(number: u64, seed: Option<&Assembled>) -> Assembled {
 #[tokio::test]
 async fn a_request_with_three_copies_allocates_a_bounded_number_of_times() {
     let run = async {
-        let first = Box::pin(node(1, None)).await;
-        let address = format!("127.0.0.1:{}", first.cql_port.unwrap());
-        let nodes = [Box::pin(node(2, Some(&first))).await, Box::pin(node(3, Some(&first))).await, first];
+        let first = Box::pin(node(1)).await;
+        let (address, ring) = (format!("127.88.83.1:{}", first.cql_port.unwrap()), first.ring.clone());
+        let nodes = [Box::pin(node(2)).await, Box::pin(node(3)).await, first];
         let operators = nodes.each_ref().map(|node| node.operator.clone());
         let measure = async {
             while !operators.iter().all(|operator| operator.is_serving()) {
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
+            assert_eq!(ring.load().nodes.len(), 3);
             check(&Client::connect(&address, ClientConfig::default()).await.unwrap()).await;
         };
         tokio::select! {
