@@ -783,6 +783,7 @@ impl Clients {
             ClientAnswer::Schema(Err(error)) => {
                 world.trace.count("schema not changed");
                 error.iter().for_each(|error| world.met(refused::catalog(error)));
+                world.trace.line(world.now, || format!("op {index}: {error:?}"));
             }
         }
     }

@@ -176,6 +176,10 @@ pub fn catalog(error: &CatalogError) -> RefusalKind {
         CatalogError::KeyspaceConflict { .. } => Sometimes("catalog: KeyspaceConflict"),
         CatalogError::Ring(error) => ring(error),
         CatalogError::Fenced => Sometimes("catalog: Fenced"),
+        // The page of guarantees names this refusal, which the released enums have no variant for.
+        CatalogError::Refused(why) if why.to_string().contains("members have confirmed its schema") => {
+            Sometimes("catalog: Unconfirmed")
+        }
         CatalogError::Limit { .. } | CatalogError::Settings(_) | CatalogError::Refused(_) => Never(SOUND),
         CatalogError::Missing { .. } | CatalogError::Unreadable(_) | CatalogError::Form(_) => Never(START),
     }
