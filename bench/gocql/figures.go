@@ -92,6 +92,7 @@ func measure(o *options, count int64, send sender) (figures, error) {
 	result["machine_cpu_us"] = micros(after.machine-before.machine) / operations
 	if len(o.pids) > 0 {
 		result["cores_percent"] = percentOfCores(during-before.servers, wall)
+		result["cpu_share_after"] = float64(after.servers-during) / float64(max(after.servers-before.servers, 1))
 		result["wake_ups"], result["node_resident_bytes"] = float64(woken)/operations, residentBytes(o.pids)
 	}
 	return result, nil

@@ -32,6 +32,8 @@ const WARM_UP_COMPILED: Duration = Duration::from_millis(600);
 /// A server is warm once this many turns in a row need more than this share of its least CPU for a request.
 const LEVEL_TURNS: u32 = 4;
 const LEVEL_SHARE: f64 = 0.95;
+/// Share of a turn's CPU that a warm server may use after the last answer. A compiler with a backlog goes on, and keeps the turns equally dear.
+const LEVEL_AFTER_MAX: f64 = 0.1;
 /// The longest that a turn of a load may take.
 const LOAD_MAX: Duration = Duration::from_secs(3_600);
 
@@ -227,8 +229,10 @@ impl<'a> Side<'a> {
             if began.elapsed() > self.run.flags.level_max {
                 return Ok(false);
             }
-            let cpu = self.turn(work, 0)?["node_cpu_us"].as_f64().unwrap_or(f64::NAN);
-            (least, level_turns) = if cpu < LEVEL_SHARE * least { (cpu, 0) } else { (least, level_turns + 1) };
+            let turn = self.turn(work, 0)?;
+            let [cpu, after] = ["node_cpu_us", "cpu_share_after"].map(|key| turn[key].as_f64().unwrap_or(f64::NAN));
+            (least, level_turns) =
+                if cpu < LEVEL_SHARE * least || after > LEVEL_AFTER_MAX { (cpu, 0) } else { (least, level_turns + 1) };
         }
         Ok(true)
     }
