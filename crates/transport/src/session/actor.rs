@@ -69,7 +69,7 @@ struct Session {
     thread: usize,
     /// The thread for which the peer's hello has asked. Invariant: no reply holds this actor's handle yet.
     moves_to: Option<usize>,
-    /// None until the first request, after which the session keeps its thread.
+    /// The waiting answers; None until the first request, after which the session keeps its thread.
     answers: Option<Arc<Answers>>,
     registration: Option<Registration>,
     hello: Option<Hello>,
