@@ -782,7 +782,8 @@ impl Clients {
             ClientAnswer::Rows(_) => {}
             ClientAnswer::Schema(Err(error)) => {
                 world.trace.count("schema not changed");
-                error.iter().for_each(|error| world.met(refused::catalog(error)));
+                let may_be_unconfirmed = world.machines[machine].wear.may_be_unconfirmed;
+                error.iter().for_each(|error| world.met(refused::catalog(error, may_be_unconfirmed)));
                 world.trace.line(world.now, || format!("op {index}: {error:?}"));
             }
         }

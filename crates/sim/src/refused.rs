@@ -159,7 +159,7 @@ pub fn replica(error: &ReplicaError) -> RefusalKind {
     }
 }
 
-pub fn catalog(error: &CatalogError) -> RefusalKind {
+pub fn catalog(error: &CatalogError, may_be_unconfirmed: bool) -> RefusalKind {
     match error {
         CatalogError::UnknownTable { .. } => Sometimes("catalog: UnknownTable"),
         CatalogError::TableExists { .. } => Sometimes("catalog: TableExists"),
@@ -177,7 +177,9 @@ pub fn catalog(error: &CatalogError) -> RefusalKind {
         CatalogError::Ring(error) => ring(error),
         CatalogError::Fenced => Sometimes("catalog: Fenced"),
         // The page of guarantees names this refusal, which the released enums have no variant for.
-        CatalogError::Refused(why) if why.to_string().contains("members have confirmed its schema") => {
+        CatalogError::Refused(why)
+            if may_be_unconfirmed && why.to_string().contains("members have confirmed its schema") =>
+        {
             Sometimes("catalog: Unconfirmed")
         }
         CatalogError::Limit { .. } | CatalogError::Settings(_) | CatalogError::Refused(_) => Never(SOUND),

@@ -90,6 +90,8 @@ pub struct DiskHistory {
     pub is_log_rotten: bool,
     /// The disk's log was found damaged, or the disk went back, and its operator goes on without the lost data.
     pub accepts_loss: bool,
+    /// A node on the disk has started as a newcomer or accepted a loss, so its schema may await confirmation.
+    pub may_be_unconfirmed: bool,
 }
 
 /// An answer of a coordinator or of a catalogue, on its way to a client.
@@ -642,6 +644,7 @@ impl World {
             self.losses += 1;
         }
         let of = &mut self.machines[machine];
+        of.wear.may_be_unconfirmed |= of.wear.accepts_loss || of.is_spare || of.has_new_disk;
         let loss = if of.wear.accepts_loss { Loss::Accept } else { Loss::Refuse };
         let started = inside(|| start(&of.host, id, &of.disk, &clock, &mut self.random, loss));
         let is_met = self.count_all_met(machine);
