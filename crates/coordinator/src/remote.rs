@@ -74,12 +74,8 @@ impl RemoteReplicas {
 /// Whether a request may reach the node: its link is up, this node does not suspect it, and gossip has not declared it
 /// DOWN.
 pub fn reaches(membership: &Membership, node: NodeId, link: Option<&LinkState>) -> bool {
-    is_well(membership, node) && matches!(link, Some(LinkState::Up { .. }))
-}
-
-fn is_well(membership: &Membership, node: NodeId) -> bool {
     let well = |peer: &PeerView| !peer.suspected_here && peer.state != State::Down;
-    membership.nodes.get(&node).is_none_or(well)
+    membership.nodes.get(&node).is_none_or(well) && matches!(link, Some(LinkState::Up { .. }))
 }
 
 /// The node whose answers may not come, if that is what the event says.
@@ -92,7 +88,7 @@ pub fn suspect_of(event: &GossipEvent) -> Option<NodeId> {
 
 impl PeerSender for RemoteReplicas {
     fn reaches(&self, node: NodeId) -> bool {
-        is_well(&self.membership.peek(), node) && self.peers.is_linked(node)
+        reaches(&self.membership.peek(), node, self.peers.link_state(node).as_ref())
     }
 
     fn send(&self, node: NodeId, requests: Vec<(Token, ReplicaRequest)>) {

@@ -52,7 +52,7 @@ impl Threads {
 
     /// One thread for all actors. Needs a `LocalSet` and no `System`.
     pub fn shared() -> Threads {
-        Threads { arbiters: None, for_requests: vec![ActorThread::Local] }
+        Threads::shared_as(1)
     }
 
     /// As `shared`, but the node takes the one thread for this many request threads, so that it has side links.

@@ -222,12 +222,6 @@ impl Peers {
         self.shared.links_by_node.peek().get(&node).cloned()
     }
 
-    /// Whether `link_state` is `Up`.
-    #[doc(hidden)]
-    pub fn is_linked(&self, node: NodeId) -> bool {
-        matches!(self.shared.links_by_node.peek().get(&node), Some(LinkState::Up { .. }))
-    }
-
     /// The member that refuses this node because of its data directory, if that refusal counts (`acceptance`). Then
     /// this node must not serve.
     pub fn refused_by(&self) -> Option<RefusedBy> {
