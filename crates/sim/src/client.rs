@@ -53,6 +53,8 @@ struct OperationState {
     after: Option<PartitionKey>,
     /// The answer said that nothing was applied.
     is_denied: bool,
+    /// The node's schema awaited confirmation when the operation began.
+    was_unconfirmed: bool,
     answer: Option<ClientAnswer>,
     read_repair: ReadRepair,
     need: usize,
@@ -285,6 +287,7 @@ impl Clients {
             listed: Vec::new(),
             after: None,
             is_denied: false,
+            was_unconfirmed: world.awaits_confirmation(machine),
             answer: None,
             read_repair,
             need,
@@ -782,7 +785,7 @@ impl Clients {
             ClientAnswer::Rows(_) => {}
             ClientAnswer::Schema(Err(error)) => {
                 world.trace.count("schema not changed");
-                let may_be_unconfirmed = world.machines[machine].wear.may_be_unconfirmed;
+                let may_be_unconfirmed = going.was_unconfirmed || world.awaits_confirmation(machine);
                 error.iter().for_each(|error| world.met(refused::catalog(error, may_be_unconfirmed)));
                 world.trace.line(world.now, || format!("op {index}: {error:?}"));
             }

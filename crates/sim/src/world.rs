@@ -270,6 +270,14 @@ impl World {
         }
     }
 
+    /// Whether the node is new or has accepted a loss, and the members have not confirmed its schema yet.
+    pub fn awaits_confirmation(&self, machine: usize) -> bool {
+        let of = &self.machines[machine];
+        let repair = of.process.as_ref().and_then(|process| process.repair.as_ref());
+        of.wear.may_be_unconfirmed
+            && repair.is_some_and(|repair| repair.schema_state() != kula_replica::SchemaState::Confirmed)
+    }
+
     /// A crate said no.
     pub fn met(&mut self, what: RefusalKind) {
         self.refusals += 1;
