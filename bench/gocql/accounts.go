@@ -20,6 +20,8 @@ const (
 	tick = 10 * time.Millisecond
 )
 
+var programStart = time.Now()
+
 // cpuOf is the user and system time of these processes, with that of their ended threads.
 func cpuOf(pids ...int) (sum time.Duration, err error) {
 	for _, pid := range pids {
@@ -34,7 +36,7 @@ func cpuOf(pids ...int) (sum time.Duration, err error) {
 	return sum, nil
 }
 
-// The machine's time includes the kernel's own threads, which work for the servers too.
+// The machine's time includes the kernel's own threads, which work for the servers too. Only its differences have a meaning.
 type usage struct{ servers, generator, machine time.Duration }
 
 func usageOf(pids []int) (used usage, err error) {
@@ -42,11 +44,13 @@ func usageOf(pids []int) (used usage, err error) {
 	if err != nil {
 		return used, err
 	}
-	var user, nice, system, idle, wait, hard, soft time.Duration
-	if _, err = fmt.Sscanf(string(stat), "cpu %d %d %d %d %d %d %d", &user, &nice, &system, &idle, &wait, &hard, &soft); err != nil {
+	var user, nice, system, idle, wait, hard, soft, stolen time.Duration
+	if _, err = fmt.Sscanf(string(stat), "cpu %d %d %d %d %d %d %d %d", &user, &nice, &system, &idle, &wait, &hard, &soft, &stolen); err != nil {
 		return used, err
 	}
-	used.machine = (user + nice + system + hard + soft) * tick
+	// The kernel measures idle time, but only samples busy time at its ticks, which miss the short bursts of a moderate load.
+	cores := time.Duration(strings.Count(string(stat), "\ncpu"))
+	used.machine = cores*time.Since(programStart) - (idle+wait+stolen)*tick
 	if used.generator, err = cpuOf(os.Getpid()); err == nil {
 		used.servers, err = cpuOf(pids...)
 	}
