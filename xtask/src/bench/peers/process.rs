@@ -61,6 +61,16 @@ impl Process {
         Process::piped(kill.args(["-c", &format!("kill -{name} {}", self.0.id())]))?.output().map(drop)
     }
 
+    /// Sets the nice value of Java's compiler threads. Only root may lower it; for other users nothing changes.
+    pub fn renice_compilers(&self, nice: i8) {
+        let threads = std::fs::read_dir(format!("/proc/{}/task", self.0.id())).into_iter().flatten().flatten();
+        for thread in threads {
+            if read(&thread.path().join("comm")).is_ok_and(|name| name.contains("CompilerThre")) {
+                Command::new("renice").args([&nice.to_string(), "-p"]).arg(thread.file_name()).output().ok();
+            }
+        }
+    }
+
     pub fn kill(&mut self) {
         // Both calls fail only for a process that is gone.
         self.0.kill().ok();

@@ -34,6 +34,8 @@ const LEVEL_TURNS: u32 = 4;
 const LEVEL_SHARE: f64 = 0.95;
 /// Share of a turn's CPU that a warm server may use after the last answer. A compiler with a backlog goes on, and keeps the turns equally dear.
 const LEVEL_AFTER_MAX: f64 = 0.1;
+/// Nice value of Java's compilers during a warm-up. At 0 they share the cores with hundreds of busy threads, and lag for many minutes.
+const WARMING_NICE: i8 = -12;
 /// The longest that a turn of a load may take.
 const LOAD_MAX: Duration = Duration::from_secs(3_600);
 
@@ -217,9 +219,16 @@ impl<'a> Side<'a> {
         };
         let work = Work { span: span / 2, keys: work.keys.min(WARM_UP_KEYS), is_open: false, event: None, ..work };
         for operation in [Operation::Load, Operation::Put, Operation::Get] {
-            self.turn(Work { operation, ..work }, 0)?;
+            self.warming_turn(Work { operation, ..work })?;
         }
         Ok(())
+    }
+
+    fn warming_turn(&mut self, work: Work) -> anyhow::Result<Value> {
+        self.servers.iter().for_each(|server| server.process.renice_compilers(WARMING_NICE));
+        let turn = self.turn(work, 0);
+        self.servers.iter().for_each(|server| server.process.renice_compilers(0));
+        turn
     }
 
     /// Repeats `work` until Java has compiled it. Returns false if `--level-max` has passed before.
@@ -229,7 +238,7 @@ impl<'a> Side<'a> {
             if began.elapsed() > self.run.flags.level_max {
                 return Ok(false);
             }
-            let turn = self.turn(work, 0)?;
+            let turn = self.warming_turn(work)?;
             let [cpu, after] = ["node_cpu_us", "cpu_share_after"].map(|key| turn[key].as_f64().unwrap_or(f64::NAN));
             (least, level_turns) =
                 if cpu < LEVEL_SHARE * least || after > LEVEL_AFTER_MAX { (cpu, 0) } else { (least, level_turns + 1) };
