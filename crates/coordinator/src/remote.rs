@@ -88,7 +88,7 @@ pub fn suspect_of(event: &GossipEvent) -> Option<NodeId> {
 
 impl PeerSender for RemoteReplicas {
     fn reaches(&self, node: NodeId) -> bool {
-        reaches(&self.membership.peek(), node, self.peers.link_state(node).as_ref())
+        self.peers.with_link_state(node, |link| reaches(&self.membership.peek(), node, link))
     }
 
     fn send(&self, node: NodeId, requests: Vec<(Token, ReplicaRequest)>) {

@@ -219,7 +219,13 @@ impl Peers {
 
     /// The state of the link to a node, if there is one.
     pub fn link_state(&self, node: NodeId) -> Option<LinkState> {
-        self.shared.links_by_node.peek().get(&node).cloned()
+        self.with_link_state(node, |link| link.cloned())
+    }
+
+    /// As `link_state`, but without the copy, which allocates while the link is down.
+    #[doc(hidden)]
+    pub fn with_link_state<T>(&self, node: NodeId, look: impl FnOnce(Option<&LinkState>) -> T) -> T {
+        look(self.shared.links_by_node.peek().get(&node))
     }
 
     /// The member that refuses this node because of its data directory, if that refusal counts (`acceptance`). Then
