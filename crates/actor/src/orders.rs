@@ -53,3 +53,20 @@ impl Orders {
         order
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_channel_is_read_once_until_it_rings() {
+        let (supervisor, channel) = mpsc::unbounded_channel();
+        let (mut orders, cx) = (Orders::new(channel), Context::from_waker(Waker::noop()));
+        assert!(orders.poll(&cx).is_pending());
+        let first = orders.bell.clone().unwrap();
+        assert!((0..100).all(|_| orders.poll(&cx).is_pending()));
+        assert!(Arc::ptr_eq(&first, orders.bell.as_ref().unwrap()));
+        drop(supervisor);
+        assert!(matches!(orders.poll(&cx), Poll::Ready(None)));
+    }
+}

@@ -130,3 +130,31 @@ impl Threads {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn disk_threads_poll_no_sockets_and_only_background_threads_offer_their_core() {
+        actix_rt::System::new().block_on(async {
+            let mut threads = Threads::own(1);
+            let cases = [
+                (threads.start(c"plain"), (true, false)),
+                (threads.start_for_disk(c"disk"), (false, false)),
+                (threads.start_courteous(c"courteous"), (true, true)),
+                (threads.start_in_background(c"background"), (true, true)),
+            ];
+            for (thread, expected) in cases {
+                let (tell, told) = tokio::sync::oneshot::channel::<(bool, bool)>();
+                thread.spawn(move || async move {
+                    // A runtime without epoll panics at its first socket.
+                    let has_sockets = std::panic::catch_unwind(tokio::net::UnixStream::pair).is_ok();
+                    tell.send((has_sockets, courtesy::manner().is_some())).unwrap();
+                });
+                assert_eq!(told.await.unwrap(), expected);
+            }
+            threads.stop(true);
+        });
+    }
+}

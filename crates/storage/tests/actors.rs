@@ -595,3 +595,54 @@ fn while_a_read_waits_for_the_device_the_shard_serves_what_is_in_memory() {
     });
     assert_eq!(ended, Ok(()));
 }
+
+#[test]
+fn an_empty_page_needs_no_reader_and_waiting_appends_share_their_messages() {
+    let config = StorageConfig { shards: Some(1), ..StorageConfig::default() };
+    let ended = run(&SimDisk::new(1), &config, |running| async move {
+        let taken = |path: &str| running.registry.actor(path).unwrap().taken();
+        let (table, after) = (partition_id(0, 0).0, DecoratedKey::before(Token::MIN));
+        let (reply, page) = Reply::pair();
+        let read =
+            ReadRange { table, after, within: None, through: Token::MAX, partitions_max: 2, bytes_max: 1 << 20, reply };
+        running.handles.shards[0].tell(read).unwrap();
+        assert!(page.await.unwrap().unwrap().rows.is_empty());
+        assert_eq!(taken("storage/reader/0") + taken("storage/reader/1"), 0);
+
+        let answers = Vec::from_iter((1..=32).flat_map(|number| running.apply(vec![register(number, 0)], false)));
+        for answer in answers {
+            answer.await.unwrap().unwrap();
+        }
+        assert!(taken("storage/commitlog") < 10, "{}", taken("storage/commitlog"));
+    });
+    assert_eq!(ended, Ok(()));
+}
+
+#[test]
+fn writing_and_scanning_an_sstable_offer_the_core_between_blocks() {
+    use kula_resources::courtesy::{Manner, rest_while, set_manner};
+    use kula_storage::engine::sstable::{Compression, FileId, ScanLimits, Sstable, SstableWriter, WriteOptions};
+    use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+    static OFFERS: AtomicU64 = AtomicU64::new(0);
+    set_manner(Some(Manner::default()));
+    // Each sleep outlasts a step, so every offer asks again.
+    let resting = rest_while(|| {
+        OFFERS.fetch_add(1, Relaxed);
+        std::thread::sleep(Duration::from_millis(1));
+        false
+    });
+    std::thread::sleep(Duration::from_millis(1));
+    let (disk, (write, _)) = (SimDisk::new(1), register(1, 0));
+    let options = WriteOptions { block_bytes: 64, ..WriteOptions::new(write.table, Compression::None) };
+    let mut writer = SstableWriter::create(&disk, "", FileId([3; 16]), 1, options).unwrap();
+    for token in 0..60 {
+        writer.add(&DecoratedKey::new(Token(token), write.key.clone()), &write.delta).unwrap();
+    }
+    let sstable = Sstable::open(&disk, "", &writer.finish().unwrap()).unwrap();
+    let (blocks, written) = (sstable.statistics().blocks, OFFERS.swap(0, Relaxed));
+    assert_eq!(sstable.scan(std::ops::Bound::Unbounded, ScanLimits::all()).count(), 60);
+    let scanned = OFFERS.load(Relaxed);
+    assert!(blocks > 2 && (blocks - 1..).contains(&written.min(scanned)), "{blocks} {written} {scanned}");
+    drop(resting);
+    set_manner(None);
+}

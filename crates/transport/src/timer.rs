@@ -56,3 +56,18 @@ impl StallDetector {
         has_output.then(|| self.since.get_or_insert(now).after(STALL_MAX))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn only_an_earlier_time_moves_the_timer() {
+        let (mut timer, mut cx) = (Timer::default(), Context::from_waker(std::task::Waker::noop()));
+        let set = [500, 600, 700, 400].map(|due| {
+            assert!(timer.poll(Mono::default(), Mono::from_millis(due), &mut cx).is_pending());
+            timer.due.unwrap()
+        });
+        assert_eq!(set, [500, 500, 500, 400].map(Mono::from_millis));
+    }
+}

@@ -322,3 +322,17 @@ fn one_row_and_the_static_cells_alone_take_one_answer_and_a_digest() {
         assert_eq!(wanted.collect::<Vec<_>>(), ["Data", "Digest"]);
     }
 }
+
+#[test]
+fn a_page_ends_after_a_wide_partition_that_took_over_half_of_its_room() {
+    let mut world = World::new(ReadRepair::Off, 1);
+    for name in ["a", "b"] {
+        for row in 0..6 {
+            let cells = vec![CellChange::Put { id: CellId::simple(ColumnId(1)), value: Bytes::from(vec![7; 100_000]) }];
+            world.write(name, vec![RowChange::new(RowAction::Insert { clustering: at(row), cells })]);
+        }
+        world.replicas.iter_mut().for_each(|replica| replica.wide.extend([key(name)]));
+    }
+    let page = world.page_of_table(ScanPosition::From(Token::MIN), 100).unwrap();
+    assert_eq!(Vec::from_iter(page.entries.iter().map(|entry| entry.partition.rows.len())), [6]);
+}

@@ -232,6 +232,8 @@ impl<'a> Collector<'a> {
 
     /// `passed` is the count of the row's partition so far.
     fn offer(&mut self, key: Option<&[u8]>, cells: Cells, passed: usize) -> Result<Offer, Refusal> {
+        #[cfg(test)]
+        OFFERED_ROWS.set(OFFERED_ROWS.get() + 1);
         let offer = if self.sieve.admits(key, cells) { self.show(key, cells, passed)? } else { Offer::Rejected };
         self.budget.rows += usize::from(offer == Offer::Counted);
         self.budget.passed_rows += usize::from(matches!(offer, Offer::Counted | Offer::Joined));
@@ -311,4 +313,10 @@ impl<'a> Collector<'a> {
             passed_rows: self.budget.passed_rows,
         })
     }
+}
+
+#[cfg(test)]
+thread_local! {
+    /// Rows that have reached `offer`, which a row that fails its filter in encoded form must not.
+    pub(super) static OFFERED_ROWS: std::cell::Cell<usize> = const { std::cell::Cell::new(0) };
 }

@@ -720,3 +720,27 @@ fn largest_overlap(spans: impl Iterator<Item = (Token, Token)>) -> usize {
     let ended = |token: Token| lasts.partition_point(|last| *last < token);
     (1..).zip(&firsts).map(|(begun, first)| begun - ended(*first)).max().unwrap_or(0)
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::engine::sstable::{FORMAT_BEFORE_FINALIZE, FORMAT_DENSE, FORMAT_VERSION};
+
+    #[test]
+    fn narrow_blocks_need_both_permissions_in_any_order() {
+        let formats = |permissions: [fn(&mut Shard); 2]| {
+            let config = crate::StorageConfig { shards: Some(1), ..Default::default() };
+            let clock = kula_clock::ManualClock::at(Timestamp::from_micros(1).unwrap());
+            let mut opened = crate::open(Arc::new(kula_disk::SimDisk::new(1)), &config, &clock, Loss::Refuse).unwrap();
+            permissions.map(|permit| {
+                permit(&mut opened.engine.shards[0]);
+                opened.engine.shards[0].settings.format
+            })
+        };
+        assert_eq!(formats([Shard::use_newest_format, Shard::append_to_manifest]), [FORMAT_DENSE, FORMAT_VERSION]);
+        assert_eq!(
+            formats([Shard::append_to_manifest, Shard::use_newest_format]),
+            [FORMAT_BEFORE_FINALIZE, FORMAT_VERSION]
+        );
+    }
+}

@@ -61,7 +61,7 @@ impl Process {
         Process::piped(kill.args(["-c", &format!("kill -{name} {}", self.0.id())]))?.output().map(drop)
     }
 
-    /// Sets the nice value of Java's compiler threads. Only root may lower it; for other users nothing changes.
+    /// Sets the nice value of Java's compiler threads. Only root may lower it, so other users' warm-ups take longer.
     pub fn renice_compilers(&self, nice: i8) {
         let threads = std::fs::read_dir(format!("/proc/{}/task", self.0.id())).into_iter().flatten().flatten();
         for thread in threads {

@@ -247,3 +247,11 @@ fn a_named_document_counts_each_time_that_a_batch_reads_it() {
     let values = crate::protocol::Values::named([("d", crate::protocol::BoundValue::Bytes(text.as_bytes()))]);
     assert!(plan.markers.bind(&values).unwrap_err().to_string().contains("at most 67108864 bytes"));
 }
+
+#[test]
+fn an_encoded_row_that_fails_a_filter_gets_no_second_look() {
+    use crate::select::collector::OFFERED_ROWS;
+    OFFERED_ROWS.set(0);
+    let rows = shop(30).select("SELECT item FROM orders WHERE note = 'last' ALLOW FILTERING");
+    assert_eq!((rows.len(), OFFERED_ROWS.get()), (1, 1));
+}
