@@ -185,7 +185,7 @@ impl Reader<'_> {
         names.chain(columns.iter().filter(|it| it.is_single()).map(|it| format!("ttl({})", it.name))).collect()
     }
 
-    fn shown(&self, row: &Row) -> Shown {
+    pub fn shown(&self, row: &Row) -> Shown {
         let cells = || self.definition().columns.iter().zip(&row.cells);
         let values = cells().map(|(column, cell)| column.ty.shown(&cell.value));
         let ttls = cells().filter(|(column, _)| column.is_single()).map(|(_, cell)| cell.ttl.to_string());

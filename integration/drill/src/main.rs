@@ -6,6 +6,7 @@
 
 mod actions;
 mod archive;
+mod backlog;
 mod check;
 mod consumer;
 mod dice;
@@ -58,6 +59,9 @@ struct Arguments {
     /// Play the fixed story of twelve nodes that lose a rack, and print it
     #[arg(long, conflicts_with = "mutant")]
     rack_outage: bool,
+    /// Play stories of wide partitions and slow consumers, which bound the number of the feed's events
+    #[arg(long, conflicts_with_all = ["mutant", "rack_outage", "nodes_max"])]
+    backlog: bool,
     /// The most members of a drawn cluster; fewer give other and cheaper stories
     #[arg(long, value_name = "N", default_value_t = 9, value_parser = clap::value_parser!(u8).range(4..=9), conflicts_with = "rack_outage")]
     nodes_max: u8,
@@ -112,7 +116,11 @@ fn main() -> ExitCode {
 }
 
 fn work(subject: &Subject, progress: &Mutex<Progress>, arguments: &Arguments) {
-    let story: story::Story = if arguments.rack_outage { rack_outage::act } else { story::act };
+    let story: story::Story = match arguments {
+        Arguments { rack_outage: true, .. } => rack_outage::act,
+        Arguments { backlog: true, .. } => backlog::act,
+        _ => story::act,
+    };
     let next = || Some(progress.lock().unwrap()).filter(|it| !it.is_mutant_found)?.seeds.next();
     while let Some(seed) = next() {
         let sandbox = Sandbox::new(subject, seed);
@@ -135,6 +143,7 @@ fn work(subject: &Subject, progress: &Mutex<Progress>, arguments: &Arguments) {
         let flag = match &subject.mutant {
             Some(name) => format!("--mutant {name}"),
             None if arguments.rack_outage => "--rack-outage".into(),
+            None if arguments.backlog => "--backlog".into(),
             None => format!("--nodes-max {}", subject.nodes_max),
         };
         println!("seed {seed} {failure}");

@@ -107,13 +107,13 @@ pub fn keyspace(drill: &mut Drill) -> Outcome {
     Ok(())
 }
 
-fn create_type(drill: &mut Drill, user: UserType) -> Outcome {
+pub fn create_type(drill: &mut Drill, user: UserType) -> Outcome {
     drill.execute(&user.create_type())?;
     drill.keyspace_mut().types.insert(user.name.clone(), user);
     Ok(())
 }
 
-fn create_table(drill: &mut Drill, name: &str, definition: Definition) -> Outcome {
+pub fn create_table(drill: &mut Drill, name: &str, definition: Definition) -> Outcome {
     drill.execute(&definition.create_table(name))?;
     definition.columns.iter().filter(|it| it.is_indexed).try_for_each(|it| index(drill, name, &it.name))?;
     let table = Table::new(definition, drill.next_serial(), drill.cluster.down());

@@ -29,7 +29,7 @@ pub const SEAL: Action = Action {
     is_optional: false,
 };
 
-fn task(drill: &mut Drill, kind: &str) -> Outcome {
+pub fn task(drill: &mut Drill, kind: &str) -> Outcome {
     drill.succeed(kind)?;
     drill.cluster.wait_tasks_ended()
 }

@@ -69,7 +69,7 @@ fn widen(drill: &mut Drill, must_serve: bool) -> Outcome {
     stop(drill, &names)
 }
 
-fn stop(drill: &mut Drill, names: &Names) -> Outcome {
+pub fn stop(drill: &mut Drill, names: &Names) -> Outcome {
     let is_killed = drill.dice.percent(60);
     for name in names {
         drill.tell(format!("{name} is {}", if is_killed { "killed" } else { "stopped" }));

@@ -2,21 +2,35 @@
 //!
 //! A mark's time names a *floor*: the last version that was acknowledged before it. Each row of the mirror must be as in the
 //! floor, or as in a later version that had begun when the mark arrived. So after the last write the mirror equals the model.
+//!
+//! Rows are compared with the TTL of each cell and element, so an equal mirror also predicts what they show at any later time.
 
 use super::{
-    mirror::{Mirror, RowKey, Shape, Values, ttl_class},
-    stream::Micros,
+    mirror::{Mirror, RowKey, Shape},
+    stream::{Form, Micros},
 };
 use crate::model::{
     joined,
     keyspace::Table,
-    rows::{Change, Key, Log, SHORT_TTL, Write},
-    schema::Definition,
+    rows::{Cell, Key, Log, MARKER, Partition, assembled},
     value::Value,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
+/// Seconds to which TTLs are rounded. It is much longer than any seed, and less than two drawn TTLs differ.
+const TTL_STEP: u32 = 20_000;
+/// The time after a mark for which the mirror's prediction is judged. The model has no cells with short TTLs.
+const SHORT_TTLS_END_WITHIN: Micros = 10_000_000;
+
+/// The columns that are not null, each with its value and the lives of its cells. `MARKER` has the life of the row.
+type Values = BTreeMap<String, (Value, Vec<Life>)>;
 type Rows = BTreeMap<RowKey, Values>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Life {
+    Seconds(u32),
+    Endless,
+}
 
 /// The way from one version to the next.
 #[derive(Clone, Copy)]
@@ -33,7 +47,7 @@ struct Version {
     /// A time after its acknowledgement, and before the next version was begun.
     noted: Micros,
     shape: Shape,
-    /// The forms that its rows may have. They differ in writes that timed out or have expired.
+    /// The forms that its rows may have. They differ in writes that timed out.
     forms: Vec<Rows>,
     /// Forms that rows had only on the way to it.
     passing: Vec<Rows>,
@@ -103,21 +117,29 @@ impl History {
         // A row may have been read before or after a column came or went.
         let names = window.iter().flat_map(|version| version.shape.columns.keys());
         let unsettled = BTreeSet::from_iter(names.filter(|name| !window.iter().all(|it| it.shape.has(name))));
-        let keys = window.iter().flat_map(|version| &version.forms).flat_map(Rows::keys).chain(mirror.rows.keys());
+        let mirrored = rows(mirror.at(arrived + SHORT_TTLS_END_WITHIN, |_| true), &mirror.shape);
+        let keys = window.iter().flat_map(|version| &version.forms).flat_map(Rows::keys).chain(mirrored.keys());
         for key in BTreeSet::from_iter(keys) {
-            let found = mirror.rows.get(key);
+            let found = mirrored.get(key);
             let is_restored = |(index, it): (usize, &Version)| (index > 0 || !it.is_whole) && it.restores(key);
             if (found.is_none() && self.complete_until.is_none()) || window.iter().enumerate().any(is_restored) {
                 continue;
             }
-            // The end of a row that only a dropped column kept alive is no event.
-            let is_empty_absent = !unsettled.is_empty() || found.is_some_and(|row| row.has_lost_column);
+            // Writes come in no order, so a row may show any part of those that the mark does not cover.
+            let is_changing = || {
+                let mut later = window[1..].iter().flat_map(|it| it.forms.iter().chain(&it.passing));
+                self.complete_until.is_none() || later.any(|rows| rows.get(key) != window[0].forms[0].get(key))
+            };
+            if mirror.form == Form::Writes && is_changing() {
+                continue;
+            }
+            // The life of a row may depend on a column that comes or goes.
             let settled = |values: Option<&Values>| {
                 let mut values = values?.clone();
-                values.retain(|name, _| !unsettled.contains(name));
-                (!values.is_empty() || !is_empty_absent).then_some(values)
+                values.retain(|name, _| unsettled.is_empty() || (name != MARKER && !unsettled.contains(name)));
+                (!values.is_empty()).then_some(values)
             };
-            let shown = settled(found.map(|row| &row.values));
+            let shown = settled(found);
             let fits = |index: &usize| {
                 let Version { forms, passing, .. } = &self.versions[*index];
                 let passing = passing.iter().filter(|_| *index > floor);
@@ -144,48 +166,31 @@ impl Version {
     }
 }
 
-/// The model's rows first. The end of a TTL is no event, so a mirror may also keep the cells of an expired write.
+/// The rows without the writes that timed out come first.
 fn forms(table: &Table) -> Vec<Rows> {
-    let mut logs = vec![table.log.clone()];
-    for lasting in table.log.writes().filter_map(before_expiry) {
-        logs.push(table.log.clone());
-        logs.last_mut().unwrap().push(lasting);
-    }
     let has_uncertain = table.log.writes().any(|write| !write.is_certain || !write.doubtful.is_empty());
     let choices = if has_uncertain { &[false, true][..] } else { &[false] };
-    logs.iter().flat_map(|log| choices.iter().map(|choice| rows(log, &table.definition, *choice))).collect()
+    choices.iter().map(|choice| rows(table.log.replay(*choice), &Shape::of(&table.definition))).collect()
 }
 
-/// A write with a short TTL, as it was while its cells lived.
-fn before_expiry(write: &Write) -> Option<Write> {
-    let (mut lasting, mut is_short) = (write.clone(), false);
-    for change in &mut lasting.changes {
-        if let Change::Put { cell, .. } = change
-            && cell.ttl == SHORT_TTL
-        {
-            (cell.ttl, is_short) = (0, true);
-        }
-    }
-    is_short.then_some(lasting)
-}
-
-fn rows(log: &Log, definition: &Definition, with_uncertain: bool) -> Rows {
+fn rows(partitions: BTreeMap<Key, Partition>, shape: &Shape) -> Rows {
     let mut rows = Rows::new();
-    for row in log.rows(definition, with_uncertain) {
-        let (partition, clustering) = row.key.split_at(definition.partition_columns);
-        let [statics, regular] = [true, false].map(|is_static| {
-            let cells = definition.columns.iter().zip(&row.cells);
-            let cells = cells.filter(|(column, cell)| column.is_static == is_static && cell.value != Value::Null);
-            Values::from_iter(
-                cells.map(|(it, cell)| (it.name.clone(), (cell.value.clone(), ttl_class(cell.ttl.into())))),
-            )
-        });
-        if !statics.is_empty() {
-            rows.insert(RowKey { partition: partition.to_vec(), clustering: None }, statics);
-        }
-        if !clustering.contains(&Value::Null) {
-            rows.insert(RowKey { partition: partition.to_vec(), clustering: Some(clustering.to_vec()) }, regular);
+    for (key, partition) in partitions {
+        for (place, cells) in partition {
+            let values = rows.entry(RowKey { partition: key.clone(), clustering: place.clustering }).or_default();
+            let mut lives = Vec::from_iter(cells.values().map(life));
+            let (_, of_row) = values.entry(MARKER.into()).or_insert((Value::Null, Vec::new()));
+            *of_row = Vec::from_iter(of_row.iter().chain(&lives).max().copied());
+            if let Some(column) = shape.columns.get(&place.column) {
+                // The model has a cell for each addition to a counter.
+                lives.truncate(if column.is_unfrozen { lives.len() } else { 1 });
+                values.insert(place.column, (assembled(column, &cells).value, lives));
+            }
         }
     }
     rows
+}
+
+fn life(cell: &Cell) -> Life {
+    if cell.ttl == 0 { Life::Endless } else { Life::Seconds((cell.ttl + TTL_STEP / 2) / TTL_STEP * TTL_STEP) }
 }

@@ -2,10 +2,14 @@
 //!
 //! Keys and fields are kept by position, so a rename changes no row.
 
-use super::stream::{Micros, time};
+use super::{
+    cells::{self, Cells},
+    stream::{Form, Micros},
+    writes::Tombstones,
+};
 use crate::{
     model::{
-        rows::Key,
+        rows::{Key, Partition, Place},
         schema::{Column, Definition, KeyColumn},
         value::{Type, Value},
     },
@@ -14,9 +18,6 @@ use crate::{
 use serde_json::{Value as Json, json};
 use std::collections::BTreeMap;
 
-/// Seconds to which TTLs are rounded. It is much longer than any seed, and less than two drawn TTLs differ.
-const TTL_STEP: i64 = 20_000;
-
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct RowKey {
     pub partition: Key,
@@ -24,35 +25,28 @@ pub struct RowKey {
     pub clustering: Option<Key>,
 }
 
-/// The columns that are not null, each with its value and the `ttl_class` of a single cell.
-pub type Values = BTreeMap<String, (Value, i64)>;
-
 /// The part of a definition that a `schema` event tells.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Shape {
-    key: Vec<KeyColumn>,
+    pub key: Vec<KeyColumn>,
     partition_columns: usize,
     pub columns: BTreeMap<String, Column>,
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Row {
-    pub values: Values,
+    pub cells: Cells,
     position: String,
-    /// Whether a value was removed with its column since the row's last event.
-    pub has_lost_column: bool,
 }
 
 #[derive(Default)]
 pub struct Mirror {
+    pub form: Form,
     pub shape: Shape,
-    pub rows: BTreeMap<RowKey, Row>,
+    pub(super) rows: BTreeMap<RowKey, Row>,
+    pub(super) tombstones: Tombstones,
     column_ids: BTreeMap<String, String>,
     is_replacing: bool,
-}
-
-pub fn ttl_class(seconds: i64) -> i64 {
-    (seconds + TTL_STEP / 2) / TTL_STEP
 }
 
 impl Shape {
@@ -63,23 +57,53 @@ impl Shape {
         Shape { key: definition.key, partition_columns: definition.partition_columns, columns: columns.collect() }
     }
 
+    pub fn clustering(&self) -> &[KeyColumn] {
+        &self.key[self.partition_columns..]
+    }
+
     pub fn has(&self, column: &str) -> bool {
         self.columns.contains_key(column)
     }
 }
 
 impl Mirror {
+    pub fn new(form: Form) -> Mirror {
+        Mirror { form, ..Mirror::default() }
+    }
+
+    /// The consumer's prediction of some partitions at a time, if nothing more is written.
+    pub fn at(&self, time: Micros, is_wanted: impl Fn(&Key) -> bool) -> BTreeMap<Key, Partition> {
+        let mut partitions = BTreeMap::<Key, Partition>::new();
+        for (key, row) in self.rows.iter().filter(|(key, _)| is_wanted(&key.partition)) {
+            for ((column, path), held) in &row.cells {
+                let is_deleted = self.tombstones.latest(&self.shape, key, column) >= Some(held.timestamp);
+                let Some(cell) = held.at(time).filter(|_| !is_deleted) else { continue };
+                let place = Place { clustering: key.clustering.clone(), column: column.clone() };
+                partitions
+                    .entry(key.partition.clone())
+                    .or_default()
+                    .entry(place)
+                    .or_default()
+                    .insert(path.clone(), cell);
+            }
+        }
+        partitions
+    }
+
     /// Returns `None` for an event that breaks the format, or does not fit the last `schema`.
-    pub fn apply(&mut self, event: &Json, now: Micros) -> Option<()> {
+    pub fn apply(&mut self, event: &Json) -> Option<()> {
         let op = event["op"].as_str()?;
         let is_in_place = if self.is_replacing { op == "upsert" || op == "replaced" } else { op != "replaced" };
         match Some(op).filter(|_| is_in_place)? {
             "schema" => self.take_schema(event),
-            "reset" | "truncate" => self.rows.clear(),
+            "reset" | "truncate" => (self.rows, self.tombstones) = Default::default(),
+            "write" if self.form == Form::Writes => self.take_write(event)?,
+            "write" => return None,
+            "upsert" | "static" | "delete" | "replace" if self.form == Form::Writes => return None,
             "upsert" | "static" => {
-                let (key, values) = (self.key(&event["key"], op == "upsert")?, self.values(event, now)?);
+                let (key, cells) = (self.key(&event["key"], op == "upsert")?, cells::of_event(&self.shape, event)?);
                 (self.key(&event["row"], op == "upsert")? == key).then_some(())?;
-                self.rows.insert(key, Row { values, position: text(&event["position"]), has_lost_column: false });
+                self.rows.insert(key, Row { cells, position: text(&event["position"]) });
             }
             "delete" => drop(self.rows.remove(&self.key(&event["key"], true)?)),
             "replace" => {
@@ -94,7 +118,6 @@ impl Mirror {
             "replaced" => self.is_replacing = false,
             _ => {}
         }
-        self.rows.retain(|key, row| key.clustering.is_some() || !row.values.is_empty());
         Some(())
     }
 
@@ -117,15 +140,13 @@ impl Mirror {
                 shape.columns.insert(name.clone(), Column { name, ty, is_unfrozen, is_static, is_indexed: false });
             }
         }
-        for row in self.rows.values_mut() {
-            let before = row.values.len();
-            row.values.retain(|name, _| ids.get(name) == self.column_ids.get(name));
-            row.has_lost_column |= row.values.len() < before;
-        }
+        let is_kept = |name: &String| ids.get(name) == self.column_ids.get(name);
+        self.rows.values_mut().for_each(|row| row.cells.retain(|(name, _), _| is_kept(name)));
+        self.tombstones.retain_columns(is_kept);
         (self.shape, self.column_ids) = (shape, ids);
     }
 
-    fn key(&self, object: &Json, is_of_row: bool) -> Option<RowKey> {
+    pub(super) fn key(&self, object: &Json, is_of_row: bool) -> Option<RowKey> {
         let (partition, clustering) = self.shape.key.split_at(self.shape.partition_columns);
         let values = |columns: &[KeyColumn]| -> Option<Key> {
             columns.iter().map(|column| value(&column.ty, object.get(&column.name)?)).collect()
@@ -135,21 +156,10 @@ impl Mirror {
             clustering: if is_of_row { Some(values(clustering)?) } else { None },
         })
     }
-
-    fn values(&self, event: &Json, now: Micros) -> Option<Values> {
-        let members = event["row"].as_object()?.iter();
-        let cell = |(name, json): (&String, &Json)| {
-            let column = self.shape.columns.get(name)?;
-            let expiry = time(&event["expiries"][name]).filter(|_| column.is_single());
-            let ttl = expiry.map_or(0, |expiry| ttl_class((expiry - now) / 1_000_000));
-            Some((name.clone(), (value(&column.ty, json)?, ttl)))
-        };
-        members.filter(|(name, _)| !self.shape.key.iter().any(|column| column.name == **name)).map(cell).collect()
-    }
 }
 
 /// A value as `kula export` writes it (`docs/import.md`).
-fn value(ty: &Type, json: &Json) -> Option<Value> {
+pub fn value(ty: &Type, json: &Json) -> Option<Value> {
     Some(match (ty, json) {
         (_, Json::Null) => Value::Null,
         (Type::Int | Type::BigInt | Type::Counter, Json::Number(number)) => Value::Int(number.as_i64()?),
@@ -175,7 +185,7 @@ fn value(ty: &Type, json: &Json) -> Option<Value> {
 }
 
 /// The key of a map, which is a scalar's text or a user type's literal. Drawn names and texts are single words.
-fn map_key(ty: &Type, key: &str) -> Option<Value> {
+pub fn map_key(ty: &Type, key: &str) -> Option<Value> {
     let is_of_word = |letter: char| letter.is_ascii_alphanumeric() || letter == '-';
     let quoted = |piece: &str| {
         let word = piece.trim_end_matches(|letter| !is_of_word(letter));

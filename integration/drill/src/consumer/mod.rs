@@ -3,11 +3,14 @@
 //! Events arrive during the actions, and are applied and judged between them. The consumers have dice of their own and
 //! change no row, so a seed's actions are the same with and without them.
 
+mod cells;
 mod history;
 mod mirror;
 mod stream;
+mod writes;
 
-pub use history::Passage;
+pub use history::{History, Passage};
+pub use mirror::Mirror;
 
 use crate::{
     dice::Dice,
@@ -17,11 +20,9 @@ use crate::{
     model::{keyspace::Table, schema::KEYSPACE},
     world::{HANG, pause, text},
 };
-use history::History;
-use mirror::Mirror;
 use serde_json::Value;
 use std::time::Instant;
-pub use stream::{Line, Stream, now, time};
+pub use stream::{Form, Line, Micros, Options, Stream, now, time};
 
 /// Tables that are followed at once. Each feed polls every node, which costs CPU.
 const CONSUMERS_MAX: usize = 2;
@@ -68,13 +69,22 @@ pub fn take_turn(drill: &mut Drill, seed: u64, step: u64, is_last: bool) -> Outc
     drill.note_history();
     let dice = |index: usize| Dice::new(seed, FIRST_DICE * (1 + index as u64) + step);
     let (mut consumers, mut own) = (std::mem::take(&mut drill.consumers), dice(CONSUMERS_MAX));
+    let mut of_writes = consumers.pop_if(|consumer| consumer.mirror.form == Form::Writes);
     let free = drill.table_names().filter(|name| consumers.iter().all(|consumer| consumer.name != *name));
     let is_wanted = own.percent(ADD_PERCENT) || consumers.is_empty();
-    consumers.extend(own.any(free).filter(|_| is_wanted && consumers.len() < CONSUMERS_MAX).map(Consumer::new));
+    let added = own.any(free).filter(|_| is_wanted && consumers.len() < CONSUMERS_MAX);
+    consumers.extend(added.map(|name| Consumer::new(name, Form::Rows)));
     for (index, consumer) in consumers.iter_mut().enumerate() {
         consumer.take_turn(drill, &mut dice(index), is_last)?;
     }
-    consumers.retain(|consumer| consumer.feed.identity.is_some() || drill.table(&consumer.name).is_some());
+    // One of the followed tables is also read in the form `writes`.
+    let candidates = consumers.iter().map(|consumer| Consumer::new(consumer.name.clone(), Form::Writes));
+    of_writes = of_writes.or_else(|| own.any(candidates.filter(|consumer| consumer.next_table(drill).is_some())));
+    if let Some(mut consumer) = of_writes {
+        consumer.take_turn(drill, &mut dice(CONSUMERS_MAX + 1), is_last)?;
+        consumers.push(consumer);
+    }
+    consumers.retain(|consumer| consumer.feed.identity.is_some() || consumer.next_table(drill).is_some());
     drill.consumers = consumers;
     Ok(())
 }
@@ -115,9 +125,14 @@ impl Feed {
 }
 
 impl Consumer {
-    fn new(name: String) -> Consumer {
-        let (feed, mirror, node) = Default::default();
+    fn new(name: String, form: Form) -> Consumer {
+        let (feed, mirror, node) = (Feed::default(), Mirror::new(form), String::new());
         Consumer { name, feed, mirror, cursor: None, pending: Vec::new(), stream: None, node, steps_away: 0 }
+    }
+
+    /// The table of which it would take a snapshot now. Counters have no form `writes`.
+    fn next_table<'d>(&self, drill: &'d Drill) -> Option<&'d Table> {
+        drill.table(&self.name).filter(|table| self.mirror.form == Form::Rows || !table.definition.has_counters())
     }
 
     /// The followed table, unless it was dropped or lost with its cluster.
@@ -166,7 +181,7 @@ impl Consumer {
         loop {
             let Feed { identity, logs, .. } = &self.feed;
             let is_possible = drill.cluster.is_whole() || (drill.serves() && logs.must_advance());
-            if !is_possible || (identity.is_none() && drill.table(&self.name).is_none()) {
+            if !is_possible || (identity.is_none() && self.next_table(drill).is_none()) {
                 return Ok(());
             }
             self.connect(drill, dice, true)?;
@@ -198,7 +213,8 @@ impl Consumer {
         }
         let others = drill.cluster.up().filter(|node| node.name != self.node);
         let node = dice.any(others).unwrap_or(drill.node());
-        let stream = Stream::open(&node.url(), &self.name, self.cursor.as_deref(), is_once);
+        let options = Options { form: self.mirror.form, is_once, ..Options::default() };
+        let stream = Stream::open(&node.url(), &self.name, self.cursor.as_deref(), options);
         let is_elsewhere = std::mem::replace(&mut self.node, node.name.clone()) != node.name;
         let verb = if self.cursor.is_some() { "resumes" } else { "begins with a snapshot" };
         self.tell(drill, &format!("{verb} at {}{}", self.node, if is_once { ", to catch up" } else { "" }));
@@ -220,7 +236,7 @@ impl Consumer {
     /// Turns the feed on, and starts its history. Returns false if the table is gone or cannot be changed.
     fn begin(&mut self, drill: &mut Drill) -> Outcome<bool> {
         self.feed = Feed::default();
-        let Some(table) = drill.table(&self.name).filter(|_| drill.serves()).cloned() else { return Ok(false) };
+        let Some(table) = self.next_table(drill).filter(|_| drill.serves()).cloned() else { return Ok(false) };
         drill.execute(&format!("ALTER TABLE {KEYSPACE}.{} WITH cdc = true", self.name))?;
         let (cluster, identity, logs) = (drill.cluster.number, Some(table.identity), Logs::begin(&drill.cluster));
         self.feed = Feed { cluster, identity, logs, ..Feed::default() };
@@ -257,12 +273,14 @@ impl Consumer {
     }
 
     fn take_mark(&mut self, drill: &mut Drill, line: Line) -> Outcome {
-        let (mark, name) = (&line.event, &self.name);
-        for Line { event, arrived } in self.pending.iter().chain([&line]) {
-            if self.mirror.apply(event, *arrived).is_none() {
+        let (mark, name) = (&line.event, self.subject());
+        for Line { event, .. } in self.pending.iter().chain([&line]) {
+            if self.mirror.apply(event).is_none() {
                 return wrong(format!("the feed of {name} has an event that is malformed or out of place: {event}"));
             }
             drill.count_if(event["op"] != "mark", "feed: events applied");
+            drill.count_if(event["op"] == "write", "feed: events of the form `writes`");
+            drill.count_if(event["element_expiries"].is_object(), "feed: events whose elements expire apart");
             drill.count_if(event["op"] == "replace", "feed: ranges replaced");
             drill.count_if(event["op"] == "truncate", "feed: truncates seen");
         }
@@ -319,6 +337,10 @@ impl Consumer {
     }
 
     fn tell(&self, drill: &mut Drill, what: &str) {
-        drill.tell(format!("the consumer of {} {what}", self.name));
+        drill.tell(format!("the consumer of {} {what}", self.subject()));
+    }
+
+    fn subject(&self) -> String {
+        format!("{}{}", self.name, if self.mirror.form == Form::Writes { "'s writes" } else { "" })
     }
 }

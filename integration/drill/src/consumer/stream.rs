@@ -25,14 +25,32 @@ pub struct Line {
     pub arrived: Micros,
 }
 
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Form {
+    #[default]
+    Rows,
+    Writes,
+}
+
+#[derive(Clone, Copy, Default)]
+pub struct Options {
+    pub form: Form,
+    pub is_once: bool,
+    /// Whether lines stay in the socket until they are taken, so that the node feels the consumer's pace.
+    pub is_unbuffered: bool,
+}
+
 impl Stream {
     /// Returns once the node has answered. Without a cursor the feed begins with a snapshot.
-    pub fn open(url: &str, table: &str, cursor: Option<&str>, is_once: bool) -> Stream {
+    pub fn open(url: &str, table: &str, cursor: Option<&str>, options: Options) -> Stream {
+        let Options { form, is_once, is_unbuffered } = options;
         let config = ureq::Agent::config_builder().http_status_as_error(false).proxy(None);
         let agent = ureq::Agent::from(config.build());
         let request = agent.get(format!("{url}/changes/{KEYSPACE}/{table}?snapshot=true&once={is_once}"));
         let request = request.query_pairs(cursor.map(|cursor| ("cursor", cursor)));
-        let ((sender, lines), (answered, answer)) = (sync_channel(LINES_MAX), sync_channel(1));
+        let request = request.query_pairs((form == Form::Writes).then_some(("form", "writes")));
+        let lines_max = if is_unbuffered { 0 } else { LINES_MAX };
+        let ((sender, lines), (answered, answer)) = (sync_channel(lines_max), sync_channel(1));
         std::thread::spawn(move || {
             let last = match request.call() {
                 Ok(answer) if answer.status().is_success() => {
@@ -46,6 +64,10 @@ impl Stream {
                 }
                 Err(error) => broken(error),
             };
+            // Without a buffer the line is taken only after `open` has returned.
+            if is_unbuffered {
+                drop(answered);
+            }
             send(&sender, last);
         });
         answer.recv_timeout(HANG).ok();

@@ -11,9 +11,9 @@ use crate::{
         value::{Type, Value},
     },
 };
-use std::ops::Bound;
+use std::ops::{Bound, Range};
 
-const LONG_TTL: u32 = 100_000;
+pub const LONG_TTL: u32 = 100_000;
 /// More than the elements that one statement adds to a list.
 const PATHS_PER_WRITE: i64 = 8;
 
@@ -75,6 +75,34 @@ impl<'a> Writer<'a> {
         let mut statement = if count == 1 { parts.remove(0) } else { batch_of("", parts) };
         statement.writes.iter_mut().for_each(|write| write.is_racing = true);
         statement
+    }
+
+    /// A write of some columns of this row.
+    pub fn upsert_at(&mut self, row: [i64; 2], ttl: Option<u32>, has_statics: bool) -> Statement {
+        let aim = Aim { ttl, has_statics, ..self.aim_at(row) };
+        self.upsert(&aim)
+    }
+
+    pub fn delete_at(&mut self, row: [i64; 2]) -> Statement {
+        let aim = self.aim_at(row);
+        self.delete_row(&aim)
+    }
+
+    /// The deletion of some rows of a partition, or with `None` of all of it.
+    pub fn delete_within(&mut self, partition: i64, rows: Option<Range<i64>>) -> Statement {
+        let (aim, name) = (self.aim_at([partition, 0]), &self.table.definition.clustering()[0].name);
+        let text = format!("DELETE FROM {} WHERE {}", self.target(), self.filter(&aim, 0));
+        let Some(Range { start, end }) = rows else { return statement(text, &aim, vec![Change::DeletePartition]) };
+        let next = (Bound::Included(Value::Int(start)), Bound::Excluded(Value::Int(end)));
+        let text = format!("{text} AND {name} >= {start} AND {name} < {end}");
+        statement(text, &aim, vec![Change::DeleteRows { prefix: Vec::new(), next }])
+    }
+
+    /// The aim at a row of a table whose key is two numbers.
+    fn aim_at(&mut self, row: [i64; 2]) -> Aim {
+        let [partition, clustering] = row.map(|number| vec![Value::Int(number)]);
+        *self.serial += 1;
+        Aim { serial: *self.serial, partition, clustering, ttl: None, has_statics: false }
     }
 
     fn aim(&mut self) -> Aim {
@@ -301,7 +329,7 @@ fn statement(text: String, aim: &Aim, changes: Vec<Change>) -> Statement {
     Statement { text, writes: vec![write], is_applied: None }
 }
 
-fn batch_of(kind: &str, parts: Vec<Statement>) -> Statement {
+pub fn batch_of(kind: &str, parts: Vec<Statement>) -> Statement {
     let text = format!("BEGIN {kind}BATCH {} APPLY BATCH", joined(parts.iter().map(|it| format!("{};", it.text)), " "));
     Statement { text, writes: parts.into_iter().flat_map(|part| part.writes).collect(), is_applied: None }
 }

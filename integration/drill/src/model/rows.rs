@@ -12,6 +12,8 @@ use std::{
 
 /// A TTL that has run out before anything is read.
 pub const SHORT_TTL: u32 = 1;
+/// The longest TTL that the model takes for a deletion. A story waits for its end before it compares rows with the model.
+pub const SHORT_TTL_MAX: u32 = 4;
 /// The column of the cell by which an `INSERT` keeps its row alive.
 pub const MARKER: &str = "";
 
@@ -141,7 +143,6 @@ impl Log {
             let changes =
                 write.changes.iter().enumerate().filter(|(at, _)| with_uncertain || !write.doubtful.contains(at));
             changes.for_each(|(_, change)| apply(partition, change));
-            partition.retain(|_, cells| !cells.is_empty());
         }
         partitions.retain(|_, partition| !partition.is_empty());
         partitions
@@ -157,10 +158,13 @@ fn apply(partition: &mut Partition, change: &Change) {
     match change {
         Change::Put { place, path, cell } => {
             let cells = partition.entry(place.clone()).or_default();
-            if cell.value == Value::Null || cell.ttl == SHORT_TTL {
+            if cell.value == Value::Null || (SHORT_TTL..=SHORT_TTL_MAX).contains(&cell.ttl) {
                 cells.remove(path);
             } else {
                 cells.insert(path.clone(), cell.clone());
+            }
+            if cells.is_empty() {
+                partition.remove(place);
             }
         }
         Change::Clear(place) => drop(partition.remove(place)),
@@ -174,7 +178,7 @@ fn apply(partition: &mut Partition, change: &Change) {
     }
 }
 
-fn rows_of(definition: &Definition, key: &Key, partition: &Partition) -> Vec<Row> {
+pub fn rows_of(definition: &Definition, key: &Key, partition: &Partition) -> Vec<Row> {
     let clusterings: BTreeSet<Key> = partition.keys().filter_map(|place| place.clustering.clone()).collect();
     let mut clusterings = Vec::from_iter(clusterings);
     clusterings.sort_by(|left, right| {
@@ -197,7 +201,7 @@ fn rows_of(definition: &Definition, key: &Key, partition: &Partition) -> Vec<Row
     clusterings.into_iter().map(row).collect()
 }
 
-fn assembled(column: &Column, cells: &Cells) -> Cell {
+pub fn assembled(column: &Column, cells: &Cells) -> Cell {
     if column.is_single() {
         return cells[&Value::Null].clone();
     }

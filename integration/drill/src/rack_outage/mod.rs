@@ -8,7 +8,7 @@ mod watch;
 use crate::{
     actions::{create, outage, transfer::Transfer},
     archive,
-    consumer::{Stream, now},
+    consumer::{Options, Stream, now},
     dice::Dice,
     draw::layout::{Fleet, Layout, in_turn},
     drill::{Drill, Record},
@@ -124,7 +124,8 @@ impl Story<'_, '_> {
 
     fn begin_another_feed(&mut self) -> Outcome {
         self.drill.tell("a new feed is read up to a complete mark");
-        let stream = Stream::open(&self.drill.node().url(), TABLE, None, true);
+        let stream =
+            Stream::open(&self.drill.node().url(), TABLE, None, Options { is_once: true, ..Options::default() });
         wait_for("a complete mark", || {
             let is_last = |event: &serde_json::Value| event["op"] == "error" || event["complete_until"].is_string();
             stream.arrived().into_iter().map(|line| line.event).find(is_last).ok_or("there is none".into())

@@ -3,7 +3,7 @@
 use super::load::{Load, Rows, TABLE};
 use crate::{
     archive,
-    consumer::{Line, Stream, now, time},
+    consumer::{Line, Options, Stream, now, time},
     failure::{Outcome, wrong},
     world::{store::Store, text},
 };
@@ -28,7 +28,7 @@ pub struct Watch {
 impl Watch {
     /// Mirrors the table through one node, and judges the mirror at each mark. A gap is a failure.
     pub fn run(&self, url: &str, store: &Store, load: &Load, goes_on: impl Fn() -> bool) -> Outcome {
-        let (mut stream, mut cursor, mut feed) = (Stream::open(url, TABLE, None, false), None, 0);
+        let (mut stream, mut cursor, mut feed) = (Stream::open(url, TABLE, None, Options::default()), None, 0);
         while goes_on() {
             for Line { event, arrived } in stream.arrived() {
                 let mut mirror = self.mirror.lock().unwrap();
@@ -42,7 +42,7 @@ impl Watch {
                     (Some("delete"), ..) => drop(mirror.remove(&event["key"]["k"].as_i64().unwrap())),
                     (Some("reset" | "truncate"), ..) => mirror.clear(),
                     (Some("error"), ..) if matches!(event["status"].as_u64(), Some(429 | 503 | 504)) => {
-                        stream = Stream::open(url, TABLE, cursor.as_deref(), false);
+                        stream = Stream::open(url, TABLE, cursor.as_deref(), Options::default());
                         break;
                     }
                     (Some("error"), ..) => return wrong(format!("the feed must not end with {event}")),

@@ -95,6 +95,16 @@ impl Node {
         Ok(())
     }
 
+    /// Adds a setting for the next start.
+    pub fn set(&mut self, setting: &str) {
+        self.arguments.push(format!("--set={setting}"));
+    }
+
+    pub fn set_paused(&self, is_paused: bool) {
+        let signal = if is_paused { Signal::STOP } else { Signal::CONT };
+        kill_process(Pid::from_child(self.process.as_ref().unwrap()), signal).unwrap();
+    }
+
     pub fn url(&self) -> String {
         format!("http://{}:7080", self.address)
     }
