@@ -22,9 +22,12 @@ impl Partition {
     /// The rows that a mutation with this delta touches, and those between them. The slice is void if the mutation changes
     /// only static cells.
     pub fn touches(&self) -> Slice {
-        if self.floor.is_some() {
-            return Slice::all();
-        }
+        if self.floor.is_some() { Slice::all() } else { self.named_rows() }
+    }
+
+    /// As `touches`, without the rows that only the partition's floor concerns.
+    #[doc(hidden)]
+    pub fn named_rows(&self) -> Slice {
         let first = self.rows.key_at(0).map(Bound::Included);
         let last = self.rows.last_key().map(Bound::Included);
         let rows = first.zip(last).map(|(from, to)| Slice { from, to });

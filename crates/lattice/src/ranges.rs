@@ -137,6 +137,16 @@ impl RangeFloors {
         self.filter(|floor| Some(floor) > enclosing)
     }
 
+    /// The function where it is higher than `other`.
+    pub(crate) fn exceeding(&self, other: &RangeFloors) -> Self {
+        let starts = std::collections::BTreeSet::from_iter(self.iter().chain(other.iter()).map(|(start, _)| start));
+        let mut higher = RangeFloors::new();
+        for start in starts {
+            higher.push(start.clone(), self.at_position(start).filter(|floor| Some(*floor) > other.at_position(start)));
+        }
+        higher
+    }
+
     pub(crate) fn filter(self, is_kept: impl Fn(Key) -> bool) -> Self {
         let mut kept = RangeFloors::new();
         for step in self.steps {

@@ -16,6 +16,8 @@ mod confluence;
 #[cfg(test)]
 mod context;
 #[cfg(test)]
+mod copies;
+#[cfg(test)]
 mod delta;
 #[cfg(test)]
 mod digest;
