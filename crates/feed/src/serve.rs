@@ -48,7 +48,8 @@ impl Feeds {
         let (tokens, bytes_max) = (first_token..=last_token, limits::PAGES_BYTES.min(read.bytes_max as usize));
         match tables {
             Tables::One(table) if self.agrees_on(tables) => {
-                let query = ChangeQuery::new(read.from, table.id, tokens, bytes_max);
+                let mut query = ChangeQuery::new(read.from, table.id, tokens, bytes_max);
+                query.reader = Some(read.reader);
                 if read.wait_ms == 0 {
                     return self.serve_page(query, tables, arrived, reply);
                 }
@@ -64,7 +65,7 @@ impl Feeds {
                     return reply.send(Err(NoPage::OtherSchema));
                 }
                 let mut query = ChangeQuery::of_tables(read.from, archived.tables, bytes_max);
-                query.tokens = tokens;
+                (query.tokens, query.reader) = (tokens, Some(read.reader));
                 self.serve_page(query, tables, arrived, reply);
             }
         }

@@ -6,6 +6,7 @@
 //! so no data bypasses these checks. The replica knows nothing of quorums and clients.
 
 mod actor;
+mod copies;
 mod error;
 pub mod forward;
 mod guest;

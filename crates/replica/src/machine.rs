@@ -7,6 +7,7 @@
 
 use crate::{
     ReplicaError,
+    copies::{self, Compared},
     guest::{GuestWrite, KnownEpochs, join_pages},
     limits,
     messages::{Fence, Origin, ReplicaBatch, ReplicaOp, ReplicaRead, ReplicaRequest, Response, ResponseReply, Wanted},
@@ -110,6 +111,18 @@ impl Machine {
         batch.requests.into_iter().enumerate().for_each(|(index, request)| self.take(view, index, request, effects));
     }
 
+    /// As `step`, for copies that the shard has compared with its data.
+    pub(crate) fn step_compared(&mut self, view: View<'_>, compared: Compared, effects: &mut Effects) {
+        let mut lacking = compared.lacking.into_iter();
+        for (index, request) in compared.requests.into_iter().enumerate() {
+            let accepted = effects.apply.len();
+            self.take(view, index, request, effects);
+            if let Some((write, lacking)) = effects.apply.get_mut(accepted).zip(lacking.next()) {
+                copies::narrow(write, lacking);
+            }
+        }
+    }
+
     /// Checks the request at this index of its batch, and serves or refuses it.
     fn take(&mut self, view: View<'_>, index: usize, request: ReplicaRequest, effects: &mut Effects) {
         let ReplicaRequest { from, fence, deadline, op, reply } = request;
@@ -173,7 +186,8 @@ impl Machine {
                     write.sibling_cap = matches!(origin, Origin::Client { .. });
                     (write.began, write.basis) = (origin.began(), origin.basis());
                     (write.is_repair, write.is_hint) = (matches!(origin, Origin::Repair(_)), origin == Origin::Hint);
-                    write.is_change = is_change(view, write.mutation.table, origin);
+                    write.is_change = copies::is_change(view, write.mutation.table, origin);
+                    write.is_bulk = copies::is_bulk(view, origin);
                     effects.apply.push(write);
                     Ok(())
                 }
@@ -338,14 +352,6 @@ fn guest_tables(view: View<'_>, table: TableId, token: Token) -> Vec<TableId> {
         tables.push(TableId([0; 16]));
     }
     tables
-}
-
-/// Whether a write belongs in the change log. The data of a transfer is left out, because its previous replica has logged it.
-/// Without a transfer, a stream is a restore.
-fn is_change(view: View<'_>, table: TableId, origin: Origin) -> bool {
-    view.schema.table(table).is_some_and(|table| table.options.cdc_since().is_some() || view.schema.archives(table))
-        && view.ring.logs_changes()
-        && !(origin == Origin::Stream && view.ring.transfer.is_some())
 }
 
 /// The floor of the table's latest truncate.

@@ -346,3 +346,17 @@ pub const CHANGE_LOG_MAILBOX: usize = 1_024;
 pub const CHANGE_WATCHES_MAX: usize = 4_096;
 /// The margin by which `ChangesFrom::Since` begins early: the longest deadline of a write, plus an allowance for clock skew.
 pub const CHANGES_SINCE_MARGIN: Duration = Duration::from_millis(kula_types::limits::DEADLINE_MS_MAX + 5_000);
+/// Bulk changes of one table and batch that stay in the change log itself, because a pointer would save little.
+pub const CHANGE_BULK_INLINE_BYTES: usize = 256;
+/// Bulk changes may take one in this many bytes of the change log's bound in addition, if clients' writes have filled it.
+pub const CHANGE_BULK_SHARE: u64 = 8;
+/// Bulk changes beyond their bound that are kept for running readers. A restore has less in flight when it is told to wait.
+pub const CHANGE_BULK_OVERDRAFT_BYTES: u64 = 64 << 20;
+/// Mutations that wait for the change log's thread, from which on a restore waits too.
+pub const CHANGE_QUEUE_BYTES_OF_RESTORE: usize = 8 << 20;
+/// Time for which a reader that takes no further page holds up a restore. A follower that reconnects needs less.
+pub const CHANGE_READER_PATIENCE: Duration = Duration::from_secs(30);
+/// Rows of a page that is read to compare a copy with a shard's data.
+pub const COMPARED_ROWS: std::ops::RangeInclusive<usize> = 16..=1_024;
+/// Such pages of one source. Only a copy of a wide range's tombstone needs more, and the rest of it is then logged.
+pub const COMPARED_PAGES_MAX: usize = 128;

@@ -60,6 +60,10 @@ pub struct ShardWrite {
     pub is_hint: bool,
     /// Whether the change log gets the mutation too.
     pub is_change: bool,
+    /// Whether the change log keeps it apart from clients' writes.
+    pub is_bulk: bool,
+    /// The encoded part of the mutation that the change log gets in its place. The box keeps the usual write small.
+    pub logged_part: Option<Box<Bytes>>,
     pub reply: Reply<Result<(), StorageError>>,
 }
 
@@ -76,6 +80,8 @@ impl ShardWrite {
             is_repair: false,
             is_hint: false,
             is_change: false,
+            is_bulk: false,
+            logged_part: None,
             reply,
         }
     }
@@ -84,12 +90,21 @@ impl ShardWrite {
     #[must_use]
     pub fn without_operation(self) -> Self {
         let mutation = self.mutation.without_operation();
-        ShardWrite { encoded: mutation.encode(), mutation, ..self }
+        ShardWrite { encoded: mutation.encode(), mutation, logged_part: None, ..self }
     }
 
     pub fn incoming(&self) -> Incoming<'_> {
         Incoming { mutation: &self.mutation, bytes: self.encoded.len(), began: self.began }
     }
+}
+
+/// Asks which part of each copy the shard lacks. The reply is dropped if the shard's readers are busy.
+#[derive(kula_actor::Message)]
+#[rtype(result = "()")]
+#[doc(hidden)]
+pub struct CompareCopies {
+    pub copies: Vec<Mutation>,
+    pub reply: Reply<Vec<crate::engine::Lacking>>,
 }
 
 /// The results of checking clients' writes to last-writer-wins tables for lost writes. Published to the subscribers of

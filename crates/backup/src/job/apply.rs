@@ -11,13 +11,16 @@ use crate::{
 use bytes::Bytes;
 use kula_actor::{Pending, Reply};
 use kula_clock::Clock;
-use kula_lattice::Partition;
+use kula_lattice::{Mutation, Partition, RestoredGroup};
 use kula_placement::Ring;
 use kula_replica::{Origin, ReplicaError, Response};
 use kula_schema::Table;
 use kula_storage::engine::{TokenSet, sstable::TokenSpan};
-use kula_streaming::bulk::{BulkWrite, MutationIds, by_shard};
-use kula_types::{Actor, DecoratedKey, Name, NodeId, TableId, Token};
+use kula_streaming::{
+    bulk::{BulkWrite, by_shard},
+    parts::parts,
+};
+use kula_types::{DecoratedKey, Name, NodeId, Token};
 use std::{
     collections::{BTreeMap, VecDeque},
     sync::Arc,
@@ -28,7 +31,11 @@ pub(super) struct Applier<'a> {
     context: &'a Context,
     /// The ring by which this node chose its ranges.
     ring: Arc<Ring>,
-    ids: MutationIds,
+    /// The last token of each of that ring's ranges, ascending.
+    range_ends: Vec<Token>,
+    /// Mutations without their ids, and the index of their range. A group ends with its range, so all replicas make the same.
+    group: RestoredGroup,
+    group_range: usize,
     batch: Vec<Encoded>,
     batch_bytes: usize,
     in_flight: VecDeque<Vec<Sent>>,
@@ -55,8 +62,20 @@ struct Sent {
 impl<'a> Applier<'a> {
     pub fn new(context: &'a Context, ring: Arc<Ring>) -> Result<Self, BackupError> {
         let node = &context.node;
-        let ids = MutationIds::new(Actor::of(node.me, context.entropy.draw()?));
-        Ok(Applier { node, context, ring, ids, batch: Vec::new(), batch_bytes: 0, in_flight: VecDeque::new() })
+        let (mut range_ends, group) =
+            (Vec::from_iter(ranges_of(&ring).map(|range| range.last)), RestoredGroup::default());
+        range_ends.sort_unstable();
+        Ok(Applier {
+            node,
+            context,
+            ring,
+            range_ends,
+            group,
+            group_range: 0,
+            batch: Vec::new(),
+            batch_bytes: 0,
+            in_flight: VecDeque::new(),
+        })
     }
 
     /// Stores these shares of a backup and of its sorted archive durably, each piece as `convert` leaves it. `members` are those that do the same.
@@ -82,7 +101,7 @@ impl<'a> Applier<'a> {
         let (mut stored, mut report, mut counted) = (0, Report::default(), BTreeMap::new());
         let mut outlived = 0;
         for share in shares {
-            let Table { id, keyspace, name, .. } = share.target;
+            let Table { keyspace, name, .. } = share.target;
             let (counted, mut amount) =
                 (counted.entry(keyspace).or_insert_with(|| self.counted(keyspace, members)), Amount::default());
             let archived = sorted.as_ref().map_or(Ok(Vec::new()), |sorted| sorted.open(share.table.id))?;
@@ -96,20 +115,24 @@ impl<'a> Applier<'a> {
                         outlived += 1;
                         continue;
                     }
-                    if last_key.as_ref() != Some(&key) {
+                    let is_first = last_key.as_ref() != Some(&key);
+                    if is_first {
                         (stored, has_values) = (stored + 1, false);
                     }
                     convert(&mut piece)?;
+                    // Each copy of the partition's tombstone would make a feed send all of its rows.
+                    piece.floor.take_if(|_| !is_first);
                     let is_counted = counted.contains(key.token);
                     if is_counted && !has_values && has_more_than_tombstones(&piece) {
                         (amount.partitions, has_values) = (amount.partitions + 1, true);
                     }
-                    let bytes = self.add(*id, last_key.insert(key), piece)?;
+                    let bytes = self.add(share.target, last_key.insert(key), piece)?;
                     amount.bytes += if is_counted { bytes } else { 0 };
                 }
                 progress.advance(bytes_of(&sources, range));
                 progress.wait_for(None);
             }
+            self.finish_group(share.target)?;
             progress.advance(sorted_bytes(share));
             report.tables.insert(format!("{keyspace}.{name}"), amount);
         }
@@ -134,20 +157,36 @@ impl<'a> Applier<'a> {
     }
 
     /// Returns the bytes of the piece's mutations.
-    fn add(&mut self, table: TableId, key: &DecoratedKey, piece: Partition) -> Result<u64, BackupError> {
+    fn add(&mut self, table: &Table, key: &DecoratedKey, piece: Partition) -> Result<u64, BackupError> {
         let mut bytes = 0;
         if piece.is_empty() {
             return Ok(bytes);
         }
-        for mutation in self.ids.mutations(table, key, piece, limits::PIECE_BYTES) {
-            bytes += mutation.len() as u64;
+        let range = self.range_ends.partition_point(|last| *last < key.token);
+        for part in parts(piece, limits::PIECE_BYTES) {
+            if std::mem::replace(&mut self.group_range, range) != range || self.group.is_full(limits::BATCH_BYTES) {
+                self.finish_group(table)?;
+            }
+            kula_resources::courtesy::offer();
+            bytes += self.group.add(table.id, key.clone(), part) as u64;
+        }
+        Ok(bytes)
+    }
+
+    fn finish_group(&mut self, table: &Table) -> Result<(), BackupError> {
+        while self.node.storage.holds_restore_of(table.id) {
+            self.context.pacer.wait_for("waits for the archive's follower or a consumer of the table's change feed")?;
+        }
+        let attempt = table.restores().map(|(_, restore)| restore.began.micros()).max().unwrap_or(0);
+        for mutation in std::mem::take(&mut self.group).finish(attempt.cast_unsigned()) {
+            let Some(token) = Mutation::token_of(&mutation) else { unreachable!("the group has encoded the mutation") };
             self.batch_bytes += mutation.len();
-            self.batch.push(Encoded { token: key.token, mutation });
+            self.batch.push(Encoded { token, mutation });
             if self.batch.len() >= limits::BATCH_MUTATIONS || self.batch_bytes >= limits::BATCH_BYTES {
                 self.send_batch(limits::BATCHES_IN_FLIGHT)?;
             }
         }
-        Ok(bytes)
+        Ok(())
     }
 
     fn send_batch(&mut self, in_flight_max: usize) -> Result<(), BackupError> {

@@ -1,34 +1,155 @@
 //! The writes that a feed has sent lately. Each replica logs a write, and only its first copy is worth an event.
+//!
+//! A copy is known by its bytes, by the id that a restore has given it, or by its rows and tombstones. The last is needed because a
+//! repair brings a late replica the same data in another mutation.
 
+use super::targets::spans;
 use crate::limits;
-use kula_types::Set;
+use kula_lattice::{Mutation, RangeFloors, RestoredId, Row, Slice, codec::encode_row};
+use kula_schema::Table;
+use kula_types::{ClusteringKey, Key, Map};
+use std::{
+    collections::BTreeSet,
+    hash::{Hash, Hasher},
+};
+use xxhash_rust::xxh3::xxh3_128;
 
-/// Hashes of mutations in two generations, so that the older can be forgotten at once.
+/// The highest two bits of a hash tell what it stands for. Both are 0 for a whole write.
+const OF_PART: u128 = 1 << 126;
+const OF_RESTORED: u128 = 1 << 127;
+/// A feed remembers one part and one restored group for this many writes.
+const WRITES_FOR_ONE: usize = 4;
+
 #[derive(Default)]
 pub struct Seen {
-    newer: Set<u128>,
-    older: Set<u128>,
+    writes: Generations<u128, ()>,
+    parts: Generations<u128, ()>,
+    /// A bit for each mutation of a restored group.
+    restored: Generations<u64, u128>,
+}
+
+/// Two generations, so that the older can be forgotten at once.
+#[derive(Default)]
+struct Generations<K, V> {
+    newer: Map<K, V>,
+    older: Map<K, V>,
 }
 
 impl Seen {
-    /// Repairs may share an id, so the bytes identify a write.
+    /// Repairs may share an id, so the bytes identify all writes but restored ones.
     pub fn hash(mutation: &[u8]) -> u128 {
-        xxhash_rust::xxh3::xxh3_128(mutation)
+        match RestoredId::of_encoded(mutation) {
+            Some(RestoredId { group, index }) => OF_RESTORED | u128::from(group) << 8 | u128::from(index),
+            None => xxh3_128(mutation) >> 2,
+        }
     }
 
     pub fn contains(&self, hash: u128) -> bool {
-        self.newer.contains(&hash) || self.older.contains(&hash)
+        match group_and_bit(hash) {
+            Some((group, bit)) => self.restored.get(&group).any(|bits| bits & bit != 0),
+            None if hash & OF_PART != 0 => self.parts.get(&hash).next().is_some(),
+            None => self.writes.get(&hash).next().is_some(),
+        }
     }
 
     pub fn insert(&mut self, hash: u128) {
-        if self.newer.len() >= limits::SEEN_MAX {
-            self.forget_older();
+        match group_and_bit(hash) {
+            Some((group, bit)) => *self.restored.entry(group, limits::SEEN_MAX / WRITES_FOR_ONE) |= bit,
+            None if hash & OF_PART != 0 => _ = self.parts.entry(hash, limits::SEEN_MAX / WRITES_FOR_ONE),
+            None => _ = self.writes.entry(hash, limits::SEEN_MAX),
         }
-        self.newer.insert(hash);
+    }
+
+    /// Removes from a write the rows and tombstones that were sent, and adds the hashes of the others to `hashes`.
+    pub fn sift(&self, table: &Table, write: &mut Mutation, hashes: &mut BTreeSet<u128>) {
+        // A restore can bring back a row that was sent before its delete. So can an accepted loss, after a purge.
+        let (is_restored, mut name) = (RestoredId::of(write).is_some(), Name::default());
+        (write.table.0, write.key.as_bytes(), table.purged_at(write.token)).hash(&mut name);
+        let of_partition = name.0.len();
+        let mut is_new = |piece: Piece<'_>| {
+            name.0.truncate(of_partition);
+            match piece {
+                Piece::Floor(floor) => (0_u8, floor).hash(&mut name),
+                Piece::Range(Slice { from, to }, floor) => (1_u8, from, to, floor).hash(&mut name),
+                Piece::Row(clustering, row) => {
+                    (2_u8, clustering).hash(&mut name);
+                    encode_row(row, &mut name.0);
+                }
+            }
+            let hash = OF_PART | xxh3_128(&name.0) >> 2;
+            let is_new = is_restored || !self.contains(hash);
+            hashes.extend(is_new.then_some(hash));
+            is_new
+        };
+        let (delta, mut ranges) = (&mut write.delta, RangeFloors::new());
+        delta.floor.take_if(|floor| !is_new(Piece::Floor(*floor)));
+        for (slice, floor) in spans(&delta.ranges).map(|(span, floor)| (span.slice(), floor)) {
+            if is_new(Piece::Range(&slice, floor)) {
+                ranges.cover(slice.from, slice.to, floor);
+            }
+        }
+        delta.ranges = ranges;
+        delta.statics.take_if(|row| !is_new(Piece::Row(None, row)));
+        delta.rows.retain(|clustering, row| is_new(Piece::Row(Some(clustering), row)));
     }
 
     /// Makes generations of `count` writes, and frees the memory of much larger ones.
     pub fn keep_to(&mut self, count: usize) {
+        self.writes.keep_to(count);
+        self.parts.keep_to(count.div_ceil(WRITES_FOR_ONE));
+        self.restored.keep_to(count.div_ceil(WRITES_FOR_ONE));
+    }
+
+    pub fn heap_bytes(&self) -> usize {
+        self.writes.heap_bytes() + self.parts.heap_bytes() + self.restored.heap_bytes()
+    }
+
+    /// Forgets the older generation of whole writes. Restored ones stay, because the replicas of a restore can be minutes apart.
+    pub fn forget_older(&mut self) {
+        self.writes.forget_older();
+    }
+}
+
+fn group_and_bit(hash: u128) -> Option<(u64, u128)> {
+    let id = hash.checked_sub(OF_RESTORED)?;
+    Some((u64::try_from(id >> 8).ok()?, 1 << (id % 128)))
+}
+
+/// A part of a write that another mutation may bring too.
+enum Piece<'a> {
+    Floor(Key),
+    Range(&'a Slice, Key),
+    /// The static row has no clustering key.
+    Row(Option<&'a ClusteringKey>, &'a Row),
+}
+
+/// The bytes from which the hash of a piece is made.
+#[derive(Default)]
+struct Name(Vec<u8>);
+
+impl Hasher for Name {
+    fn write(&mut self, bytes: &[u8]) {
+        self.0.extend_from_slice(bytes);
+    }
+
+    fn finish(&self) -> u64 {
+        xxhash_rust::xxh3::xxh3_64(&self.0)
+    }
+}
+
+impl<K: Hash + Eq, V: Default> Generations<K, V> {
+    fn get(&self, key: &K) -> impl Iterator<Item = &V> {
+        [&self.newer, &self.older].into_iter().filter_map(move |generation| generation.get(key))
+    }
+
+    fn entry(&mut self, key: K, count_max: usize) -> &mut V {
+        if self.newer.len() >= count_max {
+            self.forget_older();
+        }
+        self.newer.entry(key).or_default()
+    }
+
+    fn keep_to(&mut self, count: usize) {
         if self.newer.len() >= count {
             self.forget_older();
         }
@@ -36,18 +157,44 @@ impl Seen {
             self.newer.shrink_to(count);
         }
         if self.older.len() > 4 * count {
-            self.older = Set::default();
+            self.older = Map::default();
         }
     }
 
-    pub fn heap_bytes(&self) -> usize {
+    fn heap_bytes(&self) -> usize {
         // A hash table has a byte of control for each slot, and keeps an eighth of them empty.
-        (self.newer.capacity() + self.older.capacity()) * (size_of::<u128>() + 1) * 8 / 7
+        (self.newer.capacity() + self.older.capacity()) * (size_of::<(K, V)>() + 1) * 8 / 7
     }
 
-    /// Forgets the older generation, and begins a new one.
-    pub fn forget_older(&mut self) {
+    fn forget_older(&mut self) {
         std::mem::swap(&mut self.newer, &mut self.older);
         self.newer.clear();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use kula_lattice::{Partition, RestoredGroup};
+    use kula_types::{DecoratedKey, TableId, Token};
+
+    #[test]
+    fn the_copies_of_a_restore_are_known_long_after_those_of_writes_are_forgotten() {
+        let group = |attempt| {
+            let mut group = RestoredGroup::default();
+            for token in 0..128 {
+                group.add(TableId([1; 16]), DecoratedKey::before(Token(token)), Partition::default());
+            }
+            group.finish(attempt).map(|mutation| Seen::hash(&mutation))
+        };
+        let mut seen = Seen::default();
+        seen.insert(Seen::hash(b"write"));
+        for hash in (0..20).flat_map(group) {
+            assert!(!seen.contains(hash));
+            seen.insert(hash);
+            seen.keep_to(100);
+            seen.forget_older();
+        }
+        assert!((0..20).flat_map(group).all(|hash| seen.contains(hash)) && !seen.contains(Seen::hash(b"write")));
     }
 }

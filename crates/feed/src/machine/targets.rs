@@ -1,6 +1,9 @@
 //! The rows that some writes name. No two targets share a row, so their reads may finish in any order.
 
-use kula_lattice::{Mutation, RangeFloors, Slice};
+use kula_lattice::{
+    Cell, CellId, Mutation, RangeFloors, RestoredId, Row, Slice,
+    entry::{Entry, EntryCell},
+};
 use kula_schema::{ColumnKind, Table};
 use kula_types::{ClusteringKey, Key, PartitionKey, Timestamp};
 use std::{
@@ -70,11 +73,36 @@ struct Touched {
     has_statics: bool,
 }
 
+/// A write without the rows that change nothing that a reader sees; None if nothing else is left.
+fn without_bookkeeping(mut write: Mutation) -> Option<Mutation> {
+    // A restored total has additions that no log has named.
+    let skips_folds = RestoredId::of(&write).is_none();
+    let is_void = |row: &Row| {
+        row.floor.is_none()
+            && row.collections.is_empty()
+            && row.cells.iter().all(|(id, it)| skips_folds && is_fold(id, it))
+    };
+    // The marker of the static row only carries the id of an operation.
+    write.delta.statics.take_if(|row| is_void(row));
+    write.delta.rows.retain(|_, row| row.marker.is_some() || !is_void(row));
+    (!write.delta.is_empty()).then_some(write)
+}
+
+/// Whether a cell has only the steps of a counter's fold. A fold first writes its additions to a quorum, whose logs name them.
+fn is_fold(id: &CellId, cell: &Cell) -> bool {
+    let is_step = |entry| matches!(entry, Ok(Entry::Proposal { .. } | Entry::Folded(_) | Entry::Released { .. }));
+    EntryCell::of(id) == Some(EntryCell::Counter)
+        && cell
+            .dots
+            .as_ref()
+            .is_some_and(|dots| !dots.live.is_empty() && dots.live.values().all(|it| is_step(it.entry())))
+}
+
 /// The targets of some writes, partition by partition in the order of their first writes.
 pub fn targets(table: &Table, writes: impl IntoIterator<Item = Mutation>) -> Vec<Target> {
     let has_statics = table.columns.iter().any(|column| column.kind == ColumnKind::Static);
     let (mut indexes, mut partitions) = (BTreeMap::new(), Vec::<(PartitionKey, Touched)>::new());
-    for Mutation { key, delta, .. } in writes {
+    for Mutation { key, delta, .. } in writes.into_iter().filter_map(without_bookkeeping) {
         let index = *indexes.entry(key.clone()).or_insert(partitions.len());
         if index == partitions.len() {
             partitions.push((key, Touched::default()));

@@ -9,6 +9,7 @@ pub(crate) mod released;
 
 use crate::{
     GuestWrite, ReplicaRequest, SchemaCommands, SchemaState,
+    copies::{self, Compared},
     guest::with_ended_guests,
     limits,
     machine::{Effects, Machine, ShardOf, View},
@@ -30,7 +31,9 @@ use kula_clock::Clock;
 use kula_handoff::{GuestEpochs, Handoff};
 use kula_ring::{RingActor, RingHandle};
 use kula_schema::Schema;
-use kula_storage::{DropTables, ShardActor, ShardReads, ShardWrite, ShardWrites, StorageHandles, UseNewestFormat};
+use kula_storage::{
+    CompareCopies, DropTables, ShardActor, ShardReads, ShardWrite, ShardWrites, StorageHandles, UseNewestFormat,
+};
 use kula_transport::Peers;
 use kula_types::{TableId, Token};
 use kula_wire::Service;
@@ -256,6 +259,18 @@ impl Replicas {
 }
 
 impl ReplicaActor {
+    fn step<T>(
+        &mut self,
+        ctx: &mut KulaContext<Self>,
+        event: impl FnOnce(&mut Machine, View<'_>, &mut Effects) -> T,
+    ) -> T {
+        let schema_state = **self.schema_state.peek();
+        let (ring, schema, guests) = (self.ring.peek(), self.schema.peek(), self.guests.peek());
+        let view = View { now: self.clock.mono(), ring: &ring, schema: &schema, schema_state, guests: &guests };
+        ctx.after_drain(Self::flush);
+        event(&mut self.machine, view, &mut self.effects)
+    }
+
     fn tell_dropped(&self) {
         if let Some(dropped) = self.dropped.clone() {
             drop(self.shard.tell_forced(with_ended_guests(dropped, &self.guests.peek())));
@@ -351,11 +366,27 @@ impl Handler<SchemaCommands> for ReplicaActor {
 impl Handler<ReplicaBatch> for ReplicaActor {
     type Result = ();
 
-    fn handle(&mut self, batch: ReplicaBatch, ctx: &mut Self::Context) {
-        let schema_state = **self.schema_state.peek();
-        let (ring, schema, guests) = (self.ring.peek(), self.schema.peek(), self.guests.peek());
-        let view = View { now: self.clock.mono(), ring: &ring, schema: &schema, schema_state, guests: &guests };
-        self.machine.step(view, batch, &mut self.effects);
-        ctx.after_drain(Self::flush);
+    fn handle(&mut self, mut batch: ReplicaBatch, ctx: &mut Self::Context) {
+        let (requests, copies) = self.step(ctx, |machine, view, effects| {
+            let taken = copies::take(view, &mut batch.requests);
+            machine.step(view, batch, effects);
+            taken
+        });
+        if !copies.is_empty() {
+            let me = ctx.actor_ref().clone();
+            // The mailboxes of the shard and its readers bound these messages. A refusal drops the reply, which answers too.
+            let reply = Reply::new(move |lacking: Result<Vec<_>, _>| {
+                drop(me.tell_forced(Compared { requests, lacking: lacking.unwrap_or_default() }));
+            });
+            drop(self.shard.tell(CompareCopies { copies, reply }));
+        }
+    }
+}
+
+impl Handler<Compared> for ReplicaActor {
+    type Result = ();
+
+    fn handle(&mut self, compared: Compared, ctx: &mut Self::Context) {
+        self.step(ctx, |machine, view, effects| machine.step_compared(view, compared, effects));
     }
 }

@@ -2,7 +2,10 @@
 //!
 //! The log reads its mailbox only between two syncs. So the appends of that time share a message, and none waits longer for it.
 
-use crate::{engine::Records, limits};
+use crate::{
+    engine::{ChangeKind, Records},
+    limits,
+};
 use actix::Message;
 use bytes::Bytes;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -25,7 +28,7 @@ pub(super) struct NewestAppend(Weak<Mutex<Option<Records>>>);
 
 impl NewestAppend {
     /// Adds an append to the newest message, or returns a new one, which must be sent or dropped before the next call.
-    pub fn add(&mut self, shard: u16, encoded: &[Bytes], changes: &[usize]) -> Option<Append> {
+    pub fn add(&mut self, shard: u16, encoded: &[Bytes], changes: &[(usize, ChangeKind)]) -> Option<Append> {
         if let Some(message) = self.0.upgrade()
             // The log holds the lock only to take the message, and a request thread must not wait for that thread.
             && let Ok(mut waiting) = message.try_lock()

@@ -2,19 +2,19 @@
 
 use super::{CommitLogActor, commit_log::Copied};
 use crate::{
-    engine::{ChangeLog, ChangeLogStatus, ChangePage, ChangeQuery},
+    engine::{Change, ChangeLog, ChangeLogStatus, ChangePage, ChangeQuery},
     limits,
 };
 use actix::{Actor, AsyncContext, Handler, Message};
-use bytes::Bytes;
 use kula_actor::{ActorRef, Counter, Gauge, KulaContext, Registry, Reply, Snapshot};
 use kula_clock::Clock;
 use kula_disk::log::Position;
+use kula_types::TableId;
 use slog::Logger;
 use std::{
     mem,
     sync::{
-        Arc,
+        Arc, Mutex, PoisonError,
         atomic::{AtomicUsize, Ordering},
     },
 };
@@ -22,8 +22,7 @@ use std::{
 pub(super) struct ChangeLogActor {
     log: ChangeLog,
     clock: Arc<dyn Clock>,
-    /// Bytes of the changes in the mailbox.
-    queued: Arc<AtomicUsize>,
+    backlog: Arc<Backlog>,
     /// The position to confirm after the next sync, and to whom.
     unconfirmed: Option<(Position, ActorRef<CommitLogActor>)>,
     /// Reads that wait for that sync.
@@ -46,7 +45,7 @@ pub(super) struct ReadChanges {
 #[derive(Message)]
 #[rtype(result = "()")]
 struct CopyChanges {
-    changes: Vec<Bytes>,
+    changes: Vec<Change>,
     until: Position,
     /// Whether changes before these were dropped.
     follows_loss: bool,
@@ -56,7 +55,7 @@ struct CopyChanges {
 /// The commit log's end of the queue to the change log.
 pub(super) struct Copier {
     to: ActorRef<ChangeLogActor>,
-    queued: Arc<AtomicUsize>,
+    backlog: Arc<Backlog>,
     /// Segment of the last position that was passed on.
     segment: Option<u64>,
     has_dropped: bool,
@@ -69,29 +68,45 @@ struct Metrics {
     breaks: Counter,
 }
 
-fn bytes_of(changes: &[Bytes]) -> usize {
-    changes.iter().map(Bytes::len).sum()
+/// The work that the change log and its readers have not done yet.
+#[derive(Default)]
+pub(super) struct Backlog {
+    /// Bytes of the changes in the mailbox.
+    queued: AtomicUsize,
+    /// As `ChangeLog::lagging_tables`.
+    lagging: Mutex<Vec<TableId>>,
+}
+
+impl Backlog {
+    pub fn holds_restore_of(&self, table: TableId) -> bool {
+        self.queued.load(Ordering::Relaxed) > limits::CHANGE_QUEUE_BYTES_OF_RESTORE
+            || self.lagging.lock().unwrap_or_else(PoisonError::into_inner).contains(&table)
+    }
 }
 
 impl Copier {
-    pub fn new(to: ActorRef<ChangeLogActor>, queued: Arc<AtomicUsize>) -> Self {
-        Copier { to, queued, segment: None, has_dropped: false }
+    pub fn new(to: ActorRef<ChangeLogActor>, backlog: Arc<Backlog>) -> Self {
+        Copier { to, backlog, segment: None, has_dropped: false }
     }
 
-    pub fn copy(&mut self, changes: Vec<Bytes>, until: Position, from: &ActorRef<CommitLogActor>) {
+    pub fn copy(&mut self, changes: Vec<Change>, until: Position, from: &ActorRef<CommitLogActor>) {
         let is_in_same_segment = self.segment.replace(until.segment) == Some(until.segment);
         if changes.is_empty() && is_in_same_segment && !self.has_dropped {
             return;
         }
-        if self.queued.load(Ordering::Relaxed) > limits::CHANGE_QUEUE_BYTES_MAX {
+        if self.backlog.queued.load(Ordering::Relaxed) > limits::CHANGE_QUEUE_BYTES_MAX {
             // The commit log keeps its segments until the change log has heard of the loss.
             (self.has_dropped, self.segment) = (self.has_dropped || !changes.is_empty(), None);
             return;
         }
-        self.queued.fetch_add(bytes_of(&changes), Ordering::Relaxed);
+        self.backlog.queued.fetch_add(Change::bytes_of(&changes), Ordering::Relaxed);
         let copy = CopyChanges { changes, until, follows_loss: mem::take(&mut self.has_dropped), from: from.clone() };
         // Their bytes bound these messages. If the actor is gone, the node is stopping, and its next start copies them.
         drop(self.to.tell_forced(copy));
+    }
+
+    pub fn has_dropped(&self) -> bool {
+        self.has_dropped
     }
 
     pub fn read(&self, read: ReadChanges) {
@@ -105,7 +120,7 @@ impl ChangeLogActor {
     pub(super) fn new(
         log: ChangeLog,
         clock: Arc<dyn Clock>,
-        queued: Arc<AtomicUsize>,
+        backlog: Arc<Backlog>,
         status: Snapshot<ChangeLogStatus>,
         registry: &Registry,
         logger: Logger,
@@ -120,7 +135,7 @@ impl ChangeLogActor {
             ),
             breaks: registry.counter("kula_change_log_breaks", "Times that the change log began anew.", &[]),
         };
-        ChangeLogActor { log, clock, queued, unconfirmed: None, reads: Vec::new(), status, metrics, logger }
+        ChangeLogActor { log, clock, backlog, unconfirmed: None, reads: Vec::new(), status, metrics, logger }
     }
 
     /// Syncs once for all that the mailbox had, and answers.
@@ -131,20 +146,29 @@ impl ChangeLogActor {
             self.log.trim(self.clock.wall());
         }
         for ReadChanges { query, reply } in mem::take(&mut self.reads) {
+            self.log.heard(&query, self.clock.mono());
             match self.log.read(&query) {
                 Ok(Some(page)) => reply.send(page),
                 // The last attempt to begin a log has failed, and no write may come that would make another.
-                Ok(None) => self.log.append(&[], Position::START, Some(self.clock.wall())),
+                Ok(None) => self.log.append(Vec::new(), Position::START, Some(self.clock.wall())),
                 Err(error) => {
                     slog::warn!(self.logger, "the change log cannot be read: {error}"; "event" => "change_log_unread")
                 }
             }
         }
+        self.publish_lagging();
+    }
+
+    fn publish_lagging(&self) {
+        let lagging = self.log.lagging_tables();
+        *self.backlog.lagging.lock().unwrap_or_else(PoisonError::into_inner) = lagging;
     }
 
     fn tick(&mut self, ctx: &mut KulaContext<Self>) {
         let now = self.clock.wall();
+        self.log.age_readers(self.clock.mono());
         self.log.trim(now);
+        self.publish_lagging();
         if let Some(cause) = self.log.take_break() {
             slog::warn!(self.logger, "the change log begins anew: {cause}"; "event" => "change_log_broken");
         }
@@ -177,8 +201,11 @@ impl Handler<CopyChanges> for ChangeLogActor {
         if follows_loss {
             self.log.start_anew("the disk did not keep up with the writes");
         }
-        self.log.append(&changes, until, Some(self.clock.wall()));
-        self.queued.fetch_sub(bytes_of(&changes), Ordering::Relaxed);
+        let bytes = Change::bytes_of(&changes);
+        self.log.append(changes, until, Some(self.clock.wall()));
+        self.backlog.queued.fetch_sub(bytes, Ordering::Relaxed);
+        // The mailbox may not become empty while a restore runs.
+        self.publish_lagging();
         self.unconfirmed = Some((until, from));
         ctx.after_drain(Self::finish);
     }

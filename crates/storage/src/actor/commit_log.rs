@@ -167,7 +167,7 @@ impl Handler<Append> for CommitLogActor {
 
     fn handle(&mut self, append: Append, ctx: &mut Self::Context) {
         let records = append.take();
-        if self.watches().gathered(records.changes.iter()) {
+        if self.watches().gathered(&records.changes) {
             ctx.after_drain(Self::write);
         }
         self.step(CommitLogEvent::Append { records }, ctx);
@@ -178,7 +178,11 @@ impl Handler<ReadChanges> for CommitLogActor {
     type Result = ();
 
     fn handle(&mut self, read: ReadChanges, ctx: &mut Self::Context) {
-        self.step(CommitLogEvent::PassOnChanges, ctx);
+        // The reader of a quiet table must not cost the writes of the others a sync.
+        if !read.query.follows_one().is_some_and(|table| self.machine.has_passed_on(table)) || self.copier.has_dropped()
+        {
+            self.step(CommitLogEvent::PassOnChanges, ctx);
+        }
         self.copier.read(read);
     }
 }

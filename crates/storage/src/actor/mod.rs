@@ -21,7 +21,7 @@ pub use losses::Losses;
 pub use shard::ShardActor;
 pub use worker::WorkerActor;
 
-use change_log::{ChangeLogActor, Copier, ReadChanges};
+use change_log::{Backlog, ChangeLogActor, Copier, ReadChanges};
 use shard::{Actors, Reader};
 
 use crate::{
@@ -37,10 +37,7 @@ use kula_actor::{
 };
 use kula_clock::Clock;
 use kula_types::Token;
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, AtomicUsize},
-};
+use std::sync::{Arc, atomic::AtomicBool};
 
 /// The thread of each actor. A shard shares its thread with its replica.
 pub struct StorageThreads {
@@ -75,6 +72,7 @@ pub struct StorageHandles {
     /// Reports of lost writes in last-writer-wins tables.
     pub losses: Losses,
     change_log: Snapshot<ChangeLogStatus>,
+    backlog: Arc<Backlog>,
     sharding: Sharding,
     sync: crate::SyncMode,
 }
@@ -85,7 +83,7 @@ impl StorageHandles {
         usize::from(self.sharding.shard_of(token))
     }
 
-    /// Reads a page of the change log, whose head lies after every write that was acknowledged before this call. The reply
+    /// Reads a page of the change log, whose head lies after every wanted write that was acknowledged before this call. The reply
     /// is dropped if the log is busy or cannot be read.
     pub fn read_changes(&self, query: ChangeQuery, reply: Reply<ChangePage>) {
         drop(self.commit_log.tell(ReadChanges { query, reply }));
@@ -96,6 +94,12 @@ impl StorageHandles {
     #[doc(hidden)]
     pub fn await_changes(&self, query: ChangeQuery, wait: std::time::Duration, reply: Reply<()>) {
         drop(self.commit_log.tell(watches::AwaitChanges { query, wait, reply }));
+    }
+
+    /// Whether a restore of this table should wait, because the change log or one of the table's readers is behind.
+    #[doc(hidden)]
+    pub fn holds_restore_of(&self, table: kula_types::TableId) -> bool {
+        self.backlog.holds_restore_of(table)
     }
 
     /// The extent of the change log, at most a second old.
@@ -154,15 +158,15 @@ pub fn spawn_with(
         });
 
     let path = "storage/changelog";
-    let (queued, change_status) = (Arc::new(AtomicUsize::new(0)), Snapshot::new(Arc::default()));
+    let (backlog, change_status) = (Arc::<Backlog>::default(), Snapshot::new(Arc::default()));
     let thread = more.change_log.unwrap_or_else(|| threads.flush.clone());
     let (actor_clock, actor_log, meters) = (clock.clone(), logger(path), registry.clone());
-    let (actor_queued, actor_status) = (queued.clone(), change_status.clone());
+    let (actor_backlog, actor_status) = (backlog.clone(), change_status.clone());
     let (change_actor, change_child) =
         child_once(registry, path, mailbox(limits::CHANGE_LOG_MAILBOX), thread, move || {
-            ChangeLogActor::new(change_log, actor_clock, actor_queued, actor_status, &meters, actor_log)
+            ChangeLogActor::new(change_log, actor_clock, actor_backlog, actor_status, &meters, actor_log)
         });
-    let copier = Copier::new(change_actor, queued);
+    let copier = Copier::new(change_actor, backlog.clone());
 
     let path = "storage/commitlog";
     let log_clock = clock.clone();
@@ -204,6 +208,7 @@ pub fn spawn_with(
         commit_log,
         losses: losses.clone(),
         change_log: change_status,
+        backlog,
         sharding,
         sync,
     };

@@ -13,10 +13,10 @@ use super::{
 };
 use crate::engine::sstable::BlockTerms;
 use crate::{
-    CleanUp, ClosedRequest, ConfigureTables, Drain, DropTables, FindSstables, Flush, GetFootprints, GetLarge,
-    GetNewest, GetTableSizes, ReadRange, RepairRequest, RunCommand, SetDropped, Settle, ShardReads, ShardSearch,
-    ShardWrites, SnapshotTables, Statistics, SteerCommand, StorageError, UseNewestFormat, WritesChecked,
-    engine::{Job, LossSearch, SpaceStatus},
+    CleanUp, ClosedRequest, CompareCopies, ConfigureTables, Drain, DropTables, FindSstables, Flush, GetFootprints,
+    GetLarge, GetNewest, GetTableSizes, ReadRange, RepairRequest, RunCommand, SetDropped, Settle, ShardReads,
+    ShardSearch, ShardWrites, SnapshotTables, Statistics, SteerCommand, StorageError, UseNewestFormat, WritesChecked,
+    engine::{ChangeKind, Job, LossSearch, SpaceStatus},
     limits,
     machine::{Effect, ShardMachine, WaitingRead},
     metrics::ShardMetrics,
@@ -258,7 +258,7 @@ impl ShardActor {
         self.actors.losses.publish(self.next_report.take());
     }
 
-    fn append(&mut self, encoded: Vec<Bytes>, changes: Vec<usize>) {
+    fn append(&mut self, encoded: Vec<Bytes>, changes: Vec<(usize, ChangeKind)>) {
         let Some(append) = self.newest_append.add(self.machine.shard().index(), &encoded, &changes) else { return };
         if let Err(error) = self.actors.log.tell(append) {
             self.metrics.refused(self.machine.append_refused(&StorageError::from(&error)));
@@ -402,6 +402,16 @@ impl Handler<ShardWrites> for ShardActor {
     fn handle(&mut self, ShardWrites { writes }: ShardWrites, ctx: &mut Self::Context) {
         let refused = self.step(ctx, |machine, effects| machine.apply(writes, effects));
         self.metrics.refused(refused);
+    }
+}
+
+impl Handler<CompareCopies> for ShardActor {
+    type Result = ();
+
+    fn handle(&mut self, copies: CompareCopies, ctx: &mut Self::Context) {
+        if let Some(read) = self.machine.compare(copies) {
+            self.read_elsewhere(read, ctx);
+        }
     }
 }
 

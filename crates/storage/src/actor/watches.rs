@@ -1,13 +1,11 @@
 //! The readers that wait for the next write to a table, so that they need not poll the change log.
 
 use crate::{
-    engine::{ChangePage, ChangeQuery},
+    engine::{Change, ChangePage, ChangeQuery},
     limits,
 };
 use actix::Message;
-use bytes::Bytes;
 use kula_actor::Reply;
-use kula_lattice::Mutation;
 use kula_types::{TableId, Token};
 use std::{collections::BTreeMap, ops::RangeInclusive, time::Duration};
 
@@ -51,9 +49,9 @@ impl Watches {
     }
 
     /// Takes the changes of an append. Returns whether a reader waits for the write of the batch.
-    pub fn gathered<'a>(&mut self, changes: impl Iterator<Item = &'a Bytes>) -> bool {
+    pub fn gathered(&mut self, changes: &[Change]) -> bool {
         if !self.waiting.is_empty() {
-            for (table, token) in changes.filter_map(|change| Mutation::address_of(change)) {
+            for &Change { table, token, .. } in changes {
                 let of_table = Watch(table, 0)..=Watch(table, u64::MAX);
                 let woken = self.waiting.extract_if(of_table, |_, (tokens, _)| tokens.contains(&token));
                 self.due.extend(woken.map(|(_, (_, reply))| reply));

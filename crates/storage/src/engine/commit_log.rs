@@ -7,7 +7,7 @@
 
 use super::{
     layout,
-    records::Records,
+    records::{ChangeKind, Records},
     space::{SpaceRule, SpaceStatus},
 };
 use crate::{StorageError, config::Reserve, limits};
@@ -31,6 +31,8 @@ const MARK: u8 = 0;
 const MUTATION: u8 = 1;
 /// Kind of a record with a mutation that the change log gets too.
 const CHANGE: u8 = 2;
+/// The same for `ChangeKind::Bulk`.
+const BULK_CHANGE: u8 = 3;
 pub(super) const HEADER_BYTES: usize = 3;
 #[allow(clippy::cast_possible_truncation, reason = "a constant far below 4 Gi, checked below")]
 const RECORD_BYTES_MAX: u32 = (MUTATION_BYTES_MAX + HEADER_BYTES) as u32;
@@ -430,9 +432,14 @@ impl CommitLog {
     }
 }
 
-pub(super) fn record_header(shard: u16, is_change: bool) -> [u8; HEADER_BYTES] {
+pub(super) fn record_header(shard: u16, change: Option<ChangeKind>) -> [u8; HEADER_BYTES] {
     let [low, high] = shard.to_le_bytes();
-    [if is_change { CHANGE } else { MUTATION }, low, high]
+    let kind = match change {
+        None => MUTATION,
+        Some(ChangeKind::Write) => CHANGE,
+        Some(ChangeKind::Bulk) => BULK_CHANGE,
+    };
+    [kind, low, high]
 }
 
 /// The shard of a record and its encoded mutation; None for an empty record.
@@ -445,15 +452,19 @@ pub fn parse_record(record: &[u8], shards: u16) -> Result<Option<(u16, &[u8])>, 
     };
     let shard = u16::from_le_bytes([*low, *high]);
     match *kind {
-        MUTATION | CHANGE if shard < shards => Ok(Some((shard, encoded))),
-        MUTATION | CHANGE => Err(RecordError::Shard { shard, shards }),
+        MUTATION | CHANGE | BULK_CHANGE if shard < shards => Ok(Some((shard, encoded))),
+        MUTATION | CHANGE | BULK_CHANGE => Err(RecordError::Shard { shard, shards }),
         kind => Err(RecordError::Kind { kind }),
     }
 }
 
 /// The mutation of a record that the change log gets too.
-pub fn change_of(record: &[u8]) -> Option<&[u8]> {
-    record.split_first_chunk::<HEADER_BYTES>().filter(|([kind, ..], _)| *kind == CHANGE).map(|(_, encoded)| encoded)
+pub fn change_of(record: &[u8]) -> Option<(&[u8], ChangeKind)> {
+    match record.split_first_chunk::<HEADER_BYTES>()? {
+        ([CHANGE, ..], encoded) => Some((encoded, ChangeKind::Write)),
+        ([BULK_CHANGE, ..], encoded) => Some((encoded, ChangeKind::Bulk)),
+        _ => None,
+    }
 }
 
 /// A position behind the record at `position` and before the next record.
@@ -488,7 +499,7 @@ mod tests {
     #[test]
     fn a_batch_of_several_writes_is_replayed_whole_and_is_unknown_if_a_later_one_finds_no_space() {
         let encoded = Vec::from_iter((0..12).map(|number| bytes::Bytes::from(vec![number; 1 << 20])));
-        let batch = [Records::new(0, &encoded[..5], &[]), Records::new(1, &encoded[5..], &[1])];
+        let batch = [Records::new(0, &encoded[..5], &[]), Records::new(1, &encoded[5..], &[(1, ChangeKind::Write)])];
         let config =
             CommitLogConfig { total: 64 << 20, segment: 6 << 20, extent: LogExtent::NONE, reserve: Reserve::Bytes(0) };
         let replayed = |disk: &SimDisk| {

@@ -4,6 +4,8 @@
 pub const COMMIT_LOG: &str = "commitlog";
 /// Directory of the change log.
 pub const CHANGE_LOG: &str = "changes";
+/// Directory of the changes of restores and repairs, to which the change log points.
+pub const CHANGE_BULK: &str = "changes-bulk";
 /// An empty file that says that there was a change log. It lies elsewhere, so that the loss of that directory is noticed.
 pub const CHANGE_LOG_BEGUN: &str = "commitlog/copied";
 /// Directory of all snapshots.

@@ -8,6 +8,7 @@
 mod entries;
 mod footprint;
 mod indexes;
+pub(super) mod lacking;
 mod merges;
 mod outranking;
 mod purge;

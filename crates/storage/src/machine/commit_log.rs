@@ -7,15 +7,18 @@
 
 use crate::{
     StorageError, SyncMode,
-    engine::{CommitLog, Records, SpaceStatus},
+    engine::{Change, CommitLog, Records, SpaceStatus},
     limits,
 };
-use bytes::Bytes;
 use kula_actor::Reply;
 use kula_disk::log::{LogError, Position};
 use kula_fault::{Mutant, planted};
-use kula_types::Mono;
-use std::{collections::BTreeMap, mem, time::Duration};
+use kula_types::{Mono, TableId};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem,
+    time::Duration,
+};
 
 #[derive(Debug)]
 pub enum CommitLogEvent {
@@ -67,7 +70,7 @@ pub enum CommitLogEffect {
     },
     /// Durable mutations for the change log: with those of before, all that lie before `until`. Answered by `Copied`.
     Copy {
-        changes: Vec<Bytes>,
+        changes: Vec<Change>,
         until: Position,
     },
     /// All that was written is durable.
@@ -97,8 +100,9 @@ pub struct CommitLogMachine {
     written: Option<Written>,
     has_unsynced: bool,
     /// Mutations for the change log that are written and not passed on, and their bytes.
-    changes: Vec<Bytes>,
+    changes: Vec<Change>,
     change_bytes: usize,
+    changed_tables: BTreeSet<TableId>,
     /// Bytes written since the free disk space was last measured.
     unseen_bytes: u64,
     last_sync: Mono,
@@ -142,6 +146,7 @@ impl CommitLogMachine {
             has_unsynced: false,
             changes: Vec::new(),
             change_bytes: 0,
+            changed_tables: BTreeSet::new(),
             unseen_bytes: 0,
             last_sync: now,
             last_write: now,
@@ -189,6 +194,11 @@ impl CommitLogMachine {
         }
     }
 
+    /// Whether the change log has got every acknowledged change of a table, so that its reader needs no `PassOnChanges`.
+    pub fn has_passed_on(&self, table: TableId) -> bool {
+        self.log.copied_until().is_some() && !self.changed_tables.contains(&table)
+    }
+
     pub fn log(&self) -> &CommitLog {
         &self.log
     }
@@ -234,7 +244,8 @@ impl CommitLogMachine {
         for records in self.batch.drain(..) {
             written.records += records.payloads().len();
             if is_written {
-                self.change_bytes += records.changes.iter().map(Bytes::len).sum::<usize>();
+                self.change_bytes += Change::bytes_of(&records.changes);
+                self.changed_tables.extend(records.changes.iter().map(|change| change.table));
                 self.changes.extend(records.changes);
             }
         }
@@ -313,6 +324,7 @@ impl CommitLogMachine {
     /// Passes the changes on, which must be synced. Their shards have been answered, so a reader finds them there.
     fn copy(&mut self, effects: &mut Vec<CommitLogEffect>) {
         self.change_bytes = 0;
+        self.changed_tables.clear();
         effects.push(CommitLogEffect::Copy { changes: mem::take(&mut self.changes), until: self.log.synced() });
     }
 

@@ -2,7 +2,7 @@
 
 use crate::{
     FlushReport, StorageError, WritesChecked,
-    engine::{Job, LossSearch},
+    engine::{ChangeKind, Job, LossSearch},
 };
 use bytes::Bytes;
 use kula_disk::log::Position;
@@ -12,7 +12,7 @@ use std::time::Duration;
 pub enum Effect {
     /// Append these mutations to the commit log. The answer is `logged`, or `append_refused` if the log took none.
     /// The change log also gets those at the positions `changes`.
-    Append { encoded: Vec<Bytes>, changes: Vec<usize> },
+    Append { encoded: Vec<Bytes>, changes: Vec<(usize, ChangeKind)> },
     /// Run this job after a delay. The answer is `ended`.
     Run { job: Job, after: Duration },
     /// Tell the commit log that this shard no longer needs its records before `until`.

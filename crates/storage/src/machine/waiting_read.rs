@@ -2,13 +2,14 @@
 
 use crate::{
     RangePage, StorageError,
-    engine::{IndexRead, PageRead, PartRead, SliceRead},
+    engine::{Comparison, IndexRead, Lacking, PageRead, PartRead, SliceRead},
 };
 use kula_actor::{MailboxError, Reply};
 use kula_index::CandidatePage;
 use kula_lattice::SlicePage;
 
 pub enum WaitingRead {
+    Copies { comparisons: Vec<Comparison>, reply: Reply<Vec<Lacking>> },
     Slice { read: SliceRead, reply: Reply<Result<SlicePage, StorageError>> },
     Range { read: PageRead, reply: Reply<Result<RangePage, StorageError>> },
     Search { read: IndexRead, reply: Reply<Result<CandidatePage, StorageError>> },
@@ -21,7 +22,9 @@ impl WaitingRead {
             WaitingRead::Slice { read, .. }
             | WaitingRead::Range { read: PageRead::Part(PartRead { read, .. }), .. } => read.purge = None,
             WaitingRead::Range { read: PageRead::Whole(read), .. } => read.purge = None,
-            WaitingRead::Range { read: PageRead::Unsealed(_), .. } | WaitingRead::Search { .. } => {}
+            WaitingRead::Range { read: PageRead::Unsealed(_), .. }
+            | WaitingRead::Search { .. }
+            | WaitingRead::Copies { .. } => {}
         }
         self
     }
@@ -32,7 +35,9 @@ impl WaitingRead {
             WaitingRead::Slice { read, .. }
             | WaitingRead::Range { read: PageRead::Part(PartRead { read, .. }), .. } => read.leave_out_sealed(sealed),
             WaitingRead::Range { read: PageRead::Whole(read), .. } => read.leave_out_sealed(sealed),
-            WaitingRead::Range { read: PageRead::Unsealed(_), .. } | WaitingRead::Search { .. } => {}
+            WaitingRead::Range { read: PageRead::Unsealed(_), .. }
+            | WaitingRead::Search { .. }
+            | WaitingRead::Copies { .. } => {}
         }
         self
     }
@@ -50,6 +55,10 @@ impl WaitingRead {
     /// Reads and answers. Returns the number of partitions in a page of them.
     pub fn run(self) -> Result<Option<usize>, StorageError> {
         match self {
+            WaitingRead::Copies { comparisons, reply } => {
+                reply.send(comparisons.into_iter().map(Comparison::finish).collect());
+                Ok(None)
+            }
             WaitingRead::Slice { read, reply } => {
                 let found = read.run();
                 let ended = found.as_ref().map(|_| None).map_err(Clone::clone);
@@ -74,6 +83,7 @@ impl WaitingRead {
     /// Answers a read that no thread took.
     pub fn refuse(self, error: &MailboxError) {
         match self {
+            WaitingRead::Copies { .. } => {}
             WaitingRead::Slice { reply, .. } => reply.send(Err(error.into())),
             WaitingRead::Search { reply, .. } => reply.send(Err(error.into())),
             WaitingRead::Range { reply, .. } => reply.send(Err(error.into())),

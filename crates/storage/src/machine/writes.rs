@@ -1,13 +1,13 @@
 //! The path of a write through a shard: its acceptance, its wait for the commit log, and its acknowledgement.
 
 use super::{
-    Effect, ShardMachine, Wake,
+    Effect, ShardMachine, WaitingRead, Wake,
     loss_budget::{BlindChecks, LossBudget},
     waiting_siblings::WaitingSiblings,
 };
 use crate::{
-    ShardWrite, StorageError, WritesChecked,
-    engine::{LossStep, Siblings},
+    CompareCopies, ShardWrite, StorageError, WritesChecked,
+    engine::{ChangeKind, Comparison, LossStep, Siblings},
     limits,
 };
 use kula_actor::Reply;
@@ -88,7 +88,10 @@ impl ShardMachine {
             let ShardWrite { mutation, basis, reply, .. } = op;
             batch.push(Pending { mutation, encoded_bytes: op.encoded.len(), siblings, basis, is_blind, reply });
             if op.is_change {
-                changes.push(encoded.len());
+                changes.push((encoded.len(), if op.is_bulk { ChangeKind::Bulk } else { ChangeKind::Write }));
+                // The part comes first, so that no crash keeps the data without its change.
+                encoded
+                    .extend(op.logged_part.map(|part| *part).filter(|it| it.len() <= self.writes.mutation_bytes_max));
             }
             encoded.push(op.encoded);
         }
@@ -98,6 +101,16 @@ impl ShardMachine {
             effects.push(Effect::Append { encoded, changes });
         }
         refused
+    }
+
+    /// Answers, or returns the read that does so on a thread that may wait for the device.
+    pub fn compare(&self, CompareCopies { copies, reply }: CompareCopies) -> Option<WaitingRead> {
+        let comparisons = Vec::from_iter(copies.into_iter().map(|copy| self.shard.begin_comparison(copy)));
+        if comparisons.iter().any(Comparison::may_wait) {
+            return Some(WaitingRead::Copies { comparisons, reply });
+        }
+        reply.send(comparisons.into_iter().map(Comparison::finish).collect());
+        None
     }
 
     /// Answers once every write that was accepted so far is in the memtable, or refused.

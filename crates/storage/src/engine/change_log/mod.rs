@@ -5,25 +5,33 @@
 //! No failure of this log fails a write or the node. Whatever may have lost a record deletes the whole log, so that every
 //! reader finds a hole at its place.
 
+mod bulk;
 mod read;
+mod readers;
 mod recopy;
 mod record;
 #[cfg(test)]
 mod tests;
 
-use super::{CommitLog, SpaceRule, layout};
+use super::{Change, ChangeKind, CommitLog, SpaceRule, layout};
 use crate::{config::Reserve, limits};
+use bulk::BulkFiles;
 use bytes::Bytes;
 use kula_disk::{
     Disk, DiskError,
     log::{Entry, LogConfig, LogError, Position, SegmentLog},
 };
-use kula_types::Timestamp;
+use kula_types::{Mono, TableId, Timestamp};
 pub use read::{ChangePage, ChangeQuery, ChangesFrom};
+use readers::Readers;
 pub(super) use recopy::Recopy;
 use record::Header;
 use serde::{Deserialize, Serialize};
-use std::{sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+    time::Duration,
+};
 
 /// Kind of the segment log.
 const KIND: u16 = 3;
@@ -36,7 +44,7 @@ pub struct ChangeLogConfig {
     /// Time for which a write stays in the log.
     #[serde(with = "kula_types::span")]
     pub keep: Duration,
-    /// Bytes of the log on disk. It never takes more than a tenth of the disk, or less than two segments.
+    /// Bytes of the log on disk, to which restores and repairs may add an eighth. It never takes more than a tenth of the disk, or less than two segments.
     #[serde(deserialize_with = "kula_types::size::deserialize")]
     pub total: u64,
 }
@@ -85,6 +93,10 @@ pub struct ChangeLog {
     config: ChangeLogConfig,
     space_rule: SpaceRule,
     open: Option<Open>,
+    bulk: BulkFiles,
+    /// Bytes that the bulk files may take, as of the last trim.
+    bulk_bytes_max: u64,
+    readers: Readers,
     /// Whether a write may have been logged in this directory. A log that begins after that is not whole.
     was_begun: bool,
     status: ChangeLogStatus,
@@ -105,6 +117,8 @@ struct Open {
     changes_since: Option<Timestamp>,
     /// The oldest segment, and the time before which all its records were written.
     oldest: Option<(u64, Timestamp)>,
+    /// For each table that has a change in a record of this run, a record after which it has none.
+    latest: BTreeMap<TableId, LogPlace>,
 }
 
 impl ChangeLog {
@@ -121,8 +135,21 @@ impl ChangeLog {
         let was_begun = exists(layout::CHANGE_LOG) || exists(layout::CHANGE_LOG_BEGUN);
         let (config, status) = (ChangeLogConfig::default(), ChangeLogStatus::default());
         let space_rule = SpaceRule::new(reserve, commits.segment_bytes());
-        let mut log = ChangeLog { disk, layout, config, space_rule, open: None, was_begun, status, unreported: None };
+        let mut log = ChangeLog {
+            bulk: BulkFiles::new(disk.clone()),
+            bulk_bytes_max: config.total,
+            readers: Readers::default(),
+            disk,
+            layout,
+            config,
+            space_rule,
+            open: None,
+            was_begun,
+            status,
+            unreported: None,
+        };
         if was_begun {
+            log.bulk.find();
             match log.find_last() {
                 Ok(Some(open)) => log.open = Some(open),
                 Ok(None) => log.start_anew("its files are missing or damaged"),
@@ -156,7 +183,17 @@ impl ChangeLog {
         }
         let Some((last, copied)) = last else { return Ok(None) };
         let run = self.disk.salt().map_err(LogError::Disk)?;
-        Ok(Some(Open { log, run, last, durable: last, copied, has_changes, changes_since: None, oldest: None }))
+        Ok(Some(Open {
+            log,
+            run,
+            last,
+            durable: last,
+            copied,
+            has_changes,
+            changes_since: None,
+            oldest: None,
+            latest: BTreeMap::new(),
+        }))
     }
 
     pub fn configure(&mut self, config: ChangeLogConfig) {
@@ -173,7 +210,10 @@ impl ChangeLog {
     }
 
     pub fn status(&self) -> ChangeLogStatus {
-        ChangeLogStatus { bytes: self.open.as_ref().map_or(0, |open| open.log.bytes()), ..self.status }
+        ChangeLogStatus {
+            bytes: self.open.as_ref().map_or(0, |open| open.log.bytes()) + self.bulk.bytes(),
+            ..self.status
+        }
     }
 
     /// The cause of a break that happened since the last call.
@@ -189,6 +229,7 @@ impl ChangeLog {
             self.unreported = Some(cause.to_string());
         }
         self.was_begun = true;
+        self.bulk.delete_before(u64::MAX);
         // `create` tries both again, and begins no log unless they succeed.
         drop(self.note_begun().and_then(|()| self.delete_files()));
     }
@@ -214,7 +255,7 @@ impl ChangeLog {
     }
 
     /// Appends the changes that the commit log has before `until`. They are durable after `sync`.
-    pub fn append(&mut self, changes: &[Bytes], until: Position, now: Option<Timestamp>) {
+    pub fn append(&mut self, changes: Vec<Change>, until: Position, now: Option<Timestamp>) {
         // The commit log keeps whole segments, so a position in the same one is not worth a record.
         if changes.is_empty() && self.copied().is_some_and(|copied| copied.segment == until.segment) {
             return;
@@ -224,7 +265,7 @@ impl ChangeLog {
         }
     }
 
-    fn try_append(&mut self, mut changes: &[Bytes], until: Position, time: Option<Timestamp>) -> Result<(), LogError> {
+    fn try_append(&mut self, changes: Vec<Change>, until: Position, time: Option<Timestamp>) -> Result<(), LogError> {
         let room = limits::CHANGE_RECORD_BYTES.min(self.layout.record_bytes_max as usize) - record::HEADER_BYTES;
         let open = match self.open.take() {
             Some(open) => open,
@@ -232,19 +273,51 @@ impl ChangeLog {
         };
         let open = self.open.insert(open);
         self.status.since = self.status.since.or(time.filter(|_| open.log.segments().count() == 1));
-        loop {
-            let mut bytes = 0;
-            let fitting = changes.iter().take_while(|change| {
-                bytes += record::LENGTH_BYTES + change.len();
-                bytes <= room
-            });
-            let (first, rest) = changes.split_at(fitting.count().max(1).min(changes.len()));
-            open.write(first, if rest.is_empty() { until } else { open.copied }, time)?;
-            changes = rest;
-            if changes.is_empty() {
-                return Ok(());
+        let (mut writes, mut tables) = (Vec::with_capacity(changes.len()), BTreeSet::new());
+        let mut bulk = BTreeMap::<TableId, Vec<Bytes>>::new();
+        for Change { mutation, kind, table, .. } in changes {
+            tables.insert(table);
+            match kind {
+                ChangeKind::Write => writes.push(mutation),
+                ChangeKind::Bulk => bulk.entry(table).or_default().push(mutation),
             }
         }
+        for (table, mut mutations) in bulk {
+            if mutations.iter().map(Bytes::len).sum::<usize>() <= limits::CHANGE_BULK_INLINE_BYTES {
+                writes.append(&mut mutations);
+                continue;
+            }
+            let file_bytes = u64::from(self.layout.segment_bytes).min(self.bulk_bytes_max / 4);
+            // A reader gets whole records, so each pointer has one of its own.
+            for pointer in self.bulk.store(table, &record::runs(&mutations, room), open.last.segment, file_bytes) {
+                open.write(&[pointer.encode()], open.copied, time)?;
+            }
+            self.bulk.pointed_from(table, open.last.position());
+        }
+        let mut runs = record::runs(&writes, room);
+        let last = runs.pop().unwrap_or_default();
+        runs.into_iter().try_for_each(|run| open.write(run, open.copied, time))?;
+        open.write(last, until, time)?;
+        open.latest.extend(tables.into_iter().map(|table| (table, open.last)));
+        Ok(())
+    }
+
+    /// Notes the position of a reader that asks for a page.
+    pub fn heard(&mut self, query: &ChangeQuery, now: Mono) {
+        self.open.iter().for_each(|open| self.readers.heard(query, open.durable.position(), now));
+    }
+
+    /// Gives up the readers that have made no progress for a while.
+    pub fn age_readers(&mut self, now: Mono) {
+        self.readers.tick(now);
+    }
+
+    /// The tables with a reader that further bulk changes would soon leave behind.
+    pub fn lagging_tables(&self) -> Vec<TableId> {
+        let unread = |table| self.readers.slowest(table).map_or(0, |read| self.bulk.bytes_after(table, read));
+        // The largest table is trimmed first, so each is sure of an equal share only.
+        let share = self.bulk_bytes_max / self.bulk.tables().count().max(1) as u64;
+        self.bulk.tables().filter(|table| unread(*table) > share / 2).collect()
     }
 
     /// Begins a log with an empty record.
@@ -257,7 +330,17 @@ impl ChangeLog {
         record::encode(Header { is_first, run, time, copied }, &[], &mut record);
         let last = LogPlace::new(log.append(&[&record])?, run);
         log.sync()?;
-        Ok(Open { log, run, last, durable: last, copied, has_changes: false, changes_since: None, oldest: None })
+        Ok(Open {
+            log,
+            run,
+            last,
+            durable: last,
+            copied,
+            has_changes: false,
+            changes_since: None,
+            oldest: None,
+            latest: BTreeMap::new(),
+        })
     }
 
     /// Makes the appended records durable, and shows them to readers.
@@ -283,10 +366,21 @@ impl ChangeLog {
     fn try_trim(&mut self, now: Timestamp) -> Result<(), LogError> {
         let Some(open) = &mut self.open else { return Ok(()) };
         let ChangeLogConfig { keep, mut total, .. } = self.config;
+        let mut is_tight = false;
         if let Ok(space) = self.disk.space() {
             total = total.min(space.total_bytes / limits::CHANGES_SHARE_MAX);
-            if self.space_rule.judge(space, false).is_tight {
-                total = total.min(open.log.bytes().saturating_sub(1));
+            is_tight = self.space_rule.judge(space, false).is_tight;
+        }
+        let free = total.saturating_sub(open.log.bytes()).max(total / limits::CHANGE_BULK_SHARE);
+        self.bulk_bytes_max = if is_tight { 0 } else { free };
+        // Bulk changes give their space up before clients' writes do.
+        if is_tight && self.bulk.bytes() == 0 {
+            total = total.min(open.log.bytes().saturating_sub(1));
+        }
+        while let Some(excess @ 1..) = self.bulk.bytes().checked_sub(self.bulk_bytes_max) {
+            let spares_unread = excess <= limits::CHANGE_BULK_OVERDRAFT_BYTES;
+            if !self.bulk.delete_of_largest(|table| self.readers.slowest(table).filter(|_| spares_unread)) {
+                break;
             }
         }
         // A reader at the end of one segment must still find its place once the next has begun.
@@ -299,7 +393,9 @@ impl ChangeLog {
             open.log.retire_before(Position { segment: next, offset: 0 })?;
             self.status.trimmed += u64::from(!is_old);
             self.status.since = None;
+            open.latest.retain(|_, place| place.segment >= next);
         }
+        self.bulk.delete_before(open.log.begin().segment);
         if self.status.since.is_none() {
             self.status.since = open.first_time(Position::START)?;
         }

@@ -1,6 +1,9 @@
 //! Pages of the change log, for the readers of one table or of several.
 
-use super::{ChangeLog, LogPlace, Open, record};
+use super::{
+    ChangeLog, LogPlace, Open,
+    record::{self, Pointer},
+};
 use crate::limits;
 use bytes::Bytes;
 use kula_disk::log::{Entry, LogError, Position};
@@ -35,13 +38,16 @@ pub struct ChangeQuery {
     pub tokens: RangeInclusive<Token>,
     /// Size from which the page takes no further record.
     pub bytes_max: usize,
+    /// A number that tells this reader from others, if a restore should wait for it.
+    #[doc(hidden)]
+    pub reader: Option<u64>,
     /// The tables that are wanted in place of `table`.
     tables: Option<Arc<BTreeSet<TableId>>>,
 }
 
 impl ChangeQuery {
     pub fn new(from: ChangesFrom, table: TableId, tokens: RangeInclusive<Token>, bytes_max: usize) -> Self {
-        ChangeQuery { from, table, tokens, bytes_max, tables: None }
+        ChangeQuery { from, table, tokens, bytes_max, reader: None, tables: None }
     }
 
     /// A query for all changes of these tables.
@@ -52,18 +58,29 @@ impl ChangeQuery {
         }
     }
 
+    /// The table of a query that reads on from a position and wants no other.
+    pub(crate) fn follows_one(&self) -> Option<TableId> {
+        (self.tables.is_none() && matches!(self.from, ChangesFrom::After(_))).then_some(self.table)
+    }
+
+    pub(super) fn has_table(&self, table: TableId) -> bool {
+        self.tables.as_ref().map_or(table == self.table, |tables| tables.contains(&table))
+    }
+
+    fn wants_block(&self, Pointer { table, tokens, .. }: &Pointer) -> bool {
+        self.has_table(*table) && tokens.start() <= self.tokens.end() && self.tokens.start() <= tokens.end()
+    }
+
     fn wants(&self, mutation: &[u8]) -> bool {
-        Mutation::address_of(mutation).is_some_and(|(table, token)| {
-            self.tables.as_ref().map_or(table == self.table, |tables| tables.contains(&table))
-                && self.tokens.contains(&token)
-        })
+        Mutation::address_of(mutation)
+            .is_some_and(|(table, token)| self.has_table(table) && self.tokens.contains(&token))
     }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct ChangePage {
-    /// Encoded mutations, in the order of their arrival.
+    /// Encoded mutations, in about the order of their arrival.
     pub changes: Vec<Bytes>,
     /// The last record that was read.
     pub last: LogPlace,
@@ -81,18 +98,18 @@ impl ChangeLog {
         let Some(open) = &self.open else { return Ok(None) };
         let head = open.durable;
         let mut page = ChangePage { changes: Vec::new(), last: head, head, time: None, has_hole: false };
-        let mut records = open.log.read_from(Position::START);
+        let mut records = None;
         // Whether the next record must be the first that the directory ever had.
         let mut wants_first = true;
         match query.from {
             ChangesFrom::End => return Ok(Some(page)),
-            ChangesFrom::After(place) if place == head => return Ok(Some(page)),
+            ChangesFrom::After(place) if place == head || open.is_quiet_after(place, query) => return Ok(Some(page)),
             ChangesFrom::After(place) => {
                 let mut rest = open.log.read_from(place.position());
                 page.has_hole = !matches!(rest.next_entry()?, Entry::Record { position, payload }
                     if record::decode(payload).is_some_and(|(header, _)| LogPlace::new(position, header.run) == place));
                 if !page.has_hole {
-                    records = rest;
+                    records = Some(rest);
                 }
                 wants_first = false;
             }
@@ -104,6 +121,7 @@ impl ChangeLog {
                 return Ok(page.map(|page| ChangePage { has_hole: page.has_hole || !was_logging, ..page }));
             }
         }
+        let mut records = records.unwrap_or_else(|| open.log.read_from(Position::START));
         let (mut scanned, mut bytes) = (0, 0);
         let mut last = None;
         while last.is_none() || (scanned < limits::CHANGE_SCAN_BYTES_MAX && bytes < query.bytes_max) {
@@ -123,7 +141,12 @@ impl ChangeLog {
             page.has_hole |= std::mem::take(&mut wants_first) && !header.is_first;
             page.time = page.time.or(header.time);
             last = Some(LogPlace::new(position, header.run));
-            for mutation in mutations.into_iter().filter(|mutation| query.wants(mutation)) {
+            let pointer = mutations.first().and_then(|entry| Pointer::decode(entry)).filter(|it| query.wants_block(it));
+            let block = pointer.as_ref().map_or(Ok(None), |pointer| self.bulk.load(pointer)).map_err(LogError::Disk)?;
+            let of_block = block.as_deref().and_then(record::decode_mutations);
+            page.has_hole |= pointer.is_some() && of_block.is_none();
+            scanned += pointer.map_or(0, |pointer| pointer.bytes as usize);
+            for mutation in of_block.unwrap_or(mutations).into_iter().filter(|mutation| query.wants(mutation)) {
                 bytes += mutation.len();
                 page.changes.push(Bytes::copy_from_slice(mutation));
             }
@@ -133,6 +156,12 @@ impl ChangeLog {
 }
 
 impl Open {
+    /// Whether memory tells that the query's one table has no change after a record that is still there.
+    fn is_quiet_after(&self, place: LogPlace, query: &ChangeQuery) -> bool {
+        let is_known = place.run == self.run && self.log.begin().segment <= place.segment && place <= self.durable;
+        is_known && query.follows_one().is_some_and(|table| self.latest.get(&table).is_none_or(|it| *it <= place))
+    }
+
     /// The position for `ChangesFrom::Since`, and whether the write that `logged_from` demands was found within `bytes_max`.
     fn seek(
         &self,

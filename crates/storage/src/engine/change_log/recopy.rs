@@ -1,14 +1,17 @@
 //! Copies at a start the changes that the commit log has and the change log lacks.
 
 use super::{super::commit_log, ChangeLog};
-use crate::{engine::CommitLog, limits};
+use crate::{
+    engine::{Change, CommitLog},
+    limits,
+};
 use bytes::Bytes;
 use kula_disk::log::{LogError, Loss, Position, Replay};
 
 /// The changes that a replay has found and not copied yet.
 pub struct Recopy {
     from: Position,
-    changes: Vec<Bytes>,
+    changes: Vec<Change>,
     bytes: usize,
 }
 
@@ -54,11 +57,11 @@ impl Recopy {
 
     /// Takes the next record of the commit log.
     pub fn take(&mut self, log: &mut ChangeLog, position: Position, record: &[u8]) {
-        let Some(change) = commit_log::change_of(record).filter(|_| position >= self.from) else { return };
-        self.changes.push(Bytes::copy_from_slice(change));
+        let Some((change, kind)) = commit_log::change_of(record).filter(|_| position >= self.from) else { return };
+        self.changes.push(Change::new(Bytes::copy_from_slice(change), kind));
         self.bytes += change.len();
         if self.bytes >= limits::CHANGE_BATCH_BYTES {
-            log.append(&std::mem::take(&mut self.changes), commit_log::after(position), None);
+            log.append(std::mem::take(&mut self.changes), commit_log::after(position), None);
             self.bytes = 0;
         }
     }
@@ -68,7 +71,7 @@ impl Recopy {
         if self.changes.is_empty() && !log.was_begun() {
             return;
         }
-        log.append(&self.changes, commits.synced(), None);
+        log.append(self.changes, commits.synced(), None);
         log.sync();
         commits.copied(commits.synced());
     }

@@ -1,5 +1,7 @@
 //! The change log beside a real commit log: a reader gets every acknowledged change, or learns of a hole.
 
+mod bulk;
+
 use super::*;
 use crate::engine::Records;
 use crate::{
@@ -35,7 +37,7 @@ fn mutation(number: u64) -> Bytes {
 struct Node {
     commits: CommitLogMachine,
     changes: ChangeLog,
-    queue: Vec<(Vec<Bytes>, Position)>,
+    queue: Vec<(Vec<Change>, Position)>,
     now: i64,
 }
 
@@ -67,13 +69,13 @@ impl Node {
     }
 
     fn write(&mut self, number: u64) {
-        self.step(CommitLogEvent::Append { records: Records::new(0, &[mutation(number)], &[0]) });
+        self.step(CommitLogEvent::Append { records: Records::new(0, &[mutation(number)], &[(0, ChangeKind::Write)]) });
     }
 
     /// The turn of the change log's thread.
     fn copy(&mut self) {
         for (changes, until) in std::mem::take(&mut self.queue) {
-            self.changes.append(&changes, until, Some(at(self.now)));
+            self.changes.append(changes, until, Some(at(self.now)));
             self.changes.sync();
             self.step(CommitLogEvent::Copied { until });
         }
@@ -125,7 +127,7 @@ fn a_reader_gets_each_acknowledged_change_in_order_and_twice_only_after_a_power_
                 }
                 3 => {
                     // The copies are written and not synced.
-                    node.queue.iter().for_each(|(changes, until)| node.changes.append(changes, *until, None));
+                    node.queue.iter().for_each(|(changes, until)| node.changes.append(changes.clone(), *until, None));
                     (disk, has_crashed) = (disk.crash(Survivors::Torn(random.next())), true);
                     node = Node::start(&disk, SyncMode::Group {}, Loss::Refuse);
                 }

@@ -1,0 +1,55 @@
+//! The writes that go to the change log, and of a copy only the part that this node lacks (`docs/mechanism/change-log.md`).
+//!
+//! The comparison comes before the replica's checks. So to seals and transfers a copy that waits for it is still in the network.
+
+use crate::{Origin, ReplicaOp, ReplicaRequest, machine::View};
+use kula_lattice::Mutation;
+use kula_storage::{ShardWrite, engine::Lacking};
+use kula_types::TableId;
+
+/// Copies that the shard has compared with its data.
+#[derive(kula_actor::Message)]
+#[rtype(result = "()")]
+pub(crate) struct Compared {
+    pub requests: Vec<ReplicaRequest>,
+    /// One for each request; empty if the shard was too busy.
+    pub lacking: Vec<Lacking>,
+}
+
+/// Whether a write belongs in the change log. The data of a transfer is left out, because its previous replica has logged it.
+/// Without a transfer, a stream is a restore.
+pub(crate) fn is_change(view: View<'_>, table: TableId, origin: Origin) -> bool {
+    view.schema.table(table).is_some_and(|table| table.options.cdc_since().is_some() || view.schema.archives(table))
+        && view.ring.logs_changes()
+        && !(origin == Origin::Stream && view.ring.transfer.is_some())
+}
+
+/// Whether a change is kept apart from clients' writes, which cluster format 6 allows.
+pub(crate) fn is_bulk(view: View<'_>, origin: Origin) -> bool {
+    matches!(origin, Origin::Comparison(_) | Origin::Stream) && view.ring.forgets_history()
+}
+
+/// Takes the copies for the change log out of a batch, and returns them with their mutations.
+pub(crate) fn take(view: View<'_>, requests: &mut Vec<ReplicaRequest>) -> (Vec<ReplicaRequest>, Vec<Mutation>) {
+    let mut mutations = Vec::new();
+    let is_taken = |request: &mut ReplicaRequest| copy_in(view, &request.op).map(|it| mutations.push(it)).is_some();
+    let taken = requests.extract_if(.., is_taken).collect();
+    (taken, mutations)
+}
+
+/// A marked guest has no address, and is logged whole: the replica may give it another timestamp.
+fn copy_in(view: View<'_>, op: &ReplicaOp) -> Option<Mutation> {
+    let ReplicaOp::Apply { mutation, origin } = op else { return None };
+    let is_logged_copy =
+        !matches!(origin, Origin::Client { .. }) && is_change(view, Mutation::address_of(mutation)?.0, *origin);
+    is_logged_copy.then(|| Mutation::decode_lazily(mutation).ok())?
+}
+
+/// Narrows what the change log gets of a write. The table still takes all of it.
+pub(crate) fn narrow(write: &mut ShardWrite, lacking: Lacking) {
+    match lacking {
+        Lacking::All => {}
+        Lacking::Part(part) => write.logged_part = Some(Box::new(part)),
+        Lacking::Nothing => write.is_change = false,
+    }
+}
