@@ -1,5 +1,7 @@
 //! The change feed of real nodes: a mirror that applies its events ends equal to the table, or learns of a gap.
 
+mod copies;
+
 use crate::{
     cluster::{Cluster, Sandboxes, name, wait_for},
     cluster_grows::{commit, newcomer, wait_moved, waits},
