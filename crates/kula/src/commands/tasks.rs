@@ -262,7 +262,7 @@ async fn following(client: &Client, id: &str) -> Result<Verdict, Failure> {
             });
         }
         tokio::select! {
-            _ = tokio::signal::ctrl_c() => {
+            _ = crate::signals::ctrl_c() => {
                 errln!("{}the task goes on; kula task watch {id}", if is_terminal { "\n" } else { "" });
                 return Ok(Verdict::Error);
             }

@@ -10,23 +10,22 @@ use crate::{
         bench::{Handles, beside_node},
         tasks::summary,
     },
+    signals::Signals,
 };
 use kula_backup::{Backup, BackupError, Repository};
 use serde_json::json;
-use tokio::signal::unix::{SignalKind, signal};
 
-/// Returns the number of partitions that were read from the node. Its directory is removed, also after Ctrl-C or SIGTERM.
+/// Returns the number of partitions that were read from the node. Its directory is removed, also after a signal.
 pub fn restore_and_sample(repository: &Repository, backup: &Backup) -> Result<u64, Failure> {
     let partitioner = backup.partitioner().to_string();
     // The node is thrown away, so it may use a disk that is nearly full. A round would purge tombstones that the backup has.
     let settings =
         [("partitioner", partitioner.as_str()), ("storage.reserve", "67108864"), ("repair.seal_every", "off")];
     beside_node(&settings, async |node| {
-        let mut terminated = signal(SignalKind::terminate())?;
+        let mut signals = Signals::of_stop()?;
         Ok(tokio::select! {
             sampled = run(&node, repository, backup) => sampled,
-            _ = tokio::signal::ctrl_c() => Err(BackupError::Cancelled.into()),
-            _ = terminated.recv() => Err(BackupError::Cancelled.into()),
+            () = signals.received() => Err(BackupError::Cancelled.into()),
         })
     })?
 }

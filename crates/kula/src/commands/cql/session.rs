@@ -198,7 +198,7 @@ impl<'a> Session<'a> {
         self.cql.run(async |client| {
             tokio::select! {
                 answer = client.query(text, options) => answer.map(Some),
-                Ok(()) = tokio::signal::ctrl_c(), if at_terminal => Ok(None),
+                Ok(()) = crate::signals::ctrl_c(), if at_terminal => Ok(None),
             }
         })
     }

@@ -10,12 +10,11 @@ use crossterm::{
     event::{self, Event, KeyCode, KeyModifiers},
     terminal::{disable_raw_mode, enable_raw_mode},
 };
-use futures::future::select_all;
 use std::{
     io::{self, IsTerminal},
     sync::mpsc::{Receiver, SyncSender, sync_channel},
 };
-use tokio::signal::unix::{SignalKind, signal};
+use tokio::signal::unix::SignalKind;
 
 /// Switches to the alternate screen, hides the cursor and turns line wrapping off; `LEAVE` undoes that.
 const ENTER: &[u8] = b"\x1b[?1049h\x1b[?25l\x1b[?7l";
@@ -59,10 +58,10 @@ impl Inputs {
         let runtime =
             tokio::runtime::Builder::new_current_thread().enable_all().build().context("cannot receive signals")?;
         let kinds = [SignalKind::interrupt(), SignalKind::terminate(), SignalKind::hangup(), SignalKind::quit()];
-        let signals = runtime.block_on(async { kinds.into_iter().map(signal).collect::<io::Result<Vec<_>>>() });
+        let signals = runtime.block_on(async { crate::signals::Signals::listen(&kinds) });
         let (mut signals, end) = (signals.context("cannot receive signals")?, sender.clone());
         background("signals", move || {
-            runtime.block_on(select_all(signals.iter_mut().map(|signal| Box::pin(signal.recv()))));
+            runtime.block_on(signals.received());
             end.send(Input::End).ok();
         })?;
         Ok(Inputs { sender, receiver })

@@ -1,13 +1,10 @@
 //! Ctrl-C and SIGTERM: the first ends an import in order, with its state written; any further one ends it at once, as every
 //! one does during the read-back.
 
-use crate::exit::Verdict;
+use crate::{exit::Verdict, signals::Signals};
 use kula_records::Stop;
 use std::sync::atomic::{AtomicBool, Ordering};
-use tokio::{
-    signal::unix::{SignalKind, signal},
-    sync::Notify,
-};
+use tokio::{signal::unix::SignalKind, sync::Notify};
 
 #[derive(Default)]
 pub struct Interrupt {
@@ -45,11 +42,10 @@ impl Interrupt {
     }
 
     async fn watching(&self, stop: &Stop) -> std::io::Result<()> {
-        let (mut interrupt, mut terminate) = (signal(SignalKind::interrupt())?, signal(SignalKind::terminate())?);
+        let mut signals = Signals::listen(&[SignalKind::interrupt(), SignalKind::terminate()])?;
         loop {
             tokio::select! {
-                _ = interrupt.recv() => {}
-                _ = terminate.recv() => {}
+                () = signals.received() => {}
                 () = self.over.notified() => return Ok(()),
             }
             if self.at_once.load(Ordering::Relaxed) || self.met.swap(true, Ordering::Relaxed) {
