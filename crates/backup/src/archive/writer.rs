@@ -125,7 +125,11 @@ impl Repository {
 
     /// Fails if the store at the URL lacks a chunk's volume. A folder that is open takes chunks even after it was emptied or moved.
     pub fn check_in_place(&self, stored: Stored) -> Result<(), BackupError> {
-        let store = Store::open(&self.access.location, false, TaskControl::default())?;
+        let store = match self.access.location.url {
+            crate::StoreUrl::Folder(_) => Store::open(&self.access.location, false, TaskControl::default())?,
+            // A new connection to a bucket would ask for new keys.
+            crate::StoreUrl::S3 { .. } => self.store.clone(),
+        };
         // A store that has lost one copy of its header is still whole.
         let header =
             if store.size(crate::format::HEADER_COPY)?.is_some() { None } else { Some(crate::format::HEADER.into()) };
@@ -136,8 +140,12 @@ impl Repository {
     }
 
     /// Whether the writes up to a chunk follow a complete backup. It lists one volume at a time, back to the latest backup.
-    pub fn has_base(&self, Stored { chunk, .. }: Stored) -> Result<bool, BackupError> {
-        let (bases, mut volumes) = (self.bases()?, self.volumes()?);
+    pub fn has_base(&self, Stored { chunk, volume }: Stored) -> Result<bool, BackupError> {
+        let bases = self.bases()?;
+        if !bases.iter().any(|base| base.anchor.chains.contains_key(&volume.chain)) {
+            return Ok(false);
+        }
+        let mut volumes = self.volumes()?;
         let mut trace = Trace::GoesOn { volume: chunk.volume, last: chunk.number };
         loop {
             match trace {

@@ -16,6 +16,25 @@ use ureq::{
     tls::{Certificate, RootCerts, TlsConfig},
 };
 
+/// The codes with which S3, STS and their imitations refuse a request that may succeed later, whatever their status.
+const PASSING_CODES: [&str; 13] = [
+    "RequestTimeout",
+    "RequestTimeoutException",
+    "RequestLimitExceeded",
+    "BandwidthLimitExceeded",
+    "TooManyRequestsException",
+    "PriorRequestNotComplete",
+    "SlowDown",
+    // The body was harmed on its way.
+    "IncompleteBody",
+    "BadDigest",
+    "XAmzContentSHA256Mismatch",
+    // STS cannot reach the issuer of a web identity, or the token's file has not been renewed yet.
+    "IDPCommunicationError",
+    "InvalidIdentityToken",
+    "ExpiredTokenException",
+];
+
 #[derive(Clone, Debug)]
 pub struct Http {
     direct: Agent,
@@ -146,13 +165,15 @@ fn silent(error: ureq::Error) -> Refusal {
 }
 
 /// Only the code of the server's error is quoted, because its message may repeat the credentials.
-fn refusal(status: u16, body: &str) -> Refusal {
+pub(super) fn refusal(status: u16, body: &str) -> Refusal {
     let code = body.split_once("<Code>").unwrap_or_default().1;
-    let code: String = code.chars().take_while(char::is_ascii_alphanumeric).take(64).collect();
+    let code: String = code.chars().take_while(|it| it.is_ascii_alphanumeric() || *it == '.').take(64).collect();
     let why = format!("status {status} {code}").trim_end().to_owned();
+    // The key services of ECS and EKS answer in JSON or plain text.
+    let is_throttled = if code.is_empty() { body } else { &code }.contains("Throttl");
     let error = match status {
         _ if status == 507 || code.contains("Quota") => BackupError::Full { why },
-        _ if code == "RequestTimeout" => BackupError::Silent { why },
+        _ if is_throttled || PASSING_CODES.contains(&&*code) => BackupError::Silent { why },
         _ if code == "InvalidObjectState" => BackupError::Archived { object: String::new() },
         404 => BackupError::NotFound { what: format!("the bucket does not exist: {why}") },
         408 | 409 | 429 | 500.. => BackupError::Silent { why },

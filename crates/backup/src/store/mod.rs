@@ -5,8 +5,10 @@
 
 mod folder;
 mod http;
+mod keys;
 mod limit;
 mod location;
+mod mount;
 mod objects;
 mod retry;
 mod s3;
@@ -42,7 +44,9 @@ impl Store {
         let timeout = Duration::from_millis(location.timeout_ms).min(limits::STORE_TIMEOUT_MAX);
         let (limit, patience) = (Limit::new(), Patience { timeout, control });
         let objects: Arc<dyn Objects> = match (location.url.clone(), &location.s3) {
-            (StoreUrl::Folder(path), _) => Arc::new(layered(&patience, &limit, move || Folder::open(&path, creates))?),
+            (StoreUrl::Folder(path), _) => {
+                Arc::new(layered(&patience, &limit, move || mount::Mount::open(&path, creates))?)
+            }
             // Half the time for one attempt leaves room for a second one on a new connection.
             (StoreUrl::S3 { bucket, prefix }, Some(s3)) => Arc::new(S3::new(bucket, prefix, s3, timeout / 2)?),
             (StoreUrl::S3 { .. }, None) => return Err(BackupError::Denied { why: "no credentials are given".into() }),

@@ -3,6 +3,7 @@
 use super::{
     Existing, Listed, Objects, Page,
     http::{Http, Refusal},
+    keys::Keys,
 };
 use crate::{BackupError, background::Waiting};
 use bytes::Bytes;
@@ -15,7 +16,10 @@ use object_store::{
 use serde::{Deserialize, Serialize};
 use std::{
     ops::Range,
-    sync::atomic::{AtomicBool, Ordering},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Duration,
 };
 use ureq::http::Uri;
@@ -51,6 +55,8 @@ pub struct S3 {
     without_checksums: AmazonS3,
     refuses_checksums: AtomicBool,
     prefix: String,
+    keys: Arc<Keys>,
+    has_role: bool,
 }
 
 impl S3 {
@@ -84,10 +90,12 @@ impl S3 {
         let given = options.into_iter().filter_map(|(key, value)| Some((key, value?)));
         let builder = given.fold(builder, |builder, (key, value)| builder.with_config(key, value));
         let invalid = |_| BackupError::Denied { why: "the settings of S3 are invalid".into() };
+        let keys = Arc::new(Keys::new(builder.clone().build().map_err(invalid)?.credentials().clone()));
+        let (builder, has_role) = (builder.with_credentials(keys.clone()), access_key.is_empty());
         // A bucket with Object Lock takes no object without a checksum.
         let store = builder.clone().with_checksum_algorithm(Checksum::SHA256).build().map_err(invalid)?;
-        let without_checksums = builder.with_credentials(store.credentials().clone()).build().map_err(invalid)?;
-        Ok(S3 { store, without_checksums, refuses_checksums: AtomicBool::new(false), prefix })
+        let without_checksums = builder.build().map_err(invalid)?;
+        Ok(S3 { store, without_checksums, refuses_checksums: AtomicBool::new(false), prefix, keys, has_role })
     }
 
     fn path(&self, name: &str) -> Path {
@@ -97,9 +105,14 @@ impl S3 {
     /// Carries out a request on this thread.
     fn run<T>(&self, request: impl Future<Output = object_store::Result<T>>) -> Result<T, Refusal> {
         let waiting = Waiting::new().map_err(|error| Refusal { status: None, error })?;
-        // The keys are fetched first, so that a refusal of their service is not taken for one of the bucket.
-        waiting.until(self.store.credentials().get_credential()).map_err(without_keys)?;
-        Ok(waiting.until(request)?)
+        waiting.until(self.keys.renew()).map_err(|error| Refusal { status: None, error })?;
+        waiting.until(request).map_err(|error| match Refusal::from(error) {
+            // The next attempt may have new keys.
+            Refusal { error: BackupError::Denied { why }, .. } if self.has_role && why.ends_with("ExpiredToken") => {
+                Refusal { status: None, error: BackupError::Silent { why } }
+            }
+            refusal => refusal,
+        })
     }
 
     fn put_as(&self, name: &str, bytes: &Bytes, mode: PutMode) -> Result<(), Refusal> {
@@ -141,15 +154,6 @@ impl S3Settings {
         }
         Ok(())
     }
-}
-
-fn without_keys(error: object_store::Error) -> Refusal {
-    let about = |why: &str| format!("the AWS role gives no keys: {why}");
-    let error = match Refusal::from(error) {
-        Refusal { error: BackupError::Silent { why }, .. } => BackupError::Silent { why: about(&why) },
-        Refusal { status, .. } => BackupError::Denied { why: about(&format!("status {}", status.unwrap_or(0))) },
-    };
-    Refusal { status: None, error }
 }
 
 fn found<T>(name: &str, answer: Result<T, Refusal>) -> Result<Option<T>, BackupError> {

@@ -3,7 +3,7 @@
 //! One thread reads, one stores, and one tells the cluster the newest restorable time. The store alone holds the progress, so a
 //! process that is killed loses only what the nodes' logs still have.
 
-use super::{archive::Setting, client, newest_time::NewestTime, store};
+use super::{archive::Setting, client, newest_time::NewestTime, patience, store};
 use crate::{
     cli::{Follow, Global, Output},
     client::{Client, Failure},
@@ -36,10 +36,8 @@ use std::{
 const PAUSE: Duration = Duration::from_millis(250);
 /// Time for which the marks may stand still before another node is tried. This one may be cut off from its peers.
 const STALL_MAX: Duration = Duration::from_secs(10);
-/// Shortest pauses between two checks for a backup: while the chain has none, after a failure, and otherwise.
-const BASE_SOUGHT_EVERY: Duration = Duration::from_secs(1);
+/// Shortest pause after a check for a backup that has failed.
 const BASE_RETRIED_EVERY: Duration = Duration::from_secs(10);
-const BASE_CHECKED_EVERY: Duration = Duration::from_secs(60);
 /// A check lists the archive back to the latest backup, so the pause after it is this many times its duration, up to a minute.
 const CHECK_SPACING: u32 = 20;
 /// Pause between two checks that the store still has what the follower wrote.
@@ -64,6 +62,8 @@ struct BaseCheck {
     of: Stored,
     /// Whether the chunk follows a backup; None if the store did not answer.
     has_base: Option<bool>,
+    /// The time of the first check with this result.
+    since: Instant,
     next_due: Instant,
 }
 
@@ -174,25 +174,11 @@ impl Follower {
         *self.stored.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Stores the chunks in order. It waits for a store that is silent or full, while the nodes' logs keep the writes.
+    /// Stores the chunks in order. While the store fails, the nodes' logs keep the writes.
     fn store(&self, mut uploader: Uploader, chunks: Receiver<Unstored>) -> Result<(), Failure> {
         let mut place_checked = now();
         for chunk in chunks {
-            let mut has_failed = false;
-            let stored = loop {
-                match uploader.store(&chunk) {
-                    Err(error @ (BackupError::Silent { .. } | BackupError::Full { .. })) if self.goes_on() => {
-                        if !std::mem::replace(&mut has_failed, true) {
-                            self.say("store_failed", &format!("{}: {error}; trying again", error.code().code));
-                        }
-                        sleep(PAUSE * 8);
-                    }
-                    stored => break stored?,
-                }
-            };
-            if has_failed {
-                self.say("store_recovered", "the store takes chunks again");
-            }
+            let stored = self.patiently(|| uploader.store(&chunk))?;
             *self.stored.lock().unwrap_or_else(PoisonError::into_inner) = Some(stored);
             if place_checked.elapsed() >= PLACE_CHECKED_EVERY {
                 self.check_in_place(stored)?;
@@ -202,15 +188,41 @@ impl Follower {
         self.last_stored().map_or(Ok(()), |stored| self.check_in_place(stored))
     }
 
-    fn check_in_place(&self, stored: Stored) -> Result<(), Failure> {
-        match self.repository.check_in_place(stored) {
-            Ok(()) | Err(BackupError::Silent { .. }) => Ok(()),
-            Err(error) => {
-                let url = &self.repository.access.location.url;
-                Err(anyhow::anyhow!("{url} was emptied, moved or replaced while the follower wrote to it: {error}")
-                    .into())
+    /// Repeats a request for as long as its failure may pass, and the follower goes on.
+    fn patiently<T>(&self, mut request: impl FnMut() -> Result<T, BackupError>) -> Result<T, Failure> {
+        // Each kind of failure has its own time, because a store that returns from a long outage may refuse at first.
+        let mut failures = BTreeMap::new();
+        loop {
+            let error = match request() {
+                Ok(done) if failures.is_empty() => return Ok(done),
+                Ok(done) => {
+                    self.say("store_recovered", "the store takes chunks again");
+                    return Ok(done);
+                }
+                Err(error) => error,
+            };
+            let (code, url) = (error.code().code, &self.repository.access.location.url);
+            let waited = failures.get(code).map(Instant::elapsed).unwrap_or_default();
+            if !self.goes_on() || waited >= patience::with(&error, self.last_stored().is_some()) {
+                if !patience::is_absence(&error) {
+                    return Err(error.into());
+                }
+                return Err(anyhow::anyhow!(
+                    "{url} was emptied, moved or replaced while the follower wrote to it: {error}"
+                )
+                .into());
             }
+            failures.entry(code).or_insert_with(|| {
+                self.say("store_failed", &format!("{code}: {error}; trying again"));
+                now()
+            });
+            sleep(PAUSE * 8);
         }
+    }
+
+    /// Only a missing object shows that the store is another one. The next chunk meets any other failure that lasts.
+    fn check_in_place(&self, stored: Stored) -> Result<(), Failure> {
+        self.patiently(|| self.repository.check_in_place(stored).err().filter(patience::is_absence).map_or(Ok(()), Err))
     }
 
     /// Says whether the chain has a backup, and while it has, tells the cluster each newly restorable time.
@@ -241,14 +253,15 @@ impl Follower {
                         self.say("check_failed", &text);
                     }
                 }
+                let since = checked.filter(|_| had_base == found.as_ref().ok().copied()).map_or(began, |it| it.since);
                 let least = match found {
-                    Ok(true) => BASE_CHECKED_EVERY,
-                    Ok(false) => BASE_SOUGHT_EVERY,
+                    Ok(true) => patience::CHECK_PAUSE_MAX,
+                    Ok(false) => patience::pause_after(since.elapsed()),
                     Err(_) => BASE_RETRIED_EVERY,
                 };
                 has_failed = found.is_err();
-                let next_due = now() + least.max(began.elapsed() * CHECK_SPACING).min(BASE_CHECKED_EVERY);
-                checked = Some(BaseCheck { of: stored, has_base: found.ok(), next_due });
+                let next_due = now() + least.max(began.elapsed() * CHECK_SPACING).min(patience::CHECK_PAUSE_MAX);
+                checked = Some(BaseCheck { of: stored, has_base: found.ok(), since, next_due });
             }
             let based = checked.filter(|check| check.has_base == Some(true));
             let time = based.and_then(|_| newest.find(&self.repository, self.part, stored));

@@ -7,6 +7,7 @@ mod follower;
 mod key_changes;
 mod newest_time;
 mod outcome;
+mod patience;
 mod prune;
 mod scratch;
 mod store;

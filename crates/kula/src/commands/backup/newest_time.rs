@@ -8,8 +8,9 @@ use kula_types::Timestamp;
 use serde::Serialize;
 use std::time::{Duration, Instant};
 
-/// Pause between two checks of the other parts. A check lists one volume of each part.
-const LOOKED_EVERY: Duration = Duration::from_secs(2);
+/// Bounds of the pause between two checks of the other parts. A check lists one volume of each part, so the pause grows.
+const LOOK_PAUSE_MIN: Duration = Duration::from_secs(2);
+const LOOK_PAUSE_MAX: Duration = Duration::from_secs(30);
 /// Time for which a finding about the backups is trusted.
 const BASE_TRUSTED_FOR: Duration = Duration::from_secs(60);
 
@@ -26,6 +27,7 @@ pub struct Restorable {
 pub struct NewestTime {
     /// The newest chunks of the other parts, if each follows a backup.
     others: Option<(Option<Vec<Stored>>, Instant)>,
+    first_look: Option<Instant>,
     /// Chunks that follow a backup.
     based: Vec<(Stored, Instant)>,
     latest_base: Option<(Option<Timestamp>, Instant)>,
@@ -37,7 +39,8 @@ impl NewestTime {
     pub fn find(&mut self, repository: &Repository, part: ArchivePart, own: Stored) -> Option<Restorable> {
         let mut chunks = (part == part.first()).then(|| vec![own])?;
         if !part.is_whole() {
-            if self.others.as_ref().is_none_or(|(_, looked)| looked.elapsed() >= LOOKED_EVERY) {
+            let pause = (self.first_look.get_or_insert_with(now).elapsed() / 32).clamp(LOOK_PAUSE_MIN, LOOK_PAUSE_MAX);
+            if self.others.as_ref().is_none_or(|(_, looked)| looked.elapsed() >= pause) {
                 self.others = Some((self.look_beside(repository, own).ok().flatten(), now()));
             }
             chunks.extend(self.others.as_ref()?.0.as_ref()?);
