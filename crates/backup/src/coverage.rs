@@ -61,10 +61,12 @@ impl Backup {
             let short = short.or_insert_with(|| self.short_of(Level::MeetsQuorums, table));
             let names = |nodes: &[NodeId]| BTreeSet::from_iter(nodes.iter().map(|node| self.ring.name_of(*node)));
             let mut by_names = BTreeMap::<_, Vec<TokenSpan>>::new();
-            short.iter().for_each(|(nodes, ranges)| by_names.entry(names(nodes)).or_default().extend(ranges));
+            if self.begun_in_archive(table).is_none() {
+                short.iter().for_each(|(nodes, ranges)| by_names.entry(names(nodes)).or_default().extend(ranges));
+            }
             if self.archive_lacks(table) {
                 by_names.insert([ARCHIVE.into()].into(), vec![TokenSpan::ALL]);
-            } else if self.shortfalls(&table.keyspace).next().is_some() {
+            } else if self.shortfalls_of(table).next().is_some() {
                 by_names.insert([LOGS.into()].into(), vec![TokenSpan::ALL]);
             }
             let table = format!("{}.{}", table.keyspace, table.name);

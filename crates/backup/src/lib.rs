@@ -23,6 +23,7 @@ mod key;
 mod keyspaces;
 pub mod limits;
 mod lock;
+mod masks;
 mod merge;
 mod newest;
 mod node;
@@ -44,8 +45,8 @@ mod tests;
 
 pub use actor::{Spawn, spawn};
 pub use archive::{
-    Anchor, Archive, ArchivePart, ArchiveSource, Batch, Chunker, Cut, Ending, Frame, Interval, KeyChange, KeyHistory,
-    KeyQuery, Resume, Stored, Unstored, Uploader, Verified, shown_time,
+    Alternatives, Anchor, Archive, ArchivePart, ArchiveSource, Batch, Bridge, Chunker, Cut, Ending, Frame, Goal,
+    Interval, KeyChange, KeyHistory, KeyQuery, Resume, Stored, Unstored, Uploader, Verified, shown_time,
 };
 pub use backup::Backup;
 pub use clusters::Tenure;

@@ -3,7 +3,7 @@
 //! An order names them, so that all nodes read the same. Each node sums a restored counter itself, and anti-entropy would
 //! not see that two sums differ.
 
-use crate::{Backup, Cut, format::Lack, limits};
+use crate::{Backup, Bridge, Cut, format::Lack, limits};
 use kula_storage::engine::{
     TokenSet,
     sstable::{FileId, TokenSpan},
@@ -24,6 +24,9 @@ pub struct SourceSet {
     /// The marks in the other parts of a divided archive.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub other_cuts: Vec<Cut>,
+    /// The ways around the archive's lost chunks.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub bridges: Vec<Bridge>,
 }
 
 /// Tokens of an SSTable that cannot be read.
@@ -80,6 +83,7 @@ impl Backup {
             left_out: (0..self.nodes.len()).flat_map(|node| self.left_out_of(node)).collect(),
             cut: self.cut(),
             other_cuts: self.replay.iter().flat_map(|replay| &replay.other_cuts).copied().collect(),
+            bridges: self.replay.iter().flat_map(|replay| &replay.bridges).copied().collect(),
         }
     }
 
@@ -93,10 +97,11 @@ impl Backup {
             TokenSet::from_iter(left_out.get(&file[..]).into_iter().flatten().copied())
                 .covers(TokenSpan { first, last })
         };
-        set.nodes.iter().all(|node| {
-            let position = self.nodes.iter().position(|snapshot| snapshot.node == *node);
-            position.is_some_and(|node| self.left_out_of(node).all(is_known))
-        })
+        self.replay.iter().all(|replay| replay.bridges == set.bridges)
+            && set.nodes.iter().all(|node| {
+                let position = self.nodes.iter().position(|snapshot| snapshot.node == *node);
+                position.is_some_and(|node| self.left_out_of(node).all(is_known))
+            })
     }
 
     fn left_out_of(&self, node: usize) -> impl Iterator<Item = LeftOut> {

@@ -33,6 +33,7 @@ impl Signals {
 }
 
 /// A bit for each ignored signal, from signal 1 on; None without `/proc`. Asking `sigaction` would need `unsafe`.
+#[allow(clippy::disallowed_methods, reason = "/proc, not the database's files")]
 fn ignored_signals() -> Option<u64> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     u64::from_str_radix(status.lines().find_map(|line| line.strip_prefix("SigIgn:"))?.trim(), 16).ok()

@@ -43,6 +43,24 @@ impl Table {
         self.masks().next().is_some()
     }
 
+    /// The columns that are clear here and masked in `other`, each with a mask for it. Columns correspond by name, and in
+    /// versions of one table also by their place, which outlasts a rename or a drop.
+    #[doc(hidden)]
+    pub fn clear_but_masked_in(&self, other: &Table) -> BTreeMap<IndexedColumn, Mask> {
+        let by_name = other.masks().filter_map(|(column, mask)| {
+            let (name, ty) = other.name_and_type(column)?;
+            let (own, own_type) = self.column_to_index(name)?;
+            // A mask's function and arguments fit one type only.
+            let fits = own_type == ty || mask.function == "mask_null";
+            Some((own, if fits { mask.clone() } else { Mask::new("mask_default".into(), Vec::new()) }))
+        });
+        let of_version = other.masks.iter().filter(|_| self.identity() == other.identity());
+        let by_place = of_version.filter_map(|(column, register)| Some((*column, register.mask.clone()?)));
+        let is_clear =
+            |column| self.name_and_type(column).is_some() && self.masks().all(|(masked, _)| masked != column);
+        by_name.chain(by_place).filter(|(column, _)| is_clear(*column)).collect()
+    }
+
     pub(crate) fn join_masks(&mut self, theirs: &Masks) {
         for (column, register) in theirs {
             if self.masks.get(column) < Some(register) {

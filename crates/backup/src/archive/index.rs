@@ -15,7 +15,7 @@ use std::{
     sync::Arc,
 };
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 pub struct Archive {
     volumes: BTreeMap<VolumeId, Arc<Volume>>,
 }
@@ -94,7 +94,7 @@ struct Reached<'a> {
 
 /// The last chunk after which a replay may begin. Either bound would do if clocks were right and there were one follower.
 #[derive(Clone, Copy)]
-struct Start {
+pub(super) struct Start {
     count: u64,
     time: Timestamp,
 }
@@ -116,11 +116,11 @@ impl Interval {
 }
 
 impl Start {
-    fn of(base: &Base, volume: &VolumeName) -> Option<Start> {
+    pub fn of(base: &Base, volume: &VolumeName) -> Option<Start> {
         Some(Start { count: *base.anchor.chains.get(&volume.chain)?, time: base.began.saturating_sub(volume.overlap) })
     }
 
-    fn is_after(self, chunk: ChunkName) -> bool {
+    pub fn is_after(self, chunk: ChunkName) -> bool {
         chunk.number < self.count && chunk.nothing_after <= self.time
     }
 }
@@ -288,7 +288,9 @@ impl Archive {
         };
         let reaches = Vec::from_iter(bases.iter().map(|base| (base, reach_of(base))));
         for it @ Reached { volume, chunk, .. } in &reached {
-            let own = || reaches.iter().filter(|(base, _)| it.has_base(base));
+            // A later backup names the chains that had ended too, but it closes no gap after them.
+            let own =
+                || reaches.iter().filter(|(base, _)| base.anchor.taken <= chunk.nothing_after && it.has_base(base));
             let taken = own().map(|(base, _)| base.anchor.taken).min();
             let Some(first) = taken.zip(self.first_time(*chunk)).map(|(taken, first)| taken.max(first)) else {
                 continue;
@@ -412,20 +414,6 @@ impl Archive {
         };
         let cause = lost.map(|lost| format!(", because {lost}")).unwrap_or_default();
         BackupError::NotRestorable { why: format!("{} cannot be restored{cause}; {nearest}", shown_time(time)) }
-    }
-
-    /// The chunks that a replay from a backup up to `last` reads, oldest first.
-    pub(crate) fn path(&self, base: &Base, last: ChunkName) -> Result<Vec<ChunkName>, BackupError> {
-        let start = self.volume(last.volume).and_then(|volume| Start::of(base, volume)).ok_or_else(|| {
-            BackupError::NotRestorable { why: format!("the archive has a gap after backup {}", base.name) }
-        })?;
-        let (mut path, mut next) = (Vec::new(), Some(last));
-        while let Some(chunk) = next.filter(|chunk| !start.is_after(*chunk)) {
-            path.push(chunk);
-            next = self.before(chunk)?;
-        }
-        path.reverse();
-        Ok(path)
     }
 
     /// The chunks that a replay from one of the backups would read, and the missing ones among those.

@@ -7,6 +7,7 @@
 //!
 #![doc = include_str!("../../../../docs/format/archive.md")]
 
+mod alternatives;
 mod bases;
 mod batches;
 mod chunk;
@@ -17,10 +18,12 @@ mod name;
 mod objects;
 mod replay;
 mod restore_ends;
+mod route;
 mod sort;
 mod source;
 mod writer;
 
+pub use alternatives::{Alternatives, Goal};
 pub use division::ArchivePart;
 pub use history::{KeyChange, KeyHistory, KeyQuery};
 pub use index::{Archive, Ending, Interval};
@@ -28,6 +31,7 @@ pub(crate) use index::{Base, Unneeded};
 pub use name::{Anchor, Cut, shown_time};
 pub use objects::Verified;
 pub(crate) use replay::Replay;
+pub use route::Bridge;
 pub(crate) use sort::{Sorted, Sorter, remove_scratch};
 pub(crate) use source::Gauges;
 pub use source::{ArchiveSource, Batch, Frame};

@@ -207,6 +207,15 @@ impl ChunkName {
     }
 }
 
+impl Cut {
+    /// The mark with the earliest first time, with the times that hold for all parts, and the other marks.
+    pub(crate) fn of_parts(mut cuts: Vec<Cut>) -> Option<(Cut, Vec<Cut>)> {
+        cuts.sort_by_key(|cut| cut.complete_until);
+        let nothing_after = cuts.iter().map(|cut| cut.nothing_after).max()?;
+        Some((Cut { nothing_after, ..cuts.remove(0) }, cuts))
+    }
+}
+
 impl Anchor {
     /// The anchor of a backup whose parts have these. None if a part has none.
     pub(crate) fn of_parts<'a>(mut parts: impl Iterator<Item = Option<&'a Anchor>>) -> Option<Anchor> {

@@ -5,7 +5,10 @@ use super::{
     index::{Archive, Interval},
     name::{ChunkName, Note, VOLUMES, VolumeId, VolumeName},
 };
-use crate::{BackupError, Repository, background::in_parallel, limits, store::Existing, stored_files::Segments};
+use crate::{
+    ArchiveScope, BackupError, Repository, background::in_parallel, backup::if_readable, limits, store::Existing,
+    stored_files::Segments,
+};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -84,6 +87,28 @@ impl Repository {
             Some(catalog) => catalog.decode().ok_or(BackupError::Newer { object }),
             None => Err(BackupError::Missing { object }),
         }
+    }
+
+    /// The catalog of a chunk's last mark.
+    pub(crate) fn last_catalog(&self, chunk: ChunkName) -> Result<Decoded, BackupError> {
+        self.catalog(chunk.volume, self.chunk(chunk)?.head.marks.last().map_or(0, |mark| mark.catalog))
+    }
+
+    /// The archive's setting in each interval; None if its catalog cannot be read. A chain has one setting, so few are read.
+    pub fn scopes(&self, archive: &Archive, intervals: &[Interval]) -> Result<Vec<Option<ArchiveScope>>, BackupError> {
+        let by_end = BTreeMap::from_iter(archive.chunks().filter_map(|chunk| {
+            archive.volume(chunk.volume).map(|it| ((it.cluster, chunk.nothing_after), (it.chain, chunk)))
+        }));
+        let mut of_chains = BTreeMap::<VolumeId, Option<ArchiveScope>>::new();
+        let scope = |interval: &Interval| {
+            let Some((chain, chunk)) = by_end.get(&(interval.cluster, interval.last)) else { return Ok(None) };
+            let known = of_chains.entry(*chain).or_default();
+            if known.is_none() {
+                *known = if_readable(self.last_catalog(*chunk))?.map(|it| it.schema.archive_scope().clone());
+            }
+            Ok(known.clone())
+        };
+        intervals.iter().map(scope).collect()
     }
 
     /// Reads the chunks that follow one backup, or all chunks. It notes the damaged ones in the store if it may, so that

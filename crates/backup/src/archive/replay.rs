@@ -1,7 +1,7 @@
 //! A backup together with the archive's writes up to a mark.
 
 use super::{
-    ArchivePart,
+    ArchivePart, Bridge,
     chunk::{Decoded, Mark, fields},
     index::{Archive, Base, Located},
     name::{Anchor, ChunkName, Cut, rounded_down, shown_time},
@@ -22,6 +22,7 @@ pub(crate) struct Replay {
     /// The mark with the earliest first time, with the times that hold for all parts, and the marks of the other parts.
     pub cut: Cut,
     pub other_cuts: Vec<Cut>,
+    pub bridges: Vec<Bridge>,
     /// The keyspaces for which one of those marks does not hold.
     short: Vec<(Name, Shortfall)>,
     /// The ring at the mark, which has the settings of keyspaces that are newer than the backup.
@@ -92,19 +93,18 @@ impl Repository {
             }
         }
         let of_division = |part: &ArchivePart| {
-            let mut cuts: Vec<Cut> = part.division().map(|part| Some(best.get(&part)?.0)).collect::<Option<_>>()?;
-            cuts.sort_by_key(|cut| cut.complete_until);
-            let nothing_after = cuts.iter().map(|cut| cut.nothing_after).max()?;
-            Some((Cut { nothing_after, ..cuts.remove(0) }, cuts, best[part].1))
+            let (cut, others) =
+                Cut::of_parts(part.division().map(|part| Some(best.get(&part)?.0)).collect::<Option<_>>()?)?;
+            Some((cut, others, best[part].1))
         };
         let (cut, others, base) =
             best.keys().filter_map(of_division).max_by_key(|(cut, ..)| cut.complete_until).ok_or(failure)?;
         let mut backup = named.map_or_else(|| Backup::salvage(self, &base.name), Ok)?;
-        backup.go_on_in(self, archive, cut, others).map(|()| backup)
+        backup.go_on_in(self, archive, cut, others, Vec::new()).map(|()| backup)
     }
 
     /// The last mark that has nothing from after this time.
-    fn cut_at(
+    pub(super) fn cut_at(
         &self,
         archive: &Archive,
         located: &Located<'_>,
@@ -141,8 +141,7 @@ impl Repository {
 
     /// The chunk and the catalog of a mark.
     fn catalog_at(&self, archive: &Archive, cut: &Cut) -> Result<(ChunkName, Decoded), BackupError> {
-        let missing = || BackupError::Missing { object: format!("{}/{:010}.*", cut.volume.directory(), cut.chunk) };
-        let last = archive.chunk(cut.volume, cut.chunk).ok_or_else(missing)?;
+        let last = archive.chunk_at((cut.volume, cut.chunk))?;
         let marks = self.chunk(last).map_err(|error| lost(archive, last, error))?.head.marks;
         let mark = marks.get(cut.mark).ok_or_else(|| BackupError::failed("the order names no mark of the archive"))?;
         Ok((last, self.catalog(cut.volume, mark.catalog)?))
@@ -208,7 +207,27 @@ impl Backup {
     /// Whether the archive lacks writes to a table up to the mark: it is not archived, or was half restored then.
     pub(crate) fn archive_lacks(&self, table: &Table) -> bool {
         let is_left_out = !self.schema.archives(table) && !table.is_internal();
-        self.replay.as_ref().is_some_and(|replay| is_left_out || replay.half_restored.contains(&table.id))
+        self.replay.as_ref().is_some_and(|replay| {
+            let lacks_overlap = replay.bridges.iter().any(|it| it.by.is_none()) && !self.has_every_copy_of(table);
+            is_left_out || lacks_overlap || replay.half_restored.contains(&table.id)
+        })
+    }
+
+    pub(super) fn has_every_copy_of(&self, table: &Table) -> bool {
+        self.nodes.iter().all(|it| it.part.has_all_guests) && self.absent().is_empty() && !self.has_lacks(table)
+    }
+
+    /// The time at which a table was created or truncated, if that was after the backup's snapshots. The archive alone has its writes.
+    pub(crate) fn begun_in_archive(&self, table: &Table) -> Option<Timestamp> {
+        self.replay.as_ref().filter(|replay| replay.base_schema.table(table.id).is_none())?;
+        let taken = self.anchor()?.taken;
+        Some(table.emptied_at().unwrap_or(table.created)).filter(|begun| *begun > taken)
+    }
+
+    /// The shortfalls of a table's keyspace, without the gaps from before the table began.
+    pub(crate) fn shortfalls_of(&self, table: &Table) -> impl Iterator<Item = Shortfall> {
+        let begun = self.begun_in_archive(table);
+        self.shortfalls(&table.keyspace).filter(move |it| it.complete_until.is_some() || it.lost_until >= begun)
     }
 
     /// The ways in which the logs that the archive has read may lack writes to a keyspace after this backup.
@@ -219,27 +238,31 @@ impl Backup {
 
     /// Adds the archive up to the marks of an order, if it has any, with their schema and roles. Reads no writes yet.
     pub(crate) fn go_on_to(&mut self, repository: &Repository, sources: Option<&SourceSet>) -> Result<(), BackupError> {
-        let Some(SourceSet { cut: Some(cut), other_cuts, .. }) = sources else { return Ok(()) };
-        self.go_on_in(repository, repository.archive()?, *cut, other_cuts.clone())
+        let Some(SourceSet { cut: Some(cut), other_cuts, bridges, .. }) = sources else { return Ok(()) };
+        self.go_on_in(repository, repository.archive()?, *cut, other_cuts.clone(), bridges.clone())
     }
 
-    fn go_on_in(
+    pub(super) fn go_on_in(
         &mut self,
         repository: &Repository,
         archive: Archive,
         cut: Cut,
         other_cuts: Vec<Cut>,
+        bridges: Vec<Bridge>,
     ) -> Result<(), BackupError> {
         let (base, base_schema) = (self.base().ok_or_else(|| self.without_anchor())?, self.schema.clone());
         let (mut paths, mut parts, mut shortfalls, mut latest) = (Vec::new(), Vec::new(), Vec::new(), None::<Ring>);
         for end in [&cut].into_iter().chain(&other_cuts) {
             let (last, Decoded { ring, schema, roles, short }) = repository.catalog_at(&archive, end)?;
-            paths.push(archive.path(&base, last)?);
+            paths.push(archive.path(&base, last, &bridges)?);
             parts.push(archive.part_of(last));
             shortfalls.extend(short);
             latest = latest.filter(|latest| latest.version > ring.version).or(Some(ring));
             self.schema.join(schema);
             self.roles.join(roles);
+        }
+        for place in bridges.iter().filter_map(|bridge| bridge.by) {
+            shortfalls.extend(repository.last_catalog(archive.chunk_at(place)?)?.short);
         }
         parts.sort_unstable();
         let ring = latest.filter(|_| parts[0].division().eq(parts.iter().copied()));
@@ -258,8 +281,17 @@ impl Backup {
             short.complete_until.or(short.lost_until).is_some()
         });
         let (archive, chunks) = (Arc::new(archive), paths.concat());
-        self.replay =
-            Some(Replay { cut, other_cuts, short: shortfalls, ring, base_schema, half_restored, archive, chunks });
+        self.replay = Some(Replay {
+            cut,
+            other_cuts,
+            bridges,
+            short: shortfalls,
+            ring,
+            base_schema,
+            half_restored,
+            archive,
+            chunks,
+        });
         Ok(())
     }
 
@@ -305,7 +337,7 @@ fn half_restored_in(schema: &Schema, earlier: &Schema) -> BTreeSet<TableId> {
     schema.tables().filter(is_half_restored).map(|table| table.id).collect()
 }
 
-/// The error for a chunk that a restore needs. The archive has one copy of each, so damage ends the restorable times.
+/// The error for a chunk that a restore needs.
 fn lost(archive: &Archive, chunk: ChunkName, error: BackupError) -> BackupError {
     if !error.is_damage() {
         return error;

@@ -58,6 +58,14 @@ pub struct TableRestore {
     /// The parts that cannot be read.
     #[serde(default)]
     pub findings: Vec<Finding>,
+    /// The columns of the target that this restore has masked, and all its masked columns.
+    #[serde(default)]
+    pub added_masks: Vec<String>,
+    #[serde(default)]
+    pub masked: Vec<String>,
+    /// The materialized views that were created with the target.
+    #[serde(default)]
+    pub views: Vec<Name>,
 }
 
 impl TableRestore {

@@ -21,7 +21,7 @@ use kula_clock::Clock;
 use kula_lattice::Join;
 use kula_operator::Catalog;
 use kula_placement::KeyspaceSettings;
-use kula_schema::{Schema, Table};
+use kula_schema::{Schema, Table, TableChange, TableOptions};
 use kula_types::{Name, NodeId};
 use kula_wire::verbs::{
     backup::{AskTableRestore, TableRestoreId, TableRestoreState},
@@ -73,7 +73,7 @@ impl Backups {
             if ring.records_restores() { Some(Reservation::take(self, task, &nodes).await?) } else { None };
         // A member that has just returned may not know of an earlier attempt.
         self.agree(&nodes).await?;
-        let target = self.plan_target(&found, name)?;
+        let mut target = self.plan_target(&found, name)?;
         let backup = request.backup.as_ref().map_or(0, |(_, name)| hash_of(name, found.backup.cut()));
         let mut restore = TableRestoreId { source: found.table.id, backup, target: target.table.id };
         self.check_no_other_backup(request, &target.table).await?;
@@ -90,9 +90,14 @@ impl Backups {
         check_gaps(&found, &gaps, request)?;
         let sources = ring.records_restores().then(|| found.backup.source_set());
         let absent: BTreeSet<NodeId> = ring.nodes.iter().map(|node| node.id).filter(|it| !nodes.contains(it)).collect();
+        let (is_created, mut added_masks) = (!target.exists, Vec::new());
         if !request.surveys {
-            if !target.exists {
-                restore.target = self.create_target(&found, name, &nodes).await?.table.id;
+            if is_created {
+                target = self.create_target(&found, name, &nodes).await?;
+                restore.target = target.table.id;
+            }
+            if has_data {
+                added_masks = self.add_masks(&found.table, &target).await?;
             }
             reservation.iter().try_for_each(Reservation::check)?;
             if has_data {
@@ -100,6 +105,8 @@ impl Backups {
             }
         }
         let holders = Vec::from_iter(found.backup.nodes.iter().map(|snapshot| snapshot.node));
+        let masked =
+            target.table.masks().filter_map(|(column, _)| Some(target.table.name_and_type(column)?.0.to_string()));
         let begun = TableRestore {
             started: Started { task, members },
             restore,
@@ -110,6 +117,9 @@ impl Backups {
             absent: absent.into_iter().map(|node| ring.name_of(node)).collect(),
             unread: found.backup.absent(),
             findings: found.backup.findings.iter().map(Finding::from).collect(),
+            masked: masked.chain(added_masks.clone()).collect(),
+            added_masks,
+            views: target.table.views().filter(|_| is_created).map(|(name, _)| name.clone()).collect(),
             from: found.from,
             snapshot: found.snapshot,
             other_snapshots: found.other_snapshots,
@@ -184,6 +194,26 @@ impl Backups {
         change_schema(&self.node, Command::RecreateTable { earlier, table, name: name.clone() }).await?;
         let target = self.plan_target(found, name)?;
         self.agree(members).await.map(|()| target)
+    }
+
+    /// Masks the target's columns before any row is stored, and returns their names.
+    async fn add_masks(
+        &self,
+        source: &Table,
+        Target { table, schema, .. }: &Target,
+    ) -> Result<Vec<String>, BackupError> {
+        let masks = crate::masks::lacking(schema, source, table);
+        let columns = Vec::from_iter(masks.iter().map(|mask| mask.column.to_string()));
+        if !masks.is_empty() {
+            let (keyspace, name, change) =
+                (table.keyspace.clone(), table.name.clone(), TableChange::Options(TableOptions::default()));
+            change_schema(&self.node, Command::AlterTable { keyspace, name, change, masks }).await.map_err(
+                |error| {
+                    BackupError::refused(format!("{} needs masks for {}, but {error}", table.name, columns.join(", ")))
+                },
+            )?;
+        }
+        Ok(columns)
     }
 
     async fn admit(
@@ -308,7 +338,7 @@ fn check_gaps(found: &Found, gaps: &[Gap], request: &TableRequest) -> Result<(),
             ),
         });
     }
-    if let Some(short) = found.backup.shortfalls(&request.keyspace).next() {
+    if let Some(short) = found.backup.shortfalls_of(&found.table).next() {
         let cause = match (short.lost_until, short.complete_until.filter(|until| until.micros() > 0)) {
             (Some(lost), _) => format!("its change logs had a gap at {}, after the backup", crate::shown_time(lost)),
             (None, Some(until)) => format!("too many of its nodes were away from {} on", crate::shown_time(until)),

@@ -4,11 +4,12 @@ use super::{ProgressLine, client, outcome};
 use crate::{
     cli::{Global, Output},
     client::{Client, Failure},
+    commands::admin::confirm,
     exit::Verdict,
     print,
 };
-use kula_backup::{ArchivePart, ArchiveScope, Backup, Cut, Ending, Interval, Repository, shown_time};
-use kula_types::{ClusterId, Name, Timestamp};
+use kula_backup::{ArchivePart, ArchiveScope, Backup, Ending, Goal, Interval, Repository, shown_time};
+use kula_types::{ClusterId, Name};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::{
@@ -33,6 +34,8 @@ pub struct Times {
     /// The size of the archive; None if the store has none.
     bytes: Option<u64>,
     intervals: Vec<Interval>,
+    /// The setting in each interval, if it can be read.
+    scopes: Vec<Option<ArchiveScope>>,
     /// The keyspaces with other times, because other backups cover them.
     by_keyspace: BTreeMap<Name, Vec<Interval>>,
     /// The times that some keyspaces may lack.
@@ -52,27 +55,55 @@ impl Setting {
     }
 
     pub fn in_words(&self) -> String {
-        match &self.scope {
-            ArchiveScope::All => "all tables".into(),
-            ArchiveScope::Keyspaces(names) => {
-                format!("the tables of {}", Vec::from_iter(names.iter().map(Name::as_str)).join(", "))
-            }
-            _ => "no table".into(),
-        }
+        in_words(&self.scope)
     }
+}
+
+fn in_words(scope: &ArchiveScope) -> String {
+    match scope {
+        ArchiveScope::All => "all tables".into(),
+        ArchiveScope::Keyspaces(names) => {
+            format!("the tables of {}", Vec::from_iter(names.iter().map(Name::as_str)).join(", "))
+        }
+        _ => "no table".into(),
+    }
+}
+
+/// The keyspaces that a new setting takes out of the archive. A terminal asks first, unless the setting is `--off`.
+fn confirm_removals(client: &Client, wanted: &ArchiveScope, global: &Global) -> Result<Vec<String>, Failure> {
+    let has = |scope: &ArchiveScope, name: &str| match scope {
+        ArchiveScope::Keyspaces(names) => names.iter().any(|it| it.as_str() == name),
+        scope => *scope == ArchiveScope::All && !kula_operator::SYSTEM_KEYSPACES.contains(&name),
+    };
+    let (present, all) =
+        (Setting::of(client)?.scope, client.expect("GET", "/v1/keyspaces", &[], b"")?.json(&client.at)?);
+    let names = all["keyspaces"].as_array().into_iter().flatten().filter_map(|it| it["name"].as_str());
+    let removed = Vec::from_iter(names.filter(|name| has(&present, name) && !has(wanted, name)).map(String::from));
+    if !removed.is_empty() && *wanted != ArchiveScope::Off {
+        confirm(global, &format!("--keyspace replaces the whole list; stop archiving {}", removed.join(", ")))?;
+    }
+    Ok(removed)
 }
 
 pub fn scope(is_all: bool, keyspaces: &[Name], is_off: bool, global: &Global) -> Result<Verdict, Failure> {
     let named = (!keyspaces.is_empty()).then(|| ArchiveScope::Keyspaces(keyspaces.iter().cloned().collect()));
     let (wanted, client) =
         (named.or(is_all.then_some(ArchiveScope::All)).or(is_off.then_some(ArchiveScope::Off)), client(global)?);
+    let removed = wanted.as_ref().map_or(Ok(Vec::new()), |wanted| confirm_removals(&client, wanted, global))?;
     let setting = match wanted {
         Some(scope) => Setting::read(&client, client.post_json(ROUTE, &json!({ "scope": scope }))?)?,
         None => Setting::of(&client)?,
     };
     match global.output {
-        Output::Json => outln!("{}", json!({ "scope": setting.scope, "changed": setting.changed })),
+        Output::Json => outln!("{}", json!({ "scope": setting.scope, "changed": setting.changed, "removed": removed })),
         Output::Human => outln!("the nodes log the writes of {} for the archive", setting.in_words()),
+    }
+    if !removed.is_empty() {
+        errln!("WARNING: NO LONGER ARCHIVED, so that later times cannot be restored: {}", removed.join(", "));
+        if !is_off {
+            let all = Vec::from_iter(removed.iter().map(String::as_str).chain(keyspaces.iter().map(Name::as_str)));
+            errln!("  to keep them: kula backup archive --keyspace {}", all.join(" --keyspace "));
+        }
     }
     if setting.changed && setting.scope != ArchiveScope::Off {
         errln!(
@@ -90,6 +121,7 @@ impl Times {
         let (partial, missing_parts) = (repository.partly_restorable(&archive)?, archive.missing_parts());
         Ok(Times {
             bytes: (!archive.is_empty()).then(|| archive.bytes()),
+            scopes: repository.scopes(&archive, &intervals)?,
             intervals,
             by_keyspace,
             partial,
@@ -100,7 +132,8 @@ impl Times {
 
     pub fn facts(&self) -> Value {
         let interval = |it: &Interval| json!({ "first": shown_time(it.first), "last": shown_time(it.last), "ending": it.ending, "cluster_id": it.cluster });
-        let restorable = Vec::from_iter(self.intervals.iter().map(interval));
+        let mut restorable = Vec::from_iter(self.intervals.iter().map(interval));
+        restorable.iter_mut().zip(&self.scopes).for_each(|(facts, scope)| facts["scope"] = json!(scope));
         let by_keyspace = self.by_keyspace.iter().map(|(name, own)| (name, Vec::from_iter(own.iter().map(interval))));
         let by_keyspace = BTreeMap::from_iter(by_keyspace);
         let span = |it: &Interval| json!({ "first": shown_time(it.first), "last": shown_time(it.last), "cluster_id": it.cluster });
@@ -118,9 +151,13 @@ impl Times {
         let Some(bytes) = self.bytes else { return };
         outln!("\narchive: {}", print::bytes(bytes));
         let has_several = BTreeSet::from_iter(self.intervals.iter().map(|it| it.cluster)).len() > 1;
-        for Interval { cluster, first, last, ending, .. } in &self.intervals {
+        for (Interval { cluster, first, last, ending, .. }, scope) in self.intervals.iter().zip(&self.scopes) {
             let cluster = if has_several { format!(" (cluster {:.8})", cluster.0.to_string()) } else { String::new() };
             outln!("restorable: {} to {}{cluster}", shown_time(*first), shown_time(*last));
+            outln!(
+                "  of {}",
+                scope.as_ref().map_or_else(|| "unknown tables: run `kula backup verify`".into(), in_words)
+            );
             match ending {
                 Ending::Pause => outln!(
                     "  then a pause: the follower was down or behind, too many nodes were away, or a catalog is damaged"
@@ -166,8 +203,10 @@ pub fn verify(repository: &Repository, after: Option<&Backup>, cluster: Option<C
 }
 
 /// Says so if a restore cannot promise the seconds just before the time that was asked for.
-pub fn warn_if_early(cut: Cut, asked: Timestamp) {
-    if cut.complete_until.saturating_add(EARLY_MAX) < asked {
+pub fn warn_if_early(source: &Backup, goal: &Goal) {
+    if let (Some(cut), Goal::Time(asked, _)) = (source.cut(), goal)
+        && cut.complete_until.saturating_add(EARLY_MAX) < *asked
+    {
         errln!(
             "WARNING: writes after {} may be missing, because the follower was away or behind at that time",
             shown_time(cut.complete_until)

@@ -1,15 +1,18 @@
 //! The backup that a command takes, in a store that several clusters may share (ADR 0048).
 
-use super::archive;
+use super::{
+    archive,
+    search::{Chosen, Search},
+};
 use crate::{
     cli::{AT, AT_WITH_TLS, Global, OfBackup},
     client::{Client, Failure},
     commands::admin::confirm,
     print,
 };
-use kula_backup::{Backup, BackupError, BackupName, Repository, Tenure};
+use kula_backup::{Backup, BackupError, BackupName, Goal, Repository, Tenure};
 use kula_operator::codes;
-use kula_types::{ClusterId, Name, Timestamp};
+use kula_types::{ClusterId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A store, and the clusters that have backups in it.
@@ -37,31 +40,35 @@ pub fn cluster(given: &str, all: impl IntoIterator<Item = ClusterId>) -> Result<
 }
 
 pub fn to_verify(repository: &Repository, of: &OfBackup) -> Result<Backup, Failure> {
-    if let Some(backup) = named(repository, of)? {
-        return Ok(backup);
+    if let Some(name) = named(of)? {
+        return Ok(load(repository, &name)?);
     }
     let store = Store::read(repository)?;
-    let backup = store.latest(store.asked(of)?)?;
+    let backup = load(repository, &store.latest(store.asked(of)?)?)?;
     store.note_others(&backup);
     Ok(backup)
 }
 
-/// The source of a restore: a backup, or with a time a backup and the archive after it. `keyspace` is that of `--table`.
+/// The source of a restore: a backup, or with a time a backup and the archive after it.
 pub fn to_restore(
-    client: &Client,
-    repository: &Repository,
+    search: &Search<'_>,
     of: &OfBackup,
     time: Option<Timestamp>,
-    keyspace: Option<&Name>,
     global: &Global,
-) -> Result<Backup, Failure> {
-    let backup = match (named(repository, of)?, time) {
-        (Some(backup), None) => backup,
-        (Some(backup), Some(time)) => repository.at_time(time, Some(backup))?,
-        (None, _) => Store::read(repository)?.by_default(client, of, time, keyspace, global)?,
-    };
-    backup.cut().zip(time).into_iter().for_each(|(cut, time)| archive::warn_if_early(cut, time));
-    Ok(backup)
+) -> Result<Chosen, Failure> {
+    let repository = search.repository;
+    match (named(of)?, time) {
+        (Some(name), None) => match load(repository, &name) {
+            Err(error) if error.is_damage() => Store::read(repository)?.in_place_of(search, name, error),
+            loaded => Ok(Chosen { backup: loaded?, goal: Goal::Backup(name) }),
+        },
+        (Some(name), Some(time)) => {
+            let backup = load(repository, &name)?;
+            let cluster = Some(backup.cluster());
+            search.or_another(repository.at_time(time, Some(backup)), Goal::Time(time, Some(name)), cluster)
+        }
+        (None, _) => Store::read(repository)?.by_default(search, of, time, global),
+    }
 }
 
 /// The cluster of a prune; None if the caller cannot be told or has no backups in the store.
@@ -96,17 +103,16 @@ pub fn warn_if_shared(repository: &Repository, backup: &Backup, is_meant: bool) 
     errln!("WARNING: {what}: {}; see `kula explain {}`", store.describe(other), codes::FOREIGN_STORE.code);
 }
 
-fn named(repository: &Repository, of: &OfBackup) -> Result<Option<Backup>, Failure> {
-    let Some(name) = &of.backup else { return Ok(None) };
-    load(repository, &BackupName::try_from(name.clone()).map_err(|accepts| Failure::Usage(accepts.into()))?).map(Some)
+fn named(of: &OfBackup) -> Result<Option<BackupName>, Failure> {
+    of.backup.clone().map(BackupName::try_from).transpose().map_err(|accepts| Failure::Usage(accepts.into()))
 }
 
-fn load(repository: &Repository, name: &BackupName) -> Result<Backup, Failure> {
+fn load(repository: &Repository, name: &BackupName) -> Result<Backup, BackupError> {
     Backup::salvage(repository, name).map_err(|error| match error {
         BackupError::NotFound { what } => {
-            BackupError::NotFound { what: format!("{what}; --backup NAME takes another") }.into()
+            BackupError::NotFound { what: format!("{what}; --backup NAME takes another") }
         }
-        error => error.into(),
+        error => error,
     })
 }
 
@@ -121,40 +127,51 @@ impl<'a> Store<'a> {
     }
 
     /// The latest backup counts also if it is unfinished or cannot be read: an older one is never taken silently.
-    fn latest(&self, cluster: Option<ClusterId>) -> Result<Backup, Failure> {
+    fn latest(&self, cluster: Option<ClusterId>) -> Result<BackupName, Failure> {
         let may_be_its = |name: &BackupName| cluster.zip(self.clusters.get(name)).is_none_or(|(one, its)| one == *its);
         let name = self.repository.names()?.into_iter().rfind(may_be_its);
-        load(self.repository, &name.ok_or(BackupError::NotFound { what: "the store has no backups".into() })?)
+        Ok(name.ok_or(BackupError::NotFound { what: "the store has no backups".into() })?)
+    }
+
+    /// The source that stands in for a named backup of which no part can be read. Fails unless its cluster is beyond doubt.
+    fn in_place_of(&self, search: &Search<'_>, name: BackupName, error: BackupError) -> Result<Chosen, Failure> {
+        match (self.clusters.get(&name), &self.tenures[..]) {
+            (Some(cluster), _) | (None, [Tenure { cluster, .. }]) => {
+                search.or_another(Err(error), Goal::Backup(name), Some(*cluster))
+            }
+            (None, _) => Err(error.into()),
+        }
     }
 
     fn by_default(
         &self,
-        client: &Client,
+        search: &Search<'_>,
         of: &OfBackup,
         time: Option<Timestamp>,
-        keyspace: Option<&Name>,
         global: &Global,
-    ) -> Result<Backup, Failure> {
+    ) -> Result<Chosen, Failure> {
+        let (client, keyspace) = (search.client, search.table.map(|(keyspace, _)| keyspace));
         let ring = client.expect("GET", "/v1/ring", &[], b"")?.json(&client.at)?;
         let own = self.tenures.iter().find(|it| ring["cluster_id"] == serde_json::json!(it.cluster));
         // A time before the cluster's first backup may be one of the cluster that it has replaced.
         let has_time = |own: &&Tenure| time.is_none_or(|time| own.first.is_before(time));
         let cluster = self.asked(of)?.or(own.filter(has_time).map(|own| own.cluster));
-        let (backup, archived) = match time {
-            None => (self.latest(cluster)?, None),
+        let (usual, goal, archived) = match time {
+            None => self.latest(cluster).map(|name| (load(self.repository, &name), Goal::Backup(name), None))?,
             Some(time) => {
                 let archive = self.repository.archive()?.of_cluster(cluster);
                 let archived = archive.clusters();
-                (self.repository.at_time_in(archive, time, None, keyspace)?, Some(archived))
+                (self.repository.at_time_in(archive, time, None, keyspace), Goal::Time(time, None), Some(archived))
             }
         };
-        let is_empty_by_default = backup.bytes() == 0 && time.is_none() && of.cluster.is_none();
+        let Chosen { backup, goal } = search.or_another(usual, goal, cluster)?;
+        let is_empty_by_default = backup.bytes() == 0 && backup.cut().is_none() && of.cluster.is_none();
         if let Some(other) = self.others(&backup).find(|it| is_empty_by_default && self.bytes(it) != Some(0)) {
             return Err(self.question(&backup, "holds no data, unlike", other));
         }
         let Some(other) = self.others(&backup).next().filter(|_| cluster.is_none()) else {
             self.note_others(&backup);
-            return Ok(backup);
+            return Ok(Chosen { backup, goal });
         };
         if let Some(own) =
             own.filter(|own| own.cluster != backup.cluster() && self.origin(client) != Some(backup.cluster()))
@@ -178,7 +195,7 @@ impl<'a> Store<'a> {
             short(backup.cluster()),
             self.describe(other)
         );
-        confirm(global, &format!("restore {}", backup.name)).map(|()| backup)
+        confirm(global, &format!("restore {}", backup.name)).map(|()| Chosen { backup, goal })
     }
 
     /// The cluster from whose backup the node of `--at` was restored, if the node and the store still tell.

@@ -10,6 +10,7 @@ mod outcome;
 mod patience;
 mod prune;
 mod scratch;
+mod search;
 mod store;
 pub mod table;
 mod whole;
@@ -21,7 +22,7 @@ use crate::{
     print,
 };
 pub use follow::ProgressLine;
-use kula_backup::{AnyOrder, Backup, BackupError, Repository, TableRequest};
+use kula_backup::{AnyOrder, Backup, BackupError, Repository};
 use kula_operator::{Code, codes};
 use serde_json::{Value, json};
 use std::time::Duration;
@@ -73,19 +74,19 @@ pub fn run(command: &cli::Backup, global: &Global) -> Result<Verdict, Failure> {
         cli::Backup::Prune { from, keep_last, keep_within, cluster, dry_run, store } => {
             prune::keep(&store::open(from, store)?, *keep_last, *keep_within, cluster.as_deref(), *dry_run, global)
         }
-        cli::Backup::Restore { of, time, table: Some(name), target, accept_loss, wait, .. } => {
-            let (request, client) = (table::request(name, target.as_deref(), *accept_loss)?, client(global)?);
-            let repository = store::open(&of.from, &of.store)?;
-            let chosen = choice::to_restore(&client, &repository, of, *time, Some(&request.keyspace), global)?;
-            let sources = chosen.cut().map(|_| chosen.source_set());
-            let backup = Some((repository.access.clone(), chosen.name));
-            table::restore(&client, &TableRequest { backup, sources, ..request }, *wait, global)
-        }
-        cli::Backup::Restore { of, time, table: None, accept_loss, skip_verify, wait, .. } => {
+        cli::Backup::Restore { of, time, table, target, accept_loss, skip_verify, wait } => {
+            let request =
+                table.as_ref().map(|name| table::request(name, target.as_deref(), *accept_loss)).transpose()?;
             let (client, repository) = (&client(global)?, &store::open(&of.from, &of.store)?);
+            let table = request.as_ref().map(|request| (&request.keyspace, &request.table));
+            let is_off = *accept_loss && of.backup.is_some() && time.is_none();
+            let search = search::Search { client, repository, table, is_off };
+            let chosen = choice::to_restore(&search, of, *time, global)?;
             let restore = whole::Restore { client, repository, accepts_loss: *accept_loss, wait: *wait, global };
-            restore
-                .run(choice::to_restore(client, repository, of, *time, None, global)?, *skip_verify && time.is_none())
+            match &request {
+                Some(request) => table::from_store(&search, chosen, request, *wait, global),
+                None => restore.run(&search, chosen, *skip_verify),
+            }
         }
     }
 }

@@ -1,20 +1,60 @@
 //! `kula table restore` and `kula backup restore --table`.
 
-use super::{client, follow, outcome};
+use super::{
+    archive, client, follow, outcome,
+    search::{Chosen, Search},
+};
 use crate::{
     cli::{Global, Output, RestoreTable},
     client::{Client, Failure},
     exit::Verdict,
 };
-use kula_backup::{Report, TableRequest, TableRestore};
+use kula_backup::{Backup, Goal, Report, TableRequest, TableRestore};
 use kula_types::Name;
 use serde_json::json;
 use std::time::Duration;
 
+/// The source of a restore from a store, and the search that has found it.
+struct InStore<'a> {
+    search: &'a Search<'a>,
+    source: &'a Backup,
+    goal: Goal,
+}
+
 pub fn from_snapshot(command: &RestoreTable, global: &Global) -> Result<Verdict, Failure> {
     let RestoreTable { name, target, snapshot, accept_loss, wait } = command;
-    let request = TableRequest { snapshot: snapshot.clone(), ..request(name, target.as_deref(), *accept_loss)? };
-    restore(&client(global)?, &request, *wait, global)
+    let mut request = TableRequest { snapshot: snapshot.clone(), ..request(name, target.as_deref(), *accept_loss)? };
+    let client = client(global)?;
+    let report = survey(&client, &mut request, *wait)?;
+    restore(&client, &request, report, None, *wait, global)
+}
+
+pub(super) fn from_store(
+    search: &Search<'_>,
+    chosen: Chosen,
+    request: &TableRequest,
+    wait: Duration,
+    global: &Global,
+) -> Result<Verdict, Failure> {
+    let names_sources = follow::cluster_format(search.client)? >= follow::SOURCES_FROM_FORMAT;
+    let request_for = |source: &Backup| TableRequest {
+        backup: Some((search.repository.access.clone(), source.name.clone())),
+        sources: (names_sources || source.cut().is_some()).then(|| source.source_set()),
+        ..request.clone()
+    };
+    let goal = chosen.goal.clone();
+    let (source, report) = search.best(chosen, &|source| {
+        // The nodes will refuse this source, and give the reason, unless a better one is found.
+        if !request.accept_loss && !search.is_whole(source) {
+            return Ok(Report::default());
+        }
+        let mut request = request_for(source);
+        let report = survey(search.client, &mut request, wait)?;
+        request.sources.iter().for_each(|sources| source.leave_out(&sources.left_out));
+        Ok(report)
+    })?;
+    archive::warn_if_early(&source, &goal);
+    restore(search.client, &request_for(&source), report, Some(InStore { search, source: &source, goal }), wait, global)
 }
 
 pub(super) fn request(name: &str, target: Option<&str>, accept_loss: bool) -> Result<TableRequest, Failure> {
@@ -39,31 +79,40 @@ pub(super) fn request(name: &str, target: Option<&str>, accept_loss: bool) -> Re
     })
 }
 
-pub(super) fn restore(
+/// Restores a source after its verification, of which this is the `report`.
+fn restore(
     client: &Client,
     request: &TableRequest,
+    mut report: Report,
+    in_store: Option<InStore<'_>>,
     wait: Duration,
     global: &Global,
 ) -> Result<Verdict, Failure> {
-    let (mut request, mut report) = (request.clone(), Report::default());
-    if follow::cluster_format(client)? >= follow::SOURCES_FROM_FORMAT {
-        report = survey(client, &mut request, wait)?;
-    }
+    outcome::of_findings(&report.findings);
     let begun: TableRestore = follow::post(client, "restore-table", &json!(request))?;
-    let order = begun.order(&request);
+    let order = begun.order(request);
     let table = format!("{}.{}", request.keyspace, request.new_name.as_ref().unwrap_or(&request.table));
+    note_definitions(&table, request, &begun);
+    let unmasked = in_store.as_ref().map(|it| it.search.warn_of_masks(it.source, &begun.masked)).unwrap_or_default();
+    let same = match in_store {
+        Some(InStore { goal: Goal::Backup(name), source, .. }) if source.cut().is_some() => {
+            format!(" with --backup {name} and without --accept-loss")
+        }
+        Some(InStore { source, .. }) => format!(" with --backup {}", source.name),
+        None => String::new(),
+    };
     follow::announce(order.task());
     follow::until_over(client, &order, wait).inspect_err(|_| {
-        let same = request.backup.as_ref().map(|(_, name)| format!(" with --backup {name}")).unwrap_or_default();
         errln!("note: {table} may have only a part of the data; the same command{same} continues, and `kula explain K0762` says how to give up")
     })?;
     report.add(follow::report(client, &order));
-    let TableRestore { from, other_snapshots, has_gaps, gaps, absent, unread, .. } = begun;
+    let TableRestore { from, other_snapshots, has_gaps, gaps, absent, unread, added_masks, views, .. } = begun;
     let cut = request.sources.as_ref().and_then(|sources| sources.cut);
     if global.output == Output::Json {
         let mut facts = outcome::facts(&report);
         let further = json!({ "table": table, "from": from, "other_snapshots": other_snapshots, "is_complete": !has_gaps, "gaps": gaps, "absent": absent });
         further.as_object().into_iter().flatten().for_each(|(key, value)| facts[key] = value.clone());
+        (facts["added_masks"], facts["unmasked"], facts["views"]) = (json!(added_masks), json!(unmasked), json!(views));
         outcome::add_times(cut, &mut facts);
         outln!("{facts}");
     } else {
@@ -95,14 +144,33 @@ pub(super) fn restore(
     Ok(if has_gaps { Verdict::Degraded } else { Verdict::Ok })
 }
 
+/// Names what the restore has added to the schema besides the table.
+fn note_definitions(table: &str, request: &TableRequest, begun: &TableRestore) {
+    let TableRequest { keyspace, table: name, .. } = request;
+    if !begun.added_masks.is_empty() {
+        let columns = begun.added_masks.join(", ");
+        errln!("note: {table} gets the masks that the source or {keyspace}.{name} has on: {}", columns.escape_debug());
+    }
+    if !begun.views.is_empty() {
+        errln!("note: {table} is created with its materialized views. Before you can drop it, you need:");
+        begun.views.iter().for_each(|view| errln!("  DROP MATERIALIZED VIEW {}.{};", in_cql(keyspace), in_cql(view)));
+    }
+}
+
+fn in_cql(name: &Name) -> String {
+    name.as_str().parse::<kula_values::Identifier>().map_or_else(|_| name.to_string(), |name| name.to_string())
+}
+
 /// Has the members look for damage in the source, and restricts `request` to the copies that have passed.
 fn survey(client: &Client, request: &mut TableRequest, wait: Duration) -> Result<Report, Failure> {
+    if follow::cluster_format(client)? < follow::SOURCES_FROM_FORMAT {
+        return Ok(Report::default());
+    }
     let asked = TableRequest { surveys: true, ..request.clone() };
     let begun: TableRestore = follow::post(client, "restore-table", &json!(asked))?;
     let mut report = follow::survey(client, &begun.order(&asked), wait)?;
     (request.snapshot, request.sources) = (begun.snapshot, begun.sources);
     request.sources.iter_mut().for_each(|sources| sources.left_out.append(&mut report.left_out));
     report.findings.extend(begun.findings);
-    outcome::of_findings(&report.findings);
     Ok(report)
 }

@@ -1,6 +1,10 @@
 //! `kula backup restore` of a whole backup. The nodes verify it, and then all read the copies that have passed.
 
-use super::{follow, outcome, verify};
+use super::{
+    archive, follow, outcome,
+    search::{Chosen, Search},
+    verify,
+};
 use crate::{
     cli::{Global, Output},
     client::{Client, Failure},
@@ -26,34 +30,47 @@ pub struct Restore<'a> {
 }
 
 impl Restore<'_> {
-    pub fn run(&self, mut backup: Backup, skips_verify: bool) -> Result<Verdict, Failure> {
+    pub fn run(
+        &self,
+        search: &Search<'_>,
+        Chosen { mut backup, goal }: Chosen,
+        skips_verify: bool,
+    ) -> Result<Verdict, Failure> {
         let format = follow::cluster_format(self.client)?;
         let names_sources = format >= follow::SOURCES_FROM_FORMAT;
         let findings = [&self.repository.verify_header()?[..], backup.findings()].concat();
         let mut report = Report::default();
         report.findings = findings.iter().map(Finding::from).collect();
-        let mut verifies = !skips_verify;
+        let (mut verifies, mut has_begun) = (!skips_verify, false);
         loop {
-            if verifies && self.may_restore(&backup) {
-                report.add(if names_sources { self.survey(&mut backup)? } else { self.verify(&backup, format)? });
-            }
+            let survey = |it: &mut Backup| {
+                if !self.may_restore(it) || (!verifies && it.cut().is_none()) {
+                    return Ok(Report::default());
+                }
+                if names_sources { self.survey(it) } else { self.verify(it, format) }
+            };
+            let (best, surveyed) = search.best(Chosen { backup, goal: goal.clone() }, &survey)?;
+            backup = best;
+            report.add(surveyed);
+            verifies |= backup.cut().is_some();
             if !self.may_restore(&backup) {
-                if verifies && skips_verify {
+                if has_begun {
                     errln!(
-                        "note: the cluster has a part of the data; keep clients away, and continue with --accept-loss"
+                        "note: the cluster has a part of the data; keep clients away, and continue with --accept-loss, or restore into an empty cluster without --skip-verify"
                     );
                 }
                 return self.refuse(&backup, &report);
             }
+            archive::warn_if_early(&backup, &goal);
             let sources = names_sources.then(|| backup.source_set());
             match restore_from(self.client, self.repository, &backup.name, sources, self.wait) {
                 Err(failure) if names_sources && !verifies && is_damage(&failure) => {
                     errln!("note: the restore has met damage, and begins again after a verification");
-                    verifies = true;
+                    (verifies, has_begun) = (true, true);
                 }
                 restored => {
                     report.add(restored?);
-                    return Ok(self.conclude(&backup, &report));
+                    return Ok(self.conclude(&backup, &report, &search.warn_of_masks(&backup, &[])));
                 }
             }
         }
@@ -101,10 +118,10 @@ impl Restore<'_> {
         Ok(outcome::of_backup(backup, "not restored without --accept-loss", facts, self.global))
     }
 
-    fn conclude(&self, backup: &Backup, report: &Report) -> Verdict {
+    fn conclude(&self, backup: &Backup, report: &Report, unmasked: &[String]) -> Verdict {
         outcome::of_findings(&report.findings);
         let mut facts = outcome::facts(report);
-        facts["restored"] = json!(true);
+        (facts["restored"], facts["unmasked"]) = (json!(true), json!(unmasked));
         let filled = Vec::from_iter(report.tables.iter().filter(|(_, amount)| amount.partitions > 0));
         let done = format!("restored (tables: {}, {})", filled.len(), outcome::amount(report));
         if self.global.output == Output::Human {

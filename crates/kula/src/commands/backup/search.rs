@@ -1,0 +1,162 @@
+//! The search for a source that gives a restore's whole result, before the command refuses or accepts a loss (ADR 0068).
+
+use super::{follow, outcome};
+use crate::client::{Client, Failure};
+use kula_backup::{Alternatives, Backup, BackupError, Finding, Goal, Report, Repository, shown_time};
+use kula_operator::codes;
+use kula_types::{ClusterId, Name};
+
+/// The cluster format from which an order can lead around a lost chunk.
+const BRIDGES_FROM_FORMAT: u64 = 6;
+/// The words with which nodes refuse a source because the target has begun with another.
+const OTHER_SOURCE: [&str; 3] =
+    ["unfinished restore of another", "unfinished restore from another", "is partly restored"];
+
+pub struct Search<'a> {
+    pub client: &'a Client,
+    pub repository: &'a Repository,
+    /// The keyspace and the name of `--table`.
+    pub table: Option<(&'a Name, &'a Name)>,
+    /// Whether the user wants a named backup as it is, with its losses.
+    pub is_off: bool,
+}
+
+/// The first choice of a restore.
+pub struct Chosen {
+    pub backup: Backup,
+    pub goal: Goal,
+}
+
+/// Has the nodes verify a source, and leaves the damage that they find out of it.
+type Survey<'a> = &'a dyn Fn(&mut Backup) -> Result<Report, Failure>;
+
+impl Search<'_> {
+    /// The usual source of a goal, or another if that cannot even be put together.
+    pub fn or_another(
+        &self,
+        usual: Result<Backup, BackupError>,
+        goal: Goal,
+        cluster: Option<ClusterId>,
+    ) -> Result<Chosen, Failure> {
+        let error = match usual {
+            Err(error) if error.is_damage() || matches!(error, BackupError::NotRestorable { .. }) => error,
+            usual => return Ok(Chosen { backup: usual?, goal }),
+        };
+        let found = self.alternatives(&goal, cluster)?.map(|mut others| others.find(&|_| true));
+        let Some(backup) = found.transpose()?.flatten() else { return Err(error.into()) };
+        errln!("WARNING: the usual source fails: {error}");
+        announce(&backup);
+        Ok(Chosen { backup, goal })
+    }
+
+    /// The first source that is whole after its verification, with the report of that. Without one it is a source that at least
+    /// fills a cluster, or the first choice, or any that can be read.
+    pub fn best(
+        &self,
+        Chosen { backup: mut first, goal }: Chosen,
+        survey: Survey<'_>,
+    ) -> Result<(Backup, Report), Failure> {
+        let surveyed = survey(&mut first);
+        let is_settled = surveyed.as_ref().map_or_else(|it| !may_spare_another(it), |_| self.is_whole(&first));
+        let others = if is_settled { None } else { self.alternatives(&goal, Some(first.cluster()))? };
+        let Some(mut others) = others else { return Ok((first, surveyed?)) };
+        let mut findings = learn(&mut others, &first, &surveyed)?;
+        let is_same = |it: &Backup| first.cut().is_some() || it.has_tables_of(&first, self.table);
+        let mut best = surveyed.map(|report| (first.clone(), report));
+        let demands: [&dyn Fn(&Backup) -> bool; 3] = [
+            &|it| self.is_whole(it),
+            &|it| self.table.map_or_else(|| it.fills_cluster(), |_| self.is_whole(it)),
+            &|_| true,
+        ];
+        let rank = |it: &Backup| demands.iter().filter(|demand| demand(it)).count();
+        for demand in demands {
+            while !best.as_ref().is_ok_and(|(it, _)| demand(it))
+                && let Some(mut other) = others.find(&|it| is_same(it) && demand(it))?
+            {
+                announce(&other);
+                let surveyed = survey(&mut other);
+                findings.extend(learn(&mut others, &other, &surveyed)?);
+                match surveyed {
+                    Ok(_) if best.as_ref().is_ok_and(|(it, _)| rank(it) >= rank(&other)) => {}
+                    Ok(report) => best = Ok((other, report)),
+                    Err(failure) if may_spare_another(&failure) => note_failure(&failure),
+                    // The target would refuse every source with the archive.
+                    Err(failure) if failure.code() == Some(codes::BACKUP_REFUSED.code) => {
+                        note_failure(&failure);
+                        return best;
+                    }
+                    Err(failure) => return Err(failure),
+                }
+            }
+        }
+        let (backup, mut report) = best?;
+        if backup.name != first.name {
+            errln!(
+                "WARNING: backup {} cannot give the whole result, so backup {} and the archive stand in for it",
+                first.name,
+                backup.name
+            );
+        }
+        let mut met = Report::default();
+        met.findings = findings;
+        report.add(met);
+        Ok((backup, report))
+    }
+
+    pub fn is_whole(&self, source: &Backup) -> bool {
+        self.table.map_or_else(|| source.gaps().is_empty(), |(keyspace, table)| source.has_whole(keyspace, table))
+    }
+
+    /// Names the restored columns that got a mask after the source's time, but for those that the target has `masked`.
+    pub fn warn_of_masks(&self, source: &Backup, masked: &[String]) -> Vec<String> {
+        let prefix = self.table.map(|(keyspace, table)| format!("{keyspace}.{table}.")).unwrap_or_default();
+        let is_clear =
+            |column: &String| column.strip_prefix(&prefix).is_some_and(|name| masked.iter().all(|it| it != name));
+        let later = self.repository.masked_later(source);
+        let later = later.inspect_err(|error| errln!("WARNING: whether columns were masked later is unknown: {error}"));
+        let clear = Vec::from_iter(later.unwrap_or_default().into_iter().filter(is_clear));
+        if !clear.is_empty() {
+            errln!("WARNING: columns that were masked later, and are restored WITHOUT A MASK: {}", clear.len());
+            outcome::print_some(&clear, |column| column.escape_debug().to_string());
+        }
+        clear
+    }
+
+    fn alternatives(&self, goal: &Goal, cluster: Option<ClusterId>) -> Result<Option<Alternatives>, Failure> {
+        let (format, keyspace) = (follow::cluster_format(self.client)?, self.table.map(|(keyspace, _)| keyspace));
+        if self.is_off || format < follow::SOURCES_FROM_FORMAT {
+            return Ok(None);
+        }
+        Ok(Some(self.repository.alternatives(goal, cluster, keyspace, format >= BRIDGES_FROM_FORMAT)?))
+    }
+}
+
+/// Tells the search what a verification has found, and returns all damage of that source.
+fn learn(
+    others: &mut Alternatives,
+    source: &Backup,
+    surveyed: &Result<Report, Failure>,
+) -> Result<Vec<Finding>, Failure> {
+    let chunks = others.learn_from(source, surveyed.as_ref().is_err_and(is_at_chunk))?;
+    let reported = surveyed.iter().flat_map(|report| report.findings.clone());
+    Ok(source.findings().iter().chain(&chunks).map(Finding::from).chain(reported).collect())
+}
+
+fn is_at_chunk(failure: &Failure) -> bool {
+    failure.why().is_some_and(|why| why.contains("the archive is broken"))
+}
+
+/// Whether another source may pass. A target with an unfinished restore takes only the source that an earlier search has found.
+/// Nodes of release 0.3.0 tell these causes from others only by their words.
+fn may_spare_another(failure: &Failure) -> bool {
+    is_at_chunk(failure) || failure.why().is_some_and(|why| OTHER_SOURCE.iter().any(|it| why.contains(it)))
+}
+
+fn announce(source: &Backup) {
+    let until = source.cut().map(|cut| shown_time(cut.nothing_after)).unwrap_or_default();
+    errln!("note: trying another source: backup {} and the archive up to {until}", source.name);
+}
+
+fn note_failure(failure: &Failure) {
+    errln!("note: that source does not serve: {}", failure.why().unwrap_or_else(|| failure.to_string()));
+}
