@@ -8,7 +8,7 @@ use crate::{
     ask::Logs,
     cursor::ArchiveCursor,
     limits,
-    machine::{ArchiveMarks, Members, Pace, Progress, Seen, Shortfall},
+    machine::{ArchiveMarks, CatchUp, Members, Pace, Progress, Seen, Shortfall},
     memory::FeedMemory,
     serve::ArchivedSchema,
     verbs::{Tables, Wanted},
@@ -36,6 +36,7 @@ pub struct ArchiveFeed {
     keyspaces: Vec<Name>,
     logs: Logs,
     marks: ArchiveMarks,
+    catch_up: CatchUp,
     seen: Seen,
     /// The archive's feed is charged and does not shrink, because each write that it forgets is stored again.
     memory: FeedMemory,
@@ -50,6 +51,8 @@ pub struct ArchiveBatch {
     pub cursor: String,
     /// The first time of the mark; None until the feed has caught up. The caller takes the second after it has the batch.
     pub complete_until: Option<Timestamp>,
+    /// A past time after which none of these writes began, while the feed catches up after a break.
+    pub logged_until: Option<Timestamp>,
     /// The ring and the schema of the mark. The schema defines all tables and columns of the writes so far.
     pub ring: Arc<Ring>,
     pub schema: Arc<Schema>,
@@ -89,8 +92,21 @@ impl ArchiveFeed {
                 .await?;
         }
         let (memory, seen, seen_since) = (FeedMemory::new(feeds.node.registry.memory()), Seen::default(), feeds.mono());
-        let mut feed =
-            ArchiveFeed { feeds, since, tokens, archived, ring, keyspaces, logs, marks, seen, memory, seen_since };
+        let catch_up = CatchUp::new(marks.marked());
+        let mut feed = ArchiveFeed {
+            feeds,
+            since,
+            tokens,
+            archived,
+            ring,
+            keyspaces,
+            logs,
+            marks,
+            catch_up,
+            seen,
+            memory,
+            seen_since,
+        };
         feed.follow_cluster().map(|()| feed)
     }
 
@@ -98,19 +114,24 @@ impl ArchiveFeed {
     pub async fn next(&mut self) -> Result<ArchiveBatch, FeedError> {
         // A feed that catches up must not keep the thread from its other requests.
         tokio::task::yield_now().await;
+        let is_past = self.step_through_break();
         self.logs.wait(self.feeds.mono().after(limits::ARCHIVE_POLL_EVERY)).await;
         self.logs.take_arrived();
         self.follow_cluster()?;
         // The pages of one step are sent together, so that the copies of a write are met while the first is remembered.
-        let until = self.feeds.mono().after(limits::ARCHIVE_POLL_EVERY);
+        // Steps in the past follow each other at once, and would leave a slow node far behind.
+        let until =
+            self.feeds.mono().after(if is_past { limits::KEYSPACE_LAG_MAX } else { limits::ARCHIVE_POLL_EVERY });
         let asked = self.logs.ask(wanted(&self.archived, &self.tokens), limits::ARCHIVE_PAGES_BYTES, until);
         self.logs.take_answers_of(asked, until).await;
         let now = self.feeds.wall();
         self.follow_cluster()?;
+        let pages = Vec::from_iter(self.logs.reader.ready(self.feeds.mono()).iter().map(|held| held.past));
+        let logged_until = self.catch_up.take(&pages, self.marks.marked());
         let writes = self.send_pages();
         self.logs.reader.prove(now);
         self.logs.marked();
-        let complete_until = self.marks.mark(self.logs.progress(), now);
+        let complete_until = self.marks.mark(self.logs.progress(), logged_until.unwrap_or(now));
         let cursor = ArchiveCursor {
             cluster: self.ring.cluster,
             since: self.since,
@@ -123,11 +144,28 @@ impl ArchiveFeed {
             writes,
             cursor: cursor.encode(&self.ring),
             complete_until,
+            logged_until,
             ring: self.ring.clone(),
             schema: self.archived.schema.clone(),
             short: self.marks.shortfalls(self.logs.progress()),
             trouble: (!faults.is_empty()).then(|| [faults, self.logs.burdens()].concat().join("; ")),
         })
+    }
+
+    /// Sets the time up to which the logs are read next, and returns whether it lies in the past.
+    fn step_through_break(&mut self) -> bool {
+        let until = if self.ring.forgets_history() { self.catch_up.until(self.feeds.wall()) } else { None };
+        let period = |time: Timestamp| u128::from(time.micros().unsigned_abs()) / limits::ARCHIVE_SEEN_FOR.as_micros();
+        match (std::mem::replace(&mut self.logs.until, until), until) {
+            // A replay's overlap relies on the span of marks for which copies are dropped.
+            (Some(before), Some(until)) if period(before) != period(until) => {
+                self.seen.forget_older();
+                self.seen_since = self.feeds.mono();
+            }
+            (None, Some(_)) | (Some(_), None) => self.logs.clear(),
+            _ => {}
+        }
+        until.is_some()
     }
 
     /// Follows the schema and the ring, and fails at a gap in all keyspaces.
@@ -166,8 +204,12 @@ impl ArchiveFeed {
             self.seen.forget_older();
             self.seen_since = now;
         }
-        let (at_head, behind): (Vec<_>, Vec<_>) =
-            self.logs.reader.ready(now).into_iter().partition(|it| it.is_at_head());
+        let (at_head, behind): (Vec<_>, Vec<_>) = self
+            .logs
+            .reader
+            .ready(now)
+            .into_iter()
+            .partition(|it| it.is_at_head() || it.past.is_some_and(|past| past.is_last));
         let (mut writes, mut bytes, mut tables) = (Vec::new(), 0, BTreeSet::new());
         for node in Vec::from_iter(at_head.iter().chain(behind.first()).map(|held| held.ask.node)) {
             let Some(held) = self.logs.reader.page(node).filter(|_| bytes < limits::ARCHIVE_PAGES_BYTES) else { break };

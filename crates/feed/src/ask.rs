@@ -25,13 +25,15 @@ pub struct Logs {
     rooms: BTreeMap<NodeId, PageRoom>,
     /// The leaving nodes whose whole logs the last mark's cursor has.
     finished: BTreeSet<NodeId>,
+    /// The past time up to which the logs are read; None for their ends.
+    pub until: Option<kula_types::Timestamp>,
 }
 
 impl Logs {
     pub fn new(feeds: Feeds, progress: Progress, pace: Pace) -> Logs {
         let id = feeds.node.disk.salt().unwrap_or(feeds.wall().micros().cast_unsigned());
         let (asked, rooms, finished) = Default::default();
-        Logs { feeds, id, reader: LogReader::new(progress, pace), asked, rooms, finished }
+        Logs { feeds, id, reader: LogReader::new(progress, pace), asked, rooms, finished, until: None }
     }
 
     pub fn progress(&self) -> &Progress {
@@ -48,7 +50,7 @@ impl Logs {
         let deadline = feeds.mono().after(limits::START_TIMEOUT);
         loop {
             let (wanted, from) = (wanted(), ChangesFrom::End);
-            let read = ReadPage { reader, has_finished: false, wanted, from, bytes_max: 0, wait_ms: 0 };
+            let read = ReadPage { reader, has_finished: false, wanted, from, bytes_max: 0, wait_ms: 0, until: None };
             let missing = progress.unplaced().filter(|node| feeds.coordinators.reaches(*node));
             let mut asked = FuturesUnordered::from_iter(missing.map(|node| feeds.ask_log(node, read, None, node)));
             let mut is_whole = true;
@@ -91,7 +93,15 @@ impl Logs {
             }
             let (has_finished, wait_ms) =
                 (self.finished.contains(&ask.node), u16::try_from(ask.wait.as_millis()).unwrap_or(0));
-            let read = ReadPage { reader: self.id, has_finished, wanted, from: ask.from, bytes_max, wait_ms };
+            let read = ReadPage {
+                reader: self.id,
+                has_finished,
+                wanted,
+                from: ask.from,
+                bytes_max,
+                wait_ms,
+                until: self.until,
+            };
             self.asked.push(feeds.ask_log(ask.node, read, rooms.get(&ask.node).cloned(), *ask));
         }
         asks.iter().map(|ask| ask.node).collect()
@@ -184,7 +194,9 @@ impl Feeds {
                     .ok_or(Trouble::NoRoom)
             }));
         });
-        let untimed = |answer: Result<LogPage, NoPage>| answer.map(|page| TimedPage { page, settled: 0, waited_ms: 0 });
+        let untimed = |answer: Result<LogPage, NoPage>| {
+            answer.map(|page| TimedPage { page, settled: 0, waited_ms: 0, past: None })
+        };
         if node == self.node.me {
             self.serve(read, reply);
         } else if self.node.ring.load().forgets_history() {

@@ -64,12 +64,14 @@ pub struct Feeds {
     pub(crate) turns: Arc<Semaphore>,
     /// The latest ring before which all writes that this node took are known to be in its commit log.
     pub(crate) settled: Arc<AtomicU64>,
+    pub(crate) started: Mono,
 }
 
 impl Feeds {
     #[doc(hidden)]
     pub fn of_node(node: Node, coordinators: Coordinators) -> Feeds {
         Feeds {
+            started: node.clock.mono(),
             node: Arc::new(node),
             coordinators,
             readers: Arc::default(),

@@ -65,7 +65,7 @@ impl Feeds {
                     return reply.send(Err(NoPage::OtherSchema));
                 }
                 let mut query = ChangeQuery::of_tables(read.from, archived.tables, bytes_max);
-                (query.tokens, query.reader) = (tokens, Some(read.reader));
+                (query.tokens, query.reader, query.until) = (tokens, Some(read.reader), read.until);
                 self.serve_page(query, tables, arrived, reply);
             }
         }
@@ -90,6 +90,9 @@ impl Feeds {
         let handed_over =
             ring.transfer.as_ref().filter(|_| ring.has_handed_over(parts.me)).map(|transfer| transfer.begun);
         let has_guests = parts.handoff.guests().load().values().any(|epochs| epochs.current.is_some());
+        // Only a start forgets that the node has had guests.
+        let is_before_start = |until| until < self.wall().saturating_sub(self.mono().since(self.started));
+        let had_guests = query.until.is_some_and(|it| is_before_start(it) || !parts.handoff.guests().load().is_empty());
         let settled = if ring.forgets_history() { ring.version } else { 0 };
         // Writes that were checked against an earlier schema or ring may still be on their way to the commit log.
         let must_settle = !matches!(query.from, ChangesFrom::After(_))
@@ -102,11 +105,14 @@ impl Feeds {
             reply.send(match page {
                 // The page would lack the writes of a generation that began meanwhile.
                 Ok(_) if !feeds.agrees_on(tables) => Err(NoPage::OtherSchema),
-                Ok(ChangePage { changes, last, head, time, has_hole, .. }) => {
+                Ok(ChangePage { changes, last, head, time, has_hole, past, .. }) => {
                     let ring_version = feeds.node.ring.load().version;
+                    // A leaving node waits only briefly for its log to be read to the end.
+                    let past = past.filter(|_| handed_over.is_none());
+                    let has_guests = has_guests || (past.is_some() && had_guests);
                     let about = PageFacts { last, head, time, has_hole, ring_version, has_guests, handed_over };
                     let page = LogPage { about, changes: changes.into_iter().map(Blob).collect() };
-                    Ok(TimedPage { page, settled, waited_ms })
+                    Ok(TimedPage { page, settled, waited_ms, past })
                 }
                 Err(Lost) => Err(NoPage::Busy),
             });

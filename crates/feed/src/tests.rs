@@ -56,8 +56,9 @@ fn a_cursor_and_the_messages_keep_their_bytes() {
         [cursor().encode(&ring(5)), hex(&read), hex(&answers), hex(&ChangeLogStatus::default())].join("\n")
     );
     let from = ChangesFrom::Since { time: table().since, logged_from: time };
-    let read = ReadPage { from, wait_ms: 900, ..read.into() };
-    let answer = answers[0].clone().map(|page| TimedPage { page, settled: 8, waited_ms: 3 });
+    let read = ReadPage { from, wait_ms: 900, until: time, ..read.into() };
+    let past = Some(kula_storage::engine::PastPage { until: table().since, is_last: true, whole_until: time });
+    let answer = answers[0].clone().map(|page| TimedPage { page, settled: 8, waited_ms: 3, past });
     let lines = [cursor().encode(&ring(6)), archive_cursor().encode(&ring(6)), hex(&read), hex(&answer)];
     insta::assert_snapshot!("format_6", lines.join("\n"));
 }

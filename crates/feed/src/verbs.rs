@@ -1,6 +1,6 @@
 //! The messages between a feed and the nodes whose logs it follows.
 
-use kula_storage::engine::{ChangeLogStatus, ChangesFrom, LogPlace};
+use kula_storage::engine::{ChangeLogStatus, ChangesFrom, LogPlace, PastPage};
 use kula_types::{TableId, Timestamp, Token};
 use kula_wire::{Blob, Lane, Verb};
 use serde::{Deserialize, Serialize};
@@ -47,6 +47,8 @@ pub struct ReadPage {
     pub bytes_max: u32,
     /// Time for which the node may wait for a write to the one table, if it has none.
     pub wait_ms: u16,
+    /// As `ChangeQuery::until`, for the archive.
+    pub until: Option<Timestamp>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -56,6 +58,8 @@ pub struct TimedPage {
     pub settled: u64,
     /// Time from the request's arrival to the read.
     pub waited_ms: u16,
+    /// The answer to `until`. With it, `has_guests` says whether the node may have had any at that time.
+    pub past: Option<PastPage>,
 }
 
 /// `ReadPage` for one table in cluster format 5.
@@ -147,13 +151,13 @@ impl Verb for ReadPage {
 impl From<ReadLog> for ReadPage {
     fn from(ReadLog { reader, has_finished, table, first_token, last_token, from, bytes_max }: ReadLog) -> ReadPage {
         let wanted = Wanted { tables: Tables::One(table), first_token, last_token };
-        ReadPage { reader, has_finished, wanted, from, bytes_max, wait_ms: 0 }
+        ReadPage { reader, has_finished, wanted, from, bytes_max, wait_ms: 0, until: None }
     }
 }
 
 impl From<ReadArchived> for ReadPage {
     fn from(ReadArchived { reader, has_finished, schema, from, bytes_max }: ReadArchived) -> ReadPage {
         let wanted = Wanted { tables: Tables::Archived { schema }, first_token: Token::MIN, last_token: Token::MAX };
-        ReadPage { reader, has_finished, wanted, from, bytes_max, wait_ms: 0 }
+        ReadPage { reader, has_finished, wanted, from, bytes_max, wait_ms: 0, until: None }
     }
 }

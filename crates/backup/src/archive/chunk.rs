@@ -4,6 +4,7 @@ use super::{ArchivePart, name::VolumeId};
 use crate::{BackupError, format::Base64, limits, repository::parse};
 use kula_access::Roles;
 use kula_feed::Shortfall;
+use kula_lattice::Join;
 use kula_placement::{Ring, form::RingForm};
 use kula_schema::Schema;
 use kula_types::{Name, Timestamp};
@@ -68,6 +69,21 @@ impl Catalog {
     /// The shortfalls of the keyspaces in use.
     pub(crate) fn short_in_use(&self) -> impl Iterator<Item = (&Name, &Shortfall)> {
         self.short.iter().filter(|(_, short)| short.unused_since.is_none())
+    }
+
+    /// Whether nothing but seal rounds and members have changed since `earlier`, so that this catalog holds for the time between.
+    pub(crate) fn defines_as(&self, earlier: &Catalog) -> bool {
+        let Some((now, mut then)) = self.clone().decode().zip(earlier.clone().decode()) else { return false };
+        now.schema.tables().for_each(|table| then.schema.join(then.schema.copy_seals(table)));
+        let users = |schema: &Schema| Vec::from_iter(schema.tables().filter(|it| !it.is_internal()).cloned());
+        let has_same_types = |name| now.schema.types_of(name).eq(then.schema.types_of(name));
+        let is_own = |name: &&Name| !kula_operator::SYSTEM_KEYSPACES.contains(&name.as_str());
+        let mut keyspaces = now.ring.keyspaces.keys().chain(then.ring.keyspaces.keys()).filter(is_own);
+        self.roles.0 == earlier.roles.0
+            && users(&now.schema) == users(&then.schema)
+            && now.schema.dropped_tables().all(|id| then.schema.is_dropped(id))
+            && keyspaces
+                .all(|name| now.ring.settings(name) == then.ring.settings(name) && has_same_types(name.as_str()))
     }
 
     /// The decoded catalog; None if this release cannot read it.

@@ -40,6 +40,9 @@ pub(crate) struct BatchHead {
     pub cursor: String,
     pub complete_until: Option<Timestamp>,
     pub nothing_after: Timestamp,
+    /// An earlier second time that holds for the batch's writes, but not for its catalog. From cluster format 6 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub logged_until: Option<Timestamp>,
     /// The mark's catalog, unless it is that of the stream's last batch.
     pub catalog: Option<Catalog>,
     pub trouble: Option<String>,
@@ -132,7 +135,8 @@ impl Backups {
 impl ArchiveSource {
     /// The bytes of the next frame.
     pub async fn next(&mut self) -> Result<Bytes, FeedError> {
-        let ArchiveBatch { writes, cursor, complete_until, ring, schema, short, trouble } = self.feed.next().await?;
+        let ArchiveBatch { writes, cursor, complete_until, logged_until, ring, schema, short, trouble } =
+            self.feed.next().await?;
         let unavailable = |why: &dyn ToString| FeedError::Unavailable { why: why.to_string() };
         let roles = self.backups.roles.encoded().await.map_err(|error| unavailable(&error))?;
         // Nothing in the batch or its catalog began after this.
@@ -150,7 +154,8 @@ impl ArchiveSource {
             catalog = Some(Catalog { ring: form, schema: Base64(encoded), roles: Base64(roles.to_vec()), short });
             self.sent = Some((ring.version, schema, roles));
         }
-        let head = BatchHead { cluster: ring.cluster, cursor, complete_until, nothing_after, catalog, trouble };
+        let head =
+            BatchHead { cluster: ring.cluster, cursor, complete_until, nothing_after, logged_until, catalog, trouble };
         Ok(frame(&Ok(head), &writes))
     }
 }
@@ -197,9 +202,10 @@ impl Batch {
 
     /// The faults that the serving node sees, if they have held the mark's first time back.
     pub fn stall(&self) -> Option<&str> {
-        let BatchHead { complete_until, nothing_after, trouble, .. } = &self.head;
-        trouble
-            .as_deref()
-            .filter(|_| complete_until.is_none_or(|until| until.saturating_add(limits::STALL_MIN) < *nothing_after))
+        let BatchHead { complete_until, nothing_after, logged_until, trouble, .. } = &self.head;
+        trouble.as_deref().filter(|_| {
+            complete_until
+                .is_none_or(|until| until.saturating_add(limits::STALL_MIN) < logged_until.unwrap_or(*nothing_after))
+        })
     }
 }

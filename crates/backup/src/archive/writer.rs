@@ -25,6 +25,8 @@ use std::{sync::Arc, time::Duration};
 pub struct Resume {
     last: Stored,
     cursor: String,
+    /// The catalog of its last mark; None if that is damaged.
+    catalog: Option<Arc<Catalog>>,
 }
 
 /// A chunk in the store.
@@ -90,7 +92,13 @@ impl Repository {
             match self.chunk(last.chunk) {
                 // The nodes' logs have its writes, so another branch can take its place.
                 Err(damage) if damage.is_damage() => next = archive.before(last.chunk).ok().flatten().and_then(stored),
-                read => return Ok(Some(Resume { last, cursor: read?.head.cursor })),
+                read => {
+                    let ChunkHead { cursor, marks, .. } = read?.head;
+                    let object = last.chunk.volume.catalog(marks.last().map_or(0, |mark| mark.catalog));
+                    let catalog =
+                        crate::backup::if_readable(self.document::<Catalog>(&object))?.flatten().map(Arc::new);
+                    return Ok(Some(Resume { last, cursor, catalog }));
+                }
             }
         }
         Ok(None)
@@ -198,7 +206,15 @@ impl Chunker {
             catalog: 0,
         });
         let (cursor, restore_ends) = (resume.map(|it| it.cursor.clone()), RestoreEnds::default());
-        Chunker { every, cursor, catalog: None, last, ended: last, open: None, restore_ends }
+        Chunker {
+            every,
+            cursor,
+            catalog: resume.and_then(|it| it.catalog.clone()),
+            last,
+            ended: last,
+            open: None,
+            restore_ends,
+        }
     }
 
     /// The place at which the next stream must begin; None for a new chain.
@@ -208,7 +224,12 @@ impl Chunker {
 
     /// Takes a batch, and returns the chunk that it ends. Fails if no batch has brought a catalog.
     pub fn take(&mut self, Batch { head, mut writes }: Batch) -> Result<Option<Unstored>, BackupError> {
-        let BatchHead { cluster, cursor, complete_until, nothing_after, catalog, .. } = head;
+        let BatchHead { cluster, cursor, complete_until, nothing_after, logged_until, catalog, .. } = head;
+        // No log tells when the schema or the roles have changed.
+        let is_unchanged = |new: &Catalog| self.catalog.as_ref().is_some_and(|old| new.defines_as(old));
+        let past = logged_until.zip(self.last).filter(|_| catalog.as_ref().is_none_or(is_unchanged));
+        let nothing_after =
+            past.map_or(nothing_after, |(logged, last)| logged.max(last.nothing_after).min(nothing_after));
         let nothing_after = apart(rounded_up(nothing_after), self.last);
         let last_shows_end = self.last.is_some_and(|last| self.restore_ends.is_shown_at(last.nothing_after));
         self.restore_ends.note(nothing_after, catalog.as_ref());

@@ -74,6 +74,7 @@ impl World {
                 complete_until: Some(at(self.now - 2_500 - self.lag)),
                 nothing_after: at(self.now - 500),
                 catalog: Some(catalog.clone()),
+                logged_until: None,
                 trouble: None,
             };
             store(chunker.take(Batch { head, writes }).unwrap());

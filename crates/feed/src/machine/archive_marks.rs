@@ -55,6 +55,10 @@ impl ArchiveMarks {
         (self.keyspaces, self.may_leave_out) = (keyspaces, ring.forgets_history());
     }
 
+    pub fn marked(&self) -> Option<Timestamp> {
+        self.marked
+    }
+
     pub fn note_write(&mut self, keyspace: &Name) {
         self.sloppy.get_mut(keyspace).into_iter().for_each(|since| *since = None);
     }

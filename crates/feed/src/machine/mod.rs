@@ -1,6 +1,7 @@
 //! The decisions of a feed, without clock or socket.
 
 mod archive_marks;
+mod catch_up;
 #[cfg(test)]
 mod model;
 mod mutant;
@@ -14,6 +15,7 @@ mod sloppy;
 mod targets;
 
 pub use archive_marks::{ArchiveMarks, Shortfall};
+pub use catch_up::CatchUp;
 pub use places::{Places, PlacesV1};
 pub use progress::{Gap, Members, Progress};
 pub use quorum::Completeness;

@@ -11,7 +11,7 @@ use super::{
 };
 use crate::{limits, verbs::PageFacts};
 use kula_placement::{KeyspaceSettings, Mode, Pool, Ring, Turnover};
-use kula_storage::engine::{ChangesFrom, LogPlace};
+use kula_storage::engine::{ChangesFrom, LogPlace, PastPage};
 use kula_types::{Name, NodeId, Timestamp, Token};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -48,6 +48,8 @@ pub struct Progress {
     follows_all: bool,
     /// The keyspaces for which the groups' quorums were made; None if they must be made anew.
     keyspaces: Option<Vec<Name>>,
+    /// The latest past time up to which a log was read, unless a page of the present has followed.
+    past_until: Option<Timestamp>,
 }
 
 /// Keyspaces with the same replicas and the same past.
@@ -108,7 +110,17 @@ impl Progress {
             has_gap: false,
         };
         let (groups, (readings, members, pinned)) = (standings.into_iter().map(group).collect(), Default::default());
-        Progress { ring_version, logs, readings, groups, members, pinned, follows_all, keyspaces: None }
+        Progress {
+            ring_version,
+            logs,
+            readings,
+            groups,
+            members,
+            pinned,
+            follows_all,
+            keyspaces: None,
+            past_until: None,
+        }
     }
 
     pub fn places(&self) -> Places {
@@ -356,6 +368,7 @@ impl Progress {
     /// those of the rings before `settled`.
     pub(super) fn sent(&mut self, node: NodeId, page: &PageFacts, time: Timestamp, settled: u64) {
         let Some((place, reading)) = self.logs.get_mut(&node).zip(self.readings.get_mut(&node)) else { return };
+        self.past_until = None;
         let is_at_head = page.last == page.head;
         *place = Place { from: ChangesFrom::After(page.last), finished: page.handed_over.filter(|_| is_at_head) };
         reading.has_guests = page.has_guests;
@@ -378,13 +391,26 @@ impl Progress {
         }
     }
 
+    /// As `sent`, for a page that ends at a past time. That time is by the other node's clock.
+    pub(super) fn sent_of_past(&mut self, node: NodeId, page: &PageFacts, past: PastPage) {
+        let Some((place, reading)) = self.logs.get_mut(&node).zip(self.readings.get_mut(&node)) else { return };
+        (*place, reading.has_guests) = (Place::at(ChangesFrom::After(page.last)), page.has_guests);
+        let until =
+            past.whole_until.filter(|_| past.is_last).map(|time| time.saturating_sub(super::catch_up::CLOCKS_APART));
+        let clear_until = until.filter(|_| !page.has_guests);
+        reading.reach(Extent { until, clear_until, settled: 0, ring_version: page.ring_version }, self.ring_version);
+        self.past_until = self.past_until.max(Some(past.until));
+    }
+
     /// Computes what a mark can promise now, and drops the state that is no longer needed.
     pub(super) fn prove(&mut self, now: Timestamp) {
         for group in self.groups.iter_mut().filter(|group| !group.has_gap) {
             assert!(group.quorums.present.nodes().iter().all(|node| self.readings.contains_key(node)));
             let (before, was_sloppy) = (group.proof.proven.map(|proven| proven.until), group.proof.standing.is_sloppy);
             group.quorums.forget_covered(&mut group.proof.standing, &self.readings, self.ring_version, before, now);
-            group.prove(&self.readings, now);
+            let latest =
+                self.past_until.map(|past| self.readings.values().filter_map(|it| it.read.until).fold(past, Ord::max));
+            group.prove(&self.readings, latest.unwrap_or(now));
             assert!(group.proof.proven.map(|proven| proven.until) >= before, "the time of marks never falls");
             self.keyspaces.take_if(|_| was_sloppy != group.proof.standing.is_sloppy);
         }

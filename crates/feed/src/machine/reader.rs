@@ -11,7 +11,7 @@ use crate::{
     limits,
     verbs::{LogPage, NoPage, PageFacts, TimedPage},
 };
-use kula_storage::engine::ChangesFrom;
+use kula_storage::engine::{ChangesFrom, PastPage};
 use kula_types::{Mono, NodeId, Timestamp};
 use kula_wire::Blob;
 use std::{collections::BTreeMap, time::Duration};
@@ -91,6 +91,7 @@ pub struct Held {
     pub ask: Ask,
     /// The page's mutations, until its owner takes them.
     pub changes: Vec<Blob>,
+    pub past: Option<PastPage>,
     about: PageFacts,
     /// A time before the read.
     time: Timestamp,
@@ -206,7 +207,7 @@ impl LogReader {
         // A hole must be judged by the ranges that its node has.
         let is_early = |about: PageFacts| about.has_hole && about.ring_version > self.progress.ring_version();
         match answer.and_then(|timed| if is_early(timed.page.about) { Err(Trouble::NewerRing) } else { Ok(timed) }) {
-            Ok(TimedPage { page: LogPage { about, changes }, settled, waited_ms }) => {
+            Ok(TimedPage { page: LogPage { about, changes }, settled, waited_ms, past }) => {
                 self.progress.received(ask.node, &about, wall);
                 // The node measures its wait by its own clock, which may run a little fast.
                 let waited = Duration::from_millis(waited_ms.into()).min(ask.wait) * 31 / 32;
@@ -215,7 +216,7 @@ impl LogReader {
                     time = ask.wall.saturating_add(ask.wait);
                 }
                 let is_empty = changes.is_empty();
-                lane.state = State::Holding(Box::new(Held { ask, changes, about, time, settled, is_empty }));
+                lane.state = State::Holding(Box::new(Held { ask, changes, past, about, time, settled, is_empty }));
                 false
             }
             Err(trouble) => {
@@ -254,6 +255,11 @@ impl LogReader {
         };
         assert!(held.changes.is_empty(), "the writes of a page are taken before its place moves");
         assert!(self.progress.logs().any(|log| log == (node, held.ask.from)), "a page begins at its log's place");
+        if let Some(past) = held.past {
+            self.progress.sent_of_past(node, &held.about, past);
+            self.lanes.insert(node, Lane::default());
+            return;
+        }
         self.progress.sent(node, &held.about, held.time, held.settled);
         let is_quiet = held.settled == self.progress.ring_version() && held.about.handed_over.is_none();
         let (state, not_before) = match (held.is_at_head(), held.is_empty) {

@@ -9,7 +9,7 @@ use actix::{Actor, AsyncContext, Handler, Message};
 use kula_actor::{ActorRef, Counter, Gauge, KulaContext, Registry, Reply, Snapshot};
 use kula_clock::Clock;
 use kula_disk::log::Position;
-use kula_types::TableId;
+use kula_types::{Mono, TableId};
 use slog::Logger;
 use std::{
     mem,
@@ -47,6 +47,7 @@ pub(super) struct ReadChanges {
 struct CopyChanges {
     changes: Vec<Change>,
     until: Position,
+    since: Mono,
     /// Whether changes before these were dropped.
     follows_loss: bool,
     from: ActorRef<CommitLogActor>,
@@ -59,6 +60,8 @@ pub(super) struct Copier {
     /// Segment of the last position that was passed on.
     segment: Option<u64>,
     has_dropped: bool,
+    /// A time before any of the next changes was acknowledged.
+    pub since: Mono,
 }
 
 struct Metrics {
@@ -86,7 +89,7 @@ impl Backlog {
 
 impl Copier {
     pub fn new(to: ActorRef<ChangeLogActor>, backlog: Arc<Backlog>) -> Self {
-        Copier { to, backlog, segment: None, has_dropped: false }
+        Copier { to, backlog, segment: None, has_dropped: false, since: Mono::default() }
     }
 
     pub fn copy(&mut self, changes: Vec<Change>, until: Position, from: &ActorRef<CommitLogActor>) {
@@ -100,7 +103,13 @@ impl Copier {
             return;
         }
         self.backlog.queued.fetch_add(Change::bytes_of(&changes), Ordering::Relaxed);
-        let copy = CopyChanges { changes, until, follows_loss: mem::take(&mut self.has_dropped), from: from.clone() };
+        let copy = CopyChanges {
+            changes,
+            until,
+            since: self.since,
+            follows_loss: mem::take(&mut self.has_dropped),
+            from: from.clone(),
+        };
         // Their bytes bound these messages. If the actor is gone, the node is stopping, and its next start copies them.
         drop(self.to.tell_forced(copy));
     }
@@ -197,9 +206,16 @@ kula_actor::supervised!(ChangeLogActor);
 impl Handler<CopyChanges> for ChangeLogActor {
     type Result = ();
 
-    fn handle(&mut self, CopyChanges { changes, until, follows_loss, from }: CopyChanges, ctx: &mut Self::Context) {
+    fn handle(
+        &mut self,
+        CopyChanges { changes, until, since, follows_loss, from }: CopyChanges,
+        ctx: &mut Self::Context,
+    ) {
         if follows_loss {
             self.log.start_anew("the disk did not keep up with the writes");
+        }
+        if !changes.is_empty() {
+            self.log.announce_batch(self.clock.wall().saturating_sub(self.clock.mono().since(since)));
         }
         let bytes = Change::bytes_of(&changes);
         self.log.append(changes, until, Some(self.clock.wall()));

@@ -85,6 +85,9 @@ impl CommitLogActor {
 
     fn step(&mut self, event: CommitLogEvent, ctx: &mut KulaContext<Self>) {
         let began = self.clock.mono();
+        if !self.machine.holds_changes() {
+            self.copier.since = began;
+        }
         let mut effects = Vec::new();
         self.machine.step(began, event, &mut effects);
         for effect in effects {

@@ -43,7 +43,9 @@ mod tables;
 mod token_map;
 mod wide_rows;
 
-pub use change_log::{ChangeLog, ChangeLogConfig, ChangeLogStatus, ChangePage, ChangeQuery, ChangesFrom, LogPlace};
+pub use change_log::{
+    ChangeLog, ChangeLogConfig, ChangeLogStatus, ChangePage, ChangeQuery, ChangesFrom, LogPlace, PastPage,
+};
 #[doc(hidden)]
 pub use closed::ClosedTables;
 pub use commit_log::{CommitLog, CommitLogConfig, LogExtent, RecordError, SharedExtent, Unflushed, parse_record};

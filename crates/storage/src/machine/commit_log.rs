@@ -310,6 +310,11 @@ impl CommitLogMachine {
         Ok(())
     }
 
+    /// Whether changes are written and not passed on.
+    pub(crate) fn holds_changes(&self) -> bool {
+        !self.changes.is_empty()
+    }
+
     fn pass_on_changes(&mut self, now: Mono, effects: &mut Vec<CommitLogEffect>) -> Result<(), LogError> {
         if !self.changes.is_empty() {
             self.sync(now, effects)?;

@@ -199,7 +199,12 @@ impl Cluster {
         let changes =
             log.writes[first..end].iter().map(|(number, _)| Blob(number.to_le_bytes().to_vec().into())).collect();
         let settled = if ring.forgets_history() { ring.version } else { 0 };
-        Some(TimedPage { page: LogPage { about, changes }, settled, waited_ms: (waited * 1_000).try_into().unwrap() })
+        Some(TimedPage {
+            page: LogPage { about, changes },
+            settled,
+            waited_ms: (waited * 1_000).try_into().unwrap(),
+            past: None,
+        })
     }
 
     pub fn push(&mut self, next: Option<Ring>) {

@@ -6,6 +6,7 @@
 //! reader finds a hole at its place.
 
 mod bulk;
+mod past;
 mod read;
 mod readers;
 mod recopy;
@@ -22,6 +23,7 @@ use kula_disk::{
     log::{Entry, LogConfig, LogError, Position, SegmentLog},
 };
 use kula_types::{Mono, TableId, Timestamp};
+pub use past::PastPage;
 pub use read::{ChangePage, ChangeQuery, ChangesFrom};
 use readers::Readers;
 pub(super) use recopy::Recopy;

@@ -1,7 +1,7 @@
 //! Pages of the change log, for the readers of one table or of several.
 
 use super::{
-    ChangeLog, LogPlace, Open,
+    ChangeLog, LogPlace, Open, PastPage,
     record::{self, Pointer},
 };
 use crate::limits;
@@ -41,13 +41,16 @@ pub struct ChangeQuery {
     /// A number that tells this reader from others, if a restore should wait for it.
     #[doc(hidden)]
     pub reader: Option<u64>,
+    /// A past time: the page ends before the writes that were logged after it.
+    #[doc(hidden)]
+    pub until: Option<Timestamp>,
     /// The tables that are wanted in place of `table`.
     tables: Option<Arc<BTreeSet<TableId>>>,
 }
 
 impl ChangeQuery {
     pub fn new(from: ChangesFrom, table: TableId, tokens: RangeInclusive<Token>, bytes_max: usize) -> Self {
-        ChangeQuery { from, table, tokens, bytes_max, reader: None, tables: None }
+        ChangeQuery { from, table, tokens, bytes_max, reader: None, until: None, tables: None }
     }
 
     /// A query for all changes of these tables.
@@ -90,6 +93,9 @@ pub struct ChangePage {
     pub time: Option<Timestamp>,
     /// Whether records between the start of the read and `last` are lost: trimmed, damaged or rolled back.
     pub has_hole: bool,
+    /// The answer to the query's `until`; None if the page may have later writes.
+    #[doc(hidden)]
+    pub past: Option<PastPage>,
 }
 
 impl ChangeLog {
@@ -97,17 +103,30 @@ impl ChangeLog {
     pub fn read(&self, query: &ChangeQuery) -> Result<Option<ChangePage>, LogError> {
         let Some(open) = &self.open else { return Ok(None) };
         let head = open.durable;
-        let mut page = ChangePage { changes: Vec::new(), last: head, head, time: None, has_hole: false };
+        let mut past = query.until.map(PastPage::new);
+        let mut page = ChangePage {
+            changes: Vec::new(),
+            last: head,
+            head,
+            time: None,
+            has_hole: false,
+            past: past.map(PastPage::at_end),
+        };
         let mut records = None;
         // Whether the next record must be the first that the directory ever had.
-        let mut wants_first = true;
+        let (mut wants_first, mut start) = (true, None);
         match query.from {
             ChangesFrom::End => return Ok(Some(page)),
             ChangesFrom::After(place) if place == head || open.is_quiet_after(place, query) => return Ok(Some(page)),
             ChangesFrom::After(place) => {
                 let mut rest = open.log.read_from(place.position());
-                page.has_hole = !matches!(rest.next_entry()?, Entry::Record { position, payload }
-                    if record::decode(payload).is_some_and(|(header, _)| LogPlace::new(position, header.run) == place));
+                if let Entry::Record { position, payload } = rest.next_entry()?
+                    && let Some((header, mutations)) = record::decode(payload)
+                    && LogPlace::new(position, header.run) == place
+                {
+                    (start, past) = (Some(place), past.map(|it| it.after(header.time, !mutations.is_empty())));
+                }
+                page.has_hole = start.is_none();
                 if !page.has_hole {
                     records = Some(rest);
                 }
@@ -132,12 +151,17 @@ impl ChangeLog {
                 }
                 Entry::Damage => None,
                 // If the last record is damaged, the reader still gets past it.
-                Entry::End => return Ok(Some(page)),
+                Entry::End => return Ok(Some(ChangePage { past: past.map(PastPage::at_end), ..page })),
             };
             let Some((position, header, mutations)) = found else {
                 page.has_hole = true;
                 continue;
             };
+            let has_writes = !mutations.is_empty();
+            if has_writes && last.or(start).is_some() && past.as_mut().is_some_and(|it| it.ends_before(header.time)) {
+                break;
+            }
+            past = past.filter(|it| !has_writes || it.has(header.time)).map(|it| it.after(header.time, has_writes));
             page.has_hole |= std::mem::take(&mut wants_first) && !header.is_first;
             page.time = page.time.or(header.time);
             last = Some(LogPlace::new(position, header.run));
@@ -151,7 +175,7 @@ impl ChangeLog {
                 page.changes.push(Bytes::copy_from_slice(mutation));
             }
         }
-        Ok(Some(ChangePage { last: last.unwrap_or(head), ..page }))
+        Ok(Some(ChangePage { last: last.or(start).unwrap_or(head), past, ..page }))
     }
 }
 
