@@ -21,7 +21,7 @@ const STORE: &str = "s3://bucket/k";
 const TABLES: [&str; 3] = ["a", "b", "c"];
 
 #[derive(Clone, Copy)]
-enum Fault {
+pub enum Fault {
     /// The answer is this status with this code.
     Refuse(u16, &'static str),
     /// The request is served, so that a later one meets the next fault.
@@ -98,7 +98,7 @@ impl S3 {
         command
     }
 
-    fn plan(&self, faults: &[(&'static str, Fault)]) {
+    pub fn plan(&self, faults: &[(&'static str, Fault)]) {
         *self.proxy.lock().unwrap() = Proxy { faults: faults.iter().copied().collect(), ..Proxy::default() };
     }
 

@@ -1,5 +1,7 @@
 //! Restores to a time: a follower beside real nodes, and one table or a new cluster from its archive.
 
+mod trouble;
+
 use crate::{
     backup::{MARK, assert_nowhere, backup, files, json_of, store_in, write},
     backup_s3::S3,
@@ -158,6 +160,9 @@ fn a_new_cluster_gets_the_data_and_the_schema_of_a_time_across_killed_and_double
     succeeds(&mut kula(&node, "backup archive --all"));
     let first = Follower::start(&old, "first", &command);
     succeeds(&mut command("create --to"));
+    settled(&command, &node);
+    // Each later follower's branch begins with this chunk, and the backup cannot make up for it.
+    let chunk = trouble::newest_chunk(&old);
     // All of this is newer than the backup, and some of it is written while no follower runs.
     script(&cql, SHOP);
     put_orders(&cql, 0..10, "truncated");
@@ -192,10 +197,7 @@ fn a_new_cluster_gets_the_data_and_the_schema_of_a_time_across_killed_and_double
         let (ended, said) = run(&mut restore(time));
         assert!(ended == Some(code) && said.contains(words), "{time}: {said}");
     }
-    // Each follower's branch begins with the first one's chunks.
-    let chunk =
-        files(&old.directory.join("store/chunks")).into_iter().find(|it| it.to_string_lossy().contains("/0000000000."));
-    let (chunk, cql) = (chunk.unwrap(), new.cql(1, Config::default()));
+    let cql = new.cql(1, Config::default());
     let whole = fs::read(&chunk).unwrap();
     fs::write(&chunk, &whole[1..]).unwrap();
     fails_with(&mut restore(&asked), &["K0765", "is damaged"]);

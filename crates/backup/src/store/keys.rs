@@ -65,7 +65,10 @@ impl fmt::Debug for Keys {
 #[cfg(test)]
 mod tests {
     use super::{super::http::refusal, *};
-    use futures::executor::block_on;
+
+    fn block_on<T>(work: impl Future<Output = T>) -> T {
+        futures::FutureExt::now_or_never(work).unwrap()
+    }
 
     /// A key service with one answer; status 200 gives keys.
     #[derive(Debug)]

@@ -1,5 +1,7 @@
 //! Seeded histories of followers, backups, gaps, damage and prunes, against a list of all writes.
 
+mod alternatives;
+
 use super::*;
 use crate::{
     Anchor, ArchivePart, Batch, Chunker, Ending, Removal, Stored, Unstored, Uploader,
@@ -123,7 +125,10 @@ impl World {
 
     /// Restores a time, and checks the promise of its two times.
     fn restore(&self, time: i64) -> Result<(), BackupError> {
-        let chosen = self.repository.at_time(at(time), None)?;
+        self.replay(&self.repository.at_time(at(time), None)?, time)
+    }
+
+    fn replay(&self, chosen: &Backup, time: i64) -> Result<(), BackupError> {
         let backup =
             Backup::of_order(&self.repository, &chosen.name, Some(&chosen.source_set()), &mut |_| true).unwrap();
         let (replay, mut found) = (backup.replay.unwrap(), BTreeSet::from_iter(0..self.backups[&backup.name]));
@@ -276,6 +281,7 @@ fn a_pause_and_a_gap_end_intervals_and_only_the_gap_needs_a_new_backup() {
     assert!(refusal.ends_with("are 2027-01-15T08:00:09.000Z and 2027-01-15T08:00:40.000Z"), "{refusal}");
     world.back_up();
     world.ticks(3);
+    assert_eq!(world.intervals()[1].2, Ending::Gap, "a later backup makes no pause of a gap");
     assert_eq!(world.intervals()[2..], [(second(88), second(91), Ending::Newest)]);
     // The first chain goes with its backup, and leaves no object behind.
     world.prune(1);

@@ -1,0 +1,148 @@
+//! Stores with damage that no verification has noted, from which a restore must find its way.
+
+use super::*;
+use crate::{ArchiveScope, Goal};
+
+impl World {
+    fn archived() -> World {
+        let mut world = World::new();
+        world.schema.join(world.schema.change_archive(ArchiveScope::All, at(1)));
+        world.start(0);
+        world.tick();
+        world.back_up();
+        world
+    }
+
+    /// Searches as the command does, and checks the promise of the source that it finds.
+    fn search(&self, goal: &Goal, may_bridge: bool) -> Option<Backup> {
+        let mut others = self.repository.alternatives(goal, None, None, may_bridge).unwrap();
+        loop {
+            let source = others.find(&|it| it.gaps().is_empty()).unwrap()?;
+            let time = if let Goal::Time(time, _) = goal { *time } else { source.cut().unwrap().nothing_after };
+            if self.replay(&source, time.micros()).is_ok() {
+                return Some(source);
+            }
+            assert!(!others.learn_from(&source, true).unwrap().is_empty());
+        }
+    }
+
+    fn harm(&self, object: &str, deletes: bool) {
+        let store = &self.repository.store;
+        if deletes { store.delete(object) } else { store.put(object, "x".into(), Existing::Replaced) }.unwrap();
+    }
+}
+
+#[test]
+fn a_source_is_found_whenever_one_is_unharmed_and_each_keeps_its_promise() {
+    let (mut rescued, mut bridged) = (0, 0);
+    for seed in 0..40 {
+        let (mut world, mut random) = (World::archived(), Random::new(seed));
+        if seed % 5 == 0 {
+            world.divide();
+        }
+        for _ in 0..8 {
+            match random.below(5) {
+                0 => world.followers[1] = None,
+                1 | 2 => world.start(1),
+                _ => world.back_up(),
+            }
+            world.ticks(random.below(16));
+        }
+        let (time, repository, node) = (world.now - 5 * SECOND, &world.repository, world.ring.nodes[0].id);
+        let objects_of = |name: &BackupName| {
+            let replay = repository.at_time(at(time), Some(Backup::load(repository, name).unwrap())).ok()?.replay?;
+            // The neighbours of the replay's chunks tell where it begins and ends.
+            let numbers = replay.chunks.iter().map(|it| it.number).min()?.saturating_sub(1)..;
+            let archive = repository.archive().unwrap();
+            let chunks = archive.chunks().filter(|it| numbers.contains(&it.number));
+            Some(BTreeSet::from_iter(chunks.map(|it| it.object()).chain([name.part(node)])))
+        };
+        let sources = Vec::from_iter(world.backups.keys().filter_map(objects_of));
+        let mut harmed = BTreeSet::from_iter(world.chunks().into_iter().filter(|_| random.below(12) == 0));
+        harmed.extend(
+            world.backups.keys().flat_map(|it| [it.manifest(), it.part(node)]).filter(|_| random.below(3) == 0),
+        );
+        harmed.iter().for_each(|object| world.harm(object, random.below(2) == 0));
+        let found = world.search(&Goal::Time(at(time), None), true);
+        assert!(found.is_some() || sources.iter().all(|objects| !objects.is_disjoint(&harmed)), "seed {seed}");
+        rescued += usize::from(found.is_some() && world.restore(time).is_err());
+        bridged += usize::from(found.is_some_and(|it| !it.source_set().bridges.is_empty()));
+    }
+    assert!(rescued >= 8 && bridged >= 2, "{rescued} {bridged}");
+}
+
+#[test]
+fn a_lost_chunk_is_bridged_by_a_follower_that_ran_an_overlap_longer_or_by_a_full_backup() {
+    for deletes in [false, true] {
+        for (beside, backs_up, is_found) in [(0, false, false), (9, false, false), (24, false, true), (0, true, true)] {
+            let mut world = World::archived();
+            world.start(1);
+            for second in 0..40 {
+                world.followers[1].take_if(|_| second == beside);
+                if backs_up && second == 7 { world.back_up() } else { world.tick() }
+            }
+            world.harm(&world.chunks()[1], deletes);
+            let (time, goal) = (world.now - 5 * SECOND, Goal::Time(at(world.now - 5 * SECOND), None));
+            assert!(world.restore(time).is_err() && world.search(&goal, false).is_none());
+            let found = world.search(&goal, true);
+            assert_eq!(found.is_some(), is_found, "{deletes} {beside} {backs_up}");
+            if let Some(mut source) = found.filter(|_| backs_up) {
+                let volume = source.cut().unwrap().volume;
+                let stored = serde_json::to_string(&source.source_set().bridges).unwrap();
+                assert_eq!(stored, format!(r#"[{{"lost":["{volume}",1],"by":null}}]"#));
+                source.nodes[0].part.lacks(table().id, false, kula_types::TokenSpan::ALL);
+                assert!(source.archive_lacks(&table()), "a backup without every copy needs its overlap");
+            }
+        }
+    }
+}
+
+#[test]
+fn the_first_mark_after_a_lost_backup_stands_in_for_it_unless_that_came_late() {
+    for is_followed in [true, false] {
+        let mut world = World::archived();
+        world.ticks(7);
+        world.followers[0].take_if(|_| !is_followed);
+        world.back_up();
+        world.ticks(6);
+        world.start(0);
+        world.ticks(9);
+        let lost = world.backups.keys().next_back().unwrap();
+        world.harm(&lost.part(world.ring.nodes[0].id), true);
+        let found = world.search(&Goal::Backup(lost.clone()), true).map(|it| it.cut().unwrap().nothing_after);
+        assert_eq!(found, is_followed.then(|| at(START + 10 * SECOND)));
+    }
+}
+
+#[test]
+fn a_table_that_began_after_a_gap_of_its_keyspace_is_whole() {
+    let (mut world, Table { keyspace, name, .. }) = (World::archived(), &*table());
+    world.short.insert(keyspace.clone(), Shortfall { lost_until: Some(at(world.now)), ..Shortfall::default() });
+    for is_whole in [false, true] {
+        world.ticks(9);
+        assert_eq!(
+            world.repository.at_time(at(world.now - 5 * SECOND), None).unwrap().has_whole(keyspace, name),
+            is_whole
+        );
+        world.schema.join(world.schema.truncate_table(keyspace, name, at(world.now)).unwrap().0);
+    }
+}
+
+#[test]
+fn a_catalog_holds_for_an_earlier_time_after_a_seal_round_but_not_after_a_change() {
+    let Part { ring, roles, .. } = snapshots(&ring(1, 1, Mode::Strict)).remove(0).part;
+    let catalog = |delta: Schema| {
+        let mut schema = Schema::first();
+        schema.join(delta);
+        let schema = Base64(kula_schema::form::encode(&schema).unwrap());
+        Catalog { ring: ring.clone(), schema, roles: roles.clone(), short: BTreeMap::new() }
+    };
+    let (first, table, sealed) = (Schema::first(), table(), Some(kula_types::Horizon { epoch: 1, date: at(5) }));
+    let deltas = [
+        first.advance_seals_at(&[table.id], kula_types::Seal { sealed, ..Default::default() }, at(9)),
+        first.truncate_table(&table.keyspace, &table.name, at(9)).unwrap().0,
+        first.drop_keyspace(&table.keyspace).unwrap(),
+        first.begin_restore(table.id, kula_schema::RestoreSource::new(table.id, 1), None, &BTreeSet::new(), at(9)),
+    ];
+    assert_eq!(deltas.map(|delta| catalog(delta).defines_as(&catalog(first.clone()))), [true, false, false, false]);
+}
