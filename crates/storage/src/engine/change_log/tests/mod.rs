@@ -1,6 +1,7 @@
 //! The change log beside a real commit log: a reader gets every acknowledged change, or learns of a hole.
 
 mod bulk;
+mod past;
 
 use super::*;
 use crate::engine::Records;
