@@ -124,6 +124,7 @@ impl<'a> Drill<'a> {
         let layout = self.fleet.as_ref().map_or(Layout::one_rack(size), |fleet| fleet.layout.successor(size));
         self.tell(format!("the cluster is lost, and a new one of {layout} starts"));
         self.cluster.nodes.clear();
+        self.note_moment();
         self.cluster = Cluster::start(self.sandbox, self.cluster.number + 1, &layout, self.is_sealed)?;
         Ok(())
     }

@@ -2,6 +2,7 @@
 
 use super::{Action, interrupt, when};
 use crate::{
+    consumer::now,
     drill::Drill,
     failure::{Outcome, wrong},
     model::{
@@ -29,6 +30,7 @@ pub fn create(drill: &mut Drill, flags: &str) -> Outcome {
     let mut copies = Copies { lost: drill.cluster.down(), ..Copies::whole(drill.cluster.ring(), drill.is_even) };
     let is_short = copies.coverage_of_all(drill.keyspace.as_ref()).is_short;
     let line = format!("backup create --to STORE {PATIENCE} --output json {flags}");
+    let began = now();
     let job = interrupt::run(drill, &line, if is_short == Known::No { 10 } else { 0 })?;
     let (ended, facts) = (&job.ended, job.ended.json());
     if !(ended.is(0) && is_short != Known::Yes || ended.is(3) && is_short != Known::No) {
@@ -59,6 +61,7 @@ pub fn create(drill: &mut Drill, flags: &str) -> Outcome {
         drill.history.insert(made.clone());
         drill.backups.push(Backup {
             name: made,
+            made: began..now(),
             cluster: drill.cluster.number,
             keyspace: drill.keyspace.clone(),
             copies: Copies { doubtful, ..copies.clone() },

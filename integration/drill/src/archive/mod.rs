@@ -3,6 +3,7 @@
 //! The followers and restores act between the story's steps, with dice of their own. The story's backups, prunes and harm meet the archive's store.
 
 pub mod restore;
+pub mod stand_in;
 
 use crate::{
     actions::{
@@ -35,6 +36,8 @@ pub struct Archive {
     started: usize,
     /// The model at times when no statement or command was under way, oldest first.
     moments: Vec<(i64, Option<Keyspace>)>,
+    /// The same for the clusters that were lost.
+    former_moments: Vec<(i64, Option<Keyspace>)>,
     /// The times whose marks have all that came before and nothing else, each with its chain.
     exact: Vec<(i64, String)>,
     /// The cluster's backups, each with a time after it and the chain that was the newest before it.
@@ -175,15 +178,25 @@ pub fn close(drill: &mut Drill, seed: u64, step: u64) -> Outcome {
     }
     settle(drill)?;
     restore::table(drill, 0, None)?;
+    if seed % 8 == 5 {
+        stand_in::provoke(drill)?;
+    }
     restore::cluster(drill)
 }
 
 /// Turns the archive on, and makes its first backup.
 fn begin(drill: &mut Drill) -> Outcome {
-    let started = drill.archive().started;
+    let Archive { started, mut former_moments, moments, .. } = std::mem::take(drill.archive());
+    former_moments.extend(moments);
     let [for_marks, for_gaps] = [&drill.cluster; 2].map(Logs::begin);
-    drill.archive =
-        Some(Archive { cluster: Some(drill.cluster.number), started, for_marks, for_gaps, ..Archive::default() });
+    drill.archive = Some(Archive {
+        cluster: Some(drill.cluster.number),
+        started,
+        former_moments,
+        for_marks,
+        for_gaps,
+        ..Archive::default()
+    });
     drill.succeed("backup archive --all")?;
     start_follower(drill);
     settle(drill)?;

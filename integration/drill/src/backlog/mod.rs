@@ -116,7 +116,7 @@ impl Story<'_> {
         Ok(())
     }
 
-    /// Lets the fast consumers read while the phase writes. Their reads may repair a replica that is a moment behind.
+    /// Lets the fast consumers read while the phase writes.
     fn follow_live(&mut self) {
         let url = self.drill.node().url();
         self.readers.iter_mut().filter(|reader| !reader.is_slow).for_each(|reader| reader.open_early(&url));
@@ -151,8 +151,9 @@ impl Story<'_> {
     fn compare(&mut self) {
         let mut history = History::default();
         history.note(self.drill.table(TABLE), Passage::Direct, 0);
-        for reader in &self.readers {
+        for reader in self.readers.iter_mut().filter(|reader| !reader.has_differed) {
             let difference = history.judge(&reader.mirror, Some(now()), now()).err();
+            reader.has_differed = difference.is_some();
             self.faults.extend(difference.map(|why| format!("{}: in the mirror of {reader}, {why}", self.phase)));
             self.drill.count("backlog: mirrors that had to equal the model");
         }

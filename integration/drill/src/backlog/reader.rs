@@ -33,6 +33,8 @@ pub struct Reader {
     pub is_slow: bool,
     /// Whether it will halt at its next row.
     pub halts: bool,
+    /// Whether its mirror has differed from the model. Later phases would only report the same row.
+    pub has_differed: bool,
     cursor: Option<String>,
     /// A stream that was opened before the phase's writes.
     early: Option<Stream>,
@@ -53,7 +55,15 @@ impl Reader {
     pub fn new(form: Form, is_slow: bool, directory: &Path) -> Reader {
         let name = format!("{form:?}-{}.jsonl", if is_slow { "slow" } else { "fast" }).to_lowercase();
         let file = BufWriter::new(File::create(directory.join(name)).unwrap());
-        Reader { mirror: Mirror::new(form), is_slow, halts: false, cursor: None, early: None, file }
+        Reader {
+            mirror: Mirror::new(form),
+            is_slow,
+            halts: false,
+            has_differed: false,
+            cursor: None,
+            early: None,
+            file,
+        }
     }
 
     pub fn open_early(&mut self, url: &str) {

@@ -51,6 +51,8 @@ pub struct Backup {
     pub name: String,
     /// The number of the cluster that made it.
     pub cluster: usize,
+    /// The run of its command, in microseconds.
+    pub made: std::ops::Range<i64>,
     pub keyspace: Option<Keyspace>,
     /// The copies as they were made. Damage is taken from the store when it matters, because later backups mend it.
     pub copies: Copies,
