@@ -38,6 +38,10 @@ impl Leading {
         !self.is_full() || self.last().is_some_and(|last| if self.is_reverse() { term > last } else { term < last })
     }
 
+    pub fn has(&self, term: &[u8]) -> bool {
+        self.terms.contains(term)
+    }
+
     pub fn add(&mut self, term: &[u8]) {
         if !self.takes(term) || !self.terms.insert(term.to_vec()) {
             return;

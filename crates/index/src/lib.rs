@@ -8,6 +8,7 @@ pub mod codes;
 #[doc(hidden)]
 pub mod encoded_ranges;
 mod extract;
+mod fingerprints;
 mod leading;
 pub mod limits;
 mod place;
@@ -23,6 +24,7 @@ pub mod view;
 
 pub use analyzer::Analyzer;
 pub use extract::{Cells, Entry, Form, Index, IndexId, Part, Source};
+pub use fingerprints::{RowList, RowSet, fingerprint};
 pub use kula_values::Order;
 pub use leading::Leading;
 pub use place::{Place, put_place};

@@ -27,3 +27,9 @@ pub const SHORTLIST_BASE: usize = 2_048;
 
 /// Further vectors on that list for each candidate that is asked for.
 pub const SHORTLIST_PER_CANDIDATE: usize = 8;
+
+/// Fingerprints of one search: 1 MiB. A filter that passes more rows is applied to one range of tokens after the other.
+pub const FINGERPRINTS_MAX: usize = 128 << 10;
+
+/// Rows that a filter may pass for all their vectors to be scored, which costs about as much as a scan of the codes.
+pub const EXACT_AMONG_MAX: usize = 1_024;

@@ -28,9 +28,9 @@ impl From<Search> for IndexQuery {
 }
 
 impl From<IndexQuery> for Search {
-    fn from(IndexQuery { index, sought }: IndexQuery) -> Search {
+    fn from(IndexQuery { index, sought, .. }: IndexQuery) -> Search {
         let wanted = match sought {
-            Sought::Terms(ranges) => Wanted::Terms(ranges),
+            Sought::Terms(ranges) | Sought::Fingerprints(ranges) => Wanted::Terms(ranges),
             Sought::View { ranges, order } => Wanted::Terms(encoded_ranges::encode(ranges, order)),
             Sought::Nearest(vector) => Wanted::Nearest(vector),
         };

@@ -1,6 +1,9 @@
 //! A request to an index, and the best candidates of a search for vectors.
 
-use crate::{IndexId, Order, Score};
+use crate::{
+    IndexId, Order, RowSet, Score,
+    limits::{CANDIDATES_MAX, FINGERPRINTS_MAX},
+};
 use kula_types::{DecoratedKey, PartitionKey};
 use std::{collections::BTreeSet, ops::Range};
 
@@ -13,11 +16,18 @@ pub type TermRange = Range<Vec<u8>>;
 pub struct IndexQuery {
     pub index: IndexId,
     pub sought: Sought,
+    /// The rows that the caller can use, so that a search for terms or vectors may leave the others out. Needs cluster format 6.
+    pub among: Option<RowSet>,
 }
 
 impl IndexQuery {
     pub fn new(index: IndexId, sought: Sought) -> IndexQuery {
-        IndexQuery { index, sought }
+        IndexQuery { index, sought, among: None }
+    }
+
+    #[must_use]
+    pub fn among(self, among: Option<RowSet>) -> IndexQuery {
+        IndexQuery { among, ..self }
     }
 }
 
@@ -32,6 +42,16 @@ pub enum Sought {
     View { ranges: Vec<TermRange>, order: Order },
     /// The rows nearest to a vector, which has the bytes of CQL. Each candidate is a key of `Nearest::into_keys`.
     Nearest(Vec<u8>),
+    /// The rows with a term in one of the ranges, as one key of `RowList::into_key`. For an index of vectors the ranges are
+    /// keys of `Place`s in one partition. Needs cluster format 6.
+    Fingerprints(Vec<TermRange>),
+}
+
+impl Sought {
+    /// The number of candidates or fingerprints that a search gives at most if it is asked for so many.
+    pub fn bounded(&self, count_max: usize) -> usize {
+        count_max.clamp(1, if matches!(self, Sought::Fingerprints(_)) { FINGERPRINTS_MAX } else { CANDIDATES_MAX })
+    }
 }
 
 /// The answer of a shard or a replica to a search.
@@ -85,6 +105,11 @@ impl Nearest {
     /// Whether a pair with this score would be kept.
     pub fn takes(&self, score: Score) -> bool {
         self.best.len() < self.count_max || self.best.first().is_some_and(|(worst, _)| score > *worst)
+    }
+
+    /// Whether the pairs with this score were displaced by better ones.
+    pub fn is_past(&self, score: Score) -> bool {
+        self.best.first().is_some_and(|(worst, _)| score < *worst)
     }
 
     pub fn add(&mut self, score: Score, place: DecoratedKey) {

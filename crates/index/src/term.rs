@@ -1,7 +1,7 @@
 //! Terms: bytes that sort as values do, within a bound of length. The ranges of terms that conditions ask for.
 
 use crate::{
-    Analyzer, Form, Index, IndexQuery, Sought, Source, TermRange,
+    Analyzer, Form, Index, IndexQuery, Part, Sought, Source, TermRange,
     limits::{RANGES_MAX, TERM_PREFIX_BYTES},
 };
 use kula_values::{Native, Type, ValueError, key::put_sortable};
@@ -106,11 +106,21 @@ impl Index {
 
     fn of_ranges(&self, mut ranges: Vec<TermRange>) -> IndexQuery {
         ranges.retain(|range| range.start < range.end);
-        let is_in_key_with_fields = matches!(&self.source, Source::Clustering { columns, .. } if columns.iter().any(|it| !is_always_sortable(&it.ty)));
-        if is_in_key_with_fields || !is_always_sortable(self.term_type()) {
+        if self.may_be_unsortable() {
             ranges.push(only(UNSORTABLE.to_vec()));
         }
-        IndexQuery { index: self.id, sought: Sought::Terms(ranges) }
+        IndexQuery::new(self.id, Sought::Terms(ranges))
+    }
+
+    fn may_be_unsortable(&self) -> bool {
+        let is_in_key_with_fields = matches!(&self.source, Source::Clustering { columns, .. } if columns.iter().any(|it| !is_always_sortable(&it.ty)));
+        is_in_key_with_fields || !is_always_sortable(self.term_type())
+    }
+
+    /// Whether a version of a row has at most one term, which no change of the schema alters.
+    #[doc(hidden)]
+    pub fn has_one_term(&self) -> bool {
+        self.part == Part::Whole && !self.may_be_unsortable()
     }
 }
 

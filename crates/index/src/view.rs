@@ -10,7 +10,7 @@ use crate::{
 use kula_types::{ClusteringKey, ColumnId, DecoratedKey, PartitionKey, Token};
 use kula_values::{
     KeyColumn, Order, Type, ValueError,
-    key::{ClusteringValues, clustering_key, partition_key, partition_key_values},
+    key::{ClusteringValues, clustering_key, partition_key, partition_key_values, put_sortable},
 };
 use std::ops::{Bound, Range};
 
@@ -143,6 +143,41 @@ impl ViewKey {
             clustering_key(&self.clustering_columns, &values(&self.clustering))?,
         );
         Ok(Some((DecoratedKey::new((self.base.token_of)(&key), key), row)))
+    }
+
+    /// Writes the clustering key of `place` for a view that `keeps_partitions`, without an allocation. False if the row has no
+    /// place, or if `may_begin` rejects the first columns of its key. `values` is scratch memory.
+    #[doc(hidden)]
+    pub fn put_clustering(
+        &self,
+        (key, row, cell): (&PartitionKey, &[u8], &[u8]),
+        may_begin: impl Fn(&[u8]) -> bool,
+        values: &mut ClusteringValues,
+        out: &mut Vec<u8>,
+    ) -> bool {
+        /// Bytes up to which a key is surely within the limits of length.
+        const SHORT_BYTES: usize = 1_024;
+        let mut is_read = false;
+        out.clear();
+        for (part, column) in self.clustering.iter().zip(&self.clustering_columns) {
+            let mut value = cell;
+            if let KeyPart::Clustering(position) = *part {
+                if !std::mem::replace(&mut is_read, true) && values.read(&self.base.clustering, row).is_err() {
+                    return false;
+                }
+                value = values.get(position).unwrap_or_default();
+            }
+            let start = out.len();
+            let is_sortable = put_sortable(&column.ty, value, out).is_ok();
+            if column.order == Order::Descending {
+                out[start..].iter_mut().for_each(|byte| *byte = !*byte);
+            }
+            if !is_sortable || !may_begin(out) {
+                return false;
+            }
+        }
+        (self.filters.is_empty() && out.len() + cell.len() <= SHORT_BYTES)
+            || matches!(self.place(key, row, cell), Ok(Some(_)))
     }
 
     /// Emits the term of one version of a row, if it has one. `buffer` is scratch memory.

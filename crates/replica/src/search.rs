@@ -5,7 +5,7 @@ use crate::{
     messages::{Response, ResponseReply},
 };
 use kula_actor::{Lost, Reply};
-use kula_index::{CandidatePage, IndexQuery, Leading, Nearest, Sought, limits::CANDIDATES_MAX};
+use kula_index::{CandidatePage, IndexQuery, Leading, Nearest, RowList, Sought};
 use kula_storage::{
     ShardSearch, StorageError, StorageHandles,
     engine::{SearchSpan, Sharding},
@@ -47,7 +47,7 @@ pub fn begin_over(
     if shards.is_empty() {
         return reply.send(Ok(Response::Candidates(CandidatePage::default())));
     }
-    let (asked, count_max) = (shards.len(), span.count_max.clamp(1, CANDIDATES_MAX));
+    let (asked, count_max) = (shards.len(), query.sought.bounded(span.count_max));
     let query = Arc::new(query);
     let gathering = Arc::new(Mutex::new(Gathering { answers: Vec::new(), reply: Some(reply) }));
     for shard in shards {
@@ -92,6 +92,11 @@ fn join(pages: Vec<CandidatePage>, sought: &Sought, count_max: usize) -> Candida
             let mut leading = Leading::new(count_max, *order);
             pages.iter().flat_map(|page| &page.keys).for_each(|key| leading.add(key.key.as_bytes()));
             CandidatePage::new(leading.into_keys(), None)
+        }
+        Sought::Fingerprints(_) => {
+            let (mut list, mut keys) = (RowList::new(count_max), pages.iter().flat_map(|page| &page.keys));
+            keys.clone().for_each(|key| list.add_key(key));
+            CandidatePage::new(Vec::from_iter(keys.next().map(|first| list.into_key(first.token))), None)
         }
         Sought::Nearest(_) => {
             let mut nearest = Nearest::new(count_max);

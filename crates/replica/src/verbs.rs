@@ -8,7 +8,7 @@ use crate::{
 };
 use bytes::Bytes;
 use kula_actor::{Lost, Reply};
-use kula_index::{CandidatePage, IndexId, IndexQuery, Sought, TermRange, encoded_ranges};
+use kula_index::{CandidatePage, IndexId, IndexQuery, RowSet, Sought, TermRange, encoded_ranges};
 use kula_lattice::{
     Basis, Columns, Digest, Partition, Slice, SliceLimit, SlicePage,
     codec::{Input, decode_partition, encode_partition},
@@ -135,12 +135,16 @@ fn encode_op(fence: Fence, token: Token, op: &ReplicaOp, now: Mono) -> Result<En
 
 fn search_sent(fence: Fence, query: &IndexQuery, span: &SearchSpan) -> verbs::SearchIndex {
     let blob = |bytes: &[u8]| Blob(Bytes::copy_from_slice(bytes));
-    let terms =
-        |ranges: &[TermRange]| verbs::Sought::Terms(ranges.iter().map(|it| (blob(&it.start), blob(&it.end))).collect());
-    let sought = match &query.sought {
-        Sought::Terms(ranges) => terms(ranges),
-        Sought::View { ranges, order } => terms(&encoded_ranges::encode(ranges.clone(), *order)),
-        Sought::Nearest(vector) => verbs::Sought::Nearest(blob(vector)),
+    let sent = |ranges: &[TermRange]| ranges.iter().map(|it| (blob(&it.start), blob(&it.end))).collect();
+    let sought = match (&query.sought, query.among.as_ref().map(|among| Blob(among.to_bytes().into()))) {
+        (Sought::Terms(ranges), None) => verbs::Sought::Terms(sent(ranges)),
+        (Sought::Terms(ranges), Some(among)) => verbs::Sought::TermsAmong(sent(ranges), among),
+        (Sought::View { ranges, order }, _) => {
+            verbs::Sought::Terms(sent(&encoded_ranges::encode(ranges.clone(), *order)))
+        }
+        (Sought::Nearest(vector), None) => verbs::Sought::Nearest(blob(vector)),
+        (Sought::Nearest(vector), Some(among)) => verbs::Sought::NearestAmong(blob(vector), among),
+        (Sought::Fingerprints(ranges), _) => verbs::Sought::Fingerprints(sent(ranges)),
     };
     verbs::SearchIndex {
         fence: fence.into(),
@@ -156,15 +160,18 @@ fn search_sent(fence: Fence, query: &IndexQuery, span: &SearchSpan) -> verbs::Se
 fn search_of(
     verbs::SearchIndex { table, index, sought, after, through, candidates_max, .. }: verbs::SearchIndex,
 ) -> ReplicaOp {
-    let sought = match sought {
-        verbs::Sought::Terms(ranges) => {
-            encoded_ranges::decode(ranges.iter().map(|(start, end)| start.0.to_vec()..end.0.to_vec()).collect())
-        }
-        verbs::Sought::Nearest(vector) => Sought::Nearest(vector.0.into()),
+    let ranges_of =
+        |sent: Vec<(Blob, Blob)>| sent.iter().map(|(start, end)| start.0.to_vec()..end.0.to_vec()).collect();
+    let (sought, among) = match sought {
+        verbs::Sought::Terms(ranges) => (encoded_ranges::decode(ranges_of(ranges)), None),
+        verbs::Sought::TermsAmong(ranges, among) => (Sought::Terms(ranges_of(ranges)), Some(among)),
+        verbs::Sought::Nearest(vector) => (Sought::Nearest(vector.0.into()), None),
+        verbs::Sought::NearestAmong(vector, among) => (Sought::Nearest(vector.0.into()), Some(among)),
+        verbs::Sought::Fingerprints(ranges) => (Sought::Fingerprints(ranges_of(ranges)), None),
     };
     let (after, count_max) = (DecoratedKey::new(after.0, PartitionKey(after.1.0)), narrow(candidates_max));
     ReplicaOp::Search(Box::new((
-        IndexQuery::new(IndexId(index), sought),
+        IndexQuery::new(IndexId(index), sought).among(among.map(|among| RowSet::from_bytes(&among.0))),
         SearchSpan { table, after, through, count_max },
     )))
 }
@@ -572,9 +579,13 @@ mod tests {
     }
 
     fn search(sought: Sought) -> ReplicaOp {
+        search_among(sought, None)
+    }
+
+    fn search_among(sought: Sought, among: Option<RowSet>) -> ReplicaOp {
         let after = DecoratedKey::before(Token(-5));
         let span = SearchSpan { table: TableId([3; 16]), after, through: Token::MAX, count_max: 9 };
-        ReplicaOp::Search(Box::new((IndexQuery::new(IndexId(5), sought), span)))
+        ReplicaOp::Search(Box::new((IndexQuery::new(IndexId(5), sought).among(among), span)))
     }
 
     #[test]
@@ -634,6 +645,9 @@ mod tests {
             search(of_view(Order::Ascending)),
             search(of_view(Order::Descending)),
             search(Sought::Nearest(vec![0xfe; 4])),
+            search(Sought::Fingerprints(vec![vec![1]..vec![2]])),
+            search_among(Sought::Terms(vec![vec![1]..vec![2]]), Some(RowSet::from_iter([1, 2]))),
+            search_among(Sought::Nearest(vec![0xfe; 4]), Some(RowSet::from_iter([]))),
             ReplicaOp::ReadRange {
                 table,
                 after: DecoratedKey::new(Token(-5), key.clone()),

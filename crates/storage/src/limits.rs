@@ -320,6 +320,25 @@ pub const INDEX_DAMAGE_RETRY_TICKS: u32 = 150;
 /// Terms from which a run of a memtable's index is sorted and closed. A search reads all of the open run, and bisects each other.
 pub const INDEX_RUN_POSTINGS: usize = 2_048;
 
+/// Candidates of a page that a shard compares with its rows: so many, and one in so many more. A stale one has it compare all.
+pub const CHECKED_AT_LEAST: usize = 3;
+pub const CHECKED_ONE_IN: usize = 32;
+
+/// Candidates up to which the shard's own thread compares them, if their rows are in memory.
+pub const CHECKED_INLINE_MAX: usize = 48;
+
+/// Bytes of rows from which a step compares no more candidates.
+pub const CHECKED_BYTES_MAX: usize = 4 << 20;
+
+/// Pages that one search checks. It then answers with stale candidates, and the next search goes on where it ended.
+pub const SEARCH_ROUNDS_MAX: u32 = 64;
+
+/// Memory for the stale index entries of one table in one shard. Each takes two bytes at most, and a bit where they are dense.
+pub const STALE_BYTES_MAX: usize = 4 << 20;
+
+/// Conditions on collections for which a table's stale entries are remembered.
+pub const STALE_SCOPES_MAX: usize = 32;
+
 /// Readers that take searches for vectors. The others stay free for reads of single partitions.
 pub const VECTOR_READERS: usize = READERS / 2;
 

@@ -560,11 +560,12 @@ pub struct ShardSearch {
     /// The time at which the search stops.
     pub deadline: Option<Mono>,
     pub reply: Reply<Result<CandidatePage, StorageError>>,
+    pub(crate) rounds: crate::engine::Rounds,
 }
 
 impl ShardSearch {
     pub fn new(query: IndexQuery, span: SearchSpan, reply: Reply<Result<CandidatePage, StorageError>>) -> Self {
-        ShardSearch { query, span, deadline: None, reply }
+        ShardSearch { query, span, deadline: None, reply, rounds: Default::default() }
     }
 }
 

@@ -358,6 +358,19 @@ fn the_bytes_of_protocol_version_1() {
 }
 
 #[test]
+fn the_bytes_of_searches_with_fingerprints() {
+    let blob = |bytes: &'static [u8]| Blob(Bytes::from_static(bytes));
+    let (ranges, among, mut out) = (vec![(blob(b"a"), blob(b"b"))], blob(b"12345678"), String::new());
+    golden(&mut out, "sought", &Sought::Fingerprints(ranges.clone()));
+    golden(&mut out, "sought", &Sought::TermsAmong(ranges, among.clone()));
+    golden(&mut out, "sought", &Sought::NearestAmong(blob(b"vect"), among));
+    assert_eq!(
+        out,
+        "sought 020101610162\nsought 030101610162083132333435363738\nsought 040476656374083132333435363738\n"
+    );
+}
+
+#[test]
 fn the_bytes_of_searches() {
     let blob = |bytes: &'static [u8]| Blob(Bytes::from_static(bytes));
     let (fence, table, mut out) = (Fence { ring_version: 6, since: 1 }, TableId([9; 16]), String::new());

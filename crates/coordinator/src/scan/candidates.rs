@@ -3,6 +3,7 @@
 //! An owner reports a row if any version that it has matches one condition. An acknowledged cell is at one of the R owners,
 //! so the union lacks no row, whichever parts of it the others lack.
 
+use super::layout::Layout;
 use crate::{
     error::CoordinatorError,
     events::Effect,
@@ -10,8 +11,12 @@ use crate::{
     messages::{SearchAnswer, Timing},
 };
 use kula_actor::Reply;
-use kula_index::{IndexQuery, Leading, Nearest, Sought, limits::CANDIDATES_MAX};
-use kula_types::DecoratedKey;
+use kula_index::{IndexQuery, Leading, Nearest, RowList, RowSet, Sought, limits::CANDIDATES_MAX};
+use kula_replica::SearchSpan;
+use kula_types::{DecoratedKey, Token};
+
+/// Nodes up to which each is asked for a whole list of fingerprints. With three copies, more nodes each give twice their share.
+const WHOLE_LIST_NODES: usize = 6;
 
 pub(super) struct Candidates {
     pub reply: Reply<Result<SearchAnswer, CoordinatorError>>,
@@ -24,6 +29,7 @@ enum Found {
     First { keys: Vec<DecoratedKey>, bytes: usize },
     Best(Nearest),
     OfView(Leading),
+    Listed(RowList),
 }
 
 impl Candidates {
@@ -32,11 +38,12 @@ impl Candidates {
         query: IndexQuery,
         count_max: usize,
     ) -> Candidates {
-        let count_max = count_max.clamp(1, CANDIDATES_MAX);
+        let count_max = query.sought.bounded(count_max);
         let found = match query.sought {
             Sought::View { order, .. } => Found::OfView(Leading::new(count_max, order)),
             Sought::Terms(_) => Found::First { keys: Vec::new(), bytes: 0 },
             Sought::Nearest(_) => Found::Best(Nearest::new(count_max)),
+            Sought::Fingerprints(_) => Found::Listed(RowList::new(count_max)),
         };
         Candidates { reply, query, count_max, found }
     }
@@ -54,16 +61,35 @@ impl Candidates {
         matches!(&self.found, Found::First { keys, bytes } if keys.len() >= self.count_max || *bytes >= limits::SCAN_BYTES_MAX)
     }
 
-    /// Memory of the nearest candidates, which only their number bounds. The other kinds end at the size of a page.
+    /// Memory of the nearest candidates and of fingerprints. The other kinds end at the size of a page.
     pub fn counted_bytes(&self) -> usize {
-        if let Found::Best(nearest) = &self.found { nearest.heap_bytes() } else { 0 }
+        match &self.found {
+            Found::Best(nearest) => nearest.heap_bytes() + self.query.among.as_ref().map_or(0, RowSet::heap_bytes),
+            Found::Listed(list) => list.heap_bytes(),
+            Found::First { .. } | Found::OfView(_) => 0,
+        }
+    }
+
+    /// The request for one node. The fingerprints that all nodes send and get together do not grow with the cluster.
+    pub fn request(&self, layout: &Layout, node: usize, mut span: SearchSpan) -> (IndexQuery, SearchSpan) {
+        let (mut query, first, last) = (self.query.clone(), span.after.token, span.through);
+        let nodes = layout.nodes.len().min(layout.count_runs(first, last));
+        if nodes > WHOLE_LIST_NODES {
+            if matches!(self.found, Found::Listed(_)) {
+                span.count_max = (span.count_max * WHOLE_LIST_NODES).div_ceil(nodes);
+            }
+            if let Some(among) = query.among.as_mut().filter(|among| !among.has_at_most(CANDIDATES_MAX)) {
+                *among = among.within(layout.owned_runs(node, first, last));
+            }
+        }
+        (query, span)
     }
 
     /// Candidates to ask an owner for.
     pub fn wanted(&self) -> usize {
         match &self.found {
             Found::First { keys, .. } => self.count_max - keys.len(),
-            Found::Best(_) | Found::OfView(_) => self.count_max,
+            Found::Best(_) | Found::OfView(_) | Found::Listed(_) => self.count_max,
         }
     }
 
@@ -75,6 +101,7 @@ impl Candidates {
                 keys.push(key.clone());
             }
             Found::Best(nearest) => nearest.add_key(key.clone()),
+            Found::Listed(list) => list.add_key(key),
             Found::OfView(leading) => leading.add(key.key.as_bytes()),
         }
     }
@@ -83,6 +110,7 @@ impl Candidates {
         let candidates = match self.found {
             Found::First { keys, .. } => keys,
             Found::Best(nearest) => nearest.into_keys(),
+            Found::Listed(list) => vec![list.into_key(Token::MAX)],
             Found::OfView(leading) => leading.into_keys(),
         };
         Effect::AnswerSearch { timing, reply: self.reply, answer: Ok(SearchAnswer { candidates, next, timing }) }

@@ -321,3 +321,21 @@ fn a_scan_of_the_own_copy_asks_no_other_node() {
     assert_eq!(answer.unwrap().page.entries.len(), fleet.held[&node(1)].len());
     assert_eq!((fleet.cost.requests, fleet.cost.asked), (1, [node(1)].into()));
 }
+
+#[test]
+fn each_of_many_nodes_gets_the_fingerprints_of_its_own_rows_and_few_others() {
+    let mut fleet = Fleet::new(Shape { nodes: 30, ..TWELVE }, 6_000);
+    fleet.lose_a_rack();
+    let print = |key: &DecoratedKey| kula_index::fingerprint(key.token, Some(&[]));
+    let query =
+        IndexQuery::new(IndexId(1), Sought::Nearest(Vec::new())).among(Some(fleet.keys.iter().map(print).collect()));
+    let (submitted, mut bytes) = (fleet.coordinator.now, 0);
+    let search = IndexSearch::new(table("lww"), query, 10, fleet.level, submitted.after(DEADLINE), Reply::ignored());
+    for effect in fleet.coordinator.step(Event::SearchRows { search, submitted }) {
+        let Effect::Send { to, op: ReplicaOp::Search(search), .. } = effect else { continue };
+        let among = search.0.among.unwrap();
+        assert!(fleet.held[&to].iter().all(|key| among.contains(print(key))));
+        bytes += among.heap_bytes();
+    }
+    assert_eq!(bytes, 2 * 8 * 6_000);
+}

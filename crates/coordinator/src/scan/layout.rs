@@ -112,6 +112,19 @@ impl Layout {
         self.runs.get(self.run_of(from).saturating_add(count - 1)).map_or(Token::MAX, |run| run.through)
     }
 
+    /// The tokens of the runs of a span that a node owns.
+    pub fn owned_runs(
+        &self,
+        node: usize,
+        from: Token,
+        through: Token,
+    ) -> impl Iterator<Item = std::ops::RangeInclusive<Token>> {
+        let is_owned = move |index: &usize| self.groups[self.runs[*index].group].owners.contains(&node);
+        (self.run_of(from)..=self.run_of(through))
+            .filter(is_owned)
+            .map(|index| self.start_of(index)..=self.runs[index].through)
+    }
+
     pub fn count_runs(&self, from: Token, through: Token) -> usize {
         self.run_of(through).saturating_sub(self.run_of(from)) + 1
     }

@@ -431,7 +431,8 @@ impl Scanning {
         let (wanted, bytes_max) = window.page_size(layout, node, through, self.listing.partitions_wanted());
         let op = match &self.listing {
             Listing::Candidates(it) => {
-                ReplicaOp::Search(Box::new((it.query.clone(), SearchSpan { table, after, through, count_max: wanted })))
+                let span = SearchSpan { table, after, through, count_max: wanted };
+                ReplicaOp::Search(Box::new(it.request(layout, node, span)))
             }
             Listing::Keys(_) | Listing::Rows(_) => ReplicaOp::ReadRange {
                 table,

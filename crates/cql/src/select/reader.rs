@@ -5,7 +5,7 @@ use kula_coordinator::{ReadAnswer, RowSelection, RowsAnswer, ScanAnswer, ScanPos
 use kula_index::IndexQuery;
 use kula_schema::Table;
 use kula_types::{DecoratedKey, PartitionKey, Token};
-use std::sync::Arc;
+use std::{ops::RangeInclusive, sync::Arc};
 
 /// A range of rows of a table. The fields are those of `kula_coordinator::RowsScan`.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -25,6 +25,12 @@ pub struct RowSearch {
     pub after: DecoratedKey,
     pub through: Token,
     pub count_max: usize,
+}
+
+impl RowSearch {
+    pub(super) fn of_tokens(search: IndexQuery, tokens: &RangeInclusive<Token>, count_max: usize) -> RowSearch {
+        RowSearch { search, after: DecoratedKey::before(*tokens.start()), through: *tokens.end(), count_max }
+    }
 }
 
 /// The reads of one request. Each call is one request to a coordinator, at the client's consistency level and with a
@@ -65,6 +71,11 @@ pub trait Reader {
 
     /// Whether other nodes may stand in for the replicas of a table's partition. They keep no indexes.
     fn has_fallbacks(&self, _table: &definitions::Table) -> bool {
+        false
+    }
+
+    /// Whether all nodes know `Sought::Fingerprints` and `IndexQuery::among`.
+    fn has_fingerprints(&self) -> bool {
         false
     }
 

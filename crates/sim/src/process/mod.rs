@@ -598,7 +598,9 @@ impl Process {
                 step.later.extend(read.map(|read| (0, Message::RunRead { read: Box::new(read) })));
             }
             Message::Search { shard, question } => {
-                let read = self.storage.shards[shard].search(*question);
+                let post = self.post.clone();
+                let back = move |question| post.message(Message::Search { shard, question: Box::new(question) });
+                let read = self.storage.shards[shard].search(*question, back);
                 step.later.extend(read.map(|read| (0, Message::RunRead { read: Box::new(read) })));
             }
             Message::Log { event } => self.log(event, step),

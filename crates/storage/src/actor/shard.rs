@@ -279,7 +279,7 @@ impl ShardActor {
     /// is free.
     fn read_elsewhere(&mut self, read: WaitingRead, ctx: &KulaContext<Self>) {
         let unfinished = |reader: &&Reader| reader.unfinished.load(Ordering::Relaxed);
-        let is_linear = matches!(&read, WaitingRead::Search { read, .. } if read.is_linear());
+        let is_linear = matches!(&read, WaitingRead::Search(search) if search.is_linear());
         // A scan cannot know the size of its rows beforehand, so those that may meet a large one take turns at one thread.
         let may_be_large = matches!(&read, WaitingRead::Range { read, .. }
             if self.machine.has_large_rows(read.table()));
@@ -563,11 +563,14 @@ impl Handler<ShardSearch> for ShardActor {
     type Result = ();
 
     fn handle(&mut self, search: ShardSearch, ctx: &mut Self::Context) {
-        let deadline = search.deadline;
-        let Some(mut waiting) = self.machine.search(search) else { return };
-        if let (WaitingRead::Search { read, .. }, Some(deadline)) = (&mut waiting, deadline) {
+        let shard = ctx.actor_ref().clone();
+        // Past the bound: the search was admitted when it first came.
+        let Some(mut waiting) = self.machine.search(search, move |search| drop(shard.tell_forced(search))) else {
+            return;
+        };
+        if let WaitingRead::Search(search) = &mut waiting {
             let clock = self.clock.clone();
-            read.is_late = Box::new(move || clock.mono() >= deadline);
+            search.set_clock(move || clock.mono());
         }
         self.read_elsewhere(waiting, ctx);
     }

@@ -65,6 +65,7 @@ pub use records::{Change, ChangeKind, Records};
 pub use scan::{PageBudget, Scan, ScanError, Scanned};
 pub use scrub::{BlockId, DamagedBlock, ScrubJob, Scrubbed};
 pub use secondary::{IndexJob, IndexRead, Indexed, IndexesByTable, SearchSpan, SecondariesByTable};
+pub(crate) use secondary::{Rounds, SearchStep};
 pub use settings::{ColumnsByTable, DroppedColumns, HorizonsByTable, SchemaSettings, Seals, SettingsByTable};
 pub(crate) use shard::Circumstances;
 pub use shard::lacking::{Comparison, Lacking};

@@ -3,9 +3,52 @@
 use super::{ShardMachine, WaitingRead, effect::Effect};
 use crate::{
     ShardSearch, StorageError,
-    engine::{Indexed, Job, SecondariesByTable},
+    engine::{Indexed, Job, SearchStep, SecondariesByTable},
 };
-use std::{sync::Arc, time::Duration};
+use kula_types::Mono;
+use std::{ops::ControlFlow, sync::Arc, time::Duration};
+
+/// A step of a search on its way to a thread that may wait for the device.
+pub struct WaitingSearch {
+    step: SearchStep,
+    search: ShardSearch,
+    back: Box<dyn FnOnce(ShardSearch) + Send>,
+}
+
+impl WaitingSearch {
+    /// Whether the step reads a whole index.
+    pub fn is_linear(&self) -> bool {
+        self.step.is_linear()
+    }
+
+    /// Lets the step keep to the search's deadline.
+    pub fn set_clock(&mut self, now: impl Fn() -> Mono + Send + 'static) {
+        if let Some(deadline) = self.search.deadline {
+            self.step.set_deadline(deadline, now);
+        }
+    }
+
+    /// Answers the search and returns the number of its candidates, or hands it back to its shard.
+    pub(super) fn run(self) -> Result<Option<usize>, StorageError> {
+        Ok(advance(self.step, self.search)?.map_continue(self.back).break_value())
+    }
+
+    pub(super) fn refuse(self, error: StorageError) {
+        self.search.reply.send(Err(error));
+    }
+}
+
+/// Runs a step, and answers the search unless it needs another.
+fn advance(step: SearchStep, search: ShardSearch) -> Result<ControlFlow<usize, ShardSearch>, StorageError> {
+    let answer = match step.run(&search.query.sought, search.span.count_max) {
+        Ok(ControlFlow::Continue(rounds)) => return Ok(ControlFlow::Continue(ShardSearch { rounds, ..search })),
+        Ok(ControlFlow::Break(page)) => Ok(page),
+        Err(error) => Err(error),
+    };
+    let ended = answer.as_ref().map(|page| ControlFlow::Break(page.keys.len())).map_err(Clone::clone);
+    search.reply.send(answer);
+    ended
+}
 
 impl ShardMachine {
     pub fn set_secondaries(&mut self, secondaries: Arc<SecondariesByTable>, effects: &mut Vec<Effect>) {
@@ -14,14 +57,25 @@ impl ShardMachine {
         self.begin_indexing(effects);
     }
 
-    /// Answers a search from memory. Returns it if it needs a thread that may wait for the device.
-    pub fn search(&self, ShardSearch { query, span, reply, .. }: ShardSearch) -> Option<WaitingRead> {
-        match self.shard.begin_search(query, span) {
-            Ok(read) if read.is_quick() => reply.send(read.run()),
-            Ok(read) => return Some(WaitingRead::Search { read, reply }),
-            Err(error) => reply.send(Err(error)),
+    /// Takes a search as far as memory goes. Returns a step that needs another thread, which passes the search to `back` if it
+    /// must come here again.
+    pub fn search(
+        &self,
+        mut search: ShardSearch,
+        back: impl FnOnce(ShardSearch) + Send + 'static,
+    ) -> Option<WaitingRead> {
+        loop {
+            match std::mem::take(&mut search.rounds).begin(&self.shard, &search.query, &search.span) {
+                Ok(step) if step.is_quick() => search = advance(step, search).ok()?.continue_value()?,
+                Ok(step) => {
+                    return Some(WaitingRead::Search(Box::new(WaitingSearch { step, search, back: Box::new(back) })));
+                }
+                Err(error) => {
+                    search.reply.send(Err(error));
+                    return None;
+                }
+            }
         }
-        None
     }
 
     /// Begins the next build, unless one is running. It changes no manifest, so it runs beside flushes and merges.

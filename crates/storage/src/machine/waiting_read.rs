@@ -2,17 +2,16 @@
 
 use crate::{
     RangePage, StorageError,
-    engine::{Comparison, IndexRead, Lacking, PageRead, PartRead, SliceRead},
+    engine::{Comparison, Lacking, PageRead, PartRead, SliceRead},
 };
 use kula_actor::{MailboxError, Reply};
-use kula_index::CandidatePage;
 use kula_lattice::SlicePage;
 
 pub enum WaitingRead {
     Copies { comparisons: Vec<Comparison>, reply: Reply<Vec<Lacking>> },
     Slice { read: SliceRead, reply: Reply<Result<SlicePage, StorageError>> },
     Range { read: PageRead, reply: Reply<Result<RangePage, StorageError>> },
-    Search { read: IndexRead, reply: Reply<Result<CandidatePage, StorageError>> },
+    Search(Box<super::indexes::WaitingSearch>),
 }
 
 impl WaitingRead {
@@ -71,12 +70,7 @@ impl WaitingRead {
                 reply.send(page);
                 ended
             }
-            WaitingRead::Search { read, reply } => {
-                let page = read.run();
-                let ended = page.as_ref().map(|page| Some(page.keys.len())).map_err(Clone::clone);
-                reply.send(page);
-                ended
-            }
+            WaitingRead::Search(search) => search.run(),
         }
     }
 
@@ -85,7 +79,7 @@ impl WaitingRead {
         match self {
             WaitingRead::Copies { .. } => {}
             WaitingRead::Slice { reply, .. } => reply.send(Err(error.into())),
-            WaitingRead::Search { reply, .. } => reply.send(Err(error.into())),
+            WaitingRead::Search(search) => search.refuse(error.into()),
             WaitingRead::Range { reply, .. } => reply.send(Err(error.into())),
         }
     }

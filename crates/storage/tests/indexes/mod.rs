@@ -1,5 +1,6 @@
 //! Secondary indexes through flushes, merges, restarts and damage: a search names every matching row, or is refused.
 
+mod replicas;
 mod vectors;
 mod views;
 

@@ -12,16 +12,16 @@ use std::ops::RangeInclusive;
 const ROWS: u64 = 4_000;
 
 /// The tokens that `Indexed::write` gives to its keys.
-fn token_of(key: &PartitionKey) -> Token {
+pub(super) fn token_of(key: &PartitionKey) -> Token {
     let number = key.as_bytes().iter().fold(0, |number: u64, byte| number << 8 | u64::from(*byte));
     Token(number.wrapping_mul(0x9e37_79b9_7f4a_7c15).cast_signed())
 }
 
-fn clustering() -> Vec<KeyColumn> {
+pub(super) fn clustering() -> Vec<KeyColumn> {
     vec![KeyColumn { ty: Native::Bigint.into(), order: Order::Ascending }]
 }
 
-fn view() -> ViewKey {
+pub(super) fn view() -> ViewKey {
     let (base, by_row) =
         (BaseKey::new(1, clustering(), token_of), vec![(KeyPart::Clustering(0), clustering().remove(0))]);
     ViewKey::new(IndexId(7), base, vec![KeyPart::Cell(ColumnId(1))], by_row, vec![])

@@ -190,6 +190,12 @@ pub enum Sought {
     /// Ranges of terms, each without its end.
     Terms(#[serde(deserialize_with = "crate::list::grown")] Vec<(Blob, Blob)>),
     Nearest(Blob),
+    /// The fingerprints of the rows with these terms (`docs/format/sstable-secondary.md`). From cluster format 6 on, as are the next two.
+    Fingerprints(#[serde(deserialize_with = "crate::list::grown")] Vec<(Blob, Blob)>),
+    /// As `Terms`, among the rows with these fingerprints.
+    TermsAmong(#[serde(deserialize_with = "crate::list::grown")] Vec<(Blob, Blob)>, Blob),
+    /// As `Nearest`, among the rows with these fingerprints.
+    NearestAmong(Blob, Blob),
 }
 
 /// The part of the partition that the coordinator wants.

@@ -19,7 +19,7 @@ use kula_coordinator::{
     ReadAnswer, RowSelection, RowsAnswer, ScanAnswer, ScanEntry, ScanPosition, ScanRowsAnswer, SearchAnswer, Timing,
     shown_siblings,
 };
-use kula_index::{Entry, Form, Nearest, Probe, Sought, put_place};
+use kula_index::{Entry, Form, Nearest, Probe, RowList, Sought, fingerprint, put_place};
 use kula_lattice::{Cell, CellId, Context as Seen, EncodedRow, Join, NewSibling, Partition, RowsBuilder, Slice};
 use kula_placement::Partitioner;
 use kula_schema::Table;
@@ -52,6 +52,8 @@ pub(super) struct Store {
     /// For each read in turn, the rows that it looks at before its deadline comes, deleted ones included. Empty if no
     /// deadline ever comes.
     pub row_budget: Vec<usize>,
+    /// The length of a list of fingerprints; 0 if a replica has none yet, and None before cluster format 6.
+    pub fingerprints_max: Option<usize>,
     turn: Counter<usize>,
     /// The reads so far.
     pub reads: RefCell<Vec<Read>>,
@@ -80,6 +82,7 @@ impl Store {
             now: Timestamp::from_micros(fixture::NOW).unwrap(),
             writes: 0,
             row_budget: Vec::new(),
+            fingerprints_max: Some(usize::MAX),
             turn: Counter::new(0),
             reads: RefCell::default(),
         }
@@ -133,6 +136,19 @@ impl Store {
     /// As if the write had failed, and reached only a replica that the reads ask and the searches do not.
     pub fn forget_terms_of_last_write(&mut self) {
         self.versions.pop();
+    }
+
+    /// Deals the writes in turn to these replicas. Each names only its own newest versions, except that number 3 names all.
+    pub fn diverge(&mut self, reached: &[usize]) {
+        let mut joined = BTreeMap::<_, Partition>::new();
+        for ((table, key, delta), replica) in std::mem::take(&mut self.versions).into_iter().zip(reached.iter().cycle())
+        {
+            match replica {
+                3 => self.versions.push((table, key, delta)),
+                _ => joined.entry((table, key, replica)).or_default().join(delta),
+            }
+        }
+        self.versions.extend(joined.into_iter().map(|((table, key, _), own)| (table, key, own.normal(None))));
     }
 
     /// Takes a column from a table's definition. The cells stay, as they do in storage.
@@ -367,12 +383,18 @@ impl Reader for Store {
         Ok(ScanRowsAnswer { entries, visible_at: self.now, next, timing: Timing::default() })
     }
 
+    fn has_fingerprints(&self) -> bool {
+        self.fingerprints_max.is_some()
+    }
+
     async fn search_rows(
         &self,
         table: &Arc<Table>,
         RowSearch { search, after, through, count_max }: RowSearch,
     ) -> Result<Option<SearchAnswer>, Infallible> {
         let budget = self.begin(Read::Search);
+        let is_list = matches!(search.sought, Sought::Fingerprints(_));
+        assert!(self.has_fingerprints() || !(is_list || search.among.is_some()));
         if let Sought::View { ref ranges, order } = search.sought {
             let (_, view) = table.views().find(|(_, it)| it.definition.index_id() == search.index).unwrap();
             let (key, mut leading) =
@@ -393,13 +415,22 @@ impl Reader for Store {
         }
         let index = table.indexes().map(|(_, it)| table.index(it).unwrap()).find(|it| it.id == search.index).unwrap();
         let (mut first, mut nearest) = (BTreeSet::new(), Nearest::new(count_max));
+        let mut list = RowList::new(self.fingerprints_max.unwrap_or(0));
         for (_, id, delta) in self.versions.iter().filter(|(of, id, _)| *of == table.id && id.token <= through) {
             for entry in Entry::all_of(id.key.as_bytes(), delta) {
                 let mut place = Vec::new();
                 put_place(entry.key, entry.row, &mut place);
                 let place = DecoratedKey::new(id.token, PartitionKey(place.into()));
+                let print = fingerprint(id.token, entry.row);
                 index.extract(entry, &mut Vec::new(), |bytes| match (&search.sought, index.form) {
-                    _ if place <= after => {}
+                    _ if place <= after || search.among.as_ref().is_some_and(|among| !among.contains(print)) => {}
+                    (Sought::Fingerprints(_), _) if self.fingerprints_max == Some(0) => list.give_up(),
+                    (Sought::Fingerprints(ranges), form) => {
+                        let term = if matches!(form, Form::Terms(_)) { bytes } else { place.key.as_bytes() };
+                        if ranges.iter().any(|range| range.contains(&term.to_vec())) {
+                            list.add(print);
+                        }
+                    }
                     (Sought::Terms(ranges), _) => {
                         first.extend(ranges.iter().any(|range| range.contains(&bytes.to_vec())).then(|| place.clone()))
                     }
@@ -410,6 +441,13 @@ impl Reader for Store {
                     (Sought::Nearest(_), Form::Terms(_)) => panic!("{index:?} has no vectors"),
                 });
             }
+        }
+        if is_list {
+            return Ok(Some(SearchAnswer {
+                candidates: vec![list.into_key(through)],
+                next: None,
+                timing: Timing::default(),
+            }));
         }
         let count = count_max.min(budget);
         let first: Vec<DecoratedKey> = first.into_iter().take(count).collect();

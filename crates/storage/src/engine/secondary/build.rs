@@ -3,6 +3,7 @@
 use super::{
     IndexError,
     file::{DataBlockStart, Directory, IndexFile, IndexWriter, PAGE_BLOCKS, Page, Segment, count},
+    fingerprints::{FINGERPRINTS, FingerprintsBuilder, ids_in_file},
     terms::TermsBuilder,
     vectors::VectorsBuilder,
 };
@@ -16,7 +17,7 @@ use crate::{
 };
 use bytes::BufMut;
 use kula_disk::Disk;
-use kula_index::{Form, Secondary};
+use kula_index::{Form, Secondary, fingerprint};
 use std::ops::ControlFlow;
 
 /// As for `Job::run`.
@@ -60,6 +61,7 @@ pub(in crate::engine) fn build_for_piece(disk: &dyn Disk, piece: &Piece, indexes
 struct Builder<'a> {
     writer: IndexWriter<'a>,
     indexes: Vec<OpenIndex<'a>>,
+    prints: Option<FingerprintsBuilder>,
     pages: Vec<Page>,
     /// The start and the bytes of the locator's open page.
     page: Option<(DataBlockStart, Vec<u8>)>,
@@ -107,14 +109,16 @@ impl<'a> Builder<'a> {
             };
             OpenIndex { index, open, segments: Vec::new() }
         };
+        let prints = ids_in_file(indexes).any(|id| id == FINGERPRINTS).then(FingerprintsBuilder::default);
         let indexes = indexes.iter().map(open).collect();
-        Builder { writer, indexes, pages: Vec::new(), page: None, entry: 0, scratch: Vec::new() }
+        Builder { writer, indexes, prints, pages: Vec::new(), page: None, entry: 0, scratch: Vec::new() }
     }
 
     fn add(&mut self, block: &EntryBlock) -> Result<(), IndexError> {
         let (stored, first) = (block.stored(), self.entry);
         let with_statics = self.indexes.iter().any(|open| open.index.needs_statics());
-        block.for_each(with_statics, |_, entry| {
+        block.for_each(with_statics, |token, entry| {
+            self.prints.iter_mut().for_each(|prints| prints.add(fingerprint(token, entry.row)));
             for OpenIndex { index, open, .. } in &mut self.indexes {
                 index.extract(entry, &mut self.scratch, |bytes| match open {
                     OpenSegment::Terms(terms) => terms.add(bytes, self.entry),
@@ -127,6 +131,7 @@ impl<'a> Builder<'a> {
         for index in self.indexes.iter_mut().filter(|index| index.is_full(share)) {
             index.end_segment(&mut self.writer)?;
         }
+        self.prints.iter_mut().try_for_each(|prints| prints.write(&mut self.writer, false))?;
         let (_, page) =
             self.page.get_or_insert_with(|| (DataBlockStart { offset: stored.start, entry: first }, Vec::new()));
         page.put_u32_le(
@@ -146,7 +151,9 @@ impl<'a> Builder<'a> {
     fn finish(mut self) -> Result<IndexFile, IndexError> {
         self.end_page()?;
         self.indexes.iter_mut().try_for_each(|index| index.end_segment(&mut self.writer))?;
-        let indexes = self.indexes.into_iter().map(|open| (open.index.id(), open.segments)).collect();
+        self.prints.iter_mut().try_for_each(|prints| prints.write(&mut self.writer, true))?;
+        let indexes = self.indexes.into_iter().map(|open| (open.index.id(), open.segments));
+        let indexes = indexes.chain(self.prints.map(|prints| (FINGERPRINTS, prints.segments))).collect();
         self.writer.finish(&Directory { pages: self.pages, indexes })
     }
 }

@@ -1,7 +1,7 @@
 //! The file with all secondary indexes of one SSTable: checked blocks, and a directory that stays in memory.
 #![doc = include_str!("../../../../../docs/format/sstable-secondary.md")]
 
-use super::{IndexError, vectors::Coded};
+use super::{IndexError, stale::PartId, vectors::Coded};
 use crate::engine::sstable::{FileId, Sstable};
 use bytes::{Buf, BufMut, Bytes};
 use kula_disk::{Disk, File};
@@ -60,6 +60,7 @@ pub(super) struct Located {
 pub(super) struct Segment {
     pub entries: Range<u32>,
     pub blocks: Blocks,
+    pub id: PartId,
 }
 
 /// Each block with its first term. Those of vectors have no term (`vectors`).
@@ -156,18 +157,19 @@ impl IndexFile {
         if *checksum == self.seed.checksum(offset, payload) { Ok(payload) } else { Err(IndexError::Damaged) }
     }
 
-    /// Reads the blocks with these numbers from an array of `IndexWriter::array`, and checks each as it is taken.
+    /// Reads the blocks with these ascending numbers from an array of `IndexWriter::array` in one call, and checks each as it is taken.
     pub(super) fn read_array<'b>(
         &'b self,
         (array, payload_bytes): (BlockAt, usize),
-        numbers: Range<usize>,
+        numbers: &'b [usize],
         buffer: &'b mut Vec<u8>,
     ) -> Result<impl Iterator<Item = Result<&'b [u8], IndexError>>, IndexError> {
         let bytes = payload_bytes + CHECKSUM_BYTES;
-        let first = array.offset + (numbers.start * bytes) as u64;
-        buffer.resize(numbers.len() * bytes, 0);
+        let first = array.offset + (numbers[0] * bytes) as u64;
+        buffer.resize((numbers[numbers.len() - 1] + 1 - numbers[0]) * bytes, 0);
         self.file.read_exact_at(buffer, first)?;
-        Ok((first..).step_by(bytes).zip(buffer.chunks_exact(bytes)).map(|(offset, block)| self.checked(offset, block)))
+        let (starts, buffer) = (numbers.iter().map(move |number| (number - numbers[0]) * bytes), &*buffer);
+        Ok(starts.map(move |start| self.checked(first + start as u64, &buffer[start..][..bytes])))
     }
 
     /// As `read`, through the block cache.
@@ -267,6 +269,11 @@ pub(super) fn count(number: usize) -> u32 {
 }
 
 impl BlockAt {
+    /// The distance from an earlier block of the same segment.
+    pub fn bytes_after(self, earlier: BlockAt) -> u32 {
+        u32::try_from(self.offset - earlier.offset).unwrap_or_else(|_| unreachable!("a segment is bounded"))
+    }
+
     /// The number of blocks in an array of `IndexWriter::array`.
     pub fn array_len(self, payload_bytes: usize) -> usize {
         self.bytes as usize / (payload_bytes + CHECKSUM_BYTES)
@@ -318,6 +325,10 @@ impl Directory {
 }
 
 impl Segment {
+    pub fn new(entries: Range<u32>, blocks: Blocks) -> Segment {
+        Segment { entries, blocks, id: PartId::default() }
+    }
+
     fn put(&self, out: &mut Vec<u8>) {
         out.put_u32_le(self.entries.start);
         out.put_u32_le(self.entries.end);
@@ -331,6 +342,6 @@ impl Segment {
         let entries = rest.try_get_u32_le()?..rest.try_get_u32_le()?;
         let block =
             |rest: &mut &[u8]| Ok((take_list(rest, |rest| Ok(rest.try_get_u8()?))?.into(), BlockAt::take(rest)?));
-        Ok(Segment { entries, blocks: take_list(rest, block)? })
+        Ok(Segment::new(entries, take_list(rest, block)?))
     }
 }

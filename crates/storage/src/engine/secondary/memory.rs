@@ -1,16 +1,20 @@
 //! The indexes of one memtable. A write appends its own terms and reads nothing, so those of older versions stay.
 
-use super::terms::prefix;
+use super::{
+    admission::{Admission, Offered},
+    file::count,
+    fingerprints::Listing,
+    stale::{Origin, PartId, fresh},
+    terms::prefix,
+    views,
+};
 use crate::limits;
-use kula_index::{Entry, Form, IndexId, Leading, Nearest, Probe, Score, Secondary, TermRange, codes, put_place};
+use kula_index::{
+    Entry, Form, IndexId, Leading, Nearest, Probe, RowList, Score, Secondary, TermRange, codes, fingerprint, put_place,
+};
 use kula_lattice::Partition;
 use kula_types::{DecoratedKey, PartitionKey, TableId, Token};
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    mem,
-    ops::{Range, RangeInclusive},
-    sync::Arc,
-};
+use std::{collections::BTreeMap, mem, ops::Range, sync::Arc};
 
 #[derive(Clone, Default)]
 pub(in crate::engine) struct MemoryIndexes {
@@ -39,6 +43,7 @@ pub(super) struct Run {
     is_sorted: bool,
     /// The codes of the vectors of a full run, if the index keeps codes.
     pub codes: Vec<u8>,
+    id: PartId,
 }
 
 #[derive(Clone)]
@@ -56,9 +61,9 @@ struct Posting {
 type Position<'a> = (Token, &'a [u8], Option<&'a [u8]>);
 
 fn appended(bytes: &[u8], to: &mut Vec<u8>) -> Range<u32> {
-    let start = super::file::count(to.len());
+    let start = count(to.len());
     to.extend_from_slice(bytes);
-    start..super::file::count(to.len())
+    start..count(to.len())
 }
 
 fn part<'a>(bytes: &'a [u8], range: &Range<u32>) -> &'a [u8] {
@@ -140,8 +145,18 @@ impl Run {
         self.postings.len()
     }
 
-    pub fn token_at(&self, position: usize) -> Token {
-        self.postings[position].token
+    fn fingerprint(&self, posting: &Posting) -> u64 {
+        fingerprint(posting.token, posting.row.as_ref().map(|row| part(&self.keys, row)))
+    }
+
+    fn is_wanted(&self, posting: &Posting, Admission { tokens, among, .. }: &Admission) -> bool {
+        tokens.contains(&posting.token) && among.as_ref().is_none_or(|among| among.contains(self.fingerprint(posting)))
+    }
+
+    /// The test whether the vector at a position may be a candidate.
+    pub fn gate(&self, admission: &Admission) -> impl Fn(usize) -> bool {
+        let stale = admission.stale(&self.id);
+        move |position| self.is_wanted(&self.postings[position], admission) && !stale.contains(count(position))
     }
 
     fn bytes(&self) -> usize {
@@ -154,6 +169,8 @@ impl Run {
             self.codes = codes::encode(similarity, &self.terms, vector_bytes);
         }
         if self.is_sorted {
+            // Stale postings are known by their positions, which change here.
+            self.id = PartId::default();
             let term = |posting: &Posting| part(&self.terms, &posting.term);
             self.postings.sort_unstable_by(|a, b| a.prefix.cmp(&b.prefix).then_with(|| term(a).cmp(term(b))));
         }
@@ -167,85 +184,125 @@ impl Run {
         (*token, part(&self.keys, key), row.as_ref().map(|row| part(&self.keys, row)))
     }
 
-    fn matches<'a>(&'a self, range: &'a TermRange) -> impl Iterator<Item = &'a Posting> {
+    /// The postings with a term in a range that are not known to be stale, each with its position.
+    fn matches<'a>(
+        &'a self,
+        range: &'a TermRange,
+        admission: &'a Admission,
+    ) -> impl DoubleEndedIterator<Item = (u32, &'a Posting)> {
         let is_below = |bound: &'a [u8]| {
             let first = prefix(bound);
             move |it: &Posting| it.prefix < first || (it.prefix == first && part(&self.terms, &it.term) < bound)
         };
         let (is_early, is_in_time) = (is_below(&range.start), is_below(&range.end));
-        let start = if self.is_sorted { self.postings.partition_point(is_early) } else { 0 };
-        let postings = self.postings[start..].iter().take_while(move |it| !self.is_sorted || is_in_time(it));
-        postings.filter(move |it| self.is_sorted || (!is_early(it) && is_in_time(it)))
+        let (mut start, mut end) = (0, self.len());
+        if self.is_sorted {
+            start = self.postings.partition_point(is_early);
+            let has_any = self.postings.get(start).is_some_and(is_in_time);
+            end = if has_any { self.postings.partition_point(is_in_time) } else { start };
+        }
+        let postings =
+            fresh(count(start)..count(end), admission.stale(&self.id)).map(|at| (at, &self.postings[at as usize]));
+        postings.filter(move |(_, it)| self.is_sorted || (!is_early(it) && is_in_time(it)))
     }
 
-    /// Offers a view's terms in a range whose rows have these tokens, as far as they are taken.
-    pub fn lead(&self, range: &TermRange, tokens: &RangeInclusive<Token>, leading: &mut Leading) {
-        let term = |posting: &Posting| part(&self.terms, &posting.term);
-        if !self.is_sorted {
-            // The latest writes often have the greatest terms.
-            let mut own = Vec::from_iter(self.matches(range).filter(|it| tokens.contains(&it.token)));
-            if leading.is_reverse() {
-                own.reverse();
-            }
-            return own.into_iter().for_each(|posting| leading.add(term(posting)));
-        }
-        let rest = &self.postings[self.postings.partition_point(|it| *term(it) < *range.start)..];
-        let mut own = rest[..rest.partition_point(|it| *term(it) < *range.end)].iter();
-        while let Some(posting) = if leading.is_reverse() { own.next_back() } else { own.next() }
-            && leading.takes(term(posting))
-        {
-            if tokens.contains(&posting.token) {
-                leading.add(term(posting));
+    /// Offers a view's terms in a range, as far as they are taken.
+    pub fn lead(&self, range: &TermRange, admission: &Admission, leading: &mut Leading) {
+        let mut own = self.matches(range, admission);
+        // In an open run too, the latest writes often have the greatest terms.
+        while let Some((at, posting)) = if leading.is_reverse() { own.next_back() } else { own.next() } {
+            let term = part(&self.terms, &posting.term);
+            match leading.takes(term) {
+                true if admission.tokens.contains(&posting.token) => {
+                    views::offer(term, Origin::new(&self.id, at), admission, leading)
+                }
+                false if self.is_sorted => break,
+                true | false => {}
             }
         }
     }
 
-    /// Offers the vectors with these tokens.
-    pub fn rank(&self, probe: &Probe, tokens: &RangeInclusive<Token>, nearest: &mut Nearest) {
-        for position in (0..self.len()).filter(|position| tokens.contains(&self.token_at(*position))) {
-            self.rank_one(probe, position, nearest);
+    /// Adds the fingerprints of the rows that are asked for.
+    pub fn list(&self, listing: &Listing, admission: &Admission, list: &mut RowList) {
+        let is_own = |posting: &&Posting| admission.tokens.contains(&posting.token);
+        let (add, mut place) = (|posting: &Posting| _ = list.add(self.fingerprint(posting)), Vec::new());
+        match listing {
+            Listing::Terms(ranges) => {
+                ranges
+                    .iter()
+                    .flat_map(|range| self.matches(range, admission))
+                    .map(|(_, it)| it)
+                    .filter(is_own)
+                    .for_each(add);
+            }
+            Listing::Places(ranges) => {
+                let is_within = |posting: &&Posting| {
+                    let (_, key, row) = self.position(posting);
+                    place.clear();
+                    put_place(key, row, &mut place);
+                    ranges.iter().any(|range| range.contains(&place))
+                };
+                self.postings.iter().filter(is_own).filter(is_within).for_each(add);
+            }
+        }
+    }
+
+    /// Offers the vectors that may be candidates.
+    pub fn rank(&self, probe: &Probe, admission: &Admission, nearest: &mut Nearest) {
+        let admits = self.gate(admission);
+        for position in (0..self.len()).filter(|position| admits(*position)) {
+            self.rank_one(probe, position, admission, nearest);
         }
     }
 
     /// Offers the vector at a position, and returns its score.
-    pub fn rank_one(&self, probe: &Probe, position: usize, nearest: &mut Nearest) -> Score {
+    pub fn rank_one(&self, probe: &Probe, position: usize, admission: &Admission, nearest: &mut Nearest) -> Score {
         let posting = &self.postings[position];
         let score = probe.score(part(&self.terms, &posting.term));
         if nearest.takes(score) {
-            nearest.add(score, key_of(self.position(posting)));
+            let origin = Origin::new(&self.id, count(position));
+            super::nearest::offer((score, key_of(self.position(posting))), origin, admission, nearest);
         }
         score
     }
 }
 
-/// The first candidates of these runs after a key and up to a token. They end early if their keys fill a page.
+/// The first candidates of these runs after a key. They end early if their keys fill a page.
 pub(super) fn first<'a>(
     runs: impl Iterator<Item = &'a Run>,
-    ranges: &[TermRange],
-    (after, through): (&DecoratedKey, Token),
+    ranges: &'a [TermRange],
+    (after, admission): (&DecoratedKey, &'a Admission),
     count_max: usize,
 ) -> Vec<DecoratedKey> {
-    let (mut first, mut through) = (BTreeSet::new(), through);
+    let (mut first, mut last) = (BTreeMap::<Position, Vec<(&PartId, u32)>>::new(), None);
     for run in runs {
-        for posting in ranges.iter().flat_map(|range| run.matches(range)) {
-            if !(after.token..=through).contains(&posting.token) {
-                continue;
+        ranges.iter().flat_map(|range| run.matches(range, admission)).for_each(|(at, posting)| {
+            let is_past = |last: Position| posting.token > last.0 || run.position(posting) > last;
+            if last.is_some_and(is_past) || !run.is_wanted(posting, admission) {
+                return;
             }
             let position = run.position(posting);
-            if (posting.token > after.token || key_of(position) > *after)
-                && first.insert(position)
-                && first.len() > count_max
-            {
-                first.pop_last();
-                through = first.last().map_or(through, |(token, ..)| *token);
+            if posting.token > after.token || key_of(position) > *after {
+                first.entry(position).or_default().push((&run.id, at));
             }
-        }
+            if first.len() > count_max {
+                first.pop_last();
+                last = first.last_key_value().map(|(position, _)| *position);
+            }
+        });
     }
+    let candidate = |(position, origins): (Position, Vec<(&PartId, u32)>)| {
+        let key = key_of(position);
+        for (run, at) in origins {
+            admission.note(Offered { key: key.key.0.clone(), score: None, origin: Origin::new(run, at) }, |_| true);
+        }
+        key
+    };
     let mut bytes = 0;
     let fits = |key: &DecoratedKey| {
         let before = bytes;
         bytes += key.key.as_bytes().len();
         before < limits::RANGE_BYTES_MAX
     };
-    first.into_iter().map(key_of).take_while(fits).collect()
+    first.into_iter().map(candidate).take_while(fits).collect()
 }

@@ -3,24 +3,36 @@
 //! `memory` indexes the writes of a memtable. `build` reads an SSTable and writes its `file`, with the blocks of `terms`,
 //! `views` and `vectors`. `search` finds candidates in both, and `nearest` ranks them by their vectors. A file only repeats its
 //! SSTable, so it is never synced: a missing or damaged one is built again.
+//!
+//! `admission` keeps a search from rows that a filter has ruled out by their `fingerprints`, and from entries that are known to be
+//! `stale`. A search learns of those in `rounds`, by `checks` of its candidates.
 
+mod admission;
 mod build;
 mod candidates;
+mod checks;
 mod file;
+mod fingerprints;
 mod job;
 mod memory;
 mod nearest;
+mod rounds;
 mod search;
+mod stale;
 mod terms;
 mod vectors;
 mod views;
 
 pub(super) use build::{build, build_for_piece};
 pub(super) use candidates::CandidateMemory;
+pub(super) use checks::Suspect;
 pub(super) use file::{IndexFile, parse_file_name};
+pub(super) use fingerprints::ids_in_file;
 pub use job::{IndexJob, Indexed};
 pub(super) use memory::MemoryIndexes;
+pub(crate) use rounds::{Rounds, SearchStep};
 pub use search::{IndexRead, SearchSpan};
+pub(super) use stale::StaleEntries;
 
 use super::sstable::SstableError;
 use kula_disk::DiskError;

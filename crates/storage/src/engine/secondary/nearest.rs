@@ -5,9 +5,11 @@
 
 use super::{
     IndexError, IndexRead,
+    admission::{Admission, Offered},
     file::Segment,
     memory::Run,
     search::Source,
+    stale::Origin,
     vectors::{self, Coded},
 };
 use crate::StorageError;
@@ -16,12 +18,8 @@ use kula_index::{
     codes::Estimator,
     limits::{SHORTLIST_BASE, SHORTLIST_PER_CANDIDATE},
 };
-use kula_types::{DecoratedKey, Token};
-use std::{
-    cmp::Reverse,
-    collections::BTreeSet,
-    ops::{Range, RangeInclusive},
-};
+use kula_types::DecoratedKey;
+use std::{cmp::Reverse, collections::BTreeSet, ops::Range};
 
 /// The items with the greatest scores. The list is cut back now and then, because a heap would reorder at each offer.
 struct Best<T> {
@@ -37,7 +35,7 @@ impl<T> Best<T> {
     }
 
     /// Offers the items with these scores. `item` names the one at a position, unless it is to be left out.
-    fn offer(&mut self, scores: &[Score], item: impl Fn(usize) -> Option<T>) {
+    fn offer(&mut self, scores: &[Score], mut item: impl FnMut(usize) -> Option<T>) {
         let floor = self.floor;
         let above = scores.iter().enumerate().filter(|(_, score)| Some(**score) > floor);
         self.items.extend(above.filter_map(|(position, score)| Some((*score, item(position)?))));
@@ -65,6 +63,7 @@ impl<T> Best<T> {
 struct Scored<'a> {
     score: Score,
     source: Source<'a>,
+    segment: &'a Segment,
     entry: u32,
 }
 
@@ -72,7 +71,7 @@ struct Scored<'a> {
 #[derive(Clone, Copy)]
 enum Block<'a> {
     Run(&'a Run),
-    Segment(Source<'a>, Coded),
+    Segment(Source<'a>, &'a Segment, Coded),
 }
 
 struct Shortlist<'a> {
@@ -120,6 +119,18 @@ struct Ranking<'a> {
     buffer: Vec<u8>,
 }
 
+/// Adds a row whose score is taken.
+pub(super) fn offer(
+    (score, place): (Score, DecoratedKey),
+    origin: Origin,
+    admission: &Admission,
+    nearest: &mut Nearest,
+) {
+    let offered = Offered { key: place.key.0.clone(), score: Some(score), origin };
+    admission.note(offered, |it| it.score.is_some_and(|score| !nearest.is_past(score)));
+    nearest.add(score, place);
+}
+
 impl IndexRead {
     pub(super) fn nearest(&self, probe: &Probe) -> Result<Vec<DecoratedKey>, StorageError> {
         let count_max = self.span.count_max;
@@ -138,12 +149,8 @@ impl IndexRead {
         ranking.into_keys()
     }
 
-    fn tokens(&self) -> RangeInclusive<Token> {
-        self.span.after.token..=self.span.through
-    }
-
     /// Visits the segments that may have entries of the span, with the numbers of those entries.
-    fn for_each_segment<'a>(
+    pub(super) fn for_each_segment<'a>(
         &'a self,
         source: Source<'a>,
         mut visit: impl FnMut(&'a Segment, &Range<u32>) -> Result<(), IndexError>,
@@ -165,21 +172,25 @@ impl<'a> Ranking<'a> {
         let (read, mut blocks) = (self.read, Vec::new());
         let mut best = Best::new(SHORTLIST_BASE + SHORTLIST_PER_CANDIDATE * read.span.count_max);
         for run in &read.full_runs {
+            let (block, admits) = (blocks.len(), run.gate(&read.admission));
+            if !(0..run.len()).any(&admits) {
+                continue;
+            }
             let Some(bounds) = estimator.bounds(&run.codes, run.len()) else { return Ok(None) };
-            let (block, is_own) = (blocks.len(), |position| read.tokens().contains(&run.token_at(position)));
-            best.offer(bounds, |position| is_own(position).then_some(Listed { block, position, entry: 0 }));
+            best.offer(bounds, |position| admits(position).then_some(Listed { block, position, entry: 0 }));
             blocks.push(Block::Run(run));
         }
         for source in read.sources() {
             read.for_each_segment(source, |segment, entries| {
                 let coded = Coded::of(segment, self.probe.bytes()).ok_or(IndexError::Damaged)?;
                 let (numbers, codes) = coded.codes((source.sstable, source.file))?;
+                let mut gate = read.admission.gate(source, segment, entries.clone());
                 best.offer(estimator.bounds(&codes, coded.len()).ok_or(IndexError::Damaged)?, |position| {
                     let entry = vectors::entry(&numbers, position);
-                    entries.contains(&entry).then_some(Listed { block: blocks.len(), position, entry })
+                    gate.admits(entry).then_some(Listed { block: blocks.len(), position, entry })
                 });
-                blocks.push(Block::Segment(source, coded));
-                Ok(())
+                blocks.push(Block::Segment(source, segment, coded));
+                gate.close()
             })?;
         }
         Ok(Some(Shortlist { blocks, best }))
@@ -195,10 +206,17 @@ impl<'a> Ranking<'a> {
             }
             self.read.check_time()?;
             match blocks[block] {
-                Block::Run(run) => _ = self.leading.add(run.rank_one(self.probe, position, &mut self.nearest)),
-                Block::Segment(source, coded) => {
+                Block::Run(run) => {
+                    _ = self.leading.add(run.rank_one(self.probe, position, &self.read.admission, &mut self.nearest))
+                }
+                Block::Segment(source, segment, coded) => {
                     let read = coded.for_each(source.file, &[position], &mut self.buffer, |_, vector| {
-                        self.scored.push(Scored { score: self.leading.add(self.probe.score(vector)), source, entry });
+                        self.scored.push(Scored {
+                            score: self.leading.add(self.probe.score(vector)),
+                            source,
+                            segment,
+                            entry,
+                        });
                     });
                     read.map_err(|error| self.read.failed(source, error))?;
                 }
@@ -215,9 +233,10 @@ impl<'a> Ranking<'a> {
             Vec::from_iter((0..count).filter(|position| bounds.is_none_or(|bounds| Some(bounds[*position]) >= floor)))
         });
         for run in &read.full_runs {
+            let admits = run.gate(&read.admission);
             for position in reaching(&run.codes, run.len(), leading.floor()) {
-                if read.tokens().contains(&run.token_at(position)) {
-                    leading.add(run.rank_one(probe, position, nearest));
+                if admits(position) {
+                    leading.add(run.rank_one(probe, position, &read.admission, nearest));
                 }
             }
         }
@@ -225,21 +244,28 @@ impl<'a> Ranking<'a> {
             // Only within one SSTable are all entries different rows.
             let mut best = Best::new(read.span.count_max);
             read.for_each_segment(source, |segment, entries| {
-                let floor = leading.floor();
+                let (floor, mut gate) = (leading.floor(), read.admission.gate(source, segment, entries.clone()));
                 let mut take = |entry: u32, vector: &[u8]| {
-                    if entries.contains(&entry) {
-                        best.offer(&[leading.add(probe.score(vector))], |_| Some(entry));
-                    }
+                    best.offer(&[leading.add(probe.score(vector))], |_| Some((segment, entry)))
                 };
-                let Some(coded) = Coded::of(segment, probe.bytes()) else {
-                    return vectors::for_each_exact(source.file, (segment, probe.bytes()), buffer, take);
-                };
-                let (numbers, codes) = coded.codes((source.sstable, source.file))?;
-                let mut positions = reaching(&codes, coded.len(), floor);
-                positions.retain(|position| entries.contains(&vectors::entry(&numbers, *position)));
-                coded.for_each(source.file, &positions, buffer, |at, vector| take(vectors::entry(&numbers, at), vector))
+                if let Some(coded) = Coded::of(segment, probe.bytes()) {
+                    let (numbers, codes) = coded.codes((source.sstable, source.file))?;
+                    let mut positions = reaching(&codes, coded.len(), floor);
+                    positions.retain(|position| gate.admits(vectors::entry(&numbers, *position)));
+                    coded.for_each(source.file, &positions, buffer, |at, vector| {
+                        take(vectors::entry(&numbers, at), vector)
+                    })?;
+                } else if segment.entries.clone().any(|entry| gate.admits(entry)) {
+                    vectors::for_each_exact(source.file, (segment, probe.bytes()), buffer, |entry, vector| {
+                        if gate.admits(entry) {
+                            take(entry, vector);
+                        }
+                    })?;
+                }
+                gate.close()
             })?;
-            scored.extend(best.into_ranking().0.into_iter().map(|(score, entry)| Scored { score, source, entry }));
+            let own = best.into_ranking().0.into_iter();
+            scored.extend(own.map(|(score, (segment, entry))| Scored { score, source, segment, entry }));
         }
         Ok(())
     }
@@ -251,12 +277,13 @@ impl<'a> Ranking<'a> {
         let mut held = read.memory.as_deref().map(super::CandidateMemory::begin);
         // A search without SSTables may run on a request thread. Its keys are those of memtables, which have their own bound.
         held.iter_mut().for_each(|held| held.set(nearest.heap_bytes(), false));
-        for Scored { score, source, entry } in scored {
+        for Scored { score, source, segment, entry } in scored {
             if !nearest.takes(score) {
                 break;
             }
             let block = source.block_of(entry).map_err(|error| read.failed(source, error))?;
-            let found = source.keys(&block, |number| number == entry, |key| nearest.add(score, key));
+            let take = |_, key| offer((score, key), Origin::new(&segment.id, entry), &read.admission, &mut nearest);
+            let found = source.keys(&block, |number| number == entry, take);
             found.map_err(|error| read.failed(source, error))?;
             held.iter_mut().for_each(|held| held.set(nearest.heap_bytes(), true));
             read.check_time()?;

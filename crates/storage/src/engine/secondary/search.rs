@@ -1,15 +1,21 @@
 //! A search of one index in one shard. Like a `RangeRead` it owns what it needs, and runs on any thread.
 
 use super::{
-    IndexError, IndexFile, MemoryIndexes,
+    IndexError, IndexFile, MemoryIndexes, StaleEntries,
+    admission::{Admission, Offered},
+    checks::scope_of,
     file::{Located, Segment},
+    fingerprints::Listing,
     memory::{self, Run},
+    rounds::Found,
+    stale::Origin,
     terms, views,
 };
 use crate::{StorageError, engine::sstable::Sstable, limits};
 use kula_fault::{Mutant, planted};
 use kula_index::{
-    CandidatePage, Form, IndexId, IndexQuery, Leading, Nearest, Order, Place, Probe, Secondary, Sought, TermRange,
+    CandidatePage, Form, IndexId, IndexQuery, Leading, Nearest, Order, Place, Probe, RowList, Secondary, Sought,
+    TermRange,
 };
 use kula_types::{DecoratedKey, TableId, Token};
 use std::{collections::VecDeque, iter::Peekable, ops::Range, sync::Arc};
@@ -29,6 +35,8 @@ pub struct IndexRead {
     index: IndexId,
     pub(super) span: SearchSpan,
     goal: Goal,
+    pub(super) admission: Admission,
+    stale: StaleEntries,
     /// Whether the index's codes choose the vectors that are scored.
     pub(in crate::engine) is_approximate: bool,
     /// The account that the candidates are charged to; `None` if the engine runs outside a node.
@@ -45,6 +53,7 @@ pub struct IndexRead {
 enum Goal {
     Terms(Vec<TermRange>),
     Vectors(Probe),
+    List(Listing),
     /// The first terms of a view in this order. The ranges are in that order too.
     View(Vec<TermRange>, Order),
 }
@@ -57,8 +66,11 @@ impl IndexRead {
         mut span: SearchSpan,
         memtables: [&MemoryIndexes; 2],
         sstables: Vec<Arc<Sstable>>,
+        stale: StaleEntries,
     ) -> IndexRead {
-        span.count_max = span.count_max.clamp(1, kula_index::limits::CANDIDATES_MAX);
+        span.count_max = query.sought.bounded(span.count_max);
+        let known = stale.known(&scope_of(index, &query.sought));
+        let admission = Admission::new(span.after.token..=span.through, query.among, known);
         let id = index.id();
         let goal = match (query.sought, index.form()) {
             (Sought::Terms(ranges), Some(Form::Terms(_))) => Some(Goal::Terms(ranges)),
@@ -76,7 +88,10 @@ impl IndexRead {
                 let probe = Probe::new(similarity, &vector);
                 probe.filter(|probe| Some(probe.bytes()) == index.vector_bytes()).map(Goal::Vectors)
             }
+            (Sought::Fingerprints(ranges), Some(Form::Terms(_))) => Some(Goal::List(Listing::Terms(ranges))),
+            (Sought::Fingerprints(ranges), Some(Form::Vectors(_))) => Some(Goal::List(Listing::Places(ranges))),
             (Sought::Terms(_), Some(Form::Vectors(_)))
+            | (Sought::Fingerprints(_), None)
             | (Sought::View { .. }, Some(_))
             | (Sought::Nearest(_), Some(Form::Terms(_)) | None) => None,
         };
@@ -84,15 +99,20 @@ impl IndexRead {
         let in_memory = || memtables.into_iter().filter_map(|it| it.get(span.table, id));
         let open = in_memory().map(|it| &it.open);
         let in_open_runs = match &goal {
-            Goal::Terms(ranges) => memory::first(open, ranges, (&span.after, span.through), span.count_max),
+            Goal::Terms(ranges) => memory::first(open, ranges, (&span.after, &admission), span.count_max),
+            Goal::List(listing) => {
+                let mut list = RowList::new(span.count_max);
+                open.for_each(|run| run.list(listing, &admission, &mut list));
+                vec![list.into_key(span.through)]
+            }
             Goal::Vectors(probe) => {
                 let mut nearest = Nearest::new(span.count_max);
-                open.for_each(|run| run.rank(probe, &(span.after.token..=span.through), &mut nearest));
+                open.for_each(|run| run.rank(probe, &admission, &mut nearest));
                 nearest.into_keys()
             }
             Goal::View(ranges, order) => {
-                let (mut leading, tokens) = (Leading::new(span.count_max, *order), span.after.token..=span.through);
-                open.for_each(|run| ranges.iter().for_each(|range| run.lead(range, &tokens, &mut leading)));
+                let mut leading = Leading::new(span.count_max, *order);
+                open.for_each(|run| ranges.iter().for_each(|range| run.lead(range, &admission, &mut leading)));
                 leading.into_keys()
             }
         };
@@ -103,6 +123,8 @@ impl IndexRead {
             index: id,
             span,
             goal,
+            admission,
+            stale,
             is_approximate,
             memory: None,
             in_open_runs,
@@ -119,21 +141,26 @@ impl IndexRead {
 
     /// Whether `run` reads the whole index, or all its codes.
     pub fn is_linear(&self) -> bool {
-        matches!(self.goal, Goal::Vectors(_))
+        matches!(self.goal, Goal::Vectors(_) | Goal::List(_))
     }
 
     /// Finds the candidates. May wait for the device.
     pub fn run(self) -> Result<CandidatePage, StorageError> {
+        Ok(self.find()?.page)
+    }
+
+    pub(super) fn find(self) -> Result<Found, StorageError> {
         self.check_time()?;
         let (keys, has_more) = match &self.goal {
             Goal::Terms(ranges) => self.first(ranges)?,
             Goal::Vectors(probe) => (self.nearest(probe)?, false),
+            Goal::List(listing) => (vec![self.list(listing)?], false),
             Goal::View(ranges, order) => (self.leading(ranges, *order)?, false),
         };
         // A search for vectors or of a view that stopped early has only some of the best.
         self.check_time()?;
         let resume = keys.last().filter(|_| has_more).cloned();
-        Ok(CandidatePage::new(keys, resume))
+        Ok(Found { page: CandidatePage::new(keys, resume), offered: self.admission.into_offered(), stale: self.stale })
     }
 
     pub(super) fn check_time(&self) -> Result<(), StorageError> {
@@ -161,9 +188,9 @@ impl IndexRead {
 
     /// The first candidates of all sources, and whether more may follow.
     fn first(&self, ranges: &[TermRange]) -> Result<(Vec<DecoratedKey>, bool), StorageError> {
-        let SearchSpan { after, through, count_max, .. } = &self.span;
+        let SearchSpan { after, count_max, .. } = &self.span;
         let in_full_runs =
-            memory::first(self.full_runs.iter().map(|run| &**run), ranges, (after, *through), *count_max);
+            memory::first(self.full_runs.iter().map(|run| &**run), ranges, (after, &self.admission), *count_max);
         let mut lists: Vec<(VecDeque<DecoratedKey>, Option<Matches>)> =
             vec![(self.in_open_runs.clone().into(), None), (in_full_runs.into(), None)];
         let mut unopened = Vec::from_iter(self.sources());
@@ -172,7 +199,7 @@ impl IndexRead {
         while keys.len() < self.span.count_max && bytes < limits::RANGE_BYTES_MAX {
             for (ready, matches) in &mut lists {
                 if let Some(matches) = matches {
-                    matches.fill(ready).map_err(|error| self.failed(matches.source, error))?;
+                    matches.fill(ready, &self.admission).map_err(|error| self.failed(matches.source, error))?;
                 }
             }
             lists.retain(|(ready, _)| !ready.is_empty());
@@ -201,13 +228,21 @@ impl IndexRead {
             // The newest runs often have the greatest terms, and leave less of the others to read.
             let mut runs = self.full_runs.iter();
             while let Some(run) = if leading.is_reverse() { runs.next_back() } else { runs.next() } {
-                run.lead(range, &(after.token..=*through), &mut leading);
+                run.lead(range, &self.admission, &mut leading);
             }
             for source @ Source { sstable, file, segments } in self.sources() {
                 // A merge may have used up the SSTable's first tokens.
                 let tokens = after.token.max(sstable.meta().first)..=*through;
-                let lead =
-                    |segment| views::lead((sstable, file), segment, (range, &tokens), &mut leading, &self.is_late);
+                let lead = |segment| {
+                    views::lead(
+                        (sstable, file),
+                        segment,
+                        (range, &tokens),
+                        &self.admission,
+                        &mut leading,
+                        &self.is_late,
+                    )
+                };
                 segments.iter().try_for_each(lead).map_err(|error| self.failed(source, error))?;
             }
         }
@@ -230,7 +265,7 @@ impl Source<'_> {
     }
 
     /// The first block that may have an entry at or after a place.
-    fn block_at(self, token: Token, place: &Place) -> Result<Located, IndexError> {
+    pub(super) fn block_at(self, token: Token, place: &Place) -> Result<Located, IndexError> {
         let offset = self.sstable.block_offset(token, place)?;
         self.file.locate(self.sstable, |start| start.offset <= offset)
     }
@@ -240,12 +275,12 @@ impl Source<'_> {
         self,
         block: &Located,
         mut is_wanted: impl FnMut(u32) -> bool,
-        mut visit: impl FnMut(DecoratedKey),
+        mut visit: impl FnMut(u32, DecoratedKey),
     ) -> Result<(), IndexError> {
         let mut numbers = block.entries.clone();
         Ok(self.sstable.entry_block(block.stored.clone())?.for_each(false, |token, entry| {
-            if numbers.next().is_some_and(&mut is_wanted) {
-                visit(memory::key_of((token, entry.key, entry.row)));
+            if let Some(number) = numbers.next().filter(|number| is_wanted(*number)) {
+                visit(number, memory::key_of((token, entry.key, entry.row)));
             }
         })?)
     }
@@ -274,12 +309,14 @@ struct Matches<'a> {
     /// No entry before this one is a candidate.
     first_entry: u32,
     entries: Peekable<roaring::bitmap::IntoIter>,
+    /// The segment that has `entries`.
+    open: Option<&'a Segment>,
 }
 
 impl<'a> Matches<'a> {
     fn new(source: Source<'a>, ranges: &'a [TermRange], span: &'a SearchSpan) -> Self {
         let entries = roaring::RoaringBitmap::new().into_iter().peekable();
-        Matches { source, ranges, span, segments: None, first_entry: 0, entries }
+        Matches { source, ranges, span, segments: None, first_entry: 0, entries, open: None }
     }
 
     /// The segments that may have entries of the span.
@@ -300,23 +337,34 @@ impl<'a> Matches<'a> {
     }
 
     /// Adds the next candidates to an empty list, unless there are none.
-    fn fill(&mut self, ready: &mut VecDeque<DecoratedKey>) -> Result<(), IndexError> {
+    fn fill(&mut self, ready: &mut VecDeque<DecoratedKey>, admission: &Admission) -> Result<(), IndexError> {
         let (source, span) = (self.source, self.span);
         while ready.is_empty() {
-            let Some(next) = self.entries.peek().copied() else {
+            let Some((next, segment)) = self.entries.peek().copied().zip(self.open) else {
                 let segments = self.segments.map_or_else(|| self.begin(), Ok)?;
                 let Some((segment, rest)) = segments.split_first() else { return Ok(()) };
                 let mut entries = terms::matches((source.sstable, source.file), segment, self.ranges)?;
                 entries.remove_range(..self.first_entry);
+                entries -= admission.stale(&segment.id);
+                if admission.among.is_some() {
+                    let mut gate = admission.gate(source, segment, segment.entries.clone());
+                    entries = entries.into_iter().filter(|entry| gate.admits(*entry)).collect();
+                    gate.close()?;
+                }
+                self.open = Some(segment);
                 (self.entries, self.segments) = (entries.into_iter().peekable(), Some(rest));
                 continue;
             };
             let (is_wanted, mut is_beyond) = (|number| self.entries.next_if_eq(&number).is_some(), false);
-            source.keys(&source.block_of(next)?, is_wanted, |key| {
+            source.keys(&source.block_of(next)?, is_wanted, |number, key| {
                 is_beyond = key.token > span.through;
                 // The first block may begin with tokens that a merge has used up, and that the page has passed.
                 let is_live = key.token >= source.sstable.meta().first;
-                ready.extend((is_live && !is_beyond && key > span.after).then_some(key));
+                if is_live && !is_beyond && key > span.after {
+                    let origin = Origin::new(&segment.id, number);
+                    admission.note(Offered { key: key.key.0.clone(), score: None, origin }, |_| true);
+                    ready.push_back(key);
+                }
             })?;
             if self.entries.peek() == Some(&next) {
                 return Err(IndexError::Damaged);

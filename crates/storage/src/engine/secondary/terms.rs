@@ -2,7 +2,7 @@
 
 use super::{
     IndexError,
-    file::{BlockAt, Blocks, IndexFile, IndexWriter, Segment, count},
+    file::{Blocks, IndexFile, IndexWriter, Segment, count},
     views,
 };
 use crate::{engine::sstable::Sstable, limits};
@@ -13,6 +13,8 @@ use roaring::RoaringBitmap;
 
 /// Entries up to which a posting list is a plain array, which is smaller than the header of a bitmap.
 const PLAIN_ENTRIES_MAX: u8 = 16;
+/// Entries up to which sorting a list in costs less than a union of bitmaps.
+const SHORT_LIST_ENTRIES: u64 = 1_024;
 /// First byte of a posting list that is a bitmap. A plain one has its length there.
 const BITMAP: u8 = 0;
 /// Lowest bit of a value in the dictionary whose other bits are the term's only entry. Otherwise they are the offset of a list.
@@ -75,7 +77,7 @@ impl TermsBuilder {
         };
         self.terms.clear();
         self.postings.clear();
-        Ok(Some(Segment { entries, blocks }))
+        Ok(Some(Segment::new(entries, blocks)))
     }
 }
 
@@ -123,30 +125,31 @@ pub(super) fn matches(
     segment: &Segment,
     ranges: &[TermRange],
 ) -> Result<RoaringBitmap, IndexError> {
-    let mut found = RoaringBitmap::new();
+    // Entries of short lists are sorted together, because each insertion into a bitmap may shift thousands.
+    let (mut found, mut loose) = (RoaringBitmap::new(), Vec::new());
     for range in ranges {
-        for (_, at) in blocks_of(segment, range) {
+        for (_, at) in &segment.blocks[block_numbers(segment, range)] {
             let block = file.cached(sstable, *at)?;
             let (dictionary, postings) = opened(&block)?;
             let mut terms = dictionary.range().ge(&range.start).lt(&range.end).into_stream();
             while let Some((_, value)) = terms.next() {
                 if value & ONLY_ENTRY != 0 {
-                    found.insert(u32::try_from(value >> 1).map_err(|_| IndexError::Damaged)?);
+                    loose.push(u32::try_from(value >> 1).map_err(|_| IndexError::Damaged)?);
                     continue;
                 }
                 let list = usize::try_from(value >> 1).ok().and_then(|offset| postings.get(offset..));
-                add_list(list.ok_or(IndexError::Damaged)?, &mut found)?;
+                add_list(list.ok_or(IndexError::Damaged)?, &mut found, &mut loose)?;
             }
         }
     }
-    Ok(found)
+    loose.sort_unstable();
+    Ok(found | RoaringBitmap::from_iter(loose))
 }
 
 /// The blocks that may have terms of a range.
-pub(super) fn blocks_of<'a>(segment: &'a Segment, range: &TermRange) -> &'a [(Box<[u8]>, BlockAt)] {
-    let begun = segment.blocks.partition_point(|(first, _)| **first <= *range.start);
-    let blocks = &segment.blocks[begun.saturating_sub(1)..];
-    &blocks[..blocks.partition_point(|(first, _)| **first < *range.end)]
+pub(super) fn block_numbers(segment: &Segment, range: &TermRange) -> std::ops::Range<usize> {
+    let start = segment.blocks.partition_point(|(first, _)| **first <= *range.start).saturating_sub(1);
+    start..start + segment.blocks[start..].partition_point(|(first, _)| **first < *range.end)
 }
 
 /// The dictionary of a block, and its posting lists.
@@ -156,12 +159,15 @@ fn opened(mut block: &[u8]) -> Result<(fst::Map<&[u8]>, &[u8]), IndexError> {
     Ok((fst::Map::new(dictionary).map_err(|_| IndexError::Damaged)?, postings))
 }
 
-fn add_list(mut list: &[u8], found: &mut RoaringBitmap) -> Result<(), IndexError> {
+fn add_list(mut list: &[u8], found: &mut RoaringBitmap, loose: &mut Vec<u32>) -> Result<(), IndexError> {
     match list.try_get_u8()? {
-        BITMAP => *found |= RoaringBitmap::deserialize_from(list).map_err(|_| IndexError::Damaged)?,
+        BITMAP => match RoaringBitmap::deserialize_from(list).map_err(|_| IndexError::Damaged)? {
+            short if short.len() <= SHORT_LIST_ENTRIES => loose.extend(short),
+            long => *found |= long,
+        },
         length => {
             for _ in 0..length {
-                found.insert(list.try_get_u32_le()?);
+                loose.push(list.try_get_u32_le()?);
             }
         }
     }

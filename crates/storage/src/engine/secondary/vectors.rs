@@ -47,7 +47,7 @@ impl VectorsBuilder {
             ],
         };
         self.vectors.clear();
-        Ok(Some(Segment { entries, blocks: blocks.into_iter().map(|at| (Box::default(), at)).collect() }))
+        Ok(Some(Segment::new(entries, blocks.into_iter().map(|at| (Box::default(), at)).collect())))
     }
 }
 
@@ -77,7 +77,7 @@ impl Coded {
         Ok((numbers.ok_or(IndexError::Damaged)?, block))
     }
 
-    /// Visits the vectors at these ascending positions and in short gaps between them. They bypass the cache, which they would flood.
+    /// Visits the vectors at these ascending positions. They bypass the cache, which they would flood.
     pub fn for_each(
         self,
         file: &IndexFile,
@@ -90,11 +90,10 @@ impl Coded {
             (next - one - 1) * self.vector_bytes <= limits::VECTOR_GAP_BYTES && one / at_once == next / at_once
         };
         for near in positions.chunk_by(is_one_read) {
-            let all = near[0]..near[near.len() - 1] + 1;
             for (position, vector) in
-                all.clone().zip(file.read_array((self.vectors, self.vector_bytes), all, buffer)?)
+                near.iter().zip(file.read_array((self.vectors, self.vector_bytes), near, buffer)?)
             {
-                visit(position, vector?);
+                visit(*position, vector?);
             }
         }
         Ok(())

@@ -3,11 +3,13 @@
 
 use super::{
     IndexError,
+    admission::{Admission, Offered},
     file::{Blocks, IndexFile, IndexWriter, Segment, count},
-    terms::blocks_of,
+    stale::{Origin, fresh},
+    terms::block_numbers,
 };
 use crate::{engine::sstable::Sstable, limits};
-use bytes::{Buf, BufMut};
+use bytes::{Buf, BufMut, Bytes};
 use kula_index::{Leading, TermRange, view::base_token};
 use kula_types::Token;
 use std::ops::RangeInclusive;
@@ -77,29 +79,45 @@ impl<'a> Block<'a> {
     }
 }
 
+/// Adds a term that is taken.
+pub(super) fn offer(term: &[u8], origin: Origin, admission: &Admission, leading: &mut Leading) {
+    admission.note(Offered { key: Bytes::copy_from_slice(term), score: None, origin }, |it| leading.has(&it.key));
+    leading.add(term);
+}
+
 /// Offers the terms of a segment that lie in a range and name rows with these tokens, as far as they are taken.
 pub(super) fn lead(
     (sstable, file): (&Sstable, &IndexFile),
     segment: &Segment,
     (range, tokens): (&TermRange, &RangeInclusive<Token>),
+    admission: &Admission,
     leading: &mut Leading,
     is_late: &dyn Fn() -> bool,
 ) -> Result<(), IndexError> {
-    let (mut blocks, is_reverse, mut buffer) = (blocks_of(segment, range).iter(), leading.is_reverse(), Vec::new());
-    while let Some((first, at)) = if is_reverse { blocks.next_back() } else { blocks.next() } {
+    let (mut blocks, is_reverse, mut buffer) = (block_numbers(segment, range), leading.is_reverse(), Vec::new());
+    let stale = admission.stale(&segment.id);
+    while let Some(number) = if is_reverse { blocks.next_back() } else { blocks.next() } {
+        // The terms of a block are numbered from its offset in the segment. Each takes several bytes, so no two share a number.
+        let (first, at) = &segment.blocks[number];
+        let base = at.bytes_after(segment.blocks[0].1) + 1;
+        if stale.contains(base - 1) {
+            continue;
+        }
         if is_late() || !(is_reverse || leading.takes(first)) {
             break;
         }
         let block = file.cached(sstable, *at)?;
         let block = Block::open(&block)?;
-        let mut numbers = block.below(&range.start, &mut buffer)?..block.below(&range.end, &mut buffer)?;
+        let (start, end) = (block.below(&range.start, &mut buffer)?, block.below(&range.end, &mut buffer)?);
+        let mut numbers = fresh(base + count(start)..base + count(end.max(start)), stale);
         while let Some(number) = if is_reverse { numbers.next_back() } else { numbers.next() } {
-            let term = block.term(number, &mut buffer)?;
+            let term = block.term((number - base) as usize, &mut buffer)?;
             if !leading.takes(term) {
                 return Ok(());
             }
             if tokens.contains(&base_token(term)) {
-                leading.add(term);
+                let block = Some(base..base + count(block.ends.len()));
+                offer(term, Origin { block, ..Origin::new(&segment.id, number) }, admission, leading);
             }
         }
     }

@@ -4,13 +4,20 @@ use super::Shard;
 use crate::{
     IndexSize, StorageError, TableSize,
     engine::{
-        secondary::{IndexJob, IndexRead, Indexed, MemoryIndexes, SearchSpan, SecondariesByTable},
-        sstable::{FileId, Sstable, TokenSpan},
+        reading::{ReadStep, SliceRead},
+        secondary::{
+            IndexJob, IndexRead, Indexed, MemoryIndexes, SearchSpan, SecondariesByTable, StaleEntries, Suspect,
+            ids_in_file,
+        },
+        sstable::{BlockTerms, FileId, Sstable, TokenSpan},
     },
     limits,
 };
-use kula_index::{IndexId, IndexQuery, SearchMode, Secondary, limits::APPROXIMATE_VECTORS_MIN};
-use kula_lattice::Mutation;
+use kula_index::{
+    IndexId, IndexQuery, SearchMode, Secondary,
+    limits::{APPROXIMATE_VECTORS_MIN, EXACT_AMONG_MAX},
+};
+use kula_lattice::{Mutation, SliceLimit};
 use kula_types::TableId;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -35,6 +42,15 @@ pub(super) struct ShardIndexes {
     pub needless: Vec<FileId>,
     /// The last error of each SSTable whose build has failed, and the ticks until it is tried again.
     failed: BTreeMap<FileId, (StorageError, u32)>,
+    /// The findings of searches, for each table with indexes.
+    stale: BTreeMap<TableId, StaleEntries>,
+}
+
+impl ShardIndexes {
+    /// Forgets a table's stale entries, because what hid them may be gone. Searches under way add theirs to the old set.
+    pub fn forget_stale(&mut self, table: TableId) {
+        self.stale.entry(table).and_modify(|stale| *stale = StaleEntries::default());
+    }
 }
 
 fn has(sstable: &Sstable, index: IndexId) -> bool {
@@ -60,6 +76,8 @@ impl Shard {
         }
         let known = mem::replace(&mut self.settings.indexes, Arc::clone(&wanted));
         self.totals.unindexed.extend(self.tables.keys().filter(|table| known.get(table) != wanted.get(table)));
+        self.indexes.stale =
+            wanted.keys().map(|table| (*table, self.indexes.stale.remove(table).unwrap_or_default())).collect();
         let is_in = |all: &SecondariesByTable, table, id| {
             all.get(&table).is_some_and(|of| of.iter().any(|index| index.id() == id))
         };
@@ -87,14 +105,16 @@ impl Shard {
         }
     }
 
-    /// The job for the next SSTable that lacks an index, or else for one that has a dropped index; None if all is in order.
+    /// The job for the next SSTable that lacks an index, or else for one with a dropped index or no fingerprints; None if all is in order.
     pub fn next_index_job(&mut self) -> Option<IndexJob> {
         let mut outdated: Vec<(bool, Arc<Sstable>)> = Vec::new();
         let unindexed = if self.indexes.is_told { mem::take(&mut self.totals.unindexed) } else { BTreeSet::new() };
         for table in &unindexed {
             let sstables = self.sstables(*table);
             let wanted = || self.settings.indexes(*table).iter().map(|index| index.id());
-            let differs = |it: &&Arc<Sstable>| !it.secondary.iter().flat_map(|file| file.ids()).eq(wanted());
+            let differs = |it: &&Arc<Sstable>| {
+                !it.secondary.iter().flat_map(|file| file.ids()).eq(ids_in_file(self.settings.indexes(*table)))
+            };
             outdated.extend(sstables.iter().filter(differs).map(|it| (wanted().all(|id| has(it, id)), it.clone())));
         }
         for (_, sstable) in
@@ -148,18 +168,50 @@ impl Shard {
 
     /// Brings failed builds nearer to their next try. The caller repeats this every `limits::SURVEY_EVERY`.
     pub fn tick_indexes(&mut self) {
+        self.indexes.stale.values().for_each(StaleEntries::prune);
         self.indexes.failed.retain(|_, (_, ticks)| ticks.checked_sub(1).map(|left| *ticks = left).is_some());
+    }
+
+    /// The index of a search, unless the shard lacks it or some data of the span.
+    pub(in crate::engine) fn searched_index(&self, id: IndexId, span: &SearchSpan) -> Result<&Secondary, StorageError> {
+        if let Some(unknown) = self.first_unknown(span.table, TokenSpan { first: span.after.token, last: span.through })
+        {
+            return Err(unknown.error);
+        }
+        // An unknown index is on its way here with the schema.
+        let index = self.settings.indexes(span.table).iter().find(|index| index.id() == id);
+        index.ok_or(StorageError::IndexBuilding { left_bytes: 0, total_bytes: 0 })
+    }
+
+    /// Begins to read the rows of the first candidates. If these are many, even cached SSTables are left to a reader.
+    pub(in crate::engine) fn begin_checks(&self, table: TableId, suspects: Vec<Suspect>) -> Vec<(Suspect, ReadStep)> {
+        let (are_few, limit) = (suspects.len() <= limits::CHECKED_INLINE_MAX, SliceLimit::NONE);
+        let (mut reads, mut bytes) = (Vec::with_capacity(suspects.len()), 0);
+        for suspect in suspects {
+            let (key, slice) = (&suspect.key, suspect.slice());
+            let read = if are_few {
+                let Ok(read) = self.begin_read(table, key, &slice, limit) else { continue };
+                read
+            } else {
+                let sstables = self.sstables(table).iter().filter(|it| it.may_contain(key)).cloned().collect();
+                let (found, purge) = (self.in_memory(table, key, &slice, limit), self.settings.read_purge(table));
+                let (shard, key, terms) = (self.index, key.clone(), BlockTerms::default());
+                ReadStep::Waits(SliceRead { shard, table, key, limit, found, sstables, purge, terms })
+            };
+            let (ReadStep::Done(found) | ReadStep::Waits(SliceRead { found, .. })) = &read;
+            bytes += found.partition.heap_bytes() + key.key.as_bytes().len() + slice.start().as_bytes().len();
+            reads.push((suspect, read));
+            if bytes >= limits::CHECKED_BYTES_MAX {
+                break;
+            }
+        }
+        reads
     }
 
     /// The part of a search that needs no disk. It is refused unless the index covers all data of the span.
     pub fn begin_search(&self, query: IndexQuery, span: SearchSpan) -> Result<IndexRead, StorageError> {
         let tokens = TokenSpan { first: span.after.token, last: span.through };
-        if let Some(unknown) = self.first_unknown(span.table, tokens) {
-            return Err(unknown.error);
-        }
-        // An unknown index is on its way here with the schema.
-        let index = self.settings.indexes(span.table).iter().find(|index| index.id() == query.index);
-        let index = index.ok_or(StorageError::IndexBuilding { left_bytes: 0, total_bytes: 0 })?;
+        let index = self.searched_index(query.index, &span)?;
         let is_within = |it: &&Arc<Sstable>| it.meta().tokens().overlaps(tokens) && !self.is_truncated(it);
         let sstables: Vec<Arc<Sstable>> = self.sstables(span.table).iter().filter(is_within).cloned().collect();
         let mut lacking = sstables.iter().filter(|sstable| !has(sstable, index.id())).peekable();
@@ -171,13 +223,15 @@ impl Shard {
             return Err(damage.unwrap_or(StorageError::IndexBuilding { left_bytes, total_bytes }));
         }
         let is_approximate = match index {
+            _ if query.among.as_ref().is_some_and(|among| among.has_at_most(EXACT_AMONG_MAX)) => false,
             Secondary::Coded(_, SearchMode::Auto) => {
                 self.coded_vectors(span.table, index) >= self.indexes.approximate_from
             }
             index => index.codes().is_some(),
         };
         let memtables = [&self.indexes.active, &*self.indexes.frozen];
-        let mut read = IndexRead::begin((self.index, index), query, span, memtables, sstables);
+        let stale = self.indexes.stale.get(&span.table).cloned().unwrap_or_default();
+        let mut read = IndexRead::begin((self.index, index), query, span, memtables, sstables, stale);
         read.is_approximate = is_approximate;
         read.memory = self.cache.candidates.get().cloned();
         Ok(read)

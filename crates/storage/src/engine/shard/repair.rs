@@ -101,12 +101,15 @@ impl Shard {
     pub(super) fn mark_dropped(&mut self, edit: &ManifestEdit, has_lost_parts: bool) {
         let changed = edit.removed.iter().copied().chain(edit.put.iter().map(|meta| meta.file));
         for range in edit.damaged.iter().flatten().filter(|range| !self.manifest.damaged.contains(range)) {
+            self.indexes.forget_stale(range.table);
             self.trees.mark_where(range.table, |leaf| leaf.overlaps(range.tokens));
         }
         for meta in changed.filter_map(|file| self.manifest.get(file)) {
             if has_lost_parts {
+                self.indexes.forget_stale(meta.table);
                 self.trees.mark_where(meta.table, |leaf| leaf.overlaps(meta.tokens()));
             } else if let Some(owned) = self.owned.of(meta).filter(|owned| !owned.covers(meta.tokens())) {
+                self.indexes.forget_stale(meta.table);
                 self.trees.mark_where(meta.table, |leaf| leaf.overlaps(meta.tokens()) && !owned.covers(leaf));
             }
         }
