@@ -64,6 +64,20 @@ pub const SAI_INDEXED_BYTES_MAX: usize = 512 << 10;
 /// Candidates that a query asks an index for at once.
 pub const CANDIDATES_AT_ONCE: usize = 1_024;
 
+/// Rows and bytes of a slice that cost about as much as one read of a single row.
+pub const SLICE_ROWS_PER_READ: usize = 32;
+pub const SLICE_BYTES_PER_READ: usize = 32 << 10;
+
+/// Rows of a view's partition from which a read sorts the table's partition, if both have the same key.
+pub const RESORTED_ROWS_MIN: usize = 256;
+/// Rows that such a read expects before it has found them. They may all lie at the end of the table's partition.
+pub const RESORTED_ON_CREDIT: usize = 2_048;
+/// Bytes of rows that such a read gives to an aggregate. It holds up to twice as many while it reads.
+pub const RESORTED_BYTES_MAX: usize = 8 << 20;
+
+/// Rows up to which `ANN OF` reads a named partition whole, which is cheaper than a search.
+pub const RANKED_WHOLE_ROWS_MAX: usize = 256;
+
 /// `LIMIT` of a query with `ANN OF`, as in Cassandra.
 pub const NEAREST_ROWS_MAX: usize = 1_000;
 

@@ -15,8 +15,8 @@ fn a_quorum_finds_a_row_of_which_each_replica_lacks_a_part() {
     let cql = sandboxes.cql(2, CLIENT);
     replicate(&cql, "CREATE", 3);
     cluster.turn_anti_entropy_off("shop");
-    cql.query("CREATE TABLE shop.t (k int PRIMARY KEY, a int, b int)").unwrap();
-    for column in ["a", "b"] {
+    cql.query("CREATE TABLE shop.t (k int PRIMARY KEY, a int, b int, v vector<float, 2>)").unwrap();
+    for column in ["a", "b", "v"] {
         cql.query(&format!("CREATE INDEX ON shop.t ({column}) USING 'sai'")).unwrap();
     }
     let write = |level, text: &str| {
@@ -25,14 +25,20 @@ fn a_quorum_finds_a_row_of_which_each_replica_lacks_a_part() {
     };
     write(Consistency::All, "INSERT INTO shop.t (k, a, b) VALUES (2, 1, 2)");
     write(Consistency::All, "INSERT INTO shop.t (k, a, b) VALUES (3, 1, 2)");
+    let far = String::from_iter(
+        (10..50).map(|k| format!("INSERT INTO shop.t (k, a, v) VALUES ({k}, {}, [1, {k}]);", 6 + k / 15)),
+    );
+    write(Consistency::All, &format!("BEGIN UNLOGGED BATCH {far} APPLY BATCH"));
     cluster.kill(3);
     write(Consistency::Quorum, "UPDATE shop.t SET a = 1 WHERE k = 1");
     write(Consistency::Quorum, "DELETE FROM shop.t WHERE k = 2");
+    write(Consistency::Quorum, "UPDATE shop.t SET v = [1, 1] WHERE k = 4");
     cluster.kill(1);
     cluster.spawn(3);
     cluster.wait_ready(3);
     write(Consistency::Quorum, "UPDATE shop.t SET b = 2 WHERE k = 1");
     write(Consistency::Quorum, "UPDATE shop.t SET b = 0 WHERE k = 3");
+    write(Consistency::Quorum, "UPDATE shop.t SET a = 7 WHERE k = 4");
     cluster.kill(2);
 
     let third = sandboxes.cql(3, CLIENT);
@@ -48,6 +54,8 @@ fn a_quorum_finds_a_row_of_which_each_replica_lacks_a_part() {
     cluster.spawn(1);
     cluster.wait_ready(1);
     assert_eq!(found(Consistency::Quorum), ["1"]);
+    let nearest = "SELECT k FROM shop.t WHERE a >= 7 ORDER BY v ANN OF [1, 0] LIMIT 2";
+    assert_eq!(read(&third, Consistency::Quorum, nearest).unwrap(), ["4", "15"]);
 }
 
 fn index_files(sandboxes: &Sandboxes) -> Vec<PathBuf> {

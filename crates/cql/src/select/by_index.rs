@@ -12,6 +12,7 @@ use super::{
     reader::{Reader, RowSearch},
     restrictions::is_within,
     rows::Piece,
+    together::Together,
 };
 use crate::{
     limits::CANDIDATES_AT_ONCE,
@@ -19,7 +20,7 @@ use crate::{
 };
 use futures::future::try_join_all;
 use kula_coordinator::{RowSelection, ScanPosition, SearchAnswer};
-use kula_index::Place;
+use kula_index::{Place, Score, fingerprint, limits::CANDIDATES_MAX};
 use kula_lattice::Slice;
 use kula_types::{ClusteringKey, DecoratedKey, PartitionKey, Token};
 use std::{
@@ -154,6 +155,30 @@ impl<R: Reader> Execution<'_, R> {
         Ok(Candidates { places, next: best.end.as_ref().map(position_after).transpose()? })
     }
 
+    /// Keeps the ranked rows that the index of each condition still names. The replicas thereby learn of their stale terms.
+    pub async fn keep_named(
+        &self,
+        lookups: &[Lookup],
+        tokens: &RangeInclusive<Token>,
+        ranked: &mut Vec<(Score, DecoratedKey, Place)>,
+    ) -> Result<(), SelectError<R::Error>> {
+        for lookup in lookups {
+            let among = ranked.iter().map(|(_, key, place)| match place {
+                Place::Row(_, row) if !lookup.of.index.is_of_partitions() => {
+                    fingerprint(key.token, Some(row.as_bytes()))
+                }
+                _ => fingerprint(key.token, None),
+            });
+            let search = search_for(&lookup.of.index, &lookup.conditions, self.context)?.among(Some(among.collect()));
+            let listed = Listed::new(
+                lookup,
+                self.rows.search(&lookup.of, RowSearch::of_tokens(search, tokens, CANDIDATES_MAX)).await?,
+            );
+            ranked.retain(|(_, key, place)| listed.admits(key, place));
+        }
+        Ok(())
+    }
+
     pub fn token(&self, key: &PartitionKey) -> Token {
         self.context.moment.partitioner.token(key)
     }
@@ -182,7 +207,7 @@ impl<R: Reader> Execution<'_, R> {
         self.read_named(&keys, within, page).await
     }
 
-    /// Reads single rows. Returns a position once the page is over, or if `next` lies in a partition that has no more to show.
+    /// Reads the rows. Returns a position once the page is over, or if `next` lies in a partition that has no more to show.
     async fn read_candidates(
         &self,
         mut places: &[Place],
@@ -190,13 +215,15 @@ impl<R: Reader> Execution<'_, R> {
         page: &mut Collector<'_>,
     ) -> Next<R> {
         let mut ended: Option<PartitionKey> = None;
-        let mut rows = Vec::new();
+        let (mut rows, mut together) = (Vec::new(), Together::new());
         while !places.is_empty() || !rows.is_empty() {
-            if rows.is_empty() {
+            let is_next = rows.is_empty() && places[0].key() != ended.as_ref();
+            let slice = if is_next { self.read_slice(&mut places, &mut together, page).await? } else { None };
+            if rows.is_empty() && slice.is_none() {
                 let batch = places.split_off(..page.budget.reads_at_once().min(places.len())).unwrap_or_default();
                 rows = self.rows_among(batch.iter().filter(|place| place.key() != ended.as_ref()));
             }
-            for piece in self.read_first(&mut rows, page).await? {
+            for piece in slice.into_iter().chain(self.read_first(&mut rows, page).await?) {
                 if ended.as_ref() == Some(&piece.key) {
                     continue;
                 }
@@ -213,6 +240,28 @@ impl<R: Reader> Execution<'_, R> {
         Ok(ended
             .filter(|ended| matches!(next, Some(ScanPosition::Within { key, .. }) if key == ended))
             .map(ScanPosition::After))
+    }
+
+    /// Reads the first places at once and removes them, if they lie close together. The rows between them fail the filters.
+    async fn read_slice(
+        &self,
+        places: &mut &[Place],
+        together: &mut Together,
+        page: &Collector<'_>,
+    ) -> Result<Option<Piece>, SelectError<R::Error>> {
+        let Some(Place::Row(key, first)) = places.first() else { return Ok(None) };
+        let Some(slice) = self.slices.iter().find(|slice| slice.contains(first)) else { return Ok(None) };
+        let wanted = page.budget.rows_missing().min(page.budget.of_partition).max(page.budget.rejected_rows);
+        let rows = Vec::from_iter(places.iter().take(wanted).map_while(|place| match place {
+            Place::Row(own, row) if own == key && slice.contains(row) => Some(row),
+            _ => None,
+        }));
+        let Some(selection) = together.selection(&rows) else { return Ok(None) };
+        self.rows.hold(page.memory_bytes())?;
+        let piece = self.rows.read(key, RowSelection { has_statics: self.plan.has_statics, ..selection }).await?;
+        *places = &places[together.covered(&rows, piece.rest.as_ref())..];
+        let rest = piece.rest.or_else(|| rows.last().map(|last| Bound::Excluded((*last).clone())));
+        Ok(Some(Piece { rest, ..piece }))
     }
 
     /// The rows among these places that lie within the slices.

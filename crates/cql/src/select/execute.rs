@@ -87,13 +87,20 @@ impl Plan {
         let execution =
             Execution { plan: self, rows: Rows::open(self, reader, context).await?, slices: &slices, context };
         let from = before.map(|before| before.next);
+        // A serial read settles the partition's open rounds, which a search does not.
+        let may_search =
+            |keys: &[PartitionKey]| keys.len() == 1 && !reader.is_serial() && !reader.has_fallbacks(&self.table);
         // The boxes keep the future of a read by key small, and in the processor's cache.
+        if let (Order::Nearest(ranking), Partitions::Named(keys)) = (&self.order, &partitions)
+            && !slices.is_empty()
+            && may_search(keys)
+            && Box::pin(execution.read_nearest_in(ranking, &keys[0], &mut page)).await?
+        {
+            return Ok(page.finish(None)?);
+        }
         let next = match (partitions, &self.access) {
             _ if slices.is_empty() || page.is_full() => None,
-            // A serial read settles the partition's open rounds, which a search does not.
-            (Partitions::Named(keys), Access::Index(lookups))
-                if keys.len() == 1 && !reader.is_serial() && !reader.has_fallbacks(&self.table) =>
-            {
+            (Partitions::Named(keys), Access::Index(lookups)) if may_search(&keys) => {
                 Box::pin(execution.search_partition(lookups, &keys[0], from, &mut page)).await?
             }
             (Partitions::Named(keys), _) => execution.read_named(&keys, from, &mut page).await?,
@@ -122,7 +129,7 @@ impl<'a, R: Reader> Execution<'a, R> {
         }
         let from = from.filter(|from| token(from) >= *tokens.start());
         if let Order::Nearest(ranking) = &self.plan.order
-            && self.read_nearest(ranking, &tokens, page).await?
+            && self.read_nearest(ranking, &tokens, None, page).await?
         {
             return Ok(None);
         }

@@ -11,6 +11,7 @@
 //! | | `index_rules` | what Cassandra refuses beside an index, and when it needs `ALLOW FILTERING` |
 //! | | `access`, `ordering`, `groups` | the other steps of the `plan`: which indexes are searched, the order, the groups |
 //! | each page | `execute`, `by_index`, `nearest`, `rows`, `view` | which reads are made, of which kind of table |
+//! | | `together`, `resorted` | when many rows of one partition take one read |
 //! | | `budget`, `warnings` | how much is read, when the page ends, and what the client is told about it |
 //! | each row | `collector` | the way of a row through the steps below |
 //! | | `sieve`, `filter` | whether the row passes |
@@ -35,6 +36,7 @@ mod prepare;
 mod projection;
 mod reader;
 mod relations;
+mod resorted;
 mod restrictions;
 mod rows;
 mod selectors;
@@ -42,6 +44,7 @@ mod sieve;
 mod sink;
 #[cfg(test)]
 mod tests;
+mod together;
 mod typed;
 mod view;
 mod warnings;

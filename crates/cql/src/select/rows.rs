@@ -3,7 +3,7 @@
 use super::{
     execute::SelectError,
     inputs::{Sibling, Times},
-    plan::Plan,
+    plan::{Grouping, Plan},
     reader::{Reader, RowScan, RowSearch},
     typed,
 };
@@ -63,6 +63,10 @@ pub(super) struct Rows<'a, R> {
     partitioner: Partitioner,
     /// Whether reads go one by one, because their rows did not fit the memory together.
     is_one_by_one: Cell<bool>,
+    /// Whether all rows make one, so that no read can give too many.
+    pub is_aggregated: bool,
+    /// Whether `read_resorted` has given up on a partition.
+    pub is_too_wide: Cell<bool>,
 }
 
 enum Origin<'a> {
@@ -100,6 +104,8 @@ impl<'a, R: Reader> Rows<'a, R> {
             needed: plan.needed.as_ref(),
             partitioner: context.moment.partitioner,
             is_one_by_one: Cell::new(false),
+            is_aggregated: matches!(plan.grouping, Grouping::All),
+            is_too_wide: Cell::new(false),
         })
     }
 

@@ -4,13 +4,15 @@
 use super::{
     by_index::one_row,
     execute::SelectError,
-    inputs::{Cells, visible_value},
+    inputs::Cells,
     reader::{Reader, RowScan, RowSearch},
+    resorted::{detached, key_cell},
     rows::{Content, Piece, Rows, Scanned},
+    together::Together,
 };
 use crate::{
     definitions::View,
-    limits::READS_AT_ONCE,
+    limits::{READS_AT_ONCE, RESORTED_ROWS_MIN},
     refusal::{Reason, Refusal},
 };
 use kula_coordinator::{RowSelection, ScanPosition};
@@ -19,7 +21,7 @@ use kula_index::{
     limits::{CANDIDATES_MAX, RANGES_MAX},
     view::{Candidate, ViewPlace, terms_of_rows, terms_of_tokens, unordered_terms},
 };
-use kula_lattice::{CellId, Partition, Row};
+use kula_lattice::{Partition, Row, SliceLimit};
 use kula_types::{ClusteringKey, DecoratedKey, PartitionKey, Timestamp, Token};
 use kula_values::Order;
 use std::{
@@ -69,8 +71,9 @@ impl<R: Reader> Rows<'_, R> {
         &self,
         view: &View,
         key: DecoratedKey,
-        RowSelection { slices, is_reverse, from, rows_max, bytes_max, .. }: RowSelection,
+        selection: RowSelection,
     ) -> Result<Piece, SelectError<R::Error>> {
+        let RowSelection { ref slices, is_reverse, ref from, rows_max, bytes_max, .. } = selection;
         let from = from.as_ref().map_or(Bound::Unbounded, Bound::as_ref);
         let rest = if is_reverse {
             terms_of_rows(&key, Bound::Unbounded, from)
@@ -83,7 +86,16 @@ impl<R: Reader> Rows<'_, R> {
         narrow(&mut ranges, &rest);
         let tokens = if view.key.keeps_partitions() { key.token..=key.token } else { Token::MIN..=Token::MAX };
         let wanted = Wanted { ranges, is_reverse, tokens, rows_max, rows_of_partition_max: usize::MAX, bytes_max };
-        let Gathered { rows, reached, visible_at } = Gathering::new(self, view, wanted).run().await?;
+        let (gathering, mut first) = (Gathering::new(self, view, wanted), None);
+        let (ranges, may_resort) = (&gathering.wanted.ranges, view.key.keeps_partitions() && !self.is_too_wide.get());
+        if may_resort && rows_max >= RESORTED_ROWS_MIN && (1..=RANGES_MAX).contains(&ranges.len()) {
+            let (_, has_many) = *first.insert(gathering.search(ranges, is_reverse, RESORTED_ROWS_MIN).await?);
+            if has_many && let Some(piece) = self.read_resorted(view, &key.key, &selection).await? {
+                return Ok(piece);
+            }
+            self.is_too_wide.set(has_many);
+        }
+        let Gathered { rows, reached, visible_at } = gathering.run(first).await?;
         let rows = rows.into_iter().map(|((_, row), cells)| (row, cells)).collect();
         let rest = reached.filter(|_| !view.key.clustering.is_empty()).map(|(_, row)| Bound::Excluded(row));
         Ok(Piece {
@@ -111,7 +123,7 @@ impl<R: Reader> Rows<'_, R> {
         narrow(&mut ranges, &(start..vec![0xff]));
         let tokens = if view.key.keeps_partitions() { first..=through } else { Token::MIN..=Token::MAX };
         let wanted = Wanted { ranges, is_reverse: false, tokens, rows_max, rows_of_partition_max, bytes_max };
-        let Gathered { rows, reached, visible_at } = Gathering::new(self, view, wanted).run().await?;
+        let Gathered { rows, reached, visible_at } = Gathering::new(self, view, wanted).run(None).await?;
         let has_rows = !view.key.clustering.is_empty();
         let mut partitions = BTreeMap::<DecoratedKey, Vec<_>>::new();
         rows.into_iter().for_each(|((key, row), cells)| partitions.entry(key).or_default().push((row, cells)));
@@ -133,7 +145,7 @@ impl<R: Reader> Rows<'_, R> {
 }
 
 /// Keeps the parts of the ranges that lie within another.
-fn narrow(ranges: &mut Vec<TermRange>, within: &TermRange) {
+pub(super) fn narrow(ranges: &mut Vec<TermRange>, within: &TermRange) {
     ranges.retain_mut(|range| {
         *range = (&range.start).max(&within.start).clone()..(&range.end).min(&within.end).clone();
         range.start < range.end
@@ -157,7 +169,8 @@ impl<'a, 'r, R: Reader> Gathering<'a, 'r, R> {
         }
     }
 
-    async fn run(mut self) -> Result<Gathered, SelectError<R::Error>> {
+    /// `first` is the result of a `search` of all ranges, if one was made.
+    async fn run(mut self, mut first: Option<(Vec<Vec<u8>>, bool)>) -> Result<Gathered, SelectError<R::Error>> {
         if self.view.key.may_lack_order() {
             self.place_unordered().await?;
         }
@@ -170,8 +183,12 @@ impl<'a, 'r, R: Reader> Gathering<'a, 'r, R> {
             } else {
                 0..left.len().min(RANGES_MAX)
             };
-            let (terms, is_cut) = self.search(&left[asked.clone()], is_reverse, count).await?;
+            let (terms, is_cut) = match first.take() {
+                Some(first) => first,
+                None => self.search(&left[asked.clone()], is_reverse, count).await?,
+            };
             let candidates = parsed(&terms)?;
+            self.read_together(&candidates).await?;
             let mut rest = &candidates[..];
             while !rest.is_empty() {
                 let done = self.check(rest).await?;
@@ -234,6 +251,34 @@ impl<'a, 'r, R: Reader> Gathering<'a, 'r, R> {
         Ok((leading.into_terms(), is_cut))
     }
 
+    /// Reads ahead the rows of candidates that lie close together in a partition of the table.
+    async fn read_together(&mut self, candidates: &[Candidate]) -> Result<(), SelectError<R::Error>> {
+        let (table, missing) = (&self.view.stored, self.wanted.rows_max.saturating_sub(self.confirmed));
+        let stale = self.read.len().saturating_sub(self.confirmed);
+        let count = missing.min(self.wanted.rows_of_partition_max).max(stale).min(candidates.len());
+        if table.clustering.is_empty() || count < READS_AT_ONCE {
+            return Ok(());
+        }
+        let unread = candidates[..count].iter().map(|it| &it.row).filter(|row| !self.read.contains(row));
+        for partition in Vec::from_iter(BTreeSet::from_iter(unread)).chunk_by(|one, other| one.0 == other.0) {
+            let (key, mut together) = (&partition[0].0, Together::new());
+            let mut rows = Vec::from_iter(partition.iter().map(|(_, row)| row));
+            // These rows come in the table's order, so half of the bytes are left for the first ones in that of the view.
+            while let Some(mut selection) = together.selection(&rows).filter(|_| self.bytes < self.wanted.bytes_max / 2)
+            {
+                self.rows.hold(self.bytes + self.key_bytes)?;
+                selection.bytes_max = selection.bytes_max.min(self.wanted.bytes_max / 4);
+                let answer =
+                    self.rows.reader.read_rows(table, key.clone(), selection, None).await.map_err(SelectError::Read)?;
+                let covered = together.covered(&rows, answer.next.as_ref());
+                for row in rows.drain(..covered) {
+                    self.take((key, row), answer.partition.rows.get(row).map(detached), answer.visible_at);
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Reads the rows of the first candidates, and returns the number of those that are done with. It is at least 1.
     async fn check(&mut self, candidates: &[Candidate]) -> Result<usize, SelectError<R::Error>> {
         let first = &candidates[0];
@@ -254,10 +299,8 @@ impl<'a, 'r, R: Reader> Gathering<'a, 'r, R> {
         self.rows.hold(self.bytes + self.key_bytes)?;
         let pieces = self.rows.read_some(batch.iter().map(|it| self.read_row(&it.row))).await?;
         for (candidate, piece) in batch.iter().zip(&pieces) {
-            self.read.insert(candidate.row.clone());
-            self.key_bytes +=
-                size_of_val(&candidate.row) + candidate.row.0.as_bytes().len() + candidate.row.1.as_bytes().len();
-            self.take(piece);
+            let Content::Stored(partition) = &piece.content else { unreachable!("a view's table has rows") };
+            self.take((&candidate.row.0, &candidate.row.1), partition.rows.values().next().cloned(), piece.visible_at);
             self.confirm(candidate);
         }
         Ok(pieces.len())
@@ -286,15 +329,12 @@ impl<'a, 'r, R: Reader> Gathering<'a, 'r, R> {
     }
 
     /// Puts a row of the table under the key that it has now, if that lies in the ranges.
-    fn take(&mut self, Piece { key, content, visible_at, .. }: &Piece) {
-        let (Content::Stored(partition), visible_at) = (content, *visible_at) else { return };
-        let exists = |(_, row): &(_, &Row)| Cells::Stored { row, visible_at }.exist_in(&self.view.table);
-        let Some((clustering, row)) = partition.rows.iter().find(exists) else { return };
-        let value = |column| visible_value(row.cells.get(&CellId::simple(column))?.lww.as_ref()?, visible_at);
-        let Some(cell) = self.view.key.cell().map_or(Some(&[][..]), |column| value(column).map(|value| &value[..]))
-        else {
-            return;
-        };
+    fn take(&mut self, (key, clustering): (&PartitionKey, &ClusteringKey), row: Option<Row>, visible_at: Timestamp) {
+        self.read.insert((key.clone(), clustering.clone()));
+        self.key_bytes +=
+            size_of_val(key) + size_of_val(clustering) + key.as_bytes().len() + clustering.as_bytes().len();
+        let Some(row) = row else { return };
+        let Some(cell) = key_cell(self.view, Cells::Stored { row: &row, visible_at }) else { return };
         let Ok(Some(place)) = self.view.key.place(key, clustering.as_bytes(), cell) else { return };
         let own = terms_of_rows(&place.0, Bound::Included(&place.1), Bound::Included(&place.1));
         let ranges = &self.wanted.ranges;
@@ -302,9 +342,9 @@ impl<'a, 'r, R: Reader> Gathering<'a, 'r, R> {
             .first()
             .is_some_and(|range| range.start < own.end)
         {
-            self.bytes += partition.rows.page_bytes() + own.start.len();
+            self.bytes += SliceLimit::bytes_of(clustering, &row) + own.start.len();
             self.visible_at = self.visible_at.min(visible_at);
-            self.found.insert(place, row.clone());
+            self.found.insert(place, row);
         }
     }
 }

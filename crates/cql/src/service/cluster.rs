@@ -346,6 +346,10 @@ impl Reader for Cluster<'_> {
             .is_some_and(|it| it.mode == kula_placement::Mode::Sloppy)
     }
 
+    fn has_fingerprints(&self) -> bool {
+        self.coordinators().ring().peek().forgets_history()
+    }
+
     /// Waits for an index that is nearly built, as long as a read may take.
     async fn search_rows(&self, table: &Arc<Table>, search: RowSearch) -> Result<Option<SearchAnswer>, ErrorMessage> {
         let (clock, mut pause) = (self.coordinators().clock(), limits::INDEX_PAUSE_MIN);

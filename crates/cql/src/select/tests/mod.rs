@@ -1,8 +1,10 @@
 //! `script`: statements and their results, as a person has read them. `model`: any query against a naive table. `stories`:
-//! markers, the reads that are made, and bounds. `indexed`: queries by index against the same table.
+//! markers, the reads that are made, and bounds. `indexed`: queries by index against the same table. `narrowed`: replicas
+//! that differ, and the costs of filters and views.
 
 mod indexed;
 mod model;
+mod narrowed;
 mod script;
 mod store;
 mod stories;

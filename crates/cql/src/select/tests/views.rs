@@ -76,6 +76,7 @@ proptest! {
         filter in select(&FILTERS[..]),
         is_descending in vec(any::<bool>(), 2),
         writes in vec(write(), 0..70),
+        reached in option::of(vec(0..4_usize, 1..20)),
         queries in vec((vec(0..420_usize, 14), option::of(1..5_u32)), 10),
     ) {
         let orders = clustering.iter().zip(is_descending).map(|(name, is)| format!("{name} {}", if is { "DESC" } else { "ASC" }));
@@ -91,6 +92,7 @@ proptest! {
             ),
         ]);
         writes.iter().for_each(|text| store.write(text));
+        reached.iter().for_each(|reached| store.diverge(reached));
         store.now = store.now.saturating_add(std::time::Duration::from_secs(2));
         let passing = if filter.contains("NULL") { String::new() } else { format!("WHERE {filter} ALLOW FILTERING") };
         for row in store.select(&format!("SELECT JSON k, c, v, w FROM t {passing}")) {

@@ -1,0 +1,238 @@
+//! Many rows of a view with its table's partition key: the table's partition is read, and put into the view's order
+//! (`docs/mechanism/views.md`). The rows stay encoded, and only the first ones so far are kept.
+
+use super::{
+    execute::SelectError,
+    inputs::{Cells, visible_value},
+    reader::Reader,
+    rows::{Content, Piece, Rows},
+};
+use crate::{
+    definitions::View,
+    limits::{
+        READ_BYTES_MAX, READ_ROWS_MAX, RESORTED_BYTES_MAX, RESORTED_ON_CREDIT, SLICE_BYTES_PER_READ,
+        SLICE_ROWS_PER_READ,
+    },
+};
+use kula_coordinator::RowSelection;
+use kula_lattice::{CellId, Partition, Row, RowsBuilder, Slice, SortedMap, codec::ShownCells};
+use kula_types::{ClusteringKey, PartitionKey, Timestamp};
+use kula_values::key::ClusteringValues;
+use std::ops::{Bound, Range};
+
+/// The first rows in the view's order among those that were read.
+struct FirstRows<'a> {
+    view: &'a View,
+    key: &'a PartitionKey,
+    /// The keys that are wanted, in ascending order. They shrink whenever rows are displaced.
+    wanted: Vec<Range<Vec<u8>>>,
+    is_reverse: bool,
+    rows_max: usize,
+    bytes_max: usize,
+    kept: Vec<Kept>,
+    /// The keys and the encoded cells of `kept`.
+    buffer: Vec<u8>,
+    bytes: usize,
+    is_cut: bool,
+    scratch: (ClusteringValues, Vec<u8>),
+}
+
+struct Kept {
+    /// The first bytes of the key, which decide most comparisons.
+    prefix: u128,
+    key: Range<usize>,
+    /// The end of the encoded cells, which follow the key.
+    end: usize,
+    decoded: Option<Box<Row>>,
+}
+
+impl Kept {
+    fn bytes(&self) -> usize {
+        size_of::<Kept>() + self.end - self.key.start + self.decoded.as_ref().map_or(0, |row| row.heap_bytes())
+    }
+}
+
+fn just_after(key: &[u8]) -> Vec<u8> {
+    [key, &[0]].concat()
+}
+
+/// The keys of a slice. No clustering key begins with FF.
+fn keys_of(Slice { from, to }: &Slice) -> Range<Vec<u8>> {
+    let edge = |bound: &Bound<ClusteringKey>, is_after: bool| {
+        let (Bound::Included(key) | Bound::Excluded(key)) = bound else { return None };
+        Some(if is_after { just_after(key.as_bytes()) } else { key.as_bytes().to_vec() })
+    };
+    edge(from, matches!(from, Bound::Excluded(_))).unwrap_or_default()
+        ..edge(to, matches!(to, Bound::Included(_))).unwrap_or(vec![0xff])
+}
+
+/// The value of a row's column in the view's key; None if the row is not in the view.
+pub(super) fn key_cell<'c>(view: &View, cells: Cells<'c>) -> Option<&'c [u8]> {
+    match (view.key.cell(), cells) {
+        (Some(column), Cells::Encoded { row, visible_at, .. }) => {
+            ShownCells::open(row, visible_at).find(|cell| cell.column == column).map(|cell| cell.body)
+        }
+        (Some(column), Cells::Stored { row, visible_at }) => {
+            visible_value(row.cells.get(&CellId::simple(column))?.lww.as_ref()?, visible_at).map(|value| &value[..])
+        }
+        (column, cells) => (column.is_none() && cells.exist_in(&view.table)).then_some(&[]),
+    }
+}
+
+impl<'a> FirstRows<'a> {
+    fn new(view: &'a View, key: &'a PartitionKey, selection: &RowSelection) -> Self {
+        let RowSelection { is_reverse, rows_max, bytes_max, .. } = *selection;
+        let (from, to) = (selection.from.clone().unwrap_or(Bound::Unbounded), Bound::Unbounded);
+        let rest = if is_reverse { Slice { from: to, to: from } } else { Slice { from, to } };
+        let mut wanted = Vec::from_iter(selection.slices.iter().map(keys_of));
+        super::view::narrow(&mut wanted, &keys_of(&rest));
+        wanted.sort_by(|a, b| a.start.cmp(&b.start));
+        let (kept, buffer, scratch) = Default::default();
+        FirstRows { view, key, wanted, is_reverse, rows_max, bytes_max, kept, buffer, bytes: 0, is_cut: false, scratch }
+    }
+
+    fn add(&mut self, rows: &SortedMap<ClusteringKey, Row>, visible_at: Timestamp) {
+        match rows.encoded() {
+            Some(rows) => rows
+                .rows()
+                .for_each(|(key, row)| self.offer(key, Cells::Encoded { row, buffer: rows.bytes(), visible_at })),
+            None => rows.iter().for_each(|(key, row)| self.offer(key.as_bytes(), Cells::Stored { row, visible_at })),
+        }
+    }
+
+    fn offer(&mut self, row: &[u8], cells: Cells) {
+        let (Some(cell), (values, key)) = (key_cell(self.view, cells), &mut self.scratch) else { return };
+        let next_start =
+            |key: &[u8]| self.wanted.get(self.wanted.partition_point(|it| *it.end <= *key)).map(|it| &it.start);
+        let may_begin =
+            |part: &[u8]| next_start(part).is_some_and(|start| start[..start.len().min(part.len())] <= *part);
+        if !self.view.key.put_clustering((self.key, row, cell), may_begin, values, key)
+            || next_start(key).is_none_or(|start| *start > *key)
+        {
+            return;
+        }
+        let (start, mut prefix) = (self.buffer.len(), [0; 16]);
+        prefix.iter_mut().zip(key.iter()).for_each(|(to, byte)| *to = *byte);
+        self.buffer.extend_from_slice(key);
+        if let Cells::Encoded { row, .. } = cells {
+            self.buffer.extend_from_slice(row);
+        }
+        let decoded = if let Cells::Stored { row, .. } = cells { Some(Box::new(detached(row))) } else { None };
+        let kept = Kept {
+            prefix: u128::from_be_bytes(prefix),
+            key: start..start + key.len(),
+            end: self.buffer.len(),
+            decoded,
+        };
+        self.bytes += kept.bytes();
+        self.kept.push(kept);
+        if self.kept.len() / 2 > self.rows_max || self.bytes / 2 > self.bytes_max {
+            self.cut(false);
+            self.compact();
+        }
+    }
+
+    /// Drops the rows beyond the limits. With `sorts` the others are then in the order of the read.
+    fn cut(&mut self, sorts: bool) {
+        let FirstRows { kept, buffer, is_reverse, .. } = self;
+        let order = |a: &Kept, b: &Kept| {
+            let (a, b) = if *is_reverse { (b, a) } else { (a, b) };
+            a.prefix.cmp(&b.prefix).then_with(|| buffer[a.key.clone()].cmp(&buffer[b.key.clone()]))
+        };
+        let before = kept.len();
+        if before > self.rows_max {
+            kept.select_nth_unstable_by(self.rows_max - 1, order);
+            kept.truncate(self.rows_max);
+            self.bytes = kept.iter().map(Kept::bytes).sum();
+        }
+        if sorts || self.bytes > self.bytes_max {
+            kept.sort_unstable_by(order);
+        }
+        while kept.len() > 1 && self.bytes > self.bytes_max {
+            self.bytes -= kept.pop().map_or(0, |last| last.bytes());
+        }
+        if let Some(last) = kept.last().filter(|_| kept.len() < before).map(|last| &buffer[last.key.clone()]) {
+            let left = if *is_reverse { last.to_vec()..vec![0xff] } else { Vec::new()..just_after(last) };
+            super::view::narrow(&mut self.wanted, &left);
+            self.is_cut = true;
+        }
+    }
+
+    fn compact(&mut self) {
+        let mut buffer = Vec::with_capacity(self.buffer.len());
+        for Kept { key, end, .. } in &mut self.kept {
+            let start = buffer.len();
+            buffer.extend_from_slice(&self.buffer[key.start..*end]);
+            (*key, *end) = (start..start + key.len(), buffer.len());
+        }
+        self.buffer = buffer;
+    }
+
+    /// The number of reads of single rows that the result is likely to save, if a row has about so many bytes.
+    fn saved_reads(&self, row_bytes: usize) -> usize {
+        self.kept.len().max(RESORTED_ON_CREDIT.min(self.bytes_max / row_bytes.max(1))).min(self.rows_max)
+    }
+
+    fn into_piece(mut self, visible_at: Timestamp) -> Option<Piece> {
+        self.cut(true);
+        let last = self.kept.last().filter(|_| self.is_cut);
+        let rest = last.map(|last| Bound::Excluded(ClusteringKey::copy_from(&self.buffer[last.key.clone()])));
+        if self.is_reverse {
+            self.kept.reverse();
+        }
+        let mut rows = RowsBuilder::with_capacity(self.bytes);
+        for Kept { key, end, decoded, .. } in self.kept {
+            let (cells, key) = (&self.buffer[key.end..end], &self.buffer[key]);
+            if let Some(row) = decoded {
+                rows.push(ClusteringKey::copy_from(key), *row);
+            } else if !rows.try_push(key, cells) {
+                let mut alone = RowsBuilder::default();
+                alone.try_push(key, cells).then(|| rows.append(alone))?;
+            }
+        }
+        let content = Content::Stored(Partition { rows: rows.finish()?, ..Partition::default() });
+        Some(Piece { key: self.key.clone(), content, visible_at, rest })
+    }
+}
+
+/// A copy of a row that does not keep the buffer of its whole page alive.
+pub(super) fn detached(row: &Row) -> Row {
+    kula_lattice::EncodedRow::of(&[], row).decode().1
+}
+
+impl<R: Reader> Rows<'_, R> {
+    /// The rows of a selection of the view. None if the partition has so many others that reading by candidates is cheaper.
+    pub(super) async fn read_resorted(
+        &self,
+        view: &View,
+        key: &PartitionKey,
+        selection: &RowSelection,
+    ) -> Result<Option<Piece>, SelectError<R::Error>> {
+        let mut first = FirstRows::new(view, key, selection);
+        if self.is_aggregated && selection.rows_max == READ_ROWS_MAX {
+            (first.rows_max, first.bytes_max) = (usize::MAX, RESORTED_BYTES_MAX);
+        }
+        let (mut from, mut visible_at, mut rows, mut bytes) = (None, Timestamp::MAX, 0, 0);
+        loop {
+            if self.hold(first.bytes).is_err() {
+                return Ok(None);
+            }
+            let (slices, rows_max, bytes_max) = (vec![Slice::all()], READ_ROWS_MAX, READ_BYTES_MAX);
+            let next = RowSelection { slices, is_reverse: false, from, rows_max, bytes_max, has_statics: false };
+            let answer =
+                self.reader.read_rows(&view.stored, key.clone(), next, None).await.map_err(SelectError::Read)?;
+            let read = &answer.partition.rows;
+            first.add(read, answer.visible_at);
+            (from, visible_at) = (answer.next, visible_at.min(answer.visible_at));
+            if from.is_none() {
+                return Ok(first.into_piece(visible_at));
+            }
+            (rows, bytes) = (rows + read.len(), bytes + read.page_bytes());
+            let cost = (rows / SLICE_ROWS_PER_READ).max(bytes / SLICE_BYTES_PER_READ);
+            // A read without rows has spent its whole deadline on deleted ones.
+            if read.is_empty() || cost >= first.saved_reads(bytes / rows) {
+                return Ok(None);
+            }
+        }
+    }
+}
