@@ -10,7 +10,7 @@ import statistics
 import subprocess
 from contextlib import ExitStack
 
-from indexes import Server, number, warm
+from indexes import QUERY, QUORUM, Server, number, row_count, sized, warm
 from nodes import Node
 from scale import cluster, run_part
 
@@ -116,8 +116,66 @@ def spread(options: argparse.Namespace) -> None:
             print(f"{count} nodes: {statistics.median(millis):.2f} ms of CPU on all nodes")
 
 
+def queue(options: argparse.Namespace) -> None:
+    """The first ten pending jobs behind 20,000 finished ones, beside ten that have none before them."""
+    with ExitStack() as stack:
+        [node], servers = started(stack, options, 1)
+        server, finished = servers[0], 20_000
+        for name, flushes in {"memtable": "", "SSTable": "b", "SSTable and memtable": "a", "SSTables": "ab"}.items():
+            millis = []
+            for count in [0, finished]:
+                server.query("TRUNCATE views.viewed")
+                server.load(INSERT, lambda key: row(key, 0), count + 10, 10)
+                if "a" in flushes:
+                    node.task("flush")
+                server.load("UPDATE views.viewed SET g = 1 WHERE k = ?", lambda key: [number(key)], count, 50)
+                if "b" in flushes:
+                    node.task("flush")
+                server.settle()
+                first = first_ten(servers, 0, "ASC", 1)
+                millis.append((first + QUERIES * first_ten(servers, 0, "ASC", QUERIES)) / (1 + QUERIES))
+            print(f"{name}: {millis[1]:.2f} ms, {millis[1] / millis[0]:.2f} x; the first query took {first:.0f} ms")
+
+
+def all_pages(server: Server, text: str, rows: int) -> float:
+    """Milliseconds of CPU for a result of so many rows, in pages of 5,000."""
+    cpu, turns = server.cpu(), 0
+    while server.cpu() - cpu < 0.5:
+        flags, state, found = b"\4", b"", 0
+        while flags:
+            answer = server.ask(QUERY, sized(text.encode()) + QUORUM + flags + number(5000) + state)
+            has_more = answer[7] & 2
+            flags, state = (b"\x0c", answer[12 : 16 + int.from_bytes(answer[12:16], "big")]) if has_more else (b"", b"")
+            found += row_count(answer[:12] + answer[12 + len(state) :])
+        if (int.from_bytes(answer[-8:], "big") if "count" in text else found) != rows:
+            raise SystemExit(f"{text} has not found {rows} rows")
+        turns += 1
+    return (server.cpu() - cpu) / turns * 1e3
+
+
+def partition(options: argparse.Namespace) -> None:
+    """30,000 rows of a view with its table's partition key, in an order that is random in the table."""
+    with ExitStack() as stack:
+        ([node], [server]), rows, dice = started(stack, options, 1), 30_000, random.Random(1)
+        server.query("CREATE TABLE views.wide (p int, k int, g int, v blob, PRIMARY KEY (p, k))")
+        server.query(
+            "CREATE MATERIALIZED VIEW views.sorted AS SELECT * FROM views.wide"
+            " WHERE p IS NOT NULL AND g IS NOT NULL AND k IS NOT NULL PRIMARY KEY (p, g, k)"
+        )
+        insert = "INSERT INTO views.wide (p, k, g, v) VALUES (1, ?, ?, ?)"
+        server.load(insert, lambda key: row(key, dice.randrange(rows)), rows, 50)
+        for place in ["memtable", "SSTable"]:
+            server.settle()
+            for shown in ["count(*)", "*"]:
+                texts = [f"SELECT {shown} FROM views.{name} WHERE p = 1" for name in ["wide", "sorted"]]
+                turns = [[all_pages(server, text, rows) for text in texts] for _ in range(3)]
+                table, view = map(statistics.median, zip(*turns, strict=True))
+                print(f"{place}, SELECT {shown}: {view:.1f} ms, {view / table:.2f} x the table's {table:.1f} ms")
+            node.task("flush")
+
+
 def main() -> None:
-    parts = {part.__name__: part for part in [put, read, spread]}
+    parts = {part.__name__: part for part in [put, read, spread, queue, partition]}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("binary")
     parser.add_argument("part", choices=parts)
