@@ -54,6 +54,7 @@ ATTEMPTS = 3  # of one request, each through another node where there are severa
 SILENT_S = 5  # how long a node that did not answer is asked last
 FEED_SILENT_S = 10  # a mark comes every second, so a feed that is silent for this long is broken
 FEED_STALLED_MARKS = 10  # in a row, after which another node is asked
+FEED_FRUITLESS = 4  # failures without progress, after which a feed warns each time that their number doubles
 FEED_RETRY_S = 0.5  # the mean pause before a feed resumes
 
 
@@ -219,7 +220,7 @@ class Kula:
 
     def changes(self, table: Optional[str] = None, *, cursor: Optional[str] = None, snapshot: bool = False,
                 writes: bool = False, part: Optional[tuple[int, int]] = None, local: bool = False, once: bool = False,
-                patience: Optional[float] = None) -> Generator[Event, None, None]:
+                patience: Optional[float] = None, skip_unreadable: bool = False) -> Generator[Event, None, None]:
         """The events of a table's change feed. Store the cursor of each mark together with the events before it.
 
         The options are those of `kula changes`; `part=(2, 4)` is the second quarter of the tokens.
@@ -228,7 +229,8 @@ class Kula:
         """
         keyspace, name = (table or self.table).split(".")
         query = {"form": "writes" if writes else "rows"}
-        query |= {flag: "true" for flag, is_set in [("snapshot", snapshot), ("local", local), ("once", once)] if is_set}
+        flags = [("snapshot", snapshot), ("local", local), ("once", once), ("skip-unreadable", skip_unreadable)]
+        query |= {flag: "true" for flag, is_set in flags if is_set}
         if part is not None:
             number, count = part
             if not 1 <= number <= count:
@@ -376,15 +378,20 @@ class _Feed:
     def events(self) -> Generator[Event, None, None]:
         nodes, now = self._kula.nodes, time.monotonic()
         nodes = sorted(nodes, key=lambda node: (self._kula._silent_until[node] > now, random.random()))
+        failures, warn_at, log = 0, FEED_FRUITLESS, logging.getLogger("kula")
         for attempt, node in enumerate(itertools.cycle(nodes), 1):
             error = yield from self._follow(node)
             if error is None:
                 return
             error.applied = "no"
             if self._failing_since is None:
-                self._failing_since = time.monotonic()
+                self._failing_since, failures, warn_at = time.monotonic(), 0, FEED_FRUITLESS
                 if self._has_begun:
-                    logging.getLogger("kula").warning("%s; the feed resumes from its last mark", error)
+                    log.warning("%s; the feed resumes from its last mark", error)
+            failures += 1
+            if self._has_begun and failures >= warn_at:
+                warn_at *= 2
+                log.warning("the feed makes no progress: %d attempts have ended at one mark; %s", failures, error)
             # A feed that never began may have wrong addresses, which no waiting mends.
             if not self._has_begun and attempt >= max(ATTEMPTS, len(nodes)):
                 raise error

@@ -3,7 +3,7 @@
 use crate::{
     ClientError, Problem, Table,
     http::{Stream, innermost},
-    limits::{EVENT_BYTES_MAX, FEED_RETRY_AFTER, FEED_SILENCE_MAX},
+    limits::{EVENT_BYTES_MAX, FEED_FRUITLESS_MAX, FEED_RETRY_AFTER, FEED_SILENCE_MAX},
     machine::{Address, Applied, Kind, Subject},
 };
 use bytes::BytesMut;
@@ -27,6 +27,8 @@ pub struct ChangeOptions {
     pub is_local: bool,
     /// Whether the feed ends once it has every write from before its start.
     pub is_once: bool,
+    /// Whether a row that cannot be shown gives an `unreadable` event. Otherwise it ends the feed with the problem K0432.
+    pub skips_unreadable: bool,
 }
 
 /// One event of a feed.
@@ -55,6 +57,8 @@ pub struct Changes {
     searched: usize,
     /// Stalled marks in a row.
     stalled_marks: u32,
+    /// Streams that have broken since the last new cursor.
+    fruitless: u32,
     has_begun: bool,
     has_ended: bool,
 }
@@ -69,6 +73,7 @@ impl Table {
             buffer: BytesMut::new(),
             searched: 0,
             stalled_marks: 0,
+            fruitless: 0,
             has_begun: false,
             has_ended: false,
         }
@@ -91,8 +96,8 @@ impl Changes {
                 }
                 Err(error) => error,
             };
-            (self.stream, self.searched, attempts) = (None, 0, attempts + 1);
-            self.buffer.clear();
+            attempts += 1;
+            self.leave_stream();
             let may_pass = match &error {
                 ClientError::Problem(problem) => matches!(problem.status, 429 | 503 | 504),
                 error => matches!(error, ClientError::Unanswered { .. }),
@@ -109,20 +114,38 @@ impl Changes {
 
     /// Keeps a mark's cursor. Leaves a node whose feed stands still, because it may be cut off from its peers.
     fn note(&mut self, change: &Change) {
-        self.options.cursor = change.cursor().map(str::to_owned).or(self.options.cursor.take());
+        if let Some(cursor) = change.cursor().filter(|cursor| self.options.cursor.as_deref() != Some(cursor)) {
+            (self.options.cursor, self.fruitless) = (Some(cursor.to_owned()), 0);
+        }
         self.stalled_marks = if change.event["stalled"] == true { self.stalled_marks + 1 } else { 0 };
         if self.stalled_marks >= crate::limits::FEED_STALLED_MARKS_MAX {
-            (self.stream, self.searched) = (None, 0);
-            self.buffer.clear();
+            let why = format!("the feed stands still: {}", change.event["reason"].as_str().unwrap_or_default());
+            self.table.client.tell_retry(ClientError::Unanswered { why, applied: Applied::No });
+            self.leave_stream();
+        }
+    }
+
+    fn leave_stream(&mut self) {
+        self.searched = 0;
+        self.buffer.clear();
+        if self.stream.take().is_some() {
+            self.fruitless = self.fruitless.saturating_add(1);
+            if self.fruitless >= FEED_FRUITLESS_MAX {
+                let why = format!("the feed makes no progress: {} streams have ended at one mark", self.fruitless);
+                self.table.client.tell_retry(ClientError::Unanswered { why, applied: Applied::No });
+            }
         }
     }
 
     fn path(&self) -> String {
-        let ChangeOptions { cursor, has_snapshot, shows_writes, tokens, is_local, is_once } = &self.options;
+        let ChangeOptions { cursor, has_snapshot, shows_writes, tokens, is_local, is_once, skips_unreadable } =
+            &self.options;
         let (Table { keyspace, table, .. }, form) = (&self.table, if *shows_writes { "writes" } else { "rows" });
         let mut path =
             format!("/changes/{keyspace}/{table}?form={form}&snapshot={has_snapshot}&local={is_local}&once={is_once}");
         path.extend(tokens.iter().map(|tokens| format!("&first-token={}&last-token={}", tokens.start(), tokens.end())));
+        // Nodes of release 0.3.0 refuse this parameter.
+        path.extend(skips_unreadable.then_some("&skip-unreadable=true"));
         let reserved = const { &NON_ALPHANUMERIC.remove(b'-').remove(b'_') };
         path.extend(cursor.iter().map(|cursor| format!("&cursor={}", utf8_percent_encode(cursor, reserved))));
         path

@@ -87,7 +87,9 @@ pub const ELEMENTS_AT_ONCE: usize = 10_000;
 pub const FEED_SILENCE_MAX: Duration = Duration::from_secs(10);
 /// Pause before a change feed is opened again.
 pub const FEED_RETRY_AFTER: Duration = Duration::from_millis(250);
-/// One event of a change feed: a row of 128 MiB whose bytes are written in hexadecimal.
-pub const EVENT_BYTES_MAX: usize = 256 << 20;
+/// One event of a change feed: a row of 128 MiB each of whose bytes needs an escape.
+pub const EVENT_BYTES_MAX: usize = 1 << 30;
+/// Streams of a change feed that break without a new cursor, from which on each further break says so.
+pub const FEED_FRUITLESS_MAX: u32 = 3;
 /// Stalled marks in a row, after which a change feed is opened at another node.
 pub const FEED_STALLED_MARKS_MAX: u32 = 10;

@@ -142,6 +142,7 @@ codes! {
     ACTOR_NOT_RESTARTED = "K0421", Some(409), "actor-not-restarted", "The actor cannot be restarted";
     CHANGES_OFF = "K0430", Some(409), "changes-off", "The table's changes are not logged";
     CHANGES_GAP = "K0431", Some(410), "changes-gap", "The change feed has a gap";
+    CHANGES_UNREADABLE = "K0432", Some(409), "changes-unreadable", "The change feed cannot show a row";
     NO_SUCH_ROLE = "K0450", Some(404), "no-such-role", "No such role";
     ROLE_EXISTS = "K0451", Some(409), "role-exists", "The role exists already";
     ROLES_NOT_EVERYWHERE = "K0452", Some(504), "roles-not-everywhere", "Roles changed here, not yet everywhere";

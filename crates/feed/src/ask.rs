@@ -18,7 +18,7 @@ type Answer = Result<TimedPage, Trouble>;
 pub struct Logs {
     feeds: Feeds,
     /// A number that tells this feed from others.
-    id: u64,
+    pub id: u64,
     pub reader: LogReader,
     asked: FuturesUnordered<BoxFuture<'static, (Ask, Answer)>>,
     /// The memory of each lane's page. The archive has none here, because its pages never wait for memory.
@@ -177,7 +177,7 @@ impl Logs {
 
 impl Feeds {
     /// Asks one node for a page, which comes with `tag`. `room` decides on its arrival whether it is kept.
-    fn ask_log<T: Send + 'static>(
+    pub(crate) fn ask_log<T: Send + 'static>(
         &self,
         node: NodeId,
         read: ReadPage,

@@ -4,7 +4,7 @@
 
 use crate::{
     FeedError, Form, limits,
-    machine::{ArchiveMarks, Members, Places, PlacesV1},
+    machine::{ArchiveMarks, Members, Places, PlacesV1, Trail},
     verbs::Definition,
 };
 use base64::{Engine, engine::general_purpose::URL_SAFE_NO_PAD};
@@ -33,6 +33,7 @@ pub struct Cursor {
     /// The token at which the snapshot goes on; None once it is over.
     pub snapshot: Option<Token>,
     pub places: Places,
+    pub trail: Trail,
 }
 
 /// The cursor of the archive's feed.
@@ -49,9 +50,13 @@ pub struct ArchiveCursor {
 
 impl Cursor {
     /// The text in the newest version that all members of this ring read.
-    pub fn encode(self, ring: &Ring) -> String {
+    pub fn encode(mut self, ring: &Ring) -> String {
         if ring.forgets_history() {
-            return encode(2, &self);
+            let mut text = encode(2, &self);
+            while text.len() > limits::CURSOR_BYTES_MAX && self.trail.shed() {
+                text = encode(2, &self);
+            }
+            return text;
         }
         encode(1, &(self.scope, self.table, self.snapshot, PlacesV1::from(self.places)))
     }
@@ -62,6 +67,7 @@ impl Cursor {
             table,
             snapshot,
             places: places.into(),
+            trail: Trail::default(),
         })
     }
 }

@@ -28,6 +28,9 @@ pub enum FeedError {
     /// The same request may succeed later, or at another node.
     #[error("{why}")]
     Unavailable { why: String },
+    /// The feed cannot get past this key until its row is changed, or until the consumer `skips_unreadable`.
+    #[error("the feed cannot show {key}: {why}")]
+    Unreadable { key: String, why: String },
 }
 
 impl FeedError {
@@ -41,6 +44,7 @@ impl FeedError {
             FeedError::Cursor { .. } => &codes::CURSOR,
             FeedError::Gap { .. } => &codes::CHANGES_GAP,
             FeedError::Unavailable { .. } => &codes::UNAVAILABLE,
+            FeedError::Unreadable { .. } => &codes::CHANGES_UNREADABLE,
         }
     }
 
@@ -59,6 +63,9 @@ impl FeedError {
                     .into()
             }
             FeedError::Gap { .. } => "begin again without the cursor, and with a snapshot".into(),
+            FeedError::Unreadable { .. } => {
+                "correct or delete the row, and resume; or resume with skip-unreadable=true (--skip-unreadable)".into()
+            }
             FeedError::Coordinator(_) | FeedError::Unavailable { .. } => {
                 "kula status: which nodes are down; then try again".into()
             }

@@ -36,6 +36,8 @@ pub struct FeedOptions {
     pub is_local: bool,
     /// Whether the feed ends with the first mark that has every write from before it was opened.
     pub is_once: bool,
+    /// Whether a row that cannot be shown gives an `unreadable` event. Otherwise it ends the feed with `FeedError::Unreadable`.
+    pub skips_unreadable: bool,
 }
 
 impl Default for FeedOptions {
@@ -48,6 +50,7 @@ impl Default for FeedOptions {
             last_token: Token::MAX,
             is_local: false,
             is_once: false,
+            skips_unreadable: false,
         }
     }
 }

@@ -3,7 +3,10 @@
 use crate::{
     Form,
     cursor::{ArchiveCursor, Cursor, Scope},
-    machine::Progress,
+    machine::{
+        Progress,
+        trail::{LogTrail, Partial, SentRange, Stretch, Tally, Trail},
+    },
     verbs::{Definition, LogPage, NoPage, PageFacts, ReadLog, ReadPage, TimedPage},
 };
 use kula_clock::Random;
@@ -38,7 +41,28 @@ fn cursor() -> Cursor {
         Scope { cluster: ring.cluster, table: TableId([4; 16]), form: Form::Writes, first_token, last_token, dc };
     let mut progress = Progress::new(&scope.members(&ring, &"kv".parse().unwrap()), None, table().since);
     progress.begin_at(ring.nodes[0].id, place());
-    Cursor { scope, table: table(), snapshot: Some(Token(0)), places: progress.places() }
+    Cursor { scope, table: table(), snapshot: Some(Token(0)), places: progress.places(), trail: trail() }
+}
+
+fn trail() -> Trail {
+    let (node, position, writes) = (NodeId(Default::default()), Blob("p".into()), Tally::of_write(9 << 64, 80));
+    let newer = Some(Stretch { after: place(), writes });
+    let heads = [(node, place())].into();
+    Trail {
+        logs: [(node, LogTrail { older: None, newer, begun: writes, is_unwitnessed: true })].into(),
+        partials: vec![Partial { hash: u128::MAX, next: position.clone(), events: 2, only: Some(node) }],
+        large: vec![3],
+        ranges: vec![SentRange { partition: 4, from: position.clone(), to: None, heads, is_wide: true }],
+        snapshot: Some((5, position)),
+    }
+}
+
+#[test]
+fn a_cursor_with_a_position_that_is_too_long_keeps_its_places() {
+    let mut long = cursor();
+    long.trail.partials[0].next = Blob(vec![1; 64 << 10].into());
+    let Cursor { places, trail, .. } = Cursor::decode(&long.clone().encode(&ring(6))).unwrap();
+    assert_eq!((places, trail.partials, trail.snapshot), (long.places, Vec::new(), long.trail.snapshot));
 }
 
 #[test]

@@ -4,6 +4,7 @@
 
 use crate::{
     front::Front,
+    patience::SlowReader,
     problem::Problem,
     refusal::Refusal,
     request::Request,
@@ -28,12 +29,16 @@ const END: &[u8] = b"{\"op\":\"end\"}\n";
 
 struct OpenFeed {
     feed: Feed,
+    consumer: Arc<Consumer>,
+    stopping: CancellationToken,
+    _permit: OwnedSemaphorePermit,
+}
+
+struct Consumer {
     keyspace: String,
     table: String,
     /// The reader's login; None at a node without roles.
     login: Option<(Access, Arc<Principal>)>,
-    stopping: CancellationToken,
-    _permit: OwnedSemaphorePermit,
 }
 
 fn options(query: &str) -> Result<FeedOptions, Refusal> {
@@ -53,10 +58,11 @@ fn options(query: &str) -> Result<FeedOptions, Refusal> {
             ("last-token", _) => options.last_token = token()?,
             ("local", _) => options.is_local = flag()?,
             ("once", _) => options.is_once = flag()?,
+            ("skip-unreadable", _) => options.skips_unreadable = flag()?,
             (other, _) => {
                 return Err(parameter(
                     other,
-                    "a feed knows cursor, snapshot, form, first-token, last-token, local and once",
+                    "a feed knows cursor, snapshot, form, first-token, last-token, local, once and skip-unreadable",
                 ));
             }
         }
@@ -84,14 +90,13 @@ pub(crate) async fn follow(
     if *request.method == Method::HEAD {
         return Ok(response.finish());
     }
-    let open = OpenFeed {
-        feed,
+    let consumer = Arc::new(Consumer {
         keyspace: table.keyspace.to_string(),
         table: table.name.to_string(),
         login: request.caller.map(|caller| (caller.access.clone(), caller.principal.clone())),
-        stopping: front.feed_streams.stopping(),
-        _permit: permit,
-    };
+    });
+    let open = OpenFeed { feed, consumer: consumer.clone(), stopping: front.feed_streams.stopping(), _permit: permit };
+    response.extensions_mut().insert(SlowReader(Arc::new(move || consumer.check().is_ok())));
     let parts = stream::unfold(Some(open), |open| async move {
         let mut open = open?;
         match open.next_part().await {
@@ -106,11 +111,18 @@ pub(crate) async fn follow(
 impl OpenFeed {
     async fn next_part(&mut self) -> Result<Option<Bytes>, Problem> {
         let events = self.stopping.run_until_cancelled(self.feed.next()).await.ok_or(Refusal::Stopping)??;
+        self.consumer.check()?;
+        Ok(events)
+    }
+}
+
+impl Consumer {
+    fn check(&self) -> Result<(), Problem> {
         if let Some((access, principal)) = &self.login {
             let table = Resource::Table { keyspace: self.keyspace.as_str(), table: self.table.as_str() };
             access.decide_unmasked(&*access.resume(principal)?, Permission::Select, table)?;
         }
-        Ok(events)
+        Ok(())
     }
 }
 

@@ -1,6 +1,6 @@
 //! The stream of an HTTP connection, which holds the connection's slot and ends when the slot is taken away.
 
-use crate::{refusal::Refusal, share::Share, storm::Retries};
+use crate::{patience::Patience, refusal::Refusal, share::Share, storm::Retries};
 use kula_resources::{Bounds, ClientMemory, Cut, Full, Memory, Slot, Slots};
 use kula_tls::ClientCertificate;
 use std::{
@@ -23,6 +23,7 @@ pub struct HeldSlot {
     slot: Slot<Share>,
     has_logged_in: Cell<bool>,
     pub(crate) retries: RefCell<Retries>,
+    pub(crate) patience: Patience,
     /// The stop of the server; set once the connection carries a stream of events.
     stopping: OnceCell<CancellationToken>,
 }
@@ -51,8 +52,13 @@ impl ConnectionSlots {
 
     pub fn enter<T>(&self, client: IpAddr, inner: T) -> AdmittedStream<T> {
         let (slot, cut) = self.0.enter(client);
-        let held =
-            HeldSlot { slot, has_logged_in: Cell::new(false), retries: RefCell::default(), stopping: OnceCell::new() };
+        let held = HeldSlot {
+            slot,
+            has_logged_in: Cell::new(false),
+            retries: RefCell::default(),
+            patience: Patience::default(),
+            stopping: OnceCell::new(),
+        };
         AdmittedStream { inner, certificate: None, held: SlotGuard(Rc::new(held)), cut }
     }
 }

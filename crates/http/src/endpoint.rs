@@ -280,6 +280,9 @@ pub(crate) async fn serve(request: HttpRequest, mut payload: Payload, endpoint: 
     let is_stream = response.body().size() == BodySize::Stream;
     if is_stream {
         held.cut_when_stopping(&endpoint.stopping);
+        if let Some(reader) = response.extensions_mut().remove::<crate::patience::SlowReader>() {
+            held.patience.get_or_init(|| reader);
+        }
     }
     if is_broken || is_stream || !body::settle(&mut payload, announced).await || held.is_reserved() || has_lost_login {
         response.head_mut().set_connection_type(ConnectionType::Close);

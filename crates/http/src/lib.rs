@@ -27,6 +27,7 @@ mod history;
 pub mod limits;
 mod origin;
 mod outgoing;
+mod patience;
 mod permission;
 pub mod problem;
 pub mod refusal;

@@ -6,6 +6,7 @@ use crate::{
     connection_slots::{AdmittedStream, ConnectionSlots},
     endpoint::{self, Endpoint},
     limits,
+    patience::PatientStream,
     storm::{self, Redials},
     tls::{self, Secured},
     turns::OneByOne,
@@ -111,6 +112,7 @@ impl Acceptor {
         }
         // The slot comes first, so that the bounds on connections also bound unfinished handshakes.
         let mut slot = self.slots.enter(client, ());
+        let stream = PatientStream::new(stream, slot.held().patience.clone());
         let secured = tokio::select! {
             biased;
             secured = tls::secure(self.tls.as_ref(), Box::new(stream)) => secured,
@@ -282,7 +284,7 @@ fn listen(address: SocketAddr) -> io::Result<TcpListener> {
 }
 
 /// Sends responses without delay, and cuts a client that reads nothing of its response. For Linux, unacknowledged bytes
-/// and a closed window are the same (tcp(7), TCP_USER_TIMEOUT).
+/// and a closed window are the same (tcp(7), TCP_USER_TIMEOUT). `PatientStream` lifts that for a change feed.
 fn set_options(stream: &TcpStream, answer_gap: Duration) {
     let millis = u32::try_from(answer_gap.as_millis()).unwrap_or(u32::MAX);
     // These calls fail only for a socket that is closed already.

@@ -1,6 +1,7 @@
 //! The change feed of real nodes: a mirror that applies its events ends equal to the table, or learns of a gap.
 
 mod copies;
+mod resumes;
 
 use crate::{
     cluster::{Cluster, Sandboxes, name, wait_for},
@@ -330,7 +331,8 @@ fn bad_cursors_old_cursors_and_too_many_consumers_get_their_errors() {
     mirror.catch_up(node);
     at_quorum(&cql, "DELETE FROM shop.t USING TIMESTAMP 1 WHERE k = 1");
     let events = mirror.catch_up(node);
-    assert_eq!(["replace", "upsert", "replaced"].map(|op| of_kind(&events, op).len()), [1, 40, 1]);
+    let [replaces, upserts, ends] = ["replace", "upsert", "replaced"].map(|op| of_kind(&events, op).len());
+    assert!((2..=4).contains(&replaces) && (upserts, ends) == (40, replaces), "{replaces}, {upserts}, {ends}");
     mirror.assert_equal(&cql);
 
     ["false", "true"]

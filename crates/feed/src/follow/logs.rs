@@ -1,24 +1,17 @@
-//! The pages of the nodes' logs: their new writes become events, and then the place moves on.
+//! The turns of the nodes' logs: their new writes become events, and then the place moves on.
 
-use super::{Feed, rows::Batch};
+use super::{Done, Feed, events::Halt, recall::recall, rows::Answer};
 use crate::{
     FeedError, Form, limits,
-    machine::{Seen, Trouble, targets},
+    machine::{Named, Plan, Seen, Trouble, targets},
+    render::Renderer,
     verbs::{Tables, Wanted},
 };
+use bytes::Bytes;
+use futures::FutureExt;
 use kula_lattice::Mutation;
-use kula_types::{Mono, NodeId, Timestamp};
-use kula_wire::Blob;
-use std::collections::BTreeSet;
-
-/// A page whose writes were compared with those already sent.
-pub(super) struct Begun {
-    /// The number of the page's request.
-    number: u64,
-    /// The rows to read, and the hashes of the writes that named them.
-    batch: Batch,
-    hashes: Vec<u128>,
-}
+use kula_types::{Consistency, Mono, NodeId, Timestamp};
+use std::{collections::BTreeSet, time::Duration};
 
 impl Feed {
     pub(super) fn wanted(&self) -> Wanted {
@@ -31,14 +24,32 @@ impl Feed {
 
     /// Asks every node whose lane is empty and due, and returns them.
     pub(super) fn ask_logs(&mut self) -> BTreeSet<NodeId> {
-        self.begun.retain(|node, begun| self.logs.reader.page(*node).is_some_and(|it| it.ask.number == begun.number));
-        self.logs.ask(self.wanted(), self.memory.scaled(limits::PAGES_BYTES), self.mark_at)
+        let resumed = self.merge.resumed_bytes().min(limits::PAGES_BYTES) * self.logs.progress().logs().count().max(4);
+        self.logs.ask(self.wanted(), self.memory.scaled(limits::PAGES_BYTES).max(resumed), self.marks.due)
     }
 
-    /// The lane to work on: one that has begun its page, or else the one with the oldest page.
-    pub(super) fn ready_lane(&self, now: Mono) -> Option<NodeId> {
-        let ready = self.logs.reader.ready(now).into_iter().map(|held| held.ask.node);
-        self.reader.replacing_for().or_else(|| ready.min_by_key(|node| !self.begun.contains_key(node)))
+    /// The lanes that can have a turn, the one with the oldest page first.
+    pub(super) fn ready_lanes(&self, now: Mono) -> Vec<NodeId> {
+        self.logs.reader.ready(now).into_iter().map(|held| held.ask.node).collect()
+    }
+
+    /// Hands new pages to the merge, and moves the places past those that it has finished.
+    pub(super) fn exchange_pages(&mut self) {
+        let now = self.feeds.mono();
+        let followed = Vec::from_iter(self.logs.progress().logs().map(|(node, _)| node));
+        self.merge.retain(|node| self.logs.progress().follows(node));
+        for node in followed {
+            let known = self.merge.page_number(node);
+            if let Some(held) = self.logs.reader.page(node).filter(|held| known != Some(held.ask.number)) {
+                let changes = std::mem::take(&mut held.changes);
+                self.merge.take_page(node, held.ask.number, held.ask.from, held.facts(), changes);
+            }
+        }
+        for node in self.merge.end_pages(self.memory.scaled(limits::SEEN_MAX)) {
+            self.window.note(Some(node), None);
+            self.logs.release(node);
+            self.logs.reader.sent(node, now);
+        }
     }
 
     /// Whether every node that answers was read up to this time.
@@ -47,70 +58,99 @@ impl Feed {
         progress.logs().all(|(node, _)| progress.is_read(node, until) || !self.feeds.coordinators.reaches(node))
     }
 
-    /// Sends some events of a lane's page.
-    pub(super) async fn advance_lane(&mut self, node: NodeId) -> Result<(), FeedError> {
-        let began = self.feeds.mono();
-        let Err(trouble) = self.send_events(node).await else { return Ok(()) };
-        if self.reader.is_replacing() {
-            return Err(FeedError::Unavailable { why: format!("{}: {trouble}", self.ring.name_of(node)) });
+    /// Begins a turn of a lane. The first one after a resume waits until the feed has recalled what it sent before.
+    pub(super) fn begin_lane(&mut self, node: NodeId) -> Result<(), FeedError> {
+        if !self.unrecalled.is_empty() {
+            let (stretches, bytes) = (std::mem::take(&mut self.unrecalled), self.memory.scaled(limits::PAGES_BYTES));
+            let recalled = recall(self.feeds.clone(), self.logs.id, self.wanted(), stretches, bytes);
+            self.begin(None, recalled.map(Done::Recalled));
+            return Ok(());
         }
-        // A row that fails each time must not take much of the node.
-        let now = self.feeds.mono();
-        self.logs.reader.put_off(node, trouble, now.since(began).min(limits::MARK_EVERY) * 4, now);
+        self.merge.begin_turn(node);
+        let trouble = match self.scope.form {
+            Form::Rows => self.begin_reads(node).err(),
+            Form::Writes => self.send_writes(node)?,
+        };
+        if let Some(trouble) = trouble {
+            self.logs.reader.put_off(node, trouble, Duration::ZERO, self.feeds.mono());
+        }
         Ok(())
     }
 
-    async fn send_events(&mut self, node: NodeId) -> Result<(), Trouble> {
-        let mut begun = self.begun.remove(&node).map_or_else(|| self.begin_page(node), Ok)?;
-        let worked = if begun.batch.is_done() || self.feeds.coordinators.reaches(node) {
-            self.reader.advance(&mut begun.batch, &mut self.out).await.map_err(of_row)
-        } else {
+    fn begin_reads(&mut self, node: NodeId) -> Result<(), Trouble> {
+        let (renderer, coordinators) = (&self.renderer, &self.feeds.coordinators);
+        let plan = self.merge.plan(node, self.window.size(Some(node)), |encoded, seen| {
+            let (write, hashes) = decoded(encoded, renderer, seen)?;
+            Ok(Named::new(targets(&renderer.table, write), hashes))
+        })?;
+        if self.merge.is_decoded(node) {
+            self.logs.release(node);
+        }
+        let Some(first) = plan.jobs.first() else {
+            self.merge.pass_to(node, plan.end);
+            return Ok(());
+        };
+        if !coordinators.reaches(node) {
             // The reads need that node's answer. The other replicas' logs name the same rows meanwhile.
-            Err(Trouble::Unreachable)
-        };
-        if worked.is_ok() && begun.batch.is_done() {
-            begun.hashes.into_iter().filter(|_| begun.batch.is_witnessed()).for_each(|hash| self.seen.insert(hash));
-            self.logs.reader.sent(node, self.feeds.mono());
-        } else {
-            self.begun.insert(node, begun);
+            return Err(Trouble::Unreachable);
         }
-        worked
+        let mut reads = self.reads(Some(node));
+        // A wide range that all replicas have shown spares the reads for all their logs, whichever node fails later.
+        if first.is_rest && self.scope.dc.is_none() && self.logs.reader.troubles().next().is_none() {
+            reads.level = Consistency::All;
+        }
+        let answers = reads.of_all(plan.jobs.iter().map(|job| job.target.clone()).collect());
+        self.begin(Some(node), answers.map(|answers| Done::Changed(plan, answers)));
+        Ok(())
     }
 
-    fn begin_page(&mut self, node: NodeId) -> Result<Begun, Trouble> {
-        let Some(held) = self.logs.reader.page(node) else { unreachable!("a lane that is ready has a page") };
-        let ((hashes, writes), renderer) = (unseen(&held.changes, &self.seen)?, &self.reader.renderer);
-        if !writes.iter().all(|write| renderer.knows(&write.delta)) {
-            return Err(Trouble::UnknownColumn);
-        }
-        let targets = match self.scope.form {
-            Form::Rows => targets(&renderer.table, writes),
-            Form::Writes => {
-                let mut events = Vec::new();
-                writes.iter().try_for_each(|it| renderer.write(&it.key, &it.delta, &mut events)).map_err(of_row)?;
-                self.out.append(&mut events);
-                Vec::new()
+    /// Sends the events of a plan, up to a read that has failed or has not reached the end of its range.
+    pub(super) fn send_changed(&mut self, plan: &Plan, answers: Vec<Answer>, took: Duration) -> Result<(), FeedError> {
+        let (node, is_whole) = (plan.node, answers.len() == plan.jobs.len());
+        self.window.adapt(Some(node), plan.jobs.len(), &answers);
+        for (job, answer) in plan.jobs.iter().zip(answers) {
+            let outcome = match self.send(Some(node), &job.target, answer) {
+                Ok(outcome) => outcome,
+                Err(Halt::End(error)) => return Err(error),
+                Err(Halt::Retry(why)) => {
+                    // A row that fails each time must not take much of the node.
+                    let penalty =
+                        took.min(limits::MARK_EVERY) * if self.window.has_timed_out(Some(node)) { 1 } else { 4 };
+                    self.logs.reader.put_off(node, Trouble::Row { why }, penalty, self.feeds.mono());
+                    return Ok(());
+                }
+            };
+            self.merge.sent(node, job, &outcome);
+            if outcome.rest.is_some() {
+                return Ok(());
             }
-        };
-        held.changes = Vec::new();
-        let begun = Begun { number: held.ask.number, batch: Batch::of_log(targets, node), hashes };
-        self.logs.release(node);
-        Ok(begun)
-    }
-}
-
-fn of_row(error: impl ToString) -> Trouble {
-    Trouble::Row { why: error.to_string() }
-}
-
-/// The writes of a page that were not sent yet, and their hashes.
-fn unseen(changes: &[Blob], seen: &Seen) -> Result<(Vec<u128>, Vec<Mutation>), Trouble> {
-    let (mut hashes, mut writes) = (BTreeSet::new(), Vec::new());
-    for Blob(change) in changes {
-        let hash = Seen::hash(change);
-        if !seen.contains(hash) && hashes.insert(hash) {
-            writes.push(Mutation::decode(change).map_err(of_row)?);
         }
+        if is_whole {
+            self.merge.pass_to(node, plan.end);
+        }
+        Ok(())
     }
-    Ok((hashes.into_iter().collect(), writes))
+
+    fn send_writes(&mut self, node: NodeId) -> Result<Option<Trouble>, FeedError> {
+        for _ in 0..limits::WINDOW_MAX {
+            let Some(encoded) = self.merge.next_write(node) else { break };
+            let (write, hashes) = match decoded(&encoded.0, &self.renderer, &self.merge.seen) {
+                Ok(decoded) => decoded,
+                Err(trouble) => return Ok(Some(trouble)),
+            };
+            write.iter().try_for_each(|write| self.send_write(&write.key, &write.delta))?;
+            hashes.into_iter().for_each(|hash| self.merge.seen.insert(hash));
+            self.merge.sent_write(node);
+        }
+        Ok(None)
+    }
+}
+
+/// The part of a write that is news, if any, and the further hashes that count as seen once it is sent.
+fn decoded(encoded: &Bytes, renderer: &Renderer, _seen: &Seen) -> Result<(Option<Mutation>, BTreeSet<u128>), Trouble> {
+    let write = Mutation::decode(encoded).map_err(|error| Trouble::Row { why: error.to_string() })?;
+    if !renderer.knows(&write.delta) {
+        return Err(Trouble::UnknownColumn);
+    }
+    Ok((Some(write), BTreeSet::new()))
 }

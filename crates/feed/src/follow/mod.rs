@@ -2,28 +2,35 @@
 //!
 //! The pages of the logs and of the snapshot take turns. One whose reads fail waits, and the others go on.
 
+mod events;
 mod logs;
+mod marks;
 mod open;
+mod recall;
 mod rows;
 mod snapshot;
+mod window;
 
 use crate::{
     FeedError, Feeds,
     ask::Logs,
-    cursor::{Cursor, Scope},
+    cursor::Scope,
     limits,
-    machine::{Completeness, Seen},
+    machine::{Merge, Plan, Stretch},
     memory::FeedMemory,
     render::{Object, Renderer, definition},
     verbs::Definition,
 };
 use bytes::Bytes;
+use futures::{FutureExt, future::BoxFuture};
+use kula_coordinator::ScanRowsAnswer;
 use kula_placement::Ring;
-use kula_types::{Mono, NodeId, Timestamp};
-use logs::Begun;
-use rows::Reader;
+use kula_types::{Consistency, Mono, NodeId};
+use marks::Marks;
+use rows::{Answer, Failure, Reads};
 use snapshot::Snapshot;
-use std::{collections::BTreeMap, sync::Arc};
+use std::sync::Arc;
+use window::Window;
 
 /// The events of one table.
 pub struct Feed {
@@ -31,30 +38,45 @@ pub struct Feed {
     scope: Scope,
     /// The table as the consumer knows it.
     table: Definition,
-    reader: Reader,
+    renderer: Renderer,
+    skips_unreadable: bool,
     logs: Logs,
     /// The ring that the logs follow.
     ring: Arc<Ring>,
-    seen: Seen,
+    merge: Merge,
+    /// The stretches of the cursor, until their writes count as seen.
+    unrecalled: Vec<(NodeId, Stretch)>,
     memory: FeedMemory,
-    /// The pages whose rows are being read.
-    begun: BTreeMap<NodeId, Begun>,
+    window: Window,
+    /// The turn whose reads are under way. Until it ends, the feed takes no page and follows no change of the cluster.
+    turn: Option<Turn>,
     snapshot: Option<Snapshot>,
     /// Whether the snapshot gets the next turn, so that it and the logs both advance.
     is_snapshots_turn: bool,
-    mark_at: Mono,
-    /// The promise of the last mark.
-    marked: Option<Completeness>,
-    /// The time that the last mark must cover, if the feed is to end.
-    ends_after: Option<Timestamp>,
+    marks: Marks,
     /// Events that are not handed out yet.
     out: Vec<u8>,
     /// The end of the feed, which follows those events.
     ended: Option<Result<(), FeedError>>,
 }
 
+struct Turn {
+    done: BoxFuture<'static, Done>,
+    /// The node without which the reads cannot succeed.
+    witness: Option<NodeId>,
+    began: Mono,
+}
+
+/// The result of a turn's reads.
+enum Done {
+    Recalled(Vec<u128>),
+    Changed(Plan, Vec<Answer>),
+    SnapshotKeys(Result<ScanRowsAnswer, Failure>),
+    SnapshotRows(Vec<Answer>),
+}
+
 impl Feed {
-    /// The next events: whole lines of JSON, and a mark about every second. None after a `drop` event, and at the end of a
+    /// The next events: whole lines of JSON, with marks among them. None after a `drop` event, and at the end of a
     /// feed that `is_once`. The future must run to its end; a feed whose future was dropped must be dropped too.
     pub async fn next(&mut self) -> Result<Option<Bytes>, FeedError> {
         while self.out.is_empty() {
@@ -63,6 +85,9 @@ impl Feed {
             }
             self.fit_memory();
             if let Err(error) = self.step().await {
+                if matches!(error, FeedError::Unreadable { .. }) {
+                    self.write_mark(false);
+                }
                 self.ended = Some(Err(error));
             }
             self.fit_memory();
@@ -74,32 +99,80 @@ impl Feed {
 
     /// Keeps to the feed's share, and charges it. Events count until the consumer asks for the next ones.
     fn fit_memory(&mut self) {
-        self.seen.keep_to(self.memory.scaled(limits::SEEN_MAX));
-        self.reader.window_bytes = self.memory.scaled(limits::WINDOW_BYTES);
-        self.memory.set(self.seen.heap_bytes() + self.out.capacity());
+        self.merge.seen.keep_to(self.memory.scaled(limits::SEEN_MAX));
+        self.merge.rows.keep_to(self.memory.scaled(limits::SENT_ROWS_MAX));
+        self.window.bytes = self.memory.scaled(limits::WINDOW_BYTES);
+        self.memory.set(self.merge.heap_bytes() + self.out.capacity());
     }
 
     async fn step(&mut self) -> Result<(), FeedError> {
-        if !self.reader.is_replacing() {
+        if self.turn.is_none() {
             self.logs.take_arrived();
             self.follow_cluster()?;
-            if self.ended.is_some() || self.mark() {
+            if self.ended.is_some() {
+                return Ok(());
+            }
+            self.exchange_pages();
+            if self.mark() {
                 return Ok(());
             }
             self.ask_logs();
+            self.begin_turn().await?;
         }
+        self.await_turn().await
+    }
+
+    /// Gives the turn to the snapshot or to a log, or waits a little if neither can go on.
+    async fn begin_turn(&mut self) -> Result<(), FeedError> {
         let now = self.feeds.mono();
-        let lane = self.ready_lane(now);
-        let has_turn = lane.is_none() || (self.is_snapshots_turn && !self.reader.is_replacing());
+        let next = self.merge.next_lane(&self.ready_lanes(now));
+        let lane = next.filter(|node| !self.logs.reader.would_outrun(*node, self.merge.passed(*node), now));
+        let has_turn = lane.is_none() || self.is_snapshots_turn;
         self.is_snapshots_turn = !self.is_snapshots_turn;
         if has_turn && self.snapshot.as_ref().is_some_and(|snapshot| snapshot.is_ready(now)) {
-            self.advance_snapshot().await;
+            self.begin_snapshot();
         } else if let Some(node) = lane {
-            self.advance_lane(node).await?;
+            self.begin_lane(node)?;
+        } else if next.is_some() {
+            tokio::time::sleep(limits::LEVEL_CHECK_EVERY).await;
         } else {
             // A new schema or ring does not end the wait, so the wait is kept short.
-            let until = self.mark_at.min(now.after(limits::IDLE_POLL_EVERY));
+            let until = self.marks.due.min(now.after(limits::IDLE_POLL_EVERY));
             self.logs.wait(self.snapshot.iter().map(Snapshot::wake_at).fold(until, Mono::min)).await;
+        }
+        Ok(())
+    }
+
+    fn begin(&mut self, witness: Option<NodeId>, done: impl Future<Output = Done> + Send + 'static) {
+        self.turn = Some(Turn { done: done.boxed(), witness, began: self.feeds.mono() });
+    }
+
+    fn reads(&self, witness: Option<NodeId>) -> Reads {
+        let level = if self.scope.dc.is_some() { Consistency::LocalQuorum } else { Consistency::Quorum };
+        let (feeds, table) = (self.feeds.clone(), self.renderer.table.clone());
+        Reads { feeds, table, level, witness, timeout: self.window.timeout(witness) }
+    }
+
+    /// Sends the events of the turn, or a mark if its reads take so long that the consumer would give up.
+    async fn await_turn(&mut self) -> Result<(), FeedError> {
+        let Some(mut turn) = self.turn.take() else { return Ok(()) };
+        match tokio::time::timeout(limits::SILENCE_MAX, &mut turn.done).await {
+            Ok(Done::Recalled(hashes)) => {
+                let count = self.memory.scaled(limits::SEEN_MAX);
+                for hash in hashes {
+                    self.merge.seen.keep_to(count);
+                    self.merge.seen.insert(hash);
+                }
+            }
+            Ok(Done::Changed(plan, answers)) => {
+                self.send_changed(&plan, answers, self.feeds.mono().since(turn.began))?
+            }
+            Ok(Done::SnapshotKeys(page)) => self.advance_snapshot(|feed| feed.take_keys(page))?,
+            Ok(Done::SnapshotRows(answers)) => self.advance_snapshot(|feed| feed.send_listed(answers))?,
+            Err(_) => {
+                self.write_mark(self.is_stalled());
+                self.turn = turn.witness.is_none_or(|node| self.feeds.coordinators.reaches(node)).then_some(turn);
+            }
         }
         Ok(())
     }
@@ -123,14 +196,14 @@ impl Feed {
         if let Some(gap) = self.logs.progress().gap(&table.keyspace) {
             return Err(self.feeds.gap_error(gap));
         }
-        if Arc::ptr_eq(&table, &self.reader.renderer.table) {
+        if Arc::ptr_eq(&table, &self.renderer.table) {
             return Ok(());
         }
         let now = definition(&table).filter(|now| now.since == self.table.since);
         let now = now.ok_or_else(|| FeedError::Gap { why: "cdc was turned off".into() })?;
-        self.reader.renderer = Renderer::new(table);
+        self.renderer = Renderer::new(table);
         if now.columns != self.table.columns {
-            self.reader.renderer.schema(&mut self.out);
+            self.renderer.schema(&mut self.out);
         }
         self.logs.reader.interrupt();
         self.follow_generation(now);
@@ -139,62 +212,13 @@ impl Feed {
 
     /// Takes a new definition. No page has writes of a later generation than it was asked for, so all places stay valid.
     fn follow_generation(&mut self, now: Definition) {
+        if self.table != now {
+            self.merge.forget_rows();
+        }
         if std::mem::replace(&mut self.table, now).id != now.id {
             Object::event("truncate").end_line(&mut self.out);
-            self.snapshot = None;
+            (self.snapshot, self.merge, self.unrecalled) = Default::default();
             self.logs.clear();
         }
-    }
-
-    /// Sends a mark if one is due. Returns whether it was.
-    fn mark(&mut self) -> bool {
-        let now = self.feeds.mono();
-        if now < self.mark_at && self.ends_after.is_none() {
-            return false;
-        }
-        let wall = self.feeds.wall();
-        self.logs.reader.prove(wall);
-        let proven =
-            self.logs.progress().proven(&self.reader.renderer.table.keyspace).filter(|_| self.snapshot.is_none());
-        let is_last = self
-            .ends_after
-            .is_some_and(|end| proven.is_some_and(|proven| proven.until >= end) && self.has_read_all_in_reach(end));
-        if now < self.mark_at && !is_last {
-            return false;
-        }
-        let snapshot = self.snapshot.as_ref().map(Snapshot::token);
-        let cursor =
-            Cursor { scope: self.scope.clone(), table: self.table, snapshot, places: self.logs.progress().places() };
-        let covers = |proven: Completeness| match (&self.scope.dc, proven.is_of_all) {
-            (Some(_), _) => "local_quorum",
-            (None, true) => "all",
-            (None, false) => "quorum",
-        };
-        let mark = Object::event("mark").with("cursor", cursor.encode(&self.ring));
-        let mark = mark
-            .with("complete_until", proven.map(|proven| proven.until.to_rfc3339()))
-            .with("covers", proven.map(covers));
-        let has_trouble = !self.logs.faults().is_empty() || self.snapshot.as_ref().is_some_and(Snapshot::has_trouble);
-        let is_old = proven.is_none_or(|proven| proven.until.saturating_add(limits::STALL_MIN) < wall);
-        let is_stalled = std::mem::replace(&mut self.marked, proven) == proven && is_old && has_trouble;
-        let mark = mark.with("now", wall.to_rfc3339()).with_some("stalled", is_stalled.then_some(true));
-        mark.with_some("reason", self.reason(proven, wall)).end_line(&mut self.out);
-        self.logs.marked();
-        self.mark_at = now.after(limits::MARK_EVERY);
-        self.ended = is_last.then_some(Ok(()));
-        true
-    }
-
-    /// The reason why a mark is not recent, or covers only quorum writes.
-    fn reason(&self, proven: Option<Completeness>, now: Timestamp) -> Option<String> {
-        if let Some(snapshot) = &self.snapshot {
-            return Some(snapshot.reason());
-        }
-        let recent = now.saturating_sub(limits::MARK_EVERY * 3);
-        if proven.is_some_and(|proven| proven.is_of_all && proven.until >= recent) {
-            return None;
-        }
-        let reasons = [self.logs.faults(), self.logs.burdens()].concat();
-        Some(if reasons.is_empty() { "the feed is catching up".into() } else { reasons.join("; ") })
     }
 }

@@ -1,21 +1,19 @@
 //! The start of a feed: from a cursor, or at the ends of all logs.
 
-use super::{Feed, Reader, Snapshot};
+use super::{Feed, Marks, Snapshot, Window};
 use crate::{
     FeedError, FeedOptions, Feeds, Form,
     ask::Logs,
     cursor::{Cursor, Scope},
     limits,
-    machine::{Pace, Progress, Seen},
+    machine::{Merge, Pace, Progress, Trail},
     memory::FeedMemory,
-    render::{Object, definition},
+    render::{Object, Renderer, definition},
     verbs::Definition,
 };
 use kula_coordinator::CoordinatorError;
 use kula_placement::Ring;
 use kula_schema::{Schema, Table, TableKind};
-use kula_types::Consistency;
-use std::collections::BTreeMap;
 
 impl Feed {
     pub(crate) async fn open(
@@ -42,34 +40,35 @@ impl Feed {
         let scope = Scope { cluster: ring.cluster, table: table.identity(), form, first_token, last_token, dc };
         cursor.iter().try_for_each(|cursor| scope.check(&cursor.scope))?;
         let now = checked(&table, &ring, &options)?;
-        let (known, snapshot, progress) = match cursor {
-            Some(Cursor { table, snapshot, places, .. }) => (table, snapshot, Progress::resume(places)),
+        let (known, snapshot, mut trail, progress) = match cursor {
+            Some(Cursor { table, snapshot, places, trail, .. }) => (table, snapshot, trail, Progress::resume(places)),
             None => (
                 now,
                 options.has_snapshot.then_some(first_token),
+                Trail::default(),
                 Progress::new(&scope.members(&ring, &table.keyspace), Some(now.since), opened),
             ),
         };
-        let level = if options.is_local { Consistency::LocalQuorum } else { Consistency::Quorum };
         let mut feed = Feed {
-            reader: Reader::new(feeds.clone(), table.clone(), level),
+            renderer: Renderer::new(table.clone()),
+            skips_unreadable: options.skips_unreadable,
             scope,
             table: known,
             logs: Logs::new(feeds.clone(), progress, Pace::of_table(!options.is_once)),
             ring,
-            seen: Seen::default(),
+            snapshot: snapshot.map(|token| Snapshot::resume(token, trail.snapshot.take())),
+            unrecalled: trail.stretches(),
+            merge: Merge::resume(trail),
             memory: FeedMemory::new(parts.registry.memory()),
-            begun: BTreeMap::new(),
-            snapshot: snapshot.map(Snapshot::from_token),
+            window: Window::new(),
+            turn: None,
             is_snapshots_turn: false,
-            mark_at: feeds.mono(),
-            marked: None,
-            ends_after: options.is_once.then_some(opened),
+            marks: Marks::new(feeds.mono(), options.is_once.then_some(opened)),
             out: Vec::new(),
             ended: None,
             feeds,
         };
-        feed.reader.renderer.schema(&mut feed.out);
+        feed.renderer.schema(&mut feed.out);
         feed.follow_generation(now);
         if options.cursor.is_some() {
             feed.check_places().await?;

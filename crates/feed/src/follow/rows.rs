@@ -1,244 +1,129 @@
-//! Reads the rows that a page names, at quorum and with repair, and writes their events.
+//! Reads rows at quorum and with repair.
 //!
-//! The reads of one call end before the next call begins, and share no row. So the events of a row are in the order of its reads.
+//! The reads of one turn end before the next turn begins, and concurrent ones share no row. So the events of a row are in
+//! the order of its reads.
 
 use crate::{
     Feeds, limits,
     machine::{Part, Target},
-    render::{Object, Renderer},
 };
 use futures::future::join_all;
 use kula_actor::{Lost, Reply};
 use kula_coordinator::{
     CoordinatorError, Counted, KeyRead, Monotonic, ReadForm, ReplicaOutcome, ReplicaReport, RowSelection,
 };
-use kula_kv::PresentError;
 use kula_lattice::{Join, Partition, Slice};
 use kula_resources::Grant;
 use kula_schema::{Table, TableKind};
 use kula_types::{ClusteringKey, Consistency, NodeId, Timestamp};
-use std::{collections::VecDeque, ops::Bound, sync::Arc};
+use std::{ops::Bound, sync::Arc, time::Duration};
 
-/// The targets of one page that are not sent yet.
-pub(super) struct Batch {
-    targets: VecDeque<Target>,
-    /// Targets that need several reads. They are read one at a time, the first from `resumes` on.
-    wide: VecDeque<Target>,
-    resumes: Option<Bound<ClusteringKey>>,
-    /// The node whose log named them; None in a snapshot, which sends no deletions.
-    witness: Option<NodeId>,
-    is_witnessed: bool,
-}
-
-pub(super) struct Reader {
-    feeds: Feeds,
-    pub renderer: Renderer,
+/// The terms of one turn's reads.
+pub(super) struct Reads {
+    pub feeds: Feeds,
+    pub table: Arc<Table>,
     pub level: Consistency,
-    /// Number of reads that begin together.
-    window: usize,
-    /// Bytes that their answers should have together.
-    pub window_bytes: usize,
-    /// The node whose page has a replacement that is begun and not ended. No other event may be sent meanwhile.
-    replacing_for: Option<NodeId>,
+    /// The node whose log named the rows; None in a snapshot.
+    pub witness: Option<NodeId>,
+    pub timeout: Duration,
 }
 
 /// The result of one read.
-struct Rows {
-    partition: Partition,
-    visible_at: Timestamp,
-    next: Option<Bound<ClusteringKey>>,
-    replicas: Vec<ReplicaReport>,
+pub(super) struct Rows {
+    pub partition: Partition,
+    pub visible_at: Timestamp,
+    pub next: Option<Bound<ClusteringKey>>,
+    /// The nodes whose data the result is known to include.
+    pub witnesses: Vec<NodeId>,
 }
 
-impl Batch {
-    pub fn of_log(targets: Vec<Target>, node: NodeId) -> Batch {
-        let targets = targets.into_iter().map(Target::detached).collect();
-        Batch { witness: Some(node), ..Batch::of_snapshot(targets) }
-    }
+#[derive(Debug, thiserror::Error)]
+pub(super) enum Failure {
+    #[error("{0}")]
+    Passing(String),
+    /// The read has used up its time, perhaps because the row is very large.
+    #[error("{0}")]
+    Slow(String),
+    /// The same read will fail until somebody changes the row.
+    #[error("{0}")]
+    Lasting(String),
+}
 
-    pub fn of_snapshot(targets: Vec<Target>) -> Batch {
-        Batch { targets: targets.into(), wide: VecDeque::new(), resumes: None, witness: None, is_witnessed: true }
-    }
+/// Rows count against the node's memory from their arrival.
+pub(super) type Answer = Result<(Rows, Grant), Failure>;
 
-    pub fn is_done(&self) -> bool {
-        self.targets.is_empty() && self.wide.is_empty()
-    }
-
-    /// Whether the node that logged the writes took part in all reads. If not, another replica's copy may bring news.
-    pub fn is_witnessed(&self) -> bool {
-        self.is_witnessed
-    }
-
-    fn note(&mut self, rows: &Rows) {
-        let has_answered = |report: &ReplicaReport| !matches!(report.outcome, ReplicaOutcome::Refused(_));
-        self.is_witnessed &=
-            rows.replicas.iter().any(|report| Some(report.node) == self.witness && has_answered(report));
+impl Failure {
+    pub fn passing(why: impl ToString) -> Failure {
+        Failure::Passing(why.to_string())
     }
 }
 
-impl Reader {
-    pub fn new(feeds: Feeds, table: Arc<Table>, level: Consistency) -> Reader {
-        Reader {
-            feeds,
-            renderer: Renderer::new(table),
-            level,
-            window: 4,
-            window_bytes: limits::WINDOW_BYTES,
-            replacing_for: None,
+impl Reads {
+    /// Reads the targets, the ranges after the single rows. The answers end with the first typed value of several pages.
+    pub async fn of_all(self, targets: Vec<Target>) -> Vec<Answer> {
+        let (mut rows, mut ranges) = (Vec::new(), Vec::new());
+        for target in &targets {
+            if matches!(target.part, Part::Range(_)) { &mut ranges } else { &mut rows }.push(self.read(target, None));
         }
-    }
-
-    pub fn replacing_for(&self) -> Option<NodeId> {
-        self.replacing_for
-    }
-
-    pub fn is_replacing(&self) -> bool {
-        self.replacing_for.is_some()
-    }
-
-    /// Sends the events of some targets. After a failure those that are left can be tried again.
-    pub async fn advance(&mut self, batch: &mut Batch, out: &mut Vec<u8>) -> Result<(), String> {
-        if batch.targets.is_empty() {
-            return self.advance_wide(batch, out).await;
-        }
-        let targets: Vec<Target> = batch.targets.drain(..self.window.min(batch.targets.len())).collect();
-        let answers = join_all(targets.iter().map(|target| self.read(target, None, batch.witness))).await;
-        let (mut failure, mut largest) = (None, 1);
-        for (target, answer) in targets.into_iter().zip(answers) {
-            let before = out.len();
-            let sent = answer.and_then(|(rows, memory)| {
-                largest = largest.max(memory.bytes());
-                if rows.next.is_some() {
-                    batch.wide.push_back(target.clone());
-                    return Ok(());
+        let (mut rows, mut ranges) = (join_all(rows).await.into_iter(), join_all(ranges).await.into_iter());
+        let mut answers = Vec::new();
+        for target in &targets {
+            match if matches!(target.part, Part::Range(_)) { ranges.next() } else { rows.next() } {
+                Some(Ok((first, memory))) if self.lacks_pages(target, &first) => {
+                    drop(rows);
+                    answers.push(self.read_whole_value(target, first, memory).await);
+                    break;
                 }
-                batch.note(&rows);
-                self.render_whole(&target, &rows, batch.witness.is_none(), out).map_err(|error| error.to_string())
-            });
-            if let Err(why) = sent {
-                out.truncate(before);
-                failure = Some(format!("{}: {why}", self.renderer.shown_key(&target.key)));
-                batch.targets.push_back(target);
+                answer => answers.extend(answer),
             }
         }
-        let wanted = if failure.is_some() { self.window / 2 } else { self.window * 2 };
-        self.window = wanted.min(self.window_bytes / largest).clamp(1, limits::WINDOW_MAX);
-        failure.map_or(Ok(()), Err)
+        answers
     }
 
-    fn render_whole(
-        &self,
-        Target { key, part }: &Target,
-        rows: &Rows,
-        is_snapshot: bool,
-        out: &mut Vec<u8>,
-    ) -> Result<(), PresentError> {
-        let (renderer, Rows { partition, visible_at, .. }) = (&self.renderer, rows);
-        match part {
-            Part::Statics => renderer.statics(key, partition, *visible_at, is_snapshot, out)?,
-            Part::Row(_) | Part::Range(_) if is_snapshot => drop(renderer.upserts(key, partition, *visible_at, out)?),
-            Part::Row(row) => {
-                if !renderer.upserts(key, partition, *visible_at, out)? {
-                    renderer.delete(key, row, out)?;
-                }
-            }
-            Part::Range(span) => {
-                renderer.replace(key, span, out)?;
-                renderer.upserts(key, partition, *visible_at, out)?;
-                Object::event("replaced").end_line(out);
-            }
-        }
-        Ok(())
+    /// Whether a read has ended before the whole of a single row or value.
+    fn lacks_pages(&self, target: &Target, rows: &Rows) -> bool {
+        let is_whole = !self.table.kind.is_typed() && !rows.partition.rows.is_empty();
+        rows.next.is_some() && matches!(target.part, Part::Row(_)) && !is_whole
     }
 
-    /// Sends the next rows of a range that one read does not cover, or a whole typed value.
-    async fn advance_wide(&mut self, batch: &mut Batch, out: &mut Vec<u8>) -> Result<(), String> {
-        let Some(target) = batch.wide.front().cloned() else { return Ok(()) };
-        let (mut events, is_snapshot) = (Vec::new(), batch.witness.is_none());
-        let (rows, _memory) = match &target.part {
-            Part::Row(_) | Part::Statics => self.read_whole_value(&target, batch).await?,
-            Part::Range(_) if self.is_replacing() => self.read_persistently(&target, batch).await?,
-            Part::Range(_) => self.read(&target, batch.resumes.clone(), batch.witness).await?,
-        };
-        batch.note(&rows);
-        match &target.part {
-            Part::Range(span) if !is_snapshot => {
-                if !self.is_replacing() {
-                    self.renderer.replace(&target.key, span, &mut events).map_err(|error| error.to_string())?;
-                }
-                self.render_whole(&target, &rows, true, &mut events).map_err(|error| error.to_string())?;
-                self.replacing_for = batch.witness.filter(|_| rows.next.is_some());
-                if !self.is_replacing() {
-                    Object::event("replaced").end_line(&mut events);
-                }
-            }
-            _ => self.render_whole(&target, &rows, is_snapshot, &mut events).map_err(|error| error.to_string())?,
-        }
-        out.append(&mut events);
-        if rows.next.is_none() {
-            batch.wide.pop_front();
-        }
-        batch.resumes = rows.next;
-        Ok(())
-    }
-
-    /// Reads on within a replacement, which cannot wait for a later turn.
-    async fn read_persistently(&self, target: &Target, batch: &Batch) -> Result<(Rows, Grant), String> {
-        let deadline = self.feeds.mono().after(limits::REPLACEMENT_TIMEOUT);
-        loop {
-            match self.read(target, batch.resumes.clone(), batch.witness).await {
-                Err(_) if self.feeds.mono() < deadline => tokio::time::sleep(limits::RETRY_AFTER).await,
-                read => return read,
-            }
-        }
-    }
-
-    /// Reads all elements of a set, a map or a cart.
-    async fn read_whole_value(&self, target: &Target, batch: &mut Batch) -> Result<(Rows, Grant), String> {
-        let (mut whole, mut memory) = self.read(target, None, batch.witness).await?;
+    /// Reads the further elements of a set, a map or a cart.
+    async fn read_whole_value(&self, target: &Target, mut whole: Rows, mut memory: Grant) -> Answer {
+        // A small node must keep room for the next page, or that read would fail for ever.
+        let room = memory.account().large_max().saturating_sub(2 * limits::BYTES_OF_A_READ);
+        let bytes_max = limits::TYPED_VALUE_BYTES_MAX.min(room);
         while let Some(from) = whole.next.take() {
-            let (rows, of_page) = self.read(target, Some(from), batch.witness).await?;
-            batch.note(&rows);
-            if memory.bytes() + of_page.bytes() > limits::TYPED_VALUE_BYTES_MAX {
-                return Err(format!(
-                    "the value of {} has more than {} MiB",
-                    self.renderer.shown_key(&target.key),
-                    limits::TYPED_VALUE_BYTES_MAX >> 20
-                ));
+            let (rows, of_page) = self.read(target, Some(from)).await?;
+            let bytes = of_page.bytes();
+            drop(of_page);
+            if memory.bytes() + bytes > bytes_max {
+                return Err(Failure::Lasting(format!("its value takes more than {} MiB", bytes_max >> 20)));
             }
-            memory.grow(of_page.bytes()).map_err(|full| full.to_string())?;
+            memory.grow(bytes).map_err(Failure::passing)?;
+            whole.witnesses.retain(|node| rows.witnesses.contains(node));
             whole.partition.join(rows.partition);
             whole.next = rows.next;
         }
         Ok((whole, memory))
     }
 
-    /// Reads a target, or its part from a position on. The answer counts against the node's memory from its arrival.
-    async fn read(
-        &self,
-        target: &Target,
-        from: Option<Bound<ClusteringKey>>,
-        witness: Option<NodeId>,
-    ) -> Result<(Rows, Grant), String> {
-        let (done, answer) = Reply::pair();
+    /// Reads a target, or its part from a position on.
+    async fn read(&self, target: &Target, from: Option<Bound<ClusteringKey>>) -> Answer {
+        let (done, answer) = Reply::<Result<(Rows, Grant), CoordinatorError>>::pair();
         let account = self.feeds.node.registry.memory().http_answers.clone();
         let finish = move |rows: Result<Result<Rows, CoordinatorError>, Lost>| {
-            let rows = rows.map_err(|lost| lost.to_string()).and_then(|rows| rows.map_err(|error| error.to_string()));
+            let Ok(rows) = rows else { return };
             done.send(rows.and_then(|rows| {
-                let memory = account
-                    .take(rows.partition.heap_bytes().min(account.large_max()))
-                    .map_err(|full| full.to_string())?;
+                let memory = account.take(rows.partition.heap_bytes().min(account.large_max()))?;
                 Ok((rows, memory))
             }));
         };
-        let (table, key, consistency) = (self.renderer.table.clone(), target.key.clone(), self.level);
-        let (deadline, terms) = (self.feeds.mono().after(limits::READ_TIMEOUT), Monotonic::including(witness));
+        let (table, level, witness, began) = (self.table.clone(), self.level, self.witness, self.feeds.mono());
         let form = if table.kind == TableKind::Causal {
-            let rows = |kula_coordinator::ReadAnswer { partition, visible_at, replicas, .. }| Rows {
+            let rows = move |kula_coordinator::ReadAnswer { partition, visible_at, replicas, .. }| Rows {
                 partition,
                 visible_at,
                 next: None,
-                replicas,
+                witnesses: witnesses(&replicas, level, witness),
             };
             let reply =
                 Reply::new(move |answer: Result<Result<_, _>, Lost>| finish(answer.map(|answer| answer.map(rows))));
@@ -253,17 +138,38 @@ impl Reader {
             let (rows_max, bytes_max, has_statics) =
                 (limits::ROWS_OF_A_READ, limits::BYTES_OF_A_READ, slices.is_empty());
             let selection = RowSelection { slices, is_reverse: false, from, rows_max, bytes_max, has_statics };
-            let rows = |Counted { page, .. }| {
+            let rows = move |Counted { page, .. }| {
                 let kula_coordinator::RowsAnswer { partition, visible_at, next, replicas, .. } = page;
-                Rows { partition, visible_at, next, replicas }
+                Rows { partition, visible_at, next, witnesses: witnesses(&replicas, level, witness) }
             };
             let reply =
                 Reply::new(move |answer: Result<Result<_, _>, Lost>| finish(answer.map(|answer| answer.map(rows))));
             ReadForm::Rows(selection, reply)
         };
-        let mut read = KeyRead::new(table, key, form, consistency, deadline);
-        (read.monotonic, read.is_metered) = (Some(terms), false);
+        let mut read = KeyRead::new(table, target.key.clone(), form, level, began.after(self.timeout));
+        (read.monotonic, read.is_metered) = (Some(Monotonic::including(witness)), false);
         self.feeds.coordinators.read_key(read);
-        answer.await.map_err(|lost| lost.to_string())?
+        answer.await.map_err(Failure::passing)?.map_err(|error| self.failure(&error, self.feeds.mono().since(began)))
     }
+
+    pub fn failure(&self, error: &CoordinatorError, took: Duration) -> Failure {
+        match error {
+            // Repair mends damage as long as one replica is intact.
+            CoordinatorError::Damaged { damaged, replicas, .. } if *damaged as usize >= replicas.len() => {
+                Failure::Lasting(error.to_string())
+            }
+            _ if took >= self.timeout * 3 / 4 => Failure::Slow(error.to_string()),
+            _ => Failure::passing(error),
+        }
+    }
+}
+
+/// The replicas whose answers a read has waited for.
+fn witnesses(replicas: &[ReplicaReport], level: Consistency, witness: Option<NodeId>) -> Vec<NodeId> {
+    let is_included = |report: &&ReplicaReport| match report.outcome {
+        ReplicaOutcome::Refused(_) => false,
+        ReplicaOutcome::Data | ReplicaOutcome::Digest | ReplicaOutcome::Applied if level == Consistency::All => true,
+        _ => Some(report.node) == witness,
+    };
+    replicas.iter().filter(is_included).map(|report| report.node).collect()
 }

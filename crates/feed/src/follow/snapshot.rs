@@ -2,34 +2,54 @@
 //!
 //! The places in the logs were taken before, so a write is either found here or follows there.
 
-use super::{Feed, rows::Batch};
-use crate::{
-    Form, limits,
-    machine::{Part, Span, Target},
+use super::{
+    Done, Feed,
+    events::Halt,
+    rows::{Answer, Failure},
 };
+use crate::{
+    FeedError, Form, limits,
+    machine::{Part, Span, Target, first_position, partition_hash},
+};
+use futures::FutureExt;
 use kula_actor::Reply;
 use kula_coordinator::{RowsScan, ScanPosition, ScanRowsAnswer, Tombstones};
 use kula_resources::Work;
-use kula_types::{ClusteringKey, Mono, Token};
+use kula_types::{ClusteringKey, Mono, PartitionKey, Token};
+use kula_wire::Blob;
+use std::{collections::VecDeque, ops::Bound};
 
 pub(super) struct Snapshot {
-    /// Start of the page that is being sent, and its token.
-    from: ScanPosition,
+    /// Invariant: the partitions before this token were sent.
     token: Token,
-    /// The page's rows, and the start of the next page.
-    page: Option<(Batch, Option<ScanPosition>)>,
+    /// As `Trail::snapshot`.
+    within: Option<(u128, Blob)>,
+    /// The listed targets that are not sent yet, and the start of the next listing.
+    listed: VecDeque<(Token, Target)>,
+    next: Option<ScanPosition>,
     not_before: Mono,
     trouble: Option<String>,
 }
 
 impl Snapshot {
-    pub fn from_token(token: Token) -> Snapshot {
-        Snapshot { from: ScanPosition::From(token), token, page: None, not_before: Mono::default(), trouble: None }
+    pub fn resume(token: Token, within: Option<(u128, Blob)>) -> Snapshot {
+        let (listed, next) = (VecDeque::new(), Some(ScanPosition::From(token)));
+        Snapshot { token, within, listed, next, not_before: Mono::default(), trouble: None }
     }
 
     /// The token at which a resumed snapshot goes on. A key could be too long for a cursor.
     pub fn token(&self) -> Token {
         self.token
+    }
+
+    pub fn within(&self) -> Option<(u128, Blob)> {
+        self.within.clone()
+    }
+
+    /// The position before which the rows of a partition were sent.
+    fn sent_of(&self, key: &PartitionKey) -> ClusteringKey {
+        let within = self.within.as_ref().filter(|(partition, _)| *partition == partition_hash(key));
+        within.map(|(_, position)| ClusteringKey(position.0.clone())).unwrap_or_default()
     }
 
     pub fn is_ready(&self, now: Mono) -> bool {
@@ -52,62 +72,113 @@ impl Snapshot {
 }
 
 impl Feed {
-    pub(super) async fn advance_snapshot(&mut self) {
-        let Some(mut snapshot) = self.snapshot.take() else { return };
-        let before = self.out.len();
-        let worked = match &mut snapshot.page {
-            Some((batch, _)) => self.reader.advance(batch, &mut self.out).await,
-            None => self.list_keys(snapshot.from.clone()).await.map(|page| snapshot.page = Some(page)),
-        };
-        let (parts, now) = (&self.feeds.node, self.feeds.mono());
-        // A snapshot reads a whole table, so it yields to clients as a backup does.
-        let pacer = parts.registry.pacer();
-        pacer.spend(Work::Backup, now, (self.out.len() - before) as u64);
-        snapshot.not_before =
-            now.after(if worked.is_ok() { pacer.wait(Work::Backup, now) } else { limits::RETRY_AFTER });
-        snapshot.trouble = worked.err();
-        if let Some((_, next)) = snapshot.page.take_if(|(batch, _)| batch.is_done()) {
-            let Some(next) = next else { return };
-            snapshot.token = match &next {
-                ScanPosition::From(token) => *token,
-                ScanPosition::After(key) | ScanPosition::Within { key, .. } => parts.ring.load().token(key),
-            };
-            snapshot.from = next;
-        }
-        self.snapshot = Some(snapshot);
+    fn running_snapshot(&mut self) -> &mut Snapshot {
+        self.snapshot.as_mut().unwrap_or_else(|| unreachable!("a snapshot does not end during its turn"))
     }
 
-    /// Lists the next keys. Writes merge in any order, so their form needs no second read and is sent at once.
-    async fn list_keys(&mut self, from: ScanPosition) -> Result<(Batch, Option<ScanPosition>), String> {
-        let table = self.reader.renderer.table.clone();
-        let (reply, answer) = Reply::pair();
-        let shows_writes = self.scope.form == Form::Writes;
-        let deadline = self.feeds.mono().after(limits::READ_TIMEOUT);
-        let mut scan = RowsScan::new(table.clone(), from, self.scope.last_token, self.reader.level, deadline, reply);
+    /// Begins to read the listed rows, or to list more.
+    pub(super) fn begin_snapshot(&mut self) {
+        let (reads, window) = (self.reads(None), self.window.size(None));
+        let snapshot = self.running_snapshot();
+        let targets = Vec::from_iter(snapshot.listed.iter().take(window).map(|(_, target)| target.clone()));
+        let Some(from) = snapshot.next.clone().filter(|_| targets.is_empty()) else {
+            return self.begin(None, reads.of_all(targets).map(Done::SnapshotRows));
+        };
+        let ((reply, answer), began) = (Reply::pair(), self.feeds.mono());
+        let (shows_writes, deadline) = (self.scope.form == Form::Writes, began.after(reads.timeout));
+        let mut scan = RowsScan::new(reads.table.clone(), from, self.scope.last_token, reads.level, deadline, reply);
         (scan.rows_max, scan.bytes_max, scan.has_statics) = (limits::SNAPSHOT_KEYS, limits::WINDOW_BYTES, true);
         scan.rows_of_partition_max = if shows_writes { usize::MAX } else { 1 };
         // A copy without the tombstones would show later writes that have older timestamps.
         scan.tombstones = if shows_writes { Tombstones::Kept } else { Tombstones::Dropped };
         self.feeds.coordinators.list_rows(scan);
-        let ScanRowsAnswer { entries, next, .. } =
-            answer.await.map_err(|lost| lost.to_string())?.map_err(|error| error.to_string())?.page;
-        let mut targets = Vec::new();
-        for entry in entries {
-            if shows_writes {
-                self.reader
-                    .renderer
-                    .write(&entry.key, &entry.partition, &mut self.out)
-                    .map_err(|error| error.to_string())?;
+        self.begin(None, async move {
+            Done::SnapshotKeys(match answer.await {
+                Ok(Ok(counted)) => Ok(counted.page),
+                Ok(Err(error)) => Err(reads.failure(&error, reads.feeds.mono().since(began))),
+                Err(lost) => Err(Failure::passing(lost)),
+            })
+        });
+    }
+
+    /// Ends a turn of the snapshot, whose events `send` sends.
+    pub(super) fn advance_snapshot(
+        &mut self,
+        send: impl FnOnce(&mut Feed) -> Result<(), Halt>,
+    ) -> Result<(), FeedError> {
+        let before = self.out.len();
+        let trouble = match send(self) {
+            Ok(()) => None,
+            Err(Halt::Retry(why)) => Some(why),
+            Err(Halt::End(error)) => return Err(error),
+        };
+        // A snapshot reads a whole table, so it yields to clients as a backup does.
+        let (pacer, now) = (self.feeds.node.registry.pacer(), self.feeds.mono());
+        pacer.spend(Work::Backup, now, (self.out.len() - before) as u64);
+        let pause = if trouble.is_none() { pacer.wait(Work::Backup, now) } else { limits::RETRY_AFTER };
+        let snapshot = self.running_snapshot();
+        (snapshot.not_before, snapshot.trouble) = (now.after(pause), trouble);
+        self.snapshot.take_if(|snapshot| snapshot.listed.is_empty() && snapshot.next.is_none());
+        Ok(())
+    }
+
+    /// Takes a listing. Writes merge in any order, so their form needs no second read and is sent at once.
+    pub(super) fn take_keys(&mut self, page: Result<ScanRowsAnswer, Failure>) -> Result<(), Halt> {
+        self.window.note(None, page.as_ref().err());
+        let token = self.running_snapshot().token;
+        let ScanRowsAnswer { entries, mut next, .. } =
+            page.map_err(|failure| Halt::Retry(format!("the keys from token {}: {failure}", token.0)))?;
+        let (form, has_rows) = (self.scope.form, !self.renderer.table.clustering.is_empty());
+        for mut entry in entries {
+            let snapshot = self.running_snapshot();
+            let from = snapshot.sent_of(&entry.key);
+            if form == Form::Writes {
+                snapshot.token = entry.token;
+                let unsent =
+                    if from.as_bytes().is_empty() { entry.partition } else { entry.partition.split_off(&from) };
+                self.send_write(&entry.key, &unsent)?;
                 continue;
             }
-            let rows = if table.clustering.is_empty() {
-                Part::Row(ClusteringKey::default())
-            } else {
-                Part::Range(Span::default())
-            };
-            let statics = entry.partition.statics.as_ref().map(|_| Part::Statics);
-            targets.extend(statics.into_iter().chain([rows]).map(|part| Target { key: entry.key.clone(), part }));
+            let rows =
+                if has_rows { Part::Range(Span { from, to: None }) } else { Part::Row(ClusteringKey::default()) };
+            let parts = entry.partition.statics.as_ref().map(|_| Part::Statics).into_iter().chain([rows]);
+            snapshot.listed.extend(parts.map(|part| (entry.token, Target { key: entry.key.clone(), part }.detached())));
         }
-        Ok((Batch::of_snapshot(targets), next))
+        let token = next.as_ref().map(|next| match next {
+            ScanPosition::From(token) => *token,
+            ScanPosition::After(key) | ScanPosition::Within { key, .. } => self.ring.token(key),
+        });
+        let snapshot = self.running_snapshot();
+        if let (Form::Writes, Some(ScanPosition::Within { key, from })) = (form, &mut next) {
+            let (reached, sent) = (first_position(from.as_ref()), snapshot.sent_of(key));
+            // A resumed snapshot learns the key from the partition's first page, and then leaps to its position.
+            if reached < sent {
+                *from = Bound::Included(sent);
+            } else {
+                snapshot.within = Some((partition_hash(key), Blob(reached.0)));
+            }
+        }
+        snapshot.token = snapshot.listed.front().map(|(token, _)| *token).or(token).unwrap_or(snapshot.token);
+        snapshot.next = next;
+        Ok(())
+    }
+
+    /// Sends the first listed targets, up to one whose read has not reached the end of its partition.
+    pub(super) fn send_listed(&mut self, answers: Vec<Answer>) -> Result<(), Halt> {
+        let asked = self.window.size(None).min(self.running_snapshot().listed.len());
+        self.window.adapt(None, asked, &answers);
+        for answer in answers {
+            let (_, target) = self.running_snapshot().listed[0].clone();
+            let rest = self.send(None, &target, answer)?.rest;
+            let snapshot = self.running_snapshot();
+            if let Some(from) = rest {
+                snapshot.within = Some((partition_hash(&target.key), Blob(from.0.clone())));
+                snapshot.listed[0].1.part = Part::Range(Span { from, to: None });
+                break;
+            }
+            snapshot.listed.pop_front();
+            snapshot.token = snapshot.listed.front().map_or(snapshot.token, |(token, _)| *token);
+        }
+        Ok(())
     }
 }

@@ -73,6 +73,8 @@ struct Lane {
     not_before: Mono,
     /// The lane's last failure, until it has finished a page.
     trouble: Option<Trouble>,
+    /// The time up to which other logs' pages need not wait for this one, because it was read to its end.
+    level_until: Option<Mono>,
 }
 
 #[derive(Default)]
@@ -130,6 +132,10 @@ impl Lane {
 }
 
 impl Held {
+    pub fn facts(&self) -> &PageFacts {
+        &self.about
+    }
+
     pub fn is_at_head(&self) -> bool {
         self.about.last == self.about.head
     }
@@ -238,6 +244,19 @@ impl LogReader {
         pages
     }
 
+    /// Whether a page of which `sent` writes were sent should wait for another log's page, which may have their copies.
+    /// The first writes at the head of a log never wait, and neither does any write for a node that is slow or in trouble.
+    pub fn would_outrun(&self, node: NodeId, sent: usize, now: Mono) -> bool {
+        let Some(Lane { state: State::Holding(held), .. }) = self.lanes.get(&node) else { return false };
+        let is_awaited = |lane: &Lane| match lane.state {
+            _ if lane.trouble.is_some() || lane.level_until >= Some(held.ask.at) => false,
+            State::Empty | State::Interrupted => true,
+            State::Asking(ask) => ask.wait.is_zero() && now < ask.at.after(limits::LEVEL_WAIT_MAX),
+            State::Idle | State::Holding(_) => false,
+        };
+        (sent >= limits::WINDOW_MAX || !held.is_at_head()) && self.lanes.values().any(is_awaited)
+    }
+
     pub fn page(&mut self, node: NodeId) -> Option<&mut Held> {
         if let State::Holding(held) = &mut self.lanes.get_mut(&node)?.state { Some(held) } else { None }
     }
@@ -271,7 +290,9 @@ impl LogReader {
             // A node with too many readers does not wait, and must not be asked without a pause.
             (true, true) => (State::Idle, held.ask.at.after(held.ask.wait.min(self.pace.after_none))),
         };
-        self.lanes.insert(node, Lane { state, not_before, trouble: None });
+        let quiet_for = if held.is_empty { limits::MARK_EVERY } else { Duration::ZERO };
+        let level_until = held.is_at_head().then(|| held.ask.at.after(quiet_for));
+        self.lanes.insert(node, Lane { state, not_before, trouble: None, level_until });
     }
 
     /// The time at which a lane is due without an answer.

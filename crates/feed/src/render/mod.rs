@@ -1,5 +1,6 @@
 //! The events of a feed as lines of JSON (`docs/changes.md`).
 
+mod expiries;
 mod rows;
 mod schema;
 mod writes;
@@ -7,7 +8,7 @@ mod writes;
 pub use schema::definition;
 pub use writes::write_event;
 
-use crate::machine::Span;
+use crate::machine::{Part, Span};
 use kula_kv::{
     PresentError,
     row::{Member, key_members, object},
@@ -25,6 +26,9 @@ pub struct Renderer {
     /// The columns outside the key, in the order of their names.
     columns: Vec<(kula_values::Identifier, kula_schema::Column)>,
 }
+
+/// An event with its line break, or the reason why there can be none.
+pub type Line = Result<Vec<u8>, String>;
 
 /// A JSON object that is being written.
 pub struct Object(Vec<u8>);
@@ -77,6 +81,11 @@ impl Object {
         self.0
     }
 
+    pub fn into_line(mut self) -> Vec<u8> {
+        self.0.extend_from_slice(b"}\n");
+        self.0
+    }
+
     pub fn end_line(self, out: &mut Vec<u8>) {
         out.extend_from_slice(&self.0);
         out.extend_from_slice(b"}\n");
@@ -94,7 +103,11 @@ fn unfit<E>(_: E) -> PresentError {
 
 /// A position in the order of a partition's rows, as a text that sorts in the same way.
 fn position_text(position: &ClusteringKey) -> String {
-    position.as_bytes().iter().fold(String::new(), |mut text, byte| {
+    hex(position.as_bytes())
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().fold(String::new(), |mut text, byte| {
         let written = write!(text, "{byte:02x}");
         debug_assert!(written.is_ok());
         text
@@ -122,9 +135,27 @@ impl Renderer {
         self.table.kind != kula_schema::TableKind::Lww || cells.all(|cell| is_known(cell.column, &cell.path))
     }
 
-    /// A partition key as events show it, for the text of a failure.
-    pub fn shown_key(&self, key: &PartitionKey) -> String {
-        String::from_utf8_lossy(&self.keyed(key, None, []).unwrap_or_default()).chars().take(200).collect()
+    /// The key of a part as events show it. Bytes that do not fit the key's types are shown in hexadecimal.
+    fn key_of(&self, key: &PartitionKey, part: &Part) -> Vec<u8> {
+        let row = part.start().filter(|_| matches!(part, Part::Row(_)));
+        let keyed = self.keyed(key, row, []).or_else(|_| self.keyed(key, None, []));
+        keyed.unwrap_or_else(|_| format!("\"0x{}\"", hex(key.as_bytes())).into_bytes())
+    }
+
+    /// A key for the text of a failure.
+    pub fn shown_key(&self, key: &PartitionKey, part: &Part) -> String {
+        String::from_utf8_lossy(&self.key_of(key, part)).chars().take(1_000).collect()
+    }
+
+    /// The event for a part that cannot be shown.
+    pub fn unreadable(&self, key: &PartitionKey, part: &Part, why: &str) -> Vec<u8> {
+        let event = || Object::event("unreadable").with_json("key", &self.key_of(key, part));
+        let event = match part {
+            Part::Row(row) => event().with_some("position", (!self.clustering.is_empty()).then(|| position_text(row))),
+            Part::Range(span) => self.with_span(event(), span).unwrap_or_else(|_| event()),
+            Part::Statics => event().with("static", true),
+        };
+        event.with("reason", why).into_line()
     }
 
     /// An object with the partition key, the clustering columns of a row if there is one, and further columns.

@@ -1,7 +1,7 @@
 //! The events of the form `rows`: rows as a read found them.
 
-use super::{Object, Renderer, unfit};
-use crate::machine::Span;
+use super::{Line, Object, Renderer, expiries::of_elements, unfit};
+use crate::machine::{Part, Span};
 use kula_kv::{
     Found, PresentError, Value, present,
     row::{Filled, Member, values},
@@ -11,62 +11,57 @@ use kula_schema::{ColumnKind, TableKind};
 use kula_types::{ClusteringKey, PartitionKey, Timestamp};
 use kula_values::{Type, to_json};
 
-type Rendered = Result<(), PresentError>;
+/// An event; None for a row that does not exist.
+type Rendered = Result<Option<Object>, PresentError>;
+
+fn line(event: Result<Object, impl ToString>) -> Line {
+    event.map(Object::into_line).map_err(|error| error.to_string())
+}
 
 impl Renderer {
-    /// Writes an `upsert` for each row that exists. Returns whether there was one.
-    pub fn upserts(
-        &self,
-        key: &PartitionKey,
-        found: &Partition,
-        now: Timestamp,
-        out: &mut Vec<u8>,
-    ) -> Result<bool, PresentError> {
-        let before = out.len();
-        match self.table.kind {
+    /// An `upsert` for each row that exists.
+    pub fn upserts(&self, key: &PartitionKey, found: &Partition, now: Timestamp) -> Vec<(Part, Line)> {
+        let only = match self.table.kind {
             TableKind::Lww => {
-                for (clustering, view) in found.view(now, self.table.floor()).rows {
-                    let stored = self.table.has_entries().then(|| found.rows.get(&clustering)).flatten();
-                    let event = self.about("upsert", key, Some(&clustering))?;
-                    // The cells of a dropped column keep no row alive, nor does a deleted counter.
-                    let (event, has_values) = self.with_row(event, key, Some(&clustering), &view, stored)?;
-                    if has_values || view.marker.is_some() {
-                        event.end_line(out);
-                    }
-                }
+                let upsert = |(row, view): (ClusteringKey, RowView)| {
+                    let event = self.upsert(key, &row, &view, found).transpose()?;
+                    Some((Part::Row(row), line(event)))
+                };
+                return found.view(now, self.table.floor()).rows.into_iter().filter_map(upsert).collect();
             }
-            TableKind::Causal => self.siblings(key, found, now, out)?,
+            TableKind::Causal => self.siblings(key, found, now).transpose().map(line),
             TableKind::Counter | TableKind::Set | TableKind::Flag | TableKind::Map | TableKind::Cart => {
-                self.typed(key, found, out)?
+                let value = kula_crdt::value(&self.table, found).map_err(|error| error.to_string());
+                value.transpose().map(|value| line(self.typed(key, found, value?)))
             }
-        }
-        Ok(out.len() > before)
+        };
+        Vec::from_iter(only.map(|line| (Part::Row(ClusteringKey::default()), line)))
     }
 
-    pub fn delete(&self, key: &PartitionKey, row: &ClusteringKey, out: &mut Vec<u8>) -> Rendered {
-        self.about("delete", key, Some(row)).map(|event| event.end_line(out))
+    fn upsert(&self, key: &PartitionKey, row: &ClusteringKey, view: &RowView, found: &Partition) -> Rendered {
+        let stored = self.table.has_entries().then(|| found.rows.get(row)).flatten();
+        let (event, has_values) = self.with_row(self.about("upsert", key, Some(row))?, key, Some(row), view, stored)?;
+        let expires = view.marker.as_ref().and_then(|marker| marker.exp).map(Timestamp::to_rfc3339);
+        let event = event.with("marker", view.marker.is_some()).with_some("marker_expires", expires);
+        // The cells of a dropped column keep no row alive, nor does a deleted counter.
+        Ok((has_values || view.marker.is_some()).then_some(event))
     }
 
-    /// Writes the static columns of a partition. With `unless_null`, only if one of them has a value.
-    pub fn statics(
-        &self,
-        key: &PartitionKey,
-        found: &Partition,
-        now: Timestamp,
-        unless_null: bool,
-        out: &mut Vec<u8>,
-    ) -> Rendered {
-        let view = found.view(now, self.table.floor()).statics;
-        let (event, has_values) =
-            self.with_row(self.about("static", key, None)?, key, None, &view, found.statics.as_deref())?;
-        if has_values || !unless_null {
-            event.end_line(out);
-        }
-        Ok(())
+    pub fn delete(&self, key: &PartitionKey, row: &ClusteringKey) -> Line {
+        line(self.about("delete", key, Some(row)))
     }
 
-    pub fn replace(&self, key: &PartitionKey, span: &Span, out: &mut Vec<u8>) -> Rendered {
-        self.with_span(self.about("replace", key, None)?, span).map(|event| event.end_line(out))
+    /// The static columns of a partition. With `unless_null`, only if one of them has a value.
+    pub fn statics(&self, key: &PartitionKey, found: &Partition, now: Timestamp, unless_null: bool) -> Option<Line> {
+        // A marker keeps no static columns alive, so it must not count for `expires`.
+        let view = RowView { marker: None, ..found.view(now, self.table.floor()).statics };
+        let event = self.about("static", key, None);
+        let event = event.and_then(|event| self.with_row(event, key, None, &view, found.statics.as_deref()));
+        event.map(|(event, has_values)| (has_values || !unless_null).then_some(event)).transpose().map(line)
+    }
+
+    pub fn replace(&self, key: &PartitionKey, span: &Span) -> Line {
+        line(self.about("replace", key, None).and_then(|event| self.with_span(event, span)))
     }
 
     /// Adds a row or the static columns with their times. Returns whether a column outside the key has a value.
@@ -82,13 +77,14 @@ impl Renderer {
         let columns =
             self.columns.iter().filter(|(_, column)| column.kind == kind).map(|(name, column)| (name, column));
         let filled = values(view, stored, columns)?;
-        let (mut timestamps, mut expiries) = (Object::new(), Object::new());
+        let (mut timestamps, mut expiries, mut elements) = (Object::new(), Object::new(), Object::new());
         let mut newest = view.marker.as_ref().map(|marker| marker.key.ts());
         // A value without a TTL counts as the latest expiry.
         let mut last_expiry = view.marker.as_ref().map(|marker| marker.exp.unwrap_or(Timestamp::MAX));
-        for Filled { name, id, .. } in &filled {
+        for column @ Filled { name, id, .. } in &filled {
             let first = view.cells.partition_point(|(cell, _)| cell.column < *id);
-            let cells = || view.cells[first..].iter().take_while(|(cell, _)| cell.column == *id).map(|(_, cell)| cell);
+            let own = &view.cells[first..view.cells.partition_point(|(cell, _)| cell.column <= *id)];
+            let cells = || own.iter().map(|(_, cell)| cell);
             let registers = || cells().filter_map(|cell| cell.lww.as_ref());
             let additions = cells().flat_map(|cell| &cell.siblings).map(|sibling| sibling.hlc);
             let written = registers().map(|lww| lww.key.ts()).chain(additions).max();
@@ -98,10 +94,11 @@ impl Renderer {
             timestamps = timestamps.with_some(name.as_str(), written.map(Timestamp::micros));
             expiries = expiries
                 .with_some(name.as_str(), registers().filter_map(|lww| lww.exp).min().map(Timestamp::to_rfc3339));
+            elements = elements.with_some(name.as_str(), of_elements(column.member().ty, own)?);
         }
         let mut event = event.with_json("row", &self.keyed(key, row, filled.iter().map(Filled::member))?);
         event = with_times(event, newest, last_expiry.filter(|expiry| *expiry != Timestamp::MAX));
-        for (name, by_column) in [("timestamps", timestamps), ("expiries", expiries)] {
+        for (name, by_column) in [("timestamps", timestamps), ("expiries", expiries), ("element_expiries", elements)] {
             if !by_column.is_empty() {
                 event = event.with_json(name, &by_column.into_json());
             }
@@ -110,9 +107,9 @@ impl Renderer {
     }
 
     /// A key of a bucket. Its row has the newest value, and the event lists all of them if there are several.
-    fn siblings(&self, key: &PartitionKey, found: &Partition, now: Timestamp, out: &mut Vec<u8>) -> Rendered {
+    fn siblings(&self, key: &PartitionKey, found: &Partition, now: Timestamp) -> Rendered {
         let (values, more): (Vec<Value>, u64) = match present(found, &self.table, now, false)?.found {
-            Found::Nothing => return Ok(()),
+            Found::Nothing => return Ok(None),
             Found::One(value) => (vec![value], 0),
             Found::Siblings { siblings, more } => (siblings.into_iter().map(|sibling| sibling.value).collect(), more),
         };
@@ -124,7 +121,8 @@ impl Renderer {
         });
         let members = [Member { name: "value", ty: &Type::BLOB, value: &newest.value }].into_iter().chain(content_type);
         let event = self.about("upsert", key, None)?.with_json("row", &self.keyed(key, None, members)?);
-        let mut event = with_times(event, Some(newest.written), newest.expires);
+        let last_expiry = values.iter().try_fold(Timestamp::MIN, |last, value| Some(last.max(value.expires?)));
+        let mut event = with_times(event, Some(newest.written), last_expiry.filter(|_| more == 0));
         if values.len() > 1 || more > 0 {
             let sibling = |value: &Value| {
                 let sibling = Object::new().with("value", to_json(&Type::BLOB, &value.value).map_err(unfit)?);
@@ -138,18 +136,15 @@ impl Renderer {
             let siblings = values.iter().map(sibling).collect::<Result<Vec<_>, PresentError>>()?;
             event = event.with_json("siblings", &super::list(&siblings)).with("more", more);
         }
-        event.end_line(out);
-        Ok(())
+        Ok(Some(event))
     }
 
     /// A counter, a set, a flag, a map or a cart, as `/crdt` shows it.
-    fn typed(&self, key: &PartitionKey, found: &Partition, out: &mut Vec<u8>) -> Rendered {
-        let Some(value) = kula_crdt::value(&self.table, found).map_err(unfit)? else { return Ok(()) };
+    fn typed(&self, key: &PartitionKey, found: &Partition, value: serde_json::Value) -> Result<Object, PresentError> {
         let cells = found.rows.values().flat_map(|row| row.cells.values());
         let written = cells.filter_map(|cell| Tally::of(cell.dots.as_deref()?).ok()?.written).max();
         let row = Object::new().with("key", to_json(&Type::BLOB, key.as_bytes()).map_err(unfit)?).with("value", value);
-        with_times(self.about("upsert", key, None)?.with_json("row", &row.into_json()), written, None).end_line(out);
-        Ok(())
+        Ok(with_times(self.about("upsert", key, None)?.with_json("row", &row.into_json()), written, None))
     }
 }
 

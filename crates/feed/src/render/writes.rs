@@ -42,14 +42,13 @@ fn element<'a>(ty: &'a Type, path: &[u8]) -> Result<(Option<Value>, Option<&'a T
 
 /// The `write` event of a delta; null if it has none, as an addition to a counter or a bucket's sibling.
 pub fn write_event(table: std::sync::Arc<kula_schema::Table>, key: &PartitionKey, delta: &Partition) -> Value {
-    let mut line = Vec::new();
-    let written = Renderer::new(table).write(key, delta, &mut line);
-    written.ok().and_then(|()| serde_json::from_slice(&line).ok()).unwrap_or_default()
+    let lines = Renderer::new(table).write(key, delta, usize::MAX);
+    lines.ok().and_then(|lines| serde_json::from_slice(lines.first()?).ok()).unwrap_or_default()
 }
 
 impl Renderer {
-    /// Writes a `write` event, unless the delta changes none of the table's present columns.
-    pub fn write(&self, key: &PartitionKey, delta: &Partition, out: &mut Vec<u8>) -> Result<(), PresentError> {
+    /// The `write` events of a delta, each of about `bytes_max` at most. Changes of dropped columns are left out.
+    pub fn write(&self, key: &PartitionKey, delta: &Partition, bytes_max: usize) -> Result<Vec<Vec<u8>>, PresentError> {
         let mut changes = Vec::from_iter(delta.floor.map(|floor| change("delete_partition", deleted_at(floor))));
         for (span, floor) in spans(&delta.ranges) {
             changes.push(self.with_span(change("delete_range", deleted_at(floor)), &span)?);
@@ -60,11 +59,16 @@ impl Renderer {
         {
             self.add_changes(clustering, row, &mut changes)?;
         }
-        if !changes.is_empty() {
-            let changes: Vec<Vec<u8>> = changes.into_iter().map(Object::into_json).collect();
-            self.about("write", key, None)?.with_json("changes", &list(&changes)).end_line(out);
+        let (mut changes, mut lines) = (changes.into_iter().map(Object::into_json).peekable(), Vec::new());
+        while changes.peek().is_some() {
+            let (mut some, mut bytes) = (Vec::new(), 0);
+            while let Some(change) = changes.next_if(|_| bytes < bytes_max) {
+                bytes += change.len();
+                some.push(change);
+            }
+            lines.push(self.about("write", key, None)?.with_json("changes", &list(&some)).into_line());
         }
-        Ok(())
+        Ok(lines)
     }
 
     /// Adds the changes of a row, or with `clustering` None those of the static columns.

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 /// Print the changes of a table with cdc = true, as lines of JSON
 ///
-/// Each event has a whole row or its deletion. A mark follows every second, with a cursor from which the feed resumes.
+/// Each event has a whole row or its deletion. A mark follows every second or 500 events, with a cursor from which the feed resumes.
 /// The command goes on through other nodes if its own fails. docs/changes.md describes the events.
 #[derive(Args, Debug)]
 #[command(
@@ -38,6 +38,9 @@ pub struct Changes {
     /// End once every write from before the start is printed
     #[arg(long)]
     pub once: bool,
+    /// Print an `unreadable` event for a row that cannot be shown, and go on; without this flag such a row is an error
+    #[arg(long, conflicts_with = "status")]
+    pub skip_unreadable: bool,
     /// Show how much time the nodes' change logs cover
     #[arg(long, conflicts_with_all = ["table", "snapshot", "cursor", "cursor_file", "writes", "part", "local", "once"])]
     pub status: bool,

@@ -23,7 +23,7 @@ use std::{
 
 /// Pause before the next attempt to reach a node.
 const RETRY_AFTER: Duration = Duration::from_millis(500);
-/// Failed attempts and stalled marks without an event between them, after which `--once` gives up.
+/// Failed attempts and stalled marks without progress between them, after which `--once` gives up.
 const ONCE_PATIENCE: u32 = 30;
 
 /// The characters that no whole cursor has.
@@ -31,6 +31,8 @@ const RESERVED: &percent_encoding::AsciiSet = &percent_encoding::NON_ALPHANUMERI
 
 /// Stalled marks in a row, after which another node is tried. This one may be cut off from its peers.
 const STALLED_MARKS_MAX: u32 = 10;
+/// Streams that end without a new cursor, from which on the command warns.
+const FRUITLESS_MAX: u32 = 3;
 
 struct Follower<'a> {
     wanted: &'a Changes,
@@ -40,8 +42,11 @@ struct Follower<'a> {
     /// The file in which cursors are saved; None if the output is a pipe.
     saves_to: Option<&'a Path>,
     out: BufWriter<streams::Stdout>,
-    /// Failed attempts and stalled marks since the last event.
+    /// Failed attempts and stalled marks since the last mark that followed an event.
     setbacks: u32,
+    /// Streams that have ended since the last new cursor.
+    fruitless: u32,
+    unreadable: u64,
 }
 
 pub fn run(wanted: &Changes, global: &Global) -> Result<Verdict, Failure> {
@@ -58,7 +63,7 @@ pub fn run(wanted: &Changes, global: &Global) -> Result<Verdict, Failure> {
     }
     let path = changes_path(table)? + &query(wanted);
     let out = BufWriter::with_capacity(1 << 16, streams::Stdout);
-    let mut follower = Follower { wanted, path, cursor, saves_to, out, setbacks: 0 };
+    let mut follower = Follower { wanted, path, cursor, saves_to, out, setbacks: 0, fruitless: 0, unreadable: 0 };
     let (mut members, mut has_begun, mut is_news) = (Members::new(seed.at.clone()), false, true);
     loop {
         let client = Client::with_timeout(members.current(), global.timeout, seed.credentials.clone());
@@ -67,7 +72,11 @@ pub fn run(wanted: &Changes, global: &Global) -> Result<Verdict, Failure> {
                 (has_begun, is_news) = (true, true);
                 members.learn(&client);
                 match follower.print(stream, &client, &mut members) {
-                    Ok(()) => return Ok(Verdict::Ok),
+                    Ok(()) if follower.unreadable == 0 => return Ok(Verdict::Ok),
+                    Ok(()) => {
+                        errln!("warning: rows were skipped; unreadable events: {}", follower.unreadable);
+                        return Ok(Verdict::Degraded);
+                    }
                     Err(failure) => failure,
                 }
             }
@@ -85,6 +94,10 @@ pub fn run(wanted: &Changes, global: &Global) -> Result<Verdict, Failure> {
                 "note: {}; the feed resumes from its last mark",
                 failure.why().unwrap_or_else(|| failure.to_string())
             );
+            follower.fruitless += 1;
+            if follower.fruitless >= FRUITLESS_MAX {
+                errln!("warning: the feed makes no progress: {} streams have ended at one mark", follower.fruitless);
+            }
         }
         members.turn_to_next(&client);
         thread::sleep(RETRY_AFTER);
@@ -98,6 +111,8 @@ fn query(wanted: &Changes) -> String {
         let start = |part: u32| i128::from(i64::MIN) + (i128::from(part) << 64) / i128::from(parts);
         query += &format!("&first-token={}&last-token={}", start(part - 1), start(part) - 1);
     }
+    // Nodes of release 0.3.0 refuse this parameter.
+    query.extend(wanted.skip_unreadable.then_some("&skip-unreadable=true"));
     query
 }
 
@@ -151,7 +166,7 @@ impl Follower<'_> {
         members: &mut Members,
     ) -> Result<(), Failure> {
         let broken = |why: String| Failure::Unreachable { at: client.at.clone(), why };
-        let (mut line, mut stalled_marks) = (Vec::new(), 0);
+        let (mut line, mut stalled_marks, mut has_events) = (Vec::new(), 0, false);
         while streams::is_read() {
             line.clear();
             stream.read_until(b'\n', &mut line).map_err(|error| broken(error.to_string()))?;
@@ -165,6 +180,9 @@ impl Follower<'_> {
                     let mark = parsed()?;
                     self.out.write_all(&line).ok();
                     self.take_mark(&mark)?;
+                    if std::mem::take(&mut has_events) {
+                        self.setbacks = 0;
+                    }
                     members.learn(client);
                     stalled_marks = if mark["stalled"] == true { stalled_marks + 1 } else { 0 };
                     if stalled_marks >= STALLED_MARKS_MAX && (members.has_others() || self.wanted.once) {
@@ -174,9 +192,10 @@ impl Follower<'_> {
                 }
                 // A failure of the output is remembered, and ends the loop.
                 b"schema" => drop(self.out.write_all(&line)),
-                _ => {
+                op => {
+                    self.unreadable += u64::from(op == b"unreadable");
                     self.out.write_all(&line).ok();
-                    (stalled_marks, self.setbacks) = (0, 0);
+                    (stalled_marks, has_events) = (0, true);
                 }
             }
             if stream.buffer().is_empty() {
@@ -195,7 +214,9 @@ impl Follower<'_> {
         {
             save(file, text).with_context(|| format!("the cursor cannot be saved in {}", file.display()))?;
         }
-        self.cursor = cursor;
+        if cursor != self.cursor {
+            (self.cursor, self.fruitless) = (cursor, 0);
+        }
         Ok(())
     }
 }
