@@ -172,6 +172,13 @@ def test_a_stalled_stream_that_brings_events_is_kept(server):
     assert len(list(server.client.changes("shop.orders", patience=0))) == 30
 
 
+@pytest.mark.parametrize("cursors, warnings", [("a" * 9, 2), ("abcdefghi", 0)])
+def test_streams_that_end_at_the_same_mark_are_reported(server, caplog, cursors, warnings):
+    server.answers = [*([mark(cursor), ROW] for cursor in cursors), [END]]
+    list(server.client.changes("shop.orders"))
+    assert caplog.text.count("makes no progress") == warnings
+
+
 def test_patience_ends(server):
     server.answers = [[mark("a")]]
     with pytest.raises(kula.KulaError):

@@ -1,6 +1,7 @@
 """The example mirror, through every event of the form `rows`."""
 
 import json
+import random
 import runpy
 import sqlite3
 from contextlib import closing
@@ -95,6 +96,78 @@ def test_a_bucket(cli, kula_node, table, mirrored):
     assert [row["value"] for row in mirrored()] == ["0x01", "0x02"]
     client.delete("a")
     assert [row["value"] for row in mirrored()] == ["0x02"]
+
+
+def stored_in(path, days):
+    """The rows and static columns that the views will show after some days."""
+    with closing(sqlite3.connect(path)) as db:
+        [(now,)] = db.execute("SELECT julianday()")
+        db.create_function("julianday", 0, lambda: now + days)
+        rows = db.execute("SELECT data FROM live_rows UNION ALL SELECT data FROM live_statics")
+        return sorted(json.dumps(json.loads(data), sort_keys=True) for (data,) in rows)
+
+
+def test_the_views_show_at_any_later_time_what_the_writes_leave_that_have_not_expired(cql, mirrored, path):
+    cql(
+        "CREATE TYPE $t_u (a int, b int, c int)",
+        "CREATE TABLE $t (id int, day int, s set<int>, m map<text, int>, l list<int>, u $t_u, v int, "
+        "t set<text> static, PRIMARY KEY (id, day)) WITH cdc = true AND default_time_to_live = 172800",
+    )
+    changes = ["s = s + {10}", "s = s + {9}", "m['x\"'] = 1", "m['a'] = 2", "l = l + [4]", "l = l + [4]"]
+    changes += ["s = s + {-1}", "l = [5] + l", "u.a = 1", "u.c = 3", "v = 1", "t = t + {'a'}", "t = t + {'b'}"]
+    forms = [f"UPDATE $t $ttl SET {it} WHERE id = $id" + ("" if it[0] == "t" else " AND day = 0") for it in changes]
+    forms.append("INSERT INTO $t (id, day) VALUES ($id, 0) $ttl")
+    draw, writes = random.Random(1), []
+    ttls = {1: "USING TTL 86400", 2: "", 3: "USING TTL 259200", 9: "USING TTL 0"}
+    for key in range(1, 15):
+        for form in draw.sample(forms, key):
+            days = draw.choice(list(ttls))
+            writes.append((days, form.replace("$id", str(key)).replace("$ttl", ttls[days])))
+    cql(*(write for _, write in writes))
+    mirrored()
+    foreseen = {days: stored_in(path, days) for days in (0.5, 1.5, 2.5, 3.5)}
+    for days, rows in foreseen.items():
+        cql("TRUNCATE $t", *(write for life, write in writes if life > days))
+        mirrored()
+        whole = stored(path, "SELECT data FROM rows UNION ALL SELECT data FROM statics")
+        assert rows == sorted(json.dumps(row, sort_keys=True) for row in whole)
+
+
+def test_an_older_sibling_shows_once_the_newer_one_has_expired(cli, kula_node, table, mirrored, path):
+    cli("table", "create", table, "--option", "cdc=true")
+    client = kula.Kula(kula_node.url, table=table)
+    client.put("a", b"\x01", ttl=172800)
+    client.put("a", b"\x02", ttl=86400)
+    mirrored()
+    shown = [[json.loads(row)["value"] for row in stored_in(path, days)] for days in (0.5, 1.5, 2.5)]
+    assert shown == [["0x02"], ["0x01"], []]
+
+
+def test_a_row_ends_with_the_dropped_column_that_kept_it_alive(cql, mirrored):
+    cql(CREATE, insert(1, 0), "UPDATE $t SET note = 'n' WHERE id = 2 AND day = 0")
+    mirrored()
+    cql("ALTER TABLE $t DROP note")
+    assert keys(mirrored()) == [(1, 0)]
+
+
+def test_renamed_fields_leave_the_file_equal_to_a_new_one(cql, mirrored, path):
+    cql(
+        "CREATE TYPE $t_u (a int, b text)",
+        "CREATE TABLE $t (id frozen<$t_u>, day tuple<int, frozen<$t_u>>, u $t_u static, "
+        "m map<frozen<$t_u>, frozen<list<$t_u>>>, PRIMARY KEY (id, day)) WITH cdc = true",
+    )
+    for value in ("{a: 1}", "{a: -2, b: 'a: ''}'}"):
+        cql(
+            f"INSERT INTO $t (id, day, u, m) VALUES ({value}, (1, {value}), {value}, {{{value}: [{value}]}})",
+            f"UPDATE $t USING TTL 86400 SET u.a = 7, m[{{a: 7}}] = [] WHERE id = {value} AND day = (1, {value})",
+        )
+    mirrored()
+    cql("ALTER TYPE $t_u RENAME a TO z", "ALTER TYPE $t_u RENAME b TO a", "DELETE FROM $t WHERE id = {z: 1}")
+    assert len(mirrored()) == 1
+    followed = stored_in(path, 0), stored_in(path, 2)
+    path.unlink()
+    mirrored()
+    assert followed == (stored_in(path, 0), stored_in(path, 2))
 
 
 SCHEMA = {"op": "schema", "columns": [{"name": "id", "kind": "partition_key"}]}

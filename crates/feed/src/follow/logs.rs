@@ -147,10 +147,12 @@ impl Feed {
 }
 
 /// The part of a write that is news, if any, and the further hashes that count as seen once it is sent.
-fn decoded(encoded: &Bytes, renderer: &Renderer, _seen: &Seen) -> Result<(Option<Mutation>, BTreeSet<u128>), Trouble> {
-    let write = Mutation::decode(encoded).map_err(|error| Trouble::Row { why: error.to_string() })?;
+fn decoded(encoded: &Bytes, renderer: &Renderer, seen: &Seen) -> Result<(Option<Mutation>, BTreeSet<u128>), Trouble> {
+    let mut write = Mutation::decode(encoded).map_err(|error| Trouble::Row { why: error.to_string() })?;
     if !renderer.knows(&write.delta) {
         return Err(Trouble::UnknownColumn);
     }
-    Ok((Some(write), BTreeSet::new()))
+    let mut hashes = BTreeSet::new();
+    seen.sift(&renderer.table, &mut write, &mut hashes);
+    Ok(((!write.delta.is_empty()).then_some(write), hashes))
 }

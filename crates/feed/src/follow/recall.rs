@@ -20,10 +20,10 @@ pub(super) async fn recall(
     bytes: usize,
 ) -> Vec<u128> {
     let bytes_max = u32::try_from(bytes / stretches.len().max(4)).unwrap_or(u32::MAX);
-    let (mut reads, count) = (Vec::new(), AtomicUsize::new(0));
+    let (count, mut reads) = (AtomicUsize::new(0), Vec::new());
     for (node, Stretch { after, writes }) in stretches {
         let from = ChangesFrom::After(after);
-        let read = ReadPage { reader, has_finished: false, wanted, from, bytes_max, wait_ms: 0 };
+        let read = ReadPage { reader, has_finished: false, wanted, from, bytes_max, wait_ms: 0, until: None };
         reads.push(tokio::time::timeout(limits::RECALL_TIMEOUT, hashes(&feeds, node, read, writes, &count)));
     }
     join_all(reads).await.into_iter().flatten().flatten().flatten().collect()
