@@ -35,8 +35,9 @@ fn an_older_backup_and_another_follower_stand_in_for_damaged_ones() {
     let older = json_of(&mut command("create --to"))["backup"].take();
     put_orders(&cql, 0..10, "kept");
     let newer = json_of(&mut command("create --to"))["backup"].take();
-    let (before, asked) = (orders(&cql, "orders"), settled(&command, &node));
+    let (before, asked) = (orders(&cql, "orders"), humantime::format_rfc3339_micros(SystemTime::now()));
     script(&cql, "DELETE FROM shop.orders WHERE k = 1");
+    settled(&command, &node);
     files(&old.directory.join("store/data")).iter().for_each(|object| fs::write(object, "x").unwrap());
     for (name, options) in [("latest", String::new()), ("timed", format!("--accept-loss --time {asked} "))] {
         let said = succeeds(&mut command(&format!("restore --table shop.orders --as {name} {options}--from")));

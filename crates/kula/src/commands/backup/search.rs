@@ -97,6 +97,13 @@ impl Search<'_> {
                 backup.name
             );
         }
+        if let (None, Some(cut)) = (first.cut(), backup.cut()) {
+            errln!(
+                "note: that includes writes up to {}; --backup {} --accept-loss restores that backup as it is",
+                shown_time(cut.nothing_after),
+                first.name
+            );
+        }
         let mut met = Report::default();
         met.findings = findings;
         report.add(met);
