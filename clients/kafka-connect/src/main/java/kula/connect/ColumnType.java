@@ -108,12 +108,12 @@ record ColumnType(Schema schema, Function<Object, Object> conversion) {
     }
 
     /** A time too far away for a calendar is written as its number. */
-    private static long millis(String text) {
+    static long millis(String text) {
         return text.matches("-?\\d+") ? Long.parseLong(text) : Instant.parse(text).toEpochMilli();
     }
 
     /** As a number, a date counts from 2^31 days before 1970. */
-    private static long days(String text) {
+    static long days(String text) {
         return text.matches("\\d+") ? Long.parseLong(text) + Integer.MIN_VALUE : LocalDate.parse(text).toEpochDay();
     }
 

@@ -26,6 +26,9 @@ final class EventStream implements Flow.Subscriber<List<ByteBuffer>>, AutoClosea
     private final CompletableFuture<Flow.Subscription> subscription = new CompletableFuture<>();
     private final BlockingQueue<Arrival> arrivals = new LinkedBlockingQueue<>();
     private final Deque<ByteBuffer> buffers = new ArrayDeque<>();
+    private boolean hasRequested;
+    /** The reason why no more bytes come; null while the response lasts. */
+    private IOException ended;
     private ByteArrayOutputStream line = new ByteArrayOutputStream();
 
     EventStream(Duration silence) {
@@ -51,20 +54,38 @@ final class EventStream implements Flow.Subscriber<List<ByteBuffer>>, AutoClosea
                     return takeLine();
                 }
             }
-            subscription.thenAccept(active -> active.request(1));
-            Arrival arrival = arrivals.poll(silence.toMillis(), TimeUnit.MILLISECONDS);
-            if (arrival == null || arrival.end != null) {
-                throw arrival == null ? new IOException("no answer for " + silence.toMillis() + " ms") : arrival.end;
+            if (isSilentFor(silence)) {
+                throw new IOException("no answer for " + silence.toMillis() + " ms");
             }
-            buffers.addAll(arrival.buffers);
+            if (ended != null) {
+                throw ended;
+            }
         }
+    }
+
+    /** Waits for more bytes or for the end, unless unread bytes are there. */
+    boolean isSilentFor(Duration wait) throws InterruptedException {
+        if (ended != null || buffers.stream().anyMatch(ByteBuffer::hasRemaining)) {
+            return false;
+        }
+        if (!hasRequested) {
+            subscription.thenAccept(active -> active.request(1));
+        }
+        Arrival arrival = arrivals.poll(wait.toMillis(), TimeUnit.MILLISECONDS);
+        hasRequested = arrival == null;
+        if (arrival != null && arrival.end == null) {
+            buffers.addAll(arrival.buffers);
+        } else if (arrival != null) {
+            ended = arrival.end;
+        }
+        return arrival == null;
     }
 
     /** The first line of a body that need not end with a line break, or as much of it as arrives. */
     String problem() throws InterruptedException {
         try {
             return next();
-        } catch (IOException ended) {
+        } catch (IOException cut) {
             return takeLine();
         }
     }

@@ -41,6 +41,8 @@ final class FeedClient {
 
     EventStream open(URI node, TokenRange range, Offset from) throws IOException, InterruptedException {
         String query = "first-token=" + range.first() + "&last-token=" + range.last() + "&local=" + settings.local
+                // Nodes of 0.3.0 refuse this parameter, whatever its value.
+                + (settings.skipsUnreadable ? "&skip-unreadable=true" : "")
                 + (from.cursor() == null ? "&snapshot=" + from.inSnapshot() : "&cursor=" + encode(from.cursor()));
         URI url = URI.create(node + "/changes/" + encode(settings.keyspace) + "/" + encode(settings.table) + "?" + query);
         HttpRequest.Builder request = HttpRequest.newBuilder(url).timeout(silence);
@@ -77,7 +79,7 @@ final class FeedClient {
         return URLEncoder.encode(text, StandardCharsets.UTF_8).replace("+", "%20");
     }
 
-    private static SSLContext trusting(String file) {
+    static SSLContext trusting(String file) {
         try (InputStream in = Files.newInputStream(Path.of(file))) {
             KeyStore store = KeyStore.getInstance(KeyStore.getDefaultType());
             store.load(null, null);

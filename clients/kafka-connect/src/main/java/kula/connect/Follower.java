@@ -3,10 +3,13 @@ package kula.connect;
 import java.io.IOException;
 import java.net.URI;
 import java.time.Duration;
+import java.util.ArrayList;
 import java.util.HashSet;
+import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.function.Supplier;
+import kula.connect.Delivery.Event;
 import org.apache.kafka.connect.errors.ConnectException;
 import org.slf4j.Logger;
 import org.slf4j.LoggerFactory;
@@ -20,6 +23,11 @@ final class Follower implements Runnable {
     private static final int COMMIT_POLLS_PER_WARNING = 480;
     /** A node that is cut off from the others still sends marks, so one without progress for this long is left. */
     private static final Duration STALL = Duration.ofSeconds(30);
+    /** Events wait for their mark up to this size, which is many times what a node sends between two marks. */
+    private static final int BATCH_CHARS_MAX = 8 << 20;
+    private static final Set<String> BATCH_ENDS = Set.of("mark", "error", "drop");
+    /** In a feed that has caught up, a pause of this length sends the events ahead of their mark. */
+    private static final Duration LINGER = Duration.ofMillis(5);
 
     private final Settings settings;
     private final FeedClient client;
@@ -29,6 +37,7 @@ final class Follower implements Runnable {
     private final String name;
     private final Set<URI> distrusted = new HashSet<>();
     private Translator translator;
+    private Delivery delivery;
     private long pauseMs = PAUSE_MIN_MS;
 
     Follower(Settings settings, FeedClient client, TokenRange range, Supplier<Offset> stored, Outbox outbox) {
@@ -42,8 +51,9 @@ final class Follower implements Runnable {
 
     @Override
     public void run() {
-        try {
+        try (StateTable state = settings.stateTable == null ? null : new StateTable(settings, range)) {
             translator = new Translator(settings, range, stored.get());
+            delivery = state == null ? this::deliverDirectly : new Mirror(translator, state, outbox::putAndAwait);
             for (int node = (range.number() - 1) % settings.urls.size();;) {
                 if (attempt(settings.urls.get(node))) {
                     awaitCommit();
@@ -91,28 +101,63 @@ final class Follower implements Runnable {
         boolean isNew = translator.offset().cursor() == null;
         long progressed = System.nanoTime();
         Object completeUntil = null;
+        boolean isCaughtUp = false;
         while (true) {
-            String line = stream.next();
-            Map<String, Object> event = Json.parseObject(line);
-            String op = String.valueOf(event.get("op"));
-            if (op.equals("error")) {
-                throw new Refusal(node, Integer.parseInt(String.valueOf(event.get("status"))), event, 0);
+            List<Event> batch = nextBatch(node, stream, isCaughtUp);
+            long began = System.nanoTime();
+            delivery.deliver(batch);
+            // The time that Connect takes is no stall of the node.
+            progressed += System.nanoTime() - began;
+            Event last = batch.get(batch.size() - 1);
+            Map<String, Object> event = last.members();
+            switch (last.op()) {
+                case "error" -> throw refusal(node, last);
+                case "drop" -> throw new ConnectException(
+                        "the table was dropped. Delete the connector, or its offsets to follow a new table of this name");
+                case "mark" -> {
+                    if (isNew) {
+                        return;
+                    }
+                    isCaughtUp = event.get("complete_until") != null && !event.get("complete_until").equals(completeUntil);
+                    completeUntil = isCaughtUp ? event.get("complete_until") : completeUntil;
+                    if (isCaughtUp || batch.stream().anyMatch(other -> other.members().containsKey("key"))) {
+                        progressed = System.nanoTime();
+                        pauseMs = PAUSE_MIN_MS;
+                    } else if (System.nanoTime() - progressed > STALL.toNanos()) {
+                        throw new IOException("no progress for " + STALL.toSeconds() + " s: " + event.get("reason"));
+                    }
+                }
+                default -> progressed = System.nanoTime();
             }
-            outbox.put(translator.translate(event), line.length());
-            if (op.equals("drop")) {
-                throw new ConnectException("the table was dropped. Delete the connector, or its offsets to follow a new table of this name");
+        }
+    }
+
+    /**
+     * Reads up to the next mark without waiting for Connect. A node or a proxy may cut the stream while a slow worker takes the
+     * batch, and the feed then resumes after it. A batch that breaks before its mark is dropped, since its events come again.
+     */
+    private static List<Event> nextBatch(URI node, EventStream stream, boolean isCaughtUp) throws IOException, InterruptedException {
+        List<Event> batch = new ArrayList<>();
+        for (long chars = 0;;) {
+            Event event = Event.parse(stream.next());
+            if (event.op().equals("error") && refusal(node, event).isTransient()) {
+                throw refusal(node, event);
             }
-            if (!op.equals("mark")) {
-                progressed = System.nanoTime();
-            } else if (isNew) {
-                return;
-            } else if (event.get("complete_until") != null && !event.get("complete_until").equals(completeUntil)) {
-                completeUntil = event.get("complete_until");
-                progressed = System.nanoTime();
-                pauseMs = PAUSE_MIN_MS;
-            } else if (System.nanoTime() - progressed > STALL.toNanos()) {
-                throw new IOException("no progress for " + STALL.toSeconds() + " s: " + event.get("reason"));
+            batch.add(event);
+            chars += event.chars();
+            if (BATCH_ENDS.contains(event.op()) || chars >= BATCH_CHARS_MAX || (isCaughtUp && stream.isSilentFor(LINGER))) {
+                return batch;
             }
+        }
+    }
+
+    private static Refusal refusal(URI node, Event error) {
+        return new Refusal(node, Integer.parseInt(String.valueOf(error.members().get("status"))), error.members(), 0);
+    }
+
+    private void deliverDirectly(List<Event> events) throws InterruptedException {
+        for (Event event : events) {
+            outbox.put(translator.translate(event.members()), event.chars());
         }
     }
 

@@ -46,6 +46,10 @@ public final class KulaSourceConnector extends SourceConnector {
     public void start(Map<String, String> given) {
         settings = new Settings(given);
         properties = new HashMap<>(given);
+        if (settings.truncates == Settings.Removal.RECORD && !settings.hasOneOrder()) {
+            LOG.warn("In {}, op 't' removes a part of the table, but Debezium's sinks empty all of it and lose rows. For those, set {} to 'debezium'",
+                    settings.topic, Settings.FORMAT);
+        }
     }
 
     @Override
@@ -82,7 +86,11 @@ public final class KulaSourceConnector extends SourceConnector {
         Config config = super.validate(given);
         if (config.configValues().stream().allMatch(value -> value.errorMessages().isEmpty())) {
             try {
-                probe(new Settings(given));
+                Settings checked = new Settings(given);
+                probe(checked);
+                if (checked.stateTable != null) {
+                    new StateTable(checked, new TokenRange(1, 1)).probe(PROBE_TIMEOUT);
+                }
             } catch (Settings.Invalid invalid) {
                 config.configValues().stream()
                         .filter(value -> value.name().equals(invalid.setting))
@@ -102,7 +110,7 @@ public final class KulaSourceConnector extends SourceConnector {
             try (EventStream stream = client.open(node, new TokenRange(1, 1), new Offset(null, false))) {
                 Map<String, Object> event = Json.parseObject(stream.next());
                 if ("schema".equals(event.get("op"))) {
-                    settings.check(new Table(settings.topic, event));
+                    settings.check(new Table(settings, event));
                 }
                 return;
             } catch (Refusal refusal) {

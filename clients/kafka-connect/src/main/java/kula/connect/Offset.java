@@ -7,8 +7,20 @@ import java.util.stream.IntStream;
 import org.apache.kafka.connect.errors.ConnectException;
 import org.apache.kafka.connect.storage.OffsetStorageReader;
 
-/** The place of one token range. The cursor is null before its first mark. */
-record Offset(String cursor, boolean inSnapshot) {
+/**
+ * The place of one token range.
+ *
+ * @param cursor null before the first mark
+ * @param keyForm the {@link Table#keyForm} of the topic's records; null in the format {@code kula}
+ * @param stateVersion the least version of the state that has all rows up to the cursor; 0 without a state table
+ */
+record Offset(String cursor, boolean inSnapshot, String keyForm, long stateVersion) {
+    static final String BEGIN_AGAIN = "Undo that, or stop the connector, delete its offsets, and begin again with a new topic and empty consumers";
+
+    Offset(String cursor, boolean inSnapshot) {
+        this(cursor, inSnapshot, null, 0);
+    }
+
     /** The number of ranges is in the offset and not here, so that a connector with another number finds it. */
     static Map<String, Object> partition(Settings settings, int range) {
         // Connect looks an offset up by the bytes of this map, so its order must be the same in every JVM.
@@ -19,7 +31,8 @@ record Offset(String cursor, boolean inSnapshot) {
         Map<String, Object> offset = reader.offset(partition(settings, range.number()));
         return offset == null || offset.get("cursor") == null
                 ? new Offset(null, settings.snapshot)
-                : new Offset(offset.get("cursor").toString(), Boolean.TRUE.equals(offset.get("snapshot")));
+                : new Offset(offset.get("cursor").toString(), Boolean.TRUE.equals(offset.get("snapshot")),
+                        (String) offset.get("key"), offset.get("state") instanceof Number version ? version.longValue() : 0);
     }
 
     /** Refuses offsets of another division of the ring: its cursors do not fit, and a fresh start would miss deletes. */
@@ -37,6 +50,12 @@ record Offset(String cursor, boolean inSnapshot) {
         Map<String, Object> offset = new HashMap<>(Map.of("ranges", range.count(), "snapshot", inSnapshot));
         if (cursor != null) {
             offset.put("cursor", cursor);
+        }
+        if (keyForm != null) {
+            offset.put("key", keyForm);
+        }
+        if (stateVersion != 0) {
+            offset.put("state", stateVersion);
         }
         return offset;
     }

@@ -27,7 +27,9 @@ final class Refusal extends ConnectException {
         }
         Object next = switch (code.toString()) {
             case "K0431", "K0138" -> "the topic may lack changes. Stop the connector, delete its offsets"
-                    + " (DELETE /connectors/NAME/offsets), empty the topic unless truncates is 'record', and resume with a snapshot";
+                    + " (DELETE /connectors/NAME/offsets), and resume with a snapshot. Empty the topic and its consumers' copies first,"
+                    + " unless state.table is set, or record.format is 'kula' and truncates is 'record'";
+            case "K0432" -> "mend or delete the row and restart the task, or set " + Settings.UNREADABLE_ROWS + " to 'skip'";
             default -> problem.get("hint");
         };
         return node + " answered " + status + " " + code + ": " + problem.get("detail") + (next == null ? "" : ". Next: " + next);

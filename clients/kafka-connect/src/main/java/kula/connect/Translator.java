@@ -3,8 +3,10 @@ package kula.connect;
 import java.nio.charset.StandardCharsets;
 import java.util.ArrayList;
 import java.util.HashMap;
+import java.util.LinkedHashMap;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.TimeUnit;
 import java.util.zip.CRC32;
 import kula.connect.Settings.Removal;
@@ -24,6 +26,8 @@ import org.slf4j.LoggerFactory;
  * earlier ones of the same source partition, so a committed cursor is never ahead of the topic.
  */
 final class Translator {
+    static final Set<String> ROW_EVENTS = Set.of("upsert", "delete", "static");
+    private static final List<String> TTL_MEMBERS = List.of("expiries", "element_expiries", "marker", "marker_expires");
     private static final Logger LOG = LoggerFactory.getLogger(Translator.class);
     private static final Schema FEED_KEY = SchemaBuilder.struct().name("kula.FeedKey")
             .field("__table", Schema.STRING_SCHEMA)
@@ -39,6 +43,7 @@ final class Translator {
     private final Settings settings;
     private final TokenRange range;
     private final Map<String, Object> partition;
+    private final LargeRows largeRows;
     private Offset offset;
     private Map<String, Object> offsetMap;
     private Table table;
@@ -49,6 +54,7 @@ final class Translator {
         this.settings = settings;
         this.range = range;
         this.partition = Offset.partition(settings, range.number());
+        this.largeRows = new LargeRows(settings);
         moveTo(offset);
     }
 
@@ -56,30 +62,66 @@ final class Translator {
         return offset;
     }
 
+    Table table() {
+        return table;
+    }
+
     List<SourceRecord> translate(Map<String, Object> event) {
         return switch (String.valueOf(event.get("op"))) {
             case "schema" -> {
-                table = new Table(settings.topic, event);
-                settings.check(table);
+                describe(event);
                 yield List.of();
             }
-            case "upsert" -> upsert(table.rows, event);
-            case "delete" -> delete(table.rows, event);
-            case "static" -> statics(event);
+            case "upsert", "delete", "static" -> change(event, null);
             case "replace" -> rangeDelete(event);
             case "truncate" -> truncate();
-            case "reset", "drop" -> settings.truncates == Removal.RECORD ? removeAll() : List.of();
-            case "mark" -> mark(event);
+            // Debezium has a truncate only where somebody has truncated.
+            case "reset", "drop" -> settings.truncates == Removal.RECORD && !settings.isDebezium ? removeAll() : List.of();
+            case "unreadable" -> {
+                LOG.warn("Skipped {}, which the nodes cannot show: {}", settings.nameRow(event), event.get("reason"));
+                yield List.of();
+            }
+            case "mark" -> mark(event, 0);
             default -> List.of();
         };
     }
 
-    private List<SourceRecord> upsert(Shape shape, Map<String, Object> event) {
-        Struct value = envelope(shape, offset.inSnapshot() ? "r" : "u", event).put("after", shape.row().convert(event.get("row")));
+    /** The records of one of the {@link #ROW_EVENTS}. {@code before} is the row that the topic has, or null if none is known. */
+    List<SourceRecord> change(Map<String, Object> event, Map<String, Object> before) {
+        Shape shape = Table.isStatic(event) ? table.statics : table.rows;
+        if (shape == null) {
+            return List.of();
+        }
+        List<SourceRecord> records = table.isRemoval(event) ? delete(shape, event)
+                : List.of(largeRows.fit(shape, event, () -> upsert(shape, event, opOfUpsert(before != null))));
+        if (before != null) {
+            largeRows.putBefore(shape, records.get(0), event, before);
+        }
+        return records;
+    }
+
+    private void describe(Map<String, Object> event) {
+        table = new Table(settings, event);
+        settings.check(table);
+        if (offset.cursor() != null) {
+            table.checkKeyForm(offset.keyForm() != null ? offset.keyForm() : new Table(settings, event, false).keyForm);
+        }
+    }
+
+    /** Debezium's {@code u} promises the earlier row, so without one that format has {@code c}. */
+    private String opOfUpsert(boolean hasBefore) {
+        if (hasBefore) {
+            return "u";
+        }
+        return offset.inSnapshot() ? "r" : settings.isDebezium ? "c" : "u";
+    }
+
+    private SourceRecord upsert(Shape shape, Map<String, Object> event, String op) {
+        Struct value = envelope(shape, op, event).put("after", shape.row().convert(event.get("row")));
         if (table.siblings != null) {
             value.put("siblings", table.siblings.convert(event.get("siblings")));
         }
-        return List.of(record(shape.topic(), kafkaPartition(event), key(shape, event), value));
+        return record(shape.topic(), kafkaPartition(event), key(shape, event), value);
     }
 
     private List<SourceRecord> delete(Shape shape, Map<String, Object> event) {
@@ -87,14 +129,6 @@ final class Translator {
         Struct key = key(shape, event);
         Integer target = kafkaPartition(event);
         return List.of(record(shape.topic(), target, key, value), record(shape.topic(), target, key, null));
-    }
-
-    private List<SourceRecord> statics(Map<String, Object> event) {
-        if (table.statics == null) {
-            return List.of();
-        }
-        boolean hasValues = !table.partitionKey.containsAll(Json.object(event.get("row")).keySet());
-        return hasValues ? upsert(table.statics, event) : delete(table.statics, event);
     }
 
     private List<SourceRecord> rangeDelete(Map<String, Object> event) {
@@ -141,9 +175,10 @@ final class Translator {
     }
 
     /** Connect commits offsets only with records, so an idle table needs heartbeats to keep its cursor within the logs. */
-    private List<SourceRecord> mark(Map<String, Object> event) {
+    List<SourceRecord> mark(Map<String, Object> event, long stateVersion) {
         Offset before = offset;
-        moveTo(new Offset((String) event.get("cursor"), offset.inSnapshot() && event.get("complete_until") == null));
+        boolean inSnapshot = offset.inSnapshot() && event.get("complete_until") == null;
+        moveTo(new Offset((String) event.get("cursor"), inSnapshot, settings.isDebezium ? table.keyForm : null, stateVersion));
         long now = System.nanoTime();
         if (now - heartbeatDue < 0 && before.inSnapshot() == offset.inSnapshot()) {
             return List.of();
@@ -162,7 +197,7 @@ final class Translator {
     private Struct envelope(Shape shape, String op, Map<String, Object> event) {
         long now = System.currentTimeMillis();
         Long written = event.get("timestamp") == null ? null : Long.valueOf(event.get("timestamp").toString());
-        Struct source = new Struct(Table.SOURCE)
+        Struct source = new Struct(table.source)
                 .put("version", KulaSourceConnector.VERSION)
                 .put("connector", "kula")
                 .put("ts_ms", written == null ? now : Math.floorDiv(written, 1000))
@@ -173,7 +208,20 @@ final class Translator {
                 .put("token_range", range.toString())
                 .put("position", event.get("position"))
                 .put("expires", event.get("expires"));
+        if (settings.isDebezium) {
+            source.put("name", settings.connector).put("db", settings.keyspace).put("snapshot", String.valueOf(op.equals("r"))).put("ttls", ttls(event));
+        }
         return new Struct(shape.envelope()).put("source", source).put("op", op).put("ts_ms", now);
+    }
+
+    /** The members that say when each value ends, as JSON; null for a row without a TTL. */
+    private static String ttls(Map<String, Object> event) {
+        if (!event.containsKey("expiries") && !event.containsKey("marker_expires")) {
+            return null;
+        }
+        Map<String, Object> members = new LinkedHashMap<>(event);
+        members.keySet().retainAll(TTL_MEMBERS);
+        return Json.write(members);
     }
 
     private static Struct key(Shape shape, Map<String, Object> event) {
@@ -189,9 +237,8 @@ final class Translator {
         if (settings.topicPartitions == null) {
             return null;
         }
-        List<Object> values = table.partitionKey.stream().map(Json.object(event.get("key"))::get).toList();
         CRC32 hash = new CRC32();
-        hash.update(Json.write(values).getBytes(StandardCharsets.UTF_8));
+        hash.update(Json.write(table.partitionValues(event)).getBytes(StandardCharsets.UTF_8));
         return (int) (hash.getValue() % settings.topicPartitions);
     }
 
@@ -201,6 +248,7 @@ final class Translator {
 
     private ConnectException stop(String what, String setting) {
         return new ConnectException(settings.qualifiedTable() + " " + what + ", which names no rows, and " + setting
-                + " is 'fail'. To go on from here, set it to 'record' or 'skip'");
+                + " is 'fail'. To go on from here, set it to "
+                + (settings.isDebezium ? "'skip'. For a delete of each removed row, begin again with " + Settings.STATE_TABLE : "'record' or 'skip'"));
     }
 }

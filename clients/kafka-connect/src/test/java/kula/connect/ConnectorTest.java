@@ -63,9 +63,15 @@ class ConnectorTest {
         "kula.table=orders,kula.table", "kula.user=app,kula.password", "kula.ca.file=ca.crt,kula.urls",
         "token.ranges=65,token.ranges", "range.deletes=tombstones,range.deletes", "truncates=record,topic.partitions",
         "topic=a b,topic", "topic.partitions=0,topic.partitions",
+        "record.format=avro,record.format", "state.table=a.b,record.format", "state.nodes=me:secret@127.0.0.1:9042,state.nodes",
+        "state.nodes=127.0.0.1,state.nodes", "large.rows=drop,large.rows", "record.format=debezium;range.deletes=record,range.deletes",
+        "record.format=debezium;truncates=record;topic.partitions=3,truncates",
+        "record.format=debezium;truncates=record;topic.partitions=1;token.ranges=2,truncates",
+        "record.format=debezium;state.table=a.b c,state.table", "record.format=debezium;state.table=shop.t,state.table",
+        "record.format=debezium;state.table=a.b;snapshot=false,snapshot", "record.format=debezium;state.table=a.b;truncates=fail,truncates",
     })
-    void validationNamesTheBadSetting(String pair, String setting) {
-        List<ConfigValue> refused = new KulaSourceConnector().validate(Samples.properties(pair)).configValues().stream()
+    void validationNamesTheBadSetting(String pairs, String setting) {
+        List<ConfigValue> refused = new KulaSourceConnector().validate(Samples.properties(pairs.split(";"))).configValues().stream()
                 .filter(value -> !value.errorMessages().isEmpty()).toList();
         assertEquals(List.of(setting), refused.stream().map(ConfigValue::name).toList());
         assertFalse(refused.get(0).errorMessages().toString().contains("secret"));

@@ -110,6 +110,31 @@ class FollowerTest {
     }
 
     @Test
+    void streamsThatBreakInABacklogRepeatNoRecord() throws IOException {
+        for (int id = 0; id < 5; id++) {
+            feed(false, upsert(id), "{'op':'mark','cursor':'after" + id + "','complete_until':null}", upsert(id + 1), upsert(id + 2));
+        }
+        feed(false, "{'op':'error','status':409,'code':'K0432','detail':'the key 5 cannot be shown'}");
+        start();
+        List<SourceRecord> records = new ArrayList<>();
+        String message = drain(records);
+        assertTrue(message.contains("the key 5") && message.contains("unreadable.rows"), message);
+        assertEquals(5, records.stream().filter(record -> record.topic().equals("shop.t")).count());
+        assertEquals("b cursor=after4", requests.get(5));
+    }
+
+    @Test
+    void aFeedThatHasCaughtUpSendsRowsAheadOfTheirMark() throws Exception {
+        feed(true, mark("c1"), upsert(1));
+        start();
+        List<SourceRecord> records = new ArrayList<>();
+        while (records.size() < 2) {
+            records.addAll(outbox.take(100));
+        }
+        assertEquals(List.of("shop.t.heartbeat", "shop.t"), records.stream().map(SourceRecord::topic).toList());
+    }
+
+    @Test
     void aRefusedLoginIsNotRetried() throws IOException {
         answers.add(new Answer(401, "{'code':'K0601','detail':'wrong password','hint':'check it'}", false));
         start();
