@@ -124,7 +124,7 @@ pub const RESUME_VOLUMES: usize = 8;
 /// The most by which a restored time may lie before the one that was asked for. A longer pause ends an interval.
 pub const PAUSE_MAX: Duration = Duration::from_secs(15);
 /// The most by which a mark that stands in for a backup may lie after that backup's start. With an archive,
-/// `kula backup create` takes at least as long, so that such a mark has nothing that a script does next.
+/// a backup of cluster format 6 takes at least as long.
 pub const STAND_IN_LATER_MAX: Duration = Duration::from_secs(2);
 /// Age of a mark's first time from which a fault counts as its cause.
 pub const STALL_MIN: Duration = Duration::from_secs(3);

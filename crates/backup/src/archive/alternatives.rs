@@ -29,6 +29,8 @@ pub struct Alternatives {
     ends: Vec<(ChunkName, Timestamp)>,
     /// The earliest first time that will do.
     complete_until: Timestamp,
+    /// The start of the backup that is the goal, and the time of its snapshots if that is known.
+    replaced: Option<(Timestamp, Option<Timestamp>)>,
     keyspace: Option<Name>,
     /// Whether the cluster's format has bridges.
     may_bridge: bool,
@@ -60,23 +62,39 @@ impl Repository {
                 (self.first_marks_after(&archive, began)?, began)
             }
         };
+        let replaced = match goal {
+            Goal::Backup(name) => name
+                .began()
+                .zip(Some(if_readable(self.manifest(name))?.flatten().and_then(|it| Some(it.anchor?.taken)))),
+            Goal::Time(..) => None,
+        };
         let mut bases = match goal {
             Goal::Time(_, Some(named)) => [named.clone()].into(),
             Goal::Time(_, None) | Goal::Backup(_) => self.names()?,
         };
         bases.retain(|name| ends.iter().any(|(_, time)| name.is_before(*time)));
         let (repository, keyspace, (damaged, left_out)) = (self.clone(), keyspace.cloned(), Default::default());
-        Ok(Alternatives { repository, archive, ends, complete_until, keyspace, may_bridge, bases, damaged, left_out })
+        Ok(Alternatives {
+            repository,
+            archive,
+            ends,
+            complete_until,
+            replaced,
+            keyspace,
+            may_bridge,
+            bases,
+            damaged,
+            left_out,
+        })
     }
 
-    /// Each follower's first mark that has the writes before a time, if it came soon. A later one could have the very mistake
-    /// that the restore should undo.
+    /// Each follower's first mark that has the writes before a time, if it came within a pause.
     fn first_marks_after(
         &self,
         archive: &Archive,
         time: Timestamp,
     ) -> Result<Vec<(ChunkName, Timestamp)>, BackupError> {
-        let (mut found, latest) = (Vec::new(), time.saturating_add(limits::STAND_IN_LATER_MAX));
+        let (mut found, latest) = (Vec::new(), time.saturating_add(limits::PAUSE_MAX));
         for name in archive.first_chunks(|it| it.complete_until >= time, latest) {
             let marks = if_readable(self.chunk(name))?.map(|chunk| chunk.head.marks).unwrap_or_default();
             let first = marks.iter().find(|mark| mark.complete_until >= time && mark.nothing_after <= latest);
@@ -99,7 +117,7 @@ impl Alternatives {
     /// again, unless `learn_from` finds that the archive was at fault.
     pub fn find(&mut self, is_enough: &dyn Fn(&Backup) -> bool) -> Result<Option<Backup>, BackupError> {
         for name in self.bases.clone().iter().rev() {
-            if let Some(source) = self.source_from(name, is_enough)? {
+            if let Some(source) = self.source_from(name, &|it| !self.is_late(it) && is_enough(it))? {
                 self.bases.remove(name);
                 return Ok(Some(source));
             }
@@ -122,6 +140,21 @@ impl Alternatives {
         }
         self.bases.extend(findings.first().map(|_| source.name.clone()));
         Ok(findings)
+    }
+
+    /// Whether a source may have writes from after the end of the backup that is the goal, such as the mistake to undo.
+    fn is_late(&self, source: &Backup) -> bool {
+        self.replaced.zip(source.cut()).is_some_and(|((began, taken), cut)| {
+            // The format never falls, so the goal had that of the source's older backup.
+            let earliest_end = source.ring.forgets_history().then(|| began.saturating_add(limits::STAND_IN_LATER_MAX));
+            Some(cut.nothing_after) > taken.max(earliest_end)
+        })
+    }
+
+    /// A source that would do but for such writes. Only the user can choose its time.
+    pub fn find_late(&self, is_enough: &dyn Fn(&Backup) -> bool) -> Result<Option<Backup>, BackupError> {
+        let mut bases = self.bases.iter().rev().filter(|_| self.replaced.is_some());
+        bases.find_map(|name| self.source_from(name, &|it| self.is_late(it) && is_enough(it)).transpose()).transpose()
     }
 
     fn source_from(

@@ -43,7 +43,7 @@ fn send_part(
     newest: &NewestBackup,
 ) -> Result<String, BackupError> {
     let Context { node, pacer, .. } = context;
-    let began = node.clock.wall();
+    let (began, earliest_end) = (node.clock.wall(), node.clock.mono().after(limits::STAND_IN_LATER_MAX));
     if !repository.senders(&job.backup, &[node.me])?.is_empty() {
         return Ok("sent before the restart".into());
     }
@@ -86,6 +86,10 @@ fn send_part(
     }
     if damaged_count > 0 {
         note += &format!("; {damaged_count} damaged on this node and left out: run kula scrub");
+    }
+    if part.anchor.is_some() && node.ring.load().forgets_history() {
+        // A mark of this span may stand in for the backup, and must have no write from after its end.
+        context.wait_until("a mark of the archive", || node.clock.mono() >= earliest_end)?;
     }
     pacer.proceed()?;
     if node.ring.load().records_restores() {

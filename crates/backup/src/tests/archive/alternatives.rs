@@ -5,7 +5,12 @@ use crate::{ArchiveScope, Goal};
 
 impl World {
     fn archived() -> World {
+        World::of_format(6)
+    }
+
+    fn of_format(format: u8) -> World {
         let mut world = World::new();
+        world.ring = Ring::new(kula_placement::RingFacts { format, ..world.ring.facts().clone() }).unwrap();
         world.schema.join(world.schema.change_archive(ArchiveScope::All, at(1)));
         world.start(0);
         world.tick();
@@ -99,8 +104,8 @@ fn a_lost_chunk_is_bridged_by_a_follower_that_ran_an_overlap_longer_or_by_a_full
 
 #[test]
 fn the_first_mark_after_a_lost_backup_stands_in_for_it_unless_that_came_late() {
-    for is_followed in [true, false] {
-        let mut world = World::archived();
+    for (format, is_followed, stands_in) in [(6, true, true), (6, false, false), (5, true, false)] {
+        let mut world = World::of_format(format);
         world.ticks(7);
         world.followers[0].take_if(|_| !is_followed);
         world.back_up();
@@ -110,7 +115,9 @@ fn the_first_mark_after_a_lost_backup_stands_in_for_it_unless_that_came_late() {
         let lost = world.backups.keys().next_back().unwrap();
         world.harm(&lost.part(world.ring.nodes[0].id), true);
         let found = world.search(&Goal::Backup(lost.clone()), true).map(|it| it.cut().unwrap().nothing_after);
-        assert_eq!(found, is_followed.then(|| at(START + 10 * SECOND)));
+        assert_eq!(found, stands_in.then(|| at(START + 10 * SECOND)));
+        let others = world.repository.alternatives(&Goal::Backup(lost.clone()), None, None, true).unwrap();
+        assert_eq!(others.find_late(&|_| true).unwrap().is_some(), !stands_in);
     }
 }
 

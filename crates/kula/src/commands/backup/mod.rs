@@ -112,16 +112,11 @@ fn create_with(client: &Client, repository: &Repository, options: Value, wait: D
         }
         started => started,
     }?;
-    let started = kula_clock::stopwatch::now();
     let failures = follow::until_over(client, &AnyOrder::Whole(order.clone()), wait)?;
     let name = &order.job.backup;
     let finished =
         repository.senders(name, &order.job.nodes()).and_then(|senders| Backup::finish(repository, name, &senders));
     let backup = finished.and_then(|()| Backup::load(repository, name));
-    if backup.as_ref().is_ok_and(|backup| backup.manifest().anchor.is_some()) {
-        // A mark of this span may stand in for the backup, and must not have the writes that follow this command.
-        std::thread::sleep(kula_backup::limits::STAND_IN_LATER_MAX.saturating_sub(started.elapsed()));
-    }
     let Some(failure) = failures.into_iter().next() else { return Ok(backup?) };
     match backup {
         Ok(backup) if !backup.gaps().is_empty() => return Ok(backup),

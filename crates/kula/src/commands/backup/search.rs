@@ -42,8 +42,8 @@ impl Search<'_> {
             Err(error) if error.is_damage() || matches!(error, BackupError::NotRestorable { .. }) => error,
             usual => return Ok(Chosen { backup: usual?, goal }),
         };
-        let found = self.alternatives(&goal, cluster)?.map(|mut others| others.find(&|_| true));
-        let Some(backup) = found.transpose()?.flatten() else { return Err(error.into()) };
+        let Some(mut others) = self.alternatives(&goal, cluster)? else { return Err(error.into()) };
+        let Some(backup) = others.find(&|_| true)? else { return self.offer_time(&others).and(Err(error.into())) };
         errln!("WARNING: the usual source fails: {error}");
         announce(&backup);
         Ok(Chosen { backup, goal })
@@ -90,6 +90,9 @@ impl Search<'_> {
             }
         }
         let (backup, mut report) = best?;
+        if !self.is_whole(&backup) {
+            self.offer_time(&others)?;
+        }
         if backup.name != first.name {
             errln!(
                 "WARNING: backup {} cannot give the whole result, so backup {} and the archive stand in for it",
@@ -97,17 +100,24 @@ impl Search<'_> {
                 backup.name
             );
         }
-        if let (None, Some(cut)) = (first.cut(), backup.cut()) {
-            errln!(
-                "note: that includes writes up to {}; --backup {} --accept-loss restores that backup as it is",
-                shown_time(cut.nothing_after),
-                first.name
-            );
-        }
         let mut met = Report::default();
         met.findings = findings;
         report.add(met);
         Ok((backup, report))
+    }
+
+    /// Names the first time after a backup that would be whole, if no mark lies within that backup.
+    fn offer_time(&self, others: &Alternatives) -> Result<(), Failure> {
+        if let Some(source) = others.find_late(&|it| self.is_whole(it))?
+            && let Some(cut) = source.cut()
+        {
+            errln!(
+                "note: the archive has all writes of that backup, and perhaps some later ones; the same command with --backup {} --time {} restores them",
+                source.name,
+                shown_time(cut.nothing_after)
+            );
+        }
+        Ok(())
     }
 
     pub fn is_whole(&self, source: &Backup) -> bool {
