@@ -22,7 +22,7 @@ use crate::{
         schema::{Column, Definition, KEYSPACE, KeyColumn},
         value::{Field, Type, UserType},
     },
-    world::{node::Node, sandbox::Sandbox},
+    world::{node::Node, require, sandbox::Sandbox, wait_for},
 };
 use bounds::{COPIES, Changes};
 use kula_cql_protocol::protocol::Consistency;
@@ -37,6 +37,8 @@ pub struct Story<'a> {
     drill: Drill<'a>,
     /// The rows with which a wide partition is filled.
     width: i64,
+    /// Whether the fast consumers read during bulk writes too.
+    follows_bulk: bool,
     readers: [Reader; 4],
     phase: &'static str,
     /// The work since the consumers last caught up.
@@ -54,7 +56,15 @@ pub fn act(seed: u64, sandbox: &Sandbox, record: &mut Record) -> Outcome {
     prepare(&mut drill)?;
     let kinds = [(Form::Rows, false), (Form::Rows, true), (Form::Writes, false), (Form::Writes, true)];
     let readers = kinds.map(|(form, is_slow)| Reader::new(form, is_slow, &sandbox.directory));
-    let mut story = Story { drill, width, readers, phase: "", changes: Changes::default(), faults: Vec::new() };
+    let mut story = Story {
+        drill,
+        width,
+        follows_bulk: seed.is_multiple_of(2),
+        readers,
+        phase: "",
+        changes: Changes::default(),
+        faults: Vec::new(),
+    };
     let outcome = (1..).zip([SNAPSHOT].into_iter().chain(phases)).try_for_each(|(step, Phase { name, run })| {
         story.drill.tell(format!("PHASE {name}"));
         (story.phase, story.drill.dice) = (name, Dice::new(seed, step));
@@ -120,6 +130,22 @@ impl Story<'_> {
     fn follow_live(&mut self) {
         let url = self.drill.node().url();
         self.readers.iter_mut().filter(|reader| !reader.is_slow).for_each(|reader| reader.open_early(&url));
+    }
+
+    /// The start of a phase that writes thousands of rows. A feed that is open meanwhile repairs the replicas that are behind.
+    fn begin_bulk(&mut self) -> Outcome {
+        if self.follows_bulk {
+            self.follow_live();
+            return Ok(());
+        }
+        // A node notices only at a later mark that a consumer has left.
+        let is_of_feed = |line: &&str| line.starts_with("kula_memory_held_bytes") && line.contains("feed/state");
+        self.drill.cluster.up().try_for_each(|node| {
+            wait_for("the feeds to end", || {
+                let metrics = node.get_text("/metrics")?;
+                metrics.lines().filter(is_of_feed).try_for_each(|line| require(line.ends_with(" 0"), line))
+            })
+        })
     }
 
     /// Lets all consumers read the work so far, and bounds their events.

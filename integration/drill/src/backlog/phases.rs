@@ -49,12 +49,14 @@ fn snapshot(story: &mut Story) -> Outcome {
 }
 
 fn many_partitions(story: &mut Story) -> Outcome {
+    story.begin_bulk()?;
     fill(story, NARROW.map(|partition| [partition, 0]))?;
     story.settle()
 }
 
-/// A job clears a partition and fills it, while the consumers are away.
+/// A job clears a partition and fills it.
 fn refill(story: &mut Story) -> Outcome {
+    story.begin_bulk()?;
     delete(story, CLEARED, None)?;
     fill(story, (0..story.width).map(|row| [CLEARED, row]))?;
     story.readers.iter_mut().for_each(|reader| reader.halts = reader.is_slow);
@@ -118,6 +120,7 @@ fn maintenance(story: &mut Story) -> Outcome {
 
 /// Each replica restores the rows with their old tombstones, and the consumers get them once.
 fn restore(story: &mut Story) -> Outcome {
+    story.begin_bulk()?;
     let log = story.drill.table(TABLE).unwrap().log.clone();
     end_table::end(&mut story.drill, TABLE, true, false)?;
     story.drill.succeed(&format!("table restore {KEYSPACE}.{TABLE}"))?;
