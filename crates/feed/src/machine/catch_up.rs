@@ -12,6 +12,10 @@ const BREAK_MIN: Duration = Duration::from_secs(3);
 /// The last part of a break that gets marks. Each step costs a round trip, which the newest writes must wait for.
 const BREAK_MAX: Duration = Duration::from_secs(2 * 3_600);
 const STEP: Duration = Duration::from_millis(500);
+/// The steps must be this many times faster than the clock, once they have run for `SLOW_FOR`. Otherwise they get longer, so
+/// that a slow node or a heavy load cannot keep the archive in the past.
+const SPEED_MIN: u32 = 20;
+const SLOW_FOR: Duration = Duration::from_secs(10);
 /// The most by which the marks may stay behind the steps.
 const LAG_MAX: Duration = Duration::from_secs(10);
 /// The allowance for two members' views of the cluster's clock.
@@ -19,6 +23,8 @@ pub(super) const CLOCKS_APART: Duration = Duration::from_millis(100);
 
 pub struct CatchUp {
     last_batch: Option<Timestamp>,
+    /// The time at which the present steps began.
+    began: Timestamp,
     /// The time up to which the logs are read, and the first such time of this break; None in the present.
     steps: Option<(Timestamp, Timestamp)>,
 }
@@ -26,14 +32,20 @@ pub struct CatchUp {
 impl CatchUp {
     /// `marked` is the first time of the cursor's mark.
     pub fn new(marked: Option<Timestamp>) -> CatchUp {
-        CatchUp { last_batch: marked, steps: None }
+        CatchUp { last_batch: marked, began: Timestamp::MIN, steps: None }
     }
 
     /// The time up to which the next pages are read; None for the logs' ends.
     pub fn until(&mut self, now: Timestamp) -> Option<Timestamp> {
         if let Some(last) = self.last_batch.replace(now).filter(|last| last.saturating_add(BREAK_MIN) < now) {
             let first = last.saturating_add(STEP).max(now.saturating_sub(BREAK_MAX));
-            self.steps.get_or_insert((first, first));
+            if self.steps.is_none() {
+                (self.steps, self.began) = (Some((first, first)), now);
+            }
+        }
+        if let Some((until, first)) = &mut self.steps {
+            let spent = Duration::from_micros(now.micros().abs_diff(self.began.micros()));
+            *until = first.saturating_add(spent.saturating_sub(SLOW_FOR) * SPEED_MIN).max(*until);
         }
         self.steps.take_if(|(until, _)| until.saturating_add(CLOCKS_APART) >= now);
         self.steps.map(|(until, _)| until)
@@ -66,6 +78,19 @@ mod tests {
             })
         };
         (0..20_000).filter(batch).count()
+    }
+
+    #[test]
+    fn slow_batches_reach_the_present_within_a_nineteenth_of_the_break() {
+        let at = |millis: i64| Timestamp::from_micros(millis * 1_000).unwrap();
+        for (away, batch, is_last) in [(4_000, 600, true), (7_200_000, 250, true), (600_000, 1_500, false)] {
+            let (mut catch_up, mut now) = (CatchUp::new(Some(at(0))), away);
+            while let Some(until) = catch_up.until(at(now)) {
+                assert!(now - away <= 11_000 + away / 19, "{away} {batch}");
+                catch_up.take(&[Some(PastPage { until, is_last, whole_until: Some(until) })], Some(until));
+                now += batch;
+            }
+        }
     }
 
     #[test]
