@@ -101,6 +101,8 @@ pub const WANTED_HEARD_WITHIN: Duration = Duration::from_secs(5);
 pub const DROP_STORED_WITHIN: Duration = Duration::from_secs(60);
 /// Longest wait for snapshots that are being made, within the timeout of the command that wants to restore them.
 pub const SNAPSHOT_WAIT_MAX: Duration = Duration::from_secs(20);
+/// Snapshots from after its source in which a table's restore looks for masks. Each costs a request to every member.
+pub const LATER_SNAPSHOTS_READ: usize = 8;
 /// Longest wait for a segment of another member's snapshot, with the repetitions.
 pub const SEGMENT_TIMEOUT: Duration = Duration::from_secs(60);
 

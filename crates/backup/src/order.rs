@@ -292,9 +292,9 @@ fn check_restore(source: &str, ring: &Ring, states: &States) -> Result<(), Backu
     match begun.min_by_key(|restore| restore.is_done) {
         Some(restore) if !restore.is_done && restore.backup == source => Ok(()),
         Some(restore) => {
-            let state = if restore.is_done { "was already" } else { "is partly" };
+            let state = if restore.is_done { "was already restored" } else { crate::words::PARTLY_RESTORED };
             Err(BackupError::refused(format!(
-                "a restore needs a new cluster, and this one {state} restored from {}",
+                "a restore needs a new cluster, and this one {state} from {}",
                 restore.backup
             )))
         }

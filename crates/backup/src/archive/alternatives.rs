@@ -27,7 +27,7 @@ pub struct Alternatives {
     archive: Archive,
     /// The chunks in which a replay can end, each with the time of its mark.
     ends: Vec<(ChunkName, Timestamp)>,
-    /// The earliest first time that will do.
+    /// The time before which a source must have every quorum write.
     complete_until: Timestamp,
     /// The start of the backup that is the goal, and the time of its snapshots if that is known.
     replaced: Option<(Timestamp, Option<Timestamp>)>,
@@ -194,7 +194,7 @@ impl Alternatives {
         Ok(None)
     }
 
-    /// The marks that a replay from this backup can reach in each part, those with the fewest bridges first.
+    /// The marks that a replay from this backup can reach in each part, the most complete one first.
     fn ways_from(&self, backup: &Backup) -> Result<BTreeMap<ArchivePart, Vec<Way>>, BackupError> {
         let (mut ways, archive) = (BTreeMap::<_, Vec<Way>>::new(), &self.archive);
         let Some(base) = backup.base() else { return Ok(ways) };
@@ -210,7 +210,8 @@ impl Alternatives {
             let way = bridges.filter(|it| self.may_bridge || it.is_empty()).map(|bridges| (cut, bridges));
             ways.entry(archive.part_of(chunk)).or_default().extend(way);
         }
-        ways.values_mut().for_each(|own| own.sort_by_key(|(_, bridges)| bridges.len()));
+        ways.values_mut()
+            .for_each(|own| own.sort_by_key(|(cut, bridges)| (std::cmp::Reverse(cut.complete_until), bridges.len())));
         Ok(ways)
     }
 }

@@ -6,7 +6,7 @@ use super::{
     index::{Archive, Base, Located},
     name::{Anchor, ChunkName, Cut, rounded_down, shown_time},
 };
-use crate::{Backup, BackupError, Repository, SourceSet, limits};
+use crate::{Backup, BackupError, Repository, SourceSet, limits, words::BROKEN_ARCHIVE};
 use kula_feed::Shortfall;
 use kula_lattice::Join;
 use kula_placement::Ring;
@@ -344,5 +344,5 @@ fn lost(archive: &Archive, chunk: ChunkName, error: BackupError) -> BackupError 
     }
     let before = archive.before(chunk).ok().flatten().map(|before| shown_time(before.nothing_after));
     let rest = before.map(|before| format!("; it is not needed for times up to {before}")).unwrap_or_default();
-    BackupError::NotRestorable { why: format!("the archive is broken before that time, because {error}{rest}") }
+    BackupError::NotRestorable { why: format!("{BROKEN_ARCHIVE} before that time, because {error}{rest}") }
 }

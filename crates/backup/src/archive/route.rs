@@ -1,7 +1,7 @@
 //! The chunks that a replay reads, and its ways around those that are lost (`docs/mechanism/archive.md`). Pure.
 //!
-//! A lost chunk has only writes that began before its end. Another branch has the quorum writes among them once its first time is
-//! an overlap later, just as a backup of that time would. A backup with every copy has them at once.
+//! The writes of a lost chunk began before the chunk ended, and reached their quorum within the archive's overlap (90 s). So
+//! another follower has them if its chunks are complete up to that much later. A later backup of every node has them too.
 
 use super::{
     index::{Archive, Base, Start},
@@ -93,7 +93,7 @@ impl Archive {
                 bridges.push(Bridge { lost: place, by: None });
                 return Some(bridges);
             }
-            // The later chunks of a volume lead back through its first one that will do, or to a loss that is harder to bridge.
+            // One chunk of each volume is tried, the first that is late enough: the way back from a later one passes it.
             let needed = lost.nothing_after.saturating_add(volume.overlap);
             let mut others = Vec::from_iter(self.chunks().filter(|it| it.complete_until >= needed && can_bridge(it)));
             others.dedup_by_key(|it| it.volume);

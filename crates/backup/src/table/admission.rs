@@ -34,7 +34,7 @@ pub(crate) fn admit(
     Admission::Refused(if !is_finished && (record.is_some() || states.contains(&Unfinished)) {
         return Admission::Continued;
     } else if has_dots && others.any(|(_, other)| !other.is_finished) {
-        "has an unfinished restore from another source, whose counters or siblings this one could repeat"
+        crate::words::OTHER_SOURCE
     } else if !has_data {
         // An empty table repeats nothing, whatever was tried before.
         return Admission::New;
@@ -62,9 +62,7 @@ pub(crate) fn admit_to_time(
 ) -> Admission {
     let is_being_filled = target.restores().any(|(source, it)| source != source_of(restore) && !it.is_finished);
     match admit(restore, target, states, has_data) {
-        Admission::New | Admission::Continued if is_being_filled => {
-            Admission::Refused("has an unfinished restore of another time or source, which TRUNCATE gives up")
-        }
+        Admission::New | Admission::Continued if is_being_filled => Admission::Refused(crate::words::OTHER_TIME),
         Admission::Refused(_) if target.restore(source_of(restore)).is_some_and(|it| it.is_finished) => {
             Admission::Refused("was restored to this time already, or that restore was given up")
         }

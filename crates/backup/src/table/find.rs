@@ -23,6 +23,8 @@ pub(super) struct Found {
     /// The id of the snapshot; None for a backup.
     pub snapshot: Option<String>,
     pub other_snapshots: Vec<String>,
+    /// The snapshots of that name from after the source, latest first.
+    later: Vec<Generation>,
 }
 
 /// The snapshots that the members have of one generation of a table.
@@ -46,7 +48,12 @@ impl Backups {
         let name = format!("{}.{}", request.keyspace, request.table);
         match request.backup.clone() {
             Some((store, backup)) => {
-                self.find_in_backup(request, store, backup, &self.generations(&name, up).await).await
+                // The snapshots only add masks and advice here, so one that is never finished stops no restore.
+                let snapshots = match self.finished_generations(&name, up).await {
+                    Ok(finished) => finished,
+                    Err(_) => self.generations(&name, up).await,
+                };
+                self.find_in_backup(request, store, backup, &snapshots).await
             }
             None => self.find_snapshots(request, &name, up).await,
         }
@@ -79,7 +86,9 @@ impl Backups {
             (why, Some(_)) => BackupError::NotRestorable { why },
             (what, None) => BackupError::NotFound { what },
         })?;
-        Ok(Found { backup, table, from, snapshot: None, other_snapshots: ids_with_data(snapshots) })
+        let time = cut.map(|cut| cut.nothing_after).or(backup.name.began());
+        let later = snapshots.iter().filter(|it| earliest(it).map(|it| it.at) > time).cloned().collect();
+        Ok(Found { later, backup, table, from, snapshot: None, other_snapshots: ids_with_data(snapshots) })
     }
 
     async fn find_snapshots(&self, request: &TableRequest, name: &str, up: &[NodeId]) -> Result<Found, BackupError> {
@@ -108,7 +117,21 @@ impl Backups {
             from: format!("snapshot {} of {:.19}Z", first.snapshot, first.at.to_rfc3339()),
             snapshot: Some(first.snapshot.to_string()),
             other_snapshots: ids_with_data(&generations),
+            later: generations.into_iter().take(chosen.unwrap_or(0)).collect(),
         })
+    }
+
+    /// The definitions in the newest snapshots after a source, latest first. A snapshot that cannot be read is left out.
+    pub(super) async fn later_definitions(&self, Found { later, .. }: &Found) -> Vec<Arc<Table>> {
+        let mut tables = Vec::new();
+        for generation in later.iter().take(limits::LATER_SNAPSHOTS_READ) {
+            let Some(DroppedTable { table, .. }) = earliest(generation) else { continue };
+            let members = Members::new(self.node.clone(), self.kept.clone(), TaskControl::default());
+            let holders = Vec::from_iter(generation.keys().copied());
+            let snapshot = unblocked(move || members.salvage(table, &holders)).await;
+            tables.extend(snapshot.ok().and_then(|it| it.schema.table(table).cloned()));
+        }
+        tables
     }
 
     /// As `generations`, after the snapshots that are being made.

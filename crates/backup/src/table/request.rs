@@ -58,11 +58,12 @@ pub struct TableRestore {
     /// The parts that cannot be read.
     #[serde(default)]
     pub findings: Vec<Finding>,
-    /// The columns of the target that this restore has masked, and all its masked columns.
+    /// The columns of the target that this restore has masked.
     #[serde(default)]
     pub added_masks: Vec<String>,
+    /// All masked columns of the target; None from a release that adds no masks.
     #[serde(default)]
-    pub masked: Vec<String>,
+    pub masked: Option<Vec<String>>,
     /// The materialized views that were created with the target.
     #[serde(default)]
     pub views: Vec<Name>,

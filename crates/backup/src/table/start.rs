@@ -97,7 +97,7 @@ impl Backups {
                 restore.target = target.table.id;
             }
             if has_data {
-                added_masks = self.add_masks(&found.table, &target).await?;
+                added_masks = self.add_masks(&found, &target).await?;
             }
             reservation.iter().try_for_each(Reservation::check)?;
             if has_data {
@@ -117,7 +117,7 @@ impl Backups {
             absent: absent.into_iter().map(|node| ring.name_of(node)).collect(),
             unread: found.backup.absent(),
             findings: found.backup.findings.iter().map(Finding::from).collect(),
-            masked: masked.chain(added_masks.clone()).collect(),
+            masked: Some(masked.chain(added_masks.clone()).collect()),
             added_masks,
             views: target.table.views().filter(|_| is_created).map(|(name, _)| name.clone()).collect(),
             from: found.from,
@@ -199,10 +199,10 @@ impl Backups {
     /// Masks the target's columns before any row is stored, and returns their names.
     async fn add_masks(
         &self,
-        source: &Table,
+        found: &Found,
         Target { table, schema, .. }: &Target,
     ) -> Result<Vec<String>, BackupError> {
-        let masks = crate::masks::lacking(schema, source, table);
+        let masks = crate::masks::lacking(schema, &found.table, &self.later_definitions(found).await, table);
         let columns = Vec::from_iter(masks.iter().map(|mask| mask.column.to_string()));
         if !masks.is_empty() {
             let (keyspace, name, change) =

@@ -119,7 +119,7 @@ fn a_restore_adds_or_names_each_mask_and_names_the_views_that_it_creates() {
     script(&cql, &format!("{} DROP TABLE shop.before", said.lines().find(|line| line.contains("DROP MAT")).unwrap()));
 
     script(&cql, "DROP TABLE shop.orders");
-    assert!(restore("gone").contains("WITHOUT A MASK: 2"));
+    assert!(restore("gone").contains("has on: c, v") && masks("gone") == 2);
     script(&cql, "CREATE TABLE shop.orders (k int, d int, v text, PRIMARY KEY (k, d))");
     succeeds(&mut kula(&node, "table restore shop.orders"));
     assert_eq!(masks("orders"), 2);
@@ -127,7 +127,9 @@ fn a_restore_adds_or_names_each_mask_and_names_the_views_that_it_creates() {
         &cql,
         "DROP TABLE shop.orders; CREATE TABLE shop.orders (k int PRIMARY KEY, v int MASKED WITH mask_replace(7))",
     );
-    assert!(restore("retyped").contains("has on: v") && masks("retyped") == 1);
+    assert!(restore("retyped").contains("has on: c, v") && masks("retyped") == 2);
+    script(&cql, "DROP TABLE shop.orders");
+    succeeds(&mut command("create --to"));
     let restored = json_of(&mut backup(&Node::start(&new, &[]), &format!("restore {clear} --from"), &store));
     assert_eq!(restored["unmasked"], serde_json::json!(["shop.orders.c", "shop.orders.v"]));
 }

@@ -153,3 +153,23 @@ fn a_catalog_holds_for_an_earlier_time_after_a_seal_round_but_not_after_a_change
     ];
     assert_eq!(deltas.map(|delta| catalog(delta).defines_as(&catalog(first.clone()))), [true, false, false, false]);
 }
+
+#[test]
+fn a_mask_is_found_in_the_archive_however_long_ago_its_table_was_dropped() {
+    for (before, after) in [(0, 40), (13, 22), (41, 5)] {
+        let (mut world, mask) = (World::archived(), kula_schema::Mask::new("mask_null".into(), Vec::new()));
+        let definition =
+            kula_schema::TableDefinition::simple("t".parse().unwrap(), kula_schema::TableKind::Lww, Default::default());
+        let (delta, table) = world.schema.create_table(&table().keyspace, &definition, at(world.now)).unwrap();
+        world.schema.join(delta);
+        world.ticks(9);
+        let source = world.repository.at_time(at(world.now - 5 * SECOND), None).unwrap();
+        world.ticks(before);
+        assert!(world.repository.masked_later(&source).unwrap().is_empty());
+        world.schema.join(Schema::mask_columns(&table, vec![("value".parse().unwrap(), Some(mask))]).unwrap());
+        world.tick();
+        world.schema.join(world.schema.drop_keyspace(&table.keyspace).unwrap());
+        world.ticks(after);
+        assert_eq!(Vec::from_iter(world.repository.masked_later(&source).unwrap()), ["kv.t.value"]);
+    }
+}

@@ -92,9 +92,9 @@ pub fn run(wanted: &Follow, global: &Global) -> Result<Verdict, Failure> {
     }
     let repository = store::open_or_create(&wanted.to, &wanted.store)?;
     let part = wanted.part.unwrap_or_default();
-    let resume = repository.resume(setting.cluster_id, part)?;
+    let resume = once_it_answers(|| repository.resume(setting.cluster_id, part))?;
     let short = resume.as_ref().map(|resume| resume.last()).filter(|last| last.short_until().is_some());
-    let backed_up = short.map(|last| repository.latest_base(last)).transpose()?.flatten();
+    let backed_up = short.map(|last| once_it_answers(|| repository.latest_base(last))).transpose()?.flatten();
     let chunker = Chunker::new(resume.as_ref(), wanted.chunk_every.unwrap_or(limits::CHUNK_EVERY));
     let uploader = Uploader::new(repository.clone(), part, resume.as_ref(), wanted.overlap.unwrap_or(limits::OVERLAP));
     let follower = Follower {
@@ -148,6 +148,16 @@ pub fn run(wanted: &Follow, global: &Global) -> Result<Verdict, Failure> {
         &format!("stopped{}", until.map(|it| format!("; the archive reaches {}", shown_time(it))).unwrap_or_default()),
     );
     Ok(Verdict::Ok)
+}
+
+/// Repeats a request while the store is silent. The store has been opened, so its address is right.
+fn once_it_answers<T>(request: impl Fn() -> Result<T, BackupError>) -> Result<T, BackupError> {
+    loop {
+        match request() {
+            Err(error @ BackupError::Silent { .. }) => errln!("{}: {error}; trying again", error.code().code),
+            answer => return answer,
+        }
+    }
 }
 
 impl Follower {

@@ -2,15 +2,12 @@
 
 use super::{follow, outcome};
 use crate::client::{Client, Failure};
-use kula_backup::{Alternatives, Backup, BackupError, Finding, Goal, Report, Repository, shown_time};
+use kula_backup::{Alternatives, Backup, BackupError, Finding, Goal, Report, Repository, shown_time, words};
 use kula_operator::codes;
 use kula_types::{ClusterId, Name};
 
 /// The cluster format from which an order can lead around a lost chunk.
 const BRIDGES_FROM_FORMAT: u64 = 6;
-/// The words with which nodes refuse a source because the target has begun with another.
-const OTHER_SOURCE: [&str; 3] =
-    ["unfinished restore of another", "unfinished restore from another", "is partly restored"];
 
 pub struct Search<'a> {
     pub client: &'a Client,
@@ -57,7 +54,7 @@ impl Search<'_> {
         survey: Survey<'_>,
     ) -> Result<(Backup, Report), Failure> {
         let surveyed = survey(&mut first);
-        let is_settled = surveyed.as_ref().map_or_else(|it| !may_spare_another(it), |_| self.is_whole(&first));
+        let is_settled = surveyed.as_ref().map_or_else(|it| !is_about_the_source(it), |_| self.is_whole(&first));
         let others = if is_settled { None } else { self.alternatives(&goal, Some(first.cluster()))? };
         let Some(mut others) = others else { return Ok((first, surveyed?)) };
         let mut findings = learn(&mut others, &first, &surveyed)?;
@@ -79,7 +76,7 @@ impl Search<'_> {
                 match surveyed {
                     Ok(_) if best.as_ref().is_ok_and(|(it, _)| rank(it) >= rank(&other)) => {}
                     Ok(report) => best = Ok((other, report)),
-                    Err(failure) if may_spare_another(&failure) => note_failure(&failure),
+                    Err(failure) if is_about_the_source(&failure) => note_failure(&failure),
                     // The target would refuse every source with the archive.
                     Err(failure) if failure.code() == Some(codes::BACKUP_REFUSED.code) => {
                         note_failure(&failure);
@@ -160,13 +157,12 @@ fn learn(
 }
 
 fn is_at_chunk(failure: &Failure) -> bool {
-    failure.why().is_some_and(|why| why.contains("the archive is broken"))
+    failure.why().is_some_and(|why| why.contains(words::BROKEN_ARCHIVE))
 }
 
 /// Whether another source may pass. A target with an unfinished restore takes only the source that an earlier search has found.
-/// Nodes of release 0.3.0 tell these causes from others only by their words.
-fn may_spare_another(failure: &Failure) -> bool {
-    is_at_chunk(failure) || failure.why().is_some_and(|why| OTHER_SOURCE.iter().any(|it| why.contains(it)))
+fn is_about_the_source(failure: &Failure) -> bool {
+    is_at_chunk(failure) || failure.why().is_some_and(|why| words::BEGUN_WITH_ANOTHER.iter().any(|it| why.contains(it)))
 }
 
 fn announce(source: &Backup) {

@@ -93,7 +93,10 @@ fn restore(
     let order = begun.order(request);
     let table = format!("{}.{}", request.keyspace, request.new_name.as_ref().unwrap_or(&request.table));
     note_definitions(&table, request, &begun);
-    let unmasked = in_store.as_ref().map(|it| it.search.warn_of_masks(it.source, &begun.masked)).unwrap_or_default();
+    let unmasked = in_store
+        .as_ref()
+        .map(|it| it.search.warn_of_masks(it.source, begun.masked.as_deref().unwrap_or_default()))
+        .unwrap_or_default();
     let same = match in_store {
         Some(InStore { goal: Goal::Backup(name), source, .. }) if source.cut().is_some() => {
             format!(" with --backup {name} and without --accept-loss")
@@ -147,6 +150,11 @@ fn restore(
 /// Names what the restore has added to the schema besides the table.
 fn note_definitions(table: &str, request: &TableRequest, begun: &TableRestore) {
     let TableRequest { keyspace, table: name, .. } = request;
+    if begun.masked.is_none() {
+        errln!(
+            "WARNING: the node of --at runs an earlier release, which adds no masks: if {keyspace}.{name} has or had any, check those of {table}"
+        );
+    }
     if !begun.added_masks.is_empty() {
         let columns = begun.added_masks.join(", ");
         errln!("note: {table} gets the masks that the source or {keyspace}.{name} has on: {}", columns.escape_debug());
