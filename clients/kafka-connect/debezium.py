@@ -17,7 +17,6 @@ SCHEMA = """
 CREATE TABLE shop.sent (feed text, part text, slot text, entry text, PRIMARY KEY ((feed, part), slot));
 GRANT MODIFY ON shop.sent TO connect;
 CREATE TABLE shop.notes (id int PRIMARY KEY, note text, kept int) WITH cdc = true;
-CREATE TABLE shop.counts (id int PRIMARY KEY, n counter) WITH cdc = true;
 """
 ORDERS = FlinkTable({"id": "INT", "note": "STRING", "tags": "ARRAY<STRING>"}, "id")
 TOPICS = {
@@ -173,13 +172,23 @@ def large_rows(stack: Stack) -> None:
 
 def unreadable_rows(stack: Stack) -> None:
     step("a row that the nodes cannot show names its key, and can be skipped")
-    stack.cql(f"UPDATE shop.counts SET n = n + {2**63 - 1} WHERE id = 77;")
+    query = "SELECT encode(key, 'escape') AS key, value FROM shop_counts"
+    stack.kula("table", "create", "shop.counts", "--type", "counter")
+    stack.kula("table", "alter", "shop.counts", "--option", "cdc=true")
+    stack.cql("GRANT MODIFY ON shop.counts TO connect;")
+    eventually(lambda: stack.http("POST", "/crdt/shop/counts/a", {"add": -10}))
+    context = stack.http("GET", "/crdt/shop/counts/a")["context"]
+    for amount in (2**63 - 1, 5):
+        stack.http("POST", "/crdt/shop/counts/a", {"add": amount})
     stack.connect("counts", STATEFUL)
-    await_sql("SELECT id FROM shop_counts", [{"id": 77}])
-    stack.cql("UPDATE shop.counts SET n = n + 1 WHERE id = 77; UPDATE shop.counts SET n = n + 1 WHERE id = 2;")
-    await_tasks("counts", 1, "FAILED", "K0432")
+    rows = [{"key": "a", "value": 2**63 - 6}, {"key": "b", "value": 1}]
+    await_sql(query, rows[:1])
+    # A node refuses an addition that overflows, but not the removal of a negative one.
+    stack.http("DELETE", "/crdt/shop/counts/a", context=context)
+    await_tasks("counts", 1, "FAILED", '{"key":"0x61"}')
+    stack.http("POST", "/crdt/shop/counts/b", {"add": 1})
     stack.connect("counts", {**STATEFUL, "unreadable.rows": "skip"})
-    await_sql("SELECT * FROM shop_counts", [{"id": 77, "n": 2**63 - 1}, {"id": 2, "n": 1}])
+    await_sql(query, rows)
 
 
 def check(stack: Stack) -> None:

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import base64
 import json
 import os
 import random
 import shutil
+import ssl
 import subprocess
 import time
 import urllib.error
@@ -94,6 +96,16 @@ class Stack:
     def cql(self, statements: str) -> list[dict[str, Any]]:
         out = self.kula("cql", "--output", "json", "-f", "-", stdin=statements)
         return [json.loads(line) for line in out.splitlines() if line.startswith("{")]
+
+    def http(self, method: str, path: str, body: object = None, context: str = "") -> Any:
+        login = base64.b64encode(f"connect:{PASSWORD}".encode()).decode()
+        headers = {"Authorization": f"Basic {login}", "Content-Type": "application/json", "Kula-Consistency": "all"}
+        headers |= {"Kula-Context": context} if context else {}
+        data = None if body is None else json.dumps(body).encode()
+        request = urllib.request.Request(f"https://{NODES[0]}:7080{path}", data, headers, method=method)
+        tls = urllib.request.HTTPSHandler(context=ssl.create_default_context(cafile=self.certs / "ca.crt"))
+        with urllib.request.build_opener(urllib.request.ProxyHandler({}), tls).open(request, timeout=60) as response:
+            return json.loads(response.read() or "null")
 
     def file(self, name: str, settings: dict[str, str]) -> str:
         (self.work / name).write_text("".join(f"{key}={value}\n" for key, value in settings.items()))

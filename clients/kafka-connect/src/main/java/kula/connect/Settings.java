@@ -172,7 +172,9 @@ final class Settings {
     }
 
     String nameRow(Map<String, Object> event) {
-        return "the row " + Json.write(event.get("key")) + " of " + qualifiedTable();
+        // Damage can hide the keys of a snapshot's rows.
+        String row = event.containsKey("key") ? "the row " + Json.write(event.get("key")) : "the tokens " + Json.write(event.get("tokens"));
+        return row + " of " + qualifiedTable();
     }
 
     /** One secure address is enough, so that a password never travels in clear where the user meant TLS. */

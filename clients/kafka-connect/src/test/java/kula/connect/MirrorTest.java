@@ -100,6 +100,7 @@ class MirrorTest {
         send(table.keySet().stream().map(this::event).toArray(String[]::new));
         send("{'op':'replace','key':{'id':1}}", "{'op':'unreadable','key':{'id':1,'c':0},'position':'0000'}",
                 "{'op':'unreadable','key':{'id':1},'from':{'position':'0002'}}", REPLACED);
+        send("{'op':'unreadable','tokens':[1,2]}");
         assertEquals("cccd", ops());
         assertEquals(new Key(1, 1), key(topic.get(3)));
     }
