@@ -88,7 +88,7 @@ class Mirror:
             self.store("statics", event)
         elif op == "unreadable":
             self.skipped += 1
-            print(f"warning: the copy of {json.dumps(event['key'])} may be wrong: {event['reason']}", file=sys.stderr)
+            print(f"warning: the copy may be wrong here: {json.dumps(event)}", file=sys.stderr)
         elif op == "replace":
             self.is_replacing = True
             start, end = event.get("from", {}).get("position", ""), event.get("to", {}).get("position")

@@ -134,7 +134,7 @@ def test_the_views_show_at_any_later_time_what_the_writes_leave_that_have_not_ex
 
 
 def test_an_older_sibling_shows_once_the_newer_one_has_expired(cli, kula_node, table, mirrored, path):
-    cli("table", "create", table, "--option", "cdc=true")
+    cli("table", "create", table, "--causal", "--option", "cdc=true")
     client = kula.Kula(kula_node.url, table=table)
     client.put("a", b"\x01", ttl=172800)
     client.put("a", b"\x02", ttl=86400)

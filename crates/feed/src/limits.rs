@@ -28,9 +28,8 @@ pub const STALL_MIN: Duration = Duration::from_secs(2);
 pub const RETRY_AFTER: Duration = Duration::from_millis(200);
 /// Time for a node to answer with a page. Other nodes' pages do not wait for it.
 pub const PAGE_TIMEOUT: Duration = Duration::from_secs(10);
-/// Times for the attempts at a read of rows. The second is still short, because a node that hangs is not yet known to be down.
-pub const READ_TIMEOUTS: [Duration; 4] =
-    [Duration::from_secs(4), Duration::from_secs(4), Duration::from_secs(16), Duration::from_secs(60)];
+/// Times for the attempts at a read that keeps timing out.
+pub const READ_TIMEOUTS: [Duration; 3] = [Duration::from_secs(4), Duration::from_secs(16), Duration::from_secs(60)];
 /// Pause between two marks during a long read. Clients give up after ten silent seconds.
 pub const SILENCE_MAX: Duration = Duration::from_secs(5);
 /// Time for which a log waits for another's page in order to stay level with it, and the pause between two checks.
@@ -43,8 +42,8 @@ pub const RECALL_TIMEOUT: Duration = Duration::from_secs(4);
 pub const RECALLED_MAX: usize = 4 * SEEN_MAX;
 /// Larger writes shorten the stretches that are read again, to about 25 MiB for each of three logs.
 pub const RECALLED_BYTES_OF_A_WRITE: usize = 256;
-/// Rows of which a stream remembers at least the last event. Twice as many take about 4 MiB.
-pub const SENT_ROWS_MAX: usize = 50_000;
+/// Rows of which a stream remembers at least the last event. Twice as many take about 2 MiB.
+pub const SENT_ROWS_MAX: usize = 25_000;
 /// Pages for which a stream remembers the log's head. A row that was read for an earlier page is read again.
 pub const HEADS_MAX: usize = 512;
 /// Replaced ranges that a stream remembers, and the wide ones among them that its cursor has.
@@ -72,7 +71,8 @@ pub const TYPED_VALUE_BYTES_MAX: usize = 64 << 20;
 pub const SNAPSHOT_KEYS: usize = 512;
 /// Writes of which a feed remembers at least that it has sent them. Twice as many take about 4 MiB.
 pub const SEEN_MAX: usize = 100_000;
-/// Memory of a feed with all of `PAGES_BYTES`, `WINDOW_BYTES` and `SEEN_MAX`. On a node that cannot spare it, the three shrink alike.
+/// A feed's full share of `feed/state`, for `SEEN_MAX` writes and `SENT_ROWS_MAX` rows. With a smaller share those shrink, and so
+/// do `PAGES_BYTES` and `WINDOW_BYTES`, which other accounts pay for.
 pub const FEED_BYTES_MAX: usize = 10 << 20;
 /// The least memory of a feed. Its pages then still have about ten writes of 1 KiB each.
 pub const FEED_BYTES_MIN: usize = 256 << 10;

@@ -20,7 +20,7 @@ use tokio::{
 #[derive(Clone)]
 pub(crate) struct SlowReader(pub Arc<dyn Fn() -> bool + Send + Sync>);
 
-/// The way from a response to its socket, which lies below TLS.
+/// A cell that the handler sets and the socket reads. TLS wraps the socket, so the handler cannot change its options.
 pub(crate) type Patience = Arc<OnceLock<SlowReader>>;
 
 pub(crate) struct PatientStream {

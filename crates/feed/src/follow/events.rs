@@ -29,15 +29,22 @@ impl Feed {
     /// Sends the events of a target that the log of `source` has named. The snapshot has no source, and sends no deletions.
     pub(super) fn send(&mut self, source: Option<NodeId>, target: &Target, answer: Answer) -> Result<Outcome, Halt> {
         let Target { key, part } = target;
-        self.window.note(source, answer.as_ref().err());
+        self.window.note(source, Some(target), answer.as_ref().err());
         let why = match answer {
             Ok((rows, _memory)) => return Ok(self.send_rows(source, target, rows)?),
             Err(Failure::Lasting(why)) => why,
-            Err(Failure::Slow(why)) if self.skips_unreadable && self.window.is_exhausted(source) => why,
+            Err(Failure::Slow { why, .. }) if self.window.is_exhausted(Some(target)) => {
+                if !self.skips_unreadable {
+                    // An overload looks the same and passes, so the feed does not end.
+                    let key = self.renderer.shown_key(key, part);
+                    return Err(Halt::Retry(format!("{key}: {why}; skip-unreadable would go on without it")));
+                }
+                why
+            }
             Err(failure) => return Err(Halt::Retry(format!("{}: {failure}", self.renderer.shown_key(key, part)))),
         };
         let event = self.or_unreadable(key, part, Err(why))?;
-        self.window.note(source, None);
+        self.window.note(source, Some(target), None);
         // The consumer may drop the rows, so their next events must come even if they equal the last ones.
         self.merge.forget_rows();
         self.emit(vec![event]);

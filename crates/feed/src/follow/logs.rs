@@ -46,7 +46,7 @@ impl Feed {
             }
         }
         for node in self.merge.end_pages(self.memory.scaled(limits::SEEN_MAX)) {
-            self.window.note(Some(node), None);
+            self.window.end_page(node);
             self.logs.release(node);
             self.logs.reader.sent(node, now);
         }
@@ -63,7 +63,7 @@ impl Feed {
         if !self.unrecalled.is_empty() {
             let (stretches, bytes) = (std::mem::take(&mut self.unrecalled), self.memory.scaled(limits::PAGES_BYTES));
             let recalled = recall(self.feeds.clone(), self.logs.id, self.wanted(), stretches, bytes);
-            self.begin(None, recalled.map(Done::Recalled));
+            self.begin(None, false, recalled.map(Done::Recalled));
             return Ok(());
         }
         self.merge.begin_turn(node);
@@ -94,13 +94,17 @@ impl Feed {
             // The reads need that node's answer. The other replicas' logs name the same rows meanwhile.
             return Err(Trouble::Unreachable);
         }
-        let mut reads = self.reads(Some(node));
-        // A wide range that all replicas have shown spares the reads for all their logs, whichever node fails later.
-        if first.is_rest && self.scope.dc.is_none() && self.logs.reader.troubles().next().is_none() {
+        let is_hopeless = self.window.is_exhausted(Some(&first.target));
+        let mut reads = self.reads(Some(node), Some(&first.target));
+        // A range is read at all replicas from its second part on. The writes that have refilled it are then skipped in
+        // every log, and do not repeat its rows if this log's node dies.
+        let is_first_attempt = reads.timeout == limits::READ_TIMEOUTS[0];
+        if first.is_rest && is_first_attempt && self.scope.dc.is_none() && self.logs.reader.troubles().next().is_none()
+        {
             reads.level = Consistency::All;
         }
         let answers = reads.of_all(plan.jobs.iter().map(|job| job.target.clone()).collect());
-        self.begin(Some(node), answers.map(|answers| Done::Changed(plan, answers)));
+        self.begin(Some(node), is_hopeless, answers.map(|answers| Done::Changed(plan, answers)));
         Ok(())
     }
 
@@ -114,8 +118,7 @@ impl Feed {
                 Err(Halt::End(error)) => return Err(error),
                 Err(Halt::Retry(why)) => {
                     // A row that fails each time must not take much of the node.
-                    let penalty =
-                        took.min(limits::MARK_EVERY) * if self.window.has_timed_out(Some(node)) { 1 } else { 4 };
+                    let penalty = took.min(limits::MARK_EVERY) * 4;
                     self.logs.reader.put_off(node, Trouble::Row { why }, penalty, self.feeds.mono());
                     return Ok(());
                 }

@@ -1,8 +1,9 @@
 //! One open feed. It works only while its owner awaits the next events, so a slow consumer holds up nothing but itself.
 //!
-//! The pages of the logs and of the snapshot take turns. One whose reads fail waits, and the others go on.
+//! The pages of the logs and of the snapshot take turns. One whose reads have failed sits out some turns.
 
 mod events;
+mod listing;
 mod logs;
 mod marks;
 mod open;
@@ -16,16 +17,16 @@ use crate::{
     ask::Logs,
     cursor::Scope,
     limits,
-    machine::{Merge, Plan, Stretch},
+    machine::{Merge, Plan, Stretch, Target},
     memory::FeedMemory,
     render::{Object, Renderer, definition},
     verbs::Definition,
 };
 use bytes::Bytes;
 use futures::{FutureExt, future::BoxFuture};
-use kula_coordinator::ScanRowsAnswer;
 use kula_placement::Ring;
 use kula_types::{Consistency, Mono, NodeId};
+use listing::Listed;
 use marks::Marks;
 use rows::{Answer, Failure, Reads};
 use snapshot::Snapshot;
@@ -64,6 +65,9 @@ struct Turn {
     done: BoxFuture<'static, Done>,
     /// The node without which the reads cannot succeed.
     witness: Option<NodeId>,
+    /// Whether the reads have failed with the longest time before. Until then a mark during the turn is not `stalled`,
+    /// because clients would leave for another node, where the attempts begin anew.
+    is_hopeless: bool,
     began: Mono,
 }
 
@@ -71,7 +75,7 @@ struct Turn {
 enum Done {
     Recalled(Vec<u128>),
     Changed(Plan, Vec<Answer>),
-    SnapshotKeys(Result<ScanRowsAnswer, Failure>),
+    SnapshotKeys(Result<Listed, Failure>),
     SnapshotRows(Vec<Answer>),
 }
 
@@ -143,14 +147,14 @@ impl Feed {
         Ok(())
     }
 
-    fn begin(&mut self, witness: Option<NodeId>, done: impl Future<Output = Done> + Send + 'static) {
-        self.turn = Some(Turn { done: done.boxed(), witness, began: self.feeds.mono() });
+    fn begin(&mut self, witness: Option<NodeId>, is_hopeless: bool, done: impl Future<Output = Done> + Send + 'static) {
+        self.turn = Some(Turn { done: done.boxed(), witness, is_hopeless, began: self.feeds.mono() });
     }
 
-    fn reads(&self, witness: Option<NodeId>) -> Reads {
+    fn reads(&self, witness: Option<NodeId>, first: Option<&Target>) -> Reads {
         let level = if self.scope.dc.is_some() { Consistency::LocalQuorum } else { Consistency::Quorum };
         let (feeds, table) = (self.feeds.clone(), self.renderer.table.clone());
-        Reads { feeds, table, level, witness, timeout: self.window.timeout(witness) }
+        Reads { feeds, table, level, witness, timeout: self.window.timeout(first) }
     }
 
     /// Sends the events of the turn, or a mark if its reads take so long that the consumer would give up.
@@ -170,7 +174,7 @@ impl Feed {
             Ok(Done::SnapshotKeys(page)) => self.advance_snapshot(|feed| feed.take_keys(page))?,
             Ok(Done::SnapshotRows(answers)) => self.advance_snapshot(|feed| feed.send_listed(answers))?,
             Err(_) => {
-                self.write_mark(self.is_stalled());
+                self.write_mark(turn.is_hopeless && self.is_stalled());
                 self.turn = turn.witness.is_none_or(|node| self.feeds.coordinators.reaches(node)).then_some(turn);
             }
         }

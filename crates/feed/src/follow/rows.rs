@@ -42,8 +42,8 @@ pub(super) enum Failure {
     #[error("{0}")]
     Passing(String),
     /// The read has used up its time, perhaps because the row is very large.
-    #[error("{0}")]
-    Slow(String),
+    #[error("{why}")]
+    Slow { why: String, timeout: Duration },
     /// The same read will fail until somebody changes the row.
     #[error("{0}")]
     Lasting(String),
@@ -59,8 +59,24 @@ impl Failure {
 }
 
 impl Reads {
+    /// Reads the first targets. One that has timed out before is read alone, and first without the witness. That tells a
+    /// slow row from a slow node, which must neither hold up the other logs for long nor have the row given up.
+    pub async fn of_all(mut self, mut targets: Vec<Target>) -> Vec<Answer> {
+        let [shortest, ..] = limits::READ_TIMEOUTS;
+        if self.timeout <= shortest || self.witness.is_none() {
+            return self.together(targets).await;
+        }
+        targets.truncate(1);
+        let (witness, began) = (self.witness.take(), self.feeds.mono());
+        if let Some(Err(failure)) = self.together(targets.clone()).await.pop() {
+            return vec![Err(failure)];
+        }
+        (self.witness, self.timeout) = (witness, (self.feeds.mono().since(began) * 3).clamp(shortest, self.timeout));
+        self.together(targets).await.into_iter().map(|answer| answer.map_err(Failure::passing)).collect()
+    }
+
     /// Reads the targets, the ranges after the single rows. The answers end with the first typed value of several pages.
-    pub async fn of_all(self, targets: Vec<Target>) -> Vec<Answer> {
+    async fn together(&self, targets: Vec<Target>) -> Vec<Answer> {
         let (mut rows, mut ranges) = (Vec::new(), Vec::new());
         for target in &targets {
             if matches!(target.part, Part::Range(_)) { &mut ranges } else { &mut rows }.push(self.read(target, None));
@@ -96,7 +112,9 @@ impl Reads {
             let bytes = of_page.bytes();
             drop(of_page);
             if memory.bytes() + bytes > bytes_max {
-                return Err(Failure::Lasting(format!("its value takes more than {} MiB", bytes_max >> 20)));
+                let bound = if room < limits::TYPED_VALUE_BYTES_MAX { "this node's memory" } else { "an event" };
+                let why = format!("its value takes more than the {} MiB that {bound} allows", bytes_max >> 20);
+                return Err(Failure::Lasting(why));
             }
             memory.grow(bytes).map_err(Failure::passing)?;
             whole.witnesses.retain(|node| rows.witnesses.contains(node));
@@ -154,11 +172,13 @@ impl Reads {
 
     pub fn failure(&self, error: &CoordinatorError, took: Duration) -> Failure {
         match error {
-            // Repair mends damage as long as one replica is intact.
-            CoordinatorError::Damaged { damaged, replicas, .. } if *damaged as usize >= replicas.len() => {
+            // An intact replica lets repair mend the damage. If a whole quorum has answered, the joined row itself is invalid.
+            CoordinatorError::Damaged { need, acked, damaged, .. }
+                if damaged >= need && !(1..*need).contains(acked) =>
+            {
                 Failure::Lasting(error.to_string())
             }
-            _ if took >= self.timeout * 3 / 4 => Failure::Slow(error.to_string()),
+            _ if took >= self.timeout * 3 / 4 => Failure::Slow { why: error.to_string(), timeout: self.timeout },
             _ => Failure::passing(error),
         }
     }

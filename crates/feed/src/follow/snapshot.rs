@@ -5,15 +5,16 @@
 use super::{
     Done, Feed,
     events::Halt,
+    listing::{Listed, Listing},
     rows::{Answer, Failure},
 };
 use crate::{
     FeedError, Form, limits,
     machine::{Part, Span, Target, first_position, partition_hash},
+    render::Object,
 };
 use futures::FutureExt;
-use kula_actor::Reply;
-use kula_coordinator::{RowsScan, ScanPosition, ScanRowsAnswer, Tombstones};
+use kula_coordinator::{ScanPosition, ScanRowsAnswer};
 use kula_resources::Work;
 use kula_types::{ClusteringKey, Mono, PartitionKey, Token};
 use kula_wire::Blob;
@@ -78,27 +79,37 @@ impl Feed {
 
     /// Begins to read the listed rows, or to list more.
     pub(super) fn begin_snapshot(&mut self) {
-        let (reads, window) = (self.reads(None), self.window.size(None));
+        let window = self.window.size(None);
         let snapshot = self.running_snapshot();
         let targets = Vec::from_iter(snapshot.listed.iter().take(window).map(|(_, target)| target.clone()));
-        let Some(from) = snapshot.next.clone().filter(|_| targets.is_empty()) else {
-            return self.begin(None, reads.of_all(targets).map(Done::SnapshotRows));
+        let from = snapshot.next.clone().filter(|_| targets.is_empty());
+        let (reads, is_hopeless) = (self.reads(None, targets.first()), self.window.is_exhausted(targets.first()));
+        let Some(from) = from else {
+            return self.begin(None, is_hopeless, reads.of_all(targets).map(Done::SnapshotRows));
         };
-        let ((reply, answer), began) = (Reply::pair(), self.feeds.mono());
-        let (shows_writes, deadline) = (self.scope.form == Form::Writes, began.after(reads.timeout));
-        let mut scan = RowsScan::new(reads.table.clone(), from, self.scope.last_token, reads.level, deadline, reply);
-        (scan.rows_max, scan.bytes_max, scan.has_statics) = (limits::SNAPSHOT_KEYS, limits::WINDOW_BYTES, true);
-        scan.rows_of_partition_max = if shows_writes { usize::MAX } else { 1 };
-        // A copy without the tombstones would show later writes that have older timestamps.
-        scan.tombstones = if shows_writes { Tombstones::Kept } else { Tombstones::Dropped };
-        self.feeds.coordinators.list_rows(scan);
-        self.begin(None, async move {
-            Done::SnapshotKeys(match answer.await {
-                Ok(Ok(counted)) => Ok(counted.page),
-                Ok(Err(error)) => Err(reads.failure(&error, reads.feeds.mono().since(began))),
-                Err(lost) => Err(Failure::passing(lost)),
-            })
-        });
+        let first = self.token_of(&from);
+        self.running_snapshot().token = first;
+        let rows_max = if self.window.has_timed_out(None) { 1 } else { limits::SNAPSHOT_KEYS };
+        let listed = Listing { reads, form: self.scope.form, rows_max }.next(from, first, self.scope.last_token);
+        self.begin(None, is_hopeless, listed.map(Done::SnapshotKeys));
+    }
+
+    fn token_of(&self, position: &ScanPosition) -> Token {
+        match position {
+            ScanPosition::From(token) => *token,
+            ScanPosition::After(key) | ScanPosition::Within { key, .. } => self.ring.token(key),
+        }
+    }
+
+    /// Goes on after damaged tokens, if the consumer has allowed that.
+    fn skip_tokens(&mut self, Token(first): Token, Token(last): Token, why: String) -> Result<(), FeedError> {
+        if !self.skips_unreadable {
+            return Err(FeedError::Unreadable { key: format!("the keys with the tokens {first} to {last}"), why });
+        }
+        self.emit(vec![Object::event("unreadable").with("tokens", [first, last]).with("reason", why).into_line()]);
+        let next = (last < self.scope.last_token.0).then(|| ScanPosition::From(Token(last + 1)));
+        self.running_snapshot().next = next;
+        Ok(())
     }
 
     /// Ends a turn of the snapshot, whose events `send` sends.
@@ -123,11 +134,14 @@ impl Feed {
     }
 
     /// Takes a listing. Writes merge in any order, so their form needs no second read and is sent at once.
-    pub(super) fn take_keys(&mut self, page: Result<ScanRowsAnswer, Failure>) -> Result<(), Halt> {
-        self.window.note(None, page.as_ref().err());
+    pub(super) fn take_keys(&mut self, page: Result<Listed, Failure>) -> Result<(), Halt> {
+        self.window.note(None, None, page.as_ref().err());
         let token = self.running_snapshot().token;
-        let ScanRowsAnswer { entries, mut next, .. } =
-            page.map_err(|failure| Halt::Retry(format!("the keys from token {}: {failure}", token.0)))?;
+        let ScanRowsAnswer { entries, mut next, .. } = match page {
+            Ok(Listed::Page(page)) => page,
+            Ok(Listed::Damage { last, why }) => return Ok(self.skip_tokens(token, last, why)?),
+            Err(failure) => return Err(Halt::Retry(format!("the keys from token {}: {failure}", token.0))),
+        };
         let (form, has_rows) = (self.scope.form, !self.renderer.table.clustering.is_empty());
         for mut entry in entries {
             let snapshot = self.running_snapshot();
@@ -144,10 +158,7 @@ impl Feed {
             let parts = entry.partition.statics.as_ref().map(|_| Part::Statics).into_iter().chain([rows]);
             snapshot.listed.extend(parts.map(|part| (entry.token, Target { key: entry.key.clone(), part }.detached())));
         }
-        let token = next.as_ref().map(|next| match next {
-            ScanPosition::From(token) => *token,
-            ScanPosition::After(key) | ScanPosition::Within { key, .. } => self.ring.token(key),
-        });
+        let token = next.as_ref().map(|next| self.token_of(next));
         let snapshot = self.running_snapshot();
         if let (Form::Writes, Some(ScanPosition::Within { key, from })) = (form, &mut next) {
             let (reached, sent) = (first_position(from.as_ref()), snapshot.sent_of(key));

@@ -1,6 +1,7 @@
 //! The number of events that consumers get: after breaks, when they are behind, and at a row that cannot be shown.
 
 use super::*;
+use crate::cluster_repair::{files, overwrite};
 use std::{collections::BTreeSet, ops::Range};
 
 fn insert(cql: &Blocking, k: u32, rows: Range<u32>) {
@@ -86,21 +87,61 @@ fn a_consumer_that_is_behind_gets_a_row_once_and_a_counter_that_overflows_stops_
     }
     assert_eq!(rows(&read(node, "rows", &start)), [(1, 1)]);
 
-    cql.query("CREATE TABLE shop.n (k int, c int, n counter, PRIMARY KEY (k, c)) WITH cdc = true").unwrap();
+    node.make_table("shop", "n", "counter");
+    assert!(node.kula(&["table", "alter", "shop.n", "--option", "cdc=true"]).status.success());
     let read = |query: &str| events_of(node, &format!("/changes/shop/n?once=true&{query}"));
-    let add = |c: u32, n: i64| at_quorum(&cql, &format!("UPDATE shop.n SET n = n + {n} WHERE k = 7 AND c = {c}"));
+    let add = |key: &str, amount: i64| {
+        let (path, body) = (format!("/crdt/shop/n/{key}"), json!({ "add": amount }).to_string());
+        assert_eq!(node.ask("POST", &path, &[("Content-Type", "application/json")], body.as_bytes()).status, 204);
+    };
     let start = after(&read("snapshot=false"));
-    [(1, 1), (2, i64::MAX), (2, 5), (3, 1)].into_iter().for_each(|(c, n)| add(c, n));
+    [("a", 1), ("b", -10)].into_iter().for_each(|(key, amount)| add(key, amount));
+    let context = node.get("/crdt/shop/n/b").json()["context"].as_str().unwrap().to_owned();
+    [("b", i64::MAX), ("b", 5), ("c", 1)].into_iter().for_each(|(key, amount)| add(key, amount));
+    // A node refuses an addition that overflows, but not the removal of a negative one.
+    assert_eq!(node.ask("DELETE", "/crdt/shop/n/b", &[("Kula-Context", &context)], b"").status, 204);
     for start in [start.as_str(), "snapshot=true"] {
         let events = read(start);
         let error = events.last().unwrap();
-        assert!(error["code"] == "K0432" && error["detail"].as_str().unwrap().contains(r#"{"k":7,"c":2}"#), "{error}");
+        assert!(error["code"] == "K0432" && error["detail"].as_str().unwrap().contains("0x62"), "{error}");
         let rest = read(&format!("{}&skip-unreadable=true", after(&events)));
-        assert_eq!([rows(&events), rows(&rest)].concat(), [(7, 1), (7, 3)]);
-        assert_eq!(of_kind(&rest, "unreadable")[0]["key"], json!({ "k": 7, "c": 2 }));
+        assert_eq!(of_kind(&events, "upsert").len() + of_kind(&rest, "upsert").len(), 2);
+        assert_eq!(of_kind(&rest, "unreadable")[0]["key"], json!({ "key": "0x62" }));
     }
     let skipped = node.kula(&["changes", "shop.n", "--snapshot", "--once", "--skip-unreadable"]);
-    assert!(!skipped.status.success() && String::from_utf8_lossy(&skipped.stderr).contains("unreadable events: 1"));
-    add(2, -9);
-    assert_eq!(rows(&read(&start)), [(7, 1), (7, 2), (7, 3)]);
+    let said = String::from_utf8_lossy(&skipped.stderr);
+    assert!(skipped.status.code() == Some(3) && said.contains("unreadable events: 1"), "{said}");
+    add("b", -9);
+    assert_eq!(of_kind(&read(&start), "upsert").len(), 3);
+}
+
+#[test]
+fn a_snapshot_names_the_tokens_of_a_damaged_only_copy_and_can_go_on_without_them() {
+    let sandboxes = Sandboxes::new("changes_damaged", 1);
+    let mut cluster = Cluster::start(&sandboxes);
+    let cql = sandboxes.cql(1, CLIENT);
+    create_table(&cql, 1);
+    (0..100).for_each(|k| insert(&cql, k, 0..40));
+    let tokens = cql.query("SELECT DISTINCT k, token(k) FROM shop.t").unwrap().texts().unwrap();
+    assert!(cluster.node(1).kula(&["flush"]).status.success());
+    cluster.kill(1);
+    let size = |file: &std::path::PathBuf| file.metadata().unwrap().len();
+    let largest = files(&sandboxes, 1, "shard-000", "-Data.db").into_iter().max_by_key(size).unwrap();
+    overwrite(&largest, size(&largest) / 3);
+    cluster.restart(1);
+    for form in ["rows", "writes"] {
+        let events = read(cluster.node(1), form, "snapshot=true");
+        assert_eq!(events.last().unwrap()["code"], "K0432", "{form}");
+        let rest = read(cluster.node(1), form, &format!("{}&skip-unreadable=true", after(&events)));
+        let got = BTreeSet::from_iter([rows(&events), rows(&rest)].concat());
+        assert!(!got.is_empty() && rest.last().unwrap()["op"] == "end", "{form}");
+        for row in &tokens {
+            let (k, token) = (row[0].parse::<u64>().unwrap(), Some(row[1].parse::<i64>().unwrap()));
+            let names = |it: &Value| {
+                it["key"]["k"] == k || (it["tokens"][0].as_i64()..=it["tokens"][1].as_i64()).contains(&token)
+            };
+            let is_whole = (0..40).all(|c| got.contains(&(k, c)));
+            assert!(is_whole || of_kind(&rest, "unreadable").into_iter().any(names), "{form}: {k}");
+        }
+    }
 }

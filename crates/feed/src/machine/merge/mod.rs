@@ -144,7 +144,7 @@ impl Merge {
         self.trail.logs.get(&node).map_or(0, |log| log.begun.count)
     }
 
-    /// Whether the page of this node no longer keeps the bytes of its last write, which is the one that may be large.
+    /// Whether a page's last write is decoded, so that its bytes are freed. Only that write can exceed the page's size.
     pub fn is_decoded(&self, node: NodeId) -> bool {
         self.pages.get(&node).and_then(|page| page.writes.back()).is_none_or(|write| write.named.is_some())
     }

@@ -3,7 +3,7 @@
 //! A read in which a node takes part shows every write that its log had before. So a write needs no read of rows that were
 //! read with its node since the feed learned of a head after that write.
 
-use super::Merge;
+use super::{Merge, Page, Write};
 use crate::{
     limits,
     machine::{
@@ -13,7 +13,7 @@ use crate::{
 };
 use bytes::Bytes;
 use kula_storage::engine::LogPlace;
-use kula_types::{ClusteringKey, NodeId};
+use kula_types::{ClusteringKey, NodeId, PartitionKey};
 use kula_wire::Blob;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -21,6 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct Named {
     /// Invariant: the static columns come first, and the rest is in the order of the rows.
     targets: Vec<Target>,
+    heap_bytes: usize,
     /// Further hashes that count as seen with the write's own.
     pub(super) hashes: BTreeSet<u128>,
 }
@@ -56,9 +57,15 @@ pub struct Outcome {
 
 impl Named {
     pub fn new(targets: Vec<Target>, hashes: BTreeSet<u128>) -> Named {
-        let mut targets = Vec::from_iter(targets.into_iter().map(Target::detached));
+        // All targets of a write share one copy of its key.
+        let key = targets.first().map_or(PartitionKey::EMPTY, |target| PartitionKey::copy_from(target.key.as_bytes()));
+        let detached =
+            |Target { part, .. }| Target { key: key.clone(), ..Target { key: PartitionKey::EMPTY, part }.detached() };
+        let mut targets = Vec::from_iter(targets.into_iter().map(detached));
         targets.sort_by(|one, other| one.part.start().cmp(&other.part.start()));
-        Named { targets, hashes }
+        let positions: usize = targets.iter().filter_map(|it| it.part.start()).map(|it| it.as_bytes().len()).sum();
+        let heap_bytes = size_of_val(&targets[..]) + positions + 2 * size_of::<u128>() * hashes.len();
+        Named { targets, heap_bytes, hashes }
     }
 }
 
@@ -187,9 +194,15 @@ impl Merge {
         }
     }
 
-    /// The memory of what the merge remembers about sent writes, rows and ranges.
+    /// The memory of the merge, without the pages' mutations, which `PageRoom` counts.
     pub fn heap_bytes(&self) -> usize {
         let bounds = self.trail.ranges.iter().flat_map(|range| range.to.iter().chain([&range.from]));
-        self.seen.heap_bytes() + self.rows.heap_bytes() + bounds.map(|bound| bound.0.len()).sum::<usize>()
+        let of_page = |page: &Page| {
+            let named = page.writes.iter().take(limits::WINDOW_MAX).filter_map(|write| write.named.as_ref());
+            page.writes.capacity() * (size_of::<Write>() + size_of::<u128>())
+                + named.map(|it| it.heap_bytes).sum::<usize>()
+        };
+        let pages: usize = self.pages.values().map(of_page).sum();
+        pages + self.seen.heap_bytes() + self.rows.heap_bytes() + bounds.map(|bound| bound.0.len()).sum::<usize>()
     }
 }
