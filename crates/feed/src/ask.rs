@@ -27,13 +27,27 @@ pub struct Logs {
     finished: BTreeSet<NodeId>,
     /// The past time up to which the logs are read; None for their ends.
     pub until: Option<kula_types::Timestamp>,
+    /// The writes that the last requests were for.
+    wanted: Option<Wanted>,
+}
+
+/// A last request for the end of each log tells its node that a restore need not wait long for this feed.
+impl Drop for Logs {
+    fn drop(&mut self) {
+        let Some(wanted @ Wanted { tables: Tables::One(_), .. }) = self.wanted else { return };
+        for (node, _) in self.progress().logs() {
+            let (reader, has_finished, from) = (self.id, self.finished.contains(&node), ChangesFrom::End);
+            let read = ReadPage { reader, has_finished, wanted, from, bytes_max: 0, wait_ms: 0, until: None };
+            drop(self.feeds.ask_log(node, read, None, ()));
+        }
+    }
 }
 
 impl Logs {
     pub fn new(feeds: Feeds, progress: Progress, pace: Pace) -> Logs {
         let id = feeds.node.disk.salt().unwrap_or(feeds.wall().micros().cast_unsigned());
         let (asked, rooms, finished) = Default::default();
-        Logs { feeds, id, reader: LogReader::new(progress, pace), asked, rooms, finished, until: None }
+        Logs { feeds, id, reader: LogReader::new(progress, pace), asked, rooms, finished, until: None, wanted: None }
     }
 
     pub fn progress(&self) -> &Progress {
@@ -79,6 +93,7 @@ impl Logs {
 
     /// Sends the requests that are due, for pages of `bytes` together, and returns their nodes.
     pub fn ask(&mut self, wanted: Wanted, bytes: usize, mark_at: Mono) -> BTreeSet<NodeId> {
+        self.wanted = Some(wanted);
         let Logs { feeds, reader, rooms, .. } = self;
         let (now, new_room) = (feeds.mono(), || PageRoom::new(feeds.node.registry.memory()));
         rooms.retain(|node, _| reader.progress.follows(*node));

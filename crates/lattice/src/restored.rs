@@ -27,16 +27,20 @@ pub struct RestoredGroup {
 }
 
 impl RestoredId {
-    /// The id of a mutation; None unless a restore has made it.
+    /// The epoch in the id of a mutation that has only a part of a restored one.
+    pub const EPOCH_OF_PART: u32 = 1;
+
+    /// The id of the restored mutation that this one is, or is a part of.
     pub fn of(mutation: &Mutation) -> Option<RestoredId> {
         RestoredId::of_parts(mutation.mid.actor().0, mutation.mid.seq()).filter(|_| mutation.previous == 0)
     }
 
-    /// As `of`, without decoding the rest.
+    /// As `of`, without decoding the rest, but None for a part.
     pub fn of_encoded(mutation: &[u8]) -> Option<RestoredId> {
         let (actor, mut rest) = mutation.get(actor_at(mutation)?..)?.split_first_chunk()?;
-        let (_epoch, seq, back) = (take_varint(&mut rest)?, take_varint(&mut rest)?, take_varint(&mut rest)?);
-        RestoredId::of_parts(u64::from_le_bytes(*actor), seq).filter(|_| back == seq && seq <= Dot::SEQ_MAX)
+        let (epoch, seq, back) = (take_varint(&mut rest)?, take_varint(&mut rest)?, take_varint(&mut rest)?);
+        RestoredId::of_parts(u64::from_le_bytes(*actor), seq)
+            .filter(|_| epoch == 0 && back == seq && seq <= Dot::SEQ_MAX)
     }
 
     fn of_parts(group: u64, seq: u64) -> Option<RestoredId> {

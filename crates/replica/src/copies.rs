@@ -1,6 +1,6 @@
 //! The writes that go to the change log, and of a copy only the part that this node lacks (`docs/mechanism/change-log.md`).
 //!
-//! The comparison comes before the replica's checks. So to seals and transfers a copy that waits for it is still in the network.
+//! The comparison comes before the replica's checks. A seal or a ring that arrives meanwhile therefore still applies to the copy.
 
 use crate::{Origin, ReplicaOp, ReplicaRequest, machine::View};
 use kula_lattice::Mutation;
@@ -37,7 +37,7 @@ pub(crate) fn take(view: View<'_>, requests: &mut Vec<ReplicaRequest>) -> (Vec<R
     (taken, mutations)
 }
 
-/// A marked guest has no address, and is logged whole: the replica may give it another timestamp.
+/// The mutation of a copy for the change log. A marked guest is logged whole, because the replica may change its timestamp.
 fn copy_in(view: View<'_>, op: &ReplicaOp) -> Option<Mutation> {
     let ReplicaOp::Apply { mutation, origin } = op else { return None };
     let is_logged_copy =

@@ -373,7 +373,9 @@ pub const CHANGE_BULK_SHARE: u64 = 8;
 pub const CHANGE_BULK_OVERDRAFT_BYTES: u64 = 64 << 20;
 /// Mutations that wait for the change log's thread, from which on a restore waits too.
 pub const CHANGE_QUEUE_BYTES_OF_RESTORE: usize = 8 << 20;
-/// Time for which a reader that takes no further page holds up a restore. A follower that reconnects needs less.
+/// Time for which an open feed that takes no further page holds up a restore. A slow consumer needs minutes for a page.
+pub const CHANGE_FEED_PATIENCE: Duration = Duration::from_secs(600);
+/// The same for the archive, and for a feed whose stream has closed. A reader that reconnects needs less.
 pub const CHANGE_READER_PATIENCE: Duration = Duration::from_secs(30);
 /// Rows of a page that is read to compare a copy with a shard's data.
 pub const COMPARED_ROWS: std::ops::RangeInclusive<usize> = 16..=1_024;

@@ -42,7 +42,7 @@ proptest! {
             Vec::from_iter(group.finish(attempt).zip(writes).map(|(encoded, write)| {
                 let (decoded, id) = (Mutation::decode(&encoded).unwrap(), RestoredId::of_encoded(&encoded));
                 assert_eq!((RestoredId::of(&decoded), decoded.delta), (id, write.delta.clone().pruned()));
-                assert_eq!(RestoredId::of_encoded(&write.encode()), RestoredId::of(write));
+                assert_eq!(RestoredId::of_encoded(&write.encode()), RestoredId::of(write).filter(|_| write.mid.epoch() == 0));
                 id.unwrap()
             }))
         };

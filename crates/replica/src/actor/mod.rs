@@ -374,7 +374,7 @@ impl Handler<ReplicaBatch> for ReplicaActor {
         });
         if !copies.is_empty() {
             let me = ctx.actor_ref().clone();
-            // The mailboxes of the shard and its readers bound these messages. A refusal drops the reply, which answers too.
+            // The mailboxes of the shard and its readers bound these messages. If one is full, the copies are logged whole.
             let reply = Reply::new(move |lacking: Result<Vec<_>, _>| {
                 drop(me.tell_forced(Compared { requests, lacking: lacking.unwrap_or_default() }));
             });

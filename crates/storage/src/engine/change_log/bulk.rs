@@ -130,7 +130,7 @@ impl BulkFiles {
     }
 
     /// Deletes the oldest file of the table that has most, unless that table's slowest reader, whose position `read` gives,
-    /// still needs it. Returns whether a file was deleted.
+    /// still needs it. No smaller table pays for that reader. Returns whether a file was deleted.
     pub fn delete_of_largest(&mut self, read: impl Fn(TableId) -> Option<Position>) -> bool {
         let largest = self.tables.iter().max_by_key(|(_, files)| bytes_of(*files)).map(|(table, _)| *table);
         largest.is_some_and(|table| {

@@ -384,10 +384,9 @@ impl ChangeLog {
             total = total.min(space.total_bytes / limits::CHANGES_SHARE_MAX);
             is_tight = self.space_rule.judge(space, false).is_tight;
         }
-        let free = total.saturating_sub(open.log.bytes()).max(total / limits::CHANGE_BULK_SHARE);
-        self.bulk_bytes_max = if is_tight { 0 } else { free };
+        self.bulk_bytes_max = total.saturating_sub(open.log.bytes()).max(total / limits::CHANGE_BULK_SHARE);
         // Bulk changes give their space up before clients' writes do.
-        if is_tight && self.bulk.bytes() == 0 {
+        if is_tight && !self.bulk.delete_of_largest(|_| None) {
             total = total.min(open.log.bytes().saturating_sub(1));
         }
         while let Some(excess @ 1..) = self.bulk.bytes().checked_sub(self.bulk_bytes_max) {

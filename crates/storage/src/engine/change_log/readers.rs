@@ -15,30 +15,49 @@ pub(super) struct Readers {
 struct Reader {
     query: ChangeQuery,
     read: Position,
-    /// Times of the last request, and of the last one that was for a new position or for the head.
     heard: Mono,
-    advanced: Mono,
+    /// The end of the wait for this reader. A request for a new position or for the head puts it off.
+    counts_until: Mono,
+    is_closed: bool,
 }
 
 impl Readers {
     pub fn heard(&mut self, query: &ChangeQuery, head: Position, now: Mono) {
-        let (Some(number), ChangesFrom::After(place)) = (query.reader, query.from) else { return };
-        let (read, known) = (place.position(), self.by_number.get(&number));
-        if known.is_some() || self.by_number.len() < limits::CHANGE_WATCHES_MAX {
-            let advanced = known.filter(|known| known.read == read && read != head).map_or(now, |known| known.advanced);
-            self.by_number.insert(number, Reader { query: query.clone(), read, heard: now, advanced });
+        let Some(number) = query.reader else { return };
+        let has_room = self.by_number.len() < limits::CHANGE_WATCHES_MAX;
+        match (query.from, self.by_number.get_mut(&number)) {
+            // A request that has waited for a write can come after the last one.
+            (_, Some(known)) if known.is_closed => {}
+            // A feed asks for the end of the log when its stream closes. Its consumer may come back at once.
+            (ChangesFrom::End, Some(known)) => {
+                known.is_closed = true;
+                known.counts_until = known.counts_until.min(now.after(limits::CHANGE_READER_PATIENCE));
+            }
+            (ChangesFrom::After(place), Some(known)) if known.read == place.position() && known.read != head => {
+                known.heard = now;
+            }
+            (ChangesFrom::After(place), known) if has_room || known.is_some() => {
+                let is_feed = query.follows_one().is_some();
+                let counts_until =
+                    now.after(if is_feed { limits::CHANGE_FEED_PATIENCE } else { limits::CHANGE_READER_PATIENCE });
+                self.by_number.insert(
+                    number,
+                    Reader { query: query.clone(), read: place.position(), heard: now, counts_until, is_closed: false },
+                );
+            }
+            _ => {}
         }
     }
 
     pub fn tick(&mut self, now: Mono) {
         self.now = now;
-        self.by_number.retain(|_, reader| now.since(reader.heard) < limits::CHANGE_READER_PATIENCE);
+        // A reader that stands still is remembered, or its next request would pass for progress.
+        self.by_number.retain(|_, it| now < it.counts_until.max(it.heard.after(limits::CHANGE_READER_PATIENCE)));
     }
 
     /// The position of a table's slowest reader.
     pub fn slowest(&self, table: TableId) -> Option<Position> {
-        let counts =
-            |it: &&Reader| it.query.has_table(table) && self.now < it.advanced.after(limits::CHANGE_READER_PATIENCE);
+        let counts = |reader: &&Reader| reader.query.has_table(table) && self.now < reader.counts_until;
         self.by_number.values().filter(counts).map(|reader| reader.read).min()
     }
 }

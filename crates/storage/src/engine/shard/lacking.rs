@@ -5,7 +5,7 @@
 use super::Shard;
 use crate::{engine::sstable::Sstable, limits};
 use bytes::Bytes;
-use kula_lattice::{Join, Mutation, Partition, RestoredGroup, RestoredId, Slice, SliceLimit, SlicePage};
+use kula_lattice::{Join, Mutation, Partition, RestoredId, Slice, SliceLimit, SlicePage};
 use kula_types::{Actor, DecoratedKey, Dot};
 use std::{ops::Bound, sync::Arc};
 
@@ -57,7 +57,7 @@ impl Comparison {
         } else if delta == copy.delta {
             Lacking::All
         } else {
-            encode_part(copy, key, delta).map_or(Lacking::All, Lacking::Part)
+            encode_part(copy, delta).map_or(Lacking::All, Lacking::Part)
         }
     }
 }
@@ -83,12 +83,10 @@ fn gather(copy: &Partition, held: &mut Partition, read: impl Fn(&Slice, SliceLim
 
 /// A part must not have the id of the whole. A reader would skip the whole of a restored mutation in another log, and a
 /// replay would record the part as the delete that an Idempotency-Key stands for.
-fn encode_part(copy: Mutation, key: DecoratedKey, delta: Partition) -> Option<Bytes> {
-    if let Some(id) = RestoredId::of(&copy) {
-        let mut group = RestoredGroup::default();
-        group.add(copy.table, key, delta);
-        return group.finish(id.group).next();
-    }
-    let mid = Dot::new(Actor(!copy.mid.actor().0), copy.mid.epoch(), copy.mid.seq()).ok()?;
-    Some(Mutation { mid, delta, ..copy }.encode())
+fn encode_part(copy: Mutation, delta: Partition) -> Option<Bytes> {
+    let mid = match RestoredId::of(&copy) {
+        Some(_) => Dot::new(copy.mid.actor(), RestoredId::EPOCH_OF_PART, copy.mid.seq()),
+        None => Dot::new(Actor(!copy.mid.actor().0), copy.mid.epoch(), copy.mid.seq()),
+    };
+    Some(Mutation { mid: mid.ok()?, delta, ..copy }.encode())
 }

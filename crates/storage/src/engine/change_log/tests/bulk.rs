@@ -83,11 +83,21 @@ fn a_restore_waits_for_a_slow_reader_which_misses_nothing_but_not_for_one_that_s
     assert!(read > 300, "{read}");
     (0..30).for_each(|_| log(&mut node, BIG, 1, ChangeKind::Bulk));
     settle(&mut node);
-    for (seconds, lagging) in [(0, vec![BIG]), (29, vec![BIG]), (31, Vec::new())] {
+    for (seconds, lagging) in [(0, vec![BIG]), (599, vec![BIG]), (601, Vec::new()), (602, Vec::new())] {
         let now = now.after(Duration::from_secs(seconds));
         page(&mut node, from, now);
         node.changes.age_readers(now);
         assert_eq!(node.changes.lagging_tables(), lagging, "{seconds} s");
+    }
+    // The reader takes another page, and then its stream closes.
+    let now = now.after(Duration::from_secs(603));
+    let next = ChangesFrom::After(page(&mut node, from, now).last);
+    page(&mut node, next, now);
+    page(&mut node, ChangesFrom::End, now);
+    page(&mut node, from, now);
+    for (seconds, lagging) in [(29, vec![BIG]), (31, Vec::new())] {
+        node.changes.age_readers(now.after(Duration::from_secs(seconds)));
+        assert_eq!(node.changes.lagging_tables(), lagging, "{seconds} s after the end");
     }
 }
 
