@@ -36,7 +36,7 @@ def load(nodes: list[Node], words: str, protocol: str = "binary") -> Any:
 
 
 def started(stack: ExitStack, options: argparse.Namespace) -> list[Node]:
-    nodes = cluster(stack, options, 3, "node.threads=1", "node.memory=2GiB")
+    nodes = cluster(stack, options, 3, "node.threads=1", "node.memory=2GiB", "storage.auto_snapshot=0s")
     load(nodes, "create")
     set_cdc(nodes, "true")
     return nodes
@@ -67,7 +67,6 @@ def cost(options: argparse.Namespace) -> None:
         nodes, titles = started(stack, options), ["without cdc", "with cdc", f"and {IDLE_FEEDS} idle feeds"]
         turns: dict[str, list[float]] = {title: [] for title in titles}
         nodes[0].command("keyspace", "alter", "bench", "--anti-entropy", "off")
-        nodes[0].command("table", "alter", TABLE, "--option", "allow_auto_snapshot=false")
         idle = [f"kula_load.idle{number}" for number in range(8)]
         for table in idle:
             nodes[0].cql().query(f"CREATE TABLE {table} (k int PRIMARY KEY) WITH cdc = true")
