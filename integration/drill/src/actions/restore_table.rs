@@ -113,9 +113,27 @@ fn tables_in_backups(drill: &Drill) -> Vec<(usize, String)> {
 pub fn from_backup(drill: &mut Drill, is_wanted: impl Fn(usize) -> bool) -> Outcome {
     let tables = tables_in_backups(drill).into_iter().filter(|(index, _)| is_wanted(*index));
     let Some((index, name)) = drill.dice.any(tables) else { return Ok(()) };
+    let source = backup_source(drill, index, name);
+    // A backup's own table takes it only when it is empty.
+    if drill.dice.percent(35) && drill.serves() && drill.table(&source.name).is_some() {
+        end_table::end(drill, &source.name, true, false)?;
+    }
+    restore(drill, &source)
+}
+
+/// Restores a table of a backup under a new name, which only the backup's damage can prevent.
+pub fn from_backup_as_new(drill: &mut Drill, index: usize) -> Outcome {
+    let tables = tables_in_backups(drill).into_iter().filter(|(its, _)| *its == index);
+    let Some((_, name)) = drill.dice.any(tables) else { return Ok(()) };
+    let source = backup_source(drill, index, name);
+    let request = Request { target: drill.fresh_name("r"), accepts_loss: false, may_be_busy: false };
+    attempt(drill, &source, &request).map(drop)
+}
+
+fn backup_source(drill: &mut Drill, index: usize, name: String) -> Source {
     let (chosen, choice) = (drill.backups[index].clone(), backup::choice(drill, index));
     let (keyspace, copies) = (chosen.keyspace.as_ref().unwrap(), backup::copies(drill, &chosen));
-    let source = Source {
+    Source {
         line: format!("backup restore --from STORE {choice} --table {KEYSPACE}.{name}"),
         id: SourceId { generation: keyspace.tables[&name].generation, backup: Some(chosen.name.clone()) },
         table: keyspace.tables[&name].clone(),
@@ -123,12 +141,7 @@ pub fn from_backup(drill: &mut Drill, is_wanted: impl Fn(usize) -> bool) -> Outc
         replication: keyspace.replication,
         coverage: copies.coverage(keyspace.replication),
         has_losses: backup::damage(drill, &chosen) != Known::No,
-    };
-    // A backup's own table takes it only when it is empty.
-    if drill.dice.percent(35) && drill.serves() && drill.table(&source.name).is_some() {
-        end_table::end(drill, &source.name, true, false)?;
     }
-    restore(drill, &source)
 }
 
 /// Restores into a drawn table. After a refusal it follows the advice: another name, and `--accept-loss`.

@@ -75,5 +75,5 @@ pub fn provoke(drill: &mut Drill) -> Outcome {
         drill.tell(format!("harm: Remove {object}"));
         drill.store.harm(&mut drill.dice, Harm::Remove, &object);
     }
-    restore_table::from_backup(drill, |it| it == index)
+    restore_table::from_backup_as_new(drill, index)
 }
