@@ -21,14 +21,4 @@
       </exclusions>
     </dependency>
   </dependencies>
-
-  <!-- Debezium's parent names this repository, and the check needs nothing from it. -->
-  <repositories>
-    <repository>
-      <id>confluent</id>
-      <url>file:///unused</url>
-      <releases><enabled>false</enabled></releases>
-      <snapshots><enabled>false</enabled></snapshots>
-    </repository>
-  </repositories>
 </project>
