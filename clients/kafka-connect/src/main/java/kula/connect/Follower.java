@@ -21,8 +21,11 @@ final class Follower implements Runnable {
     private static final long PAUSE_MAX_MS = 5_000;
     private static final long COMMIT_POLL_MS = 250;
     private static final int COMMIT_POLLS_PER_WARNING = 480;
-    /** A node that is cut off from the others still sends marks, so one without progress for this long is left. */
-    private static final Duration STALL = Duration.ofSeconds(30);
+    /**
+     * A node that is cut off from the others still sends marks, so it is left after this many in a row that are {@code stalled}.
+     * A time limit would also leave a node that repeats a slow read with more time, and the next node would begin that read anew.
+     */
+    private static final int STALLED_MARKS_MAX = 10;
     /** Events wait for their mark up to this size, which is many times what a node sends between two marks. */
     private static final int BATCH_CHARS_MAX = 8 << 20;
     private static final Set<String> BATCH_ENDS = Set.of("mark", "error", "drop");
@@ -99,15 +102,12 @@ final class Follower implements Runnable {
 
     private void read(URI node, EventStream stream) throws IOException, InterruptedException {
         boolean isNew = translator.offset().cursor() == null;
-        long progressed = System.nanoTime();
+        int stalledMarks = 0;
         Object completeUntil = null;
         boolean isCaughtUp = false;
         while (true) {
             List<Event> batch = nextBatch(node, stream, isCaughtUp);
-            long began = System.nanoTime();
             delivery.deliver(batch);
-            // The time that Connect takes is no stall of the node.
-            progressed += System.nanoTime() - began;
             Event last = batch.get(batch.size() - 1);
             Map<String, Object> event = last.members();
             switch (last.op()) {
@@ -121,13 +121,15 @@ final class Follower implements Runnable {
                     isCaughtUp = event.get("complete_until") != null && !event.get("complete_until").equals(completeUntil);
                     completeUntil = isCaughtUp ? event.get("complete_until") : completeUntil;
                     if (isCaughtUp || batch.stream().anyMatch(other -> other.members().containsKey("key"))) {
-                        progressed = System.nanoTime();
+                        stalledMarks = 0;
                         pauseMs = PAUSE_MIN_MS;
-                    } else if (System.nanoTime() - progressed > STALL.toNanos()) {
-                        throw new IOException("no progress for " + STALL.toSeconds() + " s: " + event.get("reason"));
+                    } else if (!Boolean.TRUE.equals(event.get("stalled"))) {
+                        stalledMarks = 0;
+                    } else if (++stalledMarks == STALLED_MARKS_MAX) {
+                        throw new IOException("the feed is stalled: " + event.get("reason"));
                     }
                 }
-                default -> progressed = System.nanoTime();
+                default -> stalledMarks = 0;
             }
         }
     }

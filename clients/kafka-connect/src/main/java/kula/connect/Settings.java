@@ -116,7 +116,7 @@ final class Settings {
                         "KEYSPACE.TABLE in which the connector remembers the rows it has sent, for 'before' and for a delete of each removed row.")
                 .define(STATE_NODES, Type.LIST, "", Importance.LOW, "Nodes' CQL addresses as HOST:PORT. Default: port 9042 of kula.urls.")
                 .define(LARGE_ROWS, Type.STRING, null, optional(ValidString.in("fail", "trim", "send")), Importance.MEDIUM,
-                        "What a row above record.max.bytes becomes: fail, trim or send. Default: fail, and in the format kula send.")
+                        "What a row above record.max.bytes becomes: fail, trim or send. Default: fail, but send in the format kula without that setting.")
                 .define(RECORD_BYTES, Type.INT, null, optional(Range.atLeast(1)), Importance.LOW,
                         "The largest record that Kafka takes. Default: " + REQUEST_BYTES + ", or 1 MiB.")
                 .define(UNREADABLE_ROWS, Type.STRING, "fail", ValidString.in("fail", "skip"), Importance.LOW,
@@ -152,7 +152,8 @@ final class Settings {
         List<String> nodes = config.getList(STATE_NODES);
         stateNodes = (nodes.isEmpty() ? urls.stream().map(url -> url.getHost() + ":" + CQL_PORT) : nodes.stream()).map(Settings::address).toList();
         // A worker's own limit is hidden from the connector, so a configuration of 0.3.0 may be sending larger rows.
-        String large = Objects.requireNonNullElse(config.getString(LARGE_ROWS), isDebezium ? "fail" : "send");
+        boolean mayBeReleased = !isDebezium && config.getInt(RECORD_BYTES) == null;
+        String large = Objects.requireNonNullElse(config.getString(LARGE_ROWS), mayBeReleased ? "send" : "fail");
         largeRows = LargeRows.Choice.valueOf(large.toUpperCase(Locale.ROOT));
         int recordBytes = Objects.requireNonNullElse(config.getInt(RECORD_BYTES), requestBytes(properties));
         recordBytesMax = stateTable == null ? recordBytes : Math.min(recordBytes, STATEFUL_RECORD_BYTES_MAX);

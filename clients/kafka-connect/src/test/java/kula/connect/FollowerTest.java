@@ -135,6 +135,19 @@ class FollowerTest {
     }
 
     @Test
+    void onlyTenStalledMarksInARowLeaveANode() throws IOException {
+        String waiting = "{'op':'mark','cursor':'waiting','complete_until':null}\n";
+        String stalled = "{'op':'mark','cursor':'stalled','complete_until':null,'stalled':true}\n";
+        feed(false, stalled.repeat(9) + waiting.repeat(80) + stalled.repeat(9) + upsert(1), stalled.repeat(11) + mark("unread"));
+        feed(false, "{'op':'drop'}");
+        start();
+        List<SourceRecord> records = new ArrayList<>();
+        assertTrue(drain(records).contains("dropped"));
+        assertEquals(1, records.stream().filter(record -> record.topic().equals("shop.t")).count());
+        assertEquals(List.of("a cursor=c0", "b cursor=stalled"), requests);
+    }
+
+    @Test
     void aRefusedLoginIsNotRetried() throws IOException {
         answers.add(new Answer(401, "{'code':'K0601','detail':'wrong password','hint':'check it'}", false));
         start();

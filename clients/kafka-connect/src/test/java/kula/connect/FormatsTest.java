@@ -8,6 +8,8 @@ import static org.junit.jupiter.api.Assertions.assertNull;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
 
+import java.io.ByteArrayOutputStream;
+import java.io.PrintStream;
 import java.util.List;
 import java.util.Map;
 import java.util.stream.Stream;
@@ -102,9 +104,23 @@ class FormatsTest {
     }
 
     @Test
-    void aReleasedConfigurationStillSendsALargeRow() {
+    void aReleasedConfigurationStillSendsALargeRowAndLogsItsKey() {
         start();
-        assertEquals(1_100_000, member(send(PLAIN, LARGE).get(0), "after").getString("v").length());
+        PrintStream original = System.err;
+        ByteArrayOutputStream log = new ByteArrayOutputStream();
+        System.setErr(new PrintStream(log));
+        try {
+            assertEquals(1_100_000, member(send(PLAIN, LARGE).get(0), "after").getString("v").length());
+        } finally {
+            System.setErr(original);
+        }
+        assertTrue(log.toString().contains("{\"id\":7} of shop.t"), log.toString());
+    }
+
+    @Test
+    void aStatedLimitFailsWithTheKeyInTheFormatKulaToo() {
+        start("record.max.bytes=1048576");
+        assertTrue(failure(PLAIN, LARGE).contains("{\"id\":7} of shop.t"));
     }
 
     @Test
