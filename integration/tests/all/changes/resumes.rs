@@ -122,7 +122,7 @@ fn a_snapshot_names_the_tokens_of_a_damaged_only_copy_and_can_go_on_without_them
     let cql = sandboxes.cql(1, CLIENT);
     create_table(&cql, 1);
     (0..100).for_each(|k| insert(&cql, k, 0..40));
-    let tokens = cql.query("SELECT DISTINCT k, token(k) FROM shop.t").unwrap().texts().unwrap();
+    let tokens = cql.query("SELECT JSON DISTINCT k, token(k) AS t FROM shop.t").unwrap().texts().unwrap();
     assert!(cluster.node(1).kula(&["flush"]).status.success());
     cluster.kill(1);
     let size = |file: &std::path::PathBuf| file.metadata().unwrap().len();
@@ -136,7 +136,8 @@ fn a_snapshot_names_the_tokens_of_a_damaged_only_copy_and_can_go_on_without_them
         let got = BTreeSet::from_iter([rows(&events), rows(&rest)].concat());
         assert!(!got.is_empty() && rest.last().unwrap()["op"] == "end", "{form}");
         for row in &tokens {
-            let (k, token) = (row[0].parse::<u64>().unwrap(), Some(row[1].parse::<i64>().unwrap()));
+            let row: Value = serde_json::from_str(&row[0]).unwrap();
+            let (k, token) = (row["k"].as_u64().unwrap(), Some(row["t"].as_i64().unwrap()));
             let names = |it: &Value| {
                 it["key"]["k"] == k || (it["tokens"][0].as_i64()..=it["tokens"][1].as_i64()).contains(&token)
             };
