@@ -123,7 +123,8 @@ fn a_snapshot_names_the_tokens_of_a_damaged_only_copy_and_can_go_on_without_them
     create_table(&cql, 1);
     (0..100).for_each(|k| insert(&cql, k, 0..40));
     let tokens = cql.query("SELECT JSON DISTINCT k, token(k) AS t FROM shop.t").unwrap().texts().unwrap();
-    assert!(cluster.node(1).kula(&["flush"]).status.success());
+    let flush = String::from_utf8(cluster.node(1).kula(&["flush"]).stdout).unwrap();
+    assert!(cluster.node(1).kula(&["task", "watch", flush.trim()]).status.success());
     cluster.kill(1);
     let size = |file: &std::path::PathBuf| file.metadata().unwrap().len();
     let largest = files(&sandboxes, 1, "shard-000", "-Data.db").into_iter().max_by_key(size).unwrap();
