@@ -1,7 +1,7 @@
 //! The signals that end a command. As a container's first process it would ignore SIGTERM without a handler.
 //!
-//! A signal that the parent has set to be ignored gets no handler. That is how `nohup`, and a script's `&`, protect a command
-//! from its terminal.
+//! A signal that the parent has set to be ignored gets no handler. That is how `nohup` protects a command from its
+//! terminal. SIGINT is the exception: a shell ignores it in every `kula .. &` of a script, and released scripts stop those with it.
 
 use crate::client::Failure;
 use anyhow::Context;
@@ -11,9 +11,9 @@ use tokio::signal::unix::{Signal, SignalKind, signal};
 pub struct Signals(Vec<Signal>);
 
 impl Signals {
-    /// Handles those of `kinds` that are not ignored. Needs a runtime.
+    /// Handles those of `kinds` that are not ignored, and SIGINT in any case. Needs a runtime.
     pub fn listen(kinds: &[SignalKind]) -> io::Result<Signals> {
-        let ignored = ignored_signals().unwrap_or(0);
+        let ignored = ignored_signals().unwrap_or(0) & !(1 << (SignalKind::interrupt().as_raw_value() - 1));
         let heard = kinds.iter().filter(|kind| (ignored >> (kind.as_raw_value() - 1)) & 1 == 0);
         heard.copied().map(signal).collect::<io::Result<_>>().map(Signals)
     }

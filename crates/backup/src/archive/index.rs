@@ -403,7 +403,8 @@ impl Archive {
             (Some(before), None) => format!("the latest restorable time is {before}"),
             (None, Some(after)) => format!("the earliest restorable time is {after}"),
             (None, None) if self.is_empty() => {
-                "the store has no archive of the cluster, which `kula backup follow` writes".into()
+                "the store has no archive of the cluster, which `kula backup follow` writes, or has lost volumes/"
+                    .into()
             }
             (None, None) if !self.missing_parts().is_empty() => {
                 "no time is restorable until all parts have a follower, and then a backup".into()

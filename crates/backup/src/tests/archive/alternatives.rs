@@ -104,7 +104,9 @@ fn a_lost_chunk_is_bridged_by_a_follower_that_ran_an_overlap_longer_or_by_a_full
 
 #[test]
 fn the_first_mark_after_a_lost_backup_stands_in_for_it_unless_that_came_late() {
-    for (format, is_followed, stands_in) in [(6, true, true), (6, false, false), (5, true, false)] {
+    for (format, is_followed, has_manifest, stands_in) in
+        [(6, true, false, true), (6, false, true, false), (5, true, true, true), (5, true, false, false)]
+    {
         let mut world = World::of_format(format);
         world.ticks(7);
         world.followers[0].take_if(|_| !is_followed);
@@ -114,6 +116,10 @@ fn the_first_mark_after_a_lost_backup_stands_in_for_it_unless_that_came_late() {
         world.ticks(9);
         let lost = world.backups.keys().next_back().unwrap();
         world.harm(&lost.part(world.ring.nodes[0].id), true);
+        // Before format 6 only the manifest tells how long a backup took.
+        if !has_manifest {
+            world.harm(&lost.manifest(), true);
+        }
         let found = world.search(&Goal::Backup(lost.clone()), true).map(|it| it.cut().unwrap().nothing_after);
         assert_eq!(found, stands_in.then(|| at(START + 10 * SECOND)));
         let others = world.repository.alternatives(&Goal::Backup(lost.clone()), None, None, true).unwrap();

@@ -102,7 +102,7 @@ pub fn of_unread(nodes: &[String]) {
 
 pub fn of_findings(findings: &[Finding]) {
     if !findings.is_empty() {
-        errln!("WARNING: objects that cannot be read, and count as data that their node lacks: {}", findings.len());
+        errln!("WARNING: objects that cannot be read, and are left out: {}", findings.len());
         print_some(findings, |Finding { code, detail, .. }| format!("{code}: {detail}"));
     }
 }
