@@ -137,13 +137,13 @@ def queue(options: argparse.Namespace) -> None:
             print(f"{name}: {millis[1]:.2f} ms, {millis[1] / millis[0]:.2f} x; the first query took {first:.0f} ms")
 
 
-def all_pages(server: Server, text: str, rows: int) -> float:
-    """Milliseconds of CPU for a result of so many rows, in pages of 5,000."""
+def all_pages(server: Server, text: str, rows: int, size: int) -> float:
+    """Milliseconds of CPU for a result of so many rows, in pages of this size."""
     cpu, turns = server.cpu(), 0
-    while server.cpu() - cpu < 0.5:
+    while server.cpu() - cpu < 0.3:
         flags, state, found = b"\4", b"", 0
         while flags:
-            answer = server.ask(QUERY, sized(text.encode()) + QUORUM + flags + number(5000) + state)
+            answer = server.ask(QUERY, sized(text.encode()) + QUORUM + flags + number(size) + state)
             has_more = answer[7] & 2
             flags, state = (b"\x0c", answer[12 : 16 + int.from_bytes(answer[12:16], "big")]) if has_more else (b"", b"")
             found += row_count(answer[:12] + answer[12 + len(state) :])
@@ -166,11 +166,12 @@ def partition(options: argparse.Namespace) -> None:
         server.load(insert, lambda key: row(key, dice.randrange(rows)), rows, 50)
         for place in ["memtable", "SSTable"]:
             server.settle()
-            for shown in ["count(*)", "*"]:
+            for shown, size in [("count(*)", 5000), *(("*", size) for size in options.page_sizes)]:
                 texts = [f"SELECT {shown} FROM views.{name} WHERE p = 1" for name in ["wide", "sorted"]]
-                turns = [[all_pages(server, text, rows) for text in texts] for _ in range(3)]
+                turns = [[all_pages(server, text, rows, size) for text in texts] for _ in range(3)]
                 table, view = map(statistics.median, zip(*turns, strict=True))
-                print(f"{place}, SELECT {shown}: {view:.1f} ms, {view / table:.2f} x the table's {table:.1f} ms")
+                print(f"{place}, SELECT {shown} in pages of {size}:", end=" ")
+                print(f"{view:.1f} ms, {view / table:.2f} x the table's {table:.1f} ms")
             node.task("flush")
 
 
@@ -181,6 +182,7 @@ def main() -> None:
     parser.add_argument("part", choices=parts)
     parser.add_argument("--address", default="127.98.0.1", help="on loopback; the nodes take the first ones of its /24")
     parser.add_argument("--rows", type=int, default=1_000_000, help="of the large partition")
+    parser.add_argument("--page-sizes", type=int, nargs="+", default=[30_000, 5000, 1000, 500, 100])
     help = "for puts: the loopback address and process of a Cassandra with views, whose keyspace kula_load is replaced"
     parser.add_argument("--cassandra", nargs=2, metavar=("ADDRESS", "PID"), help=help)
     if not (parser.parse_args().cassandra or ["127."])[0].startswith("127."):

@@ -4,7 +4,7 @@ use crate::{
     IndexId, Order, RowSet, Score,
     limits::{CANDIDATES_MAX, FINGERPRINTS_MAX},
 };
-use kula_types::{DecoratedKey, PartitionKey};
+use kula_types::{DecoratedKey, PartitionKey, Timestamp};
 use std::{collections::BTreeSet, ops::Range};
 
 /// Terms from the first up to the second, which is excluded.
@@ -18,11 +18,13 @@ pub struct IndexQuery {
     pub sought: Sought,
     /// The rows that the caller can use, so that a search for terms or vectors may leave the others out. Needs cluster format 6.
     pub among: Option<RowSet>,
+    /// The coordinator's time, so that a search may leave out values that have expired. Needs cluster format 6.
+    pub now: Option<Timestamp>,
 }
 
 impl IndexQuery {
     pub fn new(index: IndexId, sought: Sought) -> IndexQuery {
-        IndexQuery { index, sought, among: None }
+        IndexQuery { index, sought, among: None, now: None }
     }
 
     #[must_use]

@@ -10,6 +10,9 @@ pub enum Secondary {
     /// An index of vectors that keeps their codes too. The mode is not `Exact`.
     Coded(Index, SearchMode),
     View(ViewKey),
+    /// The fingerprints of an SSTable's rows, which storage adds to the indexes of a table with vectors.
+    #[doc(hidden)]
+    Fingerprints,
 }
 
 impl Secondary {
@@ -21,13 +24,14 @@ impl Secondary {
         match self {
             Secondary::Index(index) | Secondary::Coded(index, _) => index.id,
             Secondary::View(view) => view.id,
+            Secondary::Fingerprints => IndexId(u64::MAX),
         }
     }
 
     fn index(&self) -> Option<&Index> {
         match self {
             Secondary::Index(index) | Secondary::Coded(index, _) => Some(index),
-            Secondary::View(_) => None,
+            Secondary::View(_) | Secondary::Fingerprints => None,
         }
     }
 
@@ -62,6 +66,7 @@ impl Secondary {
                 }
             }),
             Secondary::View(view) => view.extract(entry, buffer, emit),
+            Secondary::Fingerprints => {}
         }
     }
 }

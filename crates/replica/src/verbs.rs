@@ -136,15 +136,16 @@ fn encode_op(fence: Fence, token: Token, op: &ReplicaOp, now: Mono) -> Result<En
 fn search_sent(fence: Fence, query: &IndexQuery, span: &SearchSpan) -> verbs::SearchIndex {
     let blob = |bytes: &[u8]| Blob(Bytes::copy_from_slice(bytes));
     let sent = |ranges: &[TermRange]| ranges.iter().map(|it| (blob(&it.start), blob(&it.end))).collect();
-    let sought = match (&query.sought, query.among.as_ref().map(|among| Blob(among.to_bytes().into()))) {
-        (Sought::Terms(ranges), None) => verbs::Sought::Terms(sent(ranges)),
-        (Sought::Terms(ranges), Some(among)) => verbs::Sought::TermsAmong(sent(ranges), among),
-        (Sought::View { ranges, order }, _) => {
-            verbs::Sought::Terms(sent(&encoded_ranges::encode(ranges.clone(), *order)))
-        }
-        (Sought::Nearest(vector), None) => verbs::Sought::Nearest(blob(vector)),
-        (Sought::Nearest(vector), Some(among)) => verbs::Sought::NearestAmong(blob(vector), among),
-        (Sought::Fingerprints(ranges), _) => verbs::Sought::Fingerprints(sent(ranges)),
+    let goal = match &query.sought {
+        Sought::Terms(ranges) => verbs::Goal::Terms(sent(ranges)),
+        Sought::View { ranges, order } => verbs::Goal::Terms(sent(&encoded_ranges::encode(ranges.clone(), *order))),
+        Sought::Nearest(vector) => verbs::Goal::Nearest(blob(vector)),
+        Sought::Fingerprints(ranges) => verbs::Goal::Fingerprints(sent(ranges)),
+    };
+    let sought = match (goal, query.among.as_ref().map(|among| Blob(among.to_bytes().into())), query.now) {
+        (verbs::Goal::Terms(ranges), None, None) => verbs::Sought::Terms(ranges),
+        (verbs::Goal::Nearest(vector), None, None) => verbs::Sought::Nearest(vector),
+        (goal, among, now) => verbs::Sought::Narrowed { goal, among, now },
     };
     verbs::SearchIndex {
         fence: fence.into(),
@@ -162,18 +163,20 @@ fn search_of(
 ) -> ReplicaOp {
     let ranges_of =
         |sent: Vec<(Blob, Blob)>| sent.iter().map(|(start, end)| start.0.to_vec()..end.0.to_vec()).collect();
-    let (sought, among) = match sought {
-        verbs::Sought::Terms(ranges) => (encoded_ranges::decode(ranges_of(ranges)), None),
-        verbs::Sought::TermsAmong(ranges, among) => (Sought::Terms(ranges_of(ranges)), Some(among)),
-        verbs::Sought::Nearest(vector) => (Sought::Nearest(vector.0.into()), None),
-        verbs::Sought::NearestAmong(vector, among) => (Sought::Nearest(vector.0.into()), Some(among)),
-        verbs::Sought::Fingerprints(ranges) => (Sought::Fingerprints(ranges_of(ranges)), None),
+    let (goal, among, now) = match sought {
+        verbs::Sought::Terms(ranges) => (verbs::Goal::Terms(ranges), None, None),
+        verbs::Sought::Nearest(vector) => (verbs::Goal::Nearest(vector), None, None),
+        verbs::Sought::Narrowed { goal, among, now } => (goal, among, now),
     };
+    let sought = match goal {
+        verbs::Goal::Terms(ranges) => encoded_ranges::decode(ranges_of(ranges)),
+        verbs::Goal::Nearest(vector) => Sought::Nearest(vector.0.into()),
+        verbs::Goal::Fingerprints(ranges) => Sought::Fingerprints(ranges_of(ranges)),
+    };
+    let mut query = IndexQuery::new(IndexId(index), sought);
+    (query.among, query.now) = (among.map(|among| RowSet::from_bytes(&among.0)), now);
     let (after, count_max) = (DecoratedKey::new(after.0, PartitionKey(after.1.0)), narrow(candidates_max));
-    ReplicaOp::Search(Box::new((
-        IndexQuery::new(IndexId(index), sought).among(among.map(|among| RowSet::from_bytes(&among.0))),
-        SearchSpan { table, after, through, count_max },
-    )))
+    ReplicaOp::Search(Box::new((query, SearchSpan { table, after, through, count_max })))
 }
 
 fn wanted_sent(wanted: &Wanted, digests_page: bool) -> verbs::Wanted {
@@ -585,7 +588,9 @@ mod tests {
     fn search_among(sought: Sought, among: Option<RowSet>) -> ReplicaOp {
         let after = DecoratedKey::before(Token(-5));
         let span = SearchSpan { table: TableId([3; 16]), after, through: Token::MAX, count_max: 9 };
-        ReplicaOp::Search(Box::new((IndexQuery::new(IndexId(5), sought).among(among), span)))
+        let mut query = IndexQuery::new(IndexId(5), sought).among(among);
+        query.now = query.among.is_some().then(|| at(4));
+        ReplicaOp::Search(Box::new((query, span)))
     }
 
     #[test]

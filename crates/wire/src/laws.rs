@@ -7,8 +7,8 @@ use crate::{
         gossip::{About, Ack, Delta, Digest, IndirectProbe, Probe, Push, StateEntry, Suspicion, Syn},
         link::{Fault, Hello, Introduction, Ping, Refusal, Welcome},
         replica::{
-            Apply, ApplyWatched, Fence, Forward, Forwarded, KeepGuest, Origin, RangePage, RangeRow, Read, ReadGuests,
-            ReadRange, Refused, ReplicaResult, SearchIndex, Served, SlicePage, Sought, VersionKey, Wanted,
+            Apply, ApplyWatched, Fence, Forward, Forwarded, Goal, KeepGuest, Origin, RangePage, RangeRow, Read,
+            ReadGuests, ReadRange, Refused, ReplicaResult, SearchIndex, Served, SlicePage, Sought, VersionKey, Wanted,
         },
         ring::{Accept, Accepted, Ballot, Learn, Prepare, Prepared, PullRing, PulledRing, Rejection, Vote},
         status::{self, AskView, Health, HintsFor, NodeView, PeerObservation, RefusedPeer, SlowestMailbox},
@@ -361,12 +361,16 @@ fn the_bytes_of_protocol_version_1() {
 fn the_bytes_of_searches_with_fingerprints() {
     let blob = |bytes: &'static [u8]| Blob(Bytes::from_static(bytes));
     let (ranges, among, mut out) = (vec![(blob(b"a"), blob(b"b"))], blob(b"12345678"), String::new());
-    golden(&mut out, "sought", &Sought::Fingerprints(ranges.clone()));
-    golden(&mut out, "sought", &Sought::TermsAmong(ranges, among.clone()));
-    golden(&mut out, "sought", &Sought::NearestAmong(blob(b"vect"), among));
+    for (goal, among, now) in [
+        (Goal::Terms(ranges.clone()), None, Some(Timestamp::from_micros(3).unwrap())),
+        (Goal::Nearest(blob(b"vect")), Some(among), None),
+        (Goal::Fingerprints(ranges), None, None),
+    ] {
+        golden(&mut out, "sought", &Sought::Narrowed { goal, among, now });
+    }
     assert_eq!(
         out,
-        "sought 020101610162\nsought 030101610162083132333435363738\nsought 040476656374083132333435363738\n"
+        "sought 02000101610162000106\nsought 020104766563740108313233343536373800\nsought 020201016101620000\n"
     );
 }
 

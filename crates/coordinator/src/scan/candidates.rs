@@ -15,7 +15,8 @@ use kula_index::{IndexQuery, Leading, Nearest, RowList, RowSet, Sought, limits::
 use kula_replica::SearchSpan;
 use kula_types::{DecoratedKey, Token};
 
-/// Nodes up to which each is asked for a whole list of fingerprints. With three copies, more nodes each give twice their share.
+/// Largest cluster in which each node may send a full list of fingerprints. In a larger one all nodes together may send so
+/// many lists, which is twice what three copies need.
 const WHOLE_LIST_NODES: usize = 6;
 
 pub(super) struct Candidates {

@@ -139,7 +139,8 @@ impl Scanning {
     }
 
     pub fn begin_search(turn: &mut Turn<'_, '_>, search: IndexSearch, times: Times) -> Option<Pending> {
-        let IndexSearch { table, query, after, through, count_max, consistency, deadline: _, reply } = search;
+        let IndexSearch { table, mut query, after, through, count_max, consistency, deadline: _, reply } = search;
+        query.now = turn.view.ring.forgets_history().then_some(turn.view.wall);
         let listing = Listing::Candidates(Candidates::new(reply, query, count_max));
         let scanning = Scanning::new(listing, (table, after, through), consistency, times, turn.view.wall);
         match check_read(consistency) {

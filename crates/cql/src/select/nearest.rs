@@ -37,6 +37,8 @@ use std::{
 
 /// Factor by which the candidates outnumber those of the search before. Each search reads all vectors.
 const DEEPENING: usize = 16;
+/// Lists of fingerprints in a row that cost less than a ranking without the filter that fails.
+const FEW_LISTS: u64 = 4;
 
 impl Ranking {
     /// The vector of a request, as bytes and ready to score others.
@@ -104,7 +106,7 @@ impl<R: Reader> Execution<'_, R> {
         }
         match self.read_nearest(ranking, &(self.token(key)..=self.token(key)), Some(key), page).await {
             // A partition can be ranked while the index of its vectors is still being built.
-            Err(SelectError::Read(_)) => Ok(false),
+            Err(SelectError::Read(error)) if self.rows.reader.lacks_index(&error) => Ok(false),
             filled => filled,
         }
     }
@@ -116,17 +118,25 @@ impl<'a, R: Reader> Search<'a, '_, R> {
         if filters.is_empty() {
             return self.rank(tokens, None, self.depth..=CANDIDATES_MAX).await;
         }
-        // Without their lists, filters must find their rows in a longer ranking.
         let (deep, end) = (self.depth * DEEPENING / 2, *tokens.end());
         let mut asked = tokens.clone();
-        while let Some((among, through)) = self.passing(&filters, &asked).await? {
-            let first = *asked.start();
+        while let Some(lists) = self.passing(&filters, &asked).await? {
+            let (first, through) =
+                (*asked.start(), lists.iter().map(|(_, through)| *through).fold(*asked.end(), Token::min));
+            let Some(among) = common(&lists, through) else { break };
             if (first..=through) == *tokens && filters.len() == 1 && among.has_at_most(self.depth) {
                 return Ok(among.has_at_most(0));
             }
-            // A filter with more rows than one list takes often passes enough of the nearest ones.
-            if asked == *tokens && through < end && self.rank(tokens, None, deep..=deep).await? {
-                return Ok(true);
+            // Conditions with more rows than a list takes often pass enough of the nearest rows, so they are first left out.
+            if asked == *tokens && through < end {
+                let is_filled = match common(&lists, end) {
+                    Some(narrow) => self.rank(tokens, Some(narrow), self.depth..=deep).await?,
+                    None if end.0.abs_diff(first.0) / FEW_LISTS <= through.0.abs_diff(first.0) => false,
+                    None => self.rank(tokens, None, self.depth..=deep).await?,
+                };
+                if is_filled {
+                    return Ok(true);
+                }
             }
             let is_done =
                 among.has_at_most(0) || self.rank(&(first..=through), Some(among), self.depth..=CANDIDATES_MAX).await?;
@@ -136,6 +146,7 @@ impl<'a, R: Reader> Search<'a, '_, R> {
             let width = through.0.abs_diff(first.0).saturating_add(1).saturating_mul(2);
             asked = Token(through.0 + 1)..=Token(through.0.saturating_add_unsigned(width)).min(end);
         }
+        // Without their lists, filters must find their rows in a longer ranking.
         let from = ScanPosition::From(*tokens.start());
         if self.only.is_some() || self.of.candidates(self.lookups, &from, end, CANDIDATES_AT_ONCE).await?.next.is_none()
         {
@@ -160,12 +171,12 @@ impl<'a, R: Reader> Search<'a, '_, R> {
         Ok(filters)
     }
 
-    /// The rows that may pass all filters, and the last of these tokens that they cover. None if some replica cannot list them.
+    /// The rows that may pass each filter, with the last token that they cover. None if some replica cannot list them.
     async fn passing(
         &self,
         filters: &[(&TableIndex, Sought)],
         tokens: &RangeInclusive<Token>,
-    ) -> Result<Option<(RowSet, Token)>, SelectError<R::Error>> {
+    ) -> Result<Option<Vec<(RowSet, Token)>>, SelectError<R::Error>> {
         if !self.of.rows.reader.has_fingerprints() {
             return Ok(None);
         }
@@ -177,12 +188,7 @@ impl<'a, R: Reader> Search<'a, '_, R> {
         });
         let Some(lists) = Option::<Vec<_>>::from_iter(try_join_all(lists).await?) else { return Ok(None) };
         self.of.rows.hold(self.page.memory_bytes() + lists.iter().map(|(rows, _)| rows.heap_bytes()).sum::<usize>())?;
-        let through = lists.iter().map(|(_, through)| *through).fold(*tokens.end(), Token::min);
-        Ok(lists
-            .into_iter()
-            .map(|(rows, _)| rows)
-            .reduce(|all, rows| all.intersection(&rows))
-            .map(|rows| (rows, through)))
+        Ok(Some(lists))
     }
 
     /// Reads the rows of ever longer rankings, until no other row of these tokens can be among the nearest.
@@ -203,7 +209,7 @@ impl<'a, R: Reader> Search<'a, '_, R> {
             // No row that the ranking leaves out scores better than this.
             let threshold = ranked.get(depth - 1).map(|(score, ..)| *score);
             ranked.retain(|(.., place)| self.only.is_none_or(|only| place.key() == Some(only)));
-            if query.among.is_some() && depth > *depths.start() {
+            if self.of.rows.reader.has_fingerprints() && depth > *depths.start() {
                 self.of.keep_named(self.lookups, tokens, &mut ranked).await?;
             }
             let mut rest = &ranked[..];
@@ -225,6 +231,12 @@ impl<'a, R: Reader> Search<'a, '_, R> {
             depth = (depth * DEEPENING).min(CANDIDATES_MAX);
         }
     }
+}
+
+/// The intersection of the lists that reach a token; None if none does.
+fn common(lists: &[(RowSet, Token)], through: Token) -> Option<RowSet> {
+    let reaching = lists.iter().filter(|(_, end)| *end >= through);
+    reaching.map(|(rows, _)| rows.clone()).reduce(|all, rows| all.intersection(&rows))
 }
 
 /// The keys of the places from the first of these slices through the last.

@@ -74,6 +74,11 @@ pub trait Reader {
         false
     }
 
+    /// Whether a search has failed because its index is being built or is damaged.
+    fn lacks_index(&self, _error: &Self::Error) -> bool {
+        false
+    }
+
     /// Whether all nodes know `Sought::Fingerprints` and `IndexQuery::among`.
     fn has_fingerprints(&self) -> bool {
         false

@@ -1,7 +1,7 @@
 //! Decides whether many candidates of one partition are read as one slice, with the rows between them. Pure.
 //!
-//! Keys do not tell how many rows lie between them. So the first read is short, and each next one is as long as the candidates
-//! so far have paid for.
+//! Keys do not tell how many rows lie between them. So the first slice is short, and a longer one follows only if it had enough
+//! candidates to be cheaper than their single reads.
 
 use crate::limits::{READ_BYTES_MAX, READ_ROWS_MAX, READS_AT_ONCE, SLICE_BYTES_PER_READ, SLICE_ROWS_PER_READ};
 use kula_coordinator::RowSelection;

@@ -346,6 +346,10 @@ impl Reader for Cluster<'_> {
             .is_some_and(|it| it.mode == kula_placement::Mode::Sloppy)
     }
 
+    fn lacks_index(&self, error: &ErrorMessage) -> bool {
+        matches!(error.kind, crate::protocol::ErrorKind::ReadFailure { .. })
+    }
+
     fn has_fingerprints(&self) -> bool {
         self.coordinators().ring().peek().forgets_history()
     }

@@ -40,7 +40,7 @@ impl WaitingSearch {
 
 /// Runs a step, and answers the search unless it needs another.
 fn advance(step: SearchStep, search: ShardSearch) -> Result<ControlFlow<usize, ShardSearch>, StorageError> {
-    let answer = match step.run(&search.query.sought, search.span.count_max) {
+    let answer = match step.run(&search.query, search.span.count_max) {
         Ok(ControlFlow::Continue(rounds)) => return Ok(ControlFlow::Continue(ShardSearch { rounds, ..search })),
         Ok(ControlFlow::Break(page)) => Ok(page),
         Err(error) => Err(error),

@@ -10,8 +10,10 @@ use kula_index::{Entry, IndexQuery, Leading, Nearest, Order, Probe, RowList, Row
 use kula_lattice::Row;
 use kula_storage::ShardSearch;
 use kula_values::key::{clustering_key, element_path};
-use std::sync::mpsc;
+use std::{sync::mpsc, time::Duration};
 
+/// The lifetime of the values in partition 0.
+const TTL: Duration = Duration::from_secs(1 << 31);
 const ORIGIN: [u8; 4] = [0; 4];
 
 fn numbers() -> Index {
@@ -52,7 +54,7 @@ enum Change {
 
 fn mutation(number: u64, (partition, row): (u64, u64), micros: u64, change: Change) -> Mutation {
     let (mid, at) = (Dot::new(Actor(9), 0, number).unwrap(), Timestamp::from_micros(micros.cast_signed()).unwrap());
-    let expires = number.is_multiple_of(5).then(|| Timestamp::from_micros(i64::MAX / 2).unwrap());
+    let expires = (partition == 0).then(|| at.saturating_add(TTL));
     let (put, floor) =
         (|value: &[u8]| Cell::put(Key::of(at, mid), expires, value.to_vec().into()), Some(Key::delete_at(at)));
     let tag = |tag: u16| CellId {
@@ -86,6 +88,17 @@ struct Replica {
 
 impl Replica {
     fn new(mode: SearchMode) -> Replica {
+        let mut replica = Replica::before_format_6(mode);
+        replica.finalize();
+        replica
+    }
+
+    fn finalize(&mut self) {
+        self.it.storage.each_shard(|machine, _| machine.append_to_manifest()).unwrap();
+        self.it.storage.each_shard(|machine, effects| machine.begin_indexing(effects)).unwrap();
+    }
+
+    fn before_format_6(mode: SearchMode) -> Replica {
         let all = [
             Secondary::Index(numbers()),
             Secondary::of_index(vectors(), mode),
@@ -307,4 +320,35 @@ fn a_ranking_has_only_rows_that_pass_although_their_values_lie_in_other_sstables
         );
         assert!(within.has_at_most(700), "{within:?}");
     }
+}
+
+#[test]
+fn expired_values_are_left_out_only_for_coordinators_that_see_them_expired() {
+    let mut replica = Replica::new(SearchMode::Exact);
+    replica.write(900..1_010, Change::Vector);
+    replica.flush();
+    replica.write(900..1_010, |_| Change::Number(0));
+    for mut query in [equal(&numbers(), 0), view().query(&[vec![0xfe]..vec![0xff]], Order::Ascending), nearest()] {
+        for (age, expected) in [(Some(2 * TTL), 10), (Some(TTL), 110), (Some(2 * TTL), 10), (None, 110)] {
+            query.now = age.map(|age| Timestamp::from_micros(0).unwrap().saturating_add(age));
+            assert_eq!(replica.search(&query, 200).len(), expected, "{query:?}");
+        }
+    }
+}
+
+#[test]
+fn files_get_their_fingerprints_with_format_6_and_serve_searches_meanwhile() {
+    let mut replicas = [Replica::before_format_6(SearchMode::Approximate)];
+    replicas[0].write(0..50, Change::Vector);
+    replicas[0].write(0..50, |row| Change::Number(row / 10));
+    replicas[0].it.storage.flush().unwrap();
+    replicas[0].finalize();
+    let (mut list, all) =
+        (RowList::new(99), IndexQuery::new(numbers().id, Sought::Fingerprints(vec![vec![]..vec![0xff]])));
+    union(&mut replicas, &all, 99).iter().for_each(|key| list.add_key(key));
+    assert_eq!(list.finish(), None);
+    assert_eq!(union(&mut replicas, &nearest().among(Some(RowSet::from_iter([1]))), 99).len(), 50);
+    replicas[0].it.storage.run_jobs().unwrap();
+    let among = passing(&mut replicas, &equal(&numbers(), 3));
+    assert_eq!(union(&mut replicas, &nearest().among(Some(among)), 99).len(), 10);
 }

@@ -190,12 +190,22 @@ pub enum Sought {
     /// Ranges of terms, each without its end.
     Terms(#[serde(deserialize_with = "crate::list::grown")] Vec<(Blob, Blob)>),
     Nearest(Blob),
-    /// The fingerprints of the rows with these terms (`docs/format/sstable-secondary.md`). From cluster format 6 on, as are the next two.
+    /// From cluster format 6 on.
+    Narrowed {
+        goal: Goal,
+        /// The fingerprints of the rows that are wanted (`docs/format/sstable-secondary.md`).
+        among: Option<Blob>,
+        /// The time by which values have expired.
+        now: Option<Timestamp>,
+    },
+}
+
+/// As `Sought`, or the fingerprints of the rows with these terms.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Goal {
+    Terms(#[serde(deserialize_with = "crate::list::grown")] Vec<(Blob, Blob)>),
+    Nearest(Blob),
     Fingerprints(#[serde(deserialize_with = "crate::list::grown")] Vec<(Blob, Blob)>),
-    /// As `Terms`, among the rows with these fingerprints.
-    TermsAmong(#[serde(deserialize_with = "crate::list::grown")] Vec<(Blob, Blob)>, Blob),
-    /// As `Nearest`, among the rows with these fingerprints.
-    NearestAmong(Blob, Blob),
 }
 
 /// The part of the partition that the coordinator wants.

@@ -104,6 +104,18 @@ fn a_filter_far_from_the_query_costs_one_search_and_no_read() {
     }
 }
 
+#[test]
+fn a_broad_condition_beside_a_narrow_one_costs_only_its_first_list() {
+    let mut store = with_vectors();
+    for x in 0..600 {
+        store.write(&format!("UPDATE t SET x = {x}, v = [{x}], a = 1, tags = {{{}}} WHERE k = {x} AND c = 0", x / 50));
+    }
+    store.fingerprints_max = Some(60);
+    let found =
+        numbers(&store, "SELECT x FROM t WHERE a = 1 AND tags CONTAINS 9 ORDER BY v ANN OF [-1] LIMIT 10", None);
+    assert_eq!((found, cost(&store)), (Vec::from_iter(450..460), (3, 10)));
+}
+
 fn with_wide_partition(rows: i64, order: &str, filter: &str) -> Store {
     let mut store = Store::new(&[
         "CREATE TABLE t (k int, c int, v int, w int, PRIMARY KEY (k, c))",

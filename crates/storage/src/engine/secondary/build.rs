@@ -3,7 +3,7 @@
 use super::{
     IndexError,
     file::{DataBlockStart, Directory, IndexFile, IndexWriter, PAGE_BLOCKS, Page, Segment, count},
-    fingerprints::{FINGERPRINTS, FingerprintsBuilder, ids_in_file},
+    fingerprints::FingerprintsBuilder,
     terms::TermsBuilder,
     vectors::VectorsBuilder,
 };
@@ -109,8 +109,8 @@ impl<'a> Builder<'a> {
             };
             OpenIndex { index, open, segments: Vec::new() }
         };
-        let prints = ids_in_file(indexes).any(|id| id == FINGERPRINTS).then(FingerprintsBuilder::default);
-        let indexes = indexes.iter().map(open).collect();
+        let prints = indexes.contains(&Secondary::Fingerprints).then(FingerprintsBuilder::default);
+        let indexes = indexes.iter().filter(|it| **it != Secondary::Fingerprints).map(open).collect();
         Builder { writer, indexes, prints, pages: Vec::new(), page: None, entry: 0, scratch: Vec::new() }
     }
 
@@ -153,7 +153,8 @@ impl<'a> Builder<'a> {
         self.indexes.iter_mut().try_for_each(|index| index.end_segment(&mut self.writer))?;
         self.prints.iter_mut().try_for_each(|prints| prints.write(&mut self.writer, true))?;
         let indexes = self.indexes.into_iter().map(|open| (open.index.id(), open.segments));
-        let indexes = indexes.chain(self.prints.map(|prints| (FINGERPRINTS, prints.segments))).collect();
+        let indexes =
+            indexes.chain(self.prints.map(|prints| (Secondary::Fingerprints.id(), prints.segments))).collect();
         self.writer.finish(&Directory { pages: self.pages, indexes })
     }
 }

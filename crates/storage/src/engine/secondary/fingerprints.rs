@@ -3,26 +3,27 @@
 //! An index names rows by their numbers in one SSTable. Fingerprints name them in all SSTables and replicas, without a data block.
 
 use super::{
-    IndexError, IndexRead,
+    IndexError, IndexRead, SecondariesByTable,
     file::{IndexWriter, Segment, count},
     search::Source,
     terms,
 };
 use crate::StorageError;
 use bytes::Bytes;
-use kula_index::{IndexId, Place, RowList, Secondary, TermRange};
+use kula_index::{Place, RowList, Secondary, TermRange};
 use kula_types::{DecoratedKey, PartitionKey};
 use roaring::RoaringBitmap;
 
-/// The id under which a file has its fingerprints. Earlier releases take it for that of a dropped index.
-pub(in crate::engine) const FINGERPRINTS: IndexId = IndexId(u64::MAX);
 /// Entries in each segment but the last.
 const SEGMENT_ENTRIES: usize = 4_096;
 
-/// The ids that the file of a table with these indexes has.
-pub(in crate::engine) fn ids_in_file(indexes: &[Secondary]) -> impl Iterator<Item = IndexId> {
-    let has_vectors = indexes.iter().any(|index| index.vector_bytes().is_some());
-    indexes.iter().map(Secondary::id).chain(has_vectors.then_some(FINGERPRINTS))
+/// The same indexes, with fingerprints for each table that has vectors.
+pub(in crate::engine) fn with_fingerprints(all: &SecondariesByTable) -> SecondariesByTable {
+    let completed = |indexes: &[Secondary]| {
+        let lacks = indexes.iter().any(|it| it.vector_bytes().is_some()) && !indexes.contains(&Secondary::Fingerprints);
+        indexes.iter().cloned().chain(lacks.then_some(Secondary::Fingerprints)).collect()
+    };
+    all.iter().map(|(table, indexes)| (*table, completed(indexes))).collect()
 }
 
 #[derive(Default)]
@@ -56,9 +57,13 @@ pub(super) struct Fingerprints<'a> {
 }
 
 impl<'a> Fingerprints<'a> {
-    /// None for a file of an earlier release that is not rebuilt yet.
+    /// None for a file from before cluster format 6 that is not rebuilt yet.
     pub fn of(source: Source<'a>) -> Option<Self> {
-        Some(Fingerprints { source, segments: source.file.segments(FINGERPRINTS)?, open: (usize::MAX, Bytes::new()) })
+        Some(Fingerprints {
+            source,
+            segments: source.file.segments(Secondary::Fingerprints.id())?,
+            open: (usize::MAX, Bytes::new()),
+        })
     }
 
     #[inline]

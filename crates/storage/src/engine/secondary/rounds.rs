@@ -114,10 +114,11 @@ impl SearchStep {
     }
 
     /// The answer, or the state for the next step. May wait for the device.
-    pub fn run(self, sought: &Sought, wanted: usize) -> Result<ControlFlow<CandidatePage, Rounds>, StorageError> {
+    pub fn run(self, query: &IndexQuery, wanted: usize) -> Result<ControlFlow<CandidatePage, Rounds>, StorageError> {
         let SearchStep { mut rounds, work, is_long } = self;
+        let sought = &query.sought;
         let refute = |index: &Secondary, reads: Vec<_>| {
-            Refuted::among(reads.into_iter().take_while(|_| !is_long()), index, sought)
+            Refuted::among(reads.into_iter().take_while(|_| !is_long()), index, query)
         };
         rounds.stage = match (work, rounds.stage) {
             (Work::Find(read), stage) => {
@@ -134,7 +135,7 @@ impl SearchStep {
             (Work::Check(index, reads), Stage::Check(Found { page, offered, stale })) => {
                 let (checked, refuted) = (reads.len(), refute(&index, reads));
                 let origins = offered.into_iter().filter(|it| refuted.has(it)).map(|it| it.origin);
-                stale.add(&scope_of(&index, sought), origins.collect());
+                stale.add(&scope_of(&index, sought), origins.collect(), refuted.expired);
                 // A ranking is twice as long as its query needs, and another one costs a scan of all codes.
                 let (harmless, growth) = if matches!(sought, Sought::Nearest(_)) { (checked / 2, 16) } else { (0, 4) };
                 if rounds.depth.is_none() && refuted.len() <= harmless {

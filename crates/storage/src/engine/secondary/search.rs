@@ -69,7 +69,7 @@ impl IndexRead {
         stale: StaleEntries,
     ) -> IndexRead {
         span.count_max = query.sought.bounded(span.count_max);
-        let known = stale.known(&scope_of(index, &query.sought));
+        let known = stale.known(&scope_of(index, &query.sought), query.now);
         let admission = Admission::new(span.after.token..=span.through, query.among, known);
         let id = index.id();
         let goal = match (query.sought, index.form()) {

@@ -1,10 +1,11 @@
-//! The entries of a table's indexes that searches have found overwritten or deleted in this shard (`docs/mechanism/indexes.md`).
+//! The entries of a table's indexes that searches have found overwritten, deleted or expired in this shard (`docs/mechanism/indexes.md`).
 //!
 //! The join never shows a hidden version again, so such an entry stays stale until the shard drops a tombstone or loses data.
 //! Forgetting an entry is always safe.
 
 use crate::limits::{STALE_BYTES_MAX, STALE_SCOPES_MAX};
 use kula_index::TermRange;
+use kula_types::Timestamp;
 use roaring::RoaringBitmap;
 use std::{
     collections::BTreeMap,
@@ -27,7 +28,7 @@ impl PartId {
 pub(super) struct Origin {
     pub part: PartId,
     pub number: u32,
-    /// The numbers of a view's block. The one before them is stale once they all are, so that searches need not read the block.
+    /// The numbers of all terms in the same block of a view. Once all are stale, `start - 1` is set too, and searches skip the block.
     pub block: Option<Range<u32>>,
 }
 
@@ -37,17 +38,22 @@ impl Origin {
     }
 }
 
-/// The stale entries of each part. The weak reference keeps a new part from getting the same address.
 #[derive(Clone, Default, Debug)]
-pub(super) struct Stale(BTreeMap<usize, (Weak<()>, Arc<RoaringBitmap>)>);
+pub(super) struct Stale {
+    /// The stale entries of each part. The weak reference keeps a new part from getting the same address.
+    parts: BTreeMap<usize, (Weak<()>, Arc<RoaringBitmap>)>,
+    /// The latest expiry that has made an entry stale.
+    expired: Option<Timestamp>,
+}
 
 impl Stale {
     pub fn of(&self, part: &PartId) -> Option<&RoaringBitmap> {
-        self.0.get(&part.address()).map(|(_, numbers)| &**numbers)
+        self.parts.get(&part.address()).map(|(_, numbers)| &**numbers)
     }
 
     fn add(&mut self, Origin { part, number, block }: Origin) {
-        let (_, numbers) = self.0.entry(part.address()).or_insert_with(|| (Arc::downgrade(&part.0), Arc::default()));
+        let (_, numbers) =
+            self.parts.entry(part.address()).or_insert_with(|| (Arc::downgrade(&part.0), Arc::default()));
         let numbers = Arc::make_mut(numbers);
         numbers.insert(number);
         if let Some(block) = block.filter(|block| numbers.contains_range(block.clone())) {
@@ -56,7 +62,7 @@ impl Stale {
     }
 
     fn bytes(&self) -> usize {
-        self.0.values().map(|(_, numbers)| numbers.serialized_size()).sum()
+        self.parts.values().map(|(_, numbers)| numbers.serialized_size()).sum()
     }
 }
 
@@ -75,18 +81,28 @@ impl StaleEntries {
     }
 
     /// What is known now. A search takes this together with its runs, because a later finding may be due to a write that they lack.
-    pub(super) fn known(&self, scope: &Scope) -> Option<Arc<Stale>> {
+    pub(super) fn known(&self, scope: &Scope, now: Option<Timestamp>) -> Option<Arc<Stale>> {
         let mut scopes = self.lock();
         let at = scopes.iter().position(|(own, _)| own == scope)?;
         scopes[at..].rotate_left(1);
+        // A coordinator with a slower clock still sees values that have expired for another.
+        if scopes.pop_if(|(_, stale)| stale.expired > now).is_some() {
+            return None;
+        }
         scopes.last().map(|(_, stale)| Arc::clone(stale))
     }
 
-    pub(super) fn add(&self, scope: &Scope, origins: Vec<Origin>) {
+    pub(super) fn add(&self, scope: &Scope, origins: Vec<Origin>, expired: Option<Timestamp>) {
         let mut scopes = self.lock();
         let known = scopes.extract_if(.., |(own, _)| own == scope).next();
         let (scope, mut stale) = known.unwrap_or_else(|| (scope.clone(), Arc::default()));
-        origins.into_iter().for_each(|origin| Arc::make_mut(&mut stale).add(origin));
+        let own = Arc::make_mut(&mut stale);
+        origins.into_iter().for_each(|origin| own.add(origin));
+        own.expired = own.expired.max(expired);
+        while own.bytes() > STALE_BYTES_MAX {
+            let largest = own.parts.values().map(|(_, numbers)| numbers.serialized_size()).max();
+            own.parts.retain(|_, (_, numbers)| Some(numbers.serialized_size()) < largest);
+        }
         scopes.push((scope, stale));
         while scopes.len() > STALE_SCOPES_MAX
             || scopes.iter().map(|(_, it)| it.bytes()).sum::<usize>() > STALE_BYTES_MAX
@@ -98,8 +114,8 @@ impl StaleEntries {
     /// Frees what is known about flushed memtables and replaced files.
     pub fn prune(&self) {
         self.lock().retain_mut(|(_, stale)| {
-            Arc::make_mut(stale).0.retain(|_, (part, _)| part.strong_count() > 0);
-            !stale.0.is_empty()
+            Arc::make_mut(stale).parts.retain(|_, (part, _)| part.strong_count() > 0);
+            !stale.parts.is_empty()
         });
     }
 }
@@ -121,14 +137,14 @@ mod tests {
     #[test]
     fn findings_are_bounded_reach_no_earlier_search_and_end_with_their_part() {
         let (entries, part, all) = (StaleEntries::default(), PartId::default(), Scope::new());
-        entries.add(&all, vec![Origin::new(&part, 1)]);
-        let earlier = entries.known(&all).unwrap();
+        entries.add(&all, vec![Origin::new(&part, 1)], None);
+        let earlier = entries.known(&all, None).unwrap();
         for term in 0..100 {
-            entries.add(&vec![vec![term]..vec![term, 0]], vec![Origin::new(&part, 3)]);
-            entries.add(&all, vec![Origin::new(&part, 2)]);
+            entries.add(&vec![vec![term]..vec![term, 0]], vec![Origin::new(&part, 3)], None);
+            entries.add(&all, vec![Origin::new(&part, 2)], None);
         }
         let left = |stale: &Stale| Vec::from_iter(fresh(0..4, stale.of(&part).unwrap()));
-        assert_eq!((left(&earlier), left(&entries.known(&all).unwrap())), (vec![0, 2, 3], vec![0, 3]));
+        assert_eq!((left(&earlier), left(&entries.known(&all, None).unwrap())), (vec![0, 2, 3], vec![0, 3]));
         assert_eq!(entries.lock().len(), STALE_SCOPES_MAX);
         drop(part);
         entries.prune();
