@@ -15,6 +15,7 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass
 from functools import partial
+from itertools import pairwise
 from pathlib import Path
 
 from indexes import EXECUTE, KEYSPACE, Server, listed, number, warm, with_keyspace
@@ -27,9 +28,8 @@ QUERIES = 200
 TURNS = 5
 # Cassandra's vector search takes no higher consistency level.
 ONE = b"\0\1"
-ANY_SEARCH = f"SELECT k FROM vectors ORDER BY v ANN OF {[1] * DIMENSIONS} LIMIT 1"
+ANY_SEARCH = "SELECT k FROM vectors ORDER BY v ANN OF {} LIMIT 1"
 CACHE = 'kula_memory_held_bytes{account="storage/cache"'
-FLOATS = struct.Struct(f">{DIMENSIONS}f")
 FILTERS = {
     "no filter": "",
     "0.1 %": "WHERE mixed = 1",
@@ -62,9 +62,9 @@ class Data:
     def stored(self, count: int) -> Iterator[bytes]:
         """The real vectors, and then made-up ones of three real thirds each, which lie among them."""
         yield from self.real[:count]
-        dice, third = random.Random(1), VECTOR_BYTES // 3
+        dice, cuts = random.Random(1), [len(self.real[0]) // 4 * at // 3 * 4 for at in range(4)]
         for _ in range(count - len(self.real)):
-            yield b"".join(dice.choice(self.real)[at : at + third] for at in range(0, VECTOR_BYTES, third))
+            yield b"".join(dice.choice(self.real)[start:end] for start, end in pairwise(cuts))
 
 
 def create_index(server: Server, mode: str = "") -> None:
@@ -102,7 +102,7 @@ def search_cpu(server: Server, data: Data) -> float:
 def exact(node: Node, server: Server, data: Data) -> list[set[bytes]]:
     server.query("DROP INDEX by_vector")
     create_index(server, "exact")
-    server.wait_for(ANY_SEARCH)
+    server.wait_for(ANY_SEARCH.format([1] * (len(data.queries[0]) // 4)))
     node.task("flush")
     server.settle()
     found, cpu, clock = search(server, data)
@@ -127,7 +127,7 @@ def nearest(options: argparse.Namespace) -> None:
         servers["Kula"] = node.cql()
         servers["Kula"].query(f"USE {KEYSPACE}")
         cached = node.metric(CACHE)
-        servers["Kula"].wait_for(ANY_SEARCH)
+        servers["Kula"].wait_for(ANY_SEARCH.format([1] * DIMENSIONS))
         print(f"Kula's first search adds {(node.metric(CACHE) - cached) / rows:.1f} B a vector to its cache")
         servers["Kula"].settle()
         if options.cassandra:
@@ -147,15 +147,15 @@ def nearest(options: argparse.Namespace) -> None:
             print(f"({min(cpu):.2f} to {max(cpu):.2f}), {statistics.median(clock):.2f} ms")
 
 
-def topics(path: Path | None) -> list[Data]:
+def topics(path: Path | None, dimensions: int) -> list[Data]:
     """Thirds of the vectors along one direction. Without a file they lie at random around three centres."""
-    dice = random.Random(1)
-    centres = [[dice.gauss(0, 0.5) for _ in range(DIMENSIONS)] for _ in range(3)]
-    made_up = (FLOATS.pack(*(dice.gauss(middle, 1) for middle in centres[at % 3])) for at in range(6000))
+    dice, floats = random.Random(1), struct.Struct(f">{dimensions}f")
+    centres = [[dice.gauss(0, 0.5) for _ in range(dimensions)] for _ in range(3)]
+    made_up = (floats.pack(*(dice.gauss(middle, 1) for middle in centres[at % 3])) for at in range(6000))
     vectors = Data.read(path).real if path else list(made_up)
-    ends = [FLOATS.unpack(vectors[0]), FLOATS.unpack(vectors[-1])] if path else centres[:2]
+    ends = [floats.unpack(vectors[0]), floats.unpack(vectors[-1])] if path else centres[:2]
     direction = list(map(operator.sub, *ends))
-    vectors.sort(key=lambda vector: sum(map(operator.mul, FLOATS.unpack(vector), direction)))
+    vectors.sort(key=lambda vector: sum(map(operator.mul, floats.unpack(vector), direction)))
     size = len(vectors) // 3
     thirds = [dice.sample(vectors[at * size :][:size], size) for at in range(3)]
     return [Data(third[:FILTERED_QUERIES], third[FILTERED_QUERIES:]) for third in thirds]
@@ -189,8 +189,9 @@ def load_topics(server: Server, thirds: list[Data], rows: int, flush: Callable[[
 
 def filtered(options: argparse.Namespace) -> None:
     """Queries from the first topic under each filter in turn. The far rows are those of the last topic."""
-    thirds, rows = topics(options.embeddings), options.rows or 200_000
-    columns = f"k int PRIMARY KEY, topic int, mixed int, far int, price int, v vector<float, {DIMENSIONS}>"
+    dimensions = DIMENSIONS if options.embeddings else 128
+    thirds, rows = topics(options.embeddings, dimensions), options.rows or 200_000
+    columns = f"k int PRIMARY KEY, topic int, mixed int, far int, price int, v vector<float, {dimensions}>"
     with ExitStack() as stack:
         [node] = cluster(stack, options, 1)
         servers, data = {"Kula": node.cql()}, thirds[0]
@@ -212,7 +213,8 @@ def filtered(options: argparse.Namespace) -> None:
         for name, kept in sides:
             hits = sum(len(own & true) for own, true in zip(turns[-1][name, kept][0], truths[kept]))
             print(f"{name}, {kept}: recall {hits / 10 / FILTERED_QUERIES:.3f}, {cpu[name, kept]:.2f} ms", end=" ")
-            print(f"of CPU, {cpu[name, kept] / cpu[name, 'no filter']:.2f} x that without a filter")
+            print(f"of CPU, at best {min(turn[name, kept][1] for turn in turns):.2f};", end=" ")
+            print(f"{cpu[name, kept] / cpu[name, 'no filter']:.2f} x that without a filter")
 
 
 def main() -> None:

@@ -65,13 +65,13 @@ pub const SAI_INDEXED_BYTES_MAX: usize = 512 << 10;
 pub const CANDIDATES_AT_ONCE: usize = 1_024;
 
 /// Rows and bytes of a slice that cost about as much as one read of a single row.
-pub const SLICE_ROWS_PER_READ: usize = 32;
+pub const SLICE_ROWS_PER_READ: usize = 64;
 pub const SLICE_BYTES_PER_READ: usize = 32 << 10;
 
 /// Rows of a view's partition from which a read sorts the table's partition, if both have the same key.
 pub const RESORTED_ROWS_MIN: usize = 256;
-/// Rows that such a read expects before it has found them. They may all lie at the end of the table's partition.
-pub const RESORTED_ON_CREDIT: usize = 2_048;
+/// Rows that such a read assumes to match when it decides whether to go on, because they may all lie at the end of the table's partition.
+pub const RESORTED_ROWS_ASSUMED: usize = 2_048;
 /// Bytes of rows that such a read gives to an aggregate. It holds up to twice as many while it reads.
 pub const RESORTED_BYTES_MAX: usize = 8 << 20;
 

@@ -291,7 +291,7 @@ impl<'a> Collector<'a> {
     }
 
     /// `next` is where the rows begin that were not looked at, if there may be any.
-    pub fn finish(mut self, next: Option<ScanPosition>) -> Result<Page, Refusal> {
+    pub fn finish(mut self, next: Option<ScanPosition>, is_too_wide: bool) -> Result<Page, Refusal> {
         if self.group.is_none() && matches!(self.plan.grouping, Grouping::All) {
             self.group = Some(Group::new(self.plan, Vec::new(), vec![None; self.plan.inputs.count()]));
         }
@@ -304,7 +304,7 @@ impl<'a> Collector<'a> {
             let is_within =
                 |open: &OpenPartition| matches!(&next, ScanPosition::Within { key, .. } if *key == open.key);
             let rows_of_partition = self.open.filter(is_within).map_or(0, |open| count(open.rows));
-            Position { rows: count(self.budget.rows), rows_of_partition, next }.encode()
+            Position { rows: count(self.budget.rows), rows_of_partition, next, is_too_wide }.encode()
         };
         Ok(Page {
             rows: self.page,

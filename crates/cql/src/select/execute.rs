@@ -86,6 +86,7 @@ impl Plan {
         let mut page = Collector::new(self, request, before.as_ref(), key_count > 1)?;
         let execution =
             Execution { plan: self, rows: Rows::open(self, reader, context).await?, slices: &slices, context };
+        execution.rows.is_too_wide.set(before.as_ref().is_some_and(|before| before.is_too_wide));
         let from = before.map(|before| before.next);
         // A serial read settles the partition's open rounds, which a search does not.
         let may_search =
@@ -96,7 +97,7 @@ impl Plan {
             && may_search(keys)
             && Box::pin(execution.read_nearest_in(ranking, &keys[0], &mut page)).await?
         {
-            return Ok(page.finish(None)?);
+            return Ok(page.finish(None, false)?);
         }
         let next = match (partitions, &self.access) {
             _ if slices.is_empty() || page.is_full() => None,
@@ -107,7 +108,7 @@ impl Plan {
             (Partitions::Range(Some(tokens)), _) => Box::pin(execution.read_range(tokens, from, &mut page)).await?,
             (Partitions::Range(None), _) => None,
         };
-        Ok(page.finish(next)?)
+        Ok(page.finish(next, execution.rows.is_too_wide.get() && reader.has_format_6())?)
     }
 }
 

@@ -119,6 +119,8 @@ impl<'a, R: Reader> Search<'a, '_, R> {
             return self.rank(tokens, None, self.depth..=CANDIDATES_MAX).await;
         }
         let (deep, end) = (self.depth * DEEPENING / 2, *tokens.end());
+        // Rows far from the query have similar scores, so each further candidate costs a replica many vectors.
+        let shallow = self.page.sorted_rows_max() * 5 / 4 + 2;
         let mut asked = tokens.clone();
         while let Some(lists) = self.passing(&filters, &asked).await? {
             let (first, through) =
@@ -139,7 +141,7 @@ impl<'a, R: Reader> Search<'a, '_, R> {
                 }
             }
             let is_done =
-                among.has_at_most(0) || self.rank(&(first..=through), Some(among), self.depth..=CANDIDATES_MAX).await?;
+                among.has_at_most(0) || self.rank(&(first..=through), Some(among), shallow..=CANDIDATES_MAX).await?;
             if !is_done || through == end {
                 return Ok(is_done);
             }
@@ -177,7 +179,7 @@ impl<'a, R: Reader> Search<'a, '_, R> {
         filters: &[(&TableIndex, Sought)],
         tokens: &RangeInclusive<Token>,
     ) -> Result<Option<Vec<(RowSet, Token)>>, SelectError<R::Error>> {
-        if !self.of.rows.reader.has_fingerprints() {
+        if !self.of.rows.reader.has_format_6() {
             return Ok(None);
         }
         let lists = filters.iter().map(|(of, sought)| async move {
@@ -209,7 +211,7 @@ impl<'a, R: Reader> Search<'a, '_, R> {
             // No row that the ranking leaves out scores better than this.
             let threshold = ranked.get(depth - 1).map(|(score, ..)| *score);
             ranked.retain(|(.., place)| self.only.is_none_or(|only| place.key() == Some(only)));
-            if self.of.rows.reader.has_fingerprints() && depth > *depths.start() {
+            if self.of.rows.reader.has_format_6() && depth > *depths.start() {
                 self.of.keep_named(self.lookups, tokens, &mut ranked).await?;
             }
             let mut rest = &ranked[..];

@@ -16,6 +16,8 @@ pub struct Position {
     pub rows_of_partition: u32,
     /// In a statement that reads backwards, the bound within a partition is an upper one.
     pub next: ScanPosition,
+    /// Whether a page has given up sorting a partition for a view, so that later ones do not try. Needs cluster format 6.
+    pub is_too_wide: bool,
 }
 
 /// The bytes are no position, or one that the statement cannot have made.
@@ -24,6 +26,7 @@ pub struct Position {
 pub struct NoPosition;
 
 const VERSION: u8 = 1;
+const VERSION_TOO_WIDE: u8 = 2;
 
 mod kind {
     pub const AT_TOKEN: u8 = 0;
@@ -35,7 +38,7 @@ mod kind {
 
 impl Position {
     pub fn encode(&self) -> Vec<u8> {
-        let mut out = vec![VERSION];
+        let mut out = vec![if self.is_too_wide { VERSION_TOO_WIDE } else { VERSION }];
         out.put_u32(self.rows);
         out.put_u32(self.rows_of_partition);
         let (kind, key, row) = match &self.next {
@@ -60,9 +63,11 @@ impl Position {
     /// Takes any bytes. Those that it accepts are exactly what `encode` gives.
     pub fn decode(mut bytes: &[u8]) -> Result<Position, NoPosition> {
         let rest = &mut bytes;
-        if rest.try_get_u8()? != VERSION {
-            return Err(NoPosition);
-        }
+        let is_too_wide = match rest.try_get_u8()? {
+            VERSION => false,
+            VERSION_TOO_WIDE => true,
+            _ => return Err(NoPosition),
+        };
         let (rows, rows_of_partition) = (rest.try_get_u32()?, rest.try_get_u32()?);
         let next = match rest.try_get_u8()? {
             kind::AT_TOKEN => ScanPosition::From(Token(rest.try_get_i64()?)),
@@ -72,7 +77,7 @@ impl Position {
             kind::AFTER_ROW => ScanPosition::Within { key: partition(rest)?, from: Bound::Excluded(row(rest)?) },
             _ => return Err(NoPosition),
         };
-        if rest.is_empty() { Ok(Position { rows, rows_of_partition, next }) } else { Err(NoPosition) }
+        if rest.is_empty() { Ok(Position { rows, rows_of_partition, next, is_too_wide }) } else { Err(NoPosition) }
     }
 }
 
@@ -116,10 +121,8 @@ mod tests {
             key().prop_map(ScanPosition::After),
             (key(), from).prop_map(|(key, from)| ScanPosition::Within { key, from }),
         ];
-        (any::<u32>(), any::<u32>(), next).prop_map(|(rows, rows_of_partition, next)| Position {
-            rows,
-            rows_of_partition,
-            next,
+        (any::<u32>(), any::<u32>(), next, any::<bool>()).prop_map(|(rows, rows_of_partition, next, is_too_wide)| {
+            Position { is_too_wide, rows, rows_of_partition, next }
         })
     }
 
@@ -127,7 +130,9 @@ mod tests {
     fn golden_bytes() {
         let from = Bound::Excluded(ClusteringKey::copy_from(b"row"));
         let next = ScanPosition::Within { key: PartitionKey::copy_from(b"ada"), from };
-        let bytes = Position { rows: 5_000, rows_of_partition: 7, next }.encode();
+        let position = Position { rows: 5_000, rows_of_partition: 7, next, is_too_wide: false };
+        let bytes = position.encode();
+        assert_eq!(Position { is_too_wide: true, ..position }.encode(), [&[2], &bytes[1..]].concat());
         assert_eq!(bytes, b"\x01\0\0\x13\x88\0\0\0\x07\x04\0\0\0\x03ada\0\0\0\x03row");
     }
 

@@ -79,8 +79,8 @@ pub trait Reader {
         false
     }
 
-    /// Whether all nodes know `Sought::Fingerprints` and `IndexQuery::among`.
-    fn has_fingerprints(&self) -> bool {
+    /// Whether all nodes know `Sought::Fingerprints`, `IndexQuery::among` and `Position::is_too_wide`.
+    fn has_format_6(&self) -> bool {
         false
     }
 

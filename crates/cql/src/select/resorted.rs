@@ -10,7 +10,7 @@ use super::{
 use crate::{
     definitions::View,
     limits::{
-        READ_BYTES_MAX, READ_ROWS_MAX, RESORTED_BYTES_MAX, RESORTED_ON_CREDIT, SLICE_BYTES_PER_READ,
+        READ_ROWS_MAX, RESORTED_BYTES_MAX, RESORTED_ROWS_ASSUMED, RESORTED_ROWS_MIN, SLICE_BYTES_PER_READ,
         SLICE_ROWS_PER_READ,
     },
 };
@@ -50,6 +50,12 @@ impl Kept {
     fn bytes(&self) -> usize {
         size_of::<Kept>() + self.end - self.key.start + self.decoded.as_ref().map_or(0, |row| row.heap_bytes())
     }
+}
+
+/// As `<`, without a call of `memcmp`, which costs more than the few bytes that decide.
+#[inline]
+fn is_below(one: &[u8], other: &[u8]) -> bool {
+    one.iter().zip(other).find(|(one, other)| one != other).map_or(one.len() < other.len(), |(one, other)| one < other)
 }
 
 fn just_after(key: &[u8]) -> Vec<u8> {
@@ -103,11 +109,11 @@ impl<'a> FirstRows<'a> {
     fn offer(&mut self, row: &[u8], cells: Cells) {
         let (Some(cell), (values, key)) = (key_cell(self.view, cells), &mut self.scratch) else { return };
         let next_start =
-            |key: &[u8]| self.wanted.get(self.wanted.partition_point(|it| *it.end <= *key)).map(|it| &it.start);
+            |key: &[u8]| self.wanted.get(self.wanted.partition_point(|it| !is_below(key, &it.end))).map(|it| &it.start);
         let may_begin =
-            |part: &[u8]| next_start(part).is_some_and(|start| start[..start.len().min(part.len())] <= *part);
+            |part: &[u8]| next_start(part).is_some_and(|start| !is_below(part, &start[..start.len().min(part.len())]));
         if !self.view.key.put_clustering((self.key, row, cell), may_begin, values, key)
-            || next_start(key).is_none_or(|start| *start > *key)
+            || next_start(key).is_none_or(|start| is_below(key, start))
         {
             return;
         }
@@ -126,9 +132,11 @@ impl<'a> FirstRows<'a> {
         };
         self.bytes += kept.bytes();
         self.kept.push(kept);
-        if self.kept.len() / 2 > self.rows_max || self.bytes / 2 > self.bytes_max {
+        if self.kept.len() * 3 / 4 > self.rows_max || self.bytes * 3 / 4 > self.bytes_max {
             self.cut(false);
-            self.compact();
+            if self.buffer.len() > self.bytes_max {
+                self.compact();
+            }
         }
     }
 
@@ -170,7 +178,7 @@ impl<'a> FirstRows<'a> {
 
     /// The number of reads of single rows that the result is likely to save, if a row has about so many bytes.
     fn saved_reads(&self, row_bytes: usize) -> usize {
-        self.kept.len().max(RESORTED_ON_CREDIT.min(self.bytes_max / row_bytes.max(1))).min(self.rows_max)
+        self.kept.len().max(RESORTED_ROWS_ASSUMED.min(self.bytes_max / row_bytes.max(1))).min(self.rows_max)
     }
 
     fn into_piece(mut self, visible_at: Timestamp) -> Option<Piece> {
@@ -196,8 +204,19 @@ impl<'a> FirstRows<'a> {
 }
 
 /// A copy of a row that does not keep the buffer of its whole page alive.
-pub(super) fn detached(row: &Row) -> Row {
+fn detached(row: &Row) -> Row {
     kula_lattice::EncodedRow::of(&[], row).decode().1
+}
+
+/// Copies of these ascending rows of a page; None for each that it lacks. The other rows stay encoded.
+pub(super) fn pick(page: &SortedMap<ClusteringKey, Row>, rows: &[&ClusteringKey]) -> Vec<Option<Row>> {
+    let Some(encoded) = page.encoded() else { return rows.iter().map(|row| page.get(row).map(detached)).collect() };
+    let mut rest = encoded.plain_rows().peekable();
+    let picked = rows.iter().map(|row| {
+        while rest.next_if(|it| is_below(it.clustering(), row.as_bytes())).is_some() {}
+        rest.next_if(|it| it.clustering() == row.as_bytes()).map(|it| it.decode().1)
+    });
+    picked.collect()
 }
 
 impl<R: Reader> Rows<'_, R> {
@@ -212,12 +231,15 @@ impl<R: Reader> Rows<'_, R> {
         if self.is_aggregated && selection.rows_max == READ_ROWS_MAX {
             (first.rows_max, first.bytes_max) = (usize::MAX, RESORTED_BYTES_MAX);
         }
-        let (mut from, mut visible_at, mut rows, mut bytes) = (None, Timestamp::MAX, 0, 0);
+        let (mut from, mut visible_at, mut rows, mut bytes) = (None, Timestamp::MAX, 0_usize, 0_usize);
         loop {
-            if self.hold(first.bytes).is_err() {
+            if self.hold(first.bytes.max(first.buffer.len())).is_err() {
                 return Ok(None);
             }
-            let (slices, rows_max, bytes_max) = (vec![Slice::all()], READ_ROWS_MAX, READ_BYTES_MAX);
+            // The coordinator copies rows that span several pages of a replica, so each read asks for a little less than one.
+            let (slices, bytes_max) = (vec![Slice::all()], kula_coordinator::limits::ROWS_PAGE_BYTES_MAX);
+            let rows_max =
+                (bytes_max * 7 / 8 * rows).checked_div(bytes).unwrap_or(RESORTED_ROWS_MIN).clamp(1, READ_ROWS_MAX);
             let next = RowSelection { slices, is_reverse: false, from, rows_max, bytes_max, has_statics: false };
             let answer =
                 self.reader.read_rows(&view.stored, key.clone(), next, None).await.map_err(SelectError::Read)?;

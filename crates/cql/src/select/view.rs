@@ -6,7 +6,7 @@ use super::{
     execute::SelectError,
     inputs::Cells,
     reader::{Reader, RowScan, RowSearch},
-    resorted::{detached, key_cell},
+    resorted::{key_cell, pick},
     rows::{Content, Piece, Rows, Scanned},
     together::Together,
 };
@@ -271,8 +271,10 @@ impl<'a, 'r, R: Reader> Gathering<'a, 'r, R> {
                 let answer =
                     self.rows.reader.read_rows(table, key.clone(), selection, None).await.map_err(SelectError::Read)?;
                 let covered = together.covered(&rows, answer.next.as_ref());
-                for row in rows.drain(..covered) {
-                    self.take((key, row), answer.partition.rows.get(row).map(detached), answer.visible_at);
+                for (cells, row) in
+                    pick(&answer.partition.rows, &rows[..covered]).into_iter().zip(rows.drain(..covered))
+                {
+                    self.take((key, row), cells, answer.visible_at);
                 }
             }
         }

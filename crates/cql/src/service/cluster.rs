@@ -350,7 +350,7 @@ impl Reader for Cluster<'_> {
         matches!(error.kind, crate::protocol::ErrorKind::ReadFailure { .. })
     }
 
-    fn has_fingerprints(&self) -> bool {
+    fn has_format_6(&self) -> bool {
         self.coordinators().ring().peek().forgets_history()
     }
 

@@ -135,10 +135,10 @@ fn with_wide_partition(rows: i64, order: &str, filter: &str) -> Store {
 fn the_rows_of_one_partition_are_read_together() {
     let store = with_wide_partition(1_500, "ASC", "c IS NOT NULL");
     for (from, count, expected) in [
-        ("m WHERE k = 1", 1_500, (1, 1)),
-        ("m", 1_500, (1, 3)),
-        ("by_w WHERE w = 1", 500, (1, 3)),
-        ("t WHERE w = 1", 500, (1, 3)),
+        ("m WHERE k = 1", 1_500, (1, 2)),
+        ("m", 1_500, (1, 2)),
+        ("by_w WHERE w = 1", 500, (1, 2)),
+        ("t WHERE w = 1", 500, (1, 2)),
     ] {
         let found = numbers(&store, &format!("SELECT count(*) FROM {from}"), None);
         assert_eq!((found, cost(&store)), (vec![count], expected), "{from}");
@@ -180,4 +180,14 @@ fn rows_that_are_read_together_keep_their_order_in_any_slices_and_pages() {
             assert_eq!(numbers(&store, &text, size), Vec::from_iter(expected.into_iter().step_by(2).take(70)));
         }
     }
+}
+
+#[test]
+fn only_the_first_page_tries_to_sort_a_partition_in_vain() {
+    let mut store = with_wide_partition(900, "ASC", "c IS NOT NULL");
+    store.write("DELETE FROM t WHERE k = 1 AND c < 100");
+    store.row_budget = vec![100];
+    assert_eq!(numbers(&store, "SELECT c FROM m WHERE k = 1", Some(256)).len(), 800);
+    let is_try = |read: &&Read| matches!(read, Read::Rows(selection) if selection.slices[0].is_all());
+    assert_eq!(store.reads.take().iter().filter(is_try).count(), 1);
 }

@@ -383,7 +383,7 @@ impl Reader for Store {
         Ok(ScanRowsAnswer { entries, visible_at: self.now, next, timing: Timing::default() })
     }
 
-    fn has_fingerprints(&self) -> bool {
+    fn has_format_6(&self) -> bool {
         self.fingerprints_max.is_some()
     }
 
@@ -394,7 +394,7 @@ impl Reader for Store {
     ) -> Result<Option<SearchAnswer>, Infallible> {
         let budget = self.begin(Read::Search);
         let is_list = matches!(search.sought, Sought::Fingerprints(_));
-        assert!(self.has_fingerprints() || !(is_list || search.among.is_some()));
+        assert!(self.has_format_6() || !(is_list || search.among.is_some()));
         if let Sought::View { ref ranges, order } = search.sought {
             let (_, view) = table.views().find(|(_, it)| it.definition.index_id() == search.index).unwrap();
             let (key, mut leading) =

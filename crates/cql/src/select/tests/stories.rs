@@ -203,7 +203,7 @@ fn a_position_of_another_partition_is_refused() {
     let store = shop(3);
     let plan = store.plan("SELECT item FROM orders WHERE customer = 'ada'").unwrap();
     for next in [ScanPosition::After(PartitionKey::copy_from(b"bob")), ScanPosition::From(Token(0))] {
-        let position = Position { rows: 1, rows_of_partition: 0, next }.encode();
+        let position = Position { rows: 1, rows_of_partition: 0, next, is_too_wide: false }.encode();
         let refusal = store.page(&plan, &[], Some(1), Some(&position)).unwrap_err();
         assert!(refusal.to_string().starts_with("the paging state"), "{refusal}");
     }

@@ -116,6 +116,8 @@ struct Ranking<'a> {
     /// The entries of SSTables that may belong into `nearest`.
     scored: Vec<Scored<'a>>,
     leading: BestScores,
+    /// All vectors whose bounds exceed this one were scored from the shortlist.
+    scored_above: Option<Score>,
     buffer: Vec<u8>,
 }
 
@@ -135,7 +137,8 @@ impl IndexRead {
     pub(super) fn nearest(&self, probe: &Probe) -> Result<Vec<DecoratedKey>, StorageError> {
         let count_max = self.span.count_max;
         let (nearest, leading) = (Nearest::new(count_max), BestScores { count_max, scores: BTreeSet::new() });
-        let mut ranking = Ranking { read: self, probe, nearest, scored: Vec::new(), leading, buffer: Vec::new() };
+        let mut ranking =
+            Ranking { read: self, probe, nearest, scored: Vec::new(), leading, scored_above: None, buffer: Vec::new() };
         self.in_open_runs.iter().for_each(|key| ranking.nearest.add_key(key.clone()));
         if self.is_approximate {
             let mut estimator = Estimator::new(probe);
@@ -205,6 +208,7 @@ impl<'a> Ranking<'a> {
                 return Ok(true);
             }
             self.read.check_time()?;
+            self.scored_above = Some(bound);
             match blocks[block] {
                 Block::Run(run) => {
                     _ = self.leading.add(run.rank_one(self.probe, position, &self.read.admission, &mut self.nearest))
@@ -227,10 +231,11 @@ impl<'a> Ranking<'a> {
 
     /// Scores the vectors of the span in their stored order: all, or those whose bounds reach the best scores.
     fn sweep(&mut self, mut estimator: Option<&mut Estimator>) -> Result<(), StorageError> {
-        let Ranking { read, probe, nearest, scored, leading, buffer } = self;
+        let Ranking { read, probe, nearest, scored, leading, scored_above, buffer } = self;
         let (read, mut reaching) = (*read, |codes: &[u8], count: usize, floor: Option<Score>| {
             let bounds = estimator.as_mut().and_then(|estimator| estimator.bounds(codes, count));
-            Vec::from_iter((0..count).filter(|position| bounds.is_none_or(|bounds| Some(bounds[*position]) >= floor)))
+            let is_open = |bound: Score| Some(bound) >= floor && scored_above.is_none_or(|above| bound <= above);
+            Vec::from_iter((0..count).filter(|position| bounds.is_none_or(|bounds| is_open(bounds[*position]))))
         });
         for run in &read.full_runs {
             let admits = run.gate(&read.admission);

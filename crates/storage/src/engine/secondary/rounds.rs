@@ -136,7 +136,7 @@ impl SearchStep {
                 let (checked, refuted) = (reads.len(), refute(&index, reads));
                 let origins = offered.into_iter().filter(|it| refuted.has(it)).map(|it| it.origin);
                 stale.add(&scope_of(&index, sought), origins.collect(), refuted.expired);
-                // A ranking is twice as long as its query needs, and another one costs a scan of all codes.
+                // A ranking is longer than its query needs, and another one costs a scan of all codes.
                 let (harmless, growth) = if matches!(sought, Sought::Nearest(_)) { (checked / 2, 16) } else { (0, 4) };
                 if rounds.depth.is_none() && refuted.len() <= harmless {
                     return Ok(Break(page));
