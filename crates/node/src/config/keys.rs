@@ -212,7 +212,7 @@ pub const KEYS: &[Key] = &[
     number(
         "changes.total",
         "17179869184",
-        "Bytes of the change log on disk. It never takes more than a tenth of the disk, or less than two commit log segments.",
+        "Bytes of the change log on disk. It never takes more than a tenth of the disk, or less than two commit log segments. Restores and repairs can add an eighth.",
     ),
     text(
         "coordinator.write_timeout",
