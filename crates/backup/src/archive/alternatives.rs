@@ -49,8 +49,9 @@ impl Repository {
         keyspace: Option<&Name>,
         may_bridge: bool,
     ) -> Result<Alternatives, BackupError> {
-        let archive =
-            Some(self.archive()?.of_cluster(cluster)).filter(|it| it.clusters().len() == 1).unwrap_or_default();
+        let archive = Some(self.salvaged_archive()?.of_cluster(cluster))
+            .filter(|it| it.clusters().len() == 1)
+            .unwrap_or_default();
         let (ends, complete_until) = match goal {
             Goal::Time(time, _) => {
                 let holding = archive.first_chunks(|it| it.nothing_after >= *time, *time);

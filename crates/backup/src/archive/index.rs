@@ -398,20 +398,16 @@ impl Archive {
         let intervals = self.intervals(bases);
         let before = intervals.iter().map(|it| it.last).filter(|last| *last < time).max();
         let after = intervals.iter().map(|it| it.first).filter(|first| *first > time).min();
-        let nearest = match (before.map(shown_time), after.map(shown_time)) {
-            (Some(before), Some(after)) => format!("the nearest restorable times are {before} and {after}"),
-            (Some(before), None) => format!("the latest restorable time is {before}"),
-            (None, Some(after)) => format!("the earliest restorable time is {after}"),
-            (None, None) if self.is_empty() => {
+        let nearest = match nearest_times(before, after) {
+            Some(nearest) => nearest,
+            None if self.is_empty() => {
                 "the store has no archive of the cluster, which `kula backup follow` writes, or has lost volumes/"
                     .into()
             }
-            (None, None) if !self.missing_parts().is_empty() => {
+            None if !self.missing_parts().is_empty() => {
                 "no time is restorable until all parts have a follower, and then a backup".into()
             }
-            (None, None) => {
-                "no time is restorable, because no complete backup was made while the archive went on".into()
-            }
+            None => "no time is restorable, because no complete backup was made while the archive went on".into(),
         };
         let cause = lost.map(|lost| format!(", because {lost}")).unwrap_or_default();
         BackupError::NotRestorable { why: format!("{} cannot be restored{cause}; {nearest}", shown_time(time)) }
@@ -482,4 +478,14 @@ impl Base {
     pub fn new(name: &BackupName, anchor: Option<Anchor>) -> Option<Base> {
         Some(Base { began: name.began()?, name: name.clone(), anchor: anchor? })
     }
+}
+
+/// The end of a refusal, which names the restorable times on both sides of the wanted one.
+pub(super) fn nearest_times(before: Option<Timestamp>, after: Option<Timestamp>) -> Option<String> {
+    Some(match (before.map(shown_time), after.map(shown_time)) {
+        (Some(before), Some(after)) => format!("the nearest restorable times are {before} and {after}"),
+        (Some(before), None) => format!("the latest restorable time is {before}"),
+        (None, Some(after)) => format!("the earliest restorable time is {after}"),
+        (None, None) => return None,
+    })
 }

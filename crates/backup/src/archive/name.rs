@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt, time::Duration};
 
 pub const VOLUMES: &str = "volumes";
-const CHUNKS: &str = "chunks";
+pub const CHUNKS: &str = "chunks";
 
 /// The finding of a verification about one chunk, which is kept in the store.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -133,7 +133,7 @@ impl VolumeId {
         format!("{}/{}{chunk}", self.directory(), note.prefix())
     }
 
-    fn parse(text: &str) -> Option<VolumeId> {
+    pub(super) fn parse(text: &str) -> Option<VolumeId> {
         let (began, salt) = text.split_once('-')?;
         Some(VolumeId { began: parse_time(began)?, salt: u32::from_str_radix(salt, 16).ok()? })
     }

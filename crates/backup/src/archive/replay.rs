@@ -3,7 +3,7 @@
 use super::{
     ArchivePart, Bridge,
     chunk::{Decoded, Mark, fields},
-    index::{Archive, Base, Located},
+    index::{Archive, Base, Located, nearest_times},
     name::{Anchor, ChunkName, Cut, rounded_down, shown_time},
 };
 use crate::{Backup, BackupError, Repository, SourceSet, limits, words::BROKEN_ARCHIVE};
@@ -16,6 +16,8 @@ use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
 };
+
+const LOST_SCHEMA: &str = "the schema of that time is lost";
 
 #[derive(Clone)]
 pub(crate) struct Replay {
@@ -73,10 +75,7 @@ impl Repository {
         named: Option<Backup>,
         keyspace: Option<&Name>,
     ) -> Result<Backup, BackupError> {
-        let (mut best, mut failure) = (
-            BTreeMap::<ArchivePart, (Cut, &Base)>::new(),
-            BackupError::failed("the archive has no mark for that time"),
-        );
+        let (mut best, mut failure) = (BTreeMap::<ArchivePart, (Cut, &Base)>::new(), None);
         let of_named = |error| match (error, &named) {
             (BackupError::NotRestorable { why }, Some(backup)) => {
                 BackupError::NotRestorable { why: format!("from backup {}, {why}", backup.name) }
@@ -88,7 +87,7 @@ impl Repository {
             match self.cut_at(&archive, &located, time, keyspace) {
                 Ok(cut) if best.get(&part).is_some_and(|(best, _)| best.complete_until >= cut.complete_until) => {}
                 Ok(cut) => _ = best.insert(part, (cut, located.base)),
-                Err(error @ BackupError::NotRestorable { .. }) => failure = error,
+                Err(BackupError::NotRestorable { why }) => failure = Some((why, located.chunk)),
                 Err(error) => return Err(error),
             }
         }
@@ -97,8 +96,19 @@ impl Repository {
                 Cut::of_parts(part.division().map(|part| Some(best.get(&part)?.0)).collect::<Option<_>>()?)?;
             Some((cut, others, best[part].1))
         };
-        let (cut, others, base) =
-            best.keys().filter_map(of_division).max_by_key(|(cut, ..)| cut.complete_until).ok_or(failure)?;
+        let Some((cut, others, base)) = best.keys().filter_map(of_division).max_by_key(|(cut, ..)| cut.complete_until)
+        else {
+            let (mut why, chunk) =
+                failure.ok_or_else(|| BackupError::failed("the archive has no mark for that time"))?;
+            if why.starts_with(LOST_SCHEMA) {
+                let cluster = archive.volume(chunk.volume).map(|it| it.cluster);
+                let own = archive.of_cluster(cluster);
+                let (before, after) =
+                    self.nearest_with_catalog(&own.of_part(own.part_of(chunk)), &own.intervals(bases), time)?;
+                why = format!("{why}; {}", nearest_times(before, after).as_deref().unwrap_or("no time is restorable"));
+            }
+            return Err(BackupError::NotRestorable { why });
+        };
         let mut backup = named.map_or_else(|| Backup::salvage(self, &base.name), Ok)?;
         backup.go_on_in(self, archive, cut, others, Vec::new()).map(|()| backup)
     }
@@ -117,9 +127,7 @@ impl Repository {
         };
         // Another follower may have an intact catalog of that time.
         let catalog = self.catalog(name.volume, mark.catalog).map_err(|error| match error.is_damage() {
-            true => BackupError::NotRestorable {
-                why: format!("the schema of that time is lost, because {error}; `kula backup verify` finds the times that are left"),
-            },
+            true => BackupError::NotRestorable { why: format!("{LOST_SCHEMA}, because {error}") },
             false => error,
         })?;
         // A keyspace that has only just fallen behind is restored up to its own time.
@@ -239,7 +247,15 @@ impl Backup {
     /// Adds the archive up to the marks of an order, if it has any, with their schema and roles. Reads no writes yet.
     pub(crate) fn go_on_to(&mut self, repository: &Repository, sources: Option<&SourceSet>) -> Result<(), BackupError> {
         let Some(SourceSet { cut: Some(cut), other_cuts, bridges, .. }) = sources else { return Ok(()) };
-        self.go_on_in(repository, repository.archive()?, *cut, other_cuts.clone(), bridges.clone())
+        let base_schema = self.schema.clone();
+        match self.go_on_in(repository, repository.archive()?, *cut, other_cuts.clone(), bridges.clone()) {
+            Err(BackupError::Missing { .. }) => {
+                // The first try may have joined the schemas of some parts.
+                self.schema = base_schema;
+                self.go_on_in(repository, repository.salvaged_archive()?, *cut, other_cuts.clone(), bridges.clone())
+            }
+            joined => joined,
+        }
     }
 
     pub(super) fn go_on_in(

@@ -1,7 +1,7 @@
 //! A store in a folder. An object gets its name only after its bytes are synced, so a crash leaves no partial one.
 
 use super::{Existing, Listed, Objects, Page};
-use crate::{BackupError, limits::STEP_BYTES};
+use crate::{BackupError, archive::CHUNKS, limits::STEP_BYTES};
 use bytes::Bytes;
 use kula_disk::{Access, Disk, DiskError, OsDisk};
 use kula_resources::courtesy::in_steps;
@@ -72,7 +72,9 @@ impl Objects for Folder {
     fn list(&self, directory: &str, _: Option<String>) -> Result<Page, BackupError> {
         let mut page = Page::default();
         for name in found(self.0.list(directory))?.unwrap_or_default() {
-            page.objects.extend(self.size(&format!("{directory}/{name}"))?.map(|bytes| Listed { name, bytes }));
+            // The entries of `CHUNKS` are directories, which have no size.
+            let size = if directory == CHUNKS { Some(0) } else { self.size(&format!("{directory}/{name}"))? };
+            page.objects.extend(size.map(|bytes| Listed { name, bytes }));
         }
         Ok(page)
     }

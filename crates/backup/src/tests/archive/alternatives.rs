@@ -179,3 +179,64 @@ fn a_mask_is_found_in_the_archive_however_long_ago_its_table_was_dropped() {
         assert_eq!(Vec::from_iter(world.repository.masked_later(&source).unwrap()), ["kv.t.value"]);
     }
 }
+
+/// An archive whose volumes follow each other.
+fn world_of_three_volumes() -> World {
+    let mut world = World::archived();
+    world.ticks(11);
+    for _ in 0..2 {
+        world.start(0);
+        world.ticks(12);
+    }
+    assert_eq!(world.repository.volumes().unwrap().len(), 3);
+    world
+}
+
+#[test]
+fn volumes_without_markers_are_found_by_their_chunks_and_hide_no_lost_chunk() {
+    for lost in 1..8 {
+        let world = world_of_three_volumes();
+        let (volumes, archive) = (world.repository.volumes().unwrap(), world.repository.archive().unwrap());
+        for (_, volume) in volumes.values().enumerate().filter(|(number, _)| (lost >> number) & 1 == 1) {
+            world.harm(&volume.object(), true);
+        }
+        let time = world.now - 5 * SECOND;
+        let goal = Goal::Time(at(time), None);
+        assert!(world.restore(time).is_err() && world.search(&goal, false).is_some(), "{lost}");
+        let second = volumes.values().nth(1).unwrap();
+        world.harm(&archive.chunk(second.id, second.first).unwrap().object(), true);
+        assert!(world.search(&goal, false).is_none(), "{lost}");
+    }
+}
+
+#[test]
+fn the_refusal_for_a_lost_catalog_names_the_nearest_times_that_restore() {
+    for deletes in [false, true] {
+        let world = world_of_three_volumes();
+        let second = *world.repository.volumes().unwrap().keys().nth(1).unwrap();
+        for (object, _) in world.repository.archive().unwrap().catalogs_before(second, u32::MAX) {
+            world.harm(&object, deletes);
+        }
+        let refusal = world.restore(START + 19 * SECOND).unwrap_err().to_string();
+        let restores = |second: &i64| world.restore(START + second * SECOND).is_ok();
+        let [before, after] = [(0..19).rfind(restores), (19..37).find(restores)]
+            .map(|second| crate::shown_time(at(START + second.unwrap() * SECOND)));
+        assert!(refusal.contains(&format!("the nearest restorable times are {before} and {after}")), "{refusal}");
+    }
+}
+
+#[test]
+fn the_anchor_tells_the_cluster_of_a_backup_without_parts_in_a_shared_store() {
+    let mut world = World::archived();
+    let (old, cluster) = (world.ring.cluster, kula_types::ClusterId("7".repeat(32).parse().unwrap()));
+    world.ring = Ring::new(kula_placement::RingFacts { cluster, ..world.ring.facts().clone() }).unwrap();
+    world.start(0);
+    world.tick();
+    world.back_up();
+    for (name, cluster) in world.backups.keys().zip([old, cluster]) {
+        world.harm(&name.part(world.ring.nodes[0].id), true);
+        assert_eq!(world.repository.cluster_by_anchor(name), Ok(Some(cluster)));
+        world.harm(&name.manifest(), false);
+        assert_eq!(world.repository.cluster_by_anchor(name), Ok(None));
+    }
+}

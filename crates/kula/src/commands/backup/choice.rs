@@ -135,7 +135,11 @@ impl<'a> Store<'a> {
 
     /// The source that stands in for a named backup of which no part can be read. Fails unless its cluster is beyond doubt.
     fn in_place_of(&self, search: &Search<'_>, name: BackupName, error: BackupError) -> Result<Chosen, Failure> {
-        match (self.clusters.get(&name), &self.tenures[..]) {
+        let known = match self.clusters.get(&name) {
+            Some(cluster) => Some(*cluster),
+            None => self.repository.cluster_by_anchor(&name)?,
+        };
+        match (known.as_ref(), &self.tenures[..]) {
             (Some(cluster), _) | (None, [Tenure { cluster, .. }]) => {
                 search.or_another(Err(error), Goal::Backup(name), Some(*cluster))
             }
