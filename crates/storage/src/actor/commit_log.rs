@@ -197,7 +197,9 @@ impl Handler<AwaitChanges> for CommitLogActor {
         let Some(watch) = self.watches().add(&query, reply) else { return };
         ctx.run_later(wait, move |actor, _| actor.watches().end(watch));
         // The watch sees only later appends, so a read looks for the earlier ones.
-        self.write(ctx);
+        if self.machine.gathers_change_of(query.table) {
+            self.write(ctx);
+        }
         let me = ctx.actor_ref().clone();
         let reply = Reply::new(move |page: Result<_, Lost>| {
             if !page.as_ref().is_ok_and(is_idle) {

@@ -199,6 +199,11 @@ impl CommitLogMachine {
         self.log.copied_until().is_some() && !self.changed_tables.contains(&table)
     }
 
+    /// Whether the batch that is being gathered has a change of this table.
+    pub fn gathers_change_of(&self, table: TableId) -> bool {
+        self.batch.iter().flat_map(|records| &records.changes).any(|change| change.table == table)
+    }
+
     pub fn log(&self) -> &CommitLog {
         &self.log
     }

@@ -391,7 +391,7 @@ impl ChangeLog {
         }
         while let Some(excess @ 1..) = self.bulk.bytes().checked_sub(self.bulk_bytes_max) {
             let spares_unread = excess <= limits::CHANGE_BULK_OVERDRAFT_BYTES;
-            if !self.bulk.delete_of_largest(|table| self.readers.slowest(table).filter(|_| spares_unread)) {
+            if !self.bulk.delete_of_largest(|table| self.readers.needed(table).filter(|_| spares_unread)) {
                 break;
             }
         }

@@ -15,10 +15,30 @@ pub(super) struct Readers {
 struct Reader {
     query: ChangeQuery,
     read: Position,
+    trail: Trail,
     heard: Mono,
-    /// The end of the wait for this reader. A request for a new position or for the head puts it off.
+    /// The end of the wait for this reader. A request for a new position, a later time or the head puts it off.
     counts_until: Mono,
     is_closed: bool,
+}
+
+/// Two earlier positions of a reader. A stream that breaks resumes at the last cursor that its consumer has stored.
+#[derive(Clone, Copy)]
+struct Trail {
+    older: Position,
+    newer: Position,
+    newer_at: Mono,
+}
+
+impl Trail {
+    fn after(known: Option<Trail>, read: Position, now: Mono) -> Trail {
+        let is_recent = |trail: &Trail| now.since(trail.newer_at) < limits::CHANGE_READER_PATIENCE;
+        known.filter(is_recent).unwrap_or(Trail {
+            older: known.map_or(read, |it| it.newer),
+            newer: read,
+            newer_at: now,
+        })
+    }
 }
 
 impl Readers {
@@ -33,16 +53,26 @@ impl Readers {
                 known.is_closed = true;
                 known.counts_until = known.counts_until.min(now.after(limits::CHANGE_READER_PATIENCE));
             }
-            (ChangesFrom::After(place), Some(known)) if known.read == place.position() && known.read != head => {
+            (ChangesFrom::After(place), Some(known))
+                if known.read == place.position() && known.read != head && query.until <= known.query.until =>
+            {
                 known.heard = now;
             }
             (ChangesFrom::After(place), known) if has_room || known.is_some() => {
+                let trail = Trail::after(known.map(|known| known.trail), place.position(), now);
                 let is_feed = query.follows_one().is_some();
                 let counts_until =
                     now.after(if is_feed { limits::CHANGE_FEED_PATIENCE } else { limits::CHANGE_READER_PATIENCE });
                 self.by_number.insert(
                     number,
-                    Reader { query: query.clone(), read: place.position(), heard: now, counts_until, is_closed: false },
+                    Reader {
+                        query: query.clone(),
+                        read: place.position(),
+                        trail,
+                        heard: now,
+                        counts_until,
+                        is_closed: false,
+                    },
                 );
             }
             _ => {}
@@ -57,7 +87,15 @@ impl Readers {
 
     /// The position of a table's slowest reader.
     pub fn slowest(&self, table: TableId) -> Option<Position> {
-        let counts = |reader: &&Reader| reader.query.has_table(table) && self.now < reader.counts_until;
-        self.by_number.values().filter(counts).map(|reader| reader.read).min()
+        self.of(table).map(|reader| reader.read).min()
+    }
+
+    /// The earliest position to which a reader of the table may return.
+    pub fn needed(&self, table: TableId) -> Option<Position> {
+        self.of(table).map(|reader| reader.read.min(reader.trail.older)).min()
+    }
+
+    fn of(&self, table: TableId) -> impl Iterator<Item = &Reader> {
+        self.by_number.values().filter(move |reader| reader.query.has_table(table) && self.now < reader.counts_until)
     }
 }

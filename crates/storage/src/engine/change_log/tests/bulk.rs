@@ -146,3 +146,20 @@ fn a_pointer_has_these_bytes_and_no_others_decode() {
     assert_eq!((record::Pointer::decode(&bytes), Mutation::address_of(&bytes)), (Some(pointer), None));
     assert!((0..bytes.len()).all(|length| record::Pointer::decode(&bytes[..length]).is_none()));
 }
+
+#[test]
+fn bulk_changes_that_a_stream_has_just_read_stay_for_its_resume() {
+    let (mut node, now) = (start(&SimDisk::new(1)), Mono::default());
+    settle(&mut node);
+    let head = |node: &Node| ChangesFrom::After(node.changes.open.as_ref().unwrap().durable);
+    let stored = ChangeQuery::new(head(&node), BIG, Token::MIN..=Token::MAX, 1);
+    page(&mut node, stored.from, now);
+    (0..100).for_each(|_| log(&mut node, BIG, 1, ChangeKind::Bulk));
+    settle(&mut node);
+    for (seconds, has_hole) in [(1, false), (31, false), (62, true)] {
+        let from = head(&node);
+        page(&mut node, from, now.after(Duration::from_secs(seconds)));
+        node.changes.trim(at(0));
+        assert_eq!(node.changes.read(&stored).unwrap().unwrap().has_hole, has_hole, "{seconds} s");
+    }
+}
