@@ -19,11 +19,25 @@ pub(super) struct Marks {
     weight: usize,
     /// The most weight between two marks. It doubles at first, so that a stream that always breaks early still advances.
     weight_max: usize,
+    /// The number of marks since the last event.
+    without_events: usize,
 }
 
 impl Marks {
     pub fn new(due: Mono, ends_after: Option<Timestamp>) -> Marks {
-        Marks { due, promised: None, ends_after, weight: 0, weight_max: limits::EVENTS_BEFORE_FIRST_MARK }
+        Marks {
+            due,
+            promised: None,
+            ends_after,
+            weight: 0,
+            weight_max: limits::EVENTS_BEFORE_FIRST_MARK,
+            without_events: 0,
+        }
+    }
+
+    /// The end of a wait for pages. A new schema or ring ends no wait, so only an idle feed sleeps until its next mark.
+    pub fn wait_until(&self, now: Mono) -> Mono {
+        if self.without_events > 1 { self.due } else { self.due.min(now.after(limits::IDLE_POLL_EVERY)) }
     }
 }
 
@@ -36,6 +50,7 @@ impl Feed {
             self.write_mark(false);
         }
         self.marks.weight += weight;
+        self.marks.without_events = 0;
         lines.into_iter().for_each(|line| self.out.extend_from_slice(&line));
     }
 
@@ -93,6 +108,7 @@ impl Feed {
             .end_line(&mut self.out);
         self.logs.marked();
         self.marks.weight = 0;
+        self.marks.without_events += 1;
     }
 
     /// The reason why a mark is not recent, or covers only quorum writes.

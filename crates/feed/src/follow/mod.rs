@@ -140,8 +140,7 @@ impl Feed {
         } else if next.is_some() {
             tokio::time::sleep(limits::LEVEL_CHECK_EVERY).await;
         } else {
-            // A new schema or ring does not end the wait, so the wait is kept short.
-            let until = self.marks.due.min(now.after(limits::IDLE_POLL_EVERY));
+            let until = self.marks.wait_until(now);
             self.logs.wait(self.snapshot.iter().map(Snapshot::wake_at).fold(until, Mono::min)).await;
         }
         Ok(())
