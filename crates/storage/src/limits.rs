@@ -320,7 +320,7 @@ pub const INDEX_DAMAGE_RETRY_TICKS: u32 = 150;
 /// Terms from which a run of a memtable's index is sorted and closed. A search reads all of the open run, and bisects each other.
 pub const INDEX_RUN_POSTINGS: usize = 2_048;
 
-/// Candidates of a page that a shard compares with its rows: so many, and one in so many more. A stale one has it compare all.
+/// The sample of a page of n candidates has `CHECKED_AT_LEAST + n / CHECKED_ONE_IN`. If any is stale, the shard checks all n.
 pub const CHECKED_AT_LEAST: usize = 3;
 pub const CHECKED_ONE_IN: usize = 32;
 

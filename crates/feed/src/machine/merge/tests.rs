@@ -42,7 +42,7 @@ fn index_of(node: NodeId) -> usize {
 }
 
 fn place(index: usize) -> LogPlace {
-    LogPlace::new(Position { segment: 0, offset: index as u32 }, 1)
+    LogPlace::new(Position { segment: 0, offset: u32::try_from(index).unwrap() }, 1)
 }
 
 fn encoded(write: usize) -> Blob {
@@ -138,7 +138,7 @@ impl World {
         for job in plan.jobs.iter().take(jobs_max) {
             let (key, part) = (u32::from_be_bytes(job.target.key.as_bytes().try_into().unwrap()), &job.target.part);
             let (first, end) = (row_at(part.start().unwrap()), row_at(&part.end().unwrap()));
-            let rows = first..end.min(first + limits::ROWS_OF_A_READ as u32);
+            let rows = first..end.min(first + u32::try_from(limits::ROWS_OF_A_READ).unwrap());
             for ((_, row), writes) in self.stored[index_of(lane)].range((key, rows.start)..(key, rows.end)) {
                 self.shown.extend(writes.iter().map(|write| (*write, *row)));
             }
@@ -172,7 +172,7 @@ impl World {
 
 /// Writes to different partitions, and the number of their rows.
 fn distinct(random: &mut Random, seed: u64) -> (Vec<Written>, usize) {
-    let (count, width) = [(5_000, 1), (80, 70), (3, 2_000)][seed as usize % 3];
+    let (count, width) = [(5_000, 1), (80, 70), (3, 2_000)][usize::try_from(seed).unwrap() % 3];
     let write = |key| Written { key, rows: 0..width, is_range: width > 100 && random.percent(50) };
     ((0..count).map(write).collect(), (count * width) as usize)
 }
@@ -182,7 +182,7 @@ fn a_consumer_whose_stream_breaks_all_the_time_gets_each_row_once() {
     for seed in 0..6 {
         let mut random = Random::new(seed);
         let (writes, rows) = distinct(&mut random, seed);
-        let mut world = World::new(random, 3 + 4 * (seed as usize % 2), writes, 0);
+        let mut world = World::new(random, 3 + 4 * (usize::try_from(seed).unwrap() % 2), writes, 0);
         world.grow(usize::MAX);
         while (0..3).all(|_| world.turn(usize::MAX)) && world.turn(37) {
             world.resume();
@@ -196,7 +196,7 @@ fn the_death_of_the_node_that_leads_repeats_few_events() {
     for seed in 0..12 {
         let mut random = Random::new(seed);
         let ((writes, rows), stop) = (distinct(&mut random, seed), 1_500 + random.below(3_000));
-        let mut world = World::new(random, 3 + 4 * (seed as usize % 2), writes, 0);
+        let mut world = World::new(random, 3 + 4 * (usize::try_from(seed).unwrap() % 2), writes, 0);
         world.grow(usize::MAX);
         while world.events < stop && world.turn(usize::MAX) {}
         world.dead = world.merge.last_turn.map(index_of);
@@ -211,11 +211,16 @@ fn no_write_is_missed_while_overlapping_writes_reach_some_replicas_and_streams_b
     for seed in 0..20 {
         let mut random = Random::new(seed);
         let write = |_| {
-            let (first, width) = (random.below(12) as u32, *random.pick(&[1, 1, 1, 1, 1, 1, 2, 5, 9, 450]));
-            Written { key: random.below(3) as u32, rows: first..first + width, is_range: random.percent(40) }
+            let (first, width) =
+                (u32::try_from(random.below(12)).unwrap(), *random.pick(&[1, 1, 1, 1, 1, 1, 2, 5, 9, 450]));
+            Written {
+                key: u32::try_from(random.below(3)).unwrap(),
+                rows: first..first + width,
+                is_range: random.percent(40),
+            }
         };
         let writes = (0..80).map(write).collect();
-        let mut world = World::new(random, 3 + seed as usize % 2, writes, 40);
+        let mut world = World::new(random, 3 + usize::try_from(seed).unwrap() % 2, writes, 40);
         for _ in 0..100 {
             match world.random.below(8) {
                 0 => world.resume(),
