@@ -2,7 +2,7 @@
 
 use super::{Action, backup, damage, interrupt, prune, when, write};
 use crate::{
-    archive::stand_in::StandIn,
+    archive::stand_in,
     drill::Drill,
     failure::{Outcome, wrong},
     model::{Known, ring::Names, sources::Backup},
@@ -90,9 +90,7 @@ fn restore(drill: &mut Drill, index: usize, accepts_loss: bool) -> Outcome<bool>
     let line = format!("backup restore --from STORE {choice} {loss} {verify}");
     let job = interrupt::run(drill, &line, if is_sure { 20 } else { 0 })?;
     let ended = &job.ended;
-    if let Some(stand_in) = StandIn::of(drill, &chosen, ended)? {
-        return stand_in.judge_cluster(drill).map(|()| true);
-    }
+    let has_stand_in = stand_in::is_used(drill, &chosen, ended)?;
     let is_short = ended.is(3) && !is_sure;
     // A sloppy keyspace that is short does not keep a strict one from its restore, unless damage may be the cause.
     let with_tables = chosen.keyspace.as_ref().filter(|it| !it.tables.is_empty());
@@ -109,7 +107,7 @@ fn restore(drill: &mut Drill, index: usize, accepts_loss: bool) -> Outcome<bool>
         drill.count("cluster restores refused");
         return drill.check_definitions().map(|()| false);
     }
-    if !is_short && (!job.is_done() || coverage.is_short == Known::Yes) {
+    if !is_short && (!job.is_done() || (coverage.is_short == Known::Yes && !has_stand_in)) {
         return wrong(format!("copies are short: {:?}, but the restore ended with {ended}", coverage.is_short));
     }
     if choice.is_empty()

@@ -6,7 +6,7 @@ use super::{
     when, write,
 };
 use crate::{
-    archive::stand_in::StandIn,
+    archive::stand_in,
     consumer::Passage,
     drill::Drill,
     failure::{Outcome, wrong},
@@ -207,8 +207,10 @@ fn attempt(drill: &mut Drill, source: &Source, request: &Request) -> Outcome<boo
     let job = interrupt::run(drill, &line, if is_sure { 15 } else { 0 })?;
     let Job { ended, .. } = &job;
     let backup = drill.backups.iter().find(|it| ended.is(0) && Some(&it.name) == source.id.backup.as_ref()).cloned();
-    if let Some(stand_in) = backup.map(|backup| StandIn::of(drill, &backup, ended)).transpose()?.flatten() {
-        return judge_stand_in(drill, source, &request.target, &stand_in).map(|()| true);
+    if let Some(backup) = backup
+        && stand_in::is_used(drill, &backup, ended)?
+    {
+        return judge(drill, source, &request.target, false).map(|()| true);
     }
     let is_short = ended.is(3) && request.accepts_loss;
     if !job.is_done() && !is_short {
@@ -232,27 +234,6 @@ fn attempt(drill: &mut Drill, source: &Source, request: &Request) -> Outcome<boo
         return wrong(format!("copies are short: {:?}, but the restore ended with {ended}", source.coverage.is_short));
     }
     judge(drill, source, &request.target, is_short).map(|()| true)
-}
-
-/// The archive may also bring writes from just after the backup. The model cannot know which, so the table is then dropped.
-fn judge_stand_in(drill: &mut Drill, source: &Source, name: &str, stand_in: &StandIn) -> Outcome {
-    if stand_in.is_exact(&source.name, &source.table) {
-        return judge(drill, source, name, false);
-    }
-    // The history of a consumer has no place for unknown rows.
-    drill.forget_consumers(name);
-    match (stand_in.table(&source.name), drill.table(name).is_some()) {
-        (Some((least, most)), false) => {
-            adopt(drill, &most, source.replication, name)?;
-            drill.table_mut(name).log.join(&most.log);
-            drill.reader(name).scan_between(&least.log)?;
-        }
-        _ => {
-            drill.count("archive: restores in place of a damaged backup, not judged");
-            enter(drill, source.replication, name)?;
-        }
-    }
-    discard(drill, name)
 }
 
 fn check_unchanged(drill: &Drill, request: &Request) -> Outcome {

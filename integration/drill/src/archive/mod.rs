@@ -36,8 +36,6 @@ pub struct Archive {
     started: usize,
     /// The model at times when no statement or command was under way, oldest first.
     moments: Vec<(i64, Option<Keyspace>)>,
-    /// The same for the clusters that were lost.
-    former_moments: Vec<(i64, Option<Keyspace>)>,
     /// The times whose marks have all that came before and nothing else, each with its chain.
     exact: Vec<(i64, String)>,
     /// The cluster's backups, each with a time after it and the chain that was the newest before it.
@@ -186,17 +184,10 @@ pub fn close(drill: &mut Drill, seed: u64, step: u64) -> Outcome {
 
 /// Turns the archive on, and makes its first backup.
 fn begin(drill: &mut Drill) -> Outcome {
-    let Archive { started, mut former_moments, moments, .. } = std::mem::take(drill.archive());
-    former_moments.extend(moments);
+    let started = drill.archive().started;
     let [for_marks, for_gaps] = [&drill.cluster; 2].map(Logs::begin);
-    drill.archive = Some(Archive {
-        cluster: Some(drill.cluster.number),
-        started,
-        former_moments,
-        for_marks,
-        for_gaps,
-        ..Archive::default()
-    });
+    drill.archive =
+        Some(Archive { cluster: Some(drill.cluster.number), started, for_marks, for_gaps, ..Archive::default() });
     drill.succeed("backup archive --all")?;
     start_follower(drill);
     settle(drill)?;

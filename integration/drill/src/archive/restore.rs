@@ -49,17 +49,14 @@ pub fn line(time: i64, flag: &str) -> String {
 
 /// The states of the model from the last before one time to the first after another.
 fn states(drill: &Drill, from: i64, to: i64) -> Vec<Option<Keyspace>> {
-    states_in(&drill.archive.as_ref().unwrap().moments, from, to)
-}
-
-pub fn states_in(moments: &[(i64, Option<Keyspace>)], from: i64, to: i64) -> Vec<Option<Keyspace>> {
+    let moments = &drill.archive.as_ref().unwrap().moments;
     let first = moments.iter().rposition(|(time, _)| *time <= from).unwrap_or(0);
     let last = moments.iter().position(|(time, _)| *time >= to).unwrap_or(moments.len() - 1);
     moments[first..=last.max(first)].iter().map(|(_, keyspace)| keyspace.clone()).collect()
 }
 
 /// The table in the first and the last of these states; `None` if more than writes happened to it.
-pub fn only_written(states: &[Option<Keyspace>], name: &str) -> Option<(Table, Table)> {
+fn only_written(states: &[Option<Keyspace>], name: &str) -> Option<(Table, Table)> {
     let tables: Vec<&Table> = states.iter().map(|state| state.as_ref()?.tables.get(name)).collect::<Option<_>>()?;
     let (first, last) = (tables[0], tables[tables.len() - 1]);
     let is_same =

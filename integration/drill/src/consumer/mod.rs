@@ -95,10 +95,6 @@ impl Drill<'_> {
         self.consumers.iter_mut().for_each(|consumer| consumer.feed.is_severed |= consumer.node == node);
     }
 
-    pub fn forget_consumers(&mut self, table: &str) {
-        self.consumers.retain(|consumer| consumer.name != table);
-    }
-
     /// Enters the model's tables into the consumers' histories. It must run between any two changes of a table.
     pub fn note_history(&mut self) {
         self.note_passage("", Passage::Direct);
