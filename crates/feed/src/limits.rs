@@ -103,6 +103,3 @@ pub const KEYSPACE_LAG_MAX: Duration = Duration::from_millis(1_500);
 const _: () = assert!(ROWS_OF_A_READ + 2 <= EVENTS_BETWEEN_MARKS);
 const _: () = assert!(WAIT_MAX.as_secs() < READER_SILENCE.as_secs() && WAIT_MAX.as_secs() < PAGE_TIMEOUT.as_secs());
 const _: () = assert!(WRITE_SPAN.as_secs() <= kula_storage::limits::CHANGES_SINCE_MARGIN.as_secs());
-
-/// Memory for the range tombstones that a stream has shown, about 1,000. Past it all are forgotten, and a replacement may repeat.
-pub(crate) const DELETED_RANGES_BYTES: usize = 256 << 10;

@@ -75,7 +75,6 @@ impl Feed {
             last = replace.is_ok().then(|| Object::event("replaced").into_line());
             first = Some(self.or_unreadable(key, part, replace)?);
             self.merge.rows.note_replacement(partition, &span, &shown);
-            self.merge.seen.note_ranges(&self.renderer.table, key, self.ring.token(key), &span, &found.ranges);
         } else {
             let page = source.filter(|node| witnesses.contains(node)).and_then(|node| self.merge.page_number(node));
             shown.retain(|(part, line)| self.merge.rows.note(partition, part, line, page));
@@ -92,7 +91,6 @@ impl Feed {
             Ok(lines) => lines,
             Err(error) => vec![self.or_unreadable(key, &Part::Range(Span::default()), Err(error.to_string()))?],
         };
-        self.merge.seen.note_ranges(&self.renderer.table, key, self.ring.token(key), &Span::default(), &delta.ranges);
         self.emit(lines);
         Ok(())
     }

@@ -2,7 +2,6 @@
 
 mod archive_marks;
 mod catch_up;
-mod deleted_ranges;
 mod merge;
 #[cfg(test)]
 mod model;

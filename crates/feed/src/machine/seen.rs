@@ -3,17 +3,15 @@
 //! A copy is known by its bytes, by the id that a restore has given it, or by its rows and tombstones. The last is needed because a
 //! repair brings a late replica the same data in another mutation.
 
-use super::{
-    deleted_ranges::DeletedRanges,
-    targets::{Span, spans},
-};
+use super::targets::{Span, spans};
 use crate::limits;
 use kula_lattice::{Mutation, Partition, RangeFloors, RestoredId, Row, Slice, codec::encode_row};
 use kula_schema::Table;
-use kula_types::{ClusteringKey, Key, Map, PartitionKey, TableId, Token};
+use kula_types::{ClusteringKey, Key, Map};
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     hash::{Hash, Hasher},
+    sync::{Mutex, PoisonError},
 };
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -22,6 +20,9 @@ const OF_PART: u128 = 1 << 126;
 const OF_RESTORED: u128 = 1 << 127;
 /// A feed remembers one part and one restored group for this many writes.
 const WRITES_FOR_ONE: usize = 4;
+/// Deleted ranges whose bounds a feed remembers, and the bytes of both bounds.
+const RANGES_MAX: usize = 256;
+const RANGE_BYTES_MAX: usize = 256;
 
 #[derive(Default)]
 pub struct Seen {
@@ -29,7 +30,31 @@ pub struct Seen {
     parts: Generations<u128, ()>,
     /// A bit for each mutation of a restored group.
     restored: Generations<u64, u128>,
-    ranges: DeletedRanges,
+    /// An index into `parts`, which `sift` fills before it is known whether a range will be sent.
+    ranges: Mutex<DeletedRanges>,
+}
+
+/// The end and the hash of deleted ranges, by partition, tombstone and start. A repair has a range only as far as its page reaches.
+#[derive(Default)]
+struct DeletedRanges(BTreeMap<(u128, Key, ClusteringKey), (Option<ClusteringKey>, u128)>);
+
+impl DeletedRanges {
+    /// The hash of a range with the same tombstone that encloses this one.
+    fn enclosing(&self, partition: u128, floor: Key, span: &Span) -> Option<u128> {
+        let before = (partition, floor, ClusteringKey::default())..=(partition, floor, span.from.clone());
+        let reaches = |end: &ClusteringKey| span.to.as_ref().is_some_and(|to| to <= end);
+        self.0.range(before).find(|(_, (end, _))| end.as_ref().is_none_or(reaches)).map(|(_, (_, hash))| *hash)
+    }
+
+    fn add(&mut self, partition: u128, floor: Key, Span { from, to }: &Span, hash: u128) {
+        if self.0.len() >= RANGES_MAX {
+            self.0.clear();
+        }
+        let copy = |key: &ClusteringKey| ClusteringKey::copy_from(key.as_bytes());
+        if to.iter().chain([from]).map(|key| key.as_bytes().len()).sum::<usize>() <= RANGE_BYTES_MAX {
+            self.0.insert((partition, floor, copy(from)), (to.as_ref().map(copy), hash));
+        }
+    }
 }
 
 /// Two generations, so that the older can be forgotten at once.
@@ -70,8 +95,8 @@ impl Seen {
             write.delta = Partition::default();
         }
         // A restore can bring back a row that was sent before its delete. So can an accepted loss, after a purge.
-        let is_restored = RestoredId::of(write).is_some();
-        let mut name = Name::of_partition(table, write.table, &write.key, write.token);
+        let (is_restored, mut name) = (RestoredId::of(write).is_some(), Name::default());
+        (write.table.0, write.key.as_bytes(), table.purged_at(write.token)).hash(&mut name);
         let (of_partition, partition) = (name.0.len(), xxh3_128(&name.0));
         let mut if_new = |piece: Piece<'_>| {
             name.0.truncate(of_partition);
@@ -89,22 +114,20 @@ impl Seen {
         let (delta, mut ranges) = (&mut write.delta, RangeFloors::new());
         delta.floor.take_if(|floor| if_new(Piece::Floor(*floor)).is_none());
         for (span, floor) in spans(&delta.ranges) {
-            let slice = span.slice();
-            if !self.ranges.has(partition, &span, floor) && if_new(Piece::Range(&slice, floor)).is_some() {
+            let (mut known, slice) = (self.ranges.lock().unwrap_or_else(PoisonError::into_inner), span.slice());
+            let enclosing = known.enclosing(partition, floor, &span);
+            if (is_restored || !enclosing.is_some_and(|hash| self.contains(hash)))
+                && let Some(hash) = if_new(Piece::Range(&slice, floor))
+            {
+                if enclosing.is_none() {
+                    known.add(partition, floor, &span, hash);
+                }
                 ranges.cover(slice.from, slice.to, floor);
             }
         }
         delta.ranges = ranges;
         delta.statics.take_if(|row| if_new(Piece::Row(None, row)).is_none());
         delta.rows.retain(|clustering, row| if_new(Piece::Row(Some(clustering), row)).is_some());
-    }
-
-    /// Notes the range tombstones that the events of a span have shown, whichever write brings them later.
-    pub fn note_ranges(&mut self, table: &Table, key: &PartitionKey, token: Token, span: &Span, shown: &RangeFloors) {
-        if !shown.is_empty() {
-            let partition = xxh3_128(&Name::of_partition(table, table.id, key, token).0);
-            self.ranges.add(partition, &shown.within(&span.slice()));
-        }
     }
 
     /// Makes generations of `count` writes, and frees the memory of much larger ones.
@@ -115,7 +138,7 @@ impl Seen {
     }
 
     pub fn heap_bytes(&self) -> usize {
-        self.writes.heap_bytes() + self.parts.heap_bytes() + self.restored.heap_bytes() + self.ranges.heap_bytes()
+        self.writes.heap_bytes() + self.parts.heap_bytes() + self.restored.heap_bytes()
     }
 
     /// Forgets the older generation of whole writes. Restored ones stay, because the replicas of a restore can be minutes apart.
@@ -145,14 +168,6 @@ enum Piece<'a> {
 /// The bytes from which the hash of a piece is made.
 #[derive(Default)]
 struct Name(Vec<u8>);
-
-impl Name {
-    fn of_partition(table: &Table, id: TableId, key: &PartitionKey, token: Token) -> Name {
-        let mut name = Name::default();
-        (id.0, key.as_bytes(), table.purged_at(token)).hash(&mut name);
-        name
-    }
-}
 
 impl Hasher for Name {
     fn write(&mut self, bytes: &[u8]) {
@@ -203,7 +218,21 @@ impl<K: Hash + Eq, V: Default> Generations<K, V> {
 mod tests {
     use super::*;
     use kula_lattice::RestoredGroup;
-    use kula_types::DecoratedKey;
+    use kula_types::{DecoratedKey, TableId, Token};
+
+    #[test]
+    fn a_range_is_known_only_within_one_of_the_same_partition_and_tombstone() {
+        let key = |byte: u8| ClusteringKey::copy_from(&[byte]);
+        let span = |from, to: Option<u8>| Span { from: key(from), to: to.map(key) };
+        let [floor, other] = [kula_types::Timestamp::MIN, kula_types::Timestamp::MAX].map(Key::delete_at);
+        let mut known = DeletedRanges::default();
+        known.add(1, floor, &span(2, Some(5)), 7);
+        known.add(1, floor, &span(8, None), 9);
+        let asked =
+            [span(2, Some(5)), span(3, Some(4)), span(9, None), span(1, Some(4)), span(3, Some(6)), span(3, None)];
+        assert_eq!(asked.map(|it| known.enclosing(1, floor, &it)), [Some(7), Some(7), Some(9), None, None, None]);
+        assert_eq!([(2, floor), (1, other)].map(|(key, floor)| known.enclosing(key, floor, &span(9, None))), [None; 2]);
+    }
 
     #[test]
     fn the_copies_of_a_restore_are_known_long_after_those_of_writes_are_forgotten() {
