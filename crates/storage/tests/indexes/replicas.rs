@@ -1,4 +1,4 @@
-//! What replicas leave out of their searches, because it is stale or fails a filter: its cost, and that no answer lacks it.
+//! Replicas leave stale and filtered entries out of their searches. These tests bound the cost, and check that no answer changes.
 
 use super::{
     views::{clustering, token_of, view},

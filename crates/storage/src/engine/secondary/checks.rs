@@ -28,7 +28,7 @@ pub(in crate::engine) struct Suspect {
 }
 
 impl Suspect {
-    /// None for a term without a key in its view, which the row may give in another form by now.
+    /// The row behind a candidate. A term without a key in its view is not checked, because its row may now give another form.
     pub(super) fn of(candidate: &DecoratedKey, index: &Secondary) -> Option<Suspect> {
         let (key, row) = if index.form().is_none() {
             let (key, row) = Candidate::of(candidate.key.as_bytes()).filter(|it| it.place.is_some())?.row;

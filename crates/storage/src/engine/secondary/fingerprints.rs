@@ -57,7 +57,7 @@ pub(super) struct Fingerprints<'a> {
 }
 
 impl<'a> Fingerprints<'a> {
-    /// None for a file from before cluster format 6 that is not rebuilt yet.
+    /// The fingerprints of a source. A file from before cluster format 6 has none until it is rebuilt.
     pub fn of(source: Source<'a>) -> Option<Self> {
         Some(Fingerprints {
             source,

@@ -80,7 +80,7 @@ impl StaleEntries {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What is known now. A search takes this together with its runs, because a later finding may be due to a write that they lack.
+    /// The stale entries known so far. A search takes them with its runs, because a later finding may be due to a write that those lack.
     pub(super) fn known(&self, scope: &Scope, now: Option<Timestamp>) -> Option<Arc<Stale>> {
         let mut scopes = self.lock();
         let at = scopes.iter().position(|(own, _)| own == scope)?;
