@@ -45,6 +45,8 @@ def bad_settings(stack: Stack) -> None:
         ("orders", {"kula.urls": f"https://{NODES[0]}:7081"}, "no node can be used"),
         ("orders", {**debezium.STATEFUL, "state.table": "shop.missing"}, "CREATE TABLE"),
         ("orders", {**debezium.STATEFUL, "state.table": "shop.no_cdc"}, "CREATE TABLE"),
+        ("orders", {**debezium.STATEFUL, "state.table": "kv.sent"}, "state.table: the keyspace kv is sloppy"),
+        ("orders", {**debezium.STATEFUL, "state.table": "missing.sent"}, "state.table: "),
         ("orders", {**debezium.STATEFUL, "state.nodes": f"{NODES[0]}:7081"}, "state.nodes: no node can be used"),
     ]:
         answer = rest("PUT", "/connector-plugins/KulaSourceConnector/config/validate", stack.config(table, settings))

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import signal
 import time
+from functools import partial
 from typing import Any
 
 from readers import WITH_SCHEMAS, FlinkTable, flink, postgres, sql, start_sink
-from stack import Stack, await_tasks, eventually, require, require_equal, rest, statement, step, stop
+from stack import REST_PORT, Stack, await_tasks, eventually, require, require_equal, rest, statement, step, stop
 
 # Flink without a key needs every record, so these topics are not compacted.
 STATELESS = {"record.format": "debezium", "topic.creation.default.cleanup.policy": "delete"}
@@ -191,6 +193,31 @@ def unreadable_rows(stack: Stack) -> None:
     await_sql(query, rows)
 
 
+def frozen_worker(stack: Stack) -> None:
+    step("a worker with transactions freezes under writes, and wakes after its task has moved")
+
+    def compare() -> None:
+        require_equal("fenced", stack.views("fenced")["fenced"], stack.tables()["shop.lines"])
+
+    for name in rest("GET", "/connectors"):
+        eventually(partial(rest, "DELETE", f"/connectors/{name}"))
+    stack.kill("worker")
+    stack.start_worker(fences=True)
+    stack.connect("lines", {**STATELESS, "name": "fenced", "topic": "fenced", "state.table": "shop.sent"})
+    eventually(compare)
+    with stack.writing():
+        time.sleep(2)
+        stack.processes["worker"].send_signal(signal.SIGSTOP)
+        time.sleep(2)
+    stack.start_worker("successor", REST_PORT + 1, fences=True)
+    stack.cql("TRUNCATE shop.lines;" + "".join(statement() for _ in range(500)))
+    eventually(compare)
+    stack.processes["worker"].send_signal(signal.SIGCONT)
+    eventually(lambda: rest("GET", "/health"))
+    stack.cql("".join(f"DELETE FROM shop.lines WHERE id = {key};" for key in range(100)))
+    eventually(compare)
+
+
 def check(stack: Stack) -> None:
     stack.cql(SCHEMA)
     with postgres():
@@ -198,3 +225,4 @@ def check(stack: Stack) -> None:
         for scenario in (types, removals, faults, large_rows, unreadable_rows):
             scenario(stack)
         await_tasks("sink", 1)
+        frozen_worker(stack)

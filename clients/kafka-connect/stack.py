@@ -24,6 +24,7 @@ TARGET = Path(__file__).resolve().parent / "target"
 KULA = os.environ.get("KULA_BINARY", "kula")
 NODES = [f"127.66.0.{number}" for number in (1, 2, 3)]
 HOST = "127.66.0.10"
+REST_PORT = 8083
 PASSWORD = "only-for-this-check"
 AUTHORIZATION = f"Bearer {PASSWORD}"
 PATIENCE_SECONDS = 90
@@ -141,6 +142,9 @@ class Stack:
             "auto.create.topics.enable": "false",
             "offsets.topic.replication.factor": "1",
             "offsets.topic.num.partitions": "1",
+            "transaction.state.log.replication.factor": "1",
+            "transaction.state.log.min.isr": "1",
+            "transaction.state.log.num.partitions": "1",
             "group.min.session.timeout.ms": "1000",
             "group.initial.rebalance.delay.ms": "0",
             "log.cleaner.dedupe.buffer.size": str(8 << 20),
@@ -150,14 +154,17 @@ class Stack:
         run(self.java("kafka.tools.StorageTool", "format", "-t", "a3VsYS1jaGVjay1rYWZrYQ", "-c", file))
         self.spawn("broker", "kafka.Kafka", file)
 
-    def start_worker(self) -> None:
+    def start_worker(self, name: str = "worker", port: int = REST_PORT, fences: bool = False) -> None:
         plugins = self.work / "plugins"
-        plugins.mkdir(exist_ok=True)
-        shutil.copy(TARGET / "kula-kafka-connect.jar", plugins)
-        shutil.copytree(TARGET / "sink", plugins / "sink", dirs_exist_ok=True)
+        if not plugins.exists():
+            shutil.copytree(TARGET / "sink", plugins / "sink")
+            shutil.copy(TARGET / "kula-kafka-connect.jar", plugins)
         settings = {
             "group.id": "connect",
-            "listeners": f"http://{HOST}:8083",
+            "listeners": f"http://{HOST}:{port}",
+            "exactly.once.source.support": "enabled" if fences else "disabled",
+            # A new worker waits for the open transactions of a frozen one.
+            "producer.transaction.timeout.ms": "20000",
             "rest.extension.classes": "kula.connect.RestLogin",
             "check.authorization": AUTHORIZATION,
             "plugin.path": str(plugins),
@@ -178,8 +185,8 @@ class Stack:
             settings[f"{store}.storage.topic"] = f"connect-{store}"
             settings[f"{store}.storage.replication.factor"] = "1"
         main = "org.apache.kafka.connect.cli.ConnectDistributed"
-        self.spawn("worker", main, self.file("worker.conf", settings))
-        eventually(lambda: rest("GET", "/health"))
+        self.spawn(name, main, self.file(f"{name}.conf", settings))
+        eventually(lambda: rest("GET", "/health", port=port))
 
     def config(self, table: str, settings: dict[str, str]) -> dict[str, str]:
         return {
@@ -293,10 +300,10 @@ def statement() -> str:
     return random.choices(list(weighted), list(weighted.values()))[0] + "\n"
 
 
-def rest(method: str, path: str, body: object = None) -> Any:
+def rest(method: str, path: str, body: object = None, port: int = REST_PORT) -> Any:
     headers = {"Content-Type": "application/json", "Authorization": AUTHORIZATION}
     data = None if body is None else json.dumps(body).encode()
-    request = urllib.request.Request(f"http://{HOST}:8083{path}", data, headers, method=method)
+    request = urllib.request.Request(f"http://{HOST}:{port}{path}", data, headers, method=method)
     try:
         with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=60) as response:
             return json.loads(response.read() or "null")

@@ -26,13 +26,13 @@ import javax.net.ssl.SSLSocketFactory;
 import org.apache.kafka.connect.errors.ConnectException;
 
 /**
- * As much of CQL's native protocol, version 4, as the state table needs: prepared statements whose values and results are text.
+ * As much of CQL's native protocol, version 4, as the state table needs: prepared statements that take text and bigint, and return text.
  * After an {@link IOException} the connection is unusable, and another attempt may succeed.
  */
 final class CqlConnection implements AutoCloseable {
     /** {@code pagingState} is null for the first page. */
-    record Statement(String text, List<String> values, byte[] pagingState) {
-        Statement(String text, String... values) {
+    record Statement(String text, List<Object> values, byte[] pagingState) {
+        Statement(String text, Object... values) {
             this(text, List.of(values), null);
         }
     }
@@ -53,7 +53,7 @@ final class CqlConnection implements AutoCloseable {
     private static final int VERSION = 4, RESPONSE = 0x80, HAS_WARNINGS = 0x08;
     private static final int ERROR = 0, STARTUP = 1, AUTHENTICATE = 3, PREPARE = 9, EXECUTE = 10, AUTH_RESPONSE = 15;
     private static final int QUORUM = 4, LOCAL_QUORUM = 6;
-    private static final int VALUES = 0x01, PAGE_SIZE = 0x04, PAGING_STATE = 0x08, TIMESTAMP = 0x20;
+    private static final int VALUES = 0x01, PAGE_SIZE = 0x04, PAGING_STATE = 0x08;
     private static final int ROWS = 2, ONE_TABLE = 0x01, HAS_MORE_PAGES = 0x02, TEXT = 0x0D;
     /** Protocol error, bad credentials, syntax error, unauthorized and invalid: errors that waiting does not cure. */
     private static final Set<Integer> FINAL_ERRORS = Set.of(0x000A, 0x0100, 0x2000, 0x2100, 0x2200);
@@ -84,12 +84,12 @@ final class CqlConnection implements AutoCloseable {
     }
 
     /** Runs the statements in any order, and returns their answers in the given one. */
-    List<Page> execute(List<Statement> statements, long timestamp) throws IOException {
+    List<Page> execute(List<Statement> statements) throws IOException {
         List<Page> pages = new ArrayList<>();
         for (int first = 0; first < statements.size(); first += WINDOW) {
             List<Body> bodies = new ArrayList<>();
             for (Statement statement : statements.subList(first, Math.min(first + WINDOW, statements.size()))) {
-                bodies.add(execution(prepare(statement.text), statement, timestamp));
+                bodies.add(execution(prepare(statement.text), statement));
             }
             for (Frame answer : exchange(EXECUTE, bodies)) {
                 pages.add(page(answer.body));
@@ -142,22 +142,26 @@ final class CqlConnection implements AutoCloseable {
         return prepared.get(text);
     }
 
-    private Body execution(byte[] id, Statement statement, long timestamp) {
+    private Body execution(byte[] id, Statement statement) {
         return to -> {
             to.writeShort(id.length);
             to.write(id);
             to.writeShort(level);
-            to.writeByte(VALUES | PAGE_SIZE | TIMESTAMP | (statement.pagingState == null ? 0 : PAGING_STATE));
+            to.writeByte(VALUES | PAGE_SIZE | (statement.pagingState == null ? 0 : PAGING_STATE));
             to.writeShort(statement.values.size());
-            for (String value : statement.values) {
-                writeText(to, value);
+            for (Object value : statement.values) {
+                if (value instanceof Long number) {
+                    to.writeInt(Long.BYTES);
+                    to.writeLong(number);
+                } else {
+                    writeText(to, (String) value);
+                }
             }
             to.writeInt(PAGE_ROWS);
             if (statement.pagingState != null) {
                 to.writeInt(statement.pagingState.length);
                 to.write(statement.pagingState);
             }
-            to.writeLong(timestamp);
         };
     }
 

@@ -82,7 +82,7 @@ final class EventStream implements Flow.Subscriber<List<ByteBuffer>>, AutoClosea
     }
 
     /** The first line of a body that need not end with a line break, or as much of it as arrives. */
-    String problem() throws InterruptedException {
+    String firstLine() throws InterruptedException {
         try {
             return next();
         } catch (IOException cut) {

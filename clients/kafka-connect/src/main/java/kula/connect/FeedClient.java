@@ -40,12 +40,35 @@ final class FeedClient {
     }
 
     EventStream open(URI node, TokenRange range, Offset from) throws IOException, InterruptedException {
+        if (settings.stateTable != null) {
+            requireStrictState(node);
+        }
         String query = "first-token=" + range.first() + "&last-token=" + range.last() + "&local=" + settings.local
                 // Nodes of 0.3.0 refuse this parameter, whatever its value.
                 + (settings.skipsUnreadable ? "&skip-unreadable=true" : "")
                 + (from.cursor() == null ? "&snapshot=" + from.inSnapshot() : "&cursor=" + encode(from.cursor()));
-        URI url = URI.create(node + "/changes/" + encode(settings.keyspace) + "/" + encode(settings.table) + "?" + query);
-        HttpRequest.Builder request = HttpRequest.newBuilder(url).timeout(silence);
+        return get(node, "/changes/" + encode(settings.keyspace) + "/" + encode(settings.table) + "?" + query);
+    }
+
+    /** CQL does not show a keyspace's mode, so {@link StateTable} cannot check it. */
+    private void requireStrictState(URI node) throws IOException, InterruptedException {
+        String keyspace = settings.stateTable.split("\\.")[0];
+        try (EventStream body = get(node, "/v1/keyspaces/" + keyspace)) {
+            Object mode = objectOrEmpty(body.firstLine()).get("mode");
+            if (mode == null) {
+                throw new IOException("the answer lacks the mode of the keyspace " + keyspace);
+            }
+            if (!mode.equals("strict")) {
+                throw new Settings.Invalid(Settings.STATE_TABLE, "the keyspace " + keyspace + " is " + mode
+                        + ", so a read could miss a row that was sent, and the topic its delete. Use a table in a strict keyspace");
+            }
+        } catch (Refusal refusal) {
+            throw refusal.status == 404 ? new Settings.Invalid(Settings.STATE_TABLE, refusal.getMessage()) : refusal;
+        }
+    }
+
+    private EventStream get(URI node, String path) throws IOException, InterruptedException {
+        HttpRequest.Builder request = HttpRequest.newBuilder(URI.create(node + path)).timeout(silence);
         if (settings.user != null) {
             byte[] login = (settings.user + ":" + settings.password.value()).getBytes(StandardCharsets.UTF_8);
             request.header("Authorization", "Basic " + Base64.getEncoder().encodeToString(login));
@@ -58,7 +81,7 @@ final class FeedClient {
         }
         try (stream) {
             long seconds = response.headers().firstValue("Retry-After").filter(s -> s.matches("\\d{1,9}")).map(Long::valueOf).orElse(0L);
-            throw new Refusal(node, response.statusCode(), problem(stream.problem()), Math.min(seconds, RETRY_AFTER_MAX_S) * 1000);
+            throw new Refusal(node, response.statusCode(), objectOrEmpty(stream.firstLine()), Math.min(seconds, RETRY_AFTER_MAX_S) * 1000);
         }
     }
 
@@ -67,7 +90,7 @@ final class FeedClient {
         return error != null && (error instanceof CertificateException || isDistrust(error.getCause()));
     }
 
-    private static Map<String, Object> problem(String body) {
+    private static Map<String, Object> objectOrEmpty(String body) {
         try {
             return Json.parseObject(body);
         } catch (DataException notOfKula) {

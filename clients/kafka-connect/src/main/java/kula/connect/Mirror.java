@@ -16,6 +16,9 @@ import org.apache.kafka.connect.source.SourceRecord;
  * <p>The order of {@link #commit} keeps two invariants through any crash. The state has every key that the topic may have, so no
  * delete is missed. The state has no row that Kafka has not acknowledged, so a row's {@code c} may repeat but is not skipped.
  * A mark moves the offset only after a commit, so the feed repeats whatever a crash has left half done.
+ *
+ * <p>A frozen task may write long after Connect has replaced it. So a removal takes its timestamp before Kafka has the delete, and a
+ * row takes its own after Kafka has the row: a removal then loses to every row that follows it in the topic.
  */
 final class Mirror implements Delivery {
     interface Topic {
@@ -125,9 +128,8 @@ final class Mirror implements Delivery {
         Map<String, Object> before = entry == null ? null : SentRow.parse(entry).row(table);
         records.addAll(translator.change(event.members(), before));
         SentRow sent = SentRow.of(event.members(), table);
-        if (entry == null && !changed.containsKey(place)) {
-            announced.put(place, sent.withoutRow().write());
-        }
+        // An existing entry is written again, because an earlier task's removal of it may still be on its way.
+        announced.putIfAbsent(place, entry == null ? sent.withoutRow().write() : entry);
         changed.put(place, sent.write());
         chars += event.chars() + (entry == null ? 0 : entry.length());
     }
@@ -171,9 +173,11 @@ final class Mirror implements Delivery {
 
     private void mark(Event event) throws InterruptedException {
         commit();
+        // The timestamp precedes the read, so a task that freezes after it cannot lower the version.
+        long beforeReading = hasChangedSinceMark ? state.nextTimestamp() : 0;
         long version = checkedVersion();
         if (hasChangedSinceMark) {
-            state.write(Map.of(VERSION, String.valueOf(++version)));
+            state.write(Map.of(VERSION, String.valueOf(++version)), beforeReading);
             hasChangedSinceMark = false;
         }
         records.addAll(translator.mark(event.members(), version));
@@ -197,13 +201,23 @@ final class Mirror implements Delivery {
     }
 
     private void commit() throws InterruptedException {
-        state.write(announced);
+        Map<Place, String> rows = new HashMap<>();
+        Map<Place, String> removals = new HashMap<>();
+        changed.forEach((place, entry) -> (entry == null ? removals : rows).put(place, entry));
+        state.write(announced, timestampFor(announced));
+        long beforeSending = timestampFor(removals);
         topic.send(List.copyOf(records), chars);
-        state.write(changed);
+        state.write(rows, timestampFor(rows));
+        state.write(removals, beforeSending);
         hasChangedSinceMark |= !changed.isEmpty();
         announced.clear();
         records.clear();
         changed.clear();
         chars = 0;
+    }
+
+    /** A timestamp costs a request, which an empty write does not need. */
+    private long timestampFor(Map<Place, String> entries) throws InterruptedException {
+        return entries.isEmpty() ? 0 : state.nextTimestamp();
     }
 }

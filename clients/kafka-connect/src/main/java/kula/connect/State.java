@@ -14,8 +14,11 @@ interface State {
     /** The entries of those places that have one. */
     Map<Place, String> read(Collection<Place> places) throws InterruptedException;
 
-    /** A null entry removes its place. A crash may leave any part of the entries written. */
-    void write(Map<Place, String> entries) throws InterruptedException;
+    /** A timestamp above all earlier ones, from a clock that all tasks share. */
+    long nextTimestamp() throws InterruptedException;
+
+    /** A null entry removes its place, and the highest timestamp wins. A crash may leave any part of the entries written. */
+    void write(Map<Place, String> entries, long timestamp) throws InterruptedException;
 
     /** Visits the entries with {@code from <= slot < to}. The visitor may remove those that it has seen. */
     void scan(String part, String from, String to, Visitor visitor) throws InterruptedException;

@@ -19,6 +19,7 @@ final class StateTable implements State, AutoCloseable {
     private static final Logger LOG = LoggerFactory.getLogger(StateTable.class);
     private static final String COLUMNS = "(feed text, part text, slot text, entry text, PRIMARY KEY ((feed, part), slot))";
     private static final String PLACE = " WHERE feed = ? AND part = ? AND slot = ?";
+    private static final String SPAN = " WHERE feed = ? AND part = ? AND slot >= ? AND slot < ?";
     private static final Statement CLOCK = new Statement("SELECT CAST(toUnixTimestamp(now()) AS text) FROM system.local");
     private static final Duration TIMEOUT = Duration.ofSeconds(30);
     private static final long PAUSE_MIN_MS = 100;
@@ -30,8 +31,7 @@ final class StateTable implements State, AutoCloseable {
     private int node;
     /** Null until the first request, and after a failure. */
     private CqlConnection connection;
-    /** Each attempt to write has a higher timestamp, so one that timed out and lands late cannot undo a later one. */
-    private long timestamp;
+    private long lastTimestamp;
 
     StateTable(Settings settings, TokenRange range) {
         this.settings = settings;
@@ -40,13 +40,14 @@ final class StateTable implements State, AutoCloseable {
         node = (range.number() - 1) % settings.stateNodes.size();
     }
 
-    /** Refuses a table that is missing or closed to the role. The probe's own place is one that no entry has. */
+    /** Refuses a table that is missing, closed to the role, or has another key. The probe's own place is one that no entry has. */
     void probe(Duration timeout) {
         List<String> failures = new ArrayList<>();
         Place unused = new Place("", "probe");
         for (URI address : settings.stateNodes) {
             try (CqlConnection probing = new CqlConnection(settings, address, timeout)) {
-                probing.execute(List.of(selection(unused), change(unused, null)), clock(probing));
+                long now = micros(probing.execute(List.of(CLOCK)));
+                probing.execute(List.of(select(SPAN, feed, unused.part(), "", unused.slot()), change(unused, null, now)));
                 return;
             } catch (IOException e) {
                 failures.add(address.getAuthority() + ": " + e);
@@ -60,20 +61,27 @@ final class StateTable implements State, AutoCloseable {
     @Override
     public Map<Place, String> read(Collection<Place> places) throws InterruptedException {
         Map<Place, String> entries = new HashMap<>();
-        for (Page page : execute(places.stream().map(this::selection).toList(), false)) {
+        for (Page page : execute(places.stream().map(this::selection).toList())) {
             visit(page, entries::put);
         }
         return entries;
     }
 
+    /** The time is the cluster's, because a worker's own clock could go back when the task moves to another worker. */
     @Override
-    public void write(Map<Place, String> entries) throws InterruptedException {
-        execute(entries.entrySet().stream().map(entry -> change(entry.getKey(), entry.getValue())).toList(), true);
+    public long nextTimestamp() throws InterruptedException {
+        lastTimestamp = Math.max(lastTimestamp + 1, micros(execute(List.of(CLOCK))));
+        return lastTimestamp;
+    }
+
+    @Override
+    public void write(Map<Place, String> entries, long timestamp) throws InterruptedException {
+        execute(entries.entrySet().stream().map(entry -> change(entry.getKey(), entry.getValue(), timestamp)).toList());
     }
 
     @Override
     public void scan(String part, String from, String to, Visitor visitor) throws InterruptedException {
-        visitPages(select(" WHERE feed = ? AND part = ? AND slot >= ? AND slot < ?", feed, part, from, to), visitor);
+        visitPages(select(SPAN, feed, part, from, to), visitor);
     }
 
     @Override
@@ -89,7 +97,7 @@ final class StateTable implements State, AutoCloseable {
         }
     }
 
-    private Statement select(String condition, String... values) {
+    private Statement select(String condition, Object... values) {
         return new Statement("SELECT part, slot, entry FROM " + table + condition, values);
     }
 
@@ -97,17 +105,18 @@ final class StateTable implements State, AutoCloseable {
         return select(PLACE, feed, place.part(), place.slot());
     }
 
-    /** The TTL overrides a default of the table, under which rows would be forgotten. */
-    private Statement change(Place place, String entry) {
+    /** The clause {@code USING} overrides the table's {@code default_time_to_live} and {@code timestamps = 'server'}. */
+    private Statement change(Place place, String entry, long timestamp) {
         return entry == null
-                ? new Statement("DELETE FROM " + table + PLACE, feed, place.part(), place.slot())
-                : new Statement("UPDATE " + table + " USING TTL 0 SET entry = ?" + PLACE, entry, feed, place.part(), place.slot());
+                ? new Statement("DELETE FROM " + table + " USING TIMESTAMP ?" + PLACE, timestamp, feed, place.part(), place.slot())
+                : new Statement("UPDATE " + table + " USING TTL 0 AND TIMESTAMP ? SET entry = ?" + PLACE,
+                        timestamp, entry, feed, place.part(), place.slot());
     }
 
     private void visitPages(Statement first, Visitor visitor) throws InterruptedException {
         byte[] pagingState = null;
         do {
-            Page page = execute(List.of(new Statement(first.text(), first.values(), pagingState)), false).get(0);
+            Page page = execute(List.of(new Statement(first.text(), first.values(), pagingState))).get(0);
             visit(page, visitor);
             pagingState = page.pagingState();
         } while (pagingState != null);
@@ -119,7 +128,7 @@ final class StateTable implements State, AutoCloseable {
         }
     }
 
-    private List<Page> execute(List<Statement> statements, boolean isWrite) throws InterruptedException {
+    private List<Page> execute(List<Statement> statements) throws InterruptedException {
         if (statements.isEmpty()) {
             return List.of();
         }
@@ -127,8 +136,7 @@ final class StateTable implements State, AutoCloseable {
             URI address = settings.stateNodes.get(node);
             try {
                 connection = connection == null ? new CqlConnection(settings, address, TIMEOUT) : connection;
-                timestamp = isWrite ? Math.max(timestamp + 1, clock(connection)) : timestamp;
-                return connection.execute(statements, timestamp);
+                return connection.execute(statements);
             } catch (ConnectException refusal) {
                 throw new ConnectException(Settings.STATE_TABLE + ": " + advice(refusal), refusal);
             } catch (IOException e) {
@@ -140,9 +148,8 @@ final class StateTable implements State, AutoCloseable {
         }
     }
 
-    /** The cluster's time in microseconds. A worker's own clock could go back when the task moves to another worker. */
-    private static long clock(CqlConnection connection) throws IOException {
-        return Long.parseLong(connection.execute(List.of(CLOCK), 0).get(0).rows().get(0).get(0)) * 1000;
+    private static long micros(List<Page> clock) {
+        return Long.parseLong(clock.get(0).rows().get(0).get(0)) * 1000;
     }
 
     private String advice(ConnectException refusal) {

@@ -243,7 +243,7 @@ final class Translator {
     }
 
     private SourceRecord record(String topic, Integer target, Struct key, Struct value) {
-        return new SourceRecord(partition, offsetMap, topic, target, key.schema(), key, value == null ? null : value.schema(), value);
+        return new DistinctRecord(partition, offsetMap, topic, target, key, value);
     }
 
     private ConnectException stop(String what, String setting) {

@@ -14,6 +14,7 @@ import java.net.InetSocketAddress;
 import java.nio.charset.StandardCharsets;
 import java.time.Duration;
 import java.util.ArrayList;
+import java.util.Collections;
 import java.util.List;
 import java.util.Queue;
 import java.util.concurrent.ConcurrentLinkedQueue;
@@ -38,8 +39,8 @@ class FollowerTest {
 
     private String node(String name) throws IOException {
         HttpServer server = HttpServer.create(new InetSocketAddress("127.0.0.1", 0), 0);
-        server.createContext("/changes/shop/t", exchange -> {
-            requests.add(name + " " + exchange.getRequestURI().getQuery().replaceFirst(".*&", ""));
+        server.createContext("/", exchange -> {
+            requests.add(name + " " + exchange.getRequestURI().toString().replaceFirst(".*&", ""));
             Answer answer = answers.remove();
             exchange.sendResponseHeaders(answer.status, 0);
             exchange.getResponseBody().write(answer.body.replace('\'', '"').getBytes(StandardCharsets.UTF_8));
@@ -58,7 +59,10 @@ class FollowerTest {
     }
 
     private void start() throws IOException {
-        Settings settings = new Settings(Samples.properties("kula.urls=" + node("a") + "," + node("b")));
+        start(new Settings(Samples.properties("kula.urls=" + node("a") + "," + node("b"))));
+    }
+
+    private void start(Settings settings) {
         thread = new Thread(new Follower(settings, new FeedClient(settings, Duration.ofSeconds(2)), new TokenRange(1, 1), () -> stored, outbox));
         thread.start();
     }
@@ -145,6 +149,20 @@ class FollowerTest {
         assertTrue(drain(records).contains("dropped"));
         assertEquals(1, records.stream().filter(record -> record.topic().equals("shop.t")).count());
         assertEquals(List.of("a cursor=c0", "b cursor=stalled"), requests);
+    }
+
+    @Test
+    void aStateTableInASloppyKeyspaceIsRefusedBeforeTheFeedOpens() throws IOException {
+        answers.add(new Answer(503, "", false));
+        answers.add(new Answer(200, "{'name':'kv','mode':'slo", false));
+        answers.add(new Answer(200, "{'name':'kv','mode':'sloppy'}", false));
+        answers.add(new Answer(410, "", false));
+        String url = node("a");
+        start(new Settings(Samples.properties("kula.urls=" + url, "state.nodes=" + url.replace("http://", ""),
+                "record.format=debezium", "state.table=kv.sent")));
+        String message = drain(new ArrayList<>());
+        assertTrue(message.contains("state.table: the keyspace kv is sloppy"), message);
+        assertEquals(Collections.nCopies(3, "a /v1/keyspaces/kv"), requests);
     }
 
     @Test

@@ -9,7 +9,9 @@ import java.util.TreeMap;
 /** A state in memory. The hook runs before each entry is written, where a test can crash. */
 final class MemoryState implements State {
     final TreeMap<Place, String> entries = new TreeMap<>(Comparator.comparing(Place::part).thenComparing(Place::slot));
+    private final Map<Place, Long> timestamps = new HashMap<>();
     private final Runnable beforeWrite;
+    private long clock;
 
     MemoryState(Runnable beforeWrite) {
         this.beforeWrite = beforeWrite;
@@ -23,10 +25,17 @@ final class MemoryState implements State {
     }
 
     @Override
-    public void write(Map<Place, String> changes) {
+    public long nextTimestamp() {
+        return ++clock;
+    }
+
+    @Override
+    public void write(Map<Place, String> changes, long timestamp) {
         changes.forEach((place, entry) -> {
             beforeWrite.run();
-            entries.compute(place, (same, old) -> entry);
+            if (timestamps.merge(place, timestamp, Math::max) == timestamp) {
+                entries.compute(place, (same, old) -> entry);
+            }
         });
     }
 

@@ -4,6 +4,7 @@ import static kula.connect.Samples.CLUSTERED;
 import static kula.connect.Samples.PLAIN;
 import static kula.connect.Samples.mark;
 import static kula.connect.Samples.upsert;
+import static org.junit.jupiter.api.Assertions.assertDoesNotThrow;
 import static org.junit.jupiter.api.Assertions.assertEquals;
 import static org.junit.jupiter.api.Assertions.assertThrows;
 import static org.junit.jupiter.api.Assertions.assertTrue;
@@ -22,8 +23,10 @@ import org.apache.kafka.connect.data.Struct;
 import org.apache.kafka.connect.errors.ConnectException;
 import org.apache.kafka.connect.source.SourceRecord;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.function.Executable;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.MethodSource;
+import org.junit.jupiter.params.provider.ValueSource;
 
 /** A mirror between a model of the feed and a consumer that knows only Debezium's {@code r}, {@code c}, {@code u} and {@code d}. */
 class MirrorTest {
@@ -35,6 +38,7 @@ class MirrorTest {
     private static final int STATIC = -1;
     private static final int WIDTH = 12;
     private static final String RESET = "{'op':'reset'}";
+    private static final String DELETE = "{'op':'delete','key':{'id':1}}";
     private static final String REPLACED = "{'op':'replaced'}";
     private static final Settings SETTINGS = new Settings(Samples.properties("record.format=debezium", "state.table=shop.sent"));
 
@@ -42,8 +46,11 @@ class MirrorTest {
     private final Map<Key, String> table = new HashMap<>();
     /** As in the real feed, a logged write gives the rows as they are when it is read. A cursor is an index into this list. */
     private final List<Supplier<List<String>>> log = new ArrayList<>();
-    private final MemoryState state = new MemoryState(this::maybeCrash);
+    private final MemoryState state = new MemoryState(this::beforeWrite);
     private final List<Struct> topic = new ArrayList<>();
+    /** What happens while the task is frozen before its next write to the state, or null. */
+    private Executable whileFrozen;
+    private boolean crashesAfterSending;
     private double crashChance;
     private String positionPrefix = "";
     private Offset committed = new Offset(null, true);
@@ -121,6 +128,48 @@ class MirrorTest {
         assertTrue(assertThrows(ConnectException.class, () -> send(mark("2"))).getMessage().contains("emptied or restored"));
         committed = new Offset("c", false);
         assertTrue(assertThrows(ConnectException.class, () -> start(PLAIN)).getMessage().contains("ran without it"));
+    }
+
+    @ParameterizedTest
+    @ValueSource(strings = {DELETE, "{'op':'truncate'}", RESET})
+    void aTaskThatWakesForgetsNoRowOfItsSuccessor(String removal) throws InterruptedException {
+        start(PLAIN, RESET, mark("0"), upsert(1));
+        whileFrozen = () -> start(PLAIN, removal, mark("1"), upsert(1));
+        send(removal);
+        send(removal);
+        assertEquals("cddcd", ops());
+    }
+
+    @Test
+    void aTaskThatWakesForgetsNoRowOfASuccessorThatCrashed() throws InterruptedException {
+        start(PLAIN, RESET, mark("0"), upsert(1));
+        whileFrozen = () -> {
+            crashesAfterSending = true;
+            assertThrows(Crash.class, () -> start(PLAIN, upsert(1)));
+            crashesAfterSending = false;
+        };
+        send(DELETE);
+        start(PLAIN, DELETE);
+        assertEquals("cdud", ops());
+    }
+
+    @Test
+    void aTaskThatWakesDoesNotMakeTheStateLookRestored() throws InterruptedException {
+        start(PLAIN, RESET, mark("0"), upsert(1));
+        whileFrozen = () -> start(PLAIN, mark("1"), upsert(2), mark("2"));
+        send(mark("1"));
+        send(mark("3"));
+        assertEquals(3, translator.offset().stateVersion());
+    }
+
+    /** A worker with transactions keeps the records of one in a map, and acknowledges each key of that map. */
+    @Test
+    void noTwoRecordsAreEqual() throws InterruptedException {
+        start();
+        List<SourceRecord> sent = new ArrayList<>();
+        mirror = new Mirror(translator, state, (records, chars) -> sent.addAll(records));
+        send(PLAIN, upsert(1), DELETE, upsert(1), DELETE);
+        assertEquals(6, sent.stream().distinct().count());
     }
 
     @Test
@@ -225,10 +274,22 @@ class MirrorTest {
         if (record.value() instanceof Struct value && !record.topic().endsWith(".heartbeat")) {
             value.validate();
             topic.add(value);
+            if (crashesAfterSending) {
+                throw new Crash();
+            }
         }
         Map<String, ?> offset = record.sourceOffset();
         if (offset.containsKey("cursor") && random.nextBoolean()) {
             committed = new Offset((String) offset.get("cursor"), false, (String) offset.get("key"), (Long) offset.get("state"));
+        }
+    }
+
+    private void beforeWrite() {
+        maybeCrash();
+        Executable successor = whileFrozen;
+        whileFrozen = null;
+        if (successor != null) {
+            assertDoesNotThrow(successor);
         }
     }
 

@@ -23,7 +23,9 @@ public final class RestLogin implements ConnectRestExtension, ContainerRequestFi
 
     @Override
     public void filter(ContainerRequestContext request) {
-        if (!expected.equals(request.getHeaderString("Authorization"))) {
+        // Workers send these requests to each other without a login, and Connect checks their signatures itself.
+        boolean isSigned = (request.getMethod() + " " + request.getUriInfo().getPath()).matches("PUT /?connectors/\\w+/fence|POST /?connectors/\\w+/tasks");
+        if (!isSigned && !expected.equals(request.getHeaderString("Authorization"))) {
             request.abortWith(Response.status(Response.Status.UNAUTHORIZED).build());
         }
     }
