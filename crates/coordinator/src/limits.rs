@@ -75,6 +75,8 @@ pub const SHOWN_BYTES_MAX: usize = 2 * kula_types::limits::VALUE_BYTES_MAX;
 pub const NAMED_MAX: usize = 1_024;
 /// Bytes of rows in one answer, or one larger row. Bounds what a client must hold at once.
 pub const ROWS_ANSWER_BYTES_MAX: usize = 8 << 20;
+/// Bytes of range tombstones from which an answer with `Tombstones::OfRanges` takes none of further pages.
+pub(crate) const ANSWER_RANGES_BYTES: usize = 256 << 10;
 /// Rows, deleted ones included, and bytes that a read asks an owner for at once. A replica serves no more.
 pub const ROWS_PAGE_MAX: usize = 10_000;
 pub const ROWS_PAGE_BYTES_MAX: usize = 1 << 20;

@@ -231,6 +231,8 @@ pub enum Tombstones {
     Counted,
     /// The answer has them, and expired values too, for a reader that merges it into a copy.
     Kept,
+    /// The answer also has the tombstone of the partition and its first range tombstones, which do not shorten the page.
+    OfRanges,
 }
 
 /// A page of rows, with the figures of its read.

@@ -17,6 +17,8 @@ pub struct Gathered {
     /// Remaining budget of rows, and of their bytes.
     rows_left: usize,
     bytes_left: usize,
+    /// Remaining budget for `Tombstones::OfRanges`; otherwise 0.
+    ranges_bytes_left: usize,
     found: Partition,
     /// Number of pages read.
     pages: u32,
@@ -57,6 +59,7 @@ impl Gathered {
             has_statics,
             rows_left: rows_max.max(1),
             bytes_left,
+            ranges_bytes_left: if tombstones == Tombstones::OfRanges { limits::ANSWER_RANGES_BYTES } else { 0 },
             found,
             pages: 0,
             tombstones,
@@ -89,6 +92,10 @@ impl Gathered {
         let Some(slice) = self.rest.pop_front() else { return };
         let (stored, tombstones) =
             (page.rows.len(), (self.tombstones == Tombstones::Counted).then(|| page.tombstones()));
+        let deleted_ranges = (self.ranges_bytes_left > 0).then(|| page.ranges.clone());
+        if self.pages == 1 && self.tombstones == Tombstones::OfRanges {
+            self.found.floor = page.floor;
+        }
         let mut page = if self.tombstones == Tombstones::Kept { page.normal(None) } else { page.visible(now) };
         // The static cells of a later page may be those of another write, and the two would mix.
         if self.pages == 1 && self.has_statics {
@@ -112,6 +119,11 @@ impl Gathered {
             let tombstones = Partition { floor, ranges, ..Partition::default() };
             self.bytes_left = self.bytes_left.saturating_sub(tombstones.heap_bytes());
             self.found.join(tombstones);
+        }
+        if let Some(ranges) = deleted_ranges {
+            let tombstones = Partition { ranges: ranges.clip(&read), ..Partition::default() };
+            self.ranges_bytes_left = self.ranges_bytes_left.saturating_sub(tombstones.heap_bytes());
+            self.found.ranges.join(tombstones.ranges);
         }
         self.rows_left -= count;
         if planted(Mutant::LimitCountsDeleted) {
@@ -215,6 +227,24 @@ mod tests {
         assert!(gathered.is_full());
         assert_eq!(gathered.resume(), Some(Bound::Included(ClusteringKey::copy_from(b"b"))));
         assert_eq!(gathered.into_found().rows.len(), 1);
+    }
+
+    #[test]
+    fn range_tombstones_come_on_request_and_reach_only_as_far_as_the_rows() {
+        let rows = [b"a", b"b"].map(|name| ClusteringKey::copy_from(name));
+        let floor = Key::delete_at(Timestamp::MIN);
+        for (tombstones, first) in [(Tombstones::Dropped, None), (Tombstones::OfRanges, Some(floor))] {
+            let mut page = Partition::default();
+            page.ranges.cover(Bound::Unbounded, Bound::Unbounded, floor);
+            rows.iter().for_each(|clustering| page.join(Partition::of_row(clustering.clone(), row(3, 1))));
+            let slices = vec![Slice::all()];
+            let selection =
+                RowSelection { slices, is_reverse: false, from: None, rows_max: 1, bytes_max: 999, has_statics: false };
+            let mut gathered = Gathered::new(selection, tombstones);
+            gathered.add(page, &Slice::all(), now());
+            let found = gathered.into_found();
+            assert_eq!((found.rows.len(), rows.each_ref().map(|row| found.ranges.at(row))), (1, [first, None]));
+        }
     }
 
     #[test]

@@ -70,6 +70,8 @@ impl Feed {
 
         let (mut first, mut last) = (None, None);
         if let (Part::Range(span), Some(_)) = (part, source) {
+            let floor = found.floor.filter(|_| *span == Span::default());
+            self.merge.seen.note_tombstones(&self.renderer.table, key, self.ring.token(key), floor, &found.ranges);
             let span = Span { from: span.from.clone(), to: rest.clone().or_else(|| span.to.clone()) };
             let replace = self.renderer.replace(key, &span);
             last = replace.is_ok().then(|| Object::event("replaced").into_line());

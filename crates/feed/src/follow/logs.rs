@@ -80,7 +80,7 @@ impl Feed {
     fn begin_reads(&mut self, node: NodeId) -> Result<(), Trouble> {
         let (renderer, coordinators) = (&self.renderer, &self.feeds.coordinators);
         let plan = self.merge.plan(node, self.window.size(Some(node)), |encoded, seen| {
-            let (write, hashes) = decoded(encoded, renderer, seen)?;
+            let (write, hashes) = decoded(encoded, renderer, seen, Form::Rows)?;
             Ok(Named::new(targets(&renderer.table, write), hashes))
         })?;
         if self.merge.is_decoded(node) {
@@ -137,11 +137,14 @@ impl Feed {
     fn send_writes(&mut self, node: NodeId) -> Result<Option<Trouble>, FeedError> {
         for _ in 0..limits::WINDOW_MAX {
             let Some(encoded) = self.merge.next_write(node) else { break };
-            let (write, hashes) = match decoded(&encoded.0, &self.renderer, &self.merge.seen) {
+            let (write, hashes) = match decoded(&encoded.0, &self.renderer, &self.merge.seen, Form::Writes) {
                 Ok(decoded) => decoded,
                 Err(trouble) => return Ok(Some(trouble)),
             };
-            write.iter().try_for_each(|write| self.send_write(&write.key, &write.delta))?;
+            if let Some(Mutation { key, token, delta, .. }) = write {
+                self.send_write(&key, &delta)?;
+                self.merge.seen.note_tombstones(&self.renderer.table, &key, token, None, &delta.ranges);
+            }
             hashes.into_iter().for_each(|hash| self.merge.seen.insert(hash));
             self.merge.sent_write(node);
         }
@@ -150,12 +153,17 @@ impl Feed {
 }
 
 /// The part of a write that is news, if any, and the further hashes that count as seen once it is sent.
-fn decoded(encoded: &Bytes, renderer: &Renderer, seen: &Seen) -> Result<(Option<Mutation>, BTreeSet<u128>), Trouble> {
+fn decoded(
+    encoded: &Bytes,
+    renderer: &Renderer,
+    seen: &Seen,
+    form: Form,
+) -> Result<(Option<Mutation>, BTreeSet<u128>), Trouble> {
     let mut write = Mutation::decode(encoded).map_err(|error| Trouble::Row { why: error.to_string() })?;
     if !renderer.knows(&write.delta) {
         return Err(Trouble::UnknownColumn);
     }
     let mut hashes = BTreeSet::new();
-    seen.sift(&renderer.table, &mut write, &mut hashes);
+    seen.sift(&renderer.table, form, &mut write, &mut hashes);
     Ok(((!write.delta.is_empty()).then_some(write), hashes))
 }

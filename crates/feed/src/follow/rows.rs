@@ -10,7 +10,7 @@ use crate::{
 use futures::future::join_all;
 use kula_actor::{Lost, Reply};
 use kula_coordinator::{
-    CoordinatorError, Counted, KeyRead, Monotonic, ReadForm, ReplicaOutcome, ReplicaReport, RowSelection,
+    CoordinatorError, Counted, KeyRead, Monotonic, ReadForm, ReplicaOutcome, ReplicaReport, RowSelection, Tombstones,
 };
 use kula_lattice::{Join, Partition, Slice};
 use kula_resources::Grant;
@@ -166,6 +166,9 @@ impl Reads {
         };
         let mut read = KeyRead::new(table, target.key.clone(), form, level, began.after(self.timeout));
         (read.monotonic, read.is_metered) = (Some(Monotonic::including(witness)), false);
+        if matches!(target.part, Part::Range(_)) && witness.is_some() {
+            read.tombstones = Tombstones::OfRanges;
+        }
         self.feeds.coordinators.read_key(read);
         answer.await.map_err(Failure::passing)?.map_err(|error| self.failure(&error, self.feeds.mono().since(began)))
     }

@@ -2,6 +2,7 @@
 
 mod archive_marks;
 mod catch_up;
+mod deleted_ranges;
 mod merge;
 #[cfg(test)]
 mod model;

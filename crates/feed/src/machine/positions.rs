@@ -1,16 +1,13 @@
 //! The parts of a partition as intervals of positions, which compare as bytes.
 
 use super::{Part, Span};
+use kula_lattice::Slice;
 use kula_types::ClusteringKey;
 use std::ops::Bound;
 
 /// The first position that a lower bound includes, in memory of its own.
 pub fn first_position(bound: Bound<&ClusteringKey>) -> ClusteringKey {
-    match bound {
-        Bound::Unbounded => ClusteringKey::default(),
-        Bound::Included(row) => ClusteringKey::copy_from(row.as_bytes()),
-        Bound::Excluded(row) => ClusteringKey([row.as_bytes(), &[0]].concat().into()),
-    }
+    ClusteringKey::copy_from(Slice { from: bound.cloned(), to: Bound::Unbounded }.start().as_bytes())
 }
 
 impl Span {

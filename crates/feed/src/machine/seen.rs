@@ -3,15 +3,14 @@
 //! A copy is known by its bytes, by the id that a restore has given it, or by its rows and tombstones. The last is needed because a
 //! repair brings a late replica the same data in another mutation.
 
-use super::targets::{Span, spans};
-use crate::limits;
+use super::{deleted_ranges::DeletedRanges, targets::spans};
+use crate::{Form, limits};
 use kula_lattice::{Mutation, Partition, RangeFloors, RestoredId, Row, Slice, codec::encode_row};
 use kula_schema::Table;
-use kula_types::{ClusteringKey, Key, Map};
+use kula_types::{ClusteringKey, Key, Map, PartitionKey, Token};
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     hash::{Hash, Hasher},
-    sync::{Mutex, PoisonError},
 };
 use xxhash_rust::xxh3::xxh3_128;
 
@@ -20,9 +19,8 @@ const OF_PART: u128 = 1 << 126;
 const OF_RESTORED: u128 = 1 << 127;
 /// A feed remembers one part and one restored group for this many writes.
 const WRITES_FOR_ONE: usize = 4;
-/// Deleted ranges whose bounds a feed remembers, and the bytes of both bounds.
-const RANGES_MAX: usize = 256;
-const RANGE_BYTES_MAX: usize = 256;
+/// Memory for range tombstones, for each remembered write. With a full share that is about 4,000 ranges.
+const RANGE_BYTES_FOR_A_WRITE: usize = 10;
 
 #[derive(Default)]
 pub struct Seen {
@@ -30,31 +28,7 @@ pub struct Seen {
     parts: Generations<u128, ()>,
     /// A bit for each mutation of a restored group.
     restored: Generations<u64, u128>,
-    /// An index into `parts`, which `sift` fills before it is known whether a range will be sent.
-    ranges: Mutex<DeletedRanges>,
-}
-
-/// The end and the hash of deleted ranges, by partition, tombstone and start. A repair has a range only as far as its page reaches.
-#[derive(Default)]
-struct DeletedRanges(BTreeMap<(u128, Key, ClusteringKey), (Option<ClusteringKey>, u128)>);
-
-impl DeletedRanges {
-    /// The hash of a range with the same tombstone that encloses this one.
-    fn enclosing(&self, partition: u128, floor: Key, span: &Span) -> Option<u128> {
-        let before = (partition, floor, ClusteringKey::default())..=(partition, floor, span.from.clone());
-        let reaches = |end: &ClusteringKey| span.to.as_ref().is_some_and(|to| to <= end);
-        self.0.range(before).find(|(_, (end, _))| end.as_ref().is_none_or(reaches)).map(|(_, (_, hash))| *hash)
-    }
-
-    fn add(&mut self, partition: u128, floor: Key, Span { from, to }: &Span, hash: u128) {
-        if self.0.len() >= RANGES_MAX {
-            self.0.clear();
-        }
-        let copy = |key: &ClusteringKey| ClusteringKey::copy_from(key.as_bytes());
-        if to.iter().chain([from]).map(|key| key.as_bytes().len()).sum::<usize>() <= RANGE_BYTES_MAX {
-            self.0.insert((partition, floor, copy(from)), (to.as_ref().map(copy), hash));
-        }
-    }
+    ranges: DeletedRanges,
 }
 
 /// Two generations, so that the older can be forgotten at once.
@@ -90,44 +64,50 @@ impl Seen {
     }
 
     /// Removes from a write the rows and tombstones that were sent, and adds the hashes of the others to `hashes`.
-    pub fn sift(&self, table: &Table, write: &mut Mutation, hashes: &mut BTreeSet<u128>) {
+    pub fn sift(&self, table: &Table, form: Form, write: &mut Mutation, hashes: &mut BTreeSet<u128>) {
         if RestoredId::of(write).is_some_and(|whole| self.contains(hash_of_restored(whole))) {
             write.delta = Partition::default();
         }
-        // A restore can bring back a row that was sent before its delete. So can an accepted loss, after a purge.
-        let (is_restored, mut name) = (RestoredId::of(write).is_some(), Name::default());
-        (write.table.0, write.key.as_bytes(), table.purged_at(write.token)).hash(&mut name);
-        let (of_partition, partition) = (name.0.len(), xxh3_128(&name.0));
-        let mut if_new = |piece: Piece<'_>| {
-            name.0.truncate(of_partition);
-            match piece {
-                Piece::Floor(floor) => (0_u8, floor).hash(&mut name),
-                Piece::Range(Slice { from, to }, floor) => (1_u8, from, to, floor).hash(&mut name),
-                Piece::Row(clustering, row) => {
-                    (2_u8, clustering).hash(&mut name);
-                    encode_row(row, &mut name.0);
-                }
-            }
-            let hash = OF_PART | xxh3_128(&name.0) >> 2;
-            (is_restored || !self.contains(hash)).then_some(hash).inspect(|hash| _ = hashes.insert(*hash))
-        };
-        let (delta, mut ranges) = (&mut write.delta, RangeFloors::new());
-        delta.floor.take_if(|floor| if_new(Piece::Floor(*floor)).is_none());
-        for (span, floor) in spans(&delta.ranges) {
-            let (mut known, slice) = (self.ranges.lock().unwrap_or_else(PoisonError::into_inner), span.slice());
-            let enclosing = known.enclosing(partition, floor, &span);
-            if (is_restored || !enclosing.is_some_and(|hash| self.contains(hash)))
-                && let Some(hash) = if_new(Piece::Range(&slice, floor))
-            {
-                if enclosing.is_none() {
-                    known.add(partition, floor, &span, hash);
-                }
-                ranges.cover(slice.from, slice.to, floor);
+        // A restore can bring back a row whose first write and delete a late feed has just sent. Only a read tells.
+        let needs_read = form == Form::Rows && RestoredId::of(write).is_some();
+        let (mut name, delta) = (Name::of_partition(table, &write.key, write.token), &mut write.delta);
+        for (span, floor) in spans(&std::mem::take(&mut delta.ranges)) {
+            let unshown = self.ranges.unshown(name.partition(), &span, floor);
+            // The form `writes` shows a delete with the bounds that it was given.
+            for span in if form == Form::Writes && !unshown.is_empty() { vec![span] } else { unshown } {
+                let Slice { from, to } = span.slice();
+                delta.ranges.cover(from, to, floor);
             }
         }
-        delta.ranges = ranges;
-        delta.statics.take_if(|row| if_new(Piece::Row(None, row)).is_none());
-        delta.rows.retain(|clustering, row| if_new(Piece::Row(Some(clustering), row)).is_some());
+        let floor_was_read = delta.floor.is_some_and(|floor| self.contains(name.hash_of(Piece::ReadFloor(floor))));
+        let mut is_new = |piece: Piece<'_>, needs_read: bool| {
+            let hash = name.hash_of(piece);
+            let is_new = needs_read || !self.contains(hash);
+            hashes.extend(is_new.then_some(hash));
+            is_new
+        };
+        delta.floor.take_if(|floor| !is_new(Piece::Floor(*floor), needs_read && !floor_was_read));
+        delta.statics.take_if(|row| !is_new(Piece::Row(None, row), needs_read));
+        delta.rows.retain(|clustering, row| is_new(Piece::Row(Some(clustering), row), needs_read));
+    }
+
+    /// Notes tombstones that events have shown, whichever write brings them later. `floor` is the partition's tombstone
+    /// as a replacement of all its rows has read it.
+    pub fn note_tombstones(
+        &mut self,
+        table: &Table,
+        key: &PartitionKey,
+        token: Token,
+        floor: Option<Key>,
+        ranges: &RangeFloors,
+    ) {
+        let name = || Name::of_partition(table, key, token);
+        if let Some(floor) = floor {
+            self.insert(name().hash_of(Piece::ReadFloor(floor)));
+        }
+        if !ranges.is_empty() {
+            self.ranges.add(name().partition(), ranges);
+        }
     }
 
     /// Makes generations of `count` writes, and frees the memory of much larger ones.
@@ -135,10 +115,13 @@ impl Seen {
         self.writes.keep_to(count);
         self.parts.keep_to(count.div_ceil(WRITES_FOR_ONE));
         self.restored.keep_to(count.div_ceil(WRITES_FOR_ONE));
+        if self.ranges.heap_bytes() > count * RANGE_BYTES_FOR_A_WRITE {
+            self.ranges = DeletedRanges::default();
+        }
     }
 
     pub fn heap_bytes(&self) -> usize {
-        self.writes.heap_bytes() + self.parts.heap_bytes() + self.restored.heap_bytes()
+        self.writes.heap_bytes() + self.parts.heap_bytes() + self.restored.heap_bytes() + self.ranges.heap_bytes()
     }
 
     /// Forgets the older generation of whole writes. Restored ones stay, because the replicas of a restore can be minutes apart.
@@ -158,24 +141,56 @@ fn group_and_bit(hash: u128) -> Option<(u64, u128)> {
 }
 
 /// A part of a write that another mutation may bring too.
+#[derive(Clone, Copy)]
 enum Piece<'a> {
     Floor(Key),
-    Range(&'a Slice, Key),
+    /// A partition's tombstone that a read has found.
+    ReadFloor(Key),
     /// The static row has no clustering key.
     Row(Option<&'a ClusteringKey>, &'a Row),
 }
 
 /// The bytes from which the hash of a piece is made.
-#[derive(Default)]
-struct Name(Vec<u8>);
+struct Name {
+    bytes: Vec<u8>,
+    /// The number of leading bytes that name the partition.
+    of_partition: usize,
+}
+
+impl Name {
+    /// After a purge or a restore the same piece can be news again, so both change the name.
+    fn of_partition(table: &Table, key: &PartitionKey, token: Token) -> Name {
+        let mut name = Name { bytes: Vec::with_capacity(256), of_partition: 0 };
+        let restored = table.restores().map(|(_, restore)| restore.began.micros()).max();
+        (table.id.0, key.as_bytes(), table.purged_at(token), restored).hash(&mut name);
+        Name { of_partition: name.bytes.len(), ..name }
+    }
+
+    fn partition(&self) -> u128 {
+        xxh3_128(&self.bytes[..self.of_partition])
+    }
+
+    fn hash_of(&mut self, piece: Piece<'_>) -> u128 {
+        self.bytes.truncate(self.of_partition);
+        match piece {
+            Piece::Floor(floor) => (0_u8, floor).hash(self),
+            Piece::ReadFloor(floor) => (1_u8, floor).hash(self),
+            Piece::Row(clustering, row) => {
+                (2_u8, clustering).hash(self);
+                encode_row(row, &mut self.bytes);
+            }
+        }
+        OF_PART | xxh3_128(&self.bytes) >> 2
+    }
+}
 
 impl Hasher for Name {
     fn write(&mut self, bytes: &[u8]) {
-        self.0.extend_from_slice(bytes);
+        self.bytes.extend_from_slice(bytes);
     }
 
     fn finish(&self) -> u64 {
-        xxhash_rust::xxh3::xxh3_64(&self.0)
+        xxhash_rust::xxh3::xxh3_64(&self.bytes)
     }
 }
 
@@ -218,20 +233,53 @@ impl<K: Hash + Eq, V: Default> Generations<K, V> {
 mod tests {
     use super::*;
     use kula_lattice::RestoredGroup;
-    use kula_types::{DecoratedKey, TableId, Token};
+    use kula_schema::TableKind;
+    use kula_types::{DecoratedKey, TableId, Timestamp};
+    use std::ops::Bound;
+
+    fn table() -> Table {
+        Table::unnamed(TableId([1; 16]), TableKind::Lww)
+    }
+
+    fn key() -> PartitionKey {
+        PartitionKey::copy_from(b"k")
+    }
+
+    /// Sends a restored piece, and returns its news.
+    fn restore(seen: &mut Seen, form: Form, piece: &Partition) -> Partition {
+        let (mut group, mut hashes) = (RestoredGroup::default(), BTreeSet::new());
+        group.add(table().id, DecoratedKey::new(Token(0), key()), piece.clone());
+        let mut write = Mutation::decode(&group.finish(1).next().unwrap()).unwrap();
+        seen.sift(&table(), form, &mut write, &mut hashes);
+        hashes.into_iter().for_each(|hash| seen.insert(hash));
+        write.delta
+    }
 
     #[test]
-    fn a_range_is_known_only_within_one_of_the_same_partition_and_tombstone() {
-        let key = |byte: u8| ClusteringKey::copy_from(&[byte]);
-        let span = |from, to: Option<u8>| Span { from: key(from), to: to.map(key) };
-        let [floor, other] = [kula_types::Timestamp::MIN, kula_types::Timestamp::MAX].map(Key::delete_at);
-        let mut known = DeletedRanges::default();
-        known.add(1, floor, &span(2, Some(5)), 7);
-        known.add(1, floor, &span(8, None), 9);
-        let asked =
-            [span(2, Some(5)), span(3, Some(4)), span(9, None), span(1, Some(4)), span(3, Some(6)), span(3, None)];
-        assert_eq!(asked.map(|it| known.enclosing(1, floor, &it)), [Some(7), Some(7), Some(9), None, None, None]);
-        assert_eq!([(2, floor), (1, other)].map(|(key, floor)| known.enclosing(key, floor, &span(9, None))), [None; 2]);
+    fn a_restored_range_tombstone_is_news_only_where_it_was_not_shown_lately() {
+        let deleted = |from: u8, to: u8| {
+            let [from, to] = [from, to].map(|byte| ClusteringKey::copy_from(&[byte]));
+            let ranges = RangeFloors::one(Bound::Included(from), Bound::Excluded(to), Key::delete_at(Timestamp::MAX));
+            Partition { ranges, ..Partition::default() }
+        };
+        for (form, news) in [(Form::Rows, deleted(5, 9)), (Form::Writes, deleted(2, 9))] {
+            let mut seen = Seen::default();
+            seen.note_tombstones(&table(), &key(), Token(0), None, &deleted(1, 5).ranges);
+            assert!(restore(&mut seen, form, &deleted(2, 5)).is_empty());
+            assert_eq!(restore(&mut seen, form, &deleted(2, 9)), news);
+            seen.keep_to(1);
+            assert_eq!(restore(&mut seen, form, &deleted(2, 5)), deleted(2, 5));
+        }
+    }
+
+    #[test]
+    fn a_restored_tombstone_of_a_partition_replaces_its_rows_until_a_read_has_found_it() {
+        let piece = Partition { floor: Some(Key::delete_at(Timestamp::MAX)), ..Partition::default() };
+        let mut seen = Seen::default();
+        let is_copy = [Form::Writes, Form::Writes, Form::Rows].map(|form| restore(&mut seen, form, &piece).is_empty());
+        assert_eq!(is_copy, [false, true, false]);
+        seen.note_tombstones(&table(), &key(), Token(0), piece.floor, &piece.ranges);
+        assert!(restore(&mut seen, Form::Rows, &piece).is_empty());
     }
 
     #[test]
