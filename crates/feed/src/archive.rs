@@ -91,7 +91,8 @@ impl ArchiveFeed {
             logs.take_places(|| wanted(&feeds.archived_schema(), &tokens), |progress| marks.can_begin(progress))
                 .await?;
         }
-        let (memory, seen, seen_since) = (FeedMemory::new(feeds.node.registry.memory()), Seen::default(), feeds.mono());
+        let (memory, seen, seen_since) =
+            (FeedMemory::new(feeds.node.registry.memory(), &feeds.open_count), Seen::default(), feeds.mono());
         let catch_up = CatchUp::new(marks.marked());
         let mut feed = ArchiveFeed {
             feeds,

@@ -68,6 +68,7 @@ pub struct Feeds {
     /// The latest ring before which all writes that this node took are known to be in its commit log.
     pub(crate) settled: Arc<AtomicU64>,
     pub(crate) started: Mono,
+    pub(crate) open_count: crate::memory::OpenFeeds,
 }
 
 impl Feeds {
@@ -82,6 +83,7 @@ impl Feeds {
             archived: Arc::default(),
             turns: Arc::new(Semaphore::new(limits::SERVED_MAX)),
             settled: Arc::default(),
+            open_count: Arc::default(),
         }
     }
 

@@ -76,6 +76,9 @@ pub const SEEN_MAX: usize = 100_000;
 pub const FEED_BYTES_MAX: usize = 10 << 20;
 /// The least memory of a feed. Its pages then still have about ten writes of 1 KiB each.
 pub const FEED_BYTES_MIN: usize = 256 << 10;
+/// The least memory of all feeds together, which 64 of them take anyway. A restore's buffers can use all that the node can spare,
+/// just when feeds meet most copies.
+pub(crate) const FEEDS_BYTES_MIN: usize = 64 * FEED_BYTES_MIN;
 /// Longest wait for room for a large write. Then a feed takes it, because the room may be held by a consumer that has stalled.
 pub const ROOM_WAIT_MAX: Duration = Duration::from_secs(15);
 /// Characters of a cursor. That of 256 nodes has about 13,000 without its trail, which is cut to fit.

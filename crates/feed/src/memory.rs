@@ -3,26 +3,43 @@
 //! A page has at least one write, of any size. So a page that is larger than was asked for needs room of its own. Without room it
 //! is dropped, and asked for again once the room is reserved.
 
-use crate::limits::{FEED_BYTES_MAX, FEED_BYTES_MIN, ROOM_WAIT_MAX};
+use crate::limits::{FEED_BYTES_MAX, FEED_BYTES_MIN, FEEDS_BYTES_MIN, ROOM_WAIT_MAX};
 use kula_resources::{Buffer, Grant, Memory, Size};
 use kula_types::Mono;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{
+    Arc, Mutex, MutexGuard, PoisonError,
+    atomic::{AtomicUsize, Ordering::Relaxed},
+};
+
+/// The number of a node's open feeds. Clones are the same number.
+pub type OpenFeeds = Arc<AtomicUsize>;
 
 /// The share of one feed in the memory of all.
-pub struct FeedMemory(Buffer);
+pub struct FeedMemory {
+    buffer: Buffer,
+    open: OpenFeeds,
+}
+
+impl Drop for FeedMemory {
+    fn drop(&mut self) {
+        self.open.fetch_sub(1, Relaxed);
+    }
+}
 
 impl FeedMemory {
-    pub fn new(memory: &Memory) -> FeedMemory {
-        FeedMemory(Buffer::new(&memory.open("feed/state")))
+    pub fn new(memory: &Memory, open: &OpenFeeds) -> FeedMemory {
+        open.fetch_add(1, Relaxed);
+        FeedMemory { buffer: Buffer::new(&memory.open("feed/state")), open: open.clone() }
     }
 
     /// A limit of `limits`, lowered in proportion to the share.
     pub fn scaled(&self, limit: usize) -> usize {
-        limit * self.0.allowed(FEED_BYTES_MIN..=FEED_BYTES_MAX) / FEED_BYTES_MAX
+        let least = (FEEDS_BYTES_MIN / self.open.load(Relaxed)).clamp(FEED_BYTES_MIN, FEED_BYTES_MAX);
+        limit * self.buffer.allowed(least..=FEED_BYTES_MAX) / FEED_BYTES_MAX
     }
 
     pub fn set(&mut self, bytes: usize) {
-        self.0.set(bytes);
+        self.buffer.set(bytes);
     }
 }
 
@@ -93,17 +110,28 @@ mod tests {
 
     #[test]
     fn a_feed_gives_memory_back_when_others_open_and_still_knows_its_last_writes() {
-        let memory = small_node();
-        let (feed, mut seen) = (FeedMemory::new(&memory), Seen::default());
+        let (memory, open) = (small_node(), OpenFeeds::default());
+        let (feed, mut seen) = (FeedMemory::new(&memory, &open), Seen::default());
         assert_eq!(feed.scaled(SEEN_MAX), SEEN_MAX);
         (0..50_000).for_each(|hash| seen.insert(hash));
-        let _others = [(); 63].map(|()| FeedMemory::new(&memory));
+        let _others = [(); 63].map(|()| FeedMemory::new(&memory, &open));
         for hash in 50_000..70_000 {
             seen.keep_to(feed.scaled(SEEN_MAX));
             seen.insert(hash);
         }
         assert!(64 * seen.heap_bytes() < 20 << 20, "{}", seen.heap_bytes());
         assert!((67_000..70_000).all(|hash| seen.contains(hash)));
+    }
+
+    #[test]
+    fn a_restore_that_takes_all_spare_memory_leaves_feeds_enough_to_know_its_copies() {
+        let (memory, open) = (small_node(), OpenFeeds::default());
+        let (feed, mut restore) = (FeedMemory::new(&memory, &open), Buffer::new(&memory.open("backup/buffers")));
+        restore.fit(1..=80, 1 << 20);
+        let others = [(); 3].map(|()| FeedMemory::new(&memory, &open));
+        assert_eq!(feed.scaled(FEED_BYTES_MAX), 4 << 20);
+        drop(others);
+        assert_eq!(feed.scaled(SEEN_MAX), SEEN_MAX);
     }
 
     #[test]

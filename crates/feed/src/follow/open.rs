@@ -59,7 +59,7 @@ impl Feed {
             snapshot: snapshot.map(|token| Snapshot::resume(token, trail.snapshot.take())),
             unrecalled: trail.stretches(),
             merge: Merge::resume(trail),
-            memory: FeedMemory::new(parts.registry.memory()),
+            memory: FeedMemory::new(parts.registry.memory(), &feeds.open_count),
             window: Window::new(),
             turn: None,
             is_snapshots_turn: false,
