@@ -56,6 +56,19 @@ impl Failure {
     pub fn passing(why: impl ToString) -> Failure {
         Failure::Passing(why.to_string())
     }
+
+    pub fn of_read(error: &CoordinatorError, took: Duration, timeout: Duration) -> Failure {
+        match error {
+            // An intact replica lets repair mend the damage. If a whole quorum has answered, the joined row itself is invalid.
+            CoordinatorError::Damaged { need, acked, damaged, .. }
+                if damaged >= need && !(1..*need).contains(acked) =>
+            {
+                Failure::Lasting(error.to_string())
+            }
+            _ if took >= timeout * 3 / 4 => Failure::Slow { why: error.to_string(), timeout },
+            _ => Failure::passing(error),
+        }
+    }
 }
 
 impl Reads {
@@ -170,20 +183,10 @@ impl Reads {
             read.tombstones = Tombstones::OfRanges;
         }
         self.feeds.coordinators.read_key(read);
-        answer.await.map_err(Failure::passing)?.map_err(|error| self.failure(&error, self.feeds.mono().since(began)))
-    }
-
-    pub fn failure(&self, error: &CoordinatorError, took: Duration) -> Failure {
-        match error {
-            // An intact replica lets repair mend the damage. If a whole quorum has answered, the joined row itself is invalid.
-            CoordinatorError::Damaged { need, acked, damaged, .. }
-                if damaged >= need && !(1..*need).contains(acked) =>
-            {
-                Failure::Lasting(error.to_string())
-            }
-            _ if took >= self.timeout * 3 / 4 => Failure::Slow { why: error.to_string(), timeout: self.timeout },
-            _ => Failure::passing(error),
-        }
+        answer
+            .await
+            .map_err(Failure::passing)?
+            .map_err(|error| Failure::of_read(&error, self.feeds.mono().since(began), self.timeout))
     }
 }
 

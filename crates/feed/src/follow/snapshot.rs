@@ -83,15 +83,16 @@ impl Feed {
         let snapshot = self.running_snapshot();
         let targets = Vec::from_iter(snapshot.listed.iter().take(window).map(|(_, target)| target.clone()));
         let from = snapshot.next.clone().filter(|_| targets.is_empty());
-        let (reads, is_hopeless) = (self.reads(None, targets.first()), self.window.is_exhausted(targets.first()));
+        let (reads, is_exhausted) = (self.reads(None, targets.first()), self.window.is_exhausted(targets.first()));
         let Some(from) = from else {
-            return self.begin(None, is_hopeless, reads.of_all(targets).map(Done::SnapshotRows));
+            return self.begin(None, is_exhausted, reads.of_all(targets).map(Done::SnapshotRows));
         };
         let first = self.token_of(&from);
         self.running_snapshot().token = first;
         let rows_max = if self.window.has_timed_out(None) { 1 } else { limits::SNAPSHOT_KEYS };
-        let listed = Listing { reads, form: self.scope.form, rows_max }.next(from, first, self.scope.last_token);
-        self.begin(None, is_hopeless, listed.map(Done::SnapshotKeys));
+        let listed =
+            Listing { reads, form: self.scope.form, rows_max, is_exhausted }.next(from, first, self.scope.last_token);
+        self.begin(None, self.window.is_listing_hopeless(), listed.map(Done::SnapshotKeys));
     }
 
     fn token_of(&self, position: &ScanPosition) -> Token {
@@ -101,8 +102,9 @@ impl Feed {
         }
     }
 
-    /// Goes on after damaged tokens, if the consumer has allowed that.
+    /// Goes on after unreadable tokens, if the consumer has allowed that.
     fn skip_tokens(&mut self, Token(first): Token, Token(last): Token, why: String) -> Result<(), FeedError> {
+        self.running_snapshot().token = Token(first);
         if !self.skips_unreadable {
             return Err(FeedError::Unreadable { key: format!("the keys with the tokens {first} to {last}"), why });
         }
@@ -139,7 +141,7 @@ impl Feed {
         let token = self.running_snapshot().token;
         let ScanRowsAnswer { entries, mut next, .. } = match page {
             Ok(Listed::Page(page)) => page,
-            Ok(Listed::Damage { last, why }) => return Ok(self.skip_tokens(token, last, why)?),
+            Ok(Listed::Unreadable { first, last, why }) => return Ok(self.skip_tokens(first, last, why)?),
             Err(failure) => return Err(Halt::Retry(format!("the keys from token {}: {failure}", token.0))),
         };
         let (form, has_rows) = (self.scope.form, !self.renderer.table.clustering.is_empty());

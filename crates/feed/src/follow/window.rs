@@ -44,6 +44,11 @@ impl Window {
         self.timeouts_of(target) >= limits::READ_TIMEOUTS.len()
     }
 
+    /// Whether the snapshot's listing was exhausted, and the search for its slow tokens has timed out too.
+    pub fn is_listing_hopeless(&self) -> bool {
+        self.timeouts_of(None) > limits::READ_TIMEOUTS.len()
+    }
+
     /// Notes the result of a read. Only a timeout with all the time that was due counts.
     pub fn note(&mut self, source: Source, target: Option<&Target>, failure: Option<&Failure>) {
         match failure {
