@@ -11,7 +11,10 @@ use kula_actor::{Lost, Reply};
 use kula_storage::engine::ChangesFrom;
 use kula_types::{Mono, NodeId};
 use kula_wire::Verb;
-use std::collections::{BTreeMap, BTreeSet};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 
 type Answer = Result<TimedPage, Trouble>;
 
@@ -142,9 +145,13 @@ impl Logs {
     /// Waits for an answer or until a lane is due, and at most until this time.
     pub async fn wait(&mut self, until: Mono) {
         let pause = self.reader.wake_at().map_or(until, |due| due.min(until)).since(self.feeds.mono());
-        if pause.is_zero() {
-            return;
+        if !pause.is_zero() {
+            self.take_next(pause).await;
         }
+    }
+
+    /// Takes the next answer, if one comes within this pause.
+    pub async fn take_next(&mut self, pause: Duration) {
         if self.asked.is_empty() {
             tokio::time::sleep(pause).await;
         } else if let Ok(Some(answer)) = tokio::time::timeout(pause, self.asked.next()).await {

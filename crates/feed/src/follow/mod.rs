@@ -138,7 +138,7 @@ impl Feed {
         } else if let Some(node) = lane {
             self.begin_lane(node)?;
         } else if next.is_some() {
-            tokio::time::sleep(limits::LEVEL_CHECK_EVERY).await;
+            self.logs.take_next(limits::LEVEL_CHECK_EVERY).await;
         } else {
             let until = self.marks.wait_until(now);
             self.logs.wait(self.snapshot.iter().map(Snapshot::wake_at).fold(until, Mono::min)).await;
