@@ -82,9 +82,7 @@ impl Repository {
         found.search(&Vec::from_iter(later), tables.clone(), &|(name, _)| {
             Ok(Vec::from_iter(if_readable(Backup::salvage_for(self, name, &mut |_| false))?.map(|it| it.schema)))
         })?;
-        let archive = self.archive()?;
-        let lacks_marker = source.cut().is_some_and(|cut| archive.volume(cut.volume).is_none());
-        let archive = if lacks_marker { self.salvaged_archive()? } else { archive }.of_cluster(Some(cluster));
+        let archive = self.salvaged_archive()?.of_cluster(Some(cluster));
         let mut chunks = Vec::from_iter(archive.chunks().filter(|it| Some(it.nothing_after) > time));
         chunks.sort_by_key(|chunk| chunk.nothing_after);
         found.search(&chunks, tables, &|name| {

@@ -231,7 +231,7 @@ impl Repository {
             own.filter_map(|name| name.began()).fold(newest, Ord::min)
         };
         let bases = kept.iter().filter_map(|(name, manifest)| Base::new(name, manifest.as_ref()?.anchor.clone()));
-        let archive = self.archive()?;
+        let archive = self.salvaged_archive()?;
         let Unneeded { chunks, mut others, volumes, new_starts } =
             archive.unneeded(&Vec::from_iter(bases), others_began);
         for start in new_starts {

@@ -13,6 +13,9 @@ pub struct Report {
     pub tables: BTreeMap<String, Amount>,
     /// Names of the members that have no report, as after their restart.
     pub unreported: Vec<String>,
+    /// Whether a change log may have dropped restored rows of an archived table, while no follower read it.
+    #[serde(default)]
+    pub outran_archive: bool,
 }
 
 /// An object that cannot be read.
@@ -40,6 +43,7 @@ impl Report {
         self.left_out.extend(other.left_out);
         other.tables.into_iter().for_each(|(table, amount)| self.tables.entry(table).or_default().add(amount));
         self.unreported.extend(other.unreported);
+        self.outran_archive |= other.outran_archive;
     }
 
     pub fn total(&self) -> Amount {

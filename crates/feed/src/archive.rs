@@ -17,6 +17,7 @@ use bytes::Bytes;
 use kula_lattice::Mutation;
 use kula_placement::Ring;
 use kula_schema::{ArchiveScope, Schema};
+use kula_storage::engine::LostRows;
 use kula_types::{Mono, Name, Timestamp, Token};
 use kula_wire::Blob;
 use std::{
@@ -58,6 +59,8 @@ pub struct ArchiveBatch {
     pub schema: Arc<Schema>,
     /// The keyspaces for which the first time does not hold.
     pub short: BTreeMap<Name, Shortfall>,
+    /// The tables, as `keyspace.table`, that lack restored rows unless a backup began after this time.
+    pub lost_tables: BTreeMap<String, Timestamp>,
     /// The faults that may hold the first time back.
     pub trouble: Option<String>,
 }
@@ -133,6 +136,10 @@ impl ArchiveFeed {
         self.logs.reader.prove(now);
         self.logs.marked();
         let complete_until = self.marks.mark(self.logs.progress(), logged_until.unwrap_or(now));
+        let schema = &self.archived.schema;
+        self.marks.lost_tables.retain(|table, _| !schema.is_dropped(*table));
+        let lost = self.marks.lost_tables.iter().filter_map(|(table, until)| Some((schema.table(*table)?, *until)));
+        let lost_tables = lost.map(|(table, until)| (format!("{}.{}", table.keyspace, table.name), until)).collect();
         let cursor = ArchiveCursor {
             cluster: self.ring.cluster,
             since: self.since,
@@ -149,6 +156,7 @@ impl ArchiveFeed {
             ring: self.ring.clone(),
             schema: self.archived.schema.clone(),
             short: self.marks.shortfalls(self.logs.progress()),
+            lost_tables,
             trouble: (!faults.is_empty()).then(|| [faults, self.logs.burdens()].concat().join("; ")),
         })
     }
@@ -215,6 +223,11 @@ impl ArchiveFeed {
         for node in Vec::from_iter(at_head.iter().chain(behind.first()).map(|held| held.ask.node)) {
             let Some(held) = self.logs.reader.page(node).filter(|_| bytes < limits::ARCHIVE_PAGES_BYTES) else { break };
             for Blob(write) in std::mem::take(&mut held.changes) {
+                if let Some(LostRows { table, logged }) = LostRows::decode(&write) {
+                    self.marks.note_lost_rows(table, logged.unwrap_or_else(|| self.feeds.wall()));
+                    tables.insert(table);
+                    continue;
+                }
                 let hash = Seen::hash(&write);
                 if !self.seen.contains(hash) {
                     self.seen.insert(hash);

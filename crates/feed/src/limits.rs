@@ -93,6 +93,8 @@ pub const READER_SILENCE: Duration = Duration::from_secs(5);
 pub const LINGER_MAX: Duration = Duration::from_secs(60);
 /// Readers that a node remembers for that.
 pub const READERS_MAX: usize = 4_096;
+/// The assumed duration of a finished restore, because the schema has only its start.
+pub const RESTORE_SPAN: Duration = Duration::from_secs(24 * 3_600);
 /// Pause between two reads of a log for the archive, and so between two times that can be restored.
 pub const ARCHIVE_POLL_EVERY: Duration = Duration::from_millis(250);
 /// Writes in the archive's pages of all nodes together, and in a batch from which it takes no further page.

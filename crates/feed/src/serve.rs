@@ -8,10 +8,10 @@ use crate::{
 use kula_actor::{Lost, Reply};
 use kula_schema::{Schema, Table};
 use kula_storage::engine::{ChangePage, ChangeQuery, ChangesFrom};
-use kula_types::{Mono, TableId};
+use kula_types::{Mono, TableId, Timestamp};
 use kula_wire::Blob;
 use std::{
-    collections::BTreeSet,
+    collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex, PoisonError, Weak, atomic::Ordering},
     time::Duration,
 };
@@ -39,6 +39,14 @@ pub(crate) struct ArchivedSchema {
     pub schema: Arc<Schema>,
     pub digest: u128,
     tables: Arc<BTreeSet<TableId>>,
+    /// As `ChangeQuery::restored_until`.
+    restored_until: BTreeMap<TableId, Timestamp>,
+}
+
+/// The time up to which a table's bulk changes count as those of a restore. All replicas log those, so no other log covers a loss.
+fn restored_until(table: &Table) -> Option<Timestamp> {
+    let ends = table.restores().map(|(_, it)| it.is_finished.then(|| it.began.saturating_add(limits::RESTORE_SPAN)));
+    ends.map(|end| end.unwrap_or(Timestamp::MAX)).max()
 }
 
 impl Feeds {
@@ -66,6 +74,7 @@ impl Feeds {
                 }
                 let mut query = ChangeQuery::of_tables(read.from, archived.tables, bytes_max);
                 (query.tokens, query.reader, query.until) = (tokens, Some(read.reader), read.until);
+                query.restored_until = archived.restored_until;
                 self.serve_page(query, tables, arrived, reply);
             }
         }
@@ -77,7 +86,13 @@ impl Feeds {
         known.take_if(|known| !Arc::ptr_eq(&known.schema, &schema));
         let derived = || {
             let tables = schema.tables().filter(|table| schema.archives(table)).map(|table| table.id).collect();
-            ArchivedSchema { digest: schema.digest().0, tables: Arc::new(tables), schema: schema.clone() }
+            let restored_until = schema.tables().filter_map(|it| Some((it.id, restored_until(it)?))).collect();
+            ArchivedSchema {
+                restored_until,
+                digest: schema.digest().0,
+                tables: Arc::new(tables),
+                schema: schema.clone(),
+            }
         };
         known.get_or_insert_with(derived).clone()
     }

@@ -112,5 +112,7 @@ fn a_cursor_of_format_5_is_read_and_written_again_as_it_was() {
 
 fn archive_cursor() -> ArchiveCursor {
     let (Cursor { scope, places, .. }, tokens) = (cursor(), (Token::MIN, Token::MAX));
-    ArchiveCursor { cluster: scope.cluster, since: table().since, tokens, places, marks: Default::default() }
+    let mut marks = crate::machine::ArchiveMarks::default();
+    marks.note_lost_rows(table().id, table().since);
+    ArchiveCursor { cluster: scope.cluster, since: table().since, tokens, places, marks }
 }

@@ -22,11 +22,19 @@ pub enum Goal {
     Backup(BackupName),
 }
 
+/// A chunk in which a replay can end.
+#[derive(Clone, Copy)]
+struct End {
+    chunk: ChunkName,
+    time: Timestamp,
+    /// A mark that holds only for the wanted table; None for the last mark up to `time`.
+    of_table: Option<Cut>,
+}
+
 pub struct Alternatives {
     repository: Repository,
     archive: Archive,
-    /// The chunks in which a replay can end, each with the time of its mark.
-    ends: Vec<(ChunkName, Timestamp)>,
+    ends: Vec<End>,
     /// The time before which a source must have every quorum write.
     complete_until: Timestamp,
     /// The start of the backup that is the goal, and the time of its snapshots if that is known.
@@ -41,12 +49,12 @@ pub struct Alternatives {
 }
 
 impl Repository {
-    /// `keyspace` is that of a single table. Without a `cluster` there are alternatives only if the archive has just one.
+    /// `table` is set if only one is wanted. Without a `cluster` there are alternatives only if the archive has just one.
     pub fn alternatives(
         &self,
         goal: &Goal,
         cluster: Option<ClusterId>,
-        keyspace: Option<&Name>,
+        table: Option<(&Name, &Name)>,
         may_bridge: bool,
     ) -> Result<Alternatives, BackupError> {
         let archive = Some(self.salvaged_archive()?.of_cluster(cluster))
@@ -55,7 +63,12 @@ impl Repository {
         let (ends, complete_until) = match goal {
             Goal::Time(time, _) => {
                 let holding = archive.first_chunks(|it| it.nothing_after >= *time, *time);
-                (holding.map(|chunk| (chunk, *time)).collect(), time.saturating_sub(limits::PAUSE_MAX))
+                let untouched = table.map_or(Ok(Vec::new()), |table| self.cuts_of_untouched(&archive, *time, table))?;
+                let all = holding.map(|it| (it, None)).chain(untouched.into_iter().map(|(it, cut)| (it, Some(cut))));
+                (
+                    all.map(|(chunk, of_table)| End { chunk, time: *time, of_table }).collect(),
+                    time.saturating_sub(limits::PAUSE_MAX),
+                )
             }
             Goal::Backup(name) => {
                 // A name has its time rounded down.
@@ -73,8 +86,9 @@ impl Repository {
             Goal::Time(_, Some(named)) => [named.clone()].into(),
             Goal::Time(_, None) | Goal::Backup(_) => self.names()?,
         };
-        bases.retain(|name| ends.iter().any(|(_, time)| name.is_before(*time)));
-        let (repository, keyspace, (damaged, left_out)) = (self.clone(), keyspace.cloned(), Default::default());
+        bases.retain(|name| ends.iter().any(|end| name.is_before(end.time)));
+        let (repository, keyspace, (damaged, left_out)) =
+            (self.clone(), table.map(|(keyspace, _)| keyspace.clone()), Default::default());
         Ok(Alternatives {
             repository,
             archive,
@@ -90,16 +104,12 @@ impl Repository {
     }
 
     /// Each follower's first mark that has the writes before a time, if it came within a pause.
-    fn first_marks_after(
-        &self,
-        archive: &Archive,
-        time: Timestamp,
-    ) -> Result<Vec<(ChunkName, Timestamp)>, BackupError> {
+    fn first_marks_after(&self, archive: &Archive, time: Timestamp) -> Result<Vec<End>, BackupError> {
         let (mut found, latest) = (Vec::new(), time.saturating_add(limits::PAUSE_MAX));
         for name in archive.first_chunks(|it| it.complete_until >= time, latest) {
             let marks = if_readable(self.chunk(name))?.map(|chunk| chunk.head.marks).unwrap_or_default();
             let first = marks.iter().find(|mark| mark.complete_until >= time && mark.nothing_after <= latest);
-            found.extend(first.map(|mark| (name, mark.nothing_after)));
+            found.extend(first.map(|mark| End { chunk: name, time: mark.nothing_after, of_table: None }));
         }
         Ok(found)
     }
@@ -168,7 +178,7 @@ impl Alternatives {
             let has_route = |base| {
                 self.ends
                     .iter()
-                    .any(|(end, time)| self.archive.route(&base, true, *end, *time, &self.damaged).is_some())
+                    .any(|end| self.archive.route(&base, true, end.chunk, end.time, &self.damaged).is_some())
             };
             if !Base::new(name, manifest.anchor).is_some_and(has_route) {
                 return Ok(None);
@@ -202,9 +212,12 @@ impl Alternatives {
         let mut tables =
             backup.schema.tables().filter(|it| self.keyspace.as_ref().is_none_or(|name| it.keyspace == *name));
         let has_every_copy = tables.all(|table| backup.has_every_copy_of(table));
-        for &(chunk, time) in self.ends.iter().filter(|(_, time)| base.anchor.taken <= *time) {
+        for &End { chunk, time, of_table } in self.ends.iter().filter(|end| base.anchor.taken <= end.time) {
             let located = Located { base: &base, chunk, before: archive.before(chunk).ok().flatten() };
-            let cut = if_restorable(self.repository.cut_at(archive, &located, time, self.keyspace.as_ref()))?;
+            let cut = match of_table {
+                Some(cut) => Some(Cut { nothing_after: cut.nothing_after.max(base.anchor.taken), ..cut }),
+                None => if_restorable(self.repository.cut_at(archive, &located, time, self.keyspace.as_ref()))?,
+            };
             let Some(cut) = cut.filter(|cut| cut.complete_until >= self.complete_until) else { continue };
             let last = archive.chunk_at((cut.volume, cut.chunk))?;
             let bridges = archive.route(&base, has_every_copy, last, cut.nothing_after, &self.damaged);

@@ -43,6 +43,23 @@ pub struct Mark {
     pub bytes: usize,
     /// The number of the mark's catalog in the volume.
     pub catalog: u32,
+    /// The times of the writes alone, if the catalog may be later than they are. From cluster format 6 on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub of_writes: Option<Times>,
+}
+
+/// The two times of a `Cut`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Times {
+    pub complete_until: Timestamp,
+    pub nothing_after: Timestamp,
+}
+
+impl Mark {
+    pub fn times_of_writes(&self) -> Times {
+        self.of_writes.unwrap_or(Times { complete_until: self.complete_until, nothing_after: self.nothing_after })
+    }
 }
 
 /// A cluster's ring, schema and roles at some marks, in the forms that a part has.
@@ -55,6 +72,9 @@ pub struct Catalog {
     /// The keyspaces for which the marks' first time does not hold.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) short: BTreeMap<Name, Shortfall>,
+    /// As `ArchiveBatch::lost_tables`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) lost_tables: BTreeMap<String, Timestamp>,
 }
 
 /// A catalog that was read.
@@ -63,6 +83,7 @@ pub struct Decoded {
     pub schema: Schema,
     pub roles: Roles,
     pub short: BTreeMap<Name, Shortfall>,
+    pub lost_tables: BTreeMap<String, Timestamp>,
 }
 
 impl Catalog {
@@ -89,7 +110,13 @@ impl Catalog {
     /// The decoded catalog; None if this release cannot read it.
     pub(crate) fn decode(self) -> Option<Decoded> {
         let (ring, schema) = (self.ring.try_into().ok()?, kula_schema::form::decode(&self.schema.0).ok()?);
-        Some(Decoded { ring, schema, roles: kula_access::form::decode(&self.roles.0)?, short: self.short })
+        Some(Decoded {
+            ring,
+            schema,
+            roles: kula_access::form::decode(&self.roles.0)?,
+            short: self.short,
+            lost_tables: self.lost_tables,
+        })
     }
 }
 

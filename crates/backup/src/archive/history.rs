@@ -84,24 +84,24 @@ impl Repository {
                     let mut start = 0;
                     chunk.head.marks.iter().try_for_each(|mark| {
                         let writes = &chunk.writes[std::mem::replace(&mut start, mark.bytes)..mark.bytes];
-                        let (before, by) = (walk.before, mark.nothing_after);
-                        let is_asked = by >= *query.times.start() && before <= Some(*query.times.end());
-                        let mut tell = |op, changes| {
-                            if is_asked {
+                        let (before, by) = (walk.before, mark.times_of_writes().nothing_after);
+                        let is_asked = |by: Timestamp| by >= *query.times.start() && before <= Some(*query.times.end());
+                        let mut tell = |by, op, changes| {
+                            if is_asked(by) {
                                 found(KeyChange { before, by, op, changes });
                             }
                         };
                         walk.follow_catalog(self, (name.volume, mark.catalog), query, &mut history)?
                             .into_iter()
-                            .for_each(|op| tell(op, Value::Null));
+                            .for_each(|op| tell(mark.nothing_after, op, Value::Null));
                         fields(writes)
                             .filter_map(|write| walk.changes_of(write))
-                            .for_each(|changes| tell("write", changes));
-                        if is_asked && walk.wanted.is_some() {
+                            .for_each(|changes| tell(by, "write", changes));
+                        if is_asked(by) && walk.wanted.is_some() {
                             history.searched =
                                 Some(history.searched.map_or((by, by), |(first, last)| (first.min(by), last.max(by))));
                         }
-                        walk.before = Some(mark.complete_until).filter(|time| time.micros() > 0);
+                        walk.before = Some(mark.times_of_writes().complete_until).filter(|time| time.micros() > 0);
                         Ok(())
                     })
                 });

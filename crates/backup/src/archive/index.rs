@@ -401,8 +401,7 @@ impl Archive {
         let nearest = match nearest_times(before, after) {
             Some(nearest) => nearest,
             None if self.is_empty() => {
-                "the store has no archive of the cluster, which `kula backup follow` writes, or has lost volumes/"
-                    .into()
+                "the store has no archive of the cluster, which `kula backup follow` writes".into()
             }
             None if !self.missing_parts().is_empty() => {
                 "no time is restorable until all parts have a follower, and then a backup".into()

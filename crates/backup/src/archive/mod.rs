@@ -22,6 +22,7 @@ mod route;
 mod salvage;
 mod sort;
 mod source;
+mod untouched;
 mod writer;
 
 pub use alternatives::{Alternatives, Goal};

@@ -27,6 +27,8 @@ pub(crate) struct Replay {
     pub bridges: Vec<Bridge>,
     /// The keyspaces for which one of those marks does not hold.
     short: Vec<(Name, Shortfall)>,
+    /// The tables, as `keyspace.table`, with rows that were restored after the backup and are not in the archive.
+    lost_tables: BTreeSet<String>,
     /// The ring at the mark, which has the settings of keyspaces that are newer than the backup.
     pub ring: Ring,
     /// The schema of the backup alone, whose seals say which of its copies are stale.
@@ -41,7 +43,7 @@ pub(crate) struct Replay {
 impl Repository {
     /// The backup and the archive that restore a time. Without `named` it takes the latest complete backup before that time.
     pub fn at_time(&self, time: Timestamp, named: Option<Backup>) -> Result<Backup, BackupError> {
-        self.at_time_in(self.archive()?, time, named, None)
+        self.at_time_in(self.salvaged_archive()?, time, named, None)
     }
 
     /// As `at_time`, from this part of the archive. With a `keyspace`, the backup need cover only that.
@@ -62,7 +64,7 @@ impl Repository {
             return Ok(backup);
         }
         // A strict keyspace may have lost logs since the last complete backup, and have a later base that lacks only sloppy ones.
-        let archive = self.archive()?.of_cluster(Some(backup.cluster()));
+        let archive = self.salvaged_archive()?.of_cluster(Some(backup.cluster()));
         let later = self.at_time_from(&self.bases()?, archive, time, None, None)?;
         Ok(if later.fills_cluster() { later } else { backup })
     }
@@ -217,8 +219,12 @@ impl Backup {
         let is_left_out = !self.schema.archives(table) && !table.is_internal();
         self.replay.as_ref().is_some_and(|replay| {
             let lacks_overlap = replay.bridges.iter().any(|it| it.by.is_none()) && !self.has_every_copy_of(table);
-            is_left_out || lacks_overlap || replay.half_restored.contains(&table.id)
+            is_left_out || lacks_overlap || self.lacks_restored_rows(table) || replay.half_restored.contains(&table.id)
         })
+    }
+
+    pub(crate) fn lacks_restored_rows(&self, Table { keyspace, name, .. }: &Table) -> bool {
+        self.replay.as_ref().is_some_and(|replay| replay.lost_tables.contains(&format!("{keyspace}.{name}")))
     }
 
     pub(super) fn has_every_copy_of(&self, table: &Table) -> bool {
@@ -268,17 +274,21 @@ impl Backup {
     ) -> Result<(), BackupError> {
         let (base, base_schema) = (self.base().ok_or_else(|| self.without_anchor())?, self.schema.clone());
         let (mut paths, mut parts, mut shortfalls, mut latest) = (Vec::new(), Vec::new(), Vec::new(), None::<Ring>);
+        let mut lost_rows = Vec::new();
         for end in [&cut].into_iter().chain(&other_cuts) {
-            let (last, Decoded { ring, schema, roles, short }) = repository.catalog_at(&archive, end)?;
+            let (last, Decoded { ring, schema, roles, short, lost_tables }) = repository.catalog_at(&archive, end)?;
             paths.push(archive.path(&base, last, &bridges)?);
             parts.push(archive.part_of(last));
             shortfalls.extend(short);
+            lost_rows.extend(lost_tables);
             latest = latest.filter(|latest| latest.version > ring.version).or(Some(ring));
             self.schema.join(schema);
             self.roles.join(roles);
         }
         for place in bridges.iter().filter_map(|bridge| bridge.by) {
-            shortfalls.extend(repository.last_catalog(archive.chunk_at(place)?)?.short);
+            let catalog = repository.last_catalog(archive.chunk_at(place)?)?;
+            shortfalls.extend(catalog.short);
+            lost_rows.extend(catalog.lost_tables);
         }
         parts.sort_unstable();
         let ring = latest.filter(|_| parts[0].division().eq(parts.iter().copied()));
@@ -302,6 +312,11 @@ impl Backup {
             other_cuts,
             bridges,
             short: shortfalls,
+            lost_tables: lost_rows
+                .into_iter()
+                .filter(|(_, until)| *until >= base.began)
+                .map(|(name, _)| name)
+                .collect(),
             ring,
             base_schema,
             half_restored,

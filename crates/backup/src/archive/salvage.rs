@@ -9,8 +9,8 @@ use kula_types::{ClusterId, Timestamp};
 use std::collections::{BTreeMap, BTreeSet};
 
 impl Repository {
-    /// The archive with the volumes whose markers are lost. A bucket lists all chunks again for this, so only damage calls for it.
-    pub(crate) fn salvaged_archive(&self) -> Result<Archive, BackupError> {
+    /// The archive with the volumes whose markers are lost. A bucket lists all chunks again for this, so nodes and followers avoid it.
+    pub fn salvaged_archive(&self) -> Result<Archive, BackupError> {
         let (mut archive, mut unmarked, mut found) = (self.archive()?, BTreeSet::new(), Vec::new());
         for page in self.store.pages(CHUNKS) {
             let ids = page?.into_iter().filter_map(|it| VolumeId::parse(it.name.split('/').next()?));
@@ -37,6 +37,12 @@ impl Repository {
             archive.add(VolumeName { id, cluster, chain, first, parent, overlap: limits::OVERLAP, part }, objects);
         }
         Ok(archive)
+    }
+
+    /// The number of an archive's volumes that have chunks and no marker.
+    pub fn lost_markers(&self, archive: &Archive) -> Result<usize, BackupError> {
+        let marked = self.volumes()?;
+        Ok(archive.tips(|volume| !marked.contains_key(&volume.id)).len())
     }
 
     /// The cluster in whose archive a backup's manifest is anchored, for a backup without a readable part.

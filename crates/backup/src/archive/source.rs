@@ -55,6 +55,7 @@ pub struct ArchiveSource {
     /// The ring's version, the schema and the roles of the last catalog.
     sent: Option<(u64, Arc<Schema>, Bytes)>,
     short: BTreeMap<Name, Shortfall>,
+    lost_tables: BTreeMap<String, Timestamp>,
 }
 
 #[derive(Clone)]
@@ -128,14 +129,20 @@ impl Backups {
         part: ArchivePart,
     ) -> Result<ArchiveSource, FeedError> {
         let feed = ArchiveFeed::open(feeds, cursor, part.tokens()).await?;
-        Ok(ArchiveSource { backups: self.clone(), feed, sent: None, short: BTreeMap::new() })
+        Ok(ArchiveSource {
+            backups: self.clone(),
+            feed,
+            sent: None,
+            short: BTreeMap::new(),
+            lost_tables: BTreeMap::new(),
+        })
     }
 }
 
 impl ArchiveSource {
     /// The bytes of the next frame.
     pub async fn next(&mut self) -> Result<Bytes, FeedError> {
-        let ArchiveBatch { writes, cursor, complete_until, logged_until, ring, schema, short, trouble } =
+        let ArchiveBatch { writes, cursor, complete_until, logged_until, ring, schema, short, lost_tables, trouble } =
             self.feed.next().await?;
         let unavailable = |why: &dyn ToString| FeedError::Unavailable { why: why.to_string() };
         let roles = self.backups.roles.encoded().await.map_err(|error| unavailable(&error))?;
@@ -145,13 +152,20 @@ impl ArchiveSource {
             *version == ring.version && Arc::ptr_eq(known, &schema) && *of_roles == roles
         };
         let mut catalog = None;
-        if !self.sent.as_ref().is_some_and(is_sent) || self.short != short {
+        if !self.sent.as_ref().is_some_and(is_sent) || self.short != short || self.lost_tables != lost_tables {
             let encoded = kula_schema::form::encode(&schema).map_err(|error| unavailable(&error))?;
             // A restore needs none of the ring's history, and a follower of an earlier release could not read it.
             let bare = Ring::new(ring.facts().clone());
             let form = bare.as_ref().unwrap_or(&ring).into();
             self.short.clone_from(&short);
-            catalog = Some(Catalog { ring: form, schema: Base64(encoded), roles: Base64(roles.to_vec()), short });
+            self.lost_tables.clone_from(&lost_tables);
+            catalog = Some(Catalog {
+                ring: form,
+                schema: Base64(encoded),
+                roles: Base64(roles.to_vec()),
+                short,
+                lost_tables,
+            });
             self.sent = Some((ring.version, schema, roles));
         }
         let head =
@@ -198,6 +212,11 @@ impl Batch {
     /// The keyspaces in use for which the mark does not hold; None if they are those of the last batch.
     pub fn shortfalls(&self) -> Option<BTreeMap<Name, Shortfall>> {
         Some(self.head.catalog.as_ref()?.short_in_use().map(|(name, short)| (name.clone(), *short)).collect())
+    }
+
+    /// The tables that lack restored rows up to a time; None if they are those of the last batch.
+    pub fn lost_tables(&self) -> Option<BTreeMap<String, Timestamp>> {
+        Some(self.head.catalog.as_ref()?.lost_tables.clone())
     }
 
     /// The faults that the serving node sees, if they have held the mark's first time back.

@@ -5,7 +5,7 @@
 
 use super::{
     ArchivePart,
-    chunk::{Catalog, Chunk, ChunkHead, Mark},
+    chunk::{Catalog, Chunk, ChunkHead, Mark, Times},
     index::{Archive, Trace},
     name::{ChunkName, VolumeId, VolumeName, rounded_down, rounded_up},
     restore_ends::RestoreEnds,
@@ -25,6 +25,7 @@ use std::{sync::Arc, time::Duration};
 pub struct Resume {
     last: Stored,
     cursor: String,
+    mark: Option<Mark>,
     /// The catalog of its last mark; None if that is damaged.
     catalog: Option<Arc<Catalog>>,
 }
@@ -97,7 +98,7 @@ impl Repository {
                     let object = last.chunk.volume.catalog(marks.last().map_or(0, |mark| mark.catalog));
                     let catalog =
                         crate::backup::if_readable(self.document::<Catalog>(&object))?.flatten().map(Arc::new);
-                    return Ok(Some(Resume { last, cursor, catalog }));
+                    return Ok(Some(Resume { last, cursor, mark: marks.last().copied(), catalog }));
                 }
             }
         }
@@ -199,12 +200,7 @@ impl Stored {
 impl Chunker {
     /// `every` is the longest time between two chunks while marks advance.
     pub fn new(resume: Option<&Resume>, every: Duration) -> Chunker {
-        let last = resume.map(|resume| resume.last.chunk).map(|ChunkName { complete_until, nothing_after, .. }| Mark {
-            complete_until,
-            nothing_after,
-            bytes: 0,
-            catalog: 0,
-        });
+        let last = resume.and_then(|resume| resume.mark);
         let (cursor, restore_ends) = (resume.map(|it| it.cursor.clone()), RestoreEnds::default());
         Chunker {
             every,
@@ -228,6 +224,13 @@ impl Chunker {
         // No log tells when the schema or the roles have changed.
         let is_unchanged = |new: &Catalog| self.catalog.as_ref().is_some_and(|old| new.defines_as(old));
         let past = logged_until.zip(self.last).filter(|_| catalog.as_ref().is_none_or(is_unchanged));
+        // Once a mark has a later time for its catalog, so have the others of that break.
+        let is_later = |last: &Mark| past.is_none() || last.of_writes.is_some();
+        let earlier = self.last.filter(is_later).map(|last| last.times_of_writes());
+        let of_writes = logged_until.zip(earlier).map(|(logged, last)| Times {
+            complete_until: complete_until.map_or(last.complete_until, rounded_down).max(last.complete_until),
+            nothing_after: rounded_up(logged.max(last.nothing_after).min(nothing_after)),
+        });
         let nothing_after =
             past.map_or(nothing_after, |(logged, last)| logged.max(last.nothing_after).min(nothing_after));
         let nothing_after = apart(rounded_up(nothing_after), self.last);
@@ -253,10 +256,12 @@ impl Chunker {
             nothing_after,
             bytes: open.writes.len(),
             catalog: 0,
+            of_writes,
         };
         // Of the marks that prove the same time, a chunk keeps the first, the latest, and those that show the end of a restore.
         if let [.., (first, _), (latest, _)] = &open.marks[..]
             && first.complete_until == latest.complete_until
+            && first.times_of_writes().complete_until == latest.times_of_writes().complete_until
             && !last_shows_end
         {
             open.marks.pop();
@@ -330,12 +335,13 @@ impl Uploader {
         let shortfalls = unstored.marks.iter().flat_map(|(_, catalog)| catalog.short_in_use());
         let ends =
             shortfalls.filter_map(|(_, short)| short.complete_until.and(Some(nothing_after)).or(short.lost_until));
+        let lost_rows = unstored.marks.iter().flat_map(|(_, catalog)| catalog.lost_tables.values().copied());
         let chunk = ChunkName {
             volume: volume.id,
             number,
             complete_until,
             nothing_after,
-            short_until: ends.max().map(rounded_up),
+            short_until: ends.chain(lost_rows).max().map(rounded_up),
         };
         let previous = before.map(|before| before.chunk.volume);
         let head = ChunkHead { chain: volume.chain, previous, part: self.part, cursor: unstored.cursor.clone(), marks };

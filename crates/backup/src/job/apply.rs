@@ -39,6 +39,8 @@ pub(super) struct Applier<'a> {
     batch: Vec<Encoded>,
     batch_bytes: usize,
     in_flight: VecDeque<Vec<Sent>>,
+    /// As in `Report`.
+    outran_archive: bool,
 }
 
 /// The part of a backup's table that this node restores.
@@ -75,6 +77,7 @@ impl<'a> Applier<'a> {
             batch: Vec::new(),
             batch_bytes: 0,
             in_flight: VecDeque::new(),
+            outran_archive: false,
         })
     }
 
@@ -139,6 +142,7 @@ impl<'a> Applier<'a> {
         self.send_batch(0)?;
         self.ring_version()?;
         self.context.flush()?;
+        report.outran_archive = self.outran_archive || shares.iter().any(|it| self.outruns_archive(it.target));
         let left_out = if outlived > 0 {
             format!("; batch log records left out as past their grace: {outlived}")
         } else {
@@ -177,6 +181,7 @@ impl<'a> Applier<'a> {
         while self.node.storage.holds_restore_of(table.id) {
             self.context.pacer.wait_for("waits for the archive's follower or a consumer of the table's change feed")?;
         }
+        self.outran_archive |= self.outruns_archive(table);
         let attempt = table.restores().map(|(_, restore)| restore.began.micros()).max().unwrap_or(0);
         for mutation in std::mem::take(&mut self.group).finish(attempt.cast_unsigned()) {
             let Some(token) = Mutation::token_of(&mutation) else { unreachable!("the group has encoded the mutation") };
@@ -187,6 +192,10 @@ impl<'a> Applier<'a> {
             }
         }
         Ok(())
+    }
+
+    fn outruns_archive(&self, table: &Table) -> bool {
+        self.node.storage.outruns_archive(table.id) && self.node.schema.load().archives(table)
     }
 
     fn send_batch(&mut self, in_flight_max: usize) -> Result<(), BackupError> {

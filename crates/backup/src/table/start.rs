@@ -330,6 +330,15 @@ impl Found {
 
 fn check_gaps(found: &Found, gaps: &[Gap], request: &TableRequest) -> Result<(), BackupError> {
     let Some(Gap { first, last, nodes, .. }) = gaps.first().filter(|_| !request.accept_loss) else { return Ok(()) };
+    if found.backup.lacks_restored_rows(&found.table) {
+        return Err(BackupError::NotRestorable {
+            why: format!(
+                "the change logs dropped rows that were restored into {}.{} before the follower had read them, and no backup \
+                 followed by that time; --accept-loss restores what there is",
+                request.keyspace, request.table
+            ),
+        });
+    }
     if gaps.iter().any(Gap::is_of_archive) {
         return Err(BackupError::NotRestorable {
             why: format!(

@@ -1,6 +1,7 @@
 //! Seeded histories of followers, backups, gaps, damage and prunes, against a list of all writes.
 
 mod alternatives;
+mod breaks;
 
 use super::*;
 use crate::{
@@ -34,6 +35,7 @@ struct World {
     /// The part of each follower, and the keyspaces that the marks leave out.
     parts: [ArchivePart; 2],
     short: BTreeMap<kula_types::Name, Shortfall>,
+    lost_tables: BTreeMap<String, kula_types::Timestamp>,
     /// Each backup with the number of the writes that it has.
     backups: BTreeMap<BackupName, usize>,
 }
@@ -44,20 +46,41 @@ impl World {
         drop(Lock::take(&repository, Holder::Backup).unwrap());
         let (ring, followers) = (ring(1, 1, Mode::Strict), [None, None]);
         let (schema, writes, backups) = (Schema::first(), Vec::new(), BTreeMap::new());
-        let (parts, short) = Default::default();
-        World { repository, ring, schema, now: START, lag: 0, writes, trimmed: 0, followers, parts, short, backups }
+        let (parts, short, lost_tables) = Default::default();
+        World {
+            repository,
+            ring,
+            schema,
+            now: START,
+            lag: 0,
+            writes,
+            trimmed: 0,
+            followers,
+            parts,
+            short,
+            lost_tables,
+            backups,
+        }
     }
 
     /// A second passes, with one write and a mark for each follower that runs.
     fn tick(&mut self) {
         self.writes.push(self.now + SECOND / 2);
         self.now += SECOND;
+        self.mark(None);
+    }
+
+    /// Gives each follower a mark of the present, or of a past time.
+    fn mark(&mut self, past: Option<i64>) {
+        let until = past.unwrap_or(self.now);
+        let end = self.writes.partition_point(|time| past.is_none_or(|past| *time < past));
         let Part { ring, roles, .. } = snapshots(&self.ring).remove(0).part;
         let catalog = Catalog {
             ring,
             schema: Base64(kula_schema::form::encode(&self.schema).unwrap()),
             roles,
             short: self.short.clone(),
+            lost_tables: self.lost_tables.clone(),
         };
         for (follower, part) in self.followers.iter_mut().zip(self.parts) {
             let Some((chunker, uploader)) = follower else { continue };
@@ -69,14 +92,14 @@ impl World {
             }
             let mut writes = Vec::new();
             let from = chunker.cursor().map_or(self.writes.len(), |cursor| cursor.parse().unwrap());
-            (from..self.writes.len()).filter(is_own).for_each(|number| put_field(&number.to_le_bytes(), &mut writes));
+            (from..end).filter(is_own).for_each(|number| put_field(&number.to_le_bytes(), &mut writes));
             let head = BatchHead {
                 cluster: self.ring.cluster,
-                cursor: self.writes.len().to_string(),
-                complete_until: Some(at(self.now - 2_500 - self.lag)),
+                cursor: end.to_string(),
+                complete_until: Some(at(until - 2_500 - self.lag)),
                 nothing_after: at(self.now - 500),
                 catalog: Some(catalog.clone()),
-                logged_until: None,
+                logged_until: past.map(at),
                 trouble: None,
             };
             store(chunker.take(Batch { head, writes }).unwrap());

@@ -6,7 +6,7 @@
 use super::progress::{Gap, Progress};
 use crate::limits;
 use kula_placement::{Mode, Ring};
-use kula_types::{Name, Timestamp};
+use kula_types::{Name, TableId, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -32,6 +32,8 @@ pub struct ArchiveMarks {
     /// The time until which writes that were in flight at a keyspace's gap can be acknowledged. The gap may have taken all
     /// copies of one but its last, which a backup can miss too. So up to that time only all logs together prove anything.
     in_flight: BTreeMap<Name, Timestamp>,
+    /// The tables with restored rows that a log had lost, each with the time at which the last of those was logged.
+    pub lost_tables: BTreeMap<TableId, Timestamp>,
     /// The time since which the marks wait for a keyspace that lags.
     #[serde(skip)]
     waits_since: Option<Timestamp>,
@@ -61,6 +63,11 @@ impl ArchiveMarks {
 
     pub fn note_write(&mut self, keyspace: &Name) {
         self.sloppy.get_mut(keyspace).into_iter().for_each(|since| *since = None);
+    }
+
+    pub fn note_lost_rows(&mut self, table: TableId, logged: Timestamp) {
+        let until = self.lost_tables.entry(table).or_insert(logged);
+        *until = logged.max(*until);
     }
 
     fn unused_since(&self, keyspace: &Name) -> Option<Timestamp> {

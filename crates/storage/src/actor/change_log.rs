@@ -78,9 +78,15 @@ pub(super) struct Backlog {
     queued: AtomicUsize,
     /// As `ChangeLog::lagging_tables`.
     lagging: Mutex<Vec<TableId>>,
+    /// As `ChangeLog::unfollowed_tables`.
+    unfollowed: Mutex<Vec<TableId>>,
 }
 
 impl Backlog {
+    pub fn outruns_archive(&self, table: TableId) -> bool {
+        self.unfollowed.lock().unwrap_or_else(PoisonError::into_inner).contains(&table)
+    }
+
     pub fn holds_restore_of(&self, table: TableId) -> bool {
         self.queued.load(Ordering::Relaxed) > limits::CHANGE_QUEUE_BYTES_OF_RESTORE
             || self.lagging.lock().unwrap_or_else(PoisonError::into_inner).contains(&table)
@@ -171,6 +177,7 @@ impl ChangeLogActor {
     fn publish_lagging(&self) {
         let lagging = self.log.lagging_tables();
         *self.backlog.lagging.lock().unwrap_or_else(PoisonError::into_inner) = lagging;
+        *self.backlog.unfollowed.lock().unwrap_or_else(PoisonError::into_inner) = self.log.unfollowed_tables();
     }
 
     fn tick(&mut self, ctx: &mut KulaContext<Self>) {

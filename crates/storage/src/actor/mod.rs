@@ -102,6 +102,12 @@ impl StorageHandles {
         self.backlog.holds_restore_of(table)
     }
 
+    /// Whether the change log may drop restored rows of this table while no follower of the archive reads them.
+    #[doc(hidden)]
+    pub fn outruns_archive(&self, table: kula_types::TableId) -> bool {
+        self.backlog.outruns_archive(table)
+    }
+
     /// The extent of the change log, at most a second old.
     pub fn change_log(&self) -> ChangeLogStatus {
         *self.change_log.load()

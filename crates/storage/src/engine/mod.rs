@@ -44,7 +44,7 @@ mod token_map;
 mod wide_rows;
 
 pub use change_log::{
-    ChangeLog, ChangeLogConfig, ChangeLogStatus, ChangePage, ChangeQuery, ChangesFrom, LogPlace, PastPage,
+    ChangeLog, ChangeLogConfig, ChangeLogStatus, ChangePage, ChangeQuery, ChangesFrom, LogPlace, LostRows, PastPage,
 };
 #[doc(hidden)]
 pub use closed::ClosedTables;

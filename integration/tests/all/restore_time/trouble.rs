@@ -171,3 +171,39 @@ fn a_follower_outlasts_each_refusal_of_its_bucket() {
     kill_process(Pid::from_child(&follower.process), Signal::TERM).unwrap();
     assert!(follower.process.wait().unwrap().success(), "a refused check does not mean that the store was emptied");
 }
+
+#[test]
+fn a_large_restore_without_the_follower_costs_other_tables_no_time_and_says_what_it_costs_its_own() {
+    let sandbox = Sandbox::new("unfollowed_restore");
+    let small = ["--set", "changes.total=1MiB", "--set", "storage.commitlog_segment=256KiB"];
+    let (node, store) = (Node::start(&sandbox, &small), store_in(&sandbox));
+    let (cql, command) = (shop(&sandbox, &node), |line: &str| backup(&node, line, &store));
+    script(&cql, "CREATE TABLE shop.big (k int PRIMARY KEY, v text)");
+    (0..100).for_each(|k| script(&cql, &format!("INSERT INTO shop.big (k, v) VALUES ({k}, '{}')", "x".repeat(30_000))));
+    let follower = Follower::start(&sandbox, "first", &command);
+    succeeds(&mut command("create --to"));
+    settled(&command, &node);
+    drop(follower);
+
+    put_orders(&cql, 0..10, "in the break");
+    let (before, within) = (orders(&cql, "orders"), time_between());
+    script(&cql, "DELETE FROM shop.orders WHERE k = 1");
+    let said = succeeds(&mut command("restore --table shop.big --as scratch --from"));
+    assert!(said.contains("GAP in shop.scratch"), "{said}");
+    // The node trims its log once a second.
+    time_between();
+    let follower = Follower::start(&sandbox, "second", &command);
+    follower.wait_until_it_says("table shop.scratch has a GAP");
+    let after = settled(&command, &node);
+    let restore =
+        |table, name, time: &str| command(&format!("restore --table shop.{table} --as {name} --time {time} --from"));
+    succeeds(&mut restore("orders", "early", &within));
+    succeeds(&mut restore("orders", "late", &after));
+    assert_eq!((orders(&cql, "early"), orders(&cql, "late")), (before, orders(&cql, "orders")));
+    fails_with(&mut restore("scratch", "again", &after), &["K0765", "dropped rows"]);
+
+    succeeds(&mut command("create --to"));
+    succeeds(&mut restore("scratch", "again", &settled(&command, &node)));
+    assert_eq!(orders(&cql, "again").len(), 100);
+    assert!(succeeds(&mut kula(&node, "backup archive --keyspace shop --keyspace kv")).contains("GAP for ALL"));
+}

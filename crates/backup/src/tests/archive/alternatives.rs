@@ -4,7 +4,7 @@ use super::*;
 use crate::{ArchiveScope, Goal};
 
 impl World {
-    fn archived() -> World {
+    pub(super) fn archived() -> World {
         World::of_format(6)
     }
 
@@ -148,7 +148,13 @@ fn a_catalog_holds_for_an_earlier_time_after_a_seal_round_but_not_after_a_change
         let mut schema = Schema::first();
         schema.join(delta);
         let schema = Base64(kula_schema::form::encode(&schema).unwrap());
-        Catalog { ring: ring.clone(), schema, roles: roles.clone(), short: BTreeMap::new() }
+        Catalog {
+            ring: ring.clone(),
+            schema,
+            roles: roles.clone(),
+            short: BTreeMap::new(),
+            lost_tables: BTreeMap::new(),
+        }
     };
     let (first, table, sealed) = (Schema::first(), table(), Some(kula_types::Horizon { epoch: 1, date: at(5) }));
     let deltas = [
@@ -202,11 +208,27 @@ fn volumes_without_markers_are_found_by_their_chunks_and_hide_no_lost_chunk() {
         }
         let time = world.now - 5 * SECOND;
         let goal = Goal::Time(at(time), None);
-        assert!(world.restore(time).is_err() && world.search(&goal, false).is_some(), "{lost}");
+        assert!(world.restore(time).is_ok() && world.search(&goal, false).is_some(), "{lost}");
+        let (repository, salvaged) = (&world.repository, world.repository.salvaged_archive().unwrap());
+        assert_eq!(repository.restorable(&salvaged), repository.restorable(&archive), "{lost}");
+        assert_eq!(repository.lost_markers(&salvaged), Ok(u32::count_ones(lost) as usize));
         let second = volumes.values().nth(1).unwrap();
         world.harm(&archive.chunk(second.id, second.first).unwrap().object(), true);
         assert!(world.search(&goal, false).is_none(), "{lost}");
     }
+}
+
+#[test]
+fn a_prune_frees_a_volume_without_a_marker() {
+    let mut world = world_of_three_volumes();
+    let first = *world.repository.volumes().unwrap().values().next().unwrap();
+    world.harm(&first.object(), true);
+    world.ticks(95);
+    world.back_up();
+    world.ticks(9);
+    world.prune(1);
+    assert!(world.repository.store.listed(&first.id.directory()).unwrap().is_empty());
+    world.restore(world.now - 5 * SECOND).unwrap();
 }
 
 #[test]

@@ -8,7 +8,7 @@ use crate::{
     exit::Verdict,
     print,
 };
-use kula_backup::{ArchivePart, ArchiveScope, Backup, Ending, Goal, Interval, Repository, shown_time};
+use kula_backup::{Archive, ArchivePart, ArchiveScope, Backup, Ending, Goal, Interval, Repository, shown_time};
 use kula_types::{ClusterId, Name};
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -70,15 +70,19 @@ fn in_words(scope: &ArchiveScope) -> String {
 }
 
 /// The keyspaces that a new setting takes out of the archive. A terminal asks first, unless the setting is `--off`.
-fn confirm_removals(client: &Client, wanted: &ArchiveScope, global: &Global) -> Result<Vec<String>, Failure> {
+fn confirm_removals(
+    client: &Client,
+    present: &ArchiveScope,
+    wanted: &ArchiveScope,
+    global: &Global,
+) -> Result<Vec<String>, Failure> {
     let has = |scope: &ArchiveScope, name: &str| match scope {
         ArchiveScope::Keyspaces(names) => names.iter().any(|it| it.as_str() == name),
         scope => *scope == ArchiveScope::All && !kula_operator::SYSTEM_KEYSPACES.contains(&name),
     };
-    let (present, all) =
-        (Setting::of(client)?.scope, client.expect("GET", "/v1/keyspaces", &[], b"")?.json(&client.at)?);
+    let all = client.expect("GET", "/v1/keyspaces", &[], b"")?.json(&client.at)?;
     let names = all["keyspaces"].as_array().into_iter().flatten().filter_map(|it| it["name"].as_str());
-    let removed = Vec::from_iter(names.filter(|name| has(&present, name) && !has(wanted, name)).map(String::from));
+    let removed = Vec::from_iter(names.filter(|name| has(present, name) && !has(wanted, name)).map(String::from));
     if !removed.is_empty() && *wanted != ArchiveScope::Off {
         confirm(global, &format!("--keyspace replaces the whole list; stop archiving {}", removed.join(", ")))?;
     }
@@ -89,13 +93,20 @@ pub fn scope(is_all: bool, keyspaces: &[Name], is_off: bool, global: &Global) ->
     let named = (!keyspaces.is_empty()).then(|| ArchiveScope::Keyspaces(keyspaces.iter().cloned().collect()));
     let (wanted, client) =
         (named.or(is_all.then_some(ArchiveScope::All)).or(is_off.then_some(ArchiveScope::Off)), client(global)?);
-    let removed = wanted.as_ref().map_or(Ok(Vec::new()), |wanted| confirm_removals(&client, wanted, global))?;
+    let before = Setting::of(&client)?;
+    let was_on = before.scope != ArchiveScope::Off;
+    let removed =
+        wanted.as_ref().map_or(Ok(Vec::new()), |wanted| confirm_removals(&client, &before.scope, wanted, global))?;
     let setting = match wanted {
         Some(scope) => Setting::read(&client, client.post_json(ROUTE, &json!({ "scope": scope }))?)?,
-        None => Setting::of(&client)?,
+        None => before,
     };
+    let is_gap = was_on && setting.changed;
     match global.output {
-        Output::Json => outln!("{}", json!({ "scope": setting.scope, "changed": setting.changed, "removed": removed })),
+        Output::Json => outln!(
+            "{}",
+            json!({ "scope": setting.scope, "changed": setting.changed, "removed": removed, "is_gap": is_gap })
+        ),
         Output::Human => outln!("the nodes log the writes of {} for the archive", setting.in_words()),
     }
     if !removed.is_empty() {
@@ -105,7 +116,12 @@ pub fn scope(is_all: bool, keyspaces: &[Name], is_off: bool, global: &Global) ->
             errln!("  to keep them: kula backup archive --keyspace {}", all.join(" --keyspace "));
         }
     }
-    if setting.changed && setting.scope != ArchiveScope::Off {
+    if is_gap && setting.scope != ArchiveScope::Off {
+        errln!("WARNING: this change is a GAP for ALL keyspaces, also for those that were archived before");
+        errln!(
+            "  earlier times stay restorable; for later ones run `kula backup create` once the follower asks for it"
+        );
+    } else if setting.changed && setting.scope != ArchiveScope::Off {
         errln!(
             "note: later times become restorable once `kula backup follow` runs, and a new backup has been made after that"
         );
@@ -113,9 +129,20 @@ pub fn scope(is_all: bool, keyspaces: &[Name], is_off: bool, global: &Global) ->
     Ok(Verdict::Ok)
 }
 
+/// The archive as a restore finds it.
+pub fn listed(repository: &Repository) -> Result<Archive, Failure> {
+    let archive = repository.salvaged_archive()?;
+    if let lost @ 1.. = repository.lost_markers(&archive)? {
+        errln!(
+            "WARNING: markers that are missing in volumes/: {lost}. Restores find their chunks, but a follower does not; make a new backup if it asks for one"
+        );
+    }
+    Ok(archive)
+}
+
 impl Times {
     pub fn of(repository: &Repository) -> Result<Times, Failure> {
-        let archive = repository.archive()?;
+        let archive = listed(repository)?;
         let (intervals, needs_backup) = repository.restorable(&archive)?;
         let by_keyspace = repository.restorable_by_keyspace(&archive)?;
         let (partial, missing_parts) = (repository.partly_restorable(&archive)?, archive.missing_parts());
@@ -160,7 +187,7 @@ impl Times {
             );
             match ending {
                 Ending::Pause => outln!(
-                    "  then a pause: the follower was down or behind, too many nodes were away, or a catalog is damaged"
+                    "  then a pause: the follower was down or behind, too many nodes were away, or a catalog is damaged; a restore with --table may still find its times"
                 ),
                 Ending::Gap => outln!("  then a GAP: writes are missing from the archive"),
                 _ => {}
@@ -175,7 +202,7 @@ impl Times {
         for Interval { first, last, .. } in &self.partial {
             let (first, last) = (shown_time(*first), shown_time(*last));
             outln!(
-                "NOT ALL KEYSPACES: {first} to {last}; too many logs of some were away or lost, and a restore names them"
+                "NOT ALL KEYSPACES: {first} to {last}; too many logs of some were away or lost, or a table lacks restored rows, and a restore names them"
             );
         }
         for part in &self.missing_parts {
@@ -189,7 +216,7 @@ impl Times {
 
 /// Reads the archive, or its part after one backup, and returns the number of chunks. Fails if any is damaged or missing.
 pub fn verify(repository: &Repository, after: Option<&Backup>, cluster: Option<ClusterId>) -> Result<u64, Failure> {
-    let (archive, mut line, mut done) = (repository.archive()?.of_cluster(cluster), ProgressLine::new(), 0);
+    let (archive, mut line, mut done) = (listed(repository)?.of_cluster(cluster), ProgressLine::new(), 0);
     let verified = repository.verify_archive(&archive, after, move |bytes| {
         done += bytes;
         line.show(&format!("verify  {} of the archive", print::bytes(done)));
@@ -202,11 +229,14 @@ pub fn verify(repository: &Repository, after: Option<&Backup>, cluster: Option<C
     Err(first.clone().into())
 }
 
-/// Says so if a restore cannot promise the seconds just before the time that was asked for.
+/// Whether a restore cannot promise the seconds just before the time that was asked for.
+pub fn is_early(source: &Backup, goal: &Goal) -> bool {
+    let Goal::Time(asked, _) = goal else { return false };
+    source.cut().is_some_and(|cut| cut.complete_until.saturating_add(EARLY_MAX) < *asked)
+}
+
 pub fn warn_if_early(source: &Backup, goal: &Goal) {
-    if let (Some(cut), Goal::Time(asked, _)) = (source.cut(), goal)
-        && cut.complete_until.saturating_add(EARLY_MAX) < *asked
-    {
+    if let Some(cut) = source.cut().filter(|_| is_early(source, goal)) {
         errln!(
             "WARNING: writes after {} may be missing, because the follower was away or behind at that time",
             shown_time(cut.complete_until)

@@ -163,7 +163,7 @@ impl<'a> Store<'a> {
         let (usual, goal, archived) = match time {
             None => self.latest(cluster).map(|name| (load(self.repository, &name), Goal::Backup(name), None))?,
             Some(time) => {
-                let archive = self.repository.archive()?.of_cluster(cluster);
+                let archive = archive::listed(self.repository)?.of_cluster(cluster);
                 let archived = archive.clusters();
                 (self.repository.at_time_in(archive, time, None, keyspace), Goal::Time(time, None), Some(archived))
             }

@@ -77,6 +77,7 @@ struct Reader<'a> {
     interruptions: BTreeSet<Option<String>>,
     /// The shortfalls of which the operator has been told.
     short: BTreeMap<Name, Shortfall>,
+    lost_tables: BTreeMap<String, Timestamp>,
     /// The time before which a backup has made up for the gaps of keyspaces.
     backed_up: Option<Timestamp>,
 }
@@ -123,6 +124,7 @@ pub fn run(wanted: &Follow, global: &Global) -> Result<Verdict, Failure> {
                 chunks,
                 interruptions: BTreeSet::new(),
                 short: BTreeMap::new(),
+                lost_tables: BTreeMap::new(),
                 backed_up,
             }
             .run()
@@ -340,6 +342,7 @@ impl Reader<'_> {
             };
             let stall = batch.stall().map(str::to_owned);
             batch.shortfalls().into_iter().for_each(|short| self.tell_of(short));
+            batch.lost_tables().into_iter().for_each(|lost| self.tell_of_tables(lost));
             let chunk = self.chunker.take(batch)?;
             self.send(chunk);
             match stall {
@@ -382,6 +385,21 @@ impl Reader<'_> {
                 (None, None) | (Some(_), Some(_)) => {}
             }
         }
+    }
+
+    /// Names the tables that newly lack restored rows.
+    fn tell_of_tables(&mut self, mut lost: BTreeMap<String, Timestamp>) {
+        lost.retain(|_, until| Some(*until) > self.backed_up);
+        // The time rises with each page of one restore.
+        let is_told = |table: &String, until: Timestamp| {
+            self.lost_tables.get(table).is_some_and(|told| until <= told.saturating_add(limits::PAUSE_MAX))
+        };
+        for (table, _) in lost.iter().filter(|(table, until)| !is_told(table, **until)) {
+            let text =
+                "has a GAP: the logs have dropped restored rows; its later times need a backup after that restore";
+            self.follower.say("table_gap", &format!("table {table} {text}"));
+        }
+        self.lost_tables = lost;
     }
 
     fn send(&self, chunk: Option<Unstored>) {

@@ -24,7 +24,7 @@ pub fn run(wanted: &KeyChanges, global: &Global) -> Result<Verdict, Failure> {
         return Err(Failure::Usage("--since lies after --until".into()));
     }
     let repository = store::open(&wanted.from, &wanted.store)?;
-    let archive = repository.archive()?;
+    let archive = repository.salvaged_archive()?;
     let cluster = wanted.cluster.as_deref().map(|given| choice::cluster(given, archive.clusters())).transpose()?;
     let archive = archive.of_cluster(cluster);
     let ids = Vec::from_iter(archive.clusters().into_iter().map(choice::short));

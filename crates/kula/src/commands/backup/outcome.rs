@@ -84,7 +84,9 @@ pub fn of_gaps(gaps: &[Gap], next: &str) {
     errln!("error {code}: {title}");
     print_some(gaps, |gap @ Gap { table, first, last, nodes }| {
         if gap.is_of_archive() {
-            return format!("{table}: not archived at that time, or a restore into it was unfinished");
+            return format!(
+                "{table}: not archived at that time, or a restore into it was unfinished or is not wholly in the archive"
+            );
         }
         format!("{table}: tokens {first} to {last} lack {}", Vec::from_iter(nodes.clone()).join(" ").escape_debug())
     });

@@ -1,6 +1,6 @@
 //! The search for a source that gives a restore's whole result, before the command refuses or accepts a loss (ADR 0068).
 
-use super::{follow, outcome};
+use super::{archive::is_early, follow, outcome};
 use crate::client::{Client, Failure};
 use kula_backup::{Alternatives, Backup, BackupError, Finding, Goal, Report, Repository, shown_time, words};
 use kula_operator::codes;
@@ -28,7 +28,7 @@ pub struct Chosen {
 type Survey<'a> = &'a dyn Fn(&mut Backup) -> Result<Report, Failure>;
 
 impl Search<'_> {
-    /// The usual source of a goal, or another if that cannot even be put together.
+    /// The usual source of a goal, or another if that cannot even be put together, or ends too early for a table.
     pub fn or_another(
         &self,
         usual: Result<Backup, BackupError>,
@@ -37,6 +37,12 @@ impl Search<'_> {
     ) -> Result<Chosen, Failure> {
         let error = match usual {
             Err(error) if error.is_damage() || matches!(error, BackupError::NotRestorable { .. }) => error,
+            Ok(usual) if self.table.is_some() && is_early(&usual, &goal) => {
+                let is_better = |it: &Backup| !is_early(it, &goal) && self.is_whole(it);
+                let others = self.alternatives(&goal, Some(usual.cluster()))?;
+                let better = others.map_or(Ok(None), |mut others| others.find(&is_better))?;
+                return Ok(Chosen { backup: better.unwrap_or(usual), goal });
+            }
             usual => return Ok(Chosen { backup: usual?, goal }),
         };
         let Some(mut others) = self.alternatives(&goal, cluster)? else { return Err(error.into()) };
@@ -137,11 +143,11 @@ impl Search<'_> {
     }
 
     fn alternatives(&self, goal: &Goal, cluster: Option<ClusterId>) -> Result<Option<Alternatives>, Failure> {
-        let (format, keyspace) = (follow::cluster_format(self.client)?, self.table.map(|(keyspace, _)| keyspace));
+        let format = follow::cluster_format(self.client)?;
         if self.is_off || format < follow::SOURCES_FROM_FORMAT {
             return Ok(None);
         }
-        Ok(Some(self.repository.alternatives(goal, cluster, keyspace, format >= BRIDGES_FROM_FORMAT)?))
+        Ok(Some(self.repository.alternatives(goal, cluster, self.table, format >= BRIDGES_FROM_FORMAT)?))
     }
 }
 

@@ -9,10 +9,13 @@ use crate::{
     client::{Client, Failure},
     exit::Verdict,
 };
-use kula_backup::{Backup, Goal, Report, TableRequest, TableRestore};
+use kula_backup::{ArchiveScope, Backup, Goal, Report, TableRequest, TableRestore};
 use kula_types::Name;
 use serde_json::json;
 use std::time::Duration;
+
+/// The cluster format from which restored rows push no other writes out of the change logs.
+const BULK_FROM_FORMAT: u64 = 6;
 
 /// The source of a restore from a store, and the search that has found it.
 struct InStore<'a> {
@@ -93,6 +96,7 @@ fn restore(
     let order = begun.order(request);
     let table = format!("{}.{}", request.keyspace, request.new_name.as_ref().unwrap_or(&request.table));
     note_definitions(&table, request, &begun);
+    warn_of_shared_logs(client, &request.keyspace);
     let unmasked = in_store
         .as_ref()
         .map(|it| it.search.warn_of_masks(it.source, begun.masked.as_deref().unwrap_or_default()))
@@ -116,6 +120,7 @@ fn restore(
         let further = json!({ "table": table, "from": from, "other_snapshots": other_snapshots, "is_complete": !has_gaps, "gaps": gaps, "absent": absent });
         further.as_object().into_iter().flatten().for_each(|(key, value)| facts[key] = value.clone());
         (facts["added_masks"], facts["unmasked"], facts["views"]) = (json!(added_masks), json!(unmasked), json!(views));
+        facts["outran_archive"] = json!(report.outran_archive);
         outcome::add_times(cut, &mut facts);
         outln!("{facts}");
     } else {
@@ -127,6 +132,12 @@ fn restore(
         errln!("note: {from} may lack acknowledged writes");
     } else {
         outcome::of_unread(&unread);
+    }
+    if report.outran_archive {
+        errln!(
+            "WARNING: the archive may have a GAP in {table}, because its rows filled the change logs while no follower read them"
+        );
+        errln!("  next: start `kula backup follow` if it is down, and then run `kula backup create`");
     }
     if !absent.is_empty() {
         errln!(
@@ -145,6 +156,20 @@ fn restore(
         );
     }
     Ok(if has_gaps { Verdict::Degraded } else { Verdict::Ok })
+}
+
+fn warn_of_shared_logs(client: &Client, keyspace: &Name) {
+    let is_archived = |setting: archive::Setting| match setting.scope {
+        ArchiveScope::Keyspaces(names) => names.contains(keyspace),
+        scope => scope == ArchiveScope::All,
+    };
+    if follow::cluster_format(client).is_ok_and(|format| format < BULK_FROM_FORMAT)
+        && archive::Setting::of(client).is_ok_and(is_archived)
+    {
+        errln!(
+            "WARNING: until `kula upgrade finalize`, a restore larger than the change logs can leave a GAP in the archive of all keyspaces; run `kula backup create` afterwards"
+        );
+    }
 }
 
 /// Names what the restore has added to the schema besides the table.

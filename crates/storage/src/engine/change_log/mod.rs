@@ -28,6 +28,7 @@ pub use read::{ChangePage, ChangeQuery, ChangesFrom};
 use readers::Readers;
 pub(super) use recopy::Recopy;
 use record::Header;
+pub use record::LostRows;
 use serde::{Deserialize, Serialize};
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -327,7 +328,17 @@ impl ChangeLog {
 
     /// The tables with a reader that further bulk changes would soon leave behind.
     pub fn lagging_tables(&self) -> Vec<TableId> {
-        let unread = |table| self.readers.slowest(table).map_or(0, |read| self.bulk.bytes_after(table, read));
+        self.tables_far_past(|table| self.readers.slowest(table))
+    }
+
+    /// The tables that may soon lose bulk changes, and whose restore waits for no follower of the archive.
+    pub fn unfollowed_tables(&self) -> Vec<TableId> {
+        self.tables_far_past(|table| (!self.readers.archive_follows(table)).then_some(Position::START))
+    }
+
+    /// The tables that have filled half of their space with bulk changes after a position.
+    fn tables_far_past(&self, read: impl Fn(TableId) -> Option<Position>) -> Vec<TableId> {
+        let unread = |table| read(table).map_or(0, |read| self.bulk.bytes_after(table, read));
         // The largest table is trimmed first, so each is sure of an equal share only.
         let share = self.bulk_bytes_max / self.bulk.tables().count().max(1) as u64;
         self.bulk.tables().filter(|table| unread(*table) > share / 2).collect()

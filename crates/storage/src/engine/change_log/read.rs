@@ -2,14 +2,18 @@
 
 use super::{
     ChangeLog, LogPlace, Open, PastPage,
-    record::{self, Pointer},
+    record::{self, LostRows, Pointer},
 };
 use crate::limits;
 use bytes::Bytes;
 use kula_disk::log::{Entry, LogError, Position};
 use kula_lattice::Mutation;
 use kula_types::{TableId, Timestamp, Token};
-use std::{collections::BTreeSet, ops::RangeInclusive, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::RangeInclusive,
+    sync::Arc,
+};
 
 /// The start of a read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
@@ -44,13 +48,25 @@ pub struct ChangeQuery {
     /// A past time: the page ends before the writes that were logged after it.
     #[doc(hidden)]
     pub until: Option<Timestamp>,
+    /// The tables whose lost bulk changes give `LostRows` and no hole, if they were logged up to this time.
+    #[doc(hidden)]
+    pub restored_until: BTreeMap<TableId, Timestamp>,
     /// The tables that are wanted in place of `table`.
     tables: Option<Arc<BTreeSet<TableId>>>,
 }
 
 impl ChangeQuery {
     pub fn new(from: ChangesFrom, table: TableId, tokens: RangeInclusive<Token>, bytes_max: usize) -> Self {
-        ChangeQuery { from, table, tokens, bytes_max, reader: None, until: None, tables: None }
+        ChangeQuery {
+            from,
+            table,
+            tokens,
+            bytes_max,
+            reader: None,
+            until: None,
+            restored_until: BTreeMap::new(),
+            tables: None,
+        }
     }
 
     /// A query for all changes of these tables.
@@ -72,6 +88,10 @@ impl ChangeQuery {
 
     fn wants_block(&self, Pointer { table, tokens, .. }: &Pointer) -> bool {
         self.has_table(*table) && tokens.start() <= self.tokens.end() && self.tokens.start() <= tokens.end()
+    }
+
+    fn is_of_restore(&self, lost: &LostRows) -> bool {
+        self.restored_until.get(&lost.table).is_some_and(|until| lost.logged <= Some(*until))
     }
 
     fn wants(&self, mutation: &[u8]) -> bool {
@@ -168,8 +188,18 @@ impl ChangeLog {
             let pointer = mutations.first().and_then(|entry| Pointer::decode(entry)).filter(|it| query.wants_block(it));
             let block = pointer.as_ref().map_or(Ok(None), |pointer| self.bulk.load(pointer)).map_err(LogError::Disk)?;
             let of_block = block.as_deref().and_then(record::decode_mutations);
-            page.has_hole |= pointer.is_some() && of_block.is_none();
-            scanned += pointer.map_or(0, |pointer| pointer.bytes as usize);
+            let lost = pointer.as_ref().filter(|_| of_block.is_none());
+            match lost.map(|it| LostRows { table: it.table, logged: header.time }) {
+                Some(lost) if query.is_of_restore(&lost) => {
+                    let entry = lost.encode();
+                    bytes += entry.len();
+                    page.changes.push(entry);
+                }
+                lost => {
+                    page.has_hole |= lost.is_some();
+                    scanned += pointer.map_or(0, |pointer| pointer.bytes as usize);
+                }
+            }
             for mutation in of_block.unwrap_or(mutations).into_iter().filter(|mutation| query.wants(mutation)) {
                 bytes += mutation.len();
                 page.changes.push(Bytes::copy_from_slice(mutation));

@@ -3,7 +3,7 @@
 use super::{ChangeQuery, ChangesFrom};
 use crate::limits;
 use kula_disk::log::Position;
-use kula_types::{Mono, TableId};
+use kula_types::{Mono, TableId, Token};
 use std::collections::BTreeMap;
 
 #[derive(Default)]
@@ -93,6 +93,13 @@ impl Readers {
     /// The earliest position to which a reader of the table may return.
     pub fn needed(&self, table: TableId) -> Option<Position> {
         self.of(table).map(|reader| reader.read.min(reader.trail.older)).min()
+    }
+
+    /// Whether the archive's running readers have all tokens of a table.
+    pub fn archive_follows(&self, table: TableId) -> bool {
+        let parts = || self.of(table).filter(|it| it.query.follows_one().is_none()).map(|it| &it.query.tokens);
+        let mut starts = parts().filter_map(|part| part.end().0.checked_add(1)).map(Token).chain([Token::MIN]);
+        starts.all(|start| parts().any(|part| part.contains(&start)))
     }
 
     fn of(&self, table: TableId) -> impl Iterator<Item = &Reader> {

@@ -57,6 +57,30 @@ impl Pointer {
     }
 }
 
+/// First byte of `LostRows`.
+const LOST_ROWS: u8 = 0x81;
+
+/// An entry of a page for the archive, in place of lost blocks of a restored table. No log stores one.
+#[doc(hidden)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LostRows {
+    pub table: TableId,
+    /// The time at which the blocks were logged, if their records tell one.
+    pub logged: Option<Timestamp>,
+}
+
+impl LostRows {
+    pub(super) fn encode(self) -> Bytes {
+        [&[LOST_ROWS][..], &self.table.0, &self.logged.map_or(0, Timestamp::micros).to_le_bytes()].concat().into()
+    }
+
+    pub fn decode(entry: &[u8]) -> Option<LostRows> {
+        let (table, time) = entry.strip_prefix(&[LOST_ROWS])?.split_first_chunk()?;
+        let logged = Timestamp::from_micros(i64::from_le_bytes(time.try_into().ok()?)).ok();
+        Some(LostRows { table: TableId(*table), logged: logged.filter(|time| time.micros() != 0) })
+    }
+}
+
 /// Divides mutations into runs of at most `room` bytes with their lengths. A larger mutation is a run of its own.
 pub fn runs(mut mutations: &[Bytes], room: usize) -> Vec<&[Bytes]> {
     let mut runs = Vec::new();

@@ -163,3 +163,38 @@ fn bulk_changes_that_a_stream_has_just_read_stay_for_its_resume() {
         assert_eq!(node.changes.read(&stored).unwrap().unwrap().has_hole, has_hole, "{seconds} s");
     }
 }
+
+#[test]
+fn the_archive_gets_the_name_of_a_restored_table_in_place_of_a_hole() {
+    let mut node = start(&SimDisk::new(1));
+    node.write(1);
+    for _ in 0..160 {
+        log(&mut node, BIG, 1, ChangeKind::Bulk);
+        settle(&mut node);
+    }
+    let mut query = ChangeQuery::of_tables(ChangesFrom::Beginning, Arc::new([TABLE, BIG].into()), usize::MAX);
+    for (table, until, is_named) in
+        [(BIG, Timestamp::MAX, true), (BIG, Timestamp::MIN, false), (TABLE, Timestamp::MAX, false)]
+    {
+        query.restored_until = [(table, until)].into();
+        let page = node.changes.read(&query).unwrap().unwrap();
+        let lost = page.changes.iter().find_map(|it| LostRows::decode(it)).map(|it| it.table);
+        assert_eq!((lost, page.has_hole), (is_named.then_some(BIG), !is_named));
+        assert!(page.changes.contains(&mutation(1)));
+    }
+    query.from = ChangesFrom::After(node.changes.open.as_ref().unwrap().durable);
+    page(&mut node, query.from, Mono::default());
+    for (reader, tokens) in [(2, Token::MIN..=Token(-1)), (3, Token(0)..=Token::MAX)] {
+        assert_eq!(node.changes.unfollowed_tables(), [BIG]);
+        (query.reader, query.tokens) = (Some(reader), tokens);
+        node.changes.heard(&query, Mono::default());
+    }
+    assert!(node.changes.unfollowed_tables().is_empty());
+}
+
+#[test]
+fn lost_rows_have_these_bytes() {
+    let lost = LostRows { table: BIG, logged: Timestamp::from_micros(5).ok() };
+    assert_eq!(lost.encode(), [&[0x81_u8][..], &[8; 16], &[5, 0, 0, 0, 0, 0, 0, 0]].concat());
+    assert_eq!((LostRows::decode(&lost.encode()), LostRows::decode(&mutation(1))), (Some(lost), None));
+}
