@@ -336,6 +336,9 @@ pub const SEARCH_ROUNDS_MAX: u32 = 64;
 /// Memory for the stale index entries of one table in one shard. Each takes two bytes at most, and a bit where they are dense.
 pub const STALE_BYTES_MAX: usize = 4 << 20;
 
+/// Terms of a view that the delete of a partition marks as stale, on the shard's thread. Searches find the others.
+pub const DELETED_TERMS_MAX: usize = 32_768;
+
 /// Conditions on collections for which a table's stale entries are remembered.
 pub const STALE_SCOPES_MAX: usize = 32;
 

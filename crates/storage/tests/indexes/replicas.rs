@@ -284,6 +284,33 @@ fn stale_entries_are_not_named_and_are_checked_once_wherever_they_lie() {
 }
 
 #[test]
+fn a_view_names_no_term_that_its_memtable_has_overwritten_even_before_any_check() {
+    for (end, batch) in [
+        (Change::Number(1), 5_000_u16),
+        (Change::Number(1), 100),
+        (Change::DeleteRow, 500),
+        (Change::DeletePartition, 1_000),
+    ] {
+        let mut replica = Replica::new(SearchMode::Exact);
+        replica.write(5_000..5_010, |_| Change::Number(0));
+        for first in (0..5_000).step_by(usize::from(batch)) {
+            replica.write(first..first + batch, |_| Change::Number(0));
+            replica.write(first..first + batch, |_| end);
+        }
+        // Neither another column nor an older write ends a job.
+        replica.write(5_000..5_010, Change::Vector);
+        replica.apply(&[mutation(replica.it.writes + 1, (5, 5_000), 0, end)]);
+        let [pending, live] = [&[0; 4][..], &5_u64.to_be_bytes()].map(|key| token_of(&PartitionKey::copy_from(key)));
+        let query = view().query(&[kula_index::view::terms_of_tokens(pending, pending)], Order::Ascending);
+        let span = SearchSpan { table: TABLE, after: Place::Token.at(Token::MIN), through: Token::MAX, count_max: 99 };
+        let shards = replica.it.storage.shards().iter();
+        let found =
+            shards.flat_map(|it| it.shard().begin_search(query.clone(), span.clone()).unwrap().run().unwrap().keys);
+        assert_eq!(Vec::from_iter(found.map(|key| key.token)), [live; 10], "batches of {batch}");
+    }
+}
+
+#[test]
 fn a_row_that_is_updated_between_all_steps_of_a_search_is_found() {
     let mut replica = Replica::new(SearchMode::Exact);
     replica.write(0..1, Change::Vector);

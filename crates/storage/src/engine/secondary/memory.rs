@@ -4,7 +4,8 @@ use super::{
     admission::{Admission, Offered},
     file::count,
     fingerprints::Listing,
-    stale::{Origin, PartId, fresh},
+    latest::{LatestTerms, TermId},
+    stale::{Origin, PartId, StaleEntries, fresh},
     terms::prefix,
     views,
 };
@@ -29,7 +30,22 @@ pub(super) struct MemoryIndex {
     pub open: Run,
     /// Full runs never change, so a search reads them on another thread.
     pub full: Vec<Arc<Run>>,
-    heap_bytes: usize,
+    run_bytes: usize,
+    /// Empty unless this is a view with a cell in its key.
+    latest: LatestTerms,
+}
+
+impl MemoryIndex {
+    fn bytes(&self) -> usize {
+        self.run_bytes + self.latest.heap_bytes
+    }
+
+    fn origin(&self, TermId { run, arrival }: TermId) -> Origin {
+        match self.full.get(run as usize) {
+            Some(run) => Origin::new(&run.id, run.positions[arrival as usize]),
+            None => Origin::new(&self.open.id, arrival),
+        }
+    }
 }
 
 /// Terms or packed vectors, each with its row.
@@ -43,6 +59,8 @@ pub(super) struct Run {
     is_sorted: bool,
     /// The codes of the vectors of a full run, if the index keeps codes.
     pub codes: Vec<u8>,
+    /// The position of each posting by its `arrival`, in a full run of a view.
+    positions: Vec<u32>,
     id: PartId,
 }
 
@@ -55,6 +73,8 @@ struct Posting {
     key: Range<u32>,
     /// The clustering key; None for the partition itself.
     row: Option<Range<u32>>,
+    /// The position before the run was sorted.
+    arrival: u32,
 }
 
 /// The place of a posting, in the order of candidates.
@@ -82,7 +102,7 @@ impl MemoryIndexes {
     }
 
     pub fn bytes_of(&self, table: TableId, index: IndexId) -> usize {
-        self.by_id.get(&(table, index)).map_or(0, |index| index.heap_bytes)
+        self.by_id.get(&(table, index)).map_or(0, MemoryIndex::bytes)
     }
 
     /// The number of terms or vectors of an index.
@@ -97,42 +117,48 @@ impl MemoryIndexes {
         index: &Secondary,
         (token, key): (Token, &PartitionKey),
         partition: &Partition,
+        stale: &StaleEntries,
     ) {
-        let MemoryIndex { open, full, heap_bytes } = self.by_id.entry((table, index.id())).or_default();
-        let (before, mut own_key) = (*heap_bytes, None);
+        let own = self.by_id.entry((table, index.id())).or_default();
+        let (before, mut own_key) = (own.bytes(), None);
+        let column = if let Secondary::View(view) = index { view.cell() } else { None };
+        if let Some(floor) = partition.floor.filter(|_| column.is_some()) {
+            let hidden = own.latest.delete((token, key.as_bytes()), floor.ts());
+            hidden.into_iter().for_each(|term| stale.add_overwritten(own.origin(term)));
+        }
         for entry in Entry::all_of(key.as_bytes(), partition) {
             // A view's term has the row's key.
-            let (mut own_row, place) =
-                (None, if index.form().is_some() { entry } else { Entry { key: &[], row: None, ..entry } });
+            let place = if index.form().is_some() { entry } else { Entry { key: &[], row: None, ..entry } };
+            let (mut own_row, mut added) = (None, None);
             index.extract(entry, &mut self.scratch, |term| {
-                let bytes = open.bytes();
+                let open = &mut own.open;
+                let (bytes, arrival) = (open.bytes(), count(open.len()));
                 let key = own_key.get_or_insert_with(|| appended(place.key, &mut open.keys)).clone();
                 let row = place.row.map(|row| own_row.get_or_insert_with(|| appended(row, &mut open.keys)).clone());
-                open.postings.push(Posting {
-                    prefix: prefix(term),
-                    token,
-                    term: appended(term, &mut open.terms),
-                    key,
-                    row,
-                });
-                *heap_bytes += open.bytes() - bytes;
+                let (prefix, term) = (prefix(term), appended(term, &mut open.terms));
+                open.postings.push(Posting { prefix, token, term, key, row, arrival });
+                added = Some(TermId { run: count(own.full.len()), arrival });
+                own.run_bytes += open.bytes() - bytes;
                 let is_full =
                     open.len() >= limits::INDEX_RUN_POSTINGS || open.terms.len() >= limits::VECTOR_BLOCK_BYTES;
                 // A part of a group takes as long to encode as a whole one.
                 if is_full && (index.codes().is_none() || open.len().is_multiple_of(codes::GROUP)) {
-                    let closed = mem::take(open).closed(index);
-                    *heap_bytes += closed.codes.len();
-                    full.push(Arc::new(closed));
+                    let closed = mem::take(open).closed(index, stale);
+                    own.run_bytes += closed.codes.len() + size_of_val(&closed.positions[..]);
+                    own.full.push(Arc::new(closed));
                     (own_key, own_row) = (None, None);
                 }
             });
+            if let Some(hidden) = column.and_then(|column| own.latest.write(token, entry, column, added)) {
+                stale.add_overwritten(own.origin(hidden));
+            }
         }
-        self.heap_bytes += *heap_bytes - before;
+        self.heap_bytes = self.heap_bytes - before + own.bytes();
     }
 
     pub fn retain(&mut self, is_kept: impl Fn(TableId, IndexId) -> bool) {
         self.by_id.retain(|(table, index), _| is_kept(*table, *index));
-        self.heap_bytes = self.by_id.values().map(|index| index.heap_bytes).sum();
+        self.heap_bytes = self.by_id.values().map(MemoryIndex::bytes).sum();
     }
 
     pub(super) fn get(&self, table: TableId, index: IndexId) -> Option<&MemoryIndex> {
@@ -163,16 +189,21 @@ impl Run {
         self.terms.len() + self.keys.len() + size_of_val(&self.postings[..])
     }
 
-    fn closed(mut self, index: &Secondary) -> Run {
+    fn closed(mut self, index: &Secondary, stale: &StaleEntries) -> Run {
         self.is_sorted = !matches!(index.form(), Some(Form::Vectors(_)));
         if let Some((similarity, vector_bytes)) = index.codes().zip(index.vector_bytes()) {
             self.codes = codes::encode(similarity, &self.terms, vector_bytes);
         }
         if self.is_sorted {
             // Stale postings are known by their positions, which change here.
-            self.id = PartId::default();
+            let unsorted = mem::take(&mut self.id);
             let term = |posting: &Posting| part(&self.terms, &posting.term);
             self.postings.sort_unstable_by(|a, b| a.prefix.cmp(&b.prefix).then_with(|| term(a).cmp(term(b))));
+            if matches!(index, Secondary::View(_)) {
+                self.positions = vec![0; self.len()];
+                self.postings.iter().zip(0..).for_each(|(it, at)| self.positions[it.arrival as usize] = at);
+                stale.renumber(&unsorted, &self.id, &self.positions);
+            }
         }
         self.terms.shrink_to_fit();
         self.keys.shrink_to_fit();

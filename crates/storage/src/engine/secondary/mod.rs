@@ -5,7 +5,7 @@
 //! SSTable, so it is never synced: a missing or damaged one is built again.
 //!
 //! `admission` keeps a search from rows that a filter has ruled out by their `fingerprints`, and from entries that are known to be
-//! `stale`. A search learns of those in `rounds`, by `checks` of its candidates.
+//! `stale`. A search learns of those in `rounds`, by `checks` of its candidates, and a write by the `latest` terms of a view.
 
 mod admission;
 mod build;
@@ -14,6 +14,7 @@ mod checks;
 mod file;
 mod fingerprints;
 mod job;
+mod latest;
 mod memory;
 mod nearest;
 mod rounds;

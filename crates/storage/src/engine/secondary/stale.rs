@@ -1,4 +1,4 @@
-//! The entries of a table's indexes that searches have found overwritten, deleted or expired in this shard (`docs/mechanism/indexes.md`).
+//! The entries of a table's indexes that are known to be overwritten, deleted or expired in this shard (`docs/mechanism/indexes.md`).
 //!
 //! The join never shows a hidden version again, so such an entry stays stale until the shard drops a tombstone or loses data.
 //! Forgetting an entry is always safe.
@@ -109,6 +109,27 @@ impl StaleEntries {
         {
             scopes.remove(0);
         }
+    }
+
+    /// Adds an entry that a write has overwritten. The memtable bounds the number of those.
+    pub(super) fn add_overwritten(&self, origin: Origin) {
+        self.change_unscoped(|stale| stale.add(origin));
+    }
+
+    /// Moves the stale entries of a run to the positions that they have after it was sorted.
+    pub(super) fn renumber(&self, old: &PartId, new: &PartId, positions: &[u32]) {
+        self.change_unscoped(|stale| {
+            if let Some((_, numbers)) = stale.parts.remove(&old.address()) {
+                numbers.iter().for_each(|number| stale.add(Origin::new(new, positions[number as usize])));
+            }
+        });
+    }
+
+    fn change_unscoped(&self, change: impl FnOnce(&mut Stale)) {
+        let mut scopes = self.lock();
+        let mut own = scopes.extract_if(.., |(scope, _)| scope.is_empty()).next().unwrap_or_default();
+        change(Arc::make_mut(&mut own.1));
+        scopes.push(own);
     }
 
     /// Frees what is known about flushed memtables and replaced files.

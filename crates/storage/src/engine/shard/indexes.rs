@@ -44,7 +44,7 @@ pub(super) struct ShardIndexes {
     pub needless: Vec<FileId>,
     /// The last error of each SSTable whose build has failed, and the ticks until it is tried again.
     failed: BTreeMap<FileId, (StorageError, u32)>,
-    /// The findings of searches, for each table with indexes.
+    /// The findings of searches and writes, for each table with indexes.
     stale: BTreeMap<TableId, StaleEntries>,
 }
 
@@ -90,9 +90,10 @@ impl Shard {
             indexes.retain(|table, id| is_in(&wanted, table, id));
             for (table, index) in wanted.iter().flat_map(|(table, of)| of.iter().map(|index| (*table, index))) {
                 if !is_in(&known, table, index.id()) {
-                    let partitions = memtable.scan(table, Bound::Unbounded);
-                    partitions
-                        .for_each(|(key, partition)| indexes.add(table, index, (key.token, &key.key), &partition));
+                    let (partitions, stale) = (memtable.scan(table, Bound::Unbounded), &self.indexes.stale[&table]);
+                    partitions.for_each(|(key, partition)| {
+                        indexes.add(table, index, (key.token, &key.key), &partition, stale)
+                    });
                 }
             }
         }
@@ -105,7 +106,7 @@ impl Shard {
 
     pub(super) fn index_write(&mut self, Mutation { table, token, key, delta, .. }: &Mutation) {
         for index in self.settings.indexes(*table) {
-            self.indexes.active.add(*table, index, (*token, key), delta);
+            self.indexes.active.add(*table, index, (*token, key), delta, self.indexes.stale.entry(*table).or_default());
         }
     }
 
