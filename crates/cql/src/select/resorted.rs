@@ -58,18 +58,14 @@ fn is_below(one: &[u8], other: &[u8]) -> bool {
     one.iter().zip(other).find(|(one, other)| one != other).map_or(one.len() < other.len(), |(one, other)| one < other)
 }
 
-fn just_after(key: &[u8]) -> Vec<u8> {
-    [key, &[0]].concat()
-}
-
 /// The keys of a slice. No clustering key begins with FF.
-fn keys_of(Slice { from, to }: &Slice) -> Range<Vec<u8>> {
-    let edge = |bound: &Bound<ClusteringKey>, is_after: bool| {
-        let (Bound::Included(key) | Bound::Excluded(key)) = bound else { return None };
-        Some(if is_after { just_after(key.as_bytes()) } else { key.as_bytes().to_vec() })
+fn keys_of(slice: &Slice) -> Range<Vec<u8>> {
+    let end = match &slice.to {
+        Bound::Included(last) => Slice { from: Bound::Excluded(last.clone()), to: Bound::Unbounded }.start().0.into(),
+        Bound::Excluded(end) => end.as_bytes().to_vec(),
+        Bound::Unbounded => vec![0xff],
     };
-    edge(from, matches!(from, Bound::Excluded(_))).unwrap_or_default()
-        ..edge(to, matches!(to, Bound::Included(_))).unwrap_or(vec![0xff])
+    slice.start().0.into()..end
 }
 
 /// The value of a row's column in the view's key; None if the row is not in the view.
@@ -160,8 +156,9 @@ impl<'a> FirstRows<'a> {
             self.bytes -= kept.pop().map_or(0, |last| last.bytes());
         }
         if let Some(last) = kept.last().filter(|_| kept.len() < before).map(|last| &buffer[last.key.clone()]) {
-            let left = if *is_reverse { last.to_vec()..vec![0xff] } else { Vec::new()..just_after(last) };
-            super::view::narrow(&mut self.wanted, &left);
+            let (from, to) = (Bound::Unbounded, Bound::Included(ClusteringKey::copy_from(last)));
+            let left = if *is_reverse { Slice { from: to, to: from } } else { Slice { from, to } };
+            super::view::narrow(&mut self.wanted, &keys_of(&left));
             self.is_cut = true;
         }
     }
@@ -231,7 +228,8 @@ impl<R: Reader> Rows<'_, R> {
         if self.is_aggregated && selection.rows_max == READ_ROWS_MAX {
             (first.rows_max, first.bytes_max) = (usize::MAX, RESORTED_BYTES_MAX);
         }
-        let (mut from, mut visible_at, mut rows, mut bytes) = (None, Timestamp::MAX, 0_usize, 0_usize);
+        let (mut from, mut visible_at) = (None, Timestamp::MAX);
+        let (mut rows, mut bytes, mut copied_bytes) = (0_usize, 0_usize, 0);
         loop {
             if self.hold(first.bytes.max(first.buffer.len())).is_err() {
                 return Ok(None);
@@ -250,7 +248,9 @@ impl<R: Reader> Rows<'_, R> {
                 return Ok(first.into_piece(visible_at));
             }
             (rows, bytes) = (rows + read.len(), bytes + read.page_bytes());
-            let cost = (rows / SLICE_ROWS_PER_READ).max(bytes / SLICE_BYTES_PER_READ);
+            // A page counts its rows as if they were decoded, which is several times the size of small ones.
+            copied_bytes += read.encoded().map_or_else(|| read.page_bytes(), |rows| rows.bytes().len());
+            let cost = (rows / SLICE_ROWS_PER_READ).max(copied_bytes / SLICE_BYTES_PER_READ);
             // A read without rows has spent its whole deadline on deleted ones.
             if read.is_empty() || cost >= first.saved_reads(bytes / rows) {
                 return Ok(None);

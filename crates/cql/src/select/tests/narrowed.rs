@@ -191,3 +191,16 @@ fn only_the_first_page_tries_to_sort_a_partition_in_vain() {
     let is_try = |read: &&Read| matches!(read, Read::Rows(selection) if selection.slices[0].is_all());
     assert_eq!(store.reads.take().iter().filter(is_try).count(), 1);
 }
+
+#[test]
+fn rows_of_many_small_cells_do_not_make_a_partition_too_large_to_sort() {
+    let mut store = Store::new(&[
+        "CREATE TABLE t (k int, c int, v int, tags set<int>, PRIMARY KEY (k, c))",
+        "CREATE MATERIALIZED VIEW m AS SELECT * FROM t WHERE k IS NOT NULL AND c IS NOT NULL AND v IS NOT NULL PRIMARY KEY (k, v, c)",
+    ]);
+    let tags = Vec::from_iter((0..40).map(|tag| tag.to_string())).join(", ");
+    (0..1_900).for_each(|c| store.write(&format!("INSERT INTO t (k, c, v, tags) VALUES (1, {c}, {c}, {{{tags}}})")));
+    assert_eq!(numbers(&store, "SELECT c FROM m WHERE k = 1 LIMIT 256", None), Vec::from_iter(0..256));
+    let is_of_candidates = |read: &Read| matches!(read, Read::Rows(selection) if !selection.slices[0].is_all());
+    assert!(!store.reads.take().iter().any(is_of_candidates));
+}
