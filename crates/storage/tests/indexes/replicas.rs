@@ -292,6 +292,9 @@ fn a_view_names_no_term_that_its_memtable_has_overwritten_even_before_any_check(
         (Change::DeletePartition, 1_000),
     ] {
         let mut replica = Replica::new(SearchMode::Exact);
+        // A flush that never runs keeps all later writes in one memtable.
+        (0..6).for_each(|partition| replica.write(partition * 1_000..partition * 1_000 + 1, Change::Vector));
+        replica.it.storage.ask_to_flush().unwrap();
         replica.write(5_000..5_010, |_| Change::Number(0));
         for first in (0..5_000).step_by(usize::from(batch)) {
             replica.write(first..first + batch, |_| Change::Number(0));
