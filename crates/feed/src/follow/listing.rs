@@ -12,7 +12,7 @@ pub(super) struct Listing {
     pub reads: Reads,
     pub form: Form,
     pub rows_max: usize,
-    /// Whether this listing has timed out even with the longest time.
+    /// Whether this listing has timed out even with the longest time, and may skip the partition that causes it.
     pub is_exhausted: bool,
 }
 
@@ -46,13 +46,6 @@ struct Search<S> {
 impl<S: Fn(ScanPosition, Token, Duration) -> F, F: Future<Output = Result<ScanRowsAnswer, Failure>>> Search<S> {
     /// The next page before any unreadable tokens, or else those tokens.
     async fn next(&self) -> Result<Listed, Failure> {
-        if self.blames_timeouts {
-            // If even a scan of the last token times out, the nodes are slow, and no data may be given up.
-            match (self.scan)(ScanPosition::From(self.last), self.last, self.timeout).await {
-                Ok(_) | Err(Failure::Lasting(_)) => {}
-                Err(failure) => return Err(failure),
-            }
-        }
         if let Some(page) = self.probe(self.from.clone(), self.last).await? {
             return Ok(Listed::Page(page));
         }
@@ -68,10 +61,15 @@ impl<S: Fn(ScanPosition, Token, Duration) -> F, F: Future<Output = Result<ScanRo
             }
         }
         // The probes were short and may have met an overload, so the tokens get one scan with the whole time.
-        let last = self.end_of_fault(low).await?;
+        let last = if self.blames_timeouts { Token(low) } else { self.end_of_fault(low).await? };
         match (self.scan)(self.from.clone(), last, self.timeout).await {
             Ok(page) => Ok(self.page_through(page, last)),
             Err(failure) if self.is_fault(&failure) => {
+                if let Failure::Slow { .. } = failure {
+                    // A neighbouring token has the same replicas. If it times out too, they are slow, and not the partition.
+                    let neighbour = Token(if last < self.last { low + 1 } else { low.saturating_sub(1) });
+                    (self.scan)(ScanPosition::From(neighbour), neighbour, self.timeout).await?;
+                }
                 Ok(Listed::Unreadable { first: Token(low), last, why: failure.to_string() })
             }
             Err(failure) => Err(failure),
@@ -164,7 +162,7 @@ mod tests {
                 Listed::Page(page) => page.next,
                 Listed::Unreadable { first, last, .. } => {
                     given_up.push((first.0, last.0));
-                    Some(ScanPosition::From(Token(last.0 + 1)))
+                    last.0.checked_add(1).map(|next| ScanPosition::From(Token(next)))
                 }
             };
         }
@@ -172,16 +170,17 @@ mod tests {
     }
 
     #[test]
-    fn exactly_the_tokens_that_time_out_with_the_longest_time_are_given_up() {
-        let around = (-4..4).flat_map(|low| [(low, low), (low, 1 << 50)]);
-        for slow in around.chain([(Token::MIN.0, -9), (i64::MAX - 1, i64::MAX - 1)]) {
+    fn exactly_the_partition_that_times_out_with_the_longest_time_is_given_up() {
+        for slow in (-4..4).chain([Token::MIN.0, i64::MAX]).map(|token| (token, token)) {
             assert_eq!(given_up(slow, 99).unwrap(), [slow]);
             assert_eq!(given_up(slow, 30).unwrap(), []);
         }
     }
 
     #[test]
-    fn nothing_is_given_up_while_all_scans_time_out() {
-        assert!(matches!(given_up((i64::MIN, i64::MAX), 99), Err(Failure::Slow { .. })));
+    fn nothing_is_given_up_while_the_replicas_of_a_range_are_slow() {
+        for slow in [(i64::MIN, i64::MAX), (i64::MIN, -9), (3, 1 << 50), (3, i64::MAX)] {
+            assert!(matches!(given_up(slow, 99), Err(Failure::Slow { .. })), "{slow:?}");
+        }
     }
 }

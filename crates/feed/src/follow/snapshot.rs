@@ -142,6 +142,10 @@ impl Feed {
         let ScanRowsAnswer { entries, mut next, .. } = match page {
             Ok(Listed::Page(page)) => page,
             Ok(Listed::Unreadable { first, last, why }) => return Ok(self.skip_tokens(first, last, why)?),
+            Err(Failure::Slow { why, .. }) if !self.skips_unreadable && self.window.is_exhausted(None) => {
+                let way_on = "skip-unreadable would go on without a partition that causes this";
+                return Err(Halt::Retry(format!("the keys from token {}: {why}; {way_on}", token.0)));
+            }
             Err(failure) => return Err(Halt::Retry(format!("the keys from token {}: {failure}", token.0))),
         };
         let (form, has_rows) = (self.scope.form, !self.renderer.table.clustering.is_empty());
