@@ -18,7 +18,7 @@ from functools import partial
 from itertools import pairwise
 from pathlib import Path
 
-from indexes import EXECUTE, KEYSPACE, Server, listed, number, warm, with_keyspace
+from indexes import EXECUTE, KEYSPACE, Refused, Server, listed, number, warm, with_keyspace
 from nodes import Node
 from scale import cluster, run_part
 
@@ -187,6 +187,17 @@ def load_topics(server: Server, thirds: list[Data], rows: int, flush: Callable[[
     server.settle()
 
 
+def peer_answers(peer: Server, data: Data, kept: str) -> bool:
+    """Whether Cassandra answers under a filter. Its search can time out if many rows pass and none is near."""
+    try:
+        search(peer, data, FILTERS[kept])
+    except Refused as error:
+        print(f"Cassandra, {kept}: left out, because a query failed: {str(error).partition(chr(0))[0]}", flush=True)
+        peer.settle()
+        return False
+    return True
+
+
 def filtered(options: argparse.Namespace) -> None:
     """Queries from the first topic under each filter in turn. The far rows are those of the last topic."""
     dimensions = DIMENSIONS if options.embeddings else 128
@@ -206,6 +217,7 @@ def filtered(options: argparse.Namespace) -> None:
             load_topics(server, thirds, rows, flush, apart=options.apart)
             warm(partial(search_cpu, server, data))
         sides = [(name, kept) for name in servers for kept in FILTERS]
+        sides = [(name, kept) for name, kept in sides if name == "Kula" or peer_answers(servers[name], data, kept)]
         turns = [{it: search(servers[it[0]], data, FILTERS[it[1]]) for it in sides} for _ in range(TURNS)]
         exact(node, servers["Kula"], data)
         truths = {kept: search(servers["Kula"], data, where)[0] for kept, where in FILTERS.items()}
