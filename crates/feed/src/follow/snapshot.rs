@@ -90,6 +90,7 @@ impl Feed {
         let first = self.token_of(&from);
         self.running_snapshot().token = first;
         let rows_max = if self.window.has_timed_out(None) { 1 } else { limits::SNAPSHOT_KEYS };
+        let is_exhausted = is_exhausted && self.skips_unreadable;
         let listed =
             Listing { reads, form: self.scope.form, rows_max, is_exhausted }.next(from, first, self.scope.last_token);
         self.begin(None, self.window.is_listing_hopeless(), listed.map(Done::SnapshotKeys));
