@@ -27,6 +27,8 @@ spec:
               args: [backup, create, --to, $(STORE), --at, "https://kula-clients:7080", --certs, /certs]
               envFrom: [{secretRef: {name: kula-backup}}]
               volumeMounts: [{name: certs, mountPath: /certs, readOnly: true}]
+              resources: &resources
+                requests: {cpu: 100m, memory: 256Mi}
               securityContext: &confined
                 allowPrivilegeEscalation: false
                 readOnlyRootFilesystem: true
@@ -37,6 +39,7 @@ spec:
               args: [backup, prune, --from, $(STORE), --keep-last, "7", --keep-within, 14d, --at, "https://kula-clients:7080", --certs, /certs]
               envFrom: [{secretRef: {name: kula-backup}}]
               volumeMounts: [{name: certs, mountPath: /certs, readOnly: true}]
+              resources: *resources
               securityContext: *confined
           volumes:
             - name: certs

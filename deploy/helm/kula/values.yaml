@@ -22,6 +22,8 @@ resources:
   requests:
     cpu: "2"
     memory: 4Gi
+# For the containers that handle certificates, restart nodes or set the archive. Requests and limits of 100m and 128Mi unless given.
+smallResources: {}
 
 racks:
   # A pod's zone is its rack. Kubernetes tells a pod its zone from 1.35 on; before that, all nodes are in one rack.
@@ -52,14 +54,24 @@ backup:
   enabled: false
   # A secret with STORE, KULA_BACKUP_PASSPHRASE and the store's credentials. RELEASE-backup unless given.
   secret: ""
+  # s3://BUCKET/PATH, az://CONTAINER/PATH, gs://BUCKET/PATH or file:///PATH. The secret's STORE unless given.
+  store: ""
+  # aws, azure or google: the pods use their workload identity instead of keys. See serviceAccountAnnotations.
+  identity: ""
   schedule: "0 2 * * *"
   keepLast: 7
   keepWithin: 14d
   # A follower for restores to a time (docs/point-in-time.md), and the keyspaces that it archives; all unless given.
   follow: false
   keyspaces: []
-  # Further options of `kula backup create`, `prune` and `follow`, such as --aws-role.
+  # Further options of `kula backup create`, `prune` and `follow`, such as --store-timeout=10m.
   options: []
+  # For the job and for the follower. Unless given, each requests 100m and 256Mi, and the follower is limited to 512Mi.
+  # If the nodes have a limit on CPU, both get one of 1 CPU. If they have one on memory, the job gets one of 2Gi.
+  resources: {}
+  followResources: {}
+  # For the pods of both.
+  podAnnotations: {}
 
 monitoring:
   # A PodMonitor and a PrometheusRule, for the Prometheus operator.
@@ -74,7 +86,19 @@ monitoring:
 clusterDomain: cluster.local
 nodeSelector: {}
 tolerations: []
+# For the nodes.
 podAnnotations: {}
+# For all pods.
+podLabels: {}
 # For the accounts of the nodes and of the backup, which both reach the backup store.
 serviceAccountAnnotations: {}
 priorityClassName: ""
+
+# Each replaces the chart's own context as a whole. Unless given, pods run as the user 65532, and containers without privileges.
+podSecurityContext: {}
+securityContext: {}
+
+# For all that reaches the backup store: the nodes, the job and the follower. The items are those of a pod's specification.
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []

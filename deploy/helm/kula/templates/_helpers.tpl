@@ -1,7 +1,32 @@
+{{/* `helm upgrade --reuse-values` leaves out the defaults of newer values, so those stand in the templates. */}}
+
 {{/* The labels that select the pods of one component. Takes (list $ COMPONENT). */}}
 {{- define "kula.labels" -}}
 app.kubernetes.io/name: {{ eq (last .) "node" | ternary "kula" (print "kula-" (last .)) }}
 app.kubernetes.io/instance: {{ (first .).Release.Name }}
+{{- end }}
+
+{{/* The labels of a pod. Takes (list $ COMPONENT). */}}
+{{- define "kula.podLabels" -}}
+{{- $values := (first .).Values }}
+{{- $labels := include "kula.labels" . | fromYaml }}
+{{- range $key, $value := $values.podLabels }}
+{{- if hasKey $labels $key }}
+{{- fail (printf "podLabels: the chart selects its pods by %s" $key) }}
+{{- end }}
+{{- $_ := set $labels $key (kindIs "string" $value | ternary $value (toJson $value)) }}
+{{- end }}
+{{- if and (eq (toString $values.backup.identity) "azure") (has (last .) (list "node" "backup" "follow")) }}
+{{- $_ := set $labels "azure.workload.identity/use" "true" }}
+{{- end }}
+{{- toYaml $labels }}
+{{- end }}
+
+{{/* The items of a list as lines that can follow other items. */}}
+{{- define "kula.items" -}}
+{{- range . }}
+- {{ toJson . }}
+{{- end }}
 {{- end }}
 
 {{- define "kula.caSecret" -}}
@@ -11,6 +36,9 @@ app.kubernetes.io/instance: {{ (first .).Release.Name }}
 {{/* The fields that all pods share. */}}
 {{- define "kula.pod" -}}
 enableServiceLinks: false
+{{- with .Values.podSecurityContext }}
+securityContext: {{ toJson . }}
+{{- else }}
 securityContext:
   runAsNonRoot: true
   runAsUser: 65532
@@ -18,6 +46,7 @@ securityContext:
   fsGroup: 65532
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: {type: RuntimeDefault}
+{{- end }}
 {{- with .Values.image.pullSecrets }}
 imagePullSecrets:
   {{- range . }}
@@ -40,17 +69,25 @@ priorityClassName: {{ quote . }}
 image: {{ print .Values.image.repository ":" (.Values.image.tag | default .Chart.AppVersion) | quote }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 terminationMessagePolicy: FallbackToLogsOnError
+{{- with .Values.securityContext }}
+securityContext: {{ toJson . }}
+{{- else }}
 securityContext:
   allowPrivilegeEscalation: false
   readOnlyRootFilesystem: true
   capabilities: {drop: [ALL]}
 {{- end }}
+{{- end }}
 
 {{/* Limits equal requests, so that these containers do not lower a pod's quality of service. */}}
 {{- define "kula.smallResources" -}}
+{{- with .Values.smallResources -}}
+resources: {{ toJson . }}
+{{- else -}}
 resources:
   requests: {cpu: 100m, memory: 128Mi}
   limits: {cpu: 100m, memory: 128Mi}
+{{- end }}
 {{- end }}
 
 {{/* A container that gets the pod's certificate into certs/ of a volume. Takes (list $ VOLUME OPTION..). */}}
@@ -73,15 +110,29 @@ volumeMounts:
     items: [{key: ca.crt, path: ca.crt}]
 {{- end }}
 
-{{/* Enters nested settings, which `--set settings.log.level=debug` makes, under dotted keys. Takes (list TARGET PREFIX SETTINGS). */}}
+{{/*
+Enters settings under dotted keys, as the text that a node reads. Takes (list TARGET PREFIX SETTINGS).
+`--set settings.log.level=debug` nests the keys, and YAML reads the word off as false, in a key as in a value.
+*/}}
 {{- define "kula.flatten" -}}
 {{- $target := first . }}
 {{- $prefix := index . 1 }}
+{{- $booleans := list "auth.serve_when_cut_off" }}
 {{- range $key, $value := last . }}
+{{- $name := print $prefix (eq $key "false" | ternary "off" $key) }}
 {{- if kindIs "map" $value }}
-{{- include "kula.flatten" (list $target (print $prefix $key ".") $value) }}
-{{- else }}
-{{- $_ := set $target (print $prefix $key) $value }}
+{{- include "kula.flatten" (list $target (print $name ".") $value) }}
+{{- else if not (kindIs "invalid" $value) }}
+{{- $text := kindIs "string" $value | ternary $value (toJson $value) }}
+{{- if kindIs "slice" $value }}
+{{- $text = join "," $value }}
+{{- else if and (kindIs "bool" $value) (not $value) (not (has $name $booleans)) }}
+{{- $text = "off" }}
+{{- end }}
+{{- if and (hasKey $target $name) (ne (get $target $name) $text) }}
+{{- fail (printf "settings: %s is %s as a nested key and %s as a dotted key; --set 'settings.%s=..' changes the dotted one" $name (get $target $name) $text (replace "." "\\." $name)) }}
+{{- end }}
+{{- $_ := set $target $name $text }}
 {{- end }}
 {{- end }}
 {{- end }}

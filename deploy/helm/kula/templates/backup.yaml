@@ -1,7 +1,6 @@
 {{- if .Values.backup.enabled }}
 {{- $name := .Release.Name }}
 {{- $backup := .Values.backup }}
-{{- $secret := $backup.secret | default (print $name "-backup") }}
 # The issuer gives the pods of this account a superuser's certificate, which a backup needs.
 apiVersion: v1
 kind: ServiceAccount
@@ -23,7 +22,10 @@ spec:
       activeDeadlineSeconds: 82800 # A stuck run must end before the next one is due.
       template:
         metadata:
-          labels: {{- include "kula.labels" (list . "backup") | nindent 12 }}
+          labels: {{- include "kula.podLabels" (list . "backup") | nindent 12 }}
+          {{- with $backup.podAnnotations }}
+          annotations: {{ toJson . }}
+          {{- end }}
         spec:
           {{- include "kula.pod" . | nindent 10 }}
           serviceAccountName: {{ $name }}-backup
@@ -33,18 +35,15 @@ spec:
             - name: certificate
               {{- include "kula.request" (list . "own") | nindent 14 }}
             - name: create
-              {{- include "kula.container" . | nindent 14 }}
-              args: {{ concat (list "backup" "create" "--to=$(STORE)" (print "--at=https://" $name "-clients:7080") "--certs=/own/certs") $backup.options | toJson }}
-              envFrom: [{secretRef: {name: {{ quote $secret }}}}]
-              volumeMounts: [{name: own, mountPath: /own, readOnly: true}]
+              {{- include "kula.backupCommand" (list . "create" "--to=$(STORE)") | nindent 14 }}
+              {{- include "kula.backupResources" (list . $backup.resources dict) | nindent 14 }}
           containers:
             - name: prune
-              {{- include "kula.container" . | nindent 14 }}
-              args: {{ concat (list "backup" "prune" "--from=$(STORE)" (print "--keep-last=" (int $backup.keepLast)) (print "--keep-within=" $backup.keepWithin) (print "--at=https://" $name "-clients:7080") "--certs=/own/certs") $backup.options | toJson }}
-              envFrom: [{secretRef: {name: {{ quote $secret }}}}]
-              volumeMounts: [{name: own, mountPath: /own, readOnly: true}]
+              {{- include "kula.backupCommand" (list . "prune" "--from=$(STORE)" (print "--keep-last=" (int $backup.keepLast)) (print "--keep-within=" $backup.keepWithin)) | nindent 14 }}
+              {{- include "kula.backupResources" (list . $backup.resources dict) | nindent 14 }}
           volumes:
             {{- include "kula.caVolume" . | nindent 12 }}
             - name: own
               emptyDir: {medium: Memory, sizeLimit: 1Mi}
+            {{- include "kula.items" .Values.extraVolumes | indent 12 }}
 {{- end }}

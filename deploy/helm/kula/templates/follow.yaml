@@ -20,7 +20,10 @@ spec:
     matchLabels: {{- include "kula.labels" (list . "follow") | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "kula.labels" (list . "follow") | nindent 8 }}
+      labels: {{- include "kula.podLabels" (list . "follow") | nindent 8 }}
+      {{- with $backup.podAnnotations }}
+      annotations: {{ toJson . }}
+      {{- end }}
     spec:
       {{- include "kula.pod" . | nindent 6 }}
       serviceAccountName: {{ $name }}-backup
@@ -35,17 +38,13 @@ spec:
       containers:
         # It ends when its certificate is refused, and reads the renewed one at its next start.
         - name: follow
-          {{- include "kula.container" . | nindent 10 }}
-          args: {{ concat (list "backup" "follow" "--to=$(STORE)") $cluster $backup.options | toJson }}
-          envFrom: [{secretRef: {name: {{ $backup.secret | default (print $name "-backup") | quote }}}}]
-          resources:
-            requests: {cpu: 100m, memory: 256Mi}
-            limits: {memory: 512Mi}
-          volumeMounts: [{name: own, mountPath: /own, readOnly: true}]
+          {{- include "kula.backupCommand" (list . "follow" "--to=$(STORE)") | nindent 10 }}
+          {{- include "kula.backupResources" (list . $backup.followResources (dict "memory" "512Mi")) | nindent 10 }}
         - name: renewal
           {{- include "kula.request" (list . "own" "--renew") | nindent 10 }}
       volumes:
         {{- include "kula.caVolume" . | nindent 8 }}
         - name: own
           emptyDir: {medium: Memory, sizeLimit: 1Mi}
+        {{- include "kula.items" .Values.extraVolumes | indent 8 }}
 {{- end }}

@@ -27,7 +27,7 @@ spec:
     matchLabels: {{- $labels | nindent 6 }}
   template:
     metadata:
-      labels: {{- $labels | nindent 8 }}
+      labels: {{- include "kula.podLabels" (list . "issuer") | nindent 8 }}
     spec:
       {{- include "kula.pod" . | nindent 6 }}
       serviceAccountName: {{ $name }}-issuer
@@ -54,6 +54,7 @@ spec:
             {{- range .Values.tls.extraHosts }}
             - {{ print "--host=" . | quote }}
             {{- end }}
+            - --client={{ $name }}-rollout=operator
             {{- if .Values.backup.enabled }}
             - --client={{ $name }}-backup=operator
             {{- end }}

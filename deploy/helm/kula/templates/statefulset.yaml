@@ -16,15 +16,20 @@ spec:
   serviceName: {{ $name }}
   # No node is ready until all founders run.
   podManagementPolicy: Parallel
-  # Peers find a restarted pod only after the DNS cache, usually of 30 s, has dropped its old address.
-  minReadySeconds: 45
+  # The pod of rollout.yaml restarts the nodes. Kubernetes itself would stop a pod while another is down.
+  updateStrategy: {type: OnDelete, rollingUpdate: null}
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
   selector:
     matchLabels: {{- $labels | nindent 6 }}
   template:
     metadata:
-      labels: {{- $labels | nindent 8 }}
-      annotations: {{ merge (dict "kubectl.kubernetes.io/default-container" "kula") .Values.podAnnotations | toJson }}
+      labels: {{- include "kula.podLabels" (list . "node") | nindent 8 }}
+      {{- $annotations := dict "kubectl.kubernetes.io/default-container" "kula" }}
+      {{- /* A cloud gives an identity only to new pods, so a change of it must change this template. */}}
+      {{- with .Values.backup.identity }}
+      {{- $_ := set $annotations "checksum/identity" (list . $.Values.serviceAccountAnnotations | toJson | sha256sum) }}
+      {{- end }}
+      annotations: {{ merge $annotations .Values.podAnnotations | toJson }}
     spec:
       {{- include "kula.pod" . | nindent 6 }}
       serviceAccountName: {{ $name }}
@@ -100,6 +105,7 @@ spec:
               value: {{ kindIs "string" $value | ternary $value (toJson $value) | replace "$" "$$" | quote }}
             {{- end }}
             {{- end }}
+            {{- include "kula.extraEnv" . | indent 12 }}
           ports:
             - {name: peer, containerPort: 7000}
             - {name: https, containerPort: 7080}
@@ -122,14 +128,19 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: size, mountPath: /size, readOnly: true}
+            {{- include "kula.items" .Values.extraVolumeMounts | indent 12 }}
         - name: renewal
           {{- include "kula.request" (list . "data" "--renew") | nindent 10 }}
       volumes:
         {{- include "kula.caVolume" . | nindent 8 }}
         - name: size
           configMap: {name: {{ $name }}-size}
+        {{- include "kula.items" .Values.extraVolumes | indent 8 }}
   volumeClaimTemplates:
-    - metadata:
+    # The API server adds these two fields, and a tool that compares the list as a whole would see a difference.
+    - apiVersion: v1
+      kind: PersistentVolumeClaim
+      metadata:
         name: data
       spec:
         accessModes: [ReadWriteOnce]
