@@ -192,8 +192,10 @@ def rehearse():
     writer.join()
     is_there = lambda number: ask(hosts[names[-1]], tls, "GET", f"/kv/kv/default/{number}") == (200, str(number).encode())
     wait_for(f"all {len(acknowledged)} acknowledged writes are there", lambda: all(map(is_there, acknowledged)))
+    labels = series("kula_ready")[0]["metric"]
     for panel in json.loads((DEPLOY / "grafana/kula.json").read_text())["panels"]:
         query = panel["targets"][0]["expr"].replace("$__rate_interval", "1m")
+        query = re.sub(r"\$(\w+)", lambda variable: labels.get(variable[1], ""), query)
         wait_for(f"the dashboard's panel \"{panel['title']}\" has data", lambda query=query: series(query))
 
 

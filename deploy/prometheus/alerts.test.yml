@@ -39,7 +39,7 @@ tests:
             exp_annotations:
               summary: More than 1 % of the requests at a fail
               runbook: docs/runbook.md#requests-fail
-  - name: a backup is old after two days, and a node that never made one raises nothing
+  - name: a backup is old after two days, and one that was never made is not old
     interval: 5m
     input_series:
       - {series: 'kula_backup_newest_timestamp_seconds{instance="a"}', values: 1x600}
@@ -111,6 +111,20 @@ tests:
         alertname: KulaSealOld
         exp_alerts:
           - exp_labels: {severity: warning, job: kula}
+            exp_annotations:
+              summary: Some range has had no seal for 1d 1h 0m 0s, so tombstones pile up; n3 holds 50 %; see kula status
+              runbook: docs/runbook.md#tombstones-are-not-dropped
+  - name: an old seal names only members of its own cluster
+    interval: 1m
+    input_series:
+      - {series: 'kula_repair_seal_age_seconds{job="kula",kula_cluster="prod",instance="a"}', values: 90000x2}
+      - {series: 'kula_repair_seal_holder_percent{job="kula",kula_cluster="prod",instance="a",member="n3"}', values: 50x2}
+      - {series: 'kula_repair_seal_holder_percent{job="kula",kula_cluster="staging",instance="a",member="n7"}', values: 90x2}
+    alert_rule_test:
+      - eval_time: 1m
+        alertname: KulaSealOld
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kula, kula_cluster: prod}
             exp_annotations:
               summary: Some range has had no seal for 1d 1h 0m 0s, so tombstones pile up; n3 holds 50 %; see kula status
               runbook: docs/runbook.md#tombstones-are-not-dropped

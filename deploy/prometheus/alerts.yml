@@ -1,5 +1,6 @@
 # Alerts for the nodes of the scrape job `kula`. docs/logs.md says what each event means, docs/metrics.md each metric.
 # Each `runbook` is a path in the repository. A notification template can prefix it with the address of your copy.
+# Nodes count as one cluster if they agree in the labels job, cluster, namespace and kula_cluster, any of which may be absent.
 groups:
   - name: kula
     rules:
@@ -19,8 +20,8 @@ groups:
           runbook: docs/runbook.md#a-node-is-not-ready
       - alert: KulaRequestsFail
         expr: |
-          sum by (instance) (rate(kula_requests_total{outcome=~"unavailable|timeout|overloaded|damaged"}[5m]))
-            > 0.01 * sum by (instance) (rate(kula_requests_total[5m]))
+          sum by (job, cluster, namespace, kula_cluster, instance) (rate(kula_requests_total{outcome=~"unavailable|timeout|overloaded|damaged"}[5m]))
+            > 0.01 * sum by (job, cluster, namespace, kula_cluster, instance) (rate(kula_requests_total[5m]))
         for: 5m
         labels: {severity: critical}
         annotations:
@@ -61,12 +62,13 @@ groups:
           summary: "The certificate of {{ $labels.instance }} ends within 30 days; run kula cert rotate"
           runbook: docs/runbook.md#a-certificate-expires
       - alert: KulaSealOld
-        expr: max by (job) (kula_repair_seal_age_seconds) > 24 * 3600
+        expr: max by (job, cluster, namespace, kula_cluster) (kula_repair_seal_age_seconds) > 24 * 3600
         labels: {severity: warning}
         annotations:
           summary: >-
             Some range has had no seal for {{ $value | humanizeDuration }}, so tombstones pile up
-            {{- range printf "topk(3, max by (member) (kula_repair_seal_holder_percent{job=%q}))" $labels.job | query -}}
+            {{- range printf "topk(3, max by (member) (kula_repair_seal_holder_percent{job=%q,cluster=%q,namespace=%q,kula_cluster=%q}))"
+            $labels.job $labels.cluster $labels.namespace $labels.kula_cluster | query -}}
             ; {{ .Labels.member }} holds {{ .Value }} %{{ end }}; see kula status
           runbook: docs/runbook.md#tombstones-are-not-dropped
       - alert: KulaChangeLogShort
@@ -75,7 +77,17 @@ groups:
         annotations:
           summary: "The change log of {{ $labels.instance }} covers less than an hour"
           runbook: docs/runbook.md#the-change-log-is-short
-      # A cluster that has never made a backup has no alert. Replace "> 0" by ">= 0" if it must have one.
+      # Backups are on if the targets have the label kula_backups="on", or if the archive is on. The chart needs no such label.
+      # The median ignores a new node, and also a single node that has done its part of a backup that failed.
+      - alert: KulaBackupNever
+        expr: |
+          quantile by (job, cluster, namespace, kula_cluster) (0.5, kula_backup_newest_timestamp_seconds) == 0
+            and on (job, cluster, namespace, kula_cluster) (kula_backup_newest_timestamp_seconds{kula_backups="on"} or kula_backup_archive_on == 1)
+        for: 26h
+        labels: {severity: warning}
+        annotations:
+          summary: Backups have been on for more than a day, and most nodes have never been in one
+          runbook: docs/runbook.md#the-newest-backup-is-old
       - alert: KulaBackupOld
         expr: time() - (kula_backup_newest_timestamp_seconds > 0) > 2 * 24 * 3600
         labels: {severity: warning}
@@ -83,7 +95,10 @@ groups:
           summary: "{{ $labels.instance }} has been in no backup for two days"
           runbook: docs/runbook.md#the-newest-backup-is-old
       - alert: KulaKeyspaceNotRestorable
-        expr: max by (job) (kula_backup_restorable_timestamp_seconds and kula_backup_all_restorable_timestamp_seconds) - max by (job) (kula_backup_all_restorable_timestamp_seconds) > 300 and max by (job) (kula_backup_archive_on) == 1
+        expr: |
+          max by (job, cluster, namespace, kula_cluster) (kula_backup_restorable_timestamp_seconds and kula_backup_all_restorable_timestamp_seconds)
+            - max by (job, cluster, namespace, kula_cluster) (kula_backup_all_restorable_timestamp_seconds) > 300
+            and max by (job, cluster, namespace, kula_cluster) (kula_backup_archive_on) == 1
         for: 5m
         labels: {severity: warning}
         annotations:
@@ -91,7 +106,9 @@ groups:
           runbook: docs/runbook.md#the-newest-restorable-time-is-old
       # A follower tells only the node that serves it.
       - alert: KulaRestorableTimeOld
-        expr: time() - max by (job) (kula_backup_restorable_timestamp_seconds) > 300 and max by (job) (kula_backup_archive_on) == 1
+        expr: |
+          time() - max by (job, cluster, namespace, kula_cluster) (kula_backup_restorable_timestamp_seconds) > 300
+            and max by (job, cluster, namespace, kula_cluster) (kula_backup_archive_on) == 1
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -9,3 +9,8 @@ scrape_configs:
     tls_config: {ca_file: certs/ca.crt, cert_file: certs/client.crt, key_file: certs/client.key}
     static_configs:
       - targets: ["db-1.example:7080", "db-2.example:7080", "db-3.example:7080"]
+        labels:
+          # Each further cluster gets an entry in static_configs, with a name of its own here.
+          kula_cluster: production
+          # Remove this label if the cluster needs no backups.
+          kula_backups: "on"
