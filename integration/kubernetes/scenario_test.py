@@ -1,6 +1,8 @@
 """The chart and the manifests in a real Kubernetes. `run` starts the cluster and calls this with its folder."""
 
+import contextlib
 import json
+import os
 import pathlib
 import subprocess
 import sys
@@ -13,6 +15,8 @@ WORK, CHART, WANTED = pathlib.Path(sys.argv[1]), sys.argv[2], sys.argv[3:]
 # Only a hang reaches this bound.
 WITHIN_SECONDS = 420
 ROWS = 2000
+# The default of `kula rollout --pause`.
+PAUSE_SECONDS = 45
 STORE = "http://10.99.0.1:5000"
 SMALL = {"requests": {"cpu": "50m", "memory": "512Mi"}}
 namespace = "prod"
@@ -90,9 +94,9 @@ def check_rows():
     wait_for("every replica answers, with all rows", lambda: json.loads(kula(*count))["count"] == ROWS)
 
 
-def helm(**changed):
+def helm(chart=CHART, **changed):
     values.update(changed)
-    run("helm", "upgrade", "--install", "--namespace", namespace, "db", CHART, "--values", "-", text=json.dumps(values))
+    run("helm", "upgrade", "--install", "--namespace", namespace, "db", chart, "--values", "-", text=json.dumps(values))
 
 
 def apply(*objects):
@@ -146,9 +150,17 @@ def image():
 def install():
     enter_namespace("prod")
     publish_authority()
-    helm()
+    previous = os.environ.get("PREVIOUS_CHART")
+    if previous:
+        run("ctr", "--namespace", "k8s.io", "images", "import", os.environ["PREVIOUS_IMAGE"])
+    helm(previous or CHART)
     wait_for_size(3)
     write_rows()
+    if previous:
+        with no_write_fails():
+            helm()
+            wait_for_rollout()
+        kula("upgrade", "finalize", "--yes")
     assert {node["rack"] for node in json.loads(kula("ring", "--output", "json"))["nodes"]} == {"zone-a"}
 
 
@@ -165,6 +177,9 @@ def rights():
         ("db", "update statefulsets/db", False),
         ("db", "get secrets/db-ca", False),
         ("db", "create pods", False),
+        ("db-rollout", "delete pods/db-0", True),
+        ("db-rollout", "delete pods/another", False),
+        ("db-rollout", "patch statefulsets/db", False),
         ("db-issuer", "get secrets/db-ca", False),
     ]:
         words = ["kubectl", "-nprod", "auth", "can-i", "-q", f"--as=system:serviceaccount:prod:{account}"]
@@ -244,12 +259,32 @@ def backup_and_monitoring():
     assert json.loads(items("configmaps")["db-dashboard"]["data"]["kula.json"])["panels"]
 
 
-def rolling_restart():
+def wait_for_rollout():
+    def is_over():
+        nodes = items("statefulsets")[release()]
+        status = nodes["status"]
+        revisions = [pod["metadata"]["labels"]["controller-revision-hash"] for pod in pods().values() if is_ready(pod)]
+        is_seen = status["observedGeneration"] == nodes["metadata"]["generation"]
+        return is_seen and revisions == [status["updateRevision"]] * nodes["spec"]["replicas"]
+
+    wait_for("all pods are updated and ready", is_over)
+
+
+def uids():
+    return {name: pod["metadata"]["uid"] for name, pod in pods().items() if "deletionTimestamp" not in pod["metadata"]}
+
+
+def rollout_log():
+    return kubectl("logs", f"deployment/{release()}-rollout")
+
+
+@contextlib.contextmanager
+def no_write_fails():
     acknowledged, failed, ended = [], [], threading.Event()
 
     def write():
         while not ended.wait(0.5):
-            key = f"key-{len(acknowledged) + len(failed)}"
+            key = f"key-{time.monotonic_ns()}"
             try:
                 kula("put", key, key)
                 acknowledged.append(key)
@@ -258,13 +293,51 @@ def rolling_restart():
 
     writer = threading.Thread(target=write, daemon=True)
     writer.start()
-    helm(settings={"hints.max_bytes": 10 << 30})
-    kubectl("rollout", "status", "statefulset/db", f"--timeout={2 * WITHIN_SECONDS}s")
+    yield
     ended.set()
     writer.join()
     assert acknowledged and not failed, failed
     assert all(kula("get", key).strip() == key for key in acknowledged)
     print(f"ok: {len(acknowledged)} writes during a rolling restart, none failed", flush=True)
+
+
+def rolling_restart():
+    kula("keyspace", "create", "single", "--rf", "1")
+    with no_write_fails():
+        helm(settings={"hints.max_bytes": 10 << 30})
+        wait_for_rollout()
+    assert "warning: keyspace single" in rollout_log()
+    kula("keyspace", "drop", "single", "--yes")
+
+
+def beside_dead_pod():
+    """The machine takes no new pod, so db-0 stays pending."""
+    kubectl("cordon", "localhost")
+    kubectl("delete", "pod/db-0")
+    wait_for("db-0 is pending", lambda: "db-0" in uids())
+    others = uids()
+    dead = others.pop("db-0")
+    with no_write_fails():
+        helm(settings={"hints.max_bytes": 11 << 30})
+        wait_for("db-0 is updated", lambda: uids().get("db-0", dead) != dead)
+        time.sleep(PAUSE_SECONDS + 15)
+        assert others.items() <= uids().items(), rollout_log()
+        kubectl("uncordon", "localhost")
+        wait_for_rollout()
+
+
+def bad_setting():
+    before, good = uids(), values.get("settings", {})
+    helm(settings={"hints.max_bytes": "plenty"})
+    wait_for("a pod is restarted", lambda: uids() != before)
+    time.sleep(PAUSE_SECONDS + 25)
+    assert len(before.items() - uids().items()) == 1, rollout_log()
+    kubectl("delete", "pods", *before)
+    wait_for("all pods crash", lambda: all("plenty" in kubectl("logs", pod) for pod in before))
+    run("helm", "rollback", "--namespace", namespace, "db")
+    values["settings"] = good
+    wait_for_rollout()
+    check_rows()
 
 
 def reinstall():
@@ -285,20 +358,23 @@ def manifests():
         run("./kula", "cert", "issue", "node", pod, *hosts)
         sources += [f"--from-file={pod}.{kind}=kula-certs/nodes/{pod}/node.{kind}" for kind in ("crt", "key")]
     secret("kula-certs", *sources)
+    secret("kula-rollout-certs", *(f"--from-file=kula-certs/{name}" for name in ("ca.crt", "client.crt", "client.key")))
     folder = ROOT / "deploy/kubernetes"
     kubectl("apply", *(f"--filename={folder / name}.yaml" for name in ("kula", "autoscale", "backup")))
     kubectl("patch", "statefulset/kula", "--patch-file", str(folder / "autoscale.patch.yaml"))
     container = {"name": "kula", "resources": SMALL, "env": [{"name": "KULA_AUTOSCALE_MIN_NODES", "value": "4"}]}
     patch = {"spec": {"template": {"spec": {"affinity": None, "containers": [container]}}}}
     kubectl("patch", "statefulset/kula", "--patch", json.dumps(patch))
-    kubectl("delete", "pods", "--all")
     wait_for_size(4)
     write_rows()
+    with no_write_fails():
+        kubectl("rollout", "restart", "statefulset/kula")
+        wait_for_rollout()
     check_rows()
 
 
 STEPS = [rights, resize, scaled_by_hand, lost_volume, new_authority, backup_and_monitoring, rolling_restart, reinstall]
-STEPS.append(manifests)
+STEPS += [beside_dead_pod, bad_setting, manifests]
 if unknown := set(WANTED) - {step.__name__ for step in STEPS}:
     sys.exit(f"there is no step {', '.join(unknown)}")
 for step in [prepare, install, *(step for step in STEPS if step.__name__ in WANTED or not WANTED)]:

@@ -11,6 +11,8 @@ pub mod limits;
 mod machine;
 mod messages;
 pub mod provisioner;
+#[doc(hidden)]
+pub mod rollout;
 mod signals;
 mod simulate;
 mod size;

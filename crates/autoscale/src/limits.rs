@@ -22,8 +22,16 @@ pub const P99_OVER: f64 = 1.25;
 
 /// Longest time that a provisioner's program may take. Machines themselves may take longer: the node is awaited.
 pub const PROGRAM_TIMEOUT: Duration = Duration::from_secs(60);
-/// Bytes that are read of what a program writes, or of a response of the Kubernetes API server.
+/// Bytes that are read of what a program writes.
 pub const OUTPUT_BYTES_MAX: usize = 64 << 10;
+/// Bytes that are read of a response of the Kubernetes API server. A pod takes about 20 KiB, and more with injected containers.
+pub const API_RESPONSE_BYTES_MAX: usize = 4 << 20;
+/// Pods in one response, so that it fits `API_RESPONSE_BYTES_MAX`.
+pub const PODS_PER_PAGE: u64 = 25;
+/// Interval at which `kula rollout` reads its StatefulSet: that of the pods' readiness probe.
+pub const ROLLOUT_LOOK_EVERY: Duration = Duration::from_secs(2);
+/// Ready pods that `kula rollout` tries for one answer. Each may cost a timeout.
+pub const ROLLOUT_ASKED_MAX: usize = 3;
 /// Time for one request to the Kubernetes API server, which normally answers within a second.
 pub const API_TIMEOUT: Duration = Duration::from_secs(10);
 /// Bytes that are kept of the API server's reason for a refusal, so that the next step fits into `TEXT_BYTES_MAX`.

@@ -13,6 +13,7 @@ mod log;
 mod plots;
 mod rates;
 mod roles;
+mod stopping;
 
 use actix_web::{HttpResponse, http::Method};
 use kula_http::{
@@ -64,6 +65,7 @@ async fn dispatch(front: &Front, route: Route<'_>, request: Request<'_>) -> Resu
         Route::Tasks if *method == Method::POST => admin::start_task(front, request).await,
         Route::Tasks => Ok(answer::json(&front.operator.task_listing().await)),
         Route::Task { task, steer } => admin::steer_task(front, &task, steer).await,
+        Route::OkToStop => stopping::ok_to_stop(front, query).await,
         Route::Upgrade => Ok(answer::json(&front.operator.upgrade())),
         Route::FinalizeUpgrade => admin::finalize_upgrade(front, request.head).await,
         Route::Plan if *method == Method::POST => admin::plan_change(front, request).await,

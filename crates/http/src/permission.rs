@@ -55,6 +55,7 @@ impl<'a> Need<'a> {
             | Route::Plan
             | Route::CommitPlan
             | Route::AbortPlan
+            | Route::OkToStop
             | Route::Upgrade
             | Route::FinalizeUpgrade
             | Route::RecoverRing

@@ -74,6 +74,7 @@ pub enum Route<'a> {
         task: Cow<'a, str>,
         steer: Steer,
     },
+    OkToStop,
     Upgrade,
     FinalizeUpgrade,
     /// Planned changes of members.
@@ -187,6 +188,7 @@ impl Route<'_> {
             | Route::Actors
             | Route::Tap { .. }
             | Route::Snapshots
+            | Route::OkToStop
             | Route::Upgrade
             | Route::Hints
             | Route::Config
@@ -299,6 +301,7 @@ fn path_of(path: &str) -> Option<Route<'_>> {
         "/v1/log/levels" => Route::LogLevels,
         "/v1/rates" => Route::Rates,
         "/v1/tasks" => Route::Tasks,
+        "/v1/ok-to-stop" => Route::OkToStop,
         "/v1/upgrade" => Route::Upgrade,
         "/v1/upgrade/finalize" => Route::FinalizeUpgrade,
         "/v1/plan" => Route::Plan,

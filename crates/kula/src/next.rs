@@ -42,6 +42,7 @@ const OF_A_NODE: &[&str] = &[
     "repair",
     "plan",
     "upgrade",
+    "ok-to-stop",
     "task",
     "autoscale",
 ];

@@ -34,6 +34,7 @@ mod serving;
 mod sources;
 mod sstables;
 mod status;
+mod stopping;
 mod stored;
 #[cfg(test)]
 mod stories;
@@ -60,6 +61,7 @@ pub use plan::{CommitPlan, PlanChange, PlanView, RecoverRing};
 pub use readiness::{Readiness, Stage};
 pub use schema_changes::Catalog;
 pub use sources::{CqlClients, ProcessUse, watch_backups, watch_clients, watch_process};
+pub use stopping::OkToStop;
 pub use survey::by_number;
 pub use table_sizes::{IndexView, IndexedTableView};
 pub use tasks::{

@@ -267,7 +267,7 @@ fn own(survey: &Survey<'_>, view: &NodeView) -> Vec<Reason> {
     reasons
 }
 
-fn is_nearly_full(view: &NodeView) -> bool {
+pub(crate) fn is_nearly_full(view: &NodeView) -> bool {
     view.free_bytes.is_some_and(|free| free < limits::FREE_BYTES_MIN)
 }
 

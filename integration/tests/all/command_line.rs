@@ -244,6 +244,8 @@ fn every_command_ends_quietly_when_its_reader_has_enough() {
         &["status", "--json"],
         &["ring"],
         &["upgrade", "status"],
+        &["ok-to-stop", "nobody"],
+        &["rollout", "db", "--pause", "0s"],
         &["hints"],
         &["actors"],
         &["actors", "gossip", "--tap"],

@@ -1,5 +1,7 @@
 //! `deploy/up`, with programs in place of cargo and Kula that do nothing.
 
+mod restarts;
+
 use crate::harness::Sandbox;
 use std::{fs, path::Path, process::Command};
 

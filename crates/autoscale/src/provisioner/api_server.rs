@@ -48,7 +48,7 @@ impl ApiServer {
     }
 
     /// Sends a request and returns the JSON of the response, or null if it is none. Any status but 2xx is `ApiRefused`.
-    pub(super) async fn request(
+    pub(crate) async fn request(
         &self,
         method: Method,
         path: &str,
@@ -80,6 +80,7 @@ impl ApiServer {
         let no_account = |why: String| ProvisionerError::NoAccount { why };
         let address = self.address()?;
         let unanswered = |why: String| ProvisionerError::ApiUnanswered { address: address.into(), why };
+        let content_type = if method == Method::PATCH { "application/merge-patch+json" } else { JSON };
         let request = Request::builder()
             .method(method)
             .uri(path)
@@ -87,7 +88,7 @@ impl ApiServer {
             .header(AUTHORIZATION, format!("Bearer {token}"))
             .header(USER_AGENT, concat!("kula/", env!("CARGO_PKG_VERSION")))
             .header(ACCEPT, JSON)
-            .header(CONTENT_TYPE, JSON)
+            .header(CONTENT_TYPE, content_type)
             .body(body.map(Value::to_string).unwrap_or_default())
             .map_err(|error| no_account(error.to_string()))?;
         let trusted = Credentials::load(Some(&self.account), None).map_err(|error| no_account(error.to_string()))?;
@@ -122,7 +123,7 @@ async fn exchange(
     let (mut sender, connection) = http1::handshake(TokioIo::new(socket)).await?;
     let response = async {
         let (head, body) = sender.send_request(request).await?.into_parts();
-        let body = Limited::new(body, limits::OUTPUT_BYTES_MAX).collect().await?;
+        let body = Limited::new(body, limits::API_RESPONSE_BYTES_MAX).collect().await?;
         Ok(Response::from_parts(head, body.to_bytes()))
     };
     let drive = async {

@@ -240,7 +240,7 @@ async fn a_server_that_lies_is_untrusted_or_is_silent_is_an_error() {
             cluster.borrow_mut().garbage = Some(garbage);
             assert_fails(&kubernetes, "not the scale").await;
         }
-        cluster.borrow_mut().garbage = Some("x".repeat(limits::OUTPUT_BYTES_MAX).into());
+        cluster.borrow_mut().garbage = Some("x".repeat(limits::API_RESPONSE_BYTES_MAX).into());
         assert_fails(&kubernetes, "length limit").await;
 
         let other = kubernetes.api.account.join("other");

@@ -13,6 +13,7 @@ mod load;
 mod log;
 mod migrate;
 mod plan;
+mod restarts;
 mod roles;
 mod sim;
 mod sstable;
@@ -37,6 +38,7 @@ pub use load::{BenchLoad, LoadOperation, LoadProtocol, LoadShape};
 pub use log::Log;
 pub use migrate::{Between, Clusters, Migrate};
 pub use plan::Plan;
+pub use restarts::{OkToStop, Rollout};
 pub use roles::{Grant, Role, RoleSettings};
 pub use sim::{Repair, Sim, Sync};
 pub use sstable::{Dump, OfFiles, Sstable};
@@ -189,13 +191,15 @@ pub enum Command {
     /// Show how far an upgrade to a new release is, and finish it
     #[command(subcommand)]
     Upgrade(Upgrade),
+    OkToStop(OkToStop),
+    Rollout(Rollout),
     /// Show, pause, resume and simulate what adds, removes and replaces nodes by itself
     #[command(subcommand)]
     Autoscale(Autoscale),
     /// Show, pause, resume and cancel long jobs of all nodes
     #[command(subcommand)]
     Task(Task),
-    /// Back the cluster up to a folder or an S3 bucket, verify a backup, or restore one
+    /// Back the cluster up to a folder, S3, Azure or Google Cloud Storage, verify a backup, or restore one
     #[command(subcommand, after_help = backup::ENVIRONMENT)]
     Backup(Backup),
     /// Read SSTables without a node: a snapshot, a data directory that no node uses, or a single one

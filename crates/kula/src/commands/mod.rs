@@ -20,9 +20,11 @@ mod log;
 mod members;
 mod migrate;
 mod node;
+mod ok_to_stop;
 mod plan;
 mod rate;
 mod roles;
+mod rollout;
 mod sim;
 mod sstable;
 mod staleness;
@@ -85,6 +87,8 @@ pub fn run(arguments: &Arguments) -> Result<Verdict, Failure> {
         Command::Repair(on) => tasks::start("repair", on, global),
         Command::Plan(plan) => plan::run(plan, global),
         Command::Upgrade(upgrade) => upgrade::run(upgrade, global),
+        Command::OkToStop(wanted) => ok_to_stop::run(wanted, global),
+        Command::Rollout(wanted) => rollout::run(wanted, global),
         Command::Autoscale(autoscale) => autoscale::run(autoscale, global),
         Command::Task(task) => tasks::run(task, global),
         Command::Backup(backup) => backup::run(backup, global),

@@ -1,0 +1,24 @@
+//! `GET /v1/ok-to-stop?node=NAME..`.
+
+use actix_web::HttpResponse;
+use kula_http::{
+    answer,
+    front::Front,
+    problem::Problem,
+    route::{self, Parameter},
+};
+
+pub(crate) async fn ok_to_stop(front: &Front, query: &str) -> Result<HttpResponse, Problem> {
+    const ACCEPTS: &str = "this route takes node=NAME, once for each node";
+    let mut nodes = Vec::new();
+    for Parameter { name, value } in route::parameters(query) {
+        if name != "node" {
+            return Err(route::parameter(&name, ACCEPTS).into());
+        }
+        nodes.push(value.text().into_owned());
+    }
+    if nodes.is_empty() {
+        return Err(route::parameter("node", ACCEPTS).into());
+    }
+    Ok(answer::json(&front.operator.ok_to_stop(&nodes).await?))
+}

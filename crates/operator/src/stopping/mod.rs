@@ -1,0 +1,87 @@
+//! Whether the cluster can do without some nodes: the answer of `GET /v1/ok-to-stop` (`docs/restarts.md`).
+//!
+//! Gossip takes seconds to notice a stop, so all members are asked each time. The answer reserves nothing.
+
+mod quorums;
+#[cfg(test)]
+mod tests;
+mod witnesses;
+
+use crate::{Operator, OperatorError, limits};
+use futures::future::join3;
+use kula_transport::TransportError;
+use kula_wire::verbs::status::AskIncomplete;
+use serde::Serialize;
+use witnesses::Witnesses;
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+#[non_exhaustive]
+#[doc(hidden)]
+pub struct OkToStop {
+    pub ok: bool,
+    /// The nodes are part of no quorum that exists now, so their stop takes none away, even if `ok` is false.
+    pub idle: bool,
+    /// The quorums that would be missing.
+    pub obstacles: Vec<Loss>,
+    /// The quorums that would be missing, and that have too few members to spare any.
+    pub warnings: Vec<Loss>,
+    /// The members that do not count fully now. Named nodes are listed too, so that a script can wait for their return.
+    pub absent: Vec<Absent>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Loss {
+    /// None if the loss concerns the ring.
+    pub keyspace: Option<String>,
+    /// The data centre of a local quorum.
+    pub datacentre: Option<String>,
+    pub ranges: usize,
+    pub sentence: String,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Absent {
+    pub name: String,
+    pub why: String,
+    /// False if only a fault of its data or disk keeps the node from counting.
+    pub is_away: bool,
+}
+
+impl Operator {
+    /// Judges the stop of the nodes with these names. A node that waits to join may be named.
+    #[doc(hidden)]
+    pub async fn ok_to_stop(&self, names: &[String]) -> Result<OkToStop, OperatorError> {
+        if let Some(sentence) = self.waits_for() {
+            return Err(OperatorError::WaitingForRing { sentence });
+        }
+        let parts = self.parts();
+        let (ring, membership) = (parts.ring.load(), parts.gossip.membership().load());
+        let is_known = |name: &str| {
+            name == self.node_name()
+                || ring.nodes.iter().any(|node| node.name == name)
+                || membership.nodes.values().any(|peer| peer.introduction.name == name)
+        };
+        if let Some(unknown) = names.iter().find(|name| !is_known(name)) {
+            return Err(OperatorError::UnknownNode { node: unknown.clone() });
+        }
+        let (own, others, answers) = join3(
+            self.own_view(limits::PART_TIMEOUT),
+            self.views_of(&ring, &membership),
+            self.ask_members(&AskIncomplete, limits::VIEW_TIMEOUT),
+        )
+        .await;
+        let incomplete = answers.into_iter().filter_map(|(node, answer)| match answer {
+            Ok(ranges) => ranges.is_sound().then_some((node, ranges.partitions)),
+            Err(TransportError::UnknownVerb { .. }) => Some((node, Vec::new())),
+            Err(_) => None,
+        });
+        let witnesses = Witnesses {
+            views: others.into_iter().chain([own]).map(|view| (view.node, view)).collect(),
+            incomplete: incomplete.chain([(parts.me, parts.repair.incomplete.load().partitions.clone())]).collect(),
+        };
+        // A transfer changes the ring often, so the one from before the questions may be outdated.
+        let ring = parts.ring.load();
+        let stopped = ring.nodes.iter().filter(|node| names.contains(&node.name)).map(|node| node.id);
+        Ok(quorums::judge(&ring, &witnesses, &Vec::from_iter(stopped)))
+    }
+}

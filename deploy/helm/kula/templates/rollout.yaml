@@ -1,0 +1,104 @@
+{{- $name := .Release.Name }}
+{{- $labels := include "kula.labels" (list . "rollout") }}
+{{- $container := include "kula.container" . | fromYaml }}
+{{- /* The nodes may run a release that has no `kula rollout`. */}}
+{{- if regexMatch "^v?0\\.[0-3]\\." (toString .Values.image.tag) }}
+{{- $_ := set $container "image" (print .Values.image.repository ":" .Chart.AppVersion) }}
+{{- end }}
+# Restarts outdated nodes whenever the cluster can spare them (docs/restarts.md).
+apiVersion: apps/v1
+kind: Deployment
+metadata:
+  name: {{ $name }}-rollout
+  labels: {{- $labels | nindent 4 }}
+spec:
+  replicas: 1
+  selector:
+    matchLabels: {{- $labels | nindent 6 }}
+  template:
+    metadata:
+      labels: {{- include "kula.podLabels" (list . "rollout") | nindent 8 }}
+      annotations: {kubectl.kubernetes.io/default-container: rollout}
+    spec:
+      {{- include "kula.pod" . | nindent 6 }}
+      serviceAccountName: {{ $name }}-rollout
+      # No init container waits for the certificate, because pods that are down must be updated without the issuer too.
+      containers:
+        - name: rollout
+          {{- toYaml $container | nindent 10 }}
+          args: [rollout, {{ $name }}, "--at=https://{{ $name }}:7080", --certs=/own/certs]
+          {{- include "kula.smallResources" . | nindent 10 }}
+          volumeMounts: [{name: own, mountPath: /own, readOnly: true}]
+        - name: renewal
+          {{- include "kula.request" (list . "own" "--renew") | nindent 10 }}
+      volumes:
+        {{- include "kula.caVolume" . | nindent 8 }}
+        - name: own
+          emptyDir: {medium: Memory, sizeLimit: 1Mi}
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata:
+  name: {{ $name }}-rollout
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata:
+  name: {{ $name }}-rollout
+rules:
+  - {apiGroups: [apps], resources: [statefulsets], resourceNames: [{{ $name }}], verbs: [get]}
+  - {apiGroups: [""], resources: [pods], verbs: [list]}
+  - apiGroups: [""]
+    resources: [pods]
+    resourceNames: [{{ range until 256 }}{{ if . }}, {{ end }}{{ $name }}-{{ . }}{{ end }}]
+    verbs: [delete]
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata:
+  name: {{ $name }}-rollout
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}-rollout}
+subjects:
+  - {kind: ServiceAccount, name: {{ $name }}-rollout, namespace: {{ quote .Release.Namespace }}}
+{{- if eq (lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "spec" "updateStrategy" "type" "") "RollingUpdate" }}
+{{- $hook := dict "helm.sh/hook" "pre-upgrade,pre-rollback" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
+{{- $metadata := dict "name" (print $name "-prepare") "annotations" $hook | toJson }}
+---
+# A StatefulSet of the chart 0.3.0 has a default that forbids OnDelete, and that Helm's server-side apply cannot remove.
+apiVersion: batch/v1
+kind: Job
+metadata:
+  name: {{ $name }}-prepare
+  annotations: {{ merge (dict "helm.sh/hook-weight" "1") $hook | toJson }}
+spec:
+  backoffLimit: 2
+  template:
+    metadata:
+      labels: {{- include "kula.podLabels" (list . "prepare") | nindent 8 }}
+    spec:
+      {{- include "kula.pod" . | nindent 6 }}
+      serviceAccountName: {{ $name }}-prepare
+      restartPolicy: Never
+      containers:
+        - name: prepare
+          {{- toYaml $container | nindent 10 }}
+          args: [rollout, {{ $name }}, --prepare]
+          {{- include "kula.smallResources" . | nindent 10 }}
+---
+apiVersion: v1
+kind: ServiceAccount
+metadata: {{ $metadata }}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: Role
+metadata: {{ $metadata }}
+rules:
+  - {apiGroups: [apps], resources: [statefulsets], resourceNames: [{{ $name }}], verbs: [patch]}
+---
+apiVersion: rbac.authorization.k8s.io/v1
+kind: RoleBinding
+metadata: {{ $metadata }}
+roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}-prepare}
+subjects:
+  - {kind: ServiceAccount, name: {{ $name }}-prepare, namespace: {{ quote .Release.Namespace }}}
+{{- end }}
