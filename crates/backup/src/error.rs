@@ -160,10 +160,10 @@ pub fn next_step(code: &Code) -> &'static str {
         codes::NO_SUCH_TABLE => "restore the view's table",
         codes::SCHEMA_CONFLICT => "restore under another name with --as NAME",
         codes::STORE_DENIED => {
-            "check AWS_ACCESS_KEY_ID, AWS_SECRET_ACCESS_KEY and AWS_REGION, or the owner of the folder"
+            "check the store's credentials and their rights, or the owner of the folder; kula backup create --help: the variables"
         }
         codes::STORE_FULL => "make room and run the same command again, which sends only what is missing",
-        codes::STORE_SILENT => "check AWS_ENDPOINT_URL or the mount, and run the same command again",
+        codes::STORE_SILENT => "check the store's endpoint or the mount, and run the same command again",
         codes::BACKUP_PASSPHRASE => "set KULA_BACKUP_PASSPHRASE to the passphrase of the first backup",
         codes::BACKUP_DAMAGED | codes::BACKUP_OBJECT_MISSING => {
             "for an object in data/, a restore reads the other copies and kula backup create sends it again; put any other back from a copy of the store, or use a new backup"

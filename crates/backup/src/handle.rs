@@ -153,6 +153,7 @@ impl Backups {
         store: StoreAccess,
         calls: impl FnOnce(&Repository) -> Result<T, BackupError> + Send + 'static,
     ) -> Result<T, BackupError> {
+        store.location.url.check_format(self.node.ring.load().format.into())?;
         let (entropy, memory) = (self.entropy.clone(), self.node.registry.memory().clone());
         unblocked(move || calls(&Repository::of_job(store, TaskControl::default(), entropy, memory)?)).await
     }
@@ -162,6 +163,9 @@ impl Backups {
         let Some((first, others)) = order.members().split_first() else {
             return Err(BackupError::refused("the job has no members"));
         };
+        if let Some((url, _)) = order.backup() {
+            url.check_format(self.node.ring.load().format.into())?;
+        }
         // Of two jobs that start at the same time, the first member takes one.
         self.start_at(first.id, order).await?;
         let answers = join_all(others.iter().map(|member| self.start_at(member.id, order))).await;

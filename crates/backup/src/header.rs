@@ -56,7 +56,12 @@ pub(crate) fn mend(store: &Store, key: &StoreKey) -> Result<(), BackupError> {
         match read_copy(store, object) {
             Ok(copy) if is_own(&copy) => {}
             Err(error) if !error.is_damage() => return Err(error),
-            Ok(_) | Err(_) => write(store, object, &header, Existing::Replaced)?,
+            // All nodes get here at once, and Google takes one write a second to a name. So the write of any node counts.
+            Err(BackupError::Missing { .. }) => write(store, object, &header, Existing::Kept)?,
+            Ok(_) | Err(_) => match write(store, object, &header, Existing::Replaced) {
+                Err(BackupError::Silent { .. }) if read_copy(store, object).is_ok_and(|copy| is_own(&copy)) => {}
+                written => written?,
+            },
         }
     }
     Ok(())

@@ -1,4 +1,4 @@
-//! Backups of a cluster in a folder or an S3 bucket, their verification, and restores (`docs/backup.md`).
+//! Backups of a cluster in a folder or a cloud's bucket, their verification, and restores (`docs/backup.md`).
 //!
 //! Each node sends the SSTables of a snapshot, and then a *part* that describes them. The parts decide which ranges a
 //! backup covers (`coverage`), and damage counts as data that a part lacks (`survey`). In a restore each node reads
@@ -65,5 +65,7 @@ pub use report::{Amount, Finding, Report};
 pub use repository::{Repository, StoreAccess};
 pub use sample::read_sample;
 pub use source_set::{LeftOut, SourceSet};
-pub use store::{Location, S3Settings, StoreUrl};
+pub use store::{
+    AzureLogin, AzureSettings, Cloud, GoogleKey, GoogleLogin, GoogleSettings, Location, S3Settings, StoreUrl,
+};
 pub use table::{TableRequest, TableRestore};

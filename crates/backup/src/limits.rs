@@ -38,6 +38,8 @@ pub const PASSPHRASE_PASSES: u32 = 3;
 /// Pauses between the attempts of a request, which double. The attempts go on until the store's timeout.
 pub const RETRY_PAUSE_MIN: Duration = Duration::from_millis(250);
 pub const RETRY_PAUSE_MAX: Duration = Duration::from_secs(8);
+/// Time before the end of a token of Google's metadata service at which its renewal begins.
+pub const RENEWAL_AHEAD: Duration = Duration::from_secs(300);
 /// Time for which a role's keys are used while their renewal fails. The renewal begins five minutes before they end.
 pub const OLD_KEYS_USED_FOR: Duration = Duration::from_secs(240);
 /// Longest timeout of a store.

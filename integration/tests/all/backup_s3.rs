@@ -1,6 +1,8 @@
 //! Backups into an S3 server (moto), behind a proxy that refuses or holds chosen requests. A held request is a fixed
 //! place at which a process is killed.
 
+mod clouds;
+
 use crate::{
     backup::{MARK, assert_nowhere, backup, json_of, write},
     cluster::wait_for,

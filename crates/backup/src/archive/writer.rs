@@ -137,7 +137,7 @@ impl Repository {
         let store = match self.access.location.url {
             crate::StoreUrl::Folder(_) => Store::open(&self.access.location, false, TaskControl::default())?,
             // A new connection to a bucket would ask for new keys.
-            crate::StoreUrl::S3 { .. } => self.store.clone(),
+            crate::StoreUrl::Bucket { .. } => self.store.clone(),
         };
         // A store that has lost one copy of its header is still whole.
         let header =

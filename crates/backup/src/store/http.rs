@@ -3,55 +3,32 @@
 //! Failures become a `BackupError` here, where status and code are known. The library's own messages quote answers,
 //! which may repeat credentials.
 
+use super::{
+    Cloud,
+    refusal::{Refusal, is_archived, refusal},
+};
 use crate::{BackupError, limits};
 use http_body_util::BodyExt;
 use object_store::{
     ClientOptions,
     client::{HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService},
 };
-use std::{error::Error, net::IpAddr, time::Duration};
+use std::{net::IpAddr, time::Duration};
 use ureq::{
     Agent, Proxy,
-    http::{HeaderMap, HeaderValue, Method, Request, Uri},
+    http::{HeaderValue, Method, Request, Uri},
     tls::{Certificate, RootCerts, TlsConfig},
 };
 
-/// The codes with which S3, STS and their imitations refuse a request that may succeed later, whatever their status.
-const PASSING_CODES: [&str; 13] = [
-    "RequestTimeout",
-    "RequestTimeoutException",
-    "RequestLimitExceeded",
-    "BandwidthLimitExceeded",
-    "TooManyRequestsException",
-    "PriorRequestNotComplete",
-    "SlowDown",
-    // The body was harmed on its way.
-    "IncompleteBody",
-    "BadDigest",
-    "XAmzContentSHA256Mismatch",
-    // STS cannot reach the issuer of a web identity, or the token's file has not been renewed yet.
-    "IDPCommunicationError",
-    "InvalidIdentityToken",
-    "ExpiredTokenException",
-];
-
 #[derive(Clone, Debug)]
 pub struct Http {
+    cloud: Cloud,
     direct: Agent,
     proxied: Agent,
 }
 
-/// A request that has failed.
-#[derive(Clone, Debug, thiserror::Error)]
-#[error("{error}")]
-pub struct Refusal {
-    /// The answer's status; None if there was no answer, or if `error` says all.
-    pub status: Option<u16>,
-    pub error: BackupError,
-}
-
 impl Http {
-    pub fn new(timeout: Duration, needs_roots: bool) -> Result<Http, BackupError> {
+    pub fn new(cloud: Cloud, timeout: Duration, needs_roots: bool) -> Result<Http, BackupError> {
         let is_chosen = ["SSL_CERT_FILE", "SSL_CERT_DIR"].iter().any(|name| std::env::var_os(name).is_some());
         let roots =
             if needs_roots { roots(&rustls_native_certs::load_native_certs().certs, is_chosen)? } else { Vec::new() };
@@ -68,7 +45,12 @@ impl Http {
                 .timeout_global(Some(timeout));
             config.build().into()
         };
-        Ok(Http { direct: agent(None), proxied: agent(Proxy::try_from_env()) })
+        Ok(Http { cloud, direct: agent(None), proxied: agent(Proxy::try_from_env()) })
+    }
+
+    /// Sends a request that the library has no call for, and returns the body of the answer.
+    pub async fn fetch(&self, request: HttpRequest) -> object_store::Result<bytes::Bytes> {
+        self.call(request).await.map_err(failure)?.into_body().bytes().await.map_err(failure)
     }
 
     fn send(&self, mut request: Request<&[u8]>) -> Result<HttpResponse, Refusal> {
@@ -80,11 +62,15 @@ impl Http {
         }
         let is_head = request.method() == Method::HEAD;
         let has_body = [Method::PUT, Method::POST].contains(request.method());
+        if !has_body {
+            // The library announces an empty body to Azure, whose signature is the same without that header.
+            request.headers_mut().remove("content-length");
+        }
         let answer = if has_body { agent.run(request) } else { agent.run(request.map(drop)) };
         let (head, mut body) = answer.map_err(silent)?.into_parts();
         if !head.status.is_success() {
             let body = body.with_config().limit(limits::S3_ANSWER_BYTES_MAX).read_to_vec().unwrap_or_default();
-            return Err(refusal(head.status.as_u16(), &String::from_utf8_lossy(&body)));
+            return Err(refusal(self.cloud, head.status.as_u16(), &head.headers, &String::from_utf8_lossy(&body)));
         }
         if is_archived(&head.headers) && is_head {
             return Err(Refusal { status: None, error: BackupError::Archived { object: String::new() } });
@@ -115,20 +101,9 @@ impl HttpService for Http {
     }
 }
 
-impl From<object_store::Error> for Refusal {
-    fn from(error: object_store::Error) -> Refusal {
-        let mut causes = std::iter::successors(Some(&error as &dyn Error), |cause| Error::source(*cause));
-        let unreadable =
-            || Refusal { status: None, error: BackupError::Silent { why: "its answer cannot be read".into() } };
-        causes.find_map(|cause| cause.downcast_ref::<Refusal>()).cloned().unwrap_or_else(unreadable)
-    }
-}
-
-/// Whether an object cannot be read at once. A thawed copy does not count, because it is removed again after some days.
-fn is_archived(headers: &HeaderMap) -> bool {
-    let class = headers.get("x-amz-storage-class");
-    class.is_some_and(|class| class == "GLACIER" || class == "DEEP_ARCHIVE")
-        || headers.contains_key("x-amz-archive-status")
+/// An error in the library's form, of which only a `Refusal` among the causes is ever shown.
+pub(super) fn failure(cause: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> object_store::Error {
+    object_store::Error::Generic { store: "bucket", source: cause.into() }
 }
 
 /// Whether no proxy can reach the host. The services that hand out credentials have link-local addresses.
@@ -162,25 +137,6 @@ fn silent(error: ureq::Error) -> Refusal {
         other => other.to_string(),
     };
     Refusal { status: None, error: BackupError::Silent { why } }
-}
-
-/// Only the code of the server's error is quoted, because its message may repeat the credentials.
-pub(super) fn refusal(status: u16, body: &str) -> Refusal {
-    let code = body.split_once("<Code>").unwrap_or_default().1;
-    let code: String = code.chars().take_while(|it| it.is_ascii_alphanumeric() || *it == '.').take(64).collect();
-    let why = format!("status {status} {code}").trim_end().to_owned();
-    // The key services of ECS and EKS answer in JSON or plain text.
-    let is_throttled = if code.is_empty() { body } else { &code }.contains("Throttl");
-    let error = match status {
-        _ if status == 507 || code.contains("Quota") => BackupError::Full { why },
-        _ if is_throttled || PASSING_CODES.contains(&&*code) => BackupError::Silent { why },
-        _ if code == "InvalidObjectState" => BackupError::Archived { object: String::new() },
-        404 => BackupError::NotFound { what: format!("the bucket does not exist: {why}") },
-        408 | 409 | 429 | 500.. => BackupError::Silent { why },
-        _ => BackupError::Denied { why },
-    };
-    // Without a status, a bucket that is gone is not taken for a missing object.
-    Refusal { status: Some(status).filter(|_| code != "NoSuchBucket"), error }
 }
 
 #[cfg(test)]

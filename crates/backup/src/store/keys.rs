@@ -3,32 +3,56 @@
 //! The library renews a role's keys five minutes before their end, and fails a request if the renewal fails. Here the renewal
 //! is a step of its own. So the old keys serve meanwhile, and an answer of the key service is never taken for the bucket's.
 
-use super::http::Refusal;
-use crate::{BackupError, limits};
+use super::{http::failure, refusal::Refusal};
+use crate::{BackupError, background::Waiting, limits};
 use kula_clock::stopwatch::now;
-use object_store::{
-    CredentialProvider,
-    aws::{AwsCredential, AwsCredentialProvider},
-};
+use object_store::CredentialProvider;
 use std::{
     fmt,
-    sync::{Arc, Mutex, PoisonError},
+    sync::{
+        Arc, Mutex, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
     time::Instant,
 };
 
-pub(super) struct Keys {
-    source: AwsCredentialProvider,
+pub(super) struct Keys<C> {
+    source: Arc<dyn CredentialProvider<Credential = C>>,
+    /// The words for the role or identity that gives the keys; None for fixed keys.
+    issuer: Option<&'static str>,
     /// The last keys of the source, and the time at which it gave them.
-    last: Mutex<Option<(Arc<AwsCredential>, Instant)>>,
+    last: Mutex<Option<(Arc<C>, Instant)>>,
+    /// Whether the bucket has served a request with keys of this source.
+    were_accepted: AtomicBool,
 }
 
-impl Keys {
-    pub fn new(source: AwsCredentialProvider) -> Keys {
-        Keys { source, last: Mutex::new(None) }
+impl<C: Send + Sync + 'static> Keys<C> {
+    pub fn new(source: Arc<dyn CredentialProvider<Credential = C>>, issuer: Option<&'static str>) -> Self {
+        Keys { source, issuer, last: Mutex::new(None), were_accepted: AtomicBool::new(false) }
+    }
+
+    /// Carries out a request that these keys sign, on this thread.
+    pub fn run<T>(&self, request: impl Future<Output = object_store::Result<T>>) -> Result<T, Refusal> {
+        let waiting = Waiting::new().map_err(|error| Refusal { status: None, error })?;
+        waiting.until(self.renew()).map_err(|error| Refusal { status: None, error })?;
+        let answer = waiting.until(request).inspect(|_| self.were_accepted.store(true, Ordering::Relaxed));
+        answer.map_err(|error| match Refusal::from(error) {
+            // The next attempt may have new keys.
+            Refusal { status, error: BackupError::Denied { why } } if self.have_expired(status, &why) => {
+                Refusal { status: None, error: BackupError::Silent { why } }
+            }
+            refusal => refusal,
+        })
+    }
+
+    /// Azure and Google answer 401 both to a token that has expired and to one that was never good.
+    fn have_expired(&self, status: Option<u16>, why: &str) -> bool {
+        let is_no_longer_good = status == Some(401) && self.were_accepted.load(Ordering::Relaxed);
+        self.issuer.is_some() && (is_no_longer_good || why.ends_with("ExpiredToken"))
     }
 
     /// Makes sure that there are keys for the next request.
-    pub async fn renew(&self) -> Result<(), BackupError> {
+    async fn renew(&self) -> Result<(), BackupError> {
         let fetched = self.source.get_credential().await.map_err(Refusal::from);
         let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
         let Err(Refusal { status, error }) = fetched.map(|keys| *last = Some((keys, now()))) else { return Ok(()) };
@@ -39,24 +63,25 @@ impl Keys {
         let may_pass = last.is_some() || status == Some(401) || matches!(error, BackupError::Silent { .. });
         let cause = match error {
             BackupError::Silent { why } | BackupError::Denied { why } => why,
+            BackupError::NotFound { .. } => "status 404".into(),
             _ => format!("status {}", status.unwrap_or(0)),
         };
-        let why = format!("the AWS role gives no keys: {cause}");
+        let why = format!("{} gives no keys: {cause}", self.issuer.unwrap_or("the account"));
         Err(if may_pass { BackupError::Silent { why } } else { BackupError::Denied { why } })
     }
 }
 
 #[async_trait::async_trait]
-impl CredentialProvider for Keys {
-    type Credential = AwsCredential;
+impl<C: Send + Sync + 'static> CredentialProvider for Keys<C> {
+    type Credential = C;
 
-    async fn get_credential(&self) -> object_store::Result<Arc<AwsCredential>> {
+    async fn get_credential(&self) -> object_store::Result<Arc<C>> {
         let last = self.last.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        last.map(|(keys, _)| keys).ok_or_else(|| object_store::Error::Generic { store: "S3", source: "no keys".into() })
+        last.map(|(keys, _)| keys).ok_or_else(|| failure("no keys"))
     }
 }
 
-impl fmt::Debug for Keys {
+impl<C> fmt::Debug for Keys<C> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("Keys")
     }
@@ -64,7 +89,14 @@ impl fmt::Debug for Keys {
 
 #[cfg(test)]
 mod tests {
-    use super::{super::http::refusal, *};
+    use super::{
+        super::{Cloud, refusal::refusal},
+        *,
+    };
+    use object_store::aws::AwsCredential;
+    use ureq::http::HeaderMap;
+
+    const ROLE: Option<&str> = Some("the role");
 
     fn block_on<T>(work: impl Future<Output = T>) -> T {
         futures::FutureExt::now_or_never(work).unwrap()
@@ -81,8 +113,20 @@ mod tests {
         async fn get_credential(&self) -> object_store::Result<Arc<AwsCredential>> {
             match self.0 {
                 200 => Ok(Arc::new(AwsCredential { key_id: "old".into(), secret_key: "s".into(), token: None })),
-                status => Err(object_store::Error::Generic { store: "S3", source: Box::new(refusal(status, self.1)) }),
+                status => Err(failure(refusal(Cloud::Amazon, status, &HeaderMap::new(), self.1))),
             }
+        }
+    }
+
+    #[test]
+    fn a_refused_token_is_tried_again_only_if_it_is_renewed_and_has_worked() {
+        for (issuer, has_worked, may_pass) in [(ROLE, true, true), (ROLE, false, false), (None, true, false)] {
+            let keys = Keys::new(Arc::new(Service(200, "")), issuer);
+            if has_worked {
+                keys.run(async { Ok(()) }).unwrap();
+            }
+            let error = keys.run(Service(401, "").get_credential()).unwrap_err().error;
+            assert_eq!(matches!(error, BackupError::Silent { .. }), may_pass, "{error}");
         }
     }
 
@@ -100,9 +144,9 @@ mod tests {
             (403, "<Code>AccessDenied</Code>", true),
             (404, "", true),
         ] {
-            let error = block_on(Keys::new(Arc::new(Service(status, body))).renew()).unwrap_err();
+            let error = block_on(Keys::new(Arc::new(Service(status, body)), ROLE).renew()).unwrap_err();
             assert_eq!(matches!(error, BackupError::Silent { .. }), !is_final, "{error}");
-            let mut keys = Keys::new(Arc::new(Service(200, "")));
+            let mut keys = Keys::new(Arc::new(Service(200, "")), ROLE);
             block_on(keys.renew()).unwrap();
             keys.source = Arc::new(Service(status, body));
             block_on(keys.renew()).unwrap();

@@ -1,26 +1,33 @@
-//! Stores of named objects: a folder, or a path in an S3 bucket. This is the adapter to the world outside of a node.
+//! Stores of named objects: a folder, or a path in a cloud's bucket. This is the adapter to the world outside of a node.
 //!
 //! A request passes `retry`, then `limit`, and reaches one implementation of the contract in `objects`. So every call
 //! blocks, and ends within the store's timeout.
 
+mod azure;
+mod bucket;
+mod environment;
 mod folder;
+mod google;
 mod http;
 mod keys;
 mod limit;
 mod location;
 mod mount;
 mod objects;
+mod refusal;
 mod retry;
 mod s3;
 
+pub use azure::{AzureLogin, AzureSettings};
 pub(crate) use folder::Folder;
-pub use location::{Location, StoreUrl};
+pub use google::{GoogleKey, GoogleLogin, GoogleSettings};
+pub use location::{Cloud, Location, StoreUrl};
 pub(crate) use objects::{Existing, Listed, Objects, Page};
 pub(crate) use retry::Patience;
-pub(crate) use s3::S3;
 pub use s3::S3Settings;
 
 use crate::{BackupError, limits};
+use bucket::Bucket;
 use bytes::Bytes;
 use kula_operator::TaskControl;
 use limit::Limit;
@@ -43,13 +50,10 @@ impl Store {
     pub fn open(location: &Location, creates: bool, control: TaskControl) -> Result<Store, BackupError> {
         let timeout = Duration::from_millis(location.timeout_ms).min(limits::STORE_TIMEOUT_MAX);
         let (limit, patience) = (Limit::new(), Patience { timeout, control });
-        let objects: Arc<dyn Objects> = match (location.url.clone(), &location.s3) {
-            (StoreUrl::Folder(path), _) => {
-                Arc::new(layered(&patience, &limit, move || mount::Mount::open(&path, creates))?)
-            }
+        let objects: Arc<dyn Objects> = match location.url.clone() {
+            StoreUrl::Folder(path) => Arc::new(layered(&patience, &limit, move || mount::Mount::open(&path, creates))?),
             // Half the time for one attempt leaves room for a second one on a new connection.
-            (StoreUrl::S3 { bucket, prefix }, Some(s3)) => Arc::new(S3::new(bucket, prefix, s3, timeout / 2)?),
-            (StoreUrl::S3 { .. }, None) => return Err(BackupError::Denied { why: "no credentials are given".into() }),
+            StoreUrl::Bucket { cloud, bucket, prefix } => open_bucket(cloud, &bucket, prefix, location, timeout / 2)?,
         };
         Ok(Store { objects, limit, patience })
     }
@@ -114,6 +118,27 @@ impl Store {
         let (objects, name) = (self.objects.clone(), name.to_owned());
         layered(&self.patience, &self.limit, move || request(&*objects, &name))
     }
+}
+
+fn open_bucket(
+    cloud: Cloud,
+    name: &str,
+    prefix: String,
+    location: &Location,
+    timeout: Duration,
+) -> Result<Arc<dyn Objects>, BackupError> {
+    Ok(match (cloud, location) {
+        (Cloud::Amazon, Location { s3: Some(settings), .. }) => {
+            Arc::new(Bucket { service: s3::S3::new(name, settings, timeout)?, prefix })
+        }
+        (Cloud::Azure, Location { azure: Some(settings), .. }) => {
+            Arc::new(Bucket { service: azure::Azure::new(name, settings, timeout)?, prefix })
+        }
+        (Cloud::Google, Location { google: Some(settings), .. }) => {
+            Arc::new(Bucket { service: google::Google::new(name, settings, timeout)?, prefix })
+        }
+        _ => return Err(environment::denied("no credentials are given")),
+    })
 }
 
 fn layered<T: Send + 'static>(

@@ -20,7 +20,7 @@ use std::{
 };
 
 /// `many` objects are listed, which should be more than a page of the store has.
-fn fulfils_the_contract(store: &Store, many: usize) {
+pub(super) fn fulfils_the_contract(store: &Store, many: usize) {
     let (name, all) = ("data/one", 0..1_000);
     assert_eq!((store.get(name, all.clone()), store.size(name)), (Ok(None), Ok(None)));
     assert_eq!((store.list("data"), store.delete(name)), (Ok(Vec::new()), Ok(())));
@@ -58,7 +58,7 @@ fn fulfils_the_contract(store: &Store, many: usize) {
 }
 
 fn opened(url: StoreUrl, s3: Option<S3Settings>) -> Store {
-    Store::open(&Location { url, s3, timeout_ms: 120_000 }, true, TaskControl::default()).unwrap()
+    Store::open(&Location { s3, ..Location::new(url, 120_000) }, true, TaskControl::default()).unwrap()
 }
 
 #[test]

@@ -1,9 +1,12 @@
 //! Backups without nodes: parts that are made by hand, and a store on a simulated disk.
 
 mod archive;
+mod clouds;
 mod contract;
 mod coverage;
 mod damage;
+#[path = "../../../../integration/clouds/emulator.rs"]
+mod emulator;
 mod held;
 mod keyspaces;
 #[path = "../../../../xtask/src/test/level.rs"]
@@ -93,7 +96,7 @@ fn snapshots(ring: &Ring) -> Vec<NodeSnapshot> {
 
 fn repository(disk: &SimDisk) -> Repository {
     let patience = Patience { timeout: Duration::from_secs(60), control: TaskControl::default() };
-    let location = Location { url: StoreUrl::Folder("/".into()), s3: None, timeout_ms: 60_000 };
+    let location = Location::new(StoreUrl::Folder("/".into()), 60_000);
     Repository {
         store: Store::new(Arc::new(Folder(Box::new(disk.clone()))), patience),
         access: StoreAccess { location, key: StoreKey(Base64(vec![1; 32])) },

@@ -127,7 +127,7 @@ fn names_and_urls_cannot_leave_their_store() {
 
 proptest! {
     #[test]
-    fn any_bytes_are_refused(mut bytes in prop::collection::vec(any::<u8>(), 0..200), text in "(s3://|file:///)?.{0,20}") {
+    fn any_bytes_are_refused(mut bytes in prop::collection::vec(any::<u8>(), 0..200), text in "(s3://|az://|gs://|file:///)?.{0,20}") {
         prop_assert!(format::unframe("x", &bytes).is_err() && serde_json::from_slice::<Order>(&bytes).is_err());
         prop_assert!(StoreKey(Base64(Vec::new())).decrypt("x", 0, &mut bytes).is_err());
         if let Ok(url) = StoreUrl::try_from(text) {

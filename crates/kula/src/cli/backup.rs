@@ -5,9 +5,11 @@ use kula_types::{Name, Timestamp};
 use std::time::Duration;
 
 pub const ENVIRONMENT: &str = "\
-A store is file:///path, a folder that this command and all nodes share, or s3://bucket/path.
+A store is file:///path, a folder that this command and all nodes share, or s3://bucket/path, az://container/path or gs://bucket/path.
 Backups are encrypted with the passphrase in KULA_BACKUP_PASSPHRASE; a terminal is asked for it.
-S3 needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or --aws-role, and takes AWS_SESSION_TOKEN, AWS_REGION and AWS_ENDPOINT_URL.";
+S3 needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or --aws-role, and takes AWS_SESSION_TOKEN, AWS_REGION and AWS_ENDPOINT_URL.
+Azure needs AZURE_STORAGE_ACCOUNT with AZURE_STORAGE_KEY, AZURE_STORAGE_SAS_TOKEN or --azure-identity, and takes AZURE_STORAGE_SERVICE_ENDPOINT.
+Google needs GOOGLE_APPLICATION_CREDENTIALS, GOOGLE_SERVICE_ACCOUNT_KEY or --google-identity, and takes GOOGLE_BASE_URL.";
 
 #[derive(Subcommand, Debug)]
 pub enum Backup {
@@ -205,6 +207,12 @@ pub struct StoreOptions {
     /// Let this command and each node get and renew S3 keys of their own: by web identity, from ECS or EKS, or from the EC2 instance
     #[arg(long)]
     pub aws_role: bool,
+    /// Let this command and each node get and renew Azure tokens of their own: by workload identity, or from the machine's metadata service
+    #[arg(long)]
+    pub azure_identity: bool,
+    /// Let this command and each node get and renew Google tokens of their own, from the metadata service of GKE or Compute Engine
+    #[arg(long)]
+    pub google_identity: bool,
 }
 
 #[derive(Args, Debug)]

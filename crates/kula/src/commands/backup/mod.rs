@@ -37,7 +37,9 @@ pub fn run(command: &cli::Backup, global: &Global) -> Result<Verdict, Failure> {
     match command {
         cli::Backup::Create { to, store, wait, new_cluster } => {
             let options = if *new_cluster { json!({ "new_cluster": true }) } else { json!({}) };
-            let (client, repository) = (client(global)?, store::open_or_create(to, store)?);
+            let client = client(global)?;
+            store::check_cluster(&client, to)?;
+            let repository = store::open_or_create(to, store)?;
             let backup = create_with(&client, &repository, options, *wait)?;
             choice::warn_if_shared(&repository, &backup, *new_cluster);
             warn_if_crowded(&repository);
@@ -77,7 +79,9 @@ pub fn run(command: &cli::Backup, global: &Global) -> Result<Verdict, Failure> {
         cli::Backup::Restore { of, time, table, target, accept_loss, skip_verify, wait } => {
             let request =
                 table.as_ref().map(|name| table::request(name, target.as_deref(), *accept_loss)).transpose()?;
-            let (client, repository) = (&client(global)?, &store::open(&of.from, &of.store)?);
+            let client = &client(global)?;
+            store::check_cluster(client, &of.from)?;
+            let repository = &store::open(&of.from, &of.store)?;
             let table = request.as_ref().map(|request| (&request.keyspace, &request.table));
             let is_off = *accept_loss && of.backup.is_some() && time.is_none();
             let search = search::Search { client, repository, table, is_off };

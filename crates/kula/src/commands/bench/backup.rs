@@ -87,7 +87,7 @@ fn measure(wanted: &BenchBackup, folder: &Path, global: &Global) -> anyhow::Resu
 }
 
 fn store(folder: &Path) -> anyhow::Result<Repository> {
-    let location = Location { url: StoreUrl::Folder(std::path::absolute(folder)?), s3: None, timeout_ms: millis(WAIT) };
+    let location = Location::new(StoreUrl::Folder(std::path::absolute(folder)?), millis(WAIT));
     Ok(Repository::create(location, b"bench", Arc::new(SystemEntropy))?)
 }
 
