@@ -148,7 +148,8 @@ impl CatalogActor {
 
     fn publish(&mut self, schema: Arc<Schema>) {
         let digest = self.machine.digest();
-        slog::info!(self.parts.log, "schema changed"; "event" => "schema_changed", "digest" => %digest);
+        let tables = crate::changed_tables::in_words(&self.parts.handle.load(), &schema);
+        slog::info!(self.parts.log, "schema changed"; "event" => "schema_changed", "tables" => tables, "digest" => %digest);
         self.parts.handle.store(schema.clone());
         // Forced past the mailbox's bound, because no schema may be missed. Subscribers that stopped are removed.
         self.subscribers.retain(|subscriber| subscriber.publish_forced(SchemaChanged(schema.clone())).is_ok());

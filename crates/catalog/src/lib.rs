@@ -8,6 +8,7 @@
 mod actor;
 #[cfg(test)]
 mod ageing;
+mod changed_tables;
 #[cfg(test)]
 mod cluster_model;
 mod command;
