@@ -56,6 +56,31 @@ test("a table's view has its columns, index, sizes, keys and only its own statem
   await sees(page, "#tables tr", "kv.default");
 });
 
+test("a table's CQL options and masks are shown as text, and its disk includes its index", async () => {
+  await kula("cql", "-e", `CREATE TABLE kv.people (id int PRIMARY KEY, constructor int, mail text MASKED WITH mask_replace('<i>'))
+    WITH cdc = true AND default_time_to_live = 600 AND comment = '<img src=x>\u202eabc';
+    CREATE INDEX ON kv.people (mail); INSERT INTO kv.people (id, mail) VALUES (1, 'a')`);
+  await kula("flush");
+  const page = await open(await newTab(), "tables/kv.people");
+  await sees(page, "#schema tbody", /constructorintregular–mailtextregularsystem.mask_replace\('<i>'\)$/);
+  await sees(page, "#properties tbody", /^cdctruecomment'<img src=x>\\u\{202e\}abc'.*default_time_to_live600/);
+  await sees(page, "#table", "of it in indexes and views");
+  await inspect(page, "table-options");
+});
+
+test("the overview has an open feed with its lag, and warns of an old restorable time", async () => {
+  const feed = await fetch(`${ORIGIN}/changes/kv/people`);
+  const page = await newTab();
+  const archive = { restorable_ms: 1e12, all_restorable_ms: 1e12, age_ms: 600_000, is_old: true };
+  await page.route("**/v1/status", async (route) => route.fulfill({ json: { ...(await (await route.fetch()).json()), archive } }));
+  await sees(await open(page), "#feeds tr", /^kv\.peoplen1following.*all\d+ s$/);
+  await sees(page, "#summary", /Newest restorable time10 min ago.*2001.*the archive is behind/);
+  await inspect(page, "followers");
+  await feed.body.cancel();
+  await sees(page, "#feeds", "No change feed is open.");
+  await page.unrouteAll({ behavior: "wait" });
+});
+
 test("an address that names nothing says so, as text", async () => {
   const page = await open(await newTab(), "constructor");
   await sees(page, "#unknown", "names no view");

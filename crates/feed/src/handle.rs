@@ -69,6 +69,7 @@ pub struct Feeds {
     pub(crate) settled: Arc<AtomicU64>,
     pub(crate) started: Mono,
     pub(crate) open_count: crate::memory::OpenFeeds,
+    pub(crate) roster: crate::roster::Roster,
 }
 
 impl Feeds {
@@ -84,7 +85,15 @@ impl Feeds {
             turns: Arc::new(Semaphore::new(limits::SERVED_MAX)),
             settled: Arc::default(),
             open_count: Arc::default(),
+            roster: Default::default(),
         }
+    }
+
+    /// Lets the status list the open feeds.
+    #[doc(hidden)]
+    pub fn report_to(&self, operator: &kula_operator::Operator) {
+        let roster = self.roster.clone();
+        kula_operator::watch_feeds(operator, Box::new(move || roster.reports()));
     }
 
     /// Opens the feed of a table. Without a cursor it has every change that is acknowledged after this returns.

@@ -16,6 +16,7 @@ mod memory;
 mod node;
 mod released;
 mod render;
+mod roster;
 mod serve;
 #[cfg(test)]
 mod tests;

@@ -39,6 +39,10 @@ pub(crate) async fn metrics(front: &Front) -> HttpResponse {
 }
 
 /// Keys are data, so they need the permission to read their table.
+pub(crate) fn may_read(request: &Request<'_>) -> impl Fn(&str, &str) -> bool {
+    move |keyspace: &str, table: &str| request.need(Permission::Select, Resource::Table { keyspace, table }).is_ok()
+}
+
 pub(crate) async fn usage(front: &Front, request: &Request<'_>) -> Result<HttpResponse, Problem> {
     let mut table = None;
     for Parameter { name, value } in route::parameters(request.query) {
@@ -47,9 +51,7 @@ pub(crate) async fn usage(front: &Front, request: &Request<'_>) -> Result<HttpRe
             other => return Err(route::parameter(other, "the route of usage knows table").into()),
         }
     }
-    let may_read =
-        |keyspace: &str, table: &str| request.need(Permission::Select, Resource::Table { keyspace, table }).is_ok();
-    Ok(answer::json(&front.operator.usage_report(table.as_deref(), may_read).await?))
+    Ok(answer::json(&front.operator.usage_report(table.as_deref(), may_read(request)).await?))
 }
 
 pub fn ring(front: &Front, query: &str) -> Result<HttpResponse, Problem> {
@@ -116,7 +118,7 @@ pub(crate) async fn healed(front: &Front, target: &str, head: &Head<'_>) -> Resu
 }
 
 pub(crate) async fn table(front: &Front, table: &TableName<'_>) -> Result<HttpResponse, Problem> {
-    Ok(answer::json(&front.operator.table_with_indexes(&table.keyspace, &table.name).await?))
+    Ok(answer::json(&front.operator.table_definition(&table.keyspace, &table.name).await?))
 }
 
 pub(crate) async fn alter_table(

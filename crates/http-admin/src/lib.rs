@@ -9,6 +9,7 @@ mod actors;
 mod admin;
 mod archive;
 mod backups;
+mod diagnostics;
 mod log;
 mod plots;
 mod rates;
@@ -51,7 +52,7 @@ async fn dispatch(front: &Front, route: Route<'_>, request: Request<'_>) -> Resu
             _ => admin::table(front, &table).await,
         },
         Route::Keyspaces => Ok(answer::json(&front.operator.keyspaces())),
-        Route::Status => Ok(answer::json(&front.operator.status_with_seal().await)),
+        Route::Status => Ok(answer::json(&front.operator.status_for(admin::may_read(&request)).await)),
         Route::Ring => admin::ring(front, query),
         Route::Hints => Ok(answer::json(&front.operator.hints())),
         Route::NotKept { target } => admin::healed(front, &target, head).await,
@@ -92,11 +93,12 @@ async fn dispatch(front: &Front, route: Route<'_>, request: Request<'_>) -> Resu
         },
         Route::Grant { role } => roles::grant(front, &role, request).await,
         Route::Revoke { role } => roles::revoke(front, &role, request).await,
-        Route::Config => Ok(answer::json(front.operator.config())),
+        Route::Config => Ok(answer::json(&front.operator.settings_in_force())),
         Route::Time => admin::time(front),
         Route::Metrics => Ok(admin::metrics(front).await),
         Route::ClusterSeries => plots::series(front, query).await,
         Route::ClusterClients => Ok(answer::json(&front.operator.cluster_clients().await)),
+        Route::Diagnostics => diagnostics::show(front, query).await,
         Route::Usage => admin::usage(front, &request).await,
         Route::OpenApi => Ok(admin::openapi()),
         Route::Added { actor } => admin::added(front, &actor, request).await,

@@ -9,9 +9,13 @@ export const html = (tag, attributes, ...children) => fill(document.createElemen
 export const svg = (tag, attributes, ...children) =>
   fill(document.createElementNS("http://www.w3.org/2000/svg", tag), attributes, children);
 
+/** A character that sets the direction of text would turn the rest of its line around, so it is shown by its number. */
+const escaped = (child) =>
+  typeof child === "string" ? child.replace(/\p{Bidi_Control}/gu, (mark) => `\\u{${mark.codePointAt(0).toString(16)}}`) : child;
+
 function fill(element, attributes, children) {
   for (const [name, value] of Object.entries(attributes)) element.setAttribute(name, value);
-  element.append(...children.flat(Infinity).filter((child) => child !== false && child != null));
+  element.append(...children.flat(Infinity).filter((child) => child !== false && child != null).map(escaped));
   return element;
 }
 
@@ -42,7 +46,7 @@ function withAttributesOf(wanted, shown) {
 /** Says in each tile within `selector` why it is out of date. An empty text removes the message. */
 export function showProblem(selector, text) {
   for (const problem of document.querySelectorAll(`${selector} .problem`)) {
-    problem.textContent = text;
+    problem.textContent = escaped(text);
     problem.hidden = !text;
   }
 }

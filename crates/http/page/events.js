@@ -25,7 +25,7 @@ const UNITS = [
 /** The event's name and message, then the line's further keys, such as the peer of a link. */
 function description({ ts, level, node, actor, event, msg, ...further }) {
   const facts = Object.entries(further).filter(([, value]) => value != null && value !== "").map(fact).join(" · ");
-  return [html("b", {}, event), " ", msg, " ", html("small", { class: "facts" }, facts)];
+  return [html("b", {}, event), " ", msg !== event?.replaceAll("_", " ") && msg, " ", html("small", { class: "facts" }, facts)];
 }
 
 /** `silent: 765 ms` of `"silent_ms":765`. @param {[string, any]} pair */

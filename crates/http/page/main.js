@@ -8,6 +8,7 @@ import { Poller, follow, get } from "./api.js";
 import { showClients } from "./clients.js";
 import { find, html, show, showProblem } from "./dom.js";
 import { followEvents, showEvents } from "./events.js";
+import { showFeeds } from "./feeds.js";
 import { time } from "./format.js";
 import { showMailboxes } from "./mailboxes.js";
 import { showNode } from "./node.js";
@@ -22,7 +23,7 @@ import { showStatements, showTables, silence } from "./usage.js";
 
 const PAUSE_MS_PER_MEMBER = 150;
 const TABLE_USAGE_TILES = ["#table", "#shares", "#hottest", "#largest", "#statements"];
-const DEFINITION_TILES = ["#schema", "#options", "#indexes"];
+const DEFINITION_TILES = ["#schema", "#options", "#properties", "#indexes"];
 
 /** The last answer of each source, by its name in `SOURCES`. */
 const known = {};
@@ -43,7 +44,7 @@ const route = (path) => (signal) => get(path, signal);
  * A request that gives nothing has nothing new to draw.
  */
 const SOURCES = {
-  status: { tiles: ["#nodes", "#node"], pauseMs: clusterPauseMs, ask: askStatus },
+  status: { tiles: ["#nodes", "#node", "#feeds"], pauseMs: clusterPauseMs, ask: askStatus },
   ring: { tiles: ["#ring"], pauseMs: () => 1000, ask: askRing },
   series: { views: ["overview", "nodes", "node"], tiles: ["#plots"], pauseMs: slowPauseMs, ask: (signal) => fetchSeries(known.series, chosenRange(), signal) },
   tasks: { views: ["overview"], tiles: ["#tasks"], pauseMs: clusterPauseMs, ask: route("v1/tasks") },
@@ -62,6 +63,7 @@ const VIEWS = {
     if (known.ring) showRing(known.ring);
     if (known.status) showNodes(known.status, known.series);
     if (known.tasks) showTasks(known.tasks);
+    if (known.status) showFeeds(known.status);
   },
   nodes: () => known.status && showNodes(known.status, known.series),
   node({ name }) {
@@ -76,7 +78,10 @@ const VIEWS = {
     if (known.tableUsage) showTableUsage(known.tableUsage);
   },
   statements: () => known.usage && showStatements([...known.usage.costliest, ...known.usage.slowest], silence(known.usage.silent)),
-  clients: () => known.clients && showClients(known.clients, ""),
+  clients() {
+    if (known.clients) showClients(known.clients, "");
+    if (known.status) showFeeds(known.status);
+  },
   events: () => known.events && showEvents(known.events),
   unknown() {},
 };

@@ -1,4 +1,4 @@
-// The cluster in seven figures, from /v1/status and the latest figures of /v1/cluster/series.
+// The cluster in a few figures, from /v1/status and the latest figures of /v1/cluster/series.
 
 import { addressOf } from "./address.js";
 import { badge, facts, html, show } from "./dom.js";
@@ -21,6 +21,7 @@ export function showSummary(status, series) {
     [link("clients", "CQL connections"), total(latest("cql_connections"), count)],
     ["Oldest seal", oldestSeal(status.seal)],
     ["Newest backup", newestBackup(series)],
+    ...(status.archive ? [["Newest restorable time", restorable(status)]] : []),
   ]));
 }
 
@@ -51,5 +52,16 @@ function newestBackup({ nodes, now_ms }) {
     newestMs ? [ago(now_ms - newestMs), html("small", {}, dateAndTime(newestMs))] : "None known",
     warning("lacks the part of", nodes.filter(({ latest }) => newestMs && latest && newestMs - (latest.backup_ms ?? 0) > SAME_BACKUP_MS)),
     warning("no word from", nodes.filter(({ gap }) => gap)),
+  ];
+}
+
+/** A follower reports to one member, so a member without an answer may know a newer time. */
+function restorable({ archive: { restorable_ms, all_restorable_ms, age_ms, is_old }, followers_unknown_at: unknown }) {
+  const warning = (words) => html("small", {}, badge("warn", words));
+  return [
+    restorable_ms ? [ago(age_ms), html("small", {}, dateAndTime(restorable_ms))] : "None known",
+    is_old && warning("the archive is behind"),
+    (all_restorable_ms ?? 0) < (restorable_ms ?? 0) && warning("not for all keyspaces"),
+    unknown.length > 0 && warning(`no word from ${some(unknown, 2)}`),
   ];
 }

@@ -11,6 +11,9 @@ const OF_COLUMNS = [
   words("Type", ({ type }) => type, "wraps"),
   words("Kind", ({ kind }) => kind),
 ];
+const OF_PROPERTIES = [words("Option", ([name]) => name), words("Value", ([, value]) => value, "wraps")];
+/** The options that decide what happens to data come first. */
+const LEADING = ["comment", "default_time_to_live", "gc_grace_seconds", "cdc", "compaction", "compression"];
 const OF_INDEXES = [
   { title: "Name", key: ({ name }) => name, cell: ({ name }) => html("b", {}, name) },
   words("Target", ({ target }) => target),
@@ -23,6 +26,7 @@ const OF_NODES = [
   { title: "Node", key: ({ name }) => name, cell: ({ name }) => nodeLink(name) },
   ...OF_REQUESTS,
   figure("Disk", ({ stored }) => stored?.disk_bytes, bytes),
+  figure("Indexes and views", ({ index_bytes }) => index_bytes, bytes),
   figure("Memtables", ({ stored }) => stored?.memtable_bytes, bytes),
   figure("SSTables", ({ stored }) => stored?.sstables, count),
   figure("Rows in SSTables", ({ stored }) => stored?.rows, count),
@@ -37,7 +41,9 @@ function indexState({ state, built_percent }) {
 
 /** @param {{ table: any, keyspace: any }} definition the answers for the table and its keyspace @param {string} [servedBy] */
 export function showDefinition({ table, keyspace }, servedBy) {
-  showTable("schema", OF_COLUMNS, [
+  const masks = new Map(Object.entries(table.masks ?? {}));
+  const ofMasks = masks.size > 0 ? [words("Mask", ({ name }) => masks.get(name), "wraps")] : [];
+  showTable("schema", [...OF_COLUMNS, ...ofMasks], [
     ...table.partition_key.map((column) => ({ ...column, kind: "partition key" })),
     ...table.clustering.map((column) => ({ ...column, kind: `clustering, ${column.order}` })),
     ...table.columns,
@@ -45,6 +51,8 @@ export function showDefinition({ table, keyspace }, servedBy) {
   const copies = typeof keyspace.rf === "object" ? Object.entries(keyspace.rf).map(([dc, rf]) => `${rf} in ${dc}`).join(", ") : keyspace.rf;
   const options = [["kind", table.kind], ["replication factor", copies], ["mode", keyspace.mode], ...Object.entries(table.options)];
   show("#options .body", facts(options.map(([name, value]) => [name, `${value}` || NONE])));
+  const properties = Object.entries(table.cql_options ?? {});
+  showTable("properties", OF_PROPERTIES, properties.sort(([one], [other]) => LEADING.includes(other) - LEADING.includes(one)));
   show("#indexes .note", table.indexes && servedBy && `state and sizes on ${servedBy}`);
   showTable("indexes", OF_INDEXES, table.indexes ?? [], "The table has no index.");
 }
@@ -58,7 +66,7 @@ export function showTableUsage({ tables: [table], silent, details }) {
   show("#table .body", facts([
     ["Reads", [rate(reads.per_second), latencies(reads)]],
     ["Writes", [rate(writes.per_second), latencies(writes)]],
-    ["Disk, with all copies", [bytes(stored.disk_bytes), html("small", {}, `and ${bytes(stored.memtable_bytes)} in memtables`)]],
+    ["Disk, with all copies", diskTotal(stored, details.nodes)],
     ["SSTables", [count(stored.sstables), html("small", {}, `${count(table.sstables_per_read)} per read`)]],
     ["Tombstones", [count(stored.tombstones), html("small", {}, `${count(table.tombstones_per_read)} per read`)]],
     ["Compaction backlog", bytes(stored.compaction_backlog_bytes)],
@@ -68,4 +76,16 @@ export function showTableUsage({ tables: [table], silent, details }) {
   showTable("largest", [KEY, figure("Size", ({ amount }) => amount, bytes)], table.largest, "No partition is large.");
   const older = details.nodes.filter((node) => !node.tells_statements).map(({ name }) => name);
   showStatements(details.statements, [silence(silent), older.length > 0 && badge("warn", `without ${some(older, 3)}, of an older release`)]);
+}
+
+/** The table's SSTables with its indexes and views. @param {any} stored @param {any[]} nodes */
+function diskTotal({ disk_bytes, memtable_bytes }, nodes) {
+  const indexBytes = nodes.reduce((sum, { index_bytes }) => sum + (index_bytes ?? 0), 0);
+  const untold = nodes.filter(({ index_bytes }) => index_bytes == null).map(({ name }) => name);
+  return [
+    bytes(disk_bytes + indexBytes),
+    indexBytes > 0 && html("small", {}, `${bytes(indexBytes)} of it in indexes and views`),
+    untold.length > 0 && html("small", {}, `without any indexes on ${some(untold, 2)}`),
+    html("small", {}, `and ${bytes(memtable_bytes)} in memtables`),
+  ];
 }

@@ -90,6 +90,9 @@ pub(crate) async fn follow(
     if *request.method == Method::HEAD {
         return Ok(response.finish());
     }
+    if let Some(caller) = request.caller {
+        feed.set_consumer(caller.principal.name().to_string(), caller.address.to_string());
+    }
     let consumer = Arc::new(Consumer {
         keyspace: table.keyspace.to_string(),
         table: table.name.to_string(),

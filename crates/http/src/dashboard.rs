@@ -37,6 +37,7 @@ const FILES: &[PageFile] = &[
     page_file!("main.js", SCRIPT),
     page_file!("api.js", SCRIPT),
     page_file!("dom.js", SCRIPT),
+    page_file!("feeds.js", SCRIPT),
     page_file!("format.js", SCRIPT),
     page_file!("status.js", SCRIPT),
     page_file!("ring.js", SCRIPT),

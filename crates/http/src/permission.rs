@@ -80,6 +80,7 @@ impl<'a> Need<'a> {
             | Route::Samples
             | Route::ClusterSeries
             | Route::ClusterClients
+            | Route::Diagnostics
             | Route::Usage
             | Route::Added { .. } => Need::Permission(if reads { Monitor } else { Operate }, Resource::Everything),
         }

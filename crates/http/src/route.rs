@@ -135,6 +135,8 @@ pub enum Route<'a> {
     /// The figures of all members over a range of time.
     ClusterSeries,
     ClusterClients,
+    /// One node's part of a bundle, from any node.
+    Diagnostics,
     /// The recent use of tables, keys and statements.
     Usage,
     /// The route of an added actor, if the node has one of this name.
@@ -204,6 +206,7 @@ impl Route<'_> {
             | Route::Samples
             | Route::ClusterSeries
             | Route::ClusterClients
+            | Route::Diagnostics
             | Route::Usage
             | Route::Added { .. } => "GET, HEAD",
         }
@@ -333,6 +336,7 @@ fn path_of(path: &str) -> Option<Route<'_>> {
         "/v1/samples" => Route::Samples,
         "/v1/cluster/series" => Route::ClusterSeries,
         "/v1/cluster/clients" => Route::ClusterClients,
+        "/v1/diagnostics" => Route::Diagnostics,
         "/v1/usage" => Route::Usage,
         _ => {
             let actor = path.strip_prefix("/v1/").filter(|actor| !actor.is_empty() && !actor.contains('/'))?;

@@ -41,6 +41,9 @@ fn main() -> ExitCode {
         {
             arguments.global.at = cli::AT_WITH_TLS.into();
         }
+        if let cli::Command::Config(cli::Config::Show { has_at, .. }) = &mut arguments.command {
+            *has_at = matches.value_source("at") == Some(ValueSource::CommandLine);
+        }
         Ok((arguments, name))
     });
     let (arguments, name) = match parsed {

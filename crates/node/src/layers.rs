@@ -632,6 +632,7 @@ pub fn operation(base: &mut Base, control: &Control, data: &Data, parts: Operati
         thread: base.threads.start(c"operator"),
     });
     operator.watch_restores(kula_backup::is_restoring);
+    kula_operator::outline_tables_with(&operator, kula_cql::describe::outline);
     base.add(children);
     operator
 }
@@ -735,6 +736,10 @@ pub fn backup(
     };
     let (backups, children) = kula_backup::spawn(spawn);
     kula_operator::watch_backups(&operator, backups.newest_seconds.clone());
+    // The backups have just registered these gauges with their help texts.
+    let [of_any, of_all] = ["kula_backup_restorable_timestamp_seconds", "kula_backup_all_restorable_timestamp_seconds"]
+        .map(|name| base.registry.gauge(name, "", &[]));
+    kula_operator::watch_archive(&operator, of_any, of_all);
     base.add(children);
     backups
 }

@@ -130,6 +130,8 @@ async fn until_stopped(
         ..options.clone()
     };
     let assembled = assemble(loaded, &options, world, log).await?;
+    kula_operator::watch_log(&assembled.operator, logging.live.clone());
+    kula_operator::note_build(&assembled.operator, options.build);
     let common = server.admit(NodeHandles {
         me: assembled.me,
         rates: assembled.registry.rates().clone(),

@@ -140,6 +140,7 @@ pub async fn assemble(
     let AccessHandles { access, store } = access(&mut base, config, &cluster, files.roles, operator.clone())?;
     let backups = backups(&mut base, config, &cluster, &replication, store, operator.clone());
     let feeds = feeds(&mut base, &cluster, &replication);
+    feeds.report_to(&operator);
     let services = Services { replication, operator, access };
     let cql_port = cql(&mut base, config, options.cql_connections, &cluster, &services).await?;
     let routes = extensions(&mut base, &cluster, &services, &config.actors.off);

@@ -4,7 +4,10 @@
 //! Only one view is made at a time. It answers all requests that have arrived meanwhile.
 
 use crate::{
-    Operator, gather, limits,
+    Operator,
+    diagnostics::AskDiagnostics,
+    followers::AskFollowers,
+    gather, limits,
     tasks::{ListSnapshots, RemoveOne, Start, SteerOne, TaskList},
 };
 use actix::prelude::{Actor, ActorFutureExt, AsyncContext, Handler, WrapFuture};
@@ -105,6 +108,11 @@ impl OperatorActor {
             inbound.reply_of::<AskSeries>().send(gather::encoded(&self.operator.own_series(ask)));
         } else if inbound.read::<AskClients>().is_ok() {
             inbound.reply_of::<AskClients>().send(gather::encoded(&self.operator.own_clients()));
+        } else if inbound.read::<AskFollowers>().is_ok() {
+            inbound.reply_of::<AskFollowers>().send(gather::encoded(&self.operator.sources.followers()));
+        } else if inbound.read::<AskDiagnostics>().is_ok() {
+            let (operator, reply) = (self.operator.clone(), inbound.reply_of::<AskDiagnostics>());
+            ctx.spawn(async move { reply.send(operator.own_diagnostics().await) }.into_actor(self));
         } else if inbound.read::<AskIncomplete>().is_ok() {
             let ranges = self.operator.parts().repair.incomplete.load();
             inbound.reply_of::<AskIncomplete>().send(IncompleteRanges::clone(&ranges));

@@ -53,7 +53,12 @@ impl Operator {
             .collect()
     }
 
-    pub(crate) fn add_findings(&self, status: &mut Status, findings: BTreeMap<NodeId, Findings>) {
+    pub(crate) fn add_findings(
+        &self,
+        status: &mut Status,
+        findings: BTreeMap<NodeId, Findings>,
+        may_read: impl Fn(&str, &str) -> bool,
+    ) {
         let (ring, schema) = (self.parts().ring.load(), self.parts().schema.load());
         // A node that returns after a table's restore reports the table as incomplete only a moment later.
         let has_missed = |node| schema.tables().any(|table| table.has_restore_missed_by(node));
@@ -68,6 +73,7 @@ impl Operator {
             status.code.get_or_insert(codes::RESTORE_UNFINISHED.code);
         }
         for (bytes, name) in largest(findings.into_values().flat_map(|found| found.large)) {
+            let name = shown_to(name, &may_read);
             status.warnings.push(format!("{name} has about {} MiB ({})", bytes >> 20, codes::LARGE_ROW.code));
         }
         let unrepaired =
@@ -114,12 +120,45 @@ fn name(Item { table, key, scope }: &Item, schema: &Schema) -> Option<String> {
     Some(format!("the {what} of {}.{} with {}", table.keyspace, table.name, key_text(table, &values)))
 }
 
+/// A text of `name`, which members send whole, without its key unless the table may be read.
+fn shown_to(name: String, may_read: impl Fn(&str, &str) -> bool) -> String {
+    let (item, _) = name.split_once(" with ").unwrap_or_default();
+    match item.rsplit(' ').next().and_then(|table| table.split_once('.')) {
+        Some((keyspace, table)) if may_read(keyspace, table) => name,
+        _ => format!("{item} with a key that needs SELECT"),
+    }
+}
+
 /// `id = 7 AND day = 3`, for the first columns of a primary key.
 pub(crate) fn key_text(table: &kula_schema::Table, values: &[impl AsRef<[u8]>]) -> String {
     let columns = table.partition_key.iter().chain(&table.clustering).zip(values);
     let equal = columns.map(|(column, value)| {
         format!("{} = {}", column.name, to_literal(&column.ty, value.as_ref()).unwrap_or_default())
     });
-    let printable = |char: char| if char.is_control() { char::REPLACEMENT_CHARACTER } else { char };
+
     Vec::from_iter(equal).join(" AND ").chars().take(KEY_CHARS_MAX).map(printable).collect()
+}
+
+/// A character that sets the direction of text is escaped, because it would turn the rest of the line around.
+fn printable(char: char) -> String {
+    match char {
+        '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => {
+            char.escape_unicode().to_string()
+        }
+        _ if char.is_control() => char::REPLACEMENT_CHARACTER.into(),
+        _ => char.into(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_large_row_shows_its_key_only_to_readers_of_its_table() {
+        let name = "the static row of shop.carts with id = 'of shop.open with 7'";
+        assert_eq!(shown_to(name.into(), |keyspace, table| (keyspace, table) == ("shop", "carts")), name);
+        let hidden = shown_to(name.into(), |_, table| table == "open");
+        assert_eq!(hidden, "the static row of shop.carts with a key that needs SELECT");
+    }
 }

@@ -15,6 +15,8 @@ pub(crate) enum Gap {
     Silent,
     /// The member dropped the question, as releases do that do not know it.
     Unsupported,
+    /// The member, or this node, is at its bound for such questions.
+    Busy,
 }
 
 pub(crate) struct Gathered<T> {
@@ -23,7 +25,7 @@ pub(crate) struct Gathered<T> {
 }
 
 impl Gap {
-    fn of(error: TransportError) -> Gap {
+    pub fn of(error: TransportError) -> Gap {
         match error {
             TransportError::NotConnected => Gap::Unreachable,
             TransportError::UnknownVerb { .. } | TransportError::Lost => Gap::Unsupported,

@@ -12,11 +12,13 @@ pub mod client_clocks;
 pub mod clients;
 pub mod codes;
 mod commands;
+mod diagnostics;
 mod differences;
 mod error;
 mod findings;
 #[cfg(test)]
 mod fixture;
+mod followers;
 mod gather;
 pub mod limits;
 mod newcomers;
@@ -31,6 +33,7 @@ mod schema_changes;
 pub mod seals;
 pub mod series;
 mod serving;
+mod settings;
 mod sources;
 mod sstables;
 mod status;
@@ -39,6 +42,7 @@ mod stored;
 #[cfg(test)]
 mod stories;
 mod survey;
+mod table_definition;
 mod table_sizes;
 mod tasks;
 mod tombstone;
@@ -54,15 +58,20 @@ pub use actor::OperatorActor;
 pub use build_info::Build;
 pub use commands::{AlterKeyspace, AlterTable, CreateKeyspace, CreateTable, SYSTEM_KEYSPACES};
 pub use error::OperatorError;
+pub use followers::FeedReport;
 pub use kula_codes::{Code, CommandDone};
 pub use kula_storage::TableSize;
 pub use operator::{Operator, OperatorParts, ReplicaCell};
 pub use plan::{CommitPlan, PlanChange, PlanView, RecoverRing};
 pub use readiness::{Readiness, Stage};
 pub use schema_changes::Catalog;
-pub use sources::{CqlClients, ProcessUse, watch_backups, watch_clients, watch_process};
+pub use sources::{
+    CqlClients, ProcessUse, note_build, outline_tables_with, watch_archive, watch_backups, watch_clients, watch_feeds,
+    watch_log, watch_process,
+};
 pub use stopping::OkToStop;
 pub use survey::by_number;
+pub use table_definition::CqlOutline;
 pub use table_sizes::{IndexView, IndexedTableView};
 pub use tasks::{
     MissingNode, SnapshotView, Snapshots, StartTask, StartedTask, TaskControl, TaskOutcome, TaskView, Tasks,

@@ -53,6 +53,12 @@ pub const SERIES_RANGES: [(&str, i64, usize); 5] =
     [("10m", 10, 60), ("1h", 30, 120), ("6h", 180, 120), ("24h", 600, 144), ("7d", 3_600, 168)];
 /// Longest wait for a member's series or clients, which it has in memory. A slower member is shown as a gap.
 pub const GATHER_TIMEOUT: Duration = Duration::from_secs(1);
+/// Longest wait for another node's part of a bundle. Its status alone may wait for frozen members twice.
+pub const DIAGNOSTICS_TIMEOUT: Duration = Duration::from_secs(5);
+/// Parts of bundles that a node makes or relays at once. Each has a node's metrics, and up to 4 MiB of its log.
+pub const DIAGNOSTICS_MAX: usize = 32;
+/// Age of the newest restorable time from which a status warns, as the alert `KulaRestorableTimeOld` does.
+pub const RESTORABLE_OLD: Duration = Duration::from_secs(300);
 /// Groups of CQL connections that a node lists. The connections of the quietest further ones are counted.
 pub const CLIENT_GROUPS_MAX: usize = 128;
 

@@ -16,7 +16,7 @@ use crate::{
         RingView, Status, TableView,
     },
 };
-use futures::future::{join, join_all, join4};
+use futures::future::{join, join_all, join3, join4};
 use kula_actor::{ActorRef, ActorThread, ChildSpec, Latencies, MailboxError, Registry, Reply, Subscriber};
 use kula_catalog::{CatalogActor, CatalogError, Changed, Command, SchemaHandle};
 use kula_clock::{Clock, ClusterClock, Hlc};
@@ -177,14 +177,17 @@ impl Operator {
     }
 
     /// The status of the cluster: this node asks all others for their views and compares them.
+    /// Keys are shown where `may_read` allows it.
     #[doc(hidden)]
-    pub async fn status_with_seal(&self) -> crate::seals::StatusWithSeal {
-        let (mut status, seals) = join(self.status_of_members(), self.seals(None, None)).await;
+    pub async fn status_for(&self, may_read: impl Fn(&str, &str) -> bool) -> crate::seals::StatusWithSeal {
+        let (mut status, seals, followers) =
+            join3(self.status_of_members(may_read), self.seals(None, None), self.followers()).await;
         status.warnings.extend(seals.warnings());
-        crate::seals::StatusWithSeal { status, seal: seals.view() }
+        status.warnings.extend(followers.warning());
+        crate::seals::StatusWithSeal { status, seal: seals.view(), followers }
     }
 
-    async fn status_of_members(&self) -> Status {
+    async fn status_of_members(&self, may_read: impl Fn(&str, &str) -> bool) -> Status {
         let parts = &self.parts;
         let ring = parts.ring.load();
         let membership = parts.gossip.membership().load();
@@ -230,7 +233,7 @@ impl Operator {
             format: (ring.version > 0).then_some(ring.format),
             ..survey.status()
         };
-        self.add_findings(&mut status, findings);
+        self.add_findings(&mut status, findings, may_read);
         status.warnings.extend(many_sstables);
         if status.verdict == crate::Level::Ok && crate::certificates::has_expired(&membership, now) {
             let sentence = "a node's certificate has expired: it is cut off once its links break".into();

@@ -9,7 +9,7 @@ use std::time::Duration;
 impl Operator {
     /// The status of the cluster: this node asks all others for their views and compares them.
     pub async fn status(&self) -> Status {
-        self.status_with_seal().await.status
+        self.status_for(|_, _| true).await.status
     }
 
     /// Says what keeps the tombstones of a key from being dropped.

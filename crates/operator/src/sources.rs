@@ -1,8 +1,9 @@
-//! Figures that only higher crates know: those of the process, of CQL clients and of backups. Their owners start after the
+//! Figures that only higher crates know: those of the process, its log, CQL, feeds and backups. Their owners start after the
 //! operator, so the node's wiring connects each figure later. It is unknown until then.
 
-use crate::{Operator, clients::ClientGroup};
-use kula_actor::Gauge;
+use crate::{CqlOutline, FeedReport, Operator, clients::ClientGroup, followers::NodeFollowers};
+use kula_actor::{Gauge, LiveLog};
+use kula_schema::Table;
 use std::{
     sync::{Arc, OnceLock},
     time::Duration,
@@ -32,11 +33,20 @@ pub trait CqlClients: Send + Sync {
     fn list(&self) -> Vec<ClientGroup>;
 }
 
+type ListFeeds = Box<dyn Fn() -> Vec<FeedReport> + Send + Sync>;
+
 #[derive(Default)]
 pub(crate) struct Sources {
     process: OnceLock<fn() -> ProcessUse>,
     clients: OnceLock<Arc<dyn CqlClients>>,
     backup_seconds: OnceLock<Gauge>,
+    restorable_seconds: OnceLock<Gauge>,
+    all_restorable_seconds: OnceLock<Gauge>,
+    feeds: OnceLock<ListFeeds>,
+    log: OnceLock<Arc<LiveLog>>,
+    outline: OnceLock<fn(&Table) -> CqlOutline>,
+    pub build: OnceLock<crate::Build>,
+    pub diagnostics: crate::diagnostics::Places,
     /// Held while the series of all members are gathered, so that many open pages do not multiply their memory.
     pub series_turn: tokio::sync::Mutex<()>,
 }
@@ -55,8 +65,28 @@ impl Sources {
     }
 
     pub fn backup_ms(&self) -> Option<i64> {
-        self.backup_seconds.get().map(|seconds| seconds.get().saturating_mul(1_000)).filter(|ms| *ms > 0)
+        time_ms(&self.backup_seconds)
     }
+
+    pub fn followers(&self) -> NodeFollowers {
+        NodeFollowers {
+            restorable_ms: time_ms(&self.restorable_seconds),
+            all_restorable_ms: time_ms(&self.all_restorable_seconds),
+            feeds: self.feeds.get().map(|list| list()).unwrap_or_default(),
+        }
+    }
+
+    pub fn log(&self) -> Option<&Arc<LiveLog>> {
+        self.log.get()
+    }
+
+    pub fn outline(&self, table: &Table) -> Option<CqlOutline> {
+        self.outline.get().map(|outline| outline(table))
+    }
+}
+
+fn time_ms(seconds: &OnceLock<Gauge>) -> Option<i64> {
+    seconds.get().map(|seconds| seconds.get().saturating_mul(1_000)).filter(|ms| *ms > 0)
 }
 
 // These are no methods of `Operator`, whose methods belong to the Rust API of added actors.
@@ -72,4 +102,27 @@ pub fn watch_clients(operator: &Operator, clients: Arc<dyn CqlClients>) {
 /// `seconds` holds the start of this node's newest backup, in seconds since 1970, or 0.
 pub fn watch_backups(operator: &Operator, seconds: Gauge) {
     operator.sources.backup_seconds.get_or_init(|| seconds);
+}
+
+/// The gauges hold the newest restorable time of any keyspace and of all, in seconds since 1970, or 0.
+pub fn watch_archive(operator: &Operator, of_any: Gauge, of_all: Gauge) {
+    operator.sources.restorable_seconds.get_or_init(|| of_any);
+    operator.sources.all_restorable_seconds.get_or_init(|| of_all);
+}
+
+pub fn watch_feeds(operator: &Operator, list: ListFeeds) {
+    operator.sources.feeds.get_or_init(|| list);
+}
+
+pub fn watch_log(operator: &Operator, log: Arc<LiveLog>) {
+    operator.sources.log.get_or_init(|| log);
+}
+
+/// The actor that answers other nodes has its handle from before `Operator::with_build`.
+pub fn note_build(operator: &Operator, build: crate::Build) {
+    operator.sources.build.get_or_init(|| build);
+}
+
+pub fn outline_tables_with(operator: &Operator, outline: fn(&Table) -> CqlOutline) {
+    operator.sources.outline.get_or_init(|| outline);
 }

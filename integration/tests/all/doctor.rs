@@ -1,5 +1,7 @@
 //! `kula doctor` names each planted fault with its code and a next step, finds nothing else, and changes nothing.
 
+mod bundle;
+
 use crate::{
     cluster_clocks::FakeTime,
     harness::{Node, Sandbox, binary, has_open_files},

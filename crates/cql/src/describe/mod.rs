@@ -7,6 +7,7 @@ mod statements;
 mod tests;
 
 pub use layout::{KeyspaceText, TableText, TypeText};
+pub use statements::outline;
 
 use crate::{
     define::in_order_of_use,

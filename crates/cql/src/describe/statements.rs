@@ -291,6 +291,20 @@ fn written(ty: &Type) -> syntax::Type<'_> {
     if matches!(ty, Type::Tuple(_)) { named("frozen", vec![plain], None) } else { plain }
 }
 
+/// A table's options as `system_schema.tables` has them, and its masks, for `kula table show` and the console.
+pub fn outline(table: &Table) -> kula_operator::CqlOutline {
+    let options = kula_schema::CQL_OPTIONS.iter().filter_map(|it| Some((it.name, shown_option(table, it)?)));
+    let with_own_field = [
+        ("comment", format!("'{}'", table.options.comment().replace('\'', "''"))),
+        ("default_time_to_live", table.options.default_time_to_live().to_string()),
+    ];
+    let masks = table.masks().filter_map(|(column, stored)| {
+        let (name, ty) = table.name_and_type(column)?;
+        Some((name.as_str().to_owned(), mask(&definitions::ColumnMask::of(stored, ty)).to_string()))
+    });
+    kula_operator::CqlOutline { cql_options: options.chain(with_own_field).collect(), masks: masks.collect() }
+}
+
 /// The options as Cassandra 5 takes them. One that it refuses has no effect in Kula, and is printed as its default.
 fn table_options(table: &Table) -> Vec<TableOption<'static>> {
     let shown = |name| CqlOption::named(name).and_then(|option| Some((option, shown_option(table, option)?)));

@@ -39,7 +39,7 @@ pub(crate) async fn rows(
             })
         }
         (VIEWS, "clients") => shared.clients.rows(),
-        (VIEWS, "settings") => system::settings(operator.config()),
+        (VIEWS, "settings") => system::settings(&operator.settings_in_force()),
         (VIEWS, _) => system::table_figures(table, &operator.local_tables().await),
         (AUTH, _) => {
             let (Some(access), Some(role)) = (&shared.parts.access, role) else { return Ok(Vec::new()) };

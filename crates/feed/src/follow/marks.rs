@@ -106,6 +106,11 @@ impl Feed {
             .with_some("stalled", is_stalled.then_some(true))
             .with_some("reason", self.reason(proven, wall))
             .end_line(&mut self.out);
+        let activity = if self.snapshot.is_some() { "snapshot" } else { "following" };
+        self.report.change(|report| {
+            report.state = if is_stalled { "stalled" } else { activity }.into();
+            report.complete_until_ms = proven.map(|proven| proven.until.micros() / 1_000);
+        });
         self.logs.marked();
         self.marks.weight = 0;
         self.marks.without_events += 1;

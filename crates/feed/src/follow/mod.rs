@@ -55,6 +55,7 @@ pub struct Feed {
     /// Whether the snapshot gets the next turn, so that it and the logs both advance.
     is_snapshots_turn: bool,
     marks: Marks,
+    report: crate::roster::Entry,
     /// Events that are not handed out yet.
     out: Vec<u8>,
     /// The end of the feed, which follows those events.
@@ -99,6 +100,12 @@ impl Feed {
             tokio::task::yield_now().await;
         }
         Ok(Some(std::mem::take(&mut self.out).into()))
+    }
+
+    /// Names the consumer in the status.
+    #[doc(hidden)]
+    pub fn set_consumer(&self, role: String, client: String) {
+        self.report.change(|report| (report.role, report.client) = (Some(role), Some(client)));
     }
 
     /// Keeps to the feed's share, and charges it. Events count until the consumer asks for the next ones.

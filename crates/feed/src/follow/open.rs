@@ -12,6 +12,7 @@ use crate::{
     verbs::Definition,
 };
 use kula_coordinator::CoordinatorError;
+use kula_operator::FeedReport;
 use kula_placement::Ring;
 use kula_schema::{Schema, Table, TableKind};
 
@@ -64,6 +65,13 @@ impl Feed {
             turn: None,
             is_snapshots_turn: false,
             marks: Marks::new(feeds.mono(), options.is_once.then_some(opened)),
+            report: feeds.roster.enter(FeedReport {
+                table: format!("{}.{}", table.keyspace, table.name),
+                first_token: first_token.0.to_string(),
+                last_token: last_token.0.to_string(),
+                state: "starting".into(),
+                ..FeedReport::default()
+            }),
             out: Vec::new(),
             ended: None,
             feeds,

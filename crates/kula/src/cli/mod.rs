@@ -553,7 +553,7 @@ pub enum Config {
         #[arg(long)]
         insecure: bool,
     },
-    /// Show the effective configuration
+    /// Show the settings that a node would start with here; with --at, those in force at that node
     Show {
         /// Configuration file (TOML)
         #[arg(long, value_name = "FILE")]
@@ -561,6 +561,9 @@ pub enum Config {
         /// Also show where each value comes from
         #[arg(long)]
         origin: bool,
+        /// Whether the command line has `--at`. `KULA_AT` does not count, because it may be set where no node runs yet.
+        #[arg(skip)]
+        has_at: bool,
     },
     /// Say what a key does
     Explain { key: String },

@@ -74,8 +74,14 @@ pub struct Health {
 /// Checks the configuration, ports, limits, certificates, the data directory, free disk space, the seeds and the clock.
 /// Run it as the user that the node runs as.
 #[derive(Args, Debug)]
-#[command(after_help = "Exit codes: 0 no finding, 1 errors, 3 only warnings.\n\nMore: docs/tools.md")]
+#[command(
+    after_help = "Exit codes: 0 no finding, 1 errors, 3 only warnings. With --bundle: 0 all nodes are in the file, 3 some are missing.\n\nMore: docs/tools.md"
+)]
 pub struct Doctor {
+    /// Instead of checking, write all nodes' status, settings, metrics, mailboxes and recent logs to a JSON file for a
+    /// bug report, without secrets, keys or values; asks the cluster of --at
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["Node", "watch"])]
+    pub bundle: Option<PathBuf>,
     #[command(flatten)]
     pub node: Node,
     #[command(flatten)]

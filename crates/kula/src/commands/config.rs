@@ -1,14 +1,14 @@
-//! `kula config`: check, show and explain, without a node.
+//! `kula config`: check, show and explain. Only `show --at` asks a node.
 
 use crate::{
-    cli::{Config, Global, Output},
-    client::Failure,
+    cli::{Config, Global},
+    client::{Client, Failure},
     commands::node,
     exit::Verdict,
     print,
 };
 use kula_node::config::{effective, keys, load};
-use serde_json::json;
+use serde_json::{Value, json};
 use std::path::Path;
 
 pub fn run(command: &Config, global: &Global) -> Result<Verdict, Failure> {
@@ -34,26 +34,22 @@ pub fn run(command: &Config, global: &Global) -> Result<Verdict, Failure> {
             }
             Err(refused) => Ok(refused),
         },
-        Config::Show { config, origin } => {
+        Config::Show { config: None, origin, has_at: true } => {
+            let client = Client::new(global)?;
+            show(&client.expect("GET", "/v1/config", &[], b"")?.json(&client.at)?, *origin, global);
+            Ok(Verdict::Ok)
+        }
+        Config::Show { config, origin, has_at } => {
+            if *has_at || std::env::var_os("KULA_AT").is_some() {
+                errln!("note: no node was asked; --at without --config shows the settings of a running node");
+            }
             let loaded = match loaded(config.as_deref()) {
                 Ok(loaded) => loaded,
                 Err(refused) => return Ok(refused),
             };
             let values = effective(&loaded.fitted(kula_node::config::memory_bytes()));
-            if global.output == Output::Json {
-                let entry = |(key, value, origin): &(&keys::Key, String, _)| json!({ "key": key.name, "value": value, "origin": origin });
-                outln!("{}", json!(values.iter().map(entry).collect::<Vec<_>>()));
-            } else {
-                let row = |(key, value, from): (&keys::Key, String, kula_node::config::Origin)| {
-                    let mut row = vec![key.name.to_string(), value];
-                    if *origin {
-                        row.push(format!("{from:?}").to_ascii_lowercase());
-                    }
-                    row
-                };
-                let headers: &[&str] = if *origin { &["KEY", "VALUE", "FROM"] } else { &["KEY", "VALUE"] };
-                outln!("{}", print::table(headers, values.into_iter().map(row).collect()));
-            }
+            let entry = |(key, value, origin): &(&keys::Key, String, _)| json!({ "key": key.name, "value": value, "origin": origin });
+            show(&values.iter().map(entry).collect(), *origin, global);
             Ok(Verdict::Ok)
         }
         Config::Explain { key } => {
@@ -76,6 +72,15 @@ pub fn run(command: &Config, global: &Global) -> Result<Verdict, Failure> {
             }
         }
     }
+}
+
+fn show(settings: &Value, with_origin: bool, global: &Global) {
+    let columns = if with_origin { 3 } else { 2 };
+    let row = |it: &Value| {
+        ["key", "value", "origin"].map(|key| it[key].as_str().unwrap_or_default().to_owned())[..columns].to_vec()
+    };
+    let rows = settings.as_array().into_iter().flatten().map(row).collect();
+    super::admin::shown(global, settings, || print::table(&["KEY", "VALUE", "FROM"][..columns], rows));
 }
 
 fn loaded(file: Option<&Path>) -> Result<kula_node::config::Loaded, Verdict> {

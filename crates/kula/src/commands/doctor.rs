@@ -1,4 +1,8 @@
-//! `kula doctor`: prints what `kula_node::doctor` finds.
+//! `kula doctor`: prints what `kula_node::doctor` finds, or collects a bundle.
+
+mod allowed;
+mod bundle;
+mod fetch;
 
 use super::{node, views::WATCH_EVERY};
 use crate::{
@@ -14,7 +18,10 @@ use kula_node::{
 };
 use serde_json::json;
 
-pub fn run(Doctor { node, watch }: &Doctor, global: &Global) -> Result<Verdict, Failure> {
+pub fn run(Doctor { bundle, node, watch }: &Doctor, global: &Global) -> Result<Verdict, Failure> {
+    if let Some(file) = bundle {
+        return bundle::run(file, watch.json || global.output == Output::Json, global);
+    }
     let options = StartOptions { insecure: node.insecure, accept_loss: node.accept_loss, ..StartOptions::default() };
     let runtime =
         tokio::runtime::Builder::new_current_thread().enable_all().build().context("cannot start the checks")?;

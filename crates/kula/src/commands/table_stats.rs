@@ -10,8 +10,10 @@ use kula_types::span::micros_text;
 /// Statements of each list that are printed.
 const STATEMENTS_MAX: usize = 5;
 
-pub fn page(UsageReport { usage, most_tombstones, .. }: &UsageReport, is_detailed: bool) -> String {
-    let mut parts = if is_detailed { usage.tables.iter().map(details).collect() } else { overview(usage) };
+pub fn page(UsageReport { usage, most_tombstones, details: of_table, .. }: &UsageReport, is_detailed: bool) -> String {
+    let index_bytes = of_table.iter().flat_map(|it| &it.nodes).filter_map(|node| node.index_bytes).sum();
+    let mut parts =
+        if is_detailed { usage.tables.iter().map(|it| details(it, index_bytes)).collect() } else { overview(usage) };
     parts.extend((!most_tombstones.is_empty()).then(|| tombstones(most_tombstones)));
     parts.extend(
         (!usage.silent.is_empty())
@@ -59,7 +61,7 @@ fn tombstones(list: &[TombstonesView]) -> String {
     )
 }
 
-fn details(it: &TableUsageView) -> String {
+fn details(it: &TableUsageView, index_bytes: u64) -> String {
     let (stored, bytes) = (&it.stored, print::bytes);
     let mut lines = vec![
         ("reads", requests(&it.reads)),
@@ -87,6 +89,10 @@ fn details(it: &TableUsageView) -> String {
             format!("{} due; up to {} SSTables overlap", bytes(stored.compaction_backlog_bytes), stored.overlap),
         ),
     ];
+    if index_bytes > 0 {
+        let all = bytes(stored.disk_bytes + index_bytes);
+        lines.push(("with indexes", format!("{all} on disk, of which indexes and views take {}", bytes(index_bytes))));
+    }
     lines.extend(
         it.hottest.iter().map(|key| ("hot", format!("{} of the requests: {}", percent(key.amount), named(key)))),
     );

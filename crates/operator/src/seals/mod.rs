@@ -32,6 +32,8 @@ pub struct StatusWithSeal {
     #[serde(flatten)]
     pub status: Status,
     pub seal: SealView,
+    #[serde(flatten)]
+    pub followers: crate::followers::Followers,
 }
 
 #[derive(Clone, Debug, Serialize)]

@@ -13,6 +13,9 @@ pub(crate) struct Figures {
     pub(super) statements: BTreeMap<String, Load>,
     /// The statements on the one table that was asked for. None for all tables, and from earlier releases.
     pub(super) table_statements: Option<BTreeMap<String, Load>>,
+    /// The disk space of that table's indexes and views. From cluster format 6 on.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) index_bytes: Option<u64>,
 }
 
 #[derive(Default, Serialize, Deserialize)]

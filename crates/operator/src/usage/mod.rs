@@ -127,9 +127,11 @@ impl Operator {
     }
 
     pub(crate) async fn own_usage(&self, ask: AskUsage) -> Figures {
-        let (footprints, parts) = (self.footprints().await, self.parts());
+        let (footprints, index_bytes) = join(self.footprints(), self.index_bytes(ask.table)).await;
+        let parts = self.parts();
         let (schema, now, usage) = (parts.schema.load(), parts.clock.mono(), parts.registry.usage());
-        let (mut figures, tombstones) = (Figures::default(), usage.statements.recent_tombstones(now));
+        let (mut figures, tombstones) =
+            (Figures { index_bytes, ..Figures::default() }, usage.statements.recent_tombstones(now));
         for table in schema.tables().filter(|table| ask.table.is_none_or(|id| id == table.id)) {
             let (meter, held) = (usage.tables.get(table.id), footprints.get(&table.id));
             if meter.is_some() || held.is_some() || ask.table.is_some() {
@@ -148,6 +150,12 @@ impl Operator {
             Some(table) => figures.table_statements = Some(loads(usage.statements.recent_on(table, now))),
         }
         figures
+    }
+
+    async fn index_bytes(&self, table: Option<TableId>) -> Option<u64> {
+        let table = table.filter(|_| self.parts().ring.load().forgets_history())?;
+        let sizes = tokio::time::timeout(limits::PART_TIMEOUT_OF_A_VIEW, self.table_sizes()).await.ok()?.ok()?;
+        Some(sizes.get(&table).map_or(0, |size| size.indexes.values().map(|index| index.disk_bytes).sum()))
     }
 
     /// The sum over the shards. One that does not answer in time counts with its last answer.

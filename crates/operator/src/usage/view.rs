@@ -91,6 +91,8 @@ pub struct NodeTableView {
     pub reads: RequestsView,
     pub writes: RequestsView,
     pub stored: Footprint,
+    /// The disk space of indexes and materialized views, which `stored` lacks; None if the node did not tell it.
+    pub index_bytes: Option<u64>,
     /// False for a node whose release does not tell its statements by table.
     pub tells_statements: bool,
 }
@@ -112,7 +114,14 @@ impl NodeTableView {
         let none = TableFigures::default();
         let TableFigures { reads, writes, footprint, .. } = figures.tables.values().next().unwrap_or(&none);
         let tells_statements = figures.table_statements.is_some();
-        NodeTableView { name, reads: reads.into(), writes: writes.into(), stored: *footprint, tells_statements }
+        NodeTableView {
+            name,
+            reads: reads.into(),
+            writes: writes.into(),
+            stored: *footprint,
+            index_bytes: figures.index_bytes,
+            tells_statements,
+        }
     }
 }
 

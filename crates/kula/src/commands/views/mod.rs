@@ -1,6 +1,7 @@
 //! Views of a node and of its cluster: printed once, or every two seconds with `--watch`.
 
 mod actors;
+mod followers;
 mod hints;
 mod one_actor;
 mod ring;

@@ -38,6 +38,7 @@ pub(super) fn page(status: &Value, output_style: OutputStyle) -> String {
     if let Some(seal) = seal(&status["seal"]) {
         page.push_str(&format!("\n{seal}"));
     }
+    page.extend(super::followers::lines(status).iter().map(|line| format!("\n{line}")));
     for warning in list(&status["warnings"]) {
         page.push_str(&format!("\nwarning: {}", text(warning)));
     }
