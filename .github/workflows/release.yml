@@ -3,6 +3,8 @@ name: release
 on:
   push:
     tags: ["v*"]
+  # A trial on a branch, which makes no draft.
+  workflow_dispatch:
 permissions:
   contents: read
 
@@ -22,8 +24,11 @@ jobs:
         with:
           persist-credentials: false
       - name: Compare the tag with the version
+        if: github.ref_type == 'tag'
         run: grep -qxF "version = \"${GITHUB_REF_NAME#v}\"" Cargo.toml
       - uses: azure/setup-helm@v4
+        with:
+          version: v4.2.0
       - name: Install the tools
         run: |
           sudo apt-get update
@@ -33,7 +38,7 @@ jobs:
       - name: Make the release
         run: deploy/release
       - name: Install and start each file
-        run: sudo deploy/check-release "target/releases/kula-${GITHUB_REF_NAME#v}"
+        run: sudo deploy/check-release target/releases/kula-*
       - uses: actions/upload-artifact@v4
         with:
           name: ${{ matrix.processor }}
@@ -42,6 +47,7 @@ jobs:
 
   draft:
     needs: build
+    if: github.ref_type == 'tag'
     runs-on: ubuntu-24.04
     timeout-minutes: 20
     permissions:

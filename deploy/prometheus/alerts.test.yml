@@ -23,6 +23,15 @@ tests:
               summary: a has logged cut_off
               runbook: docs/runbook.md#an-event-was-logged
       - {eval_time: 45m, alertname: KulaCriticalEvent, exp_alerts: []}
+  - name: an old event raises nothing when its target gains labels
+    interval: 1m
+    input_series:
+      - {series: 'kula_log_events_total{instance="a",event="cut_off"}', values: 1x30 stale}
+      - {series: 'kula_log_events_total{instance="a",event="cut_off",kula_cluster="prod"}', values: _x31 1x29 stale}
+      - {series: 'kula_log_events_total{instance="a",event="cut_off",kula_cluster="prod",kula_backups="on"}', values: _x61 1x20}
+    alert_rule_test:
+      - {eval_time: 35m, alertname: KulaCriticalEvent, exp_alerts: []}
+      - {eval_time: 65m, alertname: KulaCriticalEvent, exp_alerts: []}
   - name: failed requests count as a share of all, and refusals of bad requests not at all
     interval: 1m
     input_series:

@@ -115,9 +115,13 @@ groups:
           summary: The writes of the last ten minutes cannot be restored; the output of kula backup follow says why
           runbook: docs/runbook.md#the-newest-restorable-time-is-old
 
-      # The second part finds the events of a start, which happen before the first scrape.
+      # The second part finds the events of a start, which happen before the first scrape. A target that gains labels has not started.
       - record: kula:log_events:recent
-        expr: increase(kula_log_events_total[15m]) > 0 or (kula_log_events_total > 0 unless kula_log_events_total offset 15m)
+        expr: |
+          increase(kula_log_events_total[15m]) > 0
+            or (kula_log_events_total > 0
+              unless ignoring (kula_backups) kula_log_events_total offset 15m
+              unless ignoring (kula_backups, kula_cluster) kula_log_events_total{kula_cluster=""} offset 15m)
       - alert: KulaCriticalEvent
         expr: kula:log_events:recent{event=~"cut_off|refused_by_cluster|hints_not_kept|lease_ran_out|log_full|flush_waits|escalated|loss_accepted|roles_nearly_full|roles_not_stored|table_damaged|table_cut"}
         labels: {severity: critical}

@@ -45,6 +45,19 @@ class Settings(unittest.TestCase):
         sets = ("settings.storage.auto_snapshot=off", "settings.actors.off={expiry,lost}")
         self.assertEqual(self.accepted(*sets), wanted)
 
+    def test_a_setting_that_another_hides_is_named_with_a_remedy(self):
+        values, nested = "settings: {log.level: warn}", "settings.log.level=info"
+        self.assertEqual(self.accepted(nested, values=values), {"KULA_LOG_LEVEL": "warn"})
+        with tempfile.TemporaryDirectory() as folder:
+            # `helm template` prints no notes, so an object carries them.
+            chart = shutil.copytree(DEPLOY / "helm/kula", f"{folder}/kula")
+            carrier = 'kind: Notes\nmetadata: {name: db}\ntext: {{ include "kula/templates/NOTES.txt" . | toJson }}'
+            pathlib.Path(chart, "templates/notes.yaml").write_text(carrier)
+            notes = render(nested, values=values, chart=chart)["Notes/db"]["text"]
+            (remedy,) = re.findall("WARNING: log.level is warn and not info.* --set '(.*)'", notes)
+            self.assertNotIn("WARNING", render(nested, remedy, values=values, chart=chart)["Notes/db"]["text"])
+        self.assertEqual(self.accepted(nested, remedy, values=values), {"KULA_LOG_LEVEL": "info"})
+
     def test_each_setting_of_the_reference_arrives_as_it_was_written(self):
         page = (DEPLOY.parent / "docs/reference/settings.md").read_text()
         rows = re.findall(r"^\| `(\S+)` \| (\w+) \| `?(.*?)`? \| (.*)", page, re.MULTILINE)
@@ -184,7 +197,6 @@ class Values(unittest.TestCase):
             ("backup.resources.cpu=1", "cpu"),
             (r"settings.node\.data=/tmp", "sets node.data itself"),
             ("settings.node.data=/tmp", "sets node.data itself"),
-            (r"settings.log\.level=info,settings.log.level=debug", "debug as a nested key and info as a dotted"),
             (r"podLabels.app\.kubernetes\.io/name=x", "selects its pods"),
             ("extraEnv[0].name=KULA_NODE_DATA", "KULA_NODE_DATA"),
             ("extraVolumes[0].name=data", "data is taken"),

@@ -47,7 +47,7 @@ tls:
   # Further hosts in each node's certificate, such as a load balancer's. {pod} stands for the pod's name.
   extraHosts: []
 
-# Further settings of docs/reference/settings.md, such as `log.level: debug`. A change restarts the pods one by one.
+# Further settings of docs/reference/settings.md, such as `log: {level: debug}`. A change restarts the pods one by one.
 settings: {}
 
 backup:

@@ -129,9 +129,6 @@ Enters settings under dotted keys, as the text that a node reads. Takes (list TA
 {{- else if and (kindIs "bool" $value) (not $value) (not (has $name $booleans)) }}
 {{- $text = "off" }}
 {{- end }}
-{{- if and (hasKey $target $name) (ne (get $target $name) $text) }}
-{{- fail (printf "settings: %s is %s as a nested key and %s as a dotted key; --set 'settings.%s=..' changes the dotted one" $name (get $target $name) $text (replace "." "\\." $name)) }}
-{{- end }}
 {{- $_ := set $target $name $text }}
 {{- end }}
 {{- end }}
