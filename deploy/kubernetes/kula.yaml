@@ -153,7 +153,6 @@ kind: Deployment
 metadata:
   name: kula-rollout
 spec:
-  replicas: 1
   selector:
     matchLabels: {app.kubernetes.io/name: kula-rollout}
   template:

@@ -18,6 +18,7 @@ struct Node {
     /// Whether the node answers as a replica, whatever its probe says.
     works: bool,
     ready_since: u64,
+    last_ready: u64,
 }
 
 /// Every node holds every range.
@@ -26,6 +27,8 @@ struct Model {
     template: usize,
     nodes: Vec<Node>,
     machine: Machine,
+    /// The time of one look at which all probes and questions time out.
+    stall: u64,
 }
 
 fn machine() -> Machine {
@@ -34,8 +37,8 @@ fn machine() -> Machine {
 
 impl Model {
     fn new(count: usize, template: usize) -> Model {
-        let node = |_| Node { created: 0, template, state: State::Down, works: false, ready_since: 0 };
-        let mut model = Model { now: 0, template, nodes: (0..count).map(node).collect(), machine: machine() };
+        let node = |_| Node { created: 0, template, state: State::Down, works: false, ready_since: 0, last_ready: 0 };
+        let mut model = Model { now: 0, template, nodes: (0..count).map(node).collect(), machine: machine(), stall: 0 };
         (0..count).for_each(|at| model.kubelet(at));
         model
     }
@@ -60,6 +63,7 @@ impl Model {
             (3, State::Ready) => (node.state, node.works) = (State::Unready, false),
             (4, State::Ready) => node.state = State::Unready,
             (5, _) => (node.state, node.works) = (State::Terminating, false),
+            (6..=9, _) if self.stall < self.now => self.stall = self.now + 1,
             _ => self.kubelet(at),
         }
     }
@@ -70,7 +74,7 @@ impl Model {
     }
 
     fn answer(&self, at: usize) -> Answer {
-        if self.nodes.iter().all(|node| !node.works) {
+        if self.stall == self.now || self.nodes.iter().all(|node| !node.works) {
             return Answer::Missing { why: String::new() };
         }
         let idle = !self.nodes[at].works || !self.has_quorum(None);
@@ -79,10 +83,11 @@ impl Model {
 
     fn look(&mut self) {
         self.now += 1;
+        self.nodes.iter_mut().filter(|node| node.state == State::Ready).for_each(|node| node.last_ready = self.now);
         let pod = |(at, node): (usize, &Node)| Pod {
             name: at.to_string(),
             uid: format!("{at}/{}", node.created),
-            state: node.state,
+            state: if self.stall == self.now && node.state == State::Ready { State::Unready } else { node.state },
             is_outdated: node.template != self.template,
         };
         let pods = Pods { replicas: self.nodes.len(), all: self.nodes.iter().enumerate().map(pod).collect() };
@@ -94,7 +99,11 @@ impl Model {
                 Step::Done | Step::Wait(_) => break,
             }
         }
-        assert!(!pods.all.iter().any(|pod| pod.is_outdated && pod.state == State::Down), "a pod that is down waits");
+        let stays_down = |node: &&Node| node.state == State::Down && node.last_ready + PAUSE <= self.now;
+        assert!(
+            self.nodes.iter().filter(stays_down).all(|node| node.template == self.template),
+            "a pod that is down waits"
+        );
     }
 
     fn restart(&mut self, at: usize) {
@@ -123,7 +132,7 @@ proptest! {
             model.look();
         }
         model.template = CURE;
-        for _ in 0..100 {
+        for _ in 0..150 {
             (0..count).for_each(|at| model.kubelet(at));
             model.look();
         }
@@ -140,4 +149,30 @@ fn a_cluster_that_serves_is_left_alone_without_an_answer_or_while_a_pod_is_missi
         let answers = BTreeMap::from([("a".into(), answer.clone()), ("b".into(), answer)]);
         assert!(matches!(Machine::new(Duration::ZERO).step(Duration::ZERO, &pods, &answers), Step::Wait(_)));
     }
+}
+
+/// An updated pod that is down, and an outdated one.
+fn beside_failed_update(state: State) -> Pods {
+    let pod = |name: &str, state| Pod { name: name.into(), uid: name.into(), state, is_outdated: name == "old" };
+    Pods { replicas: 2, all: vec![pod("new", State::Down), pod("old", state)] }
+}
+
+#[test]
+fn only_a_member_is_awaited() {
+    let (pods, yes) = (beside_failed_update(State::Ready), Answer::Given { ok: true, idle: false, why: String::new() });
+    let restarts = [Answer::NoMember, yes.clone()].map(|answer| {
+        let answers = BTreeMap::from([("new".into(), answer), ("old".into(), yes.clone())]);
+        Machine::new(Duration::ZERO).step(Duration::ZERO, &pods, &answers) == Step::Restart(&pods.all[1])
+    });
+    assert_eq!(restarts, [true, false]);
+}
+
+#[test]
+fn one_crash_does_not_spread_a_bad_template() {
+    let mut machine = machine();
+    let restarts = [(0, State::Ready), (1, State::Down), (PAUSE, State::Down)].map(|(now, state)| {
+        let pods = beside_failed_update(state);
+        matches!(machine.step(Duration::from_secs(now), &pods, &BTreeMap::new()), Step::Restart(_))
+    });
+    assert_eq!(restarts, [false, false, true]);
 }

@@ -12,7 +12,7 @@ pub struct OkToStop {
     /// Names of nodes, as in `kula status`
     #[arg(required = true, value_name = "NODE")]
     pub nodes: Vec<String>,
-    /// Also require that these nodes serve now, which shows that their restart is over
+    /// Say instead whether these nodes serve now, which shows that their restart is over
     #[arg(long)]
     pub serving: bool,
 }

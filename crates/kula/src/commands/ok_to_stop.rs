@@ -11,14 +11,17 @@ use serde_json::{Value, json};
 
 pub fn run(wanted: &OkToStop, global: &Global) -> Result<Verdict, Failure> {
     let mut answer = ask(&Client::new(global)?, &wanted.nodes)?;
-    if wanted.serving && items(&answer["absent"]).any(|node| node["is_away"] == true && is_among(node, &wanted.nodes)) {
-        answer["ok"] = false.into();
+    if wanted.serving {
+        let away = items(&answer["absent"]).filter(|node| node["is_away"] == true && is_among(node, &wanted.nodes));
+        let outside = |name: &Value| json!({ "name": name, "why": "is not a member", "is_away": true });
+        let absent = Vec::from_iter(away.cloned().chain(items(&answer["non_members"]).map(outside)));
+        answer = json!({ "ok": absent.is_empty(), "absent": absent });
     }
-    let (word, verdict) = if answer["ok"] == true { ("OK", Verdict::Ok) } else { ("NOT OK", Verdict::Degraded) };
+    let (not, verdict) = if answer["ok"] == true { ("", Verdict::Ok) } else { ("NOT ", Verdict::Degraded) };
     match global.output {
         Output::Json => outln!("{answer}"),
         Output::Human => {
-            outln!("{word} to stop {}", wanted.nodes.join(", "));
+            outln!("{not}{} {}", if wanted.serving { "SERVING:" } else { "OK to stop" }, wanted.nodes.join(", "));
             reasons(&answer).iter().for_each(|reason| outln!("  {reason}"));
         }
     }
@@ -70,11 +73,13 @@ fn from_status(status: &Value, names: &[String]) -> Result<Value, Failure> {
     let rule = "the node that answers is older than 0.4.0, so only one node may stop, and only while all others serve";
     let absent = |node: &&Value| json!({ "name": node["name"], "why": "does not serve all members", "is_away": true });
     let loss = |sentence: &str| json!({ "keyspace": null, "datacentre": null, "ranges": 0, "sentence": sentence });
+    let few_copies = (ok && sentence.contains("can lose 0")).then_some(sentence);
     Ok(json!({
         "ok": ok,
+        "non_members": Vec::from_iter(names.iter().filter(|name| members().all(|node| node["name"] != **name))),
         "idle": !is_named_running || running == 1,
         "obstacles": Vec::from_iter((!ok).then(|| loss(sentence))),
-        "warnings": Vec::from_iter([rule].into_iter().chain((ok && sentence.contains("can lose 0")).then_some(sentence)).map(loss)),
+        "warnings": Vec::from_iter([rule].into_iter().chain(few_copies).map(loss)),
         "absent": Vec::from_iter(away.iter().map(absent)),
     }))
 }

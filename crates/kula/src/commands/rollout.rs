@@ -62,12 +62,10 @@ async fn look(
             Step::Wait(why) => return Ok(format!("waiting: {why}")),
             Step::Restart(pod) if pod.state == State::Down || asked.as_ref() == Some(&pod.uid) => {
                 set.delete(pod).await?;
-                return Ok(match answers.get(&pod.name) {
+                return Ok(match answers.get(&pod.name).map(Answer::why) {
                     None => format!("restarting {}, which is down", pod.name),
-                    Some(Answer::Given { why, .. }) if why.is_empty() => format!("restarting {}", pod.name),
-                    Some(Answer::Given { why, .. } | Answer::Missing { why }) => {
-                        format!("restarting {}: {why}", pod.name)
-                    }
+                    Some("") => format!("restarting {}", pod.name),
+                    Some(why) => format!("restarting {}: {why}", pod.name),
                 });
             }
             // Only the newest answer is fresh enough for a restart.
@@ -93,13 +91,20 @@ fn ask(about: &Pod, among: &Pods, global: &Global) -> Answer {
         // Each client reads the certificate anew, because it is renewed.
         let client = Client::new(&Global { at, ..global.clone() });
         match client.and_then(|client| ok_to_stop::ask(&client, std::slice::from_ref(&about.name))) {
+            Ok(answer) if about.state != State::Ready && answer["non_members"][0].is_string() => {
+                return Answer::NoMember;
+            }
             Ok(answer) => {
-                let why = ok_to_stop::reasons(&answer).join("; ");
-                return Answer::Given { ok: answer["ok"] == true, idle: answer["idle"] == true, why };
+                // The autoscaler removes a pod and its volume only if it has watched the whole leave.
+                let leaving = answer["leaving"][0].as_str().map(|name| format!("{name} is leaving the cluster"));
+                let (ok, idle) = (answer["ok"] == true && leaving.is_none(), answer["idle"] == true);
+                return Answer::Given {
+                    ok,
+                    idle,
+                    why: leaving.unwrap_or_else(|| ok_to_stop::reasons(&answer).join("; ")),
+                };
             }
-            Err(failure) if failure.code() == Some(codes::NO_SUCH_NODE.code) => {
-                return Answer::Given { ok: false, idle: true, why: "the cluster has no node of this name".into() };
-            }
+            Err(failure) if failure.code() == Some(codes::NO_SUCH_NODE.code) => return Answer::NoMember,
             Err(failure) => why = failure.why().unwrap_or_else(|| failure.to_string()),
         }
     }

@@ -27,6 +27,10 @@ pub struct OkToStop {
     pub warnings: Vec<Loss>,
     /// The members that do not count fully now. Named nodes are listed too, so that a script can wait for their return.
     pub absent: Vec<Absent>,
+    /// The named nodes that have not joined, or have left.
+    pub non_members: Vec<String>,
+    /// The members that are handing their data over.
+    pub leaving: Vec<String>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -82,6 +86,15 @@ impl Operator {
         // A transfer changes the ring often, so the one from before the questions may be outdated.
         let ring = parts.ring.load();
         let stopped = ring.nodes.iter().filter(|node| names.contains(&node.name)).map(|node| node.id);
-        Ok(quorums::judge(&ring, &witnesses, &Vec::from_iter(stopped)))
+        let leaving = ring.nodes.iter().filter(|node| ring.is_leaving(node.id) && !ring.is_lost(node.id));
+        Ok(OkToStop {
+            non_members: names
+                .iter()
+                .filter(|name| ring.nodes.iter().all(|node| node.name != **name))
+                .cloned()
+                .collect(),
+            leaving: leaving.map(|node| node.name.clone()).collect(),
+            ..quorums::judge(&ring, &witnesses, &Vec::from_iter(stopped))
+        })
     }
 }

@@ -12,7 +12,6 @@ metadata:
   name: {{ $name }}-rollout
   labels: {{- $labels | nindent 4 }}
 spec:
-  replicas: 1
   selector:
     matchLabels: {{- $labels | nindent 6 }}
   template:
@@ -61,7 +60,7 @@ roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}-rol
 subjects:
   - {kind: ServiceAccount, name: {{ $name }}-rollout, namespace: {{ quote .Release.Namespace }}}
 {{- if eq (lookup "apps/v1" "StatefulSet" .Release.Namespace $name | dig "spec" "updateStrategy" "type" "") "RollingUpdate" }}
-{{- $hook := dict "helm.sh/hook" "pre-upgrade,pre-rollback" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded" }}
+{{- $hook := dict "helm.sh/hook" "pre-upgrade,pre-rollback" "helm.sh/hook-delete-policy" "before-hook-creation,hook-succeeded,hook-failed" }}
 {{- $metadata := dict "name" (print $name "-prepare") "annotations" $hook | toJson }}
 ---
 # A StatefulSet of the chart 0.3.0 has a default that forbids OnDelete, and that Helm's server-side apply cannot remove.

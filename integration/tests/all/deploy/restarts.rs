@@ -60,6 +60,7 @@ fn a_rolling_restart_waits_beside_a_dead_node_unless_it_may_start_that_one_first
     assert_eq!(["", "?nodes=n1"].map(|query| client.get(&format!("/v1/ok-to-stop{query}")).status), [400; 2]);
     cluster.kill(2);
     assert_eq!(["n3", "--serving n2"].map(|words| ask(words).status.code()), [Some(3); 2]);
+    wait_for("n3 to serve, although it cannot stop", HANG, || ask("--serving n3").status.success());
 
     assert_eq!(roll(&mut cluster, folder, "--wait 1 n1= n3="), (Some(1), vec![]));
     assert_eq!(roll(&mut cluster, folder, "n2= n4="), (Some(1), vec![]));
