@@ -18,7 +18,7 @@ pub(crate) async fn ok_to_stop(front: &Front, query: &str) -> Result<HttpRespons
         nodes.push(value.text().into_owned());
     }
     if nodes.is_empty() {
-        return Err(route::parameter("node", ACCEPTS).into());
+        return Err(route::parameter("node", "it is missing; give node=NAME once for each node").into());
     }
     Ok(answer::json(&front.operator.ok_to_stop(&nodes).await?))
 }

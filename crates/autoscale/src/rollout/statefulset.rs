@@ -46,6 +46,15 @@ impl StatefulSet {
         Ok(Pods { replicas, all })
     }
 
+    /// Whether all pods exist, have the newest template, and are ready.
+    pub async fn is_rolled_out(&self) -> Result<bool, ProvisionerError> {
+        let set = self.api.request(Method::GET, &self.path(), None).await?;
+        // The server omits a count of zero.
+        let is_all = |count: &str| Some(set["status"][count].as_u64().unwrap_or(0)) == set["spec"]["replicas"].as_u64();
+        let is_seen = set["status"]["observedGeneration"] == set["metadata"]["generation"];
+        Ok(is_seen && is_all("replicas") && is_all("updatedReplicas") && is_all("readyReplicas"))
+    }
+
     /// Deletes this pod, and never a successor of the same name.
     pub async fn delete(&self, pod: &Pod) -> Result<(), ProvisionerError> {
         let options = json!({ "apiVersion": "v1", "kind": "DeleteOptions", "preconditions": { "uid": pod.uid } });

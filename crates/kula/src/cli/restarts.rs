@@ -31,4 +31,7 @@ pub struct Rollout {
     /// Only remove updateStrategy.rollingUpdate, so that the strategy can become OnDelete
     #[arg(long)]
     pub prepare: bool,
+    /// Only check that all pods are updated and ready; the exit code is 3 if not
+    #[arg(long, conflicts_with = "prepare")]
+    pub check: bool,
 }

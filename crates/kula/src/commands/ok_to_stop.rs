@@ -23,6 +23,9 @@ pub fn run(wanted: &OkToStop, global: &Global) -> Result<Verdict, Failure> {
         Output::Human => {
             outln!("{not}{} {}", if wanted.serving { "SERVING:" } else { "OK to stop" }, wanted.nodes.join(", "));
             reasons(&answer).iter().for_each(|reason| outln!("  {reason}"));
+            if answer["ok"] == false && answer["idle"] == true {
+                outln!("  as far as this node can see, the stop takes no quorum that still exists");
+            }
         }
     }
     Ok(verdict)
@@ -54,8 +57,9 @@ pub fn reasons(answer: &Value) -> Vec<String> {
 fn from_status(status: &Value, names: &[String]) -> Result<Value, Failure> {
     if let Some(name) = names.iter().find(|name| items(&status["nodes"]).all(|node| node["name"] != **name)) {
         let (code, detail) = (codes::NO_SUCH_NODE.code, format!("no node is named {name:?}"));
+        let (title, hint) = ("No such node", "kula ring: the names of the nodes");
         return Err(Failure::Problem(
-            json!({ "code": code, "status": 404, "title": "No such node", "detail": detail }),
+            json!({ "code": code, "status": 404, "title": title, "detail": detail, "hint": hint }),
         ));
     }
     let members = || items(&status["nodes"]).filter(|node| node["is_member"] == true);
@@ -71,15 +75,16 @@ fn from_status(status: &Value, names: &[String]) -> Result<Value, Failure> {
     let gone = members().filter(|node| is_among(node, names) || !serves(node)).count();
     let ok = running > 0 && gone <= 1 && (has_spare || !is_named_running);
     let rule = "the node that answers is older than 0.4.0, so only one node may stop, and only while all others serve";
-    let absent = |node: &&Value| json!({ "name": node["name"], "why": "does not serve all members", "is_away": true });
+    let absent =
+        |node: &&Value| json!({ "name": node["name"], "why": "is down, or not seen by all members", "is_away": true });
     let loss = |sentence: &str| json!({ "keyspace": null, "datacentre": null, "ranges": 0, "sentence": sentence });
     let few_copies = (ok && sentence.contains("can lose 0")).then_some(sentence);
     Ok(json!({
         "ok": ok,
         "non_members": Vec::from_iter(names.iter().filter(|name| members().all(|node| node["name"] != **name))),
         "idle": !is_named_running || running == 1,
-        "obstacles": Vec::from_iter((!ok).then(|| loss(sentence))),
-        "warnings": Vec::from_iter([rule].into_iter().chain(few_copies).map(loss)),
+        "obstacles": Vec::from_iter((!ok).then(|| loss(if gone > 1 { rule } else { sentence }))),
+        "warnings": Vec::from_iter((gone <= 1).then_some(rule).into_iter().chain(few_copies).map(loss)),
         "absent": Vec::from_iter(away.iter().map(absent)),
     }))
 }

@@ -28,6 +28,12 @@ pub fn run(wanted: &Rollout, global: &Global) -> Result<Verdict, Failure> {
         let ended = until_stopped(async { Ok(set.prepare().await.context("cannot change the StatefulSet")?) })?;
         return Ok(ended.map_or(Verdict::Error, |()| Verdict::Ok));
     }
+    if wanted.check {
+        let ended = until_stopped(async { Ok(set.is_rolled_out().await.context("cannot read the StatefulSet")?) })?;
+        let (not, verdict) = if ended == Some(true) { ("", Verdict::Ok) } else { ("not ", Verdict::Degraded) };
+        outln!("{not}all pods of {} are updated and ready", set.name);
+        return Ok(verdict);
+    }
     until_stopped(watch(&set, wanted.pause, global)).map(|_| Verdict::Ok)
 }
 

@@ -68,7 +68,8 @@ impl Judge<'_> {
             let tally = tallies.entry((settings.replication(), &settings.next)).or_insert_with(|| self.tally(settings));
             for ((datacentre, missing), (ranges, nodes)) in &tally.missing {
                 let level = datacentre.as_ref().map_or("QUORUM".into(), |dc| format!("LOCAL_QUORUM in {dc}"));
-                let sentence = format!("keyspace {keyspace}: {ranges} of {} ranges have no {level}", tally.ranges);
+                let sentence =
+                    format!("keyspace {keyspace}: {ranges} of {} ranges would have no {level}", tally.ranges);
                 let (keyspace, datacentre) = (Some(keyspace.to_string()), datacentre.clone());
                 self.report(*missing, nodes, Loss { keyspace, datacentre, ranges: *ranges, sentence });
             }
@@ -109,7 +110,11 @@ impl Judge<'_> {
             let is_gone = |node: &NodeId| self.stopped.contains(node) || !self.witnesses.runs(*node);
             let gone = BTreeSet::from_iter(voters.into_iter().filter(is_gone));
             if let Some(missing) = missing(&holders, None, &|node| !gone.contains(&node)) {
-                self.report(missing, &gone, Loss { sentence: format!("{whose} has no majority"), ..Loss::default() });
+                self.report(
+                    missing,
+                    &gone,
+                    Loss { sentence: format!("{whose} would have no majority"), ..Loss::default() },
+                );
             }
         }
     }
@@ -129,7 +134,7 @@ impl Judge<'_> {
         match missing {
             Missing::Quorum => self.answer.obstacles.push(loss),
             Missing::QuorumWithoutSpare => {
-                loss.sentence += "; with fewer than 3 copies, no restart can avoid that";
+                loss.sentence += "; it has fewer than 3 copies, so it can spare none";
                 self.answer.warnings.push(loss);
             }
         }

@@ -100,7 +100,7 @@ fn too_few_copies_warn_unless_waiting_helps() {
     }
     assert!(!stop(&ring(2), &[1], &[2]).ok);
     let answer = stop(&with_keyspace(&ring(5), "kv", 1), &[1, 2], &[3]);
-    assert_eq!(answer.obstacles[0].sentence, "the ring has no majority without n1, n2 and n3");
+    assert_eq!(answer.obstacles[0].sentence, "the ring would have no majority without n1, n2 and n3");
 }
 
 #[test]
