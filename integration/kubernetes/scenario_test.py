@@ -94,9 +94,10 @@ def check_rows():
     wait_for("every replica answers, with all rows", lambda: json.loads(kula(*count))["count"] == ROWS)
 
 
-def helm(chart=CHART, **changed):
+def helm(*options, chart=CHART, **changed):
     values.update(changed)
-    run("helm", "upgrade", "--install", "--namespace", namespace, "db", chart, "--values", "-", text=json.dumps(values))
+    words = ("upgrade", "--install", "--namespace", namespace, "db", chart, "--values", "-", *options)
+    run("helm", *words, text=json.dumps(values))
 
 
 def apply(*objects):
@@ -153,7 +154,7 @@ def install():
     previous = os.environ.get("PREVIOUS_CHART")
     if previous:
         run("ctr", "--namespace", "k8s.io", "images", "import", os.environ["PREVIOUS_IMAGE"])
-    helm(previous or CHART)
+    helm(chart=previous or CHART)
     wait_for_size(3)
     write_rows()
     if previous:
@@ -259,15 +260,16 @@ def backup_and_monitoring():
     assert json.loads(items("configmaps")["db-dashboard"]["data"]["kula.json"])["panels"]
 
 
-def wait_for_rollout():
-    def is_over():
-        nodes = items("statefulsets")[release()]
-        status = nodes["status"]
-        revisions = [pod["metadata"]["labels"]["controller-revision-hash"] for pod in pods().values() if is_ready(pod)]
-        is_seen = status["observedGeneration"] == nodes["metadata"]["generation"]
-        return is_seen and revisions == [status["updateRevision"]] * nodes["spec"]["replicas"]
+def is_rolled_out():
+    nodes = items("statefulsets")[release()]
+    status = nodes["status"]
+    revisions = [pod["metadata"]["labels"]["controller-revision-hash"] for pod in pods().values() if is_ready(pod)]
+    is_seen = status["observedGeneration"] == nodes["metadata"]["generation"]
+    return is_seen and revisions == [status["updateRevision"]] * nodes["spec"]["replicas"]
 
-    wait_for("all pods are updated and ready", is_over)
+
+def wait_for_rollout():
+    wait_for("all pods are updated and ready", is_rolled_out)
 
 
 def uids():
@@ -304,8 +306,8 @@ def no_write_fails():
 def rolling_restart():
     kula("keyspace", "create", "single", "--rf", "1")
     with no_write_fails():
-        helm(settings={"hints.max_bytes": 10 << 30})
-        wait_for_rollout()
+        helm("--wait", f"--timeout={2 * WITHIN_SECONDS}s", settings={"hints.max_bytes": 10 << 30})
+        assert is_rolled_out()
     assert "warning: keyspace single" in rollout_log()
     kula("keyspace", "drop", "single", "--yes")
 
@@ -358,7 +360,8 @@ def manifests():
         run("./kula", "cert", "issue", "node", pod, *hosts)
         sources += [f"--from-file={pod}.{kind}=kula-certs/nodes/{pod}/node.{kind}" for kind in ("crt", "key")]
     secret("kula-certs", *sources)
-    secret("kula-rollout-certs", *(f"--from-file=kula-certs/{name}" for name in ("ca.crt", "client.crt", "client.key")))
+    run("./kula", "cert", "issue", "client", "rollout")
+    secret("kula-rollout-certs", "--from-file=kula-certs/clients/rollout")
     folder = ROOT / "deploy/kubernetes"
     kubectl("apply", *(f"--filename={folder / name}.yaml" for name in ("kula", "autoscale", "backup")))
     kubectl("patch", "statefulset/kula", "--patch-file", str(folder / "autoscale.patch.yaml"))
@@ -367,6 +370,8 @@ def manifests():
     kubectl("patch", "statefulset/kula", "--patch", json.dumps(patch))
     wait_for_size(4)
     write_rows()
+    kula("role", "create", "rollout", "--login")
+    kula("grant", "MONITOR", "on", "everything", "to", "rollout")
     with no_write_fails():
         kubectl("rollout", "restart", "statefulset/kula")
         wait_for_rollout()

@@ -12,12 +12,17 @@ metadata:
   name: {{ $name }}-rollout
   labels: {{- $labels | nindent 4 }}
 spec:
+  # Each change of the nodes replaces this pod, which is ready once they are updated. So `helm --wait` waits for them.
+  strategy: {type: Recreate}
+  progressDeadlineSeconds: 86400
   selector:
     matchLabels: {{- $labels | nindent 6 }}
   template:
     metadata:
       labels: {{- include "kula.podLabels" (list . "rollout") | nindent 8 }}
-      annotations: {kubectl.kubernetes.io/default-container: rollout}
+      annotations:
+        kubectl.kubernetes.io/default-container: rollout
+        checksum/nodes: {{ include (print .Template.BasePath "/statefulset.yaml") . | sha256sum | quote }}
     spec:
       {{- include "kula.pod" . | nindent 6 }}
       serviceAccountName: {{ $name }}-rollout
@@ -26,6 +31,13 @@ spec:
         - name: rollout
           {{- toYaml $container | nindent 10 }}
           args: [rollout, {{ $name }}, "--at=https://{{ $name }}:7080", --certs=/own/certs]
+          startupProbe:
+            exec: {command: [/kula, rollout, {{ $name }}, --check]}
+            # Helm applies the StatefulSet just after the Deployments.
+            initialDelaySeconds: 10
+            periodSeconds: 5
+            timeoutSeconds: 15
+            failureThreshold: 1000000
           {{- include "kula.smallResources" . | nindent 10 }}
           volumeMounts: [{name: own, mountPath: /own, readOnly: true}]
         - name: renewal
