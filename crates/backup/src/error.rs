@@ -160,7 +160,7 @@ pub fn next_step(code: &Code) -> &'static str {
         codes::NO_SUCH_TABLE => "restore the view's table",
         codes::SCHEMA_CONFLICT => "restore under another name with --as NAME",
         codes::STORE_DENIED => {
-            "check the store's credentials and their rights, or the owner of the folder; kula backup create --help: the variables"
+            "check the store's credentials and their rights, or the owner of the folder; kula backup create --help lists the variables"
         }
         codes::STORE_FULL => "make room and run the same command again, which sends only what is missing",
         codes::STORE_SILENT => "check the store's endpoint or the mount, and run the same command again",

@@ -19,13 +19,13 @@ pub(super) fn url(name: &str, text: &str) -> Result<String, BackupError> {
 }
 
 /// The server that takes the place of the cloud's own. A token serves whoever holds it, so a process sends those of its own
-/// identity only to a server that its own variable `name` gives, whatever an order says.
+/// identity only to the server that its own variable `name` gives, or without that to the public cloud.
 pub(super) fn endpoint(name: &str, given: Option<&str>, has_identity: bool) -> Result<Option<String>, BackupError> {
-    let Some(given) = given.map(|text| url(name, text)).transpose()? else { return Ok(None) };
-    if has_identity && variable(name).is_none_or(|own| own.trim_end_matches('/') != given) {
+    let given = given.map(|text| url(name, text)).transpose()?;
+    if has_identity && variable(name).as_deref().map(|own| own.trim_end_matches('/')) != given.as_deref() {
         return Err(denied(format!("with an identity, each node needs the same {name} as the command")));
     }
-    Ok(Some(given))
+    Ok(given)
 }
 
 pub(super) fn denied(why: impl Into<String>) -> BackupError {

@@ -72,6 +72,10 @@ impl Http {
             let body = body.with_config().limit(limits::S3_ANSWER_BYTES_MAX).read_to_vec().unwrap_or_default();
             return Err(refusal(self.cloud, head.status.as_u16(), &head.headers, &String::from_utf8_lossy(&body)));
         }
+        // Azurite answers so to a range that begins at the object's end, and the library cannot read that answer.
+        if head.status.as_u16() == 206 && head.headers.get("content-length").is_some_and(|bytes| bytes == "0") {
+            return Err(refusal(self.cloud, 416, &head.headers, ""));
+        }
         if is_archived(&head.headers) && is_head {
             return Err(Refusal { status: None, error: BackupError::Archived { object: String::new() } });
         }

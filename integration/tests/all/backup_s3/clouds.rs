@@ -45,7 +45,7 @@ fn confined(mut command: Command, host: &str, sandbox: &Sandbox) -> Command {
     command
 }
 
-/// The address of a server that refuses everything, and the first lines of its requests.
+/// The address of a server that refuses everything but a node's route for the time, and the first lines of its requests.
 fn refusing(sandbox: &Sandbox) -> (String, Arc<Mutex<Vec<String>>>) {
     let (listener, asked) =
         (TcpListener::bind((sandbox.address.as_str(), 0)).unwrap(), Arc::new(Mutex::new(Vec::new())));
@@ -55,7 +55,8 @@ fn refusing(sandbox: &Sandbox) -> (String, Arc<Mutex<Vec<String>>>) {
             let head =
                 Vec::from_iter(BufReader::new(&client).lines().map_while(Result::ok).take_while(|it| !it.is_empty()));
             asked.lock().unwrap().push(head[0].clone());
-            client.write_all(format!("HTTP/1.1 403 No\r\nConnection: close\r\n\r\n{head:?}").as_bytes()).ok();
+            let status = if head[0].contains("/v1/time") { 200 } else { 403 };
+            client.write_all(format!("HTTP/1.1 {status} No\r\nConnection: close\r\n\r\n{head:?}").as_bytes()).ok();
         }
     });
     result
@@ -68,8 +69,8 @@ fn a_metadata_service_is_asked_only_under_its_flag_and_no_error_shows_a_secret()
     for (line, variable, said, request) in [
         ("az://b", None, "--azure-identity", None),
         ("gs://b", None, "--google-identity", None),
-        ("az://b --google-identity", None, "--azure-identity", None),
-        ("gs://b --azure-identity", None, "--google-identity", None),
+        ("az://b --google-identity", Some("AZURE_STORAGE_SAS_TOKEN"), "only for gs://", None),
+        ("gs://b --azure-identity", None, "only for az://", None),
         (&format!("az://b?sig={MARK}"), None, "letters, digits", None),
         ("az://b", Some("AZURE_STORAGE_KEY"), "not a key in base64", None),
         ("az://b", Some("AZURE_STORAGE_SAS_TOKEN"), "K0751", Some("GET /test/b/kula-backup")),
@@ -88,6 +89,16 @@ fn a_metadata_service_is_asked_only_under_its_flag_and_no_error_shows_a_secret()
         assert_eq!(asked.len(), usize::from(request.is_some()), "{line}: {asked:?}");
         assert!(request.is_none_or(|start| asked[0].starts_with(start)), "{line}: {asked:?}");
     }
+}
+
+#[test]
+fn a_status_that_may_not_be_read_is_not_taken_for_an_old_format() {
+    let sandbox = Sandbox::new("clouds_no_status");
+    let (host, asked) = refusing(&sandbox);
+    let mut command = confined(program(), &host, &sandbox);
+    command.args(["--at", &format!("http://{host}"), "backup", "create", "--to", "az://b"]);
+    fails_with(command.envs([("AZURE_STORAGE_KEY", "AAAA"), ("KULA_BACKUP_PASSPHRASE", MARK)]), &["K0751"]);
+    assert!(asked.lock().unwrap().iter().any(|line| line.contains("/v1/status")));
 }
 
 #[test]

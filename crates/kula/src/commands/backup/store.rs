@@ -40,9 +40,11 @@ pub fn open_or_create(url: &str, options: &StoreOptions) -> Result<Repository, F
 /// Refuses a store that some member may not know, before anything is written to it. An old node could not say what is wrong.
 pub fn check_cluster(client: &Client, url: &str) -> Result<(), Failure> {
     let url = parsed(url)?;
-    // A store that every format knows needs no request.
-    if url.check_format(0).is_err() {
-        url.check_format(super::follow::cluster_format(client)?)?;
+    // A store that every format knows needs no request. If this role may not read the status, the node's own check remains.
+    if url.check_format(0).is_err()
+        && let Some(format) = client.ask("GET", "/v1/status", &[], b"")?.json(&client.at)?["format"].as_u64()
+    {
+        url.check_format(format)?;
     }
     Ok(())
 }
@@ -53,6 +55,10 @@ fn parsed(url: &str) -> Result<StoreUrl, Failure> {
 
 fn location(url: &str, options: &StoreOptions) -> Result<Location, Failure> {
     let mut location = Location::new(parsed(url)?, millis(options.store_timeout));
+    let is_in = |wanted: Cloud| matches!(location.url, StoreUrl::Bucket { cloud, .. } if cloud == wanted);
+    if (options.azure_identity && !is_in(Cloud::Azure)) || (options.google_identity && !is_in(Cloud::Google)) {
+        return Err(usage("--azure-identity is only for az://, and --google-identity only for gs://"));
+    }
     if let StoreUrl::Bucket { cloud, .. } = location.url {
         match cloud {
             Cloud::Amazon => location.s3 = Some(s3_settings(options.aws_role)?),
