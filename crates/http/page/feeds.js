@@ -17,7 +17,14 @@ const COLUMNS = [
   figure("Lag", ({ lag_ms }) => lag_ms, (ms) => (ms == null ? "unknown" : duration(ms))),
 ];
 
-export function showFeeds({ feeds = [], followers_unknown_at: unknown = [] }) {
-  show("#feeds .note", unknown.length > 0 && badge("warn", `no word from ${some(unknown, 3)}`));
-  showTable("feeds", COLUMNS, feeds, unknown.length > 0 ? "No open change feed is known." : "No change feed is open.");
+/** The members whose followers are missing. Before cluster format 6, a node asks no other. */
+export function unheard({ format, followers_unknown_at: unknown = [] }) {
+  if (unknown.length === 0) return false;
+  return format < 6 ? "of this node only, until kula upgrade finalize" : badge("warn", `no word from ${some(unknown, 2)}`);
+}
+
+export function showFeeds(status) {
+  const note = unheard(status);
+  show("#feeds .note", note);
+  showTable("feeds", COLUMNS, status.feeds ?? [], note ? "No open change feed is known." : "No change feed is open.");
 }

@@ -2,6 +2,7 @@
 
 import { addressOf } from "./address.js";
 import { badge, facts, html, show } from "./dom.js";
+import { unheard } from "./feeds.js";
 import { NONE, ago, bytes, cores, count, dateAndTime, percent, some } from "./format.js";
 
 /** The nodes begin their parts of one backup within seconds. A part that is older by more than this is of an earlier one. */
@@ -56,12 +57,13 @@ function newestBackup({ nodes, now_ms }) {
 }
 
 /** A follower reports to one member, so a member without an answer may know a newer time. */
-function restorable({ archive: { restorable_ms, all_restorable_ms, age_ms, is_old }, followers_unknown_at: unknown }) {
+function restorable(status) {
+  const { restorable_ms, all_restorable_ms, age_ms, is_old } = status.archive;
   const warning = (words) => html("small", {}, badge("warn", words));
   return [
     restorable_ms ? [ago(age_ms), html("small", {}, dateAndTime(restorable_ms))] : "None known",
     is_old && warning("the archive is behind"),
     (all_restorable_ms ?? 0) < (restorable_ms ?? 0) && warning("not for all keyspaces"),
-    unknown.length > 0 && warning(`no word from ${some(unknown, 2)}`),
+    html("small", {}, unheard(status)),
   ];
 }

@@ -85,7 +85,7 @@ function diskTotal({ disk_bytes, memtable_bytes }, nodes) {
   return [
     bytes(disk_bytes + indexBytes),
     indexBytes > 0 && html("small", {}, `${bytes(indexBytes)} of it in indexes and views`),
-    untold.length > 0 && html("small", {}, `without any indexes on ${some(untold, 2)}`),
+    untold.length > 0 && html("small", {}, `indexes on ${some(untold, 2)} are not counted`),
     html("small", {}, `and ${bytes(memtable_bytes)} in memtables`),
   ];
 }

@@ -59,7 +59,9 @@ impl Operator {
         let _place = self.sources.diagnostics.0.try_acquire().map_err(|_| Gap::Busy)?;
         let deadline = parts.clock.mono().after(limits::DIAGNOSTICS_TIMEOUT);
         let mut answers = parts.peers.ask_all([node], &AskDiagnostics, deadline).await;
-        answers.remove(&node).ok_or(Gap::Silent)?.map_err(Gap::of)
+        // At this format every node knows the verb, so a dropped question means that the connection broke.
+        let gap = |error| if Gap::of(error) == Gap::Unreachable { Gap::Unreachable } else { Gap::Silent };
+        answers.remove(&node).ok_or(Gap::Silent)?.map_err(gap)
     }
 
     pub(crate) async fn own_diagnostics(&self) -> Blob {

@@ -125,7 +125,7 @@ fn shown_to(name: String, may_read: impl Fn(&str, &str) -> bool) -> String {
     let (item, _) = name.split_once(" with ").unwrap_or_default();
     match item.rsplit(' ').next().and_then(|table| table.split_once('.')) {
         Some((keyspace, table)) if may_read(keyspace, table) => name,
-        _ => format!("{item} with a key that needs SELECT"),
+        _ => format!("{item} with a key that this role may not read"),
     }
 }
 
@@ -135,7 +135,6 @@ pub(crate) fn key_text(table: &kula_schema::Table, values: &[impl AsRef<[u8]>]) 
     let equal = columns.map(|(column, value)| {
         format!("{} = {}", column.name, to_literal(&column.ty, value.as_ref()).unwrap_or_default())
     });
-
     Vec::from_iter(equal).join(" AND ").chars().take(KEY_CHARS_MAX).map(printable).collect()
 }
 
@@ -159,6 +158,6 @@ mod tests {
         let name = "the static row of shop.carts with id = 'of shop.open with 7'";
         assert_eq!(shown_to(name.into(), |keyspace, table| (keyspace, table) == ("shop", "carts")), name);
         let hidden = shown_to(name.into(), |_, table| table == "open");
-        assert_eq!(hidden, "the static row of shop.carts with a key that needs SELECT");
+        assert_eq!(hidden, "the static row of shop.carts with a key that this role may not read");
     }
 }

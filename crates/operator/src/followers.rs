@@ -99,7 +99,7 @@ impl Followers {
             restorable_ms,
             age_ms: restorable_ms.map(age),
             all_restorable_ms,
-            is_old: age(restorable_ms.unwrap_or(since)) > millis(limits::RESTORABLE_OLD),
+            is_old: age(restorable_ms.unwrap_or(since).max(since)) > millis(limits::RESTORABLE_OLD),
         });
         Followers { archive, feeds, followers_unknown_at }
     }
@@ -114,7 +114,11 @@ impl Followers {
             }
             _ => return None,
         };
-        Some(format!("{what}; see the output of kula backup follow ({})", codes::NOT_RESTORABLE.code))
+        let unheard = match self.followers_unknown_at.as_slice() {
+            [] => String::new(),
+            names => format!(", but {} may know more", crate::survey::listed(names)),
+        };
+        Some(format!("{what}{unheard}; see the output of kula backup follow ({})", codes::NOT_RESTORABLE.code))
     }
 }
 
@@ -168,7 +172,9 @@ mod tests {
         assert!(warning(member("n1", None, &[]), Some(0)).contains("no restorable time"));
         let partial = NodeFollowers { restorable_ms: Some(599_000), ..NodeFollowers::default() };
         assert!(warning(("n1".into(), Some(partial)), Some(0)).contains("some keyspaces"));
-        for (restorable, since) in [(Some(0), None), (None, Some(599_000)), (Some(599_000), Some(0))] {
+        for (restorable, since) in
+            [(Some(0), None), (Some(0), Some(599_000)), (None, Some(599_000)), (Some(599_000), Some(0))]
+        {
             assert_eq!(warning(member("n1", restorable, &[]), since), "");
         }
     }

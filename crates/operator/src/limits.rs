@@ -57,7 +57,7 @@ pub const GATHER_TIMEOUT: Duration = Duration::from_secs(1);
 pub const DIAGNOSTICS_TIMEOUT: Duration = Duration::from_secs(5);
 /// Parts of bundles that a node makes or relays at once. Each has a node's metrics, and up to 4 MiB of its log.
 pub const DIAGNOSTICS_MAX: usize = 32;
-/// Age of the newest restorable time from which a status warns, as the alert `KulaRestorableTimeOld` does.
+/// Age of the newest restorable time from which a status warns. A follower reports every few seconds.
 pub const RESTORABLE_OLD: Duration = Duration::from_secs(300);
 /// Groups of CQL connections that a node lists. The connections of the quietest further ones are counted.
 pub const CLIENT_GROUPS_MAX: usize = 128;

@@ -553,7 +553,7 @@ pub enum Config {
         #[arg(long)]
         insecure: bool,
     },
-    /// Show the settings that a node would start with here; with --at, those in force at that node
+    /// Show the settings that a node would start with here; with --at (not KULA_AT), those in force at that node
     Show {
         /// Configuration file (TOML)
         #[arg(long, value_name = "FILE")]

@@ -11,7 +11,7 @@ use kula_types::span::micros_text;
 const STATEMENTS_MAX: usize = 5;
 
 pub fn page(UsageReport { usage, most_tombstones, details: of_table, .. }: &UsageReport, is_detailed: bool) -> String {
-    let index_bytes = of_table.iter().flat_map(|it| &it.nodes).filter_map(|node| node.index_bytes).sum();
+    let index_bytes: u64 = of_table.iter().flat_map(|it| &it.nodes).filter_map(|node| node.index_bytes).sum();
     let mut parts =
         if is_detailed { usage.tables.iter().map(|it| details(it, index_bytes)).collect() } else { overview(usage) };
     parts.extend((!most_tombstones.is_empty()).then(|| tombstones(most_tombstones)));
@@ -19,6 +19,8 @@ pub fn page(UsageReport { usage, most_tombstones, details: of_table, .. }: &Usag
         (!usage.silent.is_empty())
             .then(|| format!("the figures lack {}, which gave no answer", usage.silent.join(", "))),
     );
+    let untold = of_table.iter().flat_map(|it| &it.nodes).filter(|node| index_bytes > 0 && node.index_bytes.is_none());
+    parts.extend(untold.map(|node| format!("indexes on {} are not counted", node.name)));
     parts.join("\n\n")
 }
 

@@ -35,9 +35,9 @@ fn a_bundle_of_a_secure_cluster_has_every_node_and_no_canary() {
     for line in ["put canary-key canary-value", "get canary-none", "get --table kv.canary k", "flush"] {
         run(&mut cluster.kula(line));
     }
-    let store = cluster.0.directory.join("canary-store");
+    let store = format!("file://{}/canary-store", cluster.0.directory.canonicalize().unwrap().display());
     succeeds(cluster.kula("backup create --to").arg(store).env("AWS_SECRET_ACCESS_KEY", "canary-secret"));
-    wait_for("canaries in the log", HANG, || cluster.log(1).contains("canary-store"));
+    wait_for("canaries in the log", HANG, || cluster.log(1).contains("canary_role"));
 
     let file = cluster.0.directory.join("bundle.json");
     let mut command = cluster.kula("--user canary_role doctor --bundle");
@@ -69,7 +69,7 @@ fn any_node_shows_all_followers_and_a_bundle_names_the_node_that_is_missing() {
     let mut consumer = TcpStream::connect((cluster.node(2).address.as_str(), 7080)).unwrap();
     write!(consumer, "GET /changes/shop/carts HTTP/1.1\r\nHost: {}\r\n\r\n", cluster.node(2).address).unwrap();
     wait_for("the feed's lag", HANG, || status()["feeds"][0]["lag_ms"].is_u64());
-    let store = sandboxes.home.directory.join("store");
+    let store = format!("file://{}/store", sandboxes.home.directory.canonicalize().unwrap().display());
     let mut follow = kula(cluster.node(3), "backup follow --to");
     let follower = Ended(follow.arg(&store).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap());
     wait_for("the archive", HANG, || status()["archive"].is_object());

@@ -25,9 +25,14 @@ fn allows(place: &str, name: &str) -> bool {
 pub fn of_node(document: &Value) -> Value {
     let list = |name: &str| document[name].as_array().into_iter().flatten();
     let metrics = document["metrics"].as_str().unwrap_or_default().lines().filter(|line| !line.starts_with('#'));
+    let mut status = document["status"].clone();
+    if let Some(feeds) = status.get_mut("feeds").and_then(Value::as_array_mut) {
+        // Every status lists all feeds of the cluster, and the bundle needs each once.
+        feeds.retain(|feed| feed["node"] == document["mailboxes"]["node"]);
+    }
     json!({
         "name": document["mailboxes"]["node"].as_str(),
-        "status": fields("status", &document["status"]),
+        "status": fields("status", &status),
         "settings": Vec::from_iter(list("settings").map(setting)),
         "metrics": Vec::from_iter(metrics.map(metric)),
         "mailboxes": fields("mailboxes", &document["mailboxes"]["actors"]),
@@ -61,7 +66,8 @@ fn withheld(value: &Value) -> Value {
     let of_kula = words.filter_map(codes::find).map(|code| format!(", {}", code.code));
     let numbers = text.split("(os error ").skip(1).filter_map(|rest| rest.split_once(')')?.0.parse::<u8>().ok());
     let of_system = numbers.filter(|number| *number <= ERRNO_MAX).map(|number| format!(", os error {number}"));
-    format!("[withheld{}]", String::from_iter(BTreeSet::from_iter(of_kula.chain(of_system)))).into()
+    let panic = if text.starts_with("\"panicked") { ", panicked" } else { "" };
+    format!("[withheld{panic}{}]", String::from_iter(BTreeSet::from_iter(of_kula.chain(of_system)))).into()
 }
 
 fn setting(setting: &Value) -> Value {
@@ -121,6 +127,7 @@ mod tests {
     fn a_withheld_text_keeps_only_its_error_codes() {
         let text = json!("K0301: the key K9876 (os error 4242) found no room (os error 28)");
         assert_eq!(withheld(&text), "[withheld, K0301, os error 28]");
+        assert_eq!(withheld(&json!("panicked: canary")), "[withheld, panicked]");
     }
 
     #[test]

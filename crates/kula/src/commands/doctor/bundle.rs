@@ -29,6 +29,9 @@ const NODES_AT_ONCE: usize = kula_operator::limits::DIAGNOSTICS_MAX / 2;
 const COLLECTION_MAX: Duration = Duration::from_secs(60);
 
 pub fn run(path: &Path, is_json: bool, global: &Global) -> Result<Verdict, Failure> {
+    if path == Path::new("-") {
+        return Err(Failure::Usage("--bundle takes the name of a file, not -".into()));
+    }
     let source = Source::new(Client::new(global)?, global.timeout)?;
     let (own, ring) = (source.own()?, allowed::fields("ring", &source.ring));
     let unwritable = || format!("cannot write {}", path.display());
@@ -52,7 +55,7 @@ pub fn run(path: &Path, is_json: bool, global: &Global) -> Result<Verdict, Failu
     let mut bundle = json!({ "bundle": 1, "made": made, "missing": missing, "ring": ring });
     bundle["nodes"] = nodes.into();
     let text = format!("{bundle:#}\n");
-    file.write_all(text.as_bytes()).with_context(unwritable)?;
+    overwrite(&mut file, &text).with_context(unwritable)?;
     if is_json {
         outln!(
             "{}",
@@ -64,8 +67,16 @@ pub fn run(path: &Path, is_json: bool, global: &Global) -> Result<Verdict, Failu
     Ok(if missing.is_empty() { Verdict::Ok } else { Verdict::Degraded })
 }
 
+fn overwrite(file: &mut File, text: &str) -> std::io::Result<()> {
+    if file.metadata()?.is_file() {
+        file.set_len(0)?;
+    }
+    file.write_all(text.as_bytes())
+}
+
+/// An earlier bundle keeps its content, because the collection may yet be interrupted.
 fn create(path: &Path) -> std::io::Result<File> {
-    File::options().write(true).create(true).truncate(true).mode(0o600).open(path)
+    File::options().write(true).create(true).truncate(false).mode(0o600).open(path)
 }
 
 /// The rows of a node's status about other nodes. Those that are up come first, so that frozen ones cannot use up their time.
@@ -108,15 +119,17 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_frozen_rack_of_a_hundred_nodes_costs_no_other_node_its_part() {
+    fn a_frozen_rack_of_a_hundred_nodes_is_asked_last_and_not_awaited() {
         let row = |number: u32| json!({ "name": number, "state": "up", "stage": (number % 3 != 1).then_some("ready") });
         let own = json!({ "mailboxes": { "node": 0 }, "status": { "nodes": Vec::from_iter((0..100).map(row)) } });
-        let answer = |node: &Value| {
-            while node["stage"].is_null() {
+        let is_frozen = |node: &Value| node["stage"].is_null();
+        let answers = in_parallel(other_nodes(&own), COLLECTION_MAX, is_frozen).unwrap();
+        assert_eq!(answers, [vec![Some(false); 66], vec![Some(true); 33]].concat());
+        let never = |_: &Value| -> bool {
+            loop {
                 std::thread::park();
             }
         };
-        let answers = in_parallel(other_nodes(&own), Duration::from_secs(2), answer).unwrap();
-        assert_eq!((answers.len(), answers.iter().flatten().count()), (99, 66));
+        assert_eq!(in_parallel(other_nodes(&own), Duration::ZERO, never).unwrap(), [None; 99]);
     }
 }
