@@ -79,7 +79,7 @@ pub struct Health {
 )]
 pub struct Doctor {
     /// Instead of checking, write all nodes' status, settings, metrics, mailboxes and recent logs to a JSON file for a
-    /// bug report, without secrets, keys or values; asks the cluster of --at
+    /// bug report, without secrets, keys or values; asks the cluster of --at; - is standard output
     #[arg(long, value_name = "FILE", conflicts_with_all = ["Node", "watch"])]
     pub bundle: Option<PathBuf>,
     #[command(flatten)]

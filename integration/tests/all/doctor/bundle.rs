@@ -85,10 +85,13 @@ fn any_node_shows_all_followers_and_a_bundle_names_the_node_that_is_missing() {
     drop(consumer);
     wait_for("the feed's end", HANG, || status()["feeds"] == json!([]));
 
+    let piped = json_of(&mut kula(cluster.node(2), "doctor --bundle -"));
+    assert_eq!(piped["nodes"].as_array().unwrap().len(), 3);
     cluster.kill(3);
     let file = sandboxes.home.directory.join("bundle.json");
     let (code, said) = run(kula(cluster.node(1), "doctor --bundle").arg(&file));
     assert!(code == Some(3) && said.contains("missing n3") && said.contains("2 of 3 nodes"), "{said}");
+    assert!(!said.contains("finalize"), "{said}");
     let bundle: Value = serde_json::from_slice(&fs::read(file).unwrap()).unwrap();
     assert_eq!(
         [each(&bundle["nodes"], "name"), each(&bundle["missing"], "name")],

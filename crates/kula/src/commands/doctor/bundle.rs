@@ -29,13 +29,11 @@ const NODES_AT_ONCE: usize = kula_operator::limits::DIAGNOSTICS_MAX / 2;
 const COLLECTION_MAX: Duration = Duration::from_secs(60);
 
 pub fn run(path: &Path, is_json: bool, global: &Global) -> Result<Verdict, Failure> {
-    if path == Path::new("-") {
-        return Err(Failure::Usage("--bundle takes the name of a file, not -".into()));
-    }
     let source = Source::new(Client::new(global)?, global.timeout)?;
     let (own, ring) = (source.own()?, allowed::fields("ring", &source.ring));
     let unwritable = || format!("cannot write {}", path.display());
-    let mut file = create(path).with_context(unwritable)?;
+    let is_stdout = ["-", "/dev/stdout"].map(Path::new).contains(&path);
+    let mut file = (!is_stdout).then(|| create(path)).transpose().with_context(unwritable)?;
     let others = other_nodes(&own);
     let fetch = move |node: &Value| source.of(node).map(|document| allowed::of_node(&document));
     let answers = in_parallel(others.clone(), COLLECTION_MAX, fetch).context("cannot start a thread")?;
@@ -55,8 +53,12 @@ pub fn run(path: &Path, is_json: bool, global: &Global) -> Result<Verdict, Failu
     let mut bundle = json!({ "bundle": 1, "made": made, "missing": missing, "ring": ring });
     bundle["nodes"] = nodes.into();
     let text = format!("{bundle:#}\n");
-    overwrite(&mut file, &text).with_context(unwritable)?;
-    if is_json {
+    if let Some(file) = &mut file {
+        overwrite(file, &text).with_context(unwritable)?;
+    }
+    if is_stdout {
+        outln!("{}", text.trim_end());
+    } else if is_json {
         outln!(
             "{}",
             json!({ "file": path.to_string_lossy(), "bytes": text.len(), "nodes": answered, "missing": missing })
