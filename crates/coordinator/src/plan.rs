@@ -161,6 +161,16 @@ impl Plan {
         self.owners.iter().position(|owner| owner.node == witness)
     }
 
+    /// Lets later plans of this request take no fallbacks, if the owners that have not failed are enough for its level.
+    pub fn renounce_fallbacks(&mut self) -> bool {
+        let may_serve = |owner: &Owner| match owner.outcome {
+            ReplicaOutcome::NotAsked | ReplicaOutcome::Waiting => !owner.suspected,
+            _ => matches!(owner.outcome, ReplicaOutcome::Applied | ReplicaOutcome::Data | ReplicaOutcome::Digest),
+        };
+        self.is_strict |= self.tally(|owner| owner.stands_for.is_none() && may_serve(owner)) >= self.need;
+        self.is_strict
+    }
+
     fn strictly(self) -> Plan {
         Plan { fallbacks: Vec::new(), is_strict: true, ..self }
     }

@@ -446,6 +446,7 @@ scripts!(
     sloppy_write,
     sloppy_counts_once,
     sloppy_read,
+    sloppy_slow_owner,
     write_any,
     write_dated_by_driver,
 );

@@ -623,6 +623,10 @@ impl Reading {
             return self.read_whole(turn);
         }
         if self.is_unknown() {
+            // A fallback may merely have overtaken a slow owner.
+            if self.plan.renounce_fallbacks() {
+                return self.again(turn);
+            }
             let (need, alive, replicas) = (self.plan.need, self.plan.served(), self.plan.reports(turn.view));
             return self.fail(turn, CoordinatorError::Unavailable { need, alive, replicas });
         }
