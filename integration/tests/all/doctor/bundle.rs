@@ -1,7 +1,6 @@
 //! `kula doctor --bundle`, and the views of followers, tables and settings that go into it.
 
 use crate::{
-    backup::json_of,
     cluster::{Cluster, Sandboxes, wait_for},
     harness::{HANG, Node, Sandbox},
     restore_table::{kula, script},
@@ -18,6 +17,10 @@ const SHOP: &str = "
         WITH cdc = true AND comment = 'canary''s comment' AND default_time_to_live = 600;
     CREATE INDEX ON shop.carts (v)";
 const INSERT: &str = "INSERT INTO shop.carts (id, v) VALUES ('canary-\u{202e}key', 'canary-value');";
+
+fn json_of(command: &mut std::process::Command) -> Value {
+    serde_json::from_str(&succeeds(command)).unwrap()
+}
 
 fn each(list: &Value, key: &str) -> Value {
     list.as_array().unwrap().iter().map(|item| item[key].clone()).collect()
