@@ -17,6 +17,8 @@ const SHOP: &str = "
         WITH cdc = true AND comment = 'canary''s comment' AND default_time_to_live = 600;
     CREATE INDEX ON shop.carts (v)";
 const INSERT: &str = "INSERT INTO shop.carts (id, v) VALUES ('canary-\u{202e}key', 'canary-value');";
+const SECRETS: [(&str, &str); 2] =
+    [("KULA_BACKUP_PASSPHRASE", "a long canary-passphrase"), ("AWS_SECRET_ACCESS_KEY", "canary-secret")];
 
 fn json_of(command: &mut std::process::Command) -> Value {
     serde_json::from_str(&succeeds(command)).unwrap()
@@ -39,7 +41,7 @@ fn a_bundle_of_a_secure_cluster_has_every_node_and_no_canary() {
         run(&mut cluster.kula(line));
     }
     let store = format!("file://{}/canary-store", cluster.0.directory.canonicalize().unwrap().display());
-    succeeds(cluster.kula("backup create --to").arg(store).env("AWS_SECRET_ACCESS_KEY", "canary-secret"));
+    succeeds(cluster.kula("backup create --to").arg(store).envs(SECRETS));
     wait_for("canaries in the log", HANG, || cluster.log(1).contains("canary_role"));
 
     let file = cluster.0.directory.join("bundle.json");
@@ -74,13 +76,15 @@ fn any_node_shows_all_followers_and_a_bundle_names_the_node_that_is_missing() {
     wait_for("the feed's lag", HANG, || status()["feeds"][0]["lag_ms"].is_u64());
     let store = format!("file://{}/store", sandboxes.home.directory.canonicalize().unwrap().display());
     let mut follow = kula(cluster.node(3), "backup follow --to");
+    follow.envs(SECRETS);
     let follower = Ended(follow.arg(&store).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap());
     wait_for("the archive", HANG, || status()["archive"].is_object());
     drop(follower);
     let headers = [("Content-Type", "application/json")];
-    let told = cluster.node(3).ask("POST", "/v1/backups/restorable", &headers, br#"{"time":1000000000000000}"#);
+    let told =
+        cluster.node(3).ask("POST", "/v1/backups/restorable", &headers, br#"{"time":1000000000000000,"partial":true}"#);
     assert!(told.status < 300, "{}", told.text());
-    let lines = ["feed: shop.carts at n2, following, lag", "is 2001-09-09T01:46:40Z", "warning: the newest restorable"];
+    let lines = ["feed: shop.carts at n2, following, lag", "is 2001-09-09T01:46:40Z", "warning: some keyspaces"];
     wait_for("the lines of the status", HANG, || {
         let (_, page) = run(&mut kula(cluster.node(1), "status"));
         lines.iter().all(|line| page.contains(line))
