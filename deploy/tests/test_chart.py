@@ -81,7 +81,7 @@ class Pods(unittest.TestCase):
                 run("kubernetes-validate", "--strict", "--quiet", file.name)
 
     def test_a_quota_that_admits_the_nodes_admits_every_container(self):
-        plain = [(DEPLOY / "kubernetes" / name).read_text() for name in ("kula.yaml", "backup.yaml")]
+        plain = [(DEPLOY / "kubernetes" / name).read_text() for name in ("kula.yaml", "backup.yaml", "rollout.yaml")]
         limits = ("{}", "{cpu: 2}", "{memory: 4Gi}", "{cpu: 2, memory: 4Gi}")
         installations = [render(ALL_PODS, values=f"resources: {{limits: {one}}}") for one in limits]
         for objects in [*installations, dict(enumerate(yaml.safe_load_all("---\n".join(plain))))]:

@@ -363,7 +363,10 @@ def manifests():
     run("./kula", "cert", "issue", "client", "rollout")
     secret("kula-rollout-certs", "--from-file=kula-certs/clients/rollout")
     folder = ROOT / "deploy/kubernetes"
-    kubectl("apply", *(f"--filename={folder / name}.yaml" for name in ("kula", "autoscale", "backup")))
+    kubectl("apply", *(f"--filename={folder / name}.yaml" for name in ("kula", "autoscale", "backup", "rollout")))
+    kubectl("patch", "statefulset/kula", "-p", '{"spec":{"updateStrategy":{"type":"OnDelete","rollingUpdate":null}}}')
+    kubectl("apply", f"--filename={folder}/kula.yaml")
+    assert items("statefulsets")["kula"]["spec"]["updateStrategy"] == {"type": "OnDelete"}
     kubectl("patch", "statefulset/kula", "--patch-file", str(folder / "autoscale.patch.yaml"))
     container = {"name": "kula", "resources": SMALL, "env": [{"name": "KULA_AUTOSCALE_MIN_NODES", "value": "4"}]}
     patch = {"spec": {"template": {"spec": {"affinity": None, "containers": [container]}}}}
