@@ -81,6 +81,7 @@ pub enum Work {
 
 #[derive(Clone, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "snake_case")]
+#[allow(clippy::large_enum_variant, reason = "a job has only one")]
 pub enum TableSource {
     Backup {
         store: StoreAccess,
