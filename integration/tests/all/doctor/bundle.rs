@@ -9,7 +9,7 @@ use crate::{
 };
 use kula_cql::client::Config;
 use serde_json::{Value, json};
-use std::{fs, io::Write, net::TcpStream, process::Stdio};
+use std::{fs, io::Write, net::TcpStream};
 
 const SHOP: &str = "
     CREATE KEYSPACE shop WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3};
@@ -75,12 +75,8 @@ fn any_node_shows_all_followers_and_a_bundle_names_the_node_that_is_missing() {
     let mut consumer = TcpStream::connect((cluster.node(2).address.as_str(), 7080)).unwrap();
     write!(consumer, "GET /changes/shop/carts HTTP/1.1\r\nHost: {}\r\n\r\n", cluster.node(2).address).unwrap();
     wait_for("the feed's lag", HANG, || status()["feeds"][0]["lag_ms"].is_u64());
-    let store = format!("file://{}/store", sandboxes.home.directory.canonicalize().unwrap().display());
-    let mut follow = kula(cluster.node(3), "backup follow --to");
-    follow.envs(SECRETS);
-    let follower = Ended(follow.arg(&store).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap());
+    succeeds(&mut kula(cluster.node(3), "backup archive --all"));
     wait_for("the archive", HANG, || status()["archive"].is_object());
-    drop(follower);
     let headers = [("Content-Type", "application/json")];
     let told =
         cluster.node(3).ask("POST", "/v1/backups/restorable", &headers, br#"{"time":1000000000000000,"partial":true}"#);
@@ -108,15 +104,6 @@ fn any_node_shows_all_followers_and_a_bundle_names_the_node_that_is_missing() {
     let relayed = cluster.node(1).get("/v1/diagnostics?node=n2").json();
     assert_eq!(relayed["mailboxes"]["node"], "n2");
     assert!(relayed["status"]["followers_unknown_at"].as_array().unwrap().contains(&json!("n3")));
-}
-
-/// A process that ends with the test, also if that fails.
-struct Ended(std::process::Child);
-
-impl Drop for Ended {
-    fn drop(&mut self) {
-        drop((self.0.kill(), self.0.wait()));
-    }
 }
 
 #[test]
