@@ -371,6 +371,8 @@ def manifests():
     container = {"name": "kula", "resources": SMALL, "env": [{"name": "KULA_AUTOSCALE_MIN_NODES", "value": "4"}]}
     patch = {"spec": {"template": {"spec": {"affinity": None, "containers": [container]}}}}
     kubectl("patch", "statefulset/kula", "--patch", json.dumps(patch))
+    # A pod with the original requests can fill the machine, and leave no room for the rollout.
+    kubectl("delete", "pods", "--all")
     wait_for_size(4)
     write_rows()
     kula("role", "create", "rollout", "--login")
