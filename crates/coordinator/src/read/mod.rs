@@ -5,6 +5,7 @@
 //! read answers only when R owners hold what it shows, so quorum reads are monotonic (P3). If an owner is slow, another
 //! is asked as well (a hedge), and any R answers are enough.
 
+mod fallbacks;
 mod hedge;
 mod line;
 mod narrowed;
@@ -22,7 +23,7 @@ use crate::{
     plan::{ByOwner, Owner, Plan},
     report::ReplicaOutcome,
     rows::{Gathered, RowsReading},
-    siblings::{ShownSiblings, covers, exists, shown_siblings},
+    siblings::{ShownSiblings, covers, shown_siblings},
     speed::Order,
     turn::{Pending, Request, Turn},
 };
@@ -604,16 +605,6 @@ impl Reading {
         }
     }
 
-    /// Whether nothing was found by too few owners to say "not found". Fallbacks do not count here: they have only
-    /// writes from the time when an owner was away.
-    fn is_unknown(&self) -> bool {
-        // Some rows of a page may be unknown although others were found. The rows of a typed table are one value.
-        let is_paged = self.purpose.limit() != SliceLimit::NONE && !self.plan.table.kind.is_typed();
-        self.plan.has_fallbacks()
-            && self.plan.served() < self.plan.need
-            && (is_paged || !exists(&self.joined, &self.plan.table, self.visible_at))
-    }
-
     /// Answers the client, after fetching the bodies of siblings that the answer shows and that are not here yet.
     fn finish(mut self: Box<Self>, turn: &mut Turn<'_, '_>) -> Option<Pending> {
         if let Purpose::FindRecord { .. } | Purpose::Highest { .. } = self.purpose {
@@ -623,12 +614,7 @@ impl Reading {
             return self.read_whole(turn);
         }
         if self.is_unknown() {
-            // A fallback may merely have overtaken a slow owner.
-            if self.plan.renounce_fallbacks() {
-                return self.again(turn);
-            }
-            let (need, alive, replicas) = (self.plan.need, self.plan.served(), self.plan.reports(turn.view));
-            return self.fail(turn, CoordinatorError::Unavailable { need, alive, replicas });
+            return self.finish_unknown(turn);
         }
         let resolve_lww = match &self.purpose {
             Purpose::Answer { resolve_lww, .. } => *resolve_lww,
