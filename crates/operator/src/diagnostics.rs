@@ -1,6 +1,7 @@
 //! One node's status, settings, metrics, mailboxes and log in one document, which any other node relays.
 //!
 //! The document has what MONITOR may read at the node itself. `kula doctor --bundle` chooses what may leave the site.
+#![doc = include_str!("../../../docs/format/diagnostics.md")]
 
 use crate::{
     Operator, OperatorError,
