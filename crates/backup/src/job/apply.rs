@@ -15,7 +15,7 @@ use kula_lattice::{Mutation, Partition, RestoredGroup};
 use kula_placement::Ring;
 use kula_replica::{Origin, ReplicaError, Response};
 use kula_schema::Table;
-use kula_storage::engine::{TokenSet, sstable::TokenSpan};
+use kula_storage::engine::{ChangeQuery, ChangesFrom, TokenSet, sstable::TokenSpan};
 use kula_streaming::{
     bulk::{BulkWrite, by_shard},
     parts::parts,
@@ -142,7 +142,8 @@ impl<'a> Applier<'a> {
         self.send_batch(0)?;
         self.ring_version()?;
         self.context.flush()?;
-        report.outran_archive = self.outran_archive || shares.iter().any(|it| self.outruns_archive(it.target));
+        self.settle_archive(shares)?;
+        report.outran_archive = self.outran_archive;
         let left_out = if outlived > 0 {
             format!("; batch log records left out as past their grace: {outlived}")
         } else {
@@ -177,11 +178,28 @@ impl<'a> Applier<'a> {
         Ok(bytes)
     }
 
-    fn finish_group(&mut self, table: &Table) -> Result<(), BackupError> {
+    /// Waits once more after the last rows. A follower that has just died still counts, and could lose them without a warning.
+    fn settle_archive(&mut self, shares: &[Share<'_>]) -> Result<(), BackupError> {
+        let schema = self.node.schema.load();
+        let archived = Vec::from_iter(shares.iter().map(|it| it.target).filter(|table| schema.archives(table)));
+        let Some(first) = archived.first() else { return Ok(()) };
+        // The change log answers only once it has all acknowledged rows.
+        let (reply, page) = Reply::pair();
+        self.node.storage.read_changes(ChangeQuery::new(ChangesFrom::End, first.id, Token::MIN..=Token::MAX, 0), reply);
+        self.outran_archive |= self.context.waiting.until(page).is_err();
+        archived.into_iter().try_for_each(|table| self.wait_for_readers(table))
+    }
+
+    fn wait_for_readers(&mut self, table: &Table) -> Result<(), BackupError> {
         while self.node.storage.holds_restore_of(table.id) {
             self.context.pacer.wait_for("waits for the archive's follower or a consumer of the table's change feed")?;
         }
-        self.outran_archive |= self.outruns_archive(table);
+        self.outran_archive |= self.node.storage.outruns_archive(table.id) && self.node.schema.load().archives(table);
+        Ok(())
+    }
+
+    fn finish_group(&mut self, table: &Table) -> Result<(), BackupError> {
+        self.wait_for_readers(table)?;
         let attempt = table.restores().map(|(_, restore)| restore.began.micros()).max().unwrap_or(0);
         for mutation in std::mem::take(&mut self.group).finish(attempt.cast_unsigned()) {
             let Some(token) = Mutation::token_of(&mutation) else { unreachable!("the group has encoded the mutation") };
@@ -192,10 +210,6 @@ impl<'a> Applier<'a> {
             }
         }
         Ok(())
-    }
-
-    fn outruns_archive(&self, table: &Table) -> bool {
-        self.node.storage.outruns_archive(table.id) && self.node.schema.load().archives(table)
     }
 
     fn send_batch(&mut self, in_flight_max: usize) -> Result<(), BackupError> {
