@@ -12,6 +12,7 @@ use kula_disk::log::Position;
 use kula_types::{Mono, TableId};
 use slog::Logger;
 use std::{
+    collections::BTreeMap,
     mem,
     sync::{
         Arc, Mutex, PoisonError,
@@ -78,13 +79,13 @@ pub(super) struct Backlog {
     queued: AtomicUsize,
     /// As `ChangeLog::lagging_tables`.
     lagging: Mutex<Vec<TableId>>,
-    /// As `ChangeLog::unfollowed_tables`.
-    unfollowed: Mutex<Vec<TableId>>,
+    /// The tables that `ChangeLog::unfollowed_tables` has named lately, and when. A trim removes the evidence before a restore asks.
+    unfollowed: Mutex<BTreeMap<TableId, Mono>>,
 }
 
 impl Backlog {
     pub fn outruns_archive(&self, table: TableId) -> bool {
-        self.unfollowed.lock().unwrap_or_else(PoisonError::into_inner).contains(&table)
+        self.unfollowed.lock().unwrap_or_else(PoisonError::into_inner).contains_key(&table)
     }
 
     pub fn holds_restore_of(&self, table: TableId) -> bool {
@@ -175,14 +176,18 @@ impl ChangeLogActor {
     }
 
     fn publish_lagging(&self) {
-        let lagging = self.log.lagging_tables();
+        let (now, lagging) = (self.clock.mono(), self.log.lagging_tables());
+        let mut unfollowed = self.backlog.unfollowed.lock().unwrap_or_else(PoisonError::into_inner);
+        unfollowed.retain(|_, named| now.since(*named) < limits::CHANGE_READER_PATIENCE);
+        unfollowed.extend(self.log.unfollowed_tables().into_iter().map(|table| (table, now)));
         *self.backlog.lagging.lock().unwrap_or_else(PoisonError::into_inner) = lagging;
-        *self.backlog.unfollowed.lock().unwrap_or_else(PoisonError::into_inner) = self.log.unfollowed_tables();
     }
 
     fn tick(&mut self, ctx: &mut KulaContext<Self>) {
         let now = self.clock.wall();
         self.log.age_readers(self.clock.mono());
+        // The trim may delete all rows that a reader has just ceased to hold.
+        self.publish_lagging();
         self.log.trim(now);
         self.publish_lagging();
         if let Some(cause) = self.log.take_break() {
