@@ -50,7 +50,7 @@ pub(crate) struct NodeFollowers {
 
 #[derive(Clone, Debug, Serialize)]
 pub struct Followers {
-    /// None while the archive is off.
+    /// The state of the archive; None while it is off.
     archive: Option<ArchiveView>,
     /// The feeds without a known lag come first, and then the one with the most lag.
     feeds: Vec<FeedView>,

@@ -80,7 +80,7 @@ impl StatefulSet {
     }
 }
 
-/// None for a pod that only shares the set's labels.
+/// The state of a pod; None for one that only shares the set's labels.
 fn pod_of(set: &Value, pod: &Value) -> Option<Pod> {
     let (metadata, status) = (&pod["metadata"], &pod["status"]);
     items(&metadata["ownerReferences"]).find(|owner| owner["uid"] == set["metadata"]["uid"])?;

@@ -35,7 +35,7 @@ pub struct OkToStop {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Loss {
-    /// None if the loss concerns the ring.
+    /// The keyspace; None if the loss concerns the ring.
     pub keyspace: Option<String>,
     /// The data centre of a local quorum.
     pub datacentre: Option<String>,
