@@ -73,6 +73,11 @@ backup:
   # For the pods of both.
   podAnnotations: {}
 
+rollout:
+  # A pod that restarts the nodes only when the cluster can spare them. Without it, Kubernetes restarts them as under the
+  # chart 0.3.0, and `kubectl rollout status` works for the StatefulSet.
+  enabled: true
+
 monitoring:
   # A PodMonitor and a PrometheusRule, for the Prometheus operator.
   enabled: false

@@ -1,3 +1,4 @@
+{{- if dig "rollout" "enabled" true .Values.AsMap }}
 {{- $name := .Release.Name }}
 {{- $labels := include "kula.labels" (list . "rollout") }}
 {{- $container := include "kula.container" . | fromYaml }}
@@ -112,4 +113,5 @@ metadata: {{ $metadata }}
 roleRef: {apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $name }}-prepare}
 subjects:
   - {kind: ServiceAccount, name: {{ $name }}-prepare, namespace: {{ quote .Release.Namespace }}}
+{{- end }}
 {{- end }}

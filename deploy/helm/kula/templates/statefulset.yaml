@@ -16,8 +16,14 @@ spec:
   serviceName: {{ $name }}
   # No node is ready until all founders run.
   podManagementPolicy: Parallel
+  {{- if dig "rollout" "enabled" true .Values.AsMap }}
   # The pod of rollout.yaml restarts the nodes. Kubernetes itself would stop a pod while another is down.
   updateStrategy: {type: OnDelete, rollingUpdate: null}
+  {{- else }}
+  updateStrategy: {type: RollingUpdate}
+  # Peers find a restarted pod only after the DNS cache, usually of 30 s, has dropped its old address.
+  minReadySeconds: 45
+  {{- end }}
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
   selector:
     matchLabels: {{- $labels | nindent 6 }}
