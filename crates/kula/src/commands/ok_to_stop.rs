@@ -1,5 +1,6 @@
 //! `kula ok-to-stop`: asks a node whether the cluster can do without some nodes.
 
+use super::tasks::list;
 use crate::{
     cli::{Global, OkToStop, Output},
     client::{Client, Failure},
@@ -12,9 +13,10 @@ use serde_json::{Value, json};
 pub fn run(wanted: &OkToStop, global: &Global) -> Result<Verdict, Failure> {
     let mut answer = ask(&Client::new(global)?, &wanted.nodes)?;
     if wanted.serving {
-        let away = items(&answer["absent"]).filter(|node| node["is_away"] == true && is_among(node, &wanted.nodes));
+        let away =
+            list(&answer["absent"]).iter().filter(|node| node["is_away"] == true && is_among(node, &wanted.nodes));
         let outside = |name: &Value| json!({ "name": name, "why": "is not a member", "is_away": true });
-        let absent = Vec::from_iter(away.cloned().chain(items(&answer["non_members"]).map(outside)));
+        let absent = Vec::from_iter(away.cloned().chain(list(&answer["non_members"]).iter().map(outside)));
         answer = json!({ "ok": absent.is_empty(), "absent": absent });
     }
     let (not, verdict) = if answer["ok"] == true { ("", Verdict::Ok) } else { ("NOT ", Verdict::Degraded) };
@@ -47,25 +49,25 @@ pub fn ask(client: &Client, nodes: &[String]) -> Result<Value, Failure> {
 /// The obstacles, the absent members and the warnings of an answer, a sentence each.
 pub fn reasons(answer: &Value) -> Vec<String> {
     let text = |value: &Value| value.as_str().unwrap_or_default().replace(char::is_control, " ");
-    let obstacles = items(&answer["obstacles"]).map(|loss| text(&loss["sentence"]));
-    let absent = items(&answer["absent"]).map(|node| format!("{} {}", text(&node["name"]), text(&node["why"])));
-    let warnings = items(&answer["warnings"]).map(|loss| format!("warning: {}", text(&loss["sentence"])));
+    let obstacles = list(&answer["obstacles"]).iter().map(|loss| text(&loss["sentence"]));
+    let absent = list(&answer["absent"]).iter().map(|node| format!("{} {}", text(&node["name"]), text(&node["why"])));
+    let warnings = list(&answer["warnings"]).iter().map(|loss| format!("warning: {}", text(&loss["sentence"])));
     obstacles.chain(absent).chain(warnings).collect()
 }
 
 /// A stricter answer for releases before 0.4.0, whose upgrade needs one too: a single node may stop while all others serve.
 fn from_status(status: &Value, names: &[String]) -> Result<Value, Failure> {
-    if let Some(name) = names.iter().find(|name| items(&status["nodes"]).all(|node| node["name"] != **name)) {
+    if let Some(name) = names.iter().find(|name| list(&status["nodes"]).iter().all(|node| node["name"] != **name)) {
         let (code, detail) = (codes::NO_SUCH_NODE.code, format!("no node is named {name:?}"));
         let (title, hint) = ("No such node", "kula ring: the names of the nodes");
         return Err(Failure::Problem(
             json!({ "code": code, "status": 404, "title": title, "detail": detail, "hint": hint }),
         ));
     }
-    let members = || items(&status["nodes"]).filter(|node| node["is_member"] == true);
+    let members = || list(&status["nodes"]).iter().filter(|node| node["is_member"] == true);
     let runs = |node: &&Value| node["stage"] == "ready";
     let running = members().filter(runs).count();
-    let serves = |node: &&Value| runs(node) && node["state"] == "up" && items(&node["seen_by"]).count() >= running;
+    let serves = |node: &&Value| runs(node) && node["state"] == "up" && list(&node["seen_by"]).len() >= running;
     let away = Vec::from_iter(members().filter(|node| !serves(node)));
     let is_named_running = members().filter(runs).any(|node| is_among(node, names));
     // Only the sentence tells of damage, full disks and incomplete ranges. "because" names keyspaces with few copies.
@@ -91,10 +93,6 @@ fn from_status(status: &Value, names: &[String]) -> Result<Value, Failure> {
 
 fn is_among(node: &Value, names: &[String]) -> bool {
     names.iter().any(|name| node["name"] == *name)
-}
-
-fn items(list: &Value) -> impl Iterator<Item = &Value> {
-    list.as_array().into_iter().flatten()
 }
 
 #[cfg(test)]

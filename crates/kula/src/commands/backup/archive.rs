@@ -76,17 +76,21 @@ fn confirm_removals(
     wanted: &ArchiveScope,
     global: &Global,
 ) -> Result<Vec<String>, Failure> {
-    let has = |scope: &ArchiveScope, name: &str| match scope {
-        ArchiveScope::Keyspaces(names) => names.iter().any(|it| it.as_str() == name),
-        scope => *scope == ArchiveScope::All && !kula_operator::SYSTEM_KEYSPACES.contains(&name),
-    };
     let all = client.expect("GET", "/v1/keyspaces", &[], b"")?.json(&client.at)?;
     let names = all["keyspaces"].as_array().into_iter().flatten().filter_map(|it| it["name"].as_str());
-    let removed = Vec::from_iter(names.filter(|name| has(present, name) && !has(wanted, name)).map(String::from));
+    let removed =
+        Vec::from_iter(names.filter(|name| includes(present, name) && !includes(wanted, name)).map(String::from));
     if !removed.is_empty() && *wanted != ArchiveScope::Off {
         confirm(global, &format!("--keyspace replaces the whole list; stop archiving {}", removed.join(", ")))?;
     }
     Ok(removed)
+}
+
+pub fn includes(scope: &ArchiveScope, keyspace: &str) -> bool {
+    match scope {
+        ArchiveScope::Keyspaces(names) => names.iter().any(|it| it.as_str() == keyspace),
+        scope => *scope == ArchiveScope::All && !kula_operator::SYSTEM_KEYSPACES.contains(&keyspace),
+    }
 }
 
 pub fn scope(is_all: bool, keyspaces: &[Name], is_off: bool, global: &Global) -> Result<Verdict, Failure> {

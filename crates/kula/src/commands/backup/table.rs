@@ -9,7 +9,7 @@ use crate::{
     client::{Client, Failure},
     exit::Verdict,
 };
-use kula_backup::{ArchiveScope, Backup, Goal, Report, TableRequest, TableRestore};
+use kula_backup::{Backup, Goal, Report, TableRequest, TableRestore};
 use kula_types::Name;
 use serde_json::json;
 use std::time::Duration;
@@ -159,10 +159,7 @@ fn restore(
 }
 
 fn warn_of_shared_logs(client: &Client, keyspace: &Name) {
-    let is_archived = |setting: archive::Setting| match setting.scope {
-        ArchiveScope::Keyspaces(names) => names.contains(keyspace),
-        scope => scope == ArchiveScope::All,
-    };
+    let is_archived = |setting: archive::Setting| archive::includes(&setting.scope, keyspace.as_str());
     if follow::cluster_format(client).is_ok_and(|format| format < BULK_FROM_FORMAT)
         && archive::Setting::of(client).is_ok_and(is_archived)
     {
