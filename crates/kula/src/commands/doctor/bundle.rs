@@ -41,7 +41,15 @@ pub fn run(path: &Path, is_json: bool, global: &Global) -> Result<Verdict, Failu
     let (mut nodes, mut missing) = (vec![allowed::of_node(&own)], Vec::new());
     for (node, answer) in others.iter().zip(answers) {
         match answer.unwrap_or_else(|| Err(format!("no answer within {} s", COLLECTION_MAX.as_secs()))) {
-            Ok(part) => nodes.push(part),
+            Ok(part) => {
+                if part["status"].is_null() {
+                    errln!(
+                        "note: the part of {} lacks its status, which took too long",
+                        printable(&part["name"].to_string())
+                    );
+                }
+                nodes.push(part);
+            }
             Err(why) => {
                 errln!("missing {}", printable(&format!("{}: {why}", node["name"].as_str().unwrap_or_default())));
                 missing.push(json!({ "name": node["name"], "why": why }));
