@@ -70,6 +70,11 @@ def follow_feed(cluster: Cluster, number: int) -> None:
     cluster.cql(f"DROP TABLE live.{table}")
 
 
+def change_settings(cluster: Cluster, number: int) -> None:
+    cluster.kula("config", "set", f"log.slow_statement={number + 1}s", "--node", cluster.nodes[number % 3].name)
+    cluster.kula("config", "unset", "log.slow_statement")
+
+
 def prepare(cluster: Cluster, number: int) -> None:
     session = cluster.first.cql()
     session.ask(EXECUTE, session.prepare(f"SELECT v FROM live.rows WHERE k = {number}") + QUORUM + b"\0")
@@ -230,6 +235,7 @@ KINDS = [
     Kind("feeds", follow_feed, 0.2, 4),
     Kind("prepared-drops", prepare_and_drop, 1, 10, measure_prepared),
     Kind("prepared", prepare, 5, 200),
+    Kind("settings", change_settings, 0.2, 4),
     Kind("restarts", restart, 0.1, 2),
     Kind("held-ranges", hold_ranges, 0, 1, begin=create_held),
     Kind("seals", wait_for_seal, 0, 3),

@@ -124,6 +124,24 @@ test("the held points of a node that fails stay, and its new ones are unknown", 
   assert.deepEqual([found.at_ms, found.cluster.hints, found.nodes[0].series.hints], [[20, 30, 40, 50], [6, 7, 8, 4], [2, 3, 4, null]]);
 });
 
+test("changed and differing settings come first, and running statements stay text", async () => {
+  await kula("config", "set", "log.slow_statement=2s");
+  const page = await open(await newTab(), "settings");
+  await sees(page, "#settings tbody tr:first-child", /^log\.slow_statement2sset for all nodeskula config set$/);
+  await inspect(page, "settings");
+  await kula("config", "unset", "log.slow_statement");
+  const differing = { key: "hints.rate", value: "1", origin: "file", changeable: true, elsewhere: [{ value: "2", origin: "node", nodes: ["n2"] }] };
+  const missing = [{ name: "n3", gap: "silent" }];
+  await page.route("**/v1/cluster/config", (route) => route.fulfill({ json: { node: "n1", settings: [differing], missing } }));
+  await page.dblclick("#pause");
+  await sees(page, "#settings tr", "2 on n2 (set by node)");
+  await sees(page, "#settings header", "No figures from n3");
+  const query = { id: "0123456789ab", node: "n1", age_us: 2500000, page: 3, is_write: false, role: null, address: "10.0.0.1", statement: "<img src=x>" };
+  await page.route("**/v1/cluster/queries", (route) => route.fulfill({ json: { queries: [query], omitted: 0, missing: [] } }));
+  await sees(await go(page, "statements"), "#queries tr", /^0123456789ab2\.50 s3n1–10\.0\.0\.1<img src=x>$/);
+  await inspect(page, "running-statements");
+});
+
 test("clients are listed with the driver that they name, as text, until they leave", async () => {
   const sockets = await Promise.all([1, 2].map(() => connectCql({ DRIVER_NAME: "<img src=x>", DRIVER_VERSION: "4.1", APPLICATION_NAME: "till" })));
   const page = await open(await newTab(), "clients");

@@ -32,6 +32,7 @@ mod subscriber;
 mod supervisor;
 mod tap;
 mod thread;
+mod tunables;
 
 // Exported with its derive, so that other crates need not depend on actix.
 pub use actix::Message;
@@ -47,7 +48,7 @@ pub use live_log::{LevelError, LevelOverride, LiveLog};
 pub use manual_restart::RestartError;
 pub use metrics::METRICS_CONTENT_TYPE;
 pub use nursery::{Nursery, NurseryError, NurseryRef};
-pub use observer::{Observer, ObserverConfig};
+pub use observer::{Observer, ObserverConfig, RescheduleLog};
 pub use prometheus_client::metrics::{counter::Counter, gauge::Gauge, histogram::Histogram};
 pub use rates::{Rate, Rates};
 pub use registry::Registry;
@@ -60,3 +61,4 @@ pub use subscriber::Subscriber;
 pub use supervisor::Supervisor;
 pub use tap::{Tap, TappedMessage};
 pub use thread::ActorThread;
+pub use tunables::{Packed, Tunable, Tunables};

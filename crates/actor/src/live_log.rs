@@ -6,7 +6,7 @@ use std::{
     collections::BTreeMap,
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
-        atomic::{AtomicBool, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -19,6 +19,8 @@ const ROOT: &str = "node";
 #[derive(Debug)]
 pub struct LiveLog {
     configured: Level,
+    /// The level of actors without an override, as `Level::as_usize` has it.
+    base: AtomicUsize,
     /// False while `overrides` is empty, so that the usual line needs no lock.
     has_overrides: AtomicBool,
     overrides: Mutex<BTreeMap<String, LevelOverride>>,
@@ -45,22 +47,35 @@ impl LiveLog {
     /// `configured` is the level of actors without an override.
     pub fn new(configured: Level) -> Self {
         let lines = Mutex::new(Backlog::new(limits::LOG_LINES_KEPT));
-        LiveLog { configured, has_overrides: AtomicBool::new(false), overrides: Mutex::default(), lines }
+        let base = AtomicUsize::new(configured.as_usize());
+        LiveLog { configured, base, has_overrides: AtomicBool::new(false), overrides: Mutex::default(), lines }
     }
 
+    /// The level with which the node was started. The audit keeps it, whatever an operator sets later.
     pub const fn configured(&self) -> Level {
         self.configured
+    }
+
+    /// The level of actors without an override.
+    pub fn base(&self) -> Level {
+        Level::from_usize(self.base.load(Relaxed)).unwrap_or(self.configured)
+    }
+
+    /// Replaces `base`, and ends the override of the whole node, which would hide the new level.
+    pub fn set_base(&self, level: Level) {
+        self.base.store(level.as_usize(), Relaxed);
+        self.reset_level(ROOT);
     }
 
     /// The level of an actor: that of its nearest ancestor with an override. `path` is called only if overrides exist.
     pub fn level<P: AsRef<str>>(&self, path: impl FnOnce() -> P) -> Level {
         if !self.has_overrides.load(Relaxed) {
-            return self.configured;
+            return self.base();
         }
         let path = path();
         let ancestors = std::iter::successors(Some(path.as_ref()), |path| Some(path.rsplit_once('/')?.0));
         let overrides = self.unexpired();
-        ancestors.chain([ROOT]).find_map(|path| overrides.get(path)).map_or(self.configured, |found| found.level)
+        ancestors.chain([ROOT]).find_map(|path| overrides.get(path)).map_or(self.base(), |found| found.level)
     }
 
     /// Sets the level of the actor at `path` and of those below it for `span`, in place of its earlier override.

@@ -15,7 +15,7 @@ use crate::{
     supervised,
     thread::ActorThread,
 };
-use actix::prelude::{Actor, AsyncContext};
+use actix::prelude::{Actor, AsyncContext, Handler, Message, SpawnHandle};
 use serde::Serialize;
 use slog::{KV, Logger, Record, Serializer, Value};
 use std::{fmt, time::Duration};
@@ -38,7 +38,13 @@ pub struct Observer {
     every: Duration,
     log: Logger,
     machine: MailboxLog,
+    next_write: Option<SpawnHandle>,
 }
+
+/// Announces a change of `Tunables::mailbox_every`, so that the log does not wait for the end of the old interval.
+#[derive(Message)]
+#[rtype(result = "()")]
+pub struct RescheduleLog;
 
 impl Observer {
     /// Makes the actor at path `observer`, which watches `registry`.
@@ -51,6 +57,7 @@ impl Observer {
             every,
             log: log.clone(),
             machine: MailboxLog::default(),
+            next_write: None,
         })
     }
 
@@ -61,13 +68,18 @@ impl Observer {
         });
     }
 
-    fn write_later(&self, ctx: &mut KulaContext<Observer>) {
-        ctx.run_later(self.every, |observer, ctx| {
+    fn write_later(&mut self, ctx: &mut KulaContext<Observer>) {
+        let every = self.registry.tunables().mailbox_every.get().unwrap_or(self.every);
+        if every.is_zero() {
+            return;
+        }
+        self.next_write = Some(ctx.run_later(every, |observer, ctx| {
+            observer.next_write = None;
             for line in observer.machine.step(observer.registry.mark_logged()) {
                 write(&observer.log, &line);
             }
             observer.write_later(ctx);
-        });
+        }));
     }
 }
 
@@ -76,13 +88,22 @@ impl Actor for Observer {
 
     fn started(&mut self, ctx: &mut Self::Context) {
         self.measure_later(ctx);
-        if !self.every.is_zero() {
-            self.write_later(ctx);
-        }
+        self.write_later(ctx);
     }
 }
 
 supervised!(Observer);
+
+impl Handler<RescheduleLog> for Observer {
+    type Result = ();
+
+    fn handle(&mut self, _: RescheduleLog, ctx: &mut Self::Context) {
+        if let Some(timer) = self.next_write.take() {
+            ctx.cancel_future(timer);
+        }
+        self.write_later(ctx);
+    }
+}
 
 /// Writes a line, as text and as key-value pairs.
 pub(crate) fn write(log: &Logger, line: &Line) {

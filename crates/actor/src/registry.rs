@@ -11,6 +11,7 @@ use crate::{
     stats::{Counts, Stats},
 };
 use kula_resources::{AccountReport, Memory, Pacer};
+use kula_types::TableId;
 use prometheus_client::metrics::{counter::Counter, gauge::Gauge, histogram::Histogram};
 use std::{
     collections::BTreeMap,
@@ -34,9 +35,13 @@ struct Shared {
     metrics: Mutex<Metrics>,
     usage: Arc<kula_usage::Usage>,
     rates: Arc<crate::Rates>,
+    tunables: Arc<crate::Tunables>,
     memory: OnceLock<Memory>,
     pacer: Pacer,
+    table_names: OnceLock<TableNames>,
 }
+
+type TableNames = Box<dyn Fn(TableId) -> Option<String> + Send + Sync>;
 
 /// A meter with the marks that rates are taken from.
 struct Metered {
@@ -62,8 +67,10 @@ impl Registry {
                 metrics: Mutex::default(),
                 usage: Arc::default(),
                 rates: Arc::default(),
+                tunables: Arc::default(),
                 memory: OnceLock::new(),
                 pacer: Pacer::default(),
+                table_names: OnceLock::new(),
             }),
         }
     }
@@ -76,6 +83,24 @@ impl Registry {
     /// The rates of the node's background work.
     pub fn rates(&self) -> &Arc<crate::Rates> {
         &self.shared.rates
+    }
+
+    /// The settings that an operator has replaced since the start.
+    #[doc(hidden)]
+    pub fn tunables(&self) -> &Arc<crate::Tunables> {
+        &self.shared.tunables
+    }
+
+    /// Lets the layers that know tables only by their ids name them in the log. Only the first call counts.
+    #[doc(hidden)]
+    pub fn name_tables_with(&self, names: impl Fn(TableId) -> Option<String> + Send + Sync + 'static) {
+        self.shared.table_names.get_or_init(|| Box::new(names));
+    }
+
+    /// `KEYSPACE.TABLE`; None for a table that the schema lacks, such as one of votes or guests.
+    #[doc(hidden)]
+    pub fn table_name(&self, table: TableId) -> Option<String> {
+        self.shared.table_names.get()?(table)
     }
 
     /// The pacer of the node's background work.

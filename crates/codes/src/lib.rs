@@ -85,6 +85,7 @@ codes! {
     ROLE_COMMAND = "K0153", Some(400), "role-command", "The command about roles is not valid";
     LOG_LEVEL = "K0170", Some(400), "log-level", "The log level cannot be set";
     RATE = "K0171", Some(400), "rate", "The rate cannot be set";
+    SETTING_CHANGE = "K0172", Some(400), "setting-change", "The settings cannot be changed in this way";
     // Health.
     NOT_READY = "K0201", Some(503), "not-ready", "The node is not ready";
     ACTOR_STUCK = "K0202", None, "actor-stuck", "A part of the node does not answer";
@@ -138,6 +139,8 @@ codes! {
     NO_SUCH_SNAPSHOT = "K0412", Some(404), "no-such-snapshot", "No such snapshot";
     PLAN_CONFLICT = "K0413", Some(409), "plan-conflict", "The plan does not fit";
     UPGRADE_UNFINISHED = "K0414", Some(409), "upgrade-unfinished", "Not every node runs the new release";
+    NO_SUCH_QUERY = "K0415", Some(404), "no-such-query", "No such statement is running";
+    QUERY_IS_WRITE = "K0416", Some(409), "query-is-write", "A write cannot be cancelled";
     NO_SUCH_ACTOR = "K0420", Some(404), "no-such-actor", "No such actor";
     ACTOR_NOT_RESTARTED = "K0421", Some(409), "actor-not-restarted", "The actor cannot be restarted";
     CHANGES_OFF = "K0430", Some(409), "changes-off", "The table's changes are not logged";
@@ -252,6 +255,7 @@ codes! {
     STATEMENT_UNPREPARED = "K1207", None, "statement-unprepared", "The statement must be prepared again";
     PAGING_STATE = "K1208", None, "paging-state", "The paging state is of another query";
     SYSTEM_TABLE = "K1209", None, "system-table", "A system table could not be created";
+    STATEMENT_CANCELLED = "K1210", None, "statement-cancelled", "An operator has cancelled the statement";
     STATEMENT_DEFINITION = "K1215", None, "statement-definition", "A definition cannot be made";
     STATEMENT_OPTION = "K1216", None, "statement-option", "An option of a keyspace or table is wrong";
     SYSTEM_KEYSPACE = "K1217", None, "system-keyspace", "A keyspace of the system cannot be changed";

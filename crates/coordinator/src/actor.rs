@@ -23,7 +23,7 @@ use crate::{
 use actix::prelude::{Actor, AsyncContext, Handler, SpawnHandle};
 use kula_actor::{
     ActorRef, ActorThread, ChildSpec, FanIn, KulaContext, Latencies, Lost, MailboxConfig, MailboxError, OnPanic,
-    Registry, Reply, Subscriber, child, supervised,
+    Registry, Reply, Subscriber, Tunables, child, supervised,
 };
 use kula_catalog::{CatalogActor, SchemaHandle};
 use kula_clock::{Clock, Entropy, Hlc};
@@ -38,6 +38,7 @@ use kula_usage::Access;
 use std::{
     mem,
     sync::{Arc, OnceLock},
+    time::Duration,
 };
 
 pub struct CoordinatorActor {
@@ -72,6 +73,7 @@ struct Parts {
     catalog: ActorRef<CatalogActor>,
     siblings: Siblings,
     retry_budget: RetryBudget,
+    tunables: Arc<Tunables>,
     metrics: Metrics,
     log: slog::Logger,
 }
@@ -118,6 +120,7 @@ pub struct Coordinators {
     schema: SchemaHandle,
     clock: Arc<dyn Clock>,
     config: CoordinatorConfig,
+    tunables: Arc<Tunables>,
     metrics: Metrics,
 }
 
@@ -164,6 +167,7 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> (Coordinators, Vec<ChildSpec>
             catalog: catalog.clone(),
             siblings: Arc::clone(&siblings),
             retry_budget: config.retry_budget,
+            tunables: registry.tunables().clone(),
             metrics: Metrics::new(registry, latencies.clone(), &path),
             log: log.new(slog::o!("actor" => path.to_string())),
         };
@@ -197,7 +201,8 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> (Coordinators, Vec<ChildSpec>
     gossip.subscribe(Subscriber::from(&handles[0]));
     let handles: Arc<[_]> = handles.into();
     assert!(siblings.set(Arc::clone(&handles)).is_ok(), "set once");
-    (Coordinators { me, peers, handles, replicas, ring, schema, clock, config, metrics }, specs)
+    let tunables = registry.tunables().clone();
+    (Coordinators { me, peers, handles, replicas, ring, schema, clock, config, tunables, metrics }, specs)
 }
 
 impl Coordinators {
@@ -214,9 +219,21 @@ impl Coordinators {
         &*self.clock
     }
 
-    /// The configuration, with the deadlines of requests whose clients give none.
+    /// The configuration of the node's start. An operator may have changed its timeouts since.
     pub fn config(&self) -> &CoordinatorConfig {
         &self.config
+    }
+
+    /// The timeout in force for a read whose client gives none.
+    #[inline]
+    pub fn read_timeout(&self) -> Duration {
+        self.tunables.read_timeout.get().unwrap_or(self.config.read_timeout)
+    }
+
+    /// The timeout in force for a write whose client gives none.
+    #[inline]
+    pub fn write_timeout(&self) -> Duration {
+        self.tunables.write_timeout.get().unwrap_or(self.config.write_timeout)
     }
 
     /// Whether this node reaches a majority of a key's replicas now.
@@ -496,6 +513,9 @@ impl CoordinatorActor {
         self.parts.peers.send_all(&mut self.to_peers);
         self.send_hints();
         self.machine.renew_if_spent(|| Minting::of(self.parts.me, draw(&*self.parts.entropy)));
+        if let Some(percent) = self.parts.tunables.retry_percent.get().and_then(|percent| percent.try_into().ok()) {
+            self.machine.set_retry_percent(percent);
+        }
         self.parts.metrics.in_hand(self.machine.in_flight(), self.machine.straggling());
         self.arm(ctx);
     }

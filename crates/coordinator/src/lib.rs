@@ -8,6 +8,7 @@
 #[cfg(test)]
 mod absent;
 mod actor;
+mod cancellation;
 mod config;
 mod error;
 mod events;
@@ -56,6 +57,7 @@ mod under_a_seal;
 mod write;
 
 pub use actor::{CoordinatorActor, Coordinators, Spawn, spawn};
+pub use cancellation::Cancellation;
 pub use config::{ConfigError, CoordinatorConfig, RetryBudget};
 pub use error::{Applied, CoordinatorError};
 pub use events::Operation;

@@ -146,6 +146,11 @@ impl Machine {
         Machine { speeds: Speeds::new(budget), ..self }
     }
 
+    /// Changes `coordinator.retry_budget`, and keeps what is known of the owners' speeds.
+    pub fn set_retry_percent(&mut self, percent: u32) {
+        self.speeds.set_budget(percent);
+    }
+
     /// The machine of a node with this account. It must have no open request.
     pub fn within(self, account: &Account) -> Self {
         assert!(self.requests.is_empty());

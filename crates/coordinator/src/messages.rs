@@ -181,6 +181,8 @@ pub struct KeyRead {
     pub takes_turns: bool,
     /// For rows: as in `KeyWrite`.
     pub wants_reports: bool,
+    /// For rows, which may take many pages of the replicas.
+    pub cancellation: crate::Cancellation,
 }
 
 /// The part of a partition that a read wants, with the reply for an answer of that form.
@@ -207,6 +209,7 @@ impl KeyRead {
             resolve_lww: false,
             columns: None,
             takes_turns: true,
+            cancellation: Default::default(),
             wants_reports: true,
             tombstones: Tombstones::Dropped,
         }
@@ -319,6 +322,7 @@ pub struct KeysScan {
     pub consistency: Consistency,
     /// As in `KeyWrite`. At the deadline the page ends with what was found.
     pub deadline: Mono,
+    pub cancellation: crate::Cancellation,
     pub reply: Reply<Result<ScanAnswer, CoordinatorError>>,
 }
 
@@ -333,7 +337,16 @@ impl KeysScan {
         deadline: Mono,
         reply: Reply<Result<ScanAnswer, CoordinatorError>>,
     ) -> Self {
-        KeysScan { table, after, limit, resolve_lww: false, consistency, deadline, reply }
+        KeysScan {
+            table,
+            after,
+            limit,
+            resolve_lww: false,
+            consistency,
+            deadline,
+            cancellation: Default::default(),
+            reply,
+        }
     }
 }
 
@@ -381,6 +394,7 @@ pub struct RowsScan {
     pub tombstones: Tombstones,
     /// Whether this node's data is listed as it is, leftovers included. The level then holds only for wide partitions.
     pub is_of_own_copy: bool,
+    pub cancellation: crate::Cancellation,
     pub reply: Reply<Result<Counted<ScanRowsAnswer>, CoordinatorError>>,
 }
 
@@ -404,6 +418,7 @@ impl RowsScan {
             bytes_max: usize::MAX,
             has_statics: false,
             is_of_own_copy: false,
+            cancellation: Default::default(),
             consistency,
             deadline,
             tombstones: Tombstones::Dropped,
@@ -451,6 +466,7 @@ pub struct IndexSearch {
     pub consistency: Consistency,
     /// As in `KeyWrite`. At the deadline a search for terms ends with what was found.
     pub deadline: Mono,
+    pub cancellation: crate::Cancellation,
     pub reply: Reply<Result<SearchAnswer, CoordinatorError>>,
 }
 
@@ -471,6 +487,7 @@ impl IndexSearch {
             after: DecoratedKey::before(Token::MIN),
             through: Token::MAX,
             count_max,
+            cancellation: Default::default(),
             consistency,
             deadline,
             reply,

@@ -82,6 +82,12 @@ impl Speeds {
         self.hedge_after
     }
 
+    /// Changes the budget, in percent of the reads. Savings beyond those of the new budget are lost.
+    pub fn set_budget(&mut self, percent: u32) {
+        self.budget = percent;
+        self.earned = self.earned.min(limits::READS_SAVED_MAX * percent);
+    }
+
     /// Adds the budget that each read earns.
     pub fn earn(&mut self) {
         self.earned = (self.earned + self.budget).min(limits::READS_SAVED_MAX * self.budget);

@@ -33,6 +33,8 @@ impl FactKey {
     pub const CQL_ADDRESS: FactKey = FactKey(13);
     /// Bytes of a node's snapshots of dropped and truncated tables, 8 bytes, little endian. Absent until it has one.
     pub const AUTO_SNAPSHOTS: FactKey = FactKey(14);
+    /// The digest of the changes of `kula config set` that a node holds, 16 bytes. Absent or empty if it holds none.
+    pub const SETTINGS: FactKey = FactKey(15);
 }
 
 /// The ring that a node holds.

@@ -80,6 +80,7 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> Result<(Handoff, Vec<ChildSpe
         membership: gossip.membership(),
         timer: None,
         metrics: Metrics::new(registry),
+        tunables: registry.tunables().clone(),
         event_log,
         clock,
     };
@@ -117,6 +118,7 @@ pub struct HandoffActor {
     membership: Snapshot<Membership>,
     timer: Option<(Mono, SpawnHandle)>,
     metrics: Metrics,
+    tunables: Arc<kula_actor::Tunables>,
     event_log: EventLog,
     clock: Arc<dyn Clock>,
 }
@@ -161,6 +163,7 @@ impl HandoffActor {
     /// Commits the batch, answers its hints, continues delivery, and sets the timer.
     fn settle(&mut self, ctx: &mut KulaContext<Self>) {
         let began = self.clock.mono();
+        self.service.dispatcher.retune(began, &self.tunables);
         self.service.dispatcher.follow_format(&self.ring.peek());
         match self.service.commit(self.clock.wall()) {
             Ok(committed) => self.answer(began, committed),

@@ -89,6 +89,17 @@ impl Dispatcher {
         Dispatcher { pacer, ..self }
     }
 
+    /// Adopts the bounds that an operator has set, also for deliveries that are under way.
+    pub(crate) fn retune(&mut self, now: Mono, tunables: &kula_actor::Tunables) {
+        if let Some(bytes) = tunables.hints_max_bytes.get() {
+            self.store.set_owed_bytes_max(bytes);
+        }
+        if let Some(rate) = tunables.hints_rate.get().filter(|rate| *rate != self.rate) {
+            self.rate = rate;
+            self.deliveries.values_mut().for_each(|delivery| delivery.set_rate(now, rate));
+        }
+    }
+
     /// Resumes delivery of the hints that were on disk at the start.
     pub fn start(&mut self, now: Mono, orders: &mut Vec<Order>) -> Result<(), LogFailure> {
         let owed: Vec<(NodeId, u64)> = self.owed().map(|(target, owed)| (target, owed.count)).collect();

@@ -136,6 +136,11 @@ impl DeliveryRate {
 }
 
 impl Delivery {
+    pub(crate) fn set_rate(&mut self, now: Mono, bytes_per_second: u64) {
+        self.rate.limiter.change_rate(now, self.rate.bytes_per_second, bytes_per_second);
+        self.rate.bytes_per_second = bytes_per_second;
+    }
+
     pub fn new(window: Window, rate: u64, pacer: Pacer) -> Self {
         Delivery {
             window,

@@ -120,6 +120,13 @@ impl HintStore {
         }
     }
 
+    /// Changes `hints.max_bytes`. Hints that are stored beyond the new bound stay.
+    pub(crate) fn set_owed_bytes_max(&mut self, bytes: u64) {
+        if std::mem::replace(&mut self.sizes.owed_max, bytes) != bytes {
+            self.targets.values_mut().for_each(|log| log.set_owed_bytes_max(bytes));
+        }
+    }
+
     /// Hints that will never be delivered, by target.
     pub(crate) fn not_kept(&mut self) -> &mut NotKept {
         &mut self.not_kept

@@ -277,6 +277,10 @@ impl TargetLog {
         self.sizes.owed_max
     }
 
+    pub(crate) fn set_owed_bytes_max(&mut self, bytes: u64) {
+        self.sizes.owed_max = bytes;
+    }
+
     /// Size of the largest hint that fits, measured as `Hint::bytes`.
     pub fn hint_bytes_max(&self) -> usize {
         usize::try_from(self.sizes.large_record).unwrap_or(usize::MAX)

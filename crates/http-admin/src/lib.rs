@@ -10,6 +10,7 @@ mod admin;
 mod archive;
 mod backups;
 mod diagnostics;
+mod incidents;
 mod log;
 mod plots;
 mod rates;
@@ -98,6 +99,11 @@ async fn dispatch(front: &Front, route: Route<'_>, request: Request<'_>) -> Resu
         Route::Metrics => Ok(admin::metrics(front).await),
         Route::ClusterSeries => plots::series(front, query).await,
         Route::ClusterClients => Ok(answer::json(&front.operator.cluster_clients().await)),
+        Route::ClusterConfig if *method == Method::POST => incidents::change_settings(front, request).await,
+        Route::ClusterConfig => Ok(answer::json(&*front.operator.cluster_settings().await)),
+        Route::ClusterQueries => Ok(answer::json(&front.operator.cluster_queries().await)),
+        Route::CancelQuery => incidents::cancel(front, request).await,
+        Route::DisconnectClients => incidents::disconnect(front, request).await,
         Route::Diagnostics => diagnostics::show(front, query).await,
         Route::Usage => admin::usage(front, &request).await,
         Route::OpenApi => Ok(admin::openapi()),

@@ -86,7 +86,7 @@ pub fn levels(front: &Front) -> HttpResponse {
         json!({ "actor": actor, "level": name(set.level), "left_ms": span::millis(left) })
     });
     let (node, overrides) = (front.operator.node_name(), overrides.collect::<Vec<_>>());
-    answer::json(&json!({ "node": node, "level": name(front.log.configured()), "overrides": overrides }))
+    answer::json(&json!({ "node": node, "level": name(front.log.base()), "overrides": overrides }))
 }
 
 pub(crate) async fn set_level(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {

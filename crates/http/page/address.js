@@ -6,7 +6,7 @@
 export const RANGES = new Map([["10m", "10 min"], ["1h", "1 h"], ["6h", "6 h"], ["24h", "24 h"], ["7d", "7 d"]]);
 /** The views of the menu by their path, with their titles. */
 export const MENU = new Map([
-  ["", "Overview"], ["nodes", "Nodes"], ["tables", "Tables"], ["statements", "Statements"], ["clients", "Clients"], ["events", "Events"],
+  ["", "Overview"], ["nodes", "Nodes"], ["tables", "Tables"], ["statements", "Statements"], ["clients", "Clients"], ["settings", "Settings"], ["events", "Events"],
 ]);
 /** The views of one item, by the path of their list. */
 const ITEMS = new Map([["nodes", "node"], ["tables", "table"]]);

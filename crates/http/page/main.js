@@ -10,6 +10,7 @@ import { find, html, show, showProblem } from "./dom.js";
 import { followEvents, showEvents } from "./events.js";
 import { showFeeds } from "./feeds.js";
 import { time } from "./format.js";
+import { showQueries, showSettings } from "./incidents.js";
 import { showMailboxes } from "./mailboxes.js";
 import { showNode } from "./node.js";
 import { showPlots } from "./plots.js";
@@ -52,6 +53,8 @@ const SOURCES = {
   tableUsage: { views: ["table"], tiles: TABLE_USAGE_TILES, pauseMs: slowPauseMs, ask: (signal) => get(`v1/usage?table=${encodeURIComponent(address().name)}`, signal) },
   definition: { views: ["table"], tiles: DEFINITION_TILES, pauseMs: slowPauseMs, ask: askDefinition },
   clients: { views: ["clients", "node"], tiles: ["#drivers", "#clients"], pauseMs: slowPauseMs, ask: route("v1/cluster/clients") },
+  queries: { views: ["statements"], tiles: ["#queries"], pauseMs: clusterPauseMs, ask: route("v1/cluster/queries") },
+  settings: { views: ["settings"], tiles: ["#settings"], pauseMs: slowPauseMs, ask: route("v1/cluster/config") },
   actors: { views: ["own-node"], tiles: ["#mailboxes"], pauseMs: () => 2000, ask: route("v1/actors") },
   events: { views: ["events"], tiles: ["#events"], pauseMs: () => 3000, ask: (signal) => followEvents(follow("v1/events", signal), (events) => learn("events", events)) },
 };
@@ -77,7 +80,11 @@ const VIEWS = {
     if (known.definition) showDefinition(known.definition, servedBy);
     if (known.tableUsage) showTableUsage(known.tableUsage);
   },
-  statements: () => known.usage && showStatements([...known.usage.costliest, ...known.usage.slowest], silence(known.usage.silent)),
+  statements() {
+    if (known.queries) showQueries(known.queries);
+    if (known.usage) showStatements([...known.usage.costliest, ...known.usage.slowest], silence(known.usage.silent));
+  },
+  settings: () => known.settings && showSettings(known.settings),
   clients() {
     if (known.clients) showClients(known.clients, "");
     if (known.status) showFeeds(known.status);

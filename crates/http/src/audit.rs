@@ -1,7 +1,7 @@
 //! Reports operators' commands and refused logins to the audit. A command is a request that changes more than data.
 
 use crate::{caller::Caller, front::Front, problem::Problem};
-use actix_web::HttpRequest;
+use actix_web::{HttpRequest, HttpResponse};
 use kula_operator::{Code, CommandDone, codes};
 use std::cell::OnceCell;
 
@@ -16,12 +16,16 @@ pub struct AuditRecord<'a> {
     pub caller: OnceCell<Caller>,
 }
 
+/// The text of a command that has succeeded, as an extension of its response. A node without roles has no `Caller` to keep it.
+pub struct Described(pub String);
+
 /// The end of a request.
 struct Outcome<'a> {
     status: u16,
     code: Option<&'static Code>,
     /// The role of a login that was refused.
     role: Option<&'a str>,
+    response: Option<&'a HttpResponse>,
     trace: Option<&'a str>,
 }
 
@@ -31,23 +35,31 @@ impl<'a> AuditRecord<'a> {
     }
 
     /// Does nothing after `refused`.
-    pub fn answered(&mut self, status: u16) {
-        self.report(Outcome { status, code: None, role: None, trace: self.trace });
+    pub fn answered(&mut self, response: &HttpResponse) {
+        let status = response.status().as_u16();
+        self.report(Outcome { status, code: None, role: None, response: Some(response), trace: self.trace });
     }
 
     /// `trace` is the id in the problem's document.
     pub fn refused(&mut self, problem: &Problem, trace: &str) {
         let role = problem.facts.get("role").and_then(|role| role.as_str());
-        self.report(Outcome { status: problem.status().as_u16(), code: Some(problem.code), role, trace: Some(trace) });
+        self.report(Outcome {
+            status: problem.status().as_u16(),
+            code: Some(problem.code),
+            role,
+            response: None,
+            trace: Some(trace),
+        });
     }
 
-    fn report(&mut self, Outcome { status, code, role, trace }: Outcome<'_>) {
+    fn report(&mut self, Outcome { status, code, role, response, trace }: Outcome<'_>) {
         let Some(front) = self.front.take() else { return };
         let (method, path, caller) = (self.request.method(), self.request.uri().path(), self.caller.get());
         let is_command = !method.is_safe() && path.starts_with("/v1/") && path != crate::archive::RESTORABLE;
+        let described = || Some(response?.extensions().get::<Described>()?.0.clone());
         let done = || CommandDone {
-            command: match caller.and_then(|caller| caller.command.get()) {
-                Some(command) => command.clone(),
+            command: match caller.and_then(|caller| caller.command.get().cloned()).or_else(described) {
+                Some(command) => command,
                 None => format!("{method} {}", without_key(path)),
             },
             status,
@@ -72,7 +84,7 @@ impl Drop for AuditRecord<'_> {
         // Every role may begin a change of roles, because its body decides what it needs. Without the body it is a refusal.
         let is_unread = self.caller.get().is_none_or(|caller| caller.command.get().is_none());
         let status = if is_unread && self.request.uri().path().starts_with("/v1/roles") { 408 } else { 504 };
-        self.report(Outcome { status, code: Some(&codes::ANSWER_LOST), role: None, trace: self.trace });
+        self.report(Outcome { status, code: Some(&codes::ANSWER_LOST), role: None, response: None, trace: self.trace });
     }
 }
 

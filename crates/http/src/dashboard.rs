@@ -54,6 +54,7 @@ const FILES: &[PageFile] = &[
     page_file!("node.js", SCRIPT),
     page_file!("table.js", SCRIPT),
     page_file!("clients.js", SCRIPT),
+    page_file!("incidents.js", SCRIPT),
     page_file!("vendor/", "uPlot.iife.min.js", SCRIPT),
     page_file!("vendor/", "uPlot.min.css", "text/css; charset=utf-8"),
 ];

@@ -107,7 +107,7 @@ impl Endpoint {
         let is_probe = matches!(route, Ok(Route::Live | Route::Ready | Route::Serving));
         // Other roles can take all ordinary slots, and the operator must still get through.
         let is_operator = request.conn_data::<ClientCertificate>().is_some_and(|it| *it.name == *RoleName::OPERATOR);
-        let is_spared = is_probe || is_operator || matches!(route, Ok(Route::Status));
+        let is_spared = is_probe || is_operator || route.as_ref().is_ok_and(Route::is_for_incidents);
         let admitted = held.admit(is_spared);
         // A login may still get a slot.
         if self.front.get().is_none_or(|front| front.access.is_none()) {
@@ -265,7 +265,7 @@ pub(crate) async fn serve(request: HttpRequest, mut payload: Payload, endpoint: 
         // The client did not receive the values that this context covers.
         response.headers_mut().remove(KULA_CONTEXT);
     }
-    record.answered(response.status().as_u16());
+    record.answered(&response);
     if let Some(line) = &line {
         endpoint.log_request(&request, response.status().as_u16(), line);
     }

@@ -137,12 +137,12 @@ impl Front {
 
     /// Longest time for a read.
     pub fn read_timeout(&self, head: &Head<'_>) -> Duration {
-        head.timeout.unwrap_or(self.keys.config().read_timeout)
+        head.timeout.unwrap_or(self.keys.coordinators().read_timeout())
     }
 
     /// Longest time for a write or a command.
     pub fn write_timeout(&self, head: &Head<'_>) -> Duration {
-        head.timeout.unwrap_or(self.keys.config().write_timeout)
+        head.timeout.unwrap_or(self.keys.coordinators().write_timeout())
     }
 
     /// The trace id of a problem: the request's own, or a new one.

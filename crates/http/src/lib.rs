@@ -43,6 +43,7 @@ pub mod translate;
 mod turns;
 mod typed;
 
+pub use audit::Described;
 pub use error::HttpError;
 pub use front::NodeHandles;
 pub use origin::HostNames;

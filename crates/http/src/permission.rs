@@ -42,6 +42,8 @@ impl<'a> Need<'a> {
             Route::Table { table } => Need::Permission(change, table.resource()),
             Route::Roles => Need::Permission(if reads { Describe } else { Create }, Resource::AllRoles),
             Route::Role { role } => Need::InHandler(if reads { Describe } else { change }, Resource::Role(role)),
+            // Only a superuser may change settings, so no refusal should advise a grant.
+            Route::ClusterConfig if !reads => Need::Login,
             Route::Grant { .. } | Route::Revoke { .. } => Need::InHandler(Authorize, Resource::Everything),
             Route::Status
             | Route::ChangeLogs
@@ -80,6 +82,10 @@ impl<'a> Need<'a> {
             | Route::Samples
             | Route::ClusterSeries
             | Route::ClusterClients
+            | Route::ClusterConfig
+            | Route::ClusterQueries
+            | Route::CancelQuery
+            | Route::DisconnectClients
             | Route::Diagnostics
             | Route::Usage
             | Route::Added { .. } => Need::Permission(if reads { Monitor } else { Operate }, Resource::Everything),

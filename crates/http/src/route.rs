@@ -135,6 +135,12 @@ pub enum Route<'a> {
     /// The figures of all members over a range of time.
     ClusterSeries,
     ClusterClients,
+    /// The settings of all members, and their changes.
+    ClusterConfig,
+    /// The running CQL statements of all members.
+    ClusterQueries,
+    CancelQuery,
+    DisconnectClients,
     /// One node's part of a bundle, from any node.
     Diagnostics,
     /// The recent use of tables, keys and statements.
@@ -168,6 +174,8 @@ impl Route<'_> {
             | Route::Restorable
             | Route::Grant { .. }
             | Route::Revoke { .. }
+            | Route::CancelQuery
+            | Route::DisconnectClients
             | Route::RecoverRing => "POST",
             Route::ArchiveScope
             | Route::LogLevels
@@ -175,6 +183,7 @@ impl Route<'_> {
             | Route::Keyspaces
             | Route::Roles
             | Route::Tasks
+            | Route::ClusterConfig
             | Route::Plan => "GET, HEAD, POST",
             Route::NotKept { .. } | Route::Snapshot { .. } => "DELETE",
             Route::Keyspace { .. } | Route::Table { .. } | Route::Role { .. } => "GET, HEAD, PATCH, DELETE",
@@ -206,10 +215,23 @@ impl Route<'_> {
             | Route::Samples
             | Route::ClusterSeries
             | Route::ClusterClients
+            | Route::ClusterQueries
             | Route::Diagnostics
             | Route::Usage
             | Route::Added { .. } => "GET, HEAD",
         }
+    }
+
+    /// Whether an operator needs the route while clients hold all connections.
+    pub const fn is_for_incidents(&self) -> bool {
+        matches!(
+            self,
+            Route::Status
+                | Route::ClusterConfig
+                | Route::ClusterQueries
+                | Route::CancelQuery
+                | Route::DisconnectClients
+        )
     }
 
     /// The route of `path`, if it takes `method`.
@@ -336,6 +358,10 @@ fn path_of(path: &str) -> Option<Route<'_>> {
         "/v1/samples" => Route::Samples,
         "/v1/cluster/series" => Route::ClusterSeries,
         "/v1/cluster/clients" => Route::ClusterClients,
+        "/v1/cluster/clients/disconnect" => Route::DisconnectClients,
+        "/v1/cluster/config" => Route::ClusterConfig,
+        "/v1/cluster/queries" => Route::ClusterQueries,
+        "/v1/cluster/queries/cancel" => Route::CancelQuery,
         "/v1/diagnostics" => Route::Diagnostics,
         "/v1/usage" => Route::Usage,
         _ => {

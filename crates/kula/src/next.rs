@@ -45,6 +45,7 @@ const OF_A_NODE: &[&str] = &[
     "ok-to-stop",
     "task",
     "autoscale",
+    "queries",
 ];
 
 /// Headers that a node's messages name, and the options that set them.

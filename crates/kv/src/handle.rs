@@ -22,7 +22,7 @@ impl KeyValues {
         KeyValues { paxos: Some(paxos), ..self }
     }
 
-    /// The configuration, with the deadlines of requests whose clients give none.
+    /// The configuration of the node's start. `Coordinators` has the timeouts in force.
     pub fn config(&self) -> &CoordinatorConfig {
         self.coordinators.config()
     }

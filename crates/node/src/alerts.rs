@@ -11,7 +11,7 @@ use std::{
 };
 
 /// `deploy/prometheus/alerts.yml` has a rule for each.
-const EVENTS: [&str; 38] = [
+const EVENTS: [&str; 39] = [
     "accept_failed",
     "actor_failed",
     "anti_entropy_repaired",
@@ -43,6 +43,7 @@ const EVENTS: [&str; 38] = [
     "roles_nearly_full",
     "roles_not_stored",
     "scrubbed",
+    "settings_not_stored",
     "state_mended",
     "table_cut",
     "table_damaged",

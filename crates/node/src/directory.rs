@@ -20,6 +20,7 @@ pub(crate) struct StateFiles {
     pub control: ControlParts,
     pub repair: RepairState,
     pub roles: Roles,
+    pub settings: kula_settings::Changes,
 }
 
 /// The fields are those of `layers::RepairParts`.
@@ -52,6 +53,7 @@ pub(crate) fn open_state_files(
     let incomplete = open_incomplete(disk, accepts_alone, storage)?;
     base.clock.set_members(ring.nodes.iter().map(|node| node.id).filter(|node| *node != me.id));
     let roles = open_roles(disk, accept_loss).map_err(StartError::Roles)?;
+    let settings = open_settings(disk, accept_loss).map_err(StartError::Settings)?;
     mend_state_files(disk, storage, &base.log);
     // After a loss the schema may lack tables that have guests.
     if !accept_loss {
@@ -64,7 +66,7 @@ pub(crate) fn open_state_files(
         is_bound,
     };
     let control = ControlParts { ring, schema, me, join, drawn, hlc: storage.hlc.clone() };
-    Ok(StateFiles { control, repair: RepairState { incomplete, accepts_alone }, roles })
+    Ok(StateFiles { control, repair: RepairState { incomplete, accepts_alone }, roles, settings })
 }
 
 /// Locks the directory and replays the commit log.
@@ -110,6 +112,17 @@ fn open_roles(disk: &dyn Disk, accept_loss: bool) -> Result<Roles, StateError> {
         Err(StateError::Damaged { .. }) if accept_loss => {
             kula_access::form::store(disk, &kula_access::form::encode(&Roles::default()))?;
             Ok(Roles::default())
+        }
+        loaded => loaded,
+    }
+}
+
+/// The changes of `kula config set`. A damaged file is not passed over, because a shorter retention would delete data.
+fn open_settings(disk: &dyn Disk, accept_loss: bool) -> Result<kula_settings::Changes, StateError> {
+    match kula_settings::form::load(disk) {
+        Err(StateError::Damaged { .. }) if accept_loss => {
+            disk.unlink(kula_settings::form::FILE)?;
+            Ok(kula_settings::Changes::default())
         }
         loaded => loaded,
     }
@@ -182,7 +195,7 @@ fn with_keyspaces(ring: &Ring, schema: &Schema) -> Result<Ring, RingError> {
 fn mend_state_files(disk: &dyn Disk, storage: &OpenedStorage, log: &Logger) {
     let names = kula_ring::STATE_FILES
         .into_iter()
-        .chain([kula_catalog::STATE_FILE, kula_access::form::FILE])
+        .chain([kula_catalog::STATE_FILE, kula_access::form::FILE, kula_settings::form::FILE])
         .map(str::to_owned);
     for name in storage.mended.iter().cloned().chain(kula_disk::atomic::mend_all(disk, names)) {
         slog::warn!(log, "a copy of {name} was damaged and is written anew from the other: check the disk";

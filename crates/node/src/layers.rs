@@ -8,6 +8,7 @@
 //! backup         backups and restores
 //! access         roles and permissions
 //! feeds          the change feed
+//! settings       changes of settings at run time
 //! operation      what operators see and command
 //! paxos          conditional writes
 //! coordination   coordinators
@@ -408,6 +409,8 @@ pub fn data_with(
     pools: Pools,
 ) -> Data {
     opened.engine.set_tables(kula_replica::storage_settings(&control.schema.load()));
+    let schema = control.schema.clone();
+    base.registry.name_tables_with(move |id| schema.peek().table(id).map(|it| format!("{}.{}", it.keyspace, it.name)));
     let shards = base.threads.deal_out(opened.identity().shards.into());
     let threads = StorageThreads {
         shards: shards.clone(),
@@ -637,6 +640,30 @@ pub fn operation(base: &mut Base, control: &Control, data: &Data, parts: Operati
     operator
 }
 
+/// Creates the actor for `kula config set`, and puts the `stored` changes in force.
+pub fn settings(
+    base: &mut Base,
+    peers: &Peers,
+    gossip: &Gossip,
+    control: &Control,
+    tuner: Arc<dyn kula_settings::Tuner>,
+    stored: kula_settings::Changes,
+) -> kula_settings::Settings {
+    let spawn = kula_settings::Spawn {
+        tuner,
+        disk: base.disk.clone(),
+        clock: base.clock.clone(),
+        ring: control.ring.clone(),
+        gossip: gossip.clone(),
+        peers: peers.clone(),
+        log: base.log_of("settings"),
+    };
+    // On a thread with ring and schema, a change would wait for their syncs.
+    let (settings, child) = kula_settings::spawn(spawn, stored, base.threads.start(c"settings"), &base.registry);
+    base.add([child]);
+    settings
+}
+
 /// Creates the change feeds, and the actor that serves this node's change log to other nodes.
 pub fn feeds(
     base: &mut Base,
@@ -777,8 +804,10 @@ pub fn cql(
     };
     let threads = base.threads.for_requests().to_vec();
     let spawn = kula_cql::service::Spawn { parts, listener, port, tls: base.tls.clone(), bounds, threads };
-    let (kula_cql::service::Handles { cluster, clients }, children) = kula_cql::service::spawn(spawn, &base.registry)?;
+    let (kula_cql::service::Handles { cluster, clients, queries }, children) =
+        kula_cql::service::spawn(spawn, &base.registry)?;
     kula_operator::watch_clients(&operator, clients);
+    kula_operator::watch_queries(&operator, queries);
     peers.listen(Subscriber::from(&cluster));
     gossip.subscribe(Subscriber::from(&cluster));
     let subscribed = control.ring_actor.tell(kula_ring::Subscribe(Subscriber::from(&cluster)));

@@ -127,6 +127,7 @@ async fn until_stopped(
         cql_connections: connections.cql,
         replay: server.replay_progress(),
         memory: Some(memory),
+        log: Some(logging.live.clone()),
         ..options.clone()
     };
     let assembled = assemble(loaded, &options, world, log).await?;

@@ -49,16 +49,20 @@ impl Drop for Logging {
     }
 }
 
-/// Starts logging to standard error. Every line contains the name `node`.
-pub fn start(format: LogFormat, level: LogLevel, node: &str) -> Logging {
-    let level = match level {
+pub fn level_of(level: LogLevel) -> Level {
+    match level {
         LogLevel::Trace => Level::Trace,
         LogLevel::Debug => Level::Debug,
         LogLevel::Info => Level::Info,
         LogLevel::Warning => Level::Warning,
         LogLevel::Error => Level::Error,
         LogLevel::Critical => Level::Critical,
-    };
+    }
+}
+
+/// Starts logging to standard error. Every line contains the name `node`.
+pub fn start(format: LogFormat, level: LogLevel, node: &str) -> Logging {
+    let level = level_of(level);
     let (drain, guard) = match format {
         LogFormat::Json => asynchronous(json(io::stderr())),
         LogFormat::Term => {

@@ -43,6 +43,8 @@ pub enum StartError {
     Catalog(#[from] CatalogError),
     #[error("the roles cannot be read: {0}")]
     Roles(#[source] StateError),
+    #[error("the changed settings cannot be read: {0}")]
+    Settings(#[source] StateError),
     #[error(transparent)]
     Handoff(#[from] HandoffError),
     #[error("the {} port cannot be opened at {address}: {source}", port.name())]
@@ -80,7 +82,7 @@ impl StartError {
             StartError::Storage(error) => of_storage(error),
             StartError::Ring(error) => of_ring(error),
             StartError::Catalog(error) => of_catalog(error),
-            StartError::Roles(error) => of_state(error),
+            StartError::Roles(error) | StartError::Settings(error) => of_state(error),
             StartError::Handoff(_) => codes::DIRECTORY_UNUSABLE,
             StartError::Http(HttpError::PortInUse { .. }) => codes::PORT_IN_USE,
             StartError::Port { source, .. } if source.kind() == io::ErrorKind::AddrInUse => codes::PORT_IN_USE,

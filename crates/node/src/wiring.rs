@@ -14,6 +14,7 @@
 //!       ├─ pacer                          beside gossip: adjusts the rates of background work
 //!       ├─ repair                         a thread: it hashes data
 //!       ├─ operator · tasks               other nodes' questions for the status; operators' long jobs
+//!       ├─ settings                       changes of `kula config set`, a thread: it syncs them
 //!       ├─ changes                        beside gossip: passes other nodes' feeds to the change log
 //!       ├─ access · access/passwords      roles, beside ring and catalog; with roles on, a thread that hashes passwords
 //!       ├─ backup                         beside ring and catalog; its jobs have a thread of low priority
@@ -25,7 +26,7 @@
 
 use crate::{
     StartError, Threads, World, advertise, certificates,
-    config::{Config, Loaded, effective},
+    config::{Config, Loaded, NodeTuner, effective},
     directory::{self, RepairState},
     extensions,
     layers::{
@@ -79,6 +80,8 @@ pub struct StartOptions {
     pub build: kula_operator::Build,
     /// The accounts that the HTTP port uses already; None for new ones.
     pub memory: Option<kula_resources::Memory>,
+    /// The log whose level `kula config set` changes; None for a node within another program.
+    pub log: Option<Arc<kula_actor::LiveLog>>,
 }
 
 /// A node whose actors are created and not started yet.
@@ -130,13 +133,19 @@ pub async fn assemble(
     let has_new_stripes = files.control.ring.is_none() && storage.engine.sharding.is_striped();
     set_rates(base.registry.rates(), config);
     let observed = ObserverConfig { mailbox_every: config.log.mailbox_every };
-    base.add([Observer::child(&base.registry, observed, log.clone()).1]);
+    let (observer, observer_child) = Observer::child(&base.registry, observed, log.clone());
+    base.add([observer_child]);
+    let tuner =
+        NodeTuner { started_with: config.clone(), registry: base.registry.clone(), observer, log: options.log.clone() };
 
     let cluster = cluster(&mut base, config, port, &identity, storage.ages.clone(), files.control)?;
     let replication = replication(&mut base, config, &cluster, storage, files.repair)?;
     let readiness = Readiness::starting();
     membership(&mut base, config, &cluster, &replication.data, readiness.clone());
     let operator = operation(&mut base, loaded, &cluster, &replication, readiness.clone());
+    let Cluster { peers, gossip, control, .. } = &cluster;
+    let settings = layers::settings(&mut base, peers, gossip, control, Arc::new(tuner), files.settings);
+    kula_operator::watch_settings(&operator, settings);
     let AccessHandles { access, store } = access(&mut base, config, &cluster, files.roles, operator.clone())?;
     let backups = backups(&mut base, config, &cluster, &replication, store, operator.clone());
     let feeds = feeds(&mut base, &cluster, &replication);

@@ -8,6 +8,8 @@ use crate::{
     diagnostics::AskDiagnostics,
     followers::AskFollowers,
     gather, limits,
+    queries::{AskQueries, CancelQueries, DisconnectClients},
+    settings::AskSettings,
     tasks::{ListSnapshots, RemoveOne, Start, SteerOne, TaskList},
 };
 use actix::prelude::{Actor, ActorFutureExt, AsyncContext, Handler, WrapFuture};
@@ -110,6 +112,14 @@ impl OperatorActor {
             inbound.reply_of::<AskClients>().send(gather::encoded(&self.operator.own_clients()));
         } else if inbound.read::<AskFollowers>().is_ok() {
             inbound.reply_of::<AskFollowers>().send(gather::encoded(&self.operator.sources.followers()));
+        } else if inbound.read::<AskSettings>().is_ok() {
+            inbound.reply_of::<AskSettings>().send(gather::encoded(&self.operator.settings_in_force()));
+        } else if inbound.read::<AskQueries>().is_ok() {
+            inbound.reply_of::<AskQueries>().send(gather::encoded(&self.operator.own_queries()));
+        } else if let Ok(CancelQueries(ids)) = inbound.read() {
+            inbound.reply_of::<CancelQueries>().send(gather::encoded(&self.operator.cancel_own(&ids)));
+        } else if let Ok(DisconnectClients(clients)) = inbound.read() {
+            inbound.reply_of::<DisconnectClients>().send(gather::encoded(&self.operator.disconnect_own(&clients)));
         } else if inbound.read::<AskDiagnostics>().is_ok() {
             let (operator, reply) = (self.operator.clone(), inbound.reply_of::<AskDiagnostics>());
             ctx.spawn(async move { reply.send(operator.own_diagnostics().await) }.into_actor(self));

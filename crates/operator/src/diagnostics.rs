@@ -67,9 +67,11 @@ impl Operator {
 
     pub(crate) async fn own_diagnostics(&self) -> Blob {
         let Ok(_place) = self.sources.diagnostics.0.try_acquire() else { return missing(Gap::Busy) };
-        let (mut status, metrics) =
-            futures::future::join(self.status_for(|_, _| false), self.metrics_with_tables()).await;
-        status.status.build = self.sources.build.get().copied();
+        // The status waits for other members, and must not cost the document its other parts.
+        let status = tokio::time::timeout(limits::DIAGNOSTICS_STATUS_TIMEOUT, self.status_for(|_, _| false));
+        let (status, metrics) = futures::future::join(status, self.metrics_with_tables()).await;
+        let mut status = status.ok();
+        status.iter_mut().for_each(|status| status.status.build = self.sources.build.get().copied());
         let log = self.sources.log().map(|log| log.lines().read(&mut 0, usize::MAX).items).unwrap_or_default();
         gather::encoded(&json!({
             "status": status,

@@ -24,6 +24,19 @@ pub(crate) struct Gathered<T> {
     pub answer: Result<T, Gap>,
 }
 
+/// A member without an answer.
+#[derive(Debug, Serialize)]
+pub(crate) struct Missing {
+    pub name: String,
+    pub gap: Gap,
+}
+
+/// The members' answers, each with its member's name, and the members without one.
+pub(crate) struct Answers<T> {
+    pub given: Vec<(String, T)>,
+    pub missing: Vec<Missing>,
+}
+
 impl Gap {
     pub fn of(error: TransportError) -> Gap {
         match error {
@@ -50,6 +63,30 @@ impl Operator {
         }
         all.sort_by_cached_key(|member| by_number(&member.name));
         all
+    }
+
+    /// As `gather`, for a verb that is sent only from cluster format 6 on.
+    pub(crate) async fn gather_from_format_6<T: DeserializeOwned>(
+        &self,
+        own: T,
+        ask: &impl Verb<Answer = Blob>,
+    ) -> Answers<T> {
+        let (ring, mut answers) = (self.parts().ring.load(), Answers { given: Vec::new(), missing: Vec::new() });
+        if !ring.forgets_history() {
+            let others = ring.nodes.iter().filter(|node| node.id != self.parts().me);
+            answers.missing.extend(others.map(|node| Missing { name: node.name.clone(), gap: Gap::Unsupported }));
+            answers.given.push((self.node_name().into(), own));
+            return answers;
+        }
+        for Gathered { name, answer } in self.gather(own, ask).await {
+            match answer {
+                Ok(answer) => answers.given.push((name, answer)),
+                // At this format every node knows the verb, so a dropped question means that the connection broke.
+                Err(Gap::Unsupported) => answers.missing.push(Missing { name, gap: Gap::Silent }),
+                Err(gap) => answers.missing.push(Missing { name, gap }),
+            }
+        }
+        answers
     }
 }
 

@@ -26,6 +26,7 @@ mod operator;
 pub mod overdue;
 pub mod plan;
 mod progress;
+pub mod queries;
 mod readiness;
 mod released;
 pub mod samples;
@@ -65,9 +66,10 @@ pub use operator::{Operator, OperatorParts, ReplicaCell};
 pub use plan::{CommitPlan, PlanChange, PlanView, RecoverRing};
 pub use readiness::{Readiness, Stage};
 pub use schema_changes::Catalog;
+pub use settings::{ClusterSettings, ComparedSetting};
 pub use sources::{
     CqlClients, ProcessUse, note_build, outline_tables_with, watch_archive, watch_backups, watch_clients, watch_feeds,
-    watch_log, watch_process,
+    watch_log, watch_process, watch_queries, watch_settings,
 };
 pub use stopping::OkToStop;
 pub use survey::by_number;

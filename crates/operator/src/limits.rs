@@ -53,8 +53,10 @@ pub const SERIES_RANGES: [(&str, i64, usize); 5] =
     [("10m", 10, 60), ("1h", 30, 120), ("6h", 180, 120), ("24h", 600, 144), ("7d", 3_600, 168)];
 /// Longest wait for a member's series or clients, which it has in memory. A slower member is shown as a gap.
 pub const GATHER_TIMEOUT: Duration = Duration::from_secs(1);
-/// Longest wait for another node's part of a bundle. Its status alone may wait for frozen members twice.
-pub const DIAGNOSTICS_TIMEOUT: Duration = Duration::from_secs(5);
+/// Longest wait for another node's part of a bundle. It leaves a busy node time to encode the part after its status.
+pub const DIAGNOSTICS_TIMEOUT: Duration = Duration::from_secs(10);
+/// Time after which a part of a bundle goes without its status. A status may wait for frozen members twice.
+pub const DIAGNOSTICS_STATUS_TIMEOUT: Duration = Duration::from_secs(5);
 /// Parts of bundles that a node makes or relays at once. Each has a node's metrics, and up to 4 MiB of its log.
 pub const DIAGNOSTICS_MAX: usize = 32;
 /// Age of the newest restorable time from which a status warns. A follower reports every few seconds.
@@ -100,3 +102,6 @@ pub const RANGES_NAMED: usize = 4;
 /// Pause between two looks for settings that dropped keyspaces have left in the ring, and the time for each step of their removal.
 pub const UNUSED_EVERY: Duration = Duration::from_secs(10);
 pub const UNUSED_TIMEOUT: Duration = Duration::from_secs(5);
+/// Running statements that one node reports, the oldest first. With the bound on their texts, the answer stays small enough for
+/// the urgent lane.
+pub const QUERIES_MAX: usize = 100;

@@ -1,7 +1,7 @@
 //! Figures that only higher crates know: those of the process, its log, CQL, feeds and backups. Their owners start after the
 //! operator, so the node's wiring connects each figure later. It is unknown until then.
 
-use crate::{CqlOutline, FeedReport, Operator, clients::ClientGroup, followers::NodeFollowers};
+use crate::{CqlOutline, FeedReport, Operator, clients::ClientGroup, followers::NodeFollowers, queries::CqlQueries};
 use kula_actor::{Gauge, LiveLog};
 use kula_schema::Table;
 use std::{
@@ -45,6 +45,10 @@ pub(crate) struct Sources {
     feeds: OnceLock<ListFeeds>,
     log: OnceLock<Arc<LiveLog>>,
     outline: OnceLock<fn(&Table) -> CqlOutline>,
+    pub queries: OnceLock<Arc<dyn CqlQueries>>,
+    pub settings: OnceLock<kula_settings::Settings>,
+    /// The last comparison of the members' settings, and its start. The lock is held during the next one.
+    pub compared_settings: tokio::sync::Mutex<Option<(kula_types::Mono, Arc<crate::ClusterSettings>)>>,
     pub build: OnceLock<crate::Build>,
     pub diagnostics: crate::diagnostics::Places,
     /// Held while the series of all members are gathered, so that many open pages do not multiply their memory.
@@ -97,6 +101,14 @@ pub fn watch_process(operator: &Operator, read: fn() -> ProcessUse) {
 
 pub fn watch_clients(operator: &Operator, clients: Arc<dyn CqlClients>) {
     operator.sources.clients.get_or_init(|| clients);
+}
+
+pub fn watch_queries(operator: &Operator, queries: Arc<dyn CqlQueries>) {
+    operator.sources.queries.get_or_init(|| queries);
+}
+
+pub fn watch_settings(operator: &Operator, settings: kula_settings::Settings) {
+    operator.sources.settings.get_or_init(|| settings);
 }
 
 /// `seconds` holds the start of this node's newest backup, in seconds since 1970, or 0.

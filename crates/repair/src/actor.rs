@@ -147,6 +147,7 @@ impl RepairActor {
             machine
         });
         machine.set_budget(parts.registry.rates().repair.get().unwrap_or(parts.config.budget));
+        machine.set_interval(parts.registry.tunables().repair_interval.get().unwrap_or(parts.config.interval));
         let linked_since = |node| match parts.peers.link_state(node)? {
             LinkState::Up { since } => Some(since),
             LinkState::Connecting | LinkState::Refused(_) | LinkState::Down { .. } => None,

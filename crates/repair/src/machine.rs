@@ -256,6 +256,13 @@ impl Machine {
         self.node.budget.set(bytes_per_second.max(limits::BUDGET_MIN));
     }
 
+    /// Changes `repair.interval`.
+    pub fn set_interval(&mut self, interval: std::time::Duration) {
+        if self.node.interval.replace(interval) != interval {
+            self.schedule.set_interval(interval);
+        }
+    }
+
     /// The ranges that count for no read here, as of the last step.
     pub fn incomplete(&self) -> &IncompleteRanges {
         &self.published

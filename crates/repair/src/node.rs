@@ -78,6 +78,8 @@ pub struct Node {
     layout: RefCell<Option<Rc<Layout>>>,
     /// `repair.budget`, or what an operator has set since.
     pub budget: Cell<u64>,
+    /// `repair.interval`, or what an operator has set since.
+    pub interval: Cell<std::time::Duration>,
     /// Bytes that were read for comparisons of unsealed data and for others, and are not reported yet.
     pub unsealed_read_bytes: Cell<u64>,
     pub other_read_bytes: Cell<u64>,
@@ -152,6 +154,7 @@ impl Node {
             wants_foreign_check: Cell::new(false),
             layout: RefCell::default(),
             budget: Cell::new(config.budget),
+            interval: Cell::new(config.interval),
             unsealed_read_bytes: Cell::new(0),
             other_read_bytes: Cell::new(0),
             mended_bytes: Cell::new(0),

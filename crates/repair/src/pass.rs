@@ -167,7 +167,7 @@ impl Pass {
             }
         }
         // The large partitions get as much time as all others had, so that passes in a row do not starve them.
-        let time = node.now.get().since(began).max(limits::SOON).min(node.config.interval);
+        let time = node.now.get().since(began).max(limits::SOON).min(node.interval.get());
         let until = (self.is_in_background || terms.round.is_some()).then(|| node.now.get().after(time));
         while let Some((id, unfinished)) = self.aside.pop_front_if(|_| until.is_none_or(|until| node.now.get() < until))
         {

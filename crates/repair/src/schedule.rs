@@ -43,6 +43,16 @@ impl Schedule {
         Schedule { interval, pairs: BTreeMap::new(), absent_leaders: BTreeMap::new(), settled: Mono::default() }
     }
 
+    /// Moves each pair's next regular pass. A pass that a change of a link has brought forward is not put off.
+    pub fn set_interval(&mut self, interval: Duration) {
+        let before = std::mem::replace(&mut self.interval, interval);
+        for pair in self.pairs.values_mut() {
+            let Some(began) = pair.began else { continue };
+            let is_regular = pair.due == began.after(before);
+            pair.due = if is_regular { began.after(interval) } else { pair.due.min(began.after(interval)) };
+        }
+    }
+
     pub fn soon(&self) -> Duration {
         limits::SOON.min(self.interval)
     }
@@ -165,6 +175,21 @@ mod tests {
         assert_eq!(passes(&[10]), [10, 40, 640]);
         assert_eq!(passes(&[100, 109]), [10, 110, 140, 740]);
         assert_eq!(passes(&[605]), [10, 610, 640]);
+    }
+
+    #[test]
+    fn a_new_interval_moves_the_next_regular_pass_and_puts_off_none_that_is_urgent() {
+        let (at, peer) = (|seconds: u64| Mono::from_millis(seconds * 1_000), NodeId(uuid::Uuid::from_u128(2)));
+        let mut schedule = Schedule::new(Duration::from_secs(600));
+        schedule.set_peers(at(0), &[peer]);
+        assert!(schedule.next(at(10), |_| true).is_some());
+        let due_with = |schedule: &mut Schedule, seconds| {
+            schedule.set_interval(Duration::from_secs(seconds));
+            schedule.pairs[&peer].due
+        };
+        assert_eq!([60, 3_600].map(|seconds| due_with(&mut schedule, seconds)), [at(70), at(3_610)]);
+        schedule.hurry(at(100));
+        assert_eq!(due_with(&mut schedule, 7_200), at(110));
     }
 
     proptest! {

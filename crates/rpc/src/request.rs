@@ -84,7 +84,7 @@ async fn carry_out(caller: &Caller<'_>, request: Request, deadline_ms: u32) -> R
     let deadline_or = |default| front.clock().mono().after(timeout.unwrap_or(default));
     let (change, WriteOptions { idempotency_key, timestamp_micros, ttl_seconds }) = match operation {
         Operation::Get => {
-            let (deadline, (reply, pending)) = (deadline_or(front.keys.config().read_timeout), Reply::pair());
+            let (deadline, (reply, pending)) = (deadline_or(front.keys.coordinators().read_timeout()), Reply::pair());
             let _permit = share.pipelined(front.clock(), deadline).await?;
             front.keys.read(Read { target, context, resolve_lww: false, consistency, deadline, reply });
             return front.await_answer(deadline, pending).await.map(shown);
@@ -102,7 +102,7 @@ async fn carry_out(caller: &Caller<'_>, request: Request, deadline_ms: u32) -> R
     idempotency_key.as_deref().map(common::idempotency_key).transpose()?;
     let timestamp = timestamp_micros.map(|micros| common::timestamp(Some(micros))).transpose()?;
     let ttl = ttl_seconds.map(|seconds| common::ttl(Some(seconds))).transpose()?;
-    let (deadline, (reply, pending)) = (deadline_or(front.keys.config().write_timeout), Reply::pair());
+    let (deadline, (reply, pending)) = (deadline_or(front.keys.coordinators().write_timeout()), Reply::pair());
     let _permit = share.pipelined(front.clock(), deadline).await?;
     front.keys.write(Write { target, change, context, timestamp, ttl, idempotency_key, consistency, deadline, reply });
     let answer = front.await_answer(deadline, pending).await?;

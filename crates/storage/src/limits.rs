@@ -384,3 +384,6 @@ pub const CHANGE_READER_PATIENCE: Duration = Duration::from_secs(30);
 pub const COMPARED_ROWS: std::ops::RangeInclusive<usize> = 16..=1_024;
 /// Such pages of one source. Only a copy of a wide range's tombstone needs more, and the rest of it is then logged.
 pub const COMPARED_PAGES_MAX: usize = 128;
+
+/// Tables that the log line of a flush names. It counts the others.
+pub const FLUSHED_NAMES_MAX: usize = 8;

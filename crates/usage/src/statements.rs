@@ -4,7 +4,10 @@ use crate::{Recent, Timings, limits, window::Windowed};
 use kula_types::{Mono, TableId};
 use std::{
     collections::BTreeMap,
-    sync::{Arc, OnceLock},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
@@ -14,17 +17,28 @@ pub type MostTombstones = BTreeMap<(TableId, Arc<str>), u64>;
 /// Executions by their table, if it is known, and their text.
 type Executions = BTreeMap<(Option<TableId>, Arc<str>), Timings>;
 
-#[derive(Default)]
 pub struct StatementMeter {
     by_text: Windowed<Executions>,
     tombstones: Windowed<MostTombstones>,
-    slow_from: OnceLock<Option<Duration>>,
+    /// The threshold of slow statements in nanoseconds; `u64::MAX` for never.
+    slow_from: AtomicU64,
+}
+
+impl Default for StatementMeter {
+    fn default() -> Self {
+        let slow_from = AtomicU64::new(nanos(Some(limits::SLOW_DEFAULT)));
+        StatementMeter { by_text: Windowed::default(), tombstones: Windowed::default(), slow_from }
+    }
+}
+
+fn nanos(threshold: Option<Duration>) -> u64 {
+    threshold.and_then(|span| span.as_nanos().try_into().ok()).unwrap_or(u64::MAX)
 }
 
 impl StatementMeter {
-    /// Sets the time from which a statement is slow; None for never. Only the first call counts.
+    /// Sets the time from which a statement is slow; None for never.
     pub fn set_slow_from(&self, threshold: Option<Duration>) {
-        self.slow_from.get_or_init(|| threshold);
+        self.slow_from.store(nanos(threshold), Relaxed);
     }
 
     /// Counts an execution. Returns the text of a slow one, none of which is left to sampling.
@@ -39,7 +53,7 @@ impl StatementMeter {
         now: Mono,
         statement: impl FnOnce() -> (Option<TableId>, Arc<str>),
     ) -> Option<Arc<str>> {
-        let is_slow = self.slow_from.get().copied().unwrap_or(Some(limits::SLOW_DEFAULT)).is_some_and(|it| took >= it);
+        let is_slow = took.as_nanos() >= u128::from(self.slow_from.load(Relaxed));
         let weight = if is_slow { 1 } else { self.by_text.sample(now)? };
         let key = statement();
         self.by_text.record(now, |all| {

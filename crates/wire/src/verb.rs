@@ -133,6 +133,9 @@ impl Service {
     /// The change feed. `Service` can gain no variant, so later services take numbers that added actors cannot choose.
     #[doc(hidden)]
     pub const FEED: Service = Service::Added(16);
+    /// The settings that operators change while nodes run.
+    #[doc(hidden)]
+    pub const SETTINGS: Service = Service::Added(17);
 
     /// The code of an added actor's verb. `number` identifies the actor, and `verb` counts that actor's verbs.
     pub const fn added_code(number: u8, verb: u8) -> u16 {
@@ -158,6 +161,7 @@ impl Service {
             14 => Some(Service::Client),
             15 => Some(Service::Paxos),
             16 => Some(Service::FEED),
+            17 => Some(Service::SETTINGS),
             number @ Service::ADDED_MIN.. => Some(Service::Added(number)),
             _ => None,
         }

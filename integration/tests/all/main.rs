@@ -63,6 +63,7 @@ mod fixtures;
 mod harness;
 mod http;
 mod import;
+mod incident;
 mod large_rows;
 mod level;
 mod load;

@@ -38,6 +38,7 @@ pub const CRATES: &[&str] = &[
     "kv",
     "crdt",
     "access",
+    "settings",
     "operator",
     "feed",
     "backup",

@@ -68,6 +68,11 @@ impl Keeper {
         }
     }
 
+    /// The value of `storage.auto_snapshot` in force.
+    fn lifetime(&self) -> Option<Duration> {
+        self.node.registry.tunables().auto_snapshot.get().unwrap_or(self.lifetime)
+    }
+
     pub fn bytes(&self) -> u64 {
         self.snapshots().values().filter_map(|entry| entry.bytes).sum()
     }
@@ -124,7 +129,7 @@ impl Keeper {
             }
         }
         tables.retain(|table| table.allows_auto_snapshot());
-        let Some(first) = tables.first().filter(|_| self.lifetime.is_some() && node.ring.load().has_epochs()) else {
+        let Some(first) = tables.first().filter(|_| self.lifetime().is_some() && node.ring.load().has_epochs()) else {
             return false;
         };
         let (mut id, mut snapshots) = (folder::id_of(first.id), self.snapshots());
@@ -283,7 +288,7 @@ impl Keeper {
         let is_disk_tight = node.disk.space().is_ok_and(|space| self.space.judge(space, false).is_tight);
         let has_heard_majority =
             self.members_linked(|age| age >= limits::WANTED_HEARD_WITHIN).len() >= node.ring.load().nodes.len() / 2;
-        next_to_go(&candidates, &Circumstances { now, lifetime: self.lifetime, is_disk_tight, has_heard_majority })
+        next_to_go(&candidates, &Circumstances { now, lifetime: self.lifetime(), is_disk_tight, has_heard_majority })
     }
 
     /// The other members to which a link of such an age is up.

@@ -127,7 +127,8 @@ pub(crate) fn begin(turn: &mut Turn<'_, '_>, read: KeyRead, times: Times) -> Opt
                 takes_turns: read.takes_turns,
                 wants_reports: read.wants_reports,
             };
-            RowsReading::begin(turn, plan, Gathered::new(selection, read.tombstones), narrowing, options, times, reply)
+            let gathered = Gathered::new(selection, read.tombstones).until(read.cancellation);
+            RowsReading::begin(turn, plan, gathered, narrowing, options, times, reply)
         }
     }
 }

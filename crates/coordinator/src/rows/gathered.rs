@@ -1,7 +1,7 @@
 //! The rows that a read has found so far, and the slices that are left. Pure.
 
 use crate::{
-    limits,
+    Cancellation, limits,
     messages::{RowSelection, Tombstones},
 };
 use kula_fault::{Mutant, planted};
@@ -25,6 +25,7 @@ pub struct Gathered {
     tombstones: Tombstones,
     /// Number of tombstones in those pages, if they are counted.
     passed: usize,
+    cancellation: Cancellation,
 }
 
 impl Gathered {
@@ -64,7 +65,19 @@ impl Gathered {
             pages: 0,
             tombstones,
             passed: 0,
+            cancellation: Cancellation::default(),
         }
+    }
+
+    /// Makes the read end after the page during which the flag is set.
+    #[must_use]
+    pub(crate) fn until(mut self, cancellation: Cancellation) -> Self {
+        self.cancellation = cancellation;
+        self
+    }
+
+    pub(crate) fn is_cancelled(&self) -> bool {
+        self.cancellation.is_cancelled()
     }
 
     /// Tombstones passed so far; 0 unless the read counts them.

@@ -106,7 +106,7 @@ impl RowsReading {
             attempt: plan.last_attempt(),
             replicas: if self.options.wants_reports { plan.reports(turn.view) } else { Vec::new() },
         };
-        if self.gathered.is_full() || self.gathered.resume().is_none() {
+        if self.gathered.is_full() || self.gathered.resume().is_none() || self.gathered.is_cancelled() {
             return self.answer(turn);
         }
         match plan.again(turn.view) {

@@ -109,6 +109,7 @@ impl World {
             from,
             through: Token::MAX,
             is_of_own_copy: false,
+            cancellation: Default::default(),
             rows_max,
             rows_of_partition_max: usize::MAX,
             bytes_max: 1 << 20,

@@ -63,6 +63,7 @@ fn search(
         after: DecoratedKey::before(Token::MIN),
         through: Token::MAX,
         count_max: 1_000,
+        cancellation: Default::default(),
         consistency,
         deadline: it.now.after(Duration::from_secs(10)),
         reply: Reply::ignored(),

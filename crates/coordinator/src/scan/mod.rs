@@ -31,6 +31,7 @@ pub(crate) use layout::Layouts;
 pub(crate) use queued::{AnyScan, Queued};
 
 use crate::{
+    Cancellation,
     error::{Applied, CoordinatorError},
     events::{Effect, HintAnswer, ReplicaAnswer, Tag, Times, View},
     level::LevelRule,
@@ -88,6 +89,7 @@ pub(crate) struct Scanning {
     /// Time of the next retry, after an owner refused because it and this node know different rings or schemas.
     retry_at: Option<Mono>,
     tries: u32,
+    cancellation: Cancellation,
 }
 
 /// The part of a table that a scan reads.
@@ -96,6 +98,7 @@ struct ScanRange {
     from: ScanPosition,
     through: Token,
     is_of_own_copy: bool,
+    cancellation: Cancellation,
 }
 
 /// The reason why `show` stopped.
@@ -113,11 +116,11 @@ enum StopReason {
 
 impl Scanning {
     pub fn begin(turn: &mut Turn<'_, '_>, scan: KeysScan, times: Times) -> Option<Pending> {
-        let KeysScan { table, after, limit, resolve_lww, consistency, deadline: _, reply } = scan;
+        let KeysScan { table, after, limit, resolve_lww, consistency, deadline: _, cancellation, reply } = scan;
         let limit = usize::try_from(limit).unwrap_or(usize::MAX).clamp(1, limits::SCAN_ENTRIES_MAX);
         let listing = Listing::Keys(Keys { reply, resolve_lww, limit, entries: Vec::new(), bytes: 0 });
         let from = after.map_or(ScanPosition::From(Token::MIN), ScanPosition::After);
-        let range = ScanRange { table, from, through: Token::MAX, is_of_own_copy: false };
+        let range = ScanRange { table, from, through: Token::MAX, is_of_own_copy: false, cancellation };
         Scanning::begin_at(turn, listing, range, consistency, times)
     }
 
@@ -134,15 +137,18 @@ impl Scanning {
             tombstones: scan.tombstones,
             passed: 0,
         });
-        let range = ScanRange { table, from, through, is_of_own_copy: scan.is_of_own_copy };
+        let range =
+            ScanRange { table, from, through, is_of_own_copy: scan.is_of_own_copy, cancellation: scan.cancellation };
         Scanning::begin_at(turn, listing, range, scan.consistency, times)
     }
 
     pub fn begin_search(turn: &mut Turn<'_, '_>, search: IndexSearch, times: Times) -> Option<Pending> {
-        let IndexSearch { table, mut query, after, through, count_max, consistency, deadline: _, reply } = search;
+        let IndexSearch { table, mut query, after, through, count_max, consistency, deadline: _, cancellation, reply } =
+            search;
         query.now = turn.view.ring.forgets_history().then_some(turn.view.wall);
         let listing = Listing::Candidates(Candidates::new(reply, query, count_max));
-        let scanning = Scanning::new(listing, (table, after, through), consistency, times, turn.view.wall);
+        let mut scanning = Scanning::new(listing, (table, after, through), consistency, times, turn.view.wall);
+        scanning.cancellation = cancellation;
         match check_read(consistency) {
             Ok(()) => scanning.begin_anew(turn),
             Err(error) => scanning.fail(turn, error),
@@ -152,7 +158,7 @@ impl Scanning {
     fn begin_at(
         turn: &mut Turn<'_, '_>,
         listing: Listing,
-        ScanRange { table, from, through, is_of_own_copy }: ScanRange,
+        ScanRange { table, from, through, is_of_own_copy, cancellation }: ScanRange,
         consistency: Consistency,
         times: Times,
     ) -> Option<Pending> {
@@ -169,7 +175,7 @@ impl Scanning {
             return None;
         }
         let mut scanning = Scanning::new(listing, (table, reached, through), consistency, times, turn.view.wall);
-        scanning.is_of_own_copy = is_of_own_copy;
+        (scanning.is_of_own_copy, scanning.cancellation) = (is_of_own_copy, cancellation);
         match (check_read(consistency), within) {
             (Err(error), _) => scanning.fail(turn, error),
             (Ok(()), Some((key, from))) => scanning.read_apart(turn, key, Some(from)),
@@ -206,6 +212,7 @@ impl Scanning {
             attempt: 0,
             retry_at: None,
             tries: 0,
+            cancellation: Cancellation::default(),
         })
     }
 
@@ -229,7 +236,7 @@ impl Scanning {
         if self.has_old_ring(turn.view) {
             return self.begin_anew(turn);
         }
-        if let Some(window) = &self.window {
+        if let Some(window) = self.window.as_ref().filter(|_| !self.cancellation.is_cancelled()) {
             let asks = self.cover.retry(window, turn.view.now, |error| passes(turn.view, error));
             asks.into_iter().for_each(|ask| self.send(turn, window, ask));
         }
@@ -274,6 +281,10 @@ impl Scanning {
         if let Some(truncated) = turn.view.schema.successor(&self.table) {
             self.table = Arc::clone(truncated);
             return self.begin_anew(turn);
+        }
+        // The front end awaits no answer, and an error would count as a failed request.
+        if self.cancellation.is_cancelled() {
+            return None;
         }
         // A ranked search would lose all its work. Its answers are right unless an owner's fence refuses them.
         if self.has_old_ring(turn.view) && !self.is_ranked() {
@@ -356,7 +367,7 @@ impl Scanning {
             }
             Listing::Candidates(_) => unreachable!("a search reads no partition"),
             Listing::Rows(rows) => {
-                let gathered = rows.gathering(from);
+                let gathered = rows.gathering(from).until(self.cancellation.clone());
                 let id = DecoratedKey::new(plan.token, plan.key.clone());
                 let options =
                     RowsOptions { visible_at, read_repair, is_of_scan: true, takes_turns: false, wants_reports: false };

@@ -27,6 +27,8 @@ pub enum Disconnect {
     Idle,
     #[error("its role cannot log in any more")]
     LoginLost,
+    #[error("an operator closed it")]
+    Operator,
     #[error("the node is stopping")]
     Stopping,
 }
@@ -45,6 +47,7 @@ impl Disconnect {
             Disconnect::Deaf => "deaf",
             Disconnect::Idle => "idle",
             Disconnect::LoginLost => "login_lost",
+            Disconnect::Operator => "operator",
             Disconnect::Stopping => "stopping",
         }
     }
@@ -62,6 +65,7 @@ impl Disconnect {
             | Disconnect::StartupLate
             | Disconnect::MessageLate
             | Disconnect::Deaf
+            | Disconnect::Operator
             | Disconnect::LoginLost => false,
         }
     }

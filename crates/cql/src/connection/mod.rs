@@ -17,5 +17,5 @@ mod shared;
 mod task;
 mod tls;
 
-pub use server::{Bounds, CqlServer, Spawn, spawn};
+pub use server::{Bounds, Closer, CqlServer, Spawn, spawn};
 pub use service::{RequestHandler, Service, Session};

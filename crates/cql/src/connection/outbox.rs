@@ -7,7 +7,10 @@ use kula_actor::Lost;
 use std::{
     collections::VecDeque,
     mem,
-    sync::{Arc, Mutex, MutexGuard, PoisonError},
+    sync::{
+        Arc, Mutex, MutexGuard, PoisonError,
+        atomic::{AtomicBool, Ordering},
+    },
     task::Waker,
 };
 
@@ -15,6 +18,8 @@ pub struct Outbox {
     queue: Mutex<Queue>,
     task: AtomicWaker,
     share: Arc<Share>,
+    /// Whether an operator has closed the connection. It is no `OutboxState`, which a client that reads nothing never sees.
+    is_closed: AtomicBool,
 }
 
 #[derive(Default)]
@@ -61,7 +66,7 @@ impl Outgoing {
 
 impl Outbox {
     pub fn new(share: Arc<Share>) -> Self {
-        Outbox { queue: Mutex::default(), task: AtomicWaker::new(), share }
+        Outbox { queue: Mutex::default(), task: AtomicWaker::new(), share, is_closed: AtomicBool::new(false) }
     }
 
     /// The task to wake when something comes.
@@ -107,6 +112,15 @@ impl Outbox {
     pub fn stop(&self) {
         self.queue().state = OutboxState::Stopping;
         self.task.wake();
+    }
+
+    pub fn close(&self) {
+        self.is_closed.store(true, Ordering::Release);
+        self.task.wake();
+    }
+
+    pub fn is_closed(&self) -> bool {
+        self.is_closed.load(Ordering::Acquire)
     }
 
     /// Number of messages that wait.

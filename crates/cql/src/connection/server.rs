@@ -13,7 +13,12 @@ use kula_net::Listener;
 use kula_resources::{ClientMemory, Slots};
 use kula_tls::NodeTls;
 use slog::Logger;
-use std::{sync::Arc, time::Duration};
+use std::{
+    collections::BTreeSet,
+    net::SocketAddr,
+    sync::{Arc, Weak},
+    time::Duration,
+};
 
 /// Most connections at once.
 #[derive(Clone, Copy, Debug)]
@@ -40,6 +45,16 @@ pub struct Spawn {
 #[derive(Clone)]
 pub struct CqlServer {
     shared: Arc<Shared>,
+}
+
+/// Closes connections for an operator. Unlike `CqlServer`, it does not keep the port open.
+pub struct Closer(Weak<Shared>);
+
+impl Closer {
+    /// Closes the connections from these addresses at once, and returns their number. Their open requests get no answer.
+    pub fn close(&self, clients: &BTreeSet<SocketAddr>) -> u64 {
+        self.0.upgrade().map_or(0, |shared| shared.close(clients))
+    }
 }
 
 /// Makes the handle and the workers, in the order in which they start. They accept connections at once. In an ordered
@@ -76,6 +91,10 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> (CqlServer, Vec<ChildSpec>) {
 }
 
 impl CqlServer {
+    pub fn closer(&self) -> Closer {
+        Closer(Arc::downgrade(&self.shared))
+    }
+
     /// Sends an event to all clients that registered for its kind. An answer that is sent after this call reaches each
     /// client behind the event.
     pub fn publish(&self, event: &Event) {

@@ -9,6 +9,7 @@ use kula_tls::NodeTls;
 use kula_types::{Map, Mono};
 use slog::{Logger, debug, info, warn};
 use std::{
+    collections::BTreeSet,
     net::{Ipv4Addr, SocketAddr},
     sync::{
         Arc, Mutex, MutexGuard, PoisonError,
@@ -27,8 +28,8 @@ pub struct Shared {
     service: Arc<dyn Service>,
     registry: Registry,
     slots: Arc<Slots<Share>>,
-    /// Outboxes of the open connections, by their numbers.
-    open: Mutex<Map<u64, Arc<Outbox>>>,
+    /// Clients and outboxes of the open connections, by their numbers.
+    open: Mutex<Map<u64, (SocketAddr, Arc<Outbox>)>>,
     open_count: Gauge,
     is_stopping: AtomicBool,
     all_ended: Notify,
@@ -75,7 +76,7 @@ impl Shared {
         let client = from.parse().unwrap_or(SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)));
         let (slot, cut) = self.slots.enter(client.ip());
         let outbox = Arc::new(Outbox::new(slot.share().clone()));
-        lock(&self.open).insert(number, outbox.clone());
+        lock(&self.open).insert(number, (client, outbox.clone()));
         self.open_count.inc();
         if self.is_stopping() {
             outbox.stop();
@@ -103,7 +104,17 @@ impl Shared {
     }
 
     pub fn publish(&self, event: &Event) {
-        lock(&self.open).values().for_each(|outbox| outbox.publish(event));
+        lock(&self.open).values().for_each(|(_, outbox)| outbox.publish(event));
+    }
+
+    /// As `Closer::close`.
+    pub fn close(&self, clients: &BTreeSet<SocketAddr>) -> u64 {
+        let (open, mut count) = (lock(&self.open), 0);
+        for (_, outbox) in open.values().filter(|(client, _)| clients.contains(client)) {
+            outbox.close();
+            count += 1;
+        }
+        count
     }
 
     pub fn is_stopping(&self) -> bool {
@@ -113,7 +124,7 @@ impl Shared {
     /// Takes no more connections and requests, and waits for the answers to those that are open.
     pub async fn stop(&self) {
         self.is_stopping.store(true, Relaxed);
-        lock(&self.open).values().for_each(|outbox| outbox.stop());
+        lock(&self.open).values().for_each(|(_, outbox)| outbox.stop());
         loop {
             let ended = self.all_ended.notified();
             if lock(&self.open).is_empty() {

@@ -124,6 +124,9 @@ impl ConnectionTask {
     fn drive(&mut self, cx: &mut Context<'_>) -> Result<(), Disconnect> {
         // Registered before the outbox is looked into, so that nothing is missed.
         self.outbox.register(cx.waker());
+        if self.outbox.is_closed() {
+            return Err(Disconnect::Operator);
+        }
         self.is_short = self.slot.share().is_short();
         if !self.may_read() {
             self.times.forgive_wait();

@@ -9,6 +9,7 @@ use super::{
     cluster::Cluster,
     connection::{Connection, StatementService},
     limits, log_slots,
+    queries::Queries,
     shared::{Parts, Shared},
     topology::{self, Topology},
     unfinished,
@@ -74,6 +75,7 @@ pub struct Handles {
     /// The subscriber to changes of ring, schema, membership and links.
     pub cluster: ActorRef<ClusterActor>,
     pub clients: Arc<dyn kula_operator::CqlClients>,
+    pub queries: Arc<dyn kula_operator::queries::CqlQueries>,
 }
 
 /// Creates the CQL front end.
@@ -85,6 +87,7 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> Result<(Handles, Vec<ChildSpe
     let service = Arc::new(StatementService(shared.clone()));
     let (server, workers) =
         connection::spawn(connection::Spawn { listener, tls, bounds, service, threads, log }, registry);
+    let queries = Arc::new(Queries { shared: Arc::downgrade(&shared), server: server.closer() });
     let published = Arc::new(Mutex::new(Published {
         catalog: catalog(&shared),
         topology: Topology::new(),
@@ -104,7 +107,7 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> Result<(Handles, Vec<ChildSpe
         }
     });
     let spec = spec.drain(|| log_slots::clear_before_stop(stopping));
-    Ok((Handles { cluster: actor, clients }, [spec].into_iter().chain(workers).collect()))
+    Ok((Handles { cluster: actor, clients, queries }, [spec].into_iter().chain(workers).collect()))
 }
 
 fn catalog(shared: &Shared) -> Catalog {

@@ -1,5 +1,6 @@
 //! The connections that have started, for `system_views.clients` and the operations page.
 
+use super::running::RunningList;
 use crate::{
     connection::Session,
     system::{RowBuilder, SystemRow, VIEWS},
@@ -22,6 +23,8 @@ pub struct Clients {
     /// By their numbers. Bounded by the connections that the node admits.
     open: Mutex<BTreeMap<u64, Arc<Client>>>,
     opened: AtomicU64,
+    /// The key from which the ids of statements are derived.
+    id_key: [u8; 32],
 }
 
 /// The facts about one connection that other connections may read.
@@ -32,16 +35,21 @@ pub struct Client {
     pub role: OnceLock<String>,
     keyspace: Mutex<Option<String>>,
     requests: AtomicU64,
+    pub running: RunningList,
 }
 
 impl Clients {
-    pub fn new(is_encrypted: bool, needs_login: bool) -> Clients {
-        Clients { is_encrypted, needs_login, open: Mutex::default(), opened: AtomicU64::new(0) }
+    pub fn new(is_encrypted: bool, needs_login: bool, seed: [u8; 32]) -> Clients {
+        let id_key = blake3::derive_key("kula statement ids", &seed);
+        Clients { is_encrypted, needs_login, open: Mutex::default(), opened: AtomicU64::new(0), id_key }
     }
 
     pub fn add(&self, session: &Session) -> Arc<Client> {
+        let (number, mut seed) = (self.opened.fetch_add(1, Relaxed), [0; 8]);
+        blake3::Hasher::new_keyed(&self.id_key).update(&number.to_le_bytes()).finalize_xof().fill(&mut seed);
         let client = Arc::new(Client {
-            number: self.opened.fetch_add(1, Relaxed),
+            number,
+            running: RunningList::new(u64::from_le_bytes(seed)),
             session: session.clone(),
             role: OnceLock::new(),
             keyspace: Mutex::default(),
@@ -51,13 +59,18 @@ impl Clients {
         client
     }
 
+    /// Removes a connection that has ended, and stops its reads.
     pub fn remove(&self, client: &Client) {
+        client.running.cancel(None);
         self.open.lock().unwrap_or_else(PoisonError::into_inner).remove(&client.number);
     }
 
+    pub fn all(&self) -> Vec<Arc<Client>> {
+        self.open.lock().unwrap_or_else(PoisonError::into_inner).values().cloned().collect()
+    }
+
     pub fn rows(&self) -> Vec<SystemRow> {
-        let open = Vec::from_iter(self.open.lock().unwrap_or_else(PoisonError::into_inner).values().cloned());
-        open.iter().map(|client| self.row(client)).collect()
+        self.all().iter().map(|client| self.row(client)).collect()
     }
 
     fn row(&self, Client { session, role, keyspace, requests, .. }: &Client) -> SystemRow {
@@ -86,7 +99,6 @@ impl CqlClients for Clients {
     }
 
     fn list(&self) -> Vec<ClientGroup> {
-        let open = Vec::from_iter(self.open.lock().unwrap_or_else(PoisonError::into_inner).values().cloned());
         let group = |client: &Arc<Client>| {
             let (session, mut identity) = (&client.session, ClientIdentity::default());
             identity.address = session.client.ip().to_canonical().to_string();
@@ -98,11 +110,15 @@ impl CqlClients for Clients {
             identity.is_encrypted = self.is_encrypted;
             ClientGroup::of_connection(identity, client.requests.load(Relaxed))
         };
-        open.iter().map(group).collect()
+        self.all().iter().map(group).collect()
     }
 }
 
 impl Client {
+    pub fn address(&self) -> std::net::SocketAddr {
+        self.session.client
+    }
+
     pub fn count_request(&self) {
         // Only the connection's own thread writes, so no locked instruction is needed.
         self.requests.store(self.requests.load(Relaxed) + 1, Relaxed);

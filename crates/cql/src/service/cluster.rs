@@ -11,8 +11,9 @@ use crate::{
 };
 use kula_actor::Reply;
 use kula_coordinator::{
-    Change, ClientDate, CoordinatorError, Coordinators, Counted, IndexSearch, KeyRead, KeyWrite, KeysScan, ReadAnswer,
-    ReadForm, RowSelection, RowsAnswer, RowsScan, ScanAnswer, ScanPosition, ScanRowsAnswer, SearchAnswer, Tombstones,
+    Cancellation, Change, ClientDate, CoordinatorError, Coordinators, Counted, IndexSearch, KeyRead, KeyWrite,
+    KeysScan, ReadAnswer, ReadForm, RowSelection, RowsAnswer, RowsScan, ScanAnswer, ScanPosition, ScanRowsAnswer,
+    SearchAnswer, Tombstones,
 };
 use kula_crdt::{Request, Target};
 use kula_schema::{BatchOutline, Table};
@@ -43,6 +44,8 @@ pub struct Cluster<'a> {
     pub tombstones: Option<&'a Cell<usize>>,
     /// The end of `USING TIMEOUT`, which is the deadline of all requests of the statement.
     pub until: Option<Mono>,
+    /// The flag of a `SELECT` that an operator can cancel.
+    pub cancellation: Option<&'a Cancellation>,
 }
 
 type CoordinatorReply<T> = Reply<Result<T, CoordinatorError>>;
@@ -62,6 +65,7 @@ impl<'a> Cluster<'a> {
             are_together: None,
             tombstones: None,
             until: None,
+            cancellation: None,
         }
     }
 
@@ -84,6 +88,10 @@ impl<'a> Cluster<'a> {
             sum.set(sum.get() + answer.tombstones);
         }
         answer.page
+    }
+
+    fn cancellation(&self) -> Cancellation {
+        self.cancellation.cloned().unwrap_or_default()
     }
 
     /// Refuses a further read once `USING TIMEOUT` has run out.
@@ -122,7 +130,7 @@ impl<'a> Cluster<'a> {
             (write.timestamp, write.epoch, write.wants_reports) = (timestamp, epoch, self.trace.is_some());
             self.coordinators().write_key(write);
         };
-        let answer = self.ask(self.coordinators().config().write_timeout, send).await;
+        let answer = self.ask(self.coordinators().write_timeout(), send).await;
         if let Some((trace, table)) = traced {
             trace.note("write", &table, answer.as_ref().map(|answer| (answer.timing, &answer.replicas[..])));
         }
@@ -138,7 +146,7 @@ impl<'a> Cluster<'a> {
             Box::pin(Cluster { date: None, ..*self }.write_at(deletes, self.level)).await?;
         }
         let _turn = self.connection.turns.acquire().await;
-        let deadline = self.deadline(self.coordinators().config().write_timeout);
+        let deadline = self.deadline(self.coordinators().write_timeout());
         let traced = self.trace.map(|trace| (trace, target.table.clone()));
         let request = Request { target, operation, context: None, op_id: None, level: self.level };
         let answer = self.connection.shared.parts.crdts.carry_out(request, deadline, traced.is_some()).await;
@@ -178,7 +186,7 @@ impl<'a> Cluster<'a> {
             return Err(Failure::ClientGone);
         }
         self.check_time()?;
-        self.send(self.coordinators().config().read_timeout, send).await
+        self.send(self.coordinators().read_timeout(), send).await
     }
 
     /// Reads a page of a scan. With `is_of_own_copy`, the scan lists only this node's data.
@@ -194,6 +202,7 @@ impl<'a> Cluster<'a> {
             (scan.rows_max, scan.rows_of_partition_max) = (rows_max, rows_of_partition_max);
             (scan.bytes_max, scan.has_statics) = (bytes_max, has_statics);
             (scan.tombstones, scan.is_of_own_copy) = (self.tombstones(), is_of_own_copy);
+            scan.cancellation = self.cancellation();
             self.coordinators().list_rows(scan);
         };
         let _turn = self.turn_to_scan().await?;
@@ -210,7 +219,7 @@ impl<'a> Cluster<'a> {
     }
 
     async fn turn_among(&self, turns: &'a Semaphore) -> Result<SemaphorePermit<'a>, ErrorMessage> {
-        let wait = self.deadline(self.coordinators().config().read_timeout).since(self.coordinators().clock().mono());
+        let wait = self.deadline(self.coordinators().read_timeout()).since(self.coordinators().clock().mono());
         let turn = tokio::time::timeout(wait, turns.acquire());
         turn.await.ok().and_then(Result::ok).ok_or_else(|| self.failed(&Failure::TooManyScans))
     }
@@ -246,7 +255,7 @@ impl batch_log::Cluster for Cluster<'_> {
             let (from, level) = (ScanPosition::From(token), Consistency::LocalQuorum);
             self.coordinators().list_rows(RowsScan::new(log.clone(), from, token, level, deadline, reply));
         };
-        let page: ScanRowsAnswer = self.ask(self.coordinators().config().read_timeout, send).await?.page;
+        let page: ScanRowsAnswer = self.ask(self.coordinators().read_timeout(), send).await?.page;
         let entry = page.entries.iter().find(|entry| entry.key == *slot);
         Ok(entry.and_then(|entry| BatchOutline::in_slot(log, &entry.partition)).map(|record| record.date))
     }
@@ -318,6 +327,7 @@ impl Reader for Cluster<'_> {
                 (read.columns, read.tombstones) = (columns.cloned(), self.tombstones());
                 read.takes_turns = !self.are_together.is_some_and(Cell::get);
                 read.wants_reports = self.trace.is_some();
+                read.cancellation = self.cancellation();
                 self.coordinators().read_key(read);
             };
             self.read(send).await
@@ -357,12 +367,12 @@ impl Reader for Cluster<'_> {
     /// Waits for an index that is nearly built, as long as a read may take.
     async fn search_rows(&self, table: &Arc<Table>, search: RowSearch) -> Result<Option<SearchAnswer>, ErrorMessage> {
         let (clock, mut pause) = (self.coordinators().clock(), limits::INDEX_PAUSE_MIN);
-        let until = self.deadline(self.coordinators().config().read_timeout);
+        let until = self.deadline(self.coordinators().read_timeout());
         loop {
             let send = |deadline, reply| {
                 let (RowSearch { search, after, through, count_max }, consistency) = (search.clone(), self.level);
                 let mut search = IndexSearch::new(table.clone(), search, count_max, consistency, deadline, reply);
-                (search.after, search.through) = (after, through);
+                (search.after, search.through, search.cancellation) = (after, through, self.cancellation());
                 self.coordinators().search(search);
             };
             let turn = self.turn_among(&self.connection.shared.searches).await?;
@@ -423,7 +433,7 @@ impl Reader for Cluster<'_> {
         let send = |deadline, reply| {
             let (table, consistency) = (table.clone(), self.level);
             let mut scan = KeysScan::new(table, after, limit, consistency, deadline, reply);
-            scan.resolve_lww = true;
+            (scan.resolve_lww, scan.cancellation) = (true, self.cancellation());
             self.coordinators().list_keys(scan);
         };
         let _turn = self.turn_to_scan().await?;

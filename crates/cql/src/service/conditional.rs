@@ -156,7 +156,7 @@ impl Cluster<'_> {
         let _turn = self.connection.turns.acquire().await;
         self.check_time()?;
         let (paxos, deadline) =
-            (&self.connection.shared.parts.paxos, self.deadline(self.coordinators().config().read_timeout));
+            (&self.connection.shared.parts.paxos, self.deadline(self.coordinators().read_timeout()));
         let (answer, phases) = paxos.read_page(table, key, selection, serial, deadline).await?;
         self.trace.inspect(|trace| trace.note_phases(&phases));
         Ok(answer)
@@ -179,8 +179,8 @@ impl Cluster<'_> {
         rows: Vec<Rows>,
         condition: Option<Condition>,
     ) -> Result<Decided, Failure> {
-        let config = self.coordinators().config();
-        let timeout = if condition.is_some() { config.write_timeout } else { config.read_timeout };
+        let coordinators = self.coordinators();
+        let timeout = if condition.is_some() { coordinators.write_timeout() } else { coordinators.read_timeout() };
         let paxos = &self.connection.shared.parts.paxos;
         let send = |deadline, reply| {
             paxos.decide(Decide { table: table.clone(), key, serial, rows, condition, deadline, reply })

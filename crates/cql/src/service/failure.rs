@@ -36,6 +36,8 @@ pub enum Failure {
     OutOfTime,
     #[error("the client has gone")]
     ClientGone,
+    #[error("an operator has cancelled this statement")]
+    Cancelled,
 }
 
 impl From<CrdtError> for Failure {
@@ -65,7 +67,11 @@ impl Failure {
             Failure::Coordinator(error) => error.applied() == Applied::Unknown,
             Failure::Typed(error) => error.applied() == Applied::Unknown,
             Failure::Lost => true,
-            Failure::TooManyScans | Failure::TooManyLargePages(_) | Failure::OutOfTime | Failure::ClientGone => false,
+            Failure::TooManyScans
+            | Failure::TooManyLargePages(_)
+            | Failure::OutOfTime
+            | Failure::ClientGone
+            | Failure::Cancelled => false,
         }
     }
 
@@ -75,7 +81,9 @@ impl Failure {
             Failure::Coordinator(CoordinatorError::Timeout { .. }) | Failure::Lost | Failure::OutOfTime => {
                 ErrorKind::ReadTimeout { replicas, has_data: replicas.received > 0 }
             }
-            Failure::Coordinator(CoordinatorError::Damaged { .. } | CoordinatorError::IndexBuilding { .. }) => {
+            // Drivers would repeat a cancelled read after a timeout, or at another node after most other errors.
+            Failure::Coordinator(CoordinatorError::Damaged { .. } | CoordinatorError::IndexBuilding { .. })
+            | Failure::Cancelled => {
                 ErrorKind::ReadFailure { replicas, failures: Vec::new(), has_data: replicas.received > 0 }
             }
             _ => self.kind_of_refusal(consistency),
@@ -163,6 +171,7 @@ impl Failure {
             Failure::Coordinator(error) => codes::of_coordinator(error),
             Failure::Typed(error) => codes::of_crdt(error),
             Failure::OutOfTime => &codes::TIMEOUT,
+            Failure::Cancelled => &codes::STATEMENT_CANCELLED,
             Failure::Lost | Failure::ClientGone => &codes::ANSWER_LOST,
             Failure::TooManyScans | Failure::TooManyLargePages(_) => &codes::OVERLOADED,
         };

@@ -57,3 +57,14 @@ pub const INDEX_PAUSE_MAX: std::time::Duration = std::time::Duration::from_milli
 
 /// Pause before a query whose reads were refused together sends them one by one. The reads that filled the account can end meanwhile.
 pub const PAUSE_AFTER_CROWDED_READS: Duration = Duration::from_millis(200);
+
+/// Time for which `kula queries` lists a read after one of its pages. A client that pauses longer is no load.
+pub const BETWEEN_PAGES_SHOWN: Duration = Duration::from_secs(10);
+/// Age from which a read is listed between its pages.
+pub const PAGED_AGE_MIN: Duration = Duration::from_secs(1);
+/// Reads with several pages that a node remembers for that list, at least. Their texts take up to 1 MiB.
+pub const PAGED_READS_MAX: usize = 1_024;
+/// Cancelled reads whose later pages a node refuses. Each takes an operator's command.
+pub const CANCELLED_READS_MAX: usize = 256;
+/// Rows of `system_views.queries`, those of the oldest statements.
+pub const QUERY_ROWS_MAX: usize = 4_096;

@@ -7,9 +7,11 @@ use super::{
     cluster::Cluster,
     conditional::{self, serial_of},
     connection::Connection,
-    failure, limits,
+    failure::{self, Failure},
+    limits,
     paging::{ForeignState, Query},
     prepared::PreparedStatement,
+    running::{Progress, Running},
     shared::Shared,
     statement::{BoundStatement, Plan, Statement, StatementId},
     timing::{self, Timed},
@@ -38,12 +40,15 @@ use bytes::Bytes;
 use bytestring::ByteString;
 use kula_access::{AccessError, Permission};
 use kula_operator::codes;
-use kula_types::Timestamp;
+use kula_types::{Mono, Timestamp};
 use std::{
     cell::{Cell, RefCell},
+    future::poll_fn,
     net::SocketAddr,
+    pin::pin,
     rc::Rc,
     sync::Arc,
+    task::{Poll, Waker},
 };
 
 pub struct Request {
@@ -191,11 +196,14 @@ impl Request {
             trace.begin(without_values.as_deref().unwrap_or(&statement.text), parameters.options.consistency);
         }
         self.authorize(&statement.plan)?;
-        let _timed = Timed::begin(self.shared(), &**statement, false);
+        let timed = Timed::begin(self.shared(), &**statement, false);
+        let is_read = matches!(statement.plan, Plan::Select(_));
+        let reader = poll_fn(|cx| Poll::Ready(is_read.then(|| cx.waker().clone()))).await;
+        let running = timed.as_ref().and_then(|timed| self.enter(statement, false, timed.began, reader));
         match &statement.plan {
             Plan::Select(plan) => {
                 let masked = plan.masked.as_deref().filter(|_| self.masks([&*plan.table]));
-                self.select(statement, masked.unwrap_or(plan), columns, parameters).await
+                self.select(statement, masked.unwrap_or(plan), columns, parameters, running.as_ref()).await
             }
             Plan::Modify(plan) => {
                 let bound = bind(statement, &parameters.values)?;
@@ -237,6 +245,17 @@ impl Request {
             }
             Plan::Nothing => Ok(QueryResult::Void),
         }
+    }
+
+    /// Lists a statement for operators while it runs.
+    fn enter(
+        &self,
+        statement: &Arc<Statement>,
+        is_batch: bool,
+        began: Mono,
+        reader: Option<Waker>,
+    ) -> Option<Running<'_>> {
+        Some(self.connection.client.get()?.running.enter(statement.clone(), is_batch, began, reader))
     }
 
     /// Whether the role sees masks in place of values of these tables.
@@ -320,6 +339,7 @@ impl Request {
         plan: &select::Plan,
         metadata: RowsMetadata,
         parameters: &QueryParameters,
+        running: Option<&Running<'_>>,
     ) -> Result<QueryResult, ErrorMessage> {
         let (memory, are_together) = (RefCell::new(None), Cell::new(false));
         let (bound, tombstones) = (bind(statement, &parameters.values)?, Cell::new(0));
@@ -328,6 +348,7 @@ impl Request {
             page_memory: Some(&memory),
             are_together: Some(&are_together),
             tombstones: Some(&tombstones),
+            cancellation: running.map(|running| &running.cancellation),
             ..cluster
         };
         let table = match &plan.table.source {
@@ -337,13 +358,26 @@ impl Request {
         };
         let query = Query { statement, bound: &bound, table };
         let (position, moment) = (self.position(&query, parameters)?, self.moment());
-        let position = position.as_deref();
+        let (earlier, position) = position.as_deref().map(Progress::split).unzip();
+        let resumed = running.zip(earlier.flatten());
+        if let Some((running, earlier)) = resumed {
+            running.resume(earlier);
+            if self.shared().paged.is_cancelled(earlier.id) {
+                running.cancellation.cancel();
+            }
+        }
         let request =
             PageRequest { bound: &bound, moment: &moment, page_size: parameters.page_size, position, metadata };
         if let Some(trace) = &self.trace {
             trace.note_access(plan.access_path());
         }
-        let page = plan.page(&cluster, request).await.map_err(|error| match error {
+        let page = Running::unless_cancelled(running, pin!(plan.page(&cluster, request))).await;
+        if let Some(((running, _), client)) = resumed.zip(self.connection.client.get()) {
+            let has_next = matches!(&page, Some(Ok(page)) if page.next.is_some());
+            self.shared().note_page(client, &running.execution(), has_next);
+        }
+        let Some(page) = page else { return Err(Failure::Cancelled.of_read(cluster.consistency)) };
+        let page = page.map_err(|error| match error {
             SelectError::Refused(refusal) => statement.refused(&refusal),
             SelectError::Read(error) => error,
         })?;
@@ -354,7 +388,10 @@ impl Request {
             let (meter, now) = (&self.shared().parts.usage.statements, cluster.coordinators().clock().mono());
             meter.record_tombstones(table.id, timing::shown(statement), tombstones.get() as u64, now);
         }
-        Ok(self.finish(page.rows, &query, page.next.as_deref()))
+        let next = page.next.as_deref();
+        let with_progress = next.zip(running).filter(|_| cluster.coordinators().ring().peek().forgets_history());
+        let with_progress = with_progress.map(|(next, it)| self.shared().progress(&it.execution()).before(next));
+        Ok(self.finish(page.rows, &query, with_progress.as_deref().or(next)))
     }
 
     /// The position of a page is the digest of the schema and the number of rows before the page.
@@ -437,7 +474,8 @@ impl Request {
             runs.push((statement, run));
         }
         let cluster = self.within(cluster, timeout);
-        let _timed = runs.first().and_then(|(first, _)| Timed::begin(self.shared(), first.clone(), true));
+        let timed = runs.first().and_then(|(first, _)| Timed::begin(self.shared(), first.clone(), true));
+        let _running = timed.as_ref().and_then(|timed| self.enter(&runs[0].0, true, timed.began, None));
         let plans = || runs.iter().filter_map(|(statement, _)| statement.modification());
         let each = runs.iter().flat_map(|(statement, run)| run.iter().map(move |sent| (statement, &sent.values)));
         if plans().any(modify::Plan::is_conditional) {
@@ -490,6 +528,7 @@ impl Request {
             are_together: None,
             tombstones: None,
             until: None,
+            cancellation: None,
         })
     }
 

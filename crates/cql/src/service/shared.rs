@@ -56,6 +56,7 @@ pub struct Shared {
     pub parts: Parts,
     pub metrics: Metrics,
     pub clients: Arc<Clients>,
+    pub paged: super::queries::PagedReads,
     /// Addresses of the members, as far as they are known. Published by `ClusterActor`.
     pub addresses: Snapshot<BTreeMap<NodeId, NodeAddress>>,
     pub scans: Semaphore,
@@ -83,10 +84,11 @@ impl Shared {
         let (mut process, mut seed) = ([0; 16], [0; 32]);
         parts.entropy.fill(&mut process)?;
         parts.entropy.fill(&mut seed)?;
-        let clients = Arc::new(Clients::new(is_encrypted, parts.access.is_some()));
+        let clients = Arc::new(Clients::new(is_encrypted, parts.access.is_some(), seed));
         Ok(Shared {
             metrics: Metrics::new(registry),
             clients,
+            paged: Default::default(),
             addresses: Snapshot::new(Arc::default()),
             scans: Semaphore::new(limits::SCANS_AT_ONCE),
             searches: Semaphore::new(limits::SEARCHES_AT_ONCE),

@@ -54,7 +54,7 @@ async fn table(
         let text = format_args!("the table {keyspace}.{table} is needed, and could not be created: {why}");
         failure::error(ErrorKind::Overloaded, text, &codes::SYSTEM_TABLE)
     };
-    let timeout = shared.parts.coordinators.config().write_timeout;
+    let timeout = shared.parts.coordinators.write_timeout();
     let create = async {
         let _creating = shared.creating.lock().await;
         let operator = &shared.parts.operator;

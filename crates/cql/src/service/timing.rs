@@ -21,7 +21,7 @@ pub struct Timed<'a, S: Deref<Target = Statement>> {
     /// The statement; for a batch, its first one.
     statement: S,
     is_batch: bool,
-    began: Mono,
+    pub began: Mono,
 }
 
 impl<'a, S: Deref<Target = Statement>> Timed<'a, S> {
@@ -48,10 +48,11 @@ impl<'a, S: Deref<Target = Statement>> Timed<'a, S> {
             Source::Virtual => None,
         }
     }
+}
 
-    fn text(&self) -> Arc<str> {
-        if self.is_batch { shown_after(&self.statement, "BATCH beginning with ") } else { shown(&self.statement) }
-    }
+/// As `shown`, also for a batch that begins with the statement.
+pub fn text_of(statement: &Statement, is_batch: bool) -> Arc<str> {
+    if is_batch { shown_after(statement, "BATCH beginning with ") } else { shown(statement) }
 }
 
 /// The text under which a statement is measured.
@@ -69,7 +70,7 @@ impl<S: Deref<Target = Statement>> Drop for Timed<'_, S> {
         let (parts, now) = (&self.shared.parts, self.shared.parts.coordinators.clock().mono());
         let took = now.since(self.began);
         let meter = &parts.usage.statements;
-        if let Some(text) = meter.record_on(took, now, || (self.table(), self.text()))
+        if let Some(text) = meter.record_on(took, now, || (self.table(), text_of(&self.statement, self.is_batch)))
             && self.shared.slow_lines.lock().unwrap_or_else(PoisonError::into_inner).admits(now)
         {
             slog::info!(parts.log, "a statement took {} ms: {text}", took.as_millis(); "event" => "slow_statement", "took_ms" => kula_types::span::millis(took));

@@ -39,7 +39,8 @@ pub(crate) async fn rows(
             })
         }
         (VIEWS, "clients") => shared.clients.rows(),
-        (VIEWS, "settings") => system::settings(&operator.settings_in_force()),
+        (VIEWS, "settings") => system::settings(&*operator.cluster_settings().await),
+        (VIEWS, "queries") => shared.query_rows(),
         (VIEWS, _) => system::table_figures(table, &operator.local_tables().await),
         (AUTH, _) => {
             let (Some(access), Some(role)) = (&shared.parts.access, role) else { return Ok(Vec::new()) };

@@ -54,7 +54,7 @@ macro_rules! table_options {
 const OF_TABLE: &str = "keyspace_name text; table_name text";
 const LATENCIES: &str = "count bigint; max_ms double; p50th_ms double; p99th_ms double; per_second double";
 
-const DEFINITIONS: [Definition; 36] = [
+const DEFINITIONS: [Definition; 37] = [
     ("system.IndexInfo", "table_name text", "index_name text", "value blob"),
     ("system.built_views", "keyspace_name text", "view_name text", "status_replicated boolean"),
     (
@@ -200,12 +200,23 @@ const DEFINITIONS: [Definition; 36] = [
     ("system_views.disk_usage", OF_TABLE, "", "mebibytes bigint"),
     ("system_views.max_partition_size", OF_TABLE, "", "mebibytes bigint"),
     (
+        "system_views.queries",
+        "thread_id text",
+        "",
+        "address inet; port int; queued_micros bigint; running_micros bigint; task text; username text",
+    ),
+    (
         "system_views.sai_column_indexes",
         "keyspace_name text",
         "index_name text",
         "analyzer text; column_name text; is_building boolean; is_queryable boolean; is_string boolean; table_name text",
     ),
-    ("system_views.settings", "name text", "", "value text"),
+    (
+        "system_views.settings",
+        "name text",
+        "",
+        "value text; value_origin text; values_elsewhere frozen<map<text, text>>",
+    ),
     ("system_views.tombstones_per_read", OF_TABLE, "", "count bigint; max double; p50th double; p99th double"),
     (
         "system_virtual_schema.columns",

@@ -4,22 +4,25 @@ use super::{
     definitions::{SystemTable, VIEWS},
     row::{RowBuilder, SystemRow},
 };
-use kula_operator::usage::{LocalTable, RequestsView};
-use serde_json::Value;
+use kula_operator::{
+    ClusterSettings, ComparedSetting,
+    usage::{LocalTable, RequestsView},
+};
+use std::collections::BTreeMap;
 
-/// `config` is the answer of `/v1/config`, which has no secrets. The names are Kula's.
-pub fn settings(config: &Value) -> Vec<SystemRow> {
-    let row = |setting: &Value| {
-        let value = &setting["value"];
-        let text = value.as_str().map(str::to_owned).or_else(|| (!value.is_null()).then(|| value.to_string()));
-        Some(
-            RowBuilder::new(VIEWS, "settings")
-                .text("name", setting["key"].as_str()?)
-                .optional_text("value", text)
-                .finish(),
-        )
+/// The names are Kula's, and no value is a secret. A member whose settings are unknown has `?` in `values_elsewhere`.
+pub fn settings(all: &ClusterSettings) -> Vec<SystemRow> {
+    let row = |ComparedSetting { here, elsewhere, .. }: &ComparedSetting| {
+        let others = elsewhere.iter().flat_map(|other| other.nodes.iter().map(|node| (node.as_str(), &*other.value)));
+        let by_node = BTreeMap::from_iter(others.chain(all.missing().map(|node| (node, "?"))));
+        RowBuilder::new(VIEWS, "settings")
+            .text("name", &here.key)
+            .text("value", &here.value)
+            .text("value_origin", &here.origin)
+            .texts("values_elsewhere", by_node.into_iter().flat_map(|(node, value)| [node, value]))
+            .finish()
     };
-    config.as_array().into_iter().flatten().filter_map(row).collect()
+    all.settings.iter().map(row).collect()
 }
 
 /// The rows of a view that has one for each table.

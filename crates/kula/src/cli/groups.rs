@@ -17,7 +17,10 @@ pub const GROUPS: &[Group] = &[
     },
     Group { title: "Define the schema", commands: &["keyspace", "table"] },
     Group { title: "Control access", commands: &["role", "grant", "revoke", "cert"] },
-    Group { title: "Monitor", commands: &["status", "health", "top", "ring", "hints", "lost", "actors", "log"] },
+    Group {
+        title: "Monitor",
+        commands: &["status", "health", "top", "queries", "ring", "hints", "lost", "actors", "log"],
+    },
     Group { title: "Change the cluster", commands: &["plan", "autoscale", "upgrade", "ok-to-stop", "rollout"] },
     Group {
         title: "Maintain data",

@@ -9,6 +9,7 @@ mod cluster;
 mod cql;
 pub mod groups;
 mod import;
+mod incidents;
 mod load;
 mod log;
 mod migrate;
@@ -34,6 +35,7 @@ pub use changes::Changes;
 pub use cluster::{ChosenNodes, Cluster, ClusterCommand, DIRECTORY};
 pub use cql::Cql;
 pub use import::{Export, Import};
+pub use incidents::{ConfigSet, ConfigUnset, OnNodes, Queries, QueriesCommand};
 pub use load::{BenchLoad, LoadOperation, LoadProtocol, LoadShape};
 pub use log::Log;
 pub use migrate::{Between, Clusters, Migrate};
@@ -153,6 +155,7 @@ pub enum Command {
     Hints(Hints),
     /// Show the actors of the node and their mailboxes; tap or restart one
     Actors(Actors),
+    Queries(Queries),
     /// Follow the events of all nodes, and change log levels
     #[command(subcommand)]
     Log(Log),
@@ -553,7 +556,7 @@ pub enum Config {
         #[arg(long)]
         insecure: bool,
     },
-    /// Show the settings that a node would start with here; with --at (not KULA_AT), those in force at that node
+    /// Show the settings that a node would start with here; with --running or --at (not KULA_AT), those in force
     Show {
         /// Configuration file (TOML)
         #[arg(long, value_name = "FILE")]
@@ -561,10 +564,20 @@ pub enum Config {
         /// Also show where each value comes from
         #[arg(long)]
         origin: bool,
+        /// Show the settings in force at the node of --at or KULA_AT, and where other nodes differ
+        #[arg(long, conflicts_with = "config")]
+        running: bool,
         /// Whether the command line has `--at`. `KULA_AT` does not count, because it may be set where no node runs yet.
         #[arg(skip)]
         has_at: bool,
     },
+    /// Change settings on all running nodes, or on named ones, and keep them across restarts
+    ///
+    /// The new value overrides a node's file, environment and flags. A node that is down learns it when it returns. The exit
+    /// code is 3 if a live node has not confirmed or stored the change.
+    Set(ConfigSet),
+    /// Take changes of `kula config set` back, so that the nodes' own configuration holds again
+    Unset(ConfigUnset),
     /// Say what a key does
     Explain { key: String },
 }

@@ -1,9 +1,9 @@
-//! `kula config`: check, show and explain. Only `show --at` asks a node.
+//! `kula config`: check, show and explain. The commands that ask a node are in `settings`.
 
 use crate::{
     cli::{Config, Global},
-    client::{Client, Failure},
-    commands::node,
+    client::Failure,
+    commands::{node, settings},
     exit::Verdict,
     print,
 };
@@ -34,14 +34,15 @@ pub fn run(command: &Config, global: &Global) -> Result<Verdict, Failure> {
             }
             Err(refused) => Ok(refused),
         },
-        Config::Show { config: None, origin, has_at: true } => {
-            let client = Client::new(global)?;
-            show(&client.expect("GET", "/v1/config", &[], b"")?.json(&client.at)?, *origin, global);
-            Ok(Verdict::Ok)
+        Config::Set(set) => settings::set(set, global),
+        Config::Unset(unset) => settings::unset(unset, global),
+        Config::Show { config: None, running, has_at, .. } if *running || *has_at => {
+            // Scripts of earlier releases pass `--at`, and do not expect a node that is down to change the exit code.
+            settings::show(global).map(|verdict| if *running { verdict } else { Verdict::Ok })
         }
-        Config::Show { config, origin, has_at } => {
+        Config::Show { config, origin, has_at, .. } => {
             if *has_at || std::env::var_os("KULA_AT").is_some() {
-                errln!("note: no node was asked; --at without --config shows the settings of a running node");
+                errln!("note: no node was asked; `kula config show --running` shows the settings in force");
             }
             let loaded = match loaded(config.as_deref()) {
                 Ok(loaded) => loaded,
@@ -61,6 +62,9 @@ pub fn run(command: &Config, global: &Global) -> Result<Verdict, Failure> {
                         outln!("  default: {}", known.default);
                     }
                     outln!("  environment: {}", known.variable());
+                    if kula_node::config::is_changeable(known.name) {
+                        outln!("  on running nodes: kula config set {}=VALUE", known.name);
+                    }
                     Ok(Verdict::Ok)
                 }
                 None => {

@@ -22,9 +22,11 @@ mod migrate;
 mod node;
 mod ok_to_stop;
 mod plan;
+mod queries;
 mod rate;
 mod roles;
 mod rollout;
+mod settings;
 mod sim;
 mod sstable;
 mod staleness;
@@ -73,6 +75,7 @@ pub fn run(arguments: &Arguments) -> Result<Verdict, Failure> {
         Command::Ring(watch) => views::ring(watch, global),
         Command::Hints(hints) => views::hints(hints, global),
         Command::Actors(actors) => views::actors(actors, global),
+        Command::Queries(queries) => queries::run(queries, global),
         Command::Log(log) => log::run(log, global),
         Command::Rate { settings } => rate::run(settings, global),
         Command::Keyspace(keyspace) => admin::keyspace(keyspace, global),

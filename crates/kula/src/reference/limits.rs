@@ -104,6 +104,7 @@ fn over_cql() -> Vec<Limit> {
         ("Prepared statement cache; drivers prepare evicted ones again", bytes(service::limits::PREPARED_BYTES_MAX)),
         ("Connections to a node; fewer if its open-file limit is low", count(connection::limits::CONNECTIONS_MAX)),
         ("Requests executing for one connection; others wait", count(service::limits::REQUESTS_PER_CONNECTION)),
+        ("Running statements that `kula queries` lists of one node", count(kula_operator::limits::QUERIES_MAX)),
         ("Time to start a session and log in", time(connection::limits::STARTUP_TIME_MAX)),
         ("Idle time before a connection is closed", time(connection::limits::IDLE_TIME_MAX)),
         ("Time before a client that stops reading is disconnected", time(connection::limits::ANSWER_GAP_MAX)),

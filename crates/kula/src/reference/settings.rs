@@ -6,7 +6,7 @@ use kula_node::config::keys::{KEYS, Key, Kind, RENAMED};
 const INTRODUCTION: &str = "# Settings
 
 A node reads its settings when it starts, and refuses an unknown one. A flag overrides the environment, which overrides
-the file.
+the file. [`kula config set`](../incidents.md#changing-a-setting) overrides all three on running nodes, for the settings that are marked *live*.
 
 | Source | Example for `node.rack` |
 |---|---|
@@ -34,6 +34,7 @@ fn the_page_is_current() {
                 Kind::Boolean => "boolean",
                 Kind::List => "list",
             };
+            let kind = &format!("{kind}{}", if kula_node::config::is_changeable(key.name) { ", live" } else { "" });
             page += &row(&[&code(key.name), kind, &code(key.default), key.about]);
         }
     }

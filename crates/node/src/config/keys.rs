@@ -147,7 +147,7 @@ pub const KEYS: &[Key] = &[
     text("gossip.interval", "1s", "How often a node gossips and probes the others: 100ms to 10s."),
     number("gossip.down_sources", "2", "How many nodes must have lost a node before it counts as down: 1 to 5."),
     number("hints.max_bytes", "1073741824", "Bytes of hints kept for one node; past it they are counted, not kept."),
-    number("hints.rate", "16777216", "Bytes of hints a second delivered to one node."),
+    number("hints.rate", "16777216", "Bytes of hints a second delivered to one node, at least 64 KiB."),
     text("repair.interval", "10m", "How often each pair of replicas compares all that it shares: 1s to 720h."),
     number("repair.budget", "33554432", "Bytes a second that comparisons read on this node, at least 1 MiB."),
     text("repair.seal_every", "1h", "How often a round lets old tombstones go. off, or 1s to 720h."),

@@ -1,12 +1,15 @@
 //! The configuration of one node in TOML. Every key has a default; an unknown key is refused with line, caret and
 //! suggestion.
 
+mod changeable;
 mod environment;
 pub mod keys;
 mod load;
 mod memory;
 mod peer_compression;
 
+pub(crate) use changeable::NodeTuner;
+pub use changeable::{changeable_keys, is_changeable};
 pub use load::{Layers, Loaded, Origin, effective, load};
 pub use memory::memory_bytes;
 pub use peer_compression::PeerCompression;

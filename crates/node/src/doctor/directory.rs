@@ -40,6 +40,7 @@ pub fn examine(config: &Config, address: String, accept_loss: bool, report: &mut
             report.require(Check::Directory, kula_catalog::open(&disk, identity.cluster));
         }
         report.require(Check::Directory, kula_access::form::load(&disk).map_err(StartError::Roles));
+        report.require(Check::Directory, kula_settings::form::load(&disk).map_err(StartError::Settings));
         if !report.has_finding(Check::Directory) {
             me = LocalNode {
                 node: identity.node,

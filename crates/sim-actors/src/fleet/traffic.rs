@@ -63,7 +63,11 @@ impl fmt::Display for Traffic {
         write!(f, "{messages:>10.1} {requests:>10.1} {:>10.2} ", bytes / 1e3)?;
         let mut parts: BTreeMap<String, Count> = BTreeMap::new();
         for (verb, count) in &self.0 {
-            let name = Service::of(*verb).map_or("unknown", |it| if it == Service::FEED { "feed" } else { it.name() });
+            let name = Service::of(*verb).map_or("unknown", |it| match it {
+                Service::FEED => "feed",
+                Service::SETTINGS => "settings",
+                other => other.name(),
+            });
             let name = if f.alternate() { format!("{name}:{verb:04x}") } else { name.to_owned() };
             parts.entry(name).or_default().add(1.0, *count);
         }

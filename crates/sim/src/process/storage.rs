@@ -101,7 +101,7 @@ impl Process {
                 }
                 Effect::Run { job, after } => step.later.push((micros(after), Message::RunJob { job: Box::new(job) })),
                 Effect::Wake { wake, after } => step.later.push((micros(after), Message::ShardWoken { shard, wake })),
-                Effect::Flushed { until, report } => {
+                Effect::Flushed { until, report, .. } => {
                     step.outs.push(Out::Observation(Observation::Flushed { bytes: report.bytes }));
                     let event = CommitLogEvent::Flushed { shard: number(shard), until };
                     step.later.push((0, Message::Log { event }));

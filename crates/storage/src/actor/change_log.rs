@@ -6,10 +6,10 @@ use crate::{
     limits,
 };
 use actix::{Actor, AsyncContext, Handler, Message};
-use kula_actor::{ActorRef, Counter, Gauge, KulaContext, Registry, Reply, Snapshot};
+use kula_actor::{ActorRef, Counter, Gauge, KulaContext, Registry, Reply, Snapshot, Tunables};
 use kula_clock::Clock;
 use kula_disk::log::Position;
-use kula_types::{Mono, TableId};
+use kula_types::{Mono, TableId, Timestamp};
 use slog::Logger;
 use std::{
     collections::BTreeMap,
@@ -30,6 +30,7 @@ pub(super) struct ChangeLogActor {
     reads: Vec<ReadChanges>,
     status: Snapshot<ChangeLogStatus>,
     metrics: Metrics,
+    tunables: Arc<Tunables>,
     logger: Logger,
 }
 
@@ -151,7 +152,17 @@ impl ChangeLogActor {
             ),
             breaks: registry.counter("kula_change_log_breaks", "Times that the change log began anew.", &[]),
         };
-        ChangeLogActor { log, clock, backlog, unconfirmed: None, reads: Vec::new(), status, metrics, logger }
+        let tunables = registry.tunables().clone();
+        ChangeLogActor { log, clock, backlog, unconfirmed: None, reads: Vec::new(), status, metrics, tunables, logger }
+    }
+
+    /// Trims the log by the retention in force.
+    fn trim(&mut self, now: Timestamp) {
+        let mut config = self.log.config();
+        config.keep = self.tunables.changes_keep.get().unwrap_or(config.keep);
+        config.total = self.tunables.changes_total.get().unwrap_or(config.total);
+        self.log.configure(config);
+        self.log.trim(now);
     }
 
     /// Syncs once for all that the mailbox had, and answers.
@@ -159,7 +170,7 @@ impl ChangeLogActor {
         self.log.sync();
         if let Some((until, commit_log)) = self.unconfirmed.take() {
             drop(commit_log.tell_forced(Copied { until }));
-            self.log.trim(self.clock.wall());
+            self.trim(self.clock.wall());
         }
         for ReadChanges { query, reply } in mem::take(&mut self.reads) {
             self.log.heard(&query, self.clock.mono());
@@ -188,7 +199,7 @@ impl ChangeLogActor {
         self.log.age_readers(self.clock.mono());
         // The trim may delete all rows that a reader has just ceased to hold.
         self.publish_lagging();
-        self.log.trim(now);
+        self.trim(now);
         self.publish_lagging();
         if let Some(cause) = self.log.take_break() {
             slog::warn!(self.logger, "the change log begins anew: {cause}"; "event" => "change_log_broken");

@@ -230,6 +230,7 @@ pub fn spawn_with(
         usage: registry.usage().clone(),
         pacer: registry.pacer().clone(),
         disk,
+        registry: registry.clone(),
         is_stopping,
     };
     let mut children = vec![identity_child, change_child, drained(log_child, log_actor)];

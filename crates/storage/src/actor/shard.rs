@@ -74,6 +74,8 @@ pub(super) struct Actors {
     pub losses: Losses,
     pub usage: Arc<Usage>,
     pub pacer: kula_resources::Pacer,
+    /// Names tables for the log.
+    pub registry: kula_actor::Registry,
     /// Takes the hash trees when the node stops.
     pub disk: Arc<dyn Disk>,
     /// Makes the running merge stop.
@@ -101,6 +103,13 @@ pub(super) struct FlushForLog;
 /// The free disk space, when it becomes scarce or ceases to be, and repeatedly while it is.
 pub(super) struct SpaceChanged {
     pub space: SpaceStatus,
+}
+
+/// The names of a flush's tables, of which there may be thousands.
+fn in_words(names: BTreeSet<String>) -> String {
+    let more = names.len().checked_sub(limits::FLUSHED_NAMES_MAX).filter(|more| *more > 0);
+    let words = names.into_iter().take(limits::FLUSHED_NAMES_MAX).chain(more.map(|more| format!("{more} more")));
+    Some(Vec::from_iter(words).join(", ")).filter(|text| !text.is_empty()).unwrap_or_else(|| "no user's table".into())
 }
 
 impl Message for ReadRange {
@@ -216,12 +225,14 @@ impl ShardActor {
                     actor.answer_drain();
                 });
             }
-            Effect::Flushed { until, report } => {
+            Effect::Flushed { until, report, tables } => {
                 let shard = self.machine.shard().index();
                 drop(self.actors.log.tell_forced(ShardFlushed { shard, until }));
                 self.metrics.flushed(report.bytes);
                 self.watch_sstables();
-                slog::info!(self.logger, "flushed"; "event" => "flushed", "tables" => report.tables, "bytes" => report.bytes);
+                let names =
+                    BTreeSet::from_iter(tables.into_iter().filter_map(|id| self.actors.registry.table_name(id)));
+                slog::info!(self.logger, "flushed {}", in_words(names); "event" => "flushed", "tables" => report.tables, "bytes" => report.bytes);
             }
             Effect::Checked { checked } => match self.next_report.add(self.clock.mono(), checked) {
                 Some(wait) if wait.is_zero() => self.report_losses(ctx),

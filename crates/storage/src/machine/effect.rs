@@ -15,8 +15,8 @@ pub enum Effect {
     Append { encoded: Vec<Bytes>, changes: Vec<(usize, ChangeKind)> },
     /// Run this job after a delay. The answer is `ended`.
     Run { job: Job, after: Duration },
-    /// Tell the commit log that this shard no longer needs its records before `until`.
-    Flushed { until: Position, report: FlushReport },
+    /// Tell the commit log that this shard no longer needs its records before `until`. `tables` got new SSTables.
+    Flushed { until: Position, report: FlushReport, tables: Vec<kula_types::TableId> },
     /// Tell what the writes that were joined have found at their keys.
     Checked { checked: WritesChecked },
     /// Finish this search on a thread that may wait for the device.

@@ -207,7 +207,7 @@ impl ShardMachine {
     }
 
     fn flushed(&mut self, flushed: Flushed, effects: &mut Vec<Effect>) {
-        let report = flushed.report;
+        let (report, tables) = (flushed.report, flushed.tables.iter().map(|sstable| sstable.meta().table).collect());
         self.keep_flushed_sizes();
         if let Some(is_dropped) = &self.jobs.is_dropped {
             self.jobs.dropped.extend(self.shard.tables_in_memory().filter(|table| is_dropped(*table)));
@@ -218,7 +218,7 @@ impl ShardMachine {
         self.jobs.retry = limits::FLUSH_RETRY_MIN;
         self.jobs.flush_waits = None;
         self.jobs.is_log_waiting = false;
-        effects.push(Effect::Flushed { until, report });
+        effects.push(Effect::Flushed { until, report, tables });
         let ended = self.jobs.flushes_begun;
         for waiter in self.jobs.flush_waiters.extract_if(.., |waiter| waiter.flush <= ended) {
             waiter.reply.send(Ok(report));

@@ -121,6 +121,7 @@ fn a_table_and_the_settings_are_shown_as_they_are_in_force() {
     succeeds(&mut kula(&node, "flush"));
     wait_for("the index's size", HANG, || usage()["details"]["nodes"][0]["index_bytes"].as_u64() > Some(0));
     assert!(sandbox.log().lines().any(|line| line.contains("schema changed") && line.contains("shop.carts")));
+    wait_for("the flush in the log", HANG, || sandbox.log().contains("flushed shop.carts"));
 
     let settings = || succeeds(&mut kula(&node, "config show --origin")).replace(' ', "");
     assert!(settings().contains("changes.keep7hflag") && !settings().contains("runtime"), "{}", settings());

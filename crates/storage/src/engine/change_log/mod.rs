@@ -210,6 +210,10 @@ impl ChangeLog {
         }))
     }
 
+    pub(crate) fn config(&self) -> ChangeLogConfig {
+        self.config
+    }
+
     pub fn configure(&mut self, config: ChangeLogConfig) {
         self.config = config;
     }

@@ -1,0 +1,47 @@
+//! The reasons why a change of settings fails. Nothing has changed, unless a variant says otherwise.
+
+use kula_codes::Code;
+
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SettingsError {
+    /// A key or a value cannot be set. `next` is the operator's next step.
+    #[error("{why}")]
+    Refused { why: String, next: String },
+    #[error("this cluster has no member {node:?}")]
+    UnknownNode { node: String },
+    #[error("this node has no ring yet, so it knows no members")]
+    NoRing,
+    #[error("settings can be changed at run time only after `kula upgrade finalize`")]
+    NotFinalized,
+    /// Whether the change was made is unknown.
+    #[error("this node's actor `settings` did not answer in time")]
+    Silent,
+}
+
+impl SettingsError {
+    pub fn code(&self) -> &'static Code {
+        match self {
+            SettingsError::Refused { .. } => &kula_codes::SETTING_CHANGE,
+            SettingsError::UnknownNode { .. } => &kula_codes::NO_SUCH_NODE,
+            SettingsError::NoRing => &kula_codes::WAITING_FOR_RING,
+            SettingsError::NotFinalized => &kula_codes::UPGRADE_UNFINISHED,
+            SettingsError::Silent => &kula_codes::TIMEOUT,
+        }
+    }
+
+    pub fn next(&self) -> &str {
+        match self {
+            SettingsError::Refused { next, .. } => next,
+            SettingsError::UnknownNode { .. } => "kula ring: the names of the members",
+            SettingsError::NoRing => "ask a member with --at; kula status: what this node waits for",
+            SettingsError::NotFinalized => {
+                "until then, `kula rate` and `kula log level` change one node, and other settings need a restart"
+            }
+            SettingsError::Silent => "kula config show --running: the values in force; then repeat the command",
+        }
+    }
+
+    pub fn may_have_changed(&self) -> bool {
+        matches!(self, SettingsError::Silent)
+    }
+}
