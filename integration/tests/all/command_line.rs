@@ -301,6 +301,8 @@ fn every_command_ends_quietly_when_its_reader_has_enough() {
         &["dev", "--watch-stdin"],
         &["health", "--config", "nothing-here"],
         &["manual", "nothing-here"],
+        &["queries"],
+        &["config", "show", "--running"],
         &["top", "--watch"],
         &["doctor", "--watch", "--set", "node.nmae=n1"],
         &["--help"],
