@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Measures how soon a changed setting is in force and a cancelled scan stops, on idle and on overloaded nodes (bench/README.md)."""
+"""Measures how soon a changed setting is in force and a cancelled scan stops, also under overload (bench/README.md)."""
 
 from __future__ import annotations
 

@@ -26,7 +26,8 @@ backup: {store: "file:///store/prod", podAnnotations: {mesh: none}}
 class Rollout(unittest.TestCase):
     def test_only_an_explicit_value_leaves_the_restarts_to_kubernetes(self):
         # `helm upgrade --reuse-values` from 0.3.0 has no section `rollout`.
-        for sets, strategy in (((), "OnDelete"), (("rollout=null",), "OnDelete"), (("rollout.enabled=false",), "RollingUpdate")):
+        strategies = {(): "OnDelete", ("rollout=null",): "OnDelete", ("rollout.enabled=false",): "RollingUpdate"}
+        for sets, strategy in strategies.items():
             objects = render(*sets)
             self.assertEqual(objects["StatefulSet/db"]["spec"]["updateStrategy"]["type"], strategy)
             self.assertEqual("Deployment/db-rollout" in objects, strategy == "OnDelete")
