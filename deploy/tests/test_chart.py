@@ -70,7 +70,7 @@ class Settings(unittest.TestCase):
 
     def test_each_setting_of_the_reference_arrives_as_it_was_written(self):
         page = (DEPLOY.parent / "docs/reference/settings.md").read_text()
-        rows = re.findall(r"^\| `(\S+)` \| (\w+) \| `?(.*?)`? \| (.*)", page, re.MULTILINE)
+        rows = re.findall(r"^\| `(\S+)` \| (\w+)(?:, live)? \| `?(.*?)`? \| (.*)", page, re.MULTILINE)
         reserved = (DEPLOY / "helm/kula/templates/statefulset.yaml").read_text()
         values, wanted = "settings:\n", {}
         for key, kind, default, meaning in rows:
