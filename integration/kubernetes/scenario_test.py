@@ -312,6 +312,17 @@ def rolling_restart():
     kula("keyspace", "drop", "single", "--yes")
 
 
+def bind_rollout_pod():
+    """A binding stands in for a second machine, on which the scheduler would put the rollout's new pod."""
+    for name, pod in items("pods").items():
+        if name.startswith("db-rollout-") and "nodeName" not in pod["spec"]:
+            target = {"kind": "Node", "name": "localhost"}
+            binding = {"apiVersion": "v1", "kind": "Binding", "metadata": {"name": name}, "target": target}
+            kubectl("create", "-f", "-", text=json.dumps(binding))
+            return True
+    return False
+
+
 def beside_dead_pod():
     """The machine takes no new pod, so db-0 stays pending."""
     kubectl("cordon", "localhost")
@@ -321,6 +332,7 @@ def beside_dead_pod():
     dead = others.pop("db-0")
     with no_write_fails():
         helm(settings={"hints.max_bytes": 11 << 30})
+        wait_for("the rollout has a machine", bind_rollout_pod)
         wait_for("db-0 is updated", lambda: uids().get("db-0", dead) != dead)
         time.sleep(PAUSE_SECONDS + 15)
         assert others.items() <= uids().items(), rollout_log()
