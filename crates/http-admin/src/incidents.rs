@@ -1,6 +1,7 @@
 //! The routes that change settings and stop statements on all members (`docs/incidents.md`).
 //!
-//! None of them uses the timeouts of requests or needs a ready node, because an operator may come to correct just those.
+//! These routes ignore the request timeouts and need no ready node, because the incident may be a bad timeout or a
+//! node that is not ready.
 
 use crate::admin;
 use actix_web::{HttpResponse, http::StatusCode};
