@@ -69,6 +69,7 @@ fn expected(method: &str, template: &str) -> (&'static str, &'static str) {
         (_, "/v1/roles/{role}/grant" | "/v1/roles/{role}/revoke") => {
             ("AUTHORIZE on everything", r#"{"permission":"AUTHORIZE","on":"everything"}"#)
         }
+        ("POST", "/v1/cluster/config") => ("superuser", ""),
         ("GET" | "HEAD", _) => ("MONITOR on everything", ""),
         _ => ("OPERATE on everything", ""),
     }
@@ -109,6 +110,14 @@ fn try_operation(node: &Node, method: &str, path: &str, body: &str, need: &str) 
     }
     assert_eq!(stranger.problem(), "401 K0150", "{method} {path}");
     assert!(stranger.header("WWW-Authenticate").unwrap().starts_with("Basic "));
+    if need == "superuser" {
+        set(node, "grant", "ALL", "everything");
+        let refused = ask(node, "ann", method, path, body);
+        assert!(refused.status == 403 && refused.text().contains("superuser"), "{path}: {}", refused.text());
+        assert!(!refused.text().contains("kula grant") && !stranger.text().contains("kula grant"), "{path}");
+        set(node, "revoke", "ALL", "everything");
+        return assert!(!matches!(ask(node, "root", method, path, body).status, 401 | 403), "{method} {path}");
+    }
     let Some((permission, on)) = need.split_once(" on ") else {
         return assert_eq!(ask(node, "ann", method, path, body).status, 200, "{method} {path}");
     };
