@@ -288,6 +288,11 @@ impl Client {
         if answer.status < 400 { Ok(answer) } else { Err(self.problem(&answer)) }
     }
 
+    /// Gets a JSON document; an answer that is no success is a failure.
+    pub fn get_json(&self, path: &str) -> Result<Value, Failure> {
+        self.expect("GET", path, &[], b"")?.json(&self.at)
+    }
+
     /// Posts a JSON document and returns the JSON answer; an answer that is no success is a failure.
     pub fn post_json(&self, path: &str, body: &Value) -> Result<Value, Failure> {
         self.expect("POST", path, JSON, body.to_string().as_bytes())?.json(&self.at)

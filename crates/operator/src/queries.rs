@@ -235,8 +235,14 @@ impl ClientFilter {
 }
 
 /// One entry for each execution that has not ended, from the node with its latest page. The oldest comes first.
-fn unfinished(reports: impl Iterator<Item = (String, QueryReport)>, mut ended: Vec<(QueryId, u32)>) -> Vec<QueryView> {
-    let mut all = Vec::from_iter(reports.map(|(node, report)| QueryView { node, report }));
+fn unfinished(
+    by_node: impl IntoIterator<Item = (String, Vec<QueryReport>)>,
+    mut ended: Vec<(QueryId, u32)>,
+) -> Vec<QueryView> {
+    let mut all = Vec::new();
+    for (node, reports) in by_node {
+        all.extend(reports.into_iter().map(|report| QueryView { node: node.clone(), report }));
+    }
     all.sort_by_key(|QueryView { report, .. }| (report.id, Reverse((report.page, report.state))));
     all.dedup_by_key(|view| view.report.id);
     ended.sort_unstable();
@@ -248,15 +254,22 @@ fn unfinished(reports: impl Iterator<Item = (String, QueryReport)>, mut ended: V
     all
 }
 
+/// The members that missed one of a command's two rounds, each once.
+fn missing_in_either(mut first: Vec<Missing>, second: Vec<Missing>) -> Vec<Missing> {
+    first.extend(second);
+    first.sort_by_cached_key(|member| crate::by_number(&member.name));
+    first.dedup_by(|later, earlier| later.name == earlier.name);
+    first
+}
+
 impl Operator {
     #[doc(hidden)]
     pub async fn cluster_queries(&self) -> ClusterQueries {
         let Answers { given, missing } = self.gather_from_format_6(self.own_queries(), &AskQueries).await;
         let omitted = given.iter().map(|(_, answer)| answer.omitted).fold(0, u64::saturating_add);
         let ended = Vec::from_iter(given.iter().flat_map(|(_, answer)| answer.ended.iter().copied()));
-        let of_node =
-            |(node, answer): (String, NodeQueries)| answer.queries.into_iter().map(move |it| (node.clone(), it));
-        ClusterQueries { queries: unfinished(given.into_iter().flat_map(of_node), ended), omitted, missing }
+        let by_node = given.into_iter().map(|(node, answer)| (node, answer.queries));
+        ClusterQueries { queries: unfinished(by_node, ended), omitted, missing }
     }
 
     #[doc(hidden)]
@@ -276,19 +289,15 @@ impl Operator {
         let reads = BTreeSet::from_iter(given.iter().flat_map(|(_, answer)| answer.reads.iter().copied()));
         let reads = Vec::from_iter(reads.into_iter().take(limits::QUERIES_MAX));
         let cancelled = reads.len();
-        if cancelled > 0 {
-            self.cancel_everywhere(reads).await;
-        }
+        let missed_cancel = if cancelled > 0 { self.cancel_everywhere(reads).await.1 } else { Vec::new() };
         let closed = given.into_iter().map(|(node, answer)| (node, answer.closed)).filter(|(_, count)| *count > 0);
-        Disconnected { closed: closed.collect(), cancelled, missing }
+        Disconnected { closed: closed.collect(), cancelled, missing: missing_in_either(missing, missed_cancel) }
     }
 
     /// Returns the executions that had not ended, and the members that did not answer.
     async fn cancel_everywhere(&self, ids: Vec<QueryId>) -> (Vec<QueryView>, Vec<Missing>) {
         let Answers { given, missing } = self.gather_from_format_6(self.cancel_own(&ids), &CancelQueries(ids)).await;
-        let of_node =
-            |(node, reports): (String, Vec<QueryReport>)| reports.into_iter().map(move |it| (node.clone(), it));
-        (unfinished(given.into_iter().flat_map(of_node), Vec::new()), missing)
+        (unfinished(given, Vec::new()), missing)
     }
 
     pub(crate) fn own_queries(&self) -> NodeQueries {
@@ -307,13 +316,23 @@ impl Operator {
 #[cfg(test)]
 mod tests {
     use super::{QueryState::*, *};
+    use crate::gather::Gap;
+
+    #[test]
+    fn a_member_that_misses_only_the_cancel_of_a_disconnect_is_named() {
+        let round =
+            |names: &[&str], gap| Vec::from_iter(names.iter().map(|name| Missing { name: (*name).into(), gap }));
+        let missing = missing_in_either(round(&["n10"], Gap::Unreachable), round(&["n2", "n10"], Gap::Silent));
+        let missing = Vec::from_iter(missing.iter().map(|it| (it.name.as_str(), it.gap)));
+        assert_eq!(missing, [("n2", Gap::Silent), ("n10", Gap::Unreachable)]);
+    }
 
     #[test]
     fn a_read_whose_pages_went_to_several_nodes_is_listed_once_until_it_ends() {
         let report = |(node, id, page, state): (&str, u64, u32, QueryState)| {
             let (id, age_us, address) = (QueryId::of(id), id, IpAddr::from([10, 0, 0, 1]));
             let (statement, is_write, role, port) = (String::new(), false, None, 1);
-            (node.to_owned(), QueryReport { id, statement, is_write, role, address, port, age_us, page, state })
+            (node.to_owned(), vec![QueryReport { id, statement, is_write, role, address, port, age_us, page, state }])
         };
         let reports = [
             ("n1", 1, 2, BetweenPages),
@@ -326,7 +345,7 @@ mod tests {
             ("n3", 4, 2, BetweenPages),
             ("n3", 5, 2, BetweenPages),
         ];
-        let listed = unfinished(reports.into_iter().map(report), vec![(QueryId::of(5), 3), (QueryId::of(3), 7)]);
+        let listed = unfinished(reports.map(report), vec![(QueryId::of(5), 3), (QueryId::of(3), 7)]);
         let listed = Vec::from_iter(listed.iter().map(|it| (it.report.id.bits(), it.node.as_str())));
         assert_eq!(listed, [(4, "n3"), (3, "n3"), (1, "n2")]);
     }

@@ -41,6 +41,17 @@ struct ServedPage {
     at: Mono,
 }
 
+impl Paged {
+    /// The present report of a read, unless its page is too old to show. A cancelled read counts as ended.
+    fn as_of(&self, ServedPage { report, at }: &ServedPage, now: Mono) -> Option<QueryReport> {
+        (now.since(*at) < limits::BETWEEN_PAGES_SHOWN).then(|| QueryReport {
+            age_us: report.age_us.saturating_add(micros(now.since(*at))),
+            state: if self.cancelled.contains(&report.id) { QueryState::Ended } else { report.state },
+            ..report.clone()
+        })
+    }
+}
+
 impl PagedReads {
     pub fn is_cancelled(&self, id: QueryId) -> bool {
         self.paged().cancelled.contains(&id)
@@ -64,16 +75,15 @@ impl PagedReads {
         paged.newer.insert(report.id, ServedPage { report, at });
     }
 
-    /// The reads of which this node has served a page lately. A cancelled one counts as ended.
+    /// The reads of which this node has served a page lately.
     fn recent(&self, now: Mono) -> Vec<QueryReport> {
         let paged = self.paged();
-        let as_of_now = |ServedPage { report, at }: &ServedPage| QueryReport {
-            age_us: report.age_us.saturating_add(micros(now.since(*at))),
-            state: if paged.cancelled.contains(&report.id) { QueryState::Ended } else { report.state },
-            ..report.clone()
-        };
-        let pages = paged.newer.values().chain(paged.older.values());
-        pages.filter(|page| now.since(page.at) < limits::BETWEEN_PAGES_SHOWN).map(as_of_now).collect()
+        paged.newer.values().chain(paged.older.values()).filter_map(|page| paged.as_of(page, now)).collect()
+    }
+
+    fn recent_one(&self, id: QueryId, now: Mono) -> Option<QueryReport> {
+        let paged = self.paged();
+        paged.as_of(paged.newer.get(&id).or_else(|| paged.older.get(&id))?, now)
     }
 
     fn paged(&self) -> MutexGuard<'_, Paged> {
@@ -173,7 +183,7 @@ impl CqlQueries for Queries {
 
     fn cancel(&self, id: QueryId) -> Option<QueryReport> {
         let shared = self.shared.upgrade()?;
-        let served = shared.paged.recent(shared.parts.coordinators.clock().mono()).into_iter().find(|it| it.id == id);
+        let served = shared.paged.recent_one(id, shared.parts.coordinators.clock().mono());
         // A page that begins meanwhile is in a connection's list before it looks for its id here, so it meets one of the two.
         shared.paged.cancel(id);
         let cancel = |client: &Arc<Client>| Some(shared.report(client, &client.running.cancel(Some(id))?));
@@ -219,6 +229,7 @@ mod tests {
         }
         let recent = paged.recent(now);
         assert!(recent.len() <= 2 * limits::PAGED_READS_MAX && recent.contains(&page(0)));
+        assert_eq!(paged.recent_one(page(0).id, now), Some(page(0)));
         assert_eq!(paged.paged().cancelled.len(), limits::CANCELLED_READS_MAX);
         paged.cancel(page(0).id);
         assert!(paged.is_cancelled(page(0).id) && !paged.recent(now).contains(&page(0)));

@@ -44,7 +44,7 @@ pub fn run(Queries { older_than, command }: &Queries, global: &Global) -> Result
 }
 
 fn show(client: &Client, older_than: Duration, global: &Global) -> Result<Verdict, Failure> {
-    let mut answer = client.expect("GET", "/v1/cluster/queries", &[], b"")?.json(&client.at)?;
+    let mut answer = client.get_json("/v1/cluster/queries")?;
     let is_old = |query: &&Value| query["age_us"].as_u64() >= Some(span::micros(older_than));
     answer["queries"] = list(&answer["queries"]).iter().filter(is_old).cloned().collect();
     shown(global, &answer, || match list(&answer["queries"]) {

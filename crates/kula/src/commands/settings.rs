@@ -56,7 +56,7 @@ fn change(mut command: Value, OnNodes { nodes }: &OnNodes, global: &Global) -> R
     // The value to which a node returns is its own, or that for all nodes.
     if global.output == Output::Human
         && command["unset"].is_array()
-        && let Ok(mut all) = get(&client, ROUTE)
+        && let Ok(mut all) = client.get_json(ROUTE)
     {
         let is_named = |setting: &&Value| spread["settings"].get(text(&setting["key"])).is_some();
         all["settings"] = list(&all["settings"]).iter().filter(is_named).cloned().collect();
@@ -87,10 +87,10 @@ fn page_of_change(spread: &Value) -> String {
 
 pub fn show(global: &Global) -> Result<Verdict, Failure> {
     let client = Client::new(global)?;
-    let all = match get(&client, ROUTE) {
+    let all = match client.get_json(ROUTE) {
         Err(failure) if failure.code() == Some(codes::NO_SUCH_ROUTE.code) => {
             errln!("note: this node runs an earlier release, which does not compare its settings with other nodes'");
-            json!({ "settings": get(&client, "/v1/config")? })
+            json!({ "settings": client.get_json("/v1/config")? })
         }
         all => all?,
     };
@@ -121,8 +121,4 @@ fn names(nodes: &Value) -> String {
         0 => first,
         more => format!("{first} and {more} more"),
     }
-}
-
-fn get(client: &Client, path: &str) -> Result<Value, Failure> {
-    client.expect("GET", path, &[], b"")?.json(&client.at)
 }
