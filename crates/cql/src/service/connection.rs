@@ -77,7 +77,9 @@ impl RequestHandler for Handler {
         let mut request = Request::new(self.0.clone(), session, is_traced);
         // The task ends by its deadlines, or with the worker's thread. A panic drops `reply`, which tells the client.
         // The future has several KiB. Without the box, the runtime copies it many times between its start and its end.
-        tokio::task::spawn_local(Box::pin(async move { reply.send(request.answer(&mut operation).await) }));
+        // Memory that is allocated first lets the compiler build the future in place, which `Box::pin` would copy.
+        let task = Box::write(Box::new_uninit(), async move { reply.send(request.answer(&mut operation).await) });
+        tokio::task::spawn_local(Box::into_pin(task));
     }
 
     /// A certificate that names no role may serve the transport alone, so its client is asked for a password too.

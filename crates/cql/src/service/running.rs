@@ -117,8 +117,12 @@ impl Running<'_> {
         let is_cancelled = move || running.is_some_and(|running| running.cancellation.is_cancelled());
         poll_fn(move |cx| match is_cancelled() {
             true => Poll::Ready(None),
-            // A coordinator ends a cancelled read with a short page or a lost answer, and drivers would go on after either.
-            false => read.as_mut().poll(cx).map(|result| Some(result).filter(|_| !is_cancelled())),
+            false => match read.as_mut().poll(cx) {
+                // A coordinator ends a cancelled read with a short page or a lost answer, and drivers would go on after either.
+                Poll::Ready(_) if is_cancelled() => Poll::Ready(None),
+                Poll::Ready(result) => Poll::Ready(Some(result)),
+                Poll::Pending => Poll::Pending,
+            },
         })
     }
 
