@@ -177,6 +177,7 @@ impl Command {
         };
         Ok(match self {
             Command::CreateKeyspace { name, .. } => {
+                name.clone().of_keyspace().map_err(|error| ChangeError::Impossible { problem: error.to_string() })?;
                 let (delta, keyspace) = schema.create_keyspace(name, now)?;
                 (delta, Changed::Keyspace(keyspace))
             }
@@ -278,6 +279,13 @@ impl Command {
             {
                 return Err(ChangeError::NotFinalized { option: TIMESTAMPS.name });
             }
+            Command::CreateTable { definition: TableDefinition { name, .. }, .. }
+            | Command::CreateView { name, .. }
+            | Command::RecreateTable { name, .. }
+                if name.is_long() && !ring.forgets_history() =>
+            {
+                "names of more than 48 characters"
+            }
             Command::CreateTable { masks, .. } | Command::AlterTable { masks, .. }
                 if !masks.is_empty() && !ring.has_views_and_masks() =>
             {
@@ -332,6 +340,18 @@ mod tests {
 
     const UPPER: TokenSpan = TokenSpan { first: Token(0), last: Token::MAX };
     const HORIZON: Option<Horizon> = Some(Horizon { epoch: 3, date: Timestamp::MIN });
+
+    #[test]
+    fn a_long_name_waits_for_the_format_whose_members_can_read_it() {
+        let create = |format, length| {
+            let ring = Ring::new(RingFacts { format, ..crate::scripts::ring_of(1).facts().clone() }).unwrap();
+            let name = "t".repeat(length).parse().unwrap();
+            let definition = TableDefinition::simple(name, kula_schema::TableKind::Lww, TableOptions::default());
+            let command = Command::CreateTable { keyspace: "kv".parse().unwrap(), definition, masks: Vec::new() };
+            command.delta(&Schema::first(), &ring, Timestamp::MIN).is_ok()
+        };
+        assert_eq!([create(5, 48), create(5, 49), create(6, 222)], [true, false, true]);
+    }
 
     /// The first table after a phase was published for these groups of its tokens.
     fn advanced(format: u8, groups: &[TokenSpan], seal: Seal, lacks_words: bool) -> Result<Arc<Table>, ChangeError> {

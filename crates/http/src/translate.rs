@@ -246,7 +246,9 @@ impl From<OperatorError> for Problem {
             OperatorError::UpgradeUnfinished { .. } => {
                 about("start these nodes with the new release; kula upgrade status: what each runs")
             }
-            OperatorError::Name(_) => about("choose a name of 1 to 48 of a-z, 0-9 and _"),
+            OperatorError::Name(_) => {
+                about("choose a name of a-z, 0-9 and _: up to 48 for a keyspace, and 222 for a table")
+            }
             OperatorError::Setting { name: name @ "table", .. } => {
                 about("kula table list: what exists").fact("setting", name)
             }

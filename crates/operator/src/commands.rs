@@ -60,7 +60,7 @@ pub struct AlterTable {
 impl CreateKeyspace {
     pub fn checked(self) -> Result<(Name, KeyspaceSettings), OperatorError> {
         let CreateKeyspace { name, rf, mode, read_repair, hinted_handoff, anti_entropy } = self;
-        let name = checked_name(&name)?;
+        let name = checked_name(&name)?.of_keyspace().map_err(OperatorError::Name)?;
         check_not_reserved(&name)?;
         let command = AlterKeyspace { rf, mode, read_repair, hinted_handoff, anti_entropy };
         Ok((name, command.applied_to(KeyspaceSettings::default())?))

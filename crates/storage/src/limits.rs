@@ -227,8 +227,8 @@ pub const MANIFEST_DAMAGED_MAX: usize = 1 << 12;
 /// Most ring partitions with fences in a manifest.
 pub const MANIFEST_FENCES_MAX: usize = 1 << 16;
 
-/// Most bytes of a table's name in a snapshot: keyspace and table of 48 bytes each, and more for later versions.
-pub const SNAPSHOT_TABLE_BYTES_MAX: usize = 256;
+/// Most bytes of a table's name in a snapshot: keyspace and table, each perhaps with its id.
+pub const SNAPSHOT_TABLE_BYTES_MAX: usize = 512;
 /// Default lifetime of the snapshot of a dropped or truncated table: long enough for a mistake of the night to be noticed.
 pub const AUTO_SNAPSHOT_DEFAULT: Duration = Duration::from_secs(24 * 3_600);
 

@@ -8,8 +8,10 @@ pub const KEY_BYTES_MAX: usize = 64 << 10;
 pub const VALUE_BYTES_MAX: usize = 8 << 20;
 /// One encoded mutation: the largest value with its keys, context and framing.
 pub const MUTATION_BYTES_MAX: usize = 16 << 20;
-/// Names of keyspaces and tables: `[A-Za-z0-9_]{1,48}`, as Cassandra's. Names never become file paths.
+/// The name of a keyspace, as in Cassandra, and that of a table before cluster format 6. Names never become file paths.
 pub const NAME_BYTES_MAX: usize = 48;
+/// The name of a table or view, as in Cassandra.
+pub const TABLE_NAME_BYTES_MAX: usize = 222;
 /// Siblings one answer shows, in dot order; `more` counts the rest.
 pub const SIBLINGS_SHOWN_MAX: usize = 64;
 /// Siblings of one key past which a node warns: somebody writes without reading.

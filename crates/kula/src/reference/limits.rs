@@ -64,7 +64,8 @@ fn definitions() -> Vec<Limit> {
         ("Partition key columns, or clustering columns", count(schema::CLUSTERING_MAX)),
         ("User-defined types", count(schema::TYPES_MAX)),
         ("Nesting depth of a type", count(values::TYPE_DEPTH_MAX)),
-        ("Name of a keyspace or table", bytes(types::NAME_BYTES_MAX)),
+        ("Name of a keyspace", bytes(types::NAME_BYTES_MAX)),
+        ("Name of a table or view", bytes(types::TABLE_NAME_BYTES_MAX)),
         ("Name of a column, field or user-defined type", bytes(values::IDENTIFIER_BYTES_MAX)),
     ]
 }
