@@ -1,6 +1,6 @@
 //! The facts that a file cannot state about itself, and that its user gives as options (`docs/import.md`).
 
-use crate::Format;
+use crate::{DateFormat, Format};
 use encoding_rs::Encoding;
 use jiff::tz::{Offset, TimeZone, TimeZoneDatabase};
 use std::{str::FromStr, time::Duration};
@@ -31,6 +31,12 @@ pub struct Conventions {
     pub decimal_mark: Option<char>,
     /// Whether the file has only some columns of its rows, so that the others keep their values.
     pub is_partial: bool,
+    /// The forms of dates and timestamps. The first that fits a value reads it.
+    pub date_formats: Vec<DateFormat>,
+    /// Whether collections are written as by Python, and not as in CQL.
+    pub has_python_literals: Option<bool>,
+    /// The fields that go into no column.
+    pub skipped_fields: Vec<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq)]
@@ -40,6 +46,15 @@ pub struct TextEncoding(pub(crate) &'static Encoding);
 pub struct Zone(pub(crate) TimeZone);
 
 impl Conventions {
+    /// The options as the state of an import has them. A state of release 0.3.0 lacks the last three, and still matches.
+    pub(crate) fn described(&self) -> String {
+        format!("{self:?}").replace(", date_formats: [], has_python_literals: None, skipped_fields: []", "")
+    }
+
+    pub(crate) fn skips(&self, field: &str) -> bool {
+        self.skipped_fields.iter().any(|skipped| skipped == field.trim() || skipped == field)
+    }
+
     /// The first option that has no effect on this format, or on a table without columns, and the reason.
     pub fn misfit(&self, format: Format, has_columns: bool) -> Option<String> {
         let of_csv = [
@@ -55,6 +70,9 @@ impl Conventions {
             (self.epoch_unit.is_some(), "--epoch"),
             (self.decimal_mark.is_some(), "--decimal-mark"),
             (self.is_partial, "--update"),
+            (!self.date_formats.is_empty(), "--date-format"),
+            (self.has_python_literals.is_some(), "--literals"),
+            (!self.skipped_fields.is_empty(), "--skip-field"),
         ];
         let given = |options: &[(bool, &'static str)]| options.iter().find(|(is_given, _)| *is_given).map(|it| it.1);
         let of_csv =

@@ -47,6 +47,6 @@ pub use nodes::{Node, Nodes, members};
 pub use observer::{Notice, Observer, Progress};
 pub use output::Output;
 pub use retries::RetryCounts;
-pub use rows::{Columns, Defined, define_columns, define_columns_skipping};
+pub use rows::{Columns, DateFormat, Defined, define_columns, define_columns_skipping};
 pub use table::{Table, TableName};
 pub use verify::{ReadBack, judge};

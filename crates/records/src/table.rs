@@ -44,9 +44,11 @@ impl Table {
         self.columns.as_ref().is_some_and(Columns::takes_stamps)
     }
 
-    /// The hash of a record for digests, which leave out the stamps of a row.
+    /// The hash of a record for digests, which leave out the stamps of a row and the scales in its keys.
     pub(crate) fn hash_of(&self, stored: Stored<'_>) -> u128 {
         let plain = self.columns.as_ref().and_then(|columns| columns.without_stamps(stored.value));
+        let plain =
+            self.columns.as_ref().and_then(|it| it.without_scales(plain.as_deref().unwrap_or(stored.value))).or(plain);
         Stored { value: plain.as_deref().unwrap_or(stored.value), ..stored }.hash()
     }
 

@@ -110,7 +110,7 @@ impl Reading<'_> {
                     Some(columns) => {
                         columns.cell_hashes(stored.value, true).into_iter().try_for_each(|it| ledger.add(it.0, it.1, 0))
                     }
-                    None => ledger.add(key_hash(&entry.key), stored.hash(), 0),
+                    None => ledger.add(key_hash(&entry.key), self.scan.table.hash_of(stored), 0),
                 };
                 added.map_err(TransferError::file("write a temporary file"))?;
                 self.records.fetch_add(1, Ordering::Relaxed);

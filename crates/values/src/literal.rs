@@ -2,11 +2,13 @@
 //!
 //! The type says what to expect, so the recursion goes as deep as the type, at most `TYPE_DEPTH_MAX` levels.
 
-use crate::{Type, UserType, ValueError, assemble, from_text, normal};
+use crate::{Native, Type, UserType, ValueError, assemble, from_text, normal, python};
+use std::borrow::Cow;
 
 /// Reads a literal of a type. Sets and maps come in their order. Null is refused but for fields.
 pub fn from_literal(ty: &Type, text: &str) -> Result<Vec<u8>, ValueError> {
-    read(ty, Literal { text, rest: text, loose: None }).and_then(|value| Ok(normal(ty, &value)?.into_owned()))
+    read(ty, Literal { text, rest: text, loose: None, is_python: false })
+        .and_then(|value| Ok(normal(ty, &value)?.into_owned()))
 }
 
 /// The reader of a native value's text.
@@ -15,7 +17,30 @@ pub type ReadNative<'a> = dyn FnMut(&Type, &str) -> Result<Vec<u8>, ValueError> 
 /// As `from_literal`, for files: a list or set has either kind of brackets, and text may stand in double quotes or be one word, as
 /// PostgreSQL and Python write them. The result is not in its normal form yet.
 pub fn from_loose_literal(ty: &Type, text: &str, native: &mut ReadNative<'_>) -> Result<Vec<u8>, ValueError> {
-    read(ty, Literal { text, rest: text, loose: Some(native) })
+    from_file_literal(ty, text, false, &mut |ty, text, _| native(ty, text).map(Some))
+}
+
+/// The quotes around a native value within a literal.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Quotes {
+    None,
+    /// A backslash within them was taken as it is, as in CQL.
+    Plain,
+    /// Backslashes within them were read as escapes.
+    Escaping,
+}
+
+/// The reader of a native value's text, which may take it for null.
+pub type ReadWord<'a> = dyn FnMut(&Type, &str, Quotes) -> Result<Option<Vec<u8>>, ValueError> + 'a;
+
+/// As `from_loose_literal`, also for the lists of NumPy and pandas. With `is_python`, single quotes have Python's escapes.
+pub fn from_file_literal(
+    ty: &Type,
+    text: &str,
+    is_python: bool,
+    word: &mut ReadWord<'_>,
+) -> Result<Vec<u8>, ValueError> {
+    read(ty, Literal { text, rest: text, loose: Some(word), is_python })
 }
 
 fn read(ty: &Type, mut literal: Literal<'_, '_>) -> Result<Vec<u8>, ValueError> {
@@ -30,7 +55,8 @@ fn read(ty: &Type, mut literal: Literal<'_, '_>) -> Result<Vec<u8>, ValueError> 
 struct Literal<'a, 'n> {
     text: &'a str,
     rest: &'a str,
-    loose: Option<&'a mut ReadNative<'n>>,
+    loose: Option<&'a mut ReadWord<'n>>,
+    is_python: bool,
 }
 
 /// The value of a field or element; none is null.
@@ -53,15 +79,30 @@ impl Literal<'_, '_> {
     }
 
     fn value(&mut self, ty: &Type) -> Result<Part, ValueError> {
-        let ty = ty.thawed();
         self.rest = self.rest.trim_start();
+        let Some(within) = self.loose.as_ref().and_then(|_| python::within_call(self.rest)) else {
+            return self.bare_value(ty.thawed());
+        };
+        self.rest = within.trim_start();
+        let value = self.bare_value(ty.thawed())?;
+        self.rest = python::after_call(self.rest).ok_or_else(|| self.expected(ty, "a closing bracket"))?;
+        Ok(value)
+    }
+
+    fn bare_value(&mut self, ty: &Type) -> Result<Part, ValueError> {
         let word_len = self.word_len();
-        if self.rest[..word_len].eq_ignore_ascii_case("null") {
+        let is_compound = self.loose.is_some() && !matches!(ty, Type::Native(_));
+        if let Some(rest) = self.rest.strip_prefix("set()").filter(|_| is_compound) {
+            self.rest = rest;
+            return assemble(ty, Vec::<Part>::new()).map(Some);
+        }
+        let word = &self.rest[..word_len];
+        if word.eq_ignore_ascii_case("null") || (word == "None" && (is_compound || self.is_python)) {
             self.rest = &self.rest[word_len..];
             return Ok(None);
         }
         let parts = match ty {
-            Type::Native(_) => return self.native(ty, word_len).map(Some),
+            Type::Native(_) => return self.native(ty, word_len),
             Type::List(element) | Type::Vector(element, _) | Type::Set(element) => {
                 let has_braces =
                     if self.loose.is_some() { self.rest.starts_with('{') } else { matches!(ty, Type::Set(_)) };
@@ -96,11 +137,28 @@ impl Literal<'_, '_> {
     ) -> Result<Vec<Part>, ValueError> {
         self.take(open, ty, "an opening bracket")?;
         let mut parts = Vec::new();
-        let mut index = 0;
+        // NumPy separates by blanks. A text without quotes could have one within it.
+        let may_have_blanks = self.loose.is_some() && open == '[';
+        let (mut index, mut has_blanks, mut was_word) = (0, None, false);
         while !self.has(close) {
             if index > 0 {
-                self.take(',', ty, "a comma or the closing bracket")?;
+                let is_blank = self.rest.starts_with(char::is_whitespace) && !self.rest.trim_start().starts_with(',');
+                if !*has_blanks.get_or_insert(may_have_blanks && is_blank && !was_word) {
+                    self.take(',', ty, "a comma or the closing bracket")?;
+                } else if !is_blank || was_word {
+                    return Err(self.expected(ty, "a blank or the closing bracket"));
+                }
+                // Python writes a tuple of one as `(1,)`.
+                if self.loose.is_some() && open == '(' && self.has(close) {
+                    break;
+                }
             }
+            let next = self.rest.trim_start();
+            if may_have_blanks && next.starts_with("...") {
+                return Err(self.expected(ty, "all elements, and not the ... of a shortened array"));
+            }
+            was_word = matches!(ty, Type::List(of) | Type::Set(of) | Type::Vector(of, _) if is_text(of))
+                && !next.starts_with(['\'', '"']);
             parts.extend(part(self, index)?);
             index += 1;
         }
@@ -124,6 +182,9 @@ impl Literal<'_, '_> {
         self.rest = self.rest.trim_start();
         if self.rest.starts_with('"') {
             return self.quoted(ty, "\"");
+        }
+        if self.loose.is_some() && self.rest.starts_with('\'') {
+            return self.quoted(ty, "'");
         }
         let (name, rest) = self.rest.split_at(self.word_len());
         self.rest = rest;
@@ -154,46 +215,43 @@ impl Literal<'_, '_> {
         self.rest.find(|c: char| c.is_whitespace() || ",:]})".contains(c)).unwrap_or(self.rest.len())
     }
 
-    /// A text in double quotes, within which a backslash escapes a quote or a backslash.
+    /// A text in quotes, within which a backslash escapes.
     fn escaped(&mut self, ty: &Type) -> Result<String, ValueError> {
-        let (mut text, mut letters) = (String::new(), self.rest[1..].chars());
-        loop {
-            match letters.next() {
-                Some('"') => break,
-                Some('\\') => {
-                    let letter = letters.next().filter(|letter| matches!(letter, '"' | '\\'));
-                    text.push(letter.ok_or_else(|| self.expected(ty, "a quote or a backslash after a backslash"))?);
-                }
-                Some(letter) => text.push(letter),
-                None => return Err(self.expected(ty, "a closing quote")),
-            }
-        }
-        self.rest = letters.as_str();
+        let expected = "a closing quote, and after each backslash a quote, a backslash or an escape of Python";
+        let (text, rest) = python::unescaped(self.rest).ok_or_else(|| self.expected(ty, expected))?;
+        self.rest = rest;
         Ok(text)
     }
 
-    fn native(&mut self, ty: &Type, word_len: usize) -> Result<Vec<u8>, ValueError> {
-        let (word, rest) = self.rest.split_at(word_len);
-        let text = if let Some(mark) = ["'", "$$"].into_iter().find(|mark| self.rest.starts_with(mark)) {
-            self.quoted(ty, mark)?
-        } else if self.loose.is_some() && self.rest.starts_with('"') {
-            self.escaped(ty)?
-        } else if word.is_empty()
-            || (*ty == Type::TEXT && (self.loose.is_none() || word.contains(['\'', '"', '{', '[', '\\'])))
-        {
+    fn native(&mut self, ty: &Type, word_len: usize) -> Result<Part, ValueError> {
+        let ((word, rest), is_loose) = (self.rest.split_at(word_len), self.loose.is_some());
+        let (text, quotes) = if is_loose && (word.starts_with('"') || (self.is_python && word.starts_with('\''))) {
+            (self.escaped(ty)?.into(), Quotes::Escaping)
+        } else if let Some(mark) = ["'", "$$"].into_iter().find(|mark| self.rest.starts_with(mark)) {
+            (self.quoted(ty, mark)?.into(), Quotes::Plain)
+        } else if let Some((digits, rest)) = python::bytes(self.rest).filter(|_| is_loose && *ty == Type::BLOB) {
+            self.rest = rest;
+            (digits.into(), Quotes::Escaping)
+        } else if word.is_empty() || (*ty == Type::TEXT && (!is_loose || word.contains(['\'', '"', '{', '[', '\\']))) {
             return Err(self.expected(ty, if *ty == Type::TEXT { "text in single quotes" } else { "a value" }));
         } else {
             self.rest = rest;
-            word.into()
+            // NumPy's booleans are `np.True_` and `np.False_`.
+            let of_numpy = word.strip_prefix("np.").filter(|_| is_loose && !is_text(ty));
+            (Cow::from(of_numpy.map_or(word, |word| word.trim_end_matches('_'))), Quotes::None)
         };
-        self.loose.as_mut().map_or_else(|| from_text(ty, &text), |native| native(ty, &text))
+        self.loose.as_mut().map_or_else(|| from_text(ty, &text).map(Some), |read| read(ty, &text, quotes))
     }
+}
+
+fn is_text(ty: &Type) -> bool {
+    matches!(ty, Type::Native(Native::Text | Native::Ascii))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{Native, compare, generate, to_json, to_literal, to_text};
+    use crate::{compare, generate, to_json, to_literal, to_text};
     use proptest::prelude::*;
 
     fn typed_values() -> impl Strategy<Value = (Type, Vec<u8>)> {
@@ -269,6 +327,36 @@ mod tests {
         ] {
             assert!(read(ty, bad).is_err(), "{ty} {bad}");
         }
+    }
+
+    #[test]
+    fn the_lists_of_python_and_numpy_are_read_or_refused() {
+        let read = |of: &str, text: &str, is_python| {
+            let value = from_file_literal(&ty(of), text, is_python, &mut |ty, text, _| from_text(ty, text).map(Some));
+            value.and_then(|value| to_literal(&ty(of), &value)).ok()
+        };
+        for (of, text, expected) in [
+            ("vector<float, 3>", "[ 0.5  -0.25\n  1.  ]", Some("[0.5, -0.25, 1.0]")),
+            ("list<frozen<list<int>>>", "[[1 2]\n [3 4]]", Some("[[1, 2], [3, 4]]")),
+            ("list<text>", r#"['a b' "it's" '5\xa0kg\\']"#, Some("['a b', 'it''s', '5\u{a0}kg\\']")),
+            ("list<double>", "[np.float64(0.5), np.float32(1e-05)]", Some("[0.5, 1e-5]")),
+            ("list<boolean>", "[np.True_, False]", Some("[true, false]")),
+            ("vector<int, 2>", "array([1, 2], dtype=int32)", Some("[1, 2]")),
+            ("set<decimal>", "{Decimal('1.50')}", Some("{1.50}")),
+            ("set<int>", "set()", Some("{}")),
+            ("tuple<blob, text>", r"(b'a\x00', None)", Some("(0x6100, null)")),
+            ("tuple<int>", "(1,)", Some("(1)")),
+            ("list<int>", "[1 2 ... 9]", None),
+            ("list<text>", "['a', ..., 'z']", None),
+            ("list<int>", "[1 000, 2]", None),
+            ("list<int>", "[1, 2 3]", None),
+            ("list<text>", "[a b]", None),
+            ("list<text>", r"['\ud83d']", None),
+            ("list<int>", "array([1], shape=(9,))", None),
+        ] {
+            assert_eq!(read(of, text, true).as_deref(), expected, "{text}");
+        }
+        assert_eq!(read("list<text>", r"['C:\new', 'it''s']", false).as_deref(), Some(r"['C:\new', 'it''s']"));
     }
 
     #[test]

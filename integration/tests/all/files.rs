@@ -31,6 +31,19 @@ const IMPORTS: &[(&str, &str, &str, &str)] = &[
     ("a.csv --columns", "id,Net %,Net #\n7,1,\n8,,2\n", "", "Net % and Net #"),
     ("a.csv --columns", "id,note,qty\n7,x,2.000\n", "", "no value of type int"),
     ("a.csv", "id,day\n7,45000\n", "", "a number is no date"),
+    ("a.csv", "id,day\n7,01-Jan-1995\n", "", "--date-format '%d-%b-%Y' reads it"),
+    ("a.csv", "id,seen\n7,2024-03-04 01:30:00 PM\n", "", "--date-format '%Y-%m-%d %I:%M:%S %p' reads it"),
+    ("a.csv --date-format %d-%b-%y", "id,day\n7,01-Jan-95\n", r#"{"id":7,"day":"1995-01-01"}"#, "1969 to 2068"),
+    ("a.csv --date-format %d/%m/%Y", "id,day\n7,2024-02-01\n", r#"{"id":7,"day":"2024-02-01"}"#, "does not fit"),
+    (
+        "a.csv --date-format %d/%m/%Y --date-format %m/%d/%Y_%H:%M --time-zone Asia/Tokyo",
+        "id,day,seen\n7,6/1/1930,6/1/1990_22:00\n",
+        r#"{"id":7,"day":"1930-01-06","seen":"1990-06-01T13:00:00.000Z"}"#,
+        "",
+    ),
+    ("a.jsonl", r#"{"id":7,"name":"Tea","qty":2,"x":1}"#, "", "--skip-field x"),
+    ("a.jsonl --skip-field x --columns", r#"{"id":7,"name":"Tea","qty":2,"x":{"y":1}}"#, TEA, ""),
+    ("a.csv --skip-field day --skip-field dya", "id,name,qty,day\n7,Tea,2,soon\n", TEA, "--skip-field names: dya"),
     ("a.csv", "id,seen\n7,202403041015\n", r#"{"id":7,"seen":"1976-05-31T15:04:01.015Z"}"#, "like a date"),
     ("a.csv --format cqlsh", "ID,Name,town\n7,Tea,Rome\n", "", "no column for the field town"),
     ("a.json", "[{\"id\": 7", "", "never closes"),
@@ -223,6 +236,11 @@ fn a_changed_value_is_told_once_for_all_columns_and_an_update_keeps_the_other_co
             "['2024-11-03T06:30:00.000Z']",
         ),
         ("k;c;tags\n1;1;{a,\"b c\"}\n", "become null", "tags", "{'a', 'b c'}"),
+        ("k;c;tags\n1;1;['5\\xa0kg']\n", "tags: a backslash within", "tags", r"{'5\xa0kg'}"),
+        ("k;c;tags\n1;1;['a', None]\n", "tags: an element such as None", "tags", "{'None', 'a'}"),
+        ("k;c;tags\n1;1;['it\\'s' 'a']\n", "tags: a collection that is no literal of CQL", "tags", "{'a', 'it''s'}"),
+        ("k;c;tags\n1;1;nan\n", "tags: a word such as NULL", "tags", "null"),
+        ("k;c;a\n1;1.00;x\n", "become null", "c", "1.00"),
         ("k;c;f\n1;1;2.500\n", "2.500 is not 2500", "f", "2.5"),
         ("k;c;a\n1;1.0;x\n1;1.00;y\n", "line 3: the record has the same key", "a", "y"),
     ] {
@@ -231,6 +249,8 @@ fn a_changed_value_is_told_once_for_all_columns_and_an_update_keeps_the_other_co
         assert!(is_done && told.count() == 1, "{content}: {said}");
         assert_eq!(rows(selectors), [[stored]], "{content}");
     }
+    assert!(import(b"k;c;tags\n1;1;['5\\xa0kg']\n", &["--literals", "python"]).0);
+    assert_eq!(rows("tags"), [["{'5\u{a0}kg'}"]]);
     for (content, refusal) in [
         (&b"k;c;f\n1;1;1e39\n"[..], "within the range"),
         (b"k;c;tags\n1;1;a|b\n", "the column is a set<text>"),

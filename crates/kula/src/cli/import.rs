@@ -1,7 +1,7 @@
 //! The words of `kula import` and `kula export`.
 
 use clap::{Args, ValueEnum};
-use kula_records::{Conventions, Dialect, Format, TextEncoding, Zone};
+use kula_records::{Conventions, DateFormat, Dialect, Format, TextEncoding, Zone};
 use std::{path::PathBuf, time::Duration};
 
 /// How a file holds its records
@@ -151,6 +151,15 @@ pub struct FileConventions {
     /// The character before a number's fraction; the other one then separates thousands
     #[arg(long, value_name = "CHAR", value_parser = [".", ","])]
     decimal_mark: Option<String>,
+    /// The form of dates and timestamps in the letters of strptime, such as '%d/%m/%Y %H:%M'. May be given several times
+    #[arg(long = "date-format", value_name = "PATTERN")]
+    date_formats: Vec<DateFormat>,
+    /// python: text within a collection has escapes such as \n, and None is null; cql: a backslash is an ordinary character
+    #[arg(long, value_name = "KIND", value_parser = ["python", "cql"])]
+    literals: Option<String>,
+    /// A field that goes into no column. May be given several times
+    #[arg(long = "skip-field", value_name = "FIELD")]
+    skipped_fields: Vec<String>,
 }
 
 impl FileConventions {
@@ -168,6 +177,9 @@ impl FileConventions {
         conventions.time_zone.clone_from(&self.time_zone);
         conventions.epoch_unit = self.epoch.as_ref().and_then(unit);
         conventions.decimal_mark = self.decimal_mark.as_ref().and_then(|mark| mark.chars().next());
+        conventions.date_formats.clone_from(&self.date_formats);
+        conventions.has_python_literals = self.literals.as_ref().map(|kind| kind == "python");
+        conventions.skipped_fields.clone_from(&self.skipped_fields);
     }
 }
 

@@ -199,7 +199,7 @@ impl<'a> Import<'a> {
         let Table { name, id, .. } = self.table;
         let mut subject = Subject::new(&self.nodes.identity.cluster_id, name, id, self.format, self.key.as_deref());
         if self.source.conventions != Conventions::default() {
-            subject.format += &format!(" {:?}", self.source.conventions);
+            subject.format += &format!(" {}", self.source.conventions.described());
         }
         let told = self.survey()?;
         let mut begun = self.begin(&subject)?;

@@ -13,7 +13,10 @@ use crate::{
 };
 use kula_kv::row::{Member, object};
 use kula_types::Map;
-use kula_values::{Quoted, Type, ValueError, parts};
+use kula_values::{
+    Native, Quoted, Type, ValueError, assemble, parts,
+    scale::{has_scales, with_fewest_digits},
+};
 
 /// A value for each column; `None` is null.
 pub type Row = Vec<Option<Vec<u8>>>;
@@ -46,6 +49,10 @@ pub(super) struct Fields {
 pub struct Columns {
     pub(super) all: Vec<Column>,
     positions: Map<String, usize>,
+    /// Whether a key, a set or a map's key has a decimal, which is one element in all its spellings.
+    pub(super) has_scaled: bool,
+    /// Whether the cluster's format keeps the spelling of such decimals.
+    pub(super) keeps_scales: bool,
 }
 
 /// The column that `--columns` makes of a field: `installed_size` of `Installed-Size`.
@@ -65,12 +72,34 @@ impl Column {
     pub fn quoted(&self) -> String {
         Quoted(&self.name).to_string()
     }
+
+    /// The value as its key form gives it back; None if the column is not stored in that form.
+    pub(super) fn as_stored(&self, value: &[u8]) -> Option<Vec<u8>> {
+        let is_exact = |ty: &Type| matches!(ty, Type::Native(native) if *native != Native::Decimal);
+        match &self.ty {
+            ty if self.kind == Kind::Clustering && !is_exact(ty) => with_fewest_digits(ty, value),
+            ty @ (Type::Set(key) | Type::Map(key, _)) if !is_exact(key) => {
+                let step = if let Type::Set(_) = ty { 1 } else { 2 };
+                let stored = parts(ty, value).ok()?.enumerate().map(|(at, part)| {
+                    let part = part.ok()?.value?;
+                    if at % step == 0 { with_fewest_digits(key, part) } else { Some(part.to_vec()) }
+                });
+                assemble(ty, stored).ok()
+            }
+            _ => None,
+        }
+    }
+
+    fn is_scaled(&self) -> bool {
+        let keys = if let Type::Set(key) | Type::Map(key, _) = &self.ty { Some(&**key) } else { None };
+        keys.or((self.kind == Kind::Clustering).then_some(&self.ty)).is_some_and(has_scales)
+    }
 }
 
 impl Columns {
     pub(super) fn new(all: Vec<Column>) -> Self {
         let positions = all.iter().enumerate().map(|(at, column)| (column.name.clone(), at)).collect();
-        Columns { all, positions }
+        Columns { has_scaled: all.iter().any(Column::is_scaled), keeps_scales: true, all, positions }
     }
 
     /// The names of the primary key's columns.
@@ -120,7 +149,8 @@ impl Columns {
     /// The ledger's entries for the static values in a row's object. With `is_partial` there is also one for each other value,
     /// and one for the row itself. A null has the hash 0.
     pub(crate) fn cell_hashes(&self, json: &[u8], is_partial: bool) -> Vec<(u128, u128)> {
-        let (mut members, mut entries) = (Vec::new(), Vec::new());
+        let (mut members, mut entries, plain) = (Vec::new(), Vec::new(), self.without_scales(json));
+        let json = plain.as_deref().unwrap_or(json);
         if is_partial || self.all.iter().any(|column| column.kind == Kind::Static) {
             walk(std::str::from_utf8(json).unwrap_or_default(), |name, value| members.push((name, value.get()))).ok();
         }
@@ -142,6 +172,23 @@ impl Columns {
         entries
     }
 
+    /// A row's object with the fewest digits in keys and sets; None if it has no decimals there. Digests cover this form,
+    /// because a cluster of an earlier format returns no other.
+    pub(crate) fn without_scales(&self, json: &[u8]) -> Option<Vec<u8>> {
+        let mut members = Vec::new();
+        walk(self.has_scaled.then(|| std::str::from_utf8(json).ok())??, |name, value| members.push((name, value)))
+            .ok()?;
+        let member = |(name, json): &(std::borrow::Cow<str>, &serde_json::value::RawValue)| {
+            let column = self.positions.get(&**name).map(|at| &self.all[*at]).filter(|column| column.is_scaled());
+            let plain = column.and_then(|column| {
+                kula_values::to_json(&column.ty, &column.as_stored(&value_of(&column.ty, json).ok()??)?).ok()
+            });
+            let value = plain.map_or_else(|| json.get().to_owned(), |plain| plain.to_string());
+            format!("{}:{value}", serde_json::Value::from(&**name))
+        };
+        Some(format!("{{{}}}", Vec::from_iter(members.iter().map(member)).join(",")).into())
+    }
+
     /// The record of a row. Its key is the object of the primary key's columns.
     pub(super) fn record(&self, line: u64, row: &[Option<&[u8]>]) -> Result<Record, ValueError> {
         let members = |count: usize| {
@@ -149,7 +196,8 @@ impl Columns {
             object(present.map(|(column, value)| Member { name: &column.name, ty: &column.ty, value }))
         };
         let key_columns = self.all.partition_point(Column::is_key);
-        Ok(Record::new(line, members(key_columns)?, members(row.len())?, JSON.into()))
+        let key = members(key_columns)?;
+        Ok(Record::new(line, self.without_scales(&key).unwrap_or(key), members(row.len())?, JSON.into()))
     }
 
     /// The values of a JSON object's members, and its stamps. Without `remarks` the object is one that `normal` has made.
@@ -161,6 +209,9 @@ impl Columns {
         let mut row: Row = vec![None; self.all.len()];
         let (mut stamps, mut blank, mut nulls): (Option<Stamps>, _, _) = (None, Vec::new(), Vec::new());
         for (field, json) in members {
+            if remarks.as_mut().is_some_and(|remarks| remarks.skips(&field)) {
+                continue;
+            }
             if field == stamps::MEMBER && self.takes_stamps() {
                 let given = crate::format::text_of(json).and_then(|text| serde_json::from_str(&text).ok());
                 stamps = Some(
@@ -171,7 +222,7 @@ impl Columns {
             let at = self.position(&field).ok_or_else(|| ReadError::NoColumn { line, field: shortened(&field) })?;
             let Column { name, ty, .. } = &self.all[at];
             let value = match &mut remarks {
-                Some(remarks) => remarks.value(line, at, &self.all[at], json),
+                Some(remarks) => remarks.value(line, at, self, json),
                 None => value_of(ty, json).map_err(|why| why.to_string()),
             };
             let value = value.map_err(|why| malformed(format!("{}: {why}", shortened(&field))))?;
@@ -225,7 +276,6 @@ fn is_stored_as_null(ty: &Type, value: &[u8]) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kula_values::Native;
 
     fn normal(json: &str) -> String {
         let column = |name: &str, ty, kind| Column { name: name.into(), ty, kind };

@@ -7,12 +7,15 @@ use super::{
 use crate::{
     Format, Nodes, ReadError, Reader, RequestError, Source, Table, TableName, TransferError,
     format::{no_key_column, shortened, walk},
-    http::strange,
+    http::{get_json, strange},
     limits::{DEFINE_TIMEOUT, FIELDS_MAX},
 };
 use kula_values::{Identifier, Quoted, Type};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
+
+/// The first cluster format that keeps the scales of decimals in keys.
+const SCALES_FORMAT: u64 = 6;
 
 /// A table that has a column for each field of a file.
 pub struct Defined {
@@ -46,7 +49,12 @@ impl Columns {
             let ty = if is_frozen { typed.ty.clone().freeze() } else { typed.ty.clone() };
             Column { name: text(listed, "name"), ty, kind }
         };
-        Ok(Columns::new(listed.into_iter().zip(typed.iter()).map(column).collect()))
+        let mut columns = Columns::new(listed.into_iter().zip(typed.iter()).map(column).collect());
+        // Only a note depends on the format, so a role that may not ask for it still imports.
+        let upgrade = columns.has_scaled.then(|| get_json(nodes.seed(), "/v1/upgrade").ok()).flatten();
+        columns.keeps_scales =
+            upgrade.and_then(|it| it["format"].as_u64()).is_none_or(|format| format >= SCALES_FORMAT);
+        Ok(columns)
     }
 }
 
@@ -105,7 +113,7 @@ pub fn define_columns_skipping(
     let fields = fields(&mut first_pass, left_out_max).map_err(|error| unreadable(source, error))?;
     let unknown = fields
         .iter()
-        .filter(|field| *field != super::stamps::MEMBER)
+        .filter(|field| *field != super::stamps::MEMBER && !source.conventions.skips(field))
         .filter(|field| known.is_none_or(|columns| columns.position(field).is_none()));
     let mut added = new_columns(unknown).map_err(|error| unreadable(source, error))?;
     let key_column = key.map(|key| column_name(key.trim()));

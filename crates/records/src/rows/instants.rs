@@ -70,6 +70,9 @@ pub fn read(text: &str, given: &Conventions, doubt: &mut dyn FnMut(&'static str)
         return local_millis(clock).filter(|_| name.is_none_or(is_abbreviation)).ok_or(EXPECTED);
     }
     let (local, zone) = (local_millis(clock).ok_or(EXPECTED)?, given.time_zone.as_ref().map(|zone| &zone.0));
+    if name.is_some_and(|name| ["AM", "PM"].iter().any(|half| half.eq_ignore_ascii_case(name))) {
+        return Err(EXPECTED);
+    }
     let Some(name) = name else {
         let Some(zone) = zone else {
             doubt(NO_ZONE);

@@ -4,7 +4,7 @@
 //! a collection.
 
 use crate::format::{text_of, walk};
-use kula_values::{ReadNative, Type, UserType, ValueError, assemble, from_loose_literal, from_text, normal};
+use kula_values::{Quotes, ReadWord, Type, UserType, ValueError, assemble, from_file_literal, from_text, normal};
 use serde_json::value::RawValue;
 
 /// One part of a compound value; `None` is null.
@@ -20,12 +20,12 @@ pub enum JsonError {
 
 /// The value in its normal form; `None` for null.
 pub fn value_of(ty: &Type, json: &RawValue) -> Result<Option<Vec<u8>>, JsonError> {
-    let Some(value) = part(ty, json, &mut from_text)? else { return Ok(None) };
+    let Some(value) = part(ty, json, false, &mut |ty, text, _| from_text(ty, text).map(Some))? else { return Ok(None) };
     Ok(Some(if matches!(ty, Type::Native(_)) { value } else { normal(ty, &value)?.into_owned() }))
 }
 
 /// The value as it is written, with each native one from `native`. The depth of the recursion is that of the type.
-pub fn part(ty: &Type, json: &RawValue, native: &mut ReadNative<'_>) -> Result<Part, JsonError> {
+pub fn part(ty: &Type, json: &RawValue, is_python: bool, native: &mut ReadWord<'_>) -> Result<Part, JsonError> {
     if json.get() == "null" {
         return Ok(None);
     }
@@ -41,26 +41,30 @@ pub fn part(ty: &Type, json: &RawValue, native: &mut ReadNative<'_>) -> Result<P
         walk(&text, |name, value| members.push((name, value))).map(|()| members).map_err(|_| shape("an object"))
     };
     let parts: Vec<Part> = match ty.thawed() {
-        Type::Native(_) | Type::Frozen(_) => return Ok(Some(native(ty, &text)?)),
-        _ if is_literal() || is_braces() => return Ok(Some(from_loose_literal(ty, &text, native)?)),
+        Type::Native(_) | Type::Frozen(_) => return Ok(native(ty, &text, Quotes::Escaping)?),
+        _ if is_literal() || is_braces() => return Ok(Some(from_file_literal(ty, &text, is_python, native)?)),
         Type::List(element) | Type::Set(element) | Type::Vector(element, _) => {
-            elements()?.into_iter().map(|json| part(element, json, native)).collect::<Result<_, _>>()?
+            elements()?.into_iter().map(|json| part(element, json, is_python, native)).collect::<Result<_, _>>()?
         }
         Type::Tuple(fields) => {
             let elements = elements()?;
             if elements.len() > fields.len() {
                 return Err(shape("an array of no more elements than it has fields"));
             }
-            fields.iter().zip(elements).map(|(field, json)| part(field, json, native)).collect::<Result<_, _>>()?
+            fields
+                .iter()
+                .zip(elements)
+                .map(|(field, json)| part(field, json, is_python, native))
+                .collect::<Result<_, _>>()?
         }
         Type::Map(key, value) => {
             let mut entries = Vec::new();
             for (name, json) in members()? {
                 let key = match key.thawed() {
-                    Type::Native(_) => native(key, &name)?,
-                    _ => from_loose_literal(key, &name, native)?,
+                    Type::Native(_) => native(key, &name, Quotes::Escaping)?,
+                    _ => Some(from_file_literal(key, &name, is_python, native)?),
                 };
-                entries.extend([Some(key), part(value, json, native)?]);
+                entries.extend([key, part(value, json, is_python, native)?]);
             }
             entries
         }
@@ -70,7 +74,7 @@ pub fn part(ty: &Type, json: &RawValue, native: &mut ReadNative<'_>) -> Result<P
             for (name, json) in members()? {
                 let at = fields.iter().position(|field| field.name.as_str() == name);
                 let at = at.ok_or_else(|| shape("an object of its fields"))?;
-                parts[at] = part(&fields[at].ty, json, native)?;
+                parts[at] = part(&fields[at].ty, json, is_python, native)?;
             }
             parts
         }

@@ -4,7 +4,9 @@
 //! for the row that is read back, so digests compare as those of values do.
 
 mod columns;
+mod date_format;
 mod define;
+mod field;
 mod instants;
 mod json;
 mod link;
@@ -16,6 +18,7 @@ mod writer;
 
 pub use columns::Columns;
 pub(crate) use columns::column_name;
+pub use date_format::DateFormat;
 pub use define::{Defined, define_columns, define_columns_skipping};
 pub(crate) use instants::local_millis;
 pub(crate) use link::Link;

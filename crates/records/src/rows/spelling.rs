@@ -6,6 +6,7 @@ use std::borrow::Cow;
 const NULLS: [&str; 8] = ["null", "\\N", "NA", "N/A", "#N/A", "None", "NaT", "<NA>"];
 const EMPTY_IS_NULL: &str =
     r#"an empty value is read as null, which --null '' confirms, or --null '""' for one in quotes"#;
+pub const WORD_IS_NULL: &str = "a word such as NULL or N/A is read as null, which --null WORD confirms";
 const BOOLEANS: [(&str, [&str; 5]); 2] =
     [("true", ["t", "y", "yes", "on", "1"]), ("false", ["f", "n", "no", "off", "0"])];
 /// A spreadsheet's numbers of the days from 1900 to 9999.
@@ -40,7 +41,7 @@ pub fn read(native: Native, written: &str, is_json: bool, is_key: bool, mark: Op
         }
         _ if text.is_empty() => return Reading::Null(Some(EMPTY_IS_NULL)),
         _ if is_one_of(&NULLS) || (is_one_of(&["NaN"]) && !matches!(native, Double | Float)) => {
-            return Reading::Null(Some("a word such as NULL or N/A is read as null, which --null WORD confirms"));
+            return Reading::Null(Some(WORD_IS_NULL));
         }
         Bigint | Int | Smallint | Tinyint | Varint | Double | Float | Decimal if let Some(mark) = mark => {
             let Some(number) = with_mark(text, mark) else {
@@ -78,6 +79,11 @@ pub fn read(native: Native, written: &str, is_json: bool, is_key: bool, mark: Op
         Timestamp => year_first(text),
         _ => text.into(),
     })
+}
+
+/// Whether a word stands for null where no number is meant.
+pub fn is_null(word: &str) -> bool {
+    NULLS.iter().chain(&["NaN"]).any(|null| null.eq_ignore_ascii_case(word))
 }
 
 /// `1234.5` for `1234,5`, `1,234.5` or `1.234,5`.

@@ -68,7 +68,10 @@ pub fn next(error: &TransferError) -> String {
                 let field = next::word(field);
                 format!("the same command with the field that holds the key of every record, as in --key {field}")
             }
-            ReadError::NoColumn { .. } => "the same command with --columns adds the columns that are missing".into(),
+            ReadError::NoColumn { field, .. } => format!(
+                "the same command with --columns adds the columns that are missing, and --skip-field {} leaves this field out",
+                next::word(field)
+            ),
             ReadError::Malformed { .. } | ReadError::EmptyKey { .. } | ReadError::TooLarge { .. } => {
                 "mend that line and give the same command again, or leave such records out: --skip-bad 10".into()
             }
