@@ -5,7 +5,7 @@ use crate::{
     limits::{KEYS_BYTES_MAX, KEYS_MAX},
     markers::Datum,
     refusal::{Reason, Refusal},
-    syntax::{self, Left, Name, Operator, Relation, TermKind},
+    syntax::{self, Left, Name, Relation, TermKind},
     term::{Context, Label, Preparer, Term},
 };
 use bytes::Bytes;
@@ -17,8 +17,9 @@ use std::{ops::Bound, sync::Arc};
 pub(crate) struct Condition {
     /// The columns, for errors.
     name: Arc<str>,
-    /// With more than one, each value is a tuple.
     pub columns: usize,
+    /// Whether each value is a tuple: for several columns, and for the marker of `(a) = ?`.
+    is_tuple: bool,
     is_of_key: bool,
     terms: Vec<Term>,
     /// `IN ?`: the only term is the list of the values.
@@ -28,7 +29,14 @@ pub(crate) struct Condition {
 impl Condition {
     pub fn equal(column: &Column, term: Term) -> Condition {
         let is_of_key = column.location.is_key();
-        Condition { name: Arc::clone(&column.name), columns: 1, is_of_key, terms: vec![term], is_list: false }
+        Condition {
+            name: Arc::clone(&column.name),
+            columns: 1,
+            is_tuple: false,
+            is_of_key,
+            terms: vec![term],
+            is_list: false,
+        }
     }
 
     /// The right side of a relation, for these columns.
@@ -40,35 +48,36 @@ impl Condition {
     ) -> Result<Condition, Refusal> {
         let right = &relation.right;
         let refused = |error| Refusal::at(right.at, error);
-        let ty = match columns {
-            [column] => column.ty.clone(),
-            columns => Type::tuple(columns.iter().map(|column| column.ty.clone())).map_err(refused)?,
+        let is_list = relation.operator.takes_list() && !matches!(right.kind, TermKind::Tuple(_));
+        let values = values_of(relation);
+        let has_brackets =
+            matches!((&relation.left, columns[0].location), (Left::Columns(_), ColumnLocation::Clustering(_)));
+        let is_tuple =
+            columns.len() > 1 || (has_brackets && values.iter().any(|term| matches!(term.kind, TermKind::Marker(_))));
+        let ty = match is_tuple {
+            true => Type::tuple(columns.iter().map(|column| column.ty.clone())).map_err(refused)?,
+            false => columns[0].ty.clone(),
         };
         let name = if let [column] = columns { Arc::clone(&column.name) } else { shown(names).into() };
         let joined = || columns.iter().map(|column| &*column.name).collect::<Vec<_>>().join(",");
-        let of_marker: Arc<str> = match (columns, relation.operator, &right.kind) {
-            ([_], ..) => Arc::clone(&name),
-            (_, Operator::In, TermKind::Marker(_)) => joined().into(),
-            _ => format!("({})", joined()).into(),
+        let of_marker: Arc<str> = match (is_tuple, is_list) {
+            (false, _) => Arc::clone(&name),
+            (true, true) => joined().into(),
+            (true, false) => format!("({})", joined()).into(),
         };
         let label = Label::Column(&of_marker);
-        let is_list = relation.operator == Operator::In && !matches!(right.kind, TermKind::Tuple(_));
-        let terms = match &right.kind {
-            TermKind::Tuple(terms) if relation.operator == Operator::In => terms
+        let terms = match is_list {
+            true => vec![preparer.term(right, &Label::In(&label), &Type::list(ty.freeze()).map_err(refused)?)?],
+            false => values
                 .iter()
-                .map(|term| preparer.term(value_in(term, relation), &label, &ty))
+                .map(|term| preparer.term(if is_tuple { term } else { value_in(term, relation) }, &label, &ty))
                 .collect::<Result<_, _>>()?,
-            _ if is_list => {
-                let list = Type::list(ty.freeze()).map_err(refused)?;
-                vec![preparer.term(right, &Label::In(&label), &list)?]
-            }
-            _ => vec![preparer.term(value_in(right, relation), &label, &ty)?],
         };
-        if columns.len() > 1 {
-            name_markers(preparer, columns, relation);
+        if is_tuple {
+            name_markers(preparer, columns, values);
         }
         let is_of_key = columns.iter().all(|column| column.location.is_key());
-        Ok(Condition { name, columns: columns.len(), is_of_key, terms, is_list })
+        Ok(Condition { name, columns: columns.len(), is_tuple, is_of_key, terms, is_list })
     }
 
     /// Whether each request gives exactly one value.
@@ -95,7 +104,7 @@ impl Condition {
 
     /// Whether each request gives exactly one value, for one column.
     pub fn has_only_value(&self) -> bool {
-        self.columns == 1 && self.is_single()
+        !self.is_tuple && self.is_single()
     }
 
     /// As `only_value`, if there is one that needs no evaluation.
@@ -138,7 +147,7 @@ impl Condition {
     }
 
     fn split(&self, ty: &Type, value: &Bytes) -> Result<Vec<Bytes>, Refusal> {
-        if self.columns == 1 {
+        if !self.is_tuple {
             return Ok(vec![value.clone()]);
         }
         let value_error = |error| Refusal::from(Reason::Value { name: self.name.to_string(), error });
@@ -174,12 +183,16 @@ impl NamedColumns {
     }
 }
 
-/// Names the markers of `(a, b) > (?, ?)` after their columns, as Cassandra does.
-fn name_markers(preparer: &mut Preparer, columns: &[Column], relation: &Relation) {
-    let tuples = match &relation.right.kind {
-        TermKind::Tuple(tuples) if relation.operator == Operator::In => tuples,
+/// The terms on the right side of a relation: those after `IN`, or the only one.
+fn values_of<'r, 's>(relation: &'r Relation<'s>) -> &'r [syntax::Term<'s>] {
+    match &relation.right.kind {
+        TermKind::Tuple(terms) if relation.operator.takes_list() => terms,
         _ => std::slice::from_ref(&relation.right),
-    };
+    }
+}
+
+/// Names the markers of `(a, b) > (?, ?)` after their columns, as Cassandra does.
+fn name_markers(preparer: &mut Preparer, columns: &[Column], tuples: &[syntax::Term]) {
     for tuple in tuples {
         let TermKind::Tuple(parts) = &tuple.kind else { continue };
         for (part, column) in parts.iter().zip(columns) {
@@ -228,6 +241,17 @@ pub(crate) fn edge(bound: &Bound<Box<Condition>>, context: Context) -> Result<Bo
         Bound::Excluded(condition) => Bound::Excluded(values(condition)?),
         Bound::Unbounded => Bound::Unbounded,
     })
+}
+
+/// The values that `!=` and `NOT IN` exclude.
+pub(crate) fn excluded(conditions: &[Condition], context: Context) -> Result<Vec<Vec<Bytes>>, Refusal> {
+    let mut all = Vec::new();
+    for condition in conditions {
+        all.extend(condition.values(context)?);
+        check_count(all.len())?;
+        check_bytes(all.iter().flatten().map(Bytes::len).sum())?;
+    }
+    Ok(all)
 }
 
 /// Number of columns that conditions are about.

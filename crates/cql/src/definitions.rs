@@ -39,6 +39,8 @@ pub struct Table {
     pub(crate) indexes: Vec<TableIndex>,
     /// By position in `columns`.
     pub(crate) masks: Map<usize, ColumnMask>,
+    /// Whether the clustering key has a decimal, so that rows have a hidden cell with its scales.
+    pub(crate) has_scaled_key: bool,
     partition_columns: usize,
     positions: Map<Arc<str>, usize>,
 }
@@ -168,6 +170,7 @@ impl Table {
             name,
             source,
             columns,
+            has_scaled_key: clustering.iter().any(|column| kula_values::scale::has_scales(&column.ty)),
             clustering,
             default_ttl,
             indexes: Vec::new(),

@@ -138,11 +138,12 @@ impl ViewKey {
                 return Ok(None);
             }
         }
-        let (key, row) = (
-            partition_key(&values(&self.partition_key))?,
-            clustering_key(&self.clustering_columns, &values(&self.clustering))?,
-        );
-        Ok(Some((DecoratedKey::new((self.base.token_of)(&key), key), row)))
+        let key = match partition_key(&values(&self.partition_key)) {
+            // As in Cassandra, a scan shows such a row first, although no query can name its key.
+            Err(ValueError::EmptyKey) => DecoratedKey::new(Token::MIN, PartitionKey::copy_from(&[])),
+            key => key.map(|key| DecoratedKey::new((self.base.token_of)(&key), key))?,
+        };
+        Ok(Some((key, clustering_key(&self.clustering_columns, &values(&self.clustering))?)))
     }
 
     /// Writes the clustering key of `place` for a view that `keeps_partitions`, without an allocation. False if the row has no
@@ -188,8 +189,7 @@ impl ViewKey {
             buffer.clear();
             match self.place(&key, row, cell) {
                 Ok(Some(place)) => put_row(&place.0, place.1.as_bytes(), AT, buffer),
-                Ok(None)
-                | Err(ValueError::EmptyKey | ValueError::KeyLength { .. } | ValueError::StoredLength { .. }) => return,
+                Ok(None) | Err(ValueError::KeyLength { .. } | ValueError::StoredLength { .. }) => return,
                 Err(_) => buffer.push(UNORDERED),
             }
             put_place(entry.key, Some(row), buffer);

@@ -15,6 +15,7 @@ pub mod limits;
 mod messages;
 mod present;
 pub mod row;
+pub mod scales;
 mod translate;
 mod version;
 

@@ -3,14 +3,14 @@
 //! An object has the columns in the order of `SELECT *`, and leaves out those that are null. So it stays the same when
 //! a column is added, and digests of a file and of its table compare.
 
-use crate::{KvError, PresentError, Value, cells};
+use crate::{KvError, PresentError, Value, cells, scales};
 use bytes::Bytes;
 use kula_lattice::{Lww, Partition, Row, RowView};
 use kula_schema::{Column, ColumnKind, KeyColumn, Table};
 use kula_types::{ClusteringKey, PartitionKey, Timestamp};
 use kula_values::{
     Identifier, Native, Type, ValueError, from_text,
-    key::{clustering_values, partition_key, partition_key_values},
+    key::{partition_key, partition_key_values},
     normal, to_json, to_text,
 };
 
@@ -76,7 +76,7 @@ pub fn rows(
     let statics = values(&view.statics, counters.statics.as_deref(), of_kind(ColumnKind::Static))?;
     let row = |clustering: Option<&ClusteringKey>, row: &RowView| {
         let regular = values(row, clustering.and_then(|key| counters.rows.get(key)), of_kind(ColumnKind::Regular))?;
-        let clustering = clustering.map(|key| clustering_values(&clustering_columns, key)).transpose();
+        let clustering = clustering.map(|key| scales::clustering_in(row, &clustering_columns, key)).transpose();
         let clustering = clustering.map_err(|_| PresentError::Row)?;
         let members = key_members(&table.partition_key, &key_values)
             .chain(key_members(&table.clustering, clustering.as_deref().unwrap_or_default()))
@@ -150,7 +150,9 @@ pub fn values<'a>(
         }
         let mut own = own.filter_map(|(cell, view)| Some((&cell.path, view.lww.as_ref()?.body.bytes()?)));
         let value = match ty.is_multi_cell() {
-            true => cells::value(ty, own).map_err(|_| PresentError::Row)?.map(Bytes::from),
+            true => cells::value(ty, own)
+                .map_err(|_| PresentError::Row)?
+                .map(|value| scales::collection_in(row, *id, ty, value).into()),
             false => own.next().map(|(_, value)| value.clone()),
         };
         filled.extend(value.map(|value| Filled { name, id: *id, ty, value }));

@@ -5,6 +5,7 @@
 
 use crate::{
     Operator,
+    built_views::AskBuiltViews,
     diagnostics::AskDiagnostics,
     followers::AskFollowers,
     gather, limits,
@@ -120,6 +121,11 @@ impl OperatorActor {
             inbound.reply_of::<CancelQueries>().send(gather::encoded(&self.operator.cancel_own(&ids)));
         } else if let Ok(DisconnectClients(clients)) = inbound.read() {
             inbound.reply_of::<DisconnectClients>().send(gather::encoded(&self.operator.disconnect_own(&clients)));
+        } else if inbound.read::<AskBuiltViews>().is_ok() {
+            let (operator, reply) = (self.operator.clone(), inbound.reply_of::<AskBuiltViews>());
+            let answer =
+                async move { reply.send(gather::encoded(&operator.own_built_views().await.unwrap_or_default())) };
+            ctx.spawn(answer.into_actor(self));
         } else if inbound.read::<AskDiagnostics>().is_ok() {
             let (operator, reply) = (self.operator.clone(), inbound.reply_of::<AskDiagnostics>());
             ctx.spawn(async move { reply.send(operator.own_diagnostics().await) }.into_actor(self));

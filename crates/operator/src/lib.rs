@@ -7,6 +7,7 @@
 mod actor;
 mod availability;
 mod build_info;
+mod built_views;
 mod certificates;
 pub mod client_clocks;
 pub mod clients;
@@ -57,6 +58,8 @@ pub mod views;
 
 pub use actor::OperatorActor;
 pub use build_info::Build;
+#[doc(hidden)]
+pub use built_views::BuiltViews;
 pub use commands::{AlterKeyspace, AlterTable, CreateKeyspace, CreateTable, SYSTEM_KEYSPACES};
 pub use error::OperatorError;
 pub use followers::FeedReport;

@@ -37,6 +37,7 @@ mod prior_seal;
 mod recreate;
 mod restores;
 mod retention;
+pub mod scales;
 mod schema;
 #[cfg(test)]
 mod seal_laws;

@@ -267,7 +267,9 @@ impl Table {
 
     /// Whether a column of this id was dropped.
     pub fn has_dropped(&self, column: ColumnId) -> bool {
-        self.dropped_columns.contains_key(&column) || self.has_forgotten(column)
+        self.dropped_columns.contains_key(&column)
+            || self.has_forgotten(column)
+            || self.dropped_scale_columns().any(|id| id == column)
     }
 
     /// A number that rises with each column that is added or dropped.

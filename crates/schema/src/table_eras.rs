@@ -71,16 +71,20 @@ impl Table {
     }
 
     pub(crate) fn has_forgotten(&self, id: ColumnId) -> bool {
-        (1..self.forgotten.era).contains(&era_in(id.0)) && !self.knows(id)
+        (1..self.forgotten.era).contains(&era_in(id.0)) && !self.knows(id) && !self.keeps_scales_in(id)
     }
 
     /// The ids for which `has_dropped` holds.
     pub(crate) fn dropped_ids(&self) -> ColumnSet {
-        let mut ranges = Vec::from_iter(self.dropped_columns.keys().map(|id| id.0..=id.0));
+        let mut ranges = Vec::from_iter(
+            self.dropped_columns.keys().copied().chain(self.dropped_scale_columns()).map(|id| id.0..=id.0),
+        );
         if self.forgotten.era > 1 {
             let closed = with_era(0, 1)..with_era(0, self.forgotten.era);
             let mut first = closed.start;
-            for live in self.columns.iter().map(|it| it.id.0).filter(|id| closed.contains(id)).chain([closed.end]) {
+            let live =
+                std::collections::BTreeSet::from_iter(self.columns.iter().map(|it| it.id).chain(self.scale_columns()));
+            for live in live.iter().map(|id| id.0).filter(|id| closed.contains(id)).chain([closed.end]) {
                 ranges.push(first..=live.saturating_sub(1));
                 first = live + 1;
             }

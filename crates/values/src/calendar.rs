@@ -64,7 +64,10 @@ pub(crate) fn parse_timestamp(text: &str) -> Option<i64> {
     if let Ok(millis) = text.parse::<i64>() {
         return Some(millis);
     }
-    let (day, rest) = text.split_at_checked("2024-02-29".len())?;
+    let (day, rest) = match with_two_digits(text) {
+        Some(padded) => return parse_timestamp(&padded),
+        None => text.split_at_checked("2024-02-29".len())?,
+    };
     let (clock, zone) = match rest.rsplit_once(' ') {
         Some((clock, name)) if name.starts_with(char::is_alphabetic) => (clock, name),
         _ => rest.split_at(rest.find(['Z', 'z', '+', '-']).unwrap_or(rest.len())),
@@ -80,6 +83,18 @@ pub(crate) fn parse_timestamp(text: &str) -> Option<i64> {
         Some(minutes) => Some(local - minutes * 60_000),
         None => crate::zone::to_utc(local, zone),
     }
+}
+
+/// `2024-01-05 03:04:5` for `2024-1-5 3:4:5`. None if month, day and minute have two digits, or the text has no time of day.
+fn with_two_digits(text: &str) -> Option<String> {
+    let (day, rest) = text.split_once([' ', 'T', 't'])?;
+    let (hour, rest) = rest.split_once(':')?;
+    let (minute, rest) = rest.split_at(rest.bytes().take_while(u8::is_ascii_digit).count());
+    let ((year, day), is_one_digit) = (day.split_once('-')?, |text: &str| text.len() == 1 && digits(text).is_some());
+    let (month, day) = day.split_once('-')?;
+    let is_short = digits(hour).is_some() && [month, day, minute].into_iter().any(is_one_digit);
+    let is_whole = ![month, day, minute].contains(&"");
+    (is_short && is_whole).then(|| format!("{year}-{month:0>2}-{day:0>2} {hour}:{minute:0>2}{rest}"))
 }
 
 /// Minutes ahead of UTC.
@@ -151,6 +166,9 @@ mod tests {
             "2011-03-02 05:05:00.000+01",
             "2011-03-02T03:35:00.0-00:30",
             "2011-03-02 04:05 +0000",
+            "2011-3-2 04:05:00",
+            "2011-3-02T4:5:0.0Z",
+            "2011-03-2 5:5+01:00",
         ] {
             assert_eq!(parse_timestamp(text), Some(1_299_038_700_000), "{text}");
         }

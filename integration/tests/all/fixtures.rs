@@ -167,8 +167,16 @@ fn the_cursor_the_snapshots_and_the_dropped_names_of_format_5_serve_before_and_a
     let mut cluster = Cluster::start_with(&sandboxes, HISTORY_KEPT);
     cluster.wait_linked();
     assert_serves(cluster.node(1));
+    // The scales of keys are bytes of format 6.
+    let cql = |node: usize, text: &str| succeeded(cluster.node(node).kula(&["cql", "--output", "json", "-e", text]));
+    cql(
+        1,
+        "CREATE TABLE kv.prices (k int, c decimal, PRIMARY KEY (k, c)); INSERT INTO kv.prices (k, c) VALUES (1, 1.50)",
+    );
     succeeded(cluster.node(1).kula(&["upgrade", "finalize"]));
     assert_serves(cluster.node(2));
+    let prices = cql(1, "INSERT INTO kv.prices (k, c) VALUES (1, 2.50); SELECT c FROM kv.prices");
+    assert_eq!(Vec::from_iter(prices.lines()), [r#"{"c":"1.5"}"#, r#"{"c":"2.50"}"#]);
 
     for number in 1..=2 {
         cluster.kill(number);

@@ -45,6 +45,7 @@ mod conditional_faults;
 mod connections;
 mod container;
 mod cql_answers;
+mod cql_cases;
 mod cql_conditions;
 mod cql_shell;
 mod cql_tools;

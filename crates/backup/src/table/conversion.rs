@@ -10,7 +10,7 @@ use kula_lattice::{
     Body, Cell, CellId, Dots, Join, Live, Partition, RangeFloors, Row, Tally,
     entry::{Effect, Entry, EntryCell},
 };
-use kula_schema::{Schema, Table};
+use kula_schema::{Schema, Table, scales};
 use kula_types::{Actor, ClusteringKey, ColumnId, Dot};
 use kula_values::{
     Field, KeyColumn, Type,
@@ -41,7 +41,7 @@ impl Conversion {
         if target.floor() > source.floor() {
             return Err(refused(format!("a truncate of release 0.1.0 hides older data in {}", target.name)));
         }
-        let columns = present.columns_for(earlier, source, target).map_err(|error| refused(error.to_string()))?;
+        let mut columns = present.columns_for(earlier, source, target).map_err(|error| refused(error.to_string()))?;
         let clustering = [source, target].map(Table::clustering_columns);
         let has_other_keys =
             clustering[0].iter().zip(&clustering[1]).any(|(old, new)| has_other_form(&old.ty, &new.ty));
@@ -51,7 +51,15 @@ impl Conversion {
         };
         let paths =
             columns.iter().filter_map(|(old, new)| Some((*old, [path_type(source, *old)?, path_type(target, *new)?])));
-        let paths = paths.filter(|(_, [old, new])| has_other_form(old, new)).collect();
+        let mut paths = BTreeMap::from_iter(paths.filter(|(_, [old, new])| has_other_form(old, new)));
+        for column in &source.columns {
+            let hidden = |id: &ColumnId| scales::of_collection(*id, &column.ty);
+            if let Some((old, new)) = hidden(&column.id).zip(columns.get(&column.id).and_then(hidden)) {
+                columns.insert(old, new);
+                paths.extend(paths.get(&column.id).cloned().map(|types| (old, types)));
+            }
+        }
+        columns.insert(scales::OF_CLUSTERING, scales::OF_CLUSTERING);
         let hash = blake3::hash(&[&restore.source.0[..], &restore.backup.to_le_bytes(), &restore.target.0].concat());
         let [a, b, c, d, e, f, g, h, ..] = *hash.as_bytes();
         Ok(Conversion {

@@ -36,6 +36,11 @@ pub enum Problem {
     TooDeep,
     #[error("the statement has more than {MARKERS_MAX} bind markers")]
     TooManyMarkers,
+    #[error("a table has one PRIMARY KEY; write PRIMARY KEY (a, b) for a key of several columns")]
+    SecondPrimaryKey,
+    /// The statement is not read beyond the feature's first word.
+    #[error("{feature} are not in Kula yet")]
+    NotThere { feature: &'static str },
 }
 
 /// Something that could have stood where a fault is.

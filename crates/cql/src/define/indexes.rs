@@ -143,7 +143,10 @@ impl Plan {
         let name = match &new.name {
             Some(name) => name.clone(),
             None => {
-                let plain = format!("{table}_{:.160}_idx", new.column.as_str()).replace(|letter| !is_word(letter), "");
+                // A name has at most 255 bytes, with its number.
+                let (table, column) = (table.as_str(), format!("{:.160}", new.column.as_str()));
+                let table = &table[..table.len().min(240 - column.chars().count())];
+                let plain = format!("{table}_{column}_idx").replace(|letter| !is_word(letter), "");
                 let mut names = [plain.clone()].into_iter().chain((1..).map(|number: u64| format!("{plain}_{number}")));
                 names.find(|name| !is_taken(name)).unwrap_or_default().parse().map_err(impossible)?
             }

@@ -4,6 +4,7 @@
 //! `carry_out` passes that command to the operator. All but the last step are pure.
 
 mod carry_out;
+mod copy;
 mod events;
 mod idle_options;
 mod indexes;
@@ -25,6 +26,7 @@ pub(crate) use events::in_order_of_use;
 pub use kula_operator::Catalog;
 pub(crate) use option_warnings::{problems, refused_entries};
 pub(crate) use options::{EXTENSION_TIMESTAMPS, EXTENSION_WINDOW};
+pub(crate) use prepare::names_nothing;
 pub use prepare::prepare;
 pub(crate) use replication::{described_replication, shown_replication};
 pub(crate) use storage_options::{compression, map_entries, portable_compaction, shown_option};
@@ -51,6 +53,8 @@ pub struct Plan {
     masks: masks::NewMasks,
     /// Whether the statement could show the clear values of a table's masked columns.
     can_unmask: bool,
+    /// The table after `LIKE`, on which a role needs `SELECT`.
+    pub(crate) source: Option<std::sync::Arc<crate::definitions::Table>>,
     /// The wait for the other nodes.
     timeout: std::time::Duration,
 }

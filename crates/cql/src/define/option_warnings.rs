@@ -4,7 +4,8 @@ use super::{
     excerpt,
     options::{Entries, Given},
 };
-use crate::syntax::TableOption;
+use crate::syntax::{OptionValue, TableOption};
+use std::collections::BTreeSet;
 
 const OF_ANY_STRATEGY: &[&str] = &[
     "class",
@@ -39,7 +40,15 @@ pub fn warnings(options: &[TableOption]) -> Vec<String> {
         let warning = |problem| format!("option {}: {problem} has no effect; Cassandra refuses it", option.name.text);
         Vec::from_iter(problems(option, options).into_iter().take(WARNINGS_MAX).map(warning))
     };
-    options.iter().flat_map(of_option).collect()
+    options.iter().flat_map(of_option).chain(options.iter().filter_map(repeated_key)).collect()
+}
+
+/// The warning of a map that has a key twice.
+fn repeated_key(TableOption { name, value }: &TableOption) -> Option<String> {
+    let OptionValue::Map(entries, _) = value else { return None };
+    let mut seen = BTreeSet::new();
+    let key = excerpt(&entries.iter().find(|entry| !seen.insert(&entry.key.text))?.key.text);
+    Some(format!("option {}: {key:?} stands twice, and its first value has no effect; Cassandra refuses it", name.text))
 }
 
 /// The things that Cassandra refuses in one of `options`, and that have no effect in Kula.

@@ -28,6 +28,7 @@ pub fn prepare(statement: &Statement, scope: Scope) -> Option<Result<Plan, Refus
             option_warnings: option_warnings(statement, scope),
             masks: masks(statement)?,
             can_unmask: can_unmask(statement, scope),
+            source: None,
             timeout: SCHEMA_CHANGE_TIMEOUT,
         })
     };
@@ -39,6 +40,7 @@ pub fn prepare(statement: &Statement, scope: Scope) -> Option<Result<Plan, Refus
             option_warnings: option_warnings(statement, scope),
             masks: masks(statement)?,
             can_unmask: can_unmask(statement, scope),
+            source: None,
             timeout: SCHEMA_CHANGE_TIMEOUT,
         })
     };
@@ -53,6 +55,7 @@ pub fn prepare(statement: &Statement, scope: Scope) -> Option<Result<Plan, Refus
         Statement::CreateTable(create) => within(&create.name, create.if_not_exists, &|| {
             Ok(Action::CreateTable(parsed(&create.name.name)?, new_table(create)?))
         }),
+        Statement::CopyTable(copy) => super::copy::prepare(copy, scope),
         Statement::AlterTable(alter) => within(&alter.name, alter.if_exists, &|| {
             let name = &alter.name.name;
             Ok(Action::AlterTable(parsed(name)?, alteration(&alter.change, name)?))
@@ -98,6 +101,21 @@ pub fn prepare(statement: &Statement, scope: Scope) -> Option<Result<Plan, Refus
         | Statement::Role(_)
         | Statement::Unsupported(_) => return None,
     })
+}
+
+/// Whether a statement with `IF EXISTS` has a name that nothing can have, so that there is nothing to do.
+pub(crate) fn names_nothing(statement: &Statement, scope: Scope) -> bool {
+    let is_no_table = |name: &QualifiedName| name.name.text.parse::<Name>().is_err() && scope.table(name).is_err();
+    let is_no_identifier = |name: &QualifiedName| name.name.text.parse::<Identifier>().is_err();
+    let (if_exists, name, is_impossible): (_, _, &dyn Fn(&QualifiedName) -> bool) = match statement {
+        Statement::DropTable(drop) | Statement::DropView(drop) => (drop.if_exists, &drop.name, &is_no_table),
+        Statement::AlterTable(alter) => (alter.if_exists, &alter.name, &is_no_table),
+        Statement::AlterView(alter) => (alter.if_exists, &alter.name, &is_no_table),
+        Statement::DropType(drop) | Statement::DropIndex(drop) => (drop.if_exists, &drop.name, &is_no_identifier),
+        Statement::AlterType(alter) => (alter.if_exists, &alter.name, &is_no_identifier),
+        _ => return false,
+    };
+    if_exists && is_impossible(name) && keyspace_of(name, scope).is_ok()
 }
 
 impl Plan {
@@ -159,6 +177,10 @@ fn option_warnings(statement: &Statement, scope: Scope) -> Vec<String> {
         Statement::CreateIndex(create) => (&create.options, false),
         _ => (&[], false),
     };
+    warnings_of(options, has_counters)
+}
+
+pub(super) fn warnings_of(options: &[syntax::TableOption], has_counters: bool) -> Vec<String> {
     [super::option_warnings::warnings(options), super::idle_options::warnings(options, has_counters)].concat()
 }
 
@@ -171,7 +193,7 @@ pub(super) fn parsed<T: FromStr<Err: ToString>>(name: &syntax::Name) -> Result<T
 }
 
 /// The keyspace that a name states, or the one in use.
-fn keyspace_of(name: &QualifiedName, scope: Scope) -> Result<Name, Refusal> {
+pub(super) fn keyspace_of(name: &QualifiedName, scope: Scope) -> Result<Name, Refusal> {
     match (&name.keyspace, scope.keyspace) {
         (Some(keyspace), _) => user_keyspace(keyspace),
         (None, Some(in_use)) => user_keyspace(&syntax::Name { text: in_use.into(), at: name.name.at }),
@@ -183,7 +205,7 @@ fn user_keyspace(name: &syntax::Name) -> Result<Name, Refusal> {
     if SYSTEM_KEYSPACES.iter().any(|reserved| reserved.eq_ignore_ascii_case(&name.text)) {
         return Err(Refusal::at(name.at, Reason::SystemKeyspace { keyspace: name.text.to_string() }));
     }
-    parsed(name)
+    parsed::<Name>(name)?.of_keyspace().map_err(|error| Refusal::at(name.at, impossible(error)))
 }
 
 pub(super) fn declared(name: &syntax::Name, ty: &syntax::Type) -> Result<Declared, Refusal> {

@@ -15,6 +15,7 @@ const PACKAGE: &str = "org.apache.cassandra.locator.";
 const SIMPLE: &str = "SimpleStrategy";
 const NETWORK_TOPOLOGY: &str = "NetworkTopologyStrategy";
 const FACTOR: &str = "replication_factor";
+const CASSANDRA_DEFAULT_RF: u32 = 1;
 
 /// The options that a statement gives.
 #[derive(Clone, Debug, Default)]
@@ -27,7 +28,7 @@ pub struct KeyspaceOptions {
 #[derive(Clone, Debug)]
 enum Class {
     Simple {
-        rf: u32,
+        rf: Option<u32>,
     },
     /// `rf` holds in the data centres that `by_dc` does not name. A data centre with 0 has no replicas.
     NetworkTopology {
@@ -57,7 +58,7 @@ impl KeyspaceOptions {
     /// The settings after the statement. `before` is None for a new keyspace.
     pub fn settings(&self, before: Option<&KeyspaceSettings>, ring: &Ring) -> Result<KeyspaceSettings, Reason> {
         let replication = match (&self.class, before) {
-            (Some(class), _) => class.replication(ring)?,
+            (Some(class), _) => class.replication(before, ring)?,
             (None, Some(before)) => wanted(before),
             (None, None) => {
                 return Err(wrong(format!(
@@ -77,6 +78,9 @@ impl KeyspaceOptions {
             warnings.push("durable_writes = false has no effect: every write goes to the commit log".into());
         }
         let Some(class) = &self.class else { return warnings };
+        if matches!(class, Class::Simple { rf: None }) {
+            warnings.push(format!("{SIMPLE} names no '{FACTOR}', so the factor is {}", wanted(settings).rf));
+        }
         let mut datacentres = datacentres(ring);
         datacentres.retain(|dc| owners_in(ring, dc) > 0 || settings.rf_by_dc.contains_key(*dc));
         if matches!(class, Class::Simple { .. }) && datacentres.len() > 1 {
@@ -101,17 +105,21 @@ impl Class {
         };
         let mut by_dc = entries.into_iter().map(number).collect::<Result<BTreeMap<_, _>, _>>()?;
         match (class.strip_prefix(PACKAGE).unwrap_or(&class), by_dc.remove(FACTOR)) {
-            (SIMPLE, Some(rf)) if by_dc.is_empty() => Ok(Class::Simple { rf }),
+            (SIMPLE, rf) if by_dc.is_empty() => Ok(Class::Simple { rf }),
             (SIMPLE, _) => Err(wrong(format!("{SIMPLE} takes '{FACTOR}' and nothing else"))),
             (NETWORK_TOPOLOGY, rf) => Ok(Class::NetworkTopology { rf, by_dc }),
             (other, _) => Err(wrong(format!("'class' is {SIMPLE} or {NETWORK_TOPOLOGY}, not {:?}", excerpt(other)))),
         }
     }
 
-    fn replication(&self, ring: &Ring) -> Result<Replication, Reason> {
+    fn replication(&self, before: Option<&KeyspaceSettings>, ring: &Ring) -> Result<Replication, Reason> {
         let everywhere = |rf| Replication { rf, rf_by_dc: BTreeMap::new(), strategy: Strategy::NetworkTopology };
         let replication = match self {
-            Class::Simple { rf } => Replication { strategy: Strategy::Simple, ..everywhere(*rf) },
+            // Without a factor a keyspace keeps the one that it has, so that no statement lowers it by omission.
+            Class::Simple { rf } => {
+                let rf = rf.or(before.map(|before| wanted(before).rf)).unwrap_or(CASSANDRA_DEFAULT_RF);
+                Replication { strategy: Strategy::Simple, ..everywhere(rf) }
+            }
             Class::NetworkTopology { rf, by_dc } if by_dc.is_empty() => {
                 everywhere(rf.unwrap_or(KeyspaceSettings::default().rf))
             }

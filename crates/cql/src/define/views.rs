@@ -190,7 +190,8 @@ pub(crate) fn define(
         }
         .into());
     }
-    for (position, relation) in create.relations.iter().enumerate() {
+    let relations = Relation::without_between(&create.relations);
+    for (position, relation) in relations.iter().enumerate() {
         let names = match &relation.left {
             Left::Column(name) => slice::from_ref(name),
             Left::Columns(names) if NamedColumns::find(&table, names)?.are_clustering_in_order => names,
@@ -206,7 +207,7 @@ pub(crate) fn define(
         let is_filter = relation.operator != Operator::IsNotNull;
         let is_repeated =
             |other: &Relation| other.left == relation.left && side(other.operator) & side(relation.operator) != 0;
-        if create.relations[..position].iter().any(is_repeated) {
+        if relations[..position].iter().any(is_repeated) {
             return Err(Reason::rule(shown(names), "has conditions that exclude or repeat each other").into());
         }
         let passing = is_filter.then(|| passing(scope, &table, names, relation, partitioner)).transpose()?;
@@ -218,7 +219,7 @@ pub(crate) fn define(
 /// The bounds that an operator sets, as bits: the lower one and the upper one.
 fn side(operator: Operator) -> u8 {
     match operator {
-        Operator::IsNotNull => 0,
+        Operator::IsNotNull | Operator::NotEqual | Operator::NotIn => 0,
         Operator::Greater | Operator::GreaterOrEqual => 1,
         Operator::Less | Operator::LessOrEqual => 2,
         _ => 3,
@@ -236,8 +237,8 @@ fn passing(
     use {Bound::*, Operator::*};
     let (columns, mut markers) = (&table.columns[table.find(&names[0])?..][..names.len()], Markers::default());
     let refused = |rule| Err(Reason::rule(shown(names), rule).into());
-    if !matches!(relation.operator, Equal | In | Less | LessOrEqual | Greater | GreaterOrEqual) {
-        return refused("takes only =, IN, <, <=, >, >= and IS NOT NULL in a view");
+    if !matches!(relation.operator, Equal | NotEqual | In | NotIn | Less | LessOrEqual | Greater | GreaterOrEqual) {
+        return refused("takes only =, !=, IN, NOT IN, <, <=, >, >=, BETWEEN and IS NOT NULL in a view");
     }
     let mut preparer = Preparer { scope, table, markers: &mut markers, inputs: &mut NoInputs };
     let condition = Condition::of_relation(&mut preparer, columns, names, relation)?;
@@ -262,5 +263,15 @@ fn passing(
         };
         Ok(edge(slice.from, &[])..edge(slice.to, &[0xff]))
     };
-    condition.values(Context { bound: &[], inputs: &[], moment: &moment })?.iter().map(range).collect()
+    let values = condition.values(Context { bound: &[], inputs: &[], moment: &moment })?;
+    let ranges = values.iter().map(range).collect::<Result<_, Refusal>>()?;
+    Ok(if matches!(relation.operator, NotEqual | NotIn) { gaps(ranges) } else { ranges })
+}
+
+/// The keys that lie in none of these ranges, each of which has one value.
+fn gaps(mut ranges: Vec<Range<Vec<u8>>>) -> Vec<Range<Vec<u8>>> {
+    ranges.sort_by(|a, b| a.start.cmp(&b.start));
+    let starts = [Vec::new()].into_iter().chain(ranges.iter().map(|range| range.end.clone()));
+    let ends = ranges.iter().map(|range| range.start.clone()).chain([vec![0xff]]);
+    starts.zip(ends).map(|(start, end)| start..end).filter(|gap| !gap.is_empty()).collect()
 }

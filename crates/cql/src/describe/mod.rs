@@ -22,6 +22,7 @@ use kula_operator::SYSTEM_KEYSPACES;
 use kula_placement::{KeyspaceSettings, Partitioner};
 use kula_values::{Quoted, Type, assemble};
 use statements::Element;
+pub(crate) use statements::table_like;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,

@@ -253,6 +253,15 @@ fn stored_table<'a>(qualified: QualifiedName<'a>, table: &'a definitions::Table)
     }
 }
 
+/// The statement that creates a table like this one under another name.
+pub(crate) fn table_like<'a>(
+    name: QualifiedName<'a>,
+    table: &'a definitions::Table,
+    stored: &Table,
+) -> CreateTable<'a> {
+    CreateTable { options: table_options(stored), ..stored_table(name, table) }
+}
+
 fn system_table<'a>(qualified: QualifiedName<'a>, table: &'a SystemTable) -> CreateTable<'a> {
     let names =
         |role| table.columns.iter().filter(|column| column.role == role).map(|column| name(column.name)).collect();

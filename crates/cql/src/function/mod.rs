@@ -76,6 +76,10 @@ pub enum Function {
     FromJson,
     /// The first argument, unless the second is null.
     IfPresent,
+    /// The UTF-16 units of a text, as Java counts its length.
+    Length,
+    /// The bytes of any value.
+    OctetLength,
 }
 
 /// An argument that is not null.
@@ -111,6 +115,8 @@ impl Function {
                 );
             }
             Function::IfPresent => return Ok(Some(first.value.clone())),
+            Function::Length => Some(count(String::from_utf8_lossy(&first.value).encode_utf16().count())),
+            Function::OctetLength => Some(count(first.value.len())),
             Function::Reinterpret => {
                 let checked = normal(returns, &first.value);
                 let error = |error| Reason::Value { name: "a blob".into(), error };
@@ -196,6 +202,20 @@ impl Function {
             _ => Err(Reason::rule(format!("a value of type {of}"), "has no negative")),
         }
     }
+}
+
+/// `0024-1-5 03:04` for `24-1-5 03:04`, as Cassandra reads it. Files do not pass here, because they mean another year by it.
+pub(crate) fn with_whole_year(timestamp: &str) -> std::borrow::Cow<'_, str> {
+    let digits = timestamp.bytes().take_while(u8::is_ascii_digit).count();
+    match (1..4).contains(&digits) && timestamp[digits..].starts_with('-') && timestamp.contains(':') {
+        true => format!("{}{timestamp}", "0".repeat(4 - digits)).into(),
+        false => timestamp.into(),
+    }
+}
+
+/// The bytes of an `int`. No value is as long as the greatest one.
+fn count(count: usize) -> Vec<u8> {
+    i32::try_from(count).unwrap_or(i32::MAX).to_be_bytes().into()
 }
 
 fn is_text(ty: &Type) -> bool {

@@ -20,7 +20,7 @@ impl Signature {
 }
 
 /// Names without the underscores that most of them may have: `toTimestamp` is `to_timestamp`.
-const NAMES: [&str; 38] = [
+const NAMES: [&str; 40] = [
     "now",
     "uuid",
     "currenttimeuuid",
@@ -48,6 +48,8 @@ const NAMES: [&str; 38] = [
     "textasblob",
     "blobastext",
     "floor",
+    "length",
+    "octetlength",
     "masknull",
     "maskdefault",
     "maskreplace",
@@ -73,12 +75,13 @@ pub fn resolve(
     let plain = name.replace('_', "");
     let signature = match arguments {
         [] => of_none(&plain),
-        [value, others @ ..] if let Some(masking) = Masking::named(&plain) => {
-            value.or(matches!(masking, Masking::Inner | Masking::Outer).then_some(&Type::TEXT)).and_then(|ty| {
+        [value, others @ ..] if let Some(masking) = Masking::named(&plain) => value
+            .or(matches!(masking, Masking::Inner | Masking::Outer).then_some(&Type::TEXT))
+            .or(wanted)
+            .and_then(|ty| {
                 let (others, returns) = masking.signature(ty, others.len())?;
                 Some(Signature::new(Function::Mask(masking), [ty.clone()].into_iter().chain(others), returns))
-            })
-        }
+            }),
         _ if plain == "token" => {
             let key = table.partition_key().iter().map(|column| column.ty.clone());
             Some(Signature::new(Function::Token, key, Native::Bigint))
@@ -172,6 +175,10 @@ fn of_one(name: &str, argument: Option<&Type>, wanted: Option<&Type>) -> Option<
         "log" => return number(Function::Logarithm),
         "log10" => return number(Function::Logarithm10),
         "round" => return number(Function::Round),
+        "length" => return Some(Signature::new(Function::Length, [Type::TEXT], Int)),
+        "octetlength" => {
+            return Some(Signature::new(Function::OctetLength, [argument.cloned().unwrap_or(Type::BLOB)], Int));
+        }
         _ => {}
     }
     if let Some((from, to)) = blob_conversion(name) {

@@ -1,6 +1,9 @@
 //! A statement's assignment to a column, and the changes of cells that it makes.
 
-use super::list_ends::{place_before, place_behind};
+use super::{
+    list_ends::{place_before, place_behind},
+    scales,
+};
 use crate::{
     cells::{Element, elements, field_path, key_path},
     definitions::{Column, ColumnLocation},
@@ -183,7 +186,22 @@ impl Assignment {
             out.push(CellChange::Put { id: CellId::simple(self.column), value: value.clone() });
             return Ok(());
         }
-        self.evaluate(context, list, out)
+        let first = out.len();
+        self.evaluate(context, list, out)?;
+        if let Some(hidden) = self.hidden_column(context) {
+            out.extend(scales::of_deletes(hidden, &out[first..]));
+        }
+        Ok(())
+    }
+
+    /// The column for the scales of this set or map, if it has one.
+    fn hidden_column(&self, context: Context) -> Option<ColumnId> {
+        kula_schema::scales::of_collection(self.column, &self.ty).filter(|_| context.moment.keeps_scales)
+    }
+
+    fn put_scales(&self, value: &[u8], context: Context, out: &mut Vec<CellChange>) -> Result<(), ValueError> {
+        let Some(hidden) = self.hidden_column(context) else { return Ok(()) };
+        scales::of_keys(hidden, &self.ty, value).map(|cells| out.extend(cells))
     }
 
     fn evaluate(&self, context: Context, list: &[Element], out: &mut Vec<CellChange>) -> Result<(), Refusal> {
@@ -197,6 +215,13 @@ impl Assignment {
                     Datum::Null => None,
                     Datum::Value(value) => Some(value),
                 };
+                if let (At::Key(key), Some(hidden), Some(_)) = (at, self.hidden_column(context), &value)
+                    && let Datum::Value(written) = key.evaluate(context)?
+                {
+                    out.push(self.cell(key_path(&key.ty, &written).map_err(refused)?, value));
+                    out.push(scales::of_key(hidden, &key.ty, &written).map_err(refused)?);
+                    return Ok(());
+                }
                 out.extend(self.path(at, context, list)?.map(|path| self.cell(path, value)));
                 return Ok(());
             }
@@ -243,7 +268,7 @@ impl Assignment {
                 let mut added = elements(&self.ty, &value, || context.moment.timeuuid()).map_err(refused)?;
                 place_behind(&mut added, list, context.moment);
                 self.put(added, out);
-                Ok(())
+                self.put_scales(&value, context, out).map_err(refused)
             }
             (Operation::Prepend(_), Some(value)) => {
                 let mut falling = elements(&self.ty, &value, || context.moment.mirrored_timeuuid()).map_err(refused)?;
@@ -276,6 +301,7 @@ impl Assignment {
             Some(value) => {
                 out.push(CellChange::ReplaceElements { column });
                 self.put(elements(&self.ty, &value, || context.moment.replacing_timeuuid())?, out);
+                self.put_scales(&value, context, out)?;
             }
         }
         Ok(())

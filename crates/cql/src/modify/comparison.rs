@@ -197,7 +197,8 @@ impl BoundComparison {
                 Operator::Contains if is_map => all().skip(1).step_by(2).any(equals),
                 Operator::Contains => all().any(equals),
                 Operator::ContainsKey => all().step_by(2).any(equals),
-                Operator::Like | Operator::Matches | Operator::IsNotNull => false,
+                Operator::Like | Operator::Matches | Operator::IsNotNull | Operator::Between => false,
+                Operator::NotIn | Operator::NotContains | Operator::NotContainsKey => false,
             }
         })
     }

@@ -1,10 +1,12 @@
 //! The conditions on the key of a writing statement, which select its rows.
 
 use crate::{
-    condition::{Condition, NamedColumns, check_bytes, combinations, edge, in_key, key_markers, shown, width},
+    condition::{
+        Condition, NamedColumns, check_bytes, combinations, edge, excluded, in_key, key_markers, shown, width,
+    },
     definitions::{ColumnLocation, Table},
     refusal::{Reason, Refusal},
-    slices::slices,
+    slices::Bounds,
     syntax::{Left, Operator, Relation},
     term::{Context, Preparer},
 };
@@ -31,6 +33,8 @@ pub(super) struct Keys {
     /// Bounds of the columns after these.
     from: Bound<Box<Condition>>,
     to: Bound<Box<Condition>>,
+    /// `!=` and `NOT IN` on these columns.
+    excluded: Vec<Condition>,
 }
 
 /// The part of a partition that a statement selects.
@@ -51,6 +55,8 @@ struct Gathered {
     /// By clustering column: whether it has a condition other than a bound.
     is_covered: Vec<bool>,
     bounds: [Option<Edge>; 2],
+    /// `!=` and `NOT IN`, each after the position of its first column.
+    excluded: Vec<(usize, Condition)>,
 }
 
 /// A bound, and the position of its first column.
@@ -65,7 +71,7 @@ const TO: usize = 1;
 impl Keys {
     /// The key of an `INSERT`, column by column. Without clustering columns if it writes only static ones.
     pub fn of_values(partition: Vec<Condition>, clustering: Vec<Condition>) -> Keys {
-        Keys { partition, clustering, from: Bound::Unbounded, to: Bound::Unbounded }
+        Keys { partition, clustering, from: Bound::Unbounded, to: Bound::Unbounded, excluded: Vec::new() }
     }
 
     /// The key of an `UPDATE` or a `DELETE`.
@@ -76,8 +82,9 @@ impl Keys {
             clustering: vec![None; table.clustering.len()],
             is_covered: vec![false; table.clustering.len()],
             bounds: [None, None],
+            excluded: Vec::new(),
         };
-        relations.iter().try_for_each(|relation| gathered.add(preparer, relation))?;
+        Relation::without_between(relations).iter().try_for_each(|relation| gathered.add(preparer, relation))?;
         gathered.finish(table)
     }
 
@@ -85,7 +92,7 @@ impl Keys {
         let is_unbounded = matches!((&self.from, &self.to), (Bound::Unbounded, Bound::Unbounded));
         match width(&self.clustering) {
             width if width == table.clustering.len() => Extent::Rows,
-            0 if is_unbounded => Extent::Partition,
+            0 if is_unbounded && self.excluded.is_empty() => Extent::Partition,
             _ => Extent::Range,
         }
     }
@@ -101,7 +108,7 @@ impl Keys {
             Bound::Included(condition) | Bound::Excluded(condition) => Some(&**condition),
             Bound::Unbounded => None,
         });
-        self.partition.iter().chain(&self.clustering).chain(bounds).all(Condition::is_repeatable)
+        self.partition.iter().chain(&self.clustering).chain(&self.excluded).chain(bounds).all(Condition::is_repeatable)
     }
 
     /// Replaces each term by its present value.
@@ -110,7 +117,12 @@ impl Keys {
             Bound::Included(condition) | Bound::Excluded(condition) => Some(&mut **condition),
             Bound::Unbounded => None,
         });
-        self.partition.iter_mut().chain(&mut self.clustering).chain(bounds).try_for_each(|it| it.fix(context))
+        self.partition
+            .iter_mut()
+            .chain(&mut self.clustering)
+            .chain(&mut self.excluded)
+            .chain(bounds)
+            .try_for_each(|it| it.fix(context))
     }
 
     /// The markers that are the columns of the partition key; empty if it is not made of markers alone.
@@ -132,14 +144,20 @@ impl Keys {
         keys_of(&self.clustering, context, |values| clustering_key(&table.clustering, values))
     }
 
+    /// As `rows`, each with what `cell` makes of its values as they were written.
+    pub fn rows_with<T>(
+        &self,
+        table: &Table,
+        context: Context,
+        cell: impl Fn(&[&[u8]]) -> T,
+    ) -> Result<Few<(ClusteringKey, T)>, Refusal> {
+        keys_of(&self.clustering, context, |values| Ok((clustering_key(&table.clustering, values)?, cell(values))))
+    }
+
     pub fn ranges(&self, table: &Table, context: Context) -> Result<Vec<Slice>, Refusal> {
         let (from, to) = (edge(&self.from, context)?, edge(&self.to, context)?);
-        let mut ranges = Vec::new();
-        for equal in combinations(&self.clustering, context)? {
-            let (from, to) = (from.as_ref().map(Vec::as_slice), to.as_ref().map(Vec::as_slice));
-            ranges.extend(slices(&table.clustering, &equal, from, to).map_err(in_key)?);
-        }
-        Ok(ranges)
+        let bounds = Bounds { from, to, excluded: excluded(&self.excluded, context)? };
+        bounds.slices(&table.clustering, &combinations(&self.clustering, context)?)
     }
 }
 
@@ -216,7 +234,11 @@ impl Gathered {
             Operator::GreaterOrEqual => (FROM, Bound::Included(Box::new(condition))),
             Operator::Less => (TO, Bound::Excluded(Box::new(condition))),
             Operator::LessOrEqual => (TO, Bound::Included(Box::new(condition))),
-            _ => return fault("takes only =, IN, <, <=, > and >= here"),
+            Operator::NotEqual | Operator::NotIn => {
+                self.excluded.push((first, condition));
+                return Ok(());
+            }
+            _ => return fault("takes only =, !=, IN, NOT IN, <, <=, >, >= and BETWEEN here"),
         };
         match self.bounds[edge].replace(Edge { first, bound }) {
             None => Ok(()),
@@ -235,19 +257,16 @@ impl Gathered {
         if self.is_covered[known..].contains(&true) {
             return Err(gap().into());
         }
-        let mut edges = [Bound::Unbounded, Bound::Unbounded];
-        for (slot, edge) in edges.iter_mut().zip(self.bounds) {
-            match edge {
-                Some(edge) if edge.first > known => return Err(gap().into()),
-                Some(edge) if edge.first < known => {
-                    let name = &*table.clustering_key()[edge.first].name;
-                    return Err(Reason::rule(name, "has more than one condition").into());
-                }
-                Some(edge) => *slot = edge.bound,
-                None => {}
+        let firsts = self.bounds.iter().flatten().map(|edge| edge.first);
+        match firsts.chain(self.excluded.iter().map(|(first, _)| *first)).find(|first| *first != known) {
+            Some(first) if first > known => return Err(gap().into()),
+            Some(first) => {
+                return Err(Reason::rule(&*table.clustering_key()[first].name, "has more than one condition").into());
             }
+            None => {}
         }
-        let [from, to] = edges;
-        Ok(Keys { partition, clustering: self.clustering.into_iter().flatten().collect(), from, to })
+        let [from, to] = self.bounds.map(|edge| edge.map_or(Bound::Unbounded, |edge| edge.bound));
+        let excluded = self.excluded.into_iter().map(|(_, condition)| condition).collect();
+        Ok(Keys { partition, clustering: self.clustering.into_iter().flatten().collect(), from, to, excluded })
     }
 }

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use kula_coordinator::{CellChange, RowAction, RowChange};
 use kula_crdt::{CellAt, CrdtError, Operation};
 use kula_lattice::entry::EntryCell;
-use kula_schema::{Table, TableKind};
+use kula_schema::{Table, TableKind, scales::OF_CLUSTERING};
 use kula_types::ClusteringKey;
 use kula_values::{Type, key::element_value};
 use serde_json::json;
@@ -17,7 +17,8 @@ use serde_json::json;
 /// The changes of one partition whose cells hold entries.
 #[derive(Debug, Default)]
 pub struct MergingWrite {
-    /// Deletes in a table with counter columns, which are floors as in any other table. They are written first.
+    /// The changes of a table with counter columns that are as in any other table: deletes, and the scales of a row's key.
+    /// They are written first.
     pub deletes: Vec<RowChange>,
     pub operation: Operation,
 }
@@ -58,6 +59,11 @@ impl MergingWrite {
             String::from_utf8_lossy(&text).into_owned()
         };
         let operation = match (table.kind, change) {
+            (TableKind::Lww, CellChange::Put { id, .. }) if let (OF_CLUSTERING, Some(row)) = (id.column, row) => {
+                let action = RowAction::Update { clustering: row.clone(), cells: vec![change.clone()] };
+                self.deletes.push(RowChange::new(action));
+                return Ok(());
+            }
             (TableKind::Lww | TableKind::Counter, CellChange::Put { id, value }) => {
                 let amount = value[..].try_into().map_or(0, i64::from_be_bytes);
                 return self.operation.add(CellAt { row: row.cloned(), id: EntryCell::Counter.id(id.column) }, amount);

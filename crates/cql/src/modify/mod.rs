@@ -16,6 +16,7 @@ mod list_ends;
 mod merging;
 mod plan;
 mod prepare;
+mod scales;
 #[cfg(test)]
 mod tests;
 mod transaction;

@@ -17,6 +17,7 @@ use crate::{
     term::{Context, Term},
 };
 use kula_coordinator::{CellChange, RowAction, RowChange};
+use kula_kv::scales::of_clustering;
 use kula_types::{ClusteringKey, ColumnId, Map, PartitionKey, TableId, Timestamp, limits::MUTATION_BYTES_MAX};
 use std::{sync::Arc, time::Duration};
 
@@ -269,7 +270,7 @@ impl Step {
             let push = |action| changes.push(RowChange { timestamp, ttl, action });
             match &self.action {
                 Action::Delete => self.deletes(context)?.into_iter().for_each(push),
-                Action::Insert(_) | Action::Update(_) => self.changes(context, lists, key, push)?,
+                Action::Insert(_) | Action::Update(_) => self.changes(context, lists, (key, ttl), push)?,
             }
             check_count(key_count.saturating_mul(changes.len() - first))?;
             let mut bytes = if changes.len() > first { key.as_bytes().len() } else { 0 };
@@ -318,10 +319,17 @@ impl Step {
         &self,
         context: Context,
         lists: &Lists,
-        key: &PartitionKey,
+        (key, ttl): (&PartitionKey, Option<Duration>),
         mut push: impl FnMut(RowAction),
     ) -> Result<(), Refusal> {
-        let rows = self.rows(context)?;
+        let is_insert = matches!(self.action, Action::Insert(_));
+        let (rows, mut scales): (Few<_>, Vec<_>) = match self.table.has_scaled_key && context.moment.keeps_scales {
+            true if self.keys.extent(&self.table) == Extent::Rows => {
+                let cell = |written: &[&[u8]]| of_clustering(&self.table.clustering, written, is_insert, ttl);
+                self.keys.rows_with(&self.table, context, cell)?.into_iter().unzip()
+            }
+            _ => (self.rows(context)?, Vec::new()),
+        };
         // `IN ()` names no row, and then the statement leaves the static columns alone too.
         if rows.is_empty() && self.keys.extent(&self.table) == Extent::Rows {
             return Ok(());
@@ -330,8 +338,13 @@ impl Step {
         if !cells.is_empty() {
             push(RowAction::UpdateStatics { cells });
         }
-        for clustering in rows {
-            let cells = self.cells(context, lists, key, Some(&clustering))?;
+        for (at, clustering) in rows.into_iter().enumerate() {
+            let mut cells = self.cells(context, lists, key, Some(&clustering))?;
+            if let Some((id, value)) = scales.get_mut(at).and_then(Option::take)
+                && (is_insert || cells.iter().any(|cell| matches!(cell, CellChange::Put { .. })))
+            {
+                cells.push(CellChange::Put { id, value });
+            }
             match self.action {
                 Action::Insert(_) => push(RowAction::Insert { clustering, cells }),
                 _ if cells.is_empty() => {}

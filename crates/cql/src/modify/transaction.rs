@@ -18,13 +18,11 @@ use crate::{
 };
 use bytes::Bytes;
 use kula_coordinator::{RowAction, RowChange};
+use kula_kv::scales::{clustering_in, collection_in};
 use kula_lattice::{PartitionView, RowView, Slice};
 use kula_paxos::{Rows, limits::RANGES_MAX};
 use kula_types::{ClusteringKey, ColumnId, PartitionKey, Timestamp};
-use kula_values::{
-    Native, Type,
-    key::{clustering_values, partition_key_values},
-};
+use kula_values::{Native, Type, key::partition_key_values};
 use std::{
     collections::{BTreeMap, btree_map::Entry},
     sync::Arc,
@@ -147,7 +145,7 @@ impl Transaction {
                 .iter()
                 .any(|it| [ColumnLocation::Static(id), ColumnLocation::Regular(id)].contains(&it.location))
         };
-        view.statics.cells.retain(|(id, _)| is_known(id.column));
+        view.statics.cells.retain(|(id, _)| is_known(id.column) || self.stored.keeps_scales_in(id.column));
         view.rows.retain(|(_, row)| row.marker.is_some() || row.cells.iter().any(|(id, _)| is_known(id.column)));
         view
     }
@@ -234,8 +232,9 @@ impl Transaction {
         let (key, mut answer) =
             (partition_key_values(self.table.partition_key().len(), &self.key).map_err(in_key)?, self.writer(&shown));
         for row in rows {
-            let clustering =
-                row.map(|row| clustering_values(&self.table.clustering, row)).transpose().map_err(in_key)?;
+            let written =
+                row.zip(row_at(before, row)).map(|(key, row)| clustering_in(row, &self.table.clustering, key));
+            let clustering = written.transpose().map_err(in_key)?;
             answer.push(Some(&[0]));
             for &at in &shown {
                 let clear = match columns[at].location {
@@ -296,7 +295,8 @@ impl Transaction {
             return Ok(cells_of(row, id).next().map(|(_, value)| value.clone()));
         }
         let value = cells::value(&column.ty, cells_of(row, id));
-        Ok(value.map_err(|error| Reason::Value { name: column.name.to_string(), error })?.map(Bytes::from))
+        let value = value.map_err(|error| Reason::Value { name: column.name.to_string(), error })?;
+        Ok(row.zip(value).map(|(row, value)| collection_in(row, id, &column.ty, value).into()))
     }
 }
 

@@ -17,7 +17,9 @@ pub(super) fn serving<'t>(table: &'t Table, restriction: &Restriction) -> Vec<&'
         let (Form::Terms(analyzer), part) = (of.index.form, of.index.part) else { return false };
         restriction.columns == (of.column..of.column + 1)
             && match &restriction.test {
-                Test::OneOf(_) | Test::Like(_) => part == Part::Whole,
+                Test::OneOf(_) | Test::Like { .. } => part == Part::Whole,
+                // An index of one replica cannot tell what the merged row lacks.
+                Test::NoneOf(_) | Test::Lacks { .. } => false,
                 Test::From(_) | Test::To(_) => part == Part::Whole && analyzer.is_identity(),
                 Test::Has { key: Some(_), value: Some(_) } => part == Part::Entries,
                 Test::Has { key: Some(_), value: None } => part == Part::Keys,
@@ -50,7 +52,8 @@ pub(super) fn choose(
         return without_index(by_key);
     }
     let mut lookups: Vec<Lookup> = Vec::new();
-    for condition in beyond_keys(table, all, by_key) {
+    let is_searched = |of: &&Restriction| !matches!(&of.test, Test::Like { pattern, .. } if pattern.given(&[]).is_some_and(|text| text.starts_with(b"%")));
+    for condition in beyond_keys(table, all, by_key).into_iter().filter(is_searched) {
         let found = serving(table, condition).into_iter().find(|of| by_key.is_scan() || !of.index.is_of_partitions());
         let Some(of) = found else { continue };
         let filter = Filter::new(table, condition.clone(), inputs);

@@ -180,7 +180,7 @@ impl<R: Reader> Execution<'_, R> {
     }
 
     pub fn token(&self, key: &PartitionKey) -> Token {
-        self.context.moment.partitioner.token(key)
+        self.rows.token(key)
     }
 
     /// The key after which a search from a position begins.

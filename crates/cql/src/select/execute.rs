@@ -9,6 +9,7 @@ use super::{
 };
 use crate::{
     condition::check_count,
+    definitions::Source,
     limits::READS_AT_ONCE,
     markers::Datum,
     moment::Moment,
@@ -76,6 +77,12 @@ impl Plan {
     pub async fn page<R: Reader>(&self, reader: &R, request: PageRequest<'_>) -> Result<Page, SelectError<R::Error>> {
         let context = Context { bound: request.bound, inputs: &[], moment: request.moment };
         let before = request.position.map(Position::decode).transpose().map_err(Refusal::from)?;
+        if let Some(Position { next: ScanPosition::After(key) | ScanPosition::Within { key, .. }, .. }) = &before
+            && key.as_bytes().is_empty()
+            && !matches!(self.table.source, Source::View(_))
+        {
+            return Err(Refusal::from(NoPosition).into());
+        }
         let slices = self.restrictions.slices(&self.table, context)?;
         let partitions = match self.restrictions.is_scan() {
             true => Partitions::Range(self.restrictions.tokens(context)?),

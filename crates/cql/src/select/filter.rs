@@ -8,7 +8,7 @@ use super::{
     relations::{Restriction, Test},
 };
 use crate::{
-    condition::{NEEDS_VALUE, check_count, edge},
+    condition::{Condition, NEEDS_VALUE, check_count, edge},
     definitions::{ColumnLocation, Table},
     markers::Datum,
     refusal::{Reason, Refusal},
@@ -54,6 +54,14 @@ enum BoundTest {
         value: Option<Bytes>,
     },
     Prefix(Bytes),
+    Suffix(Bytes),
+    Infix(Bytes),
+    /// Sorted.
+    NoneOf(Vec<Vec<Bytes>>),
+    Lacks {
+        key: Option<Bytes>,
+        value: Option<Bytes>,
+    },
 }
 
 impl Filter {
@@ -86,8 +94,8 @@ impl Filter {
             _ if analyzer.is_identity() => {}
             BoundTest::OneOf(values) => values.iter_mut().flatten().for_each(analyze),
             BoundTest::Has { key, value } => key.iter_mut().chain(value).for_each(analyze),
-            BoundTest::Prefix(prefix) => analyze(prefix),
-            BoundTest::Between(..) => {}
+            BoundTest::Prefix(part) | BoundTest::Suffix(part) | BoundTest::Infix(part) => analyze(part),
+            BoundTest::Between(..) | BoundTest::NoneOf(_) | BoundTest::Lacks { .. } => {}
         }
         Ok(BoundFilter { columns: &self.columns, cell: self.cell, test, analyzer })
     }
@@ -97,32 +105,43 @@ impl Filter {
             Datum::Value(value) => Ok(value),
             Datum::Null | Datum::Unset => Err(Refusal::from(Reason::rule(&*self.name, NEEDS_VALUE))),
         };
+        let sorted = |condition: &Condition| {
+            let mut values = condition.values(context)?;
+            check_count(values.len())?;
+            values.sort_by(|a, b| compare_all(self.columns.iter().map(|(_, ty)| ty), a, b));
+            Ok::<_, Refusal>(values)
+        };
+        let given = |term: &Option<Box<Term>>| term.as_deref().map(value).transpose();
         Ok(match &self.test {
-            Test::OneOf(condition) => {
-                let mut values = condition.values(context)?;
-                check_count(values.len())?;
-                values.sort_by(|a, b| compare_all(self.columns.iter().map(|(_, ty)| ty), a, b));
-                BoundTest::OneOf(values)
-            }
+            Test::OneOf(condition) => BoundTest::OneOf(sorted(condition)?),
+            Test::NoneOf(condition) => BoundTest::NoneOf(sorted(condition)?),
             Test::From(bound) => BoundTest::Between(edge(bound, context)?, Bound::Unbounded),
             Test::To(bound) => BoundTest::Between(Bound::Unbounded, edge(bound, context)?),
-            Test::Has { key, value: element } => BoundTest::Has {
-                key: key.as_deref().map(value).transpose()?,
-                value: element.as_deref().map(value).transpose()?,
-            },
-            Test::Like(pattern) => match value(pattern)? {
-                pattern if pattern.is_empty() || pattern.starts_with(b"%") => {
-                    return Err(Reason::rule(
-                        "LIKE",
-                        "takes a pattern that is not empty and does not begin with %, such as 'ab%'",
-                    )
-                    .into());
-                }
-                pattern if pattern.ends_with(b"%") => BoundTest::Prefix(pattern.slice(..pattern.len() - 1)),
-                whole => BoundTest::OneOf(vec![vec![whole]]),
-            },
+            Test::Has { key, value } => BoundTest::Has { key: given(key)?, value: given(value)? },
+            Test::Lacks { key, value } => BoundTest::Lacks { key: given(key)?, value: given(value)? },
+            Test::Like { pattern, needs_prefix } => like(value(pattern)?, *needs_prefix)?,
         })
     }
+}
+
+/// The test of a pattern, in which `%` has a meaning only at either end.
+fn like(pattern: Bytes, needs_prefix: bool) -> Result<BoundTest, Reason> {
+    let part = |part: &[u8]| pattern.slice_ref(part);
+    Ok(match &pattern[..] {
+        [] | [b'%'] | [b'%', b'%'] => {
+            return Err(Reason::rule("LIKE", "takes a pattern with some text, such as 'ab%'"));
+        }
+        [b'%', ..] if needs_prefix => {
+            return Err(Reason::rule(
+                "a pattern that begins with %",
+                "is not served by an index, and needs ALLOW FILTERING",
+            ));
+        }
+        [b'%', infix @ .., b'%'] => BoundTest::Infix(part(infix)),
+        [b'%', suffix @ ..] => BoundTest::Suffix(part(suffix)),
+        [prefix @ .., b'%'] => BoundTest::Prefix(part(prefix)),
+        whole => BoundTest::OneOf(vec![vec![part(whole)]]),
+    })
 }
 
 /// The search of an index for the rows that may pass a filter on its column, or a lower and an upper bound.
@@ -138,6 +157,9 @@ pub(super) fn search_for(index: &Index, filters: &[Filter], context: Context) ->
                 return Ok(index.query_one_of(key.iter().chain(&value).map(|value| &value[..])));
             }
             BoundTest::Prefix(prefix) => return Ok(index.query_prefix(&prefix)),
+            // A marker can bring such a pattern to a plan that has chosen the index.
+            BoundTest::Suffix(_) | BoundTest::Infix(_) => return Ok(index.query_prefix(&[])),
+            BoundTest::NoneOf(_) | BoundTest::Lacks { .. } => unreachable!("no index serves a negation"),
         }
     }
     Ok(index.query_between(from.as_ref().map(|values| &values[0][..]), to.as_ref().map(|values| &values[0][..])))
@@ -179,6 +201,16 @@ impl BoundFilter<'_> {
                 row().all(|text| *self.analyzer.apply(text) == values[0][0])
             }
             BoundTest::Prefix(prefix) => row().all(|text| self.analyzer.apply(text).starts_with(prefix)),
+            BoundTest::Suffix(suffix) => row().all(|text| self.analyzer.apply(text).ends_with(suffix)),
+            BoundTest::Infix(infix) => {
+                let (infix, text) = (String::from_utf8_lossy(infix), |text| self.analyzer.apply(text));
+                row().all(|value| String::from_utf8_lossy(&text(value)).contains(&*infix))
+            }
+            BoundTest::NoneOf(values) => values.binary_search_by(|values| order(values).reverse()).is_err(),
+            BoundTest::Lacks { key, value } => row().all(|collection| {
+                let has = |value| has(&self.columns[0].1, collection, (key, value), self.analyzer);
+                !has(value) && (key.is_none() || value.is_none() || has(&None))
+            }),
             BoundTest::OneOf(values) => values.binary_search_by(|values| order(values).reverse()).is_ok(),
             BoundTest::Between(from, to) => is_on_side(from, Ordering::Greater) && is_on_side(to, Ordering::Less),
             BoundTest::Has { key, value } => {

@@ -14,7 +14,7 @@ use crate::{
     syntax::Select,
 };
 use kula_index::Form;
-use kula_values::{Native, Type};
+use kula_values::{Native, Order, Type};
 
 /// Refuses what does not go with an index. Returns whether indexes free all conditions from `ALLOW FILTERING`.
 pub(super) fn check(
@@ -25,7 +25,7 @@ pub(super) fn check(
 ) -> Result<bool, Refusal> {
     let conditions = beyond_keys(table, all, by_key);
     let is_freed = |of: &Restriction, by_sai: bool| {
-        serving(table, of).iter().any(|it| (it.is_sai || !by_sai) && frees(it, &of.test))
+        serving(table, of).iter().any(|it| (it.is_sai || !by_sai) && frees(table, it, &of.test))
     };
     let is_ranked = select.order_by.iter().any(|ordering| ordering.nearest_to.is_some());
     for condition in &conditions {
@@ -58,14 +58,20 @@ pub(super) fn check(
     Ok(conditions.iter().all(is_freed_with_others))
 }
 
-fn frees(of: &TableIndex, test: &Test) -> bool {
+fn frees(table: &Table, of: &TableIndex, test: &Test) -> bool {
     use Native::{Ascii, Blob, Boolean, Text, Uuid};
     match test {
         Test::OneOf(condition) => condition.is_single(),
         Test::From(_) | Test::To(_) => {
-            of.is_sai && matches!(of.index.ty, Type::Native(it) if ![Ascii, Blob, Boolean, Text, Uuid].contains(&it))
+            let is_descending = matches!(
+                table.columns[of.column].location,
+                ColumnLocation::Clustering(at) if table.clustering[at].order == Order::Descending
+            );
+            let has_ranges = |it| ![Ascii, Blob, Boolean, Text].contains(&it) && (it != Uuid || is_descending);
+            of.is_sai && matches!(of.index.ty, Type::Native(it) if has_ranges(it))
         }
-        Test::Has { .. } | Test::Like(_) => true,
+        Test::Has { .. } | Test::Like { .. } => true,
+        Test::NoneOf(_) | Test::Lacks { .. } => false,
     }
 }
 
@@ -75,7 +81,7 @@ pub(super) fn beyond_keys<'r>(table: &Table, all: &'r [Restriction], by_key: &Re
     // Within bounds of the token, slices count only beside a part of the partition key, or if an index serves one of them.
     let makes_slices_count = |of: &Restriction| match location(of) {
         ColumnLocation::PartitionKey(_) => true,
-        ColumnLocation::Clustering(_) => serving(table, of).iter().any(|it| frees(it, &of.test)),
+        ColumnLocation::Clustering(_) => serving(table, of).iter().any(|it| frees(table, it, &of.test)),
         ColumnLocation::Static(_) | ColumnLocation::Regular(_) | ColumnLocation::ContentType => false,
     };
     let slices_count = by_key.is_scan() && (!by_key.bounds_tokens() || all.iter().any(makes_slices_count));

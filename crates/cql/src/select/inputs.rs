@@ -2,6 +2,7 @@
 //!
 //! Each is an input of the statement's terms (`Context::inputs`). Columns that a statement does not name are never decoded.
 
+use super::scales::Scales;
 use crate::{
     cells,
     definitions::{Column, ColumnLocation, Source, Table},
@@ -30,6 +31,8 @@ pub(super) struct RowInputs {
     /// Position of the input that is a column's value, by the column's position.
     values: Map<usize, usize>,
     count: usize,
+    /// The values that get their scales after they were taken, each with its position and its column's.
+    scaled: Vec<(usize, usize, Scales)>,
 }
 
 #[derive(Clone, Debug)]
@@ -58,8 +61,8 @@ pub(super) enum Part {
     Whole,
     /// The cell of a set's element, or of a map's key.
     Element(Box<Term>),
-    /// The cells of a set or a map between two keys, both included.
-    Slice(Box<[Option<Term>; 2]>),
+    /// A part of the cells of a set or a map between two keys, both included.
+    Slice(Box<[Option<Term>; 2]>, Box<Part>),
     /// The cell of a user type's field, by its position.
     Field(usize),
 }
@@ -109,6 +112,7 @@ impl RowInputs {
         }
         let position = self.add(table, column, None);
         self.values.insert(column, position);
+        self.scaled.extend(Scales::of(table, column).map(|scales| (position, column, scales)));
         position
     }
 
@@ -152,13 +156,22 @@ impl RowInputs {
         self.of_partition.iter().chain(&self.of_row).filter(|input| input.stamp.is_some()).map(|input| input.column)
     }
 
-    /// The ids of the columns that are used, beside the key. None if the table has no other.
+    /// The ids of the columns that are used, beside the key. None if rows are read whole.
     pub fn stored_columns(&self, table: &Table) -> Option<kula_lattice::Columns> {
+        // A narrowed row with the scales of its key would seem to be complete, and they cannot tell whether it exists.
+        if self.scaled.iter().any(|(.., scales)| matches!(scales, Scales::Clustering(_))) {
+            return None;
+        }
         let id_of = |column: &Column| match column.location {
             ColumnLocation::Regular(id) | ColumnLocation::Static(id) => Some(id),
             ColumnLocation::PartitionKey(_) | ColumnLocation::Clustering(_) | ColumnLocation::ContentType => None,
         };
-        let used = kula_lattice::Columns::new(self.columns().filter_map(|at| id_of(&table.columns[at])).collect());
+        let hidden = self
+            .scaled
+            .iter()
+            .filter_map(|(.., scales)| if let Scales::Collection(id) = scales { Some(*id) } else { None });
+        let used = self.columns().filter_map(|at| id_of(&table.columns[at])).chain(hidden);
+        let used = kula_lattice::Columns::new(used.collect());
         table.columns.iter().filter_map(id_of).any(|id| !used.contains(id)).then_some(used)
     }
 
@@ -172,7 +185,29 @@ impl RowInputs {
     /// The inputs of a row that `is_chosen` by their position, and the others. Both serve `take_row` alone.
     pub fn parted(&self, is_chosen: impl Fn(usize) -> bool) -> [RowInputs; 2] {
         let (chosen, others) = self.of_row.iter().cloned().partition(|input| is_chosen(input.position));
-        [chosen, others].map(|of_row| RowInputs { of_row, ..RowInputs::default() })
+        let (chosen_scaled, other_scaled) = self.scaled.iter().partition(|(position, ..)| is_chosen(*position));
+        [(chosen, chosen_scaled), (others, other_scaled)].map(|(of_row, scaled)| RowInputs {
+            of_row,
+            scaled,
+            ..RowInputs::default()
+        })
+    }
+
+    /// Whether a value differs from the bytes that its key or its cells have.
+    pub fn has_scaled(&self) -> bool {
+        !self.scaled.is_empty()
+    }
+
+    /// Gives the values of static columns, or those of the others, their scales.
+    fn rescale(&self, table: &Table, are_static: bool, cells: Cells, values: &mut [Option<Bytes>]) {
+        for &(position, column, scales) in &self.scaled {
+            if table.columns[column].is_static() == are_static
+                && let Some(value) = &mut values[position]
+                && let Some(written) = scales.written(table, column, value, cells)
+            {
+                *value = written.into();
+            }
+        }
     }
 
     pub fn has_statics(&self, table: &Table) -> bool {
@@ -201,6 +236,9 @@ impl RowInputs {
                 }
                 _ => input.of(table, statics, context)?,
             };
+        }
+        if self.has_scaled() {
+            self.rescale(table, true, statics, values);
         }
         Ok(())
     }
@@ -255,6 +293,9 @@ impl RowInputs {
                 }
                 _ => input.of(table, cells, context)?,
             };
+        }
+        if self.has_scaled() {
+            self.rescale(table, false, cells, values);
         }
         Ok(())
     }
@@ -417,7 +458,7 @@ impl Stamp {
                     _ => list(column, cells.iter().map(of)),
                 };
             }
-            (Part::Slice(bounds), _) => {
+            (Part::Slice(bounds, part), _) => {
                 let path = |bound: &Option<Term>| match bound
                     .as_ref()
                     .map(|it| Ok::<_, Refusal>((it, it.evaluate(context)?)))
@@ -434,7 +475,7 @@ impl Stamp {
                 };
                 return self.of_cells(
                     column,
-                    &Part::Whole,
+                    part,
                     Vec::from_iter(cells.filter(is_within)).into_iter(),
                     (now, context),
                 );

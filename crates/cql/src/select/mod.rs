@@ -39,6 +39,7 @@ mod relations;
 mod resorted;
 mod restrictions;
 mod rows;
+mod scales;
 mod selectors;
 mod sieve;
 mod sink;

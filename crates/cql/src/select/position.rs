@@ -82,7 +82,7 @@ impl Position {
 }
 
 fn partition(rest: &mut &[u8]) -> Result<PartitionKey, NoPosition> {
-    Some(key(rest)?).filter(|key| !key.is_empty()).map(PartitionKey::copy_from).ok_or(NoPosition)
+    key(rest).map(PartitionKey::copy_from)
 }
 
 fn row(rest: &mut &[u8]) -> Result<ClusteringKey, NoPosition> {
@@ -112,7 +112,7 @@ mod tests {
     use proptest::{collection::vec, prelude::*};
 
     fn position() -> impl Strategy<Value = Position> {
-        let key = || vec(any::<u8>(), 1..9).prop_map(|key| PartitionKey(key.into()));
+        let key = || vec(any::<u8>(), 0..9).prop_map(|key| PartitionKey(key.into()));
         let row = || vec(any::<u8>(), 0..9).prop_map(|row| ClusteringKey(row.into()));
         let from =
             prop_oneof![Just(Bound::Unbounded), row().prop_map(Bound::Included), row().prop_map(Bound::Excluded)];

@@ -65,7 +65,7 @@ fn plan(select: &Select, scope: Scope, table: &Arc<Table>, masks: bool) -> Resul
     // Only the rules for static columns and for `DISTINCT` ask which columns are shown.
     let shown: Vec<usize> = if has_static_column || select.distinct { inputs.columns().collect() } else { Vec::new() };
     let mut preparer = Preparer { scope, table, markers: &mut markers, inputs: &mut NoInputs };
-    let relations = Relations::check(&mut preparer, &select.relations)?;
+    let relations = Relations::check(&mut preparer, select)?;
     let mut count = |term: &Option<syntax::Term>, name| {
         term.as_ref().map(|term| preparer.boxed(term, name, Native::Int)).transpose()
     };
@@ -85,7 +85,9 @@ fn plan(select: &Select, scope: Scope, table: &Arc<Table>, masks: bool) -> Resul
         let reason = Reason::rule("PER PARTITION LIMIT", "goes neither with DISTINCT nor with an aggregate");
         return Err(Refusal::at(limit.at, reason));
     }
-    check_statics_alone(table, &shown, &relations.restrictions)?;
+    if !select.selectors.iter().any(|selector| has_named_parts(&selector.term)) {
+        check_statics_alone(table, &shown, &relations.restrictions)?;
+    }
     let order_by = without_repeats(&select.order_by);
     let is_reverse = ranking.is_none() && is_reverse(table, &order_by, &relations.restrictions)?;
     let for_indexes = (!table.indexes.is_empty()).then(|| relations.restrictions.clone());
@@ -170,6 +172,22 @@ fn check_distinct(table: &Table, shown: &[usize], restrictions: &Restrictions) -
 
 fn is_of_partition(location: ColumnLocation) -> bool {
     matches!(location, ColumnLocation::PartitionKey(_) | ColumnLocation::Static(_))
+}
+
+/// Whether a selector has braces as in `{a: b}`, whose columns Cassandra does not count in `check_statics_alone`.
+fn has_named_parts(term: &syntax::Term) -> bool {
+    use syntax::TermKind::*;
+    match &term.kind {
+        UserType(_) => true,
+        List(parts) | Set(parts) | Tuple(parts) => parts.iter().any(has_named_parts),
+        Map(entries) => entries.iter().any(|entry| has_named_parts(&entry.key) || has_named_parts(&entry.value)),
+        Call(call) => call.arguments.iter().any(has_named_parts),
+        TypeHint(hint) => has_named_parts(&hint.term),
+        Field(field) => has_named_parts(&field.of),
+        Element(element) => has_named_parts(&element.of),
+        Slice(slice) => has_named_parts(&slice.of),
+        _ => false,
+    }
 }
 
 /// Cassandra refuses to choose rows of which nothing but static columns would be shown.

@@ -49,6 +49,9 @@ pub(super) struct EncodedRow<'a> {
 impl Projection {
     /// The projection of a statement whose selectors are all key columns, or regular columns other than counters.
     pub fn of(table: &Table, selection: &Selection, inputs: &RowInputs) -> Option<Projection> {
+        if inputs.has_scaled() {
+            return None;
+        }
         let column_at = inputs.columns_by_position();
         let shown = selection.terms.iter().map(|term| term.input_position().and_then(|at| Some((at, column_at[at]?))));
         let shown: Vec<(usize, usize)> = shown.collect::<Option<_>>()?;

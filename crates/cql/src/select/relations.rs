@@ -4,7 +4,7 @@ use crate::{
     condition::{Condition, NamedColumns, shown},
     definitions::{Column, Table},
     refusal::{Reason, Refusal},
-    syntax::{Left, Name, Offset, Operator, Relation},
+    syntax::{Left, Name, Offset, Operator, Relation, Select},
     term::{Label, Preparer, Term},
 };
 use kula_values::{Native, Type};
@@ -32,8 +32,12 @@ pub(super) enum Test {
     To(Bound<Box<Condition>>),
     /// `CONTAINS`, `CONTAINS KEY`, and `map[key] =`: an element with this key, this value, or both.
     Has { key: Option<Box<Term>>, value: Option<Box<Term>> },
-    /// `LIKE`, with its pattern.
-    Like(Box<Term>),
+    /// `LIKE`. `needs_prefix`: an index frees it from `ALLOW FILTERING`, which a pattern that begins with `%` needs.
+    Like { pattern: Box<Term>, needs_prefix: bool },
+    /// `!=` and `NOT IN`.
+    NoneOf(Condition),
+    /// `NOT CONTAINS`, `NOT CONTAINS KEY`, and `map[key] !=`, for which the map has the key with another value.
+    Lacks { key: Option<Box<Term>>, value: Option<Box<Term>> },
 }
 
 /// The bounds of `token(..)`.
@@ -53,11 +57,12 @@ pub(super) struct Relations {
 /// Relations of one statement. Each is compared with all others, and tested for each row.
 const RELATIONS_MAX: usize = 1_000;
 
-const ONLY_BOUNDS: &str = "takes only =, <, <=, > and >=";
+const ONLY_BOUNDS: &str = "takes only =, <, <=, >, >= and BETWEEN";
 const MORE_THAN_ONE: &str = "has conditions that exclude or repeat each other";
 
 impl Relations {
-    pub fn check(preparer: &mut Preparer, relations: &[Relation]) -> Result<Relations, Refusal> {
+    pub fn check(preparer: &mut Preparer, select: &Select) -> Result<Relations, Refusal> {
+        let relations = &*Relation::without_between(&select.relations);
         if relations.len() > RELATIONS_MAX {
             let found = relations.len();
             return Err(Reason::TooMany { what: "conditions after WHERE", max: RELATIONS_MAX, found }.into());
@@ -74,6 +79,11 @@ impl Relations {
                 }
                 Left::Field(name, _) => Err(Refusal::at(name.at, Reason::rule("a field", "cannot stand after WHERE"))),
             }?;
+        }
+        for Restriction { test, .. } in checked.restrictions.iter_mut().filter(|_| select.allow_filtering) {
+            if let Test::Like { needs_prefix, .. } = test {
+                *needs_prefix = false;
+            }
         }
         checked.restrictions.sort_by_key(|restriction| restriction.columns.start);
         Ok(checked)
@@ -105,16 +115,17 @@ impl Restriction {
         self.columns.contains(&column) && matches!(&self.test, Test::OneOf(condition) if condition.is_single())
     }
 
-    /// A column takes one `=` or `IN`, or a lower and an upper bound, or any number of conditions on its elements.
+    /// A column takes one `=` or `IN`, or any number of other conditions, among them one lower and one upper bound.
     fn goes_with(&self, other: &Restriction) -> bool {
         let are_apart = self.columns.end <= other.columns.start || other.columns.end <= self.columns.start;
         are_apart
             || match (&self.test, &other.test) {
-                (Test::From(_), Test::To(_)) | (Test::To(_), Test::From(_)) => {
-                    self.columns.start == other.columns.start
-                }
-                (Test::Has { .. }, Test::Has { .. }) => true,
-                _ => false,
+                (Test::Has { .. } | Test::Lacks { .. }, Test::Has { .. } | Test::Lacks { .. }) => true,
+                (Test::OneOf(_) | Test::Has { .. } | Test::Lacks { .. }, _)
+                | (_, Test::OneOf(_) | Test::Has { .. } | Test::Lacks { .. })
+                | (Test::From(_), Test::From(_))
+                | (Test::To(_), Test::To(_)) => false,
+                _ => self.columns.start == other.columns.start,
             }
     }
 }
@@ -122,31 +133,36 @@ impl Restriction {
 fn test(preparer: &mut Preparer, columns: &[Column], names: &[Name], relation: &Relation) -> Result<Test, Refusal> {
     let fault = |rule| Err(Reason::rule(shown(names), rule).into());
     let is_of_element = matches!(relation.left, Left::Element(..));
-    let is_comparison = !matches!(
+    let is_search = matches!(
         relation.operator,
-        Operator::Like | Operator::Matches | Operator::IsNotNull | Operator::Contains | Operator::ContainsKey
+        Operator::Contains | Operator::ContainsKey | Operator::NotContains | Operator::NotContainsKey
     );
+    let is_comparison =
+        !is_search && !matches!(relation.operator, Operator::Like | Operator::Matches | Operator::IsNotNull);
     let bound = match relation.operator {
         _ if !is_comparison && !matches!(relation.left, Left::Column(_)) => {
             return Err(Reason::form(shown(names), "can only be compared here, as by = or <").into());
         }
-        Operator::In if is_of_element => {
+        Operator::In | Operator::NotIn if is_of_element => {
             return Err(Reason::form(format!("{}[..]", shown(names)), "takes no IN").into());
         }
-        Operator::Like if has_text_index(preparer.table, &columns[0]) => {
-            return Ok(Test::Like(
-                preparer.term(&relation.right, &Label::Column(&columns[0].name), &columns[0].ty)?.into(),
-            ));
+        Operator::Like if matches!(columns[0].ty, Type::Native(Native::Text | Native::Ascii)) => {
+            let pattern = preparer.term(&relation.right, &Label::Column(&columns[0].name), &columns[0].ty)?.into();
+            return Ok(Test::Like { pattern, needs_prefix: has_index(preparer.table, &columns[0]) });
         }
-        Operator::Like | Operator::Matches => {
-            return fault("takes no LIKE, which needs a column of text with an index");
+        Operator::Like | Operator::Matches => return fault("takes no LIKE, which needs a column of text"),
+        Operator::IsNotNull => return fault("takes IS NOT NULL only in the definition of a view"),
+        Operator::Between => unreachable!("BETWEEN has become two bounds"),
+        Operator::Contains | Operator::ContainsKey | Operator::NotContains | Operator::NotContainsKey => {
+            return element_test(preparer, &columns[0], relation);
         }
-        Operator::NotEqual | Operator::IsNotNull => return fault("takes only =, IN, <, <=, >, >= and CONTAINS"),
-        Operator::Contains | Operator::ContainsKey => return element_test(preparer, &columns[0], relation),
         _ if is_of_element => return element_test(preparer, &columns[0], relation),
         _ if columns[0].ty.is_multi_cell() => return fault("is not frozen, and cannot be compared as a whole"),
         Operator::Equal | Operator::In => {
             return Condition::of_relation(preparer, columns, names, relation).map(Test::OneOf);
+        }
+        Operator::NotEqual | Operator::NotIn => {
+            return Condition::of_relation(preparer, columns, names, relation).map(Test::NoneOf);
         }
         _ if !columns[0].ty.is_ordered() && !columns[0].ty.is_counter() => return fault("has values without an order"),
         Operator::Greater | Operator::Less => Bound::Excluded,
@@ -157,9 +173,8 @@ fn test(preparer: &mut Preparer, columns: &[Column], names: &[Name], relation: &
     Ok(if is_lower { Test::From(bound) } else { Test::To(bound) })
 }
 
-fn has_text_index(table: &Table, column: &Column) -> bool {
-    matches!(column.ty, Type::Native(Native::Text | Native::Ascii))
-        && table.indexes.iter().any(|of| table.columns[of.column] == *column)
+fn has_index(table: &Table, column: &Column) -> bool {
+    table.indexes.iter().any(|of| table.columns[of.column] == *column)
 }
 
 fn element_test(preparer: &mut Preparer, column: &Column, relation: &Relation) -> Result<Test, Refusal> {
@@ -167,20 +182,27 @@ fn element_test(preparer: &mut Preparer, column: &Column, relation: &Relation) -
     let (key_label, value_label) = (Label::Key(&name), Label::Value(&name));
     let mut term = |term, label, ty: &Type| preparer.term(term, label, ty).map(Box::new).map(Some);
     let right = &relation.right;
-    match (&relation.left, relation.operator, column.ty.thawed()) {
+    let operator = match relation.operator {
+        Operator::NotContains => Operator::Contains,
+        Operator::NotContainsKey => Operator::ContainsKey,
+        Operator::NotEqual => Operator::Equal,
+        other => other,
+    };
+    let test =
+        |key, value| if operator == relation.operator { Test::Has { key, value } } else { Test::Lacks { key, value } };
+    match (&relation.left, operator, column.ty.thawed()) {
         (Left::Column(_), Operator::Contains, Type::List(value) | Type::Set(value) | Type::Map(_, value)) => {
-            Ok(Test::Has { key: None, value: term(right, &value_label, value)? })
+            Ok(test(None, term(right, &value_label, value)?))
         }
-        (Left::Column(_), Operator::ContainsKey, Type::Map(key, _)) => {
-            Ok(Test::Has { key: term(right, &key_label, key)?, value: None })
-        }
+        (Left::Column(_), Operator::ContainsKey, Type::Map(key, _)) => Ok(test(term(right, &key_label, key)?, None)),
         (Left::Element(_, chosen), Operator::Equal, Type::Map(key, value)) if column.ty.is_multi_cell() => {
-            Ok(Test::Has { key: term(chosen, &key_label, key)?, value: term(right, &value_label, value)? })
+            Ok(test(term(chosen, &key_label, key)?, term(right, &value_label, value)?))
         }
-        (Left::Element(..), ..) => {
-            Err(Reason::rule(format!("{}[..]", column.name), "takes only =, and only of a map that is not frozen")
-                .into())
-        }
+        (Left::Element(..), ..) => Err(Reason::rule(
+            format!("{}[..]", column.name),
+            "takes only = and !=, and only of a map that is not frozen",
+        )
+        .into()),
         (_, Operator::ContainsKey, _) => Err(Reason::rule(&*column.name, "is no map, which CONTAINS KEY needs").into()),
         _ => Err(Reason::rule(&*column.name, "is no list, set or map, which CONTAINS needs").into()),
     }

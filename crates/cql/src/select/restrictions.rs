@@ -1,7 +1,7 @@
 //! The rows that a `SELECT` reads, and the conditions that are left to be tested on them.
 //!
 //! Conditions choose what is read as far as the order of keys allows: partitions by `=` or `IN` on their whole key, slices
-//! by `=` or `IN` on the first clustering columns and bounds on the next. All others are filters. The rules for
+//! by `=` or `IN` on the first clustering columns and bounds, `!=` or `NOT IN` on the next. All others are filters. The rules for
 //! `ALLOW FILTERING` are Cassandra's: it is needed for any filter, and for slices without a partition key, unless
 //! `index_rules` finds indexes for them.
 
@@ -9,13 +9,14 @@ use super::{
     filter::{Filter, compare_all},
     inputs::RowInputs,
     relations::{Relations, Restriction, Test, Tokens},
+    scales,
 };
 use crate::{
-    condition::{Condition, NEEDS_VALUE, check_bytes, combinations, edge, in_key, key_markers, width},
+    condition::{Condition, NEEDS_VALUE, check_bytes, combinations, edge, excluded, in_key, key_markers, width},
     definitions::{ColumnLocation, Table},
     markers::Datum,
     refusal::{Reason, Refusal},
-    slices::slices,
+    slices::Bounds,
     syntax::Offset,
     term::{Context, Term},
 };
@@ -35,6 +36,8 @@ pub(super) struct Restrictions {
     /// Bounds of the columns after these.
     from: Bound<Box<Condition>>,
     to: Bound<Box<Condition>>,
+    /// `!=` and `NOT IN` on these columns.
+    excluded: Vec<Condition>,
     /// On the partition key and on static columns.
     pub partition_filters: Vec<Filter>,
     pub row_filters: Vec<Filter>,
@@ -63,6 +66,7 @@ impl Restrictions {
             clustering: Vec::new(),
             from: Bound::Unbounded,
             to: Bound::Unbounded,
+            excluded: Vec::new(),
             partition_filters: Vec::new(),
             row_filters: Vec::new(),
             filters_clustering: false,
@@ -77,6 +81,7 @@ impl Restrictions {
                 (Test::OneOf(condition), _) if is_next => all.clustering.push(condition),
                 (Test::From(bound), _) if is_next => all.from = bound,
                 (Test::To(bound), _) if is_next => all.to = bound,
+                (Test::NoneOf(condition), _) if is_next => all.excluded.push(condition),
                 (test, location) => {
                     all.filters_clustering |= matches!(location, ColumnLocation::Clustering(_));
                     let filter = Filter::new(table, Restriction { columns, test, at }, inputs);
@@ -132,7 +137,9 @@ impl Restrictions {
     }
 
     pub fn has_slices(&self) -> bool {
-        !self.clustering.is_empty() || !matches!((&self.from, &self.to), (Bound::Unbounded, Bound::Unbounded))
+        !self.clustering.is_empty()
+            || !self.excluded.is_empty()
+            || !matches!((&self.from, &self.to), (Bound::Unbounded, Bound::Unbounded))
     }
 
     /// Whether any condition is about single rows. Without one, a partition that has only static cells is shown too.
@@ -154,10 +161,13 @@ impl Restrictions {
     /// The partitions that are named, each once, in the order of their values as in Cassandra.
     pub fn keys(&self, table: &Table, context: Context) -> Result<Vec<PartitionKey>, Refusal> {
         let mut keys = match &self.partition[..] {
-            [column] if column.is_single() => vec![partition_key(&[column.only_value(context)?]).map_err(in_key)?],
+            [column] if column.is_single() && !scales::has_respelt_key(table) => {
+                vec![partition_key(&[column.only_value(context)?]).map_err(in_key)?]
+            }
             conditions => {
                 let types = || table.partition_key().iter().map(|column| &column.ty);
                 let mut keys = combinations(conditions, context)?;
+                keys.iter_mut().for_each(|values| scales::respell_key(table, values));
                 keys.sort_by(|a, b| compare_all(types(), a, b).then_with(|| a.cmp(b)));
                 keys.dedup();
                 keys.iter().map(|values| partition_key(values).map_err(in_key)).collect::<Result<_, _>>()?
@@ -196,7 +206,6 @@ impl Restrictions {
             return Ok(vec![Slice::all()]);
         }
         let (from, to) = (edge(&self.from, context)?, edge(&self.to, context)?);
-        let mut all = Vec::new();
         let combinations = combinations(&self.clustering, context)?;
         // Each slice has a copy of the bounds.
         let bytes = |bound: &Bound<Vec<Bytes>>| match bound {
@@ -204,10 +213,8 @@ impl Restrictions {
             Bound::Unbounded => 0,
         };
         check_bytes((bytes(&from) + bytes(&to)) * combinations.len())?;
-        for equal in combinations {
-            let (from, to) = (from.as_ref().map(Vec::as_slice), to.as_ref().map(Vec::as_slice));
-            all.extend(slices(&table.clustering, &equal, from, to).map_err(in_key)?);
-        }
+        let bounds = Bounds { from, to, excluded: excluded(&self.excluded, context)? };
+        let mut all = bounds.slices(&table.clustering, &combinations)?;
         all.retain(|slice| !slice.is_void());
         all.sort_by(|a, b| start(a).cmp(&start(b)));
         all.dedup();

@@ -253,7 +253,12 @@ impl<'a, R: Reader> Rows<'a, R> {
     }
 
     pub fn decorated(&self, key: PartitionKey) -> DecoratedKey {
-        DecoratedKey::new(self.partitioner.token(&key), key)
+        DecoratedKey::new(self.token(&key), key)
+    }
+
+    /// Only a view has rows under the empty key, which come first.
+    pub fn token(&self, key: &PartitionKey) -> Token {
+        if key.as_bytes().is_empty() { Token::MIN } else { self.partitioner.token(key) }
     }
 }
 

@@ -192,27 +192,24 @@ impl Finder<'_> {
             let value = self.term(of, &Label::Name("[selection]"), markers)?;
             return Ok(self.stamp(stamp, whole, markers)?.if_present(value));
         }
-        let TermKind::Column(name) = &whole.kind else { return Err(Reason::form(of.to_string(), NO_CELL).into()) };
+        // The slices from the outermost to the one that is taken of the column.
+        let is_part = matches!(of.kind, TermKind::Element(_) | TermKind::Field(_));
+        let (mut root, mut slices) = (if is_part { whole } else { of }, Vec::new());
+        while let TermKind::Slice(slice) = &root.kind {
+            slices.push(slice);
+            root = &slice.of;
+        }
+        let TermKind::Column(name) = &root.kind else { return Err(Reason::form(of.to_string(), NO_CELL).into()) };
         let position = self.table.find(name)?;
         let column = &self.table.columns[position];
         if column.location.is_key() {
             return Err(Reason::rule(&*column.name, "is a part of the key, which has no date and no TTL").into());
         }
-        let part = match (&of.kind, &column.ty) {
-            (TermKind::Column(_), _) => Part::Whole,
+        let mut part = match (&of.kind, &column.ty) {
+            (TermKind::Column(_) | TermKind::Slice(_), _) => Part::Whole,
             (TermKind::Element(element), Type::Set(key) | Type::Map(key, _)) => Part::Element(
                 self.preparer(markers).key(&element.key, &Label::Key(&Label::Column(&column.name)), key)?.into(),
             ),
-            (TermKind::Slice(slice), Type::Set(key) | Type::Map(key, _)) => {
-                let mut preparer = self.preparer(markers);
-                let mut bound = |bound: &Option<syntax::Term>| {
-                    bound
-                        .as_ref()
-                        .map(|it| preparer.key(it, &Label::Key(&Label::Column(&column.name)), key))
-                        .transpose()
-                };
-                Part::Slice(Box::new([bound(&slice.from)?, bound(&slice.to)?]))
-            }
             (TermKind::Field(field), Type::User(user)) => {
                 let known = user.fields.iter().map(|field| field.name.as_str());
                 let unknown = || Refusal::at(field.name.at, Reason::unknown("field", &field.name.text, known));
@@ -221,9 +218,18 @@ impl Finder<'_> {
             _ => return Err(Reason::rule(of.to_string(), NO_CELL).into()),
         };
         let mut ty = Type::from(if stamp == Stamp::Ttl { Native::Int } else { Native::Bigint });
-        if matches!(part, Part::Whole | Part::Slice(_)) && column.ty.is_multi_cell() && stamp != Stamp::LatestWriteTime
-        {
+        if matches!(part, Part::Whole) && column.ty.is_multi_cell() && stamp != Stamp::LatestWriteTime {
             ty = Type::list(ty).map_err(Reason::from)?;
+        }
+        for slice in slices {
+            let (Type::Set(key) | Type::Map(key, _)) = &column.ty else {
+                return Err(Reason::rule(of.to_string(), NO_CELL).into());
+            };
+            let mut preparer = self.preparer(markers);
+            let mut bound = |bound: &Option<syntax::Term>| {
+                bound.as_ref().map(|it| preparer.key(it, &Label::Key(&Label::Column(&column.name)), key)).transpose()
+            };
+            part = Part::Slice(Box::new([bound(&slice.from)?, bound(&slice.to)?]), part.into());
         }
         Ok(Term::input(self.inputs.stamp(self.table, position, stamp, part), ty))
     }

@@ -26,7 +26,7 @@ pub(super) struct Sieve<'a> {
     slices: Option<&'a [Slice]>,
     /// The vector of `ANN OF`.
     probe: Option<Probe>,
-    /// Whether a row was read that has only cells of dropped columns. The reads count such rows, and the page does not.
+    /// Whether a row was read that has only dropped or hidden cells. The reads count such rows, and the page does not.
     has_met_dropped: bool,
 }
 
@@ -58,7 +58,8 @@ impl<'a> Sieve<'a> {
 
     pub fn rejects_rows(&self) -> bool {
         // A scan must know before its first read that rows may not count towards a partition's limit.
-        let has_dropped = self.has_met_dropped || self.plan.table.has_dropped_columns();
+        let has_dropped =
+            self.has_met_dropped || self.plan.table.has_dropped_columns() || self.plan.table.has_scaled_key;
         self.slices.is_some() || !self.row_filters.is_empty() || has_dropped
     }
 

@@ -335,7 +335,7 @@ impl<'a, 'r, R: Reader> Gathering<'a, 'r, R> {
         self.read.insert((key.clone(), clustering.clone()));
         self.key_bytes +=
             size_of_val(key) + size_of_val(clustering) + key.as_bytes().len() + clustering.as_bytes().len();
-        let Some(row) = row else { return };
+        let Some(mut row) = row else { return };
         let Some(cell) = key_cell(self.view, Cells::Stored { row: &row, visible_at }) else { return };
         let Ok(Some(place)) = self.view.key.place(key, clustering.as_bytes(), cell) else { return };
         let own = terms_of_rows(&place.0, Bound::Included(&place.1), Bound::Included(&place.1));
@@ -346,6 +346,7 @@ impl<'a, 'r, R: Reader> Gathering<'a, 'r, R> {
         {
             self.bytes += SliceLimit::bytes_of(clustering, &row) + own.start.len();
             self.visible_at = self.visible_at.min(visible_at);
+            super::scales::add_table_key(self.view, key, &mut row);
             self.found.insert(place, row);
         }
     }

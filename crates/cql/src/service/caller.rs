@@ -77,6 +77,7 @@ impl Caller {
             }
             Plan::Define(plan) if plan.is_void() => Ok(()),
             Plan::Define(plan) => {
+                plan.source.iter().try_for_each(|source| on_table(Permission::Select, source))?;
                 let mut needed = [plan.permission()].into_iter().chain(plan.can_unmask().then_some(Permission::Unmask));
                 needed.try_for_each(|permission| self.principal.decide(permission, plan.resource().borrowed()))
             }

@@ -17,7 +17,7 @@ use bytes::Bytes;
 use kula_access::{AccessError, Principal};
 use kula_actor::Reply;
 use kula_operator::client_clocks::LagWatch;
-use kula_types::{Map, Mono};
+use kula_types::{Map, Mono, Set};
 use smallvec::SmallVec;
 use std::{
     cell::{Cell, OnceCell, RefCell},
@@ -44,6 +44,8 @@ pub struct Connection {
     pub lags: RefCell<LagWatch>,
     /// `columns_changed` of statements, as of their last PREPARE on this connection.
     reprepared: RefCell<Map<StatementId, u64>>,
+    /// Ids that the client was told to prepare again. It expects each of them back, whichever format made it.
+    missed: RefCell<Set<StatementId>>,
     /// Numbers of `Shared::randoms` that no request has used yet.
     randoms: RefCell<SmallVec<[u128; 4]>>,
 }
@@ -137,6 +139,7 @@ impl Connection {
             lags: RefCell::default(),
             is_closed: Cell::new(false),
             reprepared: RefCell::default(),
+            missed: RefCell::default(),
             randoms: RefCell::default(),
         }
     }
@@ -167,6 +170,18 @@ impl Connection {
             }
             reprepared.insert(id, prepared.columns_changed);
         }
+    }
+
+    pub fn note_missed(&self, id: StatementId) {
+        let mut missed = self.missed.borrow_mut();
+        if missed.len() >= limits::REPREPARED_MAX {
+            missed.clear();
+        }
+        missed.insert(id);
+    }
+
+    pub fn has_missed(&self, id: &StatementId) -> bool {
+        self.missed.borrow().contains(id)
     }
 
     /// Whether the columns of a statement have changed since this connection last prepared it.

@@ -7,7 +7,7 @@ pub use crate::coded::error;
 use crate::{
     protocol::{Consistency, ErrorKind, ErrorMessage, ReplicaCount, WriteKind},
     refusal::Refusal,
-    syntax::SyntaxError,
+    syntax::{Problem, SyntaxError},
 };
 use kula_coordinator::{Applied, CoordinatorError};
 use kula_crdt::CrdtError;
@@ -47,7 +47,11 @@ impl From<CrdtError> for Failure {
 }
 
 pub fn of_syntax(syntax: &SyntaxError) -> ErrorMessage {
-    error(ErrorKind::Syntax, syntax, &codes::STATEMENT_SYNTAX)
+    match syntax.problem {
+        Problem::SecondPrimaryKey => error(ErrorKind::Invalid, syntax, &codes::STATEMENT_DEFINITION),
+        Problem::NotThere { .. } => error(ErrorKind::Invalid, syntax, &codes::STATEMENT_FEATURE),
+        _ => error(ErrorKind::Syntax, syntax, &codes::STATEMENT_SYNTAX),
+    }
 }
 
 /// `text` is the statement.

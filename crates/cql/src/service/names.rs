@@ -2,14 +2,15 @@
 
 use crate::{
     definitions::{Column, ColumnLocation, Definitions, Source, Table},
-    system::{ColumnRole, SystemTable, system_tables},
+    system::{ColumnRole, SystemTable, system_tables, view_build_status},
 };
 use kula_schema::{Schema, SchemaDigest};
 use kula_values::{KeyColumn, Order};
 use std::sync::{Arc, LazyLock};
 
-static VIRTUAL_TABLES: LazyLock<Vec<Arc<Table>>> =
-    LazyLock::new(|| system_tables().iter().map(|table| Arc::new(virtual_table(table))).collect());
+static VIRTUAL_TABLES: LazyLock<Vec<Arc<Table>>> = LazyLock::new(|| {
+    system_tables().iter().chain([view_build_status()]).map(|table| Arc::new(virtual_table(table))).collect()
+});
 
 pub struct Names {
     pub schema: Arc<Schema>,

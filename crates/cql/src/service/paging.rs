@@ -75,8 +75,11 @@ impl Query<'_> {
     fn mac(&self, secret: &[u8; 32], sealed: &[u8]) -> [u8; MAC_BYTES] {
         // A key of its own, so that no context of HTTP is ever a paging state.
         let mut hasher = blake3::Hasher::new_keyed(&blake3::derive_key("kula paging state 1", secret));
-        let (statement, bound) =
-            if sealed.first() != Some(&OF_QUERY) { ([0; 16], &[][..]) } else { (self.statement.id(), self.bound) };
+        let (statement, bound) = if sealed.first() != Some(&OF_QUERY) {
+            ([0; 16], &[][..])
+        } else {
+            (self.statement.id_by_columns(), self.bound)
+        };
         hasher.update(&statement).update(&self.table.map_or([0; 16], |table| table.0));
         for datum in bound {
             match datum {

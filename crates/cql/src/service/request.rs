@@ -152,14 +152,20 @@ impl Request {
             // Prepared statements stay in memory and are shared by all clients, and this one may hold a password.
             return Err(refused(Reason::rule("a change of roles", "cannot be prepared; send it as a query")));
         }
-        let prepared = self.shared().prepare(statement);
+        let prepared = self.shared().prepare(statement.known_as(|id| self.connection.has_missed(id)));
         self.connection.note_prepared(prepared.statement.id(), &prepared);
         Ok(QueryResult::Prepared(prepared.statement.prepared(self.version)))
     }
 
     fn prepared(&self, id: &Bytes) -> Result<(StatementId, Arc<PreparedStatement>), ErrorMessage> {
         let known = StatementId::try_from(&id[..]).map_err(|_| unprepared(id))?;
-        Ok((known, self.shared().prepared(&known)?.ok_or_else(|| unprepared(id))?))
+        Ok((known, self.shared().prepared(&known)?.ok_or_else(|| self.unprepared(&known))?))
+    }
+
+    #[cold]
+    fn unprepared(&self, id: &StatementId) -> ErrorMessage {
+        self.connection.note_missed(*id);
+        unprepared(id)
     }
 
     /// The metadata of an execution's rows, so that no client reads them by columns that have changed.
@@ -179,7 +185,7 @@ impl Request {
                 Ok(RowsMetadata { is_skipped: skips_metadata, ..columns })
             }
             Some(_) => Ok(RowsMetadata { changed_id: Some(prepared.columns_id.clone()), ..columns }),
-            None if skips_metadata && self.connection.has_old_columns(id, prepared) => Err(unprepared(id)),
+            None if skips_metadata && self.connection.has_old_columns(id, prepared) => Err(self.unprepared(id)),
             None => Ok(columns),
         }
     }
@@ -539,7 +545,7 @@ impl Request {
 
     fn moment(&self) -> Moment {
         let coordinators = &self.shared().parts.coordinators;
-        Moment::new(coordinators.clock().wall(), self.connection.random(), coordinators.ring().peek().partitioner)
+        Moment::within(&coordinators.ring().peek(), coordinators.clock().wall(), self.connection.random())
     }
 }
 

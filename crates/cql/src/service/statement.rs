@@ -17,12 +17,15 @@ use crate::{
 };
 use bytes::{Bytes, BytesMut};
 use bytestring::ByteString;
+use kula_schema::Schema;
+use kula_values::{Field, Type};
 use std::sync::{Arc, LazyLock, OnceLock};
 
 /// Identifies a prepared statement on all nodes, for ever: a hash of its text, and of the keyspace in use if the meaning
 /// of the text depends on it. Drivers give a statement up if its id changes. The types of the markers are hashed too: once a
 /// column has returned with another type, a driver must give up the statement for which it encodes values of the old one.
-/// `ALTER TYPE` keeps such values valid, and so it keeps the id.
+/// `ALTER TYPE` keeps such values valid, and so it keeps the id. So does a table that is created again after it, once the
+/// cluster has format 6: a user type is then hashed as `CREATE TYPE` made it, and not as its column first knew it.
 pub type StatementId = [u8; 16];
 
 pub struct Statement {
@@ -35,6 +38,8 @@ pub struct Statement {
     pub generation: u64,
     /// The text without values, once an execution was measured.
     pub shown: OnceLock<Arc<str>>,
+    /// The id of format 6, where it may differ from `id_by_columns`.
+    id_by_types: Option<StatementId>,
 }
 
 #[allow(
@@ -48,7 +53,7 @@ pub enum Plan {
     Describe(describe::Plan),
     Roles(roles::Plan),
     Use(String),
-    /// `IF EXISTS` with a kind of object that Kula lacks.
+    /// `IF EXISTS` with a kind of object that Kula lacks, or with a name that nothing can have.
     Nothing,
 }
 
@@ -68,21 +73,41 @@ impl Statement {
         drop(parsed);
         let text =
             if let Plan::Roles(roles::Plan::Change { change, .. }) = &plan { change.to_string().into() } else { text };
-        Ok(Statement { text, keyspace, plan, generation: names.generation, shown: OnceLock::new() })
+        let (generation, shown) = (names.generation, OnceLock::new());
+        let mut statement = Statement { text, keyspace, plan, generation, shown, id_by_types: None };
+        let has_user_type = |ty: &Type| !matches!(ty, Type::Native(_)) && !ty.user_types().is_empty();
+        if statement.markers().iter().any(|marker| has_user_type(&marker.ty)) && names.schema.eras().is_some() {
+            statement.id_by_types = Some(statement.hash(|ty| as_created(ty, &names.schema)));
+        }
+        Ok(statement)
     }
 
     /// The statement with a plan for a later schema. None if its markers have other types there.
     pub fn planned_again(&self, names: &Names) -> Result<Option<Statement>, ErrorMessage> {
         let statement = Statement::new(self.text.clone(), self.keyspace.as_ref(), names)?;
-        Ok(Some(statement).filter(|statement| statement.id() == self.id()))
+        Ok(Some(statement.known_as(|id| *id == self.id())).filter(|statement| statement.id() == self.id()))
+    }
+
+    /// The statement under its id of before format 6, if a driver knows it by that one.
+    pub fn known_as(self, is_known: impl FnOnce(&StatementId) -> bool) -> Statement {
+        Statement { id_by_types: self.id_by_types.filter(|_| !is_known(&self.id_by_columns())), ..self }
     }
 
     pub fn id(&self) -> StatementId {
+        self.id_by_types.unwrap_or_else(|| self.id_by_columns())
+    }
+
+    /// The id that is the same in every format.
+    pub fn id_by_columns(&self) -> StatementId {
+        self.hash(Type::as_declared)
+    }
+
+    fn hash(&self, declared: impl Fn(&Type) -> Type) -> StatementId {
         let keyspace = self.keyspace.as_deref().unwrap_or_default();
         let mut hasher = blake3::Hasher::new();
         hasher.update(&(keyspace.len() as u64).to_le_bytes()).update(keyspace.as_bytes()).update(self.text.as_bytes());
         let mut types = BytesMut::new();
-        self.markers().iter().for_each(|marker| put_type(&mut types, &marker.ty.as_declared(), Version::V5));
+        self.markers().iter().for_each(|marker| put_type(&mut types, &declared(&marker.ty), Version::V5));
         hasher.update(&types);
         let mut id = StatementId::default();
         hasher.finalize_xof().fill(&mut id);
@@ -170,6 +195,16 @@ impl Statement {
     }
 }
 
+/// The type with each user type as its `CREATE TYPE` has it.
+fn as_created(ty: &Type, schema: &Schema) -> Type {
+    ty.map_user_types(&mut |user| {
+        let created =
+            schema.user_type(user.keyspace.as_str(), user.name.as_str()).map_or(user, |own| own).as_declared();
+        let fields = created.fields.iter().map(|field| Field { ty: as_created(&field.ty, schema), ..field.clone() });
+        created.with_fields(fields.collect())
+    })
+}
+
 fn plan(parsed: &Parsed, scope: Scope) -> Result<Plan, Refusal> {
     let plan = match &parsed.statement {
         syntax::Statement::Select(select) => Plan::Select(select::prepare(select, scope)?),
@@ -190,6 +225,7 @@ fn plan(parsed: &Parsed, scope: Scope) -> Result<Plan, Refusal> {
         syntax::Statement::Unsupported(unsupported) => {
             return Err(Reason::NotThere { feature: unsupported.feature.name() }.into());
         }
+        other if define::names_nothing(other, scope) => Plan::Nothing,
         other => match define::prepare(other, scope) {
             Some(plan) => Plan::Define(plan?),
             None => unreachable!("every other statement is about the schema"),
@@ -215,7 +251,6 @@ fn depends_on_keyspace(statement: &syntax::Statement) -> bool {
 mod tests {
     use super::*;
     use crate::define::tests::{Model, SHOP};
-    use kula_schema::Schema;
 
     fn id(text: &'static str, keyspace: Option<&str>) -> StatementId {
         let names = Names::new(Arc::new(Schema::first()), 1);
@@ -236,6 +271,29 @@ mod tests {
         assert_eq!(u128::from_be_bytes(id), 0x9d43_5790_229a_e34b_5cfb_d88d_471d_2cf8);
         let with_markers = self::id("SELECT * FROM system.local WHERE key = ? LIMIT ?", None);
         assert_eq!(u128::from_be_bytes(with_markers), 0x19e3_0e81_afb3_718b_3c94_d3e9_55db_2136);
+    }
+
+    #[test]
+    fn a_statement_keeps_its_id_if_its_table_is_created_again_after_its_type_has_changed() {
+        let create = "CREATE TABLE t (k int PRIMARY KEY, homes list<frozen<address>>)";
+        let before = [SHOP, "CREATE TYPE address (street text)", create, "ALTER TYPE address ADD zip int"];
+        let names = |statements: &[&str]| {
+            let mut schema = Model::after(statements).cluster.schema;
+            kula_lattice::Join::join(&mut schema, Schema::with_eras());
+            Names::new(Arc::new(schema), 1)
+        };
+        let text = ByteString::from_static("INSERT INTO shop.t (k, homes) VALUES (?, ?)");
+        let statement = || Statement::new(text.clone(), None, &names(&before)).unwrap();
+        assert!(
+            statement().planned_again(&names(&[&before[..], &["DROP TABLE t", create]].concat())).unwrap().is_some()
+        );
+
+        // A driver that has prepared it under an earlier format gets the id of that format again.
+        let again =
+            || Statement::new(text.clone(), None, &names(&[&before[..], &["DROP TABLE t", create]].concat())).unwrap();
+        let earlier = again().id_by_columns();
+        assert_ne!(again().id(), earlier);
+        assert_eq!(again().known_as(|id| *id == earlier).id(), earlier);
     }
 
     /// An int and a float have the same length, so only the id keeps the bytes of one from being read as the other.

@@ -38,6 +38,11 @@ pub(crate) async fn rows(
                 _ => view.estimates(table, first_key, &sizes),
             })
         }
+        (_, "view_build_status") => {
+            let built = operator.built_views().await;
+            let built = built.map_err(|error| failure::error(ErrorKind::Overloaded, &error, error.code()))?;
+            shared.with_view(|view| view.view_build_status(table, &built))
+        }
         (VIEWS, "clients") => shared.clients.rows(),
         (VIEWS, "settings") => system::settings(&*operator.cluster_settings().await),
         (VIEWS, "queries") => shared.query_rows(),

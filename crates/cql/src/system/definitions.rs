@@ -230,13 +230,22 @@ const DEFINITIONS: [Definition; 37] = [
 
 static TABLES: LazyLock<Vec<SystemTable>> = LazyLock::new(|| DEFINITIONS.iter().map(table).collect());
 
-/// All system tables, by keyspace and name.
+/// `system_distributed.view_build_status`. It is not among `system_tables`, because its keyspace also has stored tables, and
+/// drivers take a keyspace to be either stored or virtual.
+pub fn view_build_status() -> &'static SystemTable {
+    const DEFINITION: Definition =
+        ("system_distributed.view_build_status", "keyspace_name text; view_name text", "host_id uuid", "status text");
+    static TABLE: LazyLock<SystemTable> = LazyLock::new(|| table(&DEFINITION));
+    &TABLE
+}
+
+/// All tables of the virtual keyspaces, by keyspace and name.
 pub fn system_tables() -> &'static [SystemTable] {
     &TABLES
 }
 
 pub fn system_table(keyspace: &str, name: &str) -> Option<&'static SystemTable> {
-    system_tables().iter().find(|table| table.keyspace == keyspace && table.name == name)
+    system_tables().iter().chain([view_build_status()]).find(|table| table.keyspace == keyspace && table.name == name)
 }
 
 fn table((name, partition_key, clustering, others): &Definition) -> SystemTable {

@@ -8,6 +8,7 @@ use super::{
     row::{RowBuilder, SystemRow},
     view::ClusterView,
 };
+use kula_operator::BuiltViews;
 use kula_operator::TableSize;
 use kula_placement::KeyspaceSettings;
 use kula_types::{NodeId, TableId, Token};
@@ -95,6 +96,27 @@ impl ClusterView<'_> {
                     ),
                     _ => None,
                 });
+            }
+        }
+        rows
+    }
+
+    /// The rows of `system_distributed.view_build_status`, from the built views of each member by its name.
+    pub fn view_build_status(&self, of: &SystemTable, built: &BTreeMap<String, BuiltViews>) -> Vec<SystemRow> {
+        let nodes =
+            Vec::from_iter(self.ring.nodes.iter().filter_map(|node| Some((node.id, built.get(node.name.as_str())?))));
+        let mut rows = Vec::new();
+        for (keyspace, _) in self.schema.keyspaces() {
+            for (name, (table, view)) in self.schema.views_of(keyspace) {
+                let id = (table.id, view.definition.index_id().0);
+                rows.extend(nodes.iter().map(|(node, built)| {
+                    RowBuilder::new(of.keyspace, of.name)
+                        .text("keyspace_name", keyspace)
+                        .text("view_name", name.as_str())
+                        .uuid("host_id", node.0)
+                        .text("status", if built.contains(&id) { "SUCCESS" } else { "STARTED" })
+                        .finish()
+                }));
             }
         }
         rows

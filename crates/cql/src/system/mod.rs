@@ -17,7 +17,9 @@ mod schema_tables;
 mod view;
 
 pub(crate) use auth_tables::of_roles;
-pub use definitions::{AUTH, ColumnRole, SystemColumn, SystemTable, TRACES, VIEWS, system_table, system_tables};
+pub use definitions::{
+    AUTH, ColumnRole, SystemColumn, SystemTable, TRACES, VIEWS, system_table, system_tables, view_build_status,
+};
 pub(crate) use elsewhere::elsewhere;
 pub(crate) use figures::{settings, table_figures};
 pub(crate) use node_tables::tokens_of;

@@ -1,8 +1,13 @@
 //! The constants that each native type accepts.
 
-use crate::syntax::{Constant, ConstantKind};
-use kula_values::{Native, Type};
+use crate::{
+    function,
+    syntax::{Constant, ConstantKind},
+};
+use kula_values::{Native, Type, compare, from_text};
 use std::{borrow::Cow, net::Ipv6Addr};
+
+const DECIMAL: Type = Type::Native(Native::Decimal);
 
 /// Whether a constant of this kind can be a value of the type.
 pub(super) fn fits(kind: ConstantKind, native: Native) -> bool {
@@ -27,6 +32,9 @@ pub(super) fn fits(kind: ConstantKind, native: Native) -> bool {
 /// The text of a constant. As in Java, an IPv6 address may stand in brackets, and one that maps an IPv4 address is that address.
 pub(super) fn canonical<'a>(constant: &'a Constant, native: Native) -> Cow<'a, str> {
     let text: &str = &constant.text;
+    if native == Native::Timestamp {
+        return function::with_whole_year(text);
+    }
     let address =
         || text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text).parse::<Ipv6Addr>().ok();
     (native == Native::Inet)
@@ -50,6 +58,22 @@ pub(super) fn natural_type(constant: &Constant) -> Type {
     })
 }
 
+/// The type that a constant matches exactly when Cassandra chooses among functions.
+pub(super) fn preferred_type(constant: &Constant) -> Native {
+    let is_rounded = || {
+        let double = constant.text.parse::<f64>().ok().filter(|double| double.is_finite())?;
+        let [exact, rounded] = [&*constant.text, &format!("{double:e}")].map(|text| from_text(&DECIMAL, text).ok());
+        Some(compare(&DECIMAL, &exact?, &rounded?).is_ne())
+    };
+    match (constant.kind, natural_type(constant)) {
+        (ConstantKind::String, _) if constant.text.is_ascii() => Native::Ascii,
+        (ConstantKind::Float, _) if is_rounded() == Some(true) => Native::Decimal,
+        (ConstantKind::Uuid, _) if constant.text.as_bytes().get(14) == Some(&b'1') => Native::Timeuuid,
+        (_, Type::Native(native)) => native,
+        (_, other) => unreachable!("no constant has the type {other}"),
+    }
+}
+
 /// Whether each value of type `given` is, byte for byte, a value of type `wanted`.
 pub(crate) fn takes(wanted: &Type, given: &Type) -> bool {
     let (wanted, given) = (wanted.thawed(), given.thawed());
@@ -70,7 +94,8 @@ pub(crate) fn takes(wanted: &Type, given: &Type) -> bool {
 
 /// As `takes`, with the pairs of a number and a point in time that have the same bytes.
 pub(super) fn is_assignable(wanted: &Type, given: &Type) -> bool {
-    use Native::{Bigint, Date, Int, Timestamp, Varint};
+    use Native::{Bigint, Counter, Date, Int, Timestamp, Varint};
     let (Type::Native(to), Type::Native(from)) = (wanted, given) else { return takes(wanted, given) };
-    matches!((to, from), (Timestamp, Bigint) | (Bigint | Varint, Timestamp) | (Date, Int)) || takes(wanted, given)
+    matches!((to, from), (Timestamp | Counter, Bigint) | (Bigint | Varint, Timestamp) | (Date, Int))
+        || takes(wanted, given)
 }

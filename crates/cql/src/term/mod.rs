@@ -2,7 +2,9 @@
 //!
 //! `Preparer` makes terms from the syntax tree. A term that needs no marker, column or time is computed there once.
 
+mod computed;
 mod constant;
+mod draft;
 mod label;
 mod prepare;
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Makes typed terms of the syntax tree.
 //!
-//! Types flow both ways: a constant, a marker or a collection takes the type of its target; a function, a cast or a
-//! column has a type of its own, which must fit. Recursion goes as deep as the tree, which the parser bounds.
+//! Types flow both ways: a constant, a marker or a collection takes the type of its target; a column has a type of its
+//! own, which must fit; operators and functions do both (`computed`). Recursion goes as deep as the tree, which the parser bounds.
 
 use super::{
     Context, Label, Node, Term,
@@ -9,13 +9,12 @@ use super::{
 };
 use crate::{
     definitions::Table,
-    function::{self, Function, Signature},
-    limits::TERM_DEPTH_MAX,
+    function::Function,
     markers::{Datum, Markers},
     moment::Moment,
     refusal::{Reason, Refusal},
     scope::Scope,
-    syntax::{self, Arithmetic, Call, Constant, ConstantKind, Offset, TermKind},
+    syntax::{self, Constant, ConstantKind, Offset, TermKind},
 };
 use kula_placement::Partitioner;
 use kula_types::Timestamp;
@@ -50,35 +49,6 @@ pub struct Preparer<'a> {
     pub table: &'a Table,
     pub markers: &'a mut Markers,
     pub inputs: &'a mut dyn Inputs,
-}
-
-/// An argument whose function is not chosen yet.
-enum Draft<'t> {
-    /// The argument has a type of its own.
-    Typed(Term),
-    /// The argument takes the type that the function asks for. `natural` is the type it has if the function takes any.
-    Open { term: &'t syntax::Term<'t>, natural: Option<Type> },
-}
-
-impl Draft<'_> {
-    fn ty(&self) -> Option<&Type> {
-        match self {
-            Draft::Typed(term) => Some(&term.ty),
-            Draft::Open { natural, .. } => natural.as_ref(),
-        }
-    }
-
-    /// The type as one side of an operator whose other side has the type `other`. None for a marker.
-    fn beside(&self, other: Option<&Type>) -> Option<Type> {
-        match (self, other) {
-            (Draft::Open { term: syntax::Term { kind: TermKind::Constant(constant), at }, .. }, Some(other))
-                if constant_term(constant, other, &Label::Name("value"), *at).is_ok() =>
-            {
-                Some(other.clone())
-            }
-            _ => self.ty().cloned(),
-        }
-    }
 }
 
 impl Preparer<'_> {
@@ -118,7 +88,7 @@ impl Preparer<'_> {
         let prepared = match &term.kind {
             TermKind::Constant(_) | TermKind::Marker(_) => return self.term(term, label, &ty),
             TermKind::Null => return Ok(Term::constant(ty, Datum::Null)),
-            TermKind::Tuple(parts) if parts.len() == 1 && !matches!(ty.thawed(), Type::Tuple(_)) => {
+            TermKind::Tuple(parts) if parts.len() == 1 && !is_only_field(&parts[0], &ty) => {
                 return self.prepare(&parts[0], label, wanted);
             }
             TermKind::List(_) | TermKind::Set(_) | TermKind::Map(_) | TermKind::UserType(_) | TermKind::Tuple(_) => {
@@ -170,6 +140,10 @@ impl Preparer<'_> {
                 }
                 Ok(parts)
             }
+            (TermKind::Tuple(terms), Type::User(user)) if terms.len() <= user.fields.len() => {
+                let fields = terms.iter().zip(&user.fields).enumerate();
+                fields.map(|(at, (term, field))| self.term(term, &Label::Component(label, at), &field.ty)).collect()
+            }
             (TermKind::UserType(values), Type::User(user)) => self.fields(values, label, user),
             _ => Err(mismatch(term, ty, described(term))),
         }
@@ -194,7 +168,7 @@ impl Preparer<'_> {
         Ok(parts)
     }
 
-    /// A term with a type of its own. `wanted` decides only between functions that differ in nothing else.
+    /// A term that is no literal of the wanted type.
     fn typed(&mut self, term: &syntax::Term, label: &Label, wanted: Option<&Type>) -> Result<Term, Refusal> {
         let at = term.at;
         match &term.kind {
@@ -211,22 +185,9 @@ impl Preparer<'_> {
                     _ => Ok(hinted),
                 }
             }
-            TermKind::Cast(cast) => {
-                let ty = self.scope.ty(&cast.ty, at)?;
-                let of = self.untyped(&cast.term, &Label::Argument("cast", 0))?;
-                if !matches!(ty, Type::Native(_)) && ty.thawed() != of.ty.thawed() {
-                    return Err(Refusal::at(at, Reason::form("CAST", "gives only native types, such as int or text")));
-                }
-                let function = Function::cast(&of.ty, &ty).map_err(|reason| Refusal::at(at, reason))?;
-                Ok(Term { ty, node: Node::Call(function, vec![of]) })
+            TermKind::Cast(_) | TermKind::Call(_) | TermKind::Negation(_) | TermKind::Arithmetic(_) => {
+                self.computed(term, wanted)
             }
-            TermKind::Call(call) => self.call(call, at, wanted),
-            TermKind::Negation(of) => {
-                let of = self.prepare(of, &Label::Argument("-", 0), wanted)?;
-                let function = Function::negation(&of.ty).map_err(|reason| Refusal::at(at, reason))?;
-                Ok(Term { ty: of.ty.clone(), node: Node::Call(function, vec![of]) })
-            }
-            TermKind::Arithmetic(arithmetic) => self.arithmetic(arithmetic, at, wanted),
             TermKind::Field(field) => {
                 let of = self.untyped(&field.of, &Label::Name("value"))?;
                 let Type::User(user) = of.ty.thawed() else {
@@ -319,129 +280,16 @@ impl Preparer<'_> {
         }
         Ok(Term { ty, node: Node::Call(Function::Slice { has_from: slice.from.is_some() }, arguments) })
     }
+}
 
-    fn call(&mut self, call: &Call, at: Offset, wanted: Option<&Type>) -> Result<Term, Refusal> {
-        let name = &*call.function.name.text;
-        if call.function.keyspace.as_ref().is_some_and(|keyspace| keyspace.text != "system") {
-            return Err(Refusal::at(at, Reason::NotThere { feature: "functions of users" }));
+/// Whether the brackets around a term make it the first field of a value of this type.
+fn is_only_field(term: &syntax::Term, ty: &Type) -> bool {
+    match ty.thawed() {
+        Type::User(_) => {
+            use TermKind::{Arithmetic, Constant, List, Map, Negation};
+            matches!(term.kind, Constant(_) | Arithmetic(_) | Negation(_) | List(_) | Map(_))
         }
-        let mut drafts = call
-            .arguments
-            .iter()
-            .enumerate()
-            .map(|(position, argument)| self.argument(name, argument, &Label::Argument(name, position)))
-            .collect::<Result<Vec<_>, _>>()?;
-        // The result of these functions has the type of their argument, so a constant takes the type that is needed.
-        if let ("abs" | "exp" | "log" | "log10" | "round", [draft], Some(Type::Native(native))) =
-            (name, &mut drafts[..], wanted)
-            && function::is_number(*native)
-        {
-            let fitted = draft.beside(wanted);
-            if let Draft::Open { natural, .. } = draft {
-                *natural = fitted;
-            }
-        }
-        let types: Vec<Option<&Type>> = drafts.iter().map(Draft::ty).collect();
-        let Signature { function, arguments, returns } =
-            function::resolve(name, &types, self.table, wanted).map_err(|reason| Refusal::at(at, reason))?;
-        let mut terms = Vec::with_capacity(drafts.len());
-        for (position, (draft, ty)) in drafts.into_iter().zip(&arguments).enumerate() {
-            terms.push(self.finish(draft, &Label::Argument(name, position), ty, at)?);
-        }
-        Ok(Term { ty: returns, node: Node::Call(function, terms) })
-    }
-
-    fn argument<'t>(
-        &mut self,
-        function: &str,
-        term: &'t syntax::Term<'t>,
-        label: &Label,
-    ) -> Result<Draft<'t>, Refusal> {
-        match &term.kind {
-            TermKind::List(elements) if function.starts_with("similarity") => {
-                let count = u16::try_from(elements.len()).ok();
-                Ok(Draft::Open {
-                    term,
-                    natural: count.and_then(|count| Type::vector(Native::Float.into(), count).ok()),
-                })
-            }
-            // Only `token` knows the type of a map that it takes.
-            TermKind::Map(_) if function != "token" && natural(term).is_none() => {
-                self.untyped(term, label).map(Draft::Typed)
-            }
-            _ => self.draft(term, label),
-        }
-    }
-
-    fn draft<'t>(&mut self, term: &'t syntax::Term<'t>, label: &Label) -> Result<Draft<'t>, Refusal> {
-        if let Some(input) = self.inputs.find(term, self.markers)? {
-            return Ok(Draft::Typed(input));
-        }
-        let natural = natural(term);
-        match &term.kind {
-            TermKind::Marker(_) | TermKind::Null => Ok(Draft::Open { term, natural: None }),
-            TermKind::Call(call) if matches!(&*call.function.name.text, "fromjson" | "from_json") => {
-                Ok(Draft::Open { term, natural: None })
-            }
-            TermKind::Tuple(parts) if parts.len() == 1 => self.draft(&parts[0], label),
-            TermKind::List(parts) | TermKind::Set(parts) if parts.is_empty() => Ok(Draft::Open { term, natural }),
-            TermKind::Map(_) | TermKind::UserType(_) => Ok(Draft::Open { term, natural }),
-            _ if natural.is_some() || is_literal(term) => Ok(Draft::Open { term, natural }),
-            _ => Ok(Draft::Typed(self.untyped(term, label)?)),
-        }
-    }
-
-    fn finish(&mut self, draft: Draft, label: &Label, ty: &Type, at: Offset) -> Result<Term, Refusal> {
-        match draft {
-            Draft::Open { term, .. } => self.term(term, label, ty),
-            Draft::Typed(term) if takes(ty, &term.ty) => Ok(term),
-            // A `bigint` has the bytes of a timestamp with as many milliseconds.
-            Draft::Typed(term)
-                if matches!((ty, &term.ty), (Type::Native(Native::Timestamp), Type::Native(Native::Bigint))) =>
-            {
-                Ok(Term { ty: ty.clone(), ..term })
-            }
-            Draft::Typed(term) => {
-                let (expected, found) = (ty.to_string(), term.ty.to_string());
-                Err(Refusal::at(at, Reason::Mismatch { what: label.to_string(), expected, found }))
-            }
-        }
-    }
-
-    /// From left to right. Constants take the type of the other side if they can, markers always.
-    fn arithmetic(&mut self, sum: &Arithmetic, at: Offset, wanted: Option<&Type>) -> Result<Term, Refusal> {
-        let check_depth = |found| match found > TERM_DEPTH_MAX {
-            true => {
-                Err(Refusal::at(at, Reason::TooMany { what: "the operators of a term", max: TERM_DEPTH_MAX, found }))
-            }
-            false => Ok(()),
-        };
-        check_depth(sum.rest.len())?;
-        let label = Label::Name("value");
-        let mut left = self.draft(&sum.first, &label)?;
-        for operand in &sum.rest {
-            let right = self.draft(&operand.term, &label)?;
-            // Two constants both take the type that is needed.
-            let other = if matches!((&left, &right), (Draft::Open { .. }, Draft::Open { .. })) { wanted } else { None };
-            let types = (left.beside(other.or(right.ty())), right.beside(other.or(left.ty())));
-            let signature = function::arithmetic(operand.operator, types.0.as_ref(), types.1.as_ref())
-                .map_err(|reason| Refusal::at(at, reason))?;
-            let [left_type, right_type] = &signature.arguments[..] else { unreachable!("an operator has two sides") };
-            let terms = vec![self.operand(left, left_type)?, self.operand(right, right_type)?];
-            let term = Term { ty: signature.returns, node: Node::Call(signature.function, terms) };
-            left = Draft::Typed(folded(term).map_err(|refusal| refusal.or_at(at))?);
-        }
-        match left {
-            Draft::Typed(term) => check_depth(term.depth()).map(|()| term),
-            Draft::Open { term, .. } => self.untyped(term, &label),
-        }
-    }
-
-    fn operand(&mut self, draft: Draft, ty: &Type) -> Result<Term, Refusal> {
-        match draft {
-            Draft::Typed(term) => Ok(term),
-            Draft::Open { term, .. } => self.term(term, &Label::Name("value"), ty),
-        }
+        ty => matches!(ty, Type::Tuple(_)),
     }
 }
 
@@ -451,7 +299,7 @@ fn named<'t>(term: &'t syntax::Term) -> Label<'t> {
 }
 
 /// The type of a constant, or of a collection of constants, where any type may stand.
-fn natural(term: &syntax::Term) -> Option<Type> {
+pub(super) fn natural(term: &syntax::Term) -> Option<Type> {
     match &term.kind {
         TermKind::Constant(constant) => Some(natural_type(constant)),
         TermKind::List(terms) => Type::list(natural(terms.first()?)?.freeze()).ok(),
@@ -467,16 +315,7 @@ fn natural(term: &syntax::Term) -> Option<Type> {
     }
 }
 
-/// Whether a term takes the type of its target in all its parts. `(null, 1)` does, and has no natural type.
-fn is_literal(term: &syntax::Term) -> bool {
-    match &term.kind {
-        TermKind::Constant(_) | TermKind::Null | TermKind::Marker(_) | TermKind::Map(_) | TermKind::UserType(_) => true,
-        TermKind::List(parts) | TermKind::Set(parts) | TermKind::Tuple(parts) => parts.iter().all(is_literal),
-        _ => false,
-    }
-}
-
-fn constant_term(constant: &Constant, ty: &Type, label: &Label, at: Offset) -> Result<Term, Refusal> {
+pub(super) fn constant_term(constant: &Constant, ty: &Type, label: &Label, at: Offset) -> Result<Term, Refusal> {
     match ty.thawed() {
         // The time is that of each execution. Cassandra keeps the time at which the statement was prepared.
         Type::Native(Native::Timestamp)
@@ -550,7 +389,7 @@ fn field_position(user: &UserType, name: &syntax::Name) -> Result<usize, Refusal
 }
 
 /// The value instead of the term, if it is always the same.
-fn folded(term: Term) -> Result<Term, Refusal> {
+pub(super) fn folded(term: Term) -> Result<Term, Refusal> {
     let is_fixed = match &term.node {
         Node::Compound(parts) => parts.iter().all(|part| part.constant_value().is_some()),
         Node::Call(function, arguments) => {

@@ -89,6 +89,9 @@ fn markers_are_named_after_what_they_are_for() {
     assert_eq!(names("address", "{zip: ?}"), ["c.zip int"]);
     assert_eq!(names("bigint", "token(?)"), ["arg0(system.token) text"]);
     assert_eq!(names("int", "? + 1"), ["value int"]);
+    assert_eq!(names("timestamp", "? - 1h"), ["value timestamp"]);
+    assert_eq!(names("date", "(? + 2d) - ?"), ["value date", "value duration"]);
+    assert_eq!(names("smallint", "2 * (? + 4)"), ["value smallint"]);
 }
 
 #[test]
@@ -138,6 +141,15 @@ fn one_value_in_many_places_makes_no_value_without_bound() {
     let bound = markers.bind(&Values::named([("a", BoundValue::Bytes(&long))])).unwrap();
     let refusal = evaluated(&term, &bound).unwrap_err();
     assert_eq!(refusal.code().code, "K1205");
+}
+
+#[test]
+fn the_deepest_terms_get_their_types_in_linear_time_and_within_the_stack() {
+    let chain = format!("{}1", "(1 * 1) + ".repeat(crate::limits::TERM_DEPTH_MAX - 1));
+    assert_eq!(shown("smallint", &chain), Ok("256".into()));
+    assert_eq!(shown("int", &format!("({chain}) + {chain}")), Ok("512".into()));
+    let nested = format!("{}?{}", "1 + abs(".repeat(20), ")".repeat(20));
+    assert_eq!(prepared("smallint", &nested).unwrap().1.iter().next().unwrap().ty, Native::Smallint.into());
 }
 
 proptest! {

@@ -1,14 +1,17 @@
 //! The expiries of single elements, in the shape of their column's JSON value.
 
 use super::unfit;
-use kula_kv::PresentError;
+use kula_kv::{PresentError, row::Member};
 use kula_lattice::{CellId, CellView};
 use kula_types::Timestamp;
-use kula_values::{Type, key::element_value, to_text};
+use kula_values::{Type, parts, to_text};
 use serde_json::{Map, Value};
 
 /// The expiry of each element or field of a column. None if they all end together, which `expiries` tells.
-pub(super) fn of_elements(ty: &Type, cells: &[(CellId, CellView)]) -> Result<Option<Value>, PresentError> {
+pub(super) fn of_elements(
+    Member { ty, value, .. }: Member<'_>,
+    cells: &[(CellId, CellView)],
+) -> Result<Option<Value>, PresentError> {
     let shown = || cells.iter().filter_map(|(id, cell)| Some((&id.path[..], cell.lww.as_ref()?.exp)));
     if shown().zip(shown().skip(1)).all(|((_, one), (_, other))| one == other) {
         return Ok(None);
@@ -16,10 +19,15 @@ pub(super) fn of_elements(ty: &Type, cells: &[(CellId, CellView)]) -> Result<Opt
     if matches!(ty, Type::Set(_) | Type::List(_)) {
         return Ok(Some(shown().map(|(_, expiry)| expiry.map(Timestamp::to_rfc3339)).collect()));
     }
-    let mut members = Map::new();
-    for (path, expiry) in shown().filter_map(|(path, expiry)| Some((path, expiry?))) {
+    // The keys come from the value, whose decimals are spelt as they were written.
+    let (mut members, mut keys) = (Map::new(), parts(ty, value).map_err(unfit)?.step_by(2));
+    for (path, expiry) in shown() {
+        let (key, Some(expiry)) = (keys.next(), expiry) else { continue };
         let name = match ty {
-            Type::Map(key, _) => Some(element_value(key, path).and_then(|value| to_text(key, &value)).map_err(unfit)?),
+            Type::Map(..) => {
+                let text = key.map(|key| key.and_then(|key| to_text(key.ty, key.value.unwrap_or_default())));
+                text.transpose().map_err(unfit)?
+            }
             Type::User(user) => {
                 let position = u16::from_be_bytes(path.try_into().map_err(unfit)?);
                 user.fields.get(usize::from(position)).map(|field| field.name.as_str().to_owned())

@@ -128,7 +128,7 @@ impl Renderer {
                     path.try_into().map_or(0, u16::from_be_bytes) < u16::try_from(user.fields.len()).unwrap_or(u16::MAX)
                 }
                 Some(_) => true,
-                None => self.table.has_dropped(id) || id == kula_schema::ROW_MARKER,
+                None => self.table.has_dropped(id) || id == kula_schema::ROW_MARKER || self.table.keeps_scales_in(id),
             };
         let mut cells =
             delta.statics.as_deref().into_iter().chain(delta.rows.values()).flat_map(|row| row.cells.keys());
@@ -138,7 +138,7 @@ impl Renderer {
     /// The key of a part as events show it. Bytes that do not fit the key's types are shown in hexadecimal.
     fn key_of(&self, key: &PartitionKey, part: &Part) -> Vec<u8> {
         let row = part.start().filter(|_| matches!(part, Part::Row(_)));
-        let keyed = self.keyed(key, row, []).or_else(|_| self.keyed(key, None, []));
+        let keyed = self.keyed(key, row).or_else(|_| self.keyed(key, None));
         keyed.unwrap_or_else(|_| format!("\"0x{}\"", hex(key.as_bytes())).into_bytes())
     }
 
@@ -158,17 +158,22 @@ impl Renderer {
         event.with("reason", why).into_line()
     }
 
-    /// An object with the partition key, the clustering columns of a row if there is one, and further columns.
-    fn keyed<'a>(
+    /// The object that identifies a partition or a row. Its decimals have the fewest digits, because a delete knows no others.
+    fn keyed(&self, key: &PartitionKey, row: Option<&ClusteringKey>) -> Result<Vec<u8>, PresentError> {
+        let of_row = row.map_or(Ok(Vec::new()), |row| clustering_values(&self.clustering, row)).map_err(unfit)?;
+        self.columns_of(key, &of_row, [])
+    }
+
+    /// An object with the partition key, these values of the clustering columns, and further columns.
+    fn columns_of<'a>(
         &self,
         key: &PartitionKey,
-        row: Option<&ClusteringKey>,
+        of_row: &[Vec<u8>],
         more: impl IntoIterator<Item = Member<'a>>,
     ) -> Result<Vec<u8>, PresentError> {
         let of_key = partition_key_values(self.table.partition_key.len(), key).map_err(unfit)?;
-        let of_row = row.map_or(Ok(Vec::new()), |row| clustering_values(&self.clustering, row)).map_err(unfit)?;
         let members =
-            key_members(&self.table.partition_key, &of_key).chain(key_members(&self.table.clustering, &of_row));
+            key_members(&self.table.partition_key, &of_key).chain(key_members(&self.table.clustering, of_row));
         object(members.chain(more.into_iter().map(|Member { name, ty, value }| Member { name, ty, value })))
             .map_err(unfit)
     }
@@ -176,7 +181,7 @@ impl Renderer {
     /// Begins an event about a row, or with `row` None about its partition.
     fn about(&self, op: &str, key: &PartitionKey, row: Option<&ClusteringKey>) -> Result<Object, PresentError> {
         let position = row.filter(|_| !self.clustering.is_empty()).map(position_text);
-        Ok(Object::event(op).with_json("key", &self.keyed(key, row, [])?).with_some("position", position))
+        Ok(Object::event(op).with_json("key", &self.keyed(key, row)?).with_some("position", position))
     }
 
     /// Adds the ends of a range of rows, unless they are those of the partition.

@@ -5,6 +5,7 @@ use crate::machine::{Part, Span};
 use kula_kv::{
     Found, PresentError, Value, present,
     row::{Filled, Member, values},
+    scales::clustering_in,
 };
 use kula_lattice::{Lww, Partition, Row, RowView, Tally};
 use kula_schema::{ColumnKind, TableKind};
@@ -94,9 +95,10 @@ impl Renderer {
             timestamps = timestamps.with_some(name.as_str(), written.map(Timestamp::micros));
             expiries = expiries
                 .with_some(name.as_str(), registers().filter_map(|lww| lww.exp).min().map(Timestamp::to_rfc3339));
-            elements = elements.with_some(name.as_str(), of_elements(column.member().ty, own)?);
+            elements = elements.with_some(name.as_str(), of_elements(column.member(), own)?);
         }
-        let mut event = event.with_json("row", &self.keyed(key, row, filled.iter().map(Filled::member))?);
+        let of_row = row.map_or(Ok(Vec::new()), |row| clustering_in(view, &self.clustering, row)).map_err(unfit)?;
+        let mut event = event.with_json("row", &self.columns_of(key, &of_row, filled.iter().map(Filled::member))?);
         event = with_times(event, newest, last_expiry.filter(|expiry| *expiry != Timestamp::MAX));
         for (name, by_column) in [("timestamps", timestamps), ("expiries", expiries), ("element_expiries", elements)] {
             if !by_column.is_empty() {
@@ -120,7 +122,7 @@ impl Renderer {
             value: text.as_bytes(),
         });
         let members = [Member { name: "value", ty: &Type::BLOB, value: &newest.value }].into_iter().chain(content_type);
-        let event = self.about("upsert", key, None)?.with_json("row", &self.keyed(key, None, members)?);
+        let event = self.about("upsert", key, None)?.with_json("row", &self.columns_of(key, &[], members)?);
         let last_expiry = values.iter().try_fold(Timestamp::MIN, |last, value| Some(last.max(value.expires?)));
         let mut event = with_times(event, Some(newest.written), last_expiry.filter(|_| more == 0));
         if values.len() > 1 || more > 0 {

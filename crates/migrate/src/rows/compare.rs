@@ -55,7 +55,7 @@ pub(super) fn compare_column(column: &Column, source: &[Cell], target: &[Cell]) 
 }
 
 fn has_same_value(ty: &Type, one: &Cell, other: &Cell) -> bool {
-    // Kula returns the keys of a collection by their value, so 1.50 as 1.5.
+    // Before cluster format 6, Kula returns the keys of a collection by their value, so 1.50 as 1.5.
     let is_same_key = |ty, one: &[u8], other: &[u8]| one == other || kula_values::compare(ty, one, other).is_eq();
     let is_same = |ty| {
         one.value == other.value

@@ -10,7 +10,7 @@ use crate::{
     rows::{Column, Reader},
     scan::Source,
 };
-use kula_values::{Native, Type};
+use kula_values::Type;
 use serde::Serialize;
 use std::collections::BTreeMap;
 
@@ -166,13 +166,6 @@ impl Table {
             only_key.collect(),
             "all columns are in the key, so CQL shows no TTL of any row; --row-ttl states one",
         );
-        let is_decimal = |ty: &Type| *ty == Native::Decimal.into();
-        let decimals = shape.key[shape.partition_columns..].iter().filter(|column| is_decimal(&column.ty));
-        let elements = shape
-            .columns
-            .iter()
-            .filter(|column| matches!(&column.ty, Type::Set(key) | Type::Map(key, _) if is_decimal(key)));
-        about(Severity::Differs, decimals.chain(elements).collect(), "a decimal such as 1.50 is returned as 1.5");
         if self.is_compact {
             let what = "it has COMPACT STORAGE, and becomes the ordinary table that CQL shows; an INSERT needs the whole key there";
             findings.push((Severity::Differs, format!("table {}: {what}", self.name)));

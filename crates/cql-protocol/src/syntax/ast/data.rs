@@ -1,6 +1,7 @@
 //! Statements that read and write rows.
 
-use super::{Name, Offset, QualifiedName, Term};
+use super::{Name, Offset, QualifiedName, Term, TermKind};
+use std::borrow::Cow;
 
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Select<'a> {
@@ -32,7 +33,8 @@ pub struct Selector<'a> {
 pub struct Relation<'a> {
     pub left: Left<'a>,
     pub operator: Operator,
-    /// For `IN` a tuple of the values, which may be empty, or a marker. For `IS NOT NULL` null.
+    /// For `IN` and `NOT IN` a tuple of the values, which may be empty, or a marker. For `BETWEEN` a tuple of the two bounds.
+    /// For `IS NOT NULL` null.
     pub right: Term<'a>,
 }
 
@@ -67,6 +69,10 @@ pub enum Operator {
     IsNotNull,
     /// The operator of `expr(..)`.
     Matches,
+    NotIn,
+    NotContains,
+    NotContainsKey,
+    Between,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -191,5 +197,29 @@ impl<'a> Modification<'a> {
             | Modification::Update(Update { table, .. })
             | Modification::Delete(Delete { table, .. }) => table,
         }
+    }
+}
+
+impl Operator {
+    /// Whether the right side is a list of values.
+    pub const fn takes_list(self) -> bool {
+        matches!(self, Operator::In | Operator::NotIn)
+    }
+}
+
+impl<'a> Relation<'a> {
+    /// The same conditions, with `>=` and `<=` for each `BETWEEN`.
+    pub fn without_between<'r>(relations: &'r [Relation<'a>]) -> Cow<'r, [Relation<'a>]> {
+        if relations.iter().all(|relation| relation.operator != Operator::Between) {
+            return Cow::Borrowed(relations);
+        }
+        let plain = |relation: &Relation<'a>| match (relation.operator, &relation.right.kind) {
+            (Operator::Between, TermKind::Tuple(bounds)) => {
+                let bounds = [Operator::GreaterOrEqual, Operator::LessOrEqual].into_iter().zip(bounds.iter().cloned());
+                bounds.map(|(operator, right)| Relation { left: relation.left.clone(), operator, right }).collect()
+            }
+            _ => vec![relation.clone()],
+        };
+        relations.iter().flat_map(plain).collect()
     }
 }

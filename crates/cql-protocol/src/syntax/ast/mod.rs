@@ -14,9 +14,9 @@ pub use data::{
 };
 pub use roles::{Privilege, Resource, RoleCommand, RoleOption, RoleStatement};
 pub use schema::{
-    AlterKeyspace, AlterTable, AlterType, AlterView, ClusteringOrder, ColumnDefinition, CreateIndex, CreateKeyspace,
-    CreateTable, CreateType, CreateView, Describe, Described, Drop, FieldDefinition, IndexPart, IndexTarget,
-    OptionEntry, OptionValue, Rename, TableChange, TableOption, TypeChange,
+    AlterKeyspace, AlterTable, AlterType, AlterView, ClusteringOrder, ColumnDefinition, CopyTable, CreateIndex,
+    CreateKeyspace, CreateTable, CreateType, CreateView, Describe, Described, Drop, FieldDefinition, IndexPart,
+    IndexTarget, OptionEntry, OptionValue, Rename, TableChange, TableOption, TypeChange,
 };
 pub use term::{
     Arithmetic, ArithmeticOperator, Call, Cast, Constant, ConstantKind, Element, Entry, Field, FieldValue, Marker,
@@ -76,6 +76,7 @@ pub enum Statement<'a> {
     /// The keyspace's name stands in `name`.
     DropKeyspace(Drop<'a>),
     CreateTable(CreateTable<'a>),
+    CopyTable(CopyTable<'a>),
     AlterTable(AlterTable<'a>),
     DropTable(Drop<'a>),
     CreateType(CreateType<'a>),

@@ -57,6 +57,16 @@ pub struct CreateTable<'a> {
     pub options: Vec<TableOption<'a>>,
 }
 
+/// `CREATE TABLE name LIKE source`.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct CopyTable<'a> {
+    pub name: QualifiedName<'a>,
+    pub if_not_exists: bool,
+    pub source: QualifiedName<'a>,
+    /// The options that replace those of the source.
+    pub options: Vec<TableOption<'a>>,
+}
+
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct ColumnDefinition<'a> {
     pub name: Name<'a>,

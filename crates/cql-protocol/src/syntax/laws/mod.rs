@@ -168,7 +168,7 @@ fn selected() -> BoxedStrategy<Term<'static>> {
 }
 
 fn relation() -> BoxedStrategy<Relation<'static>> {
-    use Operator::{Contains, ContainsKey, Equal, Greater, GreaterOrEqual, Less, LessOrEqual, Like, NotEqual};
+    use Operator::*;
     let names = || vec(name(), 1..3);
     let left = prop_oneof![
         name().prop_filter("expr( is the index's expression", |name| name.text != "expr").prop_map(Left::Column),
@@ -177,12 +177,24 @@ fn relation() -> BoxedStrategy<Relation<'static>> {
         (name(), value()).prop_map(|(column, key)| Left::Element(column, key)),
     ]
     .boxed();
-    let comparison =
-        select(vec![Equal, NotEqual, Less, LessOrEqual, Greater, GreaterOrEqual, Contains, ContainsKey, Like]);
+    let comparison = select(vec![
+        Equal,
+        NotEqual,
+        Less,
+        LessOrEqual,
+        Greater,
+        GreaterOrEqual,
+        Contains,
+        ContainsKey,
+        Like,
+        NotContains,
+        NotContainsKey,
+    ]);
     let made = |(left, operator, right)| Relation { left, operator, right };
     prop_oneof![
         4 => (left.clone(), comparison, value()).prop_map(made),
-        1 => (left.clone(), Just(Operator::In), vec(value(), 0..3).prop_map(|all| term_of(TermKind::Tuple(all)))).prop_map(made),
+        1 => (left.clone(), Just(Between), vec(value(), 2).prop_map(|both| term_of(TermKind::Tuple(both)))).prop_map(made),
+        1 => (left.clone(), select(vec![In, NotIn]), vec(value(), 0..3).prop_map(|all| term_of(TermKind::Tuple(all)))).prop_map(made),
         1 => (left, Just(Operator::IsNotNull), Just(term_of(TermKind::Null))).prop_map(made),
         1 => (qualified_name().prop_map(Left::Index), Just(Operator::Matches), value()).prop_map(made),
     ]

@@ -183,12 +183,19 @@ impl<'a> Parser<'a> {
         let right = match operator {
             Operator::IsNotNull => Term { at, kind: TermKind::Null },
             // A marker stands for all values.
-            Operator::In if self.eat(Symbol::LeftParenthesis) => {
+            Operator::In | Operator::NotIn if self.eat(Symbol::LeftParenthesis) => {
                 let values = self.terms_until(Symbol::RightParenthesis, Columns::None)?;
                 Term { at, kind: TermKind::Tuple(values) }
             }
-            Operator::In if !matches!(self.current.kind, TokenKind::Symbol(Symbol::Question | Symbol::Colon)) => {
+            Operator::In | Operator::NotIn
+                if !matches!(self.current.kind, TokenKind::Symbol(Symbol::Question | Symbol::Colon)) =>
+            {
                 return self.expected(Expected::Thing("a bind marker"));
+            }
+            Operator::Between => {
+                let low = self.value()?;
+                self.expect_keyword(Keyword::And)?;
+                Term { at, kind: TermKind::Tuple(vec![low, self.value()?]) }
             }
             _ => self.value()?,
         };
@@ -218,6 +225,17 @@ impl<'a> Parser<'a> {
         }
         if self.eat_keyword(Keyword::Like) {
             return Ok(Operator::Like);
+        }
+        if self.eat_word("BETWEEN") {
+            return Ok(Operator::Between);
+        }
+        if self.is_keyword(Keyword::Not) {
+            self.advance();
+            if self.eat_keyword(Keyword::In) {
+                return Ok(Operator::NotIn);
+            }
+            self.expect_keyword(Keyword::Contains)?;
+            return Ok(if self.eat_keyword(Keyword::Key) { Operator::NotContainsKey } else { Operator::NotContains });
         }
         if self.eat_keywords(&[Keyword::Is, Keyword::Not, Keyword::Null])? {
             return Ok(Operator::IsNotNull);
@@ -387,6 +405,8 @@ impl<'a> Parser<'a> {
             let is_comparison = match parser.current.kind {
                 TokenKind::Keyword(Keyword::Contains) => matches!(left, Left::Column(_)),
                 TokenKind::Keyword(keyword) => keyword == Keyword::In,
+                // As in Cassandra 6, `BETWEEN` stands only after `WHERE`.
+                TokenKind::Name => false,
                 _ => true,
             };
             if is_comparison { parser.compared(left) } else { parser.expected(Expected::Thing("a comparison or IN")) }
@@ -422,6 +442,7 @@ impl<'a> Parser<'a> {
 
     pub(super) fn batch(&mut self) -> Parse<Batch<'a>> {
         self.expect_keyword(Keyword::Begin)?;
+        self.refuse_word("TRANSACTION", "transactions")?;
         let kind = if self.eat_keyword(Keyword::Unlogged) {
             BatchKind::Unlogged
         } else if self.eat_keyword(Keyword::Counter) {

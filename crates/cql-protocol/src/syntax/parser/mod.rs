@@ -192,12 +192,21 @@ impl<'a> Parser<'a> {
 
     /// Takes a word that is no keyword of Cassandra, so that it stays a name everywhere else.
     fn eat_word(&mut self, word: &'static str) -> bool {
-        let is_there = self.current.kind == TokenKind::Name
-            && self.text[self.current.start..self.current.end].eq_ignore_ascii_case(word);
+        let is_there = self.is_word(word);
         if is_there {
             self.advance();
         }
         is_there
+    }
+
+    fn is_word(&self, word: &str) -> bool {
+        self.current.kind == TokenKind::Name
+            && self.text[self.current.start..self.current.end].eq_ignore_ascii_case(word)
+    }
+
+    /// Ends the statement at the first word of a feature of Cassandra 6 that Kula lacks.
+    fn refuse_word(&self, word: &str, feature: &'static str) -> Parse<()> {
+        if self.is_word(word) { self.problem(self.at(), Problem::NotThere { feature }) } else { Ok(()) }
     }
 
     fn expect_word(&mut self, word: &'static str) -> Parse<()> {

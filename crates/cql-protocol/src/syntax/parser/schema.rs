@@ -4,10 +4,10 @@ use super::{Parse, Parser, is_name};
 use crate::syntax::{
     ast::{
         AlterKeyspace, AlterTable, AlterType, Call, ClusteringOrder, ColumnDefinition, Constant, ConstantKind,
-        CreateKeyspace, CreateTable, CreateType, Describe, Described, FieldDefinition, Name, OptionEntry, OptionValue,
-        QualifiedName, Rename, TableChange, TableOption, Term, TermKind, TypeChange,
+        CopyTable, CreateKeyspace, CreateTable, CreateType, Describe, Described, FieldDefinition, Name, OptionEntry,
+        OptionValue, QualifiedName, Rename, Statement, TableChange, TableOption, Term, TermKind, TypeChange,
     },
-    error::Expected,
+    error::{Expected, Problem},
     keyword::Keyword,
     token::{Symbol, TokenKind},
 };
@@ -63,12 +63,20 @@ impl<'a> Parser<'a> {
         Ok(entries)
     }
 
-    pub(super) fn create_table(&mut self) -> Parse<CreateTable<'a>> {
+    pub(super) fn create_table(&mut self) -> Parse<Statement<'a>> {
         self.advance();
         self.advance();
         let if_not_exists = self.if_not_exists()?;
+        let name = self.qualified_name("a table")?;
+        if self.is_keyword(Keyword::Like) {
+            self.advance();
+            let source = self.qualified_name("a table")?;
+            let options =
+                if self.eat_keyword(Keyword::With) { self.conjunction(Self::copy_option)? } else { Vec::new() };
+            return Ok(Statement::CopyTable(CopyTable { name, if_not_exists, source, options }));
+        }
         let mut table = CreateTable {
-            name: self.qualified_name("a table")?,
+            name,
             if_not_exists,
             columns: Vec::new(),
             partition_key: Vec::new(),
@@ -89,7 +97,23 @@ impl<'a> Parser<'a> {
         if self.eat_keyword(Keyword::With) {
             self.conjunction(|parser| parser.table_option(&mut table))?;
         }
-        Ok(table)
+        Ok(Statement::CreateTable(table))
+    }
+
+    fn copy_option(&mut self) -> Parse<TableOption<'a>> {
+        self.refuse_word("INDEXES", "copies of a table's indexes")?;
+        self.refuse_word("COMMENTS", "comments by COMMENT ON")?;
+        self.refuse_word("SECURITY", "security labels")?;
+        self.option()
+    }
+
+    /// Ends the statement at `CHECK` or `NOT NULL` behind a column.
+    fn refuse_constraint(&self) -> Parse<()> {
+        const CONSTRAINTS: &str = "constraints of columns";
+        if self.is_keyword(Keyword::Not) && self.next.kind == TokenKind::Keyword(Keyword::Null) {
+            return self.problem(self.at(), Problem::NotThere { feature: CONSTRAINTS });
+        }
+        self.refuse_word("CHECK", CONSTRAINTS)
     }
 
     fn column_or_key(&mut self, table: &mut CreateTable<'a>) -> Parse<()> {
@@ -108,7 +132,7 @@ impl<'a> Parser<'a> {
     /// `PRIMARY KEY`, which may stand there once.
     fn eat_first_key(&mut self, table: &CreateTable<'a>) -> Parse<bool> {
         if self.is_keyword(Keyword::Primary) && !table.partition_key.is_empty() {
-            return self.expected(Expected::Thing("no second primary key"));
+            return self.problem(self.at(), Problem::SecondPrimaryKey);
         }
         self.eat_keywords(&[Keyword::Primary, Keyword::Key])
     }
@@ -133,6 +157,7 @@ impl<'a> Parser<'a> {
         let ty = self.ty()?;
         let is_static = self.eat_keyword(Keyword::Static);
         let mask = if self.is_keyword(Keyword::Masked) { Some(self.mask()?) } else { None };
+        self.refuse_constraint()?;
         Ok(ColumnDefinition { name, ty, is_static, mask })
     }
 
@@ -225,7 +250,10 @@ impl<'a> Parser<'a> {
         if !if_exists && self.eat_keyword(Keyword::Type) {
             return Ok(TableChange::Type { column, ty: self.ty()? });
         }
-        if self.eat_keywords(&[Keyword::Drop, Keyword::Masked])? {
+        let is_drop = self.eat_keyword(Keyword::Drop);
+        self.refuse_constraint()?;
+        if is_drop {
+            self.expect_keyword(Keyword::Masked)?;
             return Ok(TableChange::Mask { if_exists, column, mask: None });
         }
         Ok(TableChange::Mask { if_exists, column, mask: Some(self.mask()?) })

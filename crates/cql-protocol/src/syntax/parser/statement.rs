@@ -25,7 +25,13 @@ impl<'a> Parser<'a> {
     }
 
     pub(super) fn statement(&mut self) -> Parse<Statement<'a>> {
-        let TokenKind::Keyword(keyword) = self.current.kind else { return self.expected(Expected::Statement) };
+        let TokenKind::Keyword(keyword) = self.current.kind else {
+            if self.next.kind == TokenKind::Keyword(Keyword::On) {
+                self.refuse_word("COMMENT", "comments by COMMENT ON")?;
+            }
+            self.refuse_word("SECURITY", "security labels")?;
+            return self.expected(Expected::Statement);
+        };
         Ok(match keyword {
             Keyword::Select => return self.select().map(Statement::Select),
             Keyword::Insert | Keyword::Update | Keyword::Delete => {
@@ -57,9 +63,7 @@ impl<'a> Parser<'a> {
             TokenKind::Keyword(Keyword::Keyspace | Keyword::Schema) => {
                 Ok(Statement::CreateKeyspace(self.create_keyspace()?))
             }
-            TokenKind::Keyword(Keyword::Table | Keyword::ColumnFamily) => {
-                Ok(Statement::CreateTable(self.create_table()?))
-            }
+            TokenKind::Keyword(Keyword::Table | Keyword::ColumnFamily) => self.create_table(),
             TokenKind::Keyword(Keyword::Type) => Ok(Statement::CreateType(self.create_type()?)),
             TokenKind::Keyword(Keyword::Custom | Keyword::Index) => Ok(Statement::CreateIndex(self.create_index()?)),
             TokenKind::Keyword(Keyword::Materialized) => Ok(Statement::CreateView(self.create_view()?.into())),

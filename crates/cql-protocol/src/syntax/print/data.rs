@@ -3,7 +3,7 @@
 use super::{If, Joined, clause};
 use crate::syntax::ast::{
     Assignment, Batch, BatchKind, Change, Condition, Delete, Insert, InsertValues, Left, Modification, Operator,
-    Ordering, Relation, Select, Selector, Target, Update, Using,
+    Ordering, Relation, Select, Selector, Target, TermKind, Update, Using,
 };
 use std::fmt::{self, Display, Formatter};
 
@@ -53,6 +53,13 @@ impl Display for Relation<'_> {
             Operator::Contains => "CONTAINS",
             Operator::ContainsKey => "CONTAINS KEY",
             Operator::Like => "LIKE",
+            Operator::NotIn => "NOT IN",
+            Operator::NotContains => "NOT CONTAINS",
+            Operator::NotContainsKey => "NOT CONTAINS KEY",
+            Operator::Between if let TermKind::Tuple(bounds) = &self.right.kind => {
+                return write!(f, "{} BETWEEN {}", self.left, Joined(bounds, " AND "));
+            }
+            Operator::Between => "BETWEEN",
             Operator::IsNotNull => return write!(f, "{} IS NOT NULL", self.left),
             Operator::Matches => return write!(f, "expr({}, {})", self.left, self.right),
         };

@@ -47,6 +47,16 @@ impl Display for Statement<'_> {
             Statement::AlterKeyspace(alter) => alter.fmt(f),
             Statement::DropKeyspace(drop) => write!(f, "DROP KEYSPACE {drop}"),
             Statement::CreateTable(create) => create.fmt(f),
+            Statement::CopyTable(copy) => {
+                write!(
+                    f,
+                    "CREATE TABLE {}{} LIKE {}",
+                    If(copy.if_not_exists, "IF NOT EXISTS "),
+                    copy.name,
+                    copy.source
+                )?;
+                clause(f, "WITH", &copy.options, " AND ")
+            }
             Statement::AlterTable(alter) => alter.fmt(f),
             Statement::DropTable(drop) => write!(f, "DROP TABLE {drop}"),
             Statement::CreateType(create) => create.fmt(f),

@@ -87,6 +87,7 @@ fn of_string(ty: &Type, text: &str, room: &mut Room) -> Result<Vec<u8>, Problem>
     room.take(text.len())?;
     let read = match ty.thawed() {
         Type::Native(Native::Blob) if !text.starts_with("0x") => return Err("a blob begins with 0x".into()),
+        Type::Native(Native::Varint) if text.is_empty() => return Err("an empty text is no varint".into()),
         Type::Native(Native::Time) if text.parse::<u64>().is_ok() => {
             from_text(&Native::Bigint.into(), text).and_then(|nanos| check(ty, &nanos).map(|()| nanos))
         }
@@ -94,6 +95,7 @@ fn of_string(ty: &Type, text: &str, room: &mut Room) -> Result<Vec<u8>, Problem>
             from_text(ty, &address.to_canonical().to_string())
         }
         Type::Native(Native::Date) if let Some(stored) = far_date(text) => Ok(stored.to_be_bytes().into()),
+        Type::Native(Native::Timestamp) => from_text(ty, &crate::function::with_whole_year(text)),
         Type::Native(_) => from_text(ty, text),
         _ => return of_other(ty, text.trim_start(), room),
     };

@@ -62,3 +62,10 @@ fn indexes_groups_and_json_give_the_recorded_results() {
     let output = transcript(Store::new(&schema), script);
     insta::assert_snapshot!("indexes", output);
 }
+
+#[test]
+fn decimals_have_the_digits_with_which_they_were_written() {
+    let script = include_str!("../../../testdata/scales.txt");
+    let schema: Vec<&str> = script.lines().filter(|line| line.starts_with("CREATE")).collect();
+    insta::assert_snapshot!("scales", transcript(Store::new(&schema), script));
+}

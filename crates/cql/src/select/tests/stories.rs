@@ -71,6 +71,35 @@ fn a_row_that_had_values_only_in_a_dropped_column_is_gone_and_counts_towards_no_
 }
 
 #[test]
+fn the_operators_of_cassandra_6_read_the_same_slices_as_the_earlier_ones() {
+    let store = shop(6);
+    let read = |items: &str| {
+        let rows = store.select(&format!("SELECT item FROM orders WHERE customer = 'ada' AND at = 0 AND {items}"));
+        let slices = store.reads.take().into_iter().flat_map(|read| match read {
+            Read::Rows(selection) => selection.slices,
+            other => panic!("{other:?}"),
+        });
+        (rows, Vec::from_iter(slices))
+    };
+    assert_eq!(read("item BETWEEN 2 AND 4"), read("item >= 2 AND item <= 4"));
+    let [before, between, after] = ["item < 2", "item > 2 AND item < 5", "item > 5"].map(read);
+    let joined = ([before.0, between.0, after.0].concat(), [before.1, between.1, after.1].concat());
+    assert_eq!(read("item NOT IN (5, 2)"), joined);
+}
+
+#[test]
+fn the_marker_of_one_column_in_brackets_is_a_tuple() {
+    let store = shop(3);
+    let plan = store.plan("SELECT item FROM orders WHERE customer = 'ada' AND at = 0 AND (item) > ?").unwrap();
+    assert_eq!(
+        Vec::from_iter(plan.markers.iter().map(|it| format!("{} {}", it.name, it.ty))),
+        ["(item) frozen<tuple<int>>"]
+    );
+    let two = Datum::Value(Bytes::from_static(&[0, 0, 0, 4, 0, 0, 0, 2]));
+    assert_eq!(store.page(&plan, &[two], None, None).unwrap().rows, [[Some(3_i32.to_be_bytes().to_vec())]]);
+}
+
+#[test]
 fn an_unset_limit_is_none_and_a_null_one_is_refused() {
     let store = shop(3);
     let plan = store.plan("SELECT item FROM orders WHERE customer = ? LIMIT ?").unwrap();

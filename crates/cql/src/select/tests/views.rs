@@ -15,7 +15,16 @@ const KEYS: [(&[&str], &[&str]); 7] = [
     (&["c", "k", "v"], &[]),
     (&["c"], &["v", "k"]),
 ];
-const FILTERS: [&str; 6] = ["c IS NOT NULL", "c IS NOT NULL", "c > 1", "c IN (0, 3)", "(c) <= (2)", "c = 1 AND k < 3"];
+const FILTERS: [&str; 8] = [
+    "c NOT IN (1, 2)",
+    "c BETWEEN 1 AND 2 AND k != 0",
+    "c IS NOT NULL",
+    "c IS NOT NULL",
+    "c > 1",
+    "c IN (0, 3)",
+    "(c) <= (2)",
+    "c = 1 AND k < 3",
+];
 
 fn write() -> impl Strategy<Value = String> {
     (0..4, 0..4, 0..4, 0..12).prop_map(|(k, c, value, kind)| match kind {
@@ -46,6 +55,7 @@ fn query((key, clustering): (&[&str], &[&str]), dice: &[usize]) -> String {
             format!("<= {one}"),
             format!("IN ({one}, {other})"),
             format!(">= {one} AND {first} < {other}"),
+            format!("NOT IN ({one}, {other})"),
         ];
         relations.extend(tests.get(dice[7] % 7).map(|test| format!("{first} {test}")));
     }
