@@ -6,7 +6,7 @@ from dataclasses import replace
 from decimal import Decimal
 from math import isclose, isnan
 
-from listed import LISTED, line_of
+from listed import BY_CHANCE, INNER_QUOTIENT, LISTED, line_of
 from protocol import UNSET, elements, list_of, sized
 
 DECIMAL, DOUBLE, FLOAT, VARINT, TIMEUUID, DATE = "0x6", "0x7", "0x8", "0xe", "0xf", "0x11"
@@ -204,8 +204,26 @@ def listings(statement, kula, cassandra):
 def argument_markers(statement, kula, cassandra):
     if len(kula.markers) == len(cassandra.markers):
         pairs = zip(kula.markers, cassandra.markers)
-        is_inner = re.compile(r"arg\d\(system\.(cast_as|_)|key\(\w+\.\w+\)").match
+        is_operand = re.search(r"(?i)[-+/]\s*(/\* \*/ )?abs\(\?|abs\(\?\)\s*[-+/]", statement.text)
+        is_inner = re.compile(r"arg\d\(system\.(cast_as|_" + "|abs" * bool(is_operand) + r")|key\(\w+\.\w+\)").match
         kula = replace(kula, markers=[theirs if is_inner(theirs[0]) else ours for ours, theirs in pairs])
+    return kula, cassandra
+
+
+def markers_of_six(_, kula, cassandra):
+    if len(kula.markers) == len(cassandra.markers):
+        def renamed(name, other):
+            is_of_tuple = re.fullmatch(rf"\(.*\b{re.escape(name)}\b.*\)\[\d\]", other)
+            return other if is_of_tuple or name == f"value({other.partition('[')[0]})" else name
+
+        pairs = zip(kula.markers, cassandra.markers)
+        kula = replace(kula, markers=[(renamed(name, other), type) for (name, type), (other, _) in pairs])
+    return kula, cassandra
+
+
+def inner_quotients(statement, kula, cassandra):
+    if statement.text.startswith(BY_CHANCE) and len(kula.rows) == len(cassandra.rows):
+        kula = replace(kula, columns=cassandra.columns, rows=cassandra.rows)
     return kula, cassandra
 
 
@@ -251,12 +269,6 @@ def keyspace_of_request(statement, kula, cassandra):
     if statement.text.startswith("DESC") and statement.keyspace and kula.rows and cassandra.rows:
         if kula.rows[0][0] == statement.keyspace.encode() != cassandra.rows[0][0]:
             kula = replace(kula, rows=cassandra.rows)
-    return kula, cassandra
-
-
-def empty_view_key(statement, kula, cassandra):
-    if statement.text == "SELECT * FROM w_text":
-        cassandra = replace(cassandra, rows=[row for row in cassandra.rows if row[0] != b""])
     return kula, cassandra
 
 
@@ -341,6 +353,8 @@ RULES = {
     "a hint of a tuple in a column's name": of_names(has_tuple_hint),
     "an unset marker in a selection": unset_selectors,
     "a marker in a cast or beside an operator": argument_markers,
+    INNER_QUOTIENT: inner_quotients,
+    "the name of a marker in a tuple of columns": markers_of_six,
     "trailing zeros": of_values(has_other_zeros),
     "a selected map with equal keys": of_values(has_wrong_count),
     "`DESCRIBE` in a request with its own keyspace": keyspace_of_request,
@@ -361,7 +375,6 @@ RULES = {
     "the last digits of a similarity": of_values(has_other_rounding),
     "the spelling of `toJson`": json_spelling,
     "a `decimal` in JSON": json_decimals,
-    "a row whose partition key in a view is empty": empty_view_key,
     "the constants of a view's filter": view_constants,
     "the row that a failed condition returns": masked_conditions,
     "a tuple or user type as an argument in `column_masks`": mask_literals,

@@ -126,11 +126,8 @@ REFUSED = [
     refused("a position in a list that its statement has shortened", "no element at", r"= (\w+) - .*, \1\["),
     refused("`min` and `max` of durations", r"(min|max)\(.*duration.*\) does not exist"),
     refused("a duration or a counter within", "cannot stand within a (set|vector)|vector<duration, 2> have no order"),
-    Listed("a part of a slice", (SYNTAX,), (None,), "is no cell", "", r"\.\.\]\[\d\]\)"),
-    refused("only static columns within braces", "only static columns are shown", r"\{\w: z\}"),
     refused("a write at `SERIAL`", "are no consistency of a write"),
     Listed("a condition whose level cannot be met", (UNAVAILABLE,), (None,), holds=is_not_applied),
-    Listed("`SimpleStrategy` without a replication factor", (CONFIG,), (None,), "SimpleStrategy takes"),
     refused("`IF NOT EXISTS` with a wrong index", "an index is on one column", "IF NOT EXISTS al_w"),
     Listed("`IF NOT EXISTS` with a wrong index", (CONFIG,), (None,), "no custom index", "", "IF NOT EXISTS al_w"),
     refused(SYSTEM, "can only be read", "^UPDATE system_schema"),
@@ -156,15 +153,19 @@ REFUSED = [
     Listed("applications must prepare their statements again", (OTHER_ID,), (None,), "other types"),
 ]
 
+BY_CHANCE = "/* with a quotient of any type */ "
+INNER_QUOTIENT = "a quotient within a sum or product"
 UNTYPED = "a term whose type Cassandra cannot infer"
 HINT = "a hint of another type with the same bytes"
 DESCENDING = "`CONTAINS`, `cast` and collection functions on a descending column"
 LEVEL = "a level that Cassandra does not support for a statement"
+SIX = "the additions of Cassandra 6"
 ACCEPTED = [
     taken(UNTYPED, INVALID, "Cannot infer type|Ambiguous (call|'.' op)|none of its type signatures.*cast_as_"),
     taken(UNTYPED, INVALID, "cannot be passed as argument 0 of function system.count|cannot be cast to varchar"),
     taken(UNTYPED, INVALID, "cannot assign result of function system.map_"),
     taken(UNTYPED, INVALID, "Invalid tuple lit", r"[=<>] \(|IN \(\(|VALUES .*[ (]\("),
+    taken(INNER_QUOTIENT, FUNCTION, "by zero", re.escape(BY_CHANCE)),
     taken(HINT, INVALID, r"Cannot assign value \("),
     taken(HINT, INVALID, "Invalid .* constant", r"a_(blob|bigint|varint) = \([a-z]"),
     taken("a marker within a collection literal", INVALID, "not supported inside collection literals"),
@@ -184,7 +185,9 @@ ACCEPTED = [
     Listed("a small integer as a timestamp", (None,), (INVALID, FUNCTION), "", "timestamp value, but got a Int"),
     taken(DESCENDING, INVALID, r"(argument|non-(collection|map) column) c\d"),
     taken(DESCENDING, INVALID, "system.cast_as|be cast to blob", r"cast\(c\d"),
-    taken("`LIKE 'prefix%'`", INVALID, "LIKE restriction", r"LIKE '[^%']+%'"),
+    taken(SIX, INVALID, "LIKE restriction|Unsupported \"!=\" relation|Unknown function '(octet_)?length'"),
+    Listed(SIX, (None, INVALID), (SYNTAX,), text=" (BETWEEN|NOT IN|NOT CONTAINS) "),
+    taken("`!=` and `NOT IN` on a duration", INVALID, "not supported on .*duration", "!=|NOT IN"),
     taken("a filter by bounds of several columns", INVALID, "Multi-column slice restrictions cannot be used"),
     taken("a filter beside an index on a part of the key", READ_FAILURE, "", "FROM legacy .* ALLOW FILTERING"),
     taken("`ORDER BY` beside a range of an indexed", INVALID, "ORDER BY with 2ndary", r" [<>]=? .* ALLOW FILTERING"),
@@ -233,7 +236,7 @@ OTHER_CODES = [
     Listed(FORM, (INVALID,), (SYNTAX,), "", "no viable alternative", r"\((a, b|c, d)\) (IN \(|>?= )[^(]"),
     Listed(FORM, (INVALID,), (SYNTAX,), "", "no viable alternative", r"\(c, d\) (IN \(|>= )\(tuple"),
     Listed(FORM, (INVALID,), (SYNTAX,), "is no type of CQL|is a type of CQL|can be frozen|by a Java class"),
-    Listed(DEFINITION, (SYNTAX,), (INVALID,), "no second primary key|found `-`", "", "^CREATE "),
+    Listed(DEFINITION, (SYNTAX,), (INVALID,), "found `-`", "", "^CREATE "),
     Listed(DEFINITION, (CONFIG,), (INVALID,), 'a keyspace needs one|not "LocalStrategy"|no custom index .legacy_local'),
     Listed(DEFINITION, (INVALID,), (CONFIG,), "a name in quotes is made of|is a counter, and the others are not"),
     Listed("a permission that does not apply", (INVALID,), (SYNTAX,), "does not apply to|are not in Kula yet", "",

@@ -18,7 +18,7 @@ from intended import BY_INDEX, LINES, intended
 from listed import OUTCOME_UNKNOWN, undocumented
 from protocol import Connection, Server, elements, list_of
 from statements import TTL_STEP_SECONDS, Statement, Table
-from topics import TOPICS, topic_of
+from topics import FIXED, TOPICS, topic_of
 from values import NATIVES, NUMBERS, USER_TYPE
 
 STATEMENTS_PER_TABLE = 250
@@ -28,6 +28,7 @@ TABLES_AT_ONCE = 8
 TABLES_PER_KEYSPACE = 32
 # Tables of the fixed forms that have an SAI, each with its copy without indexes.
 TWINS = {"sai": "plain", "ranged": "ranged_twin"}
+FAMILIES = list(dict.fromkeys([*TOPICS, *FIXED, *scripts.NAMES]))
 KEYSPACE = "CREATE KEYSPACE differential WITH replication = {'class': 'SimpleStrategy', 'replication_factor': %d}"
 
 
@@ -66,10 +67,10 @@ def note_forgiven(reason, statement, kula, cassandra):
     logging.info("%s\n  %s\n%s\n", reason, statement, report(kula, cassandra))
 
 
-def run_table(addresses, seed, transcripts):
+def run_table(addresses, seed, arguments):
     """Runs the statements of one seed, until the tables of the two servers may differ. Returns a count of outcomes."""
     table = Table(Random(seed), f"t{seed}")
-    topic = TOPICS[topic_of(seed)](table)
+    topic = TOPICS[topic_of(seed, arguments.only)](table)
     definitions = topic.definitions()
     definition = "; ".join(definitions) + ";" + f" -- protocol {topic.protocol}" * (topic.protocol != 4)
     tally, transcript = Counter(), [definition]
@@ -103,7 +104,7 @@ def run_table(addresses, seed, transcripts):
             note_forgiven(reason, statement, kula, cassandra)
         else:
             print(f"seed {seed}: {definition}\n  {transcript[-1]}\n{report(kula, cassandra)}\n\n", end="", flush=True)
-            (transcripts / f"{seed}.cql").write_text("\n".join(transcript) + "\n", encoding="utf-8")
+            (arguments.transcripts / f"{seed}.cql").write_text("\n".join(transcript) + "\n", encoding="utf-8")
         is_read = statement.text.startswith(("SELECT", "DESCRIBE"))
         is_run_by_one = (kula.error is None) != (cassandra.error is None) or cassandra.error in OUTCOME_UNKNOWN
         if is_run_by_one and not is_read or not reason and statement.text == f"SELECT * FROM {table.name}":
@@ -119,7 +120,7 @@ def run_forms(addresses, families):
         renew_keyspace(addresses)
         if name == "plain":
             return run_trials(addresses, chain([(forms.definition(samples),)], forms.trials(samples)))
-        return run_trials(addresses, TOPICS[name].trials() if name in TOPICS else scripts.trials(name))
+        return run_trials(addresses, scripts.trials(name) if name in scripts.NAMES else (TOPICS | FIXED)[name].trials())
 
     return sum(map(run_family, families), Counter())
 
@@ -185,7 +186,7 @@ def main():
     parser.add_argument("--seed", type=int, required=True)
     parser.add_argument("--statements", type=int, required=True)
     parser.add_argument("--transcripts", type=Path, required=True)
-    parser.add_argument("--only", nargs="+", choices=[*TOPICS, *scripts.NAMES], help="topics with their seeds, and scripts")
+    parser.add_argument("--only", nargs="+", choices=FAMILIES, help="topics with their seeds, and scripts")
     parser.add_argument("--certs", metavar="FOLDER", help="of a Kula with roles")
     parser.add_argument("--login", metavar="ROLE:PASSWORD", help="of a superuser of Cassandra")
     parser.add_argument("--no-forms", action="store_true", help="leave out the fixed forms")
@@ -197,7 +198,7 @@ def main():
     logging.basicConfig(filename=log, filemode="w", encoding="utf-8", level=logging.INFO, format="%(message)s")
     addresses = Server(arguments.kula, certs=arguments.certs), Server(arguments.beside, arguments.login)
     if not arguments.only:
-        arguments.only = [*TOPICS, *scripts.NAMES]
+        arguments.only = [name for name in FAMILIES if name != "six"]
         if not (arguments.certs and arguments.login):
             arguments.only = [name for name in arguments.only if name not in ("masks", "roles")]
             print("scripts/masks.cql and scripts/roles.cql are left out: they need --certs and --login")
@@ -207,10 +208,10 @@ def main():
         # Some tables end early, so further seeds make up for their statements.
         while tally.total() < arguments.statements and TOPICS.keys() & arguments.only:
             missing = ceil((arguments.statements - tally.total()) / STATEMENTS_PER_TABLE)
-            wanted = (seed for seed in counting(next_seed) if topic_of(seed) in arguments.only)
+            wanted = (seed for seed in counting(next_seed) if topic_of(seed, arguments.only) in arguments.only)
             seeds = list(islice(wanted, min(missing, TABLES_PER_KEYSPACE)))
             renew_keyspace(addresses)
-            tally = sum(pool.map(lambda seed: run_table(addresses, seed, arguments.transcripts), seeds), tally)
+            tally = sum(pool.map(lambda seed: run_table(addresses, seed, arguments), seeds), tally)
             next_seed = seeds[-1] + 1
     print(f"{tally.total()} statements, seeds {arguments.seed} to {next_seed - 1}, and {of_forms.total()} fixed forms")
     tally += of_forms

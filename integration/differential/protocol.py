@@ -18,6 +18,19 @@ OVERFULL = 0xFFFF  # no code of the protocol: a page with more rows than were as
 OTHER_ID = 0xFFFE  # nor is this: a statement was prepared again and got another id, at which drivers give it up
 ROWS, PREPARED, SCHEMA_CHANGE = 2, 4, 5
 UNSET = "unset"
+FITTING = "fitting"  # the value of `FITTING_VALUES` for the type that the server gives the marker
+SIZES = {0x2: 8, 0x5: 8, 0x6: 5, 0x9: 4, 0xE: 1, 0x13: 2, 0x14: 1}
+# By the code of the type: 3, a text, a time in January 2024, or two days.
+FITTING_VALUES = {
+    **{f"{code:#x}": (3).to_bytes(size, "big") for code, size in SIZES.items()},
+    **dict.fromkeys(["0x1", "0x3", "0xd"], b"m"),
+    **dict.fromkeys(["0xf", "LegacyTimeUUIDType"], bytes.fromhex("00000001b9bb11eeb345feff819cdc9f")),
+    **dict.fromkeys(["0x11", "SimpleDateType"], (2**31 + 19_750).to_bytes(4, "big")),
+    **dict.fromkeys(["0x15", "DurationType"], b"\0\4\0"),
+    "0x7": struct.pack(">d", 3),
+    "0x8": struct.pack(">f", 3),
+    "0xb": (19_750 * 86_400_000).to_bytes(8, "big"),
+}
 PAGES_MAX = 10_000
 PREPARE_ATTEMPTS = 20
 
@@ -188,6 +201,12 @@ class Connection:
     def run(self, text, values=(), timestamp=None, page_rows=None, level="QUORUM", serial=None, way=None, names=(), keyspace=None, shape=None):
         """Runs a statement to its last page. `way` is one of `statements.WAYS`; without it, values mean `prepared`."""
         answer, options = Answer(), Options(self.version, level, serial, timestamp, keyspace, page_rows, bool(names))
+        if FITTING in values:
+            try:
+                self.prepare(prepared := Answer(), text, keyspace)
+            except Refused as refusal:
+                return Answer(*refusal.args)
+            values = [FITTING_VALUES[type] for _, type in prepared.markers]
         values = [short_text(name) * bool(name) + sized(value) for name, value in zip_longest(names, values, fillvalue="")]
         way = way or ("prepared" if values else "simple")
         try:

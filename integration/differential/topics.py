@@ -6,13 +6,16 @@ from typing import Any
 
 import conditions
 from crossed import Crossed
+from enumerated import Enumerated
 from groups import Groups
 from indexes import Indexes
 from json_forms import Json
+from six import Six
 from terms import Terms
 from topic import Topic
 from user_types import UserTypes
 from vectors import Vectors
+from written import Written
 
 
 class Conditions(Topic):
@@ -40,11 +43,17 @@ TOPICS: dict[str, type[Topic]] = {
     "protocol5": Protocol5,
     "terms": Terms,
     "crossed": Crossed,
+    "six": Six,
 }
+# Topics that have fixed forms and no seeds.
+FIXED: dict[str, type[Topic]] = {"enumerated": Enumerated, "written": Written}
 EVEN_SEEDS = "conditions", "plain", "conditions", "terms", "crossed", "terms", "conditions", "protocol5"
 ODD_SEEDS = "indexes", "json", "groups", "indexes", "types", "vectors", "indexes", "protocol3"
 
 
-def topic_of(seed: int) -> str:
+def topic_of(seed: int, chosen: list[str]) -> str:
+    """Cassandra 6 is an oracle for its additions alone, so these have all seeds of their run."""
+    if "six" in chosen:
+        return "six"
     names = ODD_SEEDS if seed % 2 else EVEN_SEEDS
     return names[seed // 2 % len(names)]

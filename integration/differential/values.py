@@ -51,6 +51,7 @@ TIMEUUIDS = (
     "00000001-29bb-11e5-b345-feff819cdc9f",
 )
 DECIMALS = ("-2.5", 1, -25), ("0", 0, 0), ("0.001", 3, 1), ("1.5", 1, 15), ("7", 0, 7), ("1e3", -3, 1)
+DECIMALS += ("1999.90", 2, 199_990), ("2500", 0, 2500)
 
 # Few values a type, so that statements meet each other's rows. Each list is in the type's order.
 NATIVES = {

@@ -29,3 +29,16 @@ DROP KEYSPACE IF EXISTS differential_copies
 CREATE KEYSPACE differential_copies WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}
 ALTER KEYSPACE differential_copies WITH replication = {'class': 'SimpleStrategy', 'replication_factor': «'3/1'|2»}
 DROP KEYSPACE differential_copies
+-- Refusals that had one cause each.
+CREATE TYPE address (street text, no int) ;; CREATE TABLE homes (k int, c int, at timestamp, n varint, l list<frozen<address>>, f frozen<address>, PRIMARY KEY (k, c))
+INSERT INTO homes (k, c, at) VALUES (§, 1, '«2024-1-5|2024-01-5|2024-1-05|24-1-5»«| 03:04:05| 3:4:5|T3:4| 3:04:5.6Z| 3:4+0100| 3:4:5 UTC| 3»') ;; SELECT at FROM homes WHERE k = §
+INSERT INTO homes (k, c, «l) VALUES (§, 1, [('Main', 7)]|l) VALUES (§, 1, [('Main')]|l) VALUES (§, 1, [(null, 1 + 2)]|l) VALUES (§, 1, [('Main', 7, 1)]|l) VALUES (§, 1, [(7, 'Main')]|f) VALUES (§, 1, ('Main', 7)») ;; SELECT to_json(l), f.no FROM homes WHERE k = §
+INSERT INTO homes JSON '{"k": §, "c": 1, "«n|at»": ""}'
+SELECT c FROM homes WHERE k = 1 AND (c) «=|>|<=» ? ~ 0x0000000400000001
+SELECT c FROM homes WHERE k = 1 AND (c) IN (?) ~ 0x0000000400000001
+SELECT c FROM homes WHERE k = 1 AND (c) IN ? ~ 0x00000001000000080000000400000001
+DELETE FROM homes WHERE k = 1 AND (c) > ? ~ 0x0000000400000001
+«DROP TABLE|DROP MATERIALIZED VIEW|DROP TYPE|DROP INDEX» «IF EXISTS |»«"old!1"|"a b".t|a234567890123456789012345678901234567890123456789.t»
+«ALTER TABLE|ALTER MATERIALIZED VIEW» IF EXISTS "old!1" WITH comment = 'a'
+CREATE TABLE a_name_that_spells_out_a_query_has_more_than_forty_eight_letters (k int PRIMARY KEY, v int) ;; CREATE INDEX ON a_name_that_spells_out_a_query_has_more_than_forty_eight_letters (v) ;; SELECT index_name FROM system_schema.indexes WHERE keyspace_name = 'differential' AND table_name = 'a_name_that_spells_out_a_query_has_more_than_forty_eight_letters'
+CREATE TABLE two (k int PRIMARY KEY, c int«, PRIMARY KEY (c)| PRIMARY KEY»)
