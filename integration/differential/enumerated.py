@@ -37,7 +37,7 @@ def grouped(term: str) -> str:
 INTEGERS = Alphabet(("N", "?"), ("-({})", "abs({})"), "+/")
 FRACTIONS = Alphabet(("N", "N.5", "?"), ("-({})", "abs({})"), "+/")
 TIMES = Alphabet(("'2024-01-3N'", "Nd", "?"), ("to_date({})", "to_timestamp({})", "min_timeuuid({})"), "+-")
-TEXTS = Alphabet(("'aN'", "'é'", "?"), ("CAST({} AS text)", "blob_as_ascii(text_as_blob({}))"), "+")
+TEXTS = Alphabet(("'aN'", "'é'", "?"), ("CAST(({}) AS text)", "blob_as_ascii(text_as_blob({}))"), "+")
 ALPHABETS = {
     **dict.fromkeys(("tinyint", "smallint", "int", "bigint", "varint"), INTEGERS),
     **dict.fromkeys(("float", "double", "decimal"), FRACTIONS),

@@ -161,6 +161,16 @@ def has_other_digits(name, type, *values):
     return False
 
 
+def is_through_float(name, type, *values):
+    """In `enumerated.py`, Cassandra computes a part of a term as a float or a double where that matches exactly."""
+    return name == "a_decimal" and type == DECIMAL and isclose(*map(decimal_of, values), rel_tol=1e-6)
+
+
+def computed_decimals(statement, *answers):
+    is_enumerated = " FROM each_decimal " in statement.text
+    return of_values(is_through_float if is_enumerated else has_other_digits)(statement, *answers)
+
+
 def slice_beside_element(statement, kula, cassandra):
     def parts(value):
         return elements((2 * int.from_bytes(value[:4], "big")).to_bytes(4, "big") + value[4:])
@@ -204,7 +214,7 @@ def listings(statement, kula, cassandra):
 def argument_markers(statement, kula, cassandra):
     if len(kula.markers) == len(cassandra.markers):
         pairs = zip(kula.markers, cassandra.markers)
-        is_operand = re.search(r"(?i)[-+/]\s*(/\* \*/ )?abs\(\?|abs\(\?\)\s*[-+/]", statement.text)
+        is_operand = re.search(r"(?i)[-+/]\s*(/\* \*/ )?\(?abs\(\?|abs\(\?\)\s*[-+/]", statement.text)
         is_inner = re.compile(r"arg\d\(system\.(cast_as|_" + "|abs" * bool(is_operand) + r")|key\(\w+\.\w+\)").match
         kula = replace(kula, markers=[theirs if is_inner(theirs[0]) else ours for ours, theirs in pairs])
     return kula, cassandra
@@ -236,9 +246,10 @@ def vector_elements(statement, *answers):
     return [replace(answer, rows=[list(map(thawed, row)) for row in answer.rows]) for answer in answers]
 
 
-def ascii_literals(_, kula, cassandra):
+def ascii_literals(statement, kula, cassandra):
     def as_text(name, type):
-        return name, re.sub(r"\b0x1\b", "0xd", type) if "'" in name else type
+        is_literal = "'" in name or re.search(f"(?s)'.* AS {re.escape(name)} FROM each_", statement.text)
+        return name, re.sub(r"\b0x1\b", "0xd", type) if is_literal else type
 
     return [replace(answer, columns=[as_text(*column) for column in answer.columns]) for answer in (kula, cassandra)]
 
@@ -370,7 +381,7 @@ RULES = {
     "`- 1` for a `varint`": of_values(is_padded_varint),
     "`avg` of a `varint` or `decimal`": of_values(is_exact_average),
     "`round` of a large number": of_values(is_unbounded_round),
-    "a `decimal` computed with another type": of_values(has_other_digits),
+    "a `decimal` computed with another type": computed_decimals,
     "the indexes of a table in `DESCRIBE`": described_indexes,
     "the last digits of a similarity": of_values(has_other_rounding),
     "the spelling of `toJson`": json_spelling,

@@ -161,11 +161,14 @@ DESCENDING = "`CONTAINS`, `cast` and collection functions on a descending column
 LEVEL = "a level that Cassandra does not support for a statement"
 SIX = "the additions of Cassandra 6"
 ACCEPTED = [
-    taken(UNTYPED, INVALID, "Cannot infer type|Ambiguous (call|'.' op)|none of its type signatures.*cast_as_"),
+    taken(UNTYPED, INVALID, "Cannot infer type|Ambiguous (call|negation|'.' op)|none of its type signatures.*cast_as_"),
     taken(UNTYPED, INVALID, "cannot be passed as argument 0 of function system.count|cannot be cast to varchar"),
     taken(UNTYPED, INVALID, "cannot assign result of function system.map_"),
     taken(UNTYPED, INVALID, "Invalid tuple lit", r"[=<>] \(|IN \(\(|VALUES .*[ (]\("),
     taken(INNER_QUOTIENT, FUNCTION, "by zero", re.escape(BY_CHANCE)),
+    taken(HINT, INVALID, "varint|not supported between .smallint", r"(?is)each_varint .*\(smallint\)"),
+    taken(HINT, INVALID, "Invalid STRING constant .* of type bigint", r"(?i)\(timestamp\) '"),
+    taken(UNTYPED, INVALID, "Invalid ASCII character", r"(?s)each_text .*\+"),
     taken(HINT, INVALID, r"Cannot assign value \("),
     taken(HINT, INVALID, "Invalid .* constant", r"a_(blob|bigint|varint) = \([a-z]"),
     taken("a marker within a collection literal", INVALID, "not supported inside collection literals"),

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import Any
 
-from statements import names
 from topic import Column, Topic, where
 from values import COLLECTIONS
 
@@ -18,7 +17,7 @@ class Six(Topic):
     def relations(self, columns: list[Column], is_tuple: bool = False) -> list[str]:
         """One or two conditions that go together."""
         table = self.table
-        left = f"({names(columns)})" if is_tuple else columns[0].name
+        left = f"({', '.join(column.name for column in columns)})" if is_tuple else columns[0].name
 
         def value() -> str:
             return str(table.tuple_of(columns) if is_tuple else table.of(columns[0], null_share=0))
@@ -72,4 +71,5 @@ class Six(Topic):
         text = f"SELECT * FROM {table.name}{where(relations)}"
         if has_key and table.clustering and " IN " not in "".join(relations[:2]) and table.chance(0.4):
             text += f" ORDER BY {table.clustering[0].name} {self.random.choice(['ASC', 'DESC'])}"
-        return text + self.limits() + " ALLOW FILTERING" * table.chance(0.95 if is_filtered or not has_key else 0.05)
+        allows_filtering = table.chance(0.95 if is_filtered or not has_key else 0.05)
+        return text + self.limits() + (" ALLOW FILTERING" if allows_filtering else "")

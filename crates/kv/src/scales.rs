@@ -9,29 +9,27 @@ use kula_values::{
     KeyColumn, Type, ValueError, assemble,
     key::{clustering_values, element_path},
     parts,
-    scale::{scales_of, with_fewest_digits, with_scales},
+    scale::{scales_of, with_scales},
 };
 use std::time::Duration;
 
-/// The cell that a write adds for its row's key. An `UPDATE` needs none if the key alone gives the values as written.
+/// The cell that a write adds for its row's key.
 pub fn of_clustering(
     columns: &[KeyColumn],
     written: &[&[u8]],
     is_insert: bool,
     ttl: Option<Duration>,
 ) -> Option<(CellId, Bytes)> {
-    let (mut body, mut differs) = (Vec::new(), false);
+    let mut body = Vec::new();
     for (KeyColumn { ty, .. }, value) in columns.iter().zip(written) {
         let scales = scales_of(ty, value);
-        let of_key = || Some(scales_of(ty, &with_fewest_digits(ty, value)?));
-        differs |= !is_insert && !scales.is_empty() && of_key()? != scales;
         body.extend(u32::try_from(scales.len()).ok()?.to_be_bytes());
         body.extend(scales);
     }
     // Each TTL has a cell of its own, or a write with a short one would take the scales from those that outlive it.
     let seconds = ttl.map_or(u32::MAX, |ttl| u32::try_from(ttl.as_secs()).unwrap_or(u32::MAX));
     let path = [&[u8::from(!is_insert)][..], &(!seconds).to_be_bytes()].concat();
-    (is_insert || differs).then(|| (CellId::element(OF_CLUSTERING, path.into()), body.into()))
+    Some((CellId::element(OF_CLUSTERING, path.into()), body.into()))
 }
 
 /// The value of the clustering column at `position` as it was written. `cell` is the first visible one of `OF_CLUSTERING`.
@@ -101,6 +99,6 @@ mod tests {
         let body = |scale| vec![0, 0, 0, 0, 0, 0, 0, 4, 0, 0, 0, scale];
         assert_eq!(cell("1.5", true, None), Some((2, vec![0, 0, 0, 0, 0], body(1))));
         assert_eq!(cell("1.50", false, Some(1)), Some((2, vec![1, 0xff, 0xff, 0xff, 0xfe], body(2))));
-        assert_eq!(cell("1.5", false, None), None);
+        assert_eq!(cell("1.5", false, None), Some((2, vec![1, 0, 0, 0, 0], body(1))));
     }
 }

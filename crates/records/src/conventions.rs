@@ -51,8 +51,11 @@ impl Conventions {
         format!("{self:?}").replace(", date_formats: [], has_python_literals: None, skipped_fields: []", "")
     }
 
-    pub(crate) fn skips(&self, field: &str) -> bool {
-        self.skipped_fields.iter().any(|skipped| skipped == field.trim() || skipped == field)
+    /// The name after `--skip-field` that is a field's own, or that of its column.
+    pub(crate) fn skipping(&self, field: &str) -> Option<&String> {
+        let is_named =
+            |name: &&String| [field, field.trim(), &crate::rows::column_name(field.trim())].contains(&name.as_str());
+        self.skipped_fields.iter().find(is_named)
     }
 
     /// The first option that has no effect on this format, or on a table without columns, and the reason.
@@ -103,5 +106,16 @@ impl FromStr for Zone {
         };
         let zone = fixed().or_else(|| TimeZoneDatabase::bundled().get(name).ok().filter(|zone| !zone.is_unknown()));
         zone.map(Zone).ok_or("a time zone is a name such as Europe/Berlin or UTC, or an offset such as +05:30")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_options_of_an_earlier_release_are_described_as_its_states_have_them() {
+        let described = Conventions { is_partial: true, ..Conventions::default() }.described();
+        assert!(described.ends_with("epoch_unit: None, decimal_mark: None, is_partial: true }"), "{described}");
     }
 }

@@ -387,8 +387,9 @@ impl Schema {
             }
             let shortened =
                 format!("{prefixed:.31}_{:016x}", Canonical::of("kula.view.name").text(&prefixed).hash_64());
-            let mut names =
-                [name.to_string(), prefixed, shortened].into_iter().filter_map(|name| name.parse::<Name>().ok());
+            // A new name is never long, because members before format 6 cannot read such a one.
+            let others = [prefixed, shortened].into_iter().filter_map(|name| name.parse::<Name>().ok());
+            let mut names = [name.clone()].into_iter().chain(others.filter(|name| !name.is_long()));
             let is_free = |name: &Name| {
                 *name != copy.name && !copy.views.contains_key(name) && self.is_free(&copy.keyspace, name)
             };

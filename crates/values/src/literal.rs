@@ -107,7 +107,11 @@ impl Literal<'_, '_> {
                 let has_braces =
                     if self.loose.is_some() { self.rest.starts_with('{') } else { matches!(ty, Type::Set(_)) };
                 let brackets = if has_braces { ('{', '}') } else { ('[', ']') };
-                self.parts(ty, brackets, |literal, _| Ok(vec![literal.value(element)?]))?
+                let is_of_postgres = has_braces && self.loose.is_some() && is_text(element);
+                self.parts(ty, brackets, |literal, _| match literal.postgres_word().filter(|_| is_of_postgres) {
+                    Some(length) => Ok(vec![literal.word(element, length)?]),
+                    None => Ok(vec![literal.value(element)?]),
+                })?
             }
             Type::Tuple(fields) => {
                 let mut values = self.parts(ty, ('(', ')'), |literal, index| match fields.get(index) {
@@ -154,6 +158,10 @@ impl Literal<'_, '_> {
                 }
             }
             let next = self.rest.trim_start();
+            // NumPy writes no zero before a digit, so `[1 000]` has a number with a blank between its thousands.
+            if has_blanks == Some(true) && matches!(next.as_bytes(), [b'0', b'0'..=b'9', ..]) {
+                return Err(self.expected(ty, "a comma or the closing bracket"));
+            }
             if may_have_blanks && next.starts_with("...") {
                 return Err(self.expected(ty, "all elements, and not the ... of a shortened array"));
             }
@@ -213,6 +221,20 @@ impl Literal<'_, '_> {
     /// Length of what comes next without quotes: up to a blank or a symbol that ends it.
     fn word_len(&self) -> usize {
         self.rest.find(|c: char| c.is_whitespace() || ",:]})".contains(c)).unwrap_or(self.rest.len())
+    }
+
+    /// Length of a text that PostgreSQL writes without quotes, although it has symbols of CQL, as `O'Brien` or `10:30`.
+    fn postgres_word(&self) -> Option<usize> {
+        let length = self.rest.find(|c: char| c.is_whitespace() || ",{}\"\\".contains(c))?;
+        let (word, rest) = self.rest.split_at(length);
+        let is_other = ["'", "$$", "np.str_("].iter().any(|start| word.starts_with(start));
+        (!is_other && word.contains(['\'', ':', '[', ']', ')']) && rest.starts_with([',', '}'])).then_some(length)
+    }
+
+    fn word(&mut self, ty: &Type, length: usize) -> Result<Part, ValueError> {
+        let word;
+        (word, self.rest) = self.rest.split_at(length);
+        self.loose.as_mut().map_or_else(|| from_text(ty, word).map(Some), |read| read(ty, word, Quotes::None))
     }
 
     /// A text in quotes, within which a backslash escapes.
@@ -348,6 +370,8 @@ mod tests {
             ("tuple<int>", "(1,)", Some("(1)")),
             ("list<int>", "[1 2 ... 9]", None),
             ("list<text>", "['a', ..., 'z']", None),
+            ("list<text>", "{https://a.org/x,O'Brien,UUID(x)}", Some("['https://a.org/x', 'O''Brien', 'UUID(x)']")),
+            ("list<int>", "[1 000]", None),
             ("list<int>", "[1 000, 2]", None),
             ("list<int>", "[1, 2 3]", None),
             ("list<text>", "[a b]", None),

@@ -43,7 +43,7 @@ const IMPORTS: &[(&str, &str, &str, &str)] = &[
     ),
     ("a.jsonl", r#"{"id":7,"name":"Tea","qty":2,"x":1}"#, "", "--skip-field x"),
     ("a.jsonl --skip-field x --columns", r#"{"id":7,"name":"Tea","qty":2,"x":{"y":1}}"#, TEA, ""),
-    ("a.csv --skip-field day --skip-field dya", "id,name,qty,day\n7,Tea,2,soon\n", TEA, "--skip-field names: dya"),
+    ("a.csv --skip-field day --skip-field dya", "id,name,qty,Day\n7,Tea,2,soon\n", TEA, "--skip-field names: dya"),
     ("a.csv", "id,seen\n7,202403041015\n", r#"{"id":7,"seen":"1976-05-31T15:04:01.015Z"}"#, "like a date"),
     ("a.csv --format cqlsh", "ID,Name,town\n7,Tea,Rome\n", "", "no column for the field town"),
     ("a.json", "[{\"id\": 7", "", "never closes"),

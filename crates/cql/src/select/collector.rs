@@ -118,7 +118,9 @@ impl<'a> Collector<'a> {
 
     /// Rows of one partition after which its others cannot be needed.
     pub fn rows_of_partition_wanted(&self) -> usize {
-        if self.rejects_rows() { usize::MAX } else { self.budget.of_partition }
+        // A row may have nothing but the scales of its key, and a scan does not come back to its partition.
+        let may_be_hidden = self.plan.table.has_scaled_key && self.plan.restrictions.is_scan();
+        if self.rejects_rows() || may_be_hidden { usize::MAX } else { self.budget.of_partition }
     }
 
     /// Bytes to ask for in the next read.

@@ -58,8 +58,7 @@ impl<'a> Sieve<'a> {
 
     pub fn rejects_rows(&self) -> bool {
         // A scan must know before its first read that rows may not count towards a partition's limit.
-        let has_dropped =
-            self.has_met_dropped || self.plan.table.has_dropped_columns() || self.plan.table.has_scaled_key;
+        let has_dropped = self.has_met_dropped || self.plan.table.has_dropped_columns();
         self.slices.is_some() || !self.row_filters.is_empty() || has_dropped
     }
 

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     definitions::Table,
-    function::{Function, Signature},
+    function::Function,
     limits::TERM_DEPTH_MAX,
     refusal::{Reason, Refusal},
     syntax::{self, Arithmetic, Offset, TermKind},
@@ -128,26 +128,42 @@ impl<'a> Preparer<'a> {
         check_depth(term.depth(), at).map(|()| term)
     }
 
+    /// The left sides of a long sum are finished in a loop, because each may have a literal with another such sum within.
     fn finish(&mut self, computed: Computed, wanted: Option<&Type>) -> Result<Term, Refusal> {
-        let signature = computed.signature(wanted);
-        let Computed { at, operation, arguments: drafts, .. } = computed;
-        let Signature { function, arguments, returns } = signature.map_err(|reason| Refusal::at(at, reason))?;
-        let mut terms = Vec::with_capacity(drafts.len());
-        for (position, (draft, ty)) in drafts.into_iter().zip(&arguments).enumerate() {
-            // A function such as `varintAsBlob` shows the bytes of its argument's own type, as in Cassandra.
-            let is_own =
-                draft.ty().is_some_and(|own| own == ty || (function == Function::Reinterpret && takes(ty, own)));
-            let is_chained = position == 0 && matches!(operation, Operation::Operator { is_chained: true, .. });
-            let keeps_type = is_own && !(is_chained && wanted == Some(ty));
-            let label = label(&operation, position);
-            let term = match draft {
-                Draft::Open { term, .. } => self.term(term, &label, ty)?,
-                Draft::Computed(computed) => self.finish(*computed, (!keeps_type).then_some(ty))?,
-                Draft::Typed(term) => term,
-            };
-            terms.push(as_type(term, ty, &label).map_err(|refusal| refusal.or_at(at))?);
+        let (mut next, mut chosen) = (Some((computed, wanted.cloned())), Vec::new());
+        while let Some((computed, wanted)) = next.take() {
+            let signature = computed.signature(wanted.as_ref()).map_err(|reason| Refusal::at(computed.at, reason))?;
+            let Computed { at, operation, arguments, .. } = computed;
+            let mut drafts = arguments.into_iter().peekable();
+            if let Some(Draft::Computed(first)) = drafts.next_if(|draft| matches!(draft, Draft::Computed(_))) {
+                let ty = &signature.arguments[0];
+                let is_chained = matches!(operation, Operation::Operator { is_chained: true, .. });
+                let passes_down = (is_chained && wanted.as_ref() == Some(ty)) || !first.keeps_type(ty, &signature);
+                next = Some((*first, passes_down.then(|| ty.clone())));
+            }
+            chosen.push((at, operation, signature, drafts));
         }
-        folded(Term { ty: returns, node: Node::Call(function, terms) }).map_err(|refusal| refusal.or_at(at))
+        let mut first = None;
+        for (at, operation, signature, mut drafts) in chosen.into_iter().rev() {
+            let mut terms = Vec::with_capacity(signature.arguments.len());
+            for (position, ty) in signature.arguments.iter().enumerate() {
+                let label = label(&operation, position);
+                let term = match first.take().map(Draft::Typed).or_else(|| drafts.next()) {
+                    Some(Draft::Open { term, .. }) => self.term(term, &label, ty)?,
+                    Some(Draft::Computed(computed)) => {
+                        let wanted = (!computed.keeps_type(ty, &signature)).then_some(ty);
+                        self.finish(*computed, wanted)?
+                    }
+                    Some(Draft::Typed(term)) => term,
+                    None => unreachable!("a signature has a type for each argument"),
+                };
+                terms.push(as_type(term, ty, &label).map_err(|refusal| refusal.or_at(at))?);
+            }
+            let term = Term { ty: signature.returns, node: Node::Call(signature.function, terms) };
+            first = Some(folded(term).map_err(|refusal| refusal.or_at(at))?);
+        }
+        let Some(term) = first else { unreachable!("the term itself was chosen") };
+        Ok(term)
     }
 }
 

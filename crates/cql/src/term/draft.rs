@@ -5,7 +5,7 @@
 
 use super::{
     Label, Term,
-    constant::{is_assignable, preferred_type},
+    constant::{is_assignable, preferred_type, takes},
     prepare::constant_term,
 };
 use crate::{
@@ -15,7 +15,7 @@ use crate::{
     syntax::{self, ArithmeticOperator, Offset, TermKind},
 };
 use kula_values::{Native, Type};
-use std::cell::OnceCell;
+use std::cell::{OnceCell, RefCell};
 
 /// The types that an argument is tried as. Of equally good matches the first wins.
 const TRIED: [Native; 19] = {
@@ -61,6 +61,7 @@ pub(super) struct Computed<'t> {
     natural: Option<Type>,
     /// The signatures that the arguments fit. They are found once, so that the cost is linear in the size of the term.
     candidates: OnceCell<Vec<(Signature, Fit)>>,
+    last_by_leaves: RefCell<Option<(Type, Option<Type>)>>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -134,8 +135,25 @@ impl Draft<'_> {
 impl<'t> Computed<'t> {
     pub fn new(at: Offset, operation: Operation<'t>, arguments: Vec<Draft<'t>>, table: &'t Table) -> Computed<'t> {
         let depth = 1 + arguments.iter().map(Draft::depth).max().unwrap_or(0);
-        let computed = Computed { at, operation, arguments, depth, table, natural: None, candidates: OnceCell::new() };
+        let (candidates, last_by_leaves) = Default::default();
+        let computed = Computed { at, operation, arguments, depth, table, natural: None, candidates, last_by_leaves };
         Computed { natural: computed.signature(None).ok().map(|signature| signature.returns), ..computed }
+    }
+
+    /// Whether the term keeps its natural type as an argument of type `ty`. A function such as `varintAsBlob` shows the bytes
+    /// of that type, as in Cassandra.
+    pub fn keeps_type(&self, ty: &Type, of: &Signature) -> bool {
+        self.natural.as_ref().is_some_and(|own| own == ty || (of.function == Function::Reinterpret && takes(ty, own)))
+    }
+
+    /// The result of `by_leaves`. The last one is kept, because each operator of a sum asks for that of all before it.
+    fn type_by_leaves(&self, wanted: &Type) -> Option<Type> {
+        if let Some((_, known)) = self.last_by_leaves.borrow().as_ref().filter(|(asked, _)| asked == wanted) {
+            return known.clone();
+        }
+        let found = self.by_leaves(Some(wanted)).ok().map(|signature| signature.returns);
+        self.last_by_leaves.replace(Some((wanted.clone(), found.clone())));
+        found
     }
 
     /// Whether no wanted type can make the term valid.
@@ -163,8 +181,10 @@ impl<'t> Computed<'t> {
             {
                 vec![left.beside(wanted), right.beside(wanted)]
             }
-            (Operation::Operator { is_chained: true, .. }, [Draft::Computed(left), right]) if wanted.is_some() => {
-                let left = left.by_leaves(wanted).ok().map(|signature| signature.returns);
+            (Operation::Operator { is_chained: true, .. }, [Draft::Computed(left), right])
+                if let Some(wanted) = wanted =>
+            {
+                let left = left.type_by_leaves(wanted);
                 vec![left.clone(), right.as_operand(left.as_ref())]
             }
             (Operation::Operator { .. }, [left, right]) => {

@@ -148,6 +148,9 @@ fn the_deepest_terms_get_their_types_in_linear_time_and_within_the_stack() {
     let chain = format!("{}1", "(1 * 1) + ".repeat(crate::limits::TERM_DEPTH_MAX - 1));
     assert_eq!(shown("smallint", &chain), Ok("256".into()));
     assert_eq!(shown("int", &format!("({chain}) + {chain}")), Ok("512".into()));
+    let within_literals =
+        (0..15).fold("1".to_owned(), |inner, _| format!("collection_max([0, {inner}]){}", " + 1".repeat(250)));
+    assert_eq!(shown("int", &within_literals), Ok("3751".into()));
     let nested = format!("{}?{}", "1 + abs(".repeat(20), ")".repeat(20));
     assert_eq!(prepared("smallint", &nested).unwrap().1.iter().next().unwrap().ty, Native::Smallint.into());
 }

@@ -48,8 +48,17 @@ impl FromStr for DateFormat {
         // With %I and no %p, the afternoon would be read as the morning.
         let is_right =
             |read: &Dated| read.date == jiff::civil::date(2024, 2, 29) && [0, 13].contains(&read.time.hour());
-        read.filter(is_right).map(|_| DateFormat(pattern.into())).ok_or(
-            "a pattern has a year, a month and a day in the letters of strptime, such as '%d/%m/%Y %H:%M'; %I needs %p, and %Z stands last",
+        // `%H:%m` for `%H:%M` would take the minute for the month.
+        let fields = Vec::from_iter(
+            pattern
+                .split("%%")
+                .flat_map(|part| part.split('%').skip(1))
+                .filter_map(|field| field.chars().find(char::is_ascii_alphabetic)),
+        );
+        let is_repeated = fields.iter().enumerate().any(|(at, field)| fields[..at].contains(field));
+        let is_clear = !(is_repeated || fields.contains(&'H') && fields.contains(&'p'));
+        read.filter(|read| is_clear && is_right(read)).map(|_| DateFormat(pattern.into())).ok_or(
+            "a pattern has a year, a month and a day in the letters of strptime, such as '%d/%m/%Y %H:%M'; no letter stands twice, %p goes with %I, and %Z stands last",
         )
     }
 }
@@ -65,6 +74,10 @@ impl DateFormat {
 }
 
 fn parse(pattern: &str, text: &str) -> Option<Dated> {
+    // Java and browsers put a narrow space before PM.
+    if text.contains('\u{202f}') {
+        return parse(&pattern.replace('\u{202f}', " "), &text.replace('\u{202f}', " "));
+    }
     // The library reads no abbreviation of a zone.
     if let Some(pattern) = pattern.strip_suffix("%Z") {
         let clock = text.trim_end_matches(|letter: char| letter.is_ascii_alphabetic() || "/_".contains(letter));
@@ -80,8 +93,15 @@ fn parse(pattern: &str, text: &str) -> Option<Dated> {
     })?;
     let (moment, offset) = match read.timestamp() {
         Some(instant) => (Offset::UTC.to_datetime(instant), Some(Offset::UTC)),
-        None => (read.to_datetime().ok()?, read.offset()),
+        None => {
+            let is_utc = ["Z", "UTC", "GMT"].iter().any(|word| pattern.ends_with(word));
+            (read.to_datetime().ok()?, read.offset().or(is_utc.then_some(Offset::UTC)))
+        }
     };
+    // The library takes a leap second for the one before it.
+    if moment.second() == 59 && text.contains(":60") {
+        return None;
+    }
     // The library takes 24 for a year of %Y.
     if moment.year() < 100 && !text.contains(&format!("{:04}", moment.year())) {
         return None;
@@ -103,7 +123,7 @@ pub(super) fn advice(text: &str) -> String {
     // May is its own abbreviation.
     found.dedup_by(|later, first| later.replace("%B", "%b") == *first);
     match &found[..] {
-        [] => "; --date-format names another form, in the letters of strptime".into(),
+        [] => "; if there is such a day, --date-format names its form in the letters of strptime".into(),
         [only] => format!("; --date-format '{only}' reads it"),
         [first, second, ..] => format!("; --date-format '{first}' reads it, and so does '{second}'"),
     }
@@ -128,12 +148,26 @@ mod tests {
             assert!(advice(text).starts_with(&format!("; --date-format '{pattern}' reads it")), "{}", advice(text));
             assert_eq!(pattern.parse::<DateFormat>().unwrap().read(text).unwrap().timestamp(), read);
         }
+        let in_utc: DateFormat = "%Y-%m-%dT%H:%M:%SZ".parse().unwrap();
+        assert_eq!(in_utc.read("2024-02-01T01:30:00Z").unwrap().timestamp(), "2024-02-01 01:30:00+00:00");
+        assert_eq!(in_utc.read("2016-12-31T23:59:60Z"), None);
         assert!(advice("6/1/1930").ends_with("and so does '%d/%m/%Y'"));
     }
 
     #[test]
     fn a_pattern_that_would_lose_a_part_of_the_date_is_refused() {
-        for pattern in ["", "yyyy-MM-dd", "%m/%d", "%Y-%m", "%Y-%M-%d", "%Y-%m-%d %I:%M", "%Y-%m-%d %", "%Y-%m-%d %J"] {
+        for pattern in [
+            "",
+            "%d/%m/%Y %H:%m",
+            "%F %H:%M %p",
+            "yyyy-MM-dd",
+            "%m/%d",
+            "%Y-%m",
+            "%Y-%M-%d",
+            "%Y-%m-%d %I:%M",
+            "%Y-%m-%d %",
+            "%Y-%m-%d %J",
+        ] {
             assert!(pattern.parse::<DateFormat>().is_err(), "{pattern}");
         }
     }

@@ -113,7 +113,7 @@ pub fn define_columns_skipping(
     let fields = fields(&mut first_pass, left_out_max).map_err(|error| unreadable(source, error))?;
     let unknown = fields
         .iter()
-        .filter(|field| *field != super::stamps::MEMBER && !source.conventions.skips(field))
+        .filter(|field| *field != super::stamps::MEMBER && source.conventions.skipping(field).is_none())
         .filter(|field| known.is_none_or(|columns| columns.position(field).is_none()));
     let mut added = new_columns(unknown).map_err(|error| unreadable(source, error))?;
     let key_column = key.map(|key| column_name(key.trim()));

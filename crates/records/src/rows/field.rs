@@ -19,7 +19,7 @@ const MERGED: &str = "a set or map has an element or key twice, and the last one
 const BACKSLASH: &str = r"a backslash within an element's single quotes is stored as it is; --literals python reads escapes such as \n and \xa0, and --literals cql confirms";
 const ESCAPES: &str =
     "a collection that is no literal of CQL is read with the escapes of Python, which --literals python confirms";
-const WORD: &str = "an element such as None or nan is stored as text, because a collection has no null; --literals python refuses None";
+const WORD: &str = "an element such as None or nan is stored as text; with --literals python, None is null, which only a tuple or user type holds";
 const NULL_FIELD: &str = "a word such as None or N/A within a tuple or user type is read as null";
 const OTHER_FORM: &str = "a date that does not fit --date-format is read in a form that needs no option";
 const TWO_FORMS: &str = "a date fits two patterns of --date-format with different results, and the first is taken";
@@ -149,6 +149,9 @@ impl Field<'_> {
         let has_form = !self.conventions.date_formats.is_empty() && matches!(native, Native::Date | Native::Timestamp);
         if has_form && let Some(respelt) = self.by_date_format(native, text.trim(), doubts) {
             return self.native(&native.into(), &respelt, doubts).map(Some).map_err(Fault::Value);
+        }
+        if has_form && self.conventions.epoch_unit.is_none() && text.trim().parse::<u64>().is_ok() {
+            return Err(Fault::Spelling("a number that does not fit --date-format is a timestamp only with --epoch"));
         }
         let text = match spelling::read(native, text, self.format == Format::Jsonl, is_key, mark) {
             Reading::Null(doubt) => {

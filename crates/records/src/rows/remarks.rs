@@ -57,11 +57,11 @@ impl Remarks {
 
     /// Whether a field goes into no column.
     pub(super) fn skips(&mut self, field: &str) -> bool {
-        let skips = self.conventions.skips(field);
-        if skips && !self.skipped.contains(field.trim()) {
-            self.skipped.insert(field.trim().into());
+        let Some(name) = self.conventions.skipping(field) else { return false };
+        if !self.skipped.contains(name) {
+            self.skipped.insert(name.clone());
         }
-        skips
+        true
     }
 
     /// A number that grows whenever `notes` has a new kind.
@@ -83,7 +83,7 @@ impl Remarks {
         let zero = if columns.has_counters() { ", or 0 if they have a count" } else { "" };
         let erased =
             is_erased.then(|| (ERASED, format!("{ERASED}{zero}: {absent}; --update writes only the file's columns")));
-        let unseen = self.conventions.skipped_fields.iter().filter(|field| !self.skipped.contains(field.trim()));
+        let unseen = self.conventions.skipped_fields.iter().filter(|field| !self.skipped.contains(*field));
         let unseen = Vec::from_iter(unseen.map(|field| shortened(field))).join(", ");
         let unseen = (!unseen.is_empty() && names_absent).then(|| (UNSEEN, format!("{UNSEEN}: {unseen}")));
         erased.into_iter().chain(unseen).chain(doubts).collect()
