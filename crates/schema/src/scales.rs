@@ -40,21 +40,24 @@ impl Table {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{ColumnKind, NewColumn, Schema, TableChange, eras::with_era, table_eras::Forgotten};
+    use crate::{NewColumn, NewColumns, Schema, TableDefinition, TableKind, eras::with_era, table_eras::Forgotten};
     use kula_types::Timestamp;
 
     #[test]
     fn the_scales_of_a_collection_are_forgotten_with_it_and_not_before() {
-        let (keyspace, name) = ("kv".parse().unwrap(), "default".parse().unwrap());
+        let (keyspace, name) = ("kv".parse().unwrap(), "shop".parse().unwrap());
         let prices = NewColumn { name: "prices".parse().unwrap(), ty: Type::parse_plain("set<decimal>").unwrap() };
-        let add = TableChange::AddColumns(vec![(prices.clone(), ColumnKind::Regular)]);
+        let key = NewColumn { name: "k".parse().unwrap(), ty: Type::TEXT };
+        let columns = NewColumns { partition_key: vec![key], regular: vec![prices.clone()], ..NewColumns::default() };
+        let definition =
+            TableDefinition { name, kind: TableKind::Lww, columns: Some(columns), options: Default::default() };
         let mut schema = Schema::first();
-        let (delta, table) = schema.alter_table(&keyspace, &name, &add, Timestamp::MIN).unwrap();
+        let (delta, table) = schema.create_table(&keyspace, &definition, Timestamp::MIN).unwrap();
         kula_lattice::Join::join(&mut schema, delta);
         let is_dropped = |table: &Table, id| [table.has_dropped(id), table.dropped_ids().contains(id)];
 
         let hidden = table.scale_columns().next().unwrap();
-        let (_, dropped) = schema.drop_columns(&keyspace, &name, vec![prices.name], Timestamp::MIN).unwrap();
+        let (_, dropped) = schema.drop_columns(&keyspace, &definition.name, vec![prices.name], Timestamp::MIN).unwrap();
         assert_eq!([is_dropped(&table, hidden), is_dropped(&dropped, hidden)], [[false; 2], [true; 2]]);
 
         // In a closed era, every id that the table does not know counts as dropped.
