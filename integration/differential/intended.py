@@ -161,14 +161,14 @@ def has_other_digits(name, type, *values):
     return False
 
 
-def is_through_float(name, type, *values):
-    """In `enumerated.py`, Cassandra computes a part of a term as a float or a double where that matches exactly."""
-    return name == "a_decimal" and type == DECIMAL and isclose(*map(decimal_of, values), rel_tol=1e-6)
+def is_through_double(name, type, *values):
+    """In `enumerated.py`, Cassandra computes a part of a term as a double where that matches exactly."""
+    return name == "a_decimal" and type == DECIMAL and isclose(*map(decimal_of, values), rel_tol=1e-12)
 
 
 def computed_decimals(statement, *answers):
     is_enumerated = " FROM each_decimal " in statement.text
-    return of_values(is_through_float if is_enumerated else has_other_digits)(statement, *answers)
+    return of_values(is_through_double if is_enumerated else has_other_digits)(statement, *answers)
 
 
 def slice_beside_element(statement, kula, cassandra):

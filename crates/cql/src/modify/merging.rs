@@ -18,7 +18,7 @@ use serde_json::json;
 #[derive(Debug, Default)]
 pub struct MergingWrite {
     /// The changes of a table with counter columns that are as in any other table: deletes, and the scales of a row's key.
-    /// They are written first.
+    /// These changes are written before `operation`.
     pub deletes: Vec<RowChange>,
     pub operation: Operation,
 }

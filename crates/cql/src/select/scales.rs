@@ -33,7 +33,7 @@ pub(super) enum Scales {
 }
 
 impl Scales {
-    /// None if the column is stored as it was written.
+    /// The source of a column's scales; None for a column whose stored bytes are the written ones.
     pub fn of(table: &Table, column: usize) -> Option<Scales> {
         let column = Some(&table.columns[column]).filter(|column| has_scales(&column.ty))?;
         match (column.location, &table.source) {
