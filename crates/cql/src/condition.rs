@@ -245,11 +245,13 @@ pub(crate) fn edge(bound: &Bound<Box<Condition>>, context: Context) -> Result<Bo
 
 /// The values that `!=` and `NOT IN` exclude.
 pub(crate) fn excluded(conditions: &[Condition], context: Context) -> Result<Vec<Vec<Bytes>>, Refusal> {
-    let mut all = Vec::new();
+    let (mut all, mut bytes) = (Vec::new(), 0);
     for condition in conditions {
-        all.extend(condition.values(context)?);
+        let values = condition.values(context)?;
+        bytes += values.iter().flatten().map(Bytes::len).sum::<usize>();
+        all.extend(values);
         check_count(all.len())?;
-        check_bytes(all.iter().flatten().map(Bytes::len).sum())?;
+        check_bytes(bytes)?;
     }
     Ok(all)
 }

@@ -1,8 +1,9 @@
 //! Conditions on clustering columns as slices of a partition.
 
 use crate::{
-    condition::{check_bytes, check_count, in_key},
+    condition::{Condition, check_bytes, check_count, edge, excluded, in_key},
     refusal::Refusal,
+    term::Context,
 };
 use bytes::Bytes;
 use kula_lattice::Slice;
@@ -42,6 +43,15 @@ pub(crate) struct Bounds {
 }
 
 impl Bounds {
+    pub fn of(
+        from: &Bound<Box<Condition>>,
+        to: &Bound<Box<Condition>>,
+        negations: &[Condition],
+        context: Context,
+    ) -> Result<Bounds, Refusal> {
+        Ok(Bounds { from: edge(from, context)?, to: edge(to, context)?, excluded: excluded(negations, context)? })
+    }
+
     /// The slices for each combination of values of the first columns.
     pub fn slices(&self, columns: &[KeyColumn], combinations: &[Vec<Bytes>]) -> Result<Vec<Slice>, Refusal> {
         let (from, to) = (self.from.as_ref().map(Vec::as_slice), self.to.as_ref().map(Vec::as_slice));

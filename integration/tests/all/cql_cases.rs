@@ -53,6 +53,34 @@ fn replicas_agree_on_the_digits_of_a_decimal_in_a_key_and_every_door_shows_them(
 }
 
 #[test]
+fn the_operators_after_a_column_go_from_left_to_right() {
+    let sandbox = Sandbox::new("cql_left_to_right");
+    let node = Node::start(&sandbox, &[]);
+    let cql = cql(&node);
+    script(&cql, "CREATE TABLE kv.c (k int PRIMARY KEY, n counter); CREATE TABLE kv.v (k int PRIMARY KEY, n int)");
+    let cases = [
+        ("= n - 1 + 10", 9),
+        ("= n - 1 - 10", -11),
+        ("= n - (1 + 10)", -11),
+        ("-= 1 + 10", -11),
+        ("= n - 2 * 3 + 1", -5),
+    ];
+    for (k, (change, result)) in cases.into_iter().enumerate() {
+        script(
+            &cql,
+            &format!(
+                "UPDATE kv.c SET n {change} WHERE k = {k};
+                INSERT INTO kv.v (k, n) VALUES ({k}, 0); UPDATE kv.v SET n {change} WHERE k = {k} IF EXISTS"
+            ),
+        );
+        for table in ["c", "v"] {
+            let rows = cql.rows(&format!("SELECT n FROM kv.{table} WHERE k = {k}")).unwrap();
+            assert_eq!(rows, [[result.to_string()]], "{table} {change}");
+        }
+    }
+}
+
+#[test]
 fn a_view_with_a_long_name_is_reported_as_built_by_each_live_node() {
     let sandboxes = Sandboxes::new("cql_view_status", 3);
     let mut cluster = Cluster::start(&sandboxes);

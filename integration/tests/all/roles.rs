@@ -259,10 +259,22 @@ fn a_creation_that_runs_out_of_time_gives_no_permissions_on_what_was_there_befor
 
     // The catalog now waits for n3 to confirm a change, so it answers the next one late.
     succeeds(&mut cluster.local("cluster pause n3"));
-    fails_with(&mut cluster.kula("table create kv.other --timeout 100ms"), &["K0407"]);
+    fails_with(&mut cluster.kula("table create kv.other --timeout 1s"), &["K0407"]);
     assert_ne!(run(&mut as_ann(&cluster, 1, &secret, "table create kv.default --timeout 50ms")).0, Some(0));
     succeeds(&mut cluster.local("cluster resume n3"));
     fails_with(&mut as_ann(&cluster, 1, &secret, "get k"), &["K0152"]);
+}
+
+#[test]
+fn a_role_copies_the_definition_only_of_a_table_that_it_may_read() {
+    let cluster = Secure::up("roles_like", 1);
+    set_password(&cluster, "create ann", &password("ann"));
+    succeeds(&mut cluster.kula("grant CREATE on keyspace kv to ann"));
+    let ann = cql(&cluster, Some(("ann", &password("ann"))), Version::V5).unwrap();
+    ann.query("CREATE TABLE kv.source (k int PRIMARY KEY)").unwrap();
+    ann.query("CREATE TABLE kv.first LIKE kv.source").unwrap();
+    succeeds(&mut cluster.kula("revoke SELECT on table kv.source from ann"));
+    refused(ann.query("CREATE TABLE kv.second LIKE kv.source"), ErrorKind::Unauthorized, "SELECT");
 }
 
 #[test]

@@ -99,6 +99,14 @@ fn a_view_is_described_restored_with_its_table_and_guards_what_it_needs() {
     let shown = String::from_utf8(node.kula(&["table", "show", "game.old"]).stdout).unwrap();
     assert!(shown.contains("materialized view"), "{shown}");
     assert_eq!(numbers(&cql, "SELECT player FROM game.old_by_level WHERE level = 'low'"), [2, 1, 0]);
+
+    // The copy's name before the view's would make a name that members before format 6 cannot read.
+    succeeds(&mut kula(&node, &format!("table restore game.scores --as {}", "o".repeat(48))));
+    let views = cql.rows("SELECT view_name FROM system_schema.views").unwrap();
+    assert!(
+        views.iter().any(|row| row[0].starts_with("ooo")) && views.iter().all(|row| row[0].len() <= 48),
+        "{views:?}"
+    );
 }
 
 #[test]

@@ -125,6 +125,8 @@ fn floor_by_months(time: i64, start: i64, months: i64, step: i64) -> Option<i64>
 }
 
 const EPOCH_JULIAN_DAY: i64 = 2_440_588;
+const CYCLE_DAYS: i64 = 146_097;
+const CYCLE_MONTHS: i64 = 4_800;
 
 fn date_of(day: i64) -> Option<Date> {
     Date::from_julian_day(i32::try_from(day.checked_add(EPOCH_JULIAN_DAY)?).ok()?).ok()
@@ -139,10 +141,12 @@ fn add_months(day: i64, months: i64) -> Option<i64> {
     if months == 0 {
         return Some(day);
     }
-    let date = date_of(day)?;
-    let month = month_number(date) + months;
+    // The calendar repeats after 400 years, so the library needs only the days of two such cycles.
+    let (cycles, date) =
+        (day.div_euclid(CYCLE_DAYS) + months.div_euclid(CYCLE_MONTHS), date_of(day.rem_euclid(CYCLE_DAYS))?);
+    let month = month_number(date) + months.rem_euclid(CYCLE_MONTHS);
     let year = i32::try_from(month.div_euclid(12)).ok()?;
     let month = Month::try_from(u8::try_from(month.rem_euclid(12) + 1).ok()?).ok()?;
     let date = Date::from_calendar_date(year, month, date.day().min(days_in_month(month, year))).ok()?;
-    Some(i64::from(date.to_julian_day()) - EPOCH_JULIAN_DAY)
+    Some(i64::from(date.to_julian_day()) - EPOCH_JULIAN_DAY + cycles * CYCLE_DAYS)
 }

@@ -1,9 +1,7 @@
 //! The conditions on the key of a writing statement, which select its rows.
 
 use crate::{
-    condition::{
-        Condition, NamedColumns, check_bytes, combinations, edge, excluded, in_key, key_markers, shown, width,
-    },
+    condition::{Condition, NamedColumns, check_bytes, combinations, in_key, key_markers, shown, width},
     definitions::{ColumnLocation, Table},
     refusal::{Reason, Refusal},
     slices::Bounds,
@@ -155,8 +153,7 @@ impl Keys {
     }
 
     pub fn ranges(&self, table: &Table, context: Context) -> Result<Vec<Slice>, Refusal> {
-        let (from, to) = (edge(&self.from, context)?, edge(&self.to, context)?);
-        let bounds = Bounds { from, to, excluded: excluded(&self.excluded, context)? };
+        let bounds = Bounds::of(&self.from, &self.to, &self.excluded, context)?;
         bounds.slices(&table.clustering, &combinations(&self.clustering, context)?)
     }
 }

@@ -12,7 +12,7 @@ use super::{
     scales,
 };
 use crate::{
-    condition::{Condition, NEEDS_VALUE, check_bytes, combinations, edge, excluded, in_key, key_markers, width},
+    condition::{Condition, NEEDS_VALUE, check_bytes, combinations, in_key, key_markers, width},
     definitions::{ColumnLocation, Table},
     markers::Datum,
     refusal::{Reason, Refusal},
@@ -205,15 +205,14 @@ impl Restrictions {
         if !self.has_slices() {
             return Ok(vec![Slice::all()]);
         }
-        let (from, to) = (edge(&self.from, context)?, edge(&self.to, context)?);
+        let bounds = Bounds::of(&self.from, &self.to, &self.excluded, context)?;
         let combinations = combinations(&self.clustering, context)?;
         // Each slice has a copy of the bounds.
         let bytes = |bound: &Bound<Vec<Bytes>>| match bound {
             Bound::Included(values) | Bound::Excluded(values) => values.iter().map(Bytes::len).sum(),
             Bound::Unbounded => 0,
         };
-        check_bytes((bytes(&from) + bytes(&to)) * combinations.len())?;
-        let bounds = Bounds { from, to, excluded: excluded(&self.excluded, context)? };
+        check_bytes((bytes(&bounds.from) + bytes(&bounds.to)) * combinations.len())?;
         let mut all = bounds.slices(&table.clustering, &combinations)?;
         all.retain(|slice| !slice.is_void());
         all.sort_by(|a, b| start(a).cmp(&start(b)));

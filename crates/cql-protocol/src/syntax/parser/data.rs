@@ -346,13 +346,24 @@ impl<'a> Parser<'a> {
         Ok(Assignment { column, change })
     }
 
+    /// The amount that the text after `column -` takes away. Operators go from left to right, so `n - 1 + 10` is `n - (1 - 10)`.
+    fn subtrahend(&mut self) -> Parse<Term<'a>> {
+        let (first, mut rest) = (self.product(Columns::None)?, Vec::new());
+        while let Some(written) = self.eat_sum_operator() {
+            let is_added = written == ArithmeticOperator::Add;
+            let operator = if is_added { ArithmeticOperator::Subtract } else { ArithmeticOperator::Add };
+            rest.push(Operand { operator, term: self.product(Columns::None)? });
+        }
+        Ok(chain(first, rest))
+    }
+
     /// The text after `column =`: a value, `column + value`, `column - value` or `value + column`.
     fn assigned(&mut self, column: &Name<'a>) -> Parse<Change<'a>> {
         let is_sum = matches!(self.next.kind, TokenKind::Symbol(Symbol::Plus | Symbol::Minus));
         if is_name(self.current.kind) && is_sum {
             self.same_column(column)?;
             return match self.eat_sum_operator() {
-                Some(ArithmeticOperator::Subtract) => Ok(Change::Subtract(self.value()?)),
+                Some(ArithmeticOperator::Subtract) => self.subtrahend().map(Change::Subtract),
                 _ => Ok(Change::Add(self.value()?)),
             };
         }

@@ -3,7 +3,7 @@
 use super::{If, Joined, clause};
 use crate::syntax::ast::{
     Assignment, Batch, BatchKind, Change, Condition, Delete, Insert, InsertValues, Left, Modification, Operator,
-    Ordering, Relation, Select, Selector, Target, TermKind, Update, Using,
+    Ordering, Relation, Select, Selector, Target, Term, TermKind, Update, Using,
 };
 use std::fmt::{self, Display, Formatter};
 
@@ -128,6 +128,7 @@ impl Display for Assignment<'_> {
         match &self.change {
             Change::Set(value) => write!(f, "{column} = {value}"),
             Change::Add(value) => write!(f, "{column} = {column} + {value}"),
+            Change::Subtract(value @ Term { kind: TermKind::Arithmetic(_), .. }) => write!(f, "{column} -= {value}"),
             Change::Subtract(value) => write!(f, "{column} = {column} - {value}"),
             Change::Prepend(value) => write!(f, "{column} = {value} + {column}"),
             Change::SetElement { key, value } => write!(f, "{column}[{key}] = {value}"),
