@@ -90,7 +90,7 @@ impl Literal<'_, '_> {
     }
 
     fn bare_value(&mut self, ty: &Type) -> Result<Part, ValueError> {
-        let word_len = self.word_len();
+        let (start, word_len) = (self.rest, self.word_len());
         let is_compound = self.loose.is_some() && !matches!(ty, Type::Native(_));
         if let Some(rest) = self.rest.strip_prefix("set()").filter(|_| is_compound) {
             self.rest = rest;
@@ -129,7 +129,7 @@ impl Literal<'_, '_> {
             Type::User(user) => self.fields(ty, user)?,
             Type::Frozen(_) => return Err(self.expected(ty, "a value")),
         };
-        assemble(ty, parts).map(Some)
+        assemble_text(ty, parts, start).map(Some)
     }
 
     /// Parts within brackets, with commas between them.
@@ -178,7 +178,7 @@ impl Literal<'_, '_> {
         let mut values = vec![None; user.fields.len()];
         self.parts(ty, ('{', '}'), |literal, _| {
             let name = literal.name(ty)?;
-            let position = user.position(&name).ok_or_else(|| literal.expected(ty, "the name of a field"))?;
+            let position = user.position(&name).ok_or_else(|| ValueError::text(ty, "the name of a field", &name))?;
             literal.take(':', ty, "a colon after the field's name")?;
             values[position] = literal.value(&user.fields[position].ty)?;
             Ok(Vec::new())
@@ -254,6 +254,9 @@ impl Literal<'_, '_> {
         } else if let Some((digits, rest)) = python::bytes(self.rest).filter(|_| is_loose && *ty == Type::BLOB) {
             self.rest = rest;
             (digits.into(), Quotes::Escaping)
+        } else if let Some((usual, rest)) = python::moment(self.rest).filter(|_| is_loose && !is_text(ty)) {
+            self.rest = rest;
+            (usual.into(), Quotes::Escaping)
         } else if word.is_empty() || (*ty == Type::TEXT && (!is_loose || word.contains(['\'', '"', '{', '[', '\\']))) {
             return Err(self.expected(ty, if *ty == Type::TEXT { "text in single quotes" } else { "a value" }));
         } else {
@@ -264,6 +267,19 @@ impl Literal<'_, '_> {
         };
         self.loose.as_mut().map_or_else(|| from_text(ty, &text).map(Some), |read| read(ty, &text, quotes))
     }
+}
+
+/// As `assemble`, with errors that quote the text of the parts, because its writer has never seen their bytes.
+pub fn assemble_text(ty: &Type, parts: Vec<Option<Vec<u8>>>, text: &str) -> Result<Vec<u8>, ValueError> {
+    let expected = match ty.thawed() {
+        Type::Tuple(_) | Type::User(_) => None,
+        _ if parts.contains(&None) => Some("no null within a collection"),
+        Type::Vector(_, dimension) if parts.len() != usize::from(*dimension) => {
+            Some("as many elements as its type says")
+        }
+        _ => None,
+    };
+    expected.map_or_else(|| assemble(ty, parts), |expected| Err(ValueError::text(ty, expected, text)))
 }
 
 fn is_text(ty: &Type) -> bool {
@@ -337,6 +353,9 @@ mod tests {
             read("int", "2147483648").unwrap_err(),
             "\"2147483648\" is no value of type int: expected an integer of 32 bits"
         );
+        for (ty, bad) in [("list<int>", "[1, null]"), ("vector<int, 2>", "[1]"), ("map<int, int>", "{null: 1}")] {
+            assert!(read(ty, bad).unwrap_err().starts_with(&format!("{bad:?} is no value")), "{ty} {bad}");
+        }
         for (ty, bad) in [
             ("text", "a"),
             ("list<int>", "[1, null]"),
@@ -368,6 +387,19 @@ mod tests {
             ("set<int>", "set()", Some("{}")),
             ("tuple<blob, text>", r"(b'a\x00', None)", Some("(0x6100, null)")),
             ("tuple<int>", "(1,)", Some("(1)")),
+            (
+                "list<date>",
+                "[datetime.date(2024, 2, 9), datetime.date(999, 1, 1)]",
+                Some("['2024-02-09', '0999-01-01']"),
+            ),
+            ("list<time>", "[datetime.time(1, 2, 3, 40)]", Some("['01:02:03.000040000']")),
+            (
+                "tuple<timestamp>",
+                "(datetime.datetime(2024, 2, 29, 13, 30, tzinfo=datetime.timezone.utc),)",
+                Some("('2024-02-29T13:30:00.000Z')"),
+            ),
+            ("list<timestamp>", "[datetime.datetime(2024, 2, 29, 1, 0, tzinfo=ZoneInfo(key='CET'))]", None),
+            ("list<date>", "[datetime.date(2023, 2, 29)]", None),
             ("list<int>", "[1 2 ... 9]", None),
             ("list<text>", "['a', ..., 'z']", None),
             ("list<text>", "{https://a.org/x,O'Brien,UUID(x)}", Some("['https://a.org/x', 'O''Brien', 'UUID(x)']")),

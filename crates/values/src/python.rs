@@ -52,3 +52,23 @@ pub(crate) fn bytes(text: &str) -> Option<(String, &str)> {
     let digits = letters.chars().map(|letter| u8::try_from(letter).ok().map(|byte| format!("{byte:02x}")));
     Some((format!("0x{}", digits.collect::<Option<String>>()?), rest))
 }
+
+/// The usual form of a call such as `datetime.date(2024, 2, 29)`, and what follows it. Of the zones, only UTC is read.
+pub(crate) fn moment(text: &str) -> Option<(String, &str)> {
+    let (class, rest) = text.strip_prefix("datetime.")?.split_once('(')?;
+    let (arguments, rest) = rest.split_once(')')?;
+    let in_utc = [", tzinfo=datetime.timezone.utc", ", tzinfo=<UTC>"].iter().find_map(|it| arguments.strip_suffix(it));
+    let numbers = in_utc.unwrap_or(arguments).split(',').map(|number| number.trim().parse::<u32>().ok());
+    let day = |year: u32, month: u32, day: u32| format!("{year:04}-{month:02}-{day:02}");
+    let clock = |parts: &[u32]| {
+        let [hour, minute, second, micros] = std::array::from_fn(|at| parts.get(at).copied().unwrap_or(0));
+        (parts.len() <= 4 && micros < 1_000_000).then(|| format!("{hour:02}:{minute:02}:{second:02}.{micros:06}"))
+    };
+    let usual = match (class, &numbers.collect::<Option<Vec<u32>>>()?[..], in_utc.map_or("", |_| "Z")) {
+        ("date", &[y, m, d], "") => day(y, m, d),
+        ("time", parts, "") => clock(parts)?,
+        ("datetime", &[y, m, d, ref parts @ ..], zone) => format!("{} {}{zone}", day(y, m, d), clock(parts)?),
+        _ => return None,
+    };
+    Some((usual, rest))
+}

@@ -44,7 +44,7 @@ pub fn next<R: BufRead>(source: &mut RecordSource<R>) -> Result<Option<Record>, 
 
 /// The record of a row, in which no member has a meaning of its own.
 pub(super) fn row(text: &str, line: u64) -> Result<Record, ReadError> {
-    value::walk(text, |_, _| {}).map_err(|error| ReadError::Malformed { line, what: complaint(&error) })?;
+    value::walk(text, |_, _| {}).map_err(|error| ReadError::Malformed { line, what: complaint(&error, text) })?;
     Ok(Record::new(line, Vec::new(), text.into(), Cow::Borrowed(JSON)))
 }
 
@@ -76,7 +76,7 @@ pub(super) fn record(text: &str, key: Option<&str>, line: u64) -> Result<Record,
             names.push(value::shortened(&name));
         }
     });
-    walked.map_err(|error| malformed(complaint(&error)))?;
+    walked.map_err(|error| malformed(complaint(&error, text)))?;
     if let Some(fault) = before.fault {
         return Err(malformed(fault.into()));
     }
@@ -145,10 +145,14 @@ fn key_of(member: &RawValue) -> Option<Vec<u8>> {
 }
 
 /// The parser's message without its line number, which counts within this line only.
-fn complaint(error: &serde_json::Error) -> String {
+fn complaint(error: &serde_json::Error, text: &str) -> String {
     let message = error.to_string();
     let what = message.split(" at line ").next().unwrap_or(&message);
-    format!("not a JSON object: {what}, column {}", error.column())
+    // Python writes these words unless it is told `allow_nan=False`.
+    let rest = text.get(error.column().saturating_sub(1)..).unwrap_or_default();
+    let word = ["NaN", "Infinity"].into_iter().find(|word| rest.starts_with(word));
+    let advice = word.map(|word| format!("; JSON has no {word}, so write null, or the word in quotes"));
+    format!("not a JSON object: {what}, column {}{}", error.column(), advice.unwrap_or_default())
 }
 
 impl<'a> Before<'a> {

@@ -388,3 +388,11 @@ proptest! {
         }
     }
 }
+
+#[test]
+fn the_refusal_of_a_number_that_json_lacks_names_it() {
+    for (value, word) in [("NaN", "NaN"), ("[1, Infinity]", "Infinity"), ("-Infinity", "Infinity")] {
+        let refusal = super::jsonl::row(&format!(r#"{{"é": {value}}}"#), 1).unwrap_err().to_string();
+        assert!(refusal.contains(&format!("JSON has no {word}")), "{refusal}");
+    }
+}

@@ -17,6 +17,7 @@ use kula_values::{
     Native, Quoted, Type, ValueError, assemble, parts,
     scale::{has_scales, with_fewest_digits},
 };
+use serde_json::value::RawValue;
 
 /// A value for each column; `None` is null.
 pub type Row = Vec<Option<Vec<u8>>>;
@@ -90,6 +91,17 @@ impl Column {
         }
     }
 
+    /// The JSON of `as_stored`; None where that is sure to be the same.
+    fn with_fewest_digits(&self, json: &RawValue) -> Option<String> {
+        // Most prices end in no zero, and their import must not pay for a conversion.
+        let digits = json.get().trim_matches('"');
+        if self.ty == Native::Decimal.into() && !digits.ends_with('0') && !digits.contains(['e', 'E']) {
+            return None;
+        }
+        let stored = self.as_stored(&value_of(&self.ty, json).ok()??)?;
+        Some(kula_values::to_json(&self.ty, &stored).ok()?.to_string())
+    }
+
     fn is_scaled(&self) -> bool {
         let keys = if let Type::Set(key) | Type::Map(key, _) = &self.ty { Some(&**key) } else { None };
         keys.or((self.kind == Kind::Clustering).then_some(&self.ty)).is_some_and(has_scales)
@@ -149,11 +161,12 @@ impl Columns {
     /// The ledger's entries for the static values in a row's object. With `is_partial` there is also one for each other value,
     /// and one for the row itself. A null has the hash 0.
     pub(crate) fn cell_hashes(&self, json: &[u8], is_partial: bool) -> Vec<(u128, u128)> {
+        if !is_partial && self.all.iter().all(|column| column.kind != Kind::Static) {
+            return Vec::new();
+        }
         let (mut members, mut entries, plain) = (Vec::new(), Vec::new(), self.without_scales(json));
         let json = plain.as_deref().unwrap_or(json);
-        if is_partial || self.all.iter().any(|column| column.kind == Kind::Static) {
-            walk(std::str::from_utf8(json).unwrap_or_default(), |name, value| members.push((name, value.get()))).ok();
-        }
+        walk(std::str::from_utf8(json).unwrap_or_default(), |name, value| members.push((name, value.get()))).ok();
         let of_kind = |name: &str| self.positions.get(name).map(|at| self.all[*at].kind);
         let key = |last| {
             Vec::from_iter(members.iter().filter(|it| of_kind(&it.0).is_some_and(|kind| kind <= last)).map(|it| it.1))
@@ -172,21 +185,20 @@ impl Columns {
         entries
     }
 
-    /// A row's object with the fewest digits in keys and sets; None if it has no decimals there. Digests cover this form,
+    /// A row's object with the fewest digits in keys and sets; None if it has them already. Digests cover this form,
     /// because a cluster of an earlier format returns no other.
     pub(crate) fn without_scales(&self, json: &[u8]) -> Option<Vec<u8>> {
-        let mut members = Vec::new();
-        walk(self.has_scaled.then(|| std::str::from_utf8(json).ok())??, |name, value| members.push((name, value)))
-            .ok()?;
-        let member = |(name, json): &(std::borrow::Cow<str>, &serde_json::value::RawValue)| {
-            let column = self.positions.get(&**name).map(|at| &self.all[*at]).filter(|column| column.is_scaled());
-            let plain = column.and_then(|column| {
-                kula_values::to_json(&column.ty, &column.as_stored(&value_of(&column.ty, json).ok()??)?).ok()
-            });
-            let value = plain.map_or_else(|| json.get().to_owned(), |plain| plain.to_string());
-            format!("{}:{value}", serde_json::Value::from(&**name))
-        };
-        Some(format!("{{{}}}", Vec::from_iter(members.iter().map(member)).join(",")).into())
+        let text = self.has_scaled.then(|| std::str::from_utf8(json).ok())??;
+        let (mut plain, mut copied) = (Vec::new(), 0);
+        let walked = walk(text, |name, value| {
+            let column = self.positions.get(&*name).map(|at| &self.all[*at]).filter(|column| column.is_scaled());
+            if let Some(shorter) = column.and_then(|column| column.with_fewest_digits(value)) {
+                let start = value.get().as_ptr().addr() - text.as_ptr().addr();
+                plain.extend([&json[copied..start], shorter.as_bytes()].into_iter().flatten());
+                copied = start + value.get().len();
+            }
+        });
+        (walked.is_ok() && copied > 0).then(|| [&plain, &json[copied..]].concat())
     }
 
     /// The record of a row. Its key is the object of the primary key's columns.

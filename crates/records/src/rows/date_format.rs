@@ -18,6 +18,8 @@ const CLOCKS: [&str; 9] =
 const ZONES: [&str; 3] = ["", " %z", " %Z"];
 /// The form of C's `ctime`, in which the year follows the time.
 const CTIME: &str = "%a %b %d %H:%M:%S %Y";
+/// The form of the command `date`.
+const UNIX_DATE: &str = "%a %b %d %H:%M:%S %Z %Y";
 
 /// A pattern of `strptime` that names a day.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,7 +60,7 @@ impl FromStr for DateFormat {
         let is_repeated = fields.iter().enumerate().any(|(at, field)| fields[..at].contains(field));
         let is_clear = !(is_repeated || fields.contains(&'H') && fields.contains(&'p'));
         read.filter(|read| is_clear && is_right(read)).map(|_| DateFormat(pattern.into())).ok_or(
-            "a pattern has a year, a month and a day in the letters of strptime, such as '%d/%m/%Y %H:%M'; no letter stands twice, %p goes with %I, and %Z stands last",
+            "a pattern has a year, a month and a day in the letters of strptime, such as '%d/%m/%Y %H:%M'; no letter stands twice, %p goes with %I, and %Z stands last or before a last %Y",
         )
     }
 }
@@ -77,6 +79,11 @@ fn parse(pattern: &str, text: &str) -> Option<Dated> {
     // Java and browsers put a narrow space before PM.
     if text.contains('\u{202f}') {
         return parse(&pattern.replace('\u{202f}', " "), &text.replace('\u{202f}', " "));
+    }
+    // The command `date` puts the zone's name before the year.
+    if let Some(start) = pattern.strip_suffix(" %Z %Y") {
+        let (rest, year) = text.rsplit_once(' ')?;
+        return parse(&format!("%Y {start} %Z"), &format!("{year} {rest}"));
     }
     // The library reads no abbreviation of a zone.
     if let Some(pattern) = pattern.strip_suffix("%Z") {
@@ -119,7 +126,7 @@ fn parse(pattern: &str, text: &str) -> Option<Dated> {
 pub(super) fn advice(text: &str) -> String {
     let with_clock = |day| CLOCKS.iter().flat_map(move |clock| ZONES.map(|zone| format!("{day}{clock}{zone}")));
     let fitting = |day| with_clock(day).find(|pattern| parse(pattern, text).is_some());
-    let mut found = Vec::from_iter(DAYS.iter().chain([&CTIME]).filter_map(fitting));
+    let mut found = Vec::from_iter(DAYS.iter().chain([&CTIME, &UNIX_DATE]).filter_map(fitting));
     // May is its own abbreviation.
     found.dedup_by(|later, first| later.replace("%B", "%b") == *first);
     match &found[..] {
@@ -144,6 +151,7 @@ mod tests {
             ("10/Oct/2000:13:55:36 -0700", "%d/%b/%Y:%H:%M:%S %z", "2000-10-10 13:55:36-07:00"),
             ("Mon, 04 Mar 2024 10:15:00 EST", "%a, %d %b %Y %H:%M:%S %Z", "2024-03-04 10:15:00 EST"),
             ("Mon Mar  4 10:15:00 2024", CTIME, "2024-03-04 10:15:00"),
+            ("Mon Mar  4 10:15:00 UTC 2024", UNIX_DATE, "2024-03-04 10:15:00 UTC"),
         ] {
             assert!(advice(text).starts_with(&format!("; --date-format '{pattern}' reads it")), "{}", advice(text));
             assert_eq!(pattern.parse::<DateFormat>().unwrap().read(text).unwrap().timestamp(), read);

@@ -148,7 +148,12 @@ impl Field<'_> {
     ) -> Result<Option<Vec<u8>>, Fault> {
         let has_form = !self.conventions.date_formats.is_empty() && matches!(native, Native::Date | Native::Timestamp);
         if has_form && let Some(respelt) = self.by_date_format(native, text.trim(), doubts) {
-            return self.native(&native.into(), &respelt, doubts).map(Some).map_err(Fault::Value);
+            return self.native(&native.into(), &respelt, doubts).map(Some).map_err(|why| match why {
+                ValueError::Text { ty, expected, .. } => {
+                    Fault::Value(ValueError::Text { ty, expected, text: shortened(text) })
+                }
+                why => Fault::Value(why),
+            });
         }
         if has_form && self.conventions.epoch_unit.is_none() && text.trim().parse::<u64>().is_ok() {
             return Err(Fault::Spelling("a number that does not fit --date-format is a timestamp only with --epoch"));
@@ -230,11 +235,11 @@ fn form_of(ty: &Type) -> String {
         |ty: &Type| matches!(ty, Type::Native(Bigint | Decimal | Double | Float | Int | Smallint | Tinyint | Varint));
     let form = match ty.thawed() {
         Type::List(of) | Type::Set(of) | Type::Vector(of, _) if is_number(of) => "[1, 2, 3] or [1 2 3]",
-        Type::List(_) | Type::Set(_) | Type::Vector(..) => r#"["a", "b"] or {'a', 'b'}"#,
-        Type::Map(..) => r#"{"a": 1} or {'a': 1}"#,
-        Type::Tuple(_) => r#"[1, "a"] or (1, 'a')"#,
-        Type::User(_) => r#"{"field": "a"} or {field: 'a'}"#,
+        Type::List(_) | Type::Set(_) | Type::Vector(..) => "[element, element] or {element, element}",
+        Type::Map(..) => "{key: value, key: value}",
+        Type::Tuple(_) => "[value, value] or (value, value)",
+        Type::User(_) => "{field: value, field: value}",
         Type::Native(_) | Type::Frozen(_) => return String::new(),
     };
-    format!("; the column is a {ty}, which is written in the form {form}")
+    format!("; the column is a {ty}, which is written in the form {form}, as JSON or as a literal of CQL")
 }

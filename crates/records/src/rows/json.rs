@@ -4,7 +4,7 @@
 //! a collection.
 
 use crate::format::{text_of, walk};
-use kula_values::{Quotes, ReadWord, Type, UserType, ValueError, assemble, from_file_literal, from_text, normal};
+use kula_values::{Quotes, ReadWord, Type, UserType, ValueError, assemble_text, from_file_literal, from_text, normal};
 use serde_json::value::RawValue;
 
 /// One part of a compound value; `None` is null.
@@ -79,7 +79,7 @@ pub fn part(ty: &Type, json: &RawValue, is_python: bool, native: &mut ReadWord<'
             parts
         }
     };
-    Ok(Some(assemble(ty, parts)?))
+    Ok(Some(assemble_text(ty, parts, &text)?))
 }
 
 #[cfg(test)]

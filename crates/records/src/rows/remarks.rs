@@ -102,6 +102,9 @@ impl Remarks {
         let column = &columns.all[at];
         let field = Field { format: self.format, conventions: &self.conventions, has_semicolons: self.has_semicolons };
         let value = field.read(column, json, &mut doubts)?.map(|written| {
+            if columns.keeps_scales && columns.has_scaled && has_scales(&column.ty) {
+                return written;
+            }
             match column.as_stored(&written).filter(|stored| *stored != written) {
                 Some(stored) if !has_scales(&column.ty) => stored,
                 stored => {
