@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import ast
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass
 from itertools import count, cycle, product
+from math import inf
 from random import Random
 
-from listed import BY_CHANCE
+from listed import BY_CHANCE, COMPUTED
 from protocol import FITTING
 from statements import Statement
 from topic import Topic, Trial
@@ -66,10 +68,14 @@ TIMEUUID = "00000001-29bb-11e5-b345-feff819cdc9f"
 SPACES = " ", " ", "", "  ", "\n", " /* */ "
 
 
+def numbered(term: str) -> str:
+    numbers = cycle("7235")
+    return re.sub("N", lambda _: next(numbers), term.replace("3N", "31"))
+
+
 def spelt(term: str, random: Random) -> str:
     """The term with numbers for its leaves, and with random blanks and letter case."""
-    numbers = cycle("7235")
-    term = re.sub("N", lambda _: next(numbers), term.replace("3N", "31").replace("AS", "as").replace("CAST", "cast"))
+    term = numbered(term).replace("AS", "as").replace("CAST", "cast")
     term = re.sub("[a-z_]{3,}", lambda name: random.choice([str.lower, str.upper, str.title])(name[0]), term)
 
     def spaced(sign: re.Match[str]) -> str:
@@ -83,6 +89,29 @@ def is_left_to_chance(kind: str, term: str) -> bool:
     """Whether Cassandra has several exact matches for the type of a quotient, of which each process takes another."""
     other = re.sub(r"^\([^()]* / [^()]*\) . | . \([^()]* / [^()]*\)$", "", term, count=1)
     return ALPHABETS[kind] is FRACTIONS and other != term and ("(" in other or other == "N.5" and kind != "float")
+
+
+def results(term: ast.expr) -> set[float]:
+    """The values of a term in which each quotient of whole numbers is either cut to an integer or not."""
+    if isinstance(term, ast.UnaryOp):
+        return {-value for value in results(term.operand)}
+    if isinstance(term, ast.Call):
+        return set(map(abs, results(term.args[0])))
+    if not isinstance(term, ast.BinOp):
+        return {ast.literal_eval(term)}
+    pairs = list(product(results(term.left), results(term.right)))
+    if isinstance(term.op, ast.Add):
+        return {a + b for a, b in pairs}
+    return {a / b if b else a * inf for a, b in pairs} | {int(a / b) for a, b in pairs if b and a % 1 == b % 1 == 0}
+
+
+def note_for(kind: str, term: str) -> str:
+    """The comment that tells the rules of `intended.py` what may differ."""
+    note = COMPUTED * (kind == "decimal" and bool(re.search(r"\(| [+/] ", term)))
+    if not is_left_to_chance(kind, term):
+        return note
+    values = results(ast.parse(numbered(term).replace("?", "3"), mode="eval").body)
+    return f"{BY_CHANCE}{' '.join(map(str, sorted(values)))} */ {note}"
 
 
 def with_markers(text: str) -> Statement:
@@ -106,7 +135,10 @@ def trials_of(kind: str, alphabet: Alphabet, keys: Iterator[int]) -> Iterator[Tr
     yield tuple(map(filled, (*DEFINITIONS, ROW.format("v", "SAMPLE"))))
     hinted = Alphabet((*alphabet.leaves, f"({kind}) {sample}", "(smallint) N"), alphabet.functions, alphabet.operators)
     for term in dict.fromkeys(alphabet.terms(3) + hinted.terms(2)):
-        note = BY_CHANCE * is_left_to_chance(kind, term)
+        # Cassandra 5.0.9 adds two texts here and 6.0-alpha2 two numbers, by the order of a hash table.
+        if "CAST((? + ?)" in term:
+            continue
+        note = note_for(kind, term)
         for place, shown in PLACES:
             key = next(keys)
             query = [filled(f"{note}SELECT {shown} AS a_# FROM each_# WHERE k = §", key)] * bool(shown)
@@ -114,4 +146,5 @@ def trials_of(kind: str, alphabet: Alphabet, keys: Iterator[int]) -> Iterator[Tr
     # A selector has no place with a type, so its column and its constants decide.
     with_column = Alphabet(("v", *alphabet.leaves[:-1]), alphabet.functions, alphabet.operators)
     for term in with_column.terms(3):
-        yield (filled(f"SELECT {spelt(term, random)} AS a_# FROM each_# WHERE k = 0"),)
+        note = COMPUTED * (COMPUTED in note_for(kind, term.replace("v", "?")))
+        yield (filled(f"{note}SELECT {spelt(term, random)} AS a_# FROM each_# WHERE k = 0"),)

@@ -6,11 +6,12 @@ from dataclasses import replace
 from decimal import Decimal
 from math import isclose, isnan
 
-from listed import BY_CHANCE, INNER_QUOTIENT, LISTED, line_of
+from listed import BY_CHANCE, COMPUTED, INNER_QUOTIENT, LISTED, line_of
 from protocol import UNSET, elements, list_of, sized
 
 DECIMAL, DOUBLE, FLOAT, VARINT, TIMEUUID, DATE = "0x6", "0x7", "0x8", "0xe", "0xf", "0x11"
 EPOCH_DAY = 2**31
+GREGORIAN_DAY = EPOCH_DAY - 141_427
 COLUMN_MASKS = "SELECT * FROM system_schema.column_masks "
 
 
@@ -128,6 +129,12 @@ def is_day_before(name, type, kula, cassandra):
     return is_converted and day < EPOCH_DAY and other == day + 1
 
 
+def has_julian_leap_day(name, type, *values):
+    days = [int.from_bytes(value, "big") for value in values]
+    is_shifted = type in (DATE, "SimpleDateType") and re.search(" [-+] a_duration$", name)
+    return is_shifted and max(days) < GREGORIAN_DAY and abs(days[0] - days[1]) == 1
+
+
 def has_other_nan(name, type, *values):
     if type not in (DOUBLE, FLOAT) or not name.startswith(("system.sum(", "system.avg(")):
         return False
@@ -167,7 +174,7 @@ def is_through_double(name, type, *values):
 
 
 def computed_decimals(statement, *answers):
-    is_enumerated = " FROM each_decimal " in statement.text
+    is_enumerated = " FROM each_decimal " in statement.text and COMPUTED in statement.text
     return of_values(is_through_double if is_enumerated else has_other_digits)(statement, *answers)
 
 
@@ -188,7 +195,7 @@ def slice_beside_element(statement, kula, cassandra):
 
 
 def own_warnings(_, kula, cassandra):
-    if kula.warnings and all(re.search("has no effect|rows of .* to return", text) for text in kula.warnings):
+    if kula.warnings and all(re.search("has no effect|rows of .* to return|so the factor is 1", text) for text in kula.warnings):
         kula = replace(kula, has_warning=cassandra.has_warning)
     if cassandra.warnings and all(re.search("was (not|already) granted|experimental|^Top-K queries|^`USE <keyspace>` with prepared|gc_grace_seconds of 0", text) for text in cassandra.warnings):
         cassandra = replace(cassandra, has_warning=kula.has_warning)
@@ -214,7 +221,7 @@ def listings(statement, kula, cassandra):
 def argument_markers(statement, kula, cassandra):
     if len(kula.markers) == len(cassandra.markers):
         pairs = zip(kula.markers, cassandra.markers)
-        is_operand = re.search(r"(?i)[-+/]\s*(/\* \*/ )?\(?abs\(\?|abs\(\?\)\s*[-+/]", statement.text)
+        is_operand = re.search(r"(?i)[-+/]\s*(/\* \*/ )?\(?abs\(\?|abs\(\?\)\s*[-+/]|abs\(abs\(", statement.text)
         is_inner = re.compile(r"arg\d\(system\.(cast_as|_" + "|abs" * bool(is_operand) + r")|key\(\w+\.\w+\)").match
         kula = replace(kula, markers=[theirs if is_inner(theirs[0]) else ours for ours, theirs in pairs])
     return kula, cassandra
@@ -232,7 +239,22 @@ def markers_of_six(_, kula, cassandra):
 
 
 def inner_quotients(statement, kula, cassandra):
-    if statement.text.startswith(BY_CHANCE) and len(kula.rows) == len(cassandra.rows):
+    """The comment lists the results with integer and with fractional quotients, and both servers must give one of them."""
+    note = re.match(re.escape(BY_CHANCE) + r"([^*]*)\*/", statement.text)
+    if not note or len(kula.rows) != 1 or len(cassandra.rows) != 1:
+        return kula, cassandra
+    results = [float(word) for word in note[1].split()]
+
+    def is_a_result(answer):
+        (name, type), value = answer.columns[0], answer.rows[0][0]
+        if name in ("count", "[applied]"):
+            # The row has a 3, which these statements compare with the term.
+            outcomes = {result > 3 if name == "count" else result < 3 for result in results}
+            return any(value) in outcomes
+        number = decimal_of(value) if type == DECIMAL else struct.unpack(">d" if type == DOUBLE else ">f", value)[0]
+        return any(isclose(number, result, rel_tol=1e-6) for result in results)
+
+    if is_a_result(kula) and is_a_result(cassandra):
         kula = replace(kula, columns=cassandra.columns, rows=cassandra.rows)
     return kula, cassandra
 
@@ -346,6 +368,12 @@ def unmasked_view(statement, kula, cassandra):
     return kula, cassandra
 
 
+def origins_of_settings(statement, kula, cassandra):
+    if statement.text.startswith("SELECT * FROM system_views.settings "):
+        kula = replace(kula, columns=kula.columns[:2], rows=[row[:2] for row in kula.rows])
+    return kula, cassandra
+
+
 def listed_view_columns(statement, kula, cassandra):
     if statement.text.startswith("/* with a static column */ DESCRIBE MATERIALIZED VIEW"):
         rows = [[value.replace(b"SELECT *\n", b"SELECT v, k, c, w\n") for value in row] for row in cassandra.rows]
@@ -376,6 +404,7 @@ RULES = {
     "the elements of a vector": vector_elements,
     "`ttl` and `writetime` of a collection": of_values(has_empty_for_null),
     "`to_date` of a time before 1970": of_values(is_day_before),
+    "months added to a date before 1583": of_values(has_julian_leap_day),
     "a `sum` or `avg` that is `NaN`": of_values(has_other_nan),
     "options without effect in `DESCRIBE`": ignored_options,
     "`- 1` for a `varint`": of_values(is_padded_varint),
@@ -394,6 +423,7 @@ RULES = {
     "the default mask of a user type": added_field(r"SELECT \* FROM g", b"****"),
     "a user type in a view's clustering column": added_field(r"/\* with an added field \*/ SELECT \* FROM m\d+", None),
     "a view, for a role with `UNMASK` on its table": unmasked_view,
+    "the columns of `system_views.settings`": origins_of_settings,
     "`DESCRIBE` of a `SELECT *` view": listed_view_columns,
 }
 # main.py checks this line against a table without indexes.

@@ -102,10 +102,11 @@ MISSING = "These features are refused with K1204"
 REFUSED = [
     refused(MISSING, "(COMPACT STORAGE|Java class|MBeans|KEYSPACE,) are not in Kula yet"),
     refused("numeric overflow", "the result does not fit its type"),
+    refused("numeric overflow", "a point in time: the result is out of range", "^SELECT a_int - a_duration "),
     refused("NaN or an infinity as an integer", "the result is no number"),
     refused(BYTES, r"has type (int|bigint), and (date|time|time(stamp|uuid)|frozen<tuple.*|blob) is|floor.int, "),
     refused(BYTES, "type (int|bigint) cannot be cast", r"(?i)cast\(\w+ AS (date|time|timestamp)\)"),
-    refused(BYTES, "type (date|timestamp) has no negative|(int|bigint) and duration are not types"),
+    refused(BYTES, "type (date|timestamp) has no negative"),
     refused(BYTES, "is no value of type (date|time)|no value of type time", r"a_(date|time) = (- 1|-0) "),
     refused(BYTES, "has type text, and frozen<tuple|(date|text) and d.* not ty"),
     Listed(BYTES, (INVALID, FUNCTION), (None,), r'"\d+(\.\d+)?" is no value of type inet'),
@@ -148,12 +149,13 @@ REFUSED = [
            "^(ALTER TABLE p ALTER .*MASKED|CREATE MATERIALIZED VIEW .* FROM p )"),
     refused("a grant on `system_auth` or `system_views`", "takes no grants"),
     refused(NO_ROW, "cannot be (null|unset)|needs = or IN|key is not empty", holds=names_nothing),
-    refused(NO_ROW, "the key: a partition key is not empty", "^SELECT.* >=? .* <=? ", has_no_rows),
+    refused(NO_ROW, "the key: a partition key is not empty", "^SELECT.* (>=? .* <=?|BETWEEN) ", has_no_rows),
     refused(ORDERED_IN, "cannot be paged", holds=has_no_rows),
     Listed("applications must prepare their statements again", (OTHER_ID,), (None,), "other types"),
 ]
 
-BY_CHANCE = "/* with a quotient of any type */ "
+BY_CHANCE = "/* by the types of its quotients one of "
+COMPUTED = "/* computed */ "
 INNER_QUOTIENT = "a quotient within a sum or product"
 UNTYPED = "a term whose type Cassandra cannot infer"
 HINT = "a hint of another type with the same bytes"
@@ -164,7 +166,9 @@ ACCEPTED = [
     taken(UNTYPED, INVALID, "Cannot infer type|Ambiguous (call|negation|'.' op)|none of its type signatures.*cast_as_"),
     taken(UNTYPED, INVALID, "cannot be passed as argument 0 of function system.count|cannot be cast to varchar"),
     taken(UNTYPED, INVALID, "cannot assign result of function system.map_"),
-    taken(UNTYPED, INVALID, "Invalid tuple lit", r"[=<>] \(|IN \(\(|VALUES .*[ (]\("),
+    taken(UNTYPED, INVALID, "Invalid tuple lit", r"([=<>]|BETWEEN) \(|IN \(\(|VALUES .*[ (]\("),
+    taken("a computed `bigint` as the change of a counter", INVALID, r"\(type counter\)|'\+' operation is not supported",
+          r"SET n = n [-+] "),
     taken(INNER_QUOTIENT, FUNCTION, "by zero", re.escape(BY_CHANCE)),
     taken(HINT, INVALID, "varint|not supported between .smallint", r"(?is)each_varint .*\(smallint\)"),
     taken("a hinted timestamp plus a number", INVALID, "Invalid STRING constant .* of type bigint",
@@ -189,8 +193,6 @@ ACCEPTED = [
     Listed("a small integer as a timestamp", (None,), (INVALID, FUNCTION), "", "timestamp value, but got a Int"),
     taken(DESCENDING, INVALID, r"(argument|non-(collection|map) column) c\d"),
     taken(DESCENDING, INVALID, "system.cast_as|be cast to blob", r"cast\(c\d"),
-    taken(SIX, INVALID, "LIKE restriction|Unsupported \"!=\" relation|Unknown function '(octet_)?length'"),
-    taken(SIX, SYNTAX, "", " (BETWEEN|NOT IN|NOT CONTAINS) "),
     taken("`!=` and `NOT IN` on a duration", INVALID, "not supported on .*duration", "!=|NOT IN"),
     taken("a filter by bounds of several columns", INVALID, "Multi-column slice restrictions cannot be used"),
     taken("a filter beside an index on a part of the key", READ_FAILURE, "", "FROM legacy .* ALLOW FILTERING"),
@@ -250,7 +252,13 @@ OTHER_CODES = [
     Listed(SEVERAL_FAULTS, (INVALID,), (SYNTAX, FUNCTION), "are no consistency of a write"),
     Listed(SEVERAL_FAULTS, (INVALID,), (SYNTAX,), "", "Multiple incompatible setting"),
 ]
-LISTED = REFUSED + ACCEPTED + OTHER_CODES
+# Beside Cassandra 6, a run takes these rules out of `LISTED`.
+BEFORE_SIX = [
+    taken(SIX, INVALID, "LIKE restriction|Unsupported \"!=\" relation|Unknown function '(octet_)?length'"),
+    taken(SIX, SYNTAX, "", " (BETWEEN|NOT IN|NOT CONTAINS) "),
+    Listed(SIX, (INVALID,), (SYNTAX,), "add ALLOW FILTERING", "", " NOT IN "),
+]
+LISTED = REFUSED + ACCEPTED + OTHER_CODES + BEFORE_SIX
 
 
 def line_of(statement: Any, kula: Any, cassandra: Any) -> str | None:

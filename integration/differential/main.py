@@ -15,7 +15,7 @@ import forms
 import scripts
 from indexes import await_build
 from intended import BY_INDEX, LINES, intended
-from listed import OUTCOME_UNKNOWN, undocumented
+from listed import BEFORE_SIX, LISTED, OUTCOME_UNKNOWN, undocumented
 from protocol import Connection, Server, elements, list_of
 from statements import TTL_STEP_SECONDS, Statement, Table
 from topics import FIXED, TOPICS, topic_of
@@ -161,6 +161,9 @@ def run_trials(addresses, trials):
             else:
                 tally["DIFFERENT"] += 1
                 print(f"{' ;; '.join(map(str, trial))}\n  at {statement}\n{report(kula, cassandra)}\n", flush=True)
+            # Later trials would find a view that only Kula has created.
+            if kula.error is None and cassandra.error is not None and kula.change:
+                servers[0].run(f"DROP MATERIALIZED VIEW IF EXISTS {kula.change[-1]}")
             if kula.error is not None or cassandra.error is not None:
                 break
     return tally
@@ -202,6 +205,8 @@ def main():
         if not (arguments.certs and arguments.login):
             arguments.only = [name for name in arguments.only if name not in ("masks", "roles")]
             print("scripts/masks.cql and scripts/roles.cql are left out: they need --certs and --login")
+    for rule in BEFORE_SIX if "six" in arguments.only else ():
+        LISTED.remove(rule)
     of_forms = Counter() if arguments.no_forms else run_forms(addresses, arguments.only)
     tally, next_seed = Counter(), arguments.seed
     with ThreadPoolExecutor(TABLES_AT_ONCE) as pool:
