@@ -123,19 +123,19 @@ groups:
               unless ignoring (kula_backups) kula_log_events_total offset 15m
               unless ignoring (kula_backups, kula_cluster) kula_log_events_total{kula_cluster=""} offset 15m)
       - alert: KulaCriticalEvent
-        expr: kula:log_events:recent{event=~"cut_off|refused_by_cluster|hints_not_kept|lease_ran_out|log_full|flush_waits|escalated|loss_accepted|roles_nearly_full|roles_not_stored|settings_not_stored|table_damaged|table_cut"}
+        expr: kula:log_events:recent{event=~"cut_off|refused_by_cluster|hints_not_kept|lease_ran_out|log_full|audit_failed|flush_waits|escalated|loss_accepted|roles_nearly_full|roles_not_stored|settings_not_stored|table_damaged|table_cut"}
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} has logged {{ $labels.event }}"
           runbook: docs/runbook.md#an-event-was-logged
       - alert: KulaWarningEvent
-        expr: kula:log_events:recent{event=~"peer_down|peer_refused|accept_failed|backup_failed|change_log_broken|change_log_unread|connections_full|mailbox|actor_failed|state_mended|damaged|scrubbed|incomplete|filters_full|many_sstables|index_unusable|late_write|votes_lost|votes_wait|anti_entropy_unfinished|table_mended|table_left_alone|certificates_refused|certificate_expires"}
+        expr: kula:log_events:recent{event=~"peer_down|peer_refused|accept_failed|not_encrypted|backup_failed|change_log_broken|change_log_unread|connections_full|mailbox|actor_failed|state_mended|damaged|scrubbed|incomplete|filters_full|many_sstables|index_unusable|late_write|votes_lost|votes_wait|anti_entropy_unfinished|table_mended|table_left_alone|certificates_refused|certificate_expires"}
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} has logged {{ $labels.event }}"
           runbook: docs/runbook.md#an-event-was-logged
       - alert: KulaNoticeEvent
-        expr: kula:log_events:recent{event=~"hints_kept|anti_entropy_repaired"}
+        expr: kula:log_events:recent{event=~"hints_kept|anti_entropy_repaired|audit_file_deleted"}
         labels: {severity: info}
         annotations:
           summary: "{{ $labels.instance }} has logged {{ $labels.event }}"

@@ -44,6 +44,20 @@ class Settings(unittest.TestCase):
         run(KULA, "config", "show", env=added)
         return added
 
+    def test_master_keys_reach_the_nodes_alone_as_files(self):
+        sets = ("encryption.secret=new", "encryption.previousSecret=old", "encryption.allowPlain=true")
+        added, objects = self.accepted(*sets), render(*sets, *ALL_PODS)
+        self.assertEqual(added.pop("KULA_ENCRYPTION_ALLOW_PLAIN"), "true")
+        volumes = objects["StatefulSet/db"]["spec"]["template"]["spec"]["volumes"]
+        secrets = {volume["name"]: volume["secret"]["secretName"] for volume in volumes if "secret" in volume}
+        mounts = container(objects, "kula")["volumeMounts"]
+        files = {f"file:{mount['mountPath']}/master.key": secrets.get(mount["name"]) for mount in mounts}
+        wanted = {"KULA_ENCRYPTION_KEY": "new", "KULA_ENCRYPTION_PREVIOUS_KEY": "old"}
+        self.assertEqual({name: files[source] for name, source in added.items()}, wanted)
+        self.assertEqual(yaml.safe_dump(objects).count("mountPath: /encryption/"), 2)
+        self.assertEqual(self.accepted("encryption=null"), {})
+        self.assertRaises(Refused, render, "encryption.previousSecret=old")
+
     def test_off_lists_and_null_work_in_every_spelling(self):
         wanted = {"KULA_STORAGE_AUTO_SNAPSHOT": "off", "KULA_ACTORS_OFF": "expiry,lost"}
         for values in (

@@ -6,9 +6,6 @@ The key file has 64 hexadecimal digits. FROM_DIRECTORY is a snapshot or the dire
 read. TO_DIRECTORY must not exist, and becomes a data directory on which a node starts without a key.
 """
 
-# The environment of deploy/check-python has no cryptography package.
-# mypy: disable-error-code="import-not-found, no-any-return"
-
 from __future__ import annotations
 
 import os

@@ -8,7 +8,7 @@ use crate::{
     limits::ROLES_MAX,
     roles::{Entry, Flag, Grant, Role},
 };
-use kula_schema::Schema;
+use kula_schema::{Audit, Schema};
 use kula_types::{NodeId, Timestamp};
 use std::fmt;
 
@@ -57,6 +57,7 @@ pub struct RoleOptions {
     pub password: Option<Option<Password>>,
     /// 0 removes a limit.
     pub limits: Vec<(Limit, u64)>,
+    pub audit: Option<Audit>,
 }
 
 /// The circumstances of a change.
@@ -81,8 +82,23 @@ impl Change {
         }
     }
 
+    pub(crate) fn new_audit(&self) -> Option<Audit> {
+        if let Change::Create { options, .. } | Change::Alter { options, .. } = self { options.audit } else { None }
+    }
+
+    /// Whether the change sets a role's audit, or ends it for the members of an audited role.
+    pub fn concerns_audit(&self, rights: &Rights) -> bool {
+        let (Change::Drop { role } | Change::Revoke { privilege: Privilege::Role(role), .. }) = self else {
+            return self.new_audit().is_some();
+        };
+        rights.get(role.as_str()).is_some_and(|role| role.audit != Audit::None)
+    }
+
     /// Refuses a change that `by` may not make, or that does not fit the roles.
     pub fn check(&self, by: &Principal, rights: &Rights) -> Result<(), AccessError> {
+        if self.concerns_audit(rights) {
+            need_superuser(by, "change or end the audit of a role")?;
+        }
         match self {
             Change::Create { role, options } => {
                 by.decide(Permission::Create, Resource::AllRoles)?;
@@ -96,8 +112,10 @@ impl Change {
             }
             Change::Alter { role, options } => {
                 let is_own = role == by.name();
-                let is_password_only =
-                    options.login.is_none() && options.superuser.is_none() && options.limits.is_empty();
+                let is_password_only = options.login.is_none()
+                    && options.superuser.is_none()
+                    && options.limits.is_empty()
+                    && options.audit.is_none();
                 require(!is_password_only || options.password.is_some(), "the change names nothing to alter")?;
                 if !(is_own && is_password_only) {
                     by.decide(Permission::Alter, Resource::Role(role.as_str()))?;
@@ -241,6 +259,7 @@ impl RoleOptions {
             role.password.set(hash, now);
         }
         self.limits.iter().for_each(|&(limit, max)| role.limits[limit as usize].set(max, now));
+        self.audit.into_iter().for_each(|level| role.audit.set(level, now));
     }
 }
 
@@ -319,6 +338,7 @@ impl fmt::Display for RoleOptions {
         self.password
             .iter()
             .try_for_each(|new| write!(f, " password={}", if new.is_some() { "new" } else { "none" }))?;
+        self.audit.iter().try_for_each(|level| write!(f, " audit={level}"))?;
         self.limits.iter().try_for_each(|(limit, max)| write!(f, " {}={max}", limit.name()))
     }
 }

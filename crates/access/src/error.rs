@@ -40,6 +40,8 @@ pub enum AccessError {
     NotEverywhere { lacking: Vec<String> },
     #[error("the roles cannot be stored: {why}")]
     Disk { why: String },
+    #[error("the request is audited, and cannot be recorded: {why}")]
+    Unrecorded { why: String },
     #[error("the answer was lost")]
     Lost,
     #[error("this node has no roles: auth.roles is false")]
@@ -76,6 +78,7 @@ impl AccessError {
             AccessError::Exists { .. } => &codes::ROLE_EXISTS,
             AccessError::NotEverywhere { .. } => &codes::ROLES_NOT_EVERYWHERE,
             AccessError::Disk { .. } => &codes::DISK_FULL,
+            AccessError::Unrecorded { .. } => &codes::AUDIT_UNRECORDED,
             AccessError::Lost => &codes::ANSWER_LOST,
             AccessError::Off => &codes::ROLES_OFF,
         }
@@ -108,6 +111,7 @@ impl AccessError {
             AccessError::Exists { role } => format!("kula role show {role}"),
             AccessError::NotEverywhere { .. } => "kula status: why they do not answer".into(),
             AccessError::Disk { .. } => "make room on the node's disk, or ask another node".into(),
+            AccessError::Unrecorded { .. } => "try again, or ask another node".into(),
             AccessError::Lost => "the same command again".into(),
             AccessError::Off => "start every node with --set auth.roles=true".into(),
         }

@@ -11,6 +11,7 @@ use kula_disk::{
     Disk, DiskError,
     atomic::{self, Format, StateError},
 };
+use kula_schema::Audit;
 use kula_types::{Cursor, NodeId, Timestamp};
 use std::collections::BTreeMap;
 
@@ -69,6 +70,15 @@ pub fn encode(roles: &Roles) -> Vec<u8> {
         out.put_u8(entry.role.is_some().into());
         entry.role.iter().for_each(|role| put_role(out, role, put_stamp));
     });
+    let audited = roles.iter().filter(|(_, _, role)| role.audit.at > Timestamp::MIN);
+    let audits = BTreeMap::from_iter(audited.map(|(name, _, role)| (name, &role.audit)));
+    if !audits.is_empty() {
+        put_list(&mut out, &audits, |out, name, audit| {
+            put_text(out, name.as_str());
+            out.put_i64_le(audit.at.micros());
+            out.put_u8(audit.value as u8);
+        });
+    }
     out
 }
 
@@ -138,7 +148,13 @@ pub fn decode(bytes: &[u8]) -> Option<Roles> {
         let role = if reader.boolean()? { Some(Box::new(reader.role(latest)?)) } else { None };
         Some((name, Entry { created, added, role }))
     })?;
-    reader.0.is_at_end().then_some(Roles { by_name, latest, horizon })
+    let mut roles = Roles { by_name, latest, horizon };
+    if !reader.0.is_at_end() {
+        for (name, audit) in reader.list(|it| Some((it.text()?, it.audit()?))).filter(|audits| !audits.is_empty())? {
+            roles.get_mut(name)?.audit = audit;
+        }
+    }
+    reader.0.is_at_end().then_some(roles)
 }
 
 /// Reads the parts of roles. Bytes that end early or are invalid give `None`.
@@ -151,7 +167,12 @@ impl<'a> Reader<'a> {
         let mut limit = || Some(Register { at: self.time()?, value: self.0.u64().ok()? });
         let limits = [limit()?, limit()?, limit()?];
         let grants = self.list(|reader| Some((reader.grant()?, reader.stamped_flag(latest)?)))?;
-        Some(Role { login, superuser, password, limits, grants })
+        Some(Role { login, superuser, password, limits, grants, audit: Register::default() })
+    }
+
+    fn audit(&mut self) -> Option<Register<Audit>> {
+        let at = self.time().filter(|at| *at > Timestamp::MIN)?;
+        Some(Register { at, value: *Audit::LEVELS.get(usize::from(self.0.u8().ok()?))? })
     }
 
     fn hash(&mut self) -> Option<PasswordHash> {

@@ -27,6 +27,7 @@ pub use actor::{AccessConfig, AccessHandles, RoleStore, Spawn, spawn};
 pub use change::{Change, ChangeContext, Privilege, RoleOptions, need_superuser};
 pub use error::AccessError;
 pub use handle::{Access, Credentials};
+pub use kula_schema::Audit;
 pub use name::RoleName;
 pub use password::{Password, PasswordHash};
 pub use permission::{Permission, Permissions, Resource};

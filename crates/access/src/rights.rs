@@ -5,7 +5,7 @@ use crate::{
     roles::{Grant, Role},
     throttle::Usage,
 };
-use kula_schema::Schema;
+use kula_schema::{Audit, Schema};
 use kula_types::{Map, Set, Timestamp};
 use std::sync::Arc;
 
@@ -25,6 +25,8 @@ pub struct Principal {
     pub(crate) limits: [u64; Limit::ALL.len()],
     /// Whether the role or one of its roles is a superuser.
     pub(crate) is_superuser: bool,
+    /// The highest level of the role and of its roles.
+    pub(crate) audit: Audit,
     /// Invariant: the role's own grants come first, then those of each role that it has, directly or not.
     pub(crate) grants: Vec<Arc<Grants>>,
     /// Shared with the same role in earlier indexes, so that a change of roles does not reset its limits.
@@ -36,6 +38,7 @@ pub struct Principal {
 pub(crate) struct Grants {
     pub role: RoleName,
     pub is_superuser: bool,
+    pub audit: Audit,
     pub member_of: Vec<String>,
     /// Sorted by resource.
     pub permissions: Vec<(Resource, Permissions)>,
@@ -57,6 +60,7 @@ impl Rights {
                 password: role.password.value.clone(),
                 limits: role.limits.each_ref().map(|limit| limit.value),
                 is_superuser: grants.iter().any(|grants| grants.is_superuser),
+                audit: grants.iter().map(|grants| grants.audit).max().unwrap_or_default(),
                 grants,
                 usage: earlier.map(|earlier| earlier.usage.clone()).unwrap_or_default(),
             };
@@ -106,7 +110,13 @@ impl Grants {
                 (Some(permission), ..) => permissions.push((resource.clone(), Permissions::from_iter([*permission]))),
             }
         }
-        Grants { role: name.clone(), is_superuser: role.superuser.is_set(), member_of, permissions }
+        Grants {
+            role: name.clone(),
+            is_superuser: role.superuser.is_set(),
+            audit: role.audit.value,
+            member_of,
+            permissions,
+        }
     }
 
     fn holds(&self, permission: Permission, resource: Resource<&str>) -> bool {
@@ -117,14 +127,20 @@ impl Grants {
 
 impl Principal {
     fn operator() -> Principal {
-        let own =
-            Grants { role: RoleName::operator(), is_superuser: true, member_of: Vec::new(), permissions: Vec::new() };
+        let own = Grants {
+            role: RoleName::operator(),
+            is_superuser: true,
+            audit: Audit::None,
+            member_of: Vec::new(),
+            permissions: Vec::new(),
+        };
         Principal {
             created: Timestamp::MIN,
             can_login: true,
             password: None,
             limits: Default::default(),
             is_superuser: true,
+            audit: Audit::None,
             grants: vec![Arc::new(own)],
             usage: Arc::default(),
         }
@@ -132,6 +148,15 @@ impl Principal {
 
     pub fn name(&self) -> &RoleName {
         &self.grants[0].role
+    }
+
+    pub fn is_superuser(&self) -> bool {
+        self.is_superuser
+    }
+
+    /// The requests of this role that are recorded, whatever their tables ask for.
+    pub fn audit(&self) -> Audit {
+        self.audit
     }
 
     /// Whether the role still has the password of its `earlier` state.

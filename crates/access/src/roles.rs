@@ -6,7 +6,7 @@
 
 use crate::{Limit, PasswordHash, Permission, Resource, RoleName, forget::Stamp};
 use kula_lattice::Join;
-use kula_schema::Schema;
+use kula_schema::{Audit, Schema};
 use kula_types::{NodeId, Timestamp};
 use std::collections::BTreeMap;
 
@@ -37,6 +37,7 @@ pub(crate) struct Role {
     /// By `Limit`; 0 is no limit.
     pub limits: [Register<u64>; Limit::ALL.len()],
     pub grants: BTreeMap<Grant, Flag>,
+    pub audit: Register<Audit>,
 }
 
 /// A permission or a membership that can be granted to a role.
@@ -188,6 +189,7 @@ impl Join for Role {
         self.login.join(other.login);
         self.superuser.join(other.superuser);
         self.password.join(other.password);
+        self.audit.join(other.audit);
         self.limits.iter_mut().zip(other.limits).for_each(|(mine, theirs)| mine.join(theirs));
         join_maps(&mut self.grants, other.grants);
     }

@@ -1,6 +1,7 @@
 //! Roles as users see them, and who may see which. No view has a password's hash. Pure.
 
 use crate::{AccessError, Limit, Permission, Principal, Resource, Rights, RoleName};
+use kula_schema::Audit;
 use serde::{Serialize, Serializer};
 use std::{collections::BTreeMap, fmt::Display};
 
@@ -13,6 +14,9 @@ pub struct RoleView {
     pub has_password: bool,
     /// The limits that are set, by name.
     pub limits: BTreeMap<&'static str, u64>,
+    /// The role's own level of the audit, unless that is `none`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub audit: Option<&'static str>,
     /// The roles that were granted to this one directly.
     pub member_of: Vec<String>,
     /// The role's own permissions, then those of its roles.
@@ -78,6 +82,7 @@ impl Principal {
             superuser: self.grants[0].is_superuser,
             has_password: self.password.is_some(),
             limits: limits.filter(|(_, max)| *max > 0).collect(),
+            audit: Some(self.grants[0].audit).filter(|level| *level != Audit::None).map(Audit::as_str),
             member_of: self.grants[0].member_of.clone(),
             permissions,
         }

@@ -279,6 +279,12 @@ impl Command {
             {
                 return Err(ChangeError::NotFinalized { option: TIMESTAMPS.name });
             }
+            Command::CreateTable { definition: TableDefinition { options, .. }, .. }
+            | Command::AlterTable { change: TableChange::Options(options), .. }
+                if options.audit().is_some() && !ring.forgets_history() =>
+            {
+                "audits of tables"
+            }
             Command::CreateTable { definition: TableDefinition { name, .. }, .. }
             | Command::CreateView { name, .. }
             | Command::RecreateTable { name, .. }

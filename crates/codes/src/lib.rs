@@ -124,6 +124,7 @@ codes! {
     ROLE_LIMIT = "K0350", Some(429), "role-limit", "The role has reached its limit";
     TOO_MANY_LOGINS = "K0351", Some(429), "too-many-logins", "Too many logins or changes of roles wait";
     ROLES_STALE = "K0352", Some(503), "roles-stale", "The roles of this node may be out of date";
+    AUDIT_UNRECORDED = "K0360", Some(503), "audit-unrecorded", "The request cannot be recorded";
     // Names and keys.
     NO_SUCH_KEYSPACE = "K0401", Some(404), "no-such-keyspace", "No such keyspace";
     NO_SUCH_TABLE = "K0402", Some(404), "no-such-table", "No such table";
@@ -184,6 +185,9 @@ codes! {
     AUTHORITY_REFUSED = "K0626", None, "authority-refused", "The certificate authority refuses the command";
     HANDSHAKE_FAILED = "K0627", None, "handshake-failed", "The TLS handshake was not finished";
     MANY_SSTABLES = "K0628", None, "many-sstables", "A shard has very many SSTables";
+    MASTER_KEY_WRONG = "K0630", None, "master-key-wrong", "The master key does not open the data directory";
+    MASTER_KEY_UNREADABLE = "K0631", None, "master-key-unreadable", "The master key cannot be read";
+    ENCRYPTION_REFUSED = "K0632", None, "encryption-refused", "The node cannot be encrypted in this way";
     HOST_UNKNOWN = "K0640", None, "host-unknown", "A host name cannot be resolved";
     SEED_FOREIGN = "K0641", None, "seed-foreign", "A seed does not answer as a node";
     CLOCK_WENT_BACK = "K0642", None, "clock-went-back", "The clock is behind the last run";

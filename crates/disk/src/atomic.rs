@@ -44,15 +44,32 @@ pub enum StateError {
 /// Both copies go into one new file, with one sync and one rename, so no crash leaves an old copy beside a new one.
 pub fn write_atomic(disk: &dyn Disk, name: &str, format: Format, payload: &[u8]) -> Result<(), DiskError> {
     assert!(payload.len() <= limits::STATE_BYTES_MAX, "a state file of {} bytes", payload.len());
-    replace(disk, name, &twice(&encode(format, payload)))
+    replace(disk, name, Contents::of(&twice(&encode(format, payload))))
 }
 
-pub(crate) fn replace(disk: &dyn Disk, name: &str, bytes: &[u8]) -> Result<(), DiskError> {
+/// The bytes of a whole file, with the ranges that are a journal's unused room.
+#[derive(Clone, Copy)]
+pub(crate) struct Contents<'a> {
+    pub bytes: &'a [u8],
+    pub blanks: &'a [Range<usize>],
+}
+
+impl Contents<'_> {
+    pub fn of(bytes: &[u8]) -> Contents<'_> {
+        Contents { bytes, blanks: &[] }
+    }
+
+    fn write_to(self, file: &dyn File) -> Result<(), DiskError> {
+        file.write_with_blanks_at(self.bytes, 0, self.blanks)
+    }
+}
+
+pub(crate) fn replace(disk: &dyn Disk, name: &str, contents: Contents<'_>) -> Result<(), DiskError> {
     let temporary = format!("{name}.tmp");
     if disk.exists(&temporary)? {
         disk.unlink(&temporary)?;
     }
-    let written = write_temporary(disk, &temporary, bytes);
+    let written = write_temporary(disk, &temporary, contents);
     if let Err(error) = written {
         // Frees the space on a full disk. The first error is the one to report.
         drop(disk.unlink(&temporary));
@@ -76,9 +93,9 @@ pub(crate) fn sync_contents(file: &dyn File) -> Result<(), DiskError> {
     file.sync_all()
 }
 
-fn write_temporary(disk: &dyn Disk, temporary: &str, bytes: &[u8]) -> Result<(), DiskError> {
+fn write_temporary(disk: &dyn Disk, temporary: &str, contents: Contents<'_>) -> Result<(), DiskError> {
     let file = disk.create(temporary)?;
-    file.write_at(bytes, 0)?;
+    contents.write_to(&*file)?;
     sync_contents(&*file)
 }
 
@@ -88,11 +105,16 @@ fn write_temporary(disk: &dyn Disk, temporary: &str, bytes: &[u8]) -> Result<(),
 /// `read_beside` finds the other one.
 pub fn write_in_turn(disk: &dyn Disk, name: &str, format: Format, payload: &[u8]) -> Result<(), DiskError> {
     assert!(payload.len() <= limits::STATE_BYTES_MAX, "a state file of {} bytes", payload.len());
-    replace_in_turn(disk, name, &format!("{name}.tmp"), &twice(&encode(format, payload)))
+    replace_in_turn(disk, name, &format!("{name}.tmp"), Contents::of(&twice(&encode(format, payload))))
 }
 
-pub(crate) fn replace_in_turn(disk: &dyn Disk, name: &str, beside: &str, bytes: &[u8]) -> Result<(), DiskError> {
-    if let Err(error) = write_over(disk, beside, bytes) {
+pub(crate) fn replace_in_turn(
+    disk: &dyn Disk,
+    name: &str,
+    beside: &str,
+    contents: Contents<'_>,
+) -> Result<(), DiskError> {
+    if let Err(error) = write_over(disk, beside, contents) {
         if !error.is_temporary() {
             // After a failed sync the contents of this file are uncertain.
             drop(disk.unlink(beside));
@@ -115,10 +137,11 @@ pub(crate) fn open_or_create(disk: &dyn Disk, name: &str) -> Result<Box<dyn File
     open(disk, name, Access::ReadWrite)?.map_or_else(|| disk.create(name), Ok)
 }
 
-pub(crate) fn write_over(disk: &dyn Disk, name: &str, bytes: &[u8]) -> Result<(), DiskError> {
-    let file = open_or_create(disk, name)?;
-    let (before, after) = (file.len()?, bytes.len() as u64);
-    if let Err(error) = file.write_at(bytes, 0) {
+pub(crate) fn write_over(disk: &dyn Disk, name: &str, contents: Contents<'_>) -> Result<(), DiskError> {
+    let mut file = open_or_create(disk, name)?;
+    let (before, after) = (file.len()?, contents.bytes.len() as u64);
+    file.begin_anew();
+    if let Err(error) = contents.write_to(&*file) {
         // Frees only the space that this write took: the rest is reserved for the next value.
         drop(file.set_len(before));
         return Err(error);
@@ -170,6 +193,11 @@ pub(crate) fn read_durable(disk: &dyn Disk, name: &str, access: Access) -> Resul
 /// Rewrites a state file if one of its copies is damaged, and returns whether one was. A file of an earlier release,
 /// which wrote a single copy, gets a second one.
 pub fn mend(disk: &dyn Disk, name: &str) -> Result<bool, StateError> {
+    let had_damaged_header = disk.mend_header(name)?;
+    Ok(mend_copies(disk, name)? || had_damaged_header)
+}
+
+fn mend_copies(disk: &dyn Disk, name: &str) -> Result<bool, StateError> {
     let Some(file) = open(disk, name, Access::ReadUncached)? else { return Ok(false) };
     let copies = read_copies(&*file, name)?;
     if journal::is_in(&copies) {
@@ -178,7 +206,7 @@ pub fn mend(disk: &dyn Disk, name: &str) -> Result<bool, StateError> {
     if is_twice(&copies.bytes, copies.whole()) {
         return Ok(false);
     }
-    replace(disk, name, &twice(copies.whole()))?;
+    replace(disk, name, Contents::of(&twice(copies.whole())))?;
     Ok(copies.bytes != copies.whole())
 }
 
@@ -200,11 +228,18 @@ pub(crate) fn open(disk: &dyn Disk, name: &str, access: Access) -> Result<Option
 pub(crate) struct Copies {
     /// The whole file.
     pub bytes: Vec<u8>,
+    /// The file without decryption, if it is encrypted and has a journal.
+    stored: Option<Vec<u8>>,
     /// Place of the header and payload of a whole copy.
     whole: Range<usize>,
 }
 
 impl Copies {
+    /// The whole file in the form in which a journal's unused room shows.
+    pub(crate) fn with_blanks(&self) -> &[u8] {
+        self.stored.as_ref().unwrap_or(&self.bytes)
+    }
+
     pub(crate) fn whole(&self) -> &[u8] {
         &self.bytes[self.whole.clone()]
     }
@@ -255,11 +290,21 @@ fn read_copies(file: &dyn File, name: &str) -> Result<Copies, StateError> {
         }
     };
     let whole = at..at + copy.len();
-    Ok(Copies { bytes, whole })
+    let copies = Copies { bytes, stored: None, whole };
+    Ok(Copies { stored: journal::is_in(&copies).then(|| read_blanks(file, file_bytes)).flatten(), ..copies })
+}
+
+/// An encrypted file as it is stored. A half that the disk cannot read stays zero, and so counts as damaged.
+fn read_blanks(file: &dyn File, file_bytes: usize) -> Option<Vec<u8>> {
+    let mut stored = vec![0; file_bytes];
+    let (first_half, second_half) = stored.split_at_mut(file_bytes / 2);
+    drop(file.read_blanks_at(first_half, 0)?);
+    drop(file.read_blanks_at(second_half, (file_bytes / 2) as u64)?);
+    Some(stored)
 }
 
 /// Two copies, each filled up with zeros to whole blocks.
-fn twice(copy: &[u8]) -> Vec<u8> {
+pub(crate) fn twice(copy: &[u8]) -> Vec<u8> {
     let half = copy.len().next_multiple_of(BLOCK_BYTES);
     let mut bytes = Vec::with_capacity(2 * half);
     for end in [half, 2 * half] {
@@ -289,7 +334,7 @@ pub(crate) fn encode(format: Format, payload: &[u8]) -> Vec<u8> {
 }
 
 /// The copy at the beginning of `bytes`, or which part of it is wrong.
-fn whole_copy(bytes: &[u8]) -> Result<&[u8], &'static str> {
+pub(crate) fn whole_copy(bytes: &[u8]) -> Result<&[u8], &'static str> {
     let (Some(checksum), Some(payload_bytes)) = (
         bytes.get(CHECKSUM_AT..).and_then(|rest| rest.first_chunk::<4>()),
         bytes.get(16..).and_then(|rest| rest.first_chunk::<8>()),

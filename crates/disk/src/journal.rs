@@ -5,10 +5,11 @@
 
 use crate::{
     Access, Disk, DiskError,
-    atomic::{self, BLOCK_BYTES, Copies, Format, HEADER_BYTES, StateError},
+    atomic::{self, BLOCK_BYTES, Contents, Copies, Format, HEADER_BYTES, StateError},
     limits,
     reserve::{self, Spare},
 };
+use std::ops::Range;
 
 /// The bit in a file's version that announces a journal.
 const HAS_JOURNAL: u32 = 1 << 16;
@@ -79,7 +80,7 @@ impl Journal {
     /// Replaces the file by a whole value, as `atomic::write_atomic` does and with its bound. An owner whose value has
     /// shrunk calls this to free the space.
     pub fn checkpoint(&mut self, disk: &dyn Disk, whole: &[u8]) -> Result<(), DiskError> {
-        self.checkpoint_by(whole, |name, bytes| atomic::replace(disk, name, bytes))
+        self.checkpoint_by(whole, |name, contents| atomic::replace(disk, name, contents))
     }
 
     /// Sets the space aside that `checkpoint_in_reserve` needs for values of up to this length.
@@ -95,20 +96,20 @@ impl Journal {
         };
         let half = spare.bytes / 2 / BLOCK_BYTES * BLOCK_BYTES;
         text.resize((half / 2 - HEADER_BYTES).min(limits::STATE_BYTES_MAX).max(text.len()), b' ');
-        self.checkpoint_by(&text, |name, bytes| spare.replace(disk, name, bytes)).map(|()| true)
+        self.checkpoint_by(&text, |name, contents| spare.replace(disk, name, contents)).map(|()| true)
     }
 
     fn checkpoint_by(
         &mut self,
         whole: &[u8],
-        replace: impl FnOnce(&str, &[u8]) -> Result<(), DiskError>,
+        replace: impl FnOnce(&str, Contents<'_>) -> Result<(), DiskError>,
     ) -> Result<(), DiskError> {
         assert!(whole.len() <= limits::STATE_BYTES_MAX, "a state file of {} bytes", whole.len());
         self.tail = None;
         let mut half = atomic::encode(Format { version: self.format.version | HAS_JOURNAL, ..self.format }, whole);
         let tail = Tail::after(&half);
         half.resize(tail.half_bytes, UNUSED);
-        replace(&self.name, &half.repeat(2))?;
+        replace(&self.name, Contents { bytes: &half.repeat(2), blanks: &tail.blanks() })?;
         self.tail = Some(tail);
         Ok(())
     }
@@ -126,6 +127,11 @@ impl Tail {
 
     fn places(self) -> [usize; 2] {
         [self.offset, self.half_bytes + self.offset]
+    }
+
+    /// The unused room of both halves.
+    fn blanks(self) -> [Range<usize>; 2] {
+        self.places().map(|place| place..place + self.half_bytes - self.offset)
     }
 
     /// Encodes a record that has room, and moves past it.
@@ -163,7 +169,10 @@ pub fn read(disk: &dyn Disk, name: &str, format: Format, oldest: u32) -> Result<
 /// Keeps the present value of a state file under another name: as a hard link, or as a copy if it has a journal.
 pub fn link_or_copy(disk: &dyn Disk, from: &str, to: &str) -> Result<(), DiskError> {
     match atomic::read_durable(disk, from, Access::Read) {
-        Ok(Some(copies)) if is_in(&copies) => atomic::replace(disk, to, &copies.bytes),
+        Ok(Some(copies)) if is_in(&copies) => match Intact::of(&copies, from) {
+            Ok(intact) => intact.replace(disk, to),
+            Err(_) => atomic::replace(disk, to, Contents::of(&copies.bytes)),
+        },
         Err(StateError::Disk(error)) => Err(error),
         Ok(_) | Err(_) => disk.link(from, to),
     }
@@ -182,37 +191,61 @@ fn records(copies: &Copies, name: &str) -> Result<Vec<Vec<u8>>, StateError> {
     let (mut tail, mut records) = (Tail::after(copies.whole()), Vec::new());
     while tail.has_room(0) {
         let halves = tail.places().map(|place| copies.bytes.get(place..).unwrap_or_default());
+        let rooms = tail.places().map(|place| copies.with_blanks().get(place..).unwrap_or_default());
         match halves.iter().find_map(|bytes| tail.record_in(bytes)) {
             Some(record) => {
                 tail.push(record);
                 records.push(record.to_vec());
             }
-            None if halves.iter().any(|bytes| bytes.starts_with(&[UNUSED; RECORD_HEADER_BYTES])) => break,
+            None if rooms.iter().any(|bytes| bytes.starts_with(&[UNUSED; RECORD_HEADER_BYTES])) => break,
             None => return Err(StateError::Damaged { name: name.to_owned(), part: "journal" }),
         }
     }
     Ok(records)
 }
 
-/// As `atomic::mend`. Each record keeps its place, so a `Journal` can go on appending.
-pub(crate) fn mend(disk: &dyn Disk, name: &str, copies: &Copies) -> Result<bool, StateError> {
-    let mut half = copies.whole().to_vec();
-    let mut tail = Tail::after(&half);
-    let mut last_record = tail.offset;
-    for record in records(copies, name)? {
-        last_record = tail.offset;
-        half.extend(tail.push(&record));
+/// The undamaged form of a file with a journal. Each record keeps its place, so a `Journal` can go on appending.
+struct Intact {
+    bytes: Vec<u8>,
+    tail: Tail,
+    /// Offset of the last record within a half.
+    last_record: usize,
+}
+
+impl Intact {
+    fn of(copies: &Copies, name: &str) -> Result<Intact, StateError> {
+        let mut half = copies.whole().to_vec();
+        let mut tail = Tail::after(&half);
+        let mut last_record = tail.offset;
+        for record in records(copies, name)? {
+            last_record = tail.offset;
+            half.extend(tail.push(&record));
+        }
+        half.resize(tail.half_bytes, UNUSED);
+        Ok(Intact { bytes: half.repeat(2), tail, last_record })
     }
-    half.resize(tail.half_bytes, UNUSED);
-    let mended = half.repeat(2);
-    if copies.bytes == mended {
+
+    fn replace(&self, disk: &dyn Disk, name: &str) -> Result<(), DiskError> {
+        atomic::replace(disk, name, Contents { bytes: &self.bytes, blanks: &self.tail.blanks() })
+    }
+}
+
+/// As `atomic::mend`.
+pub(crate) fn mend(disk: &dyn Disk, name: &str, copies: &Copies) -> Result<bool, StateError> {
+    let (intact, mut found) = (Intact::of(copies, name)?, copies.bytes.clone());
+    let Intact { bytes: mended, tail, last_record } = &intact;
+    for blank in tail.blanks() {
+        if let (Some(room), Some(stored)) = (found.get_mut(blank.clone()), copies.with_blanks().get(blank)) {
+            room.copy_from_slice(stored);
+        }
+    }
+    if found == *mended {
         return Ok(false);
     }
-    atomic::replace(disk, name, &mended)?;
-    let differs_only_in = |start: usize, end: usize| {
-        copies.bytes.get(..start) == mended.get(..start) && copies.bytes.get(end..) == mended.get(end..)
-    };
-    let is_torn =
-        differs_only_in(tail.offset, half.len()) || differs_only_in(half.len() + last_record, half.len() + tail.offset);
+    intact.replace(disk, name)?;
+    let differs_only_in =
+        |start: usize, end: usize| found.get(..start) == mended.get(..start) && found.get(end..) == mended.get(end..);
+    let half = tail.half_bytes;
+    let is_torn = differs_only_in(tail.offset, half) || differs_only_in(half + last_record, half + tail.offset);
     Ok(!is_torn)
 }

@@ -6,6 +6,7 @@
 pub mod atomic;
 mod descriptor;
 mod direct;
+pub mod encrypted;
 mod error;
 mod file_pool;
 mod gradual;

@@ -3,7 +3,11 @@
 //! Their space is never freed in between, because whatever has filled the disk would take it. The first checkpoint makes one
 //! of them the state file, which from then on takes turns with the other.
 
-use crate::{Access, Disk, DiskError, atomic, journal};
+use crate::{
+    Access, Disk, DiskError,
+    atomic::{self, Contents},
+    journal,
+};
 
 pub(crate) struct Spare {
     name: String,
@@ -41,7 +45,7 @@ impl Spare {
     }
 
     /// As `atomic::replace`, in the space of this spare.
-    pub fn replace(self, disk: &dyn Disk, name: &str, bytes: &[u8]) -> Result<(), DiskError> {
+    pub fn replace(self, disk: &dyn Disk, name: &str, contents: Contents<'_>) -> Result<(), DiskError> {
         // A snapshot may have a link to a file without a journal, which therefore must not become a spare.
         let takes_turns = self.is_last
             && match atomic::read_durable(disk, name, Access::Read) {
@@ -49,9 +53,9 @@ impl Spare {
                 read => read.ok().flatten().is_some_and(|copies| journal::is_in(&copies)),
             };
         if takes_turns {
-            return atomic::replace_in_turn(disk, name, &self.name, bytes);
+            return atomic::replace_in_turn(disk, name, &self.name, contents);
         }
-        atomic::write_over(disk, &self.name, bytes)?;
+        atomic::write_over(disk, &self.name, contents)?;
         disk.rename(&self.name, name)?;
         atomic::sync_name(disk, name)
     }

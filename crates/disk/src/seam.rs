@@ -3,9 +3,12 @@
 //! The guarantees are those of a journalling file system after a power loss. `sync_data` makes the bytes and the length
 //! of a file durable, but not its name. A name that was created, renamed, linked or deleted is durable after `sync_dir`
 //! of its directory. Any subset of the changes that were not synced may survive.
+//!
+//! A disk may encrypt its files with a key stream (`encrypted`). So each byte of a file is written once, unless
+//! `File::begin_anew` comes in between, and a byte that was never written may read as noise.
 
-use crate::DiskError;
-use std::fmt;
+use crate::{DiskError, encrypted::KeyId};
+use std::{fmt, ops::Range};
 
 /// The mode in which a file is opened.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,6 +80,15 @@ pub trait Disk: Send + Sync + 'static {
     fn lock(&self, name: &str) -> Result<Box<dyn DiskLock>, DiskError>;
     /// A random number that is unpredictable and never repeats, for the salt of a file. Not suitable as a secret key.
     fn salt(&self) -> Result<u64, DiskError>;
+    /// The master key that opens this disk; None if it does not encrypt.
+    #[doc(hidden)]
+    fn master_key_id(&self) -> Option<KeyId> {
+        None
+    }
+    /// Restores a damaged copy of an encrypted file's header from the other. Returns whether one was damaged.
+    fn mend_header(&self, _name: &str) -> Result<bool, DiskError> {
+        Ok(false)
+    }
 }
 
 /// An open file. Calls from several threads may overlap, and are not atomic.
@@ -97,6 +109,21 @@ pub trait File: Send + Sync + fmt::Debug {
     }
     /// Writes all of `bytes`, growing the file as needed. After an error any part of them may have been written.
     fn write_at(&self, bytes: &[u8], offset: u64) -> Result<(), DiskError>;
+    /// As `write_at`, where the `blanks`, ranges of `bytes`, only mark free room. They are stored unencrypted, so that a later
+    /// write may take their place.
+    fn write_with_blanks_at(&self, bytes: &[u8], offset: u64, _blanks: &[Range<usize>]) -> Result<(), DiskError> {
+        self.write_at(bytes, offset)
+    }
+    /// As `read_exact_at`, without decryption, so that blanks show. None, with nothing read, if the file is not encrypted.
+    fn read_blanks_at(&self, _buffer: &mut [u8], _offset: u64) -> Option<Result<(), DiskError>> {
+        None
+    }
+    /// As `write_at`, for damaged bytes that get the very contents again that were once written there.
+    fn write_again_at(&self, bytes: &[u8], offset: u64) -> Result<(), DiskError> {
+        self.write_at(bytes, offset)
+    }
+    /// Gives the file's contents up and keeps its space, so that every byte may be written once more.
+    fn begin_anew(&mut self) {}
     /// Lets later writes bypass the page cache, where the file system can. That halves the CPU of a write that is synced
     /// at once, but each write waits for the device. The writes must be appends within the file's length, because they may
     /// turn up to 4 KiB after their end into zeros.

@@ -35,6 +35,8 @@ impl FactKey {
     pub const AUTO_SNAPSHOTS: FactKey = FactKey(14);
     /// The digest of the changes of `kula config set` that a node holds, 16 bytes. Absent or empty if it holds none.
     pub const SETTINGS: FactKey = FactKey(15);
+    /// The id of the master key of a node's data directory, 4 bytes. Absent if the directory is not encrypted.
+    pub const MASTER_KEY: FactKey = FactKey(16);
 }
 
 /// The ring that a node holds.

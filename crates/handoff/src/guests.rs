@@ -214,7 +214,7 @@ mod tests {
         let disk = SimDisk::new(1);
         open(&disk).epoch_for(node(1)).unwrap();
         let file = disk.open(&name_of(node(1)), Access::ReadWrite).unwrap();
-        file.write_at(&vec![0xff; usize::try_from(file.len().unwrap()).unwrap()], 0).unwrap();
+        disk.overwrite(&name_of(node(1)), 0, &vec![0xff; usize::try_from(file.len().unwrap()).unwrap()]).unwrap();
         let mut guests = open(&disk);
         assert!(guests.epochs().is_empty());
         guests.epoch_for(node(1)).unwrap();

@@ -5,6 +5,7 @@ use actix_web::{
     http::{Method, header::ContentType},
 };
 use kula_access::{Permission, Resource};
+use kula_access_log::Use;
 use kula_actor::METRICS_CONTENT_TYPE;
 use kula_http::{
     answer::{self, GetResponse},
@@ -39,8 +40,13 @@ pub(crate) async fn metrics(front: &Front) -> HttpResponse {
 }
 
 /// Keys are data, so they need the permission to read their table.
-pub(crate) fn may_read(request: &Request<'_>) -> impl Fn(&str, &str) -> bool {
-    move |keyspace: &str, table: &str| request.need(Permission::Select, Resource::Table { keyspace, table }).is_ok()
+/// Keys whose reads are audited are left out, because pages ask for these views every second.
+pub(crate) fn may_read(front: &Front, request: &Request<'_>) -> impl Fn(&str, &str) -> bool {
+    move |keyspace: &str, table: &str| {
+        let table = Resource::Table { keyspace, table };
+        let is_audited = front.access_log.covers(request.client().role, Use::Read, &[table]);
+        !is_audited && request.need(Permission::Select, table).is_ok()
+    }
 }
 
 pub(crate) async fn usage(front: &Front, request: &Request<'_>) -> Result<HttpResponse, Problem> {
@@ -51,7 +57,7 @@ pub(crate) async fn usage(front: &Front, request: &Request<'_>) -> Result<HttpRe
             other => return Err(route::parameter(other, "the route of usage knows table").into()),
         }
     }
-    Ok(answer::json(&front.operator.usage_report(table.as_deref(), may_read(request)).await?))
+    Ok(answer::json(&front.operator.usage_report(table.as_deref(), may_read(front, request)).await?))
 }
 
 pub fn ring(front: &Front, query: &str) -> Result<HttpResponse, Problem> {
@@ -128,6 +134,10 @@ pub(crate) async fn alter_table(
 ) -> Result<HttpResponse, Problem> {
     front.open()?;
     let command: AlterTable = read_command(front, &mut request).await?;
+    match command.checked()?.audit() {
+        Some(level) => record_audit(front, &request, Use::setting(level), table.resource(), level)?,
+        None => request.record(front, Use::Schema, &[table.resource()])?,
+    }
     let timeout = request.head.change_timeout;
     Ok(answer::json(&front.operator.alter_table(&table.keyspace, &table.name, command, timeout).await?))
 }
@@ -147,8 +157,24 @@ pub(crate) async fn create_table(
     let command: CreateTable = read_command(front, &mut request).await?;
     let name = command.name.clone();
     check_creator(&request).await?;
+    if let Some(level) = command.clone().checked()?.options.audit() {
+        let table = Resource::Table { keyspace, table: &*name };
+        record_audit(front, &request, Use::Audit { needs_superuser: false }, table, level)?;
+    }
     let made = front.operator.create_table(keyspace, command, request.head.change_timeout).await;
     answer_creator(made, Resource::Table { keyspace, table: &name }, &request).await
+}
+
+/// Records a command that sets the audit of a table.
+fn record_audit(
+    front: &Front,
+    request: &Request<'_>,
+    access: Use,
+    table: Resource<&str>,
+    level: kula_access::Audit,
+) -> Result<(), Problem> {
+    let statement = || format!("{} {} audit={level}", request.method, request.path);
+    Ok(front.access_log.record(request.client(), access, &[table], statement).map(drop)?)
 }
 
 async fn check_creator(request: &Request<'_>) -> Result<(), Problem> {
@@ -250,6 +276,7 @@ pub(crate) async fn added(front: &Front, actor: &str, request: Request<'_>) -> R
     }
     if front.routes.shows_data(actor) {
         request.need(Permission::Select, Resource::AllKeyspaces)?;
+        request.record(front, Use::Read, &[Resource::AllKeyspaces])?;
     }
     let is_command = *method == Method::POST;
     if !is_command && !matches!(*method, Method::GET | Method::HEAD) {

@@ -4,6 +4,8 @@
 //! caller's key, and a restore can create superusers.
 
 use actix_web::HttpResponse;
+use kula_access::Resource;
+use kula_access_log::Use;
 use kula_backup::{AnyOrder, Assignment, BackupName, SourceSet, Started, StoreAccess, TableRequest};
 use kula_http::{
     command::{describe, read_order},
@@ -34,18 +36,21 @@ struct Restore {
 pub(crate) async fn create(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
     let Create { store, .. } = read_order(front, &mut request, "store").await?;
     describe(&request, format!("BACKUP TO {}", store.location.url));
+    request.record(front, Use::Read, &[Resource::AllKeyspaces])?;
     Ok(HttpResponse::Accepted().json(front.backups.create(store).await?))
 }
 
 pub(crate) async fn restore(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
     let Restore { store, backup, sources } = read_order(front, &mut request, "store and backup").await?;
     describe(&request, format!("RESTORE {backup}{} FROM {}", until(sources.as_ref()), store.location.url));
+    request.record(front, Use::Write, &[Resource::AllKeyspaces])?;
     Ok(HttpResponse::Accepted().json(front.backups.restore_from(store, backup, sources).await?))
 }
 
 pub(crate) async fn resume(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
     let order: AnyOrder = read_order(front, &mut request, "store and job").await?;
     describe(&request, format!("RESUME {} WITH {}", order.task(), order.source()));
+    request.record(front, Use::ReadWrite, &[Resource::AllKeyspaces])?;
     front.backups.send(&order).await?;
     Ok(match order {
         AnyOrder::Whole(order) => HttpResponse::Accepted().json(order.job),
@@ -81,6 +86,9 @@ pub(crate) async fn restore_table(front: &Front, mut request: Request<'_>) -> Re
     let name = new_name.as_ref().unwrap_or(table);
     let verb = if asked.surveys { "VERIFY" } else { "RESTORE" };
     describe(&request, format!("{verb} TABLE {keyspace}.{table} AS {name}{}", from.unwrap_or_default()));
+    // The copy shows the source's rows, and may be from a time without an audit.
+    let tables = [table, name].map(|table| Resource::Table { keyspace: keyspace.as_str(), table: table.as_str() });
+    request.record(front, Use::ReadWrite, &tables[..if table == name { 1 } else { 2 }])?;
     Ok(HttpResponse::Accepted().json(front.backups.restore_table(asked).await?))
 }
 

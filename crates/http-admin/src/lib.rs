@@ -53,7 +53,7 @@ async fn dispatch(front: &Front, route: Route<'_>, request: Request<'_>) -> Resu
             _ => admin::table(front, &table).await,
         },
         Route::Keyspaces => Ok(answer::json(&front.operator.keyspaces())),
-        Route::Status => Ok(answer::json(&front.operator.status_for(admin::may_read(&request)).await)),
+        Route::Status => Ok(answer::json(&front.operator.status_for(admin::may_read(front, &request)).await)),
         Route::Ring => admin::ring(front, query),
         Route::Hints => Ok(answer::json(&front.operator.hints())),
         Route::NotKept { target } => admin::healed(front, &target, head).await,

@@ -2,7 +2,9 @@
 
 use crate::admin;
 use actix_web::HttpResponse;
-use kula_access::{AccessError, Change, Limit, Password, Permissions, Privilege, Resource, RoleName, RoleOptions};
+use kula_access::{
+    AccessError, Audit, Change, Limit, Password, Permissions, Privilege, Resource, RoleName, RoleOptions,
+};
 use kula_http::{
     answer, caller::Caller, command::read_secret, front::Front, limits, problem::Problem, request::Request,
 };
@@ -22,10 +24,10 @@ struct RoleBody {
     password: Option<Option<String>>,
     #[serde(default)]
     limits: BTreeMap<String, u64>,
+    audit: Option<String>,
 }
 
-const ROLE_FIELDS: &str =
-    "name (text), login and superuser (true or false), password (text or null), limits (an object of numbers)";
+const ROLE_FIELDS: &str = "name (text), login and superuser (true or false), password (text or null), limits (an object of numbers), audit (text)";
 
 /// The body of a grant or revocation: `permission` and `on`, or `role`.
 #[derive(Deserialize)]
@@ -89,6 +91,7 @@ async fn make(front: &Front, request: &Request<'_>, change: Change) -> Result<Ht
     let Caller { access, principal, address, command, .. } = caller(request)?;
     command.get_or_init(|| change.to_string());
     front.open()?;
+    front.access_log.record_role_change(request.client(), &change, &access.rights());
     access.change(principal, change.clone(), *address, request.head.change_timeout).await?;
     let mut response = HttpResponse::NoContent();
     if let Some(warning) = change.remainder(&access.rights()) {
@@ -111,6 +114,11 @@ impl RoleBody {
             superuser: self.superuser,
             password: self.password.map(password).transpose()?,
             limits: self.limits.into_iter().map(limit).collect::<Result<_, AccessError>>()?,
+            audit: self
+                .audit
+                .map(|level| level.parse::<Audit>())
+                .transpose()
+                .map_err(|why| AccessError::invalid(why.to_string()))?,
         })
     }
 }

@@ -5,6 +5,7 @@
 use crate::{
     changes::error_members,
     command::{BACKUP_ACTION, describe, read_order},
+    data_use::StreamRecord,
     front::Front,
     problem::Problem,
     refusal::Refusal,
@@ -13,7 +14,7 @@ use crate::{
 use actix_web::{HttpResponse, http::header::CACHE_CONTROL};
 use bytes::Bytes;
 use futures::stream;
-use kula_access::{Access, Principal, need_superuser};
+use kula_access::{Access, Principal, Resource, need_superuser};
 use kula_backup::{ArchivePart, ArchiveSource, Frame};
 use serde::Deserialize;
 use std::{convert::Infallible, sync::Arc};
@@ -34,6 +35,7 @@ struct Follow {
 
 struct OpenSource {
     source: ArchiveSource,
+    record: StreamRecord,
     /// The follower's login; None at a node without roles.
     login: Option<(Access, Arc<Principal>)>,
     stopping: CancellationToken,
@@ -45,6 +47,7 @@ pub(crate) async fn follow(front: &Front, mut request: Request<'_>) -> Result<Ht
     describe(&request, "FOLLOW THE ARCHIVE".into());
     let open = OpenSource {
         _permit: front.feed_streams.admit()?,
+        record: StreamRecord::begin(front, &request, Resource::AllKeyspaces)?,
         source: front.backups.archive_source(front.feeds.clone(), cursor.as_deref(), part).await?,
         login: request.caller.map(|caller| (caller.access.clone(), caller.principal.clone())),
         stopping: front.feed_streams.stopping(),
@@ -67,6 +70,7 @@ impl OpenSource {
         if let Some((access, principal)) = &self.login {
             need_superuser(&*access.resume(principal)?, BACKUP_ACTION)?;
         }
+        self.record.make_if_due()?;
         Ok(frame)
     }
 }

@@ -17,6 +17,7 @@ use base64::{Engine, engine::general_purpose::STANDARD};
 use bytes::Bytes;
 use futures::{StreamExt, stream};
 use kula_access::Permission;
+use kula_access_log::Use;
 use kula_actor::Reply;
 use kula_kv::{Change, Found, Read, Value, Write};
 use kula_operator::codes;
@@ -254,6 +255,8 @@ pub(crate) async fn run(
         request.need(if item.op == Op::Get { Permission::Select } else { Permission::Modify }, table.resource())?;
     }
     let reads = items.iter().all(|item| item.op == Op::Get);
+    let writes = if items.iter().any(|item| item.op == Op::Get) { Use::ReadWrite } else { Use::Write };
+    request.record(front, if reads { Use::Read } else { writes }, &[table.resource()])?;
     let timeout = if reads { front.read_timeout(head) } else { front.write_timeout(head) };
     let deadline = front.clock().mono().after(timeout);
     let _room = if reads { None } else { share.write(body.len(), front.clock(), deadline).await? };

@@ -105,7 +105,7 @@ impl From<AccessError> for Problem {
             AccessError::Limited { role, limit, .. } => {
                 problem.fact("role", role.as_str()).fact("limit", limit.name()).retry()
             }
-            AccessError::Overloaded(_) | AccessError::Stale => problem.retry(),
+            AccessError::Overloaded(_) | AccessError::Stale | AccessError::Unrecorded { .. } => problem.retry(),
             AccessError::NotEverywhere { lacking } => problem.fact("lacking", lacking),
             AccessError::LoginNeeded
             | AccessError::Invalid { .. }

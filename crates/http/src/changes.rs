@@ -3,6 +3,7 @@
 //! The feed works only when the HTTP library has room for more. The permission is checked before each part is sent.
 
 use crate::{
+    data_use::StreamRecord,
     front::Front,
     patience::SlowReader,
     problem::Problem,
@@ -30,6 +31,7 @@ const END: &[u8] = b"{\"op\":\"end\"}\n";
 struct OpenFeed {
     feed: Feed,
     consumer: Arc<Consumer>,
+    record: StreamRecord,
     stopping: CancellationToken,
     _permit: OwnedSemaphorePermit,
 }
@@ -78,6 +80,7 @@ pub(crate) async fn follow(
     front.open()?;
     let options = options(request.query)?;
     let permit = front.feed_streams.admit()?;
+    let record = StreamRecord::begin(front, request, table.resource())?;
     let feed = front.feeds.open(&table.keyspace, &table.name, options).await;
     let mut response = HttpResponse::Ok();
     response.content_type("application/x-ndjson").insert_header((CACHE_CONTROL, "no-store"));
@@ -98,7 +101,8 @@ pub(crate) async fn follow(
         table: table.name.to_string(),
         login: request.caller.map(|caller| (caller.access.clone(), caller.principal.clone())),
     });
-    let open = OpenFeed { feed, consumer: consumer.clone(), stopping: front.feed_streams.stopping(), _permit: permit };
+    let open =
+        OpenFeed { feed, consumer: consumer.clone(), record, stopping: front.feed_streams.stopping(), _permit: permit };
     response.extensions_mut().insert(SlowReader(Arc::new(move || consumer.check().is_ok())));
     let parts = stream::unfold(Some(open), |open| async move {
         let mut open = open?;
@@ -115,6 +119,7 @@ impl OpenFeed {
     async fn next_part(&mut self) -> Result<Option<Bytes>, Problem> {
         let events = self.stopping.run_until_cancelled(self.feed.next()).await.ok_or(Refusal::Stopping)??;
         self.consumer.check()?;
+        self.record.make_if_due()?;
         Ok(events)
     }
 }

@@ -7,6 +7,7 @@ use crate::{
     caller::Caller,
     connection_slots::HeldSlot,
     dashboard, data,
+    data_use::DataUse,
     front::{Front, NodeHandles, Traces},
     head::Head,
     history, limits,
@@ -38,7 +39,7 @@ use kula_tls::{ClientCertificate, HandshakeError};
 use kula_types::{Mono, span::micros};
 use std::{
     cell::OnceCell,
-    net::IpAddr,
+    net::{IpAddr, Ipv4Addr},
     rc::Rc,
     sync::{Arc, Mutex, OnceLock, PoisonError},
 };
@@ -132,7 +133,13 @@ impl Endpoint {
                 }
                 let query = request.uri().query().unwrap_or("");
                 let creates = *method == Method::PUT || matches!(route, Route::Tables { .. } | Route::Batch { .. });
-                let request = Request { method, query, head, payload, share: held.share(), caller: caller.get(), need };
+                let (path, share) = (request.uri().path(), held.share());
+                let address = request.peer_addr().map_or(Ipv4Addr::UNSPECIFIED.into(), |address| address.ip());
+                let request =
+                    Request { method, path, address, query, head, payload, share, caller: caller.get(), need };
+                if let DataUse::Of(access, tables) = DataUse::of(&route, method, head) {
+                    request.record(front, access, &[tables])?;
+                }
                 let answer = if let Route::Key { table, key } = &route {
                     serve_key(front, table, key, request).await
                 } else {

@@ -6,6 +6,7 @@ use crate::{
 use actix_web::HttpResponse;
 use futures::future::LocalBoxFuture;
 use kula_access::Access;
+use kula_access_log::AccessLog;
 use kula_actor::{LiveLog, Lost, Pending, Rates};
 use kula_backup::Backups;
 use kula_clock::Clock;
@@ -44,6 +45,7 @@ pub struct NodeHandles {
     pub routes: Routes,
     /// `None` if clients do not log in.
     pub access: Option<Access>,
+    pub access_log: AccessLog,
     /// The port that the CQL service has taken.
     pub cql_port: Option<u16>,
 }
@@ -60,6 +62,7 @@ pub struct Front {
     pub operator: Operator,
     pub routes: Routes,
     pub access: Option<Access>,
+    pub access_log: AccessLog,
     pub log: Arc<LiveLog>,
     pub cql_port: Option<u16>,
     pub event_streams: Streams,
@@ -77,8 +80,21 @@ pub struct Traces {
 
 impl Front {
     pub fn new(node: NodeHandles, traces: Arc<Traces>, stopping: &CancellationToken) -> Front {
-        let NodeHandles { me, rates, admin, keys, crdts, backups, feeds, operator, log, routes, access, cql_port } =
-            node;
+        let NodeHandles {
+            me,
+            rates,
+            admin,
+            keys,
+            crdts,
+            backups,
+            feeds,
+            operator,
+            log,
+            routes,
+            access,
+            access_log,
+            cql_port,
+        } = node;
         let event_streams = Streams::new("http/events", limits::EVENT_STREAMS_MAX, stopping.clone());
         let taps = Streams::new("http/taps", limits::TAPS_MAX, stopping.clone());
         let feed_streams = Streams::new("http/changes", limits::FEEDS_MAX, stopping.clone());
@@ -93,6 +109,7 @@ impl Front {
             operator,
             routes,
             access,
+            access_log,
             log,
             cql_port,
             event_streams,

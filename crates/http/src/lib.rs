@@ -19,6 +19,7 @@ mod conditional;
 mod connection_slots;
 mod dashboard;
 pub mod data;
+mod data_use;
 mod endpoint;
 mod error;
 pub mod front;

@@ -15,6 +15,9 @@ use kula_clock::Clock;
 
 pub struct Request<'a> {
     pub method: &'a Method,
+    /// The path as sent.
+    pub path: &'a str,
+    pub address: std::net::IpAddr,
     /// The query as sent, without the question mark.
     pub query: &'a str,
     pub head: &'a Head<'a>,

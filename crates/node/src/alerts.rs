@@ -11,11 +11,13 @@ use std::{
 };
 
 /// `deploy/prometheus/alerts.yml` has a rule for each.
-const EVENTS: [&str; 39] = [
+const EVENTS: [&str; 42] = [
     "accept_failed",
     "actor_failed",
     "anti_entropy_repaired",
     "anti_entropy_unfinished",
+    "audit_failed",
+    "audit_file_deleted",
     "backup_failed",
     "certificate_expires",
     "certificates_refused",
@@ -37,6 +39,7 @@ const EVENTS: [&str; 39] = [
     "loss_accepted",
     "mailbox",
     "many_sstables",
+    "not_encrypted",
     "peer_down",
     "peer_refused",
     "refused_by_cluster",

@@ -42,6 +42,7 @@ pub(crate) fn open_state_files(
     let is_bound = storage.identity().cluster.is_some();
     let drawn = kula_ring::draw(&*base.entropy)?;
     let (ring, schema) = found_cluster(config, me.clone(), drawn.clone(), disk, storage, accept_loss)?;
+    crate::encryption::check_format(disk, &ring)?;
     if ring.has_epochs() {
         // A seal makes the shards flush at once, before any actor could tell them the format.
         storage.engine.shards.iter_mut().for_each(kula_storage::engine::Shard::use_newest_format);

@@ -6,6 +6,7 @@
 //! ```text
 //! cql            the front end for drivers
 //! backup         backups and restores
+//! access_log     the audit of data access
 //! access         roles and permissions
 //! feeds          the change feed
 //! settings       changes of settings at run time
@@ -24,6 +25,7 @@
 
 use crate::{World, config::AuthSection};
 use kula_access::{Access, AccessConfig, AccessHandles, RoleStore, Roles};
+use kula_access_log::AccessLog;
 use kula_actor::{
     ActorRef, ActorThread, Backoff, ChildSpec, Intensity, Latencies, MailboxConfig, Registry, Snapshot, Strategy,
     Subscriber, Supervisor,
@@ -207,6 +209,7 @@ pub struct CqlParts {
     pub paxos: Paxos,
     pub operator: Operator,
     pub access: Option<Access>,
+    pub access_log: AccessLog,
     /// The open port, and its number.
     pub listener: Box<dyn Listener>,
     pub port: u16,
@@ -725,6 +728,27 @@ pub fn access(
     Ok(access)
 }
 
+/// Creates the audit of data access. Without a `place` its files are on the node's own disk.
+pub fn access_log(
+    base: &mut Base,
+    control: &Control,
+    node: Arc<str>,
+    place: Option<kula_access_log::Place>,
+    total_bytes: u64,
+) -> AccessLog {
+    let spawn = kula_access_log::Spawn {
+        node,
+        place: place.unwrap_or_else(|| kula_access_log::Place::with_data(base.disk.clone())),
+        total_bytes,
+        schema: control.schema.clone(),
+        clock: base.clock.clone(),
+        log: base.log_of("access-log"),
+    };
+    let (access_log, child) = kula_access_log::spawn(spawn, base.threads.start_for_disk(c"access-log"), &base.registry);
+    base.add([child]);
+    access_log
+}
+
 /// Creates the actor for backups and restores.
 pub fn backup(
     base: &mut Base,
@@ -788,7 +812,7 @@ pub fn cql(
     control: &Control,
     parts: CqlParts,
 ) -> Result<(), EntropyError> {
-    let CqlParts { me, coordinators, crdts, paxos, operator, access, listener, port, bounds } = parts;
+    let CqlParts { me, coordinators, crdts, paxos, operator, access, access_log, listener, port, bounds } = parts;
     let parts = kula_cql::service::Parts {
         me,
         coordinators,
@@ -797,6 +821,7 @@ pub fn cql(
         operator: operator.clone(),
         usage: base.registry.usage().clone(),
         access,
+        access_log,
         gossip: gossip.clone(),
         net: base.net.clone(),
         entropy: base.entropy.clone(),

@@ -10,6 +10,7 @@ pub mod config;
 mod descriptors;
 mod directory;
 pub mod doctor;
+pub mod encryption;
 mod extensions;
 mod hosts;
 pub mod layers;
@@ -82,6 +83,7 @@ pub fn obstacles(loaded: &Loaded, insecure: bool) -> Vec<StartError> {
         certificates::check_exposure(&loaded.config, insecure),
         certificate,
         writable::check(&loaded.config.node.data),
+        encryption::MasterKeys::load(&loaded.config.encryption).map(drop).map_err(StartError::from),
     ]
     .into_iter()
     .filter_map(Result::err)
@@ -106,6 +108,9 @@ async fn until_stopped(
     writable::check(&config.node.data)?;
     let world = World::system(config)?;
     let disk = world.disk.clone();
+    if !config.encryption.key.is_empty() && disk.master_key_id().is_none() {
+        slog::warn!(actor_log(log, "node"), "the data directory is not encrypted, which encryption.allow_plain permits"; "event" => "not_encrypted");
+    }
     // A locked directory is reported at once, before a long log is replayed.
     kula_storage::check_unlocked(&*world.disk)?;
     Port::Peer.check(config, &*world.net).await?;
@@ -128,6 +133,7 @@ async fn until_stopped(
         replay: server.replay_progress(),
         memory: Some(memory),
         log: Some(logging.live.clone()),
+        audit: Some(world::audit_place(config)?),
         ..options.clone()
     };
     let assembled = assemble(loaded, &options, world, log).await?;
@@ -145,6 +151,7 @@ async fn until_stopped(
         log: logging.live.clone(),
         routes: assembled.routes.clone(),
         access: assembled.access.clone(),
+        access_log: assembled.access_log.clone(),
         cql_port: assembled.cql_port,
     });
     let rpc = kula_rpc::open(kula_rpc::RpcConfig {
@@ -159,6 +166,7 @@ async fn until_stopped(
     let (address, cql_port) = (server.address, assembled.cql_port);
     let (readiness, clock, ring) = (assembled.readiness.clone(), assembled.clock.clone(), assembled.ring.load());
     let scheme = if options.tls.is_some() { "https" } else { "http" };
+    let (master_key, newest_ring) = (disk.master_key_id(), assembled.ring.clone());
     let started = || {
         let state = match clock.settles_in() {
             _ if ring.version == 0 => "waiting for a ring".to_string(),
@@ -168,16 +176,17 @@ async fn until_stopped(
         };
         slog::info!(actor_log(log, "node"), "{state}: {scheme}://{address}"; "event" => "started", "address" => address.to_string(),
             "data" => config.node.data.display().to_string(), "cluster" => &ring.name, "ring" => ring.version,
-            "cql_port" => cql_port, "took_ms" => millis(clock.mono().0));
+            "master_key" => master_key.map(|id| id.to_string()), "cql_port" => cql_port, "took_ms" => millis(clock.mono().0));
     };
     let membership = assembled.join.clone();
     let (registry, operator, events) = (assembled.registry.clone(), assembled.operator.clone(), logging.events.clone());
     kula_operator::watch_process(&operator, vitals::process_use);
-    let vitals = Vitals { registry, disk, operator, events, manager: ServiceManager::of_environment() };
+    let vitals = Vitals { registry, disk: disk.clone(), operator, events, manager: ServiceManager::of_environment() };
     let (first_ring, how) =
         (assembled.has_new_stripes.then(|| assembled.ring.clone()), std::cell::Cell::new(Ended::Stopped));
     let stop = async {
         tokio::select! {
+            () = is_encrypted_too_early(&*disk, &newest_ring) => {}
             () = has_older_format(first_ring) => {
                 slog::info!(actor_log(log, "node"), "starts again, because the cluster's upgrade is not finalized"; "event" => "starts_again");
                 how.set(Ended::StartsAgain);
@@ -195,6 +204,7 @@ async fn until_stopped(
         tokio::join!(server.stop(), rpc.stop());
     };
     let ended = assembled.supervise(started, stop).await;
+    let ended = ended.and_then(|()| Ok(encryption::check_format(&*disk, &newest_ring.load())?));
     let ended = match membership.load().removed {
         // Everything of this node's is with others, so this is how it should end.
         Some(Removed { has_left: false, version }) => ended.and(Err(StartError::Removed { version })),
@@ -218,6 +228,16 @@ async fn has_older_format(ring: Option<kula_ring::RingHandle>) {
         tokio::time::sleep(FIRST_RING_LOOK_EVERY).await;
     }
     std::future::pending().await
+}
+
+/// Ends if the node is encrypted, and its first ring has a format from before encryption.
+async fn is_encrypted_too_early(disk: &dyn kula_disk::Disk, ring: &kula_ring::RingHandle) {
+    while disk.master_key_id().is_some() && ring.load().is_none() {
+        tokio::time::sleep(FIRST_RING_LOOK_EVERY).await;
+    }
+    if encryption::check_format(disk, &ring.load()).is_ok() {
+        std::future::pending().await
+    }
 }
 
 /// Ends once the members have removed this node from the ring.

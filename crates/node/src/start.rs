@@ -1,6 +1,6 @@
 //! The reasons why a start is refused or a node ends, each with its code and the next step.
 
-use crate::{config::ConfigError, port::Port};
+use crate::{config::ConfigError, encryption::EncryptionError, port::Port};
 use kula_actor::Escalation;
 use kula_catalog::CatalogError;
 use kula_disk::{DiskError, atomic::StateError, log::LogError};
@@ -35,6 +35,10 @@ pub enum StartError {
     Directory(#[source] DiskError),
     #[error("user {user} cannot write to the data directory {}: {source}", directory.display())]
     Unwritable { directory: std::path::PathBuf, user: u32, source: io::Error },
+    #[error("audit.directory {} cannot be used: {why}", directory.display())]
+    AuditDirectory { directory: std::path::PathBuf, why: String },
+    #[error(transparent)]
+    Encryption(#[from] EncryptionError),
     #[error(transparent)]
     Storage(#[from] StorageError),
     #[error(transparent)]
@@ -79,6 +83,8 @@ impl StartError {
             StartError::NoAddress { .. } => codes::ADDRESS_UNUSABLE,
             StartError::Descriptors { .. } => codes::TOO_FEW_FILES,
             StartError::Directory(_) | StartError::Unwritable { .. } => codes::DIRECTORY_UNUSABLE,
+            StartError::AuditDirectory { .. } => codes::CONFIG_BAD_VALUE,
+            StartError::Encryption(error) => error.page(),
             StartError::Storage(error) => of_storage(error),
             StartError::Ring(error) => of_ring(error),
             StartError::Catalog(error) => of_catalog(error),
@@ -116,6 +122,8 @@ impl StartError {
                 format!("{tls}{roles}or accept the risk with --insecure")
             }
             StartError::Certificate(error) => error.next(),
+            StartError::AuditDirectory { .. } => "name a directory to which this user can write".into(),
+            StartError::Encryption(error) => error.next().into(),
             StartError::NoAddress { .. } => {
                 "say by which name or address the others reach it: --set listen.advertise=HOST".into()
             }

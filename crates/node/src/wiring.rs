@@ -17,6 +17,7 @@
 //!       ├─ settings                       changes of `kula config set`, a thread: it syncs them
 //!       ├─ changes                        beside gossip: passes other nodes' feeds to the change log
 //!       ├─ access · access/passwords      roles, beside ring and catalog; with roles on, a thread that hashes passwords
+//!       ├─ access-log                     the audit of data access, a thread: it writes and syncs the files
 //!       ├─ backup                         beside ring and catalog; its jobs have a thread of low priority
 //!       ├─ added/…                        actors of `extensions`, on one thread; a panic never ends the node
 //!       ├─ coordinator/0..n               one on each request thread; restarts, the others fence
@@ -37,6 +38,7 @@ use crate::{
     port::{OpenPort, Port},
 };
 use kula_access::{Access, AccessHandles, RoleStore, Roles};
+use kula_access_log::AccessLog;
 use kula_actor::{Escalation, Observer, ObserverConfig, Subscriber, Supervisor};
 use kula_backup::Backups;
 use kula_catalog::SchemaHandle;
@@ -82,6 +84,8 @@ pub struct StartOptions {
     pub memory: Option<kula_resources::Memory>,
     /// The log whose level `kula config set` changes; None for a node within another program.
     pub log: Option<Arc<kula_actor::LiveLog>>,
+    /// The folder of the audit files; None for `audit` on the world's disk.
+    pub audit: Option<kula_access_log::Place>,
 }
 
 /// A node whose actors are created and not started yet.
@@ -97,6 +101,7 @@ pub struct Assembled {
     pub routes: Routes,
     /// `None` if clients do not log in.
     pub access: Option<Access>,
+    pub access_log: AccessLog,
     pub readiness: Readiness,
     pub ring: RingHandle,
     /// Whether this node still belongs to the ring.
@@ -150,13 +155,15 @@ pub async fn assemble(
     let backups = backups(&mut base, config, &cluster, &replication, store, operator.clone());
     let feeds = feeds(&mut base, &cluster, &replication);
     feeds.report_to(&operator);
-    let services = Services { replication, operator, access };
+    let access_log =
+        layers::access_log(&mut base, control, cluster.name.clone(), options.audit.clone(), config.audit.total);
+    let services = Services { replication, operator, access, access_log };
     let cql_port = cql(&mut base, config, options.cql_connections, &cluster, &services).await?;
     let routes = extensions(&mut base, &cluster, &services, &config.actors.off);
 
     let (clock, registry) = (base.clock.clone(), base.registry.clone());
     let (supervisor, threads) = base.into_tree(config.actors.coordinator.restart);
-    let Services { replication: Replication { keys, crdts, .. }, operator, access } = services;
+    let Services { replication: Replication { keys, crdts, .. }, operator, access, access_log } = services;
     let Control { ring, join, schema, .. } = cluster.control;
     Ok(Assembled {
         me: cluster.me,
@@ -168,6 +175,7 @@ pub async fn assemble(
         operator,
         routes,
         access,
+        access_log,
         readiness,
         ring,
         join,
@@ -214,6 +222,7 @@ struct Services {
     replication: Replication,
     operator: Operator,
     access: Option<Access>,
+    access_log: AccessLog,
 }
 
 /// Creates network, gossip and control.
@@ -237,6 +246,9 @@ fn cluster(
     let peers = layers::network(base, NetworkParts { me: myself, admission, listener: port.listener, ages });
     let gossip = layers::gossip(base, &peers, gossip_parts);
     certificates::watch(base, &gossip, &port.host);
+    if let Some(id) = base.disk.master_key_id() {
+        gossip.announce(kula_gossip::FactKey::MASTER_KEY, id.0.to_vec().into());
+    }
     let hlc = parts.hlc.clone();
     let control = layers::control(base, &peers, &gossip, parts);
     Ok(Cluster { me: identity.node, name: config.node.name.as_str().into(), hlc, peers, gossip, control })
@@ -384,6 +396,7 @@ async fn cql(
     let parts = CqlParts {
         me: cluster.me,
         access: services.access.clone(),
+        access_log: services.access_log.clone(),
         coordinators: services.replication.coordinators.clone(),
         paxos: services.replication.paxos.clone(),
         crdts: services.replication.crdts.clone(),

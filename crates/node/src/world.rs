@@ -1,13 +1,17 @@
 //! The interfaces to the machine: files, sockets, time, randomness, threads. A simulation provides its own.
 
-use crate::{StartError, config::Config};
+use crate::{
+    StartError,
+    config::Config,
+    encryption::{self, MasterKeys},
+};
 use actix_rt::Arbiter;
 use kula_actor::ActorThread;
 use kula_clock::{Clock, Entropy, SystemClock, SystemEntropy};
 use kula_disk::{Disk, OsDisk};
 use kula_net::{Net, OsNet};
 use kula_resources::courtesy::{self, Manner};
-use std::{ffi::CStr, sync::Arc};
+use std::{ffi::CStr, path::Path, sync::Arc};
 
 /// The machine under a node.
 pub struct World {
@@ -22,10 +26,29 @@ impl World {
     /// The real machine. Creates the data directory if it is missing.
     pub fn system(config: &Config) -> Result<World, StartError> {
         let clock = Arc::new(SystemClock::new());
-        let disk = Arc::new(OsDisk::open_or_create(&config.node.data).map_err(StartError::Directory)?);
+        let keys = MasterKeys::load(&config.encryption)?;
+        let plain = Arc::new(OsDisk::open_or_create(&config.node.data).map_err(StartError::Directory)?);
+        let disk = encryption::open(plain, &keys, config.encryption.allow_plain)?;
         let threads = Threads::own(config.node.threads);
         Ok(World { disk, net: Arc::new(OsNet), clock, entropy: Arc::new(SystemEntropy), threads })
     }
+}
+
+/// The folder of the audit files. They are not encrypted, so that a collector can read them.
+pub(crate) fn audit_place(config: &Config) -> Result<kula_access_log::Place, StartError> {
+    let is_with_data = config.audit.directory.as_os_str().is_empty();
+    let directory = if is_with_data { &config.node.data } else { &config.audit.directory }.clone();
+    check_audit_directory(&directory)?;
+    let open = move || OsDisk::open_or_create(&directory).map(|disk| Arc::new(disk) as Arc<dyn Disk>);
+    Ok(kula_access_log::Place { open: Arc::new(open), is_with_data })
+}
+
+/// Fails unless files can be created in the directory, or the directory itself if it is missing. Writes nothing.
+pub(crate) fn check_audit_directory(directory: &Path) -> Result<(), StartError> {
+    let nearest = directory.ancestors().find(|path| path.exists() || path.is_symlink()).unwrap_or(Path::new("."));
+    let unusable = |why: String| StartError::AuditDirectory { directory: directory.into(), why };
+    OsDisk::open(nearest).map_err(|error| unusable(error.to_string()))?;
+    rustix::fs::access(nearest, rustix::fs::Access::WRITE_OK).map_err(|errno| unusable(errno.to_string()))
 }
 
 /// Niceness of background threads. Each step reduces a thread's share of a busy core by a factor of 1.25.

@@ -15,6 +15,7 @@ pub mod codes;
 mod commands;
 mod diagnostics;
 mod differences;
+mod encryption;
 mod error;
 mod findings;
 #[cfg(test)]

@@ -184,7 +184,8 @@ impl Operator {
             join3(self.status_of_members(may_read), self.seals(None, None), self.followers()).await;
         status.warnings.extend(seals.warnings());
         status.warnings.extend(followers.warning());
-        crate::seals::StatusWithSeal { status, seal: seals.view(), followers }
+        let master_keys = crate::encryption::master_keys(&self.parts.gossip.membership().load(), &status);
+        crate::seals::StatusWithSeal { status, seal: seals.view(), followers, master_keys }
     }
 
     async fn status_of_members(&self, may_read: impl Fn(&str, &str) -> bool) -> Status {
@@ -754,12 +755,19 @@ fn table_view(shown: &str, table: &Table) -> TableView {
     };
     let order = |column: &KeyColumn| if column.order == Order::Ascending { "asc" } else { "desc" };
     let cdc = ("cdc", table.options.cdc_since().is_some().to_string());
+    let audit = Some(table.options.audit()).filter(|level| *level != kula_schema::Audit::None);
     TableView {
         name: shown.to_string(),
         keyspace: table.keyspace.to_string(),
         id: table.id.to_string(),
         kind: table.kind.as_str(),
-        options: table.settings().words().into_iter().chain([cdc]).collect(),
+        options: table
+            .settings()
+            .words()
+            .into_iter()
+            .chain([cdc])
+            .chain(audit.map(|it| ("audit", it.to_string())))
+            .collect(),
         holds: if row::holds_rows(table) { "rows" } else { "values" },
         partition_key: table.partition_key.iter().map(|column| key(column, None)).collect(),
         clustering: table.clustering.iter().map(|column| key(column, Some(order(column)))).collect(),

@@ -37,7 +37,7 @@ pub use acceptor::{Acceptor, LostVotes};
 pub use actor::{RingActor, Spawn, draw, spawn};
 pub use admission::admission;
 pub use adopt::NotAdopted;
-pub use ballots::{load as load_ballots, mark_votes_lost};
+pub use ballots::{create as create_ballots, load as load_ballots, mark_votes_lost};
 pub use change::{RingChange, moves_data};
 pub use error::RingError;
 pub use founding::{ClusterView, Join, JoinView, Link, LinkStatus, NodeView, Removed};

@@ -6,6 +6,7 @@ use crate::{
 };
 use bytes::{Bytes, BytesMut};
 use kula_access::{Access, AccessError, Credentials, Principal};
+use kula_access_log::{Client, Protocol};
 use kula_http::{
     common::{self, Front, HeldSlot, Problem},
     limits::RETRY_AFTER_SECONDS,
@@ -79,7 +80,12 @@ impl<'a> Caller<'a> {
             (None, None) => return Err(AccessError::LoginNeeded.into()),
         };
         self.principal = Some(access.log_in(credentials, self.address).await?);
+        self.front().access_log.record_login(self.client(self.principal.as_deref()));
         Ok(self.slot.log_in()?)
+    }
+
+    pub fn client<'r>(&self, role: Option<&'r Principal>) -> Client<'r> {
+        Client { protocol: Protocol::Binary, address: self.address, role }
     }
 
     /// The role as it is now. A new password ends a login with the old one, as in HTTP.

@@ -3,6 +3,7 @@
 use crate::{connection::Received, limits, login::Caller};
 use bytes::Bytes;
 use kula_access::{Permission, Resource};
+use kula_access_log::Use;
 use kula_actor::Reply;
 use kula_http::common::{self, Participation, Problem, Refusal};
 use kula_kv::{Change, Found, Read, ReadAnswer, Target, Write};
@@ -33,7 +34,7 @@ pub async fn serve(caller: &Caller<'_>, received: Received<Request>) -> Finished
         Operation::Put(..) => ("put", Permission::Modify, true),
         Operation::Delete(_) => ("delete", Permission::Modify, false),
     };
-    let outcome = authorized(caller, permission, received).await;
+    let outcome = authorized(caller, permission, name, received).await;
     let value_bytes = outcome.as_ref().map_or(0, value_bytes);
     let answer = match outcome {
         Ok(_) if value_bytes > limits::ANSWER_VALUE_BYTES_MAX => Answer::TooLarge,
@@ -58,17 +59,21 @@ pub fn body_of(answer: &Answer) -> Bytes {
 async fn authorized(
     caller: &Caller<'_>,
     permission: Permission,
+    name: &'static str,
     received: Received<Request>,
 ) -> Result<Served, Problem> {
     let (front, Received { message: request, deadline_ms, body_bytes, .. }) = (caller.front(), received);
-    let Some(access) = &front.access else { return carry_out(caller, request, deadline_ms).await };
+    let table = Resource::Table { keyspace: &*request.keyspace, table: &*request.table };
+    let data_use = if permission == Permission::Select { Use::Read } else { Use::Write };
+    let record = |role| front.access_log.record(caller.client(role), data_use, &[table], || name);
+    let Some(access) = &front.access else {
+        record(None)?;
+        return carry_out(caller, request, deadline_ms).await;
+    };
     let principal = caller.resume(access)?;
     let permit = access.admit(&principal, || body_bytes)?;
-    access.decide_unmasked(
-        &principal,
-        permission,
-        Resource::Table { keyspace: &request.keyspace, table: &request.table },
-    )?;
+    access.decide_unmasked(&principal, permission, table)?;
+    record(Some(&principal))?;
     let served = carry_out(caller, request, deadline_ms).await?;
     access.charge(&permit, || value_bytes(&served));
     Ok(served)

@@ -32,6 +32,8 @@ const fn option(name: &'static str, ty: OptionType, default: Option<&'static str
 pub const GRACE: CqlOption = option("gc_grace_seconds", OptionType::Int, Some("0"));
 /// Kula's own option: `'server'` makes a table ignore the timestamps that drivers send with their requests.
 pub const TIMESTAMPS: CqlOption = option("timestamps", OptionType::Text, Some("'client'"));
+/// Kula's own option: the requests to the table that are recorded, as an `Audit`.
+pub const AUDIT: CqlOption = option("audit", OptionType::Text, Some("'none'"));
 
 /// In the order of their names.
 pub const CQL_OPTIONS: [CqlOption; 19] = {
@@ -74,7 +76,7 @@ const LITERAL_BYTES_MAX: usize = 4 << 10;
 
 impl CqlOption {
     pub fn named(name: &str) -> Option<&'static CqlOption> {
-        CQL_OPTIONS.iter().chain([&TIMESTAMPS]).find(|option| option.name == name)
+        CQL_OPTIONS.iter().chain([&TIMESTAMPS, &AUDIT]).find(|option| option.name == name)
     }
 
     /// The type of the option's values.
@@ -94,6 +96,9 @@ impl CqlOption {
             return Err(OptionError::Value {
                 accepts: format!("the option {} has at most {LITERAL_BYTES_MAX} bytes", self.name),
             });
+        }
+        if *self == AUDIT {
+            return crate::Audit::of_literal(literal).map(|level| format!("'{level}'"));
         }
         let ty = self.ty();
         let value = from_literal(&ty, literal).and_then(|value| to_literal(&ty, &value));

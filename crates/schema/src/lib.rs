@@ -5,6 +5,7 @@
 
 mod alter;
 mod archive;
+mod audit;
 mod batch_record;
 mod canonical;
 mod change;
@@ -53,9 +54,10 @@ mod views;
 
 pub use alter::TableChange;
 pub use archive::ArchiveScope;
+pub use audit::Audit;
 pub use batch_record::BatchOutline;
 pub use change::ChangeError;
-pub use cql_options::{CQL_OPTIONS, CqlOption, GRACE, TIMESTAMPS};
+pub use cql_options::{AUDIT, CQL_OPTIONS, CqlOption, GRACE, TIMESTAMPS};
 pub use definition::{ColumnError, NewColumn, NewColumns, TableDefinition};
 pub use dropped_columns::ColumnDrop;
 pub use eras::Eras;

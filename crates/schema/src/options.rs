@@ -3,7 +3,7 @@
 //! Each option is a register that holds its latest change. Joining takes the later one, so all nodes end with the same
 //! value, and changes of different options never undo each other.
 
-use crate::{CqlOption, GRACE, TIMESTAMPS, canonical::Canonical};
+use crate::{AUDIT, Audit, CqlOption, GRACE, TIMESTAMPS, canonical::Canonical};
 use kula_types::{LwwCollapse, Scaling, TableCompression, TableSettings, Timestamp, Window};
 use kula_values::{Native, Type, from_literal, to_text};
 use serde::{Deserialize, Serialize};
@@ -35,7 +35,9 @@ const COMMENT_BYTES_MAX: usize = 4 << 10;
 pub enum OptionError {
     #[error("the table option {option} is not there yet")]
     NotThereYet { option: String },
-    #[error("there is no table option {option:?}; options are scaling, window, compression, lww_collapse and cdc")]
+    #[error(
+        "there is no table option {option:?}; options are scaling, window, compression, lww_collapse, cdc and audit"
+    )]
     Unknown { option: String },
     #[error("{accepts}")]
     Value { accepts: String },
@@ -83,6 +85,7 @@ impl TableOptions {
                 "compression" => options.compression = Some(parsed(value)?),
                 "lww_collapse" => options.lww_collapse = Some(parsed(value)?),
                 CDC => options.set_cql(CDC, value)?,
+                "audit" => options.set_cql(AUDIT.name, &format!("'{}'", value.parse::<Audit>()?))?,
                 "default_ttl" => return Err(OptionError::NotThereYet { option: option.into() }),
                 _ => return Err(OptionError::Unknown { option: option.chars().take(48).collect() }),
             }
@@ -119,6 +122,11 @@ impl TableOptions {
 
     pub fn has(&self, option: &CqlOption) -> bool {
         self.cql.contains_key(option.name)
+    }
+
+    /// The level of the audit, if one is given.
+    pub fn audit(&self) -> Option<Audit> {
+        Audit::of_literal(self.cql.get(AUDIT.name)?).ok()
     }
 
     /// Refuses a comment or a time to live that is out of bounds.
@@ -183,6 +191,10 @@ impl OptionRegisters {
 
     pub fn ignores_request_timestamps(&self) -> bool {
         self.cql(&TIMESTAMPS) == Some("'server'")
+    }
+
+    pub fn audit(&self) -> Audit {
+        self.cql.get(AUDIT.name).and_then(|latest| Audit::of_literal(&latest.value).ok()).unwrap_or_default()
     }
 
     /// Whether stored options are such as `TableOptions` accepts.

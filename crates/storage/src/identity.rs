@@ -70,6 +70,16 @@ pub fn check_unlocked(disk: &dyn Disk) -> Result<(), StorageError> {
     Ok(())
 }
 
+/// Locks the directory for work that precedes its opening.
+pub fn lock_directory(disk: &dyn Disk) -> Result<Box<dyn DiskLock>, StorageError> {
+    Ok(disk.lock(LOCK)?)
+}
+
+/// Whether the identity file is that of an encrypted directory. `plain` does not decrypt.
+pub fn has_encrypted_identity(plain: &dyn Disk) -> Result<bool, kula_disk::DiskError> {
+    kula_disk::encrypted::is_encrypted(plain, FILE)
+}
+
 /// Whether the lock file exists, so that `check_unlocked` creates nothing.
 pub fn has_lock_file(disk: &dyn Disk) -> Result<bool, StorageError> {
     Ok(disk.exists(LOCK)?)
@@ -280,7 +290,7 @@ fn read_beside(disk: &dyn Disk) -> Result<Option<(Identity, StoredAges)>, Storag
     Ok(atomic::read_beside(disk, FILE, FORMAT)?.and_then(|payload| decode(&payload).ok()))
 }
 
-fn unreadable(error: StateError) -> StorageError {
+pub(crate) fn unreadable(error: StateError) -> StorageError {
     match error {
         StateError::Disk(error) => StorageError::from(error),
         StateError::Newer { .. } => StorageError::Newer { what: error.to_string().into() },

@@ -30,7 +30,8 @@ pub use config::{ConfigError, Pools, Reserve, StorageConfig, SyncMode};
 pub use engine::KeyFinding;
 pub use error::StorageError;
 pub use identity::{
-    Identity, IdentityFile, check_unlocked, has_identity, has_lock_file, read_identity, remake_identity,
+    Identity, IdentityFile, check_unlocked, has_encrypted_identity, has_identity, has_lock_file, lock_directory,
+    read_identity, remake_identity,
 };
 pub use kula_types::Compression;
 #[doc(hidden)]

@@ -143,6 +143,9 @@ pub fn seal(
     state_files: &[&str],
 ) -> Result<(), StorageError> {
     let (disk, folder) = (identity.disk(), id.folder());
+    if disk.master_key_id().is_some() {
+        kula_disk::encrypted::KeyFile::copy_to(&**disk, &folder).map_err(crate::identity::unreadable)?;
+    }
     for name in state_files {
         match kula_disk::journal::link_or_copy(&**disk, name, &inside(&folder, name)) {
             // A node that waits for its first ring has none.

@@ -47,6 +47,14 @@ tls:
   # Further hosts in each node's certificate, such as a load balancer's. {pod} stands for the pod's name.
   extraHosts: []
 
+encryption:
+  # A secret whose entry master.key is the master key. With it, new volumes are encrypted (docs/encryption.md).
+  secret: ""
+  # During a change of the key, the secret with the old one.
+  previousSecret: ""
+  # Lets pods with unencrypted volumes run while a cluster is converted.
+  allowPlain: false
+
 # Further settings of docs/reference/settings.md, such as `log: {level: debug}`. A change restarts the pods one by one.
 settings: {}
 

@@ -23,8 +23,13 @@ fn stored_roles() -> Vec<Bytes> {
     let name = |text: &str| text.parse::<RoleName>().unwrap();
     let password = Password::new(b"x").unwrap();
     let limits = vec![(Limit::InFlight, 8)];
-    let options =
-        RoleOptions { login: Some(true), superuser: Some(false), password: Some(Some(password.clone())), limits };
+    let options = RoleOptions {
+        login: Some(true),
+        superuser: Some(false),
+        password: Some(Some(password.clone())),
+        limits,
+        audit: Some(kula_access::Audit::All),
+    };
     let mut changes = vec![
         Change::Create { role: name("staff"), options: RoleOptions::default() },
         Change::Create { role: name("ann"), options },

@@ -129,6 +129,7 @@ fn work(subject: &Subject, progress: &Mutex<Progress>, arguments: &Arguments) {
         let outcome = outcome.unwrap_or_else(|_| stuck("the drill itself panicked"));
         let mut progress = progress.lock().unwrap();
         record.tally.iter().for_each(|(what, count)| *progress.tally.entry(what).or_default() += count);
+        *progress.tally.entry("seeds with encrypted nodes").or_default() += u64::from(sandbox.master_key.is_some());
         if outcome.is_err() || arguments.stories || arguments.rack_outage {
             println!("seed {seed}:");
             (1..).zip(&record.story).for_each(|(number, line)| println!("  {number:>3} {line}"));

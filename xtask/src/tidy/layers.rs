@@ -39,6 +39,7 @@ pub const CRATES: &[&str] = &[
     "crdt",
     "access",
     "settings",
+    "access-log",
     "operator",
     "feed",
     "backup",

@@ -248,6 +248,9 @@ impl AccessActor {
         change.check(by, &rights)?;
         let mut roles = self.state.roles.clone();
         let (me, now) = (self.parts.peers.me().node, self.parts.clock.wall());
+        if change.new_audit().is_some() && !self.parts.ring.load().forgets_history() {
+            return Err(AccessError::invalid("audits need a newer cluster format; run `kula upgrade finalize` first"));
+        }
         let knows_masks = self.parts.ring.load().has_views_and_masks();
         change.apply(&mut roles, ChangeContext { me, now, schema: &schema, by, hash, knows_masks })?;
         let next = self.stamped(roles);

@@ -35,7 +35,9 @@ fn change(text: &str) -> Change {
     let flag = |word: &str| Some(has(word)).filter(|is_set| *is_set || has(&format!("no{word}")));
     let rate = words.iter().filter_map(|word| Some((Limit::RequestsPerSecond, word.strip_suffix("/s")?.parse().ok()?)));
     let password = has("password").then(|| Some(Password::new(b"secret").unwrap()));
-    let options = RoleOptions { login: flag("login"), superuser: flag("superuser"), password, limits: rate.collect() };
+    let audit = words.iter().find_map(|word| word.strip_prefix("audit=")?.parse().ok());
+    let options =
+        RoleOptions { login: flag("login"), superuser: flag("superuser"), password, limits: rate.collect(), audit };
     let privilege = |words: &[&str]| match words {
         [permissions, "on", resource @ ..] => {
             let on: Resource = resource.join(" ").parse().unwrap();
@@ -244,6 +246,24 @@ fn the_stored_form_is_that_of_its_page() {
     assert_eq!(form::load(&disk), Ok(Roles::default()));
     form::store(&disk, &parts.concat()).unwrap();
     assert_eq!(form::load(&disk.crash(Survivors::None)), Ok(node.roles));
+}
+
+#[test]
+fn an_audit_holds_for_members_is_stored_and_needs_a_superuser_to_end() {
+    let mut node = Node::new(&["create ann", "create bob", "create staff audit=all", "grant staff to ann"]);
+    node.make(&["grant ALL on everything to bob"]);
+    let levels = |node: &Node| ["ann", "bob"].map(|role| node.rights().get(role).unwrap().audit().as_str());
+    assert_eq!(levels(&node), ["all", "none"]);
+    for change in ["alter staff audit=none", "alter bob audit=all", "drop staff", "revoke staff from ann"] {
+        assert_eq!(node.outcome("bob", change), "K0152", "{change}");
+    }
+    let encoded = crate::form::encode(&node.roles);
+    assert_eq!(crate::form::decode(&encoded).as_ref(), Some(&node.roles));
+    assert!(encoded.ends_with(&[&[1, 0, 0, 0, 5][..], b"staff", &1_003_i64.to_le_bytes(), &[2]].concat()));
+    let earlier = node.roles.clone();
+    node.make(&["alter staff audit=writes"]);
+    kula_lattice::Join::join(&mut node.roles, earlier);
+    assert_eq!(levels(&node), ["writes", "none"]);
 }
 
 #[test]

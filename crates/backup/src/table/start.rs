@@ -21,7 +21,7 @@ use kula_clock::Clock;
 use kula_lattice::Join;
 use kula_operator::Catalog;
 use kula_placement::KeyspaceSettings;
-use kula_schema::{Schema, Table, TableChange, TableOptions};
+use kula_schema::{AUDIT, Audit, Schema, Table, TableChange, TableOptions};
 use kula_types::{Name, NodeId};
 use kula_wire::verbs::{
     backup::{AskTableRestore, TableRestoreId, TableRestoreState},
@@ -97,7 +97,9 @@ impl Backups {
                 restore.target = target.table.id;
             }
             if has_data {
-                added_masks = self.add_masks(&found, &target).await?;
+                let later = self.later_definitions(&found).await;
+                added_masks = self.add_masks(&found.table, &later, &target).await?;
+                self.raise_audit(&found.table, &later, &target).await?;
             }
             reservation.iter().try_for_each(Reservation::check)?;
             if has_data {
@@ -199,10 +201,11 @@ impl Backups {
     /// Masks the target's columns before any row is stored, and returns their names.
     async fn add_masks(
         &self,
-        found: &Found,
+        source: &Table,
+        later: &[Arc<Table>],
         Target { table, schema, .. }: &Target,
     ) -> Result<Vec<String>, BackupError> {
-        let masks = crate::masks::lacking(schema, &found.table, &self.later_definitions(found).await, table);
+        let masks = crate::masks::lacking(schema, source, later, table);
         let columns = Vec::from_iter(masks.iter().map(|mask| mask.column.to_string()));
         if !masks.is_empty() {
             let (keyspace, name, change) =
@@ -214,6 +217,21 @@ impl Backups {
             )?;
         }
         Ok(columns)
+    }
+
+    /// Gives the target the highest audit that a table of the source's name is known to have had since. A copy from an older
+    /// backup would otherwise show the same rows unrecorded.
+    async fn raise_audit(&self, source: &Table, later: &[Arc<Table>], target: &Target) -> Result<(), BackupError> {
+        let present = target.schema.resolve(source.keyspace.as_str(), source.name.as_str()).ok();
+        let level = later.iter().chain(&present).map(|it| it.options.audit()).fold(source.options.audit(), Audit::max);
+        if level <= target.table.options.audit() {
+            return Ok(());
+        }
+        let mut options = TableOptions::default();
+        options.set_cql(AUDIT.name, &format!("'{level}'")).map_err(|it| BackupError::failed(it.to_string()))?;
+        let (keyspace, name, change) =
+            (target.table.keyspace.clone(), target.table.name.clone(), TableChange::Options(options));
+        change_schema(&self.node, Command::AlterTable { keyspace, name, change, masks: Vec::new() }).await.map(drop)
     }
 
     async fn admit(

@@ -1,6 +1,6 @@
 //! A plan as a command of the operator, and the operator's answer in Cassandra's terms.
 
-use super::{Action, Catalog, Outcome, Plan, resolve::Resolved};
+use super::{Action, Alteration, Catalog, Outcome, Plan, resolve::Resolved};
 use crate::{
     coded, limits,
     protocol::{
@@ -9,6 +9,7 @@ use crate::{
     refusal::{Reason, Refusal},
 };
 use kula_access::{Permission, Resource};
+use kula_access_log::Use;
 use kula_catalog::Command;
 use kula_operator::{Code, Operator, OperatorError};
 use kula_schema::TypeChange;
@@ -209,6 +210,37 @@ impl Plan {
             | Action::DropIndex(_, Some(table)) => Resource::Table { keyspace, table: table.to_string() },
             Action::DropTable(table) => Resource::Table { keyspace, table: table.to_string() },
         }
+    }
+
+    /// The statement's use of data for the audit, with its tables and its text; None if it is about no table's rows.
+    pub(crate) fn data_use(&self) -> Option<(Use, Resource, String)> {
+        let with_level = |level| format!("{} WITH audit = '{level}'", self.summary());
+        let access = match &self.action {
+            Action::CreateTable(name, new) => {
+                let table = Resource::Table { keyspace: self.keyspace.to_string(), table: name.to_string() };
+                return Some((Use::Audit { needs_superuser: false }, table, with_level(new.options.audit()?)));
+            }
+            Action::AlterTable(_, Alteration::Options(options)) if let Some(level) = options.audit() => {
+                return Some((Use::setting(level), self.resource(), with_level(level)));
+            }
+            Action::DropKeyspace | Action::DropTable(_) => Use::Drop,
+            Action::AlterTable(..)
+            | Action::Truncate(_)
+            | Action::CreateIndex(..)
+            | Action::DropIndex(_, Some(_))
+            | Action::CreateView(_)
+            | Action::AlterView(_, Some(_), _)
+            | Action::DropView(_, Some(_)) => Use::Schema,
+            Action::CreateKeyspace(_)
+            | Action::AlterKeyspace(_)
+            | Action::CreateType(..)
+            | Action::AlterType(..)
+            | Action::DropType(_)
+            | Action::DropIndex(_, None)
+            | Action::AlterView(_, None, _)
+            | Action::DropView(_, None) => return None,
+        };
+        Some((access, self.resource(), self.summary()))
     }
 
     /// The statement up to the name that it is about, such as `DROP TABLE shop.orders`.

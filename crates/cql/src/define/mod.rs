@@ -25,7 +25,7 @@ pub use events::changes;
 pub(crate) use events::in_order_of_use;
 pub use kula_operator::Catalog;
 pub(crate) use option_warnings::{problems, refused_entries};
-pub(crate) use options::{EXTENSION_TIMESTAMPS, EXTENSION_WINDOW};
+pub(crate) use options::{EXTENSION_AUDIT, EXTENSION_TIMESTAMPS, EXTENSION_WINDOW};
 pub(crate) use prepare::names_nothing;
 pub use prepare::prepare;
 pub(crate) use replication::{described_replication, shown_replication};

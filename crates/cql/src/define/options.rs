@@ -21,6 +21,7 @@ pub type Entries = BTreeMap<String, String>;
 /// Entries of `extensions`, which Cassandra accepts and ignores. In them `DESCRIBE` prints the settings that only Kula has.
 pub const EXTENSION_TIMESTAMPS: &str = "kula.timestamps";
 pub const EXTENSION_WINDOW: &str = "kula.window";
+pub const EXTENSION_AUDIT: &str = "kula.audit";
 
 /// Passes each option to `take` under its name from `known`. Refuses those that are unknown or stand twice.
 pub fn each_option(
@@ -107,7 +108,8 @@ impl<'a> Given<'a> {
 /// The options of a table, and the id if one is asked for.
 pub fn table_options(given: &[TableOption]) -> Result<(TableOptions, Option<Uuid>), Refusal> {
     let names = CQL_OPTIONS.iter().map(|option| option.name);
-    let known: Vec<_> = names.chain(["comment", "default_time_to_live", "id", "timestamps"]).chain(OF_SCYLLA).collect();
+    let known: Vec<_> =
+        names.chain(["comment", "default_time_to_live", "id", "timestamps", "audit"]).chain(OF_SCYLLA).collect();
     let (mut options, mut id, mut window) = (TableOptions::default(), None, None);
     each_option(given, &known, |option| {
         if option.name == "id" {
@@ -132,6 +134,9 @@ fn extensions(option: Given, options: &mut TableOptions, window: &mut Option<Win
     *window = entries.remove(EXTENSION_WINDOW).map(|span| span.parse()).transpose().map_err(|why| option.wrong(why))?;
     if let Some(word) = entries.remove(EXTENSION_TIMESTAMPS) {
         options.set_cql("timestamps", &timestamps(option, &word)?).map_err(|error| option.wrong(error))?;
+    }
+    if let Some(level) = entries.remove(EXTENSION_AUDIT) {
+        options.set_cql("audit", &text_literal(&level)).map_err(|error| option.wrong(error))?;
     }
     Ok(map_literal(&entries))
 }

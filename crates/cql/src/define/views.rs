@@ -75,6 +75,9 @@ pub(super) fn options(given: &[TableOption]) -> Result<TableOptions, Refusal> {
         };
         return Err(Refusal::at(name.at, impossible(problem)));
     }
+    if options.audit().is_some() {
+        return Err(impossible("a view has the audit of its table").into());
+    }
     Ok(options)
 }
 

@@ -3,8 +3,8 @@
 use super::{KeyspaceText, Kind, TableText, TypeText};
 use crate::{
     define::{
-        EXTENSION_TIMESTAMPS, EXTENSION_WINDOW, compression, described_replication, map_entries, portable_compaction,
-        problems, refused_entries, shown_option,
+        EXTENSION_AUDIT, EXTENSION_TIMESTAMPS, EXTENSION_WINDOW, compression, described_replication, map_entries,
+        portable_compaction, problems, refused_entries, shown_option,
     },
     definitions::{self, ColumnLocation},
     syntax::{
@@ -323,6 +323,8 @@ fn table_options(table: &Table) -> Vec<TableOption<'static>> {
     extensions.extend(window.map(|window| (EXTENSION_WINDOW.into(), window.to_string())));
     extensions
         .extend(table.options.ignores_request_timestamps().then(|| (EXTENSION_TIMESTAMPS.into(), "server".into())));
+    let audit = Some(table.options.audit()).filter(|level| *level != kula_schema::Audit::None);
+    extensions.extend(audit.map(|level| (EXTENSION_AUDIT.into(), level.to_string())));
     let (mut compressor, refused) = (entries("compression"), refused_entries("compression", &entries("compression")));
     compressor.retain(|key, _| !refused.contains_key(key));
     let compressor = compression(compressor.clone()).map_or(compressor, |filled| filled.entries);

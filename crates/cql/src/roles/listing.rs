@@ -97,11 +97,12 @@ fn roles(
     Ok(roles)
 }
 
-/// The limits of a role as a value of `map<text, text>`: the number of entries, and each text after its length.
+/// The limits and the audit of a role as a value of `map<text, text>`: the number of entries, and each text after its length.
 fn limits(role: &RoleView) -> Vec<u8> {
     let length = |count: usize| i32::try_from(count).unwrap_or(i32::MAX);
-    let mut value = length(role.limits.len()).to_be_bytes().to_vec();
-    for text in role.limits.iter().flat_map(|(name, max)| [name.to_string(), max.to_string()]) {
+    let mut value = length(role.limits.len() + usize::from(role.audit.is_some())).to_be_bytes().to_vec();
+    let audit = role.audit.into_iter().flat_map(|level| ["audit", level].map(str::to_owned));
+    for text in audit.chain(role.limits.iter().flat_map(|(name, max)| [name.to_string(), max.to_string()])) {
         value.put_i32(length(text.len()));
         value.put_slice(text.as_bytes());
     }

@@ -80,7 +80,11 @@ fn set_option(all: &mut RoleOptions, TableOption { name, value }: &TableOption) 
             all.password.replace(Some(Password::new(value.text.as_bytes()).map_err(invalid)?)).is_some()
         }
         ("options", OptionValue::Map(entries, _)) => {
-            !std::mem::replace(&mut all.limits, entries.iter().map(limit).collect::<Result<_, _>>()?).is_empty()
+            let (levels, limits): (Vec<_>, Vec<_>) = entries.iter().partition(|entry| entry.key.text == "audit");
+            let wrong = |_| Reason::rule("audit", "is 'none', 'writes' or 'all'");
+            let audit = levels.last().map(|entry| entry.value.text.parse().map_err(wrong)).transpose()?;
+            let limits = limits.into_iter().map(limit).collect::<Result<_, _>>()?;
+            std::mem::replace(&mut all.audit, audit).is_some() || !std::mem::replace(&mut all.limits, limits).is_empty()
         }
         _ => {
             let problem =

@@ -88,7 +88,7 @@ impl Caller {
 }
 
 /// The permissions on a view are those on its table.
-fn resource_of(table: &Table) -> Resource<&str> {
+pub(super) fn resource_of(table: &Table) -> Resource<&str> {
     let table = if let Source::View(view) = &table.source { &view.table } else { table };
     Resource::Table { keyspace: &table.keyspace, table: &table.name }
 }
@@ -132,7 +132,9 @@ pub fn refused(error: &AccessError) -> ErrorMessage {
         AccessError::NoLogin { .. } | AccessError::NotPermitted { .. } | AccessError::NoSuperuser { .. } => {
             ErrorKind::Unauthorized
         }
-        AccessError::Limited { .. } | AccessError::Overloaded(_) => ErrorKind::Overloaded,
+        AccessError::Limited { .. } | AccessError::Overloaded(_) | AccessError::Unrecorded { .. } => {
+            ErrorKind::Overloaded
+        }
         AccessError::Stale => ErrorKind::Bootstrapping,
         AccessError::Invalid { .. } | AccessError::Unknown { .. } | AccessError::Exists { .. } | AccessError::Off => {
             ErrorKind::Invalid

@@ -89,7 +89,7 @@ impl RequestHandler for Handler {
         self.0.client.get_or_init(|| self.0.shared.clients.add(session));
         let Some(access) = &self.0.shared.parts.access else { return false };
         let role = session.certificate.as_ref().and_then(|certificate| access.find(&certificate.name));
-        role.map(|role| self.0.set_role(role)).is_none()
+        role.map(|role| self.0.log_in_as(role, session.client.ip())).is_none()
     }
 
     fn has_lost_login(&self) -> bool {
@@ -103,7 +103,7 @@ impl RequestHandler for Handler {
             let Some(access) = &connection.shared.parts.access else { return };
             match caller::log_in(access, &token, address).await {
                 Ok(role) => {
-                    connection.set_role(role);
+                    connection.log_in_as(role, address);
                     reply.send(Message::AuthSuccess.into());
                 }
                 Err(error) => {
@@ -154,7 +154,12 @@ impl Connection {
         })
     }
 
-    fn set_role(&self, role: Arc<Principal>) {
+    fn log_in_as(&self, role: Arc<Principal>, address: std::net::IpAddr) {
+        self.shared.parts.access_log.record_login(kula_access_log::Client {
+            protocol: kula_access_log::Protocol::Cql,
+            address,
+            role: Some(&role),
+        });
         let name = self.role.get_or_init(|| role).name();
         if let Some(client) = self.client.get() {
             client.role.get_or_init(|| name.as_str().into());

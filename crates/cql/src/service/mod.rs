@@ -12,6 +12,7 @@ mod clients;
 mod cluster;
 mod conditional;
 mod connection;
+mod data_use;
 mod failure;
 pub mod limits;
 mod log_slots;

@@ -7,6 +7,7 @@ use super::{
     cluster::Cluster,
     conditional::{self, serial_of},
     connection::Connection,
+    data_use,
     failure::{self, Failure},
     limits,
     paging::{ForeignState, Query},
@@ -39,6 +40,7 @@ use crate::{
 use bytes::Bytes;
 use bytestring::ByteString;
 use kula_access::{AccessError, Permission};
+use kula_access_log::{Client, Protocol};
 use kula_operator::codes;
 use kula_types::{Mono, Timestamp};
 use std::{
@@ -197,11 +199,15 @@ impl Request {
         parameters: &QueryParameters,
     ) -> Result<QueryResult, ErrorMessage> {
         if let Some(trace) = &self.trace {
-            // Other roles read traces, and the constants of a statement may be values of masked columns.
-            let without_values = statement.has_masks().then(|| timing::shown(statement));
+            // Other roles read traces, and the constants of a statement may be masked or audited values.
+            let is_audited =
+                data_use::has_audited_values(&self.shared().parts.access_log, self.as_client().role, statement);
+            let without_values = (is_audited || statement.has_masks()).then(|| timing::shown(statement));
             trace.begin(without_values.as_deref().unwrap_or(&statement.text), parameters.options.consistency);
         }
         self.authorize(&statement.plan)?;
+        data_use::record(&self.shared().parts.access_log, self.as_client(), statement)
+            .map_err(|it| self.refusal(&it))?;
         let timed = Timed::begin(self.shared(), &**statement, false);
         let is_read = matches!(statement.plan, Plan::Select(_));
         let reader = poll_fn(|cx| Poll::Ready(is_read.then(|| cx.waker().clone()))).await;
@@ -276,10 +282,20 @@ impl Request {
 
     /// Refuses a plan that the role may not carry out. The audit gets no text of the statement, which holds data.
     fn authorize(&self, plan: &Plan) -> Result<(), ErrorMessage> {
-        self.caller.as_ref().map_or(Ok(()), |caller| caller.authorize(plan)).map_err(|error| {
+        self.caller.as_ref().map_or(Ok(()), |caller| caller.authorize(plan)).map_err(|error| self.refusal(&error))
+    }
+
+    #[cold]
+    fn refusal(&self, error: &AccessError) -> ErrorMessage {
+        if !matches!(error, AccessError::Unrecorded { .. }) {
             self.origin().report(Some(error.code()), || format!("CQL statement: {error}"));
-            caller::refused(&error)
-        })
+        }
+        caller::refused(error)
+    }
+
+    fn as_client(&self) -> Client<'_> {
+        let role = self.caller.as_ref().map(|caller| &*caller.principal);
+        Client { protocol: Protocol::Cql, address: self.client.ip(), role }
     }
 
     async fn define(&self, plan: &define::Plan) -> Result<QueryResult, ErrorMessage> {
@@ -323,6 +339,7 @@ impl Request {
             }
             roles::Plan::Change { change, is_conditional } => (change, *is_conditional),
         };
+        self.shared().parts.access_log.record_role_change(self.as_client(), change, &access.rights());
         let outcome = match change.check_connection(self.connection.role.get().unwrap_or(principal), principal) {
             Ok(()) => {
                 access.change(principal, change.clone(), self.client.ip(), kula_access::limits::AGREE_TIMEOUT).await
@@ -479,6 +496,9 @@ impl Request {
             }
             runs.push((statement, run));
         }
+        let distinct = runs.iter().map(|(statement, _)| &**statement);
+        data_use::record_batch(&self.shared().parts.access_log, self.as_client(), distinct)
+            .map_err(|it| self.refusal(&it))?;
         let cluster = self.within(cluster, timeout);
         let timed = runs.first().and_then(|(first, _)| Timed::begin(self.shared(), first.clone(), true));
         let _running = timed.as_ref().and_then(|timed| self.enter(&runs[0].0, true, timed.began, None));

@@ -44,6 +44,7 @@ pub struct Parts {
     pub usage: Arc<kula_usage::Usage>,
     /// `None` if clients do not log in.
     pub access: Option<Access>,
+    pub access_log: kula_access_log::AccessLog,
     /// Creates the tables of traces and logged batches.
     pub gossip: Gossip,
     /// Looks up host names, because drivers are told addresses.

@@ -38,6 +38,8 @@ pub struct Statement {
     pub generation: u64,
     /// The text without values, once an execution was measured.
     pub shown: OnceLock<Arc<str>>,
+    /// More of that text, once an execution was audited.
+    pub audited: OnceLock<Box<str>>,
     /// The id of format 6, where it may differ from `id_by_columns`.
     id_by_types: Option<StatementId>,
 }
@@ -74,7 +76,8 @@ impl Statement {
         let text =
             if let Plan::Roles(roles::Plan::Change { change, .. }) = &plan { change.to_string().into() } else { text };
         let (generation, shown) = (names.generation, OnceLock::new());
-        let mut statement = Statement { text, keyspace, plan, generation, shown, id_by_types: None };
+        let mut statement =
+            Statement { text, keyspace, plan, generation, shown, audited: OnceLock::new(), id_by_types: None };
         let has_user_type = |ty: &Type| !matches!(ty, Type::Native(_)) && !ty.user_types().is_empty();
         if statement.markers().iter().any(|marker| has_user_type(&marker.ty)) && names.schema.eras().is_some() {
             statement.id_by_types = Some(statement.hash(|ty| as_created(ty, &names.schema)));

@@ -80,6 +80,10 @@ impl<S: Deref<Target = Statement>> Drop for Timed<'_, S> {
 
 /// The start of a statement, without comments, with `?` for each constant, and with `?, ..` for any list of them.
 fn without_values(text: &str) -> String {
+    without_values_within(text, SHOWN_TEXT_CHARS_MAX)
+}
+
+pub(super) fn without_values_within(text: &str, chars_max: usize) -> String {
     let (mut shown, mut end) = (String::new(), 0);
     for token in tokens(text).filter(|token| token.kind != TokenKind::Comment) {
         let is_value = matches!(
@@ -104,8 +108,8 @@ fn without_values(text: &str) -> String {
             shown.extend(word.chars().map(|it| if it.is_control() { char::REPLACEMENT_CHARACTER } else { it }));
         }
         end = token.end;
-        if shown.len() > SHOWN_TEXT_CHARS_MAX {
-            return shown.chars().take(SHOWN_TEXT_CHARS_MAX).chain(['…']).collect();
+        if shown.len() > chars_max {
+            return shown.chars().take(chars_max).chain(['…']).collect();
         }
     }
     shown

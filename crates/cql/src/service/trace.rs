@@ -19,7 +19,7 @@ use crate::{
     system::{RowBuilder, SystemRow, TRACES, system_table},
 };
 use kula_coordinator::{CoordinatorError, ReplicaReport, Timing};
-use kula_schema::Table;
+use kula_schema::{Audit, Table};
 use kula_types::{Mono, NodeId, Timestamp};
 use std::{
     cell::RefCell,
@@ -78,9 +78,9 @@ impl Trace {
         let elapsed = self.elapsed();
         for ReplicaReport { node, name, outcome, wait, digest, repaired } in replicas {
             let repaired = if *repaired { ", repaired" } else { "" };
-            // The digest of a row would let a reader try all values of a masked column.
+            // The digest of a row would let a reader try all values of a masked column, or learn one past the audit.
             let digest = digest
-                .filter(|_| !table.has_masks())
+                .filter(|_| !table.has_masks() && table.options.audit() != Audit::All)
                 .map_or(String::new(), |digest| format!(" {:016x}", digest.0 >> 64));
             self.push(*node, elapsed, format!("{name}: {}{digest}{repaired}, {wait:?}", outcome.words()));
         }

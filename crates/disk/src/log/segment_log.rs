@@ -398,7 +398,7 @@ impl SegmentLog {
         let salt = self.disk.salt().map_err(|error| self.failed(error))?;
         let LogConfig { kind, segment_bytes, .. } = self.config;
         let header = SegmentHeader { kind, segment, salt, segment_bytes, previous };
-        self.name_segment(&*file, &spare, &header).map_err(|error| self.failed(error))?;
+        self.name_segment(&mut *file, &spare, &header).map_err(|error| self.failed(error))?;
         self.has_unsynced_name = true;
         self.spares.pop();
         self.next_segment = segment + 1;
@@ -423,12 +423,13 @@ impl SegmentLog {
     }
 
     /// Writes both copies of the header durably, then gives the file its name, which is not durable yet.
-    fn name_segment(&self, file: &dyn File, spare: &str, header: &SegmentHeader) -> Result<(), DiskError> {
+    fn name_segment(&self, file: &mut dyn File, spare: &str, header: &SegmentHeader) -> Result<(), DiskError> {
         let mut blocks = vec![0; RECORDS_AT as usize];
         for at in HEADER_COPIES_AT {
             let encoded = header.encode();
             blocks[at as usize..at as usize + encoded.len()].copy_from_slice(&encoded);
         }
+        file.begin_anew();
         file.write_at(&blocks, 0)?;
         file.sync_all()?;
         self.disk.rename(spare, &segment_name(&self.dir, header.segment))

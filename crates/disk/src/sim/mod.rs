@@ -9,6 +9,7 @@ mod crash;
 mod fault;
 mod image;
 mod journal;
+mod key_stream;
 mod state;
 mod tree;
 
@@ -66,6 +67,13 @@ impl SimDisk {
     /// Empty; keeps its whole history for `journal`.
     pub fn recording(seed: u64) -> SimDisk {
         SimDisk::with(State::new(Tree::default(), seed, 0, true))
+    }
+
+    /// Lets bytes of a file be written twice, which otherwise panics. Only tests of the disk itself have a reason to.
+    #[must_use]
+    pub fn allowing_rewrites(self) -> SimDisk {
+        self.state().allows_rewrites = true;
+        self
     }
 
     fn with(state: State) -> SimDisk {
@@ -486,6 +494,24 @@ impl File for SimFile {
     }
 
     fn write_at(&self, bytes: &[u8], offset: u64) -> Result<(), DiskError> {
+        self.write_with_blanks_at(bytes, offset, &[])
+    }
+
+    fn write_with_blanks_at(&self, bytes: &[u8], offset: u64, blanks: &[Range<usize>]) -> Result<(), DiskError> {
+        self.check_writable(Operation::Write)?;
+        let mut state = self.disk.state();
+        if let Err(at) = state.used_stream(self.inode).take(offset, bytes.len(), blanks) {
+            assert!(state.allows_rewrites, "byte {at} of {} is written twice under one key stream", self.name);
+        }
+        drop(state);
+        self.write_again_at(bytes, offset)
+    }
+
+    fn begin_anew(&mut self) {
+        *self.disk.state().used_stream(self.inode) = key_stream::UsedStream::default();
+    }
+
+    fn write_again_at(&self, bytes: &[u8], offset: u64) -> Result<(), DiskError> {
         self.check_writable(Operation::Write)?;
         let call = self.call(Operation::Write);
         let mut state = self.disk.state();

@@ -8,6 +8,7 @@ use super::{
     fault::{EIO, EMFILE, ENOSPC, Fault, Faults, SyncFault, Target},
     image::{PAGE_BYTES, mix},
     journal::{Journal, Step},
+    key_stream::UsedStream,
     tree::{Change, Entry, Inode, Naming, ROOT, Tree},
 };
 use crate::{DiskError, Operation};
@@ -37,6 +38,7 @@ struct FileState {
     late_error: bool,
     /// Readers see bytes that are neither durable nor pending.
     lying: bool,
+    used_stream: UsedStream,
 }
 
 pub(super) struct State {
@@ -57,6 +59,7 @@ pub(super) struct State {
     recording: Option<Recording>,
     pub seed: u64,
     salts_drawn: u64,
+    pub allows_rewrites: bool,
 }
 
 struct Recording {
@@ -103,6 +106,7 @@ impl State {
         for (inode, file) in &mut files {
             file.space = whole_pages(tree.file(*inode).map_or(0, |image| image.len()));
             space_used += file.space;
+            file.used_stream = UsedStream::all();
         }
         let next_inode = tree.files.keys().chain(tree.directories.keys()).map(|inode| inode.0 + 1).max().unwrap_or(1);
         let recording = recording.then(|| Recording { base: tree.clone(), steps: Vec::new(), marks: Vec::new() });
@@ -118,6 +122,7 @@ impl State {
             locks: BTreeMap::new(),
             space_used,
             space_max: None,
+            allows_rewrites: false,
             open_files_max: None,
             recording,
             seed,
@@ -168,6 +173,10 @@ impl State {
     pub(super) fn new_inode(&mut self) -> Inode {
         self.next_inode += 1;
         Inode(self.next_inode - 1)
+    }
+
+    pub(super) fn used_stream(&mut self, inode: Inode) -> &mut UsedStream {
+        &mut self.file_state(inode).used_stream
     }
 
     pub(super) fn assign(&mut self, namings: Vec<Naming>) {
@@ -422,7 +431,8 @@ impl State {
         for (index, (_, change)) in self.pending.iter().enumerate() {
             survive(&mut tree, index, change);
         }
-        State::new(tree, self.seed, self.salts_drawn, self.recording.is_some())
+        let state = State::new(tree, self.seed, self.salts_drawn, self.recording.is_some());
+        State { allows_rewrites: self.allows_rewrites, ..state }
     }
 
     // The record.

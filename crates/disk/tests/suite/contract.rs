@@ -9,7 +9,7 @@ use std::path::PathBuf;
 
 /// Runs the same check on both disks, each empty.
 fn check(name: &str, check: impl Fn(&dyn Disk)) {
-    check(&SimDisk::new(1));
+    check(&SimDisk::new(1).allowing_rewrites());
     check(&*os_disk(name));
 }
 
@@ -63,7 +63,7 @@ fn files_are_synced_together_and_one_that_fails_is_said() {
         assert_eq!(disk.sync_files(&[]), Ok(()));
     });
     for number in 0..3 {
-        let disk = SimDisk::new(1);
+        let disk = SimDisk::new(1).allowing_rewrites();
         let files: Vec<_> = (0..3).map(|number| disk.create(&number.to_string()).unwrap()).collect();
         let files: Vec<_> = files.iter().map(|file| &**file).collect();
         disk.inject(Target::Sync, number, Fault::Sync(SyncFault::Kept));
@@ -352,7 +352,7 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(16))]
     #[test]
     fn the_simulated_disk_answers_as_the_real_one(steps in steps()) {
-        let (sim, os) = (SimDisk::recording(1), os_disk("same_answers"));
+        let (sim, os) = (SimDisk::recording(1).allowing_rewrites(), os_disk("same_answers"));
         for step in &steps {
             prop_assert_eq!(take(&sim, step), take(&*os, step), "{:?}", step);
         }

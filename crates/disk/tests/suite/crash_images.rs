@@ -19,7 +19,7 @@ fn last_states(disk: &SimDisk, name: &str) -> BTreeSet<Option<Vec<u8>>> {
 }
 
 fn synced(names: &[&str]) -> SimDisk {
-    let disk = SimDisk::recording(1);
+    let disk = SimDisk::recording(1).allowing_rewrites();
     for name in names {
         let file = disk.create(name).unwrap();
         file.write_at(&[b'.'; 8], 0).unwrap();
@@ -157,7 +157,7 @@ fn a_thinned_enumeration_keeps_none_and_all() {
 fn recovery_from_an_image_can_be_crashed_in_turn() {
     let disk = synced(&["a"]);
     let image = CrashImages::of(&disk.journal(), 1).last().unwrap();
-    let recovered = image.disk();
+    let recovered = image.disk().allowing_rewrites();
     recovered.open("a", Access::ReadWrite).unwrap().write_at(b"2", 0).unwrap();
     let states = last_states(&recovered, "a");
     assert_eq!(states, [Some(b"........".to_vec()), Some(b"2.......".to_vec())].into());

@@ -6,6 +6,7 @@
 mod atomic;
 mod contract;
 mod crash_images;
+mod encrypted;
 mod journal;
 mod log_crash;
 mod log_damage;

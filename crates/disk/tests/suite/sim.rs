@@ -22,7 +22,7 @@ fn after_loss(disk: &SimDisk, name: &str) -> Option<Vec<u8>> {
 
 /// A disk with a durable file `a` of these bytes, and the file.
 fn durable(bytes: &[u8]) -> (SimDisk, Box<dyn File>) {
-    let disk = SimDisk::new(1);
+    let disk = SimDisk::new(1).allowing_rewrites();
     let file = disk.create("a").unwrap();
     file.write_at(bytes, 0).unwrap();
     file.sync_data().unwrap();
@@ -32,7 +32,7 @@ fn durable(bytes: &[u8]) -> (SimDisk, Box<dyn File>) {
 
 #[test]
 fn bytes_need_a_sync_of_their_file_and_names_one_of_their_directory() {
-    let disk = SimDisk::new(1);
+    let disk = SimDisk::new(1).allowing_rewrites();
     let (a, b) = (disk.create("a").unwrap(), disk.create("b").unwrap());
     a.write_at(b"1", 0).unwrap();
     b.write_at(b"2", 0).unwrap();
@@ -175,7 +175,7 @@ fn rot_changes_what_is_durable() {
 
 #[test]
 fn locks_end_with_their_process() {
-    let disk = SimDisk::new(1);
+    let disk = SimDisk::new(1).allowing_rewrites();
     let lost = disk.lock("LOCK").unwrap();
     drop(disk.crash(Survivors::All).lock("LOCK").unwrap());
     assert!(disk.lock("LOCK").is_err());
@@ -190,7 +190,7 @@ fn locks_end_with_their_process() {
 #[test]
 fn equal_content_has_an_equal_hash_however_it_came_about() {
     let make = |order: [&str; 2]| {
-        let disk = SimDisk::new(1);
+        let disk = SimDisk::new(1).allowing_rewrites();
         for name in order {
             let file = disk.create(name).unwrap();
             file.write_at(name.as_bytes(), 5000).unwrap();

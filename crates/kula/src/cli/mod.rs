@@ -518,7 +518,8 @@ pub enum Table {
     },
 }
 
-const OPTION: &str = "Set an option: scaling, window, compression, lww_collapse or cdc; --help says what each takes";
+const OPTION: &str =
+    "Set an option: scaling, window, compression, lww_collapse, cdc or audit; --help says what each takes";
 const OPTIONS: &str = "Set an option; may be given several times
 
 scaling=T2..T32   merge files when so many gather: cheap writes (default T4)
@@ -527,7 +528,8 @@ window=SPAN       keep data of each hour, day, .. in files of its own, as in win
 window=none       no window (the default)
 compression=lz4|zstd|none|default   default: what storage.compression of each node says
 lww_collapse=on   a put past a key's 64 siblings replaces them all, unseen (default off: it is refused)
-cdc=true|false    log the table's writes for kula changes (default false)";
+cdc=true|false    log the table's writes for kula changes (default false)
+audit=LEVEL       record none, writes or all of the table's requests (default none)";
 
 /// An option of a table with its value. The node knows which there are.
 #[derive(Clone, Debug)]

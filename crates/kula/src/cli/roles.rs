@@ -53,6 +53,9 @@ pub struct RoleSettings {
     /// Most requests without an answer at each node; 0 sets no limit
     #[arg(long, value_name = "N")]
     pub in_flight: Option<u64>,
+    /// The requests of the role and of its members that are recorded in the audit files
+    #[arg(long, value_name = "LEVEL", value_parser = ["none", "writes", "all"])]
+    pub audit: Option<String>,
 }
 
 #[derive(Args, Debug)]

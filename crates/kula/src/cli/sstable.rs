@@ -17,6 +17,9 @@ pub enum Sstable {
 pub struct OfFiles {
     /// A snapshot, a data directory, or any file of one SSTable
     pub path: PathBuf,
+    /// The master key of encrypted files: file:PATH or command:PROGRAM ARGUMENTS
+    #[arg(long, value_name = "SOURCE", env = "KULA_ENCRYPTION_KEY", hide_env_values = true)]
+    pub encryption_key: Option<String>,
 }
 
 #[derive(Args, Debug)]

@@ -9,6 +9,7 @@ mod changes;
 mod cluster;
 mod config;
 pub mod cql;
+mod decrypting;
 pub mod demo;
 mod dev;
 mod doctor;

@@ -99,6 +99,7 @@ fn body(name: &str, settings: &RoleSettings) -> Result<Map<String, Value>, Failu
         ("login", switch(settings.login, settings.no_login)),
         ("superuser", switch(settings.superuser, settings.no_superuser)),
         ("password", password),
+        ("audit", settings.audit.clone().map(Value::from)),
         ("limits", Some(limits.collect::<Map<_, _>>()).filter(|limits| !limits.is_empty()).map(Value::from)),
     ];
     Ok(fields.into_iter().filter_map(|(key, value)| Some((key.to_owned(), value?))).collect())
@@ -120,7 +121,8 @@ fn role_table(roles: &[Value]) -> String {
     let row = |role: &Value| {
         let member_of: Vec<String> = list(&role["member_of"]).iter().map(text).collect();
         let limits = role["limits"].as_object().into_iter().flatten();
-        let limits: Vec<String> = limits.map(|(name, max)| format!("{name}={max}")).collect();
+        let audit = role["audit"].as_str().map(|level| format!("audit={level}"));
+        let limits: Vec<String> = limits.map(|(name, max)| format!("{name}={max}")).chain(audit).collect();
         let lists = [member_of, limits].map(|words| if words.is_empty() { "-".into() } else { words.join(" ") });
         ["name", "login", "has_password", "superuser"].map(|key| text(&role[key])).into_iter().chain(lists).collect()
     };

@@ -1,6 +1,6 @@
 //! `kula sstable`: reads SSTables without a node.
 
-use super::node;
+use super::{decrypting::Opener, node};
 use crate::{
     cli::{Dump, Global, OfFiles, Output, Sstable as Wanted},
     client::Failure,
@@ -36,10 +36,9 @@ use std::{
 const OUTPUT_BUFFER_BYTES: usize = 64 << 10;
 
 pub fn run(wanted: &Wanted, global: &Global) -> Result<Verdict, Failure> {
-    let (Wanted::Stats(OfFiles { path })
-    | Wanted::Verify(OfFiles { path })
-    | Wanted::Dump(Dump { files: OfFiles { path }, .. })) = wanted;
-    let ended = Files::find(path).and_then(|files| match wanted {
+    let (Wanted::Stats(files) | Wanted::Verify(files) | Wanted::Dump(Dump { files, .. })) = wanted;
+    let OfFiles { path, encryption_key } = files;
+    let ended = Files::find(path, encryption_key.as_deref()).and_then(|files| match wanted {
         Wanted::Stats(_) => Ok(files.stats(global)),
         Wanted::Verify(_) => files.verify(global),
         Wanted::Dump(dump) => files.dump(dump),
@@ -51,6 +50,7 @@ pub fn run(wanted: &Wanted, global: &Global) -> Result<Verdict, Failure> {
             path.display()
         ))),
         Err(Refusal::Storage(error)) => Ok(node::refused(&StartError::Storage(error))),
+        Err(Refusal::Key(error)) => Ok(node::refused(&error)),
         Ok(verdict) => Ok(verdict),
     }
 }
@@ -58,6 +58,7 @@ pub fn run(wanted: &Wanted, global: &Global) -> Result<Verdict, Failure> {
 /// The reason why reading failed or stopped early.
 enum Refusal {
     Storage(StorageError),
+    Key(StartError),
     Failed(Failure),
 }
 
@@ -81,13 +82,13 @@ impl From<Failure> for Refusal {
 
 /// SSTables and what is known of their tables.
 struct Files {
-    disk: Box<dyn Disk>,
+    disk: Arc<dyn Disk>,
     found: Vec<SstableFiles>,
     schema: Option<Schema>,
 }
 
 impl Files {
-    fn find(path: &Path) -> Result<Files, Refusal> {
+    fn find(path: &Path, key: Option<&str>) -> Result<Files, Refusal> {
         let (folder, file) = match OsDisk::open(path) {
             Ok(_) => (path, None),
             Err(DiskError::NotADirectory { .. }) => {
@@ -101,13 +102,14 @@ impl Files {
             }
             Err(error) => return Err(error.into()),
         };
-        let disk = OsDisk::open(folder)?;
-        let mut found = offline::find(&disk)?;
+        let opener = Opener::of(folder, key).map_err(Refusal::Key)?;
+        let disk = opener.open(folder).map_err(Refusal::Key)?;
+        let mut found = offline::find(&*disk)?;
         found.retain(|files| file.is_none_or(|file| files.file == file));
         // A shard's folder lies in that of the schema. Without one, tables have ids and no names.
         let schema = [folder.to_path_buf(), folder.join("..")]
             .into_iter()
-            .find_map(|folder| OsDisk::open(&folder).ok().and_then(|disk| kula_catalog::load(&disk).ok().flatten()));
+            .find_map(|folder| opener.open(&folder).ok().and_then(|disk| kula_catalog::load(&*disk).ok().flatten()));
         if file.is_none() && !disk.exists(kula_storage::snapshot::FILE)? && disk.exists("commitlog")? {
             errln!(
                 "note: writes that were not flushed are in the commit log, which is not read here; a snapshot has them"
@@ -116,7 +118,7 @@ impl Files {
         if found.is_empty() {
             return Err(Failure::Usage(format!("there is no SSTable in {}", folder.display())).into());
         }
-        Ok(Files { disk: Box::new(disk), found, schema })
+        Ok(Files { disk, found, schema })
     }
 
     fn name_of(&self, table: TableId) -> String {
@@ -372,7 +374,7 @@ mod tests {
     fn a_directory_with_lost_blocks_is_not_called_whole() {
         let disk = SimDisk::new(1);
         disk.create_dir("shard-000").unwrap();
-        let files = Files { disk: Box::new(disk.clone()), found: Vec::new(), schema: None };
+        let files = Files { disk: Arc::new(disk.clone()), found: Vec::new(), schema: None };
         let global = crate::cli::Arguments::parse_from(["kula", "sstable", "verify", "."]).global;
         let range = DamagedRange {
             block: BlockId { file: FileId([1; 16]), offset: 48 },

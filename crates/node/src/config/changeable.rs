@@ -58,6 +58,9 @@ const INDIVIDUAL: &[&str] = &[
     "join.seeds",
     "join.expect",
     "tls.certs",
+    "encryption.key",
+    "encryption.previous_key",
+    "audit.directory",
 ];
 
 /// The keys that `kula config set` can change.

@@ -298,6 +298,28 @@ pub const KEYS: &[Key] = &[
         default: "false",
         about: "Whether a node that hears fewer than half of the members keeps serving, even roles whose rights were revoked meanwhile.",
     },
+    text(
+        "encryption.key",
+        "",
+        "The master key, as file:PATH or command:PROGRAM ARGUMENTS. With it, a new data directory is encrypted.",
+    ),
+    text(
+        "encryption.previous_key",
+        "",
+        "The master key that encryption.key replaces, in the same form. One start with both makes the change.",
+    ),
+    Key {
+        name: "encryption.allow_plain",
+        kind: Kind::Boolean,
+        default: "false",
+        about: "Whether a node with encryption.key serves a data directory that was created without encryption.",
+    },
+    text("audit.directory", "", "The directory of the audit files. Without it, audit in the data directory."),
+    number(
+        "audit.total",
+        "4294967296",
+        "Bytes of audit files past which the oldest is deleted, at least 1 MiB. In the data directory they never take more than a tenth of the disk.",
+    ),
     text("log.format", "term", "term for people, json for machines: one object a line."),
     text("log.level", "info", "trace, debug, info, warning, error or critical."),
     text("log.slow_statement", "500ms", "Time from which a CQL statement is logged, without its values; or off."),

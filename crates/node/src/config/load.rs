@@ -74,6 +74,11 @@ pub fn load(layers: &Layers) -> Result<Loaded, ConfigError> {
                 shown: String::new(),
                 why: format!("{value:?} is not UTF-8"),
             })?;
+            // An unset variable of a script would otherwise create a directory that can never be encrypted.
+            if key.name == "encryption.key" && value.is_empty() {
+                let why = "it is empty; name a key, or remove the variable".into();
+                return Err(ConfigError::Value { at: variable.clone(), shown: String::new(), why });
+            }
             set(&mut table, key, value, variable)?;
             overrides.push(Override { key: key.name, at: variable, text: value });
             origins.insert(key.name.to_string(), Origin::Environment);
@@ -141,7 +146,12 @@ pub fn effective(loaded: &Loaded) -> Vec<(&'static keys::Key, String, Origin)> {
     let table = toml::Table::try_from(&loaded.config).unwrap_or_default();
     let value = |key: &keys::Key| get(&table, key.name).map_or(key.default.to_string(), shown);
     let origin = |key: &keys::Key| loaded.origins.get(key.name).copied().unwrap_or(Origin::Default);
-    keys::KEYS.iter().map(|key| (key, value(key), origin(key))).collect()
+    let without_arguments = |key: &keys::Key| {
+        let value = value(key);
+        let source = crate::encryption::KeySource::parse(&value).filter(|_| key.name.starts_with("encryption."));
+        source.map(|source| source.to_string()).unwrap_or(value)
+    };
+    keys::KEYS.iter().map(|key| (key, without_arguments(key), origin(key))).collect()
 }
 
 fn shown(value: &toml::Value) -> String {

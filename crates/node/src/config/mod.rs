@@ -1,6 +1,7 @@
 //! The configuration of one node in TOML. Every key has a default; an unknown key is refused with line, caret and
 //! suggestion.
 
+mod at_rest;
 mod changeable;
 mod environment;
 pub mod keys;
@@ -8,6 +9,7 @@ mod load;
 mod memory;
 mod peer_compression;
 
+pub use at_rest::{AuditSection, EncryptionSection};
 pub(crate) use changeable::NodeTuner;
 pub use changeable::{changeable_keys, is_changeable};
 pub use load::{Layers, Loaded, Origin, effective, load};
@@ -45,6 +47,8 @@ pub struct Config {
     pub autoscale: AutoscaleConfig,
     pub tls: TlsSection,
     pub auth: AuthSection,
+    pub encryption: EncryptionSection,
+    pub audit: AuditSection,
     pub log: LogSection,
 }
 
@@ -242,6 +246,8 @@ impl Default for Config {
             autoscale: AutoscaleConfig::default(),
             tls: TlsSection::default(),
             auth: AuthSection::default(),
+            encryption: EncryptionSection::default(),
+            audit: AuditSection::default(),
             log: LogSection::default(),
         }
     }
@@ -389,6 +395,7 @@ impl Config {
         if let Some(name) = self.actors.off.iter().find(|name| !crate::extensions::exists(name)) {
             return out("actors.off", &name.escape_debug(), "a list of added actors, such as expiry");
         }
+        self.encryption.check().and_then(|()| self.audit.check())?;
         let of_section = |why: String| ConfigError::Value { at: "the configuration".into(), shown: String::new(), why };
         self.gossip.check().map_err(|error| of_section(error.to_string()))?;
         self.hints.check().map_err(|error| of_section(error.to_string()))?;
@@ -449,6 +456,12 @@ mod tests {
         assert_eq!(loaded.config.listen.address, IpAddr::from([127, 0, 0, 1]));
         assert_eq!((loaded.config.listen.http, loaded.config.node.data.to_str()), (7080, Some("./kula-data")));
         assert!(loaded.origins.is_empty());
+    }
+
+    #[test]
+    fn an_empty_variable_does_not_turn_encryption_off() {
+        assert!(refused("", &[("KULA_ENCRYPTION_KEY", "")], &[]).contains("KULA_ENCRYPTION_KEY"));
+        assert!(read("[encryption]\nkey = 'file:k'", &[], &[("encryption.key", "")]).is_ok());
     }
 
     #[test]

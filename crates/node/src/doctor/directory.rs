@@ -1,7 +1,11 @@
 //! The doctor's checks of the data directory: access, free space, the lock, and the state files.
 
 use super::{Check, Report, Severity};
-use crate::{StartError, config::Config};
+use crate::{
+    StartError,
+    config::Config,
+    encryption::{self, MasterKeys},
+};
 use kula_clock::{
     Clock, SystemClock, SystemEntropy,
     limits::{AHEAD_MAX, LEASE},
@@ -13,7 +17,7 @@ use kula_ring::{FoundingRandoms, OpenOptions};
 use kula_storage::{Identity, engine::SpaceRule};
 use kula_transport::{Admission, LocalNode, dry_run};
 use kula_types::{Life, NodeId};
-use std::path::Path;
+use std::{path::Path, sync::Arc};
 
 /// The node as it would introduce itself to its seeds.
 pub struct Candidate {
@@ -29,18 +33,24 @@ pub fn examine(config: &Config, address: String, accept_loss: bool, report: &mut
     let mut me =
         LocalNode { cluster_name, node, life: Life(0), boot: dry_run::BOOT, name, address, directory_age: None };
     let (mut admission, mut state) = (Admission::default(), "is new");
-    if let Some(disk) = open(config, report)
+    if !config.audit.directory.as_os_str().is_empty() {
+        report.require(Check::Directory, crate::world::check_audit_directory(&config.audit.directory));
+    }
+    let keys = report.require(Check::Directory, MasterKeys::load(&config.encryption));
+    if let Some((plain, keys)) = open(config, report).zip(keys)
+        && let Some(disk) =
+            report.require(Check::Directory, encryption::examine(Arc::new(plain), &keys, config.encryption.allow_plain))
         && let Some(Some((identity, ages))) =
-            report.require(Check::Directory, kula_storage::read_identity(&disk, config.storage.shards))
+            report.require(Check::Directory, kula_storage::read_identity(&*disk, config.storage.shards))
     {
         last_run(&identity, report);
-        ring(config, &disk, &identity, drawn, report);
+        ring(config, &*disk, &identity, drawn, report);
         // Opening the schema writes only in a directory that belongs to no cluster.
         if identity.cluster.is_some() {
-            report.require(Check::Directory, kula_catalog::open(&disk, identity.cluster));
+            report.require(Check::Directory, kula_catalog::open(&*disk, identity.cluster));
         }
-        report.require(Check::Directory, kula_access::form::load(&disk).map_err(StartError::Roles));
-        report.require(Check::Directory, kula_settings::form::load(&disk).map_err(StartError::Settings));
+        report.require(Check::Directory, kula_access::form::load(&*disk).map_err(StartError::Roles));
+        report.require(Check::Directory, kula_settings::form::load(&*disk).map_err(StartError::Settings));
         if !report.has_finding(Check::Directory) {
             me = LocalNode {
                 node: identity.node,
@@ -102,7 +112,7 @@ fn last_run(identity: &Identity, report: &mut Report) {
     }
 }
 
-fn ring(config: &Config, disk: &OsDisk, identity: &Identity, drawn: FoundingRandoms, report: &mut Report) {
+fn ring(config: &Config, disk: &dyn Disk, identity: &Identity, drawn: FoundingRandoms, report: &mut Report) {
     let node = config.node.clone();
     let options = OpenOptions {
         partitions: config.join.first_partitions(),

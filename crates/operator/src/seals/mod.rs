@@ -34,6 +34,9 @@ pub struct StatusWithSeal {
     pub seal: SealView,
     #[serde(flatten)]
     pub followers: crate::followers::Followers,
+    /// The ids of the master keys, by the names of the encrypted nodes.
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub master_keys: BTreeMap<String, String>,
 }
 
 #[derive(Clone, Debug, Serialize)]

@@ -223,8 +223,7 @@ fn what_lies_before_damage_is_a_page_and_the_next_one_is_the_error() {
     let name = format!("{directory}/{data}");
     let file = kula_disk::Disk::open(&disk, &name, kula_disk::Access::ReadWrite).unwrap();
     let middle = file.len().unwrap() / 2;
-    file.write_at(b"damage", middle).unwrap();
-    file.sync_all().unwrap();
+    disk.overwrite(&name, middle, b"damage").unwrap();
 
     let storage = open_on(&disk).unwrap();
     let shard = &storage.engine.shards[usize::from(shard)];

@@ -6,6 +6,15 @@
 {{- if has $name (list "y" "n" "yes" "no" "on" "off" "true" "false" "null") }}
 {{- fail (printf "YAML does not read %s as a name; choose another for the release" $name) }}
 {{- end }}
+{{- /* The secrets of the master keys, by their settings. Values that are reused from 0.3.0 have no such section. */}}
+{{- $encryption := .Values.encryption | default dict }}
+{{- $masterKeys := dict }}
+{{- range $setting, $secret := dict "key" $encryption.secret "previous_key" $encryption.previousSecret }}
+{{- if $secret }}{{ $_ := set $masterKeys $setting $secret }}{{ end }}
+{{- end }}
+{{- if and $encryption.previousSecret (not $encryption.secret) }}
+{{- fail "encryption.previousSecret needs encryption.secret, the key that replaces it" }}
+{{- end }}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
@@ -98,6 +107,10 @@ spec:
                 "autoscale.provisioner" "kubernetes"
                 "autoscale.statefulset" $name
                 "autoscale.size_file" "/size/nodes" }}
+            {{- range $setting, $_ := $masterKeys }}
+            {{- $_ := set $own (print "encryption." $setting) (printf "file:/encryption/%s/master.key" $setting) }}
+            {{- end }}
+            {{- if $encryption.allowPlain }}{{ $_ := set $own "encryption.allow_plain" true }}{{ end }}
             {{- $taken := list "node.name" "listen.advertise" "listen.peer" "listen.http" "listen.cql" "join.seeds" "join.expect" "autoscale.min_nodes" "autoscale.max_nodes" }}
             {{- range $key, $_ := $settings }}
             {{- if or (hasKey $own $key) (has $key $taken) (and $.Values.racks.byZone (eq $key "node.rack")) }}
@@ -134,6 +147,9 @@ spec:
           volumeMounts:
             - {name: data, mountPath: /data}
             - {name: size, mountPath: /size, readOnly: true}
+            {{- range $setting, $_ := $masterKeys }}
+            - {name: encryption-{{ $setting | replace "_" "-" }}, mountPath: /encryption/{{ $setting }}, readOnly: true}
+            {{- end }}
             {{- include "kula.items" .Values.extraVolumeMounts | indent 12 }}
         - name: renewal
           {{- include "kula.request" (list . "data" "--renew") | nindent 10 }}
@@ -141,6 +157,12 @@ spec:
         {{- include "kula.caVolume" . | nindent 8 }}
         - name: size
           configMap: {name: {{ $name }}-size}
+        {{- range $setting, $secret := $masterKeys }}
+        - name: encryption-{{ $setting | replace "_" "-" }}
+          secret:
+            secretName: {{ quote $secret }}
+            items: [{key: master.key, path: master.key}]
+        {{- end }}
         {{- include "kula.items" .Values.extraVolumes | indent 8 }}
   volumeClaimTemplates:
     # The API server adds these two fields, and a tool that compares the list as a whole would see a difference.

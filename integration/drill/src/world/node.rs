@@ -58,6 +58,7 @@ impl Node {
         command
             .env("KULA_NODE_DC", DATACENTRES[self.place.dc])
             .env("KULA_NODE_RACK", format!("r{}", self.place.rack + 1));
+        command.envs(sandbox.master_key.iter().map(|file| ("KULA_ENCRYPTION_KEY", format!("file:{}", file.display()))));
         command.arg("--data").arg(self.directory.join("data")).stdout(Stdio::null()).stderr(log);
         self.process = Some(command.spawn().unwrap());
     }

@@ -34,6 +34,8 @@ pub struct Subject {
 
 pub struct Sandbox {
     pub directory: PathBuf,
+    /// The file of the nodes' master key; None in a seed without encryption.
+    pub master_key: Option<PathBuf>,
     subject: Subject,
     network: usize,
     _lock: File,
@@ -50,7 +52,10 @@ impl Sandbox {
                 let directory = root.join(format!("{seed}-{}", std::process::id()));
                 fs::remove_dir_all(&directory).ok();
                 fs::create_dir_all(&directory).unwrap();
-                return Sandbox { directory, subject: subject.clone(), network, _lock: lock };
+                // Half of the seeds are encrypted, odd ones and even ones alike.
+                let master_key = (seed % 4 >= 2).then(|| directory.join("master.key"));
+                master_key.iter().for_each(|file| fs::write(file, format!("{seed:064x}")).unwrap());
+                return Sandbox { directory, master_key, subject: subject.clone(), network, _lock: lock };
             }
         }
         panic!("no loopback address is free");

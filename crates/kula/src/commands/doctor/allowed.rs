@@ -133,6 +133,7 @@ mod tests {
     #[test]
     fn each_setting_is_listed_or_known_to_hold_secrets() {
         let keys = kula_node::config::keys::KEYS.iter().map(|key| key.name);
-        assert_eq!(Vec::from_iter(keys.filter(|key| !allows("settings", key))), ["autoscale.program"]);
+        let withheld = ["autoscale.program", "encryption.key", "encryption.previous_key"];
+        assert_eq!(Vec::from_iter(keys.filter(|key| !allows("settings", key))), withheld);
     }
 }

@@ -35,6 +35,7 @@ pub(super) fn page(status: &Value, output_style: OutputStyle) -> String {
         let each = Vec::from_iter(each).join(", ");
         page.push_str(&format!("\nsnapshots of dropped and truncated tables: {each} (kula snapshot list)"));
     }
+    page.extend(encryption(status).iter().map(|line| format!("\n{line}")));
     if let Some(seal) = seal(&status["seal"]) {
         page.push_str(&format!("\n{seal}"));
     }
@@ -46,6 +47,21 @@ pub(super) fn page(status: &Value, output_style: OutputStyle) -> String {
         page.push_str(&format!("\nnext: kula explain {code}"));
     }
     page
+}
+
+/// The nodes by their master keys. A cluster without an encrypted node gets no line.
+fn encryption(status: &Value) -> Vec<String> {
+    let Some(keys) = status["master_keys"].as_object() else { return Vec::new() };
+    let mut by_key = std::collections::BTreeMap::<Option<String>, Vec<String>>::new();
+    for name in list(&status["nodes"]).iter().map(|node| &node["name"]) {
+        by_key.entry(name.as_str().and_then(|name| keys.get(name)).map(text)).or_default().push(text(name));
+    }
+    let line = |(key, names): (&Option<String>, &Vec<String>)| {
+        let names = if by_key.len() == 1 { "all nodes".into() } else { names.join(", ") };
+        key.as_ref()
+            .map_or(format!("not encrypted: {names}"), |key| format!("encrypted with master key {key}: {names}"))
+    };
+    by_key.iter().rev().map(line).collect()
 }
 
 /// The age of the oldest seal, and the held share of some keyspaces. None while rounds are off, and for earlier releases.

@@ -18,7 +18,8 @@ fn start() -> Node {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
     for role in ["root", "ann"] {
         let password = Some(Password::new(format!("secret:{role}").as_bytes()).ok());
-        let options = RoleOptions { login: Some(true), superuser: Some(role == "root"), password, limits: Vec::new() };
+        let options =
+            RoleOptions { login: Some(true), superuser: Some(role == "root"), password, ..RoleOptions::default() };
         let change = Change::Create { role: role.parse().unwrap(), options };
         runtime
             .block_on(access.change(&operator, change, Ipv4Addr::LOCALHOST.into(), Duration::from_secs(60)))

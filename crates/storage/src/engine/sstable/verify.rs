@@ -87,10 +87,22 @@ impl Sstable {
         }
         if self.header_damage.is_some() {
             let file = disk.open(&Component::Data.file_name(prefix, self.meta.file), Access::ReadWrite)?;
-            file.write_at(&self.data.file_header(), 0)?;
+            file.write_again_at(&self.data.file_header(), 0)?;
             file.sync_data()?;
         }
-        Ok(self.header_damage.clone().or(text_damage))
+        Ok(self.header_damage.clone().or(text_damage).or(self.mend_encrypted_headers(disk, prefix)?))
+    }
+
+    /// Restores the damaged copies of the headers that an encrypted disk puts before each file. Returns the damage.
+    fn mend_encrypted_headers(&self, disk: &dyn Disk, prefix: &str) -> Result<Option<SstableError>, DiskError> {
+        let (file, mut damage) = (self.meta.file, None);
+        for component in Component::ALL.into_iter().filter(|it| !self.is_one_file || *it == Component::Data) {
+            if disk.mend_header(&component.file_name(prefix, file))? {
+                let (tokens, why) = (kula_types::TokenSpan::ALL, DamageKind::Checksum);
+                damage = Some(SstableError::Damaged { file, component, block: 0, tokens, why });
+            }
+        }
+        Ok(damage)
     }
 
     /// Checks the files of format 2 that are in memory or repeat what the index says.

@@ -1,0 +1,59 @@
+//! The lines that wait for the disk, and the rule for refusing further ones. Pure.
+
+use crate::limits;
+use std::io::Write;
+
+/// The treatment of a line while the queue is full or the files fail.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Priority {
+    /// The request is refused.
+    Request,
+    /// The login goes on, so its line waits even for files that fail.
+    Login,
+    /// A superuser's change of an audit goes on too, and has room of its own.
+    Change,
+}
+
+#[derive(Default)]
+pub(crate) struct Queue {
+    lines: Vec<u8>,
+    count: u64,
+    /// The number of the last line. Numbers begin at 1 in each process, so a gap shows a loss.
+    number: u64,
+    /// The reason why the last write or sync failed; None once one has succeeded again.
+    pub failure: Option<String>,
+    /// Whether the writer will come for the lines without being woken.
+    pub is_served: bool,
+}
+
+impl Queue {
+    /// Adds an object of JSON with the next number, or says why there is no room.
+    pub fn push(&mut self, object: &[u8], priority: Priority) -> Result<(), String> {
+        let room = match (priority, &self.failure) {
+            (Priority::Change, _) => limits::QUEUE_BYTES_MAX + limits::CHANGES_BYTES_MAX,
+            (Priority::Login, _) | (_, None) => limits::QUEUE_BYTES_MAX,
+            (_, Some(failure)) => return Err(failure.clone()),
+        };
+        if self.lines.len() + object.len() > room {
+            self.number += u64::from(priority != Priority::Request);
+            return Err(format!("{} MiB of lines wait for the disk", self.lines.len() >> 20));
+        }
+        (self.number, self.count) = (self.number + 1, self.count + 1);
+        let written = write!(self.lines, "{{\"number\":{},", self.number);
+        assert!(written.is_ok(), "a Vec takes all bytes");
+        self.lines.extend_from_slice(&object[1..]);
+        self.lines.push(b'\n');
+        Ok(())
+    }
+
+    /// Moves the lines into an empty buffer, whose memory the next ones get. Returns their count.
+    pub fn take(&mut self, buffer: &mut Vec<u8>) -> u64 {
+        assert!(buffer.is_empty(), "the lines before these are written");
+        std::mem::swap(&mut self.lines, buffer);
+        std::mem::take(&mut self.count)
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.lines.is_empty()
+    }
+}

@@ -1,0 +1,195 @@
+//! Decides at the start whether a data directory is encrypted, and puts the wrapper around its disk (`docs/encryption.md`).
+//!
+//! Nothing is written before a master key has opened the directory. A change of that key replaces the key files of the
+//! snapshots first and the directory's own last, so a start that needs no previous key has left no file with it.
+
+mod source;
+#[cfg(test)]
+mod tests;
+
+pub use source::KeySource;
+
+use crate::{StartError, config::EncryptionSection};
+use kula_disk::{
+    Access, Disk,
+    atomic::{self, StateError},
+    encrypted::{DirectoryKey, EncryptedDisk, KEY_FILE, KeyFile, KeyId, MasterKey},
+};
+use kula_operator::codes::{self, Code};
+use std::sync::Arc;
+
+/// The reasons why a directory is not opened. No data has changed.
+#[derive(Debug, thiserror::Error)]
+pub enum EncryptionError {
+    #[error("the master key of {place} cannot be read: {why}")]
+    Unreadable { place: String, why: String },
+    #[error("the data directory is encrypted with the master key {stored}, and no key is given")]
+    NoKey { stored: KeyId },
+    #[error("the data directory is encrypted with the master key {stored}, and the given key is {given}")]
+    WrongKey { stored: KeyId, given: KeyId },
+    #[error("the data directory is encrypted, and its file {KEY_FILE} is missing")]
+    NoKeyFile,
+    #[error("the file {KEY_FILE} is that of another data directory")]
+    OtherKeyFile,
+    #[error("the data directory is encrypted, and its key file cannot be used: {0}")]
+    KeyFile(#[from] StateError),
+    #[error("encryption.key is set, and the data directory has unencrypted data")]
+    HasPlainData,
+    #[error("this node is encrypted, and its cluster still has format {format}")]
+    NotFinalized { format: u8 },
+}
+
+impl EncryptionError {
+    pub(crate) fn page(&self) -> Code {
+        match self {
+            EncryptionError::Unreadable { .. } => codes::MASTER_KEY_UNREADABLE,
+            EncryptionError::KeyFile(StateError::Newer { .. }) => codes::DIRECTORY_TOO_NEW,
+            EncryptionError::KeyFile(StateError::Disk(_)) => codes::DIRECTORY_UNUSABLE,
+            EncryptionError::NoKey { .. }
+            | EncryptionError::WrongKey { .. }
+            | EncryptionError::NoKeyFile
+            | EncryptionError::OtherKeyFile
+            | EncryptionError::KeyFile(_) => codes::MASTER_KEY_WRONG,
+            EncryptionError::HasPlainData | EncryptionError::NotFinalized { .. } => codes::ENCRYPTION_REFUSED,
+        }
+    }
+
+    pub(crate) fn next(&self) -> &'static str {
+        match self {
+            EncryptionError::Unreadable { .. } => "check the file or the command; openssl rand -hex 32 makes a new key",
+            EncryptionError::NoKey { .. } => {
+                "name the key with KULA_ENCRYPTION_KEY=file:PATH, the setting encryption.key, or kula sstable --encryption-key"
+            }
+            EncryptionError::WrongKey { .. } => {
+                "name the right key; a node that is to change its key needs the old one as encryption.previous_key"
+            }
+            EncryptionError::KeyFile(StateError::Newer { .. }) => "start the newer version again",
+            EncryptionError::KeyFile(StateError::Disk(_)) => {
+                "check that the directory is readable and writable, and has room"
+            }
+            EncryptionError::NoKeyFile | EncryptionError::OtherKeyFile | EncryptionError::KeyFile(_) => {
+                "copy encryption.state from a snapshot of this node, or replace the node"
+            }
+            EncryptionError::HasPlainData => {
+                "let the node leave and join again; until then it runs unencrypted with --set encryption.allow_plain=true"
+            }
+            EncryptionError::NotFinalized { .. } => {
+                "kula upgrade finalize, and then start this node with a new directory"
+            }
+        }
+    }
+}
+
+/// The keys that the settings name.
+#[derive(Default)]
+pub struct MasterKeys {
+    current: Option<MasterKey>,
+    previous: Option<MasterKey>,
+}
+
+impl MasterKeys {
+    /// Reads the files and runs the commands.
+    pub fn load(section: &EncryptionSection) -> Result<MasterKeys, EncryptionError> {
+        let load = |setting| KeySource::parse(setting).map(KeySource::load).transpose();
+        Ok(MasterKeys { current: load(&section.key)?, previous: load(&section.previous_key)? })
+    }
+
+    fn unwrap(&self, file: &KeyFile) -> Result<DirectoryKey, EncryptionError> {
+        let (stored, mut keys) = (file.master, self.current.iter().chain(&self.previous));
+        keys.find_map(|key| file.open(key)).ok_or_else(|| match &self.current {
+            Some(key) => EncryptionError::WrongKey { stored, given: key.id() },
+            None => EncryptionError::NoKey { stored },
+        })
+    }
+}
+
+/// The key file of a data directory or a snapshot; None if that is new or not encrypted.
+pub fn key_file(plain: &dyn Disk) -> Result<Option<KeyFile>, EncryptionError> {
+    match KeyFile::read(plain, "")? {
+        // An identity that cannot be read is reported by the code that needs it.
+        None if kula_storage::has_encrypted_identity(plain) == Ok(true) => Err(EncryptionError::NoKeyFile),
+        found => Ok(found),
+    }
+}
+
+/// The disk of files that belong to this key file, for a tool that writes nothing.
+pub fn decrypted(plain: Arc<dyn Disk>, file: &KeyFile, keys: &MasterKeys) -> Result<Arc<dyn Disk>, EncryptionError> {
+    let disk = EncryptedDisk::new(plain.clone(), keys.unwrap(file)?, file.master);
+    if kula_storage::has_encrypted_identity(&*plain) == Ok(true) && !decrypts_a_state_file(&disk) {
+        return Err(EncryptionError::OtherKeyFile);
+    }
+    Ok(Arc::new(disk))
+}
+
+/// Under another directory's key every file would count as damaged, and `--accept-loss` would replace some.
+fn decrypts_a_state_file(disk: &dyn Disk) -> bool {
+    let has_magic = |name: &String| {
+        let mut magic = [0; 4];
+        disk.open(name, Access::Read).and_then(|file| file.read_at(&mut magic, 0)).is_ok() && magic == *b"KULA"
+    };
+    disk.list("").is_ok_and(|names| names.iter().filter(|name| !name.starts_with(KEY_FILE)).any(has_magic))
+}
+
+/// The disk of a data directory as it is, or the error with which a start would refuse it. Writes nothing.
+pub(crate) fn examine(
+    plain: Arc<dyn Disk>,
+    keys: &MasterKeys,
+    allows_plain: bool,
+) -> Result<Arc<dyn Disk>, EncryptionError> {
+    match key_file(&*plain)? {
+        Some(file) => decrypted(plain, &file, keys),
+        None if keys.current.is_some() && !allows_plain && !is_new(&*plain) => Err(EncryptionError::HasPlainData),
+        None => Ok(plain),
+    }
+}
+
+/// As `examine`, for a start: a new directory gets its key, and one with the previous master key gets the current one.
+pub(crate) fn open(plain: Arc<dyn Disk>, keys: &MasterKeys, allows_plain: bool) -> Result<Arc<dyn Disk>, StartError> {
+    let examined = examine(plain.clone(), keys, allows_plain)?;
+    let Some(master) = &keys.current else { return Ok(examined) };
+    let _lock = kula_storage::lock_directory(&*plain)?;
+    // Another process may have made or changed the file before the lock was taken.
+    let (key, is_stored) = match key_file(&*plain)? {
+        Some(file) => (keys.unwrap(&file)?, file.open(master).is_some()),
+        None if is_new(&*plain) => (DirectoryKey::draw().map_err(StartError::Directory)?, false),
+        None => return Ok(examine(plain, keys, allows_plain)?),
+    };
+    if let Some(previous) = &keys.previous {
+        rewrap_snapshots(&*plain, previous, master).map_err(StartError::Directory)?;
+    }
+    if is_stored {
+        // After a failure the next start tries again.
+        drop(atomic::mend(&*plain, KEY_FILE));
+    } else {
+        key.store(&*plain, "", master).map_err(StartError::Directory)?;
+    }
+    let disk = Arc::new(EncryptedDisk::new(plain, key, master.id()));
+    kula_ring::create_ballots(&*disk)?;
+    Ok(disk)
+}
+
+fn is_new(plain: &dyn Disk) -> bool {
+    matches!(kula_storage::read_identity(plain, None), Ok(None))
+}
+
+/// A snapshot has the directory's key, so the previous master key must not open it any more.
+fn rewrap_snapshots(plain: &dyn Disk, previous: &MasterKey, master: &MasterKey) -> Result<(), kula_disk::DiskError> {
+    for folder in kula_storage::snapshot::ids(plain)?.into_iter().map(kula_storage::SnapshotId::folder) {
+        let file = match KeyFile::read(plain, &folder) {
+            Err(StateError::Disk(error)) => return Err(error),
+            read => read.ok().flatten(),
+        };
+        if let Some(key) = file.filter(|file| file.open(master).is_none()).and_then(|file| file.open(previous)) {
+            key.store(plain, &folder, master)?;
+        }
+    }
+    Ok(())
+}
+
+/// Refuses a ring of a format whose nodes must be able to go back to a release without encryption.
+pub(crate) fn check_format(disk: &dyn Disk, ring: &kula_placement::Ring) -> Result<(), EncryptionError> {
+    if disk.master_key_id().is_none() || ring.is_none() || ring.forgets_history() {
+        return Ok(());
+    }
+    Err(EncryptionError::NotFinalized { format: ring.format })
+}

@@ -1,0 +1,337 @@
+//! The audit of data access on real nodes: every route and kind of statement, roles, failing files and overload.
+
+use crate::{
+    backup::{assert_nowhere, backup, files, store_in},
+    cluster::wait_for,
+    columns::cql,
+    harness::{HANG, Node, Sandbox},
+    restore_table::{kula, script},
+    roles::set_password,
+    tls::{Secure, fails_with, succeeds},
+};
+use kula_cql::protocol::BatchKind;
+use serde_json::{Value, json};
+use std::{
+    cell::Cell,
+    fs,
+    path::{Path, PathBuf},
+    sync::atomic::{AtomicUsize, Ordering::Relaxed},
+};
+
+/// A part of every key and value here.
+const MARK: &str = "canary";
+
+fn lines(folder: &Path) -> Vec<Value> {
+    let mut names = files(folder);
+    names.sort();
+    let text: String = names.iter().map(|name| fs::read_to_string(name).unwrap()).collect();
+    let whole = text.split_inclusive('\n').filter(|line| line.ends_with('\n'));
+    whole.map(|line| serde_json::from_str(line).unwrap()).collect()
+}
+
+/// Reads the lines that came since its last call.
+struct Reader {
+    folder: PathBuf,
+    read: Cell<usize>,
+}
+
+impl Reader {
+    fn of(data: &Path) -> Reader {
+        Reader { folder: data.join("audit"), read: Cell::new(0) }
+    }
+
+    /// `end` sends a write to the audited table `kv.end`, whose line shows that the earlier ones are all there.
+    fn next(&self, end: impl FnOnce()) -> Vec<Value> {
+        end();
+        let is_end = |line: &Value| line["tables"] == json!(["kv.end"]) && line["access"] == "write";
+        wait_for("the last line", HANG, || lines(&self.folder)[self.read.get()..].last().is_some_and(is_end));
+        let mut new = lines(&self.folder).split_off(self.read.get());
+        self.read.update(|read| read + new.len());
+        new.pop();
+        new
+    }
+}
+
+/// The kind of access and the tables of each line.
+fn summary(lines: &[Value]) -> String {
+    let of_line = |line: &Value| {
+        let words = [&line["access"]].into_iter().chain(line["tables"].as_array().unwrap());
+        Vec::from_iter(words.map(|word| word.as_str().unwrap())).join(" ")
+    };
+    Vec::from_iter(lines.iter().map(of_line)).join("; ")
+}
+
+/// The line of an operation of `/openapi.json`, and a body with which it gets that far.
+fn expected(method: &str, template: &str) -> (&'static str, &'static str) {
+    const WITHOUT_DATA: &str = "healthz metrics openapi.json page status ring time actors log rates tasks plan ok-to-stop \
+        upgrade snapshots hints config events samples cluster diagnostics usage changes keyspaces roles";
+    let area = template.trim_start_matches("/v1").split('/').nth(1).unwrap();
+    match (method, template) {
+        (_, "/kv/{keyspace}/{table}:batch") => {
+            ("read_write shop.orders", r#"{"items":[{"op":"delete","key":"canary"},{"op":"get","key":"canary"}]}"#)
+        }
+        ("GET", "/v1/keyspaces/{keyspace}/tables/{table}") => ("", ""),
+        ("PATCH", "/v1/keyspaces/{keyspace}/tables/{table}") => ("schema shop.orders", "{}"),
+        ("DELETE", "/v1/keyspaces/{keyspace}/tables/{table}") => ("schema shop.orders", ""),
+        ("DELETE", "/v1/keyspaces/{keyspace}") => ("schema shop.*", ""),
+        ("GET" | "HEAD", _) if template.contains("{table}") => ("read shop.orders", ""),
+        _ if template.contains("{table}") => ("write shop.orders", "canary"),
+        (_, "/v1/{actor}") => ("read *", ""),
+        // A malformed order moves no data. Real ones are in the test of the statements.
+        _ if area == "backups" => ("", "{"),
+        _ if template == "/" || WITHOUT_DATA.split(' ').any(|known| known == area) => ("", "{"),
+        _ => panic!("{method} {template} is not classified"),
+    }
+}
+
+#[test]
+fn every_route_that_reaches_rows_leaves_one_line_without_its_key() {
+    let sandbox = Sandbox::new("access_log_routes");
+    let (node, reader) = (Node::start(&sandbox, &[]), Reader::of(&sandbox.data()));
+    succeeds(&mut kula(&node, "table create kv.end --option audit=writes"));
+    let next = || summary(&reader.next(|| assert_eq!(node.put("/kv/kv/end/k", "").status, 204)));
+    assert_eq!(next(), "audit kv.end");
+    let mut tried = 0;
+    for (template, methods) in node.get("/openapi.json").json()["paths"].as_object().unwrap() {
+        let names = [("{keyspace}", "shop"), ("{table}", "orders"), ("{key}", MARK), ("/v1/{actor}", "/v1/lost")];
+        let path = names.iter().fold(template.clone(), |path, (name, value)| path.replace(name, value));
+        let all = ["GET", "HEAD", "PUT", "POST", "PATCH", "DELETE"];
+        for method in all.into_iter().filter(|method| methods.get(method.to_lowercase()).is_some()) {
+            let (line, body) = expected(method, template);
+            // These streams have no end.
+            if template == "/v1/events" {
+                continue;
+            }
+            node.ask("POST", "/v1/keyspaces", &[], br#"{"name":"shop"}"#);
+            node.ask("POST", "/v1/keyspaces/shop/tables", &[], br#"{"name":"orders","options":{"audit":"all"}}"#);
+            assert_eq!(next(), "audit shop.orders");
+            node.ask(method, &path.replace(['{', '}'], ""), &[], body.as_bytes());
+            assert_eq!(next(), line, "{method} {template}");
+            tried += 1;
+        }
+    }
+    assert!(tried > 60, "{tried}");
+    assert_nowhere(&reader.folder, MARK);
+}
+
+#[tokio::test]
+async fn the_binary_protocol_is_recorded() {
+    let sandbox = Sandbox::new("access_log_binary");
+    let (node, reader) = (Node::start(&sandbox, &[]), Reader::of(&sandbox.data()));
+    succeeds(&mut kula(&node, "table create kv.end --option audit=all"));
+    let client = kula_client::Client::new([node.url()]).unwrap();
+    client.learn_ring("kv").await.unwrap();
+    let table = client.table("kv.end").unwrap().within(HANG);
+    table.get(MARK).await.unwrap();
+    table.put(MARK, MARK, kula_client::Write::default()).await.unwrap();
+    let read = reader.next(|| ()).pop().unwrap();
+    assert_eq!([&read["protocol"], &read["access"], &read["statement"]], ["binary", "read", "get"]);
+    assert_nowhere(&reader.folder, MARK);
+}
+
+#[test]
+fn every_kind_of_statement_leaves_one_line_without_its_values() {
+    let sandbox = Sandbox::new("access_log_statements");
+    let (node, reader) = (Node::start(&sandbox, &[]), Reader::of(&sandbox.data()));
+    let mut cql = cql(&node);
+    script(
+        &cql,
+        "CREATE TABLE kv.end (k int PRIMARY KEY) WITH audit = 'writes'; CREATE TABLE kv.open (k text PRIMARY KEY);
+        CREATE TABLE kv.t (k text PRIMARY KEY, v text) WITH cdc = true; CREATE INDEX ON kv.t (v);
+        CREATE MATERIALIZED VIEW kv.by_v AS SELECT * FROM kv.t WHERE k IS NOT NULL AND v IS NOT NULL PRIMARY KEY (v, k)",
+    );
+    let ends = crate::columns::cql(&node);
+    let next = || reader.next(|| script(&ends, "INSERT INTO kv.end (k) VALUES (1)"));
+    let [older, other] =
+        ["t", "open"].map(|table| cql.prepare(&format!("INSERT INTO kv.{table} (k) VALUES (?)")).unwrap());
+    let mut feed = kula(&node, "changes kv.t").stdout(std::process::Stdio::piped()).spawn().unwrap();
+    std::io::Read::read_exact(feed.stdout.as_mut().unwrap(), &mut [0]).unwrap();
+    next();
+    script(&cql, "ALTER TABLE kv.t WITH audit = 'all'");
+    wait_for("the line of the open feed", HANG, || summary(&lines(&reader.folder)).ends_with("audit kv.t; read kv.t"));
+    feed.kill().and_then(|()| feed.wait()).unwrap();
+    next();
+
+    cql.options.is_traced = true;
+    for (statement, line) in [
+        ("INSERT INTO kv.t JSON '{\"k\": \"canary\"}' /* canary */", "write kv.t"),
+        ("UPDATE kv.t SET v = $$canary$$ WHERE k = 'canary-2'", "write kv.t"),
+        ("DELETE FROM kv.t WHERE k = 'canary' IF v = 'canary'", "read_write kv.t"),
+        (
+            "BEGIN BATCH DELETE FROM kv.open WHERE k = 'a' DELETE FROM kv.t WHERE k = 'a' APPLY BATCH",
+            "write kv.open kv.t",
+        ),
+        ("SELECT * FROM kv.t WHERE v = 'canary'", "read kv.t"),
+        ("SELECT * FROM kv.by_v", "read kv.t"),
+        ("SELECT count(*) FROM kv.end", ""),
+        ("SELECT * FROM kv.open", ""),
+        ("SELECT * FROM system.local", ""),
+        ("DESCRIBE kv.t", ""),
+        ("CREATE TABLE kv.copy LIKE kv.t", "audit kv.copy"),
+        ("TRUNCATE kv.copy", "schema kv.copy"),
+        ("SELECT * FROM kv.copy", "read kv.copy"),
+        ("ALTER TABLE kv.copy DROP v", "schema kv.copy"),
+        ("DROP TABLE kv.copy", "schema kv.copy"),
+    ] {
+        cql.query(statement).unwrap();
+        assert_eq!(summary(&next()), line, "{statement}");
+    }
+    cql.options.is_traced = false;
+    let traces = cql.rows("SELECT parameters FROM system_traces.sessions").unwrap().concat().concat();
+    assert!(traces.contains("UPDATE kv.t") && !traces.contains(MARK), "{traces}");
+    for refused in [
+        "SELEKT 'canary' FROM kv.t",
+        "ALTER TABLE kv.t WITH audit = 'some'",
+        "ALTER MATERIALIZED VIEW kv.by_v WITH audit = 'none'",
+    ] {
+        cql.query(refused).unwrap_err();
+    }
+    cql.execute(&older, &[MARK]).unwrap();
+    cql.batch(BatchKind::Logged, &[(&older, &[MARK]), (&other, &["a"]), (&older, &["b"])]).unwrap();
+    let [single, batch] = <[Value; 2]>::try_from(next()).unwrap();
+    assert_eq!([&single["protocol"], &single["statement"]], ["cql", "INSERT INTO kv.t (k) VALUES (?)"]);
+    assert_eq!(batch["statement"], "BATCH INSERT INTO kv.t (k) VALUES (?); INSERT INTO kv.open (k) VALUES (?)");
+    cql.options.page_rows = Some(1);
+    let pages = cql.pages("SELECT * FROM kv.t").count();
+    assert!(pages >= 3 && next().len() == pages);
+
+    let store = store_in(&sandbox);
+    succeeds(&mut backup(&node, "create --to", &store));
+    assert!(summary(&next()).starts_with("read *"));
+    succeeds(&mut backup(&node, "restore --table kv.t --as back --from", &store));
+    assert!(summary(&next()).starts_with("read_write kv.t kv.back"));
+    succeeds(&mut kula(&node, "export - -t kv.back"));
+    assert!(summary(&next()).starts_with("read kv.back"));
+    script(&cql, "ALTER TABLE kv.open WITH audit = 'all'");
+    succeeds(&mut backup(&node, "restore --table kv.open --as earlier --from", &store));
+    next();
+    cql.query("SELECT * FROM kv.earlier WHERE k = 'a'").unwrap();
+    assert_eq!(summary(&next()), "read kv.earlier", "the backup is older than the audit");
+    assert!(!node.get("/v1/usage?table=kv.t").text().contains(MARK));
+    assert_nowhere(&reader.folder, MARK);
+}
+
+#[test]
+fn a_role_is_audited_with_its_members_and_only_a_superuser_ends_an_audit() {
+    let cluster = Secure::up("access_log_roles", 1);
+    let reader = Reader::of(&cluster.0.directory.join("kula-cluster/n1/data"));
+    let next = || reader.next(|| drop(succeeds(&mut cluster.kula("put -t kv.end k v"))));
+    let as_ann = |line: &str, statement: Option<&str>| {
+        let mut command = cluster.kula(&format!("--user ann {line}"));
+        command.env("KULA_PASSWORD", "canary-password").args(statement.into_iter().flat_map(|it| ["-e", it]));
+        command
+    };
+    set_password(&cluster, "create ann", "canary-password");
+    for line in [
+        "table create kv.end --option audit=writes",
+        "role create staff --audit all",
+        "grant ALL on everything to ann",
+        "grant staff to ann",
+    ] {
+        succeeds(&mut cluster.kula(line));
+    }
+    assert_eq!(summary(&next()), "audit kv.end; audit");
+    succeeds(&mut as_ann("cql", Some("SELECT * FROM kv.default")));
+    let lines = next();
+    assert_eq!(summary(&lines), "login; login; read kv.default", "the shell has two connections");
+    assert!(lines.iter().all(|line| line["role"] == "ann" && line["client"].as_str().unwrap().starts_with("127.")));
+
+    for line in [
+        "table alter kv.end --option audit=none",
+        "table drop kv.end --yes",
+        "role alter ann --audit none",
+        "revoke staff from ann",
+    ] {
+        fails_with(&mut as_ann(line, None), &["superuser"]);
+    }
+    for statement in [
+        "ALTER TABLE kv.end WITH audit = 'none'",
+        "ALTER TABLE kv.end WITH extensions = {'kula.audit': 'none'}",
+        "DROP KEYSPACE kv",
+        "DROP ROLE staff",
+        "ALTER ROLE staff WITH OPTIONS = {'audit': 'writes'}",
+    ] {
+        fails_with(&mut as_ann("cql", Some(statement)), &["superuser"]);
+    }
+    assert!(next().iter().all(|line| line["access"] == "login"));
+
+    succeeds(&mut cluster.local("cluster kill n1"));
+    succeeds(&mut cluster.local("cluster start n1"));
+    succeeds(&mut as_ann("put k v", None));
+    succeeds(&mut cluster.kula("role alter staff --audit none"));
+    succeeds(&mut as_ann("put k v", None));
+    let lines = next();
+    assert_eq!(summary(&lines), "write kv.default; audit");
+    assert_eq!([&lines[1]["role"], &lines[1]["statement"]], ["operator", "ALTER ROLE staff audit=none"]);
+    assert_nowhere(&reader.folder, MARK);
+}
+
+#[test]
+fn requests_are_refused_while_the_files_fail_and_the_audit_can_still_be_turned_off() {
+    let sandbox = Sandbox::new("access_log_fails");
+    let (node, folder) = (Node::start(&sandbox, &[]), sandbox.data().join("audit"));
+    fs::write(&folder, "").unwrap();
+    succeeds(&mut kula(&node, "table create kv.t --option audit=all"));
+    wait_for("the failure", HANG, || sandbox.log().contains("audit_failed"));
+    assert_eq!(node.put("/kv/kv/t/k", "v").problem(), (503, "K0360".into()));
+    assert!(cql(&node).query("SELECT * FROM kv.t").unwrap_err().to_string().contains("K0360"));
+    assert_eq!(node.put("/kv/kv/default/k", "v").status, 204);
+    succeeds(&mut kula(&node, "table alter kv.t --option audit=writes"));
+    assert_eq!(node.get("/kv/kv/t/k").status, 404);
+
+    fs::remove_file(&folder).unwrap();
+    wait_for("the recovery", HANG, || sandbox.log().contains("audit_resumed"));
+    assert_eq!(node.put("/kv/kv/t/k", "v").status, 204);
+    assert!(node.stop().success());
+    assert_eq!(summary(&lines(&folder)), "audit kv.t; audit kv.t; write kv.t");
+}
+
+#[test]
+fn a_collector_may_take_the_whole_directory_and_no_name_recurs() {
+    let sandbox = Sandbox::new("access_log_collected");
+    let folder = sandbox.directory.join("elsewhere");
+    let node = Node::start(&sandbox, &["--set", &format!("audit.directory={}", folder.display())]);
+    succeeds(&mut kula(&node, "table create kv.t --option audit=all"));
+    let mut names = Vec::new();
+    for _ in 0..3 {
+        wait_for("a line", HANG, || folder.exists() && !lines(&folder).is_empty());
+        names.extend(files(&folder));
+        fs::remove_dir_all(&folder).unwrap();
+        assert_eq!(node.get("/kv/kv/t/k").status, 404);
+    }
+    assert!(names.len() == 3 && names.is_sorted_by(|earlier, later| earlier < later), "{names:?}");
+}
+
+#[test]
+fn under_overload_every_answered_request_has_its_line() {
+    let sandbox = Sandbox::new("access_log_overload");
+    let folder = sandbox.directory.join("elsewhere");
+    let node = Node::start(&sandbox, &["--set", &format!("audit.directory={}", folder.display())]);
+    script(&cql(&node), "CREATE TABLE kv.t (k int PRIMARY KEY) WITH audit = 'all'");
+    // The writer blocks when it opens this file to learn its size, as it would on a disk that hangs.
+    wait_for("the first line", HANG, || !lines(&folder).is_empty());
+    let (first, pipe) = (files(&folder).remove(0), folder.join("n1-0000000001.jsonl"));
+    succeeds(std::process::Command::new("mkfifo").arg(&pipe));
+    fs::remove_file(first).unwrap();
+
+    let (answered, text) = (AtomicUsize::new(0), format!("SELECT k AS {} FROM kv.t WHERE k = 1", "a".repeat(8_000)));
+    std::thread::scope(|scope| {
+        for _ in 0..4 {
+            scope.spawn(|| {
+                let cql = cql(&node);
+                let statement = cql.prepare(&text).unwrap();
+                let outcomes = std::iter::repeat_with(|| {
+                    cql.execute(&statement, &[]).inspect(|_| _ = answered.fetch_add(1, Relaxed))
+                });
+                let refusal = outcomes.take(5_000).find_map(Result::err).unwrap().to_string();
+                assert!(refusal.contains("K0360") && refusal.contains("wait for the disk"), "{refusal}");
+            });
+        }
+    });
+    drop(fs::File::options().write(true).open(&pipe).unwrap());
+    assert!(node.stop().success());
+    fs::remove_file(pipe).unwrap();
+    let numbers = Vec::from_iter(lines(&folder).iter().map(|line| line["number"].as_u64().unwrap()));
+    let answered = answered.into_inner() as u64;
+    assert!(answered > 900 && numbers.into_iter().eq(2..answered + 2), "{answered}");
+}

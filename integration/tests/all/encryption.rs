@@ -1,0 +1,211 @@
+//! Encrypted data directories on real nodes: what a thief finds, wrong keys, a change of the key, and a cluster that converts.
+
+use crate::{
+    backup::{assert_nowhere, backup, files, store_in},
+    cluster::{Cluster, Sandboxes, arguments, name, wait_for},
+    cluster_grows::{commit, wait_moved, waits},
+    columns::{cql, said},
+    harness::{DEADLINE, HANG, Node, Sandbox, program, refused, skip},
+    level::Level,
+    load::{Load, Outcome, assert_all_there},
+    restore_table::{kula, script},
+    storage_tasks::run_task,
+    tls::{fails_with, succeeds},
+    upgrade::released,
+};
+use kula_cql::client::Config;
+use serde_json::json;
+use std::{
+    collections::BTreeMap,
+    fs,
+    path::{Path, PathBuf},
+    process::Command,
+};
+
+/// A part of every key, value and name that must not be found.
+const MARK: &str = "canary";
+
+/// Writes a key file, and returns the value of `encryption.key` for it.
+fn master_key(sandbox: &Sandbox, byte: u8) -> String {
+    let path = sandbox.directory.join(format!("master{byte}.key"));
+    fs::write(&path, format!("{byte:02x}").repeat(32) + "\n").unwrap();
+    format!("file:{}", path.display())
+}
+
+fn contents(folder: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
+    files(folder).into_iter().map(|file| (file.clone(), fs::read(file).unwrap())).collect()
+}
+
+fn sstable_tool(verb: &str, path: &Path, key: Option<&str>) -> Command {
+    let mut command = program();
+    command.args(["sstable", verb]).arg(path).args(key.into_iter().flat_map(|key| ["--encryption-key", key]));
+    command
+}
+
+#[test]
+fn nothing_planted_is_on_disk_and_another_program_decrypts_it_by_the_format_page() {
+    let sandboxes = Sandboxes::new("encryption_planted", 3);
+    let key = master_key(&sandboxes.home, 1);
+    let setting = format!("encryption.key={key}");
+    let further = ["--set", &setting, "--set", "storage.compression=none"];
+    let mut cluster = Cluster::start_with(&sandboxes, &further);
+    let session = sandboxes.cql(1, Config::default());
+    script(
+        &session,
+        "CREATE KEYSPACE canary WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 3};
+        CREATE TABLE canary.t (canary_k text PRIMARY KEY, canary_v text) WITH cdc = true AND compression = {'enabled': false};
+        CREATE TABLE canary.u (k text PRIMARY KEY, v text) WITH compression = {'enabled': false};
+        CREATE INDEX ON canary.t (canary_v) USING 'sai';
+        CREATE MATERIALIZED VIEW canary.by_v AS SELECT * FROM canary.t WHERE canary_k IS NOT NULL AND canary_v IS NOT NULL
+            PRIMARY KEY (canary_v, canary_k);
+        INSERT INTO canary.t (canary_k, canary_v) VALUES ('canary-flushed', 'canary-1');
+        INSERT INTO canary.t (canary_k, canary_v) VALUES ('canary-voted', 'canary-2') IF NOT EXISTS;
+        BEGIN BATCH INSERT INTO canary.u (k, v) VALUES ('canary-batch', 'canary-3')
+            INSERT INTO canary.t (canary_k, canary_v) VALUES ('canary-batch', 'canary-3') APPLY BATCH",
+    );
+    let store = store_in(&sandboxes.home);
+    succeeds(&mut backup(cluster.node(1), "create --to", &store));
+    succeeds(&mut backup(cluster.node(1), "restore --table canary.t --as restored --from", &store));
+    script(&session, "TRUNCATE canary.u");
+    succeeds(&mut kula(cluster.node(1), "table restore canary.u"));
+    run_task(cluster.node(1), "snapshot");
+    cluster.kill(3);
+    cluster.wait_down(3);
+    script(&session, "INSERT INTO canary.t (canary_k, canary_v) VALUES ('canary-hinted', 'canary-4')");
+    wait_for("the hint", HANG, || cluster.hints(1) > 0);
+    assert!(said(&cluster.node(1).kula(&["status"])).contains("encrypted with master key"));
+    let queries =
+        ["t", "by_v", "restored", "u", "t WHERE canary_v = 'canary-2'"].map(|it| format!("SELECT * FROM canary.{it}"));
+    let before = queries.each_ref().map(|query| session.rows(query).unwrap());
+    assert_eq!(before.each_ref().map(Vec::len), [4, 4, 3, 1, 1]);
+    cluster.kill_all();
+
+    let data = sandboxes.of(1).data();
+    (1..=3).for_each(|number| assert_nowhere(&sandboxes.of(number).data(), MARK));
+    let shard = files(&data).into_iter().find(|file| file.to_string_lossy().ends_with("-Data.db")).unwrap();
+    for path in [&data, &shard] {
+        fails_with(&mut sstable_tool("verify", path, None), &["K0630"]);
+        succeeds(&mut sstable_tool("verify", path, Some(&key)));
+    }
+    assert!(succeeds(&mut sstable_tool("stats", &data, Some(&key))).contains("canary.t"));
+
+    if !Command::new("python3").args(["-c", "import cryptography"]).output().is_ok_and(|it| it.status.success()) {
+        return skip("the Python package cryptography is missing");
+    }
+    for sandbox in (1..=3).map(|number| sandboxes.of(number)) {
+        let stolen = sandbox.directory.join("stolen");
+        fs::rename(sandbox.data(), &stolen).unwrap();
+        let mut decrypt = Command::new("python3");
+        decrypt.arg(concat!(env!("CARGO_MANIFEST_DIR"), "/../../integration/encryption/decrypt.py"));
+        succeeds(decrypt.arg(key.strip_prefix("file:").unwrap()).arg(stolen).arg(sandbox.data()));
+    }
+    let has_mark = |bytes: &[u8]| bytes.windows(MARK.len()).any(|window| window == MARK.as_bytes());
+    let readable =
+        Vec::from_iter(contents(&data).into_iter().filter(|(_, bytes)| has_mark(bytes)).map(|(file, _)| file));
+    for part in ["schema.state", "commitlog", "hints", "changes", "snapshots", "-Data.db"] {
+        assert!(readable.iter().any(|file| file.to_string_lossy().contains(part)), "{part} in {readable:#?}");
+    }
+    let _plain = Cluster::start(&sandboxes);
+    let session = sandboxes.cql(2, Config::default());
+    assert_eq!(queries.map(|query| session.rows(&query).unwrap()), before);
+    assert!((1..=3).all(|number| !sandboxes.of(number).log().contains("state_mended")));
+}
+
+#[test]
+fn a_wrong_key_changes_nothing_and_a_new_one_rewrites_only_the_key_files() {
+    let sandbox = Sandbox::new("encryption_keys");
+    let [old, new] = [1, 2].map(|byte| master_key(&sandbox, byte));
+    let [with_old, with_new] = [&old, &new].map(|key| format!("encryption.key={key}"));
+    let node = Node::start(&sandbox, &["--set", &with_old]);
+    script(&cql(&node), "CREATE TABLE kv.t (k int PRIMARY KEY); INSERT INTO kv.t (k) VALUES (1)");
+    run_task(&node, "snapshot");
+    let first_id = node.get("/v1/status").json()["master_keys"]["n1"].clone();
+    node.kill();
+
+    let before = contents(&sandbox.data());
+    let pasted = format!("encryption.key={}", "ab".repeat(32));
+    for (setting, code) in
+        [("encryption.key=", "K0630"), (&with_new, "K0630"), ("encryption.key=file:/none", "K0631"), (&pasted, "K0602")]
+    {
+        let (exit, said) = refused(sandbox.command(&["--accept-loss", "--set", setting]));
+        assert!(exit != Some(0) && said.contains(code) && !said.contains("abab"), "{setting}: {said}");
+    }
+    if let Some(earlier) = released("31a6729f", Level::Ci) {
+        for arguments in [&[][..], &["--accept-loss"]] {
+            let (_, said) = refused(sandbox.command_of(&earlier, arguments));
+            assert!(said.contains("K0606"), "{said}");
+        }
+    }
+    assert!(contents(&sandbox.data()) == before);
+
+    Node::start(&sandbox, &["--set", &with_new, "--set", &format!("encryption.previous_key={old}")]).kill();
+    let after = contents(&sandbox.data());
+    let tables = Vec::from_iter(before.iter().filter(|(file, _)| file.to_string_lossy().ends_with("-Data.db")));
+    assert!(!tables.is_empty() && tables.iter().all(|(file, bytes)| after[*file] == **bytes));
+    let snapshot = fs::read_dir(sandbox.data().join("snapshots")).unwrap().next().unwrap().unwrap().path();
+    fails_with(&mut sstable_tool("verify", &snapshot, Some(&old)), &["K0630"]);
+    succeeds(&mut sstable_tool("verify", &snapshot, Some(&new)));
+
+    // One damaged copy of an SSTable's header costs nothing.
+    let (file, bytes) = tables.into_iter().find(|(file, _)| !file.starts_with(&snapshot)).unwrap();
+    fs::write(file, [&[0xff; 4_096], &bytes[4_096..]].concat()).unwrap();
+    let by_command = format!("encryption.key=command:cat {}", new.strip_prefix("file:").unwrap());
+    let node = Node::start(&sandbox, &["--set", &by_command]);
+    assert_eq!(cql(&node).rows("SELECT k FROM kv.t").unwrap(), [["1"]]);
+    assert!(fs::read(file).unwrap() == *bytes);
+    assert!(first_id.is_string() && node.get("/v1/status").json()["master_keys"]["n1"] != first_id);
+    assert!(!node.get("/v1/config").text().contains("master2.key"), "a command's arguments may be secret");
+}
+
+#[test]
+fn a_cluster_becomes_encrypted_node_by_node_and_no_request_fails() {
+    let sandboxes = Sandboxes::new("encryption_converts", 4);
+    let setting = format!("encryption.key={}", master_key(&sandboxes.home, 1));
+    let mut cluster = Cluster::start(&sandboxes);
+    cluster.node(1).make_table("t", "lww", "lww");
+    let mut acknowledged = BTreeMap::new();
+    for number in 1..=4 {
+        let live = [number % 4 + 1, (number + 1) % 4 + 1].map(|other| (**cluster.node(other)).clone());
+        let load =
+            Load { coordinators: &live, tables: &["kv/default", "t/lww"], tag: &name(number), deadline: DEADLINE };
+        let mut outcome = Outcome::default();
+        load.step(&mut outcome, 24, || {
+            commit(&live[0], &[json!({ "change": "leave", "node": name(number) })]);
+            wait_moved(&live[0]);
+            wait_for("the node to end", HANG, || sandboxes.of(number).log().contains(r#""event":"stopped""#));
+            cluster.kill(number);
+        });
+        let (_, said) = refused(sandboxes.of(number).command(&["--set", &setting]));
+        assert!(said.contains("K0632"), "{said}");
+        fs::remove_dir_all(sandboxes.of(number).data()).unwrap();
+        load.step(&mut outcome, 24, || {
+            cluster.spawn_with(number, &["--set", &setting]);
+            wait_for("the node to wait", HANG, || waits(&live[0], &name(number)));
+            commit(&live[0], &[json!({ "change": "join", "node": name(number) })]);
+            wait_moved(&live[0]);
+            cluster.wait_ready(number);
+        });
+        load.assert_good(&outcome);
+        acknowledged.extend(outcome.acknowledged);
+        assert_eq!(live[0].get("/v1/status").json()["master_keys"].as_object().unwrap().len(), number);
+    }
+    cluster.kill(2);
+    assert_all_there(cluster.node(1), "/kv", "quorum", &acknowledged);
+}
+
+#[test]
+fn an_encrypted_node_does_not_stay_in_a_cluster_that_can_still_go_back() {
+    let Some(earlier) = released("31a6729f", Level::Ci) else { return };
+    let sandboxes = Sandboxes::new("encryption_too_early", 2);
+    let (old, new) = (sandboxes.of(1), sandboxes.of(2));
+    let member = Node::from_command(old, old.command_of(&earlier, &[]));
+    assert_eq!(member.put("/kv/kv/default/k", "v").status, 204);
+    let arguments = arguments(2, &[old], &["--set", &format!("encryption.key={}", master_key(new, 1))]);
+    let mut newcomer = Node::spawn(new, new.command(&Vec::from_iter(arguments.iter().map(String::as_str))));
+    wait_for("the node to wait", HANG, || waits(&member, &name(2)));
+    commit(&member, &[json!({ "change": "join", "node": name(2) })]);
+    assert!(!newcomer.wait().success() && new.log().contains("K0632"), "{}", new.log());
+    succeeds(&mut kula(&member, "plan abort --yes"));
+    wait_moved(&member);
+    assert_eq!(member.get("/kv/kv/default/k").text(), "v");
+}
