@@ -13,6 +13,7 @@ use kula_actor::{
 use kula_catalog::SchemaHandle;
 use kula_clock::Clock;
 use kula_disk::DiskError;
+use kula_gossip::{FactKey, Gossip};
 use kula_types::Mono;
 use slog::Logger;
 use std::sync::Arc;
@@ -24,6 +25,7 @@ pub struct Spawn {
     pub place: Place,
     pub total_bytes: u64,
     pub schema: SchemaHandle,
+    pub gossip: Gossip,
     pub clock: Arc<dyn Clock>,
     pub log: Logger,
 }
@@ -36,6 +38,7 @@ pub(crate) struct Writer {
     unwritten: u64,
     sync_at: Option<Mono>,
     written: Counter,
+    gossip: Gossip,
     clock: Arc<dyn Clock>,
     log: Logger,
 }
@@ -60,6 +63,7 @@ pub fn spawn(parts: Spawn, thread: ActorThread, registry: &Registry) -> (AccessL
         unwritten: 0,
         sync_at: None,
         written: written.clone(),
+        gossip: own.gossip.clone(),
         clock: own.clock.clone(),
         log: own.log.clone(),
     });
@@ -100,6 +104,9 @@ impl Writer {
         queue.is_served = !queue.is_empty() || self.files.unsynced_bytes() > 0;
         let (before, is_served) = (std::mem::replace(&mut queue.failure, failure.clone()), queue.is_served);
         drop(queue);
+        if before.is_some() != failure.is_some() {
+            self.gossip.announce(FactKey::AUDIT_FAILS, Vec::from_iter(failure.is_some().then_some(1_u8)).into());
+        }
         match (&before, &failure) {
             (None, Some(why)) => {
                 slog::error!(self.log, "audited requests are refused: {why}"; "event" => "audit_failed")

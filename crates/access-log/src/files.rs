@@ -139,10 +139,10 @@ impl Files {
         let (numbers, bytes_max) = (self.numbers(&*disk)?, total_bytes / limits::FILES);
         let mut bytes = bytes_max;
         for (newer, name) in Vec::from_iter(numbers.iter().map(|number| self.name(*number))).into_iter().enumerate() {
-            bytes += disk.open(&name, Access::Read)?.len()?;
+            let Some(file) = unless_collected(disk.open(&name, Access::Read))? else { continue };
+            bytes += file.len()?;
             // The newest file stays even if one write has made it larger than the total.
-            if bytes > total_bytes && newer > 0 {
-                disk.unlink(&name)?;
+            if bytes > total_bytes && newer > 0 && unless_collected(disk.unlink(&name))?.is_some() {
                 self.deleted.push(name);
             }
         }
@@ -152,5 +152,13 @@ impl Files {
         self.next_number = number.saturating_add(1);
         disk.sync_dir(self.folder())?;
         Ok(Current { disk, name, file, synced_bytes: 0, written: 0, bytes_max })
+    }
+}
+
+/// A collector may take a file away after the folder was listed, and that must not refuse any request.
+fn unless_collected<T>(outcome: Result<T, DiskError>) -> Result<Option<T>, DiskError> {
+    match outcome {
+        Err(error) if error.is_not_found() => Ok(None),
+        outcome => outcome.map(Some),
     }
 }

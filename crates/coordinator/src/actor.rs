@@ -430,8 +430,10 @@ impl CoordinatorActor {
             Effect::AnswerScanRows { reply, answer, .. } => reply.send(answer),
             Effect::AnswerSearch { reply, answer, .. } => reply.send(answer),
             Effect::ManySiblings { table, key, values, say: true } => {
+                // Any role that monitors can follow the log, without a line in the audit.
+                let key = (table.options.audit() != kula_schema::Audit::All).then(|| format!("{key:?}"));
                 slog::warn!(self.parts.log, "a key has {} siblings: somebody writes it without its context", values;
-                    "event" => "many_siblings", "keyspace" => %table.keyspace, "table" => %table.name, "key" => ?key,
+                    "event" => "many_siblings", "keyspace" => %table.keyspace, "table" => %table.name, "key" => key,
                     "siblings" => values);
             }
             Effect::ManySiblings { say: false, .. }

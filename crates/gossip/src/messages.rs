@@ -37,6 +37,8 @@ impl FactKey {
     pub const SETTINGS: FactKey = FactKey(15);
     /// The id of the master key of a node's data directory, 4 bytes. Absent if the directory is not encrypted.
     pub const MASTER_KEY: FactKey = FactKey(16);
+    /// One byte while a node cannot write its audit files. Otherwise absent or empty.
+    pub const AUDIT_FAILS: FactKey = FactKey(17);
 }
 
 /// The ring that a node holds.

@@ -136,7 +136,7 @@ pub(crate) async fn alter_table(
     let command: AlterTable = read_command(front, &mut request).await?;
     match command.checked()?.audit() {
         Some(level) => record_audit(front, &request, Use::setting(level), table.resource(), level)?,
-        None => request.record(front, Use::Schema, &[table.resource()])?,
+        None => request.record(front, Use::Schema, &[table.resource()]).map(drop)?,
     }
     let timeout = request.head.change_timeout;
     Ok(answer::json(&front.operator.alter_table(&table.keyspace, &table.name, command, timeout).await?))

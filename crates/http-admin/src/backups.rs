@@ -88,8 +88,11 @@ pub(crate) async fn restore_table(front: &Front, mut request: Request<'_>) -> Re
     describe(&request, format!("{verb} TABLE {keyspace}.{table} AS {name}{}", from.unwrap_or_default()));
     // The copy shows the source's rows, and may be from a time without an audit.
     let tables = [table, name].map(|table| Resource::Table { keyspace: keyspace.as_str(), table: table.as_str() });
-    request.record(front, Use::ReadWrite, &tables[..if table == name { 1 } else { 2 }])?;
-    Ok(HttpResponse::Accepted().json(front.backups.restore_table(asked).await?))
+    let record = || request.record(front, Use::ReadWrite, &tables[..if table == name { 1 } else { 2 }]);
+    // The audit of a dropped table shows only once the restore has created its target.
+    let is_recorded = record()?;
+    let record_if_due = || if is_recorded { Ok(()) } else { record().map(drop) };
+    Ok(HttpResponse::Accepted().json(front.backups.restore_table(&asked, record_if_due).await?))
 }
 
 /// The time of a restore, for the audit.

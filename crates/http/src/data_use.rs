@@ -100,9 +100,9 @@ impl<'a> Request<'a> {
         Client { protocol: Protocol::Http, address: self.address, role: self.caller.map(|caller| &*caller.principal) }
     }
 
-    /// Records the request by its method and path, if it is audited. After an error it must not run.
-    pub fn record(&self, front: &Front, access: Use, tables: &[Resource<&str>]) -> Result<(), AccessError> {
-        front.access_log.record(self.client(), access, tables, || self.statement()).map(drop)
+    /// Records the request by its method and path, if it is audited, and returns whether it is. After an error it must not run.
+    pub fn record(&self, front: &Front, access: Use, tables: &[Resource<&str>]) -> Result<bool, AccessError> {
+        front.access_log.record(self.client(), access, tables, || self.statement())
     }
 
     fn statement(&self) -> String {

@@ -731,6 +731,7 @@ pub fn access(
 /// Creates the audit of data access. Without a `place` its files are on the node's own disk.
 pub fn access_log(
     base: &mut Base,
+    gossip: &Gossip,
     control: &Control,
     node: Arc<str>,
     place: Option<kula_access_log::Place>,
@@ -741,6 +742,7 @@ pub fn access_log(
         place: place.unwrap_or_else(|| kula_access_log::Place::with_data(base.disk.clone())),
         total_bytes,
         schema: control.schema.clone(),
+        gossip: gossip.clone(),
         clock: base.clock.clone(),
         log: base.log_of("access-log"),
     };

@@ -168,7 +168,7 @@ impl StartError {
             }
             StartError::Ended(_) => "read the last lines of the log; a start replays what was acknowledged".into(),
             _ if self.code() == codes::DIRECTORY_UNUSABLE.code => {
-                "check that the directory exists, is writable, and that enough descriptors are allowed: ulimit -n"
+                "check that the directory exists, is writable and has room, and that enough descriptors are allowed: ulimit -n"
                     .into()
             }
             _ => format!("kula explain {}", self.code()),

@@ -155,8 +155,14 @@ pub async fn assemble(
     let backups = backups(&mut base, config, &cluster, &replication, store, operator.clone());
     let feeds = feeds(&mut base, &cluster, &replication);
     feeds.report_to(&operator);
-    let access_log =
-        layers::access_log(&mut base, control, cluster.name.clone(), options.audit.clone(), config.audit.total);
+    let access_log = layers::access_log(
+        &mut base,
+        &cluster.gossip,
+        control,
+        cluster.name.clone(),
+        options.audit.clone(),
+        config.audit.total,
+    );
     let services = Services { replication, operator, access, access_log };
     let cql_port = cql(&mut base, config, options.cql_connections, &cluster, &services).await?;
     let routes = extensions(&mut base, &cluster, &services, &config.actors.off);

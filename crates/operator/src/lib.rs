@@ -5,6 +5,7 @@
 //! serializes as documented in `docs/http.md`; front ends only transport it.
 
 mod actor;
+mod at_rest;
 mod availability;
 mod build_info;
 mod built_views;
@@ -15,7 +16,6 @@ pub mod codes;
 mod commands;
 mod diagnostics;
 mod differences;
-mod encryption;
 mod error;
 mod findings;
 #[cfg(test)]

@@ -184,7 +184,9 @@ impl Operator {
             join3(self.status_of_members(may_read), self.seals(None, None), self.followers()).await;
         status.warnings.extend(seals.warnings());
         status.warnings.extend(followers.warning());
-        let master_keys = crate::encryption::master_keys(&self.parts.gossip.membership().load(), &status);
+        let membership = self.parts.gossip.membership().load();
+        status.warnings.extend(crate::at_rest::audit_warning(&membership, &status));
+        let master_keys = crate::at_rest::master_keys(&membership, &status);
         crate::seals::StatusWithSeal { status, seal: seals.view(), followers, master_keys }
     }
 

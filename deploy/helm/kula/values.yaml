@@ -52,7 +52,7 @@ encryption:
   secret: ""
   # During a change of the key, the secret with the old one.
   previousSecret: ""
-  # Lets pods with unencrypted volumes run while a cluster is converted.
+  # Lets pods with unencrypted volumes run beside encrypted ones.
   allowPlain: false
 
 # Further settings of docs/reference/settings.md, such as `log: {level: debug}`. A change restarts the pods one by one.

@@ -65,6 +65,7 @@ fn summary(lines: &[Value]) -> String {
 fn expected(method: &str, template: &str) -> (&'static str, &'static str) {
     const WITHOUT_DATA: &str = "healthz metrics openapi.json page status ring time actors log rates tasks plan ok-to-stop \
         upgrade snapshots hints config events samples cluster diagnostics usage changes keyspaces roles";
+    const BACKUP_ORDERS: &str = "create restore resume verify report archive restorable restore-table";
     let area = template.trim_start_matches("/v1").split('/').nth(1).unwrap();
     match (method, template) {
         (_, "/kv/{keyspace}/{table}:batch") => {
@@ -77,8 +78,12 @@ fn expected(method: &str, template: &str) -> (&'static str, &'static str) {
         ("GET" | "HEAD", _) if template.contains("{table}") => ("read shop.orders", ""),
         _ if template.contains("{table}") => ("write shop.orders", "canary"),
         (_, "/v1/{actor}") => ("read *", ""),
+        // The archive is off, so the stream ends after its line.
+        (_, "/v1/backups/follow") => ("read *", "{}"),
         // A malformed order moves no data. Real ones are in the test of the statements.
-        _ if area == "backups" => ("", "{"),
+        _ if BACKUP_ORDERS.split(' ').any(|known| template.rsplit('/').next() == Some(known)) && area == "backups" => {
+            ("", "{")
+        }
         _ if template == "/" || WITHOUT_DATA.split(' ').any(|known| known == area) => ("", "{"),
         _ => panic!("{method} {template} is not classified"),
     }
@@ -196,6 +201,7 @@ fn every_kind_of_statement_leaves_one_line_without_its_values() {
     assert!(pages >= 3 && next().len() == pages);
 
     let store = store_in(&sandbox);
+    script(&cql, "CREATE TABLE kv.empty (k int PRIMARY KEY)");
     succeeds(&mut backup(&node, "create --to", &store));
     assert!(summary(&next()).starts_with("read *"));
     succeeds(&mut backup(&node, "restore --table kv.t --as back --from", &store));
@@ -207,6 +213,15 @@ fn every_kind_of_statement_leaves_one_line_without_its_values() {
     next();
     cql.query("SELECT * FROM kv.earlier WHERE k = 'a'").unwrap();
     assert_eq!(summary(&next()), "read kv.earlier", "the backup is older than the audit");
+    script(&cql, "DROP TABLE kv.back");
+    next();
+    succeeds(&mut kula(&node, "table restore kv.back"));
+    assert_eq!(summary(&next()), "read_write kv.back", "only the snapshot knows the audit");
+    script(&cql, "ALTER TABLE kv.empty WITH audit = 'all'");
+    succeeds(&mut backup(&node, "restore --table kv.empty --as still_empty --from", &store));
+    next();
+    cql.query("SELECT * FROM kv.still_empty").unwrap();
+    assert_eq!(summary(&next()), "read kv.still_empty");
     assert!(!node.get("/v1/usage?table=kv.t").text().contains(MARK));
     assert_nowhere(&reader.folder, MARK);
 }
@@ -276,11 +291,13 @@ fn requests_are_refused_while_the_files_fail_and_the_audit_can_still_be_turned_o
     assert_eq!(node.put("/kv/kv/t/k", "v").problem(), (503, "K0360".into()));
     assert!(cql(&node).query("SELECT * FROM kv.t").unwrap_err().to_string().contains("K0360"));
     assert_eq!(node.put("/kv/kv/default/k", "v").status, 204);
+    let warns = || node.get("/v1/status").json()["warnings"].to_string().contains("audit files fail at n1");
+    wait_for("the status to warn", HANG, warns);
     succeeds(&mut kula(&node, "table alter kv.t --option audit=writes"));
     assert_eq!(node.get("/kv/kv/t/k").status, 404);
 
     fs::remove_file(&folder).unwrap();
-    wait_for("the recovery", HANG, || sandbox.log().contains("audit_resumed"));
+    wait_for("the recovery", HANG, || sandbox.log().contains("audit_resumed") && !warns());
     assert_eq!(node.put("/kv/kv/t/k", "v").status, 204);
     assert!(node.stop().success());
     assert_eq!(summary(&lines(&folder)), "audit kv.t; audit kv.t; write kv.t");
@@ -300,6 +317,31 @@ fn a_collector_may_take_the_whole_directory_and_no_name_recurs() {
         assert_eq!(node.get("/kv/kv/t/k").status, 404);
     }
     assert!(names.len() == 3 && names.is_sorted_by(|earlier, later| earlier < later), "{names:?}");
+}
+
+#[test]
+fn a_file_that_a_collector_takes_after_the_listing_refuses_no_request() {
+    let sandbox = Sandbox::new("access_log_vanished");
+    let (node, folder) = (Node::start(&sandbox, &[]), sandbox.data().join("audit"));
+    // A link to nothing is listed and then not found, as such a file is.
+    let vanished = folder.join("n1-0000000001.jsonl");
+    fs::create_dir(&folder).and_then(|()| std::os::unix::fs::symlink("gone", &vanished)).unwrap();
+    succeeds(&mut kula(&node, "table create kv.t --option audit=all"));
+    assert_eq!(node.put("/kv/kv/t/k", "v").status, 204);
+    assert!(node.stop().success());
+    fs::remove_file(vanished).unwrap();
+    assert_eq!(summary(&lines(&folder)), "audit kv.t; write kv.t");
+}
+
+#[test]
+fn the_log_names_no_key_whose_reads_are_audited() {
+    let sandbox = Sandbox::new("access_log_siblings");
+    let node = Node::start(&sandbox, &[]);
+    succeeds(&mut kula(&node, "table alter kv.default --option audit=all"));
+    (0..16).for_each(|value| assert_eq!(node.put("/kv/kv/default/canary", &value.to_string()).status, 204));
+    node.get("/kv/kv/default/canary");
+    wait_for("the warning", HANG, || sandbox.log().contains("many_siblings"));
+    assert!(!sandbox.log().contains(MARK));
 }
 
 #[test]

@@ -145,6 +145,10 @@ fn a_wrong_key_changes_nothing_and_a_new_one_rewrites_only_the_key_files() {
     let snapshot = fs::read_dir(sandbox.data().join("snapshots")).unwrap().next().unwrap().unwrap().path();
     fails_with(&mut sstable_tool("verify", &snapshot, Some(&old)), &["K0630"]);
     succeeds(&mut sstable_tool("verify", &snapshot, Some(&new)));
+    // A snapshot that a kill has interrupted lacks its key file.
+    fs::remove_file(snapshot.join("encryption.state")).unwrap();
+    let linked = tables.iter().find(|(file, _)| file.starts_with(&snapshot)).unwrap().0;
+    succeeds(&mut sstable_tool("verify", linked, Some(&new)));
 
     // One damaged copy of an SSTable's header costs nothing.
     let (file, bytes) = tables.into_iter().find(|(file, _)| !file.starts_with(&snapshot)).unwrap();

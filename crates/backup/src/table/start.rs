@@ -16,6 +16,7 @@ use crate::{
     limits::{self, MEMBER_TIMEOUT},
     order::{States, check_format, source_name, table_members},
 };
+use kula_access::AccessError;
 use kula_catalog::{Command, RestoreAttempt};
 use kula_clock::Clock;
 use kula_lattice::Join;
@@ -40,17 +41,23 @@ struct Target {
 impl Backups {
     /// Starts to restore one table, or continues such a restore. `Refused` unless a quorum of each range's replicas is up.
     /// A refusal changes nothing, except that a snapshot which was asked for no longer expires.
-    pub async fn restore_table(&self, request: TableRequest) -> Result<TableRestore, BackupError> {
+    ///
+    /// `record` is called once the target exists with its audit, and before it gets rows. Its error ends the restore there.
+    pub async fn restore_table(
+        &self,
+        request: &TableRequest,
+        record: impl FnOnce() -> Result<(), AccessError>,
+    ) -> Result<TableRestore, BackupError> {
         let ring = self.node.ring.load();
         check_format(
             ring.has_epochs() && (ring.records_restores() || !(request.surveys || request.sources.is_some())),
         )?;
         let states = self.states().await?;
-        let found = self.find(&request, &Vec::from_iter(states.keys().copied())).await?;
+        let found = self.find(request, &Vec::from_iter(states.keys().copied())).await?;
         let node = &self.node;
         let was_restored = ledger::has_restored_snapshot(&*node.disk, found.table.id, &node.schema.load());
         let kept = found.snapshot.clone().filter(|_| found.backup.bytes() > 0 && !was_restored);
-        self.start_table(&request, found, &states).await.map_err(|error| match (error, kept) {
+        self.start_table(request, found, &states, record).await.map_err(|error| match (error, kept) {
             (BackupError::Refused { why }, Some(id)) => BackupError::refused(format!(
                 "{why}. Until it is restored, the snapshot stays; `kula snapshot remove {id}` gives it up"
             )),
@@ -63,6 +70,7 @@ impl Backups {
         request: &TableRequest,
         mut found: Found,
         states: &States,
+        record: impl FnOnce() -> Result<(), AccessError>,
     ) -> Result<TableRestore, BackupError> {
         let (ring, name) = (self.node.ring.load(), request.new_name.as_ref().unwrap_or(&request.table));
         let members = table_members(&ring, states, &self.replication(&found))?;
@@ -96,11 +104,12 @@ impl Backups {
                 target = self.create_target(&found, name, &nodes).await?;
                 restore.target = target.table.id;
             }
+            let later = self.later_definitions(&found).await;
             if has_data {
-                let later = self.later_definitions(&found).await;
                 added_masks = self.add_masks(&found.table, &later, &target).await?;
-                self.raise_audit(&found.table, &later, &target).await?;
             }
+            self.raise_audit(&found.table, &later, &target).await?;
+            record().map_err(|error| BackupError::failed(error.to_string()))?;
             reservation.iter().try_for_each(Reservation::check)?;
             if has_data {
                 self.begin(restore, &found.table, sources.as_ref(), &nodes, &absent).await?;

@@ -11,8 +11,8 @@ use kula_node::{
 };
 use std::{path::Path, sync::Arc};
 
-/// Folders from a shard's up to the data directory.
-const LEVELS: usize = 2;
+/// Folders from a snapshot's shard up to the data directory, because an unfinished snapshot has no key file yet.
+const LEVELS: usize = 4;
 
 /// The key file and the master key; None for files that are not encrypted.
 pub struct Opener(Option<(KeyFile, MasterKeys)>);

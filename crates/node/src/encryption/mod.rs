@@ -31,6 +31,8 @@ pub enum EncryptionError {
     NoKeyFile,
     #[error("the file {KEY_FILE} is that of another data directory")]
     OtherKeyFile,
+    #[error("the data directory has unencrypted data, and the file {KEY_FILE} of an encrypted one")]
+    KeyFileBesidePlainData,
     #[error("the data directory is encrypted, and its key file cannot be used: {0}")]
     KeyFile(#[from] StateError),
     #[error("encryption.key is set, and the data directory has unencrypted data")]
@@ -49,6 +51,7 @@ impl EncryptionError {
             | EncryptionError::WrongKey { .. }
             | EncryptionError::NoKeyFile
             | EncryptionError::OtherKeyFile
+            | EncryptionError::KeyFileBesidePlainData
             | EncryptionError::KeyFile(_) => codes::MASTER_KEY_WRONG,
             EncryptionError::HasPlainData | EncryptionError::NotFinalized { .. } => codes::ENCRYPTION_REFUSED,
         }
@@ -69,6 +72,9 @@ impl EncryptionError {
             }
             EncryptionError::NoKeyFile | EncryptionError::OtherKeyFile | EncryptionError::KeyFile(_) => {
                 "copy encryption.state from a snapshot of this node, or replace the node"
+            }
+            EncryptionError::KeyFileBesidePlainData => {
+                "two directories are mixed; copy the unencrypted one into an empty directory, and start without a key"
             }
             EncryptionError::HasPlainData => {
                 "let the node leave and join again; until then it runs unencrypted with --set encryption.allow_plain=true"
@@ -115,6 +121,9 @@ pub fn key_file(plain: &dyn Disk) -> Result<Option<KeyFile>, EncryptionError> {
 /// The disk of files that belong to this key file, for a tool that writes nothing.
 pub fn decrypted(plain: Arc<dyn Disk>, file: &KeyFile, keys: &MasterKeys) -> Result<Arc<dyn Disk>, EncryptionError> {
     let disk = EncryptedDisk::new(plain.clone(), keys.unwrap(file)?, file.master);
+    if matches!(kula_storage::read_identity(&*plain, None), Ok(Some(_))) {
+        return Err(EncryptionError::KeyFileBesidePlainData);
+    }
     if kula_storage::has_encrypted_identity(&*plain) == Ok(true) && !decrypts_a_state_file(&disk) {
         return Err(EncryptionError::OtherKeyFile);
     }

@@ -13,7 +13,7 @@ use std::{
 /// Bytes that are read of a file or an output. A key has at most 64 and a line end.
 const KEY_TEXT_BYTES_MAX: u64 = 4_096;
 /// Longest wait for a command, which may ask a key service.
-const COMMAND_TIMEOUT: Duration = Duration::from_secs(if cfg!(test) { 2 } else { 60 });
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The place of a master key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,7 +37,7 @@ impl<'a> KeySource<'a> {
     pub(super) fn load(self) -> Result<MasterKey, EncryptionError> {
         let bytes = match self {
             KeySource::File(path) => read_file(path).map_err(|error| error.to_string()),
-            KeySource::Command(line) => run(line),
+            KeySource::Command(line) => run(line, COMMAND_TIMEOUT),
         };
         let key = bytes.and_then(|bytes| decode(&bytes).ok_or_else(|| not_a_key(&bytes)));
         key.map(MasterKey::new).map_err(|why| EncryptionError::Unreadable { place: self.to_string(), why })
@@ -69,7 +69,7 @@ fn read_bounded(input: impl Read) -> std::io::Result<Vec<u8>> {
 
 /// The output of a command that has succeeded. Its messages go to the node's standard error.
 #[allow(clippy::disallowed_methods, reason = "the command runs before any actor does")]
-fn run(line: &str) -> Result<Vec<u8>, String> {
+fn run(line: &str, timeout: Duration) -> Result<Vec<u8>, String> {
     let mut words = line.split_whitespace();
     let mut command = Command::new(words.next().unwrap_or_default());
     let mut child =
@@ -80,13 +80,13 @@ fn run(line: &str) -> Result<Vec<u8>, String> {
         // Nobody waits for the answer after a timeout.
         drop(tell.send(child.wait().and_then(|status| Ok((status, output?)))));
     });
-    match told.recv_timeout(COMMAND_TIMEOUT) {
+    match told.recv_timeout(timeout) {
         Ok(Ok((status, output))) if status.success() => Ok(output),
         Ok(Ok((status, _))) => Err(format!("it ended with {status}")),
         Ok(Err(error)) => Err(error.to_string()),
         Err(_) => {
             let _has_ended = rustix::process::kill_process(pid, rustix::process::Signal::KILL).is_err();
-            Err(format!("it did not end within {} s", COMMAND_TIMEOUT.as_secs()))
+            Err(format!("it did not end within {} s", timeout.as_secs()))
         }
     }
 }
@@ -132,7 +132,6 @@ mod tests {
         for (setting, words) in [
             ("command:echo secret", "its 7 bytes are no key"),
             ("command:false secret", "exit status: 1"),
-            ("command:sleep 30", "did not end"),
             ("command:/no/such/program", "No such file"),
             ("file:/dev/zero", "its 4096 bytes"),
             ("file:/", "directory"),
@@ -140,6 +139,7 @@ mod tests {
             let error = load(setting).unwrap_err();
             assert!(error.contains(words) && !error.contains("secret"), "{error}");
         }
+        assert!(run("sleep 600", Duration::ZERO).unwrap_err().contains("did not end"));
         assert_eq!(["/etc/key", "file:", "command: ", ""].map(KeySource::parse), [None; 4]);
     }
 }

@@ -22,8 +22,11 @@ fn a_wrong_or_missing_key_is_refused_and_nothing_is_written() {
     start(&plain, None, None).unwrap();
     let without_file = encrypted.copy_of("").unwrap();
     without_file.unlink(KEY_FILE).unwrap();
-    let with_other_file = encrypted.copy_of("").unwrap();
-    DirectoryKey::draw().unwrap().store(&with_other_file, "", &MasterKey::new([1; 32])).unwrap();
+    let [with_other_file, mixed] = [&encrypted, &plain].map(|disk| {
+        let copy = disk.copy_of("").unwrap();
+        DirectoryKey::draw().unwrap().store(&copy, "", &MasterKey::new([1; 32])).unwrap();
+        copy
+    });
     for (disk, current, previous, code) in [
         (&encrypted, None, None, "K0630"),
         (&encrypted, Some(2), None, "K0630"),
@@ -31,6 +34,9 @@ fn a_wrong_or_missing_key_is_refused_and_nothing_is_written() {
         (&without_file, Some(1), None, "K0630"),
         (&without_file, None, None, "K0630"),
         (&with_other_file, Some(1), None, "K0630"),
+        (&mixed, Some(1), None, "K0630"),
+        (&mixed, Some(2), Some(1), "K0630"),
+        (&mixed, None, None, "K0630"),
         (&plain, Some(1), None, "K0632"),
     ] {
         let before = disk.hash();
