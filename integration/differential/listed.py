@@ -173,6 +173,8 @@ ACCEPTED = [
     taken(HINT, INVALID, "varint|not supported between .smallint", r"(?is)each_varint .*\(smallint\)"),
     taken("a hinted timestamp plus a number", INVALID, "Invalid STRING constant .* of type bigint",
           r"(?i)\(timestamp\) '"),
+    taken("a cast of a text plus a marker", INVALID, "Unable to parse a date/time",
+          r"(?is)each_text .*cast\(\('\w+'[\s/*]*\+[\s/*]*\?\)"),
     taken("a sum of texts that are not all ASCII", INVALID, "Invalid ASCII character", r"(?s)each_text .*\+"),
     taken(HINT, INVALID, r"Cannot assign value \("),
     taken(HINT, INVALID, "Invalid .* constant", r"a_(blob|bigint|varint) = \([a-z]"),
