@@ -2,7 +2,7 @@
 
 use crate::limits;
 use kula_access::{Principal, Resource};
-use kula_schema::{Audit, BATCH_LOG_KEYSPACE, Schema};
+use kula_schema::{Audit, BATCH_LOG_KEYSPACE, BATCH_LOG_TABLE, Schema};
 use kula_types::Timestamp;
 use serde::{Serialize, Serializer};
 use std::net::IpAddr;
@@ -138,6 +138,8 @@ impl Line<'_> {
 fn as_names<S: Serializer>(tables: &[Resource<&str>], to: S) -> Result<S::Ok, S::Error> {
     let short = |name| start_of(name, limits::NAME_CHARS_MAX);
     to.collect_seq(tables.iter().map(|resource| match *resource {
+        // A search of the lines for one table must find those who read or write its changes in the batch log.
+        Resource::Table { keyspace: BATCH_LOG_KEYSPACE, table: BATCH_LOG_TABLE } => "*".into(),
         Resource::Table { keyspace, table } => [short(keyspace), ".", short(table)].concat(),
         Resource::Keyspace(keyspace) => [short(keyspace), ".*"].concat(),
         Resource::Everything | Resource::AllKeyspaces | Resource::AllRoles | Resource::Role(_) => "*".into(),

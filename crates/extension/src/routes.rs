@@ -42,11 +42,12 @@ pub enum RouteError {
 pub struct Routes {
     by_name: Arc<BTreeMap<&'static str, Subscriber<RouteRequest>>>,
     with_data: &'static [&'static str],
+    without_data: &'static [&'static str],
 }
 
 impl Routes {
     pub fn new(routes: impl IntoIterator<Item = (&'static str, Subscriber<RouteRequest>)>) -> Self {
-        Routes { by_name: Arc::new(routes.into_iter().collect()), with_data: &[] }
+        Routes { by_name: Arc::new(routes.into_iter().collect()), with_data: &[], without_data: &[] }
     }
 
     /// Names the routes whose answers show keys or values.
@@ -58,6 +59,17 @@ impl Routes {
     /// Whether only a client that may read all data may ask this route.
     pub fn shows_data(&self, name: &str) -> bool {
         self.with_data.contains(&name)
+    }
+
+    /// Names the routes that are known to show no key or value.
+    #[must_use]
+    pub fn without_data(self, without_data: &'static [&'static str]) -> Self {
+        Routes { without_data, ..self }
+    }
+
+    /// Whether the audit records this route. An added actor can read any table, so a route that nobody has classified counts.
+    pub fn is_audited(&self, name: &str) -> bool {
+        !self.without_data.contains(&name)
     }
 
     /// Asks the actor of this name. Ends when it answers or fails: bound the wait by the deadline.
@@ -76,5 +88,16 @@ impl Routes {
 
     pub fn names(&self) -> impl Iterator<Item = &'static str> {
         self.by_name.keys().copied()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_route_that_nobody_has_classified_is_audited() {
+        let routes = Routes::default().with_data(&["lost"]).without_data(&["expiry"]);
+        assert_eq!(["lost", "expiry", "greeter"].map(|name| routes.is_audited(name)), [true, false, true]);
     }
 }

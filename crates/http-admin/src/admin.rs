@@ -276,6 +276,8 @@ pub(crate) async fn added(front: &Front, actor: &str, request: Request<'_>) -> R
     }
     if front.routes.shows_data(actor) {
         request.need(Permission::Select, Resource::AllKeyspaces)?;
+    }
+    if front.routes.is_audited(actor) {
         request.record(front, Use::Read, &[Resource::AllKeyspaces])?;
     }
     let is_command = *method == Method::POST;

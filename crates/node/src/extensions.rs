@@ -16,6 +16,8 @@ const EXTENSIONS: &[Extension] = &[
 
 /// The added actors whose routes show keys or values. With roles they need SELECT on all keyspaces beside MONITOR.
 const WITH_DATA: &[&str] = &["lost"];
+/// The added actors whose routes show none. The audit records a request to any other as a read of all tables.
+const WITHOUT_DATA: &[&str] = &["autoscale", "audit", "expiry"];
 
 /// Creates the added actors and their supervisor. An added actor that panics restarts, after longer and longer pauses,
 /// and never ends the node.
@@ -28,7 +30,7 @@ pub(crate) fn connect(node: &Node, off: &[String]) -> (Routes, ChildSpec) {
         assert!(started.is_ok(), "the nursery takes as many actors as there are extensions");
         routes.extend(connected.route.map(|route| (extension.name, route)));
     }
-    (Routes::new(routes).with_data(WITH_DATA), nursery.into_spec())
+    (Routes::new(routes).with_data(WITH_DATA).without_data(WITHOUT_DATA), nursery.into_spec())
 }
 
 pub(crate) fn exists(name: &str) -> bool {

@@ -116,6 +116,7 @@ fn every_route_that_reaches_rows_leaves_one_line_without_its_key() {
         }
     }
     assert!(tried > 60, "{tried}");
+    assert_eq!((node.get("/v1/expiry").status, node.get("/v1/audit").status, next()), (200, 200, String::new()));
     assert_nowhere(&reader.folder, MARK);
 }
 
@@ -168,6 +169,7 @@ fn every_kind_of_statement_leaves_one_line_without_its_values() {
         ),
         ("SELECT * FROM kv.t WHERE v = 'canary'", "read kv.t"),
         ("SELECT * FROM kv.by_v", "read kv.t"),
+        ("SELECT * FROM system_distributed.batches", "read *"),
         ("SELECT count(*) FROM kv.end", ""),
         ("SELECT * FROM kv.open", ""),
         ("SELECT * FROM system.local", ""),
