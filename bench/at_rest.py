@@ -65,7 +65,8 @@ def main() -> None:
             ("put", f"put --keys {options.keys} --settle 20s"),
         ):
             plain, *others = microseconds(nodes, work, options.turns, options.seconds)
-            print(f"| {name} | {plain:.1f} µs | " + " | ".join(f"{it / plain:.2f} ×" for it in others) + " |", flush=True)
+            ratios = " | ".join(f"{it / plain:.2f} ×" for it in others)
+            print(f"| {name} | {plain:.1f} µs | {ratios} |", flush=True)
             worst = max(worst, max(others) / plain)
     sys.exit(0 if worst <= RATIO_MAX else f"a ratio is above {RATIO_MAX}")
 
