@@ -90,14 +90,3 @@ impl Routes {
         self.by_name.keys().copied()
     }
 }
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_route_that_nobody_has_classified_is_audited() {
-        let routes = Routes::default().with_data(&["lost"]).without_data(&["expiry"]);
-        assert_eq!(["lost", "expiry", "greeter"].map(|name| routes.is_audited(name)), [true, false, true]);
-    }
-}

@@ -429,3 +429,22 @@ fn an_added_actor_answers_at_its_name_and_survives_a_bad_request() {
     }
     assert_eq!(ask("GET", "/v1/echo?again=").0, 200);
 }
+
+#[test]
+fn the_route_of_an_added_actor_that_nobody_has_classified_is_audited() {
+    let node = Node::start();
+    let mut client = Client::to(node.address);
+    let table = br#"{"name":"cards","options":{"audit":"all"}}"#;
+    assert_eq!(client.ask("POST", "/v1/keyspaces/kv/tables", &[], table).status, 201);
+    assert_eq!(client.ask("GET", "/v1/echo?a=b", &[], b"").status, 200);
+    let has_line = || {
+        let files = node.disk.files().into_iter().filter(|(name, _)| name.starts_with("audit/"));
+        let lines = files.flat_map(|(name, _)| node.disk.peek(&name, 0, 1 << 20).unwrap()).collect();
+        String::from_utf8(lines).unwrap().contains(r#""access":"read","tables":["*"],"statement":"GET /v1/echo""#)
+    };
+    let written = (0..3_000).any(|_| {
+        std::thread::sleep(std::time::Duration::from_millis(20));
+        has_line()
+    });
+    assert!(written);
+}
