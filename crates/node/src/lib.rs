@@ -106,13 +106,11 @@ async fn until_stopped(
 ) -> Result<Ended, StartError> {
     let (config, log) = (&loaded.config, &logging.log);
     writable::check(&config.node.data)?;
-    let world = World::system(config)?;
-    let disk = world.disk.clone();
-    if !config.encryption.key.is_empty() && disk.master_key_id().is_none() {
-        slog::warn!(actor_log(log, "node"), "the data directory is not encrypted, which encryption.allow_plain permits"; "event" => "not_encrypted");
-    }
+    let world = World::without_keys(config)?;
     // A locked directory is reported at once, before a long log is replayed.
-    kula_storage::check_unlocked(&*world.disk)?;
+    if kula_storage::has_lock_file(&*world.disk)? {
+        kula_storage::check_unlocked(&*world.disk)?;
+    }
     Port::Peer.check(config, &*world.net).await?;
     let http = HttpConfig {
         address: SocketAddr::new(config.listen.address, config.listen.http),
@@ -128,6 +126,11 @@ async fn until_stopped(
     let memory = loaded.memory();
     let server = kula_http::open_within(&http, &memory, world.clock.clone(), actor_log(log, "http"))?;
     Port::Cql.check(config, &*world.net).await?;
+    let world = world.with_keys(config)?;
+    let disk = world.disk.clone();
+    if !config.encryption.key.is_empty() && disk.master_key_id().is_none() {
+        slog::warn!(actor_log(log, "node"), "the data directory is not encrypted, which encryption.allow_plain permits"; "event" => "not_encrypted");
+    }
     let options = StartOptions {
         cql_connections: connections.cql,
         replay: server.replay_progress(),
@@ -178,7 +181,9 @@ async fn until_stopped(
             "data" => config.node.data.display().to_string(), "cluster" => &ring.name, "ring" => ring.version,
             "master_key" => master_key.map(|id| id.to_string()), "cql_port" => cql_port, "took_ms" => millis(clock.mono().0));
     };
-    let membership = assembled.join.clone();
+    let (membership, peers) = (assembled.join.clone(), assembled.operator.parts().gossip.membership());
+    let check_encryption = || encryption::check_cluster(&*disk, &newest_ring.load(), &peers.load());
+    let too_early = std::cell::OnceCell::new();
     let (registry, operator, events) = (assembled.registry.clone(), assembled.operator.clone(), logging.events.clone());
     kula_operator::watch_process(&operator, vitals::process_use);
     let vitals = Vitals { registry, disk: disk.clone(), operator, events, manager: ServiceManager::of_environment() };
@@ -186,7 +191,7 @@ async fn until_stopped(
         (assembled.has_new_stripes.then(|| assembled.ring.clone()), std::cell::Cell::new(Ended::Stopped));
     let stop = async {
         tokio::select! {
-            () = is_encrypted_too_early(&*disk, &newest_ring) => {}
+            refusal = first_refusal(&newest_ring, check_encryption) => drop(too_early.set(refusal)),
             () = has_older_format(first_ring) => {
                 slog::info!(actor_log(log, "node"), "starts again, because the cluster's upgrade is not finalized"; "event" => "starts_again");
                 how.set(Ended::StartsAgain);
@@ -204,7 +209,7 @@ async fn until_stopped(
         tokio::join!(server.stop(), rpc.stop());
     };
     let ended = assembled.supervise(started, stop).await;
-    let ended = ended.and_then(|()| Ok(encryption::check_format(&*disk, &newest_ring.load())?));
+    let ended = ended.and_then(|()| too_early.into_inner().map_or(Ok(()), |refusal| Err(refusal.into())));
     let ended = match membership.load().removed {
         // Everything of this node's is with others, so this is how it should end.
         Some(Removed { has_left: false, version }) => ended.and(Err(StartError::Removed { version })),
@@ -230,13 +235,15 @@ async fn has_older_format(ring: Option<kula_ring::RingHandle>) {
     std::future::pending().await
 }
 
-/// Ends if the node is encrypted, and its first ring has a format from before encryption.
-async fn is_encrypted_too_early(disk: &dyn kula_disk::Disk, ring: &kula_ring::RingHandle) {
-    while disk.master_key_id().is_some() && ring.load().is_none() {
-        tokio::time::sleep(FIRST_RING_LOOK_EVERY).await;
-    }
-    if encryption::check_format(disk, &ring.load()).is_ok() {
-        std::future::pending().await
+/// Repeats a check until it fails, or has passed with the node's first ring.
+async fn first_refusal<E>(ring: &kula_ring::RingHandle, check: impl Fn() -> Result<(), E>) -> E {
+    loop {
+        let has_ring = !ring.load().is_none();
+        match check() {
+            Err(refusal) => return refusal,
+            Ok(()) if has_ring => std::future::pending().await,
+            Ok(()) => tokio::time::sleep(FIRST_RING_LOOK_EVERY).await,
+        }
     }
 }
 

@@ -25,12 +25,21 @@ pub struct World {
 impl World {
     /// The real machine. Creates the data directory if it is missing.
     pub fn system(config: &Config) -> Result<World, StartError> {
+        World::without_keys(config)?.with_keys(config)
+    }
+
+    /// The first half of `system`, which reads no file, so that a node can answer probes while a key service or its disk is slow.
+    pub(crate) fn without_keys(config: &Config) -> Result<World, StartError> {
         let clock = Arc::new(SystemClock::new());
-        let keys = MasterKeys::load(&config.encryption)?;
-        let plain = Arc::new(OsDisk::open_or_create(&config.node.data).map_err(StartError::Directory)?);
-        let disk = encryption::open(plain, &keys, config.encryption.allow_plain)?;
+        let disk = Arc::new(OsDisk::open_or_create(&config.node.data).map_err(StartError::Directory)?);
         let threads = Threads::own(config.node.threads);
         Ok(World { disk, net: Arc::new(OsNet), clock, entropy: Arc::new(SystemEntropy), threads })
+    }
+
+    /// The second half, which wraps the disk of an encrypted directory.
+    pub(crate) fn with_keys(self, config: &Config) -> Result<World, StartError> {
+        let keys = MasterKeys::load(&config.encryption)?;
+        Ok(World { disk: encryption::open(self.disk, &keys, config.encryption.allow_plain)?, ..self })
     }
 }
 

@@ -433,7 +433,8 @@ impl Operator {
 }
 
 /// Refuses a plan if a member, or a node that joins, could not read the ring that holds it. A plan that gives a
-/// member up ignores those that are down, because they may be lost too.
+/// member up ignores those that are down, because they may be lost too. An encrypted node is refused while the
+/// cluster can go back to a release without encryption.
 fn check_releases(ring: &Ring, change: &RingChange, membership: &Membership) -> Result<(), OperatorError> {
     let RingChange::Stage(staged) = change else { return Ok(()) };
     let (new, gives_up) = match staged {
@@ -442,6 +443,11 @@ fn check_releases(ring: &Ring, change: &RingChange, membership: &Membership) -> 
         StagedChange::Remove { .. } => (None, true),
         _ => (None, false),
     };
+    let is_encrypted = |node: &&RingNode| membership.fact(node.id, kula_gossip::FactKey::MASTER_KEY).is_some();
+    if let Some(RingNode { name, .. }) = new.filter(is_encrypted).filter(|_| !ring.forgets_history()) {
+        let why = format!("{name} is encrypted, and the cluster still has format {}", ring.format);
+        return Err(OperatorError::PlanConflict { why, next: "kula upgrade finalize, then plan again".into() });
+    }
     let is_old = |node: &&RingNode| {
         let view = membership.get(node.id).filter(|view| !ring.is_lost(node.id) && (!gives_up || view.state.is_up()));
         view.and_then(PeerView::format_newest).is_some_and(|format| format < ring.format)

@@ -215,7 +215,7 @@ fn every_kind_of_statement_leaves_one_line_without_its_values() {
     next();
     cql.query("SELECT * FROM kv.earlier WHERE k = 'a'").unwrap();
     assert_eq!(summary(&next()), "read kv.earlier", "the backup is older than the audit");
-    script(&cql, "DROP TABLE kv.back");
+    script(&cql, "DROP MATERIALIZED VIEW kv.back_by_v; DROP TABLE kv.back");
     next();
     succeeds(&mut kula(&node, "table restore kv.back"));
     assert_eq!(summary(&next()), "read_write kv.back", "only the snapshot knows the audit");
@@ -278,8 +278,8 @@ fn a_role_is_audited_with_its_members_and_only_a_superuser_ends_an_audit() {
     succeeds(&mut cluster.kula("role alter staff --audit none"));
     succeeds(&mut as_ann("put k v", None));
     let lines = next();
-    assert_eq!(summary(&lines), "write kv.default; audit");
-    assert_eq!([&lines[1]["role"], &lines[1]["statement"]], ["operator", "ALTER ROLE staff audit=none"]);
+    assert_eq!(summary(&lines), "read kv.default; write kv.default; audit", "a put reads its context first");
+    assert_eq!([&lines[2]["role"], &lines[2]["statement"]], ["operator", "ALTER ROLE staff audit=none"]);
     assert_nowhere(&reader.folder, MARK);
 }
 

@@ -198,18 +198,23 @@ fn a_cluster_becomes_encrypted_node_by_node_and_no_request_fails() {
 }
 
 #[test]
-fn an_encrypted_node_does_not_stay_in_a_cluster_that_can_still_go_back() {
+fn an_encrypted_node_does_not_join_a_cluster_that_can_still_go_back() {
     let Some(earlier) = released("31a6729f", Level::Ci) else { return };
     let sandboxes = Sandboxes::new("encryption_too_early", 2);
     let (old, new) = (sandboxes.of(1), sandboxes.of(2));
     let member = Node::from_command(old, old.command_of(&earlier, &[]));
     assert_eq!(member.put("/kv/kv/default/k", "v").status, 204);
     let arguments = arguments(2, &[old], &["--set", &format!("encryption.key={}", master_key(new, 1))]);
-    let mut newcomer = Node::spawn(new, new.command(&Vec::from_iter(arguments.iter().map(String::as_str))));
+    let spawn = || Node::spawn(new, new.command(&Vec::from_iter(arguments.iter().map(String::as_str))));
+    assert!(!spawn().wait().success() && new.log().contains("K0632"), "{}", new.log());
+
+    assert!(member.stop().success());
+    let (member, _newcomer) = (Node::start(old, &[]), spawn());
     wait_for("the node to wait", HANG, || waits(&member, &name(2)));
+    fails_with(&mut kula(&member, "plan join n2"), &["n2 is encrypted", "upgrade finalize"]);
+    succeeds(&mut kula(&member, "upgrade finalize"));
     commit(&member, &[json!({ "change": "join", "node": name(2) })]);
-    assert!(!newcomer.wait().success() && new.log().contains("K0632"), "{}", new.log());
-    succeeds(&mut kula(&member, "plan abort --yes"));
     wait_moved(&member);
     assert_eq!(member.get("/kv/kv/default/k").text(), "v");
+    assert!(member.get("/v1/status").json()["master_keys"]["n2"].is_string());
 }

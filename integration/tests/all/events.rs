@@ -75,7 +75,7 @@ fn a_node_serves_after_each_of_its_actors_was_restarted_or_refused_by_name() {
         let path = actor["path"].as_str().unwrap();
         let done = node.kula(&["actors", path, "--restart", "--timeout", "20s"]);
         let said = String::from_utf8_lossy(&done.stderr);
-        let owns_data = ["ring", "catalog", "handoff", "access"].contains(&path)
+        let owns_data = ["ring", "catalog", "handoff", "access", "access-log"].contains(&path)
             || path.starts_with("storage/")
             || path.starts_with("paxos/acceptor/")
             || (path.starts_with("replica/") && !path.starts_with("replica/inbound"));

@@ -32,8 +32,8 @@ impl Opener {
             return Ok(Opener(None));
         }
         let above = std::iter::successors(Some(folder.to_path_buf()), |folder| Some(folder.join(".."))).take(LEVELS);
-        let mut files = above.filter_map(|folder| encryption::key_file(&OsDisk::open(&folder).ok()?).transpose());
-        let file = files.next().unwrap_or(Err(EncryptionError::NoKeyFile))?;
+        let mut files = above.filter_map(|folder| KeyFile::read(&OsDisk::open(&folder).ok()?, "").transpose());
+        let file = files.next().ok_or(EncryptionError::NoKeyFile)?.map_err(EncryptionError::from)?;
         let section = EncryptionSection { key: key.unwrap_or_default().into(), ..EncryptionSection::default() };
         section.check()?;
         Ok(Opener(Some((file, MasterKeys::load(&section)?))))

@@ -18,6 +18,9 @@ use kula_disk::{
 use kula_operator::codes::{self, Code};
 use std::sync::Arc;
 
+/// The first cluster format with encrypted directories.
+const FIRST_FORMAT: u8 = 6;
+
 /// The reasons why a directory is not opened. No data has changed.
 #[derive(Debug, thiserror::Error)]
 pub enum EncryptionError {
@@ -80,7 +83,7 @@ impl EncryptionError {
                 "let the node leave and join again; until then it runs unencrypted with --set encryption.allow_plain=true"
             }
             EncryptionError::NotFinalized { .. } => {
-                "kula upgrade finalize, and then start this node with a new directory"
+                "upgrade all members and run kula upgrade finalize; then start this node with a new directory"
             }
         }
     }
@@ -110,7 +113,7 @@ impl MasterKeys {
 }
 
 /// The key file of a data directory or a snapshot; None if that is new or not encrypted.
-pub fn key_file(plain: &dyn Disk) -> Result<Option<KeyFile>, EncryptionError> {
+fn key_file(plain: &dyn Disk) -> Result<Option<KeyFile>, EncryptionError> {
     match KeyFile::read(plain, "")? {
         // An identity that cannot be read is reported by the code that needs it.
         None if kula_storage::has_encrypted_identity(plain) == Ok(true) => Err(EncryptionError::NoKeyFile),
@@ -197,8 +200,23 @@ fn rewrap_snapshots(plain: &dyn Disk, previous: &MasterKey, master: &MasterKey) 
 
 /// Refuses a ring of a format whose nodes must be able to go back to a release without encryption.
 pub(crate) fn check_format(disk: &dyn Disk, ring: &kula_placement::Ring) -> Result<(), EncryptionError> {
-    if disk.master_key_id().is_none() || ring.is_none() || ring.forgets_history() {
+    if disk.master_key_id().is_none() || ring.is_none() || ring.format >= FIRST_FORMAT {
         return Ok(());
     }
     Err(EncryptionError::NotFinalized { format: ring.format })
+}
+
+/// As `check_format`. A node without a ring also refuses members of a release without encryption, because those would let it
+/// join, and its end would then hold up their transfer.
+pub(crate) fn check_cluster(
+    disk: &dyn Disk,
+    ring: &kula_placement::Ring,
+    peers: &kula_gossip::Membership,
+) -> Result<(), EncryptionError> {
+    let members = peers.up().filter(|(_, peer)| peer.ring_version() > 0);
+    let older = members.filter_map(|(_, peer)| peer.format_newest()).find(|format| *format < FIRST_FORMAT);
+    match older.filter(|_| disk.master_key_id().is_some() && ring.is_none()) {
+        Some(format) => Err(EncryptionError::NotFinalized { format }),
+        None => check_format(disk, ring),
+    }
 }
