@@ -126,6 +126,9 @@ async fn until_stopped(
     let memory = loaded.memory();
     let server = kula_http::open_within(&http, &memory, world.clock.clone(), actor_log(log, "http"))?;
     Port::Cql.check(config, &*world.net).await?;
+    if let Some(source @ encryption::KeySource::Command(_)) = encryption::KeySource::parse(&config.encryption.key) {
+        slog::info!(actor_log(log, "node"), "waits for the master key of {source}"; "event" => "key_awaited");
+    }
     let world = world.with_keys(config)?;
     let disk = world.disk.clone();
     if !config.encryption.key.is_empty() && disk.master_key_id().is_none() {

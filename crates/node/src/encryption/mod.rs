@@ -62,7 +62,9 @@ impl EncryptionError {
 
     pub(crate) fn next(&self) -> &'static str {
         match self {
-            EncryptionError::Unreadable { .. } => "check the file or the command; openssl rand -hex 32 makes a new key",
+            EncryptionError::Unreadable { .. } => {
+                "check the file or the command; only a new directory can take a new key (openssl rand -hex 32)"
+            }
             EncryptionError::NoKey { .. } => {
                 "name the key with KULA_ENCRYPTION_KEY=file:PATH, the setting encryption.key, or kula sstable --encryption-key"
             }
