@@ -46,7 +46,7 @@ class Settings(unittest.TestCase):
 
     def test_master_keys_reach_the_nodes_alone_as_files(self):
         sets = ("encryption.secret=new", "encryption.previousSecret=old", "encryption.allowPlain=true")
-        added, objects = self.accepted(*sets), render(*sets, *ALL_PODS)
+        added, objects = self.accepted(*sets), render(*sets, ALL_PODS)
         self.assertEqual(added.pop("KULA_ENCRYPTION_ALLOW_PLAIN"), "true")
         volumes = objects["StatefulSet/db"]["spec"]["template"]["spec"]["volumes"]
         secrets = {volume["name"]: volume["secret"]["secretName"] for volume in volumes if "secret" in volume}
