@@ -7,9 +7,7 @@ use crate::{
     limits,
 };
 use actix::prelude::{Actor, AsyncContext, Handler, Message};
-use kula_actor::{
-    ActorThread, ChildSpec, Counter, KulaContext, MailboxConfig, OnPanic, Registry, Snapshot, child, supervised,
-};
+use kula_actor::{ActorThread, ChildSpec, Counter, KulaContext, MailboxConfig, OnPanic, Registry, child, supervised};
 use kula_catalog::SchemaHandle;
 use kula_clock::Clock;
 use kula_disk::DiskError;
@@ -68,8 +66,7 @@ pub fn spawn(parts: Spawn, thread: ActorThread, registry: &Registry) -> (AccessL
         log: own.log.clone(),
     });
     let Spawn { node, schema, clock, .. } = parts;
-    let highest = Snapshot::new(Arc::default());
-    (AccessLog(Arc::new(Parts { node, schema, highest, clock, queue, writer, refused })), spec)
+    (AccessLog(Arc::new(Parts { node, schema, clock, queue, writer, refused })), spec)
 }
 
 impl Writer {

@@ -7,11 +7,11 @@ use crate::{
     request::{self, Line},
 };
 use kula_access::{AccessError, Change, Principal, Resource, Rights, need_superuser};
-use kula_actor::{ActorRef, Counter, Snapshot};
+use kula_actor::{ActorRef, Counter};
 use kula_catalog::SchemaHandle;
 use kula_clock::Clock;
-use kula_schema::{Audit, Schema};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use kula_schema::Audit;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 /// Cheap to clone, usable from any thread.
 #[derive(Clone)]
@@ -20,18 +20,10 @@ pub struct AccessLog(pub(crate) Arc<Parts>);
 pub(crate) struct Parts {
     pub node: Arc<str>,
     pub schema: SchemaHandle,
-    pub highest: Snapshot<Highest>,
     pub clock: Arc<dyn Clock>,
     pub queue: SharedQueue,
     pub writer: ActorRef<Writer>,
     pub refused: Counter,
-}
-
-/// The highest level of any table in one schema. It spares all lookups to a cluster that audits no table.
-#[derive(Default)]
-pub(crate) struct Highest {
-    of: Weak<Schema>,
-    level: Audit,
 }
 
 #[derive(Clone, Default)]
@@ -46,7 +38,7 @@ impl SharedQueue {
 impl AccessLog {
     /// Whether any read or write of this role can be recorded. If not, a front end need not name the request's tables.
     pub fn is_on_for(&self, role: Option<&Principal>) -> bool {
-        self.highest(&self.0.schema.peek()) != Audit::None || role.is_some_and(|role| role.audit() != Audit::None)
+        self.0.schema.peek().highest_audit() != Audit::None || role.is_some_and(|role| role.audit() != Audit::None)
     }
 
     /// Whether the role or one of the tables asks that such a request be recorded.
@@ -122,17 +114,6 @@ impl AccessLog {
 
     fn level(&self, tables: &[Resource<&str>]) -> Audit {
         let schema = self.0.schema.peek();
-        let highest = self.highest(&schema);
-        tables.iter().map(|resource| request::level_of(&schema, highest, *resource)).max().unwrap_or_default()
-    }
-
-    fn highest(&self, schema: &Arc<Schema>) -> Audit {
-        let known = self.0.highest.peek();
-        if known.of.as_ptr() == Arc::as_ptr(schema) {
-            return known.level;
-        }
-        let level = request::highest_level(schema);
-        self.0.highest.store(Arc::new(Highest { of: Arc::downgrade(schema), level }));
-        level
+        tables.iter().map(|resource| request::level_of(&schema, *resource)).max().unwrap_or_default()
     }
 }

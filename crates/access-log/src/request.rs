@@ -70,17 +70,21 @@ impl Use {
     }
 }
 
-/// The highest level of all tables.
-pub(crate) fn highest_level(schema: &Schema) -> Audit {
-    schema.tables().map(|table| table.options.audit()).max().unwrap_or_default()
+/// The tables whose data a resource holds. The batch log, and so its keyspace, holds the changes of any table.
+fn reach(resource: Resource<&str>) -> Resource<&str> {
+    match resource {
+        Resource::Table { keyspace: BATCH_LOG_KEYSPACE, table: BATCH_LOG_TABLE }
+        | Resource::Keyspace(BATCH_LOG_KEYSPACE) => Resource::AllKeyspaces,
+        other => other,
+    }
 }
 
-/// The highest level of the tables that a resource names. `highest` is that of all tables.
-pub(crate) fn level_of(schema: &Schema, highest: Audit, resource: Resource<&str>) -> Audit {
-    match resource {
+/// The highest level of the tables that a resource reaches.
+pub(crate) fn level_of(schema: &Schema, resource: Resource<&str>) -> Audit {
+    let highest = schema.highest_audit();
+    match reach(resource) {
         _ if highest == Audit::None => Audit::None,
-        // The log of batches holds the changes of any table.
-        Resource::Table { keyspace: BATCH_LOG_KEYSPACE, .. } | Resource::Everything | Resource::AllKeyspaces => highest,
+        Resource::Everything | Resource::AllKeyspaces => highest,
         Resource::Table { keyspace, table } => {
             schema.resolve(keyspace, table).map_or(Audit::None, |it| it.options.audit())
         }
@@ -137,9 +141,7 @@ impl Line<'_> {
 
 fn as_names<S: Serializer>(tables: &[Resource<&str>], to: S) -> Result<S::Ok, S::Error> {
     let short = |name| start_of(name, limits::NAME_CHARS_MAX);
-    to.collect_seq(tables.iter().map(|resource| match *resource {
-        // A search of the lines for one table must find those who read or write its changes in the batch log.
-        Resource::Table { keyspace: BATCH_LOG_KEYSPACE, table: BATCH_LOG_TABLE } => "*".into(),
+    to.collect_seq(tables.iter().map(|resource| match reach(*resource) {
         Resource::Table { keyspace, table } => [short(keyspace), ".", short(table)].concat(),
         Resource::Keyspace(keyspace) => [short(keyspace), ".*"].concat(),
         Resource::Everything | Resource::AllKeyspaces | Resource::AllRoles | Resource::Role(_) => "*".into(),

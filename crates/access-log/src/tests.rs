@@ -50,6 +50,18 @@ proptest! {
 }
 
 #[test]
+fn the_batch_log_and_its_keyspace_stand_for_all_tables() {
+    let client = Client { protocol: Protocol::Cql, address: Ipv4Addr::LOCALHOST.into(), role: None };
+    let table = |table| Resource::Table { keyspace: "system_distributed", table };
+    let tables = &[table("batches"), Resource::Keyspace("system_distributed"), table("other")];
+    let line = Line { time: Timestamp::MIN, node: "n1", client, access: Use::Read, tables, statement: "" }.encode();
+    assert_eq!(
+        serde_json::from_slice::<Value>(&line).unwrap()["tables"],
+        json!(["*", "*", "system_distributed.other"])
+    );
+}
+
+#[test]
 fn a_full_or_failing_queue_refuses_requests_and_takes_a_change_of_the_audit() {
     let (mut queue, line, change) = (Queue::default(), [b' '; 1_000], Priority::Change);
     queue.failure = Some("no space".into());

@@ -1,6 +1,6 @@
 //! The option `audit` of a table or a role (`docs/audit.md`).
 
-use crate::OptionError;
+use crate::{OptionError, Schema};
 use std::{fmt, str::FromStr};
 
 /// The requests that are recorded. Each level includes those before it.
@@ -27,6 +27,14 @@ impl Audit {
 
     pub(crate) fn of_literal(literal: &str) -> Result<Audit, OptionError> {
         literal.strip_prefix('\'').and_then(|rest| rest.strip_suffix('\'')).unwrap_or_default().parse()
+    }
+}
+
+impl Schema {
+    /// The highest level of all tables. It spares all lookups to a cluster that audits no table.
+    pub fn highest_audit(&self) -> Audit {
+        let highest = || self.tables().map(|table| table.options.audit()).max().unwrap_or_default();
+        *self.derived.highest_audit.get_or_init(highest)
     }
 }
 

@@ -2,7 +2,7 @@
 //! so its cost does not depend on the number of tombstones.
 
 use crate::{
-    Keyspace, KeyspaceId, Table,
+    Audit, Keyspace, KeyspaceId, Table,
     canonical::Canonical,
     fact_map::{FactId, FactMap},
     facts::{Fact, Facts},
@@ -16,7 +16,7 @@ use kula_values::UserType;
 use std::{
     collections::{BTreeMap, BTreeSet},
     ops::Bound,
-    sync::Arc,
+    sync::{Arc, OnceLock},
 };
 
 #[derive(Clone, Default)]
@@ -34,6 +34,8 @@ pub(crate) struct Derived {
     pub bytes: usize,
     /// `Table::tombstones` of the tables that have any.
     pub table_tombstones: FactMap<FactId, usize>,
+    /// The result of `Schema::highest_audit`, which every request asks for.
+    pub highest_audit: OnceLock<Audit>,
 }
 
 /// A keyspace, with its tables and user types by the names under which they are shown.
@@ -48,6 +50,7 @@ pub(crate) struct Tables {
 impl Derived {
     /// Follows a change of the facts, in which the ids `changed` differ.
     pub fn update(&mut self, before: &Facts, after: &Facts, changed: &BTreeSet<FactId>) {
+        self.highest_audit.take();
         for id in changed {
             let (old, new) = (before.get(*id), after.get(*id));
             if new.is_some_and(Fact::is_alive) {
