@@ -37,8 +37,9 @@ use config::{Layers as ConfigLayers, Loaded, load};
 use descriptors::Connections;
 use kula_clock::Clock;
 use kula_http::{HttpConfig, NodeHandles};
+use kula_placement::Ring;
 pub use kula_resources::freed::collect_with as collect_freed_with;
-use kula_ring::{JoinHandle, Removed};
+use kula_ring::{JoinHandle, Removed, RingHandle};
 use kula_types::span::millis;
 use signals::Stop;
 use std::{net::SocketAddr, time::Duration};
@@ -185,20 +186,21 @@ async fn until_stopped(
             "master_key" => master_key.map(|id| id.to_string()), "cql_port" => cql_port, "took_ms" => millis(clock.mono().0));
     };
     let (membership, peers) = (assembled.join.clone(), assembled.operator.parts().gossip.membership());
-    let check_encryption = || encryption::check_cluster(&*disk, &newest_ring.load(), &peers.load());
+    let check_encryption = |ring: &Ring| encryption::check_cluster(&*disk, ring, &peers.load());
     let too_early = std::cell::OnceCell::new();
     let (registry, operator, events) = (assembled.registry.clone(), assembled.operator.clone(), logging.events.clone());
     kula_operator::watch_process(&operator, vitals::process_use);
     let vitals = Vitals { registry, disk: disk.clone(), operator, events, manager: ServiceManager::of_environment() };
-    let (first_ring, how) =
-        (assembled.has_new_stripes.then(|| assembled.ring.clone()), std::cell::Cell::new(Ended::Stopped));
+    let (has_new_stripes, how) = (assembled.has_new_stripes, std::cell::Cell::new(Ended::Stopped));
     let stop = async {
         tokio::select! {
-            refusal = first_refusal(&newest_ring, check_encryption) => drop(too_early.set(refusal)),
-            () = has_older_format(first_ring) => {
-                slog::info!(actor_log(log, "node"), "starts again, because the cluster's upgrade is not finalized"; "event" => "starts_again");
-                how.set(Ended::StartsAgain);
-            }
+            unfit = unfit_cluster(&newest_ring, has_new_stripes, check_encryption) => match unfit {
+                Err(refusal) => drop(too_early.set(refusal)),
+                Ok(()) => {
+                    slog::info!(actor_log(log, "node"), "starts again, because the cluster's upgrade is not finalized"; "event" => "starts_again");
+                    how.set(Ended::StartsAgain);
+                }
+            },
             never = vitals.report() => match never {},
             never = vitals.operator.take_samples() => match never {},
             () = asked_to_stop.asked() => {}
@@ -227,27 +229,22 @@ async fn until_stopped(
     ended.map(|()| how.get())
 }
 
-/// Ends if the first ring has a format from before stripes.
-async fn has_older_format(ring: Option<kula_ring::RingHandle>) {
-    while let Some(ring) = ring.as_ref().map(|ring| ring.load()).filter(|ring| !ring.has_epochs()) {
+/// Ends only if the cluster that this node finds does not fit its directory: with the refusal of `check`, which is
+/// repeated up to the first ring, or without one if that ring has a format from before stripes.
+async fn unfit_cluster<E>(
+    ring: &RingHandle,
+    has_new_stripes: bool,
+    check: impl Fn(&Ring) -> Result<(), E>,
+) -> Result<(), E> {
+    let has_epochs = loop {
+        let ring = ring.load();
+        check(&ring)?;
         if !ring.is_none() {
-            return;
+            break ring.has_epochs();
         }
         tokio::time::sleep(FIRST_RING_LOOK_EVERY).await;
-    }
-    std::future::pending().await
-}
-
-/// Repeats a check until it fails, or has passed with the node's first ring.
-async fn first_refusal<E>(ring: &kula_ring::RingHandle, check: impl Fn() -> Result<(), E>) -> E {
-    loop {
-        let has_ring = !ring.load().is_none();
-        match check() {
-            Err(refusal) => return refusal,
-            Ok(()) if has_ring => std::future::pending().await,
-            Ok(()) => tokio::time::sleep(FIRST_RING_LOOK_EVERY).await,
-        }
-    }
+    };
+    if has_new_stripes && !has_epochs { Ok(()) } else { std::future::pending().await }
 }
 
 /// Ends once the members have removed this node from the ring.

@@ -3,7 +3,9 @@
 use crate::{Operator, OperatorError, error::of_ring, limits, progress::waits_in_words, view::health};
 use kula_actor::Reply;
 use kula_gossip::{Membership, PeerView};
-use kula_placement::{KeyspaceSettings, Replication, Ring, RingNode, StagedChange, TokenRange, TransferError};
+use kula_placement::{
+    KeyspaceSettings, Replication, Ring, RingNode, StagedChange, TokenRange, TransferError, form::allows_encryption,
+};
 use kula_ring::{Commit, RingChange, RingError};
 use kula_types::{Name, NodeId};
 use kula_wire::verbs::status::{AskPlainBytes, NodeView};
@@ -444,7 +446,7 @@ fn check_releases(ring: &Ring, change: &RingChange, membership: &Membership) -> 
         _ => (None, false),
     };
     let is_encrypted = |node: &&RingNode| membership.fact(node.id, kula_gossip::FactKey::MASTER_KEY).is_some();
-    if let Some(RingNode { name, .. }) = new.filter(is_encrypted).filter(|_| !ring.forgets_history()) {
+    if let Some(RingNode { name, .. }) = new.filter(is_encrypted).filter(|_| !allows_encryption(ring.format)) {
         let why = format!("{name} is encrypted, and the cluster still has format {}", ring.format);
         return Err(OperatorError::PlanConflict { why, next: "kula upgrade finalize, then plan again".into() });
     }

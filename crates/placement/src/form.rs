@@ -20,6 +20,11 @@ pub const FORMAT_NEWEST: u8 = 6;
 /// The format of a ring that names none.
 pub const FORMAT_IMPLIED: u8 = 2;
 
+/// Whether a cluster of this format may have encrypted nodes. An earlier one can go back to a release without encryption.
+pub fn allows_encryption(format: u8) -> bool {
+    format >= 6
+}
+
 /// A ring as it is stored. It has no `Debug`, because its secrets are in plain text.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

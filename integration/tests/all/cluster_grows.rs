@@ -195,7 +195,7 @@ pub fn post_until_it_fits(client: &Client, path: &str, body: impl Fn() -> Value)
     });
 }
 
-fn give_up(client: &Client, node: &str) {
+pub fn give_up(client: &Client, node: &str) {
     post_until_it_fits(client, "/v1/plan", || json!({ "change": "remove", "node": node }));
     post_until_it_fits(client, "/v1/plan/commit", || json!({ "version": plan(client)["version"] }));
 }

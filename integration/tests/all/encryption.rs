@@ -3,9 +3,9 @@
 use crate::{
     backup::{assert_nowhere, backup, files, store_in},
     cluster::{Cluster, Sandboxes, arguments, name, wait_for},
-    cluster_grows::{commit, wait_moved, waits},
+    cluster_grows::{commit, give_up, wait_moved, waits},
     columns::{cql, said},
-    harness::{DEADLINE, HANG, Node, Sandbox, program, refused, skip},
+    harness::{DEADLINE, HANG, Node, Sandbox, binary, program, refused, skip},
     level::Level,
     load::{Load, Outcome, assert_all_there},
     restore_table::{kula, script},
@@ -217,4 +217,26 @@ fn an_encrypted_node_does_not_join_a_cluster_that_can_still_go_back() {
     wait_moved(&member);
     assert_eq!(member.get("/kv/kv/default/k").text(), "v");
     assert!(member.get("/v1/status").json()["master_keys"]["n2"].is_string());
+}
+
+#[test]
+fn an_encrypted_node_ends_once_an_older_ring_has_it_and_the_cluster_can_take_it_out() {
+    let Some(earlier) = released("31a6729f", Level::Ci) else { return };
+    let sandboxes = Sandboxes::new("encryption_in_older_ring", 4);
+    let (seeds, new) = (Vec::from_iter(&sandboxes.members), sandboxes.of(4));
+    let setting = format!("encryption.key={}", master_key(new, 1));
+    let command = |number, binary: &Path, further: &[&str]| {
+        let arguments = arguments(number, &seeds, further);
+        sandboxes.of(number).command_of(binary, &Vec::from_iter(arguments.iter().map(String::as_str)))
+    };
+    let mut members = [1, 2, 3].map(|number| Node::spawn(sandboxes.of(number), command(number, &earlier, &[])));
+    let mut founder = Node::spawn(new, command(4, binary(), &["--set", &setting]));
+    assert!(!founder.wait().success() && new.log().contains("K0632"), "{}", new.log());
+    members.iter_mut().for_each(Node::wait_ready);
+    assert_eq!(members[0].put("/kv/kv/default/k", "v").status, 204);
+
+    let member = &members[0];
+    give_up(member, &name(4));
+    wait_moved(member);
+    assert_eq!(member.at_level("all").get("/kv/kv/default/k").text(), "v");
 }

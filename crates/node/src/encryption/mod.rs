@@ -16,10 +16,8 @@ use kula_disk::{
     encrypted::{DirectoryKey, EncryptedDisk, KEY_FILE, KeyFile, KeyId, MasterKey},
 };
 use kula_operator::codes::{self, Code};
+use kula_placement::form::allows_encryption;
 use std::sync::Arc;
-
-/// The first cluster format with encrypted directories.
-const FIRST_FORMAT: u8 = 6;
 
 /// The reasons why a directory is not opened. No data has changed.
 #[derive(Debug, thiserror::Error)]
@@ -202,7 +200,7 @@ fn rewrap_snapshots(plain: &dyn Disk, previous: &MasterKey, master: &MasterKey) 
 
 /// Refuses a ring of a format whose nodes must be able to go back to a release without encryption.
 pub(crate) fn check_format(disk: &dyn Disk, ring: &kula_placement::Ring) -> Result<(), EncryptionError> {
-    if disk.master_key_id().is_none() || ring.is_none() || ring.format >= FIRST_FORMAT {
+    if disk.master_key_id().is_none() || ring.is_none() || allows_encryption(ring.format) {
         return Ok(());
     }
     Err(EncryptionError::NotFinalized { format: ring.format })
@@ -216,7 +214,7 @@ pub(crate) fn check_cluster(
     peers: &kula_gossip::Membership,
 ) -> Result<(), EncryptionError> {
     let members = peers.up().filter(|(_, peer)| peer.ring_version() > 0);
-    let older = members.filter_map(|(_, peer)| peer.format_newest()).find(|format| *format < FIRST_FORMAT);
+    let older = members.filter_map(|(_, peer)| peer.format_newest()).find(|format| !allows_encryption(*format));
     match older.filter(|_| disk.master_key_id().is_some() && ring.is_none()) {
         Some(format) => Err(EncryptionError::NotFinalized { format }),
         None => check_format(disk, ring),
