@@ -106,7 +106,8 @@ impl Writer {
         }
         match (&before, &failure) {
             (None, Some(why)) => {
-                slog::error!(self.log, "audited requests are refused: {why}"; "event" => "audit_failed")
+                let folder = &self.files.place.shown;
+                slog::error!(self.log, "audited requests are refused, because {folder} takes no lines: {why}"; "event" => "audit_failed")
             }
             (Some(_), None) => slog::info!(self.log, "the audit files take lines again"; "event" => "audit_resumed"),
             (None, None) | (Some(_), Some(_)) => {}

@@ -13,23 +13,25 @@ pub struct Place {
     pub open: Arc<dyn Fn() -> Result<Arc<dyn Disk>, DiskError> + Send + Sync>,
     /// Whether the disk is that of the data directory. The files then lie in its folder `audit`, and otherwise in the root.
     pub is_with_data: bool,
+    /// The folder's path for the node's log, since the errors of a disk name files from its root only.
+    pub shown: Arc<str>,
 }
 
 impl Place {
     /// The folder `audit` on the disk of a data directory.
     pub fn with_data(disk: Arc<dyn Disk>) -> Place {
-        Place { open: Arc::new(move || Ok(disk.clone())), is_with_data: true }
+        Place { open: Arc::new(move || Ok(disk.clone())), is_with_data: true, shown: "audit".into() }
     }
 }
 
 impl std::fmt::Debug for Place {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Place").field("is_with_data", &self.is_with_data).finish()
+        f.debug_struct("Place").field("shown", &self.shown).finish_non_exhaustive()
     }
 }
 
 pub(crate) struct Files {
-    place: Place,
+    pub place: Place,
     node: Arc<str>,
     total_bytes: u64,
     /// The lowest number for the next file. A collector may have taken all earlier files away.

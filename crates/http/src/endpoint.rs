@@ -155,9 +155,11 @@ impl Endpoint {
 
     /// The refusal of a node that starts, with the progress of its replay once the size of that is known.
     fn replaying(&self) -> Problem {
-        let mut problem = Problem::from(Refusal::Replaying { seconds: self.clock.mono().since(self.opened).as_secs() });
         let ProgressReport { bytes_done, bytes_total, .. } = self.replay.report();
-        let Some(percent) = bytes_done.saturating_mul(100).checked_div(bytes_total) else { return problem };
+        let Some(percent) = bytes_done.saturating_mul(100).checked_div(bytes_total) else {
+            return Refusal::Starting.into();
+        };
+        let mut problem = Problem::from(Refusal::Replaying { seconds: self.clock.mono().since(self.opened).as_secs() });
         problem.detail += &format!(", and has replayed {percent}% of {} MiB", bytes_total.div_ceil(1 << 20));
         problem.fact("bytes_done", bytes_done).fact("bytes_total", bytes_total)
     }

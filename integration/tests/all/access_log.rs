@@ -290,6 +290,7 @@ fn requests_are_refused_while_the_files_fail_and_the_audit_can_still_be_turned_o
     fs::write(&folder, "").unwrap();
     succeeds(&mut kula(&node, "table create kv.t --option audit=all"));
     wait_for("the failure", HANG, || sandbox.log().contains("audit_failed"));
+    assert!(sandbox.log().contains(&format!("{} takes no lines", folder.display())), "{}", sandbox.log());
     assert_eq!(node.put("/kv/kv/t/k", "v").problem(), (503, "K0360".into()));
     assert!(cql(&node).query("SELECT * FROM kv.t").unwrap_err().to_string().contains("K0360"));
     assert_eq!(node.put("/kv/kv/default/k", "v").status, 204);

@@ -39,6 +39,7 @@ fn a_node_lives_from_the_first_moment_and_is_ready_when_its_log_is_read() {
     for path in ["/healthz/ready", "/v1/status", "/kv/kv/default/a"] {
         let starting = node.get(path);
         assert_eq!((starting.problem(), starting.header("retry-after")), ((503, "K0201".into()), "1"), "{path}");
+        assert!(!starting.text().contains("its log"), "no replay has begun: {}", starting.text());
     }
     assert_eq!(node.put("/kv/kv/default/a", "eggs").problem(), (503, "K0201".into()));
 

@@ -74,6 +74,8 @@ impl CqlFailure {
                         Some("the write may or may not have happened; a SELECT at CONSISTENCY SERIAL settles it")
                     }
                     ErrorKind::WriteTimeout { .. } | ErrorKind::WriteFailure { .. } => Some(UNKNOWN),
+                    // The node knows the cause, so its advice stands alone.
+                    _ if text.contains("; next: ") => None,
                     _ => (verdict == Verdict::Unavailable).then_some("kula status: which nodes are slow or down"),
                 };
                 CqlFailure { message: escaped(text), ..failure(code, verdict, next) }
@@ -194,6 +196,12 @@ mod tests {
             ("a.cql, line 10, column 105: later", Verdict::Usage)
         );
         assert_eq!(failure.excerpt, [format!("..{}..", "x".repeat(100)), format!("{}^", " ".repeat(52))]);
+    }
+
+    #[test]
+    fn a_message_with_the_advice_of_the_node_gets_no_second_one() {
+        let next = |message| failed("USE a", ErrorKind::Overloaded, message).next;
+        assert_eq!((next("no room; next: try again (K0360)"), next("busy").is_some()), (None, true));
     }
 
     #[test]
