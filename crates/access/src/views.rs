@@ -17,6 +17,9 @@ pub struct RoleView {
     /// The role's own level of the audit, unless that is `none`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub audit: Option<&'static str>,
+    /// The level that holds through a granted role, if it is higher than the role's own.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub inherited_audit: Option<&'static str>,
     /// The roles that were granted to this one directly.
     pub member_of: Vec<String>,
     /// The role's own permissions, then those of its roles.
@@ -83,6 +86,7 @@ impl Principal {
             has_password: self.password.is_some(),
             limits: limits.filter(|(_, max)| *max > 0).collect(),
             audit: Some(self.grants[0].audit).filter(|level| *level != Audit::None).map(Audit::as_str),
+            inherited_audit: Some(self.audit()).filter(|level| *level > self.grants[0].audit).map(Audit::as_str),
             member_of: self.grants[0].member_of.clone(),
             permissions,
         }

@@ -35,8 +35,6 @@ struct Cancel {
 }
 
 pub(crate) async fn change_settings(front: &Front, mut request: Request<'_>) -> Result<HttpResponse, Problem> {
-    // The first check keeps other roles' bodies out of memory. The second follows the body, which may take a minute.
-    need_superuser(&request)?;
     let ChangeSettings { set, unset, nodes } = admin::read_command(front, &mut request).await?;
     let text = |value: Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
     let set = set.into_iter().map(|(key, value)| (key, Some(text(value))));
@@ -47,7 +45,6 @@ pub(crate) async fn change_settings(front: &Front, mut request: Request<'_>) -> 
     }
     let nodes = nodes.unwrap_or_default();
     let described = describe(&request, words_of(&edits, &nodes));
-    need_superuser(&request)?;
     let spread = front.operator.change_settings(&edits, &nodes).await.map_err(problem_of)?;
     let mut response = with(answer::json(&spread), described);
     if !spread.unconfirmed.is_empty() || !spread.not_stored.is_empty() {
@@ -78,11 +75,6 @@ pub(crate) async fn disconnect(front: &Front, mut request: Request<'_>) -> Resul
     words.extend(role.as_deref().map(|role| format!(" --role {}", excerpt(role))));
     let described = describe(&request, words);
     Ok(with(answer::json(&front.operator.disconnect_clients(clients).await), described))
-}
-
-fn need_superuser(request: &Request<'_>) -> Result<(), kula_access::AccessError> {
-    let Some(caller) = request.caller else { return Ok(()) };
-    kula_access::need_superuser(&*caller.access.resume(&caller.principal)?, "change settings")
 }
 
 /// The command as the command line has it.

@@ -215,6 +215,7 @@ async fn authorize(
         Need::Permission(permission, resource) => {
             Ok(access.decide_unmasked(&caller.principal, permission, resource)?)
         }
+        Need::Superuser(action) => Ok(kula_access::need_superuser(&caller.principal, action)?),
         Need::Nothing | Need::Login | Need::InHandler(..) => Ok(()),
     }
 }

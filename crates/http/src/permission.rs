@@ -1,7 +1,10 @@
 //! The permission that each route needs (`docs/roles.md`). The match lists every route, so a new one does not compile
 //! until it has its line here.
 
-use crate::route::{Route, TableName};
+use crate::{
+    command::BACKUP_ACTION,
+    route::{Route, TableName},
+};
 use actix_web::http::Method;
 use kula_access::{Permission, Resource};
 
@@ -13,6 +16,8 @@ pub enum Need<'a> {
     /// Any role. Clients need the ring, the schema and the time to send their requests, as Cassandra's drivers do.
     Login,
     Permission(Permission, Resource<&'a str>),
+    /// A superuser, for the action that a refusal names. No permission helps, so no refusal advises a grant.
+    Superuser(&'static str),
     /// The body or the roles decide, so the handler checks. The usual permission is here for the text of a 401.
     InHandler(Permission, Resource<&'a str>),
 }
@@ -42,8 +47,16 @@ impl<'a> Need<'a> {
             Route::Table { table } => Need::Permission(change, table.resource()),
             Route::Roles => Need::Permission(if reads { Describe } else { Create }, Resource::AllRoles),
             Route::Role { role } => Need::InHandler(if reads { Describe } else { change }, Resource::Role(role)),
-            // Only a superuser may change settings, so no refusal should advise a grant.
-            Route::ClusterConfig if !reads => Need::Login,
+            Route::ClusterConfig if !reads => Need::Superuser("change settings"),
+            Route::CreateBackup
+            | Route::RestoreBackup
+            | Route::ResumeBackup
+            | Route::VerifyBackup
+            | Route::RestoreTable
+            | Route::BackupReport
+            | Route::ArchiveScope
+            | Route::FollowArchive
+            | Route::Restorable => Need::Superuser(BACKUP_ACTION),
             Route::Grant { .. } | Route::Revoke { .. } => Need::InHandler(Authorize, Resource::Everything),
             Route::Status
             | Route::ChangeLogs
@@ -61,15 +74,6 @@ impl<'a> Need<'a> {
             | Route::Upgrade
             | Route::FinalizeUpgrade
             | Route::RecoverRing
-            | Route::CreateBackup
-            | Route::RestoreBackup
-            | Route::ResumeBackup
-            | Route::VerifyBackup
-            | Route::RestoreTable
-            | Route::BackupReport
-            | Route::ArchiveScope
-            | Route::FollowArchive
-            | Route::Restorable
             | Route::Snapshots
             | Route::Snapshot { .. }
             | Route::Hints

@@ -41,8 +41,12 @@ impl<'a> Request<'a> {
         if let Some(caller) = self.caller {
             caller.charge(body.len());
         }
-        if let Need::Permission(permission, resource) = self.need {
-            self.need(permission, resource)?;
+        match (self.need, self.caller) {
+            (Need::Permission(permission, resource), _) => self.need(permission, resource)?,
+            (Need::Superuser(action), Some(caller)) => {
+                kula_access::need_superuser(&*caller.access.resume(&caller.principal)?, action)?
+            }
+            (Need::Nothing | Need::Login | Need::Superuser(_) | Need::InHandler(..), _) => {}
         }
         Ok((body, memory))
     }

@@ -248,6 +248,8 @@ fn a_role_is_audited_with_its_members_and_only_a_superuser_ends_an_audit() {
         succeeds(&mut cluster.kula(line));
     }
     assert_eq!(summary(&next()), "audit kv.end; audit");
+    assert!(succeeds(&mut cluster.kula("role show ann")).contains("inherited_audit=all"));
+    assert!(!succeeds(&mut cluster.kula("role show staff")).contains("inherited_audit"));
     succeeds(&mut as_ann("cql", Some("SELECT * FROM kv.default")));
     let lines = next();
     assert_eq!(summary(&lines), "login; login; read kv.default", "the shell has two connections");
@@ -270,6 +272,9 @@ fn a_role_is_audited_with_its_members_and_only_a_superuser_ends_an_audit() {
     ] {
         fails_with(&mut as_ann("cql", Some(statement)), &["superuser"]);
     }
+    let mut backs_up = as_ann(&format!("backup create --to {}", store_in(&cluster.0)), None);
+    fails_with(backs_up.env("KULA_BACKUP_PASSPHRASE", "that of a refused role"), &["superuser"]);
+    assert!(!cluster.0.directory.join("store").exists(), "a refused backup makes no store");
     assert!(next().iter().all(|line| line["access"] == "login"));
 
     succeeds(&mut cluster.local("cluster kill n1"));

@@ -121,7 +121,8 @@ fn role_table(roles: &[Value]) -> String {
     let row = |role: &Value| {
         let member_of: Vec<String> = list(&role["member_of"]).iter().map(text).collect();
         let limits = role["limits"].as_object().into_iter().flatten();
-        let audit = role["audit"].as_str().map(|level| format!("audit={level}"));
+        let level = |key| role[key].as_str().map(|level| format!("{key}={level}"));
+        let audit = ["audit", "inherited_audit"].into_iter().filter_map(level);
         let limits: Vec<String> = limits.map(|(name, max)| format!("{name}={max}")).chain(audit).collect();
         let lists = [member_of, limits].map(|words| if words.is_empty() { "-".into() } else { words.join(" ") });
         ["name", "login", "has_password", "superuser"].map(|key| text(&role[key])).into_iter().chain(lists).collect()

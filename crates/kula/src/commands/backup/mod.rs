@@ -38,6 +38,7 @@ pub fn run(command: &cli::Backup, global: &Global) -> Result<Verdict, Failure> {
         cli::Backup::Create { to, store, wait, new_cluster } => {
             let options = if *new_cluster { json!({ "new_cluster": true }) } else { json!({}) };
             let client = client(global)?;
+            check_role(&client)?;
             store::check_cluster(&client, to)?;
             let repository = store::open_or_create(to, store)?;
             let backup = create_with(&client, &repository, options, *wait)?;
@@ -100,6 +101,15 @@ fn client(global: &Global) -> Result<Client, Failure> {
     let client = Client::new(global)?;
     client.expect("GET", "/v1/time", &[], b"")?;
     Ok(Client::with_deadline(&client.at, START_DEADLINE, START_GRACE, client.credentials))
+}
+
+/// Refuses a role that may not back up, before a new store gets that role's passphrase for good. The archive's setting
+/// needs the same role. Its other failures are left to the backup, because an earlier release lacks the route.
+fn check_role(client: &Client) -> Result<(), Failure> {
+    match archive::Setting::of(client) {
+        Err(failure) if failure.code() == Some(codes::NOT_PERMITTED.code) => Err(failure),
+        Ok(_) | Err(_) => Ok(()),
+    }
 }
 
 /// Makes a backup, which may have gaps. Fails if a node's task does.

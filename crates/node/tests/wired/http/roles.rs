@@ -71,6 +71,7 @@ fn expected(method: &str, template: &str) -> (&'static str, &'static str) {
             ("AUTHORIZE on everything", r#"{"permission":"AUTHORIZE","on":"everything"}"#)
         }
         ("POST", "/v1/cluster/config") => ("superuser", ""),
+        _ if template.starts_with("/v1/backups/") => ("superuser", ""),
         ("GET" | "HEAD", _) => ("MONITOR on everything", ""),
         _ => ("OPERATE on everything", ""),
     }
@@ -112,6 +113,7 @@ fn try_operation(node: &Node, method: &str, path: &str, body: &str, need: &str) 
     assert_eq!(stranger.problem(), "401 K0150", "{method} {path}");
     assert!(stranger.header("WWW-Authenticate").unwrap().starts_with("Basic "));
     if need == "superuser" {
+        assert!(!ask(node, "ann", method, path, body).text().contains("kula grant"), "{path}");
         set(node, "grant", "ALL", "everything");
         let refused = ask(node, "ann", method, path, body);
         assert!(refused.status == 403 && refused.text().contains("superuser"), "{path}: {}", refused.text());
@@ -132,11 +134,7 @@ fn try_operation(node: &Node, method: &str, path: &str, body: &str, need: &str) 
     assert_eq!(said, [permission, on, &format!("kula grant {need} to ann")].map(Value::from), "{method} {path}");
     set(node, "revoke", "ALL", "everything");
     set(node, "grant", permission, on);
-    let mut served = ask(node, "ann", method, path, body);
-    if path.starts_with("/v1/backups/") {
-        assert!(served.status == 403 && served.text().contains("superuser"), "{path}: {}", served.text());
-        served = ask(node, "root", method, path, body);
-    }
+    let served = ask(node, "ann", method, path, body);
     assert!(!matches!(served.status, 401 | 403), "{method} {path}: {}", served.text());
     // A permission to drop has ended with its object.
     if permission != "DROP" {
