@@ -216,6 +216,7 @@ impl Operator {
             outcome.is_blocked |= for_votes.is_some();
             outcome.warnings.extend(for_votes);
         }
+        outcome.warnings.extend(unencrypted_newcomers(&next, joining, &self.parts().gossip.membership().load()));
         let schema = self.parts().schema.load();
         let has_feeds = schema.tables().any(|table| table.options.cdc_since().is_some() || schema.archives(table));
         if has_feeds && next.transfer.as_ref().is_some_and(|transfer| !transfer.leaving.is_empty()) {
@@ -445,8 +446,8 @@ fn check_releases(ring: &Ring, change: &RingChange, membership: &Membership) -> 
         StagedChange::Remove { .. } => (None, true),
         _ => (None, false),
     };
-    let is_encrypted = |node: &&RingNode| membership.fact(node.id, kula_gossip::FactKey::MASTER_KEY).is_some();
-    if let Some(RingNode { name, .. }) = new.filter(is_encrypted).filter(|_| !allows_encryption(ring.format)) {
+    let is_too_early = |node: &&RingNode| is_encrypted(membership, node.id) && !allows_encryption(ring.format);
+    if let Some(RingNode { name, .. }) = new.filter(is_too_early) {
         let why = format!("{name} is encrypted, and the cluster still has format {}", ring.format);
         return Err(OperatorError::PlanConflict { why, next: "kula upgrade finalize, then plan again".into() });
     }
@@ -470,6 +471,19 @@ fn given_up(ring: &Ring) -> Vec<String> {
         _ => None,
     };
     ring.staged.iter().filter_map(name).collect()
+}
+
+fn is_encrypted(membership: &Membership, node: NodeId) -> bool {
+    membership.fact(node, kula_gossip::FactKey::MASTER_KEY).is_some()
+}
+
+/// A warning for each node that would store the data of encrypted members in plain. A replacement at a member's own
+/// address gets none, because it has no link before the commit.
+fn unencrypted_newcomers(next: &Ring, joining: &[NodeId], membership: &Membership) -> Vec<String> {
+    let has_encrypted = next.nodes.iter().any(|node| is_encrypted(membership, node.id));
+    let is_plain = |node: &&NodeId| has_encrypted && is_up_in(membership, **node) && !is_encrypted(membership, **node);
+    let warning = |node: &NodeId| format!("{} is not encrypted, unlike other nodes", next.name_of(*node));
+    joining.iter().filter(is_plain).map(warning).collect()
 }
 
 /// The bytes that each node must still store, of those to which the plan adds any. A disk that is too small for the

@@ -1,7 +1,7 @@
 //! Encrypted data directories on real nodes: what a thief finds, wrong keys, a change of the key, and a cluster that converts.
 
 use crate::{
-    backup::{assert_nowhere, backup, files, store_in},
+    backup::{assert_nowhere, backup, files, json_of, store_in},
     cluster::{Cluster, Sandboxes, arguments, name, wait_for},
     cluster_grows::{commit, give_up, wait_moved, waits},
     columns::{cql, said},
@@ -174,7 +174,10 @@ fn a_cluster_becomes_encrypted_node_by_node_and_no_request_fails() {
             Load { coordinators: &live, tables: &["kv/default", "t/lww"], tag: &name(number), deadline: DEADLINE };
         let mut outcome = Outcome::default();
         load.step(&mut outcome, 24, || {
-            commit(&live[0], &[json!({ "change": "leave", "node": name(number) })]);
+            // The commands go to the node that leaves, which ends while the second one waits.
+            let planned = json_of(&mut kula(cluster.node(number), &format!("plan leave {}", name(number))));
+            let wait = format!("plan commit --version {} --wait --yes", planned["version"]);
+            assert!(succeeds(&mut kula(cluster.node(number), &wait)).contains("done: ring"));
             wait_moved(&live[0]);
             wait_for("the node to end", HANG, || sandboxes.of(number).log().contains(r#""event":"stopped""#));
             cluster.kill(number);
@@ -195,6 +198,22 @@ fn a_cluster_becomes_encrypted_node_by_node_and_no_request_fails() {
     }
     cluster.kill(2);
     assert_all_there(cluster.node(1), "/kv", "quorum", &acknowledged);
+}
+
+#[test]
+fn the_plan_warns_of_a_node_without_a_key_beside_encrypted_ones() {
+    let sandboxes = Sandboxes::new("encryption_plain_newcomer", 3);
+    let setting = format!("encryption.key={}", master_key(&sandboxes.home, 1));
+    let member = Node::start(sandboxes.of(1), &["--set", &setting]);
+    assert_eq!(member.put("/kv/kv/default/k", "v").status, 204);
+    let _newcomers = [(2, &["--set", &setting][..]), (3, &[])].map(|(number, further)| {
+        let (sandbox, arguments) = (sandboxes.of(number), arguments(number, &[sandboxes.of(1)], further));
+        let node = Node::spawn(sandbox, sandbox.command(&Vec::from_iter(arguments.iter().map(String::as_str))));
+        wait_for("the node to wait", HANG, || waits(&member, &name(number)));
+        node
+    });
+    assert!(!succeeds(&mut kula(&member, "plan join n2")).contains("not encrypted"));
+    assert!(succeeds(&mut kula(&member, "plan join n3")).contains("note: n3 is not encrypted"));
 }
 
 #[test]

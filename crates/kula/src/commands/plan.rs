@@ -1,5 +1,6 @@
 //! `kula plan`: nodes join, leave, are replaced or get other shares.
 
+use super::members::Members;
 use crate::{
     cli::{Global, Output, Plan},
     client::{Client, Failure},
@@ -14,7 +15,7 @@ use std::time::Duration;
 const LOOK_EVERY: Duration = Duration::from_millis(500);
 
 pub fn run(command: &Plan, global: &Global) -> Result<Verdict, Failure> {
-    let client = Client::new(global)?;
+    let mut client = Client::new(global)?;
     let change = match command {
         Plan::Show => {
             show(&plan(&client)?, global);
@@ -23,9 +24,10 @@ pub fn run(command: &Plan, global: &Global) -> Result<Verdict, Failure> {
         Plan::Commit { ring, accept_loss, wait } => {
             let commit = json!({ "version": ring, "accept_loss": accept_loss });
             let before = if *wait { placement(&client).ok() } else { None };
+            let members = wait.then(|| members_of(&client));
             let begun = client.post_json("/v1/plan/commit", &commit)?;
             let moves = !begun["transfer"].is_null();
-            let plan = if *wait { awaited(&client, begun)? } else { begun };
+            let plan = if let Some(members) = members { awaited(&mut client, members, begun)? } else { begun };
             // An abort can end a transfer between two polls, so only the result shows it.
             if moves && before.is_some_and(|before| placement(&client).is_ok_and(|after| after.is_as(&before))) {
                 if global.output == Output::Json {
@@ -42,7 +44,8 @@ pub fn run(command: &Plan, global: &Global) -> Result<Verdict, Failure> {
         }
         Plan::Recover { accept_loss } => {
             let begun = client.post_json("/v1/plan/recover", &json!({ "accept_loss": accept_loss }))?;
-            return Ok(report(&awaited(&client, begun)?, global));
+            let members = members_of(&client);
+            return Ok(report(&awaited(&mut client, members, begun)?, global));
         }
         Plan::Join { node } => json!({ "change": "join", "node": node }),
         Plan::Leave { node } => json!({ "change": "leave", "node": node }),
@@ -88,8 +91,15 @@ fn placement(client: &Client) -> Result<Placement, Failure> {
     Ok(Placement { members, keyspaces: facts("/v1/keyspaces", "keyspaces", &["name", "rf", "strategy"])? })
 }
 
-/// The plan after the end of its transfer, whose progress is printed meanwhile.
-fn awaited(client: &Client, mut plan: Value) -> Result<Value, Failure> {
+fn members_of(client: &Client) -> Members {
+    let mut members = Members::new(client.at.clone());
+    members.learn(client);
+    members
+}
+
+/// The plan after the end of its transfer, whose progress is printed meanwhile. The client turns to another member if its
+/// node stops, as one that has left does.
+fn awaited(client: &mut Client, mut members: Members, mut plan: Value) -> Result<Value, Failure> {
     let mut last = String::new();
     while !plan["transfer"].is_null() {
         let line = progress(&plan["transfer"]);
@@ -98,7 +108,18 @@ fn awaited(client: &Client, mut plan: Value) -> Result<Value, Failure> {
             last = line;
         }
         std::thread::sleep(LOOK_EVERY);
-        plan = self::plan(client)?;
+        let answer = match self::plan(client) {
+            Err(failure) if failure.verdict() == Verdict::Unavailable && members.has_others() => {
+                members.turn_to_next(client);
+                *client = client.at_url(members.current());
+                self::plan(client)?
+            }
+            answer => answer?,
+        };
+        // A member with an older ring knows no transfer yet, which must not count as its end.
+        if number(&answer["version"]) >= number(&plan["version"]) {
+            plan = answer;
+        }
     }
     Ok(plan)
 }
