@@ -477,8 +477,8 @@ fn is_encrypted(membership: &Membership, node: NodeId) -> bool {
     membership.fact(node, kula_gossip::FactKey::MASTER_KEY).is_some()
 }
 
-/// A warning for each node that would store the data of encrypted members in plain. A replacement at a member's own
-/// address gets none, because it has no link before the commit.
+/// A warning for each joining node without a key, if another node has one. A replacement at a member's address gets
+/// none, because gossip does not know it before the commit.
 fn unencrypted_newcomers(next: &Ring, joining: &[NodeId], membership: &Membership) -> Vec<String> {
     let has_encrypted = next.nodes.iter().any(|node| is_encrypted(membership, node.id));
     let is_plain = |node: &&NodeId| has_encrypted && is_up_in(membership, **node) && !is_encrypted(membership, **node);

@@ -6,8 +6,9 @@ use crate::{
     harness::{Client, HANG, Sandbox},
     level::sized,
     load::assert_all_there,
+    restore_table,
 };
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, io::Read, process::Stdio};
 
 fn kula(client: &Client, line: &str) -> Result<String, String> {
     let output = client.kula(&line.split(' ').collect::<Vec<_>>());
@@ -87,6 +88,29 @@ fn a_commit_that_waits_fails_if_its_transfer_is_aborted() {
         cluster.restart(3);
         assert!(commit.join().unwrap().unwrap_err().contains("aborted: "));
     });
+}
+
+#[test]
+fn a_commit_that_waits_outlives_the_node_that_it_was_sent_to() {
+    let sandboxes = Sandboxes::new("wait_elsewhere", 3);
+    let mut cluster = Cluster::start(&sandboxes);
+    let n1 = Client::clone(cluster.node(1));
+    kula(&n1, "keyspace alter kv --rf 2").unwrap();
+    // The transfer cannot end while a replica is down.
+    assert!(cluster.stop(3).success());
+    let line = format!("plan commit --wait --version {}", plan(&n1)["version"]);
+    let mut commit = restore_table::kula(&n1, &line).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    // The first line of progress shows that the command knows the members.
+    commit.stderr.as_mut().unwrap().read_exact(&mut [0]).unwrap();
+    let has_transfer = |node: &Client| !plan(node)["transfer"].is_null();
+    wait_for("n2 to know the transfer", HANG, || has_transfer(cluster.node(2)));
+    cluster.kill(1);
+    cluster.restart(3);
+    cluster.wait_down(1);
+    cluster.restart(1);
+    let output = commit.wait_with_output().unwrap();
+    assert!(output.status.success() && output.stdout.starts_with(b"done: ring"), "{output:?}");
+    wait_moved(cluster.node(2));
 }
 
 #[test]

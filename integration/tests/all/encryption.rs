@@ -212,8 +212,8 @@ fn the_plan_warns_of_a_node_without_a_key_beside_encrypted_ones() {
         wait_for("the node to wait", HANG, || waits(&member, &name(number)));
         node
     });
-    assert!(!succeeds(&mut kula(&member, "plan join n2")).contains("not encrypted"));
     assert!(succeeds(&mut kula(&member, "plan join n3")).contains("note: n3 is not encrypted"));
+    assert!(!succeeds(&mut kula(&member, "plan join n2")).contains("n2 is not encrypted"));
 }
 
 #[test]

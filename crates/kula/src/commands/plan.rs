@@ -13,6 +13,8 @@ use std::time::Duration;
 
 /// Interval at which the progress of a transfer is polled.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
+/// Polls in a row that may fail, each at another member. Several nodes of one plan stop at the same moment.
+const FAILED_POLLS_MAX: usize = 8;
 
 pub fn run(command: &Plan, global: &Global) -> Result<Verdict, Failure> {
     let mut client = Client::new(global)?;
@@ -24,10 +26,9 @@ pub fn run(command: &Plan, global: &Global) -> Result<Verdict, Failure> {
         Plan::Commit { ring, accept_loss, wait } => {
             let commit = json!({ "version": ring, "accept_loss": accept_loss });
             let before = if *wait { placement(&client).ok() } else { None };
-            let members = wait.then(|| members_of(&client));
             let begun = client.post_json("/v1/plan/commit", &commit)?;
             let moves = !begun["transfer"].is_null();
-            let plan = if let Some(members) = members { awaited(&mut client, members, begun)? } else { begun };
+            let plan = if *wait { awaited(&mut client, begun)? } else { begun };
             // An abort can end a transfer between two polls, so only the result shows it.
             if moves && before.is_some_and(|before| placement(&client).is_ok_and(|after| after.is_as(&before))) {
                 if global.output == Output::Json {
@@ -44,8 +45,7 @@ pub fn run(command: &Plan, global: &Global) -> Result<Verdict, Failure> {
         }
         Plan::Recover { accept_loss } => {
             let begun = client.post_json("/v1/plan/recover", &json!({ "accept_loss": accept_loss }))?;
-            let members = members_of(&client);
-            return Ok(report(&awaited(&mut client, members, begun)?, global));
+            return Ok(report(&awaited(&mut client, begun)?, global));
         }
         Plan::Join { node } => json!({ "change": "join", "node": node }),
         Plan::Leave { node } => json!({ "change": "leave", "node": node }),
@@ -91,35 +91,36 @@ fn placement(client: &Client) -> Result<Placement, Failure> {
     Ok(Placement { members, keyspaces: facts("/v1/keyspaces", "keyspaces", &["name", "rf", "strategy"])? })
 }
 
-fn members_of(client: &Client) -> Members {
-    let mut members = Members::new(client.at.clone());
-    members.learn(client);
-    members
-}
-
 /// The plan after the end of its transfer, whose progress is printed meanwhile. The client turns to another member if its
 /// node stops, as one that has left does.
-fn awaited(client: &mut Client, mut members: Members, mut plan: Value) -> Result<Value, Failure> {
-    let mut last = String::new();
+fn awaited(client: &mut Client, mut plan: Value) -> Result<Value, Failure> {
+    let (mut members, mut last, mut failed_polls) = (Members::new(client.at.clone()), String::new(), 0);
     while !plan["transfer"].is_null() {
+        members.learn(client);
         let line = progress(&plan["transfer"]);
         if line != last {
             errln!("{line}");
             last = line;
         }
         std::thread::sleep(LOOK_EVERY);
-        let answer = match self::plan(client) {
-            Err(failure) if failure.verdict() == Verdict::Unavailable && members.has_others() => {
+        match plan_since(client, number(&plan["version"])) {
+            Ok(newer) => (plan, failed_polls) = (newer, 0),
+            Err(failure) if failure.verdict() == Verdict::Unavailable && failed_polls < FAILED_POLLS_MAX => {
                 members.turn_to_next(client);
-                *client = client.at_url(members.current());
-                self::plan(client)?
+                (*client, failed_polls) = (client.at_url(members.current()), failed_polls + 1);
             }
-            answer => answer?,
-        };
-        // A member with an older ring knows no transfer yet, which must not count as its end.
-        if number(&answer["version"]) >= number(&plan["version"]) {
-            plan = answer;
+            Err(failure) => return Err(failure),
         }
+    }
+    Ok(plan)
+}
+
+/// A node with a ring before `version` counts as one that does not answer, because it would show the transfer as over.
+fn plan_since(client: &Client, version: u64) -> Result<Value, Failure> {
+    let plan = plan(client)?;
+    if number(&plan["version"]) < version {
+        let why = format!("it has ring {}, and the transfer is at ring {version}", plan["version"]);
+        return Err(Failure::Unreachable { at: client.at.clone(), why });
     }
     Ok(plan)
 }

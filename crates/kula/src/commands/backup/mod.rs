@@ -103,8 +103,8 @@ fn client(global: &Global) -> Result<Client, Failure> {
     Ok(Client::with_deadline(&client.at, START_DEADLINE, START_GRACE, client.credentials))
 }
 
-/// Refuses a role that may not back up, before a new store gets that role's passphrase for good. The archive's setting
-/// needs the same role. Its other failures are left to the backup, because an earlier release lacks the route.
+/// Refuses a role that may not back up, before a new store gets that role's passphrase for good. The route of the
+/// archive's setting needs a superuser too. Other failures are ignored, because an earlier release lacks that route.
 fn check_role(client: &Client) -> Result<(), Failure> {
     match archive::Setting::of(client) {
         Err(failure) if failure.code() == Some(codes::NOT_PERMITTED.code) => Err(failure),
