@@ -195,8 +195,8 @@ async fn until_stopped(
     let stop = async {
         tokio::select! {
             unfit = unfit_cluster(&newest_ring, has_new_stripes, check_encryption) => match unfit {
-                Err(refusal) => drop(too_early.set(refusal)),
-                Ok(()) => {
+                Unfit::Refused(refusal) => drop(too_early.set(refusal)),
+                Unfit::BeforeStripes => {
                     slog::info!(actor_log(log, "node"), "starts again, because the cluster's upgrade is not finalized"; "event" => "starts_again");
                     how.set(Ended::StartsAgain);
                 }
@@ -229,22 +229,28 @@ async fn until_stopped(
     ended.map(|()| how.get())
 }
 
-/// Ends only if the cluster that this node finds does not fit its directory: with the refusal of `check`, which is
-/// repeated up to the first ring, or without one if that ring has a format from before stripes.
+/// The reason why a node's directory does not fit the cluster that it finds.
+enum Unfit<E> {
+    Refused(E),
+    /// The first ring has a format from before stripes.
+    BeforeStripes,
+}
+
+/// Repeats `check` up to the node's first ring, and never ends if that ring fits.
 async fn unfit_cluster<E>(
     ring: &RingHandle,
     has_new_stripes: bool,
     check: impl Fn(&Ring) -> Result<(), E>,
-) -> Result<(), E> {
+) -> Unfit<E> {
     let has_epochs = loop {
         let ring = ring.load();
-        check(&ring)?;
-        if !ring.is_none() {
-            break ring.has_epochs();
+        match check(&ring) {
+            Err(refusal) => return Unfit::Refused(refusal),
+            Ok(()) if ring.is_none() => tokio::time::sleep(FIRST_RING_LOOK_EVERY).await,
+            Ok(()) => break ring.has_epochs(),
         }
-        tokio::time::sleep(FIRST_RING_LOOK_EVERY).await;
     };
-    if has_new_stripes && !has_epochs { Ok(()) } else { std::future::pending().await }
+    if has_new_stripes && !has_epochs { Unfit::BeforeStripes } else { std::future::pending().await }
 }
 
 /// Ends once the members have removed this node from the ring.

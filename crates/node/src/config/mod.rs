@@ -7,7 +7,7 @@ mod environment;
 pub mod keys;
 mod load;
 mod memory;
-mod peer_compression;
+pub(crate) mod peer_compression;
 
 pub use at_rest::{AuditSection, EncryptionSection};
 pub(crate) use changeable::NodeTuner;

@@ -29,7 +29,7 @@ impl PeerCompression {
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::{PeerCompression as Setting, *};
     use kula_placement::{Datacentre, Partitioner, RingContextKey, RingFacts, Secret};
 
@@ -37,7 +37,7 @@ mod tests {
         NodeId(format!("{number:032x}").parse().unwrap())
     }
 
-    fn ring(format: u8) -> Ring {
+    pub(crate) fn ring(format: u8) -> Ring {
         let member = |(number, dc, rack): (usize, &str, &str)| {
             let (name, address) = (format!("n{number}"), format!("127.0.0.{number}:7000"));
             RingNode { id: id(number), name, address, dc: dc.into(), rack: rack.into(), weight: 1 }
