@@ -106,7 +106,7 @@ impl Writer {
         }
         match (&before, &failure) {
             (None, Some(why)) => {
-                let folder = &self.files.place.shown;
+                let folder = self.files.place.path().display().to_string();
                 slog::error!(self.log, "audited requests are refused, because {folder} takes no lines: {why}"; "event" => "audit_failed")
             }
             (Some(_), None) => slog::info!(self.log, "the audit files take lines again"; "event" => "audit_resumed"),

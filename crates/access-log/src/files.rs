@@ -4,7 +4,7 @@
 
 use crate::limits;
 use kula_disk::{Access, Disk, DiskError, File};
-use std::sync::Arc;
+use std::{path::PathBuf, sync::Arc};
 
 /// The folder of the files.
 #[derive(Clone)]
@@ -13,20 +13,29 @@ pub struct Place {
     pub open: Arc<dyn Fn() -> Result<Arc<dyn Disk>, DiskError> + Send + Sync>,
     /// Whether the disk is that of the data directory. The files then lie in its folder `audit`, and otherwise in the root.
     pub is_with_data: bool,
-    /// The folder's path for the node's log, since the errors of a disk name files from its root only.
-    pub shown: Arc<str>,
+    /// The path of the disk's root for the node's log, since the errors of a disk name files from its root only.
+    pub root: PathBuf,
 }
 
 impl Place {
     /// The folder `audit` on the disk of a data directory.
     pub fn with_data(disk: Arc<dyn Disk>) -> Place {
-        Place { open: Arc::new(move || Ok(disk.clone())), is_with_data: true, shown: "audit".into() }
+        Place { open: Arc::new(move || Ok(disk.clone())), is_with_data: true, root: PathBuf::new() }
+    }
+
+    /// The name of the folder on its disk.
+    fn folder(&self) -> &'static str {
+        if self.is_with_data { "audit" } else { "" }
+    }
+
+    pub(crate) fn path(&self) -> PathBuf {
+        self.root.join(self.folder()).components().collect()
     }
 }
 
 impl std::fmt::Debug for Place {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Place").field("shown", &self.shown).finish_non_exhaustive()
+        f.debug_struct("Place").field("path", &self.path()).finish_non_exhaustive()
     }
 }
 
@@ -111,12 +120,8 @@ impl Files {
         self.unsynced.len()
     }
 
-    fn folder(&self) -> &'static str {
-        if self.place.is_with_data { "audit" } else { "" }
-    }
-
     fn name(&self, number: u64) -> String {
-        format!("{}/{}-{number:010}.jsonl", self.folder(), self.node).trim_start_matches('/').into()
+        format!("{}/{}-{number:010}.jsonl", self.place.folder(), self.node).trim_start_matches('/').into()
     }
 
     /// The numbers of this node's files, newest first. Other nodes may share the folder.
@@ -125,15 +130,15 @@ impl Files {
             let digits = name.strip_prefix(&*self.node)?.strip_prefix('-')?.strip_suffix(".jsonl")?;
             digits.parse().ok().filter(|number| format!("{number:010}") == digits)
         };
-        Ok(disk.list(self.folder())?.iter().rev().filter_map(number).collect())
+        Ok(disk.list(self.place.folder())?.iter().rev().filter_map(number).collect())
     }
 
     fn begin(&mut self) -> Result<Current, DiskError> {
         let (disk, mut total_bytes) = ((self.place.open)()?, self.total_bytes);
         if self.place.is_with_data {
             total_bytes = total_bytes.min(disk.space()?.total_bytes / limits::DATA_DISK_SHARE);
-            if !disk.exists(self.folder())? {
-                disk.create_dir(self.folder())?;
+            if !disk.exists(self.place.folder())? {
+                disk.create_dir(self.place.folder())?;
             }
             // An earlier attempt may have failed between the two.
             disk.sync_dir("")?;
@@ -152,7 +157,7 @@ impl Files {
         let name = self.name(number);
         let file = disk.create(&name)?;
         self.next_number = number.saturating_add(1);
-        disk.sync_dir(self.folder())?;
+        disk.sync_dir(self.place.folder())?;
         Ok(Current { disk, name, file, synced_bytes: 0, written: 0, bytes_max })
     }
 }

@@ -114,6 +114,11 @@ impl Access {
         self.0.published.rights.peek().current(earlier).cloned()
     }
 
+    /// Refuses unless a role that logged in earlier is a superuser now. `action` is as in `need_superuser`.
+    pub fn resume_superuser(&self, earlier: &Principal, action: &'static str) -> Result<(), AccessError> {
+        crate::need_superuser(&*self.resume(earlier)?, action)
+    }
+
     /// The role of this name, if it may log in. The roles may be out of date, so each of its requests must pass `resume`.
     pub fn find(&self, role: &str) -> Option<Arc<Principal>> {
         self.0.published.rights.peek().get(role).filter(|principal| principal.can_login).cloned()

@@ -14,7 +14,7 @@ use crate::{
 use actix_web::{HttpResponse, http::header::CACHE_CONTROL};
 use bytes::Bytes;
 use futures::stream;
-use kula_access::{Access, Principal, Resource, need_superuser};
+use kula_access::{Access, Principal, Resource};
 use kula_backup::{ArchivePart, ArchiveSource, Frame};
 use serde::Deserialize;
 use std::{convert::Infallible, sync::Arc};
@@ -68,7 +68,7 @@ impl OpenSource {
     async fn next_frame(&mut self) -> Result<Bytes, Problem> {
         let frame = self.stopping.run_until_cancelled(self.source.next()).await.ok_or(Refusal::Stopping)??;
         if let Some((access, principal)) = &self.login {
-            need_superuser(&*access.resume(principal)?, BACKUP_ACTION)?;
+            access.resume_superuser(principal, BACKUP_ACTION)?;
         }
         self.record.make_if_due()?;
         Ok(frame)

@@ -43,9 +43,7 @@ impl<'a> Request<'a> {
         }
         match (self.need, self.caller) {
             (Need::Permission(permission, resource), _) => self.need(permission, resource)?,
-            (Need::Superuser(action), Some(caller)) => {
-                kula_access::need_superuser(&*caller.access.resume(&caller.principal)?, action)?
-            }
+            (Need::Superuser(action), Some(caller)) => caller.access.resume_superuser(&caller.principal, action)?,
             (Need::Nothing | Need::Login | Need::Superuser(_) | Need::InHandler(..), _) => {}
         }
         Ok((body, memory))

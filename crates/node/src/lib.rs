@@ -12,6 +12,8 @@ mod directory;
 pub mod doctor;
 pub mod encryption;
 mod extensions;
+#[cfg(test)]
+mod fixture;
 mod hosts;
 pub mod layers;
 mod log_filter;

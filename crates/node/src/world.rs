@@ -48,9 +48,9 @@ pub(crate) fn audit_place(config: &Config) -> Result<kula_access_log::Place, Sta
     let is_with_data = config.audit.directory.as_os_str().is_empty();
     let directory = if is_with_data { &config.node.data } else { &config.audit.directory }.clone();
     check_audit_directory(&directory)?;
-    let shown = if is_with_data { directory.join("audit") } else { directory.clone() }.to_string_lossy().into();
+    let root = directory.clone();
     let open = move || OsDisk::open_or_create(&directory).map(|disk| Arc::new(disk) as Arc<dyn Disk>);
-    Ok(kula_access_log::Place { open: Arc::new(open), is_with_data, shown })
+    Ok(kula_access_log::Place { open: Arc::new(open), is_with_data, root })
 }
 
 /// Fails unless files can be created in the directory, or the directory itself if it is missing. Writes nothing.

@@ -10,6 +10,9 @@ use kula_access::{Access, AccessError, Credentials, Permission, Permit, Principa
 use kula_operator::{Code, CommandDone};
 use std::{net::IpAddr, sync::Arc};
 
+/// The words between a refusal and the node's advice. A client that finds them adds no advice of its own.
+pub const BEFORE_ADVICE: &str = "; next: ";
+
 /// A request whose connection has logged in, and which counts against the limits of its role.
 pub struct Caller {
     pub access: Access,
@@ -144,7 +147,7 @@ pub fn refused(error: &AccessError) -> ErrorMessage {
             ErrorKind::WriteTimeout { replicas, write: WriteKind::Simple }
         }
     };
-    failure::error(kind, format_args!("{error}; next: {}", error.next()), error.code())
+    failure::error(kind, format_args!("{error}{BEFORE_ADVICE}{}", error.next()), error.code())
 }
 
 /// Bytes of the texts and values of a request.

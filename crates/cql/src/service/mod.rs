@@ -35,4 +35,5 @@ mod virtual_tables;
 mod write;
 
 pub use actor::{ClusterActor, Handles, Spawn, spawn};
+pub use caller::BEFORE_ADVICE;
 pub use shared::Parts;

@@ -7,7 +7,7 @@ mod environment;
 pub mod keys;
 mod load;
 mod memory;
-pub(crate) mod peer_compression;
+mod peer_compression;
 
 pub use at_rest::{AuditSection, EncryptionSection};
 pub(crate) use changeable::NodeTuner;

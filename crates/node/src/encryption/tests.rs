@@ -50,7 +50,7 @@ fn a_wrong_or_missing_key_is_refused_and_nothing_is_written() {
 fn only_an_encrypted_directory_refuses_a_ring_from_before_format_6() {
     let refuses = |key, format| {
         let disk = open(Arc::new(SimDisk::new(1)), &keys(key, None), false).unwrap();
-        check_format(&*disk, &crate::config::peer_compression::tests::ring(format)).is_err()
+        check_format(&*disk, &crate::fixture::ring(format)).is_err()
     };
     assert_eq!([refuses(Some(1), 5), refuses(Some(1), 6), refuses(None, 5)], [true, false, false]);
 }

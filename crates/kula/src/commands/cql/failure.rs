@@ -5,6 +5,7 @@ use crate::{client::Failure, exit::Verdict};
 use kula_cql::{
     client::ClientError,
     protocol::{ErrorKind, WriteKind},
+    service::BEFORE_ADVICE,
     syntax::Position,
 };
 use kula_operator::codes::{self, Code};
@@ -75,7 +76,7 @@ impl CqlFailure {
                     }
                     ErrorKind::WriteTimeout { .. } | ErrorKind::WriteFailure { .. } => Some(UNKNOWN),
                     // The node knows the cause, so its advice stands alone.
-                    _ if text.contains("; next: ") => None,
+                    _ if text.contains(BEFORE_ADVICE) => None,
                     _ => (verdict == Verdict::Unavailable).then_some("kula status: which nodes are slow or down"),
                 };
                 CqlFailure { message: escaped(text), ..failure(code, verdict, next) }
