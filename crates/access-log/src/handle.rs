@@ -35,12 +35,14 @@ impl SharedQueue {
     }
 }
 
-impl AccessLog {
-    /// Whether any read or write of this role can be recorded. If not, a front end need not name the request's tables.
-    pub fn is_on_for(&self, role: Option<&Principal>) -> bool {
-        self.0.schema.peek().highest_audit() != Audit::None || role.is_some_and(|role| role.audit() != Audit::None)
-    }
+/// Whether any read or write of this role can be recorded, by `Schema::highest_audit` of the schema in force. If not, a front
+/// end need not name the request's tables.
+#[inline]
+pub fn is_on(highest: Audit, role: Option<&Principal>) -> bool {
+    highest != Audit::None || role.is_some_and(|role| role.audit() != Audit::None)
+}
 
+impl AccessLog {
     /// Whether the role or one of the tables asks that such a request be recorded.
     pub fn covers(&self, role: Option<&Principal>, access: Use, tables: &[Resource<&str>]) -> bool {
         role.map_or(Audit::None, Principal::audit) >= access.recorded_from()

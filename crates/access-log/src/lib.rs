@@ -14,5 +14,5 @@ mod tests;
 
 pub use actor::{Spawn, spawn};
 pub use files::Place;
-pub use handle::AccessLog;
+pub use handle::{AccessLog, is_on};
 pub use request::{Client, Protocol, Use};

@@ -8,13 +8,13 @@ use super::{
 };
 use crate::{definitions::Source, modify};
 use kula_access::{AccessError, Principal, Resource};
-use kula_access_log::{AccessLog, Client, Use, limits::STATEMENT_CHARS_MAX};
+use kula_access_log::{AccessLog, Client, Use, is_on, limits::STATEMENT_CHARS_MAX};
 use std::slice;
 
 /// Records a permitted statement, if it is audited. After an error it must not run.
 pub(super) fn record(log: &AccessLog, client: Client<'_>, statement: &Statement) -> Result<(), AccessError> {
     match &statement.plan {
-        Plan::Select(_) | Plan::Modify(_) if !log.is_on_for(client.role) => Ok(()),
+        Plan::Select(_) | Plan::Modify(_) if !is_on(statement.highest_audit, client.role) => Ok(()),
         // These tables describe the cluster, and hold no value of a user.
         Plan::Select(plan) if matches!(plan.table.source, Source::Virtual) => Ok(()),
         Plan::Select(plan) => log.record(client, Use::Read, &[resource_of(&plan.table)], || text(statement)).map(drop),
@@ -34,7 +34,7 @@ pub(super) fn record_batch<'a>(
     client: Client<'_>,
     statements: impl Iterator<Item = &'a Statement> + Clone,
 ) -> Result<(), AccessError> {
-    if !log.is_on_for(client.role) {
+    if !is_on(statements.clone().map(|statement| statement.highest_audit).max().unwrap_or_default(), client.role) {
         return Ok(());
     }
     let plans = || statements.clone().filter_map(Statement::modification);

@@ -17,7 +17,7 @@ use crate::{
 };
 use bytes::{Bytes, BytesMut};
 use bytestring::ByteString;
-use kula_schema::Schema;
+use kula_schema::{Audit, Schema};
 use kula_values::{Field, Type};
 use std::sync::{Arc, LazyLock, OnceLock};
 
@@ -36,6 +36,8 @@ pub struct Statement {
     pub plan: Plan,
     /// `Names::generation` of the schema that the plan was made for.
     pub generation: u64,
+    /// `Schema::highest_audit` of that schema. Each change of the schema renews the plan, so no request has to read it again.
+    pub highest_audit: Audit,
     /// The text without values, once an execution was measured.
     pub shown: OnceLock<Arc<str>>,
     /// More of that text, once an execution was audited.
@@ -76,8 +78,9 @@ impl Statement {
         let text =
             if let Plan::Roles(roles::Plan::Change { change, .. }) = &plan { change.to_string().into() } else { text };
         let (generation, shown) = (names.generation, OnceLock::new());
+        let (highest_audit, audited) = (names.schema.highest_audit(), OnceLock::new());
         let mut statement =
-            Statement { text, keyspace, plan, generation, shown, audited: OnceLock::new(), id_by_types: None };
+            Statement { text, keyspace, plan, generation, highest_audit, shown, audited, id_by_types: None };
         let has_user_type = |ty: &Type| !matches!(ty, Type::Native(_)) && !ty.user_types().is_empty();
         if statement.markers().iter().any(|marker| has_user_type(&marker.ty)) && names.schema.eras().is_some() {
             statement.id_by_types = Some(statement.hash(|ty| as_created(ty, &names.schema)));
