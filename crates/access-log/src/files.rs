@@ -130,7 +130,12 @@ impl Files {
             let digits = name.strip_prefix(&*self.node)?.strip_prefix('-')?.strip_suffix(".jsonl")?;
             digits.parse().ok().filter(|number| format!("{number:010}") == digits)
         };
-        Ok(disk.list(self.place.folder())?.iter().rev().filter_map(number).collect())
+        match disk.list(self.place.folder()) {
+            Err(DiskError::NotFound { operation, name }) if disk.exists(&name)? => {
+                Err(DiskError::NotADirectory { operation, name })
+            }
+            names => Ok(names?.iter().rev().filter_map(number).collect()),
+        }
     }
 
     fn begin(&mut self) -> Result<Current, DiskError> {

@@ -31,6 +31,19 @@ fn contents(disk: &SimDisk) -> String {
     disk.files().iter().map(of_file).collect()
 }
 
+#[test]
+fn a_file_in_the_place_of_the_folder_is_named_as_one() {
+    let disk = SimDisk::new(1);
+    drop(disk.create("audit").unwrap());
+    let mut files = files(&disk, "n1", 1 << 20);
+    files.add(b"line\n");
+    let error = files.write().unwrap_err().to_string();
+    assert!(error.contains("`audit`: it is a file"), "{error}");
+    disk.unlink("audit").unwrap();
+    files.write().unwrap();
+    assert_eq!(contents(&disk), "line\n");
+}
+
 proptest! {
     #[test]
     fn any_text_stays_one_member_of_one_line(text in r#"[a"\\\n\r\x00{},:é\u{2028}]{0,12}"#) {
