@@ -76,6 +76,7 @@ async fn watching(mut terminate: Signal, mut interrupt: Signal, stop: &Stop, log
     if !stop.0.is_past_start.swap(true, Ordering::SeqCst) {
         slog::info!(log, "stopped while it was starting"; "event" => "stopped");
         last_words.say();
+        let _holds_the_start = crate::encryption::kill_key_command();
         std::process::exit(0);
     }
     stop.0.asked.notify_one();

@@ -14,6 +14,7 @@ use crate::{
     upgrade::released,
 };
 use kula_cql::client::Config;
+use rustix::process::Signal;
 use serde_json::json;
 use std::{
     collections::BTreeMap,
@@ -159,6 +160,28 @@ fn a_wrong_key_changes_nothing_and_a_new_one_rewrites_only_the_key_files() {
     assert!(fs::read(file).unwrap() == *bytes);
     assert!(first_id.is_string() && node.get("/v1/status").json()["master_keys"]["n1"] != first_id);
     assert!(!node.get("/v1/config").text().contains("master2.key"), "a command's arguments may be secret");
+}
+
+#[test]
+fn a_node_that_stops_while_it_waits_for_a_key_ends_the_command() {
+    let sandbox = Sandbox::new("encryption_command_ends");
+    let [hangs, pid_file] = ["hangs.sh", "hangs.pid"].map(|name| sandbox.directory.join(name));
+    fs::write(&hangs, format!("echo $$ >{}; exec sleep 600", pid_file.display())).unwrap();
+    let [key, previous] = ["key", "previous_key"].map(|it| format!("encryption.{it}=command:sh {}", hangs.display()));
+    let by_file = format!("encryption.key={}", master_key(&sandbox, 1));
+    for (signal, arguments) in
+        [(Signal::TERM, &["--set", &*key][..]), (Signal::INT, &["--set", &*by_file, "--set", &*previous][..])]
+    {
+        fs::write(&pid_file, "").unwrap();
+        let mut node = Node::spawn(&sandbox, sandbox.command(arguments));
+        let pid = || fs::read_to_string(&pid_file).unwrap();
+        wait_for("the command to run", HANG, || pid().ends_with('\n'));
+        node.signal(signal);
+        assert!(node.wait().success(), "{}", sandbox.log());
+        // A process that has ended has no command line, even before its new parent collects it.
+        let command_line = format!("/proc/{}/cmdline", pid().trim());
+        wait_for("the command to end", HANG, || fs::read(&command_line).unwrap_or_default().is_empty());
+    }
 }
 
 #[test]

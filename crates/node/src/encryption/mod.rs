@@ -8,6 +8,7 @@ mod source;
 mod tests;
 
 pub use source::KeySource;
+pub(crate) use source::kill_key_command;
 
 use crate::{StartError, config::EncryptionSection};
 use kula_disk::{

@@ -3,10 +3,11 @@
 use super::EncryptionError;
 use base64::{Engine, engine::general_purpose::STANDARD};
 use kula_disk::encrypted::MasterKey;
+use rustix::process::{Pid, Signal, kill_process};
 use std::{
     io::Read,
     process::{Command, Stdio},
-    sync::mpsc,
+    sync::{Mutex, MutexGuard, PoisonError, mpsc},
     time::Duration,
 };
 
@@ -14,6 +15,21 @@ use std::{
 const KEY_TEXT_BYTES_MAX: u64 = 4_096;
 /// Longest wait for a command, which may ask a key service.
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The command that runs now. The thread that hears signals must reach it while the start waits for its output.
+static RUNNING: Mutex<Option<Pid>> = Mutex::new(None);
+
+fn running() -> MutexGuard<'static, Option<Pid>> {
+    RUNNING.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Kills the command of a key, if one runs, so that it does not outlive a node that stops during its start. While
+/// the result lives, the start neither reports that death as a failure nor runs another command.
+pub(crate) fn kill_key_command() -> MutexGuard<'static, Option<Pid>> {
+    let running = running();
+    let _has_ended = running.is_none_or(|pid| kill_process(pid, Signal::KILL).is_err());
+    running
+}
 
 /// The place of a master key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,20 +88,25 @@ fn read_bounded(input: impl Read) -> std::io::Result<Vec<u8>> {
 fn run(line: &str, timeout: Duration) -> Result<Vec<u8>, String> {
     let mut words = line.split_whitespace();
     let mut command = Command::new(words.next().unwrap_or_default());
+    let mut noted = running();
     let mut child =
         command.args(words).stdin(Stdio::null()).stdout(Stdio::piped()).spawn().map_err(|it| it.to_string())?;
-    let (pid, (tell, told)) = (rustix::process::Pid::from_child(&child), mpsc::sync_channel(1));
+    let (pid, (tell, told)) = (Pid::from_child(&child), mpsc::sync_channel(1));
+    *noted = Some(pid);
+    drop(noted);
     std::thread::spawn(move || {
         let output = child.stdout.take().map_or(Ok(Vec::new()), read_bounded);
         // Nobody waits for the answer after a timeout.
         drop(tell.send(child.wait().and_then(|status| Ok((status, output?)))));
     });
-    match told.recv_timeout(timeout) {
+    let outcome = told.recv_timeout(timeout);
+    *running() = None;
+    match outcome {
         Ok(Ok((status, output))) if status.success() => Ok(output),
         Ok(Ok((status, _))) => Err(format!("it ended with {status}")),
         Ok(Err(error)) => Err(error.to_string()),
         Err(_) => {
-            let _has_ended = rustix::process::kill_process(pid, rustix::process::Signal::KILL).is_err();
+            let _has_ended = kill_process(pid, Signal::KILL).is_err();
             Err(format!("it did not end within {} s", timeout.as_secs()))
         }
     }
