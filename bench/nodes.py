@@ -99,9 +99,11 @@ class Node:
 
     def load(self, words: str, protocol: str = "cql", nodes: Sequence[Node] = ()) -> Any:
         """One turn of `kula bench load` at `nodes`, or else at this node."""
+        return json.loads(self.command(*self.load_words(words, protocol, nodes)) or "{}")
+
+    def load_words(self, words: str, protocol: str = "cql", nodes: Sequence[Node] = ()) -> list[str]:
         addresses = ",".join(f"{node.host}:{PORTS[protocol]}" for node in nodes or [self])
-        run = ["bench", "load", protocol, *words.split(), "--nodes", addresses, "--pids", str(self.pid)]
-        return json.loads(self.command(*run) or "{}")
+        return ["bench", "load", protocol, *words.split(), "--nodes", addresses, "--pids", str(self.pid)]
 
     def cql(self) -> Server:
         return Server(self.host, self.pid)
