@@ -62,7 +62,7 @@ impl fmt::Display for Operation {
 pub enum DiskError {
     #[error("cannot {operation} `{name}`: it does not exist")]
     NotFound { operation: Operation, name: String },
-    /// The root of a tree, or what stands above it, is a file.
+    /// A file stands in the place of a directory, such as the root of a tree, or above it.
     #[error("cannot {operation} `{name}`: it is a file or below one, not a directory")]
     NotADirectory { operation: Operation, name: String },
     #[error("cannot {operation} `{name}`: it exists already")]

@@ -1,7 +1,7 @@
 //! Handles SIGTERM and Ctrl-C on a separate thread, so that the node ends even if all other threads are busy.
 //!
 //! - During the start the process ends at once. The state on disk is that of a crash, and the next start replays the
-//!   log again.
+//!   log again. A command that fetches a master key is killed.
 //! - Later the node stops in order. A second Ctrl-C ends the process at once, which loses no acknowledged write.
 //! - SIGHUP does nothing, so a node outlives the terminal that started it.
 

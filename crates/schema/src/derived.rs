@@ -34,7 +34,7 @@ pub(crate) struct Derived {
     pub bytes: usize,
     /// `Table::tombstones` of the tables that have any.
     pub table_tombstones: FactMap<FactId, usize>,
-    /// The result of `Schema::highest_audit`, which every request asks for.
+    /// The result of `Schema::highest_audit`, which many requests ask for.
     pub highest_audit: OnceLock<Audit>,
 }
 

@@ -229,6 +229,26 @@ fn every_kind_of_statement_leaves_one_line_without_its_values() {
 }
 
 #[test]
+fn statements_that_were_prepared_before_the_first_audit_of_a_cluster_are_recorded() {
+    let sandbox = Sandbox::new("access_log_prepared");
+    let (node, reader) = (Node::start(&sandbox, &[]), Reader::of(&sandbox.data()));
+    let cql = cql(&node);
+    script(&cql, "CREATE TABLE kv.end (k int PRIMARY KEY); CREATE TABLE kv.t (k text PRIMARY KEY)");
+    let texts = ["INSERT INTO kv.t (k) VALUES (?)", "DELETE FROM kv.t WHERE k = ?", "SELECT * FROM kv.t WHERE k = ?"];
+    let [insert, delete, select] = texts.map(|text| cql.prepare(text).unwrap());
+    let run = || {
+        cql.execute(&insert, &[MARK]).unwrap();
+        cql.batch(BatchKind::Unlogged, &[(&delete, &[MARK])]).unwrap();
+        cql.execute(&select, &[MARK]).unwrap();
+    };
+    run();
+    script(&cql, "ALTER TABLE kv.end WITH audit = 'writes'; ALTER TABLE kv.t WITH audit = 'all'");
+    run();
+    let lines = reader.next(|| script(&cql, "INSERT INTO kv.end (k) VALUES (1)"));
+    assert_eq!(summary(&lines), "audit kv.end; audit kv.t; write kv.t; write kv.t; read kv.t");
+}
+
+#[test]
 fn a_role_is_audited_with_its_members_and_only_a_superuser_ends_an_audit() {
     let cluster = Secure::up("access_log_roles", 1);
     let reader = Reader::of(&cluster.0.directory.join("kula-cluster/n1/data"));

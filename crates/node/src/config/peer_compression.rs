@@ -30,7 +30,7 @@ impl PeerCompression {
 
 #[cfg(test)]
 mod tests {
-    use super::{PeerCompression as Setting, *};
+    use super::PeerCompression as Setting;
     use crate::fixture::{id, ring};
 
     #[test]
