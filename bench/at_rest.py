@@ -90,6 +90,9 @@ def main() -> None:
             ("cached get", f"get --keys {CACHE_KEYS} --span {options.seconds}s"),
             ("get from disk", f"get --keys {options.keys} --span {options.seconds}s"),
         ):
+            if name != "put":
+                # This round warms the caches.
+                microseconds(nodes, f"{work} --seed {options.rounds + 1}")
             rounds = [microseconds(nodes, f"{work} --seed {seed + 1}") for seed in range(options.rounds)]
             plain, *others = (statistics.mean(side) for side in zip(*rounds, strict=True))
             encrypted, control, audited = (it / plain for it in others)
