@@ -1,4 +1,4 @@
-# Makes the files of a release for a tag such as v0.4.0, checks them, and attaches them to a draft, which a person publishes.
+# Makes the files of a release for a tag such as v0.5.0, checks them, and attaches them to a draft, which a person publishes.
 name: release
 on:
   push:
