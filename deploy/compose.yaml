@@ -1,4 +1,4 @@
-# Three nodes on a laptop, WITHOUT TLS or roles; their ports are published on loopback only. See docs/containers.md.
+# Three nodes on a laptop, WITHOUT TLS or roles; their ports are published on loopback only. See docs/develop/containers.md.
 #   docker compose up --wait
 name: kula
 

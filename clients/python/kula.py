@@ -26,7 +26,7 @@ A table with `cdc = true` has a change feed:
     for event in kula.changes("shop.orders", snapshot=True):
         print(event["op"])
 
-The pages docs/clients.md and docs/http.md tell more. Any Python from 3.9 on; one `Kula` may serve many threads.
+The pages docs/develop/clients.md and docs/reference/http.md tell more. Any Python from 3.9 on; one `Kula` may serve many threads.
 """
 
 import base64
@@ -48,7 +48,7 @@ from dataclasses import dataclass, field
 from typing import Any, Callable, Optional, Union
 
 Text = Union[str, bytes]
-Event = dict[str, Any]  # of a change feed, as in docs/changes.md
+Event = dict[str, Any]  # of a change feed, as in docs/develop/changes.md
 
 ATTEMPTS = 3  # of one request, each through another node where there are several
 SILENT_S = 5  # how long a node that did not answer is asked last
@@ -482,7 +482,7 @@ class Typed:
         return Page(self._shown(page["value"]), page["context"], page.get("next"))
 
     def apply(self, operation, context=""):
-        """Carries out an operation in the form of docs/http.md."""
+        """Carries out an operation in the form of docs/reference/http.md."""
         headers = {"Kula-Context": context, "Content-Type": "application/json"}
         self._kula._write("POST", self._key, self._table, headers, json.dumps(operation).encode(), "crdt")
 

@@ -1,4 +1,4 @@
-# Restarts outdated nodes whenever the cluster can spare them (docs/restarts.md).
+# Restarts outdated nodes whenever the cluster can spare them (docs/operate/restarts.md).
 # The pod acts only once the StatefulSet has the update strategy OnDelete: see "Kubernetes" in deploy/README.md.
 apiVersion: apps/v1
 kind: Deployment

@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Compares the Rust API that docs/rust-api.md names with that of a release. Exits with 1 if a program could break.
+"""Compares the Rust API that docs/develop/rust-api.md names with that of a release. Exits with 1 if a program could break.
 
 cargo-semver-checks judges one whole crate, so it gets the items that the API reaches as one crate. This script compares
 what the checker ignores: the types of parameters, results and fields, written traits, and the item behind each path.
@@ -30,10 +30,10 @@ RUSTDOC_FLAGS = "-Zunstable-options --output-format=json --document-private-item
 
 def roots() -> dict[str, list[str]]:
     """The crates in the page's table with their items. An empty list stands for all public items."""
-    rows = re.findall(r"^\W*(kula-[\w-]+)`\s*\|(.*)", (ROOT / "docs/rust-api.md").read_text(), re.MULTILINE)
+    rows = re.findall(r"^\W*(kula-[\w-]+)`\s*\|(.*)", (ROOT / "docs/develop/rust-api.md").read_text(), re.MULTILINE)
     named = {package.replace("-", "_"): re.findall(r"`(\w+)`", items) for package, items in rows}
     if named.get("kula_client") != [] or named.get("kula_extension") != []:
-        sys.exit("the table of docs/rust-api.md must name all of kula-client and kula-extension")
+        sys.exit("the table of docs/develop/rust-api.md must name all of kula-client and kula-extension")
     return named
 
 
@@ -93,14 +93,14 @@ def faults_between(old: Crates, new: Crates) -> list[str]:
     paths = {path for (path, _), _ in old.promised_paths().items() - new.promised_paths().items()}
     paths |= old.exported_roots - new.exported_roots
     changed = {name for name, _ in old.signatures() - new.signatures()}
-    faults = [f"{name}: docs/rust-api.md names it, and it does not exist" for name in new.missing_roots]
+    faults = [f"{name}: docs/develop/rust-api.md names it, and it does not exist" for name in new.missing_roots]
     faults += [f"{path}: this path is gone or hidden, or leads to another item" for path in sorted(paths)]
     faults += [f"{name}: it is gone or hidden, or its type differs" for name in sorted(changed - paths)]
     return faults if passes_checker(old, new) else [*faults, "cargo-semver-checks fails"]
 
 
 def set_conflict_aside(old: Crates, new: Crates) -> None:
-    """Leaves out the one variant that 0.3.0 promises and 0.2.0 rules out, as docs/rust-api.md says."""
+    """Leaves out the one variant that 0.3.0 promises and 0.2.0 rules out, as docs/develop/rust-api.md says."""
     places = {name: place for place, name in new.reached.items()}
     variant = next((name for name in places if name.endswith("::SstableError::NoMemory")), None)
     if variant and variant not in old.reached.values():

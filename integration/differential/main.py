@@ -195,7 +195,7 @@ def main():
     parser.add_argument("--no-forms", action="store_true", help="leave out the fixed forms")
     arguments = parser.parse_args()
     if missing := undocumented(LINES):
-        sys.exit(f"rules forgive what docs/cql-differences.md and docs/cql.md do not list: {missing}")
+        sys.exit(f"rules forgive what docs/reference/cql-differences.md and docs/develop/cql.md do not list: {missing}")
     arguments.transcripts.mkdir(parents=True, exist_ok=True)
     log = arguments.transcripts / "intended.txt"
     logging.basicConfig(filename=log, filemode="w", encoding="utf-8", level=logging.INFO, format="%(message)s")

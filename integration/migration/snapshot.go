@@ -15,7 +15,7 @@ type entry struct {
 	// The server's time, then each column's value, and its write times and TTLs if the source shows them.
 	selectors []string
 	values    []raw
-	// The kind of guess that docs/from-cassandra.md names for this entry, if any.
+	// The kind of guess that docs/start/from-cassandra.md names for this entry, if any.
 	guess string
 }
 

@@ -87,7 +87,7 @@ pub fn add(root: &Path, new: &NewActor) -> anyhow::Result<()> {
         return Err(error);
     }
     println!("crates/{name} is there and part of every node: cargo test -p kula-{name}");
-    println!("next: docs/tutorial/new-actor.md; cargo xtask remove-actor {name} takes it away");
+    println!("next: docs/develop/new-actor.md; cargo xtask remove-actor {name} takes it away");
     Ok(())
 }
 

@@ -89,7 +89,7 @@ enum Chore {
     Bench(bench::Bench),
     /// Compile each release's actor template, example actors and client examples against this checkout
     Released,
-    /// Write docs/promises.md from the marks in tests
+    /// Write docs/internals/promises.md from the marks in tests
     Promises,
     /// Run every command of a page as a newcomer would; what it prints must be what the page shows
     Walkthrough {

@@ -1,5 +1,5 @@
 //! `cargo xtask released`: compiles each release's actor template, example actors and client examples against this
-//! checkout (`docs/rust-api.md`).
+//! checkout (`docs/develop/rust-api.md`).
 //!
 //! The old programs join a copy of the workspace whose other members are links to the checkout. Cargo then reuses the build of the
 //! tests, and the checkout stays untouched.

@@ -1,4 +1,4 @@
-"""Keeps a SQLite file equal to a table of Kula (docs/tutorial/mirror.md).
+"""Keeps a SQLite file equal to a table of Kula (docs/develop/tutorial-mirror.md).
 
     python3 mirror.py shop.orders orders.db http://127.0.0.1:7080 http://127.0.0.2:7080
 

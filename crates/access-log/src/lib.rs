@@ -1,4 +1,4 @@
-//! The audit of data access (`docs/audit.md`).
+//! The audit of data access (`docs/operate/audit.md`).
 //!
 //! A request takes its place in a bounded queue before it runs, and is refused if there is none. So every answered request
 //! has its line, and no request waits for the disk.

@@ -1,4 +1,4 @@
-//! Roles, passwords and permissions (`docs/roles.md`).
+//! Roles, passwords and permissions (`docs/operate/roles.md`).
 //!
 //! `Roles` is a joinable value that every node stores, so a login asks no other node. `Rights` is its index, in which
 //! front ends look up whether a role may do something. Every doubt ends in a refusal: a node that cannot know whether

@@ -1,4 +1,4 @@
-//! Backups of a cluster in a folder or a cloud's bucket, their verification, and restores (`docs/backup.md`).
+//! Backups of a cluster in a folder or a cloud's bucket, their verification, and restores (`docs/operate/backup.md`).
 //!
 //! Each node sends the SSTables of a snapshot, and then a *part* that describes them. The parts decide which ranges a
 //! backup covers (`coverage`), and damage counts as data that a part lacks (`survey`). In a restore each node reads

@@ -1,4 +1,4 @@
-//! The masks that a restore must add or name, so that it shows no hidden value in silence (`docs/masks.md`).
+//! The masks that a restore must add or name, so that it shows no hidden value in silence (`docs/develop/masks.md`).
 
 use crate::{Backup, BackupError, Repository, backup::if_readable};
 use kula_catalog::NewMask;

@@ -1,4 +1,4 @@
-//! The change feed of a table, which resumes from its last mark through any node (`docs/changes.md`).
+//! The change feed of a table, which resumes from its last mark through any node (`docs/develop/changes.md`).
 
 use crate::{
     ClientError, Problem, Table,

@@ -44,7 +44,7 @@ pub use serial::{Decision, Expected, SerialTable};
 pub use table::{Scan, Table, Write};
 pub use typed::{Cart, Counter, Flag, Map, Page, Set, Typed, append_page};
 
-/// Compiles the examples of `docs/clients.md`.
+/// Compiles the examples of `docs/develop/clients.md`.
 #[cfg(doctest)]
-#[doc = include_str!("../../../docs/clients.md")]
+#[doc = include_str!("../../../docs/develop/clients.md")]
 struct ClientsPage;

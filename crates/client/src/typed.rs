@@ -1,4 +1,4 @@
-//! Counters, sets, flags, maps and carts (`docs/clients.md`, "Typed values").
+//! Counters, sets, flags, maps and carts (`docs/develop/clients.md`, "Typed values").
 
 use crate::http::Message;
 use crate::{
@@ -106,7 +106,7 @@ impl<T: DeserializeOwned> Typed<T> {
 }
 
 impl<T> Typed<T> {
-    /// Carries out an operation in the form of `docs/http.md`. Only the context and the idempotency key of `write` are
+    /// Carries out an operation in the form of `docs/reference/http.md`. Only the context and the idempotency key of `write` are
     /// used.
     pub async fn apply(&self, operation: &Value, write: impl Into<Write>) -> Result<(), ClientError> {
         self.send(Method::POST, operation.to_string().into(), write.into()).await

@@ -1,4 +1,4 @@
-//! An operation as the cells that it adds to and the rows that it removes, and its JSON form (`docs/http.md`, "Typed values").
+//! An operation as the cells that it adds to and the rows that it removes, and its JSON form (`docs/reference/http.md`, "Typed values").
 
 use crate::{
     cluster::CellAt,

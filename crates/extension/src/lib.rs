@@ -2,7 +2,7 @@
 //!
 //! An added actor is a crate with one constant, its `Extension`, which `crates/node/src/extensions.rs` lists. The node supervises the
 //! actor, delivers its peers' messages and answers `/v1/NAME` by it. A failure of an added actor never ends the node: it
-//! restarts, later each time. How to write one: `docs/tutorial/new-actor.md`.
+//! restarts, later each time. How to write one: `docs/develop/new-actor.md`.
 
 mod routes;
 
@@ -51,7 +51,7 @@ pub struct Node {
 }
 
 impl Node {
-    /// The change feeds of the cluster's tables (`docs/changes.md`).
+    /// The change feeds of the cluster's tables (`docs/develop/changes.md`).
     pub fn changes(&self) -> Feeds {
         Feeds::new(self.operator.clone(), self.keys.coordinators().clone())
     }

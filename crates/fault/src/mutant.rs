@@ -1,7 +1,7 @@
 //! The mutants: deliberate bugs, of which a run has at most one. They are listed by the crate that contains them; those
 //! of the simulated actors come last.
 //!
-//! `R` and `P` numbers refer to `docs/promises.md`: bugs of other systems, and guarantees. "Cell" refers to a rule of
+//! `R` and `P` numbers refer to `docs/internals/promises.md`: bugs of other systems, and guarantees. "Cell" refers to a rule of
 //! `docs/mechanism/cell.md`. Each mutant is a statement of its own, `if planted(..) { .. }`, beside the rule that it breaks.
 
 use crate::list::list;

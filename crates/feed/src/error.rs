@@ -57,7 +57,7 @@ impl FeedError {
             FeedError::ArchiveOff => "kula backup archive --all, or --keyspace NAME".into(),
             FeedError::Dropped => "drop the copy too".into(),
             FeedError::NotFinalized => "kula upgrade finalize".into(),
-            FeedError::Options { .. } => "correct the options; docs/changes.md lists them".into(),
+            FeedError::Options { .. } => "correct the options; docs/develop/changes.md lists them".into(),
             FeedError::Cursor { .. } => {
                 "use this feed's last cursor with the same options; or delete the cursor, and begin with a snapshot"
                     .into()

@@ -1,4 +1,4 @@
-//! The route from which `kula doctor --bundle` gets each node's part (`docs/bug-reports.md`).
+//! The route from which `kula doctor --bundle` gets each node's part (`docs/operate/bug-reports.md`).
 
 use actix_web::HttpResponse;
 use kula_http::{

@@ -1,4 +1,4 @@
-//! The routes that change settings and stop statements on all members (`docs/incidents.md`).
+//! The routes that change settings and stop statements on all members (`docs/operate/incidents.md`).
 //!
 //! These routes ignore the request timeouts and need no ready node, because the incident may be a bad timeout or a
 //! node that is not ready.

@@ -1,4 +1,4 @@
-//! The handlers of HTTP's routes for operators (`docs/http.md`).
+//! The handlers of HTTP's routes for operators (`docs/reference/http.md`).
 //!
 //! `kula_http` has found the route, and has checked the client's login and the route's permission. An `async fn` is compiled
 //! in the crate that awaits it, so this crate keeps the commands of `operator` and `backup` out of that optimised one (ADR 0025).

@@ -1,4 +1,4 @@
-//! Routes about this node's log: its stream of events, and its levels (`docs/logs.md`).
+//! Routes about this node's log: its stream of events, and its levels (`docs/operate/logs.md`).
 
 use crate::{actors, admin};
 use actix_web::HttpResponse;

@@ -1,4 +1,4 @@
-//! The figures that the operations page plots (`docs/operations-page.md`).
+//! The figures that the operations page plots (`docs/operate/operations-page.md`).
 
 use actix_web::HttpResponse;
 use kula_http::{

@@ -1,4 +1,4 @@
-//! The HTTP response to a request for a key: status, headers, body, exactly as `docs/http.md` says.
+//! The HTTP response to a request for a key: status, headers, body, exactly as `docs/reference/http.md` says.
 
 use crate::problem::KULA_CONTEXT;
 use actix_web::{

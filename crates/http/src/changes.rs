@@ -1,4 +1,4 @@
-//! The change feed as a response without an end: one JSON object per line (`docs/changes.md`).
+//! The change feed as a response without an end: one JSON object per line (`docs/develop/changes.md`).
 //!
 //! The feed works only when the HTTP library has room for more. The permission is checked before each part is sent.
 

@@ -1,4 +1,4 @@
-//! The operations page (`docs/operations-page.md`): its files, which are part of the binary.
+//! The operations page (`docs/operate/operations-page.md`): its files, which are part of the binary.
 
 use crate::{head::Head, limits, problem::Problem, refusal::Refusal};
 use actix_web::{HttpResponse, http::header};

@@ -1,4 +1,4 @@
-//! The HTTP front end (`docs/http.md`).
+//! The HTTP front end (`docs/reference/http.md`).
 //!
 //! A handler parses the request, asks `kv` or the operator, and translates the answer or the error into HTTP. Handlers
 //! decide nothing about data. The size of heads, bodies and batches, the number of connections and every wait are

@@ -1,4 +1,4 @@
-//! Bounds of the front end, each with its reason (`docs/promises.md`, P24).
+//! Bounds of the front end, each with its reason (`docs/internals/promises.md`, P24).
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Sends responses in pieces, and counts large ones in the account `http/answers` (`docs/promises.md`, P24).
+//! Sends responses in pieces, and counts large ones in the account `http/answers` (`docs/internals/promises.md`, P24).
 //!
 //! A client that does not read keeps its response in memory. The HTTP library therefore copies one piece at a time from
 //! the shared value. One client may hold half of the account, and further requests are refused with `Retry-After`. The

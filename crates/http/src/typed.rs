@@ -1,4 +1,4 @@
-//! Handlers for typed values: counters, sets, flags, maps and carts (`docs/http.md`, "Typed values").
+//! Handlers for typed values: counters, sets, flags, maps and carts (`docs/reference/http.md`, "Typed values").
 
 use crate::{
     answer::{self, Participation},

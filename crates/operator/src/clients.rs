@@ -1,4 +1,4 @@
-//! The CQL clients of all members: the answer of `GET /v1/cluster/clients` (`docs/http.md`).
+//! The CQL clients of all members: the answer of `GET /v1/cluster/clients` (`docs/reference/http.md`).
 
 use crate::{
     Operator,

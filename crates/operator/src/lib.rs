@@ -2,7 +2,7 @@
 //!
 //! The crate reads what other crates publish, asks other nodes for their views, and passes commands to the crates that
 //! carry them out. Decisions about data, rings and schemas belong to those crates. Every answer is a value that
-//! serializes as documented in `docs/http.md`; front ends only transport it.
+//! serializes as documented in `docs/reference/http.md`; front ends only transport it.
 
 mod actor;
 mod at_rest;

@@ -1,4 +1,4 @@
-//! The cluster format beside the formats that the members' releases know, and the end of an upgrade (`docs/upgrade.md`).
+//! The cluster format beside the formats that the members' releases know, and the end of an upgrade (`docs/operate/upgrade.md`).
 
 use crate::{Operator, OperatorError};
 use kula_gossip::PeerView;

@@ -1,4 +1,4 @@
-//! The JSON of `/v1/*`: a documented contract (`docs/http.md`). Fields may be added, never renamed.
+//! The JSON of `/v1/*`: a documented contract (`docs/reference/http.md`). Fields may be added, never renamed.
 
 use crate::verdict::Level;
 use kula_actor::ActorReport;

@@ -5,7 +5,7 @@ use crate::limits::RF_MAX;
 use serde::{Deserialize, Serialize};
 use std::{collections::BTreeMap, fmt, str::FromStr};
 
-/// Replication of one keyspace. `Default` is what users get without settings (`docs/http.md`).
+/// Replication of one keyspace. `Default` is what users get without settings (`docs/reference/http.md`).
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct KeyspaceSettings {

@@ -1,6 +1,6 @@
 //! The members of the cluster, as the first node lists them, and which of them answer now.
 //!
-//! All nodes have the same HTTP port (docs/cluster.md), so the URL of a member is its address with the port of the
+//! All nodes have the same HTTP port (docs/operate/cluster.md), so the URL of a member is its address with the port of the
 //! caller's URL. If no member can be reached in this way, as behind a tunnel, all requests go through the caller's URL.
 //! A member's URL gets requests only after the same cluster has answered there.
 

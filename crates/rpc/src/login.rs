@@ -1,4 +1,4 @@
-//! The client behind a connection: its handshake, its role, and the audit of its refusals (`docs/roles.md`).
+//! The client behind a connection: its handshake, its role, and the audit of its refusals (`docs/operate/roles.md`).
 
 use crate::{
     connection::{End, Frames},

@@ -1,4 +1,4 @@
-//! The masks of a table's columns, and their join (`docs/masks.md`). The CQL front end checks and applies them.
+//! The masks of a table's columns, and their join (`docs/develop/masks.md`). The CQL front end checks and applies them.
 
 use crate::{ChangeError, IndexedColumn, Schema, Table, TableKind, canonical::Canonical, change::impossible};
 use kula_values::Identifier;

@@ -1,4 +1,4 @@
-//! The settings that operators change while nodes run (`docs/incidents.md`).
+//! The settings that operators change while nodes run (`docs/operate/incidents.md`).
 //!
 //! The changes are a value that merges, as the schema and the roles do. So a command needs no majority, and a member that
 //! was away learns it from any other.

@@ -1,5 +1,5 @@
 //! Writes that arrive after the grace of a tombstone with a higher timestamp. Such a write may show or not, as long as the
-//! replicas agree in the end (`docs/guarantees.md`, "Deleted data stays deleted"). All other writes stay hidden for good.
+//! replicas agree in the end (`docs/develop/guarantees.md`, "Deleted data stays deleted"). All other writes stay hidden for good.
 
 use crate::{oracle::SentMutation, row_clients::hidden_by};
 use kula_lattice::Partition;

@@ -1,4 +1,4 @@
-//! Certificates and TLS for all listeners and clients (`docs/security.md`).
+//! Certificates and TLS for all listeners and clients (`docs/operate/security.md`).
 //!
 //! A cluster trusts what the certificate authorities (CA) in `ca.crt` have signed. A certificate that may serve
 //! (`serverAuth`) is a node's, any other a client's, and its common name is the name of that node or client. rustls does

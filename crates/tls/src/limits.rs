@@ -4,7 +4,7 @@ use std::time::Duration;
 
 const DAY_SECONDS: u64 = 24 * 3_600;
 
-/// Longest time for a client's handshake, as for the head of a request (`docs/promises.md`, P24).
+/// Longest time for a client's handshake, as for the head of a request (`docs/internals/promises.md`, P24).
 pub const HANDSHAKE_TIME_MAX: Duration = Duration::from_secs(5);
 /// Time for which a refused connection stays half open, so that the other side can still read why.
 pub const PARTING_TIME_MAX: Duration = Duration::from_secs(1);

@@ -28,7 +28,7 @@ pub const HANDSHAKING_MAX: usize = 64;
 pub const NURSERY_CAP: usize = PEERS_MAX + 3 * SESSIONS_MAX;
 /// Longest time for making a connection.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
-/// Longest time for the two frames of a handshake (`docs/promises.md`, P24).
+/// Longest time for the two frames of a handshake (`docs/internals/promises.md`, P24).
 pub const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Interval between a link's pings.
 pub const HEARTBEAT_EVERY: Duration = Duration::from_secs(1);

@@ -1,4 +1,4 @@
-# docs/kubernetes.md explains the chart. The StatefulSet and its pods are named after the release.
+# docs/operate/kubernetes.md explains the chart. The StatefulSet and its pods are named after the release.
 
 image:
   repository: kula
@@ -48,7 +48,7 @@ tls:
   extraHosts: []
 
 encryption:
-  # A secret whose entry master.key is the master key. With it, new volumes are encrypted (docs/encryption.md).
+  # A secret whose entry master.key is the master key. With it, new volumes are encrypted (docs/operate/encryption.md).
   secret: ""
   # During a change of the key, the secret with the old one.
   previousSecret: ""
@@ -69,7 +69,7 @@ backup:
   schedule: "0 2 * * *"
   keepLast: 7
   keepWithin: 14d
-  # A follower for restores to a time (docs/point-in-time.md), and the keyspaces that it archives; all unless given.
+  # A follower for restores to a time (docs/operate/point-in-time.md), and the keyspaces that it archives; all unless given.
   follow: false
   keyspaces: []
   # Further options of `kula backup create`, `prune` and `follow`, such as --store-timeout=10m.

@@ -1,4 +1,4 @@
-# The image for test suites, which stands in for Cassandra's (docs/containers.md). deploy/image/build makes its context.
+# The image for test suites, which stands in for Cassandra's (docs/develop/containers.md). deploy/image/build makes its context.
 FROM scratch
 COPY busybox /bin/
 RUN ["/bin/busybox", "--install", "-s", "/bin"]

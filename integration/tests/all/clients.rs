@@ -282,7 +282,7 @@ fn the_python_examples_of_the_page_run() {
     let sandboxes = Sandboxes::new("clients_page", 3);
     let cluster = Cluster::start(&sandboxes);
     cluster.node(1).make_table("web", "carts", "cart");
-    let page = fs::read_to_string(checkout().join("docs/clients.md")).unwrap();
+    let page = fs::read_to_string(checkout().join("docs/develop/clients.md")).unwrap();
     let mut examples: String =
         page.split("```python\n").skip(1).map(|rest| rest.split("```").next().unwrap()).collect();
     for (number, address) in (1..).zip(addresses(&cluster)) {

@@ -1,5 +1,5 @@
 //! Four nodes with a copy of everything on each: a node that missed a write gets it when it returns, by hints alone or by
-//! read repair alone (`docs/tutorial/classroom.md`).
+//! read repair alone (`docs/start/classroom.md`).
 
 use crate::{
     cluster::{Cluster, Sandboxes, wait_for},

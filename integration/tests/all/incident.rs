@@ -1,4 +1,4 @@
-//! Settings that change on running nodes, and statements that an operator stops (`docs/incidents.md`).
+//! Settings that change on running nodes, and statements that an operator stops (`docs/operate/incidents.md`).
 
 use crate::{
     backup::json_of,

@@ -1,4 +1,4 @@
-//! The level of checking (`docs/testing.md`), which decides how large a test is and whether it runs.
+//! The level of checking (`docs/internals/testing.md`), which decides how large a test is and whether it runs.
 
 #[path = "../../../xtask/src/test/level.rs"]
 mod of_run;

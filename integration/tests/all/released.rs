@@ -166,7 +166,7 @@ fn released_metrics_are_served_with_their_labels() {
         });
     }
     // These metrics need an event or a setting to appear. `cargo xtask tidy` holds the page to the code.
-    let page = include_str!("../../../docs/metrics.md");
+    let page = include_str!("../../../docs/reference/metrics.md");
     for (name, _) in listed("occasional-metric") {
         assert!(page.contains(&format!("\n| `{name}` |")), "{name} is gone");
     }

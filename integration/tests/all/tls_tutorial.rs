@@ -1,4 +1,4 @@
-//! `docs/tutorial/three-machines.md`, run as it is written, in three network namespaces with host names.
+//! `docs/operate/three-machines.md`, run as it is written, in three network namespaces with host names.
 //!
 //! Each machine of the page is a directory, and the operator's shares the network of the first node. `scp` is a script
 //! that copies between these directories.
@@ -11,7 +11,7 @@ use crate::{
 };
 use std::{fs, os::unix::fs::PermissionsExt, process::Command};
 
-const PAGE: &str = include_str!("../../../docs/tutorial/three-machines.md");
+const PAGE: &str = include_str!("../../../docs/operate/three-machines.md");
 const MACHINES: [&str; 4] = ["you", "db-1", "db-2", "db-3"];
 /// `scp -rp FROM HOST.example:TO`
 const SCP: &str = "#!/bin/sh\nexec cp \"$1\" \"$2\" \"../${3%%.*}/${3#*:}\"\n";

@@ -1,4 +1,4 @@
-//! The way from "it is slow" to a table, key or statement (`docs/slow-requests.md`), and storage's pools of threads.
+//! The way from "it is slow" to a table, key or statement (`docs/operate/slow-requests.md`), and storage's pools of threads.
 
 use crate::{
     backup::json_of,

@@ -16,7 +16,7 @@ use marks::Mark;
 use serde::Deserialize;
 use std::path::Path;
 
-const PAGE: &str = "docs/promises.md";
+const PAGE: &str = "docs/internals/promises.md";
 const LIST: &str = include_str!("promises.toml");
 
 #[derive(Deserialize)]

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 
 const HEAD: &str = "# Promises, and what proves them
 
-An index of tests for contributors. [Guarantees](guarantees.md) has the conditions and exceptions of each promise.
+An index of tests for contributors. [Guarantees](../develop/guarantees.md) has the conditions and exceptions of each promise.
 
 `cargo xtask promises` makes this page from the marks in tests; do not edit it. A test says what it proves by `// Promise: P1` above
-it. Numbers with `R` are bugs that other systems had (below). Mutants are planted in a [simulated cluster](mechanism/simulation.md) one
+it. Numbers with `R` are bugs that other systems had (below). Mutants are planted in a [simulated cluster](../mechanism/simulation.md) one
 at a time, and each must be found.
 ";
 
@@ -58,11 +58,11 @@ fn proof_lines(tests: &ByFile, mutants: &ByFile) -> String {
     let mut lines = String::new();
     for (file, names) in tests {
         let names: Vec<String> = names.iter().map(|name| format!("`{name}`")).collect();
-        lines.push_str(&format!("- [{file}](../{file}): {}\n", names.join(", ")));
+        lines.push_str(&format!("- [{file}](../../{file}): {}\n", names.join(", ")));
     }
     for (file, names) in mutants {
         let names: Vec<String> = names.iter().map(|name| format!("`{name}`")).collect();
-        lines.push_str(&format!("- planted, [{file}](../{file}): {}\n", names.join(", ")));
+        lines.push_str(&format!("- planted, [{file}](../../{file}): {}\n", names.join(", ")));
     }
     lines
 }

@@ -1,4 +1,4 @@
-//! The level of checking (`docs/testing.md`). Tests that depend on it include this file.
+//! The level of checking (`docs/internals/testing.md`). Tests that depend on it include this file.
 
 #[derive(Clone, Copy, PartialEq, PartialOrd)]
 pub enum Level {

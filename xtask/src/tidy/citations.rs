@@ -28,7 +28,7 @@ fn exists(files: &BTreeSet<&str>, citing: &str, cited: &str) -> bool {
     }
     // The reader of a tutorial makes sources that are not here.
     let is_end_of = |file: &&str| file.strip_suffix(cited).is_some_and(|rest| rest.ends_with('/'));
-    cited.ends_with(".rs") && (folder == "docs/tutorial" || files.iter().any(is_end_of))
+    cited.ends_with(".rs") && (citing == "docs/develop/new-actor.md" || files.iter().any(is_end_of))
 }
 
 fn comment_of(line: &str) -> &str {

@@ -4,7 +4,7 @@ use super::{Fault, Source};
 
 const README: &str = "README.md";
 const HEADING: &str = "## Performance";
-const PAGE: &str = "docs/perf.md";
+const PAGE: &str = "docs/reference/performance.md";
 
 pub fn check(sources: &[Source], faults: &mut Vec<Fault>) {
     let text = |name| sources.iter().find(|source| source.name == name).map_or("", |source| source.text.as_str());
@@ -36,7 +36,7 @@ mod tests {
         check(&sources.map(|(name, text)| Source { name: name.into(), text: text.into() }), &mut faults);
         assert_eq!(
             Vec::from_iter(faults.iter().map(Fault::to_string)),
-            ["README.md:3: 45,100 is no figure of docs/perf.md"]
+            ["README.md:3: 45,100 is no figure of docs/reference/performance.md"]
         );
     }
 }

@@ -1,9 +1,9 @@
-//! Every metric that the code names has a line in `docs/metrics.md`, and every line there a metric.
+//! Every metric that the code names has a line in `docs/reference/metrics.md`, and every line there a metric.
 
 use super::{Fault, Source};
 use std::collections::BTreeSet;
 
-const PAGE: &str = "docs/metrics.md";
+const PAGE: &str = "docs/reference/metrics.md";
 /// The endings that the format of Prometheus adds to a name.
 const ENDINGS: [&str; 2] = ["_total", "_bucket"];
 
@@ -50,6 +50,6 @@ mod tests {
         let mut faults = Vec::new();
         check(&[page, code], &mut faults);
         let found: Vec<_> = faults.iter().map(|fault| fault.what.as_str()).collect();
-        assert_eq!(found, ["kula_new has no line in docs/metrics.md", "no code has the metric kula_gone"]);
+        assert_eq!(found, ["kula_new has no line in docs/reference/metrics.md", "no code has the metric kula_gone"]);
     }
 }

@@ -1,4 +1,4 @@
-//! Restarts the outdated pods of a StatefulSet whose update strategy is `OnDelete` (`docs/restarts.md`).
+//! Restarts the outdated pods of a StatefulSet whose update strategy is `OnDelete` (`docs/operate/restarts.md`).
 //!
 //! `kula rollout` runs this in a pod of its own, because it must work while no node can start.
 

@@ -29,7 +29,7 @@ use std::{
 };
 
 const ASKS_ALL_RANGES: &str = "this view has another partition key than its table, so each read asks replicas of every token range: \
-     one range without a quorum fails it, and its cost grows with the number of nodes (docs/views.md)";
+     one range without a quorum fails it, and its cost grows with the number of nodes (docs/develop/views.md)";
 
 /// Each condition of a view is compared with all others, and tested for each write.
 const CONDITIONS_MAX: usize = 1_000;

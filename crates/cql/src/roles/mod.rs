@@ -1,4 +1,4 @@
-//! Statements about roles and permissions (`docs/roles.md`). Pure: `prepare` turns a tree into a change for
+//! Statements about roles and permissions (`docs/operate/roles.md`). Pure: `prepare` turns a tree into a change for
 //! `kula_access`, or into a `Listing` of what that crate shows. No refusal quotes a value, which may be a password.
 
 mod idle;

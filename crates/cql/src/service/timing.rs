@@ -1,4 +1,4 @@
-//! Measures executions by their statement's text without values, and logs the slow ones (`docs/slow-requests.md`).
+//! Measures executions by their statement's text without values, and logs the slow ones (`docs/operate/slow-requests.md`).
 
 use super::{
     limits::SHOWN_TEXT_CHARS_MAX,

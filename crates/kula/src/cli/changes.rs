@@ -6,7 +6,7 @@ use std::path::PathBuf;
 /// Print the changes of a table with cdc = true, as lines of JSON
 ///
 /// Each event has a whole row or its deletion. A mark follows every second or 500 events, with a cursor from which the feed resumes.
-/// The command goes on through other nodes if its own fails. docs/changes.md describes the events.
+/// The command goes on through other nodes if its own fails. docs/develop/changes.md describes the events.
 #[derive(Args, Debug)]
 #[command(
     after_help = "Examples:\n  kula changes shop.orders --snapshot --cursor-file orders.cursor >> orders.jsonl\n  \

@@ -13,7 +13,7 @@ use std::path::PathBuf;
     kula cql -e 'SELECT package, version FROM demo.packages LIMIT 3'\n  \
     kula cql -f schema.cql 127.0.0.2\n  \
     kula cql --output json -e 'SELECT * FROM demo.packages' | head      one object a row\n\n\
-    More: docs/cql.md")]
+    More: docs/develop/cql.md")]
 pub struct Cql {
     /// The node [default: the node of --at]
     #[arg(value_name = "HOST[:PORT]")]

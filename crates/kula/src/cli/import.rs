@@ -74,7 +74,7 @@ impl From<InputFormat> for (Format, Dialect) {
     apt-cache dumpavail | kula import - --format deb822 --key Package\n  \
     kula import orders.csv --key order_id -t shop.orders   (kula table create shop.orders)\n  \
     kula import backup.jsonl -t shop.orders                what kula export wrote needs no --key\n\n\
-    Two records with the same key: the later one stays. More: docs/import.md")]
+    Two records with the same key: the later one stays. More: docs/develop/import.md")]
 pub struct Import {
     /// The file; - reads standard input, which cannot be resumed
     #[arg(value_name = "FILE|-")]
@@ -202,7 +202,7 @@ fn delimiter(text: &str) -> Result<u8, &'static str> {
     kula export packages.jsonl                                     the table demo.packages\n  \
     kula export packages.deb822 --key Package                      one stanza a record\n  \
     kula export - -t shop.orders --format csv --key order_id | head\n\n\
-    csv and deb822 hold text only: numbers would come back as text, and the summary says how many. More: docs/import.md")]
+    csv and deb822 hold text only: numbers would come back as text, and the summary says how many. More: docs/develop/import.md")]
 pub struct Export {
     /// The file; - writes to standard output
     #[arg(value_name = "FILE|-")]

@@ -63,7 +63,7 @@ use std::{path::PathBuf, str::FromStr, time::Duration};
     kula cluster up 3\n  kula put cart:42 '{\"milk\":1}'\n  kula get cart:42 --explain\n  \
     kula status\n  kula cluster kill n2      and all of it works on; kula cluster start n2\n\n\
     Exit codes: 0 ok, 1 error or not found, 2 usage, 3 degraded, 4 unavailable.\n\n\
-    The manual starts at docs/README.md; docs/runbook.md helps with incidents.\n\
+    The manual starts at docs/README.md; docs/operate/runbook.md helps with incidents.\n\
     docs/ is in the source tree, in the archive, and in /usr/share/doc/kula with a package.")]
 pub struct Arguments {
     #[command(flatten)]

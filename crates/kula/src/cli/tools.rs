@@ -11,7 +11,7 @@ use std::path::PathBuf;
 #[derive(Args, Debug)]
 #[command(
     after_help = "Keys: up and down select a node, k kills it, c cuts it off, h heals all, a adds a node, q quits.\n\n\
-    More: docs/tools.md"
+    More: docs/operate/tools.md"
 )]
 pub struct Demo {
     /// How many nodes to begin with, 1 to 9
@@ -37,7 +37,7 @@ fn rate(text: &str) -> Result<u32, String> {
 #[derive(Args, Debug)]
 #[command(
     after_help = "Examples:\n  kula dev\n  kula dev --cql-port 9042 --dc datacenter1\n  kula dev --output json\n\n\
-    More: docs/containers.md"
+    More: docs/develop/containers.md"
 )]
 pub struct Dev {
     /// The port for CQL drivers [default: a free one]
@@ -62,7 +62,7 @@ pub struct Dev {
 /// Unless --at names another node, it finds the HTTP port in the settings of the environment and of --config. It needs no certificate and no login,
 /// and like Kubernetes' probes it does not verify the node's certificate.
 #[derive(Args, Debug)]
-#[command(after_help = "Exit codes: 0 ready, 1 not ready or no answer.\n\nMore: docs/containers.md")]
+#[command(after_help = "Exit codes: 0 ready, 1 not ready or no answer.\n\nMore: docs/develop/containers.md")]
 pub struct Health {
     /// The node's configuration file (TOML)
     #[arg(long, value_name = "FILE")]
@@ -75,7 +75,7 @@ pub struct Health {
 /// Run it as the user that the node runs as.
 #[derive(Args, Debug)]
 #[command(
-    after_help = "Exit codes: 0 no finding, 1 errors, 3 only warnings. With --bundle: 0 all nodes are in the file, 3 some are missing.\n\nMore: docs/tools.md"
+    after_help = "Exit codes: 0 no finding, 1 errors, 3 only warnings. With --bundle: 0 all nodes are in the file, 3 some are missing.\n\nMore: docs/operate/tools.md"
 )]
 pub struct Doctor {
     /// Instead of checking, write all nodes' status, settings, metrics, mailboxes and recent logs to a JSON file for a
@@ -94,7 +94,7 @@ pub struct Doctor {
 #[derive(Args, Debug)]
 #[command(
     after_help = "Keys: tab goes to the next table, s sorts by the next column, r reverses, / filters, space pauses, \
-    q quits.\n\nMore: docs/tools.md"
+    q quits.\n\nMore: docs/operate/tools.md"
 )]
 pub struct Top {
     /// Also write a sample a second to this new file, until the command is ended

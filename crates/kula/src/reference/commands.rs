@@ -77,7 +77,7 @@ fn help_texts_point_only_to_pages_that_the_package_has() {
     let page = page();
     let words = page.split(|letter: char| !letter.is_ascii_alphanumeric() && !"/._-".contains(letter));
     let cited: Vec<&str> = words.map(|word| word.trim_end_matches('.')).filter(|word| word.ends_with(".md")).collect();
-    assert!(cited.contains(&"docs/runbook.md"), "{cited:?}");
+    assert!(cited.contains(&"docs/operate/runbook.md"), "{cited:?}");
     for path in cited {
         assert!(path.starts_with("docs/") && checkout().join(path).is_file(), "{path}");
     }

@@ -6,7 +6,7 @@ use kula_node::config::keys::{KEYS, Key, Kind, RENAMED};
 const INTRODUCTION: &str = "# Settings
 
 A node reads its settings when it starts, and refuses an unknown one. A flag overrides the environment, which overrides
-the file. [`kula config set`](../incidents.md#changing-a-setting) overrides all three on running nodes, for the settings that are marked *live*.
+the file. [`kula config set`](../operate/incidents.md#changing-a-setting) overrides all three on running nodes, for the settings that are marked *live*.
 
 | Source | Example for `node.rack` |
 |---|---|
@@ -15,7 +15,7 @@ the file. [`kula config set`](../incidents.md#changing-a-setting) overrides all 
 | TOML file, given with `--config` | `rack = \"b\"` in the section `[node]` |
 
 Bytes may have a unit, as in `\"256MiB\"`. Lists are arrays in the file and separated by commas elsewhere. `kula config check` validates the settings, and
-`kula config show --origin` prints each value with its source. The [glossary](../glossary.md) explains Kula's terms.
+`kula config show --origin` prints each value with its source. The [glossary](glossary.md) explains Kula's terms.
 ";
 
 fn section(key: &Key) -> &'static str {

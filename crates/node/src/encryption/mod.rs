@@ -1,4 +1,4 @@
-//! Decides at the start whether a data directory is encrypted, and puts the wrapper around its disk (`docs/encryption.md`).
+//! Decides at the start whether a data directory is encrypted, and puts the wrapper around its disk (`docs/operate/encryption.md`).
 //!
 //! Nothing is written before a master key has opened the directory. A change of that key replaces the key files of the
 //! snapshots first and the directory's own last, so a start that needs no previous key has left no file with it.

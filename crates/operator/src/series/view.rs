@@ -1,4 +1,4 @@
-//! The answer of `GET /v1/cluster/series`, a contract with clients (`docs/http.md`). An unknown figure is `null`,
+//! The answer of `GET /v1/cluster/series`, a contract with clients (`docs/reference/http.md`). An unknown figure is `null`,
 //! never zero. Pure.
 
 use super::{Latest, NodeFigures, Range, buckets::Buckets, log::Slot};

@@ -1,4 +1,4 @@
-//! Whether the cluster can do without some nodes: the answer of `GET /v1/ok-to-stop` (`docs/restarts.md`).
+//! Whether the cluster can do without some nodes: the answer of `GET /v1/ok-to-stop` (`docs/operate/restarts.md`).
 //!
 //! Gossip takes seconds to notice a stop, so all members are asked each time. The answer reserves nothing.
 

@@ -1,4 +1,4 @@
-//! Commands that start tasks on all nodes, and the JSON of tasks, a documented contract (`docs/http.md`).
+//! Commands that start tasks on all nodes, and the JSON of tasks, a documented contract (`docs/reference/http.md`).
 
 use crate::{Operator, OperatorError, limits};
 use futures::future::join;

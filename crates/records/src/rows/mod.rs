@@ -1,4 +1,4 @@
-//! Tables with columns, whose records are rows. They are written and read through CQL (`docs/import.md`).
+//! Tables with columns, whose records are rows. They are written and read through CQL (`docs/develop/import.md`).
 //!
 //! The record of a row is the JSON object of [`kula_kv::row::object`]: the same for a line of a file that is imported and
 //! for the row that is read back, so digests compare as those of values do.

@@ -27,7 +27,7 @@ pub struct Login {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Goodbye;
 
-/// A get, put or delete of one key. The fields have the meanings and bounds of their counterparts in `docs/http.md`.
+/// A get, put or delete of one key. The fields have the meanings and bounds of their counterparts in `docs/reference/http.md`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Request {
     pub keyspace: String,

@@ -6,7 +6,7 @@
 {{- if regexMatch "^v?0\\.[0-3]\\." (toString .Values.image.tag) }}
 {{- $_ := set $container "image" (print .Values.image.repository ":" .Chart.AppVersion) }}
 {{- end }}
-# Restarts outdated nodes whenever the cluster can spare them (docs/restarts.md).
+# Restarts outdated nodes whenever the cluster can spare them (docs/operate/restarts.md).
 apiVersion: apps/v1
 kind: Deployment
 metadata:

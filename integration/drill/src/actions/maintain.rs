@@ -10,7 +10,7 @@ use std::time::Duration;
 
 /// The first round that ends may have begun before the last write, the second seals it, and the third purges.
 pub const ROUNDS: u64 = 3;
-/// Time until a logged batch that met a drop is replayed. Rounds wait for that (`docs/guarantees.md`).
+/// Time until a logged batch that met a drop is replayed. Rounds wait for that (`docs/develop/guarantees.md`).
 pub const BATCH_REPLAYED_WITHIN: Duration = Duration::from_secs(180);
 
 pub const MAINTAIN: Action = Action {

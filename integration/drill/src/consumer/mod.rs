@@ -1,4 +1,4 @@
-//! Consumers of the change feed (`docs/changes.md`), which mirror some tables while the story goes on.
+//! Consumers of the change feed (`docs/develop/changes.md`), which mirror some tables while the story goes on.
 //!
 //! Events arrive during the actions, and are applied and judged between them. The consumers have dice of their own and
 //! change no row, so a seed's actions are the same with and without them.

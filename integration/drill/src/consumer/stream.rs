@@ -10,7 +10,7 @@ use std::{
 
 /// Lines that wait for the end of an action. A story has far fewer.
 const LINES_MAX: usize = 1 << 14;
-/// The silence after which a consumer resumes elsewhere (`docs/changes.md`).
+/// The silence after which a consumer resumes elsewhere (`docs/develop/changes.md`).
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 
 /// Microseconds since 1970. The nodes and the drill share one clock.

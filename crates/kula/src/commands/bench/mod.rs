@@ -1,4 +1,4 @@
-//! `kula bench`: the figures of `docs/perf.md` come from here and from nowhere else.
+//! `kula bench`: the figures of `docs/reference/performance.md` come from here and from nowhere else.
 //!
 //! Latency is taken from when a request *should* have been sent (open loop) or was sent (closed loop), into HDR
 //! histograms; CPU is the process's own accounting, so that noise of the machine shows as time, not as work.

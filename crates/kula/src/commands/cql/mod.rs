@@ -1,4 +1,4 @@
-//! `kula cql`: statements from a terminal, a file or a pipe, sent to one node (`docs/cql.md`).
+//! `kula cql`: statements from a terminal, a file or a pipe, sent to one node (`docs/develop/cql.md`).
 
 pub(super) mod address;
 mod complete;

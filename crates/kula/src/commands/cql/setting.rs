@@ -21,7 +21,7 @@ HELP, EXIT              Ctrl-D ends the shell too
 
 Tab completes keywords and names, Up and Ctrl-R find earlier statements, Ctrl-C drops what was typed.
 
-More: docs/cql.md";
+More: docs/develop/cql.md";
 
 /// First words of the shell's commands.
 pub const COMMANDS: [&str; 10] =

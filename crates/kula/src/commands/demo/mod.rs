@@ -1,4 +1,4 @@
-//! `kula demo` (`docs/tools.md`): a development cluster behind relays, a load, and the screen of `kula top`.
+//! `kula demo` (`docs/operate/tools.md`): a development cluster behind relays, a load, and the screen of `kula top`.
 //!
 //! Only the main thread starts nodes, because the kernel kills a node when the thread that started it ends. All waiting
 //! happens on other threads, so the demo can end at any moment.

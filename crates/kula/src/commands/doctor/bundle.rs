@@ -1,4 +1,4 @@
-//! `kula doctor --bundle`: what all nodes show of themselves, in one JSON file for a bug report (`docs/bug-reports.md`).
+//! `kula doctor --bundle`: what all nodes show of themselves, in one JSON file for a bug report (`docs/operate/bug-reports.md`).
 
 use super::{allowed, fetch::Source, printable};
 use crate::{

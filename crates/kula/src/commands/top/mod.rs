@@ -1,4 +1,4 @@
-//! `kula top` (`docs/tools.md`). `monitor` or `recording` yields samples, `render` turns one into lines, `terminal` shows them.
+//! `kula top` (`docs/operate/tools.md`). `monitor` or `recording` yields samples, `render` turns one into lines, `terminal` shows them.
 
 pub(super) mod limits;
 pub(super) mod monitor;
