@@ -106,6 +106,15 @@ public class Scenario {
         same(session.execute("SELECT n FROM shop.visits").one().getLong(0), 3L);
     }
 
+    /** The first trace stores the keyspace system_traces, which a new session must then find once. */
+    static void tracing() throws Exception {
+        ResultSet traced = session.execute(SimpleStatement.newInstance("SELECT n FROM shop.visits").setTracing(true));
+        same(traced.getExecutionInfo().getQueryTrace().getEvents().isEmpty(), false);
+        try (CqlSession later = connect(null, "none")) {
+            for (String name : List.of("shop", "system_traces")) same(later.getMetadata().getKeyspace(name).isPresent(), true);
+        }
+    }
+
     static void roles() {
         try {
             session.execute("TRUNCATE placed.owners");
@@ -179,6 +188,8 @@ public class Scenario {
                 .withDuration(DefaultDriverOption.CONNECTION_INIT_QUERY_TIMEOUT, timeout)
                 .withDuration(DefaultDriverOption.METADATA_SCHEMA_REQUEST_TIMEOUT, timeout)
                 .withDuration(DefaultDriverOption.METADATA_SCHEMA_WINDOW, Duration.ofMillis(50))
+                // Trino sets this empty list, which makes the driver read the system keyspaces too.
+                .withStringList(DefaultDriverOption.METADATA_SCHEMA_REFRESHED_KEYSPACES, List.of())
                 .build();
         return secured(CqlSession.builder(), System.getenv("CA"))
                 .addContactPoint(new InetSocketAddress(System.getenv("CONTACT"), 9042))
@@ -210,6 +221,7 @@ public class Scenario {
             run("alter", Scenario::alter);
             run("counters", Scenario::counters);
             if (authority != null) run("roles", Scenario::roles);
+            else run("tracing", Scenario::tracing);
             run("owners", Scenario::owners);
             run("node loss", Scenario::nodeLoss);
         }

@@ -240,6 +240,10 @@ fn drivers_hear_of_changes_and_errors_say_whether_to_try_again() {
     let events = format!("SELECT activity FROM system_traces.events WHERE session_id = {}", answer.tracing_id.unwrap());
     let activities = sandboxes.cql(2, CLIENT).rows(&events).unwrap().concat().join("\n");
     assert!(activities.contains("n2: ") && activities.contains("read of shop.t"), "{activities}");
+    for (schema, count) in [("system_schema", 1), ("system_virtual_schema", 0)] {
+        let names = cql.rows(&format!("SELECT keyspace_name FROM {schema}.keyspaces")).unwrap().concat();
+        assert_eq!(names.iter().filter(|name| *name == "system_traces").count(), count, "{schema}");
+    }
 
     // The node takes requests when it is announced.
     cluster.spawn(3);

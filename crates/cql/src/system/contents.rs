@@ -3,7 +3,6 @@
 use super::{
     definitions::SystemTable,
     row::SystemRow,
-    schema_tables::{virtual_columns, virtual_keyspaces, virtual_tables},
     view::{ClusterView, NotReady},
 };
 
@@ -22,9 +21,9 @@ impl ClusterView<'_> {
             ("system_schema", "indexes") => self.indexes(),
             ("system_schema", "column_masks") => self.column_masks(),
             ("system_schema", "views") => self.views(),
-            ("system_virtual_schema", "keyspaces") => virtual_keyspaces(),
-            ("system_virtual_schema", "tables") => virtual_tables(),
-            ("system_virtual_schema", "columns") => virtual_columns(),
+            ("system_virtual_schema", "keyspaces") => self.virtual_keyspaces(),
+            ("system_virtual_schema", "tables") => self.virtual_tables(),
+            ("system_virtual_schema", "columns") => self.virtual_columns(),
             // There are no functions, triggers and traces. The other tables need more than this view.
             _ => Vec::new(),
         })

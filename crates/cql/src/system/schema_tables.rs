@@ -253,22 +253,30 @@ fn column_row(schema: &str, keyspace: &str, table: &str, name: &str, column: &Sh
         .finish()
 }
 
-pub(super) fn virtual_keyspaces() -> Vec<SystemRow> {
-    let names = system_tables().iter().map(|table| table.keyspace).collect::<BTreeSet<_>>();
-    let row = |name| RowBuilder::new(VIRTUAL_SCHEMA, "keyspaces").text("keyspace_name", name).finish();
-    names.into_iter().map(row).collect()
-}
+impl ClusterView<'_> {
+    pub(super) fn virtual_keyspaces(&self) -> Vec<SystemRow> {
+        let names = self.computed_tables().map(|table| table.keyspace).collect::<BTreeSet<_>>();
+        let row = |name| RowBuilder::new(VIRTUAL_SCHEMA, "keyspaces").text("keyspace_name", name).finish();
+        names.into_iter().map(row).collect()
+    }
 
-pub(super) fn virtual_tables() -> Vec<SystemRow> {
-    let row = |table: &SystemTable| {
-        let row = RowBuilder::new(VIRTUAL_SCHEMA, "tables").text("keyspace_name", table.keyspace);
-        row.text("table_name", table.name).text("comment", "").finish()
-    };
-    system_tables().iter().map(row).collect()
-}
+    pub(super) fn virtual_tables(&self) -> Vec<SystemRow> {
+        let row = |table: &SystemTable| {
+            let row = RowBuilder::new(VIRTUAL_SCHEMA, "tables").text("keyspace_name", table.keyspace);
+            row.text("table_name", table.name).text("comment", "").finish()
+        };
+        self.computed_tables().map(row).collect()
+    }
 
-pub(super) fn virtual_columns() -> Vec<SystemRow> {
-    system_tables().iter().flat_map(virtual_columns_of).collect()
+    pub(super) fn virtual_columns(&self) -> Vec<SystemRow> {
+        self.computed_tables().flat_map(virtual_columns_of).collect()
+    }
+
+    /// The system tables of the keyspaces that `system_schema` does not list. Drivers put both lists into one map, and
+    /// fail on a name that is in both, as `system_traces` would be once the first trace has stored it.
+    fn computed_tables(&self) -> impl Iterator<Item = &'static SystemTable> {
+        system_tables().iter().filter(|table| self.schema.keyspace(table.keyspace).is_none())
+    }
 }
 
 /// The rows of one table's columns, in the order of their names.
@@ -349,5 +357,23 @@ mod tests {
         let columns = system_tables().iter().map(|table| table.columns.len()).sum();
         assert_eq!([count("keyspaces"), count("tables"), count("columns")], [6, system_tables().len(), columns]);
         assert_eq!(cluster.schema, Schema::default(), "nothing of them is stored");
+    }
+
+    #[test]
+    fn a_system_keyspace_that_is_stored_is_listed_once() {
+        for stored in std::collections::BTreeSet::from_iter(system_tables().iter().map(|table| table.keyspace)) {
+            let mut cluster = cluster(vec![node(1, 1)], 4);
+            let keyspaces = [(stored.parse().unwrap(), KeyspaceSettings::default())].into();
+            cluster.ring = Ring::new(RingFacts { keyspaces, ..cluster.ring.facts().clone() }).unwrap();
+            let now = Timestamp::from_micros(1).unwrap();
+            cluster.schema = cluster.schema.create_keyspace(&stored.parse().unwrap(), now).unwrap().0;
+            let rows_of_it = |schema, name| {
+                let rows = cluster.view().rows(system_table(schema, name).unwrap()).unwrap();
+                rows.iter().filter(|row| row.0[0].as_deref() == Some(stored.as_bytes())).count()
+            };
+            assert_eq!(rows_of_it("system_schema", "keyspaces"), 1, "{stored}");
+            let computed = ["keyspaces", "tables", "columns"].map(|name| rows_of_it("system_virtual_schema", name));
+            assert_eq!(computed, [0; 3], "{stored}");
+        }
     }
 }
