@@ -12,7 +12,10 @@ use kula_http::{
     refusal::Refusal,
     request::Request,
 };
-use kula_operator::queries::{ClientFilter, QueryId};
+use kula_operator::{
+    Operator,
+    queries::{ClientFilter, QueryId},
+};
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -44,7 +47,7 @@ pub(crate) async fn change_settings(front: &Front, mut request: Request<'_>) -> 
         return Err(Refusal::Json { what: "nodes names no member; leave it out to change all".into() }.into());
     }
     let nodes = nodes.unwrap_or_default();
-    let described = describe(&request, words_of(&edits, &nodes));
+    let described = describe(&request, words_of(&front.operator, &edits, &nodes));
     let spread = front.operator.change_settings(&edits, &nodes).await.map_err(problem_of)?;
     let mut response = with(answer::json(&spread), described);
     if !spread.unconfirmed.is_empty() || !spread.not_stored.is_empty() {
@@ -77,20 +80,30 @@ pub(crate) async fn disconnect(front: &Front, mut request: Request<'_>) -> Resul
     Ok(with(answer::json(&front.operator.disconnect_clients(clients).await), described))
 }
 
-/// The command as the command line has it.
-fn words_of(edits: &[(String, Option<String>)], nodes: &[String]) -> String {
+/// The command as the command line has it. A word that the node does not recognise may be a secret in the wrong place,
+/// so only names of settings and of members, and values that pass their check, are shown.
+fn words_of(operator: &Operator, edits: &[(String, Option<String>)], nodes: &[String]) -> String {
+    let shown = |text: &str, is_recognised: bool| if is_recognised { excerpt(text) } else { WITHHELD.into() };
     let (mut words, mut verb) = (String::from("config"), "");
     for (key, value) in edits {
+        // The check of a value loads a whole configuration.
+        if words.len() >= AUDITED_CHARS_MAX {
+            break;
+        }
         let wanted = if value.is_some() { " set" } else { " unset" };
         if std::mem::replace(&mut verb, wanted) != wanted {
             words += wanted;
         }
-        words += &format!(" {}", excerpt(key));
-        words.extend(value.as_deref().map(|value| format!("={}", excerpt(value))));
+        words += &format!(" {}", shown(key, operator.has_setting(key)));
+        words.extend(value.as_deref().map(|value| format!("={}", shown(value, operator.takes_setting(key, value)))));
     }
-    words.extend(nodes.iter().map(|node| format!(" --node {}", excerpt(node))));
+    let ring = operator.parts().ring.load();
+    let is_member = |name: &String| ring.nodes.iter().any(|node| node.name == *name);
+    words.extend(nodes.iter().map(|node| format!(" --node {}", shown(node, is_member(node)))));
     words.chars().take(AUDITED_CHARS_MAX).collect()
 }
+
+const WITHHELD: &str = "(withheld)";
 
 /// Characters of a command in the audit. All changeable settings fit, with a rack of nodes.
 const AUDITED_CHARS_MAX: usize = 2_000;

@@ -92,6 +92,20 @@ impl Operator {
         self.sources.settings.get().ok_or(SettingsError::Silent)?.change(edits, nodes).await
     }
 
+    /// Whether `key` names a setting, changeable or not.
+    #[doc(hidden)]
+    pub fn has_setting(&self, key: &str) -> bool {
+        let is_listed = self.config().as_array().into_iter().flatten().any(|setting| setting["key"] == key);
+        // The list lacks the former names, which the tuner knows.
+        is_listed || self.sources.settings.get().is_some_and(|settings| settings.takes(key, None))
+    }
+
+    /// Whether the setting is changeable and the value valid for it. No such value is a secret.
+    #[doc(hidden)]
+    pub fn takes_setting(&self, key: &str, value: &str) -> bool {
+        self.sources.settings.get().is_some_and(|settings| settings.takes(key, Some(value)))
+    }
+
     /// This node's settings in force, each with the other values that members have.
     #[doc(hidden)]
     pub async fn cluster_settings(&self) -> Arc<ClusterSettings> {

@@ -74,6 +74,11 @@ impl Settings {
         Ok(spread)
     }
 
+    /// Whether `change` would take this edit.
+    pub fn takes(&self, key: &str, value: Option<&str>) -> bool {
+        self.checked(&[(key.into(), value.map(Into::into))]).is_ok()
+    }
+
     fn checked(&self, edits: &[(String, Option<String>)]) -> Result<Edits, SettingsError> {
         let refused = |why: String| SettingsError::Refused { why, next: "kula config set --help".into() };
         let mut checked = Edits::new();

@@ -325,3 +325,25 @@ fn a_change_needs_a_superuser_and_a_cancel_the_permission_to_operate() {
         ["config set hints.rate=2MiB --node n1", "K0152"].iter().all(|it| cluster.log(1).contains(it))
     });
 }
+
+#[test]
+fn a_secret_in_any_place_of_a_refused_change_reaches_no_log() {
+    const SECRET: &str = "c2VjcmV0";
+    let cluster = Secure::up("incident_secrets", 1);
+    succeeds(&mut cluster.kula("config set log.level=debug"));
+    let refused = [
+        ("set encryption.key=#", "set encryption.key=(withheld)"),
+        ("set encryption.previous_key=command:get-key,--token=#", "set encryption.previous_key=(withheld)"),
+        ("set encryption.kye=#", "set (withheld)=(withheld)"),
+        // A key in base64 ends in a sign of equality.
+        ("set #= hints.rate=1MiB", "set (withheld)=(withheld) hints.rate=1MiB"),
+        ("set changes.keep=9h hints.rate=#", "set changes.keep=9h hints.rate=(withheld)"),
+        ("unset #", "unset (withheld)"),
+        ("set changes.keep=9h --node n1,#", "set changes.keep=9h --node n1 --node (withheld)"),
+    ];
+    for (typed, logged) in refused {
+        fails_with(&mut cluster.kula(&format!("config {}", typed.replace('#', SECRET))), &["K0"]);
+        wait_for(logged, HANG, || cluster.log(1).contains(&format!("config {logged}")));
+    }
+    crate::backup::assert_nowhere(&cluster.0.directory, SECRET);
+}
