@@ -28,6 +28,12 @@ impl World {
         World::without_keys(config)?.with_keys(config)
     }
 
+    /// As `system`, for a new directory that nobody can read once this process has ended: its master key is never stored.
+    pub fn scratch(config: &Config) -> Result<World, StartError> {
+        let (world, keys) = (World::without_keys(config)?, MasterKeys::draw().map_err(StartError::Directory)?);
+        Ok(World { disk: encryption::open(world.disk, &keys, false)?, ..world })
+    }
+
     /// The first half of `system`, which reads no file, so that a node can answer probes while a key service or its disk is slow.
     pub(crate) fn without_keys(config: &Config) -> Result<World, StartError> {
         let clock = Arc::new(SystemClock::new());

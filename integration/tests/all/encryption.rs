@@ -20,7 +20,8 @@ use std::{
     collections::BTreeMap,
     fs,
     path::{Path, PathBuf},
-    process::Command,
+    process::{Command, Stdio},
+    time::Duration,
 };
 
 /// A part of every key, value and name that must not be found.
@@ -110,6 +111,34 @@ fn nothing_planted_is_on_disk_and_another_program_decrypts_it_by_the_format_page
     let session = sandboxes.cql(2, Config::default());
     assert_eq!(queries.map(|query| session.rows(&query).unwrap()), before);
     assert!((1..=3).all(|number| !sandboxes.of(number).log().contains("state_mended")));
+}
+
+#[test]
+fn a_trial_restore_writes_no_row_and_no_name_in_the_clear() {
+    let sandbox = Sandbox::new("encryption_trial_restore");
+    let setting = format!("encryption.key={}", master_key(&sandbox, 1));
+    let (node, store) = (Node::start(&sandbox, &["--set", &setting]), store_in(&sandbox));
+    script(&cql(&node), "CREATE TABLE kv.canary (k text PRIMARY KEY); INSERT INTO kv.canary (k) VALUES ('canary')");
+    succeeds(&mut backup(&node, "create --to", &store));
+    let [scratch, kept] = ["scratch", "kept"].map(|name| sandbox.directory.join(name));
+    [&scratch, &kept].into_iter().for_each(|folder| fs::create_dir(folder).unwrap());
+
+    // Hard links keep the bytes that the command only unlinks, as a disk does.
+    wait_for("a trial restore whose commit log was seen", HANG, || {
+        let mut verify = backup(&node, "verify --restore --from", &store);
+        let mut verify = verify.env("TMPDIR", &scratch).stdout(Stdio::null()).spawn().unwrap();
+        while verify.try_wait().unwrap().is_none() {
+            for file in files(&scratch) {
+                let name = file.strip_prefix(&scratch).unwrap().to_string_lossy().replace('/', "_");
+                fs::hard_link(&file, kept.join(name)).ok();
+            }
+            std::thread::sleep(Duration::from_millis(5));
+        }
+        assert!(verify.wait().unwrap().success());
+        files(&kept).iter().any(|file| file.to_string_lossy().contains("commitlog"))
+    });
+    assert_nowhere(&kept, MARK);
+    assert_eq!(files(&scratch), [] as [PathBuf; 0]);
 }
 
 #[test]

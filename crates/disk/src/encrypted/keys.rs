@@ -61,6 +61,11 @@ impl MasterKey {
         MasterKey(bytes)
     }
 
+    /// A new key from the system's generator, for data that ends with the process.
+    pub fn draw() -> Result<MasterKey, DiskError> {
+        draw().map(MasterKey)
+    }
+
     pub fn id(&self) -> KeyId {
         let [a, b, c, d, ..] = derive(&self.0, &[], "kula master key id");
         KeyId([a, b, c, d])

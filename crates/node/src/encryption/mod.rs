@@ -104,6 +104,11 @@ impl MasterKeys {
         Ok(MasterKeys { current: load(&section.key)?, previous: load(&section.previous_key)? })
     }
 
+    /// A random key that exists only in memory.
+    pub(crate) fn draw() -> Result<MasterKeys, kula_disk::DiskError> {
+        Ok(MasterKeys { current: Some(MasterKey::draw()?), previous: None })
+    }
+
     fn unwrap(&self, file: &KeyFile) -> Result<DirectoryKey, EncryptionError> {
         let (stored, mut keys) = (file.master, self.current.iter().chain(&self.previous));
         keys.find_map(|key| file.open(key)).ok_or_else(|| match &self.current {

@@ -13,6 +13,7 @@ use crate::{
     signals::Signals,
 };
 use kula_backup::{Backup, BackupError, Repository};
+use kula_node::World;
 use serde_json::json;
 
 /// Returns the number of partitions that were read from the node. Its directory is removed, also after a signal.
@@ -21,7 +22,8 @@ pub fn restore_and_sample(repository: &Repository, backup: &Backup) -> Result<u6
     // The node is thrown away, so it may use a disk that is nearly full. A round would purge tombstones that the backup has.
     let settings =
         [("partitioner", partitioner.as_str()), ("storage.reserve", "67108864"), ("repair.seal_every", "off")];
-    beside_node(&settings, async |node| {
+    // A backup does not say whether its cluster encrypts, so the node always does.
+    beside_node(&settings, World::scratch, async |node| {
         let mut signals = Signals::of_stop()?;
         Ok(tokio::select! {
             sampled = run(&node, repository, backup) => sampled,

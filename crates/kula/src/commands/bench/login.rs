@@ -22,7 +22,7 @@ pub struct LoginCost {
 }
 
 pub fn measure() -> anyhow::Result<LoginCost> {
-    beside_node(&[("auth.roles", "true")], async |node| {
+    beside_node(&[("auth.roles", "true")], kula_node::World::system, async |node| {
         let access = node.access.context("the node has no roles")?;
         make_roles(&access).await?;
         Ok(LoginCost {

@@ -13,8 +13,8 @@ use kula_actor::Reply;
 use kula_clock::stopwatch::now;
 use kula_kv::{Change, KeyValues, Target, Write};
 use kula_node::{
-    StartOptions, World,
-    config::{Layers, load},
+    StartError, StartOptions, World,
+    config::{Config, Layers, load},
 };
 use kula_types::{Consistency, Mono, PartitionKey, span::micros};
 use std::{
@@ -31,7 +31,7 @@ const WARM_UP: Duration = Duration::from_secs(1);
 
 pub fn run(wanted: &BenchProcess) -> anyhow::Result<()> {
     ensure!(wanted.writers > 0, "--writers is at least 1");
-    let measured = beside_node(&[], async |node| {
+    let measured = beside_node(&[], World::system, async |node| {
         make_table(&node.operator).await?;
         load_for(&node.keys, &*node.clock, wanted, WARM_UP).await?;
         load_for(&node.keys, &*node.clock, wanted, wanted.span).await
@@ -50,14 +50,18 @@ pub struct Handles {
 }
 
 /// Runs `work` beside a new node in this process. `set` has further keys of its configuration, with their values.
-pub fn beside_node<T>(set: &[(&str, &str)], work: impl AsyncFnOnce(Handles) -> anyhow::Result<T>) -> anyhow::Result<T> {
+pub fn beside_node<T>(
+    set: &[(&str, &str)],
+    world: fn(&Config) -> Result<World, StartError>,
+    work: impl AsyncFnOnce(Handles) -> anyhow::Result<T>,
+) -> anyhow::Result<T> {
     let directory = directory();
     let data = directory.display().to_string();
     let own = [("node.data", data.as_str()), ("listen.peer", "0"), ("listen.cql", "0"), ("log.mailbox_every", "0s")];
     let flags = own.iter().chain(set).map(|(key, value)| (key.to_string(), value.to_string())).collect();
     let measured = actix_rt::System::new().block_on(async {
         let loaded = load(&Layers { flags, ..Layers::default() }).map_err(anyhow::Error::msg)?;
-        let (world, log) = (World::system(&loaded.config)?, slog::Logger::root(slog::Discard, slog::o!()));
+        let (world, log) = (world(&loaded.config)?, slog::Logger::root(slog::Discard, slog::o!()));
         let world = World { net: Arc::new(NoNet), ..world };
         let node = kula_node::assemble(&loaded, &StartOptions::default(), world, &log).await?;
         let (keys, operator) = (node.keys.clone(), node.operator.clone());
