@@ -111,7 +111,7 @@ def set_conflict_aside(old: Crates, new: Crates) -> None:
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("commit", nargs="?", default="31a6729f", help="the release; 0.3.0 unless given")
+    parser.add_argument("commit", nargs="?", default="8346dd5a", help="the release; 0.4.0 unless given")
     commit = parser.parse_args().commit
     install_checker()
     old = released(commit)

@@ -14,8 +14,8 @@ use crate::{
 use anyhow::{Context, ensure};
 use std::{fs, os::unix::fs::symlink, path::Path, process::Command};
 
-/// The commits of 0.2.0 and 0.3.0.
-const RELEASES: [&str; 2] = ["0ef3b95b", "31a6729f"];
+/// The commits of the releases, newest first: 0.4.0, 0.3.0 and 0.2.0.
+const RELEASES: [&str; 3] = ["8346dd5a", "31a6729f", "0ef3b95b"];
 const EXAMPLE_ACTORS: [&str; 2] = ["audit", "expiry"];
 /// Names for the template, one for each choice of its flags.
 const TEMPLATE_ACTORS: [(&str, Flags); 4] = [
@@ -26,6 +26,8 @@ const TEMPLATE_ACTORS: [(&str, Flags); 4] = [
 ];
 /// Top folders that hold members of the workspace.
 const LINKED: [&str; 4] = ["crates", "fuzz", "integration", "xtask"];
+/// The places of the page on clients in the releases, newest first.
+const CLIENT_PAGES: [&str; 2] = ["docs/develop/clients.md", "docs/clients.md"];
 const CLIENT_MANIFEST: &str = r#"
 [package]
 name = "released-client"
@@ -38,8 +40,9 @@ serde_json.workspace = true
 tokio.workspace = true
 "#;
 
-pub fn run(root: &Path) -> anyhow::Result<()> {
-    RELEASES.iter().try_for_each(|release| compile(root, release))
+pub fn run(root: &Path, is_last_only: bool) -> anyhow::Result<()> {
+    let releases = if is_last_only { &RELEASES[..1] } else { &RELEASES[..] };
+    releases.iter().try_for_each(|release| compile(root, release))
 }
 
 fn compile(root: &Path, release: &str) -> anyhow::Result<()> {
@@ -112,5 +115,7 @@ fn rename_package(folder: &Path, name: &str) -> anyhow::Result<()> {
 fn client_examples(old: &Path) -> anyhow::Result<String> {
     let library = read(&old.join("crates/client/src/lib.rs"))?;
     let header = Vec::from_iter(library.lines().take_while(|line| line.starts_with("//!"))).join("\n");
-    Ok(format!("{header}\n#![doc = include_str!({:?})]\n", old.join("docs/clients.md")))
+    let mut pages = CLIENT_PAGES.iter().map(|page| old.join(page));
+    let page = pages.find(|page| page.exists()).context("the release has no page on clients")?;
+    Ok(format!("{header}\n#![doc = include_str!({page:?})]\n"))
 }

@@ -3,7 +3,6 @@
 use crate::{
     cluster::{Cluster, Sandboxes, wait_for},
     harness::{self, Node, Sandbox, has_open_files},
-    level::Level,
     roles::{audit, set_password},
     tls::{Peer, Secure, succeeds},
 };
@@ -185,7 +184,7 @@ async fn clients_are_bounded_and_keep_no_peer_out() {
 
 #[tokio::test]
 async fn a_node_of_the_release_before_is_asked_over_http() {
-    let Some(old) = crate::upgrade::released("25c1d2c5", Level::All) else { return };
+    let Some(old) = crate::upgrade::released("25c1d2c5") else { return };
     let sandbox = Sandbox::new("binary_previous");
     let node = Node::from_command(&sandbox, sandbox.command_of(&old, &[]));
     let table = table([node.url()], "kv.default").await;

@@ -6,7 +6,6 @@ use crate::{
     cluster_cql_schema::{CLIENT, read, replicate},
     cluster_seal::is_on_disk,
     harness::{HANG, Node, Sandbox},
-    level::Level,
     restore_table::{kula, script},
     tls::succeeds,
     upgrade::released,
@@ -90,7 +89,7 @@ fn a_directory_from_before_a_forgotten_drop_brings_nothing_back_and_deletes_the_
 
 #[test]
 fn a_schema_that_the_last_release_has_filled_is_freed_by_finalizing() {
-    let Some(old) = released("31a6729f", Level::All) else { return };
+    let Some(old) = released("31a6729f") else { return };
     let sandboxes = Sandboxes::new("forgets_full", 1);
     let sandbox = sandboxes.of(1);
     let node = Node::from_command(sandbox, sandbox.command_of(&old, &[]));

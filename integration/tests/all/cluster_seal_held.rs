@@ -419,9 +419,9 @@ fn the_status_names_the_budget_while_rounds_are_behind() {
     wait_for("the end of the warning", HANG, || !story.kula("status").contains("K0221"));
 }
 
-/// A story's two tests, each with the lowest level that runs it.
+/// A story's two tests, with the lowest level that runs it in a new cluster.
 macro_rules! play {
-    ($story:ident, $new:ident, $upgraded:ident, $name:ident) => {
+    ($story:ident, $new:ident, $name:ident) => {
         mod $name {
             use super::*;
 
@@ -434,15 +434,15 @@ macro_rules! play {
 
             #[test]
             fn after_an_upgrade() {
-                released("31a6729f", Level::$upgraded).into_iter().for_each(|old| $story(Some(old)));
+                released("31a6729f").into_iter().for_each(|old| $story(Some(old)));
             }
         }
     };
 }
 
-play!(absent_leader, Ci, All, an_absent_leader_holds_exactly_its_ranges);
-play!(paused_transfer, All, All, a_paused_transfer_holds_only_the_ranges_that_move);
-play!(damaged_only_copy, All, Ci, a_damaged_block_holds_only_its_range_of_its_table);
-play!(never_all_up, All, All, every_range_is_sealed_again_and_again_while_nodes_are_down_in_turn);
-play!(cut_off_datacentre, All, All, a_data_centre_that_is_cut_off_for_many_rounds_loses_nothing);
-play!(backup_and_restores, All, All, a_backup_and_a_time_with_held_ranges_are_restored_here_and_onto_another_ring);
+play!(absent_leader, Ci, an_absent_leader_holds_exactly_its_ranges);
+play!(paused_transfer, All, a_paused_transfer_holds_only_the_ranges_that_move);
+play!(damaged_only_copy, Ci, a_damaged_block_holds_only_its_range_of_its_table);
+play!(never_all_up, All, every_range_is_sealed_again_and_again_while_nodes_are_down_in_turn);
+play!(cut_off_datacentre, All, a_data_centre_that_is_cut_off_for_many_rounds_loses_nothing);
+play!(backup_and_restores, All, a_backup_and_a_time_with_held_ranges_are_restored_here_and_onto_another_ring);

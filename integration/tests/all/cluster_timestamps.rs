@@ -3,7 +3,6 @@
 use crate::{
     cluster::{Cluster, Sandboxes, arguments, wait_for},
     harness::{Client, HANG, binary, target},
-    level::Level,
     storage_tasks::run_task,
     upgrade::released,
 };
@@ -163,7 +162,7 @@ fn a_truncate_removes_what_came_before_it_at_any_timestamp_and_fails_no_request(
 
 #[test]
 fn the_python_driver_gets_cassandras_results_from_a_sealed_table_of_the_last_release() {
-    let Some(old) = released("615e5a7a", Level::All) else { return };
+    let Some(old) = released("615e5a7a") else { return };
     let (sandboxes, release) = (Sandboxes::new("timestamps_upgrade", 3), Cell::new(old.as_path()));
     let mut cluster = Cluster::start_by(&sandboxes, |number| {
         let arguments = arguments(number, &[1, 2, 3].map(|seed| sandboxes.of(seed)), ROUNDS);

@@ -6,7 +6,6 @@ use crate::{
     cluster_grows::{commit, give_up, wait_moved, waits},
     columns::{cql, said},
     harness::{DEADLINE, HANG, Node, Sandbox, binary, program, refused, skip},
-    level::Level,
     load::{Load, Outcome, assert_all_there},
     restore_table::{kula, script},
     storage_tasks::run_task,
@@ -160,7 +159,7 @@ fn a_wrong_key_changes_nothing_and_a_new_one_rewrites_only_the_key_files() {
         let (exit, said) = refused(sandbox.command(&["--accept-loss", "--set", setting]));
         assert!(exit != Some(0) && said.contains(code) && !said.contains("abab"), "{setting}: {said}");
     }
-    if let Some(earlier) = released("31a6729f", Level::Ci) {
+    if let Some(earlier) = released("31a6729f") {
         for arguments in [&[][..], &["--accept-loss"]] {
             let (_, said) = refused(sandbox.command_of(&earlier, arguments));
             assert!(said.contains("K0606"), "{said}");
@@ -270,7 +269,7 @@ fn the_plan_warns_of_a_node_without_a_key_beside_encrypted_ones() {
 
 #[test]
 fn an_encrypted_node_does_not_join_a_cluster_that_can_still_go_back() {
-    let Some(earlier) = released("31a6729f", Level::Ci) else { return };
+    let Some(earlier) = released("31a6729f") else { return };
     let sandboxes = Sandboxes::new("encryption_too_early", 2);
     let (old, new) = (sandboxes.of(1), sandboxes.of(2));
     let member = Node::from_command(old, old.command_of(&earlier, &[]));
@@ -292,7 +291,7 @@ fn an_encrypted_node_does_not_join_a_cluster_that_can_still_go_back() {
 
 #[test]
 fn an_encrypted_node_ends_once_an_older_ring_has_it_and_the_cluster_can_take_it_out() {
-    let Some(earlier) = released("31a6729f", Level::Ci) else { return };
+    let Some(earlier) = released("31a6729f") else { return };
     let sandboxes = Sandboxes::new("encryption_in_older_ring", 4);
     let (seeds, new) = (Vec::from_iter(&sandboxes.members), sandboxes.of(4));
     let setting = format!("encryption.key={}", master_key(new, 1));

@@ -40,6 +40,12 @@ fn unpack(commit: &str, directory: &Path) -> Vec<Read> {
     recorded(&directory.join("reads.json"))
 }
 
+/// The setting that opens the directories of a fixture; None if they are not encrypted.
+fn key_setting(home: &Path) -> Option<String> {
+    let key = home.join("master.key");
+    key.exists().then(|| format!("encryption.key=file:{}", key.display()))
+}
+
 fn recorded(file: &Path) -> Vec<Read> {
     let mut reads: Vec<Read> = serde_json::from_slice(&std::fs::read(file).unwrap()).unwrap();
     let soon = UNIX_EPOCH.elapsed().unwrap().as_secs() + 3_600;
@@ -88,7 +94,9 @@ fn run_task(node: &Client, task: &str) {
 fn assert_opens_whole(commit: &str, format: u8) {
     let sandboxes = Sandboxes::new(&format!("fixture_{commit}"), 2);
     let reads = unpack(commit, &sandboxes.home.directory);
-    let mut cluster = Cluster::start(&sandboxes);
+    let key = key_setting(&sandboxes.home.directory);
+    let further = Vec::from_iter(key.iter().flat_map(|key| ["--set", key]));
+    let mut cluster = Cluster::start_with(&sandboxes, &further);
     cluster.wait_linked();
     // A ring from before cluster formats existed counts as format 2.
     assert_eq!(cluster.node(1).get("/v1/status").json()["format"], format.max(2));
@@ -144,6 +152,11 @@ fn directories_of_format_5_open_whole() {
     assert_opens_whole("31a6729f", 5);
 }
 
+#[test]
+fn encrypted_directories_of_format_6_open_whole() {
+    assert_opens_whole("8346dd5a", 6);
+}
+
 /// The events about rows, in an order that does not depend on which log answers first.
 fn row_events(feed: &str) -> BTreeSet<String> {
     let events = feed.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
@@ -192,6 +205,41 @@ fn the_cursor_the_snapshots_and_the_dropped_names_of_format_5_serve_before_and_a
     assert_whole(cluster.node(2), &[Read { query: "SELECT * FROM ended.t".into(), rows: Vec::new(), expires: None }]);
     for table in ["old.gone", "old.emptied"] {
         succeeded(cluster.node(1).kula(&["table", "restore", table]));
+    }
+    assert_whole(cluster.node(2), &recorded(&home.join("restored.json")));
+    cluster.assert_calm();
+}
+
+#[test]
+fn the_audit_the_settings_the_cursor_and_the_snapshots_of_format_6_stay_in_force() {
+    let sandboxes = Sandboxes::new("fixture_audit", 2);
+    let home = &sandboxes.home.directory;
+    unpack("8346dd5a", home);
+    let audit = || {
+        let files = crate::backup::files(&sandboxes.of(1).data().join("audit"));
+        String::from_iter(files.iter().map(|file| std::fs::read_to_string(file).unwrap()))
+    };
+    let (old_lines, key) = (audit(), key_setting(home).unwrap());
+    assert_eq!(old_lines.matches("INSERT INTO old.audited").count(), 3);
+    let further = [HISTORY_KEPT, &["--set", &key]].concat();
+    let cluster = Cluster::start_with(&sandboxes, &further);
+    cluster.wait_linked();
+    let node = cluster.node(1);
+
+    let setting = |number, key| crate::incident::setting(cluster.node(number), key);
+    assert_eq!([1, 2].map(|number| setting(number, "log.slow_statement")), ["3s cluster", "4s node"]);
+    assert_eq!(setting(1, "repair.interval"), "10m default");
+
+    succeeded(node.kula(&["cql", "-e", "SELECT v FROM old.audited"]));
+    wait_for("the line of the read", HANG, || audit().contains("SELECT v FROM old.audited"));
+    let lines = audit();
+    assert!(old_lines.lines().all(|line| lines.contains(line)), "{lines}");
+
+    let [cursor, changes] = ["cursor", "changes.jsonl"].map(|name| std::fs::read_to_string(home.join(name)).unwrap());
+    let feed = succeeded(node.kula(&["changes", "old.scores", "--once", "--cursor", &cursor]));
+    assert_eq!(row_events(&feed), row_events(&changes));
+    for table in ["old.gone", "old.emptied"] {
+        succeeded(node.kula(&["table", "restore", table]));
     }
     assert_whole(cluster.node(2), &recorded(&home.join("restored.json")));
     cluster.assert_calm();
@@ -294,14 +342,28 @@ fn a_backup_of_format_4_is_restored_whole() {
 }
 
 #[test]
-fn a_backup_of_the_last_release_is_restored_whole() {
+fn a_backup_of_format_5_is_restored_whole() {
     assert_backup_is_restored_whole("31a6729f");
 }
 
 #[test]
-fn an_archive_of_the_last_release_is_restored_to_its_time() {
-    let sandbox = Sandbox::new("fixture_archive");
-    unpack("31a6729f", &sandbox.directory);
+fn a_backup_of_the_last_release_is_restored_whole() {
+    assert_backup_is_restored_whole("8346dd5a");
+}
+
+fn assert_archive_is_restored_to_its_time(commit: &str) {
+    let sandbox = Sandbox::new(&format!("fixture_archive_{commit}"));
+    unpack(commit, &sandbox.directory);
     let time = std::fs::read_to_string(sandbox.directory.join("archived.time")).unwrap();
     assert_restores(&sandbox, "archive", &["--time", &time], &recorded(&sandbox.directory.join("archived.json")));
+}
+
+#[test]
+fn an_archive_of_format_5_is_restored_to_its_time() {
+    assert_archive_is_restored_to_its_time("31a6729f");
+}
+
+#[test]
+fn an_archive_of_the_last_release_is_restored_to_its_time() {
+    assert_archive_is_restored_to_its_time("8346dd5a");
 }

@@ -20,7 +20,7 @@ const SHOP: &str = "
 const SCAN: &str = "SELECT id FROM shop.items WHERE v = 'canary' ALLOW FILTERING";
 
 /// The value of a setting on a node, and its origin.
-fn setting(node: &Client, key: &str) -> String {
+pub fn setting(node: &Client, key: &str) -> String {
     let all = node.get("/v1/config").json();
     let found = all.as_array().unwrap().iter().find(|it| it["key"] == key).unwrap();
     format!("{} {}", found["value"].as_str().unwrap(), found["origin"].as_str().unwrap())

@@ -3,7 +3,6 @@
 use crate::{
     cluster::{Sandboxes, arguments, wait_for},
     harness::{HANG, Node, Sandbox, refused},
-    level::Level,
     restore_table::kula,
     tls::{fails_with, succeeds},
     upgrade::released,
@@ -107,7 +106,7 @@ fn a_rate_changes_without_a_restart_and_a_bad_one_changes_nothing() {
 
 #[test]
 fn a_node_that_joins_before_the_upgrade_is_finalized_can_go_back_to_the_last_release() {
-    let Some(old) = released("615e5a7a", Level::All) else { return };
+    let Some(old) = released("615e5a7a") else { return };
     let sandboxes = Sandboxes::new("scale_stripes", 2);
     let start = |number: usize, binary: &Path| {
         let mut words = arguments(number, &[sandboxes.of(1)], &[]);

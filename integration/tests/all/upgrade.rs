@@ -12,8 +12,12 @@ use std::{
     path::{Path, PathBuf},
 };
 
-/// The binary of an earlier commit, for a test of `level`. None in a run of a lower level, which lists the test as skipped.
-pub fn released(commit: &str, level: Level) -> Option<PathBuf> {
+/// The only earlier release that CI builds.
+const LAST_RELEASE: &str = "8346dd5a";
+
+/// The binary of an earlier commit. None at a level that does not build it, which lists the test as skipped.
+pub fn released(commit: &str) -> Option<PathBuf> {
+    let level = if commit == LAST_RELEASE { Level::Ci } else { Level::All };
     if level.skips(&format!("it needs a build of {commit}")) {
         return None;
     }
@@ -130,6 +134,12 @@ fn assert_upgrades(old: &Path, old_version: &str, end: impl FnOnce(&Rolling<'_>)
 // Promise: P18, R37, R38
 #[test]
 fn nodes_go_from_the_last_release_to_this_one_and_back_without_a_failed_request() {
+    assert_upgrades_with_conditional_writes(LAST_RELEASE, "0.4.0");
+}
+
+// Promise: P18, R37, R38
+#[test]
+fn nodes_go_from_format_5_to_this_release_and_back_without_a_failed_request() {
     assert_upgrades_with_conditional_writes("31a6729f", "0.3.0");
 }
 
@@ -140,7 +150,7 @@ fn nodes_go_from_format_4_to_this_release_and_back_without_a_failed_request() {
 }
 
 fn assert_upgrades_with_conditional_writes(commit: &str, version: &str) {
-    let Some(old) = released(commit, Level::Ci) else { return };
+    let Some(old) = released(commit) else { return };
     assert_upgrades(&old, version, |rolling| {
         assert_eq!([rolling.claim("before").status, rolling.claim("before").status], [204, 412]);
         assert!(rolling.finalize().unwrap().starts_with("the cluster writes format 6"));
@@ -151,7 +161,7 @@ fn assert_upgrades_with_conditional_writes(commit: &str, version: &str) {
 // Promise: P18, R37, R38
 #[test]
 fn nodes_go_from_format_3_to_this_release_and_back_without_a_failed_request() {
-    let Some(old) = released("615e5a7a", Level::All) else { return };
+    let Some(old) = released("615e5a7a") else { return };
     assert_upgrades(&old, "0.1.0", |rolling| {
         assert_eq!(rolling.claim("claim").problem(), (501, "K0502".into()));
         assert!(rolling.finalize().unwrap().starts_with("the cluster writes format 6"));
@@ -163,7 +173,7 @@ fn nodes_go_from_format_3_to_this_release_and_back_without_a_failed_request() {
 #[test]
 fn nodes_go_to_this_release_and_back_without_a_failed_request_until_the_upgrade_is_finalized() {
     let new = binary();
-    let Some(old) = released("25c1d2c5", Level::All) else { return };
+    let Some(old) = released("25c1d2c5") else { return };
     let (sandboxes, release) = (Sandboxes::new("upgrade", 3), Cell::new(old.as_path()));
     let mut rolling = Rolling::start(&sandboxes, &release);
     (1..=3).for_each(|number| rolling.restart(number, new));

@@ -103,7 +103,7 @@ fn a_status_that_may_not_be_read_is_not_taken_for_an_old_format() {
 
 #[test]
 fn a_cluster_before_format_6_refuses_the_job_before_the_store_is_touched() {
-    let Some(old) = released("31a6729f", Level::Ci) else { return };
+    let Some(old) = released("31a6729f") else { return };
     let sandbox = Sandbox::new("clouds_old");
     let (host, asked) = refusing(&sandbox);
     for start in [sandbox.command_of(&old, &[]), sandbox.command(&[])] {
