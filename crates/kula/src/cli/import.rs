@@ -55,7 +55,7 @@ impl From<InputFormat> for (Format, Dialect) {
     }
 }
 
-/// Put every record of a file (jsonl, csv, Debian's package index) into a table
+/// Put every record of a file (jsonl, json, csv, tsv, cqlsh, deb822) into a table
 ///
 /// A record becomes one JSON object, stored as application/json under its key, so that `kula get` shows it and any
 /// format may be exported as any other. In a table with columns it becomes a row instead, which CQL reads. Records go to all nodes of the cluster in batches, each at QUORUM; if a node
@@ -66,7 +66,10 @@ impl From<InputFormat> for (Format, Dialect) {
 #[derive(Args, Debug)]
 #[command(after_help = "Formats:\n  \
     jsonl    one JSON object a line; the line is the value, character for character\n  \
+    json     an array of JSON objects, with any line breaks\n  \
     csv      a line of column names, then a line a record; an empty cell is no field\n  \
+    tsv      as csv, with tabs where several delimiters fit\n  \
+    cqlsh    the output of cqlsh's COPY TO, with or without a header\n  \
     deb822   Debian's package index: stanzas of `Field: value` lines\n\n\
     Examples:\n  \
     kula import packages.deb822 --key Package --verify     into demo.packages, made if it is not there\n  \
@@ -202,7 +205,7 @@ fn delimiter(text: &str) -> Result<u8, &'static str> {
     kula export packages.jsonl                                     the table demo.packages\n  \
     kula export packages.deb822 --key Package                      one stanza a record\n  \
     kula export - -t shop.orders --format csv --key order_id | head\n\n\
-    csv and deb822 hold text only: numbers would come back as text, and the summary says how many. More: docs/develop/import.md")]
+    csv and deb822 hold text only: numbers would come back as text, and the summary says how many. More: docs/develop/export.md")]
 pub struct Export {
     /// The file; - writes to standard output
     #[arg(value_name = "FILE|-")]
