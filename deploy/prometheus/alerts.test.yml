@@ -14,14 +14,14 @@ tests:
           - exp_labels: {severity: critical, instance: b, event: table_cut}
             exp_annotations:
               summary: b has logged table_cut
-              runbook: docs/operate/runbook.md#an-event-was-logged
+              runbook: docs/reference/events.md#events-worth-an-alert
       - eval_time: 25m
         alertname: KulaCriticalEvent
         exp_alerts:
           - exp_labels: {severity: critical, instance: a, event: cut_off}
             exp_annotations:
               summary: a has logged cut_off
-              runbook: docs/operate/runbook.md#an-event-was-logged
+              runbook: docs/reference/events.md#events-worth-an-alert
       - {eval_time: 45m, alertname: KulaCriticalEvent, exp_alerts: []}
   - name: an old event raises nothing when its target gains labels
     interval: 1m
@@ -47,7 +47,7 @@ tests:
           - exp_labels: {severity: critical, instance: a}
             exp_annotations:
               summary: More than 1 % of the requests at a fail
-              runbook: docs/operate/runbook.md#requests-fail
+              runbook: docs/operate/failed-requests.md#requests-fail
   - name: a backup is old after two days, and one that was never made is not old
     interval: 5m
     input_series:
@@ -61,7 +61,7 @@ tests:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
               summary: a has been in no backup for two days
-              runbook: docs/operate/runbook.md#the-newest-backup-is-old
+              runbook: docs/operate/falling-behind.md#the-newest-backup-is-old
   - name: the restorable time is old if no node hears of a new one, and only while the archive is on
     interval: 1m
     input_series:
@@ -76,7 +76,7 @@ tests:
           - exp_labels: {severity: warning, job: kula}
             exp_annotations:
               summary: The writes of the last ten minutes cannot be restored; the output of kula backup follow says why
-              runbook: docs/operate/runbook.md#the-newest-restorable-time-is-old
+              runbook: docs/operate/falling-behind.md#the-newest-restorable-time-is-old
       - {eval_time: 45m, alertname: KulaRestorableTimeOld, exp_alerts: []}
   - name: a keyspace that is left out raises an alert although the others go on
     interval: 1m
@@ -91,7 +91,7 @@ tests:
           - exp_labels: {severity: warning, job: kula}
             exp_annotations:
               summary: The last ten minutes of some keyspace cannot be restored; the output of kula backup follow names it
-              runbook: docs/operate/runbook.md#the-newest-restorable-time-is-old
+              runbook: docs/operate/falling-behind.md#the-newest-restorable-time-is-old
       - {eval_time: 18m, alertname: KulaKeyspaceNotRestorable, exp_alerts: []}
   - name: a change log is short if it was trimmed, and not if it is new
     interval: 5m
@@ -107,7 +107,7 @@ tests:
           - exp_labels: {severity: warning, instance: a}
             exp_annotations:
               summary: The change log of a covers less than an hour
-              runbook: docs/operate/runbook.md#the-change-log-is-short
+              runbook: docs/operate/falling-behind.md#the-change-log-is-short
   - name: an old seal raises one alert for the cluster
     interval: 5m
     input_series:
@@ -122,7 +122,7 @@ tests:
           - exp_labels: {severity: warning, job: kula}
             exp_annotations:
               summary: Some range has had no seal for 1d 1h 0m 0s, so tombstones pile up; n3 holds 50 %; see kula status
-              runbook: docs/operate/runbook.md#tombstones-are-not-dropped
+              runbook: docs/operate/disk-space.md#tombstones-are-not-dropped
   - name: an old seal names only members of its own cluster
     interval: 1m
     input_series:
@@ -136,4 +136,4 @@ tests:
           - exp_labels: {severity: warning, job: kula, kula_cluster: prod}
             exp_annotations:
               summary: Some range has had no seal for 1d 1h 0m 0s, so tombstones pile up; n3 holds 50 %; see kula status
-              runbook: docs/operate/runbook.md#tombstones-are-not-dropped
+              runbook: docs/operate/disk-space.md#tombstones-are-not-dropped

@@ -1,4 +1,4 @@
-//! Counts the log's events that are worth an alert (`docs/operate/logs.md`), so that Prometheus can raise one without reading the log.
+//! Counts the log's events that are worth an alert (`docs/reference/events.md`), so that Prometheus can raise one without reading the log.
 
 use kula_actor::Registry;
 use slog::{Drain, KV, Level, OwnedKVList, Record};
@@ -133,7 +133,7 @@ mod tests {
     #[test]
     fn each_event_that_is_worth_an_alert_is_counted_and_has_a_rule() {
         let (page, rules) =
-            (include_str!("../../../docs/operate/logs.md"), include_str!("../../../deploy/prometheus/alerts.yml"));
+            (include_str!("../../../docs/reference/events.md"), include_str!("../../../deploy/prometheus/alerts.yml"));
         let table = page.split("## Events worth an alert\n").nth(1).unwrap().split("\n\n").next().unwrap();
         let first_columns = table.lines().filter_map(|row| row.split('|').nth(1));
         let mut listed: Vec<&str> = first_columns.flat_map(|events| events.split('`').skip(1).step_by(2)).collect();
