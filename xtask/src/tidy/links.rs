@@ -23,8 +23,22 @@ pub fn check(sources: &[Source], exists: impl Fn(&str) -> bool, faults: &mut Vec
     }
 }
 
+/// The files that a page links, by their paths from the root.
+pub fn targets(page: &Source) -> BTreeSet<String> {
+    let folder = page.name.rsplit_once('/').map_or("", |(folder, _)| folder);
+    let mut targets = BTreeSet::new();
+    for event in Parser::new_ext(&page.text, Options::ENABLE_TABLES) {
+        let Event::Start(Tag::Link { dest_url, .. }) = event else { continue };
+        let path = dest_url.split('#').next().unwrap_or_default();
+        if !path.is_empty() && !path.contains("://") {
+            targets.insert(resolved(folder, path));
+        }
+    }
+    targets
+}
+
 /// The anchors of a page's headings: lower case, hyphens for spaces, no other punctuation.
-fn anchors(page: &str) -> BTreeSet<String> {
+pub fn anchors(page: &str) -> BTreeSet<String> {
     let (mut anchors, mut heading) = (BTreeSet::new(), String::new());
     for event in Parser::new(page) {
         match event {

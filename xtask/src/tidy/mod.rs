@@ -5,14 +5,17 @@
 
 mod citations;
 mod headline;
+mod index;
 mod layers;
 mod links;
 mod metrics;
+mod named;
 mod pages;
 mod released;
 mod seals;
 mod sources;
 mod tokens;
+mod words;
 
 pub use layers::CRATES;
 
@@ -61,6 +64,9 @@ pub fn faults(root: &Path) -> anyhow::Result<Vec<Fault>> {
     metrics::check(&sources, &mut faults);
     citations::check(&sources, &mut faults);
     links::check(&sources, |path| root.join(path).exists(), &mut faults);
+    words::check(&sources, &mut faults);
+    index::check(&sources, &mut faults);
+    named::check(&sources, &scripts_below(root)?, &mut faults);
     promises::check(root, &sources, &mut faults)?;
     Ok(faults)
 }
@@ -88,8 +94,30 @@ fn check_skipped_tests(sources: &[Source], faults: &mut Vec<Fault>) {
 
 /// Rust sources, Markdown pages and manifests of our own, in the order of their names.
 pub fn sources_below(root: &Path) -> anyhow::Result<Vec<Source>> {
-    const FOLDERS: [&str; 8] = ["clients", "crates", "deploy", "xtask", "integration", "docs", "fuzz", "bench"];
     let mut sources = Vec::new();
+    for name in files_below(root)?.into_iter().filter(|name| is_source(name)) {
+        sources.push(Source { text: read(&root.join(&name))?, name });
+    }
+    Ok(sources)
+}
+
+/// The other texts that reach users: scripts, units, alerts, the chart, the clients and the description of the API.
+fn scripts_below(root: &Path) -> anyhow::Result<Vec<Source>> {
+    const PLACES: [&str; 4] = ["clients/", "crates/", "deploy/", "docs/"];
+    let is_script = |name: &String| !is_source(name) && PLACES.iter().any(|place| name.starts_with(place));
+    // A picture or a compiled file is no text, and cannot be read as one.
+    let as_text = |name: String| Some(Source { text: read(&root.join(&name)).ok()?, name });
+    Ok(files_below(root)?.into_iter().filter(is_script).filter_map(as_text).collect())
+}
+
+fn is_source(name: &str) -> bool {
+    [".rs", ".md", ".toml"].iter().any(|end| name.ends_with(end))
+}
+
+/// The names of our own files, relative to the root and in order.
+fn files_below(root: &Path) -> anyhow::Result<Vec<String>> {
+    const FOLDERS: [&str; 8] = ["clients", "crates", "deploy", "xtask", "integration", "docs", "fuzz", "bench"];
+    let mut names = Vec::new();
     let mut folders = vec![root.to_path_buf()];
     while let Some(folder) = folders.pop() {
         let Ok(entries) = folder.read_dir() else { continue };
@@ -103,14 +131,11 @@ pub fn sources_below(root: &Path) -> anyhow::Result<Vec<Source>> {
                 }
                 continue;
             }
-            if path.extension().is_some_and(|end| end == "rs" || end == "md" || end == "toml") {
-                let name = path.strip_prefix(root).unwrap_or(&path).to_string_lossy().replace('\\', "/");
-                sources.push(Source { name, text: read(&path)? });
-            }
+            names.push(path.strip_prefix(root).unwrap_or(&path).to_string_lossy().replace('\\', "/"));
         }
     }
-    sources.sort_by(|a, b| a.name.cmp(&b.name));
-    Ok(sources)
+    names.sort();
+    Ok(names)
 }
 
 #[allow(clippy::disallowed_methods, reason = "a chore reads the checkout, not a database")]
