@@ -60,7 +60,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The certificate of {{ $labels.instance }} ends within 30 days; run kula cert rotate"
-          runbook: docs/operate/certificates.md
+          runbook: docs/operate/certificates.md#a-certificate-expires
       - alert: KulaSealOld
         expr: max by (job, cluster, namespace, kula_cluster) (kula_repair_seal_age_seconds) > 24 * 3600
         labels: {severity: warning}
