@@ -48,7 +48,7 @@ from dataclasses import dataclass, field
 from typing import Any, Callable, Optional, Union
 
 Text = Union[str, bytes]
-Event = dict[str, Any]  # of a change feed, as in docs/develop/changes.md
+Event = dict[str, Any]  # of a change feed, as in docs/reference/change-events.md
 
 ATTEMPTS = 3  # of one request, each through another node where there are several
 SILENT_S = 5  # how long a node that did not answer is asked last

@@ -100,7 +100,7 @@ def faults_between(old: Crates, new: Crates) -> list[str]:
 
 
 def set_conflict_aside(old: Crates, new: Crates) -> None:
-    """Leaves out the one variant that 0.3.0 promises and 0.2.0 rules out, as docs/develop/rust-api.md says."""
+    """Leaves out the one variant that 0.3.0 promises and 0.2.0 rules out, as docs/operate/upgrade.md says."""
     places = {name: place for place, name in new.reached.items()}
     variant = next((name for name in places if name.endswith("::SstableError::NoMemory")), None)
     if variant and variant not in old.reached.values():

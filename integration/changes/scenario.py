@@ -35,7 +35,7 @@ MIRROR = [ROOT / "clients/python/examples/mirror.py", MIRRORED, WORK / "mirror.d
 FIRST_GROUP = 61000
 # Only a hang reaches this bound.
 HANG_SECONDS = 180
-# A lost log counts as a hole for 65 s (docs/develop/changes.md, "Gaps").
+# A lost log counts as a hole for 65 s (docs/reference/change-logs.md, "Gaps").
 BETWEEN_LOSSES_SECONDS = 70
 
 # Rows by their primary key, and static columns by their partition key, without null columns.

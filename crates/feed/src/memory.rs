@@ -1,4 +1,4 @@
-//! The memory of feeds (`docs/operate/sizing.md`). With less of it a feed takes smaller steps and repeats more events, and loses none.
+//! The memory of feeds (`docs/internals/memory.md`). With less of it a feed takes smaller steps and repeats more events, and loses none.
 //!
 //! A page has at least one write, of any size. So a page that is larger than was asked for needs room of its own. Without room it
 //! is dropped, and asked for again once the room is reserved.

@@ -1,4 +1,4 @@
-//! The route of the rates of this node's background work (`docs/operate/slow-requests.md`).
+//! The route of the rates of this node's background work (`docs/operate/incidents.md`).
 
 use crate::admin;
 use actix_web::HttpResponse;

@@ -1,4 +1,4 @@
-//! Each route's use of users' data (`docs/operate/audit.md`). The match lists every route, so a new one does not
+//! Each route's use of users' data (`docs/reference/audit-lines.md`). The match lists every route, so a new one does not
 //! compile until it has its line here.
 
 use crate::{audit::without_key, front::Front, head::Head, request::Request, route::Route};

@@ -1,4 +1,4 @@
-//! The permission that each route needs (`docs/operate/roles.md`). The match lists every route, so a new one does not compile
+//! The permission that each route needs (`docs/reference/permissions.md`). The match lists every route, so a new one does not compile
 //! until it has its line here.
 
 use crate::{

@@ -1,4 +1,4 @@
-//! The running CQL statements of all members, and the commands that stop them (`docs/operate/incidents.md`).
+//! The running CQL statements of all members, and the commands that stop them (`docs/operate/stop-queries.md`).
 //!
 //! A driver may ask any node for the next page of a read, so a read keeps its id across pages and nodes, and a cancel goes to
 //! all members. These verbs use the urgent lane, because they are needed when the lane of requests is full.

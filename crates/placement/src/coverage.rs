@@ -1,4 +1,4 @@
-//! The consistency levels that token ranges reach with a given set of nodes (`docs/operate/outages.md`).
+//! The consistency levels that token ranges reach with a given set of nodes (`docs/reference/availability.md`).
 //!
 //! Work on a range waits only for nodes that can hold its writes. A quorum write is on more than half as many nodes as the range
 //! has replicas, in the cluster or in one data centre. So a set of nodes has every such write unless the others could form a quorum.

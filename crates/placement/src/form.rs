@@ -13,7 +13,7 @@ use kula_types::{ClusterId, Name, NodeId, Timestamp};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
-/// The newest cluster format that this release knows (`docs/operate/upgrade.md`). Format 2 added `staged` and `transfer` to the
+/// The newest cluster format that this release knows (`docs/mechanism/upgrade.md`). Format 2 added `staged` and `transfer` to the
 /// ring, format 3 the field `format` itself, format 4 what `Ring::has_epochs` names, format 5 what `Ring::records_restores` does,
 /// and format 6 what `Ring::forgets_history` does.
 pub const FORMAT_NEWEST: u8 = 6;

@@ -1,4 +1,4 @@
-//! The facts that a file cannot state about itself, and that its user gives as options (`docs/develop/import.md`).
+//! The facts that a file cannot state about itself, and that its user gives as options (`docs/reference/file-formats.md`).
 
 use crate::{DateFormat, Format};
 use encoding_rs::Encoding;

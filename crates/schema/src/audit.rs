@@ -1,4 +1,4 @@
-//! The option `audit` of a table or a role (`docs/operate/audit.md`).
+//! The option `audit` of a table or a role (`docs/reference/audit-lines.md`).
 
 use crate::{OptionError, Schema};
 use std::{fmt, str::FromStr};

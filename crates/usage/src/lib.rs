@@ -1,4 +1,4 @@
-//! Recent requests by table, key and statement, so that an operator finds the one that hurts (`docs/operate/slow-requests.md`).
+//! Recent requests by table, key and statement, so that an operator finds the one that hurts (`docs/operate/hot-partitions.md`).
 
 mod hot_keys;
 pub mod limits;

@@ -48,7 +48,7 @@ tls:
   extraHosts: []
 
 encryption:
-  # A secret whose entry master.key is the master key. With it, new volumes are encrypted (docs/operate/encryption.md).
+  # A secret whose entry master.key is the master key. With it, new volumes are encrypted (docs/operate/master-key.md).
   secret: ""
   # During a change of the key, the secret with the old one.
   previousSecret: ""

@@ -1,4 +1,4 @@
-//! The time for which the lost log of a node that stays a member counts against a feed (`docs/develop/changes.md`, "Gaps").
+//! The time for which the lost log of a node that stays a member counts against a feed (`docs/reference/change-logs.md`, "Gaps").
 //!
 //! That time ends once the feed has read 65 seconds beyond the moment at which it noticed the loss. Times are in microseconds.
 

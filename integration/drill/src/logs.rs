@@ -1,4 +1,4 @@
-//! The change logs that a feed or an archive may lack, and the ranges in which that can hide a write (`docs/develop/changes.md`, "Gaps").
+//! The change logs that a feed or an archive may lack, and the ranges in which that can hide a write (`docs/reference/change-logs.md`, "Gaps").
 
 use crate::{
     consumer::now,

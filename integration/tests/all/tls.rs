@@ -417,7 +417,7 @@ fn the_authority_and_all_certificates_are_rotated_three_times_under_load_without
     wait_for("the end of the warnings", HANG, || warnings() == 0);
 }
 
-/// The files are those that `docs/operate/security.md` asks of a company's CA: RSA and Ed25519 keys below an intermediate authority.
+/// The files are those that `docs/operate/certificates.md` asks of a company's CA: RSA and Ed25519 keys below an intermediate authority.
 #[test]
 fn certificates_of_a_company_ca_work_and_others_of_its_root_are_refused_and_audited() {
     let Some(_) = installed("openssl") else { return };

@@ -1,4 +1,4 @@
-//! The role behind a request: its login, the permission that each statement needs, and the audit (`docs/operate/roles.md`).
+//! The role behind a request: its login, the permission that each statement needs, and the audit (`docs/reference/permissions.md`).
 
 use super::{failure, shared::Shared, statement::Plan};
 use crate::{

@@ -1,4 +1,4 @@
-//! Each statement's use of users' data (`docs/operate/audit.md`). The matches list every plan, so a new one does not
+//! Each statement's use of users' data (`docs/reference/audit-lines.md`). The matches list every plan, so a new one does not
 //! compile until it has its line here.
 
 use super::{

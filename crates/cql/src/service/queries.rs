@@ -1,4 +1,4 @@
-//! The statements of all connections, as operators list and stop them (`docs/operate/incidents.md`).
+//! The statements of all connections, as operators list and stop them (`docs/operate/stop-queries.md`).
 //!
 //! A long read spends much of its time between two pages, where no connection runs it. So the node remembers its recent pages
 //! for the list, and the ids of cancelled reads, whose later pages it refuses.

@@ -1,4 +1,4 @@
-//! The events of a feed as lines of JSON (`docs/develop/changes.md`).
+//! The events of a feed as lines of JSON (`docs/reference/change-events.md`).
 
 mod expiries;
 mod rows;

@@ -13,7 +13,7 @@ pub const CERTS: &str = "./kula-certs";
 #[derive(Args, Debug)]
 #[command(
     after_help = "Examples:\n  kula cert init\n  kula cert issue node db-1 --host db1.example --host 10.0.0.5\n  \
-    kula cert issue client alice\n  kula cert rotate\n\nMore: docs/operate/security.md"
+    kula cert issue client alice\n  kula cert rotate\n\nMore: docs/operate/certificates.md"
 )]
 pub struct Cert {
     #[command(subcommand)]
@@ -45,7 +45,7 @@ pub enum CertCommand {
 
 /// In Kubernetes: sign certificates for the pods of this namespace, with the authority of --certs
 ///
-/// The API server says which pod asks. The Helm chart runs this command: docs/operate/kubernetes.md.
+/// The API server says which pod asks. The Helm chart runs this command: docs/operate/kubernetes-certificates.md.
 #[derive(Args, Debug)]
 pub struct CertServe {
     /// The address and port to listen on

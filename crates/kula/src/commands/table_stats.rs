@@ -1,4 +1,4 @@
-//! The text of `kula table stats` (`docs/operate/slow-requests.md`). Pure.
+//! The text of `kula table stats` (`docs/operate/hot-partitions.md`). Pure.
 
 use super::top::sample::rounded;
 use crate::print;

@@ -1,4 +1,4 @@
-//! The setting `node.memory`, and the shares of it that the parts of a node get by default (`docs/operate/sizing.md`).
+//! The setting `node.memory`, and the shares of it that the parts of a node get by default (`docs/internals/memory.md`).
 
 use super::{ConfigError, Loaded};
 

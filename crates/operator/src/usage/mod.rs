@@ -1,4 +1,4 @@
-//! The use of tables, keys and statements (`docs/operate/slow-requests.md`): each node's figures, and the cluster's sum.
+//! The use of tables, keys and statements (`docs/operate/hot-partitions.md`): each node's figures, and the cluster's sum.
 
 mod figures;
 mod metrics;

@@ -1,4 +1,4 @@
-//! The member `_cells` of a row's record: the timestamp and expiry of each cell (`docs/develop/import.md`). Pure.
+//! The member `_cells` of a row's record: the timestamp and expiry of each cell (`docs/reference/file-formats.md`). Pure.
 //!
 //! The member comes last, and digests leave it out: two reads of one TTL give expiries that are a second apart.
 

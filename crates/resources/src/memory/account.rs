@@ -1,4 +1,4 @@
-//! An account of memory, and the grants that messages hold of it (`docs/operate/sizing.md`).
+//! An account of memory, and the grants that messages hold of it (`docs/internals/memory.md`).
 //!
 //! Accounts form a tree. What an account holds beyond its guaranteed part is borrowed from its parent. Small and large
 //! messages are counted apart, and large ones may fill only three quarters of any account, so they are refused first.

@@ -1,4 +1,4 @@
-//! The memory of a node: how `node.memory` is divided, and the accounts that come of it (`docs/operate/sizing.md`).
+//! The memory of a node: how `node.memory` is divided, and the accounts that come of it (`docs/internals/memory.md`).
 
 mod account;
 mod buffer;

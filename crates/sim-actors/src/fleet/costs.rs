@@ -1,4 +1,4 @@
-//! The traffic between the nodes of a nearly empty cluster: while it is idle, and for some jobs (`docs/operate/sizing.md`).
+//! The traffic between the nodes of a nearly empty cluster: while it is idle, and for some jobs (`docs/internals/scale.md`).
 
 use super::{
     Checked,

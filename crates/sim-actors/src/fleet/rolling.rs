@@ -1,4 +1,4 @@
-//! Jobs that must finish while some node is always down (`docs/operate/outages.md`).
+//! Jobs that must finish while some node is always down (`docs/reference/availability.md`).
 //!
 //! Each job has an outage in one rack, so every range keeps its quorum. One node of that rack is down from before the job until
 //! after it, and the others fail and return in turn, or are all down. Meanwhile a client writes and reads at `QUORUM`, and a new

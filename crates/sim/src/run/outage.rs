@@ -44,7 +44,7 @@ impl Simulation {
     }
 }
 
-/// Whether a transfer is under way that has all that `docs/operate/outages.md` says it needs. The count is the simulator's own,
+/// Whether a transfer is under way that has all that `docs/reference/availability.md` says it needs. The count is the simulator's own,
 /// because `Ring::awaited` would excuse every wait that it causes.
 fn must_go_on(world: &World) -> bool {
     let Some(ring) = world.moves.ring() else { return false };

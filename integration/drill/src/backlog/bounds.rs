@@ -11,7 +11,7 @@ use crate::{
 use serde_json::Value as Json;
 use std::collections::{BTreeMap, BTreeSet};
 
-/// The events that a break may repeat (`docs/develop/changes.md`).
+/// The events that a break may repeat (`docs/reference/change-events.md`).
 pub const REPEATS_MAX: usize = 1_000;
 /// The rows that one stream may show for 100 changed ones.
 const SHOWN_PERCENT_MAX: usize = 105;

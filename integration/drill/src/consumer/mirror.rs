@@ -1,4 +1,4 @@
-//! The consumer's copy of a table, made from the events alone as `docs/develop/changes.md` says. Pure.
+//! The consumer's copy of a table, made from the events alone as `docs/reference/change-events.md` says. Pure.
 //!
 //! Keys and fields are kept by position, so a rename changes no row.
 
@@ -158,7 +158,7 @@ impl Mirror {
     }
 }
 
-/// A value as `kula export` writes it (`docs/develop/import.md`).
+/// A value as `kula export` writes it (`docs/reference/file-formats.md`).
 pub fn value(ty: &Type, json: &Json) -> Option<Value> {
     Some(match (ty, json) {
         (_, Json::Null) => Value::Null,

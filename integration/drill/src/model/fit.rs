@@ -1,4 +1,4 @@
-//! The rules by which a table takes restored data, as `docs/operate/backup.md` states them.
+//! The rules by which a table takes restored data, as `docs/reference/backups.md` states them.
 
 use super::{
     Known,

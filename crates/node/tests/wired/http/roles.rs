@@ -44,7 +44,7 @@ fn set(node: &Node, verb: &str, permission: &str, on: &str) {
     assert_eq!(answer.status, 204, "{}", answer.text());
 }
 
-/// Each operation of `/openapi.json` with its need, as `docs/operate/roles.md` has it, and a body with which it gets that far.
+/// Each operation of `/openapi.json` with its need, as `docs/reference/permissions.md` has it, and a body with which it gets that far.
 fn expected(method: &str, template: &str) -> (&'static str, &'static str) {
     let table = |permission| (permission, "");
     match (method, template) {
