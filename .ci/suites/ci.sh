@@ -120,6 +120,9 @@ suite_tools() {
     mvn --batch-mode --quiet --file clients/kafka-connect/pom.xml test
 }
 
+suite manual idle "" "the manual as a site, with each link and anchor"
+suite_manual() { deploy/manual --install; }
+
 suite licences idle build "licences, bans and sources of the dependencies"
 suite_licences() { $xtask dependencies; }
 
