@@ -5,7 +5,7 @@
 
 suites=()
 declare -A stage_of lane_of needs_of title_of
-declare -A is_chosen outcome_of seconds_of
+declare -A is_chosen outcome_of seconds_of log_of
 # The running suites, by the ids of their processes.
 declare -A running=()
 stages=0
@@ -13,8 +13,8 @@ logs=target/ci/logs
 
 stage() { stages=$((stages + 1)); }
 
-# suite NAME LANE NEEDS TITLE adds the function suite_NAME to the present stage. NEEDS names suites of earlier stages.
-# The lane `idle` gets only the CPU that the others leave.
+# suite NAME LANE NEEDS TITLE adds the function suite_NAME to the present stage. NEEDS names suites of earlier stages, or
+# earlier ones of its lane. The lane `idle` gets only the CPU that the others leave.
 suite() {
     suites+=("$1")
     stage_of[$1]=$stages lane_of[$1]=$2 needs_of[$1]=$3 title_of[$1]=$4
@@ -45,13 +45,15 @@ choose_from() {
     done
 }
 
-# begin NAME OUTPUT runs a suite in the background. Without OUTPUT it prints as it goes.
+# begin NAME LOG runs a suite in the background. Without a LOG it prints as it goes.
 begin() {
-    printf '\n== %s: %s\n' "$1" "${title_of[$1]}"
-    seconds_of[$1]=$SECONDS outcome_of[$1]=stopped
+    printf '\n== %s: %s%s\n' "$1" "${title_of[$1]}" "${2:+ (into $2)}"
+    seconds_of[$1]=$SECONDS outcome_of[$1]=stopped log_of[$1]=$2
     # Job control gives the suite a process group of its own, and leaves SIGINT to the programs that it tests.
     set -m
     (
+        # Nodes that outlive the run must not hold its lock.
+        exec {lock}<&-
         [ -z "$2" ] || exec >"$2" 2>&1
         [ "${lane_of[$1]}" != idle ] || renice -n 19 -p $BASHPID >/dev/null
         prepare_suite "$1"
@@ -75,6 +77,24 @@ await_suite() {
     [ $status = 0 ] || outcome_of[$ended]=FAILED
 }
 
+print_log() {
+    [ -n "${log_of[$1]}" ] || return 0
+    printf '\n== %s: %s, with this output\n' "$1" "${outcome_of[$1]}"
+    cat "${log_of[$1]}"
+}
+
+# Ends the running suites, and gives their processes half a minute to clean up.
+stop_suites() {
+    local pid name deadline=$((SECONDS + 30))
+    for pid in "${!running[@]}"; do kill -- "-$pid" 2>/dev/null || true; done
+    for pid in "${!running[@]}"; do
+        while [ $SECONDS -lt $deadline ] && kill -0 -- "-$pid" 2>/dev/null; do sleep 0.1; done
+        name=${running[$pid]}
+        seconds_of[$name]=$((SECONDS - ${seconds_of[$name]}))
+        print_log "$name"
+    done
+}
+
 run_stage() {
     local name lane ended has_failed='' waiting=()
     local -A is_busy=() lanes=()
@@ -94,10 +114,7 @@ run_stage() {
         await_suite
         is_busy[${lane_of[$ended]}]=
         [ "${outcome_of[$ended]}" = passed ] || has_failed=yes
-        if [ ${#lanes[@]} -gt 1 ]; then
-            printf '\n== %s: %s, with this output\n' "$ended" "${outcome_of[$ended]}"
-            cat "$logs/$ended.log"
-        fi
+        print_log "$ended"
     done
     [ -z "$has_failed" ] || exit 1
 }
@@ -107,18 +124,16 @@ run_suites() {
     local number
     again=(.ci/run "$@")
     mkdir -p $logs
+    exec {lock}<$logs
+    flock --nonblock $lock || { echo "another .ci/run is using this checkout" >&2; exit 2; }
     trap report EXIT
     trap 'exit 130' INT TERM HUP
     for number in $(seq "$stages"); do run_stage "$number"; done
 }
 
 report() {
-    local status=$? pid name chosen=0 unfinished=()
-    for pid in "${!running[@]}"; do
-        kill -- "-$pid" 2>/dev/null || true
-        name=${running[$pid]}
-        seconds_of[$name]=$((SECONDS - ${seconds_of[$name]}))
-    done
+    local status=$? name chosen=0 unfinished=()
+    stop_suites
     printf '\n%-14s %7s\n' suite minutes
     for name in "${suites[@]}"; do
         [ -n "${is_chosen[$name]:-}" ] || continue

@@ -5,10 +5,7 @@ suite static main "binary previous" "the real-process tests with the static bina
 suite_static() { cargo test --workspace --test processes; }
 
 suite rack main binary "twelve nodes that lose a rack"
-suite_rack() {
-    cargo build -p kula-drill --locked
-    target/debug/kula-drill --kula "$binary" --rack-outage --seed "$seed"
-}
+suite_rack() { target/debug/kula-drill --kula "$binary" --rack-outage --seed "$seed"; }
 
 suite long-ageing main binary "the long ageing run, and its mutants"
 suite_long_ageing() {

@@ -23,7 +23,10 @@ suite lints main "" "clippy"
 # Clippy takes the place of the workspace's wrapper, which keeps the incremental state.
 suite_lints() { RUSTC_WRAPPER=$PWD/.cargo/rustc-wrapper cargo clippy --workspace --all-targets --locked -- -D warnings; }
 
-suite python beside "" "ruff, mypy, and the installation of the Python package"
+suite programs beside "" "the programs that the tests need"
+suite_programs() { .ci/install; }
+
+suite python beside programs "ruff, mypy, and the installation of the Python package"
 suite_python() { deploy/check-python; }
 
 stage
@@ -32,9 +35,6 @@ suite_build() {
     cargo build --workspace --tests --locked
     install -D target/debug/xtask $xtask
 }
-
-suite programs beside "" "the programs that the tests need"
-suite_programs() { .ci/install; }
 
 stage
 suite previous main build "earlier releases for the upgrade tests"
@@ -50,8 +50,9 @@ suite tests main "build programs previous" "deploy/test, with its slow tests"
 suite_tests() { deploy/test; }
 
 stage
-suite binary main "build programs" "the binary of the later suites; with --all, the optimised builds"
+suite binary main "build programs" "the binaries of the later suites; with --all, the optimised builds"
 suite_binary() {
+    cargo build -p kula-drill --locked
     is_all || { install -Ds target/debug/kula "$binary"; return; }
     deploy/up --clean --sample
     deploy/up --down
@@ -97,7 +98,6 @@ suite_conditions() {
 
 suite drill beside binary "the drill of backups and restores"
 suite_drill() {
-    cargo build -p kula-drill --locked
     target/debug/kula-drill --kula "$binary" "${stories[@]}"
     # The mutants run one at a time and mostly wait.
     target/debug/kula-drill --kula "$binary" --backlog "${backlogs[@]}" >target/ci/backlog.log 2>&1 &
@@ -120,10 +120,10 @@ suite_tools() {
     mvn --batch-mode --quiet --file clients/kafka-connect/pom.xml test
 }
 
-suite manual idle "" "the manual as a site, with each link and anchor"
+suite manual idle programs "the manual as a site, with each link and anchor"
 suite_manual() { deploy/manual --install; }
 
-suite licences idle build "licences, bans and sources of the dependencies"
+suite licences idle "build programs" "licences, bans and sources of the dependencies"
 suite_licences() { $xtask dependencies; }
 
 suite released idle build "the programs of earlier releases"
