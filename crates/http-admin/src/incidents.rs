@@ -97,7 +97,7 @@ fn words_of(operator: &Operator, edits: &[(String, Option<String>)], nodes: &[St
         words += &format!(" {}", shown(key, operator.has_setting(key)));
         words.extend(value.as_deref().map(|value| format!("={}", shown(value, operator.takes_setting(key, value)))));
     }
-    let ring = operator.parts().ring.load();
+    let ring = operator.catalog().ring;
     let is_member = |name: &String| ring.nodes.iter().any(|node| node.name == *name);
     words.extend(nodes.iter().map(|node| format!(" --node {}", shown(node, is_member(node)))));
     words.chars().take(AUDITED_CHARS_MAX).collect()
