@@ -55,10 +55,6 @@ fn definitions() -> Vec<Limit> {
             count(schema::FACTS_MAX),
         ),
         ("All definitions; a table with 20 columns takes about 2 KiB", bytes(kula_catalog::limits::DEFINED_BYTES_MAX)),
-        (
-            "Bytes of all definitions, including dropped ones, before cluster format 6",
-            count(kula_catalog::limits::CREATED_BYTES_MAX),
-        ),
         ("Columns of a table, or fields of a user-defined type", count(schema::COLUMNS_MAX)),
         ("Columns of a table, including dropped ones until they are forgotten", count(schema::COLUMN_FACTS_MAX)),
         ("Partition key columns, or clustering columns", count(schema::CLUSTERING_MAX)),
