@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Compares the Rust API that docs/develop/rust-api.md names with that of a release. Exits with 1 if a program could break.
+"""Compares the Rust API of docs/develop/rust-api.md with that of a release. Exits with 1 if a program could break.
 
 cargo-semver-checks judges one whole crate, so it gets the items that the API reaches as one crate. This script compares
 what the checker ignores: the types of parameters, results and fields, written traits, and the item behind each path.

@@ -276,5 +276,6 @@ def line_of(statement: Any, kula: Any, cassandra: Any) -> str | None:
 
 def undocumented(lines: Iterable[str]) -> set[str]:
     docs = Path(__file__).parents[2] / "docs"
-    text = "".join((docs / page).read_text(encoding="utf-8") for page in ("develop/cql.md", "reference/cql-differences.md"))
+    pages = ("develop/cql.md", "reference/cql-differences.md")
+    text = "".join((docs / page).read_text(encoding="utf-8") for page in pages)
     return {line for line in lines if line not in text}
