@@ -1,6 +1,6 @@
 //! Messages, help texts, alerts, units, scripts and the chart name pages by their paths, which must lead to the text.
 //!
-//! What a release has named stays for good, because its binaries and alerts are still in use. If such a page moves, a page
+//! A path that a release names stays for good, because its binaries and alerts are still in use. If the page moves, a page
 //! of links remains at its path. Nothing in this checkout may name or link that one.
 
 use super::{Fault, Source, links};
