@@ -4,37 +4,53 @@ use super::{Fault, Source, citations::resolved};
 use pulldown_cmark::{Event, Options, Parser, Tag, TagEnd};
 use std::collections::{BTreeMap, BTreeSet};
 
+/// A link or an image that stays within the checkout.
+struct Link {
+    /// The address as the page has it.
+    written: String,
+    /// The path from the root.
+    target: String,
+    anchor: String,
+    /// The link's byte offset in its page.
+    offset: usize,
+    is_image: bool,
+}
+
 /// `exists` says whether there is a file or folder at a path from the root.
 pub fn check(sources: &[Source], exists: impl Fn(&str) -> bool, faults: &mut Vec<Fault>) {
     let pages = sources.iter().filter(|source| source.name.ends_with(".md"));
     let anchors: BTreeMap<&str, _> = pages.clone().map(|page| (page.name.as_str(), anchors(&page.text))).collect();
-    for Source { name, text } in pages {
-        let folder = name.rsplit_once('/').map_or("", |(folder, _)| folder);
-        for (event, place) in Parser::new_ext(text, Options::ENABLE_TABLES).into_offset_iter() {
-            let Event::Start(Tag::Link { dest_url, .. } | Tag::Image { dest_url, .. }) = event else { continue };
-            let (path, anchor) = dest_url.split_once('#').unwrap_or((&dest_url, ""));
-            let target = if path.is_empty() { name.clone() } else { resolved(folder, path) };
-            let has_anchor = anchor.is_empty() || anchors.get(target.as_str()).is_some_and(|all| all.contains(anchor));
-            if !(path.contains("://") || (exists(&target) && has_anchor)) {
-                let line = text[..place.start].matches('\n').count() + 1;
-                faults.push(Fault { file: name.clone(), line, what: format!("the link {dest_url} leads nowhere") });
+    for page in pages {
+        for Link { written, target, anchor, offset, .. } in links(page) {
+            let has_anchor = anchor.is_empty() || anchors.get(target.as_str()).is_some_and(|all| all.contains(&anchor));
+            if !(exists(&target) && has_anchor) {
+                let line = page.text[..offset].matches('\n').count() + 1;
+                faults.push(Fault { file: page.name.clone(), line, what: format!("the link {written} leads nowhere") });
             }
         }
     }
 }
 
-/// The files that a page links, by their paths from the root.
+/// The other files that a page links, by their paths from the root.
 pub fn targets(page: &Source) -> BTreeSet<String> {
-    let folder = page.name.rsplit_once('/').map_or("", |(folder, _)| folder);
-    let mut targets = BTreeSet::new();
-    for event in Parser::new_ext(&page.text, Options::ENABLE_TABLES) {
-        let Event::Start(Tag::Link { dest_url, .. }) = event else { continue };
-        let path = dest_url.split('#').next().unwrap_or_default();
-        if !path.is_empty() && !path.contains("://") {
-            targets.insert(resolved(folder, path));
-        }
-    }
-    targets
+    links(page).filter(|link| !link.is_image && link.target != page.name).map(|link| link.target).collect()
+}
+
+fn links(Source { name, text }: &Source) -> impl Iterator<Item = Link> {
+    let folder = name.rsplit_once('/').map_or("", |(folder, _)| folder);
+    Parser::new_ext(text, Options::ENABLE_TABLES).into_offset_iter().filter_map(move |(event, place)| {
+        let Event::Start(tag @ (Tag::Link { dest_url, .. } | Tag::Image { dest_url, .. })) = &event else {
+            return None;
+        };
+        let (path, anchor) = dest_url.split_once('#').unwrap_or((dest_url, ""));
+        (!path.contains("://")).then(|| Link {
+            written: dest_url.to_string(),
+            target: if path.is_empty() { name.clone() } else { resolved(folder, path) },
+            anchor: anchor.into(),
+            offset: place.start,
+            is_image: matches!(tag, Tag::Image { .. }),
+        })
+    })
 }
 
 /// The anchors of a page's headings: lower case, hyphens for spaces, no other punctuation.
