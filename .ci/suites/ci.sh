@@ -75,25 +75,17 @@ suite_drivers() {
 suite page main binary "the operations page in Chromium"
 suite_page() { $xtask page; }
 
-suite tutorials main binary "the main job, and the tutorials as they are written"
-suite_tutorials() {
-    deploy/up --clean --sample
-    deploy/up --sample
-    for page in start/{first-steps,what-do-i-lose,classroom} develop/tutorial-{versions,carts,cql,one-winner,mirror} operate/grow-a-cluster; do
-        $xtask walkthrough "docs/$page.md"
-    done
-}
-
-suite packages main "binary python" "the package, the unit, the chart, the manifest and the alerts; the pytest fixtures"
-suite_packages() {
-    deploy/check "$binary"
-    target/python/tools/bin/pytest --quiet -p no:cacheprovider clients/python/tests
-}
-
-suite conditions beside binary "conditional writes under faults, checked by Porcupine"
+suite conditions main binary "conditional writes under faults, checked by Porcupine"
 suite_conditions() {
     integration/linearizable/run "$binary" "${histories[@]}"
     integration/linearizable/run target/debug/kula -mutant OneVoteSuffices
+}
+
+suite tools main programs "the Kafka connector's unit tests, and the Go programs of migrations and benchmarks"
+suite_tools() {
+    integration/migration/run --lint
+    bench/gocql/build --test
+    mvn --batch-mode --quiet --file clients/kafka-connect/pom.xml test
 }
 
 suite drill beside binary "the drill of backups and restores"
@@ -110,15 +102,23 @@ suite_drill() {
     return $status
 }
 
+suite tutorials beside binary "the main job, and the tutorials as they are written"
+suite_tutorials() {
+    deploy/up --clean --sample
+    deploy/up --sample
+    for page in start/{first-steps,what-do-i-lose,classroom} develop/tutorial-{versions,carts,cql,one-winner,mirror} operate/grow-a-cluster; do
+        $xtask walkthrough "docs/$page.md"
+    done
+}
+
+suite packages beside "binary python" "the package, the unit, the chart, the manifest and the alerts; the pytest fixtures"
+suite_packages() {
+    deploy/check "$binary"
+    target/python/tools/bin/pytest --quiet -p no:cacheprovider clients/python/tests
+}
+
 suite ageing beside binary "the ageing run"
 suite_ageing() { integration/ageing/run "$binary"; }
-
-suite tools beside programs "the Kafka connector's unit tests, and the Go programs of migrations and benchmarks"
-suite_tools() {
-    integration/migration/run --lint
-    bench/gocql/build --test
-    mvn --batch-mode --quiet --file clients/kafka-connect/pom.xml test
-}
 
 suite manual idle programs "the manual as a site, with each link and anchor"
 suite_manual() { deploy/manual --install; }
