@@ -17,6 +17,14 @@ list! {
         AdditionFollowsTruncate,
         /// A table is restored only while all members are up.
         RestoreNeedsAllMembers,
+        /// Drivers get pages that end before they are full, and may be empty.
+        DriversGetShortPages,
+        /// A node that reaches less than half of the members truncates and drops.
+        MinorityRemovesData,
+        /// A replica takes a conditional write that a purged tombstone from the future hides.
+        FutureTombstoneHides,
+        /// A finder writes the parts of a batch only at its own `LOCAL_QUORUM`.
+        ReplayStaysLocal,
     }
 }
 

@@ -17,6 +17,7 @@ mod dots;
 mod encoded;
 pub mod entry;
 mod extent;
+mod future;
 mod heap;
 pub mod idempotency;
 mod join;

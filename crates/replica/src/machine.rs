@@ -23,8 +23,8 @@ use kula_handoff::{GuestEpochs, mark};
 use kula_lattice::{Mutation, SliceLimit, SlicePage, idempotency};
 use kula_placement::Ring;
 use kula_schema::{Schema, Table};
-use kula_storage::{ShardRead, ShardWrite, StorageError};
-use kula_types::{DecoratedKey, Key, Mono, NodeId, Overload, TableId, Token};
+use kula_storage::{MustShow, ShardRead, ShardWrite, StorageError};
+use kula_types::{DecoratedKey, Key, Mono, NodeId, Overload, SealVersion, TableId, Token};
 use std::sync::Arc;
 
 /// Inputs of a step: the machine itself reads no clock and no shared state.
@@ -186,6 +186,12 @@ impl Machine {
                     write.sibling_cap = matches!(origin, Origin::Client { .. });
                     (write.began, write.basis) = (origin.began(), origin.basis());
                     (write.is_repair, write.is_hint) = (matches!(origin, Origin::Repair(_)), origin == Origin::Hint);
+                    write.must_show = match origin {
+                        // Paxos alone sends the lowest version to a table that has a seal.
+                        Origin::Repair(SealVersion(0)) => Some(MustShow::Decision),
+                        Origin::Comparison(_) => Some(MustShow::Compared),
+                        _ => None,
+                    };
                     write.is_change = copies::is_change(view, write.mutation.table, origin);
                     write.is_bulk = copies::is_bulk(view, origin);
                     effects.apply.push(write);

@@ -36,8 +36,8 @@ pub use identity::{
 pub use kula_types::Compression;
 #[doc(hidden)]
 pub use messages::{
-    AppendToManifest, ClosedRequest, CompareCopies, ConfigureTables, ShardRead, ShardReads, ShardSearch, ShardWrite,
-    ShardWrites,
+    AppendToManifest, ClosedRequest, CompareCopies, ConfigureTables, MustShow, ShardRead, ShardReads, ShardSearch,
+    ShardWrite, ShardWrites,
 };
 pub use messages::{
     BindCluster, CleanUp, Command, CommandEnd, Drain, DropTables, ExtendLease, FindSstables, Flush, FlushReport,

@@ -14,6 +14,7 @@ mod command;
 pub mod commit_log;
 mod effect;
 mod ended;
+mod future;
 mod indexes;
 mod jobs;
 mod loss_budget;
@@ -40,6 +41,7 @@ use crate::{
 };
 use command::RunningCommand;
 pub use effect::{Effect, Wake};
+use future::FutureTombstones;
 use jobs::{FlushWaiter, Jobs, table_bytes_max};
 use kula_actor::Reply;
 use kula_types::{Mono, Overload, TableId, Timestamp};
@@ -94,6 +96,7 @@ pub struct ShardMachine {
     misread: BTreeSet<FileId>,
     scrubber: Scrubber,
     seals: SealState,
+    future: FutureTombstones,
     surveys: Surveys,
     row_sizes: RowSizes,
     is_stopping: bool,
@@ -112,6 +115,7 @@ impl ShardMachine {
             misread: BTreeSet::new(),
             scrubber: Scrubber::default(),
             seals: SealState::default(),
+            future: FutureTombstones::default(),
             surveys: Surveys::default(),
             row_sizes: RowSizes::default(),
             is_stopping: false,
@@ -145,6 +149,7 @@ impl ShardMachine {
                 self.next_job(lowest_clock, effects);
             }
             Wake::Flush => self.resume_flush(effects),
+            Wake::NextJob => self.next_job(lowest_clock, effects),
         }
     }
 

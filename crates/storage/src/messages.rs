@@ -58,6 +58,8 @@ pub struct ShardWrite {
     pub is_repair: bool,
     /// Whether the mutation is a hint, which no owner refuses for its date.
     pub is_hint: bool,
+    /// Set if the write is refused while a purged tombstone from the future would hide it.
+    pub must_show: Option<MustShow>,
     /// Whether the change log gets the mutation too.
     pub is_change: bool,
     /// Whether the change log keeps it apart from clients' writes.
@@ -65,6 +67,16 @@ pub struct ShardWrite {
     /// The encoded part of the mutation that the change log gets in its place. The box keeps the usual write small.
     pub logged_part: Option<Box<Bytes>>,
     pub reply: Reply<Result<(), StorageError>>,
+}
+
+/// The kinds of writes whose senders take an acknowledgement as proof that the replica shows them (ADR 0077).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[doc(hidden)]
+pub enum MustShow {
+    /// The commit of a conditional write.
+    Decision,
+    /// The rows that a comparison has found missing here.
+    Compared,
 }
 
 impl ShardWrite {
@@ -79,6 +91,7 @@ impl ShardWrite {
             basis: None,
             is_repair: false,
             is_hint: false,
+            must_show: None,
             is_change: false,
             is_bulk: false,
             logged_part: None,

@@ -6,7 +6,13 @@ use kula_lattice::{ColumnSet, Partition};
 use kula_types::{
     ColumnId, Compression, Horizon, Horizons, Key, TableCompression, TableId, TableSettings, Timestamp, Token,
 };
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+};
 
 /// The latest seal of each table that has one.
 pub type Seals = BTreeMap<TableId, Horizon>;
@@ -42,14 +48,22 @@ pub(crate) struct ReadPurge {
     table_floor: Option<Key>,
     purged: Horizons,
     dropped_columns: ColumnSet,
+    /// Set for a read that leaves out only the tombstones from the future. The read raises the flag if it meets one.
+    only_future: Option<Arc<AtomicBool>>,
 }
 
 impl ReadPurge {
+    pub fn only_future(self, has_met_one: Arc<AtomicBool>) -> ReadPurge {
+        ReadPurge { only_future: Some(has_met_one), dropped_columns: ColumnSet::default(), ..self }
+    }
+
     /// `joined` must be the join of all sources of its rows.
     pub fn apply(&self, token: Token, joined: &mut Partition) {
         joined.forget(&self.dropped_columns);
-        if let Some(sealed) = *self.purged.at(token) {
-            joined.purge(self.table_floor, sealed);
+        let Some(sealed) = *self.purged.at(token) else { return };
+        match &self.only_future {
+            None => joined.purge(self.table_floor, sealed),
+            Some(has_met_one) => _ = has_met_one.fetch_or(joined.purge_future(self.table_floor, sealed), Relaxed),
         }
     }
 }
@@ -112,7 +126,7 @@ impl SettingsByTable {
     pub(super) fn read_purge(&self, table: TableId) -> Option<ReadPurge> {
         let (purged, dropped_columns) = (self.purged(table), self.dropped_columns(table));
         let has_any = purged.as_uniform() != Some(&None) || !dropped_columns.is_empty();
-        has_any.then(|| ReadPurge { table_floor: self.floor(table), purged, dropped_columns })
+        has_any.then(|| ReadPurge { table_floor: self.floor(table), purged, dropped_columns, only_future: None })
     }
 
     pub(super) fn dropped_columns(&self, table: TableId) -> ColumnSet {

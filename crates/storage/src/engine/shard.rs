@@ -7,6 +7,7 @@
 
 mod entries;
 mod footprint;
+mod future;
 mod indexes;
 pub(super) mod lacking;
 mod merges;
@@ -19,6 +20,7 @@ mod totals;
 mod unsealed;
 
 pub use footprint::{Footprint, TableFootprint};
+pub use future::HiddenBy;
 pub(crate) use survey::Circumstances;
 
 use super::{

@@ -53,4 +53,6 @@ pub enum Wake {
     Expiry,
     /// Retry a flush that found no room on the disk.
     Flush,
+    /// Begin the flush or the merge that a refused write waits for.
+    NextJob,
 }

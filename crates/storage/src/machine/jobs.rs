@@ -236,10 +236,15 @@ impl ShardMachine {
                 return Some(relief.keeping_free(keep_free_bytes));
             }
         }
-        let is_kept = |file: FileId| self.jobs.command.as_ref().is_some_and(|command| command.keeps(file));
-        let is_free = |file: FileId| is_whole(file) && !is_kept(file);
         let bounds =
             MergeBounds { input_bytes_max: self.jobs.merge_bytes_max, extra_bytes_max: self.extra_bytes_max() };
+        let is_kept = |file: FileId| self.jobs.command.as_ref().is_some_and(|command| command.keeps(file));
+        let is_free = |file: FileId| is_whole(file) && !is_kept(file);
+        if let Some((table, key)) = self.future.take_waiting(self.seals.are_flushed())
+            && let Some(merge) = self.shard.plan_merge_of_key(table, &key, bounds, is_free)
+        {
+            return Some(merge.keeping_free(self.keep_free_bytes()));
+        }
         // A merge of small SSTables must end in one piece, or its pieces would be merged again.
         let small_bytes = limits::SMALL_SSTABLE_BYTES.min(self.piece_bytes() / (2 * limits::MERGE_INPUTS_MAX as u64));
         if let Some(due) =

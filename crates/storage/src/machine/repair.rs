@@ -45,7 +45,9 @@ impl ShardMachine {
         match request {
             RepairRequest::Read { read, incomplete } => return self.begin_read_range(read, incomplete),
             RepairRequest::ReadUnpurged { read, incomplete } => {
-                return self.begin_read_range(read, incomplete).map(WaitingRead::without_purge);
+                let has_met_one = self.future.flag_of(read.table);
+                let read = self.begin_read_range(read, incomplete)?;
+                return Some(read.with_purge(|purge| Some(purge.only_future(has_met_one))));
             }
             RepairRequest::ReadStored(read) => {
                 return self.begin_read_range(read, IncompleteReads::Served).map(WaitingRead::without_purge);

@@ -74,6 +74,11 @@ impl SealState {
         self.examined.contains_key(&file)
     }
 
+    /// Whether merges purge under the latest seals.
+    pub fn are_flushed(&self) -> bool {
+        self.wait.is_none()
+    }
+
     pub fn forget(&mut self, file: FileId) {
         self.examined.remove(&file);
     }
@@ -91,6 +96,7 @@ impl ShardMachine {
     pub(super) fn notice_seals(&mut self) {
         let seals = self.shard.purge_horizons();
         if seals != self.seals.known {
+            self.future.keep_tables(|table| seals.contains_key(table));
             self.seals.known = seals;
             self.seals.wait = Some(Wait::Log { appends: self.writes.open_appends() });
         }

@@ -2,7 +2,7 @@
 
 use crate::{
     RangePage, StorageError,
-    engine::{Comparison, Lacking, PageRead, PartRead, SliceRead},
+    engine::{Comparison, Lacking, PageRead, PartRead, ReadPurge, SliceRead},
 };
 use kula_actor::{MailboxError, Reply};
 use kula_lattice::SlicePage;
@@ -16,11 +16,17 @@ pub enum WaitingRead {
 
 impl WaitingRead {
     /// The same read, with sealed tombstones in its answer.
-    pub(super) fn without_purge(mut self) -> WaitingRead {
+    pub(super) fn without_purge(self) -> WaitingRead {
+        self.with_purge(|_| None)
+    }
+
+    /// The same read, with another choice of the tombstones that it leaves out.
+    pub(super) fn with_purge(mut self, change: impl FnOnce(ReadPurge) -> Option<ReadPurge>) -> WaitingRead {
+        let change = |purge: &mut Option<ReadPurge>| *purge = purge.take().and_then(change);
         match &mut self {
             WaitingRead::Slice { read, .. }
-            | WaitingRead::Range { read: PageRead::Part(PartRead { read, .. }), .. } => read.purge = None,
-            WaitingRead::Range { read: PageRead::Whole(read), .. } => read.purge = None,
+            | WaitingRead::Range { read: PageRead::Part(PartRead { read, .. }), .. } => change(&mut read.purge),
+            WaitingRead::Range { read: PageRead::Whole(read), .. } => change(&mut read.purge),
             WaitingRead::Range { read: PageRead::Unsealed(_), .. }
             | WaitingRead::Search { .. }
             | WaitingRead::Copies { .. } => {}

@@ -71,7 +71,7 @@ impl ShardMachine {
         let (mut refused, mut changes) = (0, Vec::new());
         for op in ops {
             let siblings = Siblings::most_in(&op.mutation.delta);
-            let refusal = self.refusal(&op, siblings, &batch);
+            let refusal = self.refusal(&op, siblings, &batch).or_else(|| self.refusal_for_future(&op, effects));
             if let Some(error) = refusal.or_else(|| op.sibling_cap.then(|| self.check_row_sizes(&op.mutation).err())?) {
                 refused += 1;
                 if planted(Mutant::RefusalIsAck) {

@@ -332,7 +332,9 @@ impl OneThread {
                 Effect::Flushed { until, .. } => self.events.push_back(CommitLogEvent::Flushed { shard, until }),
                 Effect::Run { job, after } if after.is_zero() => self.jobs.push_back(job),
                 Effect::Run { job, .. } => self.later_jobs.push(job),
-                Effect::Wake { wake: wake @ (Wake::Merge | Wake::Flush), .. } => self.later_wakes.push((shard, wake)),
+                Effect::Wake { wake: wake @ (Wake::Merge | Wake::Flush | Wake::NextJob), .. } => {
+                    self.later_wakes.push((shard, wake))
+                }
                 Effect::Wake { wake: Wake::HeldBack, after } => {
                     self.last_delay = after;
                     self.held_back.push_back(shard);

@@ -63,7 +63,7 @@ impl Comparison {
 }
 
 /// Joins to `held` what one source has at the rows and deleted ranges of a copy, and its head of the partition.
-fn gather(copy: &Partition, held: &mut Partition, read: impl Fn(&Slice, SliceLimit) -> Option<SlicePage>) {
+pub(super) fn gather(copy: &Partition, held: &mut Partition, read: impl Fn(&Slice, SliceLimit) -> Option<SlicePage>) {
     let rows = if copy.ranges.is_empty() { copy.rows.len() } else { usize::MAX };
     let rows = rows.clamp(*limits::COMPARED_ROWS.start(), *limits::COMPARED_ROWS.end());
     let (limit, mut rest) = (SliceLimit { rows, bytes: limits::RANGE_BYTES_MAX, is_reverse: false }, copy.named_rows());
