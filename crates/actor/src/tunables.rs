@@ -21,6 +21,8 @@ pub struct Tunables {
     pub changes_total: Tunable<u64>,
     pub auto_snapshot: Tunable<Option<Duration>>,
     pub mailbox_every: Tunable<Duration>,
+    pub short_pages: Tunable<bool>,
+    pub force_removals: Tunable<bool>,
 }
 
 /// A value that replaces the configured one. It fits one word, because every request reads its timeout.
@@ -56,6 +58,17 @@ impl Packed for u64 {
     #[inline]
     fn unpack(word: u64) -> u64 {
         word
+    }
+}
+
+impl Packed for bool {
+    fn pack(self) -> u64 {
+        self.into()
+    }
+
+    #[inline]
+    fn unpack(word: u64) -> bool {
+        word != 0
     }
 }
 

@@ -114,6 +114,17 @@ impl PeerView {
         self.ring().filter(|ring| ring.version > 0).map(|ring| ring.cluster).or(self.introduction.cluster)
     }
 
+    /// Whether the node's data directory is encrypted; None while its facts are unknown. A node announces its key before its format.
+    pub fn is_encrypted(&self) -> Option<bool> {
+        let has_key = self.facts.contains_key(&FactKey::MASTER_KEY);
+        (has_key || self.format_newest().is_some()).then_some(has_key)
+    }
+
+    /// Whether the node may get the data of encrypted nodes: it is encrypted, or its operator has allowed that it is not.
+    pub fn may_join_encrypted(&self) -> bool {
+        self.is_encrypted() == Some(true) || self.facts.contains_key(&FactKey::ALLOWS_PLAIN)
+    }
+
     /// The node that may form the first ring, according to this one.
     pub fn founder(&self) -> Option<NodeId> {
         let id = uuid::Uuid::from_slice(self.facts.get(&FactKey::FOUNDER)?).ok()?;

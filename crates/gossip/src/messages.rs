@@ -39,6 +39,8 @@ impl FactKey {
     pub const MASTER_KEY: FactKey = FactKey(16);
     /// One byte while a node cannot write its audit files. Otherwise absent or empty.
     pub const AUDIT_FAILS: FactKey = FactKey(17);
+    /// One byte if a node runs with `encryption.allow_plain`. Otherwise absent.
+    pub const ALLOWS_PLAIN: FactKey = FactKey(18);
 }
 
 /// The ring that a node holds.

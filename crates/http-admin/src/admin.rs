@@ -112,8 +112,16 @@ pub(crate) async fn alter_keyspace(
 
 pub(crate) async fn drop_keyspace(front: &Front, keyspace: &str, head: &Head<'_>) -> Result<HttpResponse, Problem> {
     front.open()?;
-    front.operator.drop_keyspace(keyspace, head.change_timeout).await?;
-    Ok(HttpResponse::NoContent().finish())
+    Ok(removed(front.operator.remove_keyspace(keyspace, head.change_timeout).await?))
+}
+
+fn removed(warning: Option<String>) -> HttpResponse {
+    let mut answer = HttpResponse::NoContent();
+    if let Some(warning) = warning {
+        // Names of nodes are their operator's text.
+        answer.insert_header(("Kula-Warning", warning.escape_default().to_string()));
+    }
+    answer.finish()
 }
 
 /// Clears the count of hints that could not be kept for `target`, because an operator has repaired that node.
@@ -144,8 +152,7 @@ pub(crate) async fn alter_table(
 
 pub(crate) async fn drop_table(front: &Front, table: &TableName<'_>, head: &Head<'_>) -> Result<HttpResponse, Problem> {
     front.open()?;
-    front.operator.drop_table(&table.keyspace, &table.name, head.change_timeout).await?;
-    Ok(HttpResponse::NoContent().finish())
+    Ok(removed(front.operator.remove_table(&table.keyspace, &table.name, head.change_timeout).await?))
 }
 
 pub(crate) async fn create_table(

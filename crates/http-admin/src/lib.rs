@@ -68,6 +68,7 @@ async fn dispatch(front: &Front, route: Route<'_>, request: Request<'_>) -> Resu
         Route::Tasks => Ok(answer::json(&front.operator.task_listing().await)),
         Route::Task { task, steer } => admin::steer_task(front, &task, steer).await,
         Route::OkToStop => stopping::ok_to_stop(front, query).await,
+        Route::CountsAsReplica => stopping::counts_as_replica(front).await,
         Route::Upgrade => Ok(answer::json(&front.operator.upgrade())),
         Route::FinalizeUpgrade => admin::finalize_upgrade(front, request.head).await,
         Route::Plan if *method == Method::POST => admin::plan_change(front, request).await,

@@ -22,3 +22,11 @@ pub(crate) async fn ok_to_stop(front: &Front, query: &str) -> Result<HttpRespons
     }
     Ok(answer::json(&front.operator.ok_to_stop(&nodes).await?))
 }
+
+/// The probe of Kubernetes. `kula_http` has checked that the node serves.
+pub(crate) async fn counts_as_replica(front: &Front) -> Result<HttpResponse, Problem> {
+    match front.operator.lacks_for_replica().await {
+        Some(sentence) => Err(kula_http::refusal::Refusal::NotServing { sentence }.into()),
+        None => Ok(answer::text("replica\n")),
+    }
+}

@@ -47,6 +47,7 @@ impl<'a> DataUse<'a> {
             Route::Live
             | Route::Ready
             | Route::Serving
+            | Route::CountsAsReplica
             | Route::Ring
             | Route::Time
             | Route::OpenApi

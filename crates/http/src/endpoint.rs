@@ -105,7 +105,7 @@ impl Endpoint {
     ) -> Result<HttpResponse, Problem> {
         let route = Route::of(request.method(), request.uri().path());
         // A load balancer's probe may use any host name, because it learns nothing about the data.
-        let is_probe = matches!(route, Ok(Route::Live | Route::Ready | Route::Serving));
+        let is_probe = matches!(route, Ok(Route::Live | Route::Ready | Route::Serving | Route::CountsAsReplica));
         // Other roles can take all ordinary slots, and the operator must still get through.
         let is_operator = request.conn_data::<ClientCertificate>().is_some_and(|it| *it.name == *RoleName::OPERATOR);
         let is_spared = is_probe || is_operator || route.as_ref().is_ok_and(Route::is_for_incidents);
@@ -128,7 +128,7 @@ impl Endpoint {
                         has_slot?;
                     }
                 }
-                if matches!(route, Route::Serving) {
+                if matches!(route, Route::Serving | Route::CountsAsReplica) {
                     front.check_serving(self.serving_level)?;
                 }
                 let query = request.uri().query().unwrap_or("");

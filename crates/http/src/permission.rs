@@ -28,7 +28,7 @@ impl<'a> Need<'a> {
         let reads = method.is_safe();
         let change = if *method == Method::DELETE { Drop } else { Alter };
         match route {
-            Route::Live | Route::Ready | Route::Serving => Need::Nothing,
+            Route::Live | Route::Ready | Route::Serving | Route::CountsAsReplica => Need::Nothing,
             Route::Ring | Route::Time | Route::OpenApi => Need::Login,
             Route::Key { table, .. } | Route::Typed { table, .. } => {
                 Need::Permission(if reads { Select } else { Modify }, table.resource())

@@ -127,6 +127,7 @@ pub enum Route<'a> {
     Live,
     Ready,
     Serving,
+    CountsAsReplica,
     Metrics,
     OpenApi,
     Dashboard,
@@ -208,6 +209,7 @@ impl Route<'_> {
             | Route::Live
             | Route::Ready
             | Route::Serving
+            | Route::CountsAsReplica
             | Route::Metrics
             | Route::OpenApi
             | Route::Dashboard
@@ -352,6 +354,7 @@ fn path_of(path: &str) -> Option<Route<'_>> {
         "/healthz/live" => Route::Live,
         "/healthz/ready" => Route::Ready,
         "/healthz/serving" => Route::Serving,
+        "/healthz/replica" => Route::CountsAsReplica,
         "/metrics" => Route::Metrics,
         "/openapi.json" => Route::OpenApi,
         "/" => Route::Dashboard,

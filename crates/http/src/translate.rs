@@ -220,6 +220,19 @@ impl From<coordinator::Applied> for Applied {
     }
 }
 
+impl From<kula_operator::RemovalError> for Problem {
+    fn from(error: kula_operator::RemovalError) -> Self {
+        match error {
+            kula_operator::RemovalError::Minority(it) => Problem::new(it.code(), it.to_string(), it.next())
+                .applied(Applied::No)
+                .fact("need", it.need())
+                .fact("answered", it.reached)
+                .retry(),
+            kula_operator::RemovalError::Other(error) => error.into(),
+        }
+    }
+}
+
 impl From<OperatorError> for Problem {
     fn from(error: OperatorError) -> Self {
         let (code, detail) = (error.code(), error.to_string());

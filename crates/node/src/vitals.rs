@@ -82,6 +82,8 @@ impl Vitals {
         let version = [("version", env!("CARGO_PKG_VERSION"))];
         self.registry.gauge("kula_build_info", "1, with the version of the software as a label", &version).set(1);
         let ready = gauge("kula_ready", "1 while the node takes requests");
+        let unencrypted =
+            gauge("kula_unencrypted_members", "Members without a master key, while another member has one");
         let free = gauge("kula_disk_free_bytes", "Free space on the file system of the data directory");
         let total = gauge("kula_disk_size_bytes", "Size of the file system of the data directory");
         let memory = gauge("kula_process_resident_bytes", "Memory of the process that is in RAM");
@@ -93,6 +95,7 @@ impl Vitals {
         loop {
             let is_serving = self.operator.is_serving();
             ready.set(is_serving.into());
+            set(&unencrypted, self.operator.unencrypted_members().len() as u64);
             self.events.publish(&self.registry);
             if let Ok(space) = self.disk.space() {
                 set(&free, space.free_bytes);

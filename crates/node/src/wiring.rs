@@ -140,6 +140,8 @@ pub async fn assemble(
     let observed = ObserverConfig { mailbox_every: config.log.mailbox_every };
     let (observer, observer_child) = Observer::child(&base.registry, observed, log.clone());
     base.add([observer_child]);
+    base.registry.tunables().short_pages.set(config.cql.short_pages);
+    base.registry.tunables().force_removals.set(config.schema.force_removals);
     let tuner =
         NodeTuner { started_with: config.clone(), registry: base.registry.clone(), observer, log: options.log.clone() };
 
@@ -254,6 +256,9 @@ fn cluster(
     certificates::watch(base, &gossip, &port.host);
     if let Some(id) = base.disk.master_key_id() {
         gossip.announce(kula_gossip::FactKey::MASTER_KEY, id.0.to_vec().into());
+    }
+    if config.encryption.allow_plain {
+        gossip.announce(kula_gossip::FactKey::ALLOWS_PLAIN, vec![1].into());
     }
     let hlc = parts.hlc.clone();
     let control = layers::control(base, &peers, &gossip, parts);

@@ -18,6 +18,12 @@ pub(crate) fn master_keys(membership: &Membership, status: &Status) -> BTreeMap<
     status.nodes.iter().filter_map(of_node).collect()
 }
 
+pub(crate) fn unencrypted_warning(names: &[String]) -> Option<String> {
+    let next = "see docs/operate/encryption.md";
+    (!names.is_empty())
+        .then(|| format!("data lies in the clear at {}, although other members are encrypted; {next}", listed(names)))
+}
+
 /// Names the nodes that refuse audited requests. Their replicas serve, so nothing else in a status shows them.
 pub(crate) fn audit_warning(membership: &Membership, status: &Status) -> Option<String> {
     let fails = |node: &&NodeStatus| membership.fact(node.id, FactKey::AUDIT_FAILS).is_some_and(|it| !it.is_empty());

@@ -23,6 +23,7 @@ mod fixture;
 mod followers;
 mod gather;
 pub mod limits;
+mod master_keys;
 mod newcomers;
 mod operator;
 pub mod overdue;
@@ -31,6 +32,7 @@ mod progress;
 pub mod queries;
 mod readiness;
 mod released;
+mod removals;
 pub mod samples;
 mod schema_changes;
 pub mod seals;
@@ -69,6 +71,8 @@ pub use kula_storage::TableSize;
 pub use operator::{Operator, OperatorParts, ReplicaCell};
 pub use plan::{CommitPlan, PlanChange, PlanView, RecoverRing};
 pub use readiness::{Readiness, Stage};
+#[doc(hidden)]
+pub use removals::{Minority, RemovalError};
 pub use schema_changes::Catalog;
 pub use settings::{ClusterSettings, ComparedSetting};
 pub use sources::{

@@ -105,3 +105,13 @@ pub const UNUSED_TIMEOUT: Duration = Duration::from_secs(5);
 /// Running statements that one node reports, the oldest first. With the bound on their texts, the answer stays small enough for
 /// the urgent lane.
 pub const QUERIES_MAX: usize = 100;
+
+/// Wait for the members' signs of life before data is removed. A busy member must not be taken for an absent one.
+pub const PRESENCE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Wait of a plan until gossip knows whether its new nodes are encrypted. A refused successor connects again within 2 s.
+pub const KEYS_TIMEOUT: Duration = Duration::from_secs(4);
+pub const KEYS_PAUSE: Duration = Duration::from_millis(50);
+
+/// Time for which `/healthz/replica` repeats its answer. Anybody may probe, and an answer can cost a question to each member.
+pub const PROBE_KEPT: Duration = Duration::from_secs(1);

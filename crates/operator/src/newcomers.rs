@@ -12,6 +12,20 @@ use kula_wire::verbs::link::Refusal;
 impl Operator {
     /// Nodes that run, have no ring, and could be members, by name.
     pub(crate) fn newcomers(&self, ring: &Ring) -> Vec<RingNode> {
+        let mut newcomers = self.new_nodes(ring);
+        newcomers.retain(|node| !ring.nodes.iter().any(|member| takes_place_of(node, member)));
+        newcomers
+    }
+
+    /// The newcomers that may be taken in without a plan. An operator must see that a node lacks the master key.
+    fn welcome_newcomers(&self, ring: &Ring) -> Vec<RingNode> {
+        let (mut newcomers, membership) = (self.newcomers(ring), self.parts().gossip.membership().load());
+        newcomers.retain(|node| crate::master_keys::may_enter(ring, &membership, node.id));
+        newcomers
+    }
+
+    /// The newcomers, and the successors that have been admitted since their plan.
+    fn new_nodes(&self, ring: &Ring) -> Vec<RingNode> {
         let membership = self.parts().gossip.membership().load();
         // A node that has been in a ring still has its data, so it may rejoin only with a new directory.
         let is_new =
@@ -36,7 +50,9 @@ impl Operator {
         // An earlier successor may be a member by now, and the one that is dead.
         let ring = self.parts().ring.load();
         let is_new = |(id, _): &(NodeId, String)| ring.node(*id).is_none();
-        let (id, address) = refused.filter_map(|refused| stands_for(&refused, old)).find(is_new)?;
+        let admitted = self.new_nodes(&ring).into_iter().filter(|node| takes_place_of(node, old));
+        let refused = refused.filter_map(|refused| stands_for(&refused, old));
+        let (id, address) = refused.chain(admitted.map(|node| (node.id, node.address))).find(is_new)?;
         Some(RingNode { id, address, ..old.clone() })
     }
 
@@ -45,7 +61,7 @@ impl Operator {
         let ring = self.parts().ring.load();
         let is_idle = ring.version > 0 && ring.transfer.is_none();
         let first_up = ring.nodes.iter().map(|node| node.id).find(|node| self.is_up(*node));
-        is_idle && first_up == Some(self.parts().me) && plans_only_joins(&ring, &self.newcomers(&ring))
+        is_idle && first_up == Some(self.parts().me) && plans_only_joins(&ring, &self.welcome_newcomers(&ring))
     }
 
     /// Takes new nodes into the ring if no member holds user data. Data that arrives meanwhile is safe: it
@@ -57,13 +73,13 @@ impl Operator {
             return;
         }
         // A refusal means that another member or an operator was faster. The next attempt sees what is left.
-        for node in self.newcomers(&ring) {
+        for node in self.welcome_newcomers(&ring) {
             if self.change_ring(RingChange::Stage(StagedChange::Join { node }), limits::TAKE_TIMEOUT).await.is_err() {
                 return;
             }
         }
         let ring = self.parts().ring.load();
-        if plans_only_joins(&ring, &self.newcomers(&ring)) {
+        if plans_only_joins(&ring, &self.welcome_newcomers(&ring)) {
             let commit = RingChange::BeginTransfer { version: ring.version, accepts_loss: false };
             if self.change_ring(commit, limits::TAKE_TIMEOUT).await.is_ok() {
                 self.report_own(format!("join.auto_commit commits the plan of ring {}", ring.version));
@@ -94,6 +110,10 @@ fn has_had_ring(view: &PeerView) -> bool {
 fn plans_only_joins(ring: &Ring, newcomers: &[RingNode]) -> bool {
     let is_join = |change: &StagedChange| matches!(change, StagedChange::Join { node } if newcomers.contains(node));
     !newcomers.is_empty() && ring.staged.iter().all(is_join)
+}
+
+fn takes_place_of(node: &RingNode, member: &RingNode) -> bool {
+    node.name == member.name || node.address == member.address
 }
 
 fn stands_for(refused: &RefusedPeer, old: &RingNode) -> Option<(NodeId, String)> {

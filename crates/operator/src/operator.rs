@@ -2,7 +2,7 @@
 //! and other nodes with a deadline, and passes commands to the catalog.
 
 use crate::{
-    CommandDone, OperatorError, Readiness,
+    CommandDone, OperatorError, Readiness, RemovalError,
     commands::{AlterKeyspace, AlterTable, CreateKeyspace, CreateTable, check_may_be_dropped, check_not_reserved},
     limits,
     samples::SampleLog,
@@ -16,6 +16,7 @@ use crate::{
         RingView, Status, TableView,
     },
 };
+use futures::TryFutureExt;
 use futures::future::{join, join_all, join3, join4};
 use kula_actor::{ActorRef, ActorThread, ChildSpec, Latencies, MailboxError, Registry, Reply, Subscriber};
 use kula_catalog::{CatalogActor, CatalogError, Changed, Command, SchemaHandle};
@@ -94,6 +95,7 @@ pub struct Operator {
     pub(crate) sources: Arc<crate::sources::Sources>,
     pub(crate) is_restoring: Arc<std::sync::OnceLock<crate::findings::IsRestoring>>,
     pub(crate) footprints: Arc<Mutex<crate::usage::KnownFootprints>>,
+    pub(crate) probed: Arc<crate::stopping::Probed>,
     pub(crate) started: Mono,
     build: crate::Build,
 }
@@ -128,6 +130,7 @@ impl Operator {
             sources: Arc::default(),
             is_restoring: Arc::default(),
             footprints: Arc::default(),
+            probed: Arc::default(),
             started,
             build: crate::Build::default(),
         };
@@ -186,7 +189,9 @@ impl Operator {
         status.warnings.extend(followers.warning());
         let membership = self.parts.gossip.membership().load();
         status.warnings.extend(crate::at_rest::audit_warning(&membership, &status));
-        let master_keys = crate::at_rest::master_keys(&membership, &status);
+        let (master_keys, unencrypted) =
+            (crate::at_rest::master_keys(&membership, &status), self.unencrypted_members());
+        status.warnings.extend(crate::at_rest::unencrypted_warning(&unencrypted));
         crate::seals::StatusWithSeal { status, seal: seals.view(), followers, master_keys }
     }
 
@@ -523,12 +528,14 @@ impl Operator {
         })
     }
 
-    /// Drops a keyspace with its tables. Answers as `create_keyspace`.
-    pub async fn drop_keyspace(&self, keyspace: &str, timeout: Duration) -> Result<(), OperatorError> {
+    /// Drops a keyspace with its tables. Answers as `create_keyspace`, with a warning if absent members could form a quorum.
+    #[doc(hidden)]
+    pub async fn remove_keyspace(&self, keyspace: &str, timeout: Duration) -> Result<Option<String>, RemovalError> {
         let name = self.keyspace_name(keyspace)?;
         check_may_be_dropped(&name)?;
         let command = submitting(Command::DropKeyspace { name: name.clone() });
-        self.change(command, |schema| schema.keyspace(name.as_str()).is_none(), timeout).await.map(drop)
+        let change = self.change(command, |schema| schema.keyspace(name.as_str()).is_none(), timeout);
+        self.remove_from(&name, timeout, change.map_ok(drop)).await
     }
 
     /// Creates a table. Answers when the change is durable here and every live node has it.
@@ -576,14 +583,19 @@ impl Operator {
         Ok(table_view(table, &altered))
     }
 
-    /// Drops a table. Answers as `create_table`.
-    pub async fn drop_table(&self, keyspace: &str, table: &str, timeout: Duration) -> Result<(), OperatorError> {
+    /// Drops a table. Answers as `remove_keyspace`.
+    #[doc(hidden)]
+    pub async fn remove_table(
+        &self,
+        keyspace: &str,
+        table: &str,
+        timeout: Duration,
+    ) -> Result<Option<String>, RemovalError> {
         let (keyspace, name) = self.table_name::<kula_schema::ShownName>(keyspace, table)?;
         check_may_be_dropped(&keyspace)?;
         let command = submitting(Command::DropTable { keyspace: keyspace.clone(), name: name.clone() });
-        self.change(command, |schema| schema.resolve(keyspace.as_str(), name.as_str()).is_err(), timeout)
-            .await
-            .map(drop)
+        let change = self.change(command, |schema| schema.resolve(keyspace.as_str(), name.as_str()).is_err(), timeout);
+        self.remove_from(&keyspace, timeout, change.map_ok(drop)).await
     }
 
     /// The name of a keyspace. An invalid name gets the error of a missing keyspace.

@@ -216,7 +216,7 @@ impl Operator {
             outcome.is_blocked |= for_votes.is_some();
             outcome.warnings.extend(for_votes);
         }
-        outcome.warnings.extend(unencrypted_newcomers(&next, joining, &self.parts().gossip.membership().load()));
+        outcome.warnings.extend(crate::master_keys::warnings(ring, &self.parts().gossip.membership().load()));
         let schema = self.parts().schema.load();
         let has_feeds = schema.tables().any(|table| table.options.cdc_since().is_some() || schema.archives(table));
         if has_feeds && next.transfer.as_ref().is_some_and(|transfer| !transfer.leaving.is_empty()) {
@@ -270,6 +270,7 @@ impl Operator {
             change => RingChange::Stage(self.staged(change)?),
         };
         self.change_ring(change, timeout).await?;
+        self.await_keys(0).await;
         Ok(self.plan().await)
     }
 
@@ -374,6 +375,9 @@ impl Operator {
 
     pub async fn change_ring(&self, change: RingChange, timeout: Duration) -> Result<(), OperatorError> {
         check_releases(&self.parts().ring.load(), &change, &self.parts().gossip.membership().load())?;
+        if let RingChange::BeginTransfer { version, .. } = change {
+            self.check_keys(version).await?;
+        }
         let (reply, answer) = Reply::pair();
         self.parts().ring_actor.tell(Commit { change, reply })?;
         let answer = tokio::time::timeout(timeout, answer).await.map_err(|_| OperatorError::TimedOut)?;
@@ -475,15 +479,6 @@ fn given_up(ring: &Ring) -> Vec<String> {
 
 fn is_encrypted(membership: &Membership, node: NodeId) -> bool {
     membership.fact(node, kula_gossip::FactKey::MASTER_KEY).is_some()
-}
-
-/// A warning for each joining node without a key, if another node has one. A replacement at a member's address gets
-/// none, because gossip does not know it before the commit.
-fn unencrypted_newcomers(next: &Ring, joining: &[NodeId], membership: &Membership) -> Vec<String> {
-    let has_encrypted = next.nodes.iter().any(|node| is_encrypted(membership, node.id));
-    let is_plain = |node: &&NodeId| has_encrypted && is_up_in(membership, **node) && !is_encrypted(membership, **node);
-    let warning = |node: &NodeId| format!("{} is not encrypted, unlike other nodes", next.name_of(*node));
-    joining.iter().filter(is_plain).map(warning).collect()
 }
 
 /// The bytes that each node must still store, of those to which the plan adds any. A disk that is too small for the

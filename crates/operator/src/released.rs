@@ -17,6 +17,16 @@ impl Operator {
         Ok(self.tombstone_with_seal(target, deadline).await?.tombstone)
     }
 
+    /// Drops a keyspace with its tables. Answers as `create_keyspace`.
+    pub async fn drop_keyspace(&self, keyspace: &str, timeout: Duration) -> Result<(), OperatorError> {
+        Ok(self.remove_keyspace(keyspace, timeout).await.map(drop)?)
+    }
+
+    /// Drops a table. Answers as `create_table`.
+    pub async fn drop_table(&self, keyspace: &str, table: &str, timeout: Duration) -> Result<(), OperatorError> {
+        Ok(self.remove_table(keyspace, table, timeout).await.map(drop)?)
+    }
+
     /// Makes a change. Answers when it is durable here and every live node has it.
     ///
     /// A replication that gives keys to other owners is planned and committed at once; its data moves after the answer.

@@ -1,6 +1,6 @@
 //! Typed changes of the schema, for front ends whose commands are not the JSON of `commands`.
 
-use crate::{Operator, OperatorError, limits};
+use crate::{Operator, OperatorError, RemovalError, limits, removals::emptied_by};
 use futures::future::{BoxFuture, join, try_join_all};
 use kula_actor::{ActorRef, MailboxError, Reply};
 use kula_catalog::{CatalogActor, CatalogError, Changed, Command, Submit};
@@ -47,7 +47,22 @@ impl Operator {
     /// As `change_schema`, for every command of the catalog. The box keeps its code out of the optimised callers (ADR 0025).
     #[doc(hidden)]
     pub fn submit(&self, command: Command, timeout: Duration) -> BoxFuture<'_, Result<(), OperatorError>> {
-        Box::pin(self.carry_out(command, timeout))
+        Box::pin(async move { Ok(self.submit_with_warning(command, timeout).await.map(drop)?) })
+    }
+
+    /// As `submit`, with the warning of a change that removes data beside absent members.
+    #[doc(hidden)]
+    pub fn submit_with_warning(
+        &self,
+        command: Command,
+        timeout: Duration,
+    ) -> BoxFuture<'_, Result<Option<String>, RemovalError>> {
+        Box::pin(async move {
+            match emptied_by(&command).cloned() {
+                Some(keyspace) => self.remove_from(&keyspace, timeout, self.carry_out(command, timeout)).await,
+                None => Ok(self.carry_out(command, timeout).await.map(|()| None)?),
+            }
+        })
     }
 
     async fn carry_out(&self, mut command: Command, timeout: Duration) -> Result<(), OperatorError> {

@@ -189,6 +189,7 @@ impl RingActor {
         let Parts { gossip, peers, .. } = &self.parts;
         let membership = gossip.membership().load();
         self.machine.see_formats(membership.up().filter_map(|(_, view)| view.format_newest()));
+        self.machine.see_keys(&membership);
         let cluster_view = ClusterView::new(&membership, peers.known(), peers.seeds());
         self.run(Event::Tick { cluster_view }, ctx);
     }

@@ -1,7 +1,7 @@
 //! Derives from the ring which nodes transport admits. Pure.
 
 use kula_gossip::PeerView;
-use kula_placement::{Ring, RingNode};
+use kula_placement::{Ring, RingNode, StagedChange};
 use kula_transport::{Admission, Member};
 use kula_types::{Map, NodeId};
 use std::collections::BTreeMap;
@@ -24,5 +24,11 @@ pub fn admission(ring: &Ring, known: &BTreeMap<NodeId, PeerView>) -> Admission {
     let members: Map<NodeId, Member> = ring.nodes.iter().filter(|node| !ring.is_lost(node.id)).map(member).collect();
     let strangers = known.iter().filter_map(|(id, view)| Some((*id, view.cluster()?)));
     let strangers = strangers.filter(|(_, cluster)| *cluster != ring.cluster).collect();
-    Admission { cluster: Some(ring.cluster), ring_version: ring.version, members, strangers }
+    // Gossip must know a successor before the commit, which refuses one without a master key.
+    let successors = ring.staged.iter().filter_map(|change| match change {
+        StagedChange::Replace { new, .. } => Some(new.id),
+        _ => None,
+    });
+    let successors = successors.collect();
+    Admission { cluster: Some(ring.cluster), ring_version: ring.version, members, strangers, successors }
 }

@@ -14,6 +14,8 @@ pub struct Admission {
     pub members: Map<NodeId, Member>,
     /// Nodes that joined another cluster, perhaps after their handshake with this one.
     pub strangers: Map<NodeId, ClusterId>,
+    /// Nodes that are planned to replace a member, and so may have its name and address.
+    pub successors: Vec<NodeId>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

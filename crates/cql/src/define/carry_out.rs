@@ -11,7 +11,7 @@ use crate::{
 use kula_access::{Permission, Resource};
 use kula_access_log::Use;
 use kula_catalog::Command;
-use kula_operator::{Code, Operator, OperatorError};
+use kula_operator::{Code, Minority, Operator, OperatorError, RemovalError};
 use kula_schema::TypeChange;
 
 /// The failure of a statement. `text` does not yet end with the error code.
@@ -60,9 +60,15 @@ impl Plan {
         report: impl FnOnce(Option<&'static Code>),
     ) -> Result<Outcome, ErrorMessage> {
         let outcome = match self.resolve_agreed(operator, arbiter).await? {
-            Ok(Some(Resolved { command, warnings })) => {
-                let answer = operator.submit(command, self.timeout).await;
-                self.outcome(answer, warnings, &operator.catalog())
+            Ok(Some(Resolved { command, mut warnings })) => {
+                match operator.submit_with_warning(command, self.timeout).await {
+                    Ok(warning) => {
+                        warnings.extend(warning);
+                        self.outcome(Ok(()), warnings, &operator.catalog())
+                    }
+                    Err(RemovalError::Other(error)) => self.outcome(Err(error), warnings, &operator.catalog()),
+                    Err(RemovalError::Minority(minority)) => Err(minority.into()),
+                }
             }
             Ok(None) => Ok(Outcome::default()),
             Err(failure) => Err(failure),
@@ -273,9 +279,21 @@ impl From<Reason> for Failure {
     }
 }
 
+fn count(nodes: usize) -> u32 {
+    u32::try_from(nodes).unwrap_or(u32::MAX)
+}
+
+/// Drivers send the statement to their next node, which may be of the majority.
+impl From<Minority> for Failure {
+    fn from(minority: Minority) -> Failure {
+        let (required, alive) = (count(minority.need()), count(minority.reached));
+        let kind = ErrorKind::Unavailable { consistency: Consistency::Quorum, required, alive };
+        Failure { kind, text: format!("{minority}; {}", minority.next()), code: minority.code() }
+    }
+}
+
 impl From<OperatorError> for Failure {
     fn from(error: OperatorError) -> Failure {
-        let count = |nodes: usize| u32::try_from(nodes).unwrap_or(u32::MAX);
         let kind = match &error {
             OperatorError::KeyspaceExists { keyspace } => {
                 ErrorKind::AlreadyExists { keyspace: keyspace.clone(), table: String::new() }

@@ -35,7 +35,7 @@ pub fn keyspace(command: &Keyspace, global: &Global) -> Result<Verdict, Failure>
         Keyspace::Drop { name } => {
             let path = keyspace_path(name)?;
             confirm(global, &format!("drop keyspace {name}, its tables and their data"))?;
-            client.expect("DELETE", &path, &[], b"")?;
+            remove(&client, &path)?;
             outln!("dropped keyspace {name}");
         }
         Keyspace::List => {
@@ -52,6 +52,13 @@ pub fn keyspace(command: &Keyspace, global: &Global) -> Result<Verdict, Failure>
         }
     }
     Ok(Verdict::Ok)
+}
+
+/// Drops a keyspace or a table, and passes the node's warning on.
+fn remove(client: &Client, path: &str) -> Result<(), Failure> {
+    let answer = client.expect("DELETE", path, &[], b"")?;
+    answer.header("Kula-Warning").into_iter().for_each(|warning| errln!("warning: {warning}"));
+    Ok(())
 }
 
 pub fn table(command: &Table, global: &Global) -> Result<Verdict, Failure> {
@@ -74,7 +81,7 @@ pub fn table(command: &Table, global: &Global) -> Result<Verdict, Failure> {
         Table::Drop { name } => {
             let path = table_path(name)?;
             confirm(global, &format!("drop table {name} and its data"))?;
-            client.expect("DELETE", &path, &[], b"")?;
+            remove(&client, &path)?;
             outln!("dropped table {name}");
         }
         Table::Stats { name } => {

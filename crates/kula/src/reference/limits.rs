@@ -96,7 +96,7 @@ fn over_cql() -> Vec<Limit> {
         ("Operators in a row in one term", count(cql::TERM_DEPTH_MAX)),
         ("TTL in seconds", count(cql::TTL_SECONDS_MAX)),
         ("Size at which a page ends early", bytes(cql::PAGE_BYTES)),
-        ("Rows that a filter rejects before a page ends early", count(cql::REJECTED_ROWS_MAX)),
+        ("Rows that a filter rejects before a page ends early, with `cql.short_pages`", count(cql::REJECTED_ROWS_MAX)),
         ("Result that is unpaged or sorted across partitions", bytes(cql::RESULT_BYTES_MAX)),
         ("Prepared statement cache; drivers prepare evicted ones again", bytes(service::limits::PREPARED_BYTES_MAX)),
         ("Connections to a node; fewer if its open-file limit is low", count(connection::limits::CONNECTIONS_MAX)),

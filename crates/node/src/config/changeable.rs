@@ -24,6 +24,8 @@ const CHANGEABLE: &[(&str, Apply)] = &[
     ("coordinator.retry_budget", |node, it| {
         node.registry.tunables().retry_percent.set(it.coordinator.retry_budget.percent.into());
     }),
+    ("cql.short_pages", |node, it| node.registry.tunables().short_pages.set(it.cql.short_pages)),
+    ("schema.force_removals", |node, it| node.registry.tunables().force_removals.set(it.schema.force_removals)),
     ("storage.compaction_rate", |node, it| node.registry.rates().compaction.set(it.storage.compaction_rate)),
     ("streaming.rate", |node, it| node.registry.rates().streaming.set(it.streaming.rate)),
     ("repair.budget", |node, it| node.registry.rates().repair.set(it.repair.budget)),
@@ -159,6 +161,7 @@ mod tests {
             "100years",
             "off",
             "OFF",
+            "true",
             "7%",
             " 7 %",
             "warn",

@@ -234,6 +234,18 @@ pub const KEYS: &[Key] = &[
         "10%",
         "Share of the reads that may ask one more replica because an answer takes long: 0% to 100%.",
     ),
+    Key {
+        name: "cql.short_pages",
+        kind: Kind::Boolean,
+        default: "false",
+        about: "Whether a page of a long filter ends early for drivers too, even without a row. The Java and Node.js drivers then lose rows.",
+    },
+    Key {
+        name: "schema.force_removals",
+        kind: Kind::Boolean,
+        default: "false",
+        about: "Whether a node truncates and drops although it reaches less than half of the members. That destroys the writes that the others accept meanwhile.",
+    },
     list("actors.off", "", "Added actors that this node does not start, such as expiry or lost."),
     number("actors.coordinator.instances", "", "Coordinators; as many as node.threads."),
     number("actors.coordinator.mailbox", "1024", "Messages a coordinator's mailbox holds before it sheds."),
@@ -312,7 +324,7 @@ pub const KEYS: &[Key] = &[
         name: "encryption.allow_plain",
         kind: Kind::Boolean,
         default: "false",
-        about: "Whether a node with encryption.key serves a data directory that was created without encryption.",
+        about: "Whether a node with encryption.key serves a data directory that was created without encryption, and whether a node without one may join encrypted nodes.",
     },
     text("audit.directory", "", "The directory of the audit files. Without it, audit in the data directory."),
     number(

@@ -43,6 +43,8 @@ pub struct Config {
     pub storage: StorageConfig,
     pub changes: kula_storage::engine::ChangeLogConfig,
     pub coordinator: CoordinatorConfig,
+    pub cql: CqlSection,
+    pub schema: SchemaSection,
     pub actors: ActorsSection,
     pub autoscale: AutoscaleConfig,
     pub tls: TlsSection,
@@ -91,6 +93,20 @@ pub struct ListenSection {
     /// Most connections from one address; 0 for no bound.
     pub connections_per_client: usize,
     pub serving_level: ServingLevel,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct CqlSection {
+    /// Whether drivers too get pages that end once they have taken long.
+    pub short_pages: bool,
+}
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(deny_unknown_fields, default)]
+pub struct SchemaSection {
+    /// Whether the node truncates and drops although it reaches less than half of the members.
+    pub force_removals: bool,
 }
 
 /// The level for which `/healthz/serving` wants enough members within reach.
@@ -242,6 +258,8 @@ impl Default for Config {
             storage: StorageConfig::default(),
             changes: kula_storage::engine::ChangeLogConfig::default(),
             coordinator: CoordinatorConfig::default(),
+            cql: CqlSection::default(),
+            schema: SchemaSection::default(),
             actors: ActorsSection::default(),
             autoscale: AutoscaleConfig::default(),
             tls: TlsSection::default(),

@@ -2,6 +2,7 @@
 //!
 //! Gossip takes seconds to notice a stop, so all members are asked each time. The answer reserves nothing.
 
+mod probe;
 mod quorums;
 #[cfg(test)]
 mod tests;
@@ -13,6 +14,8 @@ use kula_transport::TransportError;
 use kula_wire::verbs::status::AskIncomplete;
 use serde::Serialize;
 use witnesses::Witnesses;
+
+pub(crate) use probe::Probed;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 #[non_exhaustive]
@@ -68,21 +71,7 @@ impl Operator {
         if let Some(unknown) = names.iter().find(|name| !is_known(name)) {
             return Err(OperatorError::UnknownNode { node: unknown.clone() });
         }
-        let (own, others, answers) = join3(
-            self.own_view(limits::PART_TIMEOUT),
-            self.views_of(&ring, &membership),
-            self.ask_members(&AskIncomplete, limits::VIEW_TIMEOUT),
-        )
-        .await;
-        let incomplete = answers.into_iter().filter_map(|(node, answer)| match answer {
-            Ok(ranges) => ranges.is_sound().then_some((node, ranges.partitions)),
-            Err(TransportError::UnknownVerb { .. }) => Some((node, Vec::new())),
-            Err(_) => None,
-        });
-        let witnesses = Witnesses {
-            views: others.into_iter().chain([own]).map(|view| (view.node, view)).collect(),
-            incomplete: incomplete.chain([(parts.me, parts.repair.incomplete.load().partitions.clone())]).collect(),
-        };
+        let witnesses = self.witnesses(limits::PART_TIMEOUT).await;
         // A transfer changes the ring often, so the one from before the questions may be outdated.
         let ring = parts.ring.load();
         let stopped = ring.nodes.iter().filter(|node| names.contains(&node.name)).map(|node| node.id);
@@ -96,5 +85,26 @@ impl Operator {
             leaving: leaving.map(|node| node.name.clone()).collect(),
             ..quorums::judge(&ring, &witnesses, &Vec::from_iter(stopped))
         })
+    }
+
+    /// Asks all members. This node's own shards get `own_timeout` for their answers.
+    async fn witnesses(&self, own_timeout: std::time::Duration) -> Witnesses {
+        let parts = self.parts();
+        let (ring, membership) = (parts.ring.load(), parts.gossip.membership().load());
+        let (own, others, answers) = join3(
+            self.own_view(own_timeout),
+            self.views_of(&ring, &membership),
+            self.ask_members(&AskIncomplete, limits::VIEW_TIMEOUT),
+        )
+        .await;
+        let incomplete = answers.into_iter().filter_map(|(node, answer)| match answer {
+            Ok(ranges) => ranges.is_sound().then_some((node, ranges.partitions)),
+            Err(TransportError::UnknownVerb { .. }) => Some((node, Vec::new())),
+            Err(_) => None,
+        });
+        Witnesses {
+            views: others.into_iter().chain([own]).map(|view| (view.node, view)).collect(),
+            incomplete: incomplete.chain([(parts.me, parts.repair.incomplete.load().partitions.clone())]).collect(),
+        }
     }
 }

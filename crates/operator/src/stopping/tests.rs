@@ -1,6 +1,6 @@
 //! The judgement of a stop, against a count of each key's replicas.
 
-use super::{OkToStop, quorums::judge, witnesses::Witnesses};
+use super::{OkToStop, probe, quorums::judge, witnesses::Witnesses};
 use crate::fixture::{id, ring, view, with_keyspace};
 use kula_placement::{PhaseStep, Ring, StagedChange};
 use kula_types::{NodeId, Token};
@@ -108,4 +108,64 @@ fn a_node_is_idle_if_it_is_down_or_has_no_partner() {
     let ring = with_keyspace(&ring(3), "single", 1);
     let downs: [&[u128]; 5] = [&[], &[2], &[1], &[1, 2], &[2, 3]];
     assert_eq!(downs.map(|down| stop(&ring, &[1], down).idle), [false, false, true, true, true]);
+}
+
+/// Each member is healthy, down, short of disk, or has incomplete ranges. The budget lets a pod go if all others are ready.
+#[test]
+fn no_eviction_passes_that_is_not_ok_and_some_pod_stays_ready() {
+    for count in 3..=5 {
+        let ring = ring(count);
+        for drawn in 0..1_u128 << (2 * count) {
+            let (mut witnesses, state) = (healthy(count), |number: u128| drawn >> (2 * number - 2) & 3);
+            for number in 1..=count {
+                match state(number) {
+                    1 => {
+                        witnesses.views.remove(&id(number));
+                        let sights = witnesses.views.values_mut().flat_map(|view| &mut view.sees);
+                        sights.filter(|sight| sight.node == id(number)).for_each(|sight| sight.health = Health::Down);
+                    }
+                    2 => witnesses.views.get_mut(&id(number)).unwrap().free_bytes = Some(0),
+                    3 => drop(witnesses.incomplete.insert(id(number), (0..ring.partitions).collect())),
+                    _ => {}
+                }
+            }
+            let is_ready =
+                |number: &u128| state(*number) != 1 && probe::reason(&ring, &witnesses, id(*number)).is_none();
+            let unready = Vec::from_iter((1..=count).filter(|number| !is_ready(number)));
+            assert!(unready.iter().all(|number| state(*number) != 0), "{count} nodes, {drawn:b}");
+            assert!((unready.len() as u128) < count || (1..=count).all(|number| state(number) == 1), "{drawn:b}");
+            for evicted in (1..=count).filter(|evicted| unready.iter().all(|number| number == evicted)) {
+                assert!(judge(&ring, &witnesses, &[id(evicted)]).ok, "n{evicted} of {count} nodes, {drawn:b}");
+            }
+        }
+    }
+}
+
+#[test]
+fn two_members_that_do_not_hear_each_other_protect_the_one_that_hears_both() {
+    let reason_at = |me: u128, unheard: u128| {
+        let mut witnesses = healthy(3);
+        witnesses.views.remove(&id(unheard));
+        let own = &mut witnesses.views.get_mut(&id(me)).unwrap().sees;
+        own.iter_mut().filter(|sight| sight.node == id(unheard)).for_each(|sight| sight.health = Health::Suspect);
+        probe::reason(&ring(3), &witnesses, id(me))
+    };
+    assert!(reason_at(1, 3).unwrap().contains("does not hear n3") && reason_at(3, 1).is_some());
+}
+
+#[test]
+fn absent_members_of_another_data_centre_stop_evictions_once_a_quorum_needs_all_pods() {
+    let ring = placed(&[("dc1", "a"), ("dc2", "a")]);
+    for down in [&[][..], &[2], &[2, 4], &[2, 4, 6]] {
+        let mut witnesses = healthy(6);
+        for number in down {
+            witnesses.views.remove(&id(*number));
+            let sights = witnesses.views.values_mut().flat_map(|view| &mut view.sees);
+            sights.filter(|sight| sight.node == id(*number)).for_each(|sight| sight.health = Health::Down);
+        }
+        let are_ready = [1, 3, 5].map(|number| probe::reason(&ring, &witnesses, id(number)).is_none());
+        let are_ok = [1, 3, 5].iter().all(|number| judge(&ring, &witnesses, &[id(*number)]).ok);
+        assert_eq!(are_ready, [are_ok, are_ok, true], "{down:?}");
+        assert!((are_ok || !down.is_empty()) && (!are_ok || down.len() < 2), "{down:?}");
+    }
 }

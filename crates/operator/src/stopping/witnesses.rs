@@ -43,6 +43,10 @@ impl Witnesses {
         damage.or_else(|| is_nearly_full(view).then(|| "has a nearly full disk".into()))
     }
 
+    pub fn is_heard_by_any(&self, node: NodeId) -> bool {
+        self.views.values().any(|view| sight_in(view, node).is_some_and(|sight| sight.health.is_heard()))
+    }
+
     pub fn incomplete_of(&self, node: NodeId) -> &[u32] {
         self.incomplete.get(&node).map_or(&[], Vec::as_slice)
     }

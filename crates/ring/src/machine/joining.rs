@@ -6,7 +6,7 @@ use crate::{
     founding::{Decision, Founding},
     limits, state,
 };
-use kula_gossip::{FactKey, founder_fact};
+use kula_gossip::{FactKey, Membership, founder_fact};
 use kula_placement::{
     RingNode,
     form::{FORMAT_IMPLIED, FORMAT_NEWEST},
@@ -18,6 +18,13 @@ impl Machine {
     /// Takes the newest format that each visible node knows, so that all founders can read a first ring of this node.
     pub(crate) fn see_formats(&mut self, formats: impl Iterator<Item = u8>) {
         self.first_format = formats.fold(FORMAT_NEWEST, u8::min).max(FORMAT_IMPLIED);
+    }
+
+    /// Notes the visible nodes that would store the data of encrypted founders in the clear.
+    pub(crate) fn see_keys(&mut self, membership: &Membership) {
+        let has_encrypted = membership.up().any(|(_, view)| view.is_encrypted() == Some(true));
+        let lacking = membership.up().filter(|(_, view)| has_encrypted && !view.may_join_encrypted());
+        self.lacking_keys = lacking.map(|(_, view)| view.introduction.name.clone()).collect();
     }
 
     /// Votes for a founder. If this node is the founder and all visible nodes agree, forms the first ring.
@@ -35,6 +42,11 @@ impl Machine {
             (None, true) => RingError::Fenced.to_string(),
             (None, false) => match self.founding(now).decide() {
                 Decision::Wait(sentence) => sentence,
+                Decision::Form(_) if !self.lacking_keys.is_empty() => format!(
+                    "waiting for a ring: other founders are encrypted, and these are not: {}. Stop all founders, delete the \
+                     directories of these, and start them with encryption.key; or start them with encryption.allow_plain=true",
+                    self.lacking_keys.join(", ")
+                ),
                 Decision::Form(nodes) => {
                     match state::first(&self.ring, self.drawn.clone(), nodes, self.join.partitions, self.first_format) {
                         Ok(ring) => return self.store(Arc::new(ring), Reason::Formed),

@@ -207,6 +207,8 @@ pub struct Machine {
     drawn: FoundingRandoms,
     /// The cluster format of ring 1, if this node forms it.
     first_format: u8,
+    /// The visible nodes that keep a first ring from being formed, because they lack a master key and others have one.
+    lacking_keys: Vec<String>,
     /// The ring in force. Invariant: it is durable (or ring 0), and was the last one published.
     ring: Arc<Ring>,
     /// Invariant: it is durable, and of the version after `ring`'s.
@@ -276,6 +278,7 @@ impl Machine {
         Machine {
             patches,
             first_format: kula_placement::form::FORMAT_NEWEST,
+            lacking_keys: Vec::new(),
             view: JoinView { expect: join.expect, ..JoinView::default() },
             round_highest: acceptor.round(),
             me,

@@ -218,16 +218,12 @@ fn judge(context: &mut HandshakeContext, they: &Introduction) -> Result<(), Refu
     if member.and_then(|member| member.life).is_some_and(|life| life != they.life) {
         return Err(Refusal::LifeChanged { node });
     }
-    if member.is_none()
-        && let Some(owner) = admission.members.values().find(|member| member.address == they.address)
-    {
+    let is_stranger = member.is_none() && !admission.successors.contains(&node);
+    if is_stranger && let Some(owner) = admission.members.values().find(|member| member.address == they.address) {
         let (address, member) = (they.address.clone(), owner.name.clone());
         return Err(Refusal::StrangerAtMembersAddress { address, member });
     }
-    if member.is_none()
-        && admission.cluster.is_some()
-        && admission.members.values().any(|member| member.name == they.name)
-    {
+    if is_stranger && admission.cluster.is_some() && admission.members.values().any(|member| member.name == they.name) {
         return Err(Refusal::StrangerWithMembersName { member: they.name.clone() });
     }
     processes

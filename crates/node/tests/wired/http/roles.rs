@@ -48,7 +48,7 @@ fn set(node: &Node, verb: &str, permission: &str, on: &str) {
 fn expected(method: &str, template: &str) -> (&'static str, &'static str) {
     let table = |permission| (permission, "");
     match (method, template) {
-        (_, "/healthz/live" | "/healthz/ready" | "/healthz/serving") => ("nothing", ""),
+        (_, "/healthz/live" | "/healthz/ready" | "/healthz/serving" | "/healthz/replica") => ("nothing", ""),
         ("GET", "/v1/ring" | "/v1/time" | "/openapi.json") => ("login", ""),
         ("GET", _) if template.starts_with("/v1/keyspaces") => ("login", ""),
         (_, "/kv/{keyspace}/{table}:batch") => {
