@@ -31,9 +31,9 @@ pub const READ_ROWS_MAX: usize = 10_000;
 pub const READ_BYTES_MAX: usize = 4 << 20;
 /// Rows of a page's first read if a filter may reject some. Each further read asks for twice as many.
 pub const FILTERED_READ_ROWS_MIN: usize = 128;
-/// Rows that filters may reject before a page ends with what it has. Drivers wait as little as 2 s for a page.
+/// Rows that filters may reject before a short page ends with what it has, well within the timeout of its client.
 pub const REJECTED_ROWS_MAX: usize = 50_000;
-/// Reads that each go on where another one stopped, after which a page ends with what it has, for the same reason.
+/// Reads that each go on where another one stopped, after which a short page ends with what it has, for the same reason.
 pub const CONTINUED_READS_MAX: usize = 32;
 /// Partitions of an `IN` list that are read at the same time, if each has at most one row to give.
 pub const READS_AT_ONCE: usize = 16;
@@ -42,6 +42,9 @@ pub const READS_AT_ONCE: usize = 16;
 pub const PARTITIONS_AT_ONCE: usize = 64;
 /// Attempts of a logged batch whose changes meet a new fence. A node that was away needs two; after the last a finder takes over.
 pub const BATCH_ATTEMPTS_MAX: usize = 3;
+/// Failed changes after which a coordinator leaves the rest of a logged batch to a finder. Each may have cost a timeout, and the
+/// coordinator must end before the record is old.
+pub const BATCH_FAILURES_MAX: usize = 2 * PARTITIONS_AT_ONCE;
 /// Tries of each request of a finder. After the last one the batch waits for the next search.
 pub(crate) const REPLAY_TRIES_MAX: usize = 3;
 /// Time for which the record of a finished batch waits for the next batch of its slot, which clears it without a write of its own.

@@ -1,7 +1,7 @@
 //! The client for programs without a runtime, with values as text.
 
-use super::{Client, ClientError, Config, Options, QueryAnswer, Statement};
-use crate::protocol::BatchKind;
+use super::{Client, ClientError, Config, DRIVER_NAME, Options, QueryAnswer, Statement};
+use crate::protocol::{BatchKind, limits::RESPONSE_BYTES_MAX};
 use kula_tls::Credentials;
 use tokio::runtime::{Builder, Runtime};
 
@@ -21,12 +21,26 @@ impl Blocking {
 
     /// As `connect`, with TLS and a login as far as `credentials` have them.
     pub fn connect_with(address: &str, config: Config, credentials: &Credentials) -> Result<Self, ClientError> {
+        Self::connect_named(address, config, credentials, DRIVER_NAME)
+    }
+
+    /// As `connect`, under another name, so that the node treats the client as one of Cassandra's drivers.
+    pub fn connect_as_driver(address: &str, config: Config) -> Result<Self, ClientError> {
+        Self::connect_named(address, config, &Credentials::default(), "a driver")
+    }
+
+    fn connect_named(
+        address: &str,
+        config: Config,
+        credentials: &Credentials,
+        name: &str,
+    ) -> Result<Self, ClientError> {
         let unreachable = |error: std::io::Error| ClientError::Unreachable {
             address: address.into(),
             why: format!("cannot start a runtime: {error}"),
         };
         let runtime = Builder::new_current_thread().enable_all().build().map_err(unreachable)?;
-        let client = runtime.block_on(Client::connect_with(address, config, credentials))?;
+        let client = runtime.block_on(Client::connect_named(address, config, credentials, RESPONSE_BYTES_MAX, name))?;
         Ok(Blocking { options: Options::default(), client, runtime })
     }
 

@@ -41,11 +41,12 @@ impl Connection {
         version: Version,
         login: Option<&Login>,
         response_bytes_max: usize,
+        driver_name: &str,
     ) -> Result<Self, ClientError> {
         let (events, received_events) = mpsc::channel(EVENTS_MAX);
         let mut streams = Streams::new(version, events, response_bytes_max);
         let options =
-            [("CQL_VERSION", "3.4.7"), ("DRIVER_NAME", "kula"), ("DRIVER_VERSION", env!("CARGO_PKG_VERSION"))];
+            [("CQL_VERSION", "3.4.7"), ("DRIVER_NAME", driver_name), ("DRIVER_VERSION", env!("CARGO_PKG_VERSION"))];
         let request = Request::Startup(options.map(|(key, value)| (key.into(), value.into())).into());
         let mut buffer = vec![0; READ_BYTES];
         let mut response = exchange_alone(&mut socket, &mut buffer, &mut streams, request).await?;

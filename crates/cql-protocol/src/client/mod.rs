@@ -40,6 +40,9 @@ use limits::PREPARES_MAX;
 use std::time::Duration;
 use tokio::time::timeout;
 
+/// The client's name in STARTUP. Nodes send it pages that end early, so it must follow every paging state.
+pub const DRIVER_NAME: &str = "kula";
+
 /// Settings of a connection.
 #[derive(Clone, Copy, Debug)]
 pub struct Config {
@@ -127,12 +130,23 @@ impl Client {
         credentials: &Credentials,
         response_bytes_max: usize,
     ) -> Result<Self, ClientError> {
+        Self::connect_named(address, config, credentials, response_bytes_max, DRIVER_NAME).await
+    }
+
+    async fn connect_named(
+        address: &str,
+        config: Config,
+        credentials: &Credentials,
+        response_bytes_max: usize,
+        driver_name: &str,
+    ) -> Result<Self, ClientError> {
         let unreachable = |why: String| ClientError::Unreachable { address: address.into(), why };
         let connect = async {
             let socket = OsNet.connect(address).await.map_err(|error| unreachable(error.to_string()))?;
             let socket = credentials.secure(address, socket).await.map_err(|error| unreachable(error.to_string()))?;
             let started =
-                Connection::start(socket, config.version, credentials.login.as_ref(), response_bytes_max).await;
+                Connection::start(socket, config.version, credentials.login.as_ref(), response_bytes_max, driver_name)
+                    .await;
             started.map(|connection| Client { connection, config }).map_err(|error| match error {
                 ClientError::Lost { why } | ClientError::Protocol { why } => unreachable(why),
                 other => other,
@@ -149,7 +163,10 @@ impl Client {
 
     /// Starts a client like `start`, and logs in if the node asks for it.
     pub async fn start_as(socket: Socket, config: Config, login: Option<&Login>) -> Result<Self, ClientError> {
-        Ok(Client { connection: Connection::start(socket, config.version, login, RESPONSE_BYTES_MAX).await?, config })
+        Ok(Client {
+            connection: Connection::start(socket, config.version, login, RESPONSE_BYTES_MAX, DRIVER_NAME).await?,
+            config,
+        })
     }
 
     /// Whether the connection has ended, so that no request can be sent any more.

@@ -5,7 +5,7 @@
 
 use super::{Leftover, Record, RecordError, RecordedWrite, Slot, record};
 use crate::{
-    limits::{BATCH_ATTEMPTS_MAX, PARTITIONS_AT_ONCE, REPLAY_TRIES_MAX},
+    limits::{BATCH_ATTEMPTS_MAX, BATCH_FAILURES_MAX, PARTITIONS_AT_ONCE, REPLAY_TRIES_MAX},
     modify::PartitionWrite,
     refusal::{Reason, Refusal},
 };
@@ -19,7 +19,12 @@ use kula_types::{
     ClusteringKey, Horizon, PartitionKey, Seal, TableId, Timestamp,
     limits::{DEADLINE_MS_MAX, VALUE_BYTES_MAX},
 };
-use std::{future::Future, sync::Arc, time::Duration};
+use std::{
+    cell::{OnceCell, RefCell},
+    future::Future,
+    sync::Arc,
+    time::Duration,
+};
 
 /// A record is carried out by others after this time. No request takes half as long, so its coordinator has ended its
 /// work, or is gone.
@@ -202,21 +207,42 @@ impl<C: Cluster> Batch<'_, C> {
 
     /// `epochs` must be from before the record was stored or read. A change that a round has overtaken gets a later one.
     async fn write_changes(&self, mut epochs: Vec<Option<u32>>, durability: Durability) -> Result<(), C::Error> {
-        let (mut done, mut attempts) = (0, 1);
-        while done < self.writes.len() {
-            let some = self.writes.iter().zip(&epochs).skip(done).take(PARTITIONS_AT_ONCE);
-            let sent = some.map(|(write, epoch)| self.write(write, durability, *epoch));
-            let outcome = join_all(sent).await.into_iter().try_for_each(|outcome| outcome.map(|()| done += 1));
-            if let Err(error) = outcome {
-                let later = self.epochs();
-                let may_succeed = later[done] > epochs[done] && attempts < BATCH_ATTEMPTS_MAX;
-                if !may_succeed || !self.is_in_log().await.unwrap_or(false) {
-                    return Err(error);
-                }
-                (epochs, attempts) = (later, attempts + 1);
+        let mut outcome = self.write_each(0..self.writes.len(), &epochs, durability).await;
+        for _ in 1..BATCH_ATTEMPTS_MAX {
+            let Err((left, _)) = &outcome else { break };
+            let later = self.epochs();
+            if left.iter().all(|at| later[*at] <= epochs[*at]) || !self.is_in_log().await.unwrap_or(false) {
+                break;
             }
+            epochs = later;
+            outcome = self.write_each(left.clone().into_iter(), &epochs, durability).await;
         }
-        Ok(())
+        outcome.map_err(|(_, error)| error)
+    }
+
+    /// Writes the changes at these positions. Fails with those that are not done, and the first error. Each of several lanes
+    /// takes the next change that is left, so one that waits or fails stops no other.
+    async fn write_each(
+        &self,
+        positions: impl ExactSizeIterator<Item = usize>,
+        epochs: &[Option<u32>],
+        durability: Durability,
+    ) -> Result<(), (Vec<usize>, C::Error)> {
+        let failures_max = if durability == Durability::OfRequest { BATCH_FAILURES_MAX } else { usize::MAX };
+        let (lanes, left) = (positions.len().min(PARTITIONS_AT_ONCE), RefCell::new(positions));
+        let (failed, first_error) = (RefCell::new(Vec::new()), OnceCell::new());
+        let next = || (failed.borrow().len() < failures_max).then(|| left.borrow_mut().next())?;
+        let lane = async |_| {
+            while let Some(at) = next() {
+                if let Err(error) = self.write(&self.writes[at], durability, epochs[at]).await {
+                    failed.borrow_mut().push(at);
+                    first_error.get_or_init(|| error);
+                }
+            }
+        };
+        join_all((0..lanes).map(&lane)).await;
+        let not_done = failed.into_inner().into_iter().chain(left.into_inner());
+        first_error.into_inner().map_or(Ok(()), |error| Err((not_done.collect(), error)))
     }
 
     async fn clear(&self) -> Result<(), C::Error> {

@@ -247,6 +247,18 @@ proptest! {
 }
 
 #[test]
+fn a_part_that_fails_stops_none_of_the_others() {
+    let updates: String = (0..200).map(|id| format!("UPDATE people SET scores['1'] = 1 WHERE id = {id};")).collect();
+    let plan = planned(&format!("BEGIN BATCH {updates} APPLY BATCH")).unwrap();
+    let writes = plan.writes(Context { bound: &[], inputs: &[], moment: &moment() }, &Lists::default()).unwrap();
+    let memory = Memory { fates: vec![WriteOutcome::Lost, WriteOutcome::Done].into(), ..Memory::default() };
+    let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
+    let outcome = runtime.block_on(carry_out(&memory, &log(), Slots::new(0).take(at(0)), writes));
+    assert!(matches!(outcome, Err(BatchError::Late(()))));
+    assert_eq!((memory.writes.get(), memory.records()), (200, 1), "the record and all parts but one");
+}
+
+#[test]
 fn every_change_comes_back_from_its_record() {
     let mut count = 0;
     for line in include_str!("../../testdata/writes.txt").lines().filter(|line| crate::syntax::parse(line).is_ok()) {

@@ -24,6 +24,10 @@ pub const IDLE_TIME_MAX: Duration = Duration::from_secs(3_600);
 pub const PARTING_TIME_MAX: Duration = Duration::from_secs(1);
 /// Time for which a stop waits for the answers to open requests.
 pub const STOP_TIME_MAX: Duration = Duration::from_secs(10);
+/// Silence of a client after which a node that stops refuses its waiting requests and ends the connection, and the longest wait
+/// for that. The latter is well below the drivers' timeouts.
+pub const STOP_SILENCE: Duration = Duration::from_millis(50);
+pub const STOP_REFUSALS_WAIT_MAX: Duration = Duration::from_millis(500);
 /// Messages up to this size are read without a wait for memory.
 pub const SMALL_BYTES: usize = kula_resources::limits::SMALL_BYTES;
 /// Encoded bytes that wait for the socket. Past them nothing more is encoded, and nothing more is read.

@@ -37,6 +37,11 @@ pub trait RequestHandler {
     /// dropped, the client is told that the outcome is unknown.
     fn answer(&mut self, request: StatementRequest, session: &Session, reply: Reply<Response>);
 
+    /// The answer to STARTUP of a node that takes no such client now. It ends the connection.
+    fn refuses(&self, _session: &Session) -> Option<Response> {
+        None
+    }
+
     /// Whether the client must send a password before its first statement. Called once, at STARTUP.
     fn needs_password(&mut self, _session: &Session) -> bool {
         false

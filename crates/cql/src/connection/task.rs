@@ -60,11 +60,21 @@ pub struct ConnectionTask {
     parting: Option<Disconnect>,
     /// `Share::is_short` at the last look. Other threads change it, which would lose a wake-up within a poll.
     is_short: bool,
-    is_stopping: bool,
+    /// Set once the node stops.
+    farewell: Option<Farewell>,
     /// Whether the last poll only let the other tasks of the thread run.
     has_yielded: bool,
     times: Times,
     timer: Pin<Box<Sleep>>,
+}
+
+/// The requests that have come since the node began to stop. Their errors wait until the client is silent: it would answer each
+/// with a new request, and the connection's end would meet one of those.
+struct Farewell {
+    began: Instant,
+    /// The last answer to a request from before the stop, which its client may follow with another.
+    last_answer: Instant,
+    streams: Vec<i16>,
 }
 
 /// Memory for a large request that is being received.
@@ -114,7 +124,7 @@ impl ConnectionTask {
             serving: 0,
             parting: None,
             is_short: false,
-            is_stopping: false,
+            farewell: None,
             has_yielded: false,
             times: Times { opened: now, last_read: now, message_began: None, stalled: None, parted: None },
             timer: Box::pin(sleep_until(now + limits::STARTUP_TIME_MAX)),
@@ -133,6 +143,7 @@ impl ConnectionTask {
         }
         self.write(cx)?;
         self.read(cx)?;
+        self.bid_farewell();
         let was_paused = !self.may_read();
         self.write(cx)?;
         if was_paused && self.may_read() {
@@ -147,7 +158,7 @@ impl ConnectionTask {
     /// Whether the client takes its answers, and few enough of them are due.
     fn may_read(&self) -> bool {
         let requests_max = if self.is_short { 1 } else { self.service.requests_max() };
-        self.output_bytes() < limits::OUTPUT_BYTES && self.serving < requests_max && !self.is_stopping
+        self.output_bytes() < limits::OUTPUT_BYTES && self.serving < requests_max
     }
 
     fn read(&mut self, cx: &mut Context<'_>) -> Result<(), Disconnect> {
@@ -250,7 +261,12 @@ impl ConnectionTask {
             }
             Reaction::Respond(response) => self.respond(stream, &response),
             Reaction::Start(framing) => {
-                let needs_password = self.handler.insert(self.service.open()).needs_password(self.machine.session());
+                let handler = self.handler.insert(self.service.open());
+                if let Some(refusal) = handler.refuses(self.machine.session()) {
+                    self.respond(stream, &refusal);
+                    return self.part(Disconnect::Refused);
+                }
+                let needs_password = handler.needs_password(self.machine.session());
                 if let Some(Err(full)) = (!needs_password).then(|| self.slot.log_in()) {
                     return self.refuse(stream, full);
                 }
@@ -272,11 +288,46 @@ impl ConnectionTask {
                 self.serving += 1;
                 handler.log_in(token, self.machine.session(), Reply::new(move |answer| outbox.answer(stream, answer)));
             }
+            Reaction::Serve(_) if let Some(farewell) = &mut self.farewell => {
+                farewell.streams.push(stream);
+                // More requests than there are streams come from no driver.
+                if farewell.streams.len() > limits::STREAMS_MAX {
+                    self.part(Disconnect::Stopping);
+                }
+            }
             Reaction::Serve(request) => self.serve(stream, request, bytes, permit),
             Reaction::Part(response) => {
                 self.respond(stream, &response);
                 self.part(Disconnect::Refused);
             }
+        }
+    }
+
+    /// The time at which the requests that came during the stop are refused. None before a stop, and while a slow client takes
+    /// its answers, because parting would leave it little time for those.
+    fn farewell_due(&self) -> Option<Instant> {
+        let farewell = self.farewell.as_ref().filter(|it| self.serving == 0 || !it.streams.is_empty())?;
+        if self.output_bytes() > 0 || self.times.stalled.is_some() {
+            return None;
+        }
+        let silent = self.times.last_read.max(farewell.last_answer) + limits::STOP_SILENCE;
+        let latest = farewell.began + limits::STOP_REFUSALS_WAIT_MAX;
+        Some(if self.serving == 0 { silent.min(latest) } else { latest })
+    }
+
+    /// Refuses those requests with the error that drivers retry at another node, and ends the connection if none is open.
+    fn bid_farewell(&mut self) {
+        if self.parting.is_some() || self.farewell_due().is_none_or(|due| Instant::now() < due) {
+            return;
+        }
+        let code = &kula_operator::codes::SHUTTING_DOWN;
+        let error =
+            crate::coded::error(ErrorKind::Bootstrapping, "this node is stopping; ask another one", code).into();
+        for stream in self.farewell.as_mut().map(|it| mem::take(&mut it.streams)).unwrap_or_default() {
+            self.respond(stream, &error);
+        }
+        if self.serving == 0 {
+            self.part(Disconnect::Stopping);
         }
     }
 
@@ -375,7 +426,10 @@ impl ConnectionTask {
                 match self.outbox.take(&mut self.answers) {
                     OutboxState::Open => {}
                     OutboxState::MissedEvent => return Err(Disconnect::Deaf),
-                    OutboxState::Stopping => self.is_stopping = true,
+                    OutboxState::Stopping => {
+                        let (began, streams) = (Instant::now(), Vec::new());
+                        self.farewell.get_or_insert(Farewell { began, last_answer: self.times.last_read, streams });
+                    }
                 }
             }
             if self.encoder.is_empty() {
@@ -387,6 +441,9 @@ impl ConnectionTask {
                 return Err(Disconnect::LoginLost);
             }
             self.serving -= usize::from(stream.is_some());
+            if let Some(farewell) = self.farewell.as_mut().filter(|_| stream.is_some()) {
+                farewell.last_answer = Instant::now();
+            }
             if let Some(Err(full)) = matches!(response.message, Message::AuthSuccess).then(|| self.slot.log_in()) {
                 self.refuse(stream.unwrap_or_default(), full);
                 break;
@@ -420,9 +477,6 @@ impl ConnectionTask {
         if self.output_bytes() > 0 || self.times.stalled.is_some() {
             return Ok(());
         }
-        if self.is_stopping && self.serving == 0 {
-            return Err(Disconnect::Stopping);
-        }
         if self.parting.is_some() {
             // The client sees the end after the error, and closes its side. Until then its bytes are read and dropped:
             // closing a socket with unread bytes would take the error back.
@@ -449,6 +503,12 @@ impl ConnectionTask {
             if due <= Instant::now() {
                 return Err(why);
             }
+            let farewell = self.farewell_due().filter(|_| self.parting.is_none());
+            if farewell.is_some_and(|due| due <= Instant::now()) {
+                cx.waker().wake_by_ref();
+                return Ok(());
+            }
+            let due = farewell.map_or(due, |farewell| farewell.min(due));
             // A timer that is too early costs one look at the clock; moving it for each message costs more.
             if due < self.timer.deadline() || self.timer.is_elapsed() {
                 self.timer.as_mut().reset(due);

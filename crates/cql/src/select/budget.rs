@@ -28,6 +28,8 @@ pub(super) struct Budget {
     /// Rows that were read beyond the limit of their partition.
     pub skipped_rows: usize,
     continued_reads: usize,
+    /// As `Reader::takes_short_pages`.
+    pub may_end_early: bool,
 }
 
 impl Budget {
@@ -101,11 +103,11 @@ impl Budget {
     pub fn is_long(&self) -> bool {
         let is_long =
             self.rejected_rows + self.skipped_rows >= REJECTED_ROWS_MAX || self.continued_reads >= CONTINUED_READS_MAX;
-        is_long && self.end_of_page.is_some()
+        is_long && self.may_end_early && self.end_of_page.is_some()
     }
 
     /// Notes a read that stopped before its end. One that found nothing has spent its whole deadline on deleted rows, and
-    /// the client has waited as long, so the page is over.
+    /// the client has waited as long, so a short page is over.
     pub fn note_stopped_read(&mut self, has_found_rows: bool) {
         self.continued_reads =
             self.continued_reads.saturating_add(if has_found_rows { 1 } else { CONTINUED_READS_MAX });

@@ -35,7 +35,7 @@ pub struct PageRequest<'a> {
 }
 
 pub struct Page {
-    /// At most `page_size` rows. There may be fewer, or none, although another page follows.
+    /// At most `page_size` rows. Before another page there are fewer only at `limits::PAGE_BYTES`, or if the reader takes short pages.
     pub rows: RowsWriter,
     /// The encoded `Position` of the next page; None after the last one.
     pub next: Option<Vec<u8>>,
@@ -91,6 +91,7 @@ impl Plan {
         let key_count = if let Partitions::Named(keys) = &partitions { keys.len() } else { 1 };
         check_count(key_count.saturating_mul(slices.len()))?;
         let mut page = Collector::new(self, request, before.as_ref(), key_count > 1)?;
+        page.budget.may_end_early = reader.takes_short_pages();
         let execution =
             Execution { plan: self, rows: Rows::open(self, reader, context).await?, slices: &slices, context };
         execution.rows.is_too_wide.set(before.as_ref().is_some_and(|before| before.is_too_wide));

@@ -43,6 +43,11 @@ pub trait Reader {
         false
     }
 
+    /// Whether a page may end once it has taken long, even without a row. Cassandra's drivers do not expect that.
+    fn takes_short_pages(&self) -> bool {
+        false
+    }
+
     /// Notes the memory that the page holds while it waits for the next read, and refuses it if there is too little.
     fn hold(&self, _bytes: usize) -> Result<(), Self::Error> {
         Ok(())

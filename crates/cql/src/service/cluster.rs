@@ -265,19 +265,45 @@ impl batch_log::Cluster for Cluster<'_> {
         if durability == Durability::OfRequest {
             return self.write_dated(write, self.level, None, epoch).await;
         }
+        if self.coordinators().schema().peek().batch_log().is_none_or(|log| log.id != write.table.id) {
+            return Box::pin(self.replay(write, epoch)).await;
+        }
         // Data centres that are cut off from each other go on, and so does a batch whose own level can be met.
         match self.write_dated(write.clone(), Consistency::LocalQuorum, None, epoch).await {
-            Err(Failure::Coordinator(CoordinatorError::Unavailable { .. })) => {
-                self.write_dated(write, self.level, None, epoch).await
-            }
-            // Only a finder gets here. Its batch would stay half applied, and hold up the seal of its partitions.
-            Err(Failure::Coordinator(CoordinatorError::RowTooLarge { .. })) => {
-                let timestamp = write.changes.iter().find_map(|change| change.timestamp).map(ClientDate::OfReplay);
-                self.write_dated(write, Consistency::LocalQuorum, timestamp, epoch).await
-            }
+            Err(failure) if is_unavailable(&failure) => self.write_dated(write, self.level, None, epoch).await,
             outcome => outcome,
         }
     }
+}
+
+impl Cluster<'_> {
+    /// Writes a part of a batch that a finder has found, to a quorum of this data centre or else of all replicas.
+    async fn replay(&self, write: PartitionWrite, epoch: Option<u32>) -> Result<(), Failure> {
+        let at = async |level| match self.write_dated(write.clone(), level, None, epoch).await {
+            // The batch would stay half applied, and hold up the seal of its partitions.
+            Err(Failure::Coordinator(CoordinatorError::RowTooLarge { .. })) => {
+                let timestamp = write.changes.iter().find_map(|change| change.timestamp).map(ClientDate::OfReplay);
+                self.write_dated(write.clone(), level, timestamp, epoch).await
+            }
+            outcome => outcome,
+        };
+        let mut outcome = at(Consistency::LocalQuorum).await;
+        if kula_fault::DrillMutant::ReplayStaysLocal.is_planted() {
+            return outcome;
+        }
+        if outcome.as_ref().is_err_and(is_unavailable) {
+            outcome = at(Consistency::Quorum).await;
+        }
+        // The record stays until a quorum has the part, but readers at a low level need not wait for that.
+        if outcome.as_ref().is_err_and(is_unavailable) {
+            at(Consistency::One).await?;
+        }
+        outcome
+    }
+}
+
+fn is_unavailable(failure: &Failure) -> bool {
+    matches!(failure, Failure::Coordinator(CoordinatorError::Unavailable { .. }))
 }
 
 impl Reader for Cluster<'_> {
@@ -285,6 +311,10 @@ impl Reader for Cluster<'_> {
 
     fn is_serial(&self) -> bool {
         serial_of(self.consistency).is_some()
+    }
+
+    fn takes_short_pages(&self) -> bool {
+        self.connection.is_of_kula.get() || self.connection.shared.has_short_pages()
     }
 
     fn hold(&self, bytes: usize) -> Result<(), ErrorMessage> {

@@ -4,6 +4,7 @@ use super::{
     caller::{self, Origin},
     clients::Client,
     limits,
+    missed::MissedIds,
     prepared::PreparedStatement,
     request::Request,
     shared::Shared,
@@ -17,7 +18,7 @@ use bytes::Bytes;
 use kula_access::{AccessError, Principal};
 use kula_actor::Reply;
 use kula_operator::client_clocks::LagWatch;
-use kula_types::{Map, Mono, Set};
+use kula_types::{Map, Mono};
 use smallvec::SmallVec;
 use std::{
     cell::{Cell, OnceCell, RefCell},
@@ -37,6 +38,8 @@ pub struct Connection {
     pub role: OnceCell<Arc<Principal>>,
     /// The connection's entry in `system_views.clients`, from STARTUP on.
     pub client: OnceCell<Arc<Client>>,
+    /// Whether the client is Kula's own, which follows every paging state.
+    pub is_of_kula: Cell<bool>,
     /// Set when the client has gone: long reads end, writes go on.
     pub is_closed: Cell<bool>,
     /// Time from which the client may be warned of its clock again.
@@ -45,7 +48,7 @@ pub struct Connection {
     /// `columns_changed` of statements, as of their last PREPARE on this connection.
     reprepared: RefCell<Map<StatementId, u64>>,
     /// Ids that the client was told to prepare again. It expects each of them back, whichever format made it.
-    missed: RefCell<Set<StatementId>>,
+    missed: RefCell<MissedIds>,
     /// Numbers of `Shared::randoms` that no request has used yet.
     randoms: RefCell<SmallVec<[u128; 4]>>,
 }
@@ -84,9 +87,16 @@ impl RequestHandler for Handler {
         tokio::task::spawn_local(Box::into_pin(task));
     }
 
+    /// Cassandra opens its port only once it serves. Drivers therefore count a node as up that has answered STARTUP, and those of
+    /// Node.js and Go pass its refusals on to the application.
+    fn refuses(&self, session: &Session) -> Option<Response> {
+        self.0.shared.check_serving().err().filter(|_| !is_of_kula(session)).map(Response::from)
+    }
+
     /// A certificate that names no role may serve the transport alone, so its client is asked for a password too.
     fn needs_password(&mut self, session: &Session) -> bool {
         self.0.client.get_or_init(|| self.0.shared.clients.add(session));
+        self.0.is_of_kula.set(is_of_kula(session) || kula_fault::DrillMutant::DriversGetShortPages.is_planted());
         let Some(access) = &self.0.shared.parts.access else { return false };
         let role = session.certificate.as_ref().and_then(|certificate| access.find(&certificate.name));
         role.map(|role| self.0.log_in_as(role, session.client.ip())).is_none()
@@ -120,6 +130,10 @@ impl RequestHandler for Handler {
     }
 }
 
+fn is_of_kula(session: &Session) -> bool {
+    session.options.get("DRIVER_NAME").is_some_and(|name| name == crate::client::DRIVER_NAME)
+}
+
 impl Drop for Handler {
     fn drop(&mut self) {
         self.0.is_closed.set(true);
@@ -137,6 +151,7 @@ impl Connection {
             client: OnceCell::new(),
             clock_warning_at: Cell::default(),
             lags: RefCell::default(),
+            is_of_kula: Cell::new(false),
             is_closed: Cell::new(false),
             reprepared: RefCell::default(),
             missed: RefCell::default(),
@@ -168,6 +183,7 @@ impl Connection {
 
     /// Notes that the client was told the present columns of a statement.
     pub fn note_prepared(&self, id: StatementId, prepared: &PreparedStatement) {
+        self.missed.borrow_mut().note_prepared(&id, self.shared.parts.coordinators.clock().mono());
         if prepared.columns_changed > 0 {
             let mut reprepared = self.reprepared.borrow_mut();
             if reprepared.len() >= limits::REPREPARED_MAX {
@@ -177,12 +193,9 @@ impl Connection {
         }
     }
 
-    pub fn note_missed(&self, id: StatementId) {
-        let mut missed = self.missed.borrow_mut();
-        if missed.len() >= limits::REPREPARED_MAX {
-            missed.clear();
-        }
-        missed.insert(id);
+    /// As `MissedIds::note_missed`.
+    pub fn note_missed(&self, id: StatementId) -> bool {
+        self.missed.borrow_mut().note_missed(id, self.shared.parts.coordinators.clock().mono())
     }
 
     pub fn has_missed(&self, id: &StatementId) -> bool {

@@ -19,6 +19,10 @@ pub const PLAN_BYTES_MIN: usize = 1_024;
 pub const PREPARED_TEXT_BYTES_MAX: usize = 256 << 10;
 /// Statements with changed columns of which a connection remembers that it prepared them again.
 pub const REPREPARED_MAX: usize = 4_096;
+/// PREPAREs that give another id than the missed one, and the time that they take, after which the execution is refused for good.
+/// After a restart, a driver may prepare many other statements first.
+pub const PREPARES_IN_VAIN_MAX: u64 = 16;
+pub const PREPARING_TIME_MAX: Duration = Duration::from_secs(1);
 /// Events of one trace. A statement may make thousands of requests to coordinators.
 pub const TRACE_EVENTS_MAX: usize = 256;
 /// Characters of a statement that its trace keeps.

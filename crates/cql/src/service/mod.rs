@@ -18,6 +18,7 @@ pub mod limits;
 mod log_slots;
 mod lookups;
 mod metrics;
+mod missed;
 mod names;
 mod paging;
 mod prepared;

@@ -166,7 +166,10 @@ impl Request {
 
     #[cold]
     fn unprepared(&self, id: &StatementId) -> ErrorMessage {
-        self.connection.note_missed(*id);
+        if self.connection.note_missed(*id) {
+            let text = "a column of this prepared statement has another type now; prepare it in a new session";
+            return failure::error(ErrorKind::Invalid, text, &codes::STATEMENT_UNPREPARED);
+        }
         unprepared(id)
     }
 

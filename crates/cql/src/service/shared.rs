@@ -71,6 +71,7 @@ pub struct Shared {
     pub client_clocks: Mutex<Vec<u8>>,
     /// Held while system tables are created, so that concurrent requests ask the catalog once.
     pub creating: tokio::sync::Mutex<()>,
+    registry: Registry,
     names: Snapshot<Names>,
     /// Held while `names` is replaced, so that generations rise.
     renaming: Mutex<()>,
@@ -99,6 +100,7 @@ impl Shared {
             slow_lines: Mutex::default(),
             creating: tokio::sync::Mutex::new(()),
             names: Snapshot::new(Arc::new(Names::new(parts.coordinators.schema().load(), 1))),
+            registry: registry.clone(),
             renaming: Mutex::new(()),
             prepared: RwLock::new(PreparedStatements::new(limits::PREPARED_BYTES_MAX)),
             seed,
@@ -118,6 +120,11 @@ impl Shared {
         hasher.update(&self.drawn.fetch_add(1, Relaxed).to_le_bytes());
         hasher.finalize_xof().fill(bytes.as_flattened_mut());
         bytes.map(u128::from_le_bytes)
+    }
+
+    /// The setting `cql.short_pages`.
+    pub fn has_short_pages(&self) -> bool {
+        self.registry.tunables().short_pages.get() == Some(true)
     }
 
     /// Refuses a request that this node cannot serve now.

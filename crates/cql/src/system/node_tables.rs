@@ -40,8 +40,12 @@ pub(crate) fn tokens_of(ring: &kula_placement::Ring, node: kula_types::NodeId) -
 impl ClusterView<'_> {
     /// The row of `system.local`.
     pub(super) fn local(&self) -> Result<SystemRow, NotReady> {
-        let me = self.ring.node(self.me).and_then(|node| self.complete(node)).ok_or(NotReady)?;
+        let me = self.ring.node(self.me).and_then(|node| self.addressed(node)).ok_or(NotReady::Addresses)?;
         let CompleteNode { node, address, schema_version, tokens } = me;
+        // A member of weight 0 never gets tokens, like a node of Cassandra with `join_ring=false`.
+        if tokens.is_empty() && node.weight > 0 {
+            return Err(NotReady::Joining);
+        }
         let NodeAddress { peer, client } = address;
         let partitioner = match self.ring.partitioner {
             Partitioner::Murmur3 => "org.apache.cassandra.dht.Murmur3Partitioner",
@@ -102,15 +106,20 @@ impl ClusterView<'_> {
         let complete: Vec<_> = others().filter_map(|node| self.complete(node)).collect();
         // A member that is drained has weight 0 at once, but keeps its tokens until the transfer ends.
         let has_data = |node: &RingNode| node.weight > 0 || !tokens_of(self.ring, node.id).is_empty();
-        if complete.is_empty() && others().any(has_data) { Err(NotReady) } else { Ok(complete) }
+        if complete.is_empty() && others().any(has_data) { Err(NotReady::Addresses) } else { Ok(complete) }
     }
 
     fn complete<'a>(&'a self, node: &'a RingNode) -> Option<CompleteNode<'a>> {
+        self.addressed(node).filter(|node| !node.tokens.is_empty())
+    }
+
+    /// As `complete`, also for a member without tokens.
+    fn addressed<'a>(&'a self, node: &'a RingNode) -> Option<CompleteNode<'a>> {
         let address = *self.addresses.get(&node.id)?;
         let is_specified = |address: IpAddr| !address.is_unspecified();
         let schema_version = *self.schema_versions.get(&node.id)?;
         let tokens = self.tokens(node);
-        let is_complete = is_specified(address.peer.ip()) && is_specified(address.client.ip()) && !tokens.is_empty();
+        let is_complete = is_specified(address.peer.ip()) && is_specified(address.client.ip());
         is_complete.then_some(CompleteNode { node, address, schema_version, tokens })
     }
 
@@ -175,10 +184,10 @@ mod tests {
         assert_eq!(peers(&cluster), Ok(1));
         let everywhere = ([0, 0, 0, 0], 9042).into();
         cluster.addresses.get_mut(&id(3)).unwrap().client = everywhere;
-        assert_eq!(peers(&cluster), Err(NotReady), "an empty answer would make drivers forget both");
+        assert_eq!(peers(&cluster), Err(NotReady::Addresses), "an empty answer would make drivers forget both");
         assert!(cluster.view().local().is_ok());
         cluster.addresses.clear();
-        assert_eq!(cluster.view().local(), Err(NotReady));
+        assert_eq!(cluster.view().local(), Err(NotReady::Addresses));
     }
 
     #[test]
@@ -192,7 +201,7 @@ mod tests {
         cluster.ring = Ring::new(facts).unwrap().with_staged(drain).unwrap().begin_transfer(false).unwrap();
         assert_eq!(peers(&cluster), Ok(1));
         cluster.schema_versions.remove(&id(2));
-        assert_eq!(peers(&cluster), Err(NotReady), "an empty answer would make drivers forget a replica");
+        assert_eq!(peers(&cluster), Err(NotReady::Addresses), "an empty answer would make drivers forget a replica");
     }
 
     /// The tokens in a row, with the node that has them.

@@ -30,5 +30,9 @@ pub struct ClusterView<'a> {
 
 /// The node cannot describe its cluster yet. An answer with gaps would do harm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("this node does not know yet how the others are reached; ask again in a moment, or another node")]
-pub struct NotReady;
+pub enum NotReady {
+    #[error("this node does not know yet how the others are reached; ask again in a moment, or another node")]
+    Addresses,
+    #[error("this node is joining the cluster, and has no tokens until it has got its data; ask another node")]
+    Joining,
+}

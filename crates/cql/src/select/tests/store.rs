@@ -52,6 +52,7 @@ pub(super) struct Store {
     /// For each read in turn, the rows that it looks at before its deadline comes, deleted ones included. Empty if no
     /// deadline ever comes.
     pub row_budget: Vec<usize>,
+    pub takes_short_pages: bool,
     /// The length of a list of fingerprints; 0 if a replica has none yet, and None before cluster format 6.
     pub fingerprints_max: Option<usize>,
     turn: Counter<usize>,
@@ -82,6 +83,7 @@ impl Store {
             now: Timestamp::from_micros(fixture::NOW).unwrap(),
             writes: 0,
             row_budget: Vec::new(),
+            takes_short_pages: true,
             fingerprints_max: Some(usize::MAX),
             turn: Counter::new(0),
             reads: RefCell::default(),
@@ -318,6 +320,10 @@ impl Store {
 
 impl Reader for Store {
     type Error = Infallible;
+
+    fn takes_short_pages(&self) -> bool {
+        self.takes_short_pages
+    }
 
     /// Drops the other columns of every row, so that all tests of `SELECT` fail if a plan names too few.
     async fn read_rows(

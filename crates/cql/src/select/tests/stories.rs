@@ -141,6 +141,19 @@ fn a_page_that_finds_nothing_for_long_ends_and_the_next_goes_on() {
 }
 
 #[test]
+fn a_driver_gets_a_full_page_however_long_nothing_is_found() {
+    let mut store = shop(100);
+    (store.row_budget, store.takes_short_pages) = (vec![1], false);
+    for (selectors, clause) in
+        [("item", ""), ("item", "customer = 'ada' AND"), ("count(*)", "customer IN ('ada', 'bob') AND")]
+    {
+        let groups = if selectors == "item" { "" } else { "GROUP BY customer, at, item" };
+        let text = format!("SELECT {selectors} FROM orders WHERE {clause} note = 'last' {groups} ALLOW FILTERING");
+        assert_eq!(Vec::from_iter(store.pages(&text, Some(5_000)).unwrap().iter().map(Vec::len)), [1], "{text}");
+    }
+}
+
+#[test]
 fn the_rest_of_a_partition_that_has_no_more_to_show_is_not_read() {
     let mut store = shop(100);
     store.row_budget = vec![2];
