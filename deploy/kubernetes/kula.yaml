@@ -100,10 +100,11 @@ spec:
             - {name: peer, containerPort: 7000}
             - {name: https, containerPort: 7080}
             - {name: cql, containerPort: 9042}
-          # A node that is cut off from its peers leaves the service kula-clients.
+          # A node that cannot serve, or does not count as a replica, leaves the service kula-clients and holds up evictions.
           readinessProbe:
-            httpGet: {scheme: HTTPS, port: https, path: /healthz/serving}
+            httpGet: {scheme: HTTPS, port: https, path: /healthz/replica}
             periodSeconds: 2
+            timeoutSeconds: 2
           # The port answers while a long log is replayed, so no startup probe is needed.
           livenessProbe:
             httpGet: {scheme: HTTPS, port: https, path: /healthz/live}

@@ -61,6 +61,12 @@ groups:
         annotations:
           summary: "The certificate of {{ $labels.instance }} ends within 30 days; run kula cert rotate"
           runbook: docs/operate/certificates.md#a-certificate-expires
+      - alert: KulaNotEncrypted
+        expr: max by (job, cluster, namespace, kula_cluster) (kula_unencrypted_members) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Members that store the data of an encrypted cluster in the clear: {{ $value }}; kula status names them"
+          runbook: docs/operate/encryption.md#encrypt-a-running-cluster
       - alert: KulaSealOld
         expr: max by (job, cluster, namespace, kula_cluster) (kula_repair_seal_age_seconds) > 24 * 3600
         labels: {severity: warning}

@@ -44,6 +44,12 @@ class Settings(unittest.TestCase):
         run(KULA, "config", "show", env=added)
         return added
 
+    def test_readiness_asks_whether_the_node_counts_as_a_replica_if_its_release_knows_that(self):
+        cases = ("image.tag=0.5.0", "replica"), ("image.tag=0.10.1", "replica"), ("image.tag=0.4.0", "serving")
+        for value, route in (*cases, ("readinessPath=/healthz/serving", "serving")):
+            probe = container(render(value), "kula")["readinessProbe"]
+            self.assertEqual(probe["httpGet"]["path"], f"/healthz/{route}")
+
     def test_master_keys_reach_the_nodes_alone_as_files(self):
         sets = ("encryption.secret=new", "encryption.previousSecret=old", "encryption.allowPlain=true")
         added, objects = self.accepted(*sets), render(*sets, ALL_PODS)

@@ -27,6 +27,7 @@ SERIES = [
     ("kula_process_files_max", {}, "100+0", "100+0"),
     ("kula_hints_waiting", {}, "1+0", "0+0"),
     ("kula_tls_certificate_expires_soon", {}, "1+0", "0+0"),
+    ("kula_unencrypted_members", {}, "1+0", "0+0"),
     ("kula_repair_seal_age_seconds", {}, NOW, "1+0"),
     ("kula_change_log_seconds", {}, "1+0", "9999+0"),
     ("kula_change_log_breaks_total", {}, "1+0", "0+0"),

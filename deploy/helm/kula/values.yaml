@@ -8,6 +8,9 @@ image:
   # Names of secrets.
   pullSecrets: []
 
+# The route of the readiness probe. By default /healthz/replica, or /healthz/serving if the tag names a release before 0.5.0.
+readinessPath: ""
+
 # The number of nodes, at least 3. After a change the cluster adds or decommissions nodes by itself, and no other pod restarts.
 replicas: 3
 # Above `replicas`, the autoscaler chooses a size between the two by the load. 0 keeps the size fixed.
@@ -52,7 +55,7 @@ encryption:
   secret: ""
   # During a change of the key, the secret with the old one.
   previousSecret: ""
-  # Lets pods with unencrypted volumes run beside encrypted ones.
+  # Lets pods with unencrypted volumes run beside encrypted ones, and join them.
   allowPlain: false
 
 # Further settings of docs/reference/settings.md, such as `log: {level: debug}`. A change restarts the pods one by one.

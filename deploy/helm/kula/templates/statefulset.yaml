@@ -129,10 +129,13 @@ spec:
             - {name: peer, containerPort: 7000}
             - {name: https, containerPort: 7080}
             - {name: cql, containerPort: 9042}
-          # A node that is cut off from its peers leaves the clients' service.
+          # A node that cannot serve, or does not count as a replica, leaves the clients' service and holds up evictions.
           readinessProbe:
-            httpGet: {scheme: HTTPS, port: https, path: /healthz/serving}
+            {{- /* Earlier releases lack that route. */}}
+            {{- $route := regexMatch "^v?0\\.[0-4]($|[.-])" (toString .Values.image.tag) | ternary "/healthz/serving" "/healthz/replica" }}
+            httpGet: {scheme: HTTPS, port: https, path: {{ .Values.readinessPath | default $route | quote }}}
             periodSeconds: 2
+            timeoutSeconds: 2
           # The port answers while a long commit log is replayed, so no startup probe is needed.
           livenessProbe:
             httpGet: {scheme: HTTPS, port: https, path: /healthz/live}
