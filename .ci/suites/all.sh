@@ -7,6 +7,14 @@ suite_static() { cargo test --workspace --test processes; }
 suite rack main binary "twelve nodes that lose a rack"
 suite_rack() { target/debug/kula-drill --kula "$binary" --rack-outage --seed "$seed"; }
 
+suite epilogue main binary "the drill's episodes, and their mutants"
+suite_epilogue() {
+    target/debug/kula-drill --kula "$binary" --epilogue --seed "$seed"
+    for mutant in DriversGetShortPages MinorityRemovesData FutureTombstoneHides ReplayStaysLocal; do
+        target/debug/kula-drill --kula target/debug/kula --mutant $mutant
+    done
+}
+
 suite long-ageing main binary "the long ageing run, and its mutants"
 suite_long_ageing() {
     integration/ageing/run "$binary" --long

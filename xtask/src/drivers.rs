@@ -121,6 +121,7 @@ impl Drivers {
     pub fn run(&self, root: &Path) -> anyhow::Result<()> {
         let cluster = self.nodes.start(root, root.join("target/drivers/cluster"), 3, self.secure)?;
         store_owners(&cluster)?;
+        store_events(&cluster)?;
         if self.secure {
             make_role(&cluster)?;
         }
@@ -143,6 +144,21 @@ fn store_owners(cluster: &Cluster) -> anyhow::Result<()> {
         put(&cluster.address(owner.with_context(|| format!("no node is named in: {answer}"))?).to_string())?;
     }
     Ok(())
+}
+
+/// Makes the table `placed.events`, whose two rows of the kind `rare` lie 60,000 rows apart.
+fn store_events(cluster: &Cluster) -> anyhow::Result<()> {
+    let list = |first: usize| Vec::from_iter((first..first + 100).map(|it| it.to_string())).join(", ");
+    let mut script = "CREATE TABLE placed.events (p int, a int, b int, kind text, PRIMARY KEY (p, a, b));".to_owned();
+    script += "UPDATE placed.events SET kind = 'rare' WHERE p = 1 AND a IN (-1, 600) AND b = 0;";
+    for first in (0..600).step_by(100) {
+        script += &format!(
+            "UPDATE placed.events SET kind = 'ok' WHERE p = 1 AND a IN ({}) AND b IN ({});",
+            list(first),
+            list(0)
+        );
+    }
+    cluster.kula(&["cql", "-e", &script]).map(drop)
 }
 
 /// Makes the clients' role. It may write only in the keyspaces that it creates.

@@ -12,6 +12,7 @@ mod consumer;
 mod dice;
 mod draw;
 mod drill;
+mod epilogue;
 mod excuse;
 mod failure;
 mod logs;
@@ -62,6 +63,9 @@ struct Arguments {
     /// Play stories of wide partitions and slow consumers, which bound the number of the feed's events
     #[arg(long, conflicts_with_all = ["mutant", "rack_outage", "nodes_max"])]
     backlog: bool,
+    /// Play only the episodes that can follow a story, all of them on one small cluster
+    #[arg(long, conflicts_with_all = ["mutant", "rack_outage", "backlog", "nodes_max"])]
+    epilogue: bool,
     /// The most members of a drawn cluster; fewer give other and cheaper stories
     #[arg(long, value_name = "N", default_value_t = 9, value_parser = clap::value_parser!(u8).range(4..=9), conflicts_with = "rack_outage")]
     nodes_max: u8,
@@ -119,6 +123,8 @@ fn work(subject: &Subject, progress: &Mutex<Progress>, arguments: &Arguments) {
     let story: story::Story = match arguments {
         Arguments { rack_outage: true, .. } => rack_outage::act,
         Arguments { backlog: true, .. } => backlog::act,
+        Arguments { epilogue: true, .. } => epilogue::act,
+        Arguments { mutant: Some(name), .. } if epilogue::finds(name) => epilogue::act,
         _ => story::act,
     };
     let next = || Some(progress.lock().unwrap()).filter(|it| !it.is_mutant_found)?.seeds.next();
@@ -145,6 +151,7 @@ fn work(subject: &Subject, progress: &Mutex<Progress>, arguments: &Arguments) {
             Some(name) => format!("--mutant {name}"),
             None if arguments.rack_outage => "--rack-outage".into(),
             None if arguments.backlog => "--backlog".into(),
+            None if arguments.epilogue => "--epilogue".into(),
             None => format!("--nodes-max {}", subject.nodes_max),
         };
         println!("seed {seed} {failure}");

@@ -5,10 +5,14 @@
 /// Runs of a stored seed before its mutant counts as surviving, because a race may go the other way.
 pub const TRIES: usize = 5;
 
-pub const MUTANTS: [(&str, u64); 5] = [
+pub const MUTANTS: [(&str, u64); 9] = [
     ("KeysByPosition", 7),
     ("DamageStopsRestore", 16),
     ("PruneIgnoresClusters", 16),
     ("AdditionFollowsTruncate", 22),
     ("RestoreNeedsAllMembers", 33),
+    ("DriversGetShortPages", 1),
+    ("MinorityRemovesData", 1),
+    ("FutureTombstoneHides", 1),
+    ("ReplayStaysLocal", 1),
 ];

@@ -85,5 +85,6 @@ pub fn act(seed: u64, sandbox: &Sandbox, record: &mut Record) -> Outcome {
     }
     actions::close(&mut drill)?;
     consumer::take_turn(&mut drill, seed, step, true)?;
-    archive::close(&mut drill, seed, step)
+    archive::close(&mut drill, seed, step)?;
+    if drill.is_over || sandbox.has_mutant() { Ok(()) } else { crate::epilogue::follow(&mut drill, seed) }
 }

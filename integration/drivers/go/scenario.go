@@ -118,6 +118,7 @@ func batchesAndPages(session *gocql.Session) {
 	}
 	check(rows.Close())
 	same(found, expected)
+	same(session.Query("SELECT a FROM placed.events WHERE p = 1 AND kind = 'rare' ALLOW FILTERING").Iter().NumRows(), 2)
 }
 
 func alter(session *gocql.Session) {

@@ -88,6 +88,8 @@ public class Scenario {
         ResultSet rows = session.execute(SimpleStatement.newInstance(select, Map.of("customer", "ann")).setPageSize(10));
         same(rows.getAvailableWithoutFetching(), 10);
         same(rows.map(row -> row.getInt("item")).all(), items);
+        ResultSet rare = session.execute("SELECT a FROM placed.events WHERE p = 1 AND kind = 'rare' ALLOW FILTERING");
+        same(rare.getAvailableWithoutFetching(), 2);
     }
 
     static void alter() {

@@ -76,6 +76,19 @@ async function batchesAndPages() {
   const found = [];
   for await (const row of result) found.push(row.item);
   assert.deepEqual(found, items.reverse());
+  const rare = await client.execute("SELECT a FROM placed.events WHERE p = 1 AND kind = 'rare' ALLOW FILTERING");
+  assert.deepEqual(rare.rows.map(row => row.a), [-1, 600]);
+}
+
+// The driver keeps the first id of a statement, whatever a later PREPARE answers.
+async function changedType() {
+  const insert = () => client.execute('INSERT INTO shop.changed (id, v) VALUES (1, ?)', ['a']);
+  const define = statement => client.execute(statement, [], { prepare: false });
+  await define('CREATE TABLE shop.changed (id int PRIMARY KEY, v ascii)');
+  await insert();
+  await define('DROP TABLE shop.changed');
+  await define('CREATE TABLE shop.changed (id int PRIMARY KEY, v text)');
+  await assert.rejects(insert(), { code: types.responseErrorCodes.invalid, message: /K1207/ });
 }
 
 async function alter() {
@@ -122,7 +135,7 @@ async function nodeLoss() {
 
 async function main() {
   await client.connect();
-  for (const step of [schema, everyType, batchesAndPages, alter, counters, ...(CA ? [roles] : []), owners, nodeLoss]) {
+  for (const step of [schema, everyType, batchesAndPages, alter, changedType, counters, ...(CA ? [roles] : []), owners, nodeLoss]) {
     await step();
     console.log('ok', step.name);
   }

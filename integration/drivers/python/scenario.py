@@ -78,6 +78,32 @@ def batches_and_pages(session):
     result = session.execute(SimpleStatement("SELECT item FROM shop.orders WHERE customer = 'ann'", fetch_size=10))
     same(len(result.current_rows), 10)
     same([row.item for row in result], list(reversed(range(25))))
+    rare = session.execute("SELECT a FROM placed.events WHERE p = 1 AND kind = 'rare' ALLOW FILTERING")
+    same([row.a for row in rare.current_rows], [-1, 600])
+
+
+def metadata_of_csharp(session):
+    """The statements with which the C# driver connects and reads the schema, and what its code demands of their rows."""
+
+    def rows(statement, required):
+        found = list(session.execute(statement))
+        same([(row, name) for row in found for name in required.split() if getattr(row, name) is None], [])
+        return found
+
+    same(len(rows("SELECT * FROM system.local WHERE key='local'", "partitioner release_version schema_version")), 1)
+    same(len(rows("SELECT * FROM system.peers_v2", "native_address schema_version")), 2)
+    stored = rows("SELECT * FROM system_schema.keyspaces", "durable_writes replication")
+    virtual = rows("SELECT * FROM system_virtual_schema.keyspaces", "keyspace_name")
+    same(len({row.keyspace_name for row in stored + virtual}), len(stored + virtual))
+    options = "bloom_filter_fp_chance caching gc_grace_seconds dclocal_read_repair_chance read_repair_chance flags"
+    for keyspace in stored:
+        of_keyspace = f"keyspace_name='{keyspace.keyspace_name}'"
+        same("class" in keyspace.replication, True)
+        rows(f"SELECT * FROM system_schema.types WHERE {of_keyspace}", "field_names field_types")
+        for table in rows(f"SELECT * FROM system_schema.tables WHERE {of_keyspace}", options):
+            of_table = f"table_name='{table.table_name}' AND {of_keyspace}"
+            columns = rows(f"SELECT * FROM system_schema.columns WHERE {of_table}", "type")
+            same(("compound" in table.flags, len({row.column_name for row in columns})), (True, len(columns)))
 
 
 def alter(session):
@@ -172,7 +198,7 @@ def main():
     with Cluster([os.environ["CONTACT"]], connect_timeout=30, **options) as cluster:
         session = cluster.connect(wait_for_all_pools=True)
         same(cluster.protocol_version, 5)
-        for step in schema, types, batches_and_pages, alter, counters, errors, owners, node_loss:
+        for step in schema, types, batches_and_pages, metadata_of_csharp, alter, counters, errors, owners, node_loss:
             step(session)
             print("ok", step.__name__, flush=True)
 

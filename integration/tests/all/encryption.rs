@@ -3,7 +3,7 @@
 use crate::{
     backup::{assert_nowhere, backup, files, json_of, store_in},
     cluster::{Cluster, Sandboxes, arguments, name, wait_for},
-    cluster_grows::{commit, give_up, wait_moved, waits},
+    cluster_grows::{commit, give_up, plan, wait_moved, waits},
     columns::{cql, said},
     harness::{DEADLINE, HANG, Node, Sandbox, binary, program, refused, skip},
     load::{Load, Outcome, assert_all_there},
@@ -265,6 +265,49 @@ fn the_plan_warns_of_a_node_without_a_key_beside_encrypted_ones() {
     });
     assert!(succeeds(&mut kula(&member, "plan join n3")).contains("note: n3 is not encrypted"));
     assert!(!succeeds(&mut kula(&member, "plan join n2")).contains("n2 is not encrypted"));
+    fails_with(
+        &mut kula(&member, &format!("plan commit --version {}", plan(&member)["version"])),
+        &["n3 is not encrypted"],
+    );
+}
+
+#[test]
+fn a_founder_or_a_replacement_without_the_key_gets_data_only_with_its_operators_word() {
+    let sandboxes = Sandboxes::new("encryption_plain_replacement", 3);
+    let key = format!("encryption.key={}", master_key(&sandboxes.home, 1));
+    let spawn = |number: usize, setting: &str| {
+        let arguments = arguments(number, &Vec::from_iter(&sandboxes.members), &["--set", setting]);
+        Node::spawn(
+            sandboxes.of(number),
+            sandboxes.of(number).command(&Vec::from_iter(arguments.iter().map(String::as_str))),
+        )
+    };
+    let (no_word, word) = ("encryption.allow_plain=false", "encryption.allow_plain=true");
+    let founders = [spawn(1, &key), spawn(2, &key), spawn(3, no_word)];
+    let says_why =
+        |node: &Node| node.try_ask("GET", "/healthz/ready", &[], b"").is_ok_and(|it| it.text().contains("are not: n3"));
+    wait_for("the founders to refuse", HANG, || founders.iter().any(says_why));
+    drop(founders);
+    fs::remove_dir_all(sandboxes.of(3).data()).unwrap();
+    let mut founders = [1, 2, 3].map(|number| spawn(number, &key));
+    founders.iter_mut().for_each(Node::wait_ready);
+    let [member, _other, lost] = founders;
+    assert_eq!(member.put("/kv/kv/default/k", MARK).status, 204);
+
+    drop(lost);
+    fs::remove_dir_all(sandboxes.of(3).data()).unwrap();
+    let successor = spawn(3, no_word);
+    wait_for("the plan", HANG, || kula(&member, "plan replace n3").output().unwrap().status.success());
+    let commit = || kula(&member, &format!("plan commit --wait --version {}", plan(&member)["version"]));
+    wait_for("the note", HANG, || succeeds(&mut kula(&member, "plan show")).contains("the commit will be refused"));
+    fails_with(&mut commit(), &["n3 is not encrypted", "encryption.allow_plain"]);
+    assert_nowhere(&sandboxes.of(3).data(), MARK);
+
+    drop(successor);
+    let _successor = spawn(3, word);
+    wait_for("the commit", HANG, || commit().output().unwrap().status.success());
+    assert!(member.get("/v1/status").json()["warnings"].to_string().contains("data lies in the clear at n3"));
+    wait_for("the metric", HANG, || member.get("/metrics").text().contains("kula_unencrypted_members 1"));
 }
 
 #[test]

@@ -1,9 +1,14 @@
-//! `/healthz/serving`: a node that reaches too few members says so, and the majority does not.
+//! `/healthz/serving`: a node that reaches too few members says so, and the majority does not. `/healthz/replica`: neither
+//! does a node pass that lacks its data.
 
 use crate::{
     cluster::{Cluster, Sandboxes, wait_for},
+    cluster_grows::{commit, plan, wait_moved},
     harness::HANG,
+    restore_table::kula,
+    tls::succeeds,
 };
+use kula_cql::client::Config;
 use rustix::process::Signal;
 
 const SERVING: &str = "/healthz/serving";
@@ -31,4 +36,33 @@ fn only_a_node_without_a_majority_stops_serving_and_it_stays_ready() {
     cluster.spawn_with(1, &["--set", "listen.serving_level=one"]);
     cluster.wait_ready(1);
     assert_eq!(cluster.node(1).get(SERVING).status, 200);
+}
+
+#[test]
+fn a_replacement_fails_the_probe_of_kubernetes_until_it_has_its_data() {
+    let sandboxes = Sandboxes::new("probe_replacement", 3);
+    let mut cluster = Cluster::start(&sandboxes);
+    let probes = |cluster: &Cluster<'_>| [1, 2, 3].map(|node| cluster.node(node).get("/healthz/replica").status);
+    for key in 0..240 {
+        assert_eq!(cluster.node(1).put(&format!("/kv/kv/default/{key}"), &"v".repeat(250_000)).status, 204);
+    }
+    wait_for("all to pass", HANG, || probes(&cluster) == [200; 3]);
+    succeeds(&mut kula(cluster.node(1), "config set streaming.rate=1MiB"));
+    cluster.kill(3);
+    cluster.wait_down(3);
+    std::fs::remove_dir_all(sandboxes.of(3).data()).unwrap();
+    cluster.spawn_with(3, &["--set", "streaming.rate=1MiB"]);
+    wait_for("the successor", HANG, || plan(cluster.node(1))["replaceable"][0] == "n3");
+    commit(cluster.node(1), &[serde_json::json!({ "change": "replace", "node": "n3" })]);
+    cluster.wait_ready(3);
+    wait_for("n3 to serve", HANG, || cluster.node(3).get(SERVING).status == 200);
+    wait_for("only n3 to fail", HANG, || probes(&cluster) == [200, 200, 503]);
+    assert!(!kula(cluster.node(1), "ok-to-stop n2").output().unwrap().status.success());
+    let local = sandboxes.cql(3, Config::default()).query("SELECT * FROM system.local");
+    assert!(local.unwrap_err().to_string().contains("is joining"));
+
+    succeeds(&mut kula(cluster.node(1), "config set streaming.rate=1GiB"));
+    wait_moved(cluster.node(1));
+    wait_for("all to pass again", HANG, || probes(&cluster) == [200; 3]);
+    sandboxes.cql(3, Config::default()).query("SELECT * FROM system.local").unwrap();
 }

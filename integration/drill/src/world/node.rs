@@ -120,12 +120,14 @@ impl Node {
         serde_json::from_str(&self.get_text(path)?).map_err(|error| format!("{path}: {error}"))
     }
 
-    /// The rows of a statement's answer, as texts.
+    /// The rows of a statement's answer, as texts. The loops of the Java and Node.js drivers end at an empty page, and so does this one.
     pub fn query(&self, text: &str, level: Consistency) -> Result<Vec<Vec<String>>, ClientError> {
         let mut connection = self.cql.borrow_mut();
         let mut cql = connection.take().map_or_else(|| connect(&self.address), Ok)?;
         cql.options.consistency = level;
-        let rows = cql.rows(text);
+        let pages =
+            cql.pages(text).map(|page| page?.texts()).take_while(|page| !page.as_ref().is_ok_and(Vec::is_empty));
+        let rows = pages.collect::<Result<Vec<_>, _>>().map(|pages| pages.concat());
         *connection = matches!(rows, Ok(_) | Err(ClientError::Node(_))).then_some(cql);
         rows
     }
@@ -138,5 +140,5 @@ impl Drop for Node {
 }
 
 pub fn connect(address: &str) -> Result<Blocking, ClientError> {
-    Blocking::connect(&format!("{address}:9042"), Config { timeout: HANG, ..Config::default() })
+    Blocking::connect_as_driver(&format!("{address}:9042"), Config { timeout: HANG, ..Config::default() })
 }

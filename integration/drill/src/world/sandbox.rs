@@ -74,6 +74,10 @@ impl Sandbox {
         self.subject.mutant.is_some()
     }
 
+    pub fn mutant(&self) -> Option<&str> {
+        self.subject.mutant.as_deref()
+    }
+
     /// The binary, without the settings that the caller's environment may have for it.
     pub fn kula(&self) -> Command {
         let mut command = Command::new(&self.subject.binary);
