@@ -2,7 +2,7 @@
 //!
 //! A directory is encrypted from its creation or never, and it names its node. So a check at the commit holds for good.
 
-use crate::{Operator, OperatorError, by_number, limits};
+use crate::{Operator, OperatorError, by_number, limits, survey::listed};
 use kula_clock::Clock;
 use kula_gossip::{Membership, PeerView};
 use kula_placement::{Ring, RingNode, StagedChange};
@@ -20,6 +20,16 @@ impl Operator {
         let mut names = Vec::from_iter(ring.nodes.iter().filter(is_plain).map(|node| node.name.clone()));
         names.sort_by_cached_key(|name| by_number(name));
         names
+    }
+
+    /// Names the waiting nodes that no commit would take in, because `join.auto_commit` and the autoscaler just pass them over.
+    pub(crate) fn keyless_warning(&self) -> Option<String> {
+        let (ring, membership) = (self.parts().ring.load(), self.parts().gossip.membership().load());
+        let is_refused =
+            |node: &RingNode| has_key(&membership, node.id) == Some(false) && !may_enter(&ring, &membership, node.id);
+        let names = Vec::from_iter(self.new_nodes(&ring).into_iter().filter(is_refused).map(|node| node.name));
+        (!names.is_empty())
+            .then(|| format!("{} cannot join without a master key; see docs/operate/encryption.md", listed(&names)))
     }
 
     /// Waits a while until this node has the plan of `version`, and knows which of its new nodes are encrypted.

@@ -25,7 +25,7 @@ impl Operator {
     }
 
     /// The newcomers, and the successors that have been admitted since their plan.
-    fn new_nodes(&self, ring: &Ring) -> Vec<RingNode> {
+    pub(crate) fn new_nodes(&self, ring: &Ring) -> Vec<RingNode> {
         let membership = self.parts().gossip.membership().load();
         // A node that has been in a ring still has its data, so it may rejoin only with a new directory.
         let is_new =

@@ -192,6 +192,7 @@ impl Operator {
         let (master_keys, unencrypted) =
             (crate::at_rest::master_keys(&membership, &status), self.unencrypted_members());
         status.warnings.extend(crate::at_rest::unencrypted_warning(&unencrypted));
+        status.warnings.extend(self.keyless_warning().into_iter().chain(self.force_warning()));
         crate::seals::StatusWithSeal { status, seal: seals.view(), followers, master_keys }
     }
 

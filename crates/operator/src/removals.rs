@@ -9,9 +9,9 @@ use kula_catalog::Command;
 use kula_clock::Clock;
 use kula_fault::DrillMutant;
 use kula_placement::{Level, Ring};
-use kula_schema::TableChange;
+use kula_schema::{Schema, TableChange};
 use kula_transport::TransportError;
-use kula_types::{Name, NodeId};
+use kula_types::{Name, NodeId, Timestamp};
 use kula_wire::verbs::status::AskIncomplete;
 use std::{collections::BTreeSet, time::Duration};
 
@@ -66,16 +66,20 @@ impl From<RemovalError> for OperatorError {
     }
 }
 
-/// The keyspace from which a command removes rows or values; None if it removes none.
-pub(crate) fn emptied_by(command: &Command) -> Option<&Name> {
+/// The keyspace from which a command removes rows, values or a feed's changes; None if it removes none.
+pub(crate) fn emptied_by<'a>(command: &'a Command, schema: &Schema, now: Timestamp) -> Option<&'a Name> {
     match command {
         Command::DropKeyspace { name: keyspace } | Command::DropTable { keyspace, .. } => Some(keyspace),
-        Command::AlterTable { keyspace, change, .. } => match change {
+        Command::AlterTable { keyspace, name, change, .. } => match change {
             TableChange::Truncate { .. } | TableChange::DropColumns(_) | TableChange::DropColumnsAt(..) => {
                 Some(keyspace)
             }
-            TableChange::Options(_)
-            | TableChange::AddColumns(_)
+            TableChange::Options(_) => {
+                schema.resolve(keyspace.as_str(), name.as_str()).ok()?.options.cdc_since()?;
+                let (_, altered) = schema.alter_table(keyspace, name, change, now).ok()?;
+                altered.options.cdc_since().is_none().then_some(keyspace)
+            }
+            TableChange::AddColumns(_)
             | TableChange::RenameColumns(_)
             | TableChange::CreateIndex(..)
             | TableChange::DropIndex(_) => None,
@@ -85,6 +89,18 @@ pub(crate) fn emptied_by(command: &Command) -> Option<&Name> {
 }
 
 impl Operator {
+    fn forces_removals(&self) -> bool {
+        self.parts().registry.tunables().force_removals.get() == Some(true)
+    }
+
+    /// The status's reminder of `schema.force_removals`, which outlasts a restart.
+    pub(crate) fn force_warning(&self) -> Option<String> {
+        self.forces_removals().then(|| {
+            let name = self.name_of(self.parts().me);
+            format!("{name} removes data even in a minority; end that with `kula config unset --node {name} schema.force_removals`")
+        })
+    }
+
     /// Runs a change that removes data of a keyspace, unless this node is in a minority. Returns the warning for its client.
     pub(crate) async fn remove_from(
         &self,
@@ -92,8 +108,7 @@ impl Operator {
         timeout: Duration,
         change: impl Future<Output = Result<(), OperatorError>>,
     ) -> Result<Option<String>, RemovalError> {
-        let is_forced = self.parts().registry.tunables().force_removals.get() == Some(true)
-            || DrillMutant::MinorityRemovesData.is_planted();
+        let is_forced = self.forces_removals() || DrillMutant::MinorityRemovesData.is_planted();
         let ring = self.parts().ring.load();
         let refusal = |absent: &BTreeSet<NodeId>| minority(&ring, self.parts().me, absent).filter(|_| !is_forced);
         // The change follows the answers at once, because a network partition could begin while a silent member is awaited.

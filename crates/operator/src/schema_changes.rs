@@ -58,10 +58,12 @@ impl Operator {
         timeout: Duration,
     ) -> BoxFuture<'_, Result<Option<String>, RemovalError>> {
         Box::pin(async move {
-            match emptied_by(&command).cloned() {
-                Some(keyspace) => self.remove_from(&keyspace, timeout, self.carry_out(command, timeout)).await,
-                None => Ok(self.carry_out(command, timeout).await.map(|()| None)?),
-            }
+            let keyspace = emptied_by(&command, &self.parts().schema.load(), self.parts().clock.wall()).cloned();
+            let Some(keyspace) = keyspace else { return Ok(self.carry_out(command, timeout).await.map(|()| None)?) };
+            // The end of a feed removes no write, and its consumers get an error.
+            let keeps_rows = matches!(command, Command::AlterTable { change: TableChange::Options(_), .. });
+            let warning = self.remove_from(&keyspace, timeout, self.carry_out(command, timeout)).await?;
+            Ok(warning.filter(|_| !keeps_rows))
         })
     }
 

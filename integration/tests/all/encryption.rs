@@ -263,6 +263,8 @@ fn the_plan_warns_of_a_node_without_a_key_beside_encrypted_ones() {
         wait_for("the node to wait", HANG, || waits(&member, &name(number)));
         node
     });
+    let warnings = || member.get("/v1/status").json()["warnings"].to_string();
+    wait_for("the warning", HANG, || warnings().contains("\"n3 cannot join without a master key"));
     assert!(succeeds(&mut kula(&member, "plan join n3")).contains("note: n3 is not encrypted"));
     assert!(!succeeds(&mut kula(&member, "plan join n2")).contains("n2 is not encrypted"));
     fails_with(
@@ -286,7 +288,7 @@ fn a_founder_or_a_replacement_without_the_key_gets_data_only_with_its_operators_
     let founders = [spawn(1, &key), spawn(2, &key), spawn(3, no_word)];
     let says_why =
         |node: &Node| node.try_ask("GET", "/healthz/ready", &[], b"").is_ok_and(|it| it.text().contains("are not: n3"));
-    wait_for("the founders to refuse", HANG, || founders.iter().any(says_why));
+    wait_for("the founders to refuse", HANG, || founders.iter().all(says_why));
     drop(founders);
     fs::remove_dir_all(sandboxes.of(3).data()).unwrap();
     let mut founders = [1, 2, 3].map(|number| spawn(number, &key));

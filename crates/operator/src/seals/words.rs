@@ -121,7 +121,7 @@ impl Seals {
                 format!(", so new tombstones stay in sealed ranges too; if it is down, start it, or run {replace}")
             }
             Cause::Step(Blocker::Batches) => {
-                "; it only keeps their records, and they wait for the replicas of their rows: start those that are down"
+                "; it only keeps their records. They are replayed within minutes once the replicas of their rows are up"
                     .into()
             }
             Cause::Step(Blocker::Incomplete) => {

@@ -37,22 +37,26 @@ impl Machine {
         if founder.is_some_and(|founder| founder != self.me.id) {
             self.voted_for_other = Some(now);
         }
+        let is_held_by_keys =
+            !self.lacking_keys.is_empty() && self.cluster_view.nodes.iter().all(|node| node.ring_version == 0);
         let sentence = match (self.not_adopted_sentence(), self.fenced) {
             (Some(sentence), _) => sentence,
             (None, true) => RingError::Fenced.to_string(),
             (None, false) => match self.founding(now).decide() {
-                Decision::Wait(sentence) => sentence,
-                Decision::Form(_) if !self.lacking_keys.is_empty() => format!(
-                    "waiting for a ring: other founders are encrypted, and these are not: {}. Stop all founders, delete the \
-                     directories of these, and start them with encryption.key; or start them with encryption.allow_plain=true",
-                    self.lacking_keys.join(", ")
-                ),
-                Decision::Form(nodes) => {
+                Decision::Wait(sentence) if !is_held_by_keys || self.join.is_bound || self.founder.is_none() => {
+                    sentence
+                }
+                Decision::Form(nodes) if !is_held_by_keys => {
                     match state::first(&self.ring, self.drawn.clone(), nodes, self.join.partitions, self.first_format) {
                         Ok(ring) => return self.store(Arc::new(ring), Reason::Formed),
                         Err(error) => format!("no ring can be formed: {error}"),
                     }
                 }
+                Decision::Wait(_) | Decision::Form(_) => format!(
+                    "waiting for a ring: some founders are encrypted, and these are not: {}. Stop all founders, delete the \
+                     directories of these, and start them with encryption.key; or start them with encryption.allow_plain=true",
+                    self.lacking_keys.join(", ")
+                ),
             },
         };
         self.show(sentence, effects);

@@ -52,16 +52,20 @@ pub(super) fn page(status: &Value, output_style: OutputStyle) -> String {
 /// The nodes by their master keys. A cluster without an encrypted node gets no line.
 fn encryption(status: &Value) -> Vec<String> {
     let Some(keys) = status["master_keys"].as_object() else { return Vec::new() };
-    let mut by_key = std::collections::BTreeMap::<Option<String>, Vec<String>>::new();
-    for name in list(&status["nodes"]).iter().map(|node| &node["name"]) {
-        by_key.entry(name.as_str().and_then(|name| keys.get(name)).map(text)).or_default().push(text(name));
+    let mut by_state = std::collections::BTreeMap::<String, Vec<String>>::new();
+    for node in list(&status["nodes"]) {
+        let state = match node["name"].as_str().and_then(|name| keys.get(name)) {
+            Some(key) => format!("encrypted with master key {}", text(key)),
+            // Gossip may never have heard a node that does not answer. The warnings name it if it is known to be plain.
+            None if node["stage"].is_null() => "no master key known".into(),
+            None => "not encrypted".into(),
+        };
+        by_state.entry(state).or_default().push(text(&node["name"]));
     }
-    let line = |(key, names): (&Option<String>, &Vec<String>)| {
-        let names = if by_key.len() == 1 { "all nodes".into() } else { names.join(", ") };
-        key.as_ref()
-            .map_or(format!("not encrypted: {names}"), |key| format!("encrypted with master key {key}: {names}"))
+    let line = |(state, names): (&String, &Vec<String>)| {
+        format!("{state}: {}", if by_state.len() == 1 { "all nodes".into() } else { names.join(", ") })
     };
-    by_key.iter().rev().map(line).collect()
+    by_state.iter().map(line).collect()
 }
 
 /// The age of the oldest seal, and the held share of some keyspaces. None while rounds are off, and for earlier releases.
