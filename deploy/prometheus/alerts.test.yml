@@ -137,3 +137,17 @@ tests:
             exp_annotations:
               summary: Some range has had no seal for 1d 1h 0m 0s, so tombstones pile up; n3 holds 50 %; see kula status
               runbook: docs/operate/disk-space.md#tombstones-are-not-dropped
+  - name: one node that knows of a member without encryption is enough
+    interval: 1m
+    input_series:
+      - {series: 'kula_unencrypted_members{job="kula",instance="a"}', values: 0 0 1}
+      - {series: 'kula_unencrypted_members{job="kula",instance="b"}', values: 0x2}
+    alert_rule_test:
+      - {eval_time: 1m, alertname: KulaNotEncrypted, exp_alerts: []}
+      - eval_time: 2m
+        alertname: KulaNotEncrypted
+        exp_alerts:
+          - exp_labels: {severity: warning, job: kula}
+            exp_annotations:
+              summary: "Members that store the data of an encrypted cluster in the clear: 1; kula status names them"
+              runbook: docs/operate/encryption.md#encrypt-a-running-cluster

@@ -117,7 +117,7 @@ Enters settings under dotted keys, as the text that a node reads. Takes (list TA
 {{- define "kula.flatten" -}}
 {{- $target := first . }}
 {{- $prefix := index . 1 }}
-{{- $booleans := list "auth.serve_when_cut_off" "encryption.allow_plain" }}
+{{- $booleans := list "auth.serve_when_cut_off" "cql.short_pages" "encryption.allow_plain" "schema.force_removals" }}
 {{- range $key, $value := last . }}
 {{- $name := print $prefix (eq $key "false" | ternary "off" $key) }}
 {{- if kindIs "map" $value }}
