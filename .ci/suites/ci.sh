@@ -90,15 +90,17 @@ suite_tools() {
 
 suite drill beside binary "the drill of backups and restores"
 suite_drill() {
-    target/debug/kula-drill --kula "$binary" "${stories[@]}"
-    # The mutants run one at a time and mostly wait.
+    # A story waits minutes for the replay of a batch, and the mutants mostly wait too.
+    target/debug/kula-drill --kula "$binary" "${stories[@]}" >target/ci/stories.log 2>&1 &
+    local played=$!
     target/debug/kula-drill --kula "$binary" --backlog "${backlogs[@]}" >target/ci/backlog.log 2>&1 &
     local backlog=$! status=0
     for mutant in KeysByPosition DamageStopsRestore PruneIgnoresClusters AdditionFollowsTruncate RestoreNeedsAllMembers; do
         target/debug/kula-drill --kula target/debug/kula --mutant $mutant || status=1
     done
+    wait $played || status=1
     wait $backlog || status=1
-    cat target/ci/backlog.log
+    cat target/ci/stories.log target/ci/backlog.log
     return $status
 }
 
