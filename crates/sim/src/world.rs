@@ -27,9 +27,9 @@ use kula_disk::{
 };
 use kula_fault::{Mutant, inside, planted};
 use kula_lattice::{Mutation, Partition};
-use kula_placement::Ring;
+use kula_placement::{Ring, StagedChange};
 use kula_storage::{StorageError, SyncMode};
-use kula_types::{DirectoryAge, Map, NodeId};
+use kula_types::{DirectoryAge, Map, NodeId, Set};
 use std::{
     collections::BTreeMap,
     sync::{Arc, Mutex, PoisonError},
@@ -139,6 +139,8 @@ pub struct World {
     pub handing_over: Option<usize>,
     /// The index of each node's machine.
     pub by_machine: Map<NodeId, usize>,
+    /// The nodes that some ring has planned as replacements. Members admit them like any new node.
+    successors: Set<NodeId>,
     pub moves: Moves,
     /// By process: what it heard, and what was known when it started.
     peer_ages: Map<u64, PeerAges>,
@@ -174,6 +176,7 @@ impl World {
             handing_over: None,
             load_began: 0,
             by_machine: Map::default(),
+            successors: Set::default(),
             moves: Moves::default(),
             peer_ages: Map::default(),
             started: 0,
@@ -414,6 +417,11 @@ impl World {
 
     /// Machines with a new disk belong again once a ring names them.
     fn replaced(&mut self, ring: &Ring) {
+        for change in &ring.staged {
+            if let StagedChange::Replace { new, .. } = change {
+                self.successors.insert(new.id);
+            }
+        }
         for (index, machine) in self.machines.iter_mut().enumerate().filter(|(_, machine)| machine.has_new_disk) {
             if let Some(node) = machine.process.as_ref().map(|process| process.me.id)
                 && ring.node(node).is_some()
@@ -423,6 +431,13 @@ impl World {
                 self.trace.count("lost disks replaced");
             }
         }
+    }
+
+    /// Whether no member may admit the node of this machine.
+    fn is_unwelcome(&self, machine: usize) -> bool {
+        let of = &self.machines[machine];
+        let is_planned = of.process.as_ref().is_some_and(|process| self.successors.contains(&process.me.id));
+        of.is_outcast && !(of.has_new_disk && is_planned)
     }
 
     fn seen(&mut self, process: ProcessId, seen: Observation) {
@@ -545,7 +560,7 @@ impl World {
                 self.trace.line(self.now, || format!("n{name} {what}"));
             }
             // A spare that has no ring yet does not know who belongs.
-            Observation::Linked { node, .. } if self.machines[process.machine].is_outcast && !self.is_waiting(node) => {
+            Observation::Linked { node, .. } if self.is_unwelcome(process.machine) && !self.is_waiting(node) => {
                 self.oracle.violated(format!("n{name} is welcome somewhere, and is a copy, or lost its disk"))
             }
             Observation::Linked { node, boot, directory_age } => self.linked(process, node, boot, directory_age),
