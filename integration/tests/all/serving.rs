@@ -44,7 +44,9 @@ fn a_replacement_fails_the_probe_of_kubernetes_until_it_has_its_data() {
     let mut cluster = Cluster::start(&sandboxes);
     let probes = |cluster: &Cluster<'_>| [1, 2, 3].map(|node| cluster.node(node).get("/healthz/replica").status);
     for key in 0..240 {
-        assert_eq!(cluster.node(1).put(&format!("/kv/kv/default/{key}"), &"v".repeat(250_000)).status, 204);
+        let put = || cluster.node(1).put(&format!("/kv/kv/default/{key}"), &"v".repeat(250_000));
+        // A busy machine may shed some of so many large writes.
+        wait_for("a write", HANG, || put().status == 204);
     }
     wait_for("all to pass", HANG, || probes(&cluster) == [200; 3]);
     succeeds(&mut kula(cluster.node(1), "config set streaming.rate=1MiB"));

@@ -121,7 +121,7 @@ impl Seals {
                 format!(", so new tombstones stay in sealed ranges too; if it is down, start it, or run {replace}")
             }
             Cause::Step(Blocker::Batches) => {
-                "; it only keeps their records. They are replayed within minutes once the replicas of their rows are up"
+                "; it only keeps their records, which are replayed within minutes; if replicas of their rows are down, start those"
                     .into()
             }
             Cause::Step(Blocker::Incomplete) => {
