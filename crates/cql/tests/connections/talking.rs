@@ -120,9 +120,9 @@ fn whoever_registered_sees_an_event_before_the_answer_that_it_belongs_to() {
     });
 }
 
-#[test]
-fn a_stop_answers_what_is_open_and_takes_nothing_new() {
-    house(roomy(), |house| {
+/// Stops a node that holds one request, and lets its client send another if `has_late_request`.
+fn stop_with_an_open_request(has_late_request: bool) {
+    house(roomy(), move |house| {
         Box::pin(async move {
             let mut client = house.connect(Version::V5, None).await;
             let mut idle = house.connect(Version::V5, None).await;
@@ -132,6 +132,12 @@ fn a_stop_answers_what_is_open_and_takes_nothing_new() {
             }
             house.stop();
             assert!(idle.receive().await.is_none());
+            if has_late_request {
+                client.send(2, &query("echo late")).await.unwrap();
+                let (stream, response) = client.receive().await.unwrap();
+                assert_eq!((stream, error(response.message).0), (2, ErrorKind::Bootstrapping));
+            }
+            assert_eq!(house.service.asked.load(Relaxed), 1);
             let reply: Reply<Response> = house.service.held.lock().unwrap().pop().unwrap();
             reply.send(row(b"in time").into());
             assert_eq!(client.receive().await, Some((1, row(b"in time").into())));
@@ -142,27 +148,13 @@ fn a_stop_answers_what_is_open_and_takes_nothing_new() {
 }
 
 #[test]
+fn a_stop_answers_what_is_open_and_takes_nothing_new() {
+    stop_with_an_open_request(false);
+}
+
+#[test]
 fn a_request_that_comes_during_a_stop_gets_the_error_that_drivers_retry() {
-    house(roomy(), |house| {
-        Box::pin(async move {
-            let mut client = house.connect(Version::V5, None).await;
-            let mut idle = house.connect(Version::V5, None).await;
-            client.send(1, &query("hold")).await.unwrap();
-            while house.service.asked.load(Relaxed) == 0 {
-                tokio::task::yield_now().await;
-            }
-            house.stop();
-            assert!(idle.receive().await.is_none());
-            client.send(2, &query("echo late")).await.unwrap();
-            let (stream, response) = client.receive().await.unwrap();
-            assert_eq!((stream, error(response.message).0), (2, ErrorKind::Bootstrapping));
-            assert_eq!(house.service.asked.load(Relaxed), 1);
-            house.service.held.lock().unwrap().pop().unwrap().send(row(b"in time").into());
-            assert_eq!(client.receive().await, Some((1, row(b"in time").into())));
-            assert!(client.receive().await.is_none());
-            house.stopped().await;
-        })
-    });
+    stop_with_an_open_request(true);
 }
 
 #[test]
