@@ -7,6 +7,7 @@ mod horizons;
 mod ranges;
 mod restore;
 mod scenarios;
+mod sstables;
 mod verdicts;
 
 use kula_seal_model::{Rule, Scenario, Violation, search};
