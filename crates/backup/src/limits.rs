@@ -51,6 +51,8 @@ pub const LOCK_POLL: Duration = Duration::from_millis(500);
 pub const RELEASE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Interval at which a waiting job checks whether it may go on, or is cancelled.
 pub const POLL: Duration = Duration::from_millis(20);
+/// Time after which a restore that has filled the disk tries again, although no space was freed.
+pub const ROOM_RETRY: Duration = Duration::from_secs(60);
 
 /// Time in which the backups of a node read every object that they reuse. A nightly one reads a fourteenth.
 pub const REUSED_VERIFIED_WITHIN: Duration = Duration::from_secs(14 * 86_400);

@@ -44,11 +44,19 @@ struct OpenSstable {
 
 impl<'a> Merge<'a> {
     pub fn new(segments: &(impl Segments + Clone + 'static)) -> Self {
-        let segments = Arc::new(segments.clone());
+        Merge::sharing(Arc::new(segments.clone()), Pool::new(limits::REQUESTS_IN_FLIGHT))
+    }
+
+    /// A reader for another thread. Both together keep the bound on requests to the store.
+    pub fn sibling<'b>(&self) -> Merge<'b> {
+        Merge::sharing(self.segments.clone(), self.pool.clone())
+    }
+
+    fn sharing(segments: Arc<dyn Segments>, pool: Pool) -> Self {
         Merge {
             memory: segments.buffer(),
             segments,
-            pool: Pool::new(limits::REQUESTS_IN_FLIGHT),
+            pool,
             open: BTreeMap::new(),
             expected: VecDeque::new(),
             requested: BTreeMap::new(),

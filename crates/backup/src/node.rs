@@ -31,6 +31,8 @@ pub struct Node {
     pub catalog: ActorRef<CatalogActor>,
     /// The operator lists jobs as tasks, and carries out their commands: flushes, snapshots, changes of ring and schema.
     pub operator: Operator,
+    /// The sizes and threads with which a restore writes SSTables.
+    pub piece_rules: kula_streaming::sstables::PieceRules,
 }
 
 impl Node {

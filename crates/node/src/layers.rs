@@ -48,7 +48,7 @@ use kula_replica::Replicas;
 use kula_ring::{FoundingRandoms, Join, JoinHandle, RingActor, RingHandle};
 use kula_schema::Schema;
 use kula_storage::{MoreThreads, OpenedStorage, Pools, StorageHandles, StorageThreads, engine::Incomplete};
-use kula_streaming::{StreamingActor, TransferHandle};
+use kula_streaming::{StreamingActor, TransferHandle, sstables::Movers};
 use kula_tls::NodeTls;
 use kula_transport::{Admission, LocalNode, Peers};
 use kula_types::{Life, NodeId, Timestamp};
@@ -70,6 +70,8 @@ pub struct Base {
     drain_requests: kula_streaming::DrainRequests,
     /// The change feeds, for whose readers a leaving node waits.
     feeds: Arc<std::sync::OnceLock<kula_feed::Feeds>>,
+    /// `streaming.sstables_from`.
+    pub sstables_from: u64,
     pub log: Logger,
     pub threads: crate::Threads,
     /// The thread for gossip and other actors that only exchange messages.
@@ -138,10 +140,12 @@ pub struct Data {
 pub struct Streaming {
     pub actor: ActorRef<StreamingActor>,
     pub transfer: TransferHandle,
+    pub movers: Movers,
 }
 
 pub struct RepairParts {
     pub streaming: ActorRef<StreamingActor>,
+    pub movers: Movers,
     pub coordinators: Coordinators,
     pub handoff: Handoff,
     pub config: RepairConfig,
@@ -251,6 +255,7 @@ impl Base {
             latencies: Latencies::default(),
             drain_requests: Arc::default(),
             feeds: Arc::default(),
+            sstables_from: kula_streaming::limits::SSTABLES_FROM_DEFAULT,
             log: log.clone(),
             talking: threads.start(c"gossip"),
             syncing: threads.start_courteous(c"metadata"),
@@ -509,16 +514,29 @@ pub fn streaming(
         peers: peers.clone(),
     };
     base.add_outer([crate::pacing::spawn(pacing, base.talking.clone())]);
-    let (actor, transfer, child) = kula_streaming::spawn(spawn, base.syncing.clone(), &base.registry)?;
+    let rules = piece_rules(base, &data.storage);
+    let threads = (0..rules.threads).map(|_| base.threads.start_in_background(c"mover")).collect();
+    let (movers, children) = kula_streaming::sstables::spawn_movers(&spawn, threads, rules);
+    base.add(children);
+    let (actor, transfer, child) = kula_streaming::spawn(spawn, movers.clone(), base.syncing.clone(), &base.registry)?;
     let subscribed = control.ring_actor.tell(kula_ring::Subscribe(Subscriber::from(&actor)));
     assert!(subscribed.is_ok(), "a ring that does not run yet takes a message");
     base.add([child]);
-    Ok(Streaming { actor, transfer })
+    Ok(Streaming { actor, transfer, movers })
+}
+
+fn piece_rules(base: &Base, storage: &StorageHandles) -> kula_streaming::sstables::PieceRules {
+    let threads = (base.threads.for_requests().len() / 2).max(kula_streaming::limits::MOVERS_MIN);
+    kula_streaming::sstables::PieceRules {
+        sstables_from: base.sstables_from,
+        shards: storage.sharding().shards(),
+        threads,
+    }
 }
 
 /// Creates anti-entropy, which compares this node's data with that of the other owners.
 pub fn repair(base: &mut Base, peers: &Peers, control: &Control, data: &Data, parts: RepairParts) -> Repair {
-    let RepairParts { streaming, coordinators, handoff, config, incomplete, accepts_alone } = parts;
+    let RepairParts { streaming, movers, coordinators, handoff, config, incomplete, accepts_alone } = parts;
     let spawn = kula_repair::Spawn {
         config,
         incomplete,
@@ -534,6 +552,7 @@ pub fn repair(base: &mut Base, peers: &Peers, control: &Control, data: &Data, pa
         handoff,
         catalog: control.catalog.clone(),
         streaming,
+        movers,
         drain_requests: Arc::new(move |reply| coordinators.drain(reply)),
         restoring_tables: kula_backup::restoring_tables,
         registry: base.registry.clone(),
@@ -776,6 +795,7 @@ pub fn backup(
         repair,
         catalog: control.catalog.clone(),
         operator: operator.clone(),
+        piece_rules: piece_rules(base, &data.storage),
     };
     let spawn = kula_backup::Spawn {
         node: Arc::new(node),

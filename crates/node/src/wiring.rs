@@ -137,6 +137,7 @@ pub async fn assemble(
     let files = directory::open_state_files(&base, config, me, &mut storage, options.accept_loss)?;
     let has_new_stripes = files.control.ring.is_none() && storage.engine.sharding.is_striped();
     set_rates(base.registry.rates(), config);
+    base.sstables_from = config.streaming.sstables_from;
     let observed = ObserverConfig { mailbox_every: config.log.mailbox_every };
     let (observer, observer_child) = Observer::child(&base.registry, observed, log.clone());
     base.add([observer_child]);
@@ -282,6 +283,7 @@ fn replication(
     let coordinators = coordination(base, config, cluster, &data, handoff.clone());
     let parts = RepairParts {
         streaming: streaming.actor,
+        movers: streaming.movers,
         coordinators: coordinators.clone(),
         handoff: handoff.clone(),
         config: config.repair,

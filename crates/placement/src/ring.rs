@@ -187,6 +187,11 @@ impl Ring {
         self.format >= 6
     }
 
+    /// Whether bulk data moves between nodes as SSTables, and is adopted without the commit log.
+    pub fn moves_sstables(&self) -> bool {
+        self.format >= 7
+    }
+
     /// Whether all members know the request for some columns of a row.
     pub fn narrows_reads(&self) -> bool {
         self.format >= 5

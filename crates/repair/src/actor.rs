@@ -50,6 +50,7 @@ pub struct Spawn {
     pub handoff: Handoff,
     pub catalog: ActorRef<CatalogActor>,
     pub streaming: ActorRef<StreamingActor>,
+    pub movers: kula_streaming::sstables::Movers,
     /// Carries out `Effect::DrainRequests`. Coordinators are a layer above this crate.
     pub drain_requests: Arc<dyn Fn(Reply<bool>) + Send + Sync>,
     /// Answers `Effect::FindRestores`. Backups are a layer above this crate.
@@ -144,6 +145,7 @@ impl RepairActor {
             let mut machine =
                 Machine::new(init, move || drop(handle.tell_forced(Woken))).resuming(start.unwrap_or_default());
             machine.pace_by(parts.registry.pacer().clone());
+            machine.copy_by(Some(parts.movers.rules));
             machine
         });
         machine.set_budget(parts.registry.rates().repair.get().unwrap_or(parts.config.budget));
@@ -169,6 +171,10 @@ impl RepairActor {
             // Fails only while the node stops.
             Effect::Shard { shard, request } => drop(parts.storage.shards[usize::from(shard)].tell_forced(request)),
             Effect::Closed { shard, request } => drop(parts.storage.shards[usize::from(shard)].tell_forced(request)),
+            Effect::ListSstables { shard, reply } => {
+                drop(parts.storage.shards[usize::from(shard)].tell_forced(kula_storage::MoveRequest::List { reply }));
+            }
+            Effect::Copy { piece, control, reply } => parts.movers.copy(piece, control, reply),
             Effect::Apply { shard, requests } => parts.replicas.submit(usize::from(shard), requests),
             Effect::Wake { after, reply } => drop(ctx.run_later(after, |_, _| reply.send(()))),
             Effect::Store(state) => {

@@ -7,8 +7,9 @@ use kula_catalog::Submit;
 use kula_replica::ReplicaRequest;
 use kula_storage::{
     ClosedRequest, RepairRequest,
-    engine::{Incomplete, TokenSet},
+    engine::{Incomplete, TokenSet, sstable::SstableMeta},
 };
+use kula_streaming::sstables::{Control, Copied, Failure, Piece};
 use kula_transport::TransportError;
 use kula_types::{Horizon, Mono, NodeId, TableId, TableRanges};
 use kula_wire::verbs::{round::Cause, seal::Blocked, status::IncompleteRanges};
@@ -33,6 +34,17 @@ pub enum Effect {
     Closed {
         shard: u16,
         request: ClosedRequest,
+    },
+    /// As `MoveRequest::List`.
+    ListSstables {
+        shard: u16,
+        reply: Reply<Vec<SstableMeta>>,
+    },
+    /// Run a piece on a mover.
+    Copy {
+        piece: Piece,
+        control: Arc<Control>,
+        reply: Reply<Result<Copied, Failure>>,
     },
     /// Send writes to the replica of a shard.
     Apply {

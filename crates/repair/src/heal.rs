@@ -7,11 +7,11 @@ use crate::{
     CompareError, HealError, Healed,
     effect::{Effect, Note},
     exchange::{Direction, Exchange, Lanes},
-    limits,
+    heal_sstables, limits,
     node::Node,
     owners::{self, meets_every_majority},
 };
-use futures::future::join_all;
+use futures::{StreamExt, future::join_all};
 use kula_actor::Reply;
 use kula_placement::Ring;
 use kula_replica::SchemaState;
@@ -29,6 +29,7 @@ use kula_wire::verbs::{
 use std::{
     cell::Cell,
     collections::{BTreeMap, BTreeSet},
+    pin::pin,
     sync::Arc,
 };
 
@@ -302,14 +303,39 @@ async fn heal_table(node: &Node, table: &Table, is_last: bool) -> Result<(), Obs
     let split =
         |(owners, tokens): (_, TokenSet)| (owners, crate::scope::split(node, table, &tokens.intersection(&wanted)));
     for (owners, parts) in Vec::from_iter(owners::by_owners(&ring, table, node.me).into_iter().map(split)) {
-        for (scope, tokens) in parts {
-            let (pulled, obstacle) = pull_from_owners(node, &ring, scope, &owners, &tokens, is_last).await;
-            // A pull from before the end of a restore says nothing about its rows.
-            if !is_last && node.schema().table(table.id).is_some_and(|now| !attempts(now).eq(attempts(table))) {
-                return Err(Obstacle::Restoring);
+        for (scope, mut tokens) in parts {
+            let mut take = |pulled: &TokenSet| {
+                // A pull from before the end of a restore says nothing about its rows.
+                if !is_last && node.schema().table(table.id).is_some_and(|now| !attempts(now).eq(attempts(table))) {
+                    return Err(Obstacle::Restoring);
+                }
+                set_whole(node, table.id, pulled, false);
+                whole = whole.union(pulled);
+                Ok(())
+            };
+            let sources = Sources::of(node, &ring, &owners);
+            let planned = heal_sstables::plan(node, &ring, table, sources.enough(), &tokens).await;
+            // A source that does not answer is left to the comparison, which goes on to the next owner.
+            let (mut copies, mut failure) = (pin!(heal_sstables::run(node, scope, planned.unwrap_or_default())), None);
+            while let Some(copied) = copies.next().await {
+                match copied {
+                    Ok(copied) => {
+                        take(&copied)?;
+                        tokens = tokens.without(&copied);
+                    }
+                    Err(error) => failure = Some(Obstacle::Failed(error)),
+                }
             }
-            set_whole(node, table.id, &pulled, false);
-            whole = whole.union(&pulled);
+            let has_stand_in = sources.others.len() > sources.need;
+            let (pulled, obstacle) = match failure {
+                Some(Obstacle::Failed(CompareError::Silent)) if has_stand_in => {
+                    pull_from_owners(node, scope, sources, &tokens, is_last).await
+                }
+                // The next attempt copies again, which costs far less than all those rows would.
+                Some(_) if !is_last => (TokenSet::default(), failure),
+                Some(_) | None => pull_from_owners(node, scope, sources, &tokens, is_last).await,
+            };
+            take(&pulled)?;
             outcome = both(outcome, obstacle.map_or(Ok(()), Err));
         }
     }
@@ -332,31 +358,53 @@ fn attempts(table: &Table) -> impl Iterator<Item = (Timestamp, bool)> {
     table.restores().map(|(_, restore)| (restore.began, restore.is_finished))
 }
 
+/// The other owners of a range, and how many of them must be read.
+struct Sources {
+    /// Those within reach. The first `near` are of this node's data centre.
+    others: Vec<NodeId>,
+    near: usize,
+    away: Vec<NodeId>,
+    need: usize,
+    near_need: usize,
+}
+
+impl Sources {
+    fn of(node: &Node, ring: &Ring, owners: &[NodeId]) -> Sources {
+        let dc_of = |owner: NodeId| ring.node(owner).map(|node| &node.dc);
+        let is_near = |owner: NodeId| dc_of(owner) == dc_of(node.me);
+        let (mut others, away): (Vec<NodeId>, Vec<NodeId>) = owners
+            .iter()
+            .filter(|owner| **owner != node.me && !ring.is_lost(**owner))
+            .partition(|it| node.reaches(**it));
+        others.sort_by_key(|owner| !is_near(*owner));
+        let need = meets_every_majority(owners.len());
+        // A write at LOCAL_QUORUM may be on no owner of another data centre.
+        let near = owners.iter().filter(|owner| is_near(**owner));
+        let near_need = meets_every_majority(near.clone().count()).min(near.filter(|owner| **owner != node.me).count());
+        Sources { near: others.partition_point(|owner| is_near(*owner)), others, away, need, near_need }
+    }
+
+    /// The fewest owners that suffice if each is whole; none if too few are within reach.
+    fn enough(&self) -> &[NodeId] {
+        self.others.get(..self.need).filter(|_| self.near >= self.near_need).unwrap_or_default()
+    }
+}
+
 /// Pulls these tokens from the other owners. Returns the tokens that enough of them have sent, and why others are missing.
 async fn pull_from_owners(
     node: &Node,
-    ring: &Ring,
     scope: Scope,
-    owners: &[NodeId],
+    Sources { others, near, away, need, near_need }: Sources,
     tokens: &TokenSet,
     is_last: bool,
 ) -> (TokenSet, Option<Obstacle>) {
-    let dc_of = |owner: NodeId| ring.node(owner).map(|node| &node.dc);
-    let is_near = |owner: NodeId| dc_of(owner) == dc_of(node.me);
-    let (mut others, away): (Vec<NodeId>, Vec<NodeId>) =
-        owners.iter().filter(|owner| **owner != node.me && !ring.is_lost(**owner)).partition(|it| node.reaches(**it));
-    others.sort_by_key(|owner| !is_near(*owner));
-    let need = meets_every_majority(owners.len());
-    // A write at LOCAL_QUORUM may be on no owner of another data centre.
-    let near = owners.iter().filter(|owner| is_near(**owner));
-    let near_need = meets_every_majority(near.clone().count()).min(near.filter(|owner| **owner != node.me).count());
     let obstacle = if away.is_empty() { Obstacle::TooFewOwners } else { Obstacle::Away(away) };
     if others.len() < need && !is_last {
         return (TokenSet::default(), Some(obstacle));
     }
     let (mut all, mut nearby) = (Coverage::new(tokens, need), Coverage::new(tokens, near_need));
     let (mut whole, mut failure) = (TokenSet::default(), None);
-    for peer in others {
+    for (at, peer) in others.into_iter().enumerate() {
         let asked = tokens.without(&whole);
         let mut exchange = Lanes::new(Exchange::new(node, peer, scope, Direction::Pull, &asked));
         let mut broke_off = None;
@@ -365,7 +413,7 @@ async fn pull_from_owners(
         }
         let pulled = asked.without(&exchange.left()).without(&exchange.findings.skipped);
         all.add(&pulled);
-        if is_near(peer) {
+        if at < near {
             nearby.add(&pulled);
         }
         whole = all.enough().intersection(nearby.enough());

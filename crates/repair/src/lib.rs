@@ -9,6 +9,7 @@ mod config;
 mod effect;
 mod exchange;
 mod heal;
+mod heal_sstables;
 pub mod incomplete;
 mod leaves;
 pub mod limits;

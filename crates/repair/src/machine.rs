@@ -251,6 +251,11 @@ impl Machine {
         self.node.leading.borrow().is_leader.then(|| holds::own(&self.node, None))
     }
 
+    /// Lets healing copy SSTables.
+    pub fn copy_by(&mut self, rules: Option<kula_streaming::sstables::PieceRules>) {
+        self.node.piece_rules.set(rules);
+    }
+
     /// Replaces `repair.budget`.
     pub fn set_budget(&mut self, bytes_per_second: u64) {
         self.node.budget.set(bytes_per_second.max(limits::BUDGET_MIN));

@@ -90,6 +90,8 @@ pub struct Node {
     sharing: RefCell<Sharing>,
     pub effects: RefCell<Vec<Effect>>,
     pub pacer: RefCell<Pacer>,
+    /// None on a node that heals only by comparisons.
+    pub piece_rules: Cell<Option<kula_streaming::sstables::PieceRules>>,
     pub waiting_rounds: RefCell<seal::batches::WaitingRounds>,
     /// End of `limits::SINGLE_READS_FOR`.
     pub single_reads_until: Cell<Mono>,
@@ -163,6 +165,7 @@ impl Node {
             sharing: RefCell::default(),
             effects: RefCell::default(),
             pacer: RefCell::default(),
+            piece_rules: Cell::new(None),
             waiting_rounds: RefCell::default(),
             single_reads_until: Cell::new(now),
             too_large: RefCell::default(),

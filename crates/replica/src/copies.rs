@@ -19,9 +19,13 @@ pub(crate) struct Compared {
 /// Whether a write belongs in the change log. The data of a transfer is left out, because its previous replica has logged it.
 /// Without a transfer, a stream is a restore.
 pub(crate) fn is_change(view: View<'_>, table: TableId, origin: Origin) -> bool {
-    view.schema.table(table).is_some_and(|table| table.options.cdc_since().is_some() || view.schema.archives(table))
-        && view.ring.logs_changes()
-        && !(origin == Origin::Stream && view.ring.transfer.is_some())
+    logs_changes(view.ring, view.schema, table) && !(origin == Origin::Stream && view.ring.transfer.is_some())
+}
+
+/// Whether the table has a change feed or an archive.
+pub fn logs_changes(ring: &kula_placement::Ring, schema: &kula_schema::Schema, table: TableId) -> bool {
+    schema.table(table).is_some_and(|table| table.options.cdc_since().is_some() || schema.archives(table))
+        && ring.logs_changes()
 }
 
 /// Whether a change is kept apart from clients' writes, which cluster format 6 allows.

@@ -6,6 +6,7 @@
 //! so no data bypasses these checks. The replica knows nothing of quorums and clients.
 
 mod actor;
+mod adoption;
 mod copies;
 mod error;
 pub mod forward;
@@ -26,6 +27,9 @@ mod votes;
 
 pub use actor::released::{Op, Outcome, OutcomeReply, Request};
 pub use actor::{ReplicaActor, Replicas, Spawn, spawn, spawn_with};
+pub use adoption::{Adopt, AdoptionRefused, AdoptionTerms};
+#[doc(hidden)]
+pub use copies::logs_changes;
 pub use error::ReplicaError;
 pub use guest::GuestWrite;
 pub use kula_storage::{RangePage, engine::SearchSpan};

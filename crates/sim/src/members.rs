@@ -9,7 +9,7 @@ use kula_types::NodeId;
 use std::sync::Arc;
 
 /// The events that a run of many seeds of `Plan::with_members` must have met.
-pub const MET: [&str; 13] = [
+pub const MET: [&str; 15] = [
     "transfers ended beside absent members",
     "hints bequeathed",
     "members joined",
@@ -20,6 +20,8 @@ pub const MET: [&str; 13] = [
     "transfers aborted",
     "partitions doubled",
     "rows streamed",
+    "partitions moved as SSTables",
+    "bytes of SSTables copied whole",
     "rings with two data centres",
     "levels judged in both sets of owners",
     "levels judged by data centre",

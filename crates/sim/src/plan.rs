@@ -563,6 +563,7 @@ impl Plan {
             mutant: None,
         };
         plan.set_repair(seed % 2 == 1);
+        plan.set_sstables(seed % 4 >= 2);
         if has_two_datacentres {
             plan.add_datacentre(mix.net, &mut of_members);
         }
@@ -576,10 +577,16 @@ impl Plan {
         plan
     }
 
+    /// Lets even the smallest table move and heal as SSTables, or none.
+    pub(crate) fn set_sstables(&mut self, is_on: bool) {
+        self.hosts.iter_mut().for_each(|host| host.sstables_from = is_on.then_some(1));
+    }
+
     /// The plan of a seed with a planted mistake, and with more of the faults without which the mistake rarely shows.
     pub fn with_mutant(seed: u64, mutant: Mutant) -> Plan {
         if crate::seals::is_hunted_with_absence(mutant) {
             let mut plan = Plan { mutant: Some(mutant), ..Plan::with_absence(seed) };
+            plan.set_sstables(false);
             if mutant == Mutant::BatchesNotListed {
                 // An absent owner would keep the tombstones that this mistake purges.
                 plan.faults.clear();
@@ -588,6 +595,7 @@ impl Plan {
         }
         let mut plan = Plan { mutant: Some(mutant), ..plan_for(mutant, seed) };
         plan.set_repair(crate::repairs::is_hunted_with_repair(mutant));
+        plan.set_sstables(false);
         if crate::seals::is_hunted_with_seals(mutant) {
             return plan.with_seals();
         }

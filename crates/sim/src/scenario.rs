@@ -211,6 +211,7 @@ impl Scenario {
             .map(|index| Host {
                 repair: None,
                 has_paxos: false,
+                sstables_from: None,
                 partitions: kula_placement::limits::PARTITIONS_DEFAULT,
                 name: format!("n{}", index + 1),
                 address: address(index),

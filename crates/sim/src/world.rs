@@ -574,6 +574,13 @@ impl World {
             Observation::WentBack { node } => self.went_back(process.machine, node),
             Observation::Left { has_left } => self.left(process.machine, has_left),
             Observation::Streamed { rows } => self.trace.add("rows streamed", rows),
+            Observation::Copied { copied, heals } => {
+                self.trace.add(
+                    if heals { "partitions healed as SSTables" } else { "partitions moved as SSTables" },
+                    copied.partitions,
+                );
+                self.trace.add("bytes of SSTables copied whole", copied.whole_bytes);
+            }
             Observation::Repair(note) => crate::repairs::noted(self, process.machine, note),
             Observation::Merged { tables, purged } => {
                 if purged > 0 {

@@ -1,7 +1,8 @@
 //! The storage engine: commit log, memtable, SSTables, manifest, identity; and the actors that own them.
 //!
 //! `engine` is synchronous over `&dyn Disk`, free of threads and actors; `actor` gives each of its parts a thread. Data
-//! enters by one message, `ShardWrites`, a join. The rules for dropping data: `docs/mechanism/storage.md`.
+//! enters by `ShardWrites`, or as whole SSTables by `MoveRequest::Adopt`; both are joins.
+//! The rules for dropping data: `docs/mechanism/storage.md`.
 
 mod actor;
 pub mod config;
@@ -36,8 +37,8 @@ pub use identity::{
 pub use kula_types::Compression;
 #[doc(hidden)]
 pub use messages::{
-    AppendToManifest, ClosedRequest, CompareCopies, ConfigureTables, MustShow, ShardRead, ShardReads, ShardSearch,
-    ShardWrite, ShardWrites,
+    AppendToManifest, ClosedRequest, CompareCopies, ConfigureTables, MoveRequest, MustShow, ShardRead, ShardReads,
+    ShardSearch, ShardWrite, ShardWrites,
 };
 pub use messages::{
     BindCluster, CleanUp, Command, CommandEnd, Drain, DropTables, ExtendLease, FindSstables, Flush, FlushReport,

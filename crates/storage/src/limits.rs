@@ -139,6 +139,9 @@ pub const MERGE_EXTRA_BYTES: u64 = 1 << 30;
 pub const MERGE_EXTRA_SHARE: u64 = 10;
 /// Size at which a piece of a merge ends. Bounds the work that a stop loses and the data that is on disk twice.
 pub const MERGE_PIECE_BYTES: u64 = 256 << 20;
+/// Size from which a piece ends with its slot, so that a large node sends and deletes most ring partitions as whole files.
+/// A smaller piece would count against `MEDIUM_SSTABLES_MAX`, and be merged again.
+pub const SLOT_PIECE_BYTES: u64 = MEDIUM_SSTABLE_FACTOR * SMALL_SSTABLE_BYTES;
 /// The token range has 2^8 equal slots, at whose boundaries the pieces of merges end. So a ring partition can be sent
 /// or deleted as whole files.
 pub const TOKEN_SLOT_BITS: u32 = 8;

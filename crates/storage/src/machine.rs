@@ -19,6 +19,7 @@ mod indexes;
 mod jobs;
 mod loss_budget;
 mod merge_state;
+mod moves;
 mod repair;
 mod row_sizes;
 #[cfg(test)]
@@ -46,6 +47,7 @@ use jobs::{FlushWaiter, Jobs, table_bytes_max};
 use kula_actor::Reply;
 use kula_types::{Mono, Overload, TableId, Timestamp};
 use merge_state::MergeState;
+use moves::Adoptions;
 use repair::Scrubber;
 use row_sizes::RowSizes;
 use seals::SealState;
@@ -87,6 +89,7 @@ pub struct ShardMachine {
     merges: MergeConfig,
     writes: Writes,
     jobs: Jobs,
+    adoptions: Adoptions,
     /// Free disk space as the commit log last measured it.
     space: SpaceStatus,
     /// SSTables that no merge may touch, because of a damaged block or a row that would become too large. Their
@@ -110,6 +113,7 @@ impl ShardMachine {
             merges,
             writes: Writes::new(mutation_bytes_max),
             jobs: Jobs::default(),
+            adoptions: Adoptions::default(),
             space: SpaceStatus::default(),
             damaged: BTreeMap::new(),
             misread: BTreeSet::new(),

@@ -3,18 +3,21 @@
 use crate::{
     Identity, Progress, SnapshotId, StorageError,
     engine::{
-        BlockId, ClaimId, DamagedBlock, DamagedRange, Incoming, Incomplete, IncompleteReads, KeyFinding, Leaf,
-        OwnedTokens, SearchSpan, TreeRead, TreeStep,
+        BlockId, ClaimId, DamagedBlock, DamagedRange, Incoming, Incomplete, IncompleteReads, KeyFinding, Leaf, Offer,
+        OfferedSstable, OwnedTokens, SearchSpan, Staged, StagingTerms, TreeRead, TreeStep,
+        sstable::{Component, FileId, SstableMeta, TokenSpan},
     },
     snapshot::SnapshotAbout,
 };
 use bytes::Bytes;
 use kula_actor::{MailboxError, Reply};
+use kula_disk::Disk;
 use kula_index::{CandidatePage, IndexId, IndexQuery};
 use kula_lattice::{Basis, Columns, Mutation, Partition, Slice, SliceLimit, SlicePage};
 use kula_types::{ClusterId, ClusteringKey, DecoratedKey, Mono, TableId, Timestamp, Token};
 use std::{
     collections::{BTreeMap, BTreeSet},
+    ops::Range,
     sync::Arc,
 };
 
@@ -304,6 +307,46 @@ pub enum ClosedRequest {
     Pin(Arc<crate::engine::ClosedTables>),
     /// As `UnsealedRequest::Read`. A shard that has not kept the SSTables reads its present data.
     Read { tables: Arc<crate::engine::ClosedTables>, read: ReadRange, sealed: Option<kula_types::Horizon> },
+}
+
+/// A step in moving SSTables between nodes (`docs/mechanism/moving-sstables.md`). A dropped reply means that the shard was too
+/// busy, or is stopping.
+#[derive(kula_actor::Message)]
+#[rtype(result = "()")]
+#[doc(hidden)]
+pub enum MoveRequest {
+    /// Asks for the manifest's entries.
+    List {
+        reply: Reply<Vec<SstableMeta>>,
+    },
+    /// Keeps a table's SSTables in these ascending spans readable. A flush must come first.
+    Offer {
+        table: TableId,
+        spans: Arc<[TokenSpan]>,
+        disk: Arc<dyn Disk>,
+        reply: Reply<Offer>,
+    },
+    /// Reads bytes as they are stored. The answer is None if they cannot be read.
+    Read {
+        sstable: Arc<OfferedSstable>,
+        component: Component,
+        extent: Range<u64>,
+        reply: Reply<Option<Bytes>>,
+    },
+    /// Ends an offer. The SSTable that the other node has found `damaged` is scrubbed.
+    Release {
+        sstables: Vec<Arc<OfferedSstable>>,
+        damaged: Option<FileId>,
+    },
+    GetTerms {
+        table: TableId,
+        reply: Reply<Result<StagingTerms, StorageError>>,
+    },
+    /// Makes staged SSTables live, all or none. After an error none is. Only the shard's replica sends this.
+    Adopt {
+        staged: Staged,
+        reply: Reply<Result<(), StorageError>>,
+    },
 }
 
 /// Asks a shard for its damage, and lets it verify the SSTables that are due.

@@ -80,8 +80,10 @@ fn unlisted_in(
     shard: u16,
     names: &[String],
 ) -> Result<Vec<SstableFiles>, StorageError> {
-    let files: BTreeSet<FileId> =
+    let mut files: BTreeSet<FileId> =
         names.iter().filter_map(|name| Component::parse_file_name(name)).map(|(file, _)| file).collect();
+    // A staged SSTable may lack the tombstones of its values.
+    names.iter().filter_map(|name| crate::engine::marked_by(name)).for_each(|file| _ = files.remove(&file));
     let table = |file| -> Result<SstableFiles, StorageError> {
         let meta = unlisted(disk, directory, file).map_err(unlisted_error)?.meta;
         Ok(SstableFiles { directory: directory.to_owned(), shard, file, meta })

@@ -14,8 +14,9 @@ use crate::{
     machine::{Effect, Event, Machine, PageId, View},
     metrics::Metrics,
     source::{ShardRead, Within},
+    sstables::{Copied, Failure, Movers, NodeHost, Offers},
 };
-use actix::prelude::{Actor, AsyncContext, Handler};
+use actix::prelude::{Actor, AsyncContext, Handler, WrapFuture};
 use kula_actor::{
     ActorRef, ActorThread, ChildSpec, KulaContext, Lost, MailboxConfig, Message, OnPanic, Registry, Reply, Snapshot,
     Subscriber, child, supervised,
@@ -38,6 +39,7 @@ use kula_wire::{
 use slog::Logger;
 use std::{
     collections::BTreeMap,
+    rc::Rc,
     sync::{Arc, OnceLock},
 };
 
@@ -84,6 +86,8 @@ pub struct Spawn {
 pub struct StreamingActor {
     parts: Spawn,
     machine: Machine,
+    movers: Movers,
+    offers: Rc<Offers>,
     membership: Snapshot<Membership>,
     hints: Snapshot<HintCounts>,
     view: TransferHandle,
@@ -107,6 +111,7 @@ struct MachineEvent(Event);
 /// Creates the actor `streaming`, and the view of the transfer under way. Its thread syncs a small file now and then.
 pub fn spawn(
     parts: Spawn,
+    movers: Movers,
     thread: ActorThread,
     registry: &Registry,
 ) -> Result<(ActorRef<StreamingActor>, TransferHandle, ChildSpec), StateError> {
@@ -117,7 +122,7 @@ pub fn spawn(
     let mailbox = MailboxConfig { cap: limits::MAILBOX };
     let (peers, handoff) = (parts.peers.clone(), parts.handoff.clone());
     let (handle, child) = child(registry, "streaming", mailbox, OnPanic::Restart, thread, move || {
-        StreamingActor::new(parts.clone(), published.clone())
+        StreamingActor::new(parts.clone(), movers.clone(), published.clone())
     });
     peers.register(Service::Streaming, Subscriber::from(&handle));
     handoff.serve_own(Subscriber::from(&handle));
@@ -125,16 +130,19 @@ pub fn spawn(
 }
 
 impl StreamingActor {
-    fn new(parts: Spawn, view: TransferHandle) -> StreamingActor {
+    fn new(parts: Spawn, movers: Movers, view: TransferHandle) -> StreamingActor {
         let arrived = Arrived::load(&*parts.disk).unwrap_or_default();
         let metrics = Metrics::new(&parts.registry);
-        let mut machine = Machine::new(parts.me, parts.storage.sharding(), parts.ring.load(), arrived);
+        let mut machine =
+            Machine::with_pieces(parts.me, parts.storage.sharding(), parts.ring.load(), arrived, Some(movers.rules));
         machine.pace_by(parts.registry.pacer().clone());
         // Without entropy the ids may repeat those of an earlier actor. These ids are in no chain, so a repetition
         // would show in logs only.
         let actor = kula_types::Actor::of(parts.me, parts.entropy.draw().unwrap_or_default());
         let (membership, hints) = (parts.gossip.membership(), parts.handoff.counts());
         StreamingActor {
+            offers: Offers::new(Rc::new(NodeHost(parts.clone()))),
+            movers,
             parts,
             machine,
             membership,
@@ -228,8 +236,23 @@ impl StreamingActor {
             Effect::Fetch { ticket, from, fetch, within: Some(Within::Part(start)) } => {
                 self.fetch(ticket, from, &FetchFromPart { fetch, from: start }, ctx);
             }
+            Effect::FetchRest { ticket, from, rest } => self.fetch(ticket, from, &rest, ctx),
+            Effect::AskSizes { ticket, from, ask } => {
+                let reply = back(ctx, move |answer: Result<Result<_, TransportError>, Lost>| {
+                    Event::Intake(intake::Event::Sized { ticket, sizes: answer.ok().and_then(Result::ok) })
+                });
+                self.parts.peers.ask(from, &ask, self.parts.clock.mono().after(limits::SIZES_TIMEOUT), reply);
+            }
+            Effect::Copy { ticket, piece, control } => {
+                let reply = back(ctx, move |answer: Result<Result<Copied, Failure>, Lost>| {
+                    let failure = answer.map_or(Some(Failure::silent()), Result::err);
+                    Event::Intake(intake::Event::Copied { ticket, failure })
+                });
+                self.movers.copy(piece, control, reply);
+            }
             Effect::Apply { ticket, rows, ring_version } => {
-                self.metrics.fetched(&rows);
+                // The intake has kept the rate for these rows. Pieces get what they leave of it.
+                self.parts.registry.rates().streaming.spend(self.parts.clock.mono(), self.metrics.fetched(&rows));
                 let reply = back(ctx, move |answer: Result<(Ticket, bool), Lost>| {
                     let is_durable = answer.is_ok_and(|(_, is_durable)| is_durable);
                     Event::Intake(intake::Event::Applied { ticket, is_durable })
@@ -425,6 +448,11 @@ impl Handler<InboundBatch> for StreamingActor {
         if frames.iter().any(|frame| frame.verb == AskForeground::CODE) {
             self.parts.registry.pacer().asked(self.parts.clock.mono());
         }
-        frames.into_iter().filter_map(event_of).for_each(|event| self.run(event, ctx));
+        for frame in frames {
+            match self.offers.serve(frame) {
+                Ok(task) => task.into_iter().for_each(|task| _ = ctx.spawn(task.into_actor(self))),
+                Err(other) => event_of(*other).into_iter().for_each(|event| self.run(event, ctx)),
+            }
+        }
     }
 }

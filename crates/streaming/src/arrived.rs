@@ -7,13 +7,15 @@ use kula_disk::{
 };
 use kula_fault::{Mutant, planted};
 use kula_placement::{Phase, Ring, limits::PARTITIONS_MAX};
-use kula_types::NodeId;
+use kula_types::{NodeId, TableId, TokenSet};
 use kula_wire::verbs::streaming::{ArrivedRun, Fetch};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 
 pub const FILE: &str = "streaming.state";
 const FORMAT: Format = Format { magic: *b"KulaMove", version: 2 };
+/// The version of a file that has `CopiedTokens`, which needs cluster format 7.
+const FORMAT_COPIED: Format = Format { version: 3, ..FORMAT };
 
 /// The data that this node has fetched and stored durably.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -21,6 +23,17 @@ pub struct Arrived {
     /// Whole partitions, each with the ring version since which this node gets all its writes.
     whole: BTreeMap<u32, u64>,
     pub(crate) checkpoints: Vec<Checkpoint>,
+    pub(crate) copied: Vec<CopiedTokens>,
+}
+
+/// The tokens of an unfinished partition in which a table has arrived as SSTables.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct CopiedTokens {
+    pub partition: u32,
+    /// As in `Phase::Both`.
+    pub since: u64,
+    pub table: TableId,
+    pub tokens: TokenSet,
 }
 
 /// The rest of a partition whose first pages are durable here.
@@ -51,19 +64,26 @@ struct Payload {
 impl Arrived {
     /// Loads what this node's last process had fetched. A damaged or older file costs only time: everything is fetched again.
     pub fn load(disk: &dyn Disk) -> Result<Arrived, StateError> {
-        let payload = match atomic::read_atomic(disk, FILE, FORMAT) {
-            Ok(payload) => payload,
+        let stored = match atomic::read_since(disk, FILE, FORMAT_COPIED, FORMAT.version) {
+            Ok(stored) => stored,
             Err(StateError::Damaged { .. } | StateError::Older { .. }) => None,
             Err(error) => return Err(error),
         };
-        let Payload { whole, checkpoints } =
-            payload.and_then(|payload| kula_wire::decode(&payload).ok()).unwrap_or_default();
+        let decoded = stored.and_then(|stored| match stored.version == FORMAT.version {
+            true => kula_wire::decode(&stored.payload).map(|payload| (payload, Vec::new())).ok(),
+            false => kula_wire::decode(&stored.payload).ok(),
+        });
+        let (Payload { whole, checkpoints }, copied) = decoded.unwrap_or_default();
         let is_valid = |run: &ArrivedRun| run.first.checked_add(run.count).is_some_and(|end| end <= PARTITIONS_MAX);
         let partitions = |run: ArrivedRun| (run.first..run.first + run.count).map(move |at| (at, run.since));
-        Ok(Arrived { whole: whole.into_iter().filter(is_valid).flat_map(partitions).collect(), checkpoints })
+        Ok(Arrived { whole: whole.into_iter().filter(is_valid).flat_map(partitions).collect(), checkpoints, copied })
     }
 
     pub fn store(&self, disk: &dyn Disk) -> Result<(), DiskError> {
+        let all = (Payload { whole: self.runs(), checkpoints: self.checkpoints.clone() }, &self.copied);
+        if let Some(payload) = kula_wire::encode(&all).ok().filter(|_| !self.copied.is_empty()) {
+            return atomic::write_atomic(disk, FILE, FORMAT_COPIED, &payload);
+        }
         let encode = |checkpoints| kula_wire::encode(&Payload { whole: self.runs(), checkpoints });
         // Checkpoints that are too large for the file are left out, which costs only time.
         let payload = encode(self.checkpoints.clone()).or_else(|_| encode(Vec::new()));

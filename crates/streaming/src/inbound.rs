@@ -2,13 +2,20 @@
 
 use crate::{machine::Event, source::Within};
 use kula_transport::Inbound;
-use kula_wire::verbs::streaming::{AskForeground, AskProgress, AskReport, Fetch, FetchFromPart, FetchWithin};
+use kula_wire::verbs::{
+    sstables::FetchRest,
+    streaming::{AskForeground, AskProgress, AskReport, Fetch, FetchFromPart, FetchWithin},
+};
 
 /// The event for a peer's request; None if the request cannot be read.
 pub fn event_of(inbound: Inbound) -> Option<Event> {
+    let from = inbound.from;
+    if let Ok(FetchRest { fetch, from_row, from_part, copied }) = inbound.read() {
+        let within = from_part.map(Within::Part).or(from_row.map(Within::Row));
+        return Some(Event::Asked { from, fetch, within, copied, reply: inbound.reply_of::<FetchRest>() });
+    }
     if let Some((fetch, within)) = read_fetch(&inbound) {
-        let from = inbound.from;
-        return Some(Event::Asked { from, fetch, within, reply: inbound.reply_of::<Fetch>() });
+        return Some(Event::Asked { from, fetch, within, copied: Vec::new(), reply: inbound.reply_of::<Fetch>() });
     }
     if inbound.read::<AskForeground>().is_ok() {
         return Some(Event::AskedForeground { reply: inbound.reply_of::<AskForeground>() });

@@ -4,19 +4,25 @@
 //! durable the next one follows. A partition has arrived once every page of each of its sources is durable here. After
 //! a crash an unfinished partition goes on from its last checkpoint. A page that comes twice is harmless, because apply is a
 //! join. A partition whose source is damaged or faulty begins again at other owners.
+//!
+//! From cluster format 7 on, a partition's large tables come first, as SSTables (`sstables/schedule.rs`).
 
 use crate::{
     arrived::{Arrived, Checkpoint, Part},
     limits,
     pace::Pace,
     source::Within,
+    sstables::{Control, Failure, Piece, PieceRules, schedule::Schedule},
 };
 use kula_fault::{Mutant, planted};
 use kula_lattice::codec::{Input, decode_partition};
 use kula_placement::{Arrival, Ring};
 use kula_resources::{Pacer, RateLimiter, Work};
-use kula_types::{Mono, NodeId};
-use kula_wire::verbs::streaming::{Cursor, Fetch, Fetched, FetchedRow};
+use kula_types::{Mono, NodeId, TableId};
+use kula_wire::verbs::{
+    sstables::{AskSizes, Sizes},
+    streaming::{Cursor, Fetch, Fetched, FetchedRow},
+};
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     ops::RangeInclusive,
@@ -49,10 +55,20 @@ pub enum Event {
     Stored {
         is_durable: bool,
     },
+    /// The answer to `Effect::AskSizes`; None if there was none.
+    Sized {
+        ticket: Ticket,
+        sizes: Option<Sizes>,
+    },
+    /// The answer to `Effect::Copy`.
+    Copied {
+        ticket: Ticket,
+        failure: Option<Failure>,
+    },
     Tick,
 }
 
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Debug)]
 pub enum Effect {
     Fetch {
         ticket: Ticket,
@@ -60,6 +76,18 @@ pub enum Effect {
         fetch: Fetch,
         /// Set if the page begins within a partition; the variant decides the verb.
         within: Option<Within>,
+        /// The tables that have arrived as SSTables.
+        copied: Vec<TableId>,
+    },
+    AskSizes {
+        ticket: Ticket,
+        from: NodeId,
+        ask: AskSizes,
+    },
+    Copy {
+        ticket: Ticket,
+        piece: Piece,
+        control: Arc<Control>,
     },
     Apply {
         ticket: Ticket,
@@ -94,6 +122,9 @@ pub struct Intake {
     /// Earliest time at which a further partition may begin.
     next_start: Mono,
     copies: BTreeMap<u32, Copying>,
+    /// None on a node that moves only rows.
+    rules: Option<PieceRules>,
+    schedule: Schedule,
     next_ticket: u64,
     /// Bytes fetched for the transfer under way, since this process started.
     bytes: u64,
@@ -142,7 +173,13 @@ enum Stage {
 }
 
 impl Intake {
-    pub fn new(me: NodeId, ring: Arc<Ring>, mut arrived: Arrived) -> Intake {
+    /// The intake of a node that moves only rows.
+    pub fn new(me: NodeId, ring: Arc<Ring>, arrived: Arrived) -> Intake {
+        Intake::with_pieces(me, ring, arrived, None)
+    }
+
+    pub fn with_pieces(me: NodeId, ring: Arc<Ring>, mut arrived: Arrived, rules: Option<PieceRules>) -> Intake {
+        let schedule = Schedule::resume(std::mem::take(&mut arrived.copied));
         let resumed = |Checkpoint { partition, since, parts }| {
             (partition, Copying { has_begun: true, ..Copying::new(since, parts) })
         };
@@ -164,6 +201,8 @@ impl Intake {
             next_page: None,
             next_start: Mono::default(),
             copies,
+            rules,
+            schedule,
             next_ticket: 0,
             bytes: 0,
             completed: 0,
@@ -225,7 +264,7 @@ impl Intake {
     }
 
     pub fn bytes(&self) -> u64 {
-        self.bytes
+        self.bytes + self.schedule.running_bytes()
     }
 
     /// Estimate of the bytes that this node has still to fetch, from the partitions so far; None before the first one.
@@ -261,6 +300,12 @@ impl Intake {
             Event::Ring(_) | Event::Tick => {}
             Event::Fetched { ticket, answer } => self.fetched(now, ticket, answer, reaches, effects),
             Event::Applied { ticket, is_durable } => self.applied(now, ticket, is_durable, reaches),
+            Event::Sized { ticket, sizes } => {
+                if let Some(source) = self.rules.and_then(|rules| self.schedule.sized(now, ticket, sizes, rules)) {
+                    self.cause = format!("{} did not answer", self.name_of(source));
+                }
+            }
+            Event::Copied { ticket, failure } => self.copied(now, ticket, failure),
             Event::Stored { is_durable } => {
                 if !is_durable {
                     self.store_again_at = now.after(limits::RETRY);
@@ -273,9 +318,48 @@ impl Intake {
                 }
             }
         }
+        self.plan_pieces(now, reaches, effects);
         self.resume(now, effects);
         self.begin(now, reaches, effects);
         self.store(now, effects);
+    }
+
+    /// Plans the partitions that have begun to move or have changed their sources, and starts their pieces.
+    fn plan_pieces(&mut self, now: Mono, reaches: &dyn Fn(NodeId) -> bool, effects: &mut Vec<Effect>) {
+        let Some(rules) = self.rules.filter(|_| !self.is_paused()) else { return };
+        let schedule = &mut self.schedule;
+        self.copies.retain(|partition, copying| {
+            copying.faulty.len() <= schedule.faulty(*partition).len() || !schedule.avoid(*partition, &copying.faulty)
+        });
+        let mut due = Vec::new();
+        for partition in self.schedule.unplanned(now, rules) {
+            match parts_of(&self.wanted[&partition], reaches, self.schedule.faulty(partition)) {
+                Ok(parts) => due.push((partition, parts)),
+                Err(source) => self.cause = format!("waits for {}", self.name_of(source)),
+            }
+        }
+        if !due.is_empty() {
+            self.schedule.ask_sizes(due, rules, effects);
+        }
+        self.schedule.start_pieces(&self.ring, rules, effects);
+    }
+
+    fn copied(&mut self, now: Mono, ticket: Ticket, failure: Option<Failure>) {
+        let bytes = self.schedule.ended(now, ticket, failure.as_ref());
+        self.bytes += bytes;
+        match failure {
+            None => {
+                self.unsaved_bytes += bytes;
+                self.cause.clear();
+            }
+            Some(Failure::Unanswered(source)) => self.cause = format!("{} did not answer", self.name_of(source)),
+            Some(Failure::Later(cause)) if !cause.is_empty() => self.cause = cause,
+            Some(Failure::Later(_) | Failure::NeedsRows(_) | Failure::Disk(_)) => {}
+        }
+    }
+
+    fn is_paused(&self) -> bool {
+        self.ring.transfer.as_ref().is_some_and(|transfer| transfer.is_paused)
     }
 
     /// Makes new arrivals durable, and the positions in unfinished partitions.
@@ -293,6 +377,7 @@ impl Intake {
         for (&partition, copying) in self.copies.iter().filter(|(_, copying)| copying.has_begun) {
             arrived.checkpoints.push(Checkpoint { partition, since: copying.since, parts: copying.parts.clone() });
         }
+        arrived.copied = self.schedule.checkpoint();
         effects.push(Effect::Store(arrived));
     }
 
@@ -312,6 +397,11 @@ impl Intake {
         self.copies.retain(|partition, copying| is_wanted(partition, copying.since));
         self.news.retain(|(partition, since)| is_wanted(partition, *since));
         self.arrived.keep_current(&self.ring);
+        let left = self.wanted.iter().map(|(partition, arrivals)| (*partition, arrivals[0].since));
+        let has_pieces = self.rules.is_some() && self.ring.moves_sstables();
+        let left = left.filter(|(partition, since)| has_pieces && !self.has(*partition, *since)).collect();
+        self.schedule.take_wanted(&left, self.is_paused());
+        self.copies.keys().for_each(|partition| self.schedule.set_ready(*partition));
     }
 
     /// Begins further partitions, as many as may be fetched at once.
@@ -336,7 +426,7 @@ impl Intake {
             if active().count() >= factor * limits::FETCHES_MAX || moving.count() >= factor * fetches_max {
                 break;
             }
-            if self.copies.contains_key(&partition) {
+            if self.copies.contains_key(&partition) || !self.schedule.is_ready(partition) {
                 continue;
             }
             if now < self.next_start && self.copies.values().any(|copying| !copying.waits_to_retry(now)) {
@@ -344,9 +434,10 @@ impl Intake {
                 break;
             }
             let arrivals = &self.wanted[&partition];
-            match parts_of(arrivals, reaches, &[]) {
+            let faulty = self.schedule.faulty(partition).to_vec();
+            match parts_of(arrivals, reaches, &faulty) {
                 Ok(parts) => {
-                    self.copies.insert(partition, Copying::new(arrivals[0].since, parts));
+                    self.copies.insert(partition, Copying { faulty, ..Copying::new(arrivals[0].since, parts) });
                     self.next_start = now.after(self.starts_apart());
                 }
                 // A partition whose sources are away holds up no other one.
@@ -364,7 +455,7 @@ impl Intake {
     /// Continues partitions whose wait is over.
     fn resume(&mut self, now: Mono, effects: &mut Vec<Effect>) {
         self.next_page = None;
-        if self.ring.transfer.as_ref().is_some_and(|transfer| transfer.is_paused) {
+        if self.is_paused() {
             return;
         }
         let mut ended = Vec::new();
@@ -403,13 +494,15 @@ impl Intake {
                 }
                 None => {
                     let (fetch, within) = (part.fetch.clone(), part.within.clone());
-                    effects.push(Effect::Fetch { ticket, from: part.source, fetch, within });
+                    let copied = self.schedule.copied_tables(partition, &fetch);
+                    effects.push(Effect::Fetch { ticket, from: part.source, fetch, within, copied });
                     Stage::Asked(ticket)
                 }
             };
         }
         for (partition, since) in ended {
             self.copies.remove(&partition);
+            self.schedule.forget(partition);
             self.news.push((partition, since));
             self.completed += 1;
         }
@@ -618,193 +711,4 @@ fn parts_of(
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::fixture::{joining, node};
-    use kula_disk::SimDisk;
-    use kula_placement::{Phase, PhaseStep, RingNode, StagedChange};
-    use kula_wire::Blob;
-
-    fn step(intake: &mut Intake, now: u64, event: Event) -> Vec<Effect> {
-        let mut effects = Vec::new();
-        intake.step(Mono::from_millis(now), event, &|_| true, &mut effects);
-        effects
-    }
-
-    /// Answers every fetch with an empty page, until the intake asks to store an arrival.
-    fn until_stored(intake: &mut Intake) -> Vec<Effect> {
-        let mut effects = step(intake, 1_000, Event::Tick);
-        loop {
-            let asked = effects.iter().find_map(|effect| match effect {
-                Effect::Fetch { ticket, .. } => Some(*ticket),
-                Effect::Apply { .. } | Effect::Store(_) => None,
-            });
-            if effects.iter().any(|effect| matches!(effect, Effect::Store(_))) {
-                return effects;
-            }
-            let answer = Some(Fetched::Page { rows: Vec::new(), next: None });
-            let ticket = asked.unwrap_or_else(|| panic!("{effects:?}"));
-            effects = step(intake, 1_000, Event::Fetched { ticket, answer });
-        }
-    }
-
-    #[test]
-    fn a_disk_without_room_is_asked_again_later_and_not_at_once() {
-        let ring = Arc::new(joining(3, 4));
-        let mut intake = Intake::new(node(4).id, ring, Arrived::default());
-        until_stored(&mut intake);
-        let stores = |effects: &[Effect]| effects.iter().any(|effect| matches!(effect, Effect::Store(_)));
-        assert!(!stores(&step(&mut intake, 1_000, Event::Stored { is_durable: false })));
-        assert_eq!(intake.arrived(), &Arrived::default());
-        assert!(stores(&step(&mut intake, 1_200, Event::Tick)));
-        step(&mut intake, 1_200, Event::Stored { is_durable: true });
-        assert_eq!(intake.arrived().runs().len(), 1);
-    }
-
-    #[test]
-    fn a_page_that_is_not_the_last_is_followed_by_the_next() {
-        let mut intake = Intake::new(node(4).id, Arc::new(joining(3, 4)), Arrived::default());
-        let asked = |effects: &[Effect]| {
-            let fetch = effects.iter().find_map(|effect| match effect {
-                Effect::Fetch { ticket, fetch, .. } => Some((*ticket, fetch.clone())),
-                Effect::Apply { .. } | Effect::Store(_) => None,
-            });
-            fetch.unwrap()
-        };
-        let (ticket, first) = asked(&step(&mut intake, 1_000, Event::Tick));
-        assert_eq!(first.after, None);
-        let after =
-            Cursor { table: kula_types::TableId([7; 16]), shard: 0, token: first.first, key: Blob(b"k"[..].into()) };
-        let answer = Some(Fetched::Page { rows: Vec::new(), next: Some(after.clone()) });
-        let (_, second) = asked(&step(&mut intake, 1_000, Event::Fetched { ticket, answer }));
-        assert_eq!(second, Fetch { after: Some(after), ..first });
-    }
-
-    #[test]
-    fn a_node_fetches_more_partitions_at_once_from_another_data_centre() {
-        let fetches = |dc: &str| {
-            let joins = StagedChange::Join { node: RingNode { dc: dc.into(), ..node(4) } };
-            let ring = crate::fixture::ring(2, 64, 3).with_staged(joins).unwrap().begin_transfer(false).unwrap();
-            let steps: Vec<_> =
-                (0..64).map(|partition| PhaseStep { partition, from: Phase::Old, is_back: false }).collect();
-            let mut intake =
-                Intake::new(node(4).id, Arc::new(ring.with_steps(&steps).unwrap().unwrap()), Arrived::default());
-            step(&mut intake, 1_000, Event::Tick).iter().filter(|effect| matches!(effect, Effect::Fetch { .. })).count()
-        };
-        assert_eq!([fetches("dc1"), fetches("dc2")], [8, 32]);
-    }
-
-    #[test]
-    fn a_throttled_node_fetches_one_partition_and_passes_it_if_it_is_stuck() {
-        let mut intake = Intake::new(node(4).id, Arc::new(joining(3, 4)), Arrived::default());
-        intake.pacer.spend(Work::Streaming, Mono::default(), 1);
-        intake.pacer.tick(Mono::default(), kula_wire::verbs::streaming::Foreground { requests: 100, slow: 50 });
-        let effects = step(&mut intake, 1_000, Event::Tick);
-        let [Effect::Fetch { ticket, fetch: stuck, .. }] = &effects[..] else { panic!("{effects:?}") };
-        let effects = step(&mut intake, 1_000, Event::Fetched { ticket: *ticket, answer: Some(Fetched::NotYet) });
-        assert!(matches!(&effects[..], [Effect::Fetch { fetch, .. }] if fetch != stuck), "{effects:?}");
-    }
-
-    #[test]
-    fn beside_clients_partitions_begin_one_by_one_and_a_page_is_stored_in_quarters() {
-        for (requests, fetches, stored_rows) in [(0, limits::FETCHES_MAX, 128), (100, 1, 32)] {
-            let mut intake = Intake::new(node(4).id, Arc::new(joining(3, 4)), Arrived::default());
-            intake.pacer.tick(Mono::default(), kula_wire::verbs::streaming::Foreground { requests, slow: 0 });
-            let effects = step(&mut intake, 1_000, Event::Tick);
-            assert_eq!(effects.len(), fetches);
-            assert_eq!(intake.next_page(), (requests > 0).then(|| Mono::from_millis(1_010)));
-            assert_eq!(step(&mut intake, 1_010, Event::Tick).len(), usize::from(requests > 0));
-            let Effect::Fetch { ticket, fetch, .. } = &effects[0] else { panic!("{effects:?}") };
-            let (table, partition) = (kula_types::TableId([7; 16]), Blob(vec![0; 1 << 10].into()));
-            let rows = vec![FetchedRow { table, token: fetch.first, key: Blob::default(), partition }; 128];
-            let answer = Some(Fetched::Page { rows, next: None });
-            let effects = step(&mut intake, 1_010, Event::Fetched { ticket: *ticket, answer });
-            assert!(matches!(&effects[..], [Effect::Apply { rows, .. }] if rows.len() == stored_rows));
-        }
-    }
-
-    /// A wake-up that was due stayed due during the pause, so the actor woke itself without end.
-    #[test]
-    fn a_paused_transfer_waits_for_no_page() {
-        let ring = joining(3, 4);
-        let mut intake = Intake::new(node(4).id, Arc::new(ring.clone()), Arrived::default());
-        intake.next_page = Some(Mono::from_millis(900));
-        step(&mut intake, 1_000, Event::Ring(Arc::new(ring.with_pause(true).unwrap().unwrap())));
-        assert_eq!(intake.next_page(), None);
-    }
-
-    #[test]
-    fn what_arrived_counts_for_one_attempt_only() {
-        let ring = joining(3, 4);
-        let mut intake = Intake::new(node(4).id, Arc::new(ring.clone()), Arrived::default());
-        until_stored(&mut intake);
-        step(&mut intake, 1_000, Event::Stored { is_durable: true });
-        let partition = intake.arrived().runs()[0].first;
-        let stepped = |ring: &Ring, is_back| {
-            let from = ring.transfer.as_ref().unwrap().phases[partition as usize];
-            ring.with_steps(&[PhaseStep { partition, from, is_back }]).unwrap().unwrap()
-        };
-        let back = stepped(&ring, true);
-        step(&mut intake, 1_000, Event::Ring(Arc::new(back.clone())));
-        assert!(intake.arrived().runs().is_empty());
-        step(&mut intake, 1_000, Event::Ring(Arc::new(stepped(&back, false))));
-        assert!(intake.arrived().runs().is_empty());
-    }
-
-    /// Fetches the pages of a mebibyte that the intake asks for, `pages` of them in each partition, until `is_killed` for the
-    /// number of pages that were sent. Returns that number.
-    fn fetch_pages(intake: &mut Intake, disk: &SimDisk, pages: u64, is_killed: impl Fn(u64) -> bool) -> u64 {
-        let (table, content) = (kula_types::TableId([7; 16]), Blob(vec![0; 1 << 20].into()));
-        let (mut events, mut sent) = (VecDeque::from([Event::Tick]), 0);
-        let mut now = 0;
-        while let Some(event) = events.pop_front().filter(|_| !is_killed(sent)) {
-            now += 1;
-            events.extend(step(intake, now, event).into_iter().map(|effect| match effect {
-                Effect::Fetch { ticket, fetch, .. } => {
-                    sent += 1;
-                    let number = 1 + fetch.after.map_or(0, |after| after.token.0.abs_diff(fetch.first.0));
-                    let (token, key) = (kula_types::Token(fetch.first.0 + number.cast_signed()), Blob::default());
-                    let rows = vec![FetchedRow { table, token, key: key.clone(), partition: content.clone() }];
-                    let next = (number < pages).then_some(Cursor { table, shard: 0, token, key });
-                    Event::Fetched { ticket, answer: Some(Fetched::Page { rows, next }) }
-                }
-                Effect::Apply { ticket, .. } => Event::Applied { ticket, is_durable: true },
-                Effect::Store(arrived) => Event::Stored { is_durable: arrived.store(disk).is_ok() },
-            }));
-        }
-        sent
-    }
-
-    #[test]
-    fn each_of_ten_crashes_costs_less_than_64_mib_though_partitions_are_larger() {
-        const PAGES: u64 = 200;
-        let (ring, disk) = (Arc::new(joining(3, 4)), SimDisk::new(1));
-        let start = || Intake::new(node(4).id, Arc::clone(&ring), Arrived::load(&disk).unwrap());
-        let all = PAGES * start().wanted.len() as u64;
-        let mut random = kula_clock::Random::new(1);
-        for _ in 0..10 {
-            let left = |intake: &mut Intake| fetch_pages(intake, &SimDisk::new(2), PAGES, |_| false);
-            let (before, killed_at) = (left(&mut start()), 1 + random.next() % (all / 11));
-            let sent = fetch_pages(&mut start(), &disk, PAGES, |sent| sent >= killed_at);
-            let resent = sent + left(&mut start()) - before;
-            assert!(resent < 64, "{resent} MiB after {sent}");
-        }
-        let mut last = start();
-        fetch_pages(&mut last, &disk, PAGES, |_| false);
-        assert_eq!(last.bytes_left(), Some(0));
-    }
-
-    #[test]
-    fn a_checkpoint_counts_for_one_attempt_only() {
-        let (ring, disk) = (joining(3, 4), SimDisk::new(1));
-        let start = |ring: &Ring| Intake::new(node(4).id, Arc::new(ring.clone()), Arrived::load(&disk).unwrap());
-        fetch_pages(&mut start(&ring), &disk, 100, |sent| sent > 50);
-        assert!(!start(&ring).copies.is_empty());
-        let stepped = |ring: &Ring, is_back| {
-            let phases = (0..).zip(&ring.transfer.as_ref().unwrap().phases);
-            let steps: Vec<_> = phases.map(|(partition, &from)| PhaseStep { partition, from, is_back }).collect();
-            ring.with_steps(&steps).unwrap().unwrap()
-        };
-        assert!(start(&stepped(&stepped(&ring, true), false)).copies.is_empty());
-    }
-}
+mod tests;

@@ -1,6 +1,6 @@
 //! Moves ranges of keys to new owners, and the ring from phase to phase (Dynamo §4.9).
 //!
-//! A new owner fetches the data of its partitions from those that have it, page by page, and applies it like any write.
+//! A new owner fetches the data of its partitions from those that have it: large tables as SSTables, and the rest as rows.
 //! The first member that is up asks the others for their progress, and gets the next phase decided. After the transfer
 //! the former owners drop the data. See `docs/mechanism/streaming.md`.
 
@@ -25,6 +25,7 @@ mod pace;
 pub mod parts;
 mod restraint;
 pub mod source;
+pub mod sstables;
 #[cfg(test)]
 mod stories;
 

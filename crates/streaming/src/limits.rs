@@ -78,6 +78,47 @@ pub const LEFTOVERS_RETRY_MAX: Duration = Duration::from_secs(30);
 /// Interval at which the progress of a transfer is logged.
 pub const LOG_EVERY: Duration = Duration::from_secs(10);
 
+/// Default of `streaming.sstables_from`. Less data moves faster as rows, because a piece costs each shard several syncs.
+pub const SSTABLES_FROM_DEFAULT: u64 = 256 << 10;
+/// Size from which an SSTable is copied whole, as a multiple of that setting: 4 MiB by default.
+pub const WHOLE_FACTOR: u64 = 16;
+/// Bytes for each shard below which a table's data is not divided among threads, likewise: 32 MiB by default. Smaller pieces
+/// would leave SSTables that compaction merges again.
+pub const PIECE_FACTOR: u64 = 128;
+/// Bytes for each shard at which a piece ends with its current range. A crash repeats the open pieces, and each cut makes a merge of the SSTables over it.
+pub const PIECE_BYTES_MAX: u64 = 2 << 30;
+/// Pieces into which one range of a ring partition is cut, whatever size its source claims.
+pub const PIECES_OF_RANGE_MAX: u64 = 1 << 10;
+/// Runs of SSTables that a piece writes, to keep time windows and sealed data apart. More would pass the bound on a read's SSTables.
+pub const RUNS_MAX: usize = 24;
+/// SSTables over one token that a shard may have after a piece. The rest below its refusal of writes is left to flushes.
+pub const OVERLAP_MAX: usize = kula_storage::limits::OVERLAP_REFUSES - 8;
+/// Inputs of a merge whose first bytes are asked for before the merge has reached them.
+pub const INPUTS_AHEAD: usize = 8;
+/// Fewest threads that run pieces; a node has one for every two request threads. With two, one works while the other waits.
+pub const MOVERS_MIN: usize = 2;
+/// Pieces that wait for a mover. A transfer and a healing each give it one at a time.
+pub const MOVER_MAILBOX: usize = 16;
+/// Wait before a piece is repeated that lacked disk space or a source.
+pub const PIECE_RETRY: Duration = Duration::from_secs(1);
+/// Longest wait for a source's sizes, which need no disk.
+pub const SIZES_TIMEOUT: Duration = Duration::from_secs(5);
+/// Bounds of one read of another node's SSTable. While the pacer limits the rate, the upper one is `PAGE_BYTES`.
+pub const READ_BYTES_MIN: u64 = 16 << 10;
+pub const READ_BYTES_MAX: u64 = 512 << 10;
+/// Size of such a read in a simulation that wants frames to be cut.
+pub(crate) const READ_BYTES_SHORT: u64 = 61;
+/// Memory that a piece needs and can use for reading ahead. The upper bound fills 100 ms at 80 MB/s.
+pub const READ_AHEAD_BYTES: std::ops::RangeInclusive<usize> = 1 << 20..=8 << 20;
+/// Reads that a piece has asked for ahead and that have no answer yet.
+pub const READS_UNANSWERED_MAX: usize = 16;
+/// Pieces for which a node keeps SSTables readable: those of eight receivers with 16 cores.
+pub const OFFERS_MAX: usize = 64;
+/// Time after which an unused offer ends, because it holds the disk space of SSTables that compaction has replaced.
+pub const OFFER_IDLE: Duration = Duration::from_secs(60);
+/// Interval at which a piece tells its sources that it still needs their offers.
+pub const OFFER_KEPT_EVERY: Duration = Duration::from_secs(15);
+
 // A part may be a single value, and has the keys of its partition, row and element beside it.
 const _: () = assert!(VALUE_BYTES_MAX <= PART_BYTES);
 const _: () = assert!(PAGE_CUT_BYTES + PART_BYTES + 4 * KEY_BYTES_MAX <= MUTATION_BYTES_MAX);

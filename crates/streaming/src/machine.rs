@@ -11,6 +11,7 @@ use crate::{
     moving_seals::MovingSeals,
     restraint::{Restraint, awaits_wave},
     source::{Page, ShardRead, Within},
+    sstables::{Control, Piece, PieceRules},
 };
 use kula_actor::Reply;
 use kula_handoff::HintCounts;
@@ -22,8 +23,11 @@ use kula_storage::{
     RangePage, StorageError,
     engine::{OwnedTokens, Sharding},
 };
-use kula_types::{Mono, NodeId, TokenSpan};
-use kula_wire::verbs::streaming::{Fetch, Fetched, FetchedRow, Foreground, Progress, Report};
+use kula_types::{Mono, NodeId, TableId, TokenSpan};
+use kula_wire::verbs::{
+    sstables::{AskSizes, FetchRest},
+    streaming::{Fetch, Fetched, FetchedRow, Foreground, Progress, Report},
+};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -65,6 +69,8 @@ pub enum Event {
         fetch: Fetch,
         /// Set if the page begins within a partition.
         within: Option<Within>,
+        /// The tables that the page leaves out.
+        copied: Vec<TableId>,
         reply: Reply<Fetched>,
     },
     /// Another node asks for this node's progress.
@@ -127,6 +133,23 @@ pub enum Effect {
         fetch: Fetch,
         /// Set if the page begins within a partition.
         within: Option<Within>,
+    },
+    /// As `Fetch`, for a partition with tables that have arrived as SSTables.
+    FetchRest {
+        ticket: Ticket,
+        from: NodeId,
+        rest: FetchRest,
+    },
+    AskSizes {
+        ticket: Ticket,
+        from: NodeId,
+        ask: AskSizes,
+    },
+    /// Run a piece on a mover.
+    Copy {
+        ticket: Ticket,
+        piece: Piece,
+        control: Arc<Control>,
     },
     Apply {
         ticket: Ticket,
@@ -223,7 +246,18 @@ pub struct Machine {
 }
 
 impl Machine {
+    /// The machine of a node that moves only rows.
     pub fn new(me: NodeId, sharding: Sharding, ring: Arc<Ring>, arrived: Arrived) -> Machine {
+        Machine::with_pieces(me, sharding, ring, arrived, None)
+    }
+
+    pub fn with_pieces(
+        me: NodeId,
+        sharding: Sharding,
+        ring: Arc<Ring>,
+        arrived: Arrived,
+        rules: Option<PieceRules>,
+    ) -> Machine {
         Machine {
             me,
             sharding,
@@ -232,7 +266,7 @@ impl Machine {
             unanswered: BTreeSet::new(),
             reported: Reported::default(),
             leftovers: Leftovers::new(me, sharding, &ring),
-            intake: Intake::new(me, ring, arrived),
+            intake: Intake::with_pieces(me, ring, arrived, rules),
             members: BTreeMap::new(),
             changed: Mono::default(),
             set_back: Mono::default(),
@@ -289,11 +323,11 @@ impl Machine {
                 self.wakes = None;
                 self.intake(view, intake::Event::Tick, effects);
             }
-            Event::Asked { from, fetch, within, reply } => {
+            Event::Asked { from, fetch, within, copied, reply } => {
                 if fetch.since > view.ring_version {
                     effects.push(Effect::PullRing { from });
                 }
-                self.asked(view, from, &fetch, within, reply, effects);
+                self.asked(view, from, (&fetch, &copied), within, reply, effects);
             }
             Event::AskedProgress { reply } => reply.send(self.progress(view)),
             Event::AskedReport { reply } => reply.send(self.report(view)),
@@ -350,7 +384,19 @@ impl Machine {
         self.intake.step(view.now, event, view.reaches, &mut own);
         let ring_version = self.intake.ring().version;
         effects.extend(own.into_iter().map(|effect| match effect {
-            intake::Effect::Fetch { ticket, from, fetch, within } => Effect::Fetch { ticket, from, fetch, within },
+            intake::Effect::Fetch { ticket, from, fetch, within, copied } if copied.is_empty() => {
+                Effect::Fetch { ticket, from, fetch, within }
+            }
+            intake::Effect::Fetch { ticket, from, fetch, within, copied } => {
+                let (from_row, from_part) = match within {
+                    None => (None, None),
+                    Some(Within::Row(row)) => (Some(row), None),
+                    Some(Within::Part(start)) => (None, Some(start)),
+                };
+                Effect::FetchRest { ticket, from, rest: FetchRest { fetch, from_row, from_part, copied } }
+            }
+            intake::Effect::AskSizes { ticket, from, ask } => Effect::AskSizes { ticket, from, ask },
+            intake::Effect::Copy { ticket, piece, control } => Effect::Copy { ticket, piece, control },
             intake::Effect::Apply { ticket, rows } => Effect::Apply { ticket, rows, ring_version },
             intake::Effect::Store(arrived) => Effect::Store(arrived),
         }));
@@ -469,7 +515,7 @@ impl Machine {
         &mut self,
         view: View<'_>,
         from: NodeId,
-        fetch: &Fetch,
+        (fetch, copied): (&Fetch, &[TableId]),
         within: Option<Within>,
         reply: Reply<Fetched>,
         effects: &mut Vec<Effect>,
@@ -487,7 +533,7 @@ impl Machine {
         }
         let page = PageId(self.next_page);
         self.next_page += 1;
-        let gathered = Page::new(fetch, within, view.schema, self.sharding);
+        let gathered = Page::without(copied, fetch, within, view.schema, self.sharding);
         // Earlier releases give a page half the time.
         let is_distant = self.intake.ring().has_epochs() && self.intake.ring().are_distant(from, self.me);
         self.pages.insert(page, (if is_distant { gathered.distant() } else { gathered }, reply));
@@ -572,7 +618,7 @@ mod tests {
             let (first, last) = (kula_types::Token::MIN, kula_types::Token::MAX);
             let fetch = Fetch { since: ring.version, keyspace: "kv".into(), first, last, after: None };
             let reply = Reply::new(move |answer| answers.lock().unwrap().push(answer));
-            Event::Asked { from: node(4).id, fetch, within: None, reply }
+            Event::Asked { from: node(4).id, fetch, within: None, copied: Vec::new(), reply }
         };
         assert!(step(asked()), "it lets them settle");
         assert!(!step(asked()), "once");
@@ -688,7 +734,11 @@ mod tests {
             let (first, last) = (kula_types::Token::MIN, kula_types::Token::MAX);
             let fetch = Fetch { since, keyspace: "kv".into(), first, last, after: None };
             let mut effects = Vec::new();
-            machine.step(view, Event::Asked { from: peer, fetch, within: None, reply: Reply::ignored() }, &mut effects);
+            machine.step(
+                view,
+                Event::Asked { from: peer, fetch, within: None, copied: Vec::new(), reply: Reply::ignored() },
+                &mut effects,
+            );
             effects.iter().any(|effect| matches!(effect, Effect::PullRing { from } if *from == peer))
         });
         assert_eq!(pulls, [false, true]);

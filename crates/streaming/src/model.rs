@@ -13,6 +13,7 @@ use crate::{
     fixture::{node, ring},
     intake::{Effect, Event, Intake},
     limits,
+    sstables::{Failure, Piece, PieceRules, Writes},
 };
 use kula_clock::Random;
 use kula_lattice::{Partition, codec::encode_partition};
@@ -21,7 +22,10 @@ use kula_ring::RingChange;
 use kula_types::{Mono, NodeId, TableId, Token};
 use kula_wire::{
     Blob,
-    verbs::streaming::{ArrivedRun, Cursor, Fetch, Fetched, FetchedRow, Progress},
+    verbs::{
+        sstables::{Sizes, TableSizes},
+        streaming::{ArrivedRun, Cursor, Fetch, Fetched, FetchedRow, Progress},
+    },
 };
 use outages::Rule;
 use std::{
@@ -31,6 +35,9 @@ use std::{
 
 /// Nodes that may become members.
 const NODES: u128 = 7;
+/// The table of the writes with an even number moves as SSTables from cluster format 7 on, and the other one as rows.
+const TABLES: [TableId; 2] = [TableId([1; 16]), TableId([2; 16])];
+const RULES: Option<PieceRules> = Some(PieceRules { sstables_from: 1, shards: 1, threads: 2 });
 
 /// A fault of a node as a source.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -73,6 +80,8 @@ pub struct Model {
     under_way: Vec<Message>,
     now_ms: u64,
     without: Option<Rule>,
+    /// Writes that have reached a node in a piece.
+    copied_writes: u64,
 }
 
 fn settings(ring: &Ring) -> &KeyspaceSettings {
@@ -110,11 +119,12 @@ impl Model {
         let ring = Arc::new(ring);
         let start = |number| {
             let id = node(number).id;
-            let (intake, stored) = (Intake::new(id, Arc::clone(&ring), Arrived::default()), Arrived::default());
+            let (intake, stored) =
+                (Intake::with_pieces(id, Arc::clone(&ring), Arrived::default(), RULES), Arrived::default());
             (id, Node { intake, stored, data: BTreeSet::new(), is_up: true, is_lost: false, fault: None, told: None })
         };
         let nodes = (1..=nodes).map(start).collect();
-        Model { ring, nodes, writes: Vec::new(), under_way: Vec::new(), now_ms: 0, without: None }
+        Model { ring, nodes, writes: Vec::new(), under_way: Vec::new(), now_ms: 0, without: None, copied_writes: 0 }
     }
 
     pub fn node(&mut self, id: NodeId) -> &mut Node {
@@ -158,7 +168,7 @@ impl Model {
     pub fn crash(&mut self, id: NodeId) {
         self.under_way.retain(|message| !matches!(message, Message::Intake { at, .. } if *at == id));
         let node = self.node(id);
-        node.intake = Intake::new(id, Arc::clone(node.intake.ring()), node.stored.clone());
+        node.intake = Intake::with_pieces(id, Arc::clone(node.intake.ring()), node.stored.clone(), RULES);
         node.is_up = false;
     }
 
@@ -230,8 +240,31 @@ impl Model {
         Progress { ring_version: self.ring.version, arrived, ..Progress::default() }
     }
 
-    fn page(&self, from: NodeId, fetch: &Fetch) -> Fetched {
-        let (source, table) = (&self.nodes[&from], TableId([1; 16]));
+    /// The writes that a piece brings.
+    fn copy(&self, at: NodeId, piece: &Piece) -> Result<Vec<usize>, Failure> {
+        let mut writes = Vec::new();
+        for range in &piece.ranges {
+            let has_moved = |node: &Node| {
+                node.intake.ring().all_owned_since(range.tokens.first, range.tokens.last) > piece.ring_version
+            };
+            for source in range.sources.iter().map(|source| &self.nodes[source]) {
+                let is_behind = matches!(piece.writes, Writes::OfRingsBefore(it) if source.intake.ring().version < it);
+                if !source.is_up || is_behind || has_moved(source) || has_moved(&self.nodes[&at]) {
+                    return Err(Failure::silent());
+                }
+                if source.fault.is_some() {
+                    return Err(Failure::NeedsRows(range.tokens.into()));
+                }
+                let is_within =
+                    |it: &&usize| TABLES[*it % 2] == piece.table && range.tokens.contains(self.writes[**it].token);
+                writes.extend(source.data.iter().filter(is_within));
+            }
+        }
+        Ok(writes)
+    }
+
+    fn page(&self, from: NodeId, fetch: &Fetch, copied: &[TableId]) -> Fetched {
+        let (source, table) = (&self.nodes[&from], TABLES[0]);
         // A row's key is the number of its write. Its content is an empty partition, or no bytes if it is unreadable.
         let mut content = Vec::new();
         if source.fault != Some(SourceFault::UnreadableRows) {
@@ -241,7 +274,8 @@ impl Model {
             let key = Blob(write.to_le_bytes().to_vec().into());
             FetchedRow { table, token, key, partition: Blob(content.clone().into()) }
         };
-        let rows = source.data.iter().map(|write| row(write, self.writes[*write].token));
+        let rest = source.data.iter().filter(|write| !copied.contains(&TABLES[*write % 2]));
+        let rows = rest.map(|write| row(write, self.writes[*write].token));
         let cursor = Cursor { table, shard: 0, token: fetch.first, key: Blob(Vec::new().into()) };
         match source.fault {
             _ if source.intake.ring().version < fetch.since => Fetched::NotYet,
@@ -266,8 +300,19 @@ impl Model {
                     sent.acked_by.insert(to);
                 }
             }
-            Message::Intake { at, effect: Effect::Fetch { ticket, from, fetch, .. } } => {
-                let answer = (!fails && self.nodes[&from].is_up).then(|| self.page(from, &fetch));
+            Message::Intake { at, effect: Effect::AskSizes { ticket, from, ask } } => {
+                let ranges = (0..).zip(ask.ranges).map(|(at, _)| (at, 50)).collect();
+                let sizes = Sizes { tables: vec![TableSizes { table: TABLES[0], ranges }] };
+                self.step(at, Event::Sized { ticket, sizes: (!fails && self.nodes[&from].is_up).then_some(sizes) });
+            }
+            Message::Intake { at, effect: Effect::Copy { ticket, piece, .. } } => {
+                let copied = if fails { Err(Failure::silent()) } else { self.copy(at, &piece) };
+                self.node(at).data.extend(copied.iter().flatten());
+                self.copied_writes += copied.iter().flatten().count() as u64;
+                self.step(at, Event::Copied { ticket, failure: copied.err() });
+            }
+            Message::Intake { at, effect: Effect::Fetch { ticket, from, fetch, copied, .. } } => {
+                let answer = (!fails && self.nodes[&from].is_up).then(|| self.page(from, &fetch, &copied));
                 let answer = answer.or((self.without == Some(Rule::CopyPredecessor)).then_some(Fetched::Damaged));
                 self.step(at, Event::Fetched { ticket, answer });
             }
@@ -400,10 +445,12 @@ impl Write {
 #[test]
 fn no_read_at_quorum_misses_an_acknowledged_write_whatever_moves_and_crashes() {
     let seeds = std::env::var("KULA_MODEL_SEEDS").map_or(30, |seeds| seeds.parse().unwrap());
-    let (mut acknowledged, mut ended) = (0, 0);
-    for seed in 0..seeds {
+    let (mut acknowledged, mut ended, mut copied) = (0, 0, 0);
+    for (seed, moves_sstables) in (0..seeds).flat_map(|seed| [(seed, false), (seed, true)]) {
         let mut random = Random::new(seed);
-        let mut model = Model::new(ring(3 + u128::from(seed % 3), 8, [3, 3, 2, 5][random.below(4)]));
+        let mut facts = ring(3 + u128::from(seed % 3), 8, [3, 3, 2, 5][random.below(4)]).facts().clone();
+        facts.format = if moves_sstables { kula_placement::form::FORMAT_NEWEST } else { 6 };
+        let mut model = Model::new(Ring::new(facts).unwrap());
         for step in 0..2_000 {
             let (version, was_moving) = (model.ring.version, model.ring.transfer.is_some());
             model.random_step(&mut random);
@@ -418,9 +465,13 @@ fn no_read_at_quorum_misses_an_acknowledged_write_whatever_moves_and_crashes() {
         let is_missed = |id: NodeId| model.nodes[&id].is_lost && !model.ring.is_lost(id);
         let waits = model.ring.nodes.iter().any(|node| is_missed(node.id)) || model.ring.voters().is_empty();
         assert!(waits || model.settle(), "seed {seed}: the transfer does not end");
+        copied += model.copied_writes;
     }
     println!("{acknowledged} acknowledged writes, {ended} transfers that ended amid faults");
-    assert!(acknowledged > 10 * seeds && ended > seeds, "too little happened to mean anything");
+    assert!(
+        acknowledged > 20 * seeds && ended > 2 * seeds && copied > 10 * seeds,
+        "too little happened to mean anything"
+    );
 }
 
 impl Model {

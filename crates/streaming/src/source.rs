@@ -47,6 +47,17 @@ pub struct Page {
 
 impl Page {
     pub fn new(fetch: &Fetch, within: Option<Within>, schema: &Schema, sharding: Sharding) -> Page {
+        Page::without(&[], fetch, within, schema, sharding)
+    }
+
+    /// As `new`, without the tables that the receiver has `copied` as SSTables.
+    pub fn without(
+        copied: &[TableId],
+        fetch: &Fetch,
+        within: Option<Within>,
+        schema: &Schema,
+        sharding: Sharding,
+    ) -> Page {
         let (within, cut) = match within {
             None => (None, None),
             Some(Within::Row(row)) => (Some(ClusteringKey(row.0)), None),
@@ -55,6 +66,8 @@ impl Page {
         let of_keyspace = schema.tables().filter(|table| table.keyspace.as_str() == fetch.keyspace);
         // Owners also keep the records of writes with an Idempotency-Key, in a table that no schema has.
         let mut tables: Vec<TableId> = of_keyspace.map(|table| table.id).chain([idempotency::TABLE]).collect();
+        let copied = std::collections::BTreeSet::from_iter(copied);
+        tables.retain(|table| !copied.contains(table));
         tables.sort_unstable();
         let shards = sharding.shards_of(fetch.first, fetch.last);
         let start = fetch.after.as_ref().map(|cursor| (cursor.table, cursor.shard));
@@ -219,6 +232,7 @@ mod tests {
             let (event, mut effects) = (events.pop_front().unwrap_or(Event::Tick), Vec::new());
             intake.step(Mono::from_millis(1_000 * seconds), event, &|_| true, &mut effects);
             events.extend(effects.into_iter().map(|effect| match effect {
+                Effect::AskSizes { .. } | Effect::Copy { .. } => panic!("this intake moves only rows"),
                 Effect::Fetch { ticket, fetch, within, .. } => {
                     let key = key.get_or_insert_with(|| DecoratedKey::new(fetch.first, PartitionKey::copy_from(b"k")));
                     let page = page_of(key, stored, &fetch, within);

@@ -1,34 +1,32 @@
-//! Gives restored partitions to this node's own replicas, in batches, as streaming does with fetched ones.
+//! Stores restored partitions on this node: those of a large table as SSTables (`table.rs`), and the others by batches of
+//! writes to its own replicas.
 
-use super::{Context, Done};
-use crate::{
-    Amount, Backup, BackupError, Node, Report,
-    archive::Sorted,
-    coverage::{Source, ranges_of},
-    limits,
-    merge::Merge,
+use super::{
+    Context, Done,
+    table::{TableRestore, Tally, bytes_of},
 };
+use crate::{Backup, BackupError, Node, Report, archive::Sorted, coverage::ranges_of, limits, merge::Merge};
 use bytes::Bytes;
 use kula_actor::{Pending, Reply};
 use kula_clock::Clock;
 use kula_lattice::{Mutation, Partition, RestoredGroup};
 use kula_placement::Ring;
-use kula_replica::{Origin, ReplicaError, Response};
+use kula_replica::{Origin, ReplicaError, Response, logs_changes};
 use kula_schema::Table;
 use kula_storage::engine::{ChangeQuery, ChangesFrom, TokenSet, sstable::TokenSpan};
 use kula_streaming::{
     bulk::{BulkWrite, by_shard},
     parts::parts,
 };
-use kula_types::{DecoratedKey, Name, NodeId, Token};
+use kula_types::{DecoratedKey, Name, NodeId, TableId, Token};
 use std::{
     collections::{BTreeMap, VecDeque},
-    sync::Arc,
+    sync::{Arc, OnceLock},
 };
 
 pub(super) struct Applier<'a> {
     node: &'a Node,
-    context: &'a Context,
+    pub context: &'a Context,
     /// The ring by which this node chose its ranges.
     ring: Arc<Ring>,
     /// The last token of each of that ring's ranges, ascending.
@@ -40,7 +38,7 @@ pub(super) struct Applier<'a> {
     batch_bytes: usize,
     in_flight: VecDeque<Vec<Sent>>,
     /// As in `Report`.
-    outran_archive: bool,
+    pub outran_archive: bool,
 }
 
 /// The part of a backup's table that this node restores.
@@ -62,12 +60,12 @@ struct Sent {
 }
 
 impl<'a> Applier<'a> {
-    pub fn new(context: &'a Context, ring: Arc<Ring>) -> Result<Self, BackupError> {
+    pub fn new(context: &'a Context, ring: Arc<Ring>) -> Self {
         let node = &context.node;
         let (mut range_ends, group) =
             (Vec::from_iter(ranges_of(&ring).map(|range| range.last)), RestoredGroup::default());
         range_ends.sort_unstable();
-        Ok(Applier {
+        Applier {
             node,
             context,
             ring,
@@ -78,7 +76,7 @@ impl<'a> Applier<'a> {
             batch_bytes: 0,
             in_flight: VecDeque::new(),
             outran_archive: false,
-        })
+        }
     }
 
     /// Stores these shares of a backup and of its sorted archive durably, each piece as `convert` leaves it. `members` are those that do the same.
@@ -88,57 +86,41 @@ impl<'a> Applier<'a> {
         (mut merge, sorted): (Merge<'b>, Option<Sorted>),
         shares: &[Share<'_>],
         members: &[NodeId],
-        convert: impl Fn(&mut Partition) -> Result<(), BackupError>,
+        convert: impl Fn(&mut Partition) -> Result<(), BackupError> + Sync,
     ) -> Result<Done, BackupError> {
         let (ranges, progress) = (backup.ranges(), &self.context.pacer.control.progress);
         let owned = |share: &Share<'_>| {
             let pieces = backup.pieces(share.table, &ranges);
             Vec::from_iter(pieces.into_iter().flat_map(|range| share.owned.within(range)))
         };
-        let sources =
-            || shares.iter().flat_map(|it| owned(it).into_iter().map(|range| (range, backup.sources(it.table, range))));
         let sorted_bytes = |share: &Share<'_>| sorted.as_ref().map_or(0, |sorted| sorted.bytes_of(share.table.id));
-        let stored_bytes: u64 = sources().map(|(range, sources)| bytes_of(&sources, range)).sum();
-        progress.expect(stored_bytes + shares.iter().map(sorted_bytes).sum::<u64>());
-        merge.expect(sources().flat_map(|(_, sources)| sources));
-        let (mut stored, mut report, mut counted) = (0, Report::default(), BTreeMap::new());
-        let mut outlived = 0;
-        for share in shares {
+        let bytes = |share: &Share<'_>| {
+            let stored = owned(share).into_iter().map(|range| bytes_of(&backup.sources(share.table, range), range));
+            stored.sum::<u64>() + sorted_bytes(share)
+        };
+        let sizes = Vec::from_iter(shares.iter().map(bytes));
+        progress.expect(sizes.iter().sum());
+        let ways =
+            Vec::from_iter(shares.iter().zip(sizes).map(|(it, bytes)| (it, self.takes_sstables(it.target, bytes))));
+        let by_rows = ways.iter().filter(|(_, takes_sstables)| !takes_sstables);
+        merge.expect(
+            by_rows.flat_map(|(it, _)| owned(it).into_iter().flat_map(|range| backup.sources(it.table, range))),
+        );
+        let (mut total, mut report, mut counted) = (Tally::default(), Report::default(), BTreeMap::new());
+        for (share, takes_sstables) in ways {
             let Table { keyspace, name, .. } = share.target;
-            let (counted, mut amount) =
-                (counted.entry(keyspace).or_insert_with(|| self.counted(keyspace, members)), Amount::default());
+            let counted = counted.entry(keyspace).or_insert_with(|| self.counted(keyspace, members));
             let archived = sorted.as_ref().map_or(Ok(Vec::new()), |sorted| sorted.open(share.table.id))?;
-            let is_outlived = backup.outlived_records(share.table);
-            for range in owned(share) {
-                let (sources, mut last_key, mut has_values) = (backup.sources(share.table, range), None, false);
-                let archived = (&archived[..], backup.archive_is_stale_below(share.table, range));
-                for scanned in merge.read_with(share.table, range, &sources, archived)? {
-                    let (key, mut piece) = scanned?;
-                    if is_outlived(&piece) {
-                        outlived += 1;
-                        continue;
-                    }
-                    let is_first = last_key.as_ref() != Some(&key);
-                    if is_first {
-                        (stored, has_values) = (stored + 1, false);
-                    }
-                    convert(&mut piece)?;
-                    // Each copy of the partition's tombstone would make a feed send all of its rows.
-                    piece.floor.take_if(|_| !is_first);
-                    let is_counted = counted.contains(key.token);
-                    if is_counted && !has_values && has_more_than_tombstones(&piece) {
-                        (amount.partitions, has_values) = (amount.partitions + 1, true);
-                    }
-                    let bytes = self.add(share.target, last_key.insert(key), piece)?;
-                    amount.bytes += if is_counted { bytes } else { 0 };
-                }
-                progress.advance(bytes_of(&sources, range));
-                progress.wait_for(None);
-            }
-            self.finish_group(share.target)?;
+            let table = TableRestore { backup, share, archived, counted, convert: &convert, failure: OnceLock::new() };
+            let tally = match takes_sstables {
+                true => table.store_sstables(&mut self, &merge, &owned(share))?,
+                false => table.store_rows(&mut self, &mut merge, &owned(share))?,
+            };
+            total.add(tally);
             progress.advance(sorted_bytes(share));
-            report.tables.insert(format!("{keyspace}.{name}"), amount);
+            report.tables.insert(format!("{keyspace}.{name}"), tally.amount);
         }
+        let Tally { partitions: stored, outlived, .. } = total;
         self.send_batch(0)?;
         self.ring_version()?;
         self.context.flush()?;
@@ -152,6 +134,17 @@ impl<'a> Applier<'a> {
         Ok(Done { note: format!("partitions restored: {stored}{left_out}"), report: Some(report) })
     }
 
+    /// Whether a table with so many bytes in the backup is written as SSTables.
+    fn takes_sstables(&self, table: &Table, bytes: u64) -> bool {
+        let is_logged = logs_changes(&self.ring, &self.node.schema.load(), table.id);
+        bytes >= self.node.piece_rules.sstables_from && self.ring.moves_sstables() && !is_logged
+    }
+
+    /// An applier for another thread.
+    pub fn sibling(&self) -> Applier<'a> {
+        Applier::new(self.context, self.ring.clone())
+    }
+
     /// The tokens whose partitions this node reports: those of which it is the first owner among `members`.
     fn counted(&self, keyspace: &Name, members: &[NodeId]) -> TokenSet {
         let Some(settings) = self.ring.settings(keyspace) else { return TokenSet::default() };
@@ -161,8 +154,14 @@ impl<'a> Applier<'a> {
         ranges_of(&self.ring).filter(|range| first(range) == Some(self.node.me)).collect()
     }
 
-    /// Returns the bytes of the piece's mutations.
-    fn add(&mut self, table: &Table, key: &DecoratedKey, piece: Partition) -> Result<u64, BackupError> {
+    /// Writes a piece of `table`'s restore to the table `into`. Returns the bytes of its mutations.
+    pub fn add(
+        &mut self,
+        table: &Table,
+        into: TableId,
+        key: &DecoratedKey,
+        piece: Partition,
+    ) -> Result<u64, BackupError> {
         let mut bytes = 0;
         if piece.is_empty() {
             return Ok(bytes);
@@ -173,7 +172,7 @@ impl<'a> Applier<'a> {
                 self.finish_group(table)?;
             }
             kula_resources::courtesy::offer();
-            bytes += self.group.add(table.id, key.clone(), part) as u64;
+            bytes += self.group.add(into, key.clone(), part) as u64;
         }
         Ok(bytes)
     }
@@ -198,7 +197,7 @@ impl<'a> Applier<'a> {
         Ok(())
     }
 
-    fn finish_group(&mut self, table: &Table) -> Result<(), BackupError> {
+    pub fn finish_group(&mut self, table: &Table) -> Result<(), BackupError> {
         self.wait_for_readers(table)?;
         let attempt = table.restores().map(|(_, restore)| restore.began.micros()).max().unwrap_or(0);
         for mutation in std::mem::take(&mut self.group).finish(attempt.cast_unsigned()) {
@@ -212,7 +211,7 @@ impl<'a> Applier<'a> {
         Ok(())
     }
 
-    fn send_batch(&mut self, in_flight_max: usize) -> Result<(), BackupError> {
+    pub fn send_batch(&mut self, in_flight_max: usize) -> Result<(), BackupError> {
         self.context.pacer.proceed()?;
         let batch = std::mem::take(&mut self.batch);
         self.batch_bytes = 0;
@@ -264,7 +263,7 @@ impl<'a> Applier<'a> {
     }
 
     /// Fails if keys get other owners, who would fetch only what is restored so far.
-    fn ring_version(&self) -> Result<u64, BackupError> {
+    pub fn ring_version(&self) -> Result<u64, BackupError> {
         let now = self.node.ring.load();
         let is_same = |(name, settings)| now.settings(name).is_none_or(|now| now == settings);
         if now.transfer.is_some()
@@ -284,13 +283,4 @@ async fn in_order<F: Future>(answers: Vec<F>) -> Vec<F::Output> {
         all.push(answer.await);
     }
     all
-}
-
-fn has_more_than_tombstones(piece: &Partition) -> bool {
-    piece.has_values() || piece.rows.values().any(|row| row.marker.is_some())
-}
-
-/// An estimate of the bytes that are read for a range.
-fn bytes_of(sources: &[Source<'_>], range: TokenSpan) -> u64 {
-    sources.iter().map(|Source { sstable, .. }| sstable.meta.tokens().share(sstable.content.bytes(), range)).sum()
 }

@@ -136,7 +136,7 @@ fn restore_table(
     let share = owned.get(&target.id).map(|owned| Share { table, owned, target });
     let convert = |piece: &mut _| check_target().and_then(|()| conversion.apply(piece));
     let sorted = repository.map_or(Ok(None), |repository| context.sort(&repository, &backup, share.as_slice()))?;
-    let done = Applier::new(context, catalog.ring.clone())?.restore(
+    let done = Applier::new(context, catalog.ring.clone()).restore(
         &backup,
         (merge, sorted),
         share.as_slice(),

@@ -1,4 +1,4 @@
-//! One node's part of a backup (`snapshot`, `send`) or of a restore (`restore`, `assignment`, `apply`). Each may be repeated.
+//! One node's part of a backup (`snapshot`, `send`) or of a restore (`restore`, `assignment`, `apply`, `table`, `stage`). Each may be repeated.
 //!
 //! A job is a blocking function on a thread of its own.
 
@@ -8,6 +8,8 @@ mod pacer;
 pub(crate) mod restore;
 pub(crate) mod send;
 pub(crate) mod snapshot;
+mod stage;
+mod table;
 
 pub use pacer::Pacer;
 pub use snapshot::remove as remove_snapshot;

@@ -151,7 +151,12 @@ pub const KEYS: &[Key] = &[
     text("repair.interval", "10m", "How often each pair of replicas compares all that it shares: 1s to 720h."),
     number("repair.budget", "33554432", "Bytes a second that comparisons read on this node, at least 1 MiB."),
     text("repair.seal_every", "1h", "How often a round lets old tombstones go. off, or 1s to 720h."),
-    number("streaming.rate", "0", "Bytes a second that this node stores of data that moves to it; 0 sets no bound."),
+    number("streaming.rate", "0", "Bytes a second that this node receives of data that moves to it; 0 sets no bound."),
+    number(
+        "streaming.sstables_from",
+        "262144",
+        "Size from which a table's data moves or is restored as SSTables. Less is written row by row.",
+    ),
     number("storage.shards", "", "Storage shards; as many as node.threads; fixed when the directory is made."),
     number(
         "storage.memtable_heap",

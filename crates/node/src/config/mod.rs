@@ -153,12 +153,21 @@ pub struct ActorsSection {
     pub off: Vec<String>,
 }
 
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields, default)]
 pub struct StreamingSection {
     /// Bytes a second that the node stores of a transfer; 0 for no bound.
     #[serde(deserialize_with = "kula_types::size::deserialize")]
     pub rate: u64,
+    /// Bytes of a table from which a move, a healing or a restore writes SSTables and no rows.
+    #[serde(deserialize_with = "kula_types::size::deserialize")]
+    pub sstables_from: u64,
+}
+
+impl Default for StreamingSection {
+    fn default() -> Self {
+        StreamingSection { rate: 0, sstables_from: kula_streaming::limits::SSTABLES_FROM_DEFAULT }
+    }
 }
 
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]

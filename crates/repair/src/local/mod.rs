@@ -268,6 +268,21 @@ impl<'a> Local<'a> {
         Ok(try_join_all(shards.into_iter().map(in_shard)).await?.contains(&true))
     }
 
+    /// Whether anything of these tokens is below the horizon.
+    pub async fn reaches_below(&self, tokens: TokenSpan, sealed: Horizon) -> Result<bool, Refused> {
+        for shard in self.node.sharding.shards_of(tokens.first, tokens.last) {
+            let mut next = Some((DecoratedKey::before(tokens.first), None));
+            while let Some((after, within)) = next {
+                let page = self.page(shard, after, within, tokens.last).await?.read;
+                if page.rows.iter().any(|(_, partition)| partition.reaches_below(sealed)) {
+                    return Ok(true);
+                }
+                next = page.resume.map(|after| (after, page.rest));
+            }
+        }
+        Ok(false)
+    }
+
     /// Passes every partition to `visit`, in normal form. For small tables with one row a key.
     pub async fn for_each_partition(&self, mut visit: impl FnMut(DecoratedKey, Partition)) -> Result<(), Refused> {
         for shard in 0..self.node.sharding.shards() {

@@ -393,6 +393,7 @@ impl Cluster {
                 self.written += 1;
                 self.timers.insert((self.now.after(after), usize::try_from(self.written).unwrap()), reply);
             }
+            Effect::ListSstables { .. } | Effect::Copy { .. } => panic!("these members heal only by comparisons"),
             Effect::CaughtUp { target } => self.members[member].caught_up.push(target),
             Effect::DrainRequests { reply } | Effect::SettleReplicas { reply } => reply.send(true),
             Effect::SettleVotes { reply, .. } => reply.send(Vec::new()),

@@ -8,7 +8,7 @@ mod inbound;
 pub(crate) mod released;
 
 use crate::{
-    GuestWrite, ReplicaRequest, SchemaCommands, SchemaState,
+    Adopt, GuestWrite, ReplicaRequest, SchemaCommands, SchemaState,
     copies::{self, Compared},
     guest::with_ended_guests,
     limits,
@@ -183,6 +183,13 @@ impl Replicas {
         }
     }
 
+    /// Sends staged SSTables to the replica of their shard.
+    #[doc(hidden)]
+    pub fn adopt(&self, adopt: Adopt) {
+        // Past the mailbox's bound, because the sender has few, and a refusal would waste their work.
+        drop(self.handles[usize::from(adopt.staged.shard)].tell_forced(adopt));
+    }
+
     /// Answers `true` once every write that the replicas accepted before is in the tables, or refused; `false` if a replica
     /// has stopped. Later writes are checked against the ring that is in force now, or a newer one.
     pub fn settle(&self, reply: Reply<bool>) {
@@ -347,6 +354,16 @@ impl Handler<Settle> for ReplicaActor {
         // Gathered writes must reach the shard first.
         self.flush(ctx);
         drop(self.shard.tell_forced(kula_storage::Settle { reply }));
+    }
+}
+
+impl Handler<Adopt> for ReplicaActor {
+    type Result = ();
+
+    fn handle(&mut self, adopt: Adopt, _: &mut Self::Context) {
+        if let Some(request) = adopt.checked(&self.ring.peek(), &self.schema.peek()) {
+            drop(self.shard.tell_forced(request));
+        }
     }
 }
 

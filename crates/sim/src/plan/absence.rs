@@ -52,6 +52,7 @@ impl Plan {
         plan.add_load(random);
         plan.add_lesser_faults(random);
         plan.configure(Duration::from_secs(2 + random.next() % 2));
+        plan.set_sstables(seed % 4 >= 2);
         if random.percent(35) {
             plan.spares = 1;
             members::add_spares(&mut plan.hosts, 1);

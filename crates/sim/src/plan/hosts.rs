@@ -85,6 +85,7 @@ pub(super) fn hosts(nodes: usize, shape: Shape, random: &mut Random) -> Vec<Host
             window,
             repair: None,
             has_paxos: false,
+            sstables_from: None,
             partitions: kula_placement::limits::PARTITIONS_DEFAULT,
         })
         .collect()

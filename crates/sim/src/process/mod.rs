@@ -7,6 +7,7 @@
 mod coordinator;
 mod handoff;
 mod mailboxes;
+mod moves;
 mod paxos;
 mod peers;
 mod repair;
@@ -171,6 +172,16 @@ pub enum Message {
     Streaming {
         event: Box<kula_streaming::machine::Event>,
     },
+    Move {
+        event: Box<moves::MoveEvent>,
+    },
+    ShardMove {
+        shard: usize,
+        request: Box<moves::ShardMove>,
+    },
+    Adopt {
+        adopt: Box<kula_replica::Adopt>,
+    },
     SettleReplica {
         shard: usize,
         reply: Reply<()>,
@@ -281,6 +292,7 @@ impl Message {
             | Message::SetTables { shard, .. }
             | Message::ForRepair { shard, .. }
             | Message::ForRound { shard, .. }
+            | Message::ShardMove { shard, .. }
             | Message::ShardWoken { shard, .. }
             | Message::SpaceChanged { shard, .. } => Queue::Shard(*shard),
             Message::JobEnded { job, .. } => Queue::Shard(usize::from(job.shard())),
@@ -290,7 +302,9 @@ impl Message {
             Message::RunRead { .. } => Queue::Reader,
             Message::LeaseTick | Message::Bind { .. } => Queue::Identity,
             Message::Replica { shard, .. } | Message::SettleReplica { shard, .. } => Queue::Replica(*shard),
+            Message::Adopt { adopt } => Queue::Replica(usize::from(adopt.staged.shard)),
             Message::Streaming { .. }
+            | Message::Move { .. }
             | Message::Timer(Timer::Streaming)
             | Message::Inbound { service: Service::Streaming, .. } => Queue::Streaming,
             Message::Repair { .. }
@@ -491,6 +505,11 @@ pub enum Observation {
     Streamed {
         rows: u64,
     },
+    /// A piece of a transfer or of a healing has been adopted.
+    Copied {
+        copied: kula_streaming::sstables::Copied,
+        heals: bool,
+    },
     Repair(kula_repair::machine::Note),
     /// A merge has replaced this number of SSTables.
     Merged {
@@ -566,6 +585,8 @@ pub struct Process {
     values: values::Values,
     pub handoff: handoff::HandoffHost,
     streaming: streaming::StreamingHost,
+    /// None until streaming gets a request or runs a piece.
+    moves: Option<moves::Moves>,
     /// The machine; None in a seed without anti-entropy.
     pub repair: Option<kula_repair::machine::Machine>,
     pub peers: peers::Peers,
@@ -650,6 +671,9 @@ impl Process {
             Message::FindOwed { reply } => reply.send(self.handoff.service.first_owed()),
             Message::HintsTick => self.hints_tick(step),
             Message::Streaming { event } => self.streaming(*event, step),
+            Message::Move { event } => self.move_event(*event, step),
+            Message::ShardMove { shard, request } => self.shard_move(shard, *request, step),
+            Message::Adopt { adopt } => self.adopt(*adopt, step),
             Message::SettleReplica { shard, reply } => step.later.push((0, Message::Settle { shard, reply })),
             Message::Settle { shard, reply } => self.storage.shards[shard].settle(reply),
             Message::DeliverHint { target, ticket, parcel } => self.deliver_hint(target, ticket, *parcel, step),

@@ -52,6 +52,11 @@ impl Process {
             Effect::Closed { shard, request } => {
                 step.later.push((0, Message::ForRound { shard: usize::from(shard), request: Box::new(request) }));
             }
+            Effect::ListSstables { shard, reply } => {
+                let request = Box::new(super::moves::ShardMove::Request(kula_storage::MoveRequest::List { reply }));
+                step.later.push((0, Message::ShardMove { shard: usize::from(shard), request }));
+            }
+            Effect::Copy { piece, control, reply } => self.copy_piece(piece, control, reply),
             Effect::Apply { shard, requests } => {
                 step.later.push((0, Message::Replica { shard: usize::from(shard), batch: ReplicaBatch { requests } }));
             }

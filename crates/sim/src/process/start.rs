@@ -22,6 +22,7 @@ use kula_placement::{Partitioner, RingNode, Secret};
 use kula_repair::{RepairConfig, incomplete};
 use kula_ring::{FoundingRandoms, Join, MachineInit, MemberTracker, OpenOptions, RingError};
 use kula_storage::{StorageConfig, StorageError};
+use kula_streaming::sstables::PieceRules;
 use kula_transport::{LocalNode, link::machine::backoff};
 use kula_types::{Actor, ClusterId, Token};
 use std::{collections::BTreeMap, sync::Arc};
@@ -43,6 +44,8 @@ pub struct Host {
     /// None switches anti-entropy off, so that it hides no mistake of the other mechanisms.
     pub repair: Option<RepairConfig>,
     pub has_paxos: bool,
+    /// `streaming.sstables_from`; None for a node that moves only rows.
+    pub sstables_from: Option<u64>,
 }
 
 /// Why a process did not start.
@@ -122,6 +125,8 @@ pub fn start(
     let (replay_sharding, hlc) = (opened.engine.sharding, Arc::clone(&opened.hlc));
     opened.engine.set_tables(kula_replica::storage_settings(&schema));
     let post = Post::default();
+    let shards = replay_sharding.shards();
+    let rules = host.sstables_from.map(|sstables_from| PieceRules { sstables_from, shards, threads: 2 });
     let repair = host.repair.map(|config| {
         let accepts_alone = loss == Loss::Accept && (ring.nodes.len() == 1 || opened.identity().cluster.is_none());
         let incomplete = Arc::new(incomplete::at_start(disk, accepts_alone)?);
@@ -131,8 +136,10 @@ pub fn start(
         let (sharding, ring, schema) = (replay_sharding, ring.clone(), schema.clone());
         let init =
             kula_repair::machine::Init { me, sharding, config, ring, schema, incomplete, accepts_alone, actor, now };
-        Ok(kula_repair::machine::Machine::new(init, move || post.message(kula_repair::machine::Event::Woken))
-            .resuming(progress))
+        let mut machine =
+            kula_repair::machine::Machine::new(init, move || post.message(kula_repair::machine::Event::Woken));
+        machine.copy_by(rules);
+        Ok(machine.resuming(progress))
     });
     let repair = repair.transpose().map_err(|error: StateError| StartFailure::Ring(error.into()))?;
     let (identity_file, sync, engine, _) = opened.into_parts();
@@ -198,9 +205,16 @@ pub fn start(
         ),
         handoff: HandoffHost::new(dispatcher),
         streaming: StreamingHost::new(
-            kula_streaming::machine::Machine::new(identity.node, replay_sharding, Arc::clone(&ring), arrived),
+            kula_streaming::machine::Machine::with_pieces(
+                identity.node,
+                replay_sharding,
+                Arc::clone(&ring),
+                arrived,
+                rules,
+            ),
             Actor::of(identity.node, id.boot.wrapping_mul(0x9e37_79b9_7f4a_7c15)),
         ),
+        moves: None,
         peers,
         member_tracker: MemberTracker::default(),
         timers: BTreeMap::new(),

@@ -110,7 +110,7 @@ impl Process {
                     step.outs.push(Out::Observation(Observation::Merged { tables, purged }))
                 }
                 Effect::Checked { .. } | Effect::SearchLoss { .. } | Effect::IndexFailed { .. } => {}
-                Effect::CleanUpBegan | Effect::CleanUpEnded { .. } => {}
+                Effect::Adopted { .. } | Effect::CleanUpBegan | Effect::CleanUpEnded { .. } => {}
                 Effect::Free { .. } | Effect::Scrubbed { .. } | Effect::Waits { .. } => {}
                 Effect::Fence { why } => fence(step, why),
             }

@@ -14,6 +14,7 @@ use kula_streaming::{
     limits,
     machine::{Effect, Event, Machine, View},
     source::Within,
+    sstables::{Copied, Failure},
 };
 use kula_transport::{Inbound, LinkState, Outbound, TransportError};
 use kula_types::{Actor, NodeId};
@@ -99,6 +100,21 @@ impl Process {
                     }
                     None => self.ask(from, &fetch, limits::FETCH_TIMEOUT, step, answered),
                 }
+            }
+            Effect::FetchRest { ticket, from, rest } => {
+                self.ask(from, &rest, limits::FETCH_TIMEOUT, step, move |answer| {
+                    post.message(Event::Intake(intake::Event::Fetched { ticket, answer }));
+                })
+            }
+            Effect::AskSizes { ticket, from, ask } => self.ask(from, &ask, limits::SIZES_TIMEOUT, step, move |sizes| {
+                post.message(Event::Intake(intake::Event::Sized { ticket, sizes }));
+            }),
+            Effect::Copy { ticket, piece, control } => {
+                let reply = Reply::new(move |answer: Result<Result<Copied, Failure>, Lost>| {
+                    let failure = answer.map_or(Some(Failure::silent()), Result::err);
+                    post.message(Event::Intake(intake::Event::Copied { ticket, failure }));
+                });
+                self.copy_piece(piece, control, reply);
             }
             Effect::Apply { ticket, rows, ring_version } => {
                 step.outs.push(Out::Observation(Observation::Streamed { rows: rows.len() as u64 }));
@@ -207,7 +223,7 @@ impl Process {
     }
 
     pub(super) fn streaming_heard(&mut self, inbound: Inbound, step: &mut Step) {
-        if let Some(event) = kula_streaming::event_of(inbound) {
+        if let Some(event) = self.offers_heard(inbound).and_then(kula_streaming::event_of) {
             self.streaming(event, step);
         }
     }

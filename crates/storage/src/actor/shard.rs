@@ -246,6 +246,10 @@ impl ShardActor {
                 self.watch_sstables();
                 slog::debug!(self.logger, "merged"; "event" => "merged", "tables" => tables, "bytes" => bytes);
             }
+            Effect::Adopted { bytes } => {
+                self.watch_sstables();
+                slog::debug!(self.logger, "adopted"; "event" => "adopted", "bytes" => bytes);
+            }
             Effect::CleanUpBegan => {
                 slog::info!(self.logger, "drops the data of ranges that other nodes own now"; "event" => "cleanup_begun");
             }
@@ -494,6 +498,17 @@ impl Handler<ClosedRequest> for ShardActor {
 
     fn handle(&mut self, request: ClosedRequest, ctx: &mut Self::Context) {
         if let Some(read) = self.step(ctx, |machine, _| machine.closed(request)) {
+            self.read_elsewhere(read, ctx);
+        }
+    }
+}
+
+impl Handler<crate::MoveRequest> for ShardActor {
+    type Result = ();
+
+    fn handle(&mut self, request: crate::MoveRequest, ctx: &mut Self::Context) {
+        let lowest_clock = self.clock.lowest();
+        if let Some(read) = self.step(ctx, |machine, effects| machine.serve_move(request, lowest_clock, effects)) {
             self.read_elsewhere(read, ctx);
         }
     }

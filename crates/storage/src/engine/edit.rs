@@ -10,7 +10,7 @@ use super::{
     manifest_log::{LiveManifest, ManifestEdit, ManifestWriter},
     secondary::IndexFile,
     sstable::{self, FileId, Sstable, SstableMeta},
-    tables,
+    staging, tables,
 };
 use kula_disk::Disk;
 use kula_types::Token;
@@ -33,6 +33,8 @@ pub struct EditJob {
     has_seals: bool,
     /// Whether the new SSTable may have an index file.
     has_indexes: bool,
+    /// Whether the new SSTables were staged, and so have markers.
+    adopts: bool,
     /// The removed SSTables, once the shard has given them up. The last close of a deleted file frees its blocks, which waits for the device.
     pub(crate) replaced: Vec<Arc<Sstable>>,
 }
@@ -98,12 +100,17 @@ impl EditJob {
             purged: piece.purged,
             has_seals,
             has_indexes: false,
+            adopts: false,
             replaced: Vec::new(),
         }
     }
 
     pub(super) fn with_indexes(self, has_indexes: bool) -> EditJob {
         EditJob { has_indexes, ..self }
+    }
+
+    pub(super) fn adopting(self) -> EditJob {
+        EditJob { adopts: true, ..self }
     }
 
     pub fn shard(&self) -> u16 {
@@ -124,7 +131,12 @@ impl EditJob {
         let added = self.added.as_ref().map(open).transpose()?;
         let also_added = self.also_added.iter().map(open).collect::<Result<_, _>>()?;
         self.writer.write(disk, &self.edit)?;
-        self.remove(disk, &directory);
+        if self.adopts {
+            // The next start removes a marker that remains.
+            drop(staging::unmark(disk, &directory, &Vec::from_iter(self.also_added.iter().map(|meta| meta.file))));
+        } else {
+            self.remove(disk, &directory);
+        }
         Ok(Edited {
             edit: self.edit.clone(),
             added,

@@ -3,9 +3,10 @@
 //!
 //! `store` opens the engine and replays the log; `commit_log` is the log of all shards; `sharding` maps tokens to
 //! shards; `shard` joins writes and reads. `memtable`, `flush`, `manifest` and `sstable` keep a shard's data, and
-//! `tables` opens it at the start.
+//! `tables` opens it at the start. `offer`, `arriving_merge` and `staging` move SSTables between nodes.
 
 mod arrivals;
+mod arriving_merge;
 mod change_log;
 mod closed;
 mod commit_log;
@@ -23,6 +24,7 @@ mod loss;
 mod manifest;
 mod manifest_log;
 mod memtable;
+mod offer;
 mod owned;
 mod reading;
 mod records;
@@ -37,12 +39,14 @@ mod siblings;
 mod sizes;
 mod space;
 pub mod sstable;
+mod staging;
 mod store;
 mod survey;
 mod tables;
 mod token_map;
 mod wide_rows;
 
+pub use arriving_merge::{ArrivingMerge, DamagedInput, MergeStep};
 pub use change_log::{
     ChangeLog, ChangeLogConfig, ChangeLogStatus, ChangePage, ChangeQuery, ChangesFrom, LogPlace, LostRows, PastPage,
 };
@@ -59,6 +63,7 @@ pub use link::LinkJob;
 pub use loss::{KeyFinding, LossSearch, LossStep};
 pub use manifest::{Manifest, PartitionFence};
 pub use memtable::Memtable;
+pub use offer::{Offer, OfferRead, OfferedSstable};
 pub use owned::{OwnedTokens, TokenSet};
 pub use reading::{PageRead, PartRead, RangeRead, ReadStep, SliceRead};
 pub use records::{Change, ChangeKind, Records};
@@ -77,6 +82,8 @@ pub use siblings::Siblings;
 pub(crate) use sizes::add_sizes;
 pub use sizes::{Item, Scope, Sizes};
 pub use space::{SpaceRule, SpaceStatus};
+pub(crate) use staging::marked_by;
+pub use staging::{Staged, Staging, StagingError, StagingTerms};
 pub use store::{Engine, ReplayReport, Used};
 pub use survey::{SurveyJob, Surveyed};
 pub(crate) use tables::unlisted_error;

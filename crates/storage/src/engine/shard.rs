@@ -11,6 +11,7 @@ mod future;
 mod indexes;
 pub(super) mod lacking;
 mod merges;
+mod moves;
 mod outranking;
 mod purge;
 mod reads;

@@ -1,7 +1,8 @@
 //! Opens the SSTables of a shard at the start: those that the manifest names, and others that are readable.
 //!
 //! Adding an SSTable twice is harmless, because reads join, unless tombstones were purged since. Deleting one may lose data, so only the remains of an
-//! unfinished flush or merge are deleted, whose data is still in the log or in the inputs.
+//! unfinished flush or merge are deleted, whose data is still in the log or in the inputs, and staged SSTables, whose data is
+//! still at its source.
 
 use super::{
     damaged_range::DamagedRange,
@@ -13,6 +14,7 @@ use super::{
         self, BlockCache, Component, Compression, FileId, Rebuild, Rebuilt, Sstable, SstableError, SstableMeta,
         WriteOptions, unlisted,
     },
+    staging,
 };
 use crate::{StorageError, limits};
 use kula_disk::{Disk, DiskError, log::Loss};
@@ -145,7 +147,7 @@ impl ShardStart<'_> {
             damaged: manifest.damaged.clone(),
             findings: Vec::new(),
         };
-        let names = self.disk.list(&finder.directory)?;
+        let names = self.without_staged(&finder.directory, stored.as_ref())?;
         let unlisted = Finder::unlisted(&names, &manifest);
         for meta in &manifest.tables {
             finder.serve(meta, Unreadable::Remember(self.loss))?;
@@ -178,6 +180,22 @@ impl ShardStart<'_> {
             Err(error) => return Err(error.into()),
         }
         Ok(ShardTables { manifest, tables, findings })
+    }
+
+    /// Deletes the staged SSTables that were not adopted, and all markers. Returns the names that remain.
+    fn without_staged(self, directory: &str, manifest: Option<&Manifest>) -> Result<Vec<String>, DiskError> {
+        let names = self.disk.list(directory)?;
+        let marked = Vec::from_iter(names.iter().filter_map(|name| staging::marked_by(name)));
+        if marked.is_empty() {
+            return Ok(names);
+        }
+        // A lost manifest may have named any of them, and they may be the last copy.
+        let listed = manifest.map(|manifest| SstableMeta::files(&manifest.tables));
+        let (adopted, abandoned): (Vec<FileId>, Vec<FileId>) =
+            marked.iter().partition(|file| listed.as_ref().is_none_or(|listed| listed.contains(file)));
+        staging::discard(self.disk, directory, &abandoned)?;
+        staging::unmark(self.disk, directory, &adopted)?;
+        self.disk.list(directory)
     }
 
     /// The stored manifest. None if it is missing and that is no error.

@@ -26,6 +26,8 @@ pub enum Effect {
     Free { flushed: Job },
     /// Count the SSTables that a merge replaced, and the tombstones that it purged.
     Merged { tables: usize, bytes: u64, purged: u64 },
+    /// Count the staged SSTables that have become live.
+    Adopted { bytes: u64 },
     /// Log that this shard drops data of ranges that the node gave up.
     CleanUpBegan,
     /// Log that no SSTable has much of such data any more, and the disk space that merges have freed meanwhile.

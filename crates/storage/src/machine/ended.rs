@@ -39,6 +39,7 @@ impl ShardMachine {
                     self.scrubbed(job.meta.file, scrubbed, effects);
                 }
             }
+            Ok(Done::Edited(edited)) if self.adoptions.is_editing => self.adopted(*edited, effects),
             Ok(Done::Edited(edited)) => {
                 self.jobs.retry = limits::FLUSH_RETRY_MIN;
                 self.jobs.flush_waits = None;

@@ -99,11 +99,12 @@ impl Default for Jobs {
 
 impl ShardMachine {
     /// Starts the jobs that are due, in order of precedence: hard links of a snapshot (milliseconds), a piece that
-    /// waits for the manifest, a flush, a merge.
+    /// waits for the manifest, an adoption, a flush, a merge.
     pub(super) fn next_job(&mut self, lowest_clock: Option<Timestamp>, effects: &mut Vec<Effect>) {
         self.begin_snapshot(effects);
         self.begin_indexing(effects);
         self.take_piece_up(effects);
+        self.begin_adoption(effects);
         if self.jobs.flush_again || self.shard.wants_flush() {
             self.begin_flush(effects);
         }

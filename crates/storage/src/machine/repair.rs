@@ -49,6 +49,10 @@ impl ShardMachine {
                 let read = self.begin_read_range(read, incomplete)?;
                 return Some(read.with_purge(|purge| Some(purge.only_future(has_met_one))));
             }
+            // SSTables that are about to become live may be leftovers too.
+            RepairRequest::ReadStored(read) if !self.adoptions.is_empty() => {
+                read.reply.send(Err(StorageError::Overloaded(kula_types::Overload::count(&self.path, 1, 1))));
+            }
             RepairRequest::ReadStored(read) => {
                 return self.begin_read_range(read, IncompleteReads::Served).map(WaitingRead::without_purge);
             }

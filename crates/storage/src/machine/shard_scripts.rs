@@ -208,6 +208,7 @@ impl Script {
                 Effect::Flushed { report, .. } => format!("flushed {} table", report.tables),
                 Effect::Free { .. } | Effect::Checked { .. } | Effect::SearchLoss { .. } => continue,
                 Effect::Merged { tables, .. } => format!("merged, {tables} tables used up"),
+                Effect::Adopted { .. } => "adopted".into(),
                 Effect::CleanUpBegan => "clean-up begun".into(),
                 Effect::CleanUpEnded { .. } => "clean-up ended".into(),
                 Effect::Scrubbed { found } => without_ids(&found),

@@ -12,6 +12,7 @@ pub enum WaitingRead {
     Slice { read: SliceRead, reply: Reply<Result<SlicePage, StorageError>> },
     Range { read: PageRead, reply: Reply<Result<RangePage, StorageError>> },
     Search(Box<super::indexes::WaitingSearch>),
+    Move(Box<super::moves::WaitingMove>),
 }
 
 impl WaitingRead {
@@ -29,6 +30,7 @@ impl WaitingRead {
             WaitingRead::Range { read: PageRead::Whole(read), .. } => change(&mut read.purge),
             WaitingRead::Range { read: PageRead::Unsealed(_), .. }
             | WaitingRead::Search { .. }
+            | WaitingRead::Move(_)
             | WaitingRead::Copies { .. } => {}
         }
         self
@@ -42,6 +44,7 @@ impl WaitingRead {
             WaitingRead::Range { read: PageRead::Whole(read), .. } => read.leave_out_sealed(sealed),
             WaitingRead::Range { read: PageRead::Unsealed(_), .. }
             | WaitingRead::Search { .. }
+            | WaitingRead::Move(_)
             | WaitingRead::Copies { .. } => {}
         }
         self
@@ -77,13 +80,14 @@ impl WaitingRead {
                 ended
             }
             WaitingRead::Search(search) => search.run(),
+            WaitingRead::Move(waiting) => waiting.run().map(|()| None),
         }
     }
 
     /// Answers a read that no thread took.
     pub fn refuse(self, error: &MailboxError) {
         match self {
-            WaitingRead::Copies { .. } => {}
+            WaitingRead::Copies { .. } | WaitingRead::Move(_) => {}
             WaitingRead::Slice { reply, .. } => reply.send(Err(error.into())),
             WaitingRead::Search(search) => search.refuse(error.into()),
             WaitingRead::Range { reply, .. } => reply.send(Err(error.into())),

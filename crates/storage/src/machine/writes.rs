@@ -113,9 +113,10 @@ impl ShardMachine {
         None
     }
 
-    /// Answers once every write that was accepted so far is in the memtable, or refused.
+    /// Answers once every write that was accepted so far is in the memtable, or refused, and every accepted SSTable is live.
     pub fn settle(&mut self, reply: Reply<()>) {
         match self.writes.pending.len() {
+            _ if !self.adoptions.is_empty() => self.adoptions.settling.push(reply),
             0 => reply.send(()),
             appends => self.writes.settling.push_back((appends, reply)),
         }

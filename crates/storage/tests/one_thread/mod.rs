@@ -341,7 +341,7 @@ impl OneThread {
                 }
                 Effect::Wake { wake: Wake::Expiry, .. } | Effect::Free { .. } => {}
                 Effect::Checked { .. } | Effect::SearchLoss { .. } => {}
-                Effect::CleanUpBegan | Effect::CleanUpEnded { .. } => {}
+                Effect::Adopted { .. } | Effect::CleanUpBegan | Effect::CleanUpEnded { .. } => {}
                 Effect::Merged { purged, .. } => self.purged += purged,
                 Effect::Scrubbed { .. } | Effect::Waits { .. } | Effect::IndexFailed { .. } => {}
                 Effect::Fence { why } => return Err(StorageError::Fenced { cause: why.into() }),

@@ -13,6 +13,7 @@ pub mod replica;
 pub mod ring;
 pub mod round;
 pub mod seal;
+pub mod sstables;
 pub mod status;
 pub mod streaming;
 pub mod tasks;

@@ -66,6 +66,8 @@ impl Cluster {
         self.started += 1;
         let (name, seal_every) = (format!("n{}", self.started), if self.is_sealed { SEAL_EVERY } else { "off" });
         flags.push(format!("--set=repair.seal_every={seal_every}"));
+        // The drill's tables are tiny, and would otherwise all move as rows.
+        flags.push("--set=streaming.sstables_from=1".into());
         let directory = sandbox.directory.join(format!("cluster-{}/{name}", self.number));
         Node::new(name, sandbox.address(self.number, self.started), place, directory, flags)
     }

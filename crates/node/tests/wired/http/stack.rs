@@ -219,6 +219,7 @@ async fn wire(disk: Arc<dyn Disk>, wiring: Wiring) -> Wired {
     let streaming = layers::streaming(&mut base, &peers, &gossip, &control, &data, Handoff::none()).unwrap();
     let parts = layers::RepairParts {
         streaming: streaming.actor,
+        movers: streaming.movers,
         coordinators: coordinators.clone(),
         handoff: Handoff::none(),
         config: Default::default(),

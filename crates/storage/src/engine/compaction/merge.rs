@@ -41,7 +41,8 @@ pub struct Merge {
     merged_through: Option<Token>,
     compression: Compression,
     format: u16,
-    /// Size from which a piece ends at the next slot boundary. From twice this size on, it ends at the next token.
+    /// Size from which a piece ends at the next slot boundary, as it does from `limits::SLOT_PIECE_BYTES`. From twice this
+    /// size on, it ends at the next token.
     piece_bytes: u64,
     /// Disk space that the merge must leave free.
     keep_free_bytes: u64,
@@ -467,8 +468,8 @@ impl Merge {
                 check_space_at = written + limits::MERGE_SPACE_CHECK_BYTES;
                 self.check_space(disk, 0)?;
             }
-            if let Some(token) = open.as_ref().map(|open| open.key.token)
-                && self.ends_between(token, key.token, written)
+            if let Some((token, writer)) = open.as_ref().map(|open| open.key.token).zip(writer.as_ref())
+                && ends_between(self.piece_bytes, writer, token, key.token)
             {
                 end = token;
                 break;
@@ -546,12 +547,6 @@ impl Merge {
         Scan::new(options, self.shard, self.table, from, through, inputs.iter())
     }
 
-    /// Whether a piece of this size ends between two successive tokens. A piece never ends within a token, so an input
-    /// can be dropped once its last token is merged.
-    fn ends_between(&self, last: Token, next: Token, bytes: u64) -> bool {
-        last != next && (bytes >= 2 * self.piece_bytes || (bytes >= self.piece_bytes && slot_of(last) != slot_of(next)))
-    }
-
     fn read_error(&self, file: FileId, error: SstableError) -> MergeError {
         match error {
             SstableError::Disk(error) if error.is_temporary() => MergeError::Full(error),
@@ -559,6 +554,13 @@ impl Merge {
             error => MergeError::Damaged { file, error: StorageError::of_sstable(self.shard, self.table, error) },
         }
     }
+}
+
+/// Whether the piece in `writer` ends between two successive tokens. A piece never ends within a token, so an input
+/// can be dropped once its last token is merged.
+pub(in crate::engine) fn ends_between(piece_bytes: u64, writer: &SstableWriter, last: Token, next: Token) -> bool {
+    let may_end_with_slot = writer.data_bytes() >= piece_bytes || writer.stored_bytes() >= limits::SLOT_PIECE_BYTES;
+    last != next && (writer.data_bytes() >= 2 * piece_bytes || (may_end_with_slot && slot_of(last) != slot_of(next)))
 }
 
 /// Keys that are spread evenly over the SSTable's tokens.

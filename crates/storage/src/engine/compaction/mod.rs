@@ -19,6 +19,7 @@ mod run;
 mod years;
 
 pub use extra::{MergeSpace, MergeSpaceShare};
+pub(in crate::engine) use merge::ends_between;
 pub use merge::{Merge, MergeError, MergeInput, PartlyMerged, Piece};
 pub use neighbours::Lifetime;
 pub use plan::{Candidate, MergeBounds, Plan, SmallRule, plan, plans};

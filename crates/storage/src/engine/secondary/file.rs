@@ -19,7 +19,7 @@ const WRITE_BYTES: usize = 256 << 10;
 /// Data blocks in one page of the locator.
 pub(super) const PAGE_BLOCKS: usize = 256;
 
-pub(super) fn file_name(directory: &str, file: FileId) -> String {
+pub(in crate::engine) fn file_name(directory: &str, file: FileId) -> String {
     format!("{directory}/{file}{SUFFIX}")
 }
 

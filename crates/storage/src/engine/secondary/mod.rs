@@ -27,7 +27,7 @@ mod views;
 pub(super) use build::{build, build_for_piece};
 pub(super) use candidates::CandidateMemory;
 pub(super) use checks::Suspect;
-pub(super) use file::{IndexFile, parse_file_name};
+pub(super) use file::{IndexFile, file_name, parse_file_name};
 pub(super) use fingerprints::with_fingerprints;
 pub use job::{IndexJob, Indexed};
 pub(super) use memory::MemoryIndexes;

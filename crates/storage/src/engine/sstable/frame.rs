@@ -140,6 +140,12 @@ impl FrameWriter {
         }
     }
 
+    /// Appends a verified frame of another file, with the checksum that it needs at `offset` of this one.
+    pub fn put_stored(&self, offset: u64, frame: &[u8], out: &mut Vec<u8>) {
+        out.extend_from_slice(&self.seed.checksum(offset, &frame[4..]).to_le_bytes());
+        out.extend_from_slice(&frame[4..]);
+    }
+
     fn put_frame(&mut self, offset: u64, plain: &[u8], more: bool, out: &mut Vec<u8>) {
         let (codec, stored) = self.packer.pack(plain);
         let begin = out.len();

@@ -5,15 +5,18 @@
 //! # In this module
 //! `writer` writes a table, `reader` finds a partition or a slice of one, `scan` reads in order, `verify` checks every
 //! byte, `rebuild` restores a damaged table, `unlisted` inspects a table that no manifest lists.
+//! `stored` reads bytes for another node; there `arriving` reads them, or `copy` writes them as they are.
 //! `frame` checks the checksums and `codec` unpacks; `block`, `index`, `filter`, `compression_info` and `statistics` are
 //! the contents of frames; `text` has the two files of plain text; `position` defines the order, and `ranges` puts range
 //! deletes among the rows. Ids and generations are arguments: nothing in here uses a clock or random numbers.
 
+mod arriving;
 mod block;
 mod cache;
 mod codec;
 mod component;
 mod compression_info;
+mod copy;
 mod dense;
 mod entries;
 mod error;
@@ -34,6 +37,7 @@ mod scan;
 mod sequence;
 mod slots;
 mod statistics;
+mod stored;
 mod text;
 mod unlisted;
 mod varint;
@@ -41,7 +45,9 @@ mod verify;
 mod walk;
 mod writer;
 
+pub(super) use arriving::{ArrivingSegments, NextSegment};
 pub use cache::{BlockCache, CacheStatistics, Caching};
+pub use copy::SstableCopy;
 pub(super) use entries::EntryBlock;
 pub use error::{DamageKind, SstableError, TokenSpan};
 pub use frame::{FORMAT_BEFORE_FINALIZE, FORMAT_DENSE, FORMAT_VERSION};
@@ -58,6 +64,7 @@ pub use scan::{Scan, ScanLimits};
 pub use statistics::{
     ClusteringSpan, ComponentDigest, Contents, Format, LogSpan, PartitionSizes, SstableMeta, Statistics, TimestampSpan,
 };
+pub(super) use stored::ClosedComponents;
 pub use unlisted::{Unlisted, unlisted};
 pub use verify::{FileCheck, probe};
 pub use writer::{SstableWriter, WriteOptions, remove};

@@ -51,15 +51,20 @@ impl<'a> ComponentFiles<'a> {
 
     /// Opens a component for reading.
     pub fn open(&self, component: Component) -> Result<Box<dyn File>, DiskError> {
+        match component {
+            Component::Data | Component::Index => self.open_pooled(component),
+            _ if self.is_one_file() => self.open_pooled(component),
+            _ => self.disk.open(&component.file_name(self.prefix, self.id), Access::Read),
+        }
+    }
+
+    /// As `open`, for a component that stays open for long.
+    pub(super) fn open_pooled(&self, component: Component) -> Result<Box<dyn File>, DiskError> {
         let at = Component::FRAMED.iter().position(|framed| *framed == component);
         if let Some(((file, lengths), at)) = self.one_file.as_ref().zip(at) {
             return Ok(Box::new(Part { file: file.clone(), start: sum(&lengths[..at]), bytes: lengths[at].into() }));
         }
-        let name = component.file_name(self.prefix, self.id);
-        match component {
-            Component::Data | Component::Index => self.disk.open_pooled(&name),
-            _ => self.disk.open(&name, Access::Read),
-        }
+        self.disk.open_pooled(&component.file_name(self.prefix, self.id))
     }
 }
 

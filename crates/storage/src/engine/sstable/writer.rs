@@ -60,18 +60,18 @@ impl WriteOptions {
 
 /// The location of a table's new files.
 #[derive(Clone, Copy)]
-struct TableFiles<'a> {
-    disk: &'a dyn Disk,
-    prefix: &'a str,
-    file: FileId,
-    generation: u64,
-    format: u16,
+pub(super) struct TableFiles<'a> {
+    pub disk: &'a dyn Disk,
+    pub prefix: &'a str,
+    pub file: FileId,
+    pub generation: u64,
+    pub format: u16,
     /// Whether files are created only once their buffer is full, because the table may become one file.
-    is_deferred: bool,
+    pub is_deferred: bool,
 }
 
 /// The components that are complete.
-enum Finished {
+pub(super) enum Finished {
     /// The files of the components, which are synced later.
     Files(Vec<Box<dyn File>>),
     /// The bytes of the components, which become one file.
@@ -83,7 +83,7 @@ impl<'a> TableFiles<'a> {
         self.disk.create(&component.file_name(self.prefix, self.file))
     }
 
-    fn create(self, component: Component, compression: Compression) -> Result<ComponentFile<'a>, SstableError> {
+    pub fn create(self, component: Component, compression: Compression) -> Result<ComponentFile<'a>, SstableError> {
         let seed = Seed::new(self.file, self.generation, component);
         Ok(ComponentFile {
             table_files: self,
@@ -113,6 +113,38 @@ impl<'a> TableFiles<'a> {
         let file = self.create_file(component)?;
         file.write_at(bytes, 0)?;
         Ok(file)
+    }
+
+    /// Writes the files that describe the others, and makes the bytes of all durable.
+    pub fn finish(self, statistics: &Statistics, mut files: Finished) -> Result<SstableMeta, SstableError> {
+        let digest = self.write(Component::Statistics, &statistics.encode(), &mut files)?;
+        let files = match files {
+            Finished::Files(mut files) => {
+                files.push(self.write_whole(Component::Digest, text::digest(statistics.data.crc).as_bytes())?);
+                files.push(self.write_whole(Component::Toc, text::table_of_contents().as_bytes())?);
+                files
+            }
+            Finished::Parts(parts) => {
+                vec![self.write_whole(Component::Data, &one_file::join(self.file, &parts))?]
+            }
+        };
+        let meta = SstableMeta {
+            file: self.file,
+            generation: self.generation,
+            table: statistics.table,
+            data_bytes: statistics.data.bytes,
+            index_bytes: statistics.index.bytes,
+            filter_bytes: statistics.filter.bytes,
+            statistics_bytes: digest.bytes,
+            statistics_crc: digest.crc,
+            first: statistics.first.token,
+            last: statistics.last.token,
+        };
+        if planted(Mutant::TablesNotSynced) {
+            return Ok(meta);
+        }
+        self.disk.sync_files(&files.iter().map(|file| &**file).collect::<Vec<_>>())?;
+        Ok(meta)
     }
 }
 
@@ -352,6 +384,16 @@ impl<'a> SstableWriter<'a> {
         self.data.offset() + self.block.len() as u64
     }
 
+    /// Bytes handed over so far, before compression.
+    pub(in crate::engine) fn plain_bytes(&self) -> u64 {
+        self.plain_bytes + self.block.len() as u64
+    }
+
+    /// As `data_bytes`, without the open block. The finished table is never smaller.
+    pub(in crate::engine) fn stored_bytes(&self) -> u64 {
+        self.data.offset()
+    }
+
     /// Closes the open segment, if there is one. `ranges` are the range floors over it.
     fn end_segment(&mut self, continues: bool, ranges: RangeFloors) {
         let encoded = (!ranges.is_empty()).then(|| {
@@ -386,7 +428,6 @@ impl<'a> SstableWriter<'a> {
         let mut files = if is_small { Finished::Parts(Vec::new()) } else { Finished::Files(Vec::new()) };
         self.tally.contents.slots.take_if(|_| self.options.format == FORMAT_BEFORE_FINALIZE);
         self.tally.contents.ceiling.take_if(|_| self.options.format == FORMAT_BEFORE_FINALIZE);
-        let (first_token, last_token) = (first.token, last.token);
         let statistics = Statistics {
             table: self.options.table,
             partitions: self.tally.partitions,
@@ -414,34 +455,7 @@ impl<'a> SstableWriter<'a> {
                 contents: Box::new(self.tally.contents),
             },
         };
-        let digest = table_files.write(Component::Statistics, &statistics.encode(), &mut files)?;
-        let files = match files {
-            Finished::Files(mut files) => {
-                files.push(table_files.write_whole(Component::Digest, text::digest(statistics.data.crc).as_bytes())?);
-                files.push(table_files.write_whole(Component::Toc, text::table_of_contents().as_bytes())?);
-                files
-            }
-            Finished::Parts(parts) => {
-                vec![table_files.write_whole(Component::Data, &one_file::join(table_files.file, &parts))?]
-            }
-        };
-        let meta = SstableMeta {
-            file: table_files.file,
-            generation: table_files.generation,
-            table: self.options.table,
-            data_bytes: statistics.data.bytes,
-            index_bytes: statistics.index.bytes,
-            filter_bytes: statistics.filter.bytes,
-            statistics_bytes: digest.bytes,
-            statistics_crc: digest.crc,
-            first: first_token,
-            last: last_token,
-        };
-        if planted(Mutant::TablesNotSynced) {
-            return Ok(meta);
-        }
-        table_files.disk.sync_files(&files.iter().map(|file| &**file).collect::<Vec<_>>())?;
-        Ok(meta)
+        table_files.finish(&statistics, files)
     }
 }
 
@@ -500,7 +514,7 @@ impl<'a> IndexWriter<'a> {
 }
 
 /// One component's file: frames collected for large writes, and the checksum of all bytes.
-struct ComponentFile<'a> {
+pub(super) struct ComponentFile<'a> {
     table_files: TableFiles<'a>,
     component: Component,
     /// The file; None while all bytes are in `buffer` and its creation is deferred.
@@ -526,6 +540,13 @@ impl ComponentFile<'_> {
         Ok(extent)
     }
 
+    /// Appends a verified frame of another table.
+    pub fn put_stored(&mut self, frame: &[u8]) -> Result<(), SstableError> {
+        self.frames.put_stored(self.offset(), frame, &mut self.buffer);
+        kula_resources::courtesy::offer();
+        if self.buffer.len() >= WRITE_BUFFER_BYTES { self.write() } else { Ok(()) }
+    }
+
     /// As `put`, into the buffer alone.
     fn append(&mut self, plain: &[u8]) -> Extent {
         let offset = self.offset();
@@ -549,7 +570,7 @@ impl ComponentFile<'_> {
     }
 
     /// Writes what is left and hands the file over to `finished`, or hands over the bytes.
-    fn finish(mut self, finished: &mut Finished) -> Result<ComponentDigest, SstableError> {
+    pub fn finish(mut self, finished: &mut Finished) -> Result<ComponentDigest, SstableError> {
         let bytes = self.offset();
         match finished {
             Finished::Files(files) => {

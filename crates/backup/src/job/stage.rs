@@ -1,0 +1,78 @@
+//! The waits of a restore that writes SSTables, and their adoption by this node's shards (`docs/mechanism/moving-sstables.md`).
+
+use super::Context;
+use crate::{BackupError, Node, limits};
+use kula_actor::Reply;
+use kula_clock::Clock;
+use kula_replica::{Adopt, AdoptionRefused, AdoptionTerms};
+use kula_storage::{
+    MoveRequest, StorageError,
+    engine::{Staged, Staging, StagingError, StagingTerms},
+};
+use kula_types::TableId;
+use std::ops::ControlFlow;
+
+impl From<StagingError> for BackupError {
+    fn from(error: StagingError) -> Self {
+        match error {
+            StagingError::Stopped => BackupError::Cancelled,
+            error => BackupError::failed(format!("restored data cannot be stored: {error}")),
+        }
+    }
+}
+
+/// The terms of each shard, once all take further SSTables.
+pub(super) fn await_terms(context: &Context, table: TableId) -> Result<Vec<StagingTerms>, BackupError> {
+    let mut all = Vec::new();
+    while let Some(shard) = context.node.storage.shards.get(all.len()) {
+        let (reply, terms) = Reply::pair();
+        drop(shard.tell_forced(MoveRequest::GetTerms { table, reply }));
+        match context.waiting.until(terms)? {
+            Ok(terms) => all.push(terms),
+            Err(StorageError::Overloaded(_)) => context.pacer.wait_for("waits for compaction on this node")?,
+            Err(StorageError::DiskFull { .. }) => context.pacer.wait_for(&StagingError::NoRoom.to_string())?,
+            Err(error) => return Err(BackupError::failed(format!("restored data cannot be stored: {error}"))),
+        }
+    }
+    Ok(all)
+}
+
+/// Waits after an attempt that has filled the disk. The next one reads the store again, so it begins only once there is more
+/// space, or after `ROOM_RETRY`.
+pub(super) fn await_room(context: &Context) -> Result<(), BackupError> {
+    let Node { disk, clock, .. } = &*context.node;
+    let (free, until) = (disk.free_bytes().unwrap_or(0), clock.mono().after(limits::ROOM_RETRY));
+    while clock.mono() < until && disk.free_bytes().is_ok_and(|now| now <= free + free / 8) {
+        context.pacer.wait_for(&StagingError::NoRoom.to_string())?;
+    }
+    Ok(())
+}
+
+pub(super) fn finish(context: &Context, staging: Staging<'_>) -> Result<Vec<Staged>, StagingError> {
+    staging.finish(&mut |_| {
+        kula_resources::courtesy::offer();
+        if context.pacer.proceed().is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+    })
+}
+
+/// Makes the SSTables live. Returns false if the data must be written again as rows.
+pub(super) fn adopt(context: &Context, staged: &[Staged], terms: &AdoptionTerms) -> Result<bool, BackupError> {
+    let answers = Vec::from_iter(staged.iter().map(|staged| {
+        let (reply, answer) = Reply::pair();
+        context.node.replicas.adopt(Adopt { staged: staged.clone(), terms: terms.clone(), reply });
+        answer
+    }));
+    let mut refusal = None;
+    for (staged, answer) in staged.iter().zip(answers) {
+        if let Err(refused) = context.waiting.until(answer)? {
+            staged.discard(&*context.node.disk);
+            refusal = Some(refused);
+        }
+    }
+    match refusal {
+        // The rows of a dropped table are dropped on their way too.
+        None | Some(AdoptionRefused::Dropped) => Ok(true),
+        Some(AdoptionRefused::Logged | AdoptionRefused::Outdated) => Ok(false),
+        Some(refused @ AdoptionRefused::Stopping) => Err(BackupError::failed(refused.to_string())),
+    }
+}
