@@ -92,7 +92,7 @@ fn is_encrypted(ring: &Ring, membership: &Membership) -> bool {
     ring.nodes.iter().any(|node| has_key(membership, node.id) == Some(true))
 }
 
-fn has_key(membership: &Membership, node: NodeId) -> Option<bool> {
+pub(crate) fn has_key(membership: &Membership, node: NodeId) -> Option<bool> {
     membership.get(node)?.is_encrypted()
 }
 

@@ -17,7 +17,7 @@ use crate::{
     },
 };
 use futures::TryFutureExt;
-use futures::future::{join, join_all, join3, join4};
+use futures::future::{join, join_all, join4};
 use kula_actor::{ActorRef, ActorThread, ChildSpec, Latencies, MailboxError, Registry, Reply, Subscriber};
 use kula_catalog::{CatalogActor, CatalogError, Changed, Command, SchemaHandle};
 use kula_clock::{Clock, ClusterClock, Hlc};
@@ -183,8 +183,8 @@ impl Operator {
     /// Keys are shown where `may_read` allows it.
     #[doc(hidden)]
     pub async fn status_for(&self, may_read: impl Fn(&str, &str) -> bool) -> crate::seals::StatusWithSeal {
-        let (mut status, seals, followers) =
-            join3(self.status_of_members(may_read), self.seals(None, None), self.followers()).await;
+        let (mut status, seals, followers, moves) =
+            join4(self.status_of_members(may_read), self.seals(None, None), self.followers(), self.moves()).await;
         status.warnings.extend(seals.warnings());
         status.warnings.extend(followers.warning());
         let membership = self.parts.gossip.membership().load();
@@ -193,7 +193,7 @@ impl Operator {
             (crate::at_rest::master_keys(&membership, &status), self.unencrypted_members());
         status.warnings.extend(crate::at_rest::unencrypted_warning(&unencrypted));
         status.warnings.extend(self.keyless_warning().into_iter().chain(self.force_warning()));
-        crate::seals::StatusWithSeal { status, seal: seals.view(), followers, master_keys }
+        crate::seals::StatusWithSeal { status, seal: seals.view(), followers, master_keys, moves }
     }
 
     async fn status_of_members(&self, may_read: impl Fn(&str, &str) -> bool) -> Status {

@@ -1,6 +1,8 @@
 //! Changes of members: planned, shown, committed, aborted (`docs/mechanism/streaming.md`).
 
-use crate::{Operator, OperatorError, error::of_ring, limits, progress::waits_in_words, view::health};
+use crate::{
+    Operator, OperatorError, error::of_ring, limits, master_keys::has_key, progress::waits_in_words, view::health,
+};
 use kula_actor::Reply;
 use kula_gossip::{Membership, PeerView};
 use kula_placement::{
@@ -202,11 +204,10 @@ impl Operator {
             Err(error) => return PlanOutcome { warnings: vec![error.to_string()], ..PlanOutcome::default() },
         };
         let joining = next.transfer.as_ref().map_or(&[][..], |transfer| &transfer.joining);
-        let (views, new, plain) =
-            futures::future::join3(self.member_views(ring), self.views_at(joining), self.plain_bytes()).await;
-        // Data moves uncompressed, and is compressed again on the receiver's disk.
+        let (views, new, sent) =
+            futures::future::join3(self.member_views(ring), self.views_at(joining), self.bytes_as_sent(ring)).await;
         let stored_bytes = needed_room(ring, &next, &loads(&views));
-        let mut outcome = outcome(ring, &next, &plain, |node| self.is_up(node));
+        let mut outcome = outcome(ring, &next, &sent, |node| self.is_up(node));
         let free = views.iter().chain(&new).filter_map(|view| Some((next.name_of(view.node), view.free_bytes?)));
         outcome.small_disks = small_disks(&stored_bytes, free);
         outcome.warnings.extend(outcome.small_disks.iter().cloned());
@@ -229,18 +230,21 @@ impl Operator {
 
     /// Estimate of what the transfer under way has still to move.
     pub(crate) async fn rest_of_transfer(&self, ring: &Ring) -> PlanOutcome {
-        outcome(ring, ring, &self.plain_bytes().await, |node| self.is_up(node))
+        outcome(ring, ring, &self.bytes_as_sent(ring).await, |node| self.is_up(node))
     }
 
-    /// Bytes of data on each member that answers, without compression.
-    async fn plain_bytes(&self) -> BTreeMap<NodeId, u64> {
+    /// Bytes of data on each member that answers, in the form in which they move: uncompressed before cluster format 7.
+    async fn bytes_as_sent(&self, ring: &Ring) -> BTreeMap<NodeId, u64> {
+        if ring.moves_sstables() {
+            return self.loads(ring).await;
+        }
         let others = self.ask_members(&AskPlainBytes, limits::VIEW_TIMEOUT);
         let (others, own) = futures::future::join(others, self.own_plain_bytes()).await;
         let others = others.into_iter().filter_map(|(node, answer)| Some((node, answer.ok()?)));
         others.chain(own.map(|bytes| (self.parts().me, bytes))).collect()
     }
 
-    /// This node's part of `plain_bytes`; None if a shard does not answer.
+    /// This node's bytes without compression; None if a shard does not answer.
     pub(crate) async fn own_plain_bytes(&self) -> Option<u64> {
         let shards = self.parts().shard_statistics(limits::PART_TIMEOUT_OF_A_VIEW).await;
         shards.into_iter().map(|shard| Some(shard?.plain_bytes)).sum()
@@ -450,7 +454,7 @@ fn check_releases(ring: &Ring, change: &RingChange, membership: &Membership) -> 
         StagedChange::Remove { .. } => (None, true),
         _ => (None, false),
     };
-    let is_too_early = |node: &&RingNode| is_encrypted(membership, node.id) && !allows_encryption(ring.format);
+    let is_too_early = |node: &&RingNode| has_key(membership, node.id) == Some(true) && !allows_encryption(ring.format);
     if let Some(RingNode { name, .. }) = new.filter(is_too_early) {
         let why = format!("{name} is encrypted, and the cluster still has format {}", ring.format);
         return Err(OperatorError::PlanConflict { why, next: "kula upgrade finalize, then plan again".into() });
@@ -475,10 +479,6 @@ fn given_up(ring: &Ring) -> Vec<String> {
         _ => None,
     };
     ring.staged.iter().filter_map(name).collect()
-}
-
-fn is_encrypted(membership: &Membership, node: NodeId) -> bool {
-    membership.fact(node, kula_gossip::FactKey::MASTER_KEY).is_some()
 }
 
 /// The bytes that each node must still store, of those to which the plan adds any. A disk that is too small for the

@@ -37,6 +37,9 @@ pub struct StatusWithSeal {
     /// The ids of the master keys, by the names of the encrypted nodes.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub master_keys: BTreeMap<String, String>,
+    /// The transfer and the restores under way.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub moves: Vec<crate::tasks::TaskView>,
 }
 
 #[derive(Clone, Debug, Serialize)]

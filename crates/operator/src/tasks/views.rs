@@ -184,7 +184,8 @@ impl Operator {
 
     /// The tasks of all nodes.
     pub async fn tasks(&self) -> Tasks {
-        let (own, others) = join(self.own_tasks(), self.ask_members(&AskTasks, limits::VIEW_TIMEOUT)).await;
+        let of_nodes = join(self.own_tasks(), self.ask_members(&AskTasks, limits::VIEW_TIMEOUT));
+        let ((own, others), transfer) = join(of_nodes, self.transfer_task()).await;
         let mut listed = Tasks::default();
         let mut reports: Vec<(NodeId, TaskReport)> = Vec::new();
         for (node, answer) in others.into_iter().chain([(self.parts().me, Ok(own))]) {
@@ -205,18 +206,26 @@ impl Operator {
             (age, id, node.len(), node).cmp(&(other_age, other_id, other.len(), other))
         });
         listed.tasks = tasks.into_iter().map(|(_, _, node, task)| view(node, task)).collect();
-        listed.tasks.splice(0..0, self.transfer_task().await);
+        listed.tasks.splice(0..0, transfer);
         listed.silent.sort();
         listed
+    }
+
+    /// The unfinished tasks that bring nodes data in bulk.
+    pub(crate) async fn moves(&self) -> Vec<TaskView> {
+        let unfinished = [TaskState::Running, TaskState::Waiting, TaskState::Paused].map(TaskState::name);
+        let is_move = |task: &TaskView| matches!(task.kind, "transfer" | "restore") && unfinished.contains(&task.state);
+        self.tasks().await.tasks.into_iter().filter(is_move).collect()
     }
 
     /// The transfer under way, which the members carry out together.
     async fn transfer_task(&self) -> Option<TaskView> {
         let ring = self.parts().ring.load();
-        let (transfer, progress) = (ring.transfer.as_ref()?, self.transfer_progress(&ring).await?);
+        let transfer = ring.transfer.as_ref()?;
+        let (progress, rest) = join(self.transfer_progress(&ring), self.rest_of_transfer(&ring)).await;
+        let progress = progress?;
         let start = self.parts().transfer.load().start.filter(|start| start.begun == transfer.begun);
         let age_ms = start.map_or(0, |start| millis(self.parts().clock.mono().since(start.at)));
-        let rest = self.rest_of_transfer(&ring).await;
         let bytes_s = (progress.bytes_done * 1_000).checked_div(age_ms).unwrap_or(0);
         let joins = progress.joining.iter().map(|node| format!("{node} joins"));
         let target = joins.chain(progress.leaving.iter().map(|node| format!("{node} leaves"))).collect::<Vec<_>>();

@@ -35,6 +35,7 @@ pub(super) fn page(status: &Value, output_style: OutputStyle) -> String {
         let each = Vec::from_iter(each).join(", ");
         page.push_str(&format!("\nsnapshots of dropped and truncated tables: {each} (kula snapshot list)"));
     }
+    page.extend(list(&status["moves"]).iter().map(|task| format!("\n{}", moving(task))));
     page.extend(encryption(status).iter().map(|line| format!("\n{line}")));
     if let Some(seal) = seal(&status["seal"]) {
         page.push_str(&format!("\n{seal}"));
@@ -47,6 +48,27 @@ pub(super) fn page(status: &Value, output_style: OutputStyle) -> String {
         page.push_str(&format!("\nnext: kula explain {code}"));
     }
     page
+}
+
+/// `transfer, n4 joins: 1.2 GiB of 2.0 GiB, 120 MiB/s, 7 s left`
+fn moving(task: &Value) -> String {
+    let bytes = |key: &str| print::bytes(task[key].as_u64().unwrap_or(0));
+    let node = task["node"].as_str().filter(|node| *node != "all").map(|node| format!(" at {node}"));
+    let mut parts = vec![format!("{} of {}", bytes("bytes_done"), bytes("bytes_total"))];
+    if task["state"] == "paused" {
+        parts.push("paused".into());
+    } else {
+        parts.push(format!("{}/s", bytes("bytes_s")));
+        parts.extend(task["left_s"].as_u64().map(|seconds| format!("{} left", in_words(seconds.max(1) * 1_000, " "))));
+    }
+    let cause = task["cause"].as_str().map(|cause| format!(" ({cause})")).unwrap_or_default();
+    format!(
+        "{}{}, {}: {}{cause}",
+        text(&task["kind"]),
+        node.unwrap_or_default(),
+        text(&task["target"]),
+        parts.join(", ")
+    )
 }
 
 /// The nodes by their master keys. A cluster without an encrypted node gets no line.
@@ -183,6 +205,18 @@ mod tests {
         });
         insta::assert_snapshot!(page(&status, PLAIN));
         assert_eq!(verdict(&status), Verdict::Degraded);
+    }
+
+    #[test]
+    fn a_move_has_its_bytes_its_rate_and_the_time_left() {
+        let mut task = json!({
+            "kind": "transfer", "target": "n4 joins", "node": "all", "state": "running", "cause": null,
+            "bytes_done": 300 << 20, "bytes_total": 900 << 20, "bytes_s": 100 << 20, "left_s": 6,
+        });
+        assert_eq!(moving(&task), "transfer, n4 joins: 300 MiB of 900 MiB, 100 MiB/s, 6 s left");
+        [task["kind"], task["target"], task["node"], task["state"]] =
+            ["restore", "a.b", "n2", "paused"].map(Value::from);
+        assert_eq!(moving(&task), "restore at n2, a.b: 300 MiB of 900 MiB, paused");
     }
 
     #[test]
