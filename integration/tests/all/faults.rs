@@ -180,7 +180,7 @@ fn a_refused_overwrite_leaves_its_key_readable_while_two_disks_are_nearly_full()
 }
 
 /// Takes what is left of a disk, to the last byte.
-fn fill(filler: &File) {
+pub fn fill(filler: &File) {
     for bytes in [1 << 20, 4096, 1] {
         while (&*filler).write_all(&vec![1; bytes]).is_ok() {}
     }

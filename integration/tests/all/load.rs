@@ -28,7 +28,7 @@ const CLIENTS: usize = 8;
 /// The unit of a client's pause between two writes during a fault.
 const PAUSE: Duration = Duration::from_millis(200);
 /// The value that stands for a deleted or missing key.
-const NOTHING: &str = "nothing";
+pub const NOTHING: &str = "nothing";
 
 #[derive(Default)]
 pub struct Outcome {

@@ -36,6 +36,7 @@ mod cluster_seal_held;
 mod cluster_sessions;
 mod cluster_sizes;
 mod cluster_sloppy;
+mod cluster_sstables;
 mod cluster_stranded;
 mod cluster_timestamps;
 mod cluster_types;

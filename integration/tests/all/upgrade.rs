@@ -2,6 +2,8 @@
 
 use crate::{
     cluster::{Cluster, Sandboxes, arguments, wait_for},
+    cluster_grows::{commit, newcomer, wait_moved, waits},
+    cluster_sstables::{sstable_bytes, write_bulk},
     harness::{Client, DEADLINE, HANG, Response, binary, target},
     level::Level,
     load::{Load, assert_all_there},
@@ -137,6 +139,34 @@ fn nodes_go_from_the_last_release_to_this_one_and_back_without_a_failed_request(
     assert_upgrades_with_conditional_writes(LAST_RELEASE, "0.4.0");
 }
 
+#[test]
+fn a_cluster_with_a_node_of_the_last_release_moves_rows_and_after_finalizing_sstables() {
+    let Some(old) = released(LAST_RELEASE) else { return };
+    let (sandboxes, release) = (Sandboxes::new("upgrade_moves", 3), Cell::new(old.as_path()));
+    let mut rolling = Rolling::start(&sandboxes, &release);
+    let bulk = write_bulk(rolling.cluster.node(1));
+    let spare = sandboxes.home.member("n4", &sandboxes.home.address_of(4));
+    let (mut new, first) = (newcomer(&spare, 4, &sandboxes), (**rolling.cluster.node(1)).clone());
+    wait_for("n4 to wait", HANG, || waits(&first, "n4"));
+    commit(&first, &[serde_json::json!({ "change": "join", "node": "n4" })]);
+    wait_moved(&first);
+    new.wait_ready();
+    assert_eq!(sstable_bytes(&new), 0);
+    assert_all_there(&new, "/kv", "all", &bulk);
+
+    release.set(binary());
+    for number in 1..=3 {
+        assert!(rolling.cluster.stop(number).success());
+        rolling.cluster.spawn_with(number, &["--set", "streaming.sstables_from=1"]);
+        rolling.cluster.wait_ready(number);
+    }
+    wait_for("the finalizing", HANG, || rolling.finalize().is_ok());
+    commit(&first, &[serde_json::json!({ "change": "leave", "node": "n4" })]);
+    wait_moved(&first);
+    assert!(sstable_bytes(&first) > 0);
+    assert_all_there(&first, "/v1/replica", "", &bulk);
+}
+
 // Promise: P18, R37, R38
 #[test]
 fn nodes_go_from_format_5_to_this_release_and_back_without_a_failed_request() {
@@ -153,7 +183,7 @@ fn assert_upgrades_with_conditional_writes(commit: &str, version: &str) {
     let Some(old) = released(commit) else { return };
     assert_upgrades(&old, version, |rolling| {
         assert_eq!([rolling.claim("before").status, rolling.claim("before").status], [204, 412]);
-        assert!(rolling.finalize().unwrap().starts_with("the cluster writes format 6"));
+        assert!(rolling.finalize().unwrap().starts_with("the cluster writes format 7"));
         assert_eq!([rolling.claim("before").status, rolling.claim("after").status], [412, 204]);
     });
 }
@@ -164,7 +194,7 @@ fn nodes_go_from_format_3_to_this_release_and_back_without_a_failed_request() {
     let Some(old) = released("615e5a7a") else { return };
     assert_upgrades(&old, "0.1.0", |rolling| {
         assert_eq!(rolling.claim("claim").problem(), (501, "K0502".into()));
-        assert!(rolling.finalize().unwrap().starts_with("the cluster writes format 6"));
+        assert!(rolling.finalize().unwrap().starts_with("the cluster writes format 7"));
         assert_eq!([rolling.claim("claim").status, rolling.claim("claim").status], [204, 412]);
     });
 }
@@ -183,9 +213,9 @@ fn nodes_go_to_this_release_and_back_without_a_failed_request_until_the_upgrade_
     assert!(refusal.contains("K0414") && refusal.contains("n3 knows only format 2"), "{refusal}");
 
     rolling.restart(3, new);
-    assert!(rolling.finalize().unwrap().starts_with("the cluster writes format 6;"));
+    assert!(rolling.finalize().unwrap().starts_with("the cluster writes format 7;"));
     let Rolling { mut cluster, acknowledged, .. } = rolling;
-    wait_for("n3 to have the format", HANG, || cluster.node(3).get("/v1/upgrade").json()["format"] == 6);
+    wait_for("n3 to have the format", HANG, || cluster.node(3).get("/v1/upgrade").json()["format"] == 7);
     cluster.kill(3);
     release.set(&old);
     cluster.spawn(3);
