@@ -33,6 +33,7 @@ use kula_wire::{
     },
 };
 use std::sync::Arc;
+use tokio::sync::Notify;
 
 /// The parts of a node that backups need.
 #[derive(Clone)]
@@ -65,6 +66,8 @@ pub(crate) struct BackupActor {
     report: Option<Blob>,
     /// The task that waits until the other members have finished a restore.
     settling: Option<SpawnHandle>,
+    /// Wakes that task.
+    member_asked: Arc<Notify>,
 }
 
 struct Running {
@@ -117,6 +120,7 @@ pub fn spawn(parts: Spawn) -> (Backups, [ChildSpec; 2]) {
         latest: None,
         report: None,
         settling: None,
+        member_asked: Arc::default(),
     };
     let mailbox = MailboxConfig { cap: limits::MAILBOX };
     let (actor, spec) = child(&node.registry, "backup", mailbox, OnPanic::Restart, thread, factory);
@@ -161,7 +165,9 @@ impl BackupActor {
 
     fn settle_restore(&mut self, ctx: &mut KulaContext<Self>) {
         let (node, job_lock) = (self.parts.node.clone(), Arc::clone(&self.job_lock));
-        let settling = ctx.spawn(async move { job::restore::settle(&node, &job_lock).await }.into_actor(self));
+        let member_asked = self.member_asked.clone();
+        let settling =
+            ctx.spawn(async move { job::restore::settle(&node, &job_lock, &member_asked).await }.into_actor(self));
         self.settling.replace(settling).into_iter().for_each(|earlier| _ = ctx.cancel_future(earlier));
     }
 
@@ -290,6 +296,7 @@ impl Handler<InboundBatch> for BackupActor {
                 self.pacer().asked(self.parts.node.clock.mono());
                 inbound.reply_of::<AskBackupStrain>().send(self.pacer().foreground());
             } else if inbound.read::<AskBackupState>().is_ok() {
+                self.member_asked.notify_one();
                 self.answer_state(inbound.reply_of::<AskBackupState>(), ctx);
             } else if let Ok(AskJobReport { task }) = inbound.read() {
                 inbound.reply_of::<AskJobReport>().send(self.report_of(task));

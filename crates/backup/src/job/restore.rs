@@ -154,8 +154,9 @@ pub fn restoring_tables(disk: &dyn Disk) -> Option<BTreeSet<TableId>> {
 }
 
 /// Waits until each other member has said once that it is not in the middle of a restore, and records that. `job_lock` keeps a
-/// later job from storing its state meanwhile.
-pub async fn settle(node: &Node, job_lock: &Mutex<()>) {
+/// later job from storing its state meanwhile. A member asks all others as soon as it has finished, so its question ends the
+/// pause: it might be stopped before the next poll, and this node's ranges would be held until it returns.
+pub async fn settle(node: &Node, job_lock: &Mutex<()>, member_asked: &tokio::sync::Notify) {
     let waiting = || read_state(&*node.disk).filter(|state| state.awaits_others);
     let Some(StoredState { task, .. }) = waiting() else { return };
     let (waiting, mut done) = (|| waiting().filter(|state| state.task == task), BTreeSet::from([node.me]));
@@ -174,7 +175,11 @@ pub async fn settle(node: &Node, job_lock: &Mutex<()>) {
             drop(waiting().map(|state| write_state(&*node.disk, &StoredState { awaits_others: false, ..state })));
         }
         let pause = node.clock.mono().since(began) / 8;
-        tokio::time::sleep(pause.clamp(limits::RESTORE_SETTLED_POLL, limits::MEMBER_TIMEOUT)).await;
+        _ = tokio::time::timeout(
+            pause.clamp(limits::RESTORE_SETTLED_POLL, limits::MEMBER_TIMEOUT),
+            member_asked.notified(),
+        )
+        .await;
     }
 }
 
