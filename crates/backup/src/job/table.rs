@@ -7,7 +7,7 @@ use super::{
 };
 use crate::{Amount, Backup, BackupError, coverage::Source, merge::Merge};
 use kula_clock::Clock;
-use kula_lattice::{Mutation, Partition, idempotency};
+use kula_lattice::{Mutation, Partition, RowPart, idempotency};
 use kula_replica::AdoptionTerms;
 use kula_resources::courtesy;
 use kula_storage::engine::{
@@ -218,7 +218,11 @@ impl<'a> TableRestore<'a> {
 }
 
 fn has_more_than_tombstones(piece: &Partition) -> bool {
-    piece.has_values() || piece.rows.values().any(|row| row.marker.is_some())
+    let is_value = |part: &RowPart| part.value.is_some_and(|value| !value.is_stub);
+    // The first test spares most rows their decoding.
+    piece.rows.encoded().is_some_and(|rows| rows.any_part(is_value))
+        || piece.has_values()
+        || piece.rows.values().any(|row| row.marker.is_some())
 }
 
 /// An estimate of the bytes that these SSTables have in a range.

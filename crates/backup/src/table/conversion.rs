@@ -74,6 +74,13 @@ impl Conversion {
 
     /// `piece` must be in normal form, so that no floor hides an addition.
     pub fn apply(&self, piece: &mut Partition) -> Result<(), BackupError> {
+        // Decoding rows and encoding them again costs more than their merge, and mostly changes nothing.
+        let changes = |id| self.columns.get(&id) != Some(&id) || self.paths.contains_key(&id);
+        let keeps_rows =
+            piece.rows.encoded().is_some_and(|rows| !rows.any_part(|it| it.slot.column().is_some_and(changes)));
+        if keeps_rows && piece.statics.is_none() && self.clustering.is_none() && !self.has_entries {
+            return Ok(());
+        }
         for row in piece.statics.as_deref_mut().into_iter().chain(piece.rows.iter_mut().map(|(_, row)| row)) {
             self.convert(row)?;
         }
