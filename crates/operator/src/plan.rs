@@ -136,6 +136,16 @@ pub struct PlannedMove {
     pub bytes: u64,
 }
 
+impl PlanOutcome {
+    /// Lengthens the estimate if no node receives more than this many bytes a second; 0 is no bound.
+    fn keep_to_rate(&mut self, rate: u64) {
+        let mut received = BTreeMap::<&str, u64>::new();
+        self.moves.iter().for_each(|it| *received.entry(&it.to).or_default() += it.bytes);
+        let slowest = received.into_values().max().and_then(|bytes| bytes.checked_div(rate));
+        self.seconds = self.seconds.max(slowest.map_or(0, |seconds| seconds + limits::TRANSFER_STEPS_SECONDS));
+    }
+}
+
 /// The progress of a transfer, as the members report it.
 #[derive(Clone, Debug, PartialEq, Serialize)]
 pub struct TransferProgress {
@@ -208,6 +218,8 @@ impl Operator {
             futures::future::join3(self.member_views(ring), self.views_at(joining), self.bytes_as_sent(ring)).await;
         let stored_bytes = needed_room(ring, &next, &loads(&views));
         let mut outcome = outcome(ring, &next, &sent, |node| self.is_up(node));
+        // The setting is mostly the same on all nodes.
+        outcome.keep_to_rate(self.parts().registry.rates().streaming.get().unwrap_or(0));
         let free = views.iter().chain(&new).filter_map(|view| Some((next.name_of(view.node), view.free_bytes?)));
         outcome.small_disks = small_disks(&stored_bytes, free);
         outcome.warnings.extend(outcome.small_disks.iter().cloned());
@@ -694,6 +706,9 @@ mod tests {
         let moves: Vec<(&str, &str)> = planned.moves.iter().map(|planned| (&*planned.from, &*planned.to)).collect();
         assert_eq!(moves, [("n4", "n1"), ("n4", "n2"), ("n4", "n3")]);
         assert_eq!((planned.bytes >> 20, planned.copies_min, planned.seconds), (192, 2, 9));
+        let mut bounded = planned.clone();
+        bounded.keep_to_rate(1 << 20);
+        assert!(bounded.seconds > 60, "{}", bounded.seconds);
         assert!(matches!(&planned.warnings[..], [only] if only.starts_with("the transfer waits for n3 (down): ")));
         let free = [("n1".to_owned(), 1 << 30), ("n2".to_owned(), 10 << 20)];
         assert_eq!(

@@ -40,7 +40,7 @@ impl Operator {
                     format!("{} has {count} hints for {} (down) to hand over", name(keeper), name(target))
                 }));
             }
-            causes.push("hints of and for leaving nodes are delivered".into());
+            causes.push("waits until the hints of and for leaving nodes are delivered".into());
         }
         Some(TransferProgress {
             begun: transfer.begun,

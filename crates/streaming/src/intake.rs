@@ -31,7 +31,7 @@ use std::{
 };
 
 /// The cause of a node that is slowed down, and has no partition that is stuck.
-pub(crate) const YIELDS: &str = "yields to clients, whose requests have become slower";
+pub const YIELDS: &str = "yields to clients, whose requests have become slower";
 
 /// Identifies a page that was asked for. Numbers are never reused, so late answers match nothing.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

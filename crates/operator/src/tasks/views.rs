@@ -229,6 +229,8 @@ impl Operator {
         let bytes_s = (progress.bytes_done * 1_000).checked_div(age_ms).unwrap_or(0);
         let joins = progress.joining.iter().map(|node| format!("{node} joins"));
         let target = joins.chain(progress.leaving.iter().map(|node| format!("{node} leaves"))).collect::<Vec<_>>();
+        let is_moving =
+            !transfer.is_paused && progress.causes.iter().all(|it| it.ends_with(kula_streaming::intake::YIELDS));
         let state = match (transfer.is_paused, progress.causes.is_empty()) {
             (true, _) => TaskState::Paused,
             (false, true) => TaskState::Running,
@@ -243,7 +245,10 @@ impl Operator {
             bytes_done: progress.bytes_done,
             bytes_total: progress.bytes_done + rest.bytes,
             bytes_s,
-            left_s: rest.bytes.checked_div(bytes_s).filter(|_| !rest.is_blocked && rest.unknown_sources.is_empty()),
+            left_s: rest
+                .bytes
+                .checked_div(bytes_s)
+                .filter(|_| is_moving && !rest.is_blocked && rest.unknown_sources.is_empty()),
             cause: progress.causes.first().cloned(),
             age_ms,
         })
