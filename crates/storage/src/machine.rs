@@ -90,6 +90,8 @@ pub struct ShardMachine {
     writes: Writes,
     jobs: Jobs,
     adoptions: Adoptions,
+    /// As in `Offer`.
+    healings: u64,
     /// Free disk space as the commit log last measured it.
     space: SpaceStatus,
     /// SSTables that no merge may touch, because of a damaged block or a row that would become too large. Their
@@ -114,6 +116,7 @@ impl ShardMachine {
             writes: Writes::new(mutation_bytes_max),
             jobs: Jobs::default(),
             adoptions: Adoptions::default(),
+            healings: 0,
             space: SpaceStatus::default(),
             damaged: BTreeMap::new(),
             misread: BTreeSet::new(),

@@ -19,6 +19,8 @@ pub struct Offer {
     pub sstables: Vec<Arc<OfferedSstable>>,
     /// Tokens that are damaged or incomplete here, or lie in an SSTable of format 1. `sstables` may lack their data.
     pub unavailable: TokenSet,
+    /// A count that rises whenever a range of the shard may have become whole. Its rows are in the memtable until a flush.
+    pub healings: u64,
 }
 
 #[derive(Debug)]
@@ -60,7 +62,7 @@ impl OfferRead {
             let closed = is_within.then(|| sstable.open_for_copy(disk, &layout::shard_dir(shard))).flatten();
             offered.push(Arc::new(OfferedSstable { shard, extents, sstable, closed }));
         }
-        (Offer { sstables: offered, unavailable }, failure)
+        (Offer { sstables: offered, unavailable, healings: 0 }, failure)
     }
 }
 

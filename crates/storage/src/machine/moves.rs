@@ -27,6 +27,7 @@ pub(super) struct Adoptions {
 pub enum WaitingMove {
     Offer {
         read: OfferRead,
+        healings: u64,
         disk: Arc<dyn Disk>,
         reply: Reply<Offer>,
     },
@@ -49,9 +50,9 @@ impl Adoptions {
 impl WaitingMove {
     pub(super) fn run(self) -> Result<(), StorageError> {
         match self {
-            WaitingMove::Offer { read, disk, reply } => {
+            WaitingMove::Offer { read, healings, disk, reply } => {
                 let (offer, failure) = read.run(&*disk);
-                reply.send(offer);
+                reply.send(Offer { healings, ..offer });
                 failure.map_or(Ok(()), Err)
             }
             WaitingMove::Read { sstable, component, extent, reply } => {
@@ -81,7 +82,7 @@ impl ShardMachine {
                 return None;
             }
             MoveRequest::Offer { table, spans, disk, reply } => {
-                WaitingMove::Offer { read: self.shard.begin_offer(table, spans), disk, reply }
+                WaitingMove::Offer { read: self.shard.begin_offer(table, spans), healings: self.healings, disk, reply }
             }
             MoveRequest::Read { sstable, component, extent, reply } => {
                 WaitingMove::Read { sstable, component, extent, reply }

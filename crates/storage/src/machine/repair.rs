@@ -59,7 +59,10 @@ impl ShardMachine {
             RepairRequest::ReadTree { read, reply } => reply.send(self.shard.read_tree(read)),
             RepairRequest::KeepLeaves { claim, leaves } => self.shard.keep_leaves(claim, &leaves),
             RepairRequest::Unsealed(request) => return self.serve_unsealed(request, lowest_clock, effects),
-            RepairRequest::SetIncomplete(incomplete) => self.shard.set_incomplete(incomplete),
+            RepairRequest::SetIncomplete(incomplete) => {
+                self.healings += 1;
+                self.shard.set_incomplete(incomplete);
+            }
             RepairRequest::Flush(flush) => self.flush(flush.reply, effects),
             RepairRequest::Inspect { inspect, reply } => {
                 self.shard.unpin_unused(self.space.is_tight);
@@ -69,6 +72,7 @@ impl ShardMachine {
                 }
             }
             RepairRequest::Restored { blocks } => {
+                self.healings += 1;
                 self.scrubber.restored.retain(|block| !blocks.contains(block));
                 self.scrubber.restored.extend(blocks);
                 self.next_job(lowest_clock, effects);

@@ -4,6 +4,8 @@ kula_fault::test_mutants! {
     Mutant {
         /// A source offers its SSTables without flushing its memtables.
         MemtableNotOffered,
+        /// A source that has flushed for a transfer does not flush again after it has healed a range.
+        HealedRowsNotOffered,
         /// A further source's sealed values are kept, although its SSTables with their tombstones are left out.
         SealedValuesOfAllSources,
         /// The SSTables of a piece are adopted by one edit each.

@@ -36,6 +36,8 @@ pub struct Offers {
     open: RefCell<BTreeMap<u64, OpenOffer>>,
     /// The version of the ring and the time at which the latest finished flush began.
     flushed: Cell<Option<(u64, Mono)>>,
+    /// The sum of the shards' `healings` before a finished flush.
+    healings_flushed: Cell<u64>,
 }
 
 struct OpenOffer {
@@ -46,7 +48,7 @@ struct OpenOffer {
 
 impl Offers {
     pub fn new(host: Rc<dyn Host>) -> Rc<Offers> {
-        Rc::new(Offers { host, open: RefCell::default(), flushed: Cell::new(None) })
+        Rc::new(Offers { host, open: RefCell::default(), flushed: Cell::new(None), healings_flushed: Cell::new(0) })
     }
 
     /// Serves a peer's request, and returns the task that does the rest of that. The error is a request for somebody else.
@@ -146,6 +148,17 @@ impl Offers {
         let unavailable: TokenSet = of_shards.iter().flat_map(|it| it.unavailable.spans()).copied().collect();
         if !unavailable.is_empty() {
             return Err(Opened::Unavailable(unavailable));
+        }
+        let mut healings = of_shards.iter().map(|offer| offer.healings).sum();
+        if planted(Mutant::HealedRowsNotOffered) {
+            healings = 0;
+        }
+        if healings != self.healings_flushed.get() {
+            if !self.flush().await? {
+                return Err(all());
+            }
+            self.healings_flushed.set(healings);
+            return Err(Opened::NotYet);
         }
         let sstables = Vec::from_iter(of_shards.into_iter().flat_map(|offer| offer.sstables));
         let seals = spans.iter().flat_map(|span| of_schema.seals_over(*span));

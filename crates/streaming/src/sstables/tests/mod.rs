@@ -79,6 +79,16 @@ fn copy_a_future_tombstone(whole_bytes_min: u64) -> Result<(), String> {
     if read == shown(conditional) { Ok(()) } else { Err(format!("{read:?}")) }
 }
 
+/// The source gets a lost row back between two pieces of one transfer.
+fn copy_from_a_healed_source() -> Result<(), String> {
+    let scene = Scene::empty(1, &[1], (SimDisk::new(1), 1));
+    scene.copy(|_| {}).unwrap();
+    scene.sources[0].write(scene.table, scene.key(1), put(0, written(1, 1), vec![1]));
+    scene.sources[0].note_whole();
+    let copied = scene.copy(|_| {}).unwrap();
+    if copied.partitions == 1 { Ok(()) } else { Err(format!("{copied:?}")) }
+}
+
 /// The first source has purged a value with its tombstone, and the second has both.
 fn copy_from_two_sources() -> Result<(), String> {
     let mut scene = Scene::with_value_and_tombstone_apart(&[1, 1], SimDisk::new(1));
@@ -95,6 +105,7 @@ fn each_mutant_is_found() {
             Mutant::SourcesSealIgnored => copy_from_a_later_seal(),
             Mutant::FutureTombstoneDroppedAlone => copy_a_future_tombstone(u64::MAX),
             Mutant::FutureTombstoneCopied => copy_a_future_tombstone(1),
+            Mutant::HealedRowsNotOffered => copy_from_a_healed_source(),
             Mutant::SealedValuesOfAllSources => copy_from_two_sources(),
             Mutant::MemtableNotOffered | Mutant::AdoptedOneByOne => Ok(()),
         };

@@ -15,8 +15,8 @@ use kula_replica::Adopt;
 use kula_resources::{Buffer, Memory};
 use kula_schema::Schema;
 use kula_storage::{
-    Command, Flush, IdentityFile, MoveRequest, Progress, RunCommand, ShardWrite, StorageConfig,
-    engine::{Job, Sharding, sstable::SstableMeta},
+    Command, Flush, IdentityFile, MoveRequest, Progress, RepairRequest, RunCommand, ShardWrite, StorageConfig,
+    engine::{Incomplete, Job, Sharding, sstable::SstableMeta},
     machine::{Effect, MergeConfig, ShardMachine},
 };
 use kula_transport::Inbound;
@@ -152,6 +152,11 @@ impl Node {
     pub fn learn(&self, schema: &Schema) {
         self.schema.replace(Arc::new(schema.clone()));
         self.each_shard(|machine, effects| machine.set_tables(kula_replica::storage_settings(schema), None, effects));
+    }
+
+    pub fn note_whole(&self) {
+        let request = || RepairRequest::SetIncomplete(Incomplete::default().into());
+        self.each_shard(|machine, effects| drop(machine.repair(request(), None, effects)));
     }
 
     pub fn read(&self, table: TableId, key: &DecoratedKey) -> Partition {

@@ -13,8 +13,8 @@ use kula_placement::Ring;
 use kula_schema::{Schema, TableDefinition, TableKind, TableOptions};
 use kula_storage::engine::Job;
 use kula_types::{
-    Actor, ClusteringKey, ColumnId, DecoratedKey, Dot, Horizon, Key, PartitionKey, Seal, TableId, Timestamp, Token,
-    TokenSpan,
+    Actor, ClusteringKey, ColumnId, DecoratedKey, Dot, Horizon, Key, NodeId, PartitionKey, Seal, TableId, Timestamp,
+    Token, TokenSpan,
 };
 use std::{
     collections::BTreeMap,
@@ -40,6 +40,7 @@ pub struct Scene {
     pub sources: Vec<Rc<Node>>,
     pub receiver: Rc<Node>,
     pub piece: Piece,
+    offers: BTreeMap<NodeId, Rc<Offers>>,
     /// The join of all writes.
     model: BTreeMap<DecoratedKey, Partition>,
 }
@@ -93,7 +94,8 @@ impl Scene {
             whole_bytes_min: 1,
         };
         let (random, model) = (Random::new(seed), BTreeMap::new());
-        Scene { random, ring, schema, table: table.id, network, sources, receiver, piece, model }
+        let offers = sources.iter().map(|source| (source.id, Offers::new(source.clone()))).collect();
+        Scene { random, offers, ring, schema, table: table.id, network, sources, receiver, piece, model }
     }
 
     /// One or two sources with any shards, seal and state of compaction, and a piece of one or two ranges.
@@ -205,14 +207,13 @@ impl Scene {
 
     /// Runs the piece. `meanwhile` gets the number of each step, after the receiver has run at most one manifest edit.
     pub fn copy(&self, mut meanwhile: impl FnMut(u32)) -> Result<Copied, Failure> {
-        let offers = BTreeMap::from_iter(self.sources.iter().map(|source| (source.id, Offers::new(source.clone()))));
         let (control, mut tasks) = (Control::default(), Vec::<LocalBoxFuture<'_, ()>>::new());
         let mut copying = pin!(copy(&*self.receiver, &self.piece, &control));
         let context = &mut task::Context::from_waker(Waker::noop());
         for step in 0..100_000 {
             let outcome = copying.as_mut().poll(context);
             for (to, inbound) in self.network.under_way.take() {
-                tasks.extend(offers[&to].serve(inbound).unwrap());
+                tasks.extend(self.offers[&to].serve(inbound).unwrap());
             }
             tasks.retain_mut(|task| task.as_mut().poll(context).is_pending());
             if let Poll::Ready(outcome) = outcome {
