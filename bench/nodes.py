@@ -43,8 +43,8 @@ class Node:
             self.process.wait()
         shutil.rmtree(self.data)
 
-    def spawn(self) -> None:
-        words = ["node", "--name", self.name, "--address", self.host, "--data", str(self.data)]
+    def spawn(self, *flags: str) -> None:
+        words = ["node", "--name", self.name, "--address", self.host, "--data", str(self.data), *flags]
         settings = ["log.level=error", "listen.connections_per_client=0", "storage.reserve=1GiB", *self.settings]
         self.process = subprocess.Popen([self.binary, *words, *(f"--set={it}" for it in settings)])
 
