@@ -360,7 +360,7 @@ fn attempts(table: &Table) -> impl Iterator<Item = (Timestamp, bool)> {
 
 /// The other owners of a range, and how many of them must be read.
 struct Sources {
-    /// Those within reach. The first `near` are of this node's data centre.
+    /// The owners within reach. The first `near` are of this node's data centre.
     others: Vec<NodeId>,
     near: usize,
     away: Vec<NodeId>,

@@ -90,7 +90,7 @@ pub struct Node {
     sharing: RefCell<Sharing>,
     pub effects: RefCell<Vec<Effect>>,
     pub pacer: RefCell<Pacer>,
-    /// None on a node that heals only by comparisons.
+    /// The rules for copying SSTables; None on a node that heals only by comparisons.
     pub piece_rules: Cell<Option<kula_streaming::sstables::PieceRules>>,
     pub waiting_rounds: RefCell<seal::batches::WaitingRounds>,
     /// End of `limits::SINGLE_READS_FOR`.

@@ -122,7 +122,7 @@ pub struct Intake {
     /// Earliest time at which a further partition may begin.
     next_start: Mono,
     copies: BTreeMap<u32, Copying>,
-    /// None on a node that moves only rows.
+    /// The rules for moving SSTables; None on a node that moves only rows.
     rules: Option<PieceRules>,
     schedule: Schedule,
     next_ticket: u64,

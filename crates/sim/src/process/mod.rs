@@ -585,7 +585,7 @@ pub struct Process {
     values: values::Values,
     pub handoff: handoff::HandoffHost,
     streaming: streaming::StreamingHost,
-    /// None until streaming gets a request or runs a piece.
+    /// The offers and running pieces; None until streaming gets a request or runs a piece.
     moves: Option<moves::Moves>,
     /// The machine; None in a seed without anti-entropy.
     pub repair: Option<kula_repair::machine::Machine>,

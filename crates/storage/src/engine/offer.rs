@@ -1,6 +1,6 @@
 //! The SSTables that a shard keeps readable for a node which copies them (`docs/mechanism/moving-sstables.md`).
 //!
-//! They are those of one moment, so each value comes with the tombstone that hides it, whatever merges do meanwhile.
+//! An offer has the SSTables of one moment, so each value comes with its tombstone, whatever merges do meanwhile.
 
 use super::{
     TokenSet, layout,

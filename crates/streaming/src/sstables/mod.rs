@@ -90,7 +90,7 @@ pub enum Writes {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SourcedRange {
     pub tokens: TokenSpan,
-    /// Not empty. Only the first is read below the seal.
+    /// The list has at least one node, and only the first node is read below the seal.
     pub sources: Vec<NodeId>,
 }
 

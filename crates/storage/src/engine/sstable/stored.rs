@@ -33,7 +33,7 @@ impl Sstable {
         Ok(start..Walk::seek_below(self, &position_before(Token(tokens.last.0 + 1)), true)?.extent().end())
     }
 
-    /// None if the table cannot be copied whole: a merge has used up a part of it, or a file is gone or damaged.
+    /// The further files that a whole copy needs; None if a merge has used up a part of the table, or a file is gone or damaged.
     pub(in crate::engine) fn open_for_copy(&self, disk: &dyn Disk, prefix: &str) -> Option<ClosedComponents> {
         if self.statistics.first.token != self.meta.first || self.filter_damage().is_some() {
             return None;
