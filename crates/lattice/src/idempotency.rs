@@ -12,6 +12,7 @@
 use crate::{
     Body, Cell, CellId, EncodedRows, Lww, Mutation, OpId, Partition, Row, Slice, SortedMap,
     codec::encode_partition,
+    compact::is_stub_time,
     limits::{OPERATION_KEPT, RECORD_BYTES_MAX, REQUEST_KEPT},
 };
 use bytes::Bytes;
@@ -130,6 +131,12 @@ fn kept(id: OpId) -> Duration {
 
 /// Expiry of the marker, or sibling, that carries the op-id of a delete: it is never shown.
 pub const OF_DELETE: Option<Timestamp> = Some(Timestamp::MIN);
+
+/// Whether a write with this timestamp may have a record that a merge at the time `now` would keep.
+#[doc(hidden)]
+pub fn may_be_recorded(written: Timestamp, now: Timestamp) -> bool {
+    !is_stub_time(Some(written.saturating_add(OPERATION_KEPT)), Some(now))
+}
 
 impl Mutation {
     /// The records of the operations in this mutation, as a mutation of `TABLE`. None if there are none.

@@ -7,7 +7,7 @@
 use crate::BackupError;
 use bytes::Bytes;
 use kula_lattice::{
-    Body, Cell, CellId, Dots, Join, Live, Partition, RangeFloors, Row, Tally,
+    Body, Cell, CellId, Dots, EncodedRows, Join, Live, Partition, RangeFloors, Row, RowPart, Tally,
     entry::{Effect, Entry, EntryCell},
 };
 use kula_schema::{Schema, Table, scales};
@@ -74,19 +74,26 @@ impl Conversion {
 
     /// `piece` must be in normal form, so that no floor hides an addition.
     pub fn apply(&self, piece: &mut Partition) -> Result<(), BackupError> {
-        // Decoding rows and encoding them again costs more than their merge, and mostly changes nothing.
-        let changes = |id| self.columns.get(&id) != Some(&id) || self.paths.contains_key(&id);
-        let keeps_rows =
-            piece.rows.encoded().is_some_and(|rows| !rows.any_part(|it| it.slot.column().is_some_and(changes)));
-        if keeps_rows && piece.statics.is_none() && self.clustering.is_none() && !self.has_entries {
-            return Ok(());
-        }
-        for row in piece.statics.as_deref_mut().into_iter().chain(piece.rows.iter_mut().map(|(_, row)| row)) {
-            self.convert(row)?;
-        }
+        piece.statics.iter_mut().try_for_each(|row| self.convert(row))?;
         piece.statics.take_if(|row| row.is_bottom());
-        piece.rows.retain(|_, row| !row.is_bottom());
+        if let Some(rows) = piece.rows.encoded().and_then(|rows| self.convert_encoded(rows)) {
+            piece.rows = rows.into();
+        } else {
+            piece.rows.iter_mut().try_for_each(|(_, row)| self.convert(row))?;
+            piece.rows.retain(|_, row| !row.is_bottom());
+        }
         self.clustering.iter().try_for_each(|[old, new]| translate_keys(piece, old, new))
+    }
+
+    /// Converts rows without their structs, which cost three times as much as a merge. None unless only ids change.
+    fn convert_encoded(&self, rows: &EncodedRows) -> Option<EncodedRows> {
+        let new_id = |id| self.columns.get(&id).copied().filter(|_| !self.paths.contains_key(&id));
+        let changes = |part: &RowPart| part.slot.column().is_some_and(|id| new_id(id) != Some(id));
+        match (self.has_entries, rows.any_part(changes)) {
+            (true, _) => None,
+            (false, true) => rows.with_column_ids(&new_id),
+            (false, false) => Some(rows.clone()),
+        }
     }
 
     /// Cells of dropped columns are left out.

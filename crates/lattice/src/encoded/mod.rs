@@ -6,6 +6,7 @@
 mod builder;
 mod packed;
 mod plain;
+mod renamed;
 mod row;
 
 pub use builder::RowsBuilder;
@@ -316,9 +317,11 @@ impl EncodedRows {
     }
 
     pub fn any_part(&self, holds: impl Fn(&RowPart) -> bool) -> bool {
-        let mut is_found = false;
-        self.for_each_part(|part| is_found |= holds(&part));
-        is_found
+        self.cursors().any(|(_, row)| {
+            let mut is_found = false;
+            visit_parts(row, |part| is_found |= holds(&part));
+            is_found
+        })
     }
 
     /// Whether a floor over all rows hides nothing.

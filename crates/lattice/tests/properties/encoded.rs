@@ -240,6 +240,31 @@ proptest! {
             prop_assert_eq!(decode_partition(&mut Input::new(&bytes).lazily()), decode_partition(&mut Input::new(&bytes)));
         }
     }
+
+    #[test]
+    fn encoded_rows_take_other_column_ids_as_their_structs_do(
+        partition in partition(),
+        mask: u64,
+        dropped in prop::option::weighted(0.2, 1..6_u64),
+    ) {
+        let (encoded, mut decoded) = forms(&partition);
+        let Some(rows) = encoded.rows.encoded() else { return Ok(()) };
+        let new_id = |id: ColumnId| (Some(id.0) != dropped).then_some(ColumnId(id.0.reverse_bits() ^ mask));
+        let Some(renamed) = rows.with_column_ids(&new_id) else {
+            prop_assert!(rows.any_part(|part| part.slot.column().is_some_and(|id| new_id(id).is_none())));
+            return Ok(());
+        };
+        for (_, row) in decoded.rows.iter_mut() {
+            row.collections = row.collections.iter().map(|(id, floor)| (new_id(*id).unwrap(), *floor)).collect();
+            let cell = |(id, cell): (&CellId, &Cell)| {
+                (CellId::element(new_id(id.column).unwrap(), id.path.clone()), cell.clone())
+            };
+            row.cells = row.cells.iter().map(cell).collect();
+        }
+        let renamed = Partition { rows: renamed.into(), ..encoded };
+        prop_assert_eq!(bytes_of(&renamed), bytes_of(&decoded));
+        prop_assert!(renamed.rows.sizes().eq(decoded.rows.sizes()));
+    }
 }
 
 fn shown(value: Option<&kula_lattice::Lww>, now: Timestamp) -> Option<&[u8]> {
