@@ -51,6 +51,11 @@ def row_count(answer: bytes) -> int:
     return int.from_bytes(answer[at : at + 4], "big")
 
 
+def cpu_seconds(pid: int) -> float:
+    fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
+    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+
+
 class Server:
     """A connection in protocol 4, and the process that serves it. A driver would be slower than the servers."""
 
@@ -123,8 +128,7 @@ class Server:
                 time.sleep(0.02)
 
     def cpu(self) -> float:
-        fields = Path(f"/proc/{self.pid}/stat").read_text().rpartition(")")[2].split()
-        return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
+        return cpu_seconds(self.pid)
 
     def peak_mebibytes(self) -> float:
         """The highest resident memory since the last call."""

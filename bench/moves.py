@@ -17,7 +17,7 @@ from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
-from indexes import BATCH, QUERY, QUORUM, listed, sized
+from indexes import BATCH, QUERY, QUORUM, cpu_seconds, listed, sized
 from nodes import Node, wait_for
 from scale import run_part, thread_times
 
@@ -80,22 +80,17 @@ class Cost:
         return Cost(self.cpu - other.cpu, self.written - other.written, self.sent - other.sent, threads)
 
 
-def cpu_seconds(node: Node) -> float:
-    fields = Path(f"/proc/{node.pid}/stat").read_text().rpartition(")")[2].split()
-    return (int(fields[11]) + int(fields[12])) / os.sysconf("SC_CLK_TCK")
-
-
 def written_bytes(node: Node) -> int:
     return int(Path(f"/proc/{node.pid}/io").read_text().partition("\nwrite_bytes:")[2].split()[0])
 
 
 class Cluster:
-    """Its one keyspace has three replicas, so each of the first three nodes gets all data."""
+    """Its one keyspace has three replicas by default, so each of the first three nodes gets all data."""
 
-    def __init__(self, stack: ExitStack, options: argparse.Namespace) -> None:
+    def __init__(self, stack: ExitStack, options: argparse.Namespace, replicas: int = 3) -> None:
         self.stack, self.options, self.nodes = stack, options, list[Node]()
         self.first = self.add(1)
-        replication = "{'class': 'SimpleStrategy', 'replication_factor': 3}"
+        replication = f"{{'class': 'SimpleStrategy', 'replication_factor': {replicas}}}"
         self.first.cql().query(f"CREATE KEYSPACE {KEYSPACE} WITH replication = {replication}")
         self.first.cql().query(f"CREATE TABLE {TABLE} ({SHAPES[options.shape].columns}) WITH gc_grace_seconds = 0")
         # Comparisons in the background would count as a move's work.
@@ -138,8 +133,11 @@ class Cluster:
         threads = Counter[str]()
         for (name, _), nanos in (it for node in self.nodes for it in thread_times(node).items()):
             threads[name] += nanos
-        cpu, written = sum(map(cpu_seconds, self.nodes)), sum(map(written_bytes, self.nodes))
+        cpu, written = self.cpu(), sum(map(written_bytes, self.nodes))
         return Cost(cpu, written, int(loopback.partition(":")[2].split()[0]), threads)
+
+    def cpu(self) -> float:
+        return sum(cpu_seconds(node.pid) for node in self.nodes)
 
     def stored_bytes(self) -> float:
         return sum(node.metric("kula_storage_sstable_bytes") for node in self.nodes)
@@ -147,7 +145,7 @@ class Cluster:
     def rest(self) -> None:
         """Waits until compaction has nothing left to do."""
         before = -1.0
-        while (now := sum(map(cpu_seconds, self.nodes))) - before > 0.02 * len(self.nodes):
+        while (now := self.cpu()) - before > 0.02 * len(self.nodes):
             before = now
             time.sleep(0.5)
 
@@ -229,9 +227,23 @@ def restore(options: argparse.Namespace) -> None:
         cluster, store = Cluster(stack, options), f"file://{stack.enter_context(tempfile.TemporaryDirectory())}"
         os.environ["KULA_BACKUP_PASSPHRASE"] = "the passphrase of a benchmark"
         cluster.first.command("backup", "create", "--to", store)
-        with cluster.measuring("a restore of one copy", cluster.first):
+        with cluster.measuring("a restore under another name", cluster.first):
             cluster.first.command("backup", "restore", "--from", store, "--table", TABLE, "--as", "restored")
         cluster.check(cluster.first, f"{KEYSPACE}.restored")
+        cluster.nodes.pop().stop()
+        node = cluster.add(1)
+        with cluster.measuring("a restore into a new cluster", node):
+            node.command("backup", "restore", "--from", store)
+        cluster.check(node)
+
+
+def cleanup(options: argparse.Namespace) -> None:
+    """A second node takes half of a keyspace with one replica."""
+    with ExitStack() as stack:
+        cluster = Cluster(stack, options, replicas=1)
+        cluster.join("a second node joins", 1 / 2)
+        with cluster.measuring("the cleanup of the first", cluster.first):
+            wait_for("the cleanup", lambda: cluster.stored_bytes() < 1.02 * cluster.bytes, 3600, 0.25)
 
 
 def replicas(options: argparse.Namespace) -> None:
@@ -261,7 +273,7 @@ def replicas(options: argparse.Namespace) -> None:
 
 
 def main() -> None:
-    parts = {part.__name__: part for part in [join, replicas, restore]}
+    parts = {part.__name__: part for part in [join, replicas, restore, cleanup]}
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("binary")
     parser.add_argument("part", choices=parts)

@@ -23,6 +23,8 @@ use std::{
 };
 
 const CALM: &str = "calm";
+/// The calm after a join, which tells what the fourth node itself adds on the same cores and disk.
+const CALM_OF_FOUR: &str = "calm with four nodes";
 /// The phase that does not count.
 const BETWEEN: &str = "";
 /// The time before a calm phase, in which the last work ebbs away.
@@ -39,7 +41,7 @@ type Story = fn(&mut Side, Work) -> anyhow::Result<Value>;
 
 impl Run<'_> {
     pub fn maintenance(&self) {
-        self.story("gets and puts", &["repair", "backup", "join", "cleanup", "leave"], maintain);
+        self.story("gets and puts", &["repair", "backup", "join", "cleanup", CALM_OF_FOUR, "leave"], maintain);
     }
 
     pub fn stalls(&self) {
@@ -108,9 +110,12 @@ impl Load {
     }
 
     fn calm(&mut self) -> anyhow::Result<()> {
-        let span = self.calm_span;
+        self.without_work(CALM, self.calm_span)
+    }
+
+    fn without_work(&mut self, name: &str, span: Duration) -> anyhow::Result<()> {
         sleep(REST);
-        self.during(CALM, || {
+        self.during(name, || {
             sleep(span);
             Ok(())
         })
@@ -174,7 +179,7 @@ fn maintain(side: &mut Side, work: Work) -> anyhow::Result<Value> {
             })
         })
     })?;
-    sleep(REST);
+    load.without_work(CALM_OF_FOUR, load.calm_span * 3)?;
     let leaving = plan(side, "leave")?;
     load.during("leave", || commit(side, &leaving))?;
     load.end()
