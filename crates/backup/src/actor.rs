@@ -141,7 +141,9 @@ impl BackupActor {
         let (parts, pacer) = (self.parts.clone(), Pacer::new(self.parts.node.clock.clone(), self.pacer().clone()));
         (self.latest, self.running) = (Some(task), Some(Running { task, pacer: pacer.clone() }));
         self.report = None;
-        let tracked = parts.node.operator.track_task(task, kind.of_task(), pacer.control.clone());
+        let table = order.target().and_then(|id| parts.node.schema.load().table(id).cloned());
+        let target = table.map(|table| format!("{}.{}", table.keyspace, table.name)).unwrap_or_default();
+        let tracked = parts.node.operator.track_task_on(task, kind.of_task(), target, pacer.control.clone());
         let backup = order.backup().map(|(_, name)| name.to_string()).unwrap_or_default();
         let log = parts.log.new(slog::o!("kind" => kind.of_task().name(), "backup" => backup));
         slog::info!(log, "task {task} begins with {}", order.source(); "event" => "backup_begun");

@@ -150,6 +150,14 @@ impl AnyOrder {
         Some((&store.location.url, backup))
     }
 
+    /// The table that takes the data, in the restore of one table.
+    pub(crate) fn target(&self) -> Option<kula_types::TableId> {
+        match self {
+            AnyOrder::Assignment(Assignment { work: Work::RestoreTable { restore, .. }, .. }) => Some(restore.target),
+            AnyOrder::Assignment(_) | AnyOrder::Whole(_) => None,
+        }
+    }
+
     /// The URL of the store, or else the words for snapshots.
     pub fn source(&self) -> String {
         self.backup().map_or_else(|| "the snapshots of a table".into(), |(url, _)| url.to_string())

@@ -21,8 +21,8 @@ use kula_wire::{
     verbs::{
         seal::{AskRounds, Rounds},
         status::{
-            AskClients, AskFindings, AskIncomplete, AskLag, AskNewest, AskOverdue, AskPlainBytes, AskSeries,
-            AskSstables, AskUnusedSettings, AskUsage, AskView, IncompleteRanges, Newest, NodeView,
+            AskClients, AskFindings, AskHealing, AskIncomplete, AskLag, AskNewest, AskOverdue, AskPlainBytes,
+            AskSeries, AskSstables, AskUnusedSettings, AskUsage, AskView, IncompleteRanges, Newest, NodeView,
         },
         tasks::{AskSnapshots, AskTasks, RemoveSnapshot, StartTask, SteerTask},
     },
@@ -94,6 +94,9 @@ impl OperatorActor {
         } else if inbound.read::<AskOverdue>().is_ok() {
             let (operator, reply) = (self.operator.clone(), inbound.reply_of::<AskOverdue>());
             ctx.spawn(async move { reply.send(operator.own_overdue().await) }.into_actor(self));
+        } else if inbound.read::<AskHealing>().is_ok() {
+            let reply = inbound.reply_of::<AskHealing>();
+            drop(self.operator.parts().repair.actor.tell(kula_repair::GetHealing { reply }));
         } else if inbound.read::<AskLag>().is_ok() {
             let (operator, reply) = (self.operator.clone(), inbound.reply_of::<AskLag>());
             ctx.spawn(async move { reply.send(operator.own_lag().await) }.into_actor(self));

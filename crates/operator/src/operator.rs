@@ -17,7 +17,7 @@ use crate::{
     },
 };
 use futures::TryFutureExt;
-use futures::future::{join, join_all, join4};
+use futures::future::{join, join_all, join3};
 use kula_actor::{ActorRef, ActorThread, ChildSpec, Latencies, MailboxError, Registry, Reply, Subscriber};
 use kula_catalog::{CatalogActor, CatalogError, Changed, Command, SchemaHandle};
 use kula_clock::{Clock, ClusterClock, Hlc};
@@ -36,10 +36,7 @@ use kula_streaming::TransferHandle;
 use kula_transport::{Peers, TransportError};
 use kula_types::{Mono, Name, NodeId, PartitionKey, Token, span::millis};
 use kula_values::Order;
-use kula_wire::verbs::{
-    status::{AskIncomplete, AskView, Health, IncompleteRanges, NodeView},
-    tasks::{AskTasks, NodeTasks},
-};
+use kula_wire::verbs::status::{AskIncomplete, AskView, Health, IncompleteRanges, NodeView};
 use serde_json::Value;
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -183,8 +180,8 @@ impl Operator {
     /// Keys are shown where `may_read` allows it.
     #[doc(hidden)]
     pub async fn status_for(&self, may_read: impl Fn(&str, &str) -> bool) -> crate::seals::StatusWithSeal {
-        let (mut status, seals, followers, moves) =
-            join4(self.status_of_members(may_read), self.seals(None, None), self.followers(), self.moves()).await;
+        let ((mut status, moves), seals, followers) =
+            join3(self.status_of_members(may_read), self.seals(None, None), self.followers()).await;
         status.warnings.extend(seals.warnings());
         status.warnings.extend(followers.warning());
         let membership = self.parts.gossip.membership().load();
@@ -196,18 +193,18 @@ impl Operator {
         crate::seals::StatusWithSeal { status, seal: seals.view(), followers, master_keys, moves }
     }
 
-    async fn status_of_members(&self, may_read: impl Fn(&str, &str) -> bool) -> Status {
+    async fn status_of_members(&self, may_read: impl Fn(&str, &str) -> bool) -> (Status, Vec<tasks::TaskView>) {
         let parts = &self.parts;
         let ring = parts.ring.load();
         let membership = parts.gossip.membership().load();
         let views = join(parts.view(limits::PART_TIMEOUT), self.ask_all(&ring, &membership));
-        let ((mine, others), tasks, incomplete, ((findings, many_sstables), overdue)) = join4(
-            views,
-            self.unfinished_tasks(),
-            self.incomplete_ranges(),
-            join(join(self.findings(), self.sstable_warnings()), self.overdue_warning()),
-        )
-        .await;
+        let ((mine, others), tasks::Unfinished { tasks, incomplete, moves }, ((findings, many_sstables), overdue)) =
+            join3(
+                views,
+                self.unfinished(),
+                join(join(self.findings(), self.sstable_warnings()), self.overdue_warning()),
+            )
+            .await;
         let schema = parts.schema.load();
         let twins = schema.twins().map(|(keyspace, table)| {
             format!("table {keyspace}.{table} lost its name to one made later; it keeps its data under this name")
@@ -247,22 +244,13 @@ impl Operator {
         if status.verdict == crate::Level::Ok && crate::certificates::has_expired(&membership, now) {
             let sentence = "a node's certificate has expired: it is cut off once its links break".into();
             let code = Some(crate::codes::CERTIFICATE_EXPIRED.code);
-            return Status { verdict: crate::Level::Degraded, sentence, code, ..status };
+            status = Status { verdict: crate::Level::Degraded, sentence, code, ..status };
         }
-        status
-    }
-
-    /// The running long tasks, by node. Nodes that do not answer within the time of a status are missing.
-    async fn unfinished_tasks(&self) -> BTreeMap<NodeId, Vec<String>> {
-        let answers = join(self.own_tasks(), self.ask_members(&AskTasks, limits::VIEW_TIMEOUT)).await;
-        let (own, others) = answers;
-        let others = others.into_iter().filter_map(|(node, answer)| Some((node, answer.ok()?)));
-        let words = |answer: NodeTasks| answer.tasks.iter().filter_map(tasks::short).collect();
-        others.chain([(self.parts.me, own)]).map(|(node, answer)| (node, words(answer))).collect()
+        (status, moves)
     }
 
     /// The nodes that have incomplete ranges, of those that answer within the time of a status.
-    async fn incomplete_ranges(&self) -> BTreeMap<NodeId, IncompleteRanges> {
+    pub(crate) async fn incomplete_ranges(&self) -> BTreeMap<NodeId, IncompleteRanges> {
         let others = self.ask_members(&AskIncomplete, limits::VIEW_TIMEOUT).await;
         let others = others.into_iter().filter_map(|(node, answer)| Some((node, answer.ok()?)));
         let own = IncompleteRanges::clone(&self.parts.repair.incomplete.load());

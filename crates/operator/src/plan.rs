@@ -214,8 +214,9 @@ impl Operator {
             Err(error) => return PlanOutcome { warnings: vec![error.to_string()], ..PlanOutcome::default() },
         };
         let joining = next.transfer.as_ref().map_or(&[][..], |transfer| &transfer.joining);
-        let (views, new, sent) =
-            futures::future::join3(self.member_views(ring), self.views_at(joining), self.bytes_as_sent(ring)).await;
+        let (views, new, plain) =
+            futures::future::join3(self.member_views(ring), self.views_at(joining), self.plain_bytes(ring)).await;
+        let sent = plain.unwrap_or_else(|| loads(&views));
         let stored_bytes = needed_room(ring, &next, &loads(&views));
         let mut outcome = outcome(ring, &next, &sent, |node| self.is_up(node));
         // The setting is mostly the same on all nodes.
@@ -242,18 +243,22 @@ impl Operator {
 
     /// Estimate of what the transfer under way has still to move.
     pub(crate) async fn rest_of_transfer(&self, ring: &Ring) -> PlanOutcome {
-        outcome(ring, ring, &self.bytes_as_sent(ring).await, |node| self.is_up(node))
+        let sent = match self.plain_bytes(ring).await {
+            Some(plain) => plain,
+            None => self.loads(ring).await,
+        };
+        outcome(ring, ring, &sent, |node| self.is_up(node))
     }
 
-    /// Bytes of data on each member that answers, in the form in which they move: uncompressed before cluster format 7.
-    async fn bytes_as_sent(&self, ring: &Ring) -> BTreeMap<NodeId, u64> {
+    /// Uncompressed bytes of data on each member that answers; None from cluster format 7 on, where data moves compressed.
+    async fn plain_bytes(&self, ring: &Ring) -> Option<BTreeMap<NodeId, u64>> {
         if ring.moves_sstables() {
-            return self.loads(ring).await;
+            return None;
         }
         let others = self.ask_members(&AskPlainBytes, limits::VIEW_TIMEOUT);
         let (others, own) = futures::future::join(others, self.own_plain_bytes()).await;
         let others = others.into_iter().filter_map(|(node, answer)| Some((node, answer.ok()?)));
-        others.chain(own.map(|bytes| (self.parts().me, bytes))).collect()
+        Some(others.chain(own.map(|bytes| (self.parts().me, bytes))).collect())
     }
 
     /// This node's bytes without compression; None if a shard does not answer.

@@ -409,6 +409,22 @@ impl Handler<GetLag> for RepairActor {
     }
 }
 
+/// Asks for the progress of a healing that copies SSTables.
+#[derive(Message)]
+#[rtype(result = "()")]
+#[doc(hidden)]
+pub struct GetHealing {
+    pub reply: Reply<Option<kula_wire::verbs::status::Healing>>,
+}
+
+impl Handler<GetHealing> for RepairActor {
+    type Result = ();
+
+    fn handle(&mut self, GetHealing { reply }: GetHealing, _: &mut Self::Context) {
+        reply.send(self.machine.as_ref().and_then(|machine| machine.healing(self.parts.clock.mono())));
+    }
+}
+
 /// Asks for the members with which this node's repair is overdue.
 #[derive(Message)]
 #[rtype(result = "()")]

@@ -7,7 +7,8 @@ use crate::{
     CompareError, HealError, Healed,
     effect::{Effect, Note},
     exchange::{Direction, Exchange, Lanes},
-    heal_sstables, limits,
+    heal_sstables::Copying,
+    limits,
     node::Node,
     owners::{self, meets_every_majority},
 };
@@ -30,6 +31,7 @@ use std::{
     cell::Cell,
     collections::{BTreeMap, BTreeSet},
     pin::pin,
+    rc::Rc,
     sync::Arc,
 };
 
@@ -196,10 +198,15 @@ pub async fn attempt(node: &Node, only: Option<TableId>, is_last: bool) -> Resul
     if let Incomplete::Tables(incomplete) = &*node.incomplete() {
         tables.extend(incomplete.keys());
     }
-    let mut outcome = Ok(());
-    for id in tables.into_iter().filter(|table| only.is_none_or(|only| only == *table)) {
+    tables.retain(|table| only.is_none_or(|only| only == *table));
+    let (ring, schema) = (node.ring(), node.schema());
+    let known = Vec::from_iter(tables.iter().filter_map(|id| schema.table(*id)).cloned());
+    let first_source = |owners: &[NodeId]| Sources::of(node, &ring, owners).enough().first().copied();
+    let (copying, mut outcome) = (Rc::new(Copying::survey(node, &known, first_source).await), Ok(()));
+    node.copying.replace(Rc::downgrade(&copying));
+    for id in tables {
         match node.schema().table(id).cloned() {
-            Some(table) => outcome = both(outcome, heal_table(node, &table, is_last).await),
+            Some(table) => outcome = both(outcome, heal_table(node, &table, &copying, is_last).await),
             None if votes::is_table(id) => outcome = both(outcome, give_up_votes(node, id).await),
             None => set_whole(node, id, &node.incomplete().of(id), false),
         }
@@ -288,7 +295,7 @@ fn narrow(node: &Node) {
     }
 }
 
-async fn heal_table(node: &Node, table: &Table, is_last: bool) -> Result<(), Obstacle> {
+async fn heal_table(node: &Node, table: &Table, copying: &Copying, is_last: bool) -> Result<(), Obstacle> {
     let (ring, wanted) = (node.ring(), node.unknown(table.id));
     // Blocks that are isolated later may have held rows that the comparisons below have counted as present.
     let damaged = node.damaged.borrow().clone();
@@ -314,9 +321,8 @@ async fn heal_table(node: &Node, table: &Table, is_last: bool) -> Result<(), Obs
                 Ok(())
             };
             let sources = Sources::of(node, &ring, &owners);
-            let planned = heal_sstables::plan(node, &ring, table, sources.enough(), &tokens).await;
-            // A source that does not answer is left to the comparison, which goes on to the next owner.
-            let (mut copies, mut failure) = (pin!(heal_sstables::run(node, scope, planned.unwrap_or_default())), None);
+            let pieces = copying.pieces(node, &ring, table.id, sources.enough(), &tokens);
+            let (mut copies, mut failure) = (pin!(copying.run(node, scope, pieces)), None);
             while let Some(copied) = copies.next().await {
                 match copied {
                     Ok(copied) => {

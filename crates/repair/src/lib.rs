@@ -28,7 +28,7 @@ mod spending;
 #[cfg(test)]
 mod tests;
 
-pub use actor::{GetLag, GetOverdue, Repair, RepairActor, Spawn, spawn};
+pub use actor::{GetHealing, GetLag, GetOverdue, Repair, RepairActor, Spawn, spawn};
 pub use config::{ConfigError, RepairConfig};
 pub use messages::{
     CompareError, EndRound, GetHolds, Heal, HealError, Healed, MarkIncomplete, RepairEnd, RunRepair, SteerRepair,

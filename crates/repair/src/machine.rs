@@ -240,6 +240,11 @@ impl Machine {
         self.node.incomplete().of(table)
     }
 
+    /// The progress of a healing that copies SSTables.
+    pub fn healing(&self, now: Mono) -> Option<kula_wire::verbs::status::Healing> {
+        self.node.copying.borrow().upgrade()?.progress(now)
+    }
+
     /// Carries out an `EndRound`. The next step returns its effects.
     pub fn end_round(&mut self, restoring: Option<&BTreeSet<TableId>>) {
         let is_spared = |table| restoring.is_some_and(|tables| !tables.is_empty() && !tables.contains(&table));

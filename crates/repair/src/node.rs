@@ -92,6 +92,8 @@ pub struct Node {
     pub pacer: RefCell<Pacer>,
     /// The rules for copying SSTables; None on a node that heals only by comparisons.
     pub piece_rules: Cell<Option<kula_streaming::sstables::PieceRules>>,
+    /// The copies of the running attempt to heal.
+    pub copying: RefCell<std::rc::Weak<crate::heal_sstables::Copying>>,
     pub waiting_rounds: RefCell<seal::batches::WaitingRounds>,
     /// End of `limits::SINGLE_READS_FOR`.
     pub single_reads_until: Cell<Mono>,
@@ -166,6 +168,7 @@ impl Node {
             effects: RefCell::default(),
             pacer: RefCell::default(),
             piece_rules: Cell::new(None),
+            copying: RefCell::default(),
             waiting_rounds: RefCell::default(),
             single_reads_until: Cell::new(now),
             too_large: RefCell::default(),

@@ -1,7 +1,8 @@
 //! The checks that staged SSTables pass before their shard adopts them, as a write does before it is logged.
 
 use crate::copies::logs_changes;
-use kula_actor::Reply;
+use kula_actor::{Lost, Reply};
+use kula_disk::Disk;
 use kula_placement::Ring;
 use kula_schema::Schema;
 use kula_storage::{MoveRequest, StorageError, engine::Staged};
@@ -26,8 +27,9 @@ pub struct AdoptionTerms {
     pub ring_version: u64,
     /// The table's seals before the data was read.
     pub seals: ByToken<Seal>,
-    /// Whether the data comes from its previous replica, whose change log has it.
-    pub is_transfer: bool,
+    /// Whether the change logs have what they need of the data: a transfer's previous replica has logged it, and a healing
+    /// has written its unsealed part as rows.
+    pub is_logged: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -43,6 +45,30 @@ pub enum AdoptionRefused {
     Logged,
     #[error("the node is stopping")]
     Stopping,
+}
+
+/// Has each shard adopt its SSTables, and deletes those that are refused. Returns a refusal, if there was one.
+/// After a lost answer the node is stopping, and its next start finds out whether the SSTables are live.
+#[doc(hidden)]
+pub async fn adopt_all(
+    staged: &[Staged],
+    terms: &AdoptionTerms,
+    disk: &dyn Disk,
+    send: impl Fn(Adopt),
+) -> Result<Option<AdoptionRefused>, Lost> {
+    let answers = Vec::from_iter(staged.iter().map(|staged| {
+        let (reply, answer) = Reply::pair();
+        send(Adopt { staged: staged.clone(), terms: terms.clone(), reply });
+        answer
+    }));
+    let mut refusal = None;
+    for (staged, answer) in staged.iter().zip(answers) {
+        if let Err(refused) = answer.await? {
+            staged.discard(disk);
+            refusal = Some(refused);
+        }
+    }
+    Ok(refusal)
 }
 
 impl Adopt {
@@ -74,6 +100,6 @@ impl AdoptionTerms {
         if seals.any(|(span, known)| table.seals_over(span).any(|(_, now)| now.version() > known.version())) {
             return Err(AdoptionRefused::Outdated);
         }
-        if !self.is_transfer && logs_changes(ring, schema, table.id) { Err(AdoptionRefused::Logged) } else { Ok(()) }
+        if !self.is_logged && logs_changes(ring, schema, table.id) { Err(AdoptionRefused::Logged) } else { Ok(()) }
     }
 }

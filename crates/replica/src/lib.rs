@@ -27,7 +27,7 @@ mod votes;
 
 pub use actor::released::{Op, Outcome, OutcomeReply, Request};
 pub use actor::{ReplicaActor, Replicas, Spawn, spawn, spawn_with};
-pub use adoption::{Adopt, AdoptionRefused, AdoptionTerms};
+pub use adoption::{Adopt, AdoptionRefused, AdoptionTerms, adopt_all};
 #[doc(hidden)]
 pub use copies::logs_changes;
 pub use error::ReplicaError;

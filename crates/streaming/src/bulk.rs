@@ -8,7 +8,7 @@ use kula_actor::Reply;
 use kula_lattice::{Mutation, Partition};
 use kula_replica::{Fence, Origin, ReplicaError, ReplicaOp, ReplicaRequest, Response};
 use kula_storage::{RangePage, ReadRange, StorageError};
-use kula_types::{Actor, ClusteringKey, DecoratedKey, Dot, Mono, TableId, Token};
+use kula_types::{Actor, ClusteringKey, DecoratedKey, Dot, Mono, TableId, Timestamp, Token};
 use std::collections::BTreeMap;
 
 /// A read of one page from one shard.
@@ -57,6 +57,19 @@ impl MutationIds {
 pub(crate) fn encode(table: TableId, DecoratedKey { token, key }: DecoratedKey, mid: Dot, delta: Partition) -> Bytes {
     kula_resources::courtesy::offer();
     Mutation { table, token, key, mid, previous: mid.seq() - 1, delta }.encode()
+}
+
+/// The records of Idempotency-Keys that a replica would keep at the time `now`, had it taken this state as a write.
+#[doc(hidden)]
+pub fn records_of(table: TableId, key: &DecoratedKey, state: &mut Partition, now: Timestamp) -> Option<Partition> {
+    let (mid, delta) = (MutationIds::new(Actor(0)).mint(), std::mem::take(state));
+    let mutation = Mutation { table, token: key.token, key: key.key.clone(), mid, previous: 0, delta };
+    let records = mutation.records();
+    *state = mutation.delta;
+    let mut records = records?.delta;
+    records.compact(Some(now), None);
+    records.forget_expired();
+    (!records.is_empty()).then_some(records)
 }
 
 /// The terms under which a node's own replicas take a batch of mutations.

@@ -13,6 +13,13 @@ pub struct Horizon {
     pub date: Timestamp,
 }
 
+impl Horizon {
+    /// Whether all data below `other` is below this horizon too.
+    pub fn covers(self, other: Horizon) -> bool {
+        other.epoch <= self.epoch && other.date <= self.date
+    }
+}
+
 /// The latest round that reached each phase. Invariant: `sealed` ≤ `fenced` ≤ `opened`, and none of them ever falls.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, Debug, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]

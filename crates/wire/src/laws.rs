@@ -804,6 +804,8 @@ fn the_bytes_of_questions_for_series_and_clients() {
 fn the_bytes_of_the_question_for_sstables() {
     assert_eq!((crate::encode(&status::AskSstables).unwrap().len(), status::AskSstables::CODE), (0, 0x0719));
     assert_eq!((crate::encode(&status::AskLag).unwrap().len(), status::AskLag::CODE), (0, 0x0720));
+    let healing = Some(status::Healing { bytes_done: 1, bytes_total: 2, age_ms: 3 });
+    assert_eq!((&crate::encode(&healing).unwrap()[..], status::AskHealing::CODE), (&[1, 1, 2, 3][..], 0x0721));
     let lag = crate::verbs::repair::Lag { took_ms: 5, read_bytes: 7, cause: crate::verbs::repair::LagCause::Machine };
     assert_eq!(crate::encode(&Some(lag)).unwrap()[..], [1, 5, 7, 2]);
 }

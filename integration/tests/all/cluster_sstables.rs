@@ -1,7 +1,7 @@
 //! Data moves as SSTables under a load with deletes, while disks fill up, a block is damaged, and both ends are killed.
 
 use crate::{
-    backup::{backup, store_in},
+    backup::{backup, files, store_in},
     cluster::{Cluster, Sandboxes, arguments, name, wait_for},
     cluster_grows::{commit, wait_moved, waits},
     faults::{SmallDisk, fill},
@@ -57,8 +57,8 @@ fn shard_files(sandbox: &Sandbox, suffix: &str) -> Vec<PathBuf> {
         .collect()
 }
 
-fn damage_largest_sstable(sandbox: &Sandbox) {
-    let sizes = shard_files(sandbox, "-Data.db").into_iter().map(|path| (fs::metadata(&path).unwrap().len(), path));
+fn damage_largest(files: Vec<PathBuf>) {
+    let sizes = files.into_iter().map(|path| (fs::metadata(&path).unwrap().len(), path));
     let (bytes, path) = sizes.max().unwrap();
     File::options().write(true).open(path).unwrap().write_all_at(b"damaged", bytes / 2).unwrap();
 }
@@ -73,6 +73,13 @@ fn fill_disk(sandbox: &Sandbox) -> File {
 
 fn moves(client: &Client) -> Value {
     client.get("/v1/status").json()["moves"].clone()
+}
+
+/// The commands exit with 3, because the dead node is missing.
+fn scrub(client: &Client, flags: &str) {
+    let started = kula(client, &format!("scrub --yes --output json{flags}")).output().unwrap().stdout;
+    let started: Value = serde_json::from_slice(&started).unwrap();
+    kula(client, &format!("task watch {}", started["id"].as_str().unwrap())).output().unwrap();
 }
 
 fn assert_moves_amid_faults(replaces: bool) {
@@ -94,10 +101,8 @@ fn assert_moves_amid_faults(replaces: bool) {
         cluster.kill(3);
         cluster.wait_down(3);
         change = json!({ "change": "replace", "node": "n3", "with": "n4" });
-    } else {
-        // A replacement needs both other replicas, so the damaged range could not be repaired before it ends.
-        damage_largest_sstable(sandboxes.of(3));
     }
+    damage_largest(shard_files(sandboxes.of(if replaces { 2 } else { 3 }), "-Data.db"));
     let filler = fill_disk(&spare);
     let mut new = load.step(&mut outcome, 32, || {
         commit(&live[0], &[change]);
@@ -113,6 +118,13 @@ fn assert_moves_amid_faults(replaces: bool) {
     wait_for("a piece", HANG, || moves(&live[0])[0]["bytes_done"].as_u64() != Some(0));
     cluster.kill(2);
     cluster.restart(2);
+    if replaces {
+        // A quorum write may have been only in the damaged block and on n3, so the operator must accept that.
+        wait_for("the damage", HANG, || moves(&live[0]).to_string().contains("n2 cannot read"));
+        scrub(&live[0], "");
+        scrub(&live[0], " --accept-loss");
+        kula(&live[0], "config set streaming.rate=1GiB").output().unwrap();
+    }
     load.step(&mut outcome, 32, || wait_moved(&live[0]));
     new.wait_ready();
     assert!(sstable_bytes(&new) > 100_000 && shard_files(&spare, ".staged").is_empty());
@@ -135,33 +147,40 @@ fn a_join_copies_sstables_amid_damage_a_full_disk_and_kills_of_both_ends() {
 
 // Promise: P1, P2
 #[test]
-fn a_replacement_copies_sstables_amid_a_full_disk_and_kills_of_both_ends() {
+fn a_replacement_copies_sstables_amid_damage_a_full_disk_and_kills_of_both_ends() {
     if !Level::All.skips("the join has the same faults") {
         assert_moves_amid_faults(true);
     }
 }
 
 #[test]
-fn an_emptied_replica_heals_from_sstables_and_a_restore_outlasts_a_full_disk_and_a_kill() {
+fn an_emptied_replica_heals_from_sstables_and_a_restore_outlasts_damage_a_full_disk_and_a_kill() {
     let sandboxes = Sandboxes::new("sstables_restore", 3);
     let Some(_disk) = SmallDisk::mount(sandboxes.of(3), "64m") else { return skip("mounting a tmpfs needs root") };
     let mut cluster = Cluster::start_with(&sandboxes, SETTINGS);
     cluster.node(1).make_table("t", "lww", "lww");
     let (bulk, store) = (write_bulk(cluster.node(1)), store_in(&sandboxes.home));
+    succeeds(&mut kula(cluster.node(1), "config set streaming.rate=1MiB"));
     assert!(cluster.stop(3).success());
     shard_files(sandboxes.of(3), ".db").into_iter().for_each(|path| fs::remove_file(path).unwrap());
     cluster.spawn_with(3, &["--accept-loss"]);
     cluster.wait_ready(3);
+    let is_healing = |it: &Value| it["kind"] == "healing" && it["node"] == "n3" && it["left_s"].is_u64();
+    wait_for("the healing", HANG, || is_healing(&moves(cluster.node(1))[0]));
+    succeeds(&mut kula(cluster.node(1), "config set streaming.rate=1GiB"));
     cluster.wait_complete();
     assert!(sstable_bytes(cluster.node(3)) > 500_000);
     assert_all_there(cluster.node(3), "/v1/replica", "", &bulk);
 
     succeeds(&mut backup(cluster.node(1), "create --to", &store));
     succeeds(&mut kula(cluster.node(1), "flush"));
+    let objects = files(&sandboxes.home.directory.join("store/data"));
+    damage_largest(objects);
     let filler = fill_disk(sandboxes.of(3));
     let mut restore = backup(cluster.node(1), "restore --table t.lww --as again --yes --from", &store);
     let restore = restore.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().unwrap();
     wait_for("the full disk", HANG, || moves(cluster.node(1)).to_string().contains("has no room"));
+    assert_eq!(moves(cluster.node(1))[0]["target"], "t.again");
     cluster.kill(3);
     filler.set_len(0).unwrap();
     cluster.restart(3);

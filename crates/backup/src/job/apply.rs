@@ -94,27 +94,29 @@ impl<'a> Applier<'a> {
             Vec::from_iter(pieces.into_iter().flat_map(|range| share.owned.within(range)))
         };
         let sorted_bytes = |share: &Share<'_>| sorted.as_ref().map_or(0, |sorted| sorted.bytes_of(share.table.id));
-        let bytes = |share: &Share<'_>| {
-            let stored = owned(share).into_iter().map(|range| bytes_of(&backup.sources(share.table, range), range));
-            stored.sum::<u64>() + sorted_bytes(share)
-        };
-        let sizes = Vec::from_iter(shares.iter().map(bytes));
-        progress.expect(sizes.iter().sum());
-        let ways =
-            Vec::from_iter(shares.iter().zip(sizes).map(|(it, bytes)| (it, self.takes_sstables(it.target, bytes))));
-        let by_rows = ways.iter().filter(|(_, takes_sstables)| !takes_sstables);
+        // A share that is written as SSTables keeps the sizes of its ranges, by which it is cut into pieces.
+        let (mut ways, mut all_bytes) = (Vec::new(), 0);
+        for share in shares {
+            let sized = |range| (range, bytes_of(&backup.sources(share.table, range), range));
+            let sized = Vec::from_iter(owned(share).into_iter().map(sized));
+            let bytes = sized.iter().map(|(_, bytes)| bytes).sum::<u64>() + sorted_bytes(share);
+            all_bytes += bytes;
+            ways.push((share, self.takes_sstables(share.target, bytes).then_some(sized)));
+        }
+        progress.expect(all_bytes);
+        let by_rows = ways.iter().filter(|(_, sized_ranges)| sized_ranges.is_none());
         merge.expect(
             by_rows.flat_map(|(it, _)| owned(it).into_iter().flat_map(|range| backup.sources(it.table, range))),
         );
         let (mut total, mut report, mut counted) = (Tally::default(), Report::default(), BTreeMap::new());
-        for (share, takes_sstables) in ways {
+        for (share, sized_ranges) in ways {
             let Table { keyspace, name, .. } = share.target;
             let counted = counted.entry(keyspace).or_insert_with(|| self.counted(keyspace, members));
             let archived = sorted.as_ref().map_or(Ok(Vec::new()), |sorted| sorted.open(share.table.id))?;
             let table = TableRestore { backup, share, archived, counted, convert: &convert, failure: OnceLock::new() };
-            let tally = match takes_sstables {
-                true => table.store_sstables(&mut self, &merge, &owned(share))?,
-                false => table.store_rows(&mut self, &mut merge, &owned(share))?,
+            let tally = match sized_ranges {
+                Some(ranges) => table.store_sstables(&mut self, &merge, &ranges)?,
+                None => table.store_rows(&mut self, &mut merge, &owned(share))?,
             };
             total.add(tally);
             progress.advance(sorted_bytes(share));

@@ -4,7 +4,7 @@ use super::Context;
 use crate::{BackupError, Node, limits};
 use kula_actor::Reply;
 use kula_clock::Clock;
-use kula_replica::{Adopt, AdoptionRefused, AdoptionTerms};
+use kula_replica::{AdoptionRefused, AdoptionTerms, adopt_all};
 use kula_storage::{
     MoveRequest, StorageError,
     engine::{Staged, Staging, StagingError, StagingTerms},
@@ -57,19 +57,8 @@ pub(super) fn finish(context: &Context, staging: Staging<'_>) -> Result<Vec<Stag
 
 /// Makes the SSTables live. Returns false if the data must be written again as rows.
 pub(super) fn adopt(context: &Context, staged: &[Staged], terms: &AdoptionTerms) -> Result<bool, BackupError> {
-    let answers = Vec::from_iter(staged.iter().map(|staged| {
-        let (reply, answer) = Reply::pair();
-        context.node.replicas.adopt(Adopt { staged: staged.clone(), terms: terms.clone(), reply });
-        answer
-    }));
-    let mut refusal = None;
-    for (staged, answer) in staged.iter().zip(answers) {
-        if let Err(refused) = context.waiting.until(answer)? {
-            staged.discard(&*context.node.disk);
-            refusal = Some(refused);
-        }
-    }
-    match refusal {
+    let Node { disk, replicas, .. } = &*context.node;
+    match context.waiting.until(adopt_all(staged, terms, &**disk, |adopt| replicas.adopt(adopt)))? {
         // The rows of a dropped table are dropped on their way too.
         None | Some(AdoptionRefused::Dropped) => Ok(true),
         Some(AdoptionRefused::Logged | AdoptionRefused::Outdated) => Ok(false),

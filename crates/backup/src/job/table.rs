@@ -7,15 +7,14 @@ use super::{
 };
 use crate::{Amount, Backup, BackupError, coverage::Source, merge::Merge};
 use kula_clock::Clock;
-use kula_lattice::{Mutation, Partition, RowPart, idempotency};
+use kula_lattice::{Partition, RowPart, idempotency};
 use kula_replica::AdoptionTerms;
 use kula_resources::courtesy;
 use kula_storage::engine::{
     Staging, StagingError, TokenSet,
     sstable::{Sstable, TokenSpan},
 };
-use kula_streaming::sstables::divide;
-use kula_types::{Actor, DecoratedKey, Dot};
+use kula_streaming::{bulk::records_of, sstables::divide};
 use std::{panic::resume_unwind, sync::OnceLock, thread};
 
 pub(super) struct TableRestore<'a> {
@@ -85,11 +84,10 @@ impl<'a> TableRestore<'a> {
         &self,
         applier: &mut Applier<'_>,
         merge: &Merge<'_>,
-        ranges: &[TokenSpan],
+        sized_ranges: &[(TokenSpan, u64)],
     ) -> Result<Tally, BackupError> {
         let rules = applier.context.node.piece_rules;
-        let mut sized =
-            Vec::from_iter(ranges.iter().map(|range| (*range, bytes_of(&self.sources(*range), *range), ())));
+        let mut sized = Vec::from_iter(sized_ranges.iter().map(|&(range, bytes)| (range, bytes, ())));
         sized.sort_unstable();
         let spans = |piece: Vec<(TokenSpan, ())>| Vec::from_iter(piece.into_iter().map(|(span, ())| span));
         let pieces = Vec::from_iter(divide(sized, rules).into_iter().map(spans));
@@ -142,7 +140,7 @@ impl<'a> TableRestore<'a> {
             }
         };
         let (tokens, ring_version) = (ranges.iter().copied().collect(), applier.ring_version()?);
-        if stage::adopt(context, &staged, &AdoptionTerms { tokens, ring_version, seals, is_transfer: false })? {
+        if stage::adopt(context, &staged, &AdoptionTerms { tokens, ring_version, seals, is_logged: false })? {
             applier.finish_group(target).map(|()| tally)
         } else {
             self.store_rows(applier, merge, ranges)
@@ -160,6 +158,7 @@ impl<'a> TableRestore<'a> {
         let (Share { table, target, .. }, pacer) = (self.share, &applier.context.pacer);
         let (is_outlived, mut tally) = (self.backup.outlived_records(table), Tally::default());
         for &range in ranges {
+            let now = applier.context.node.clock.wall();
             let (sources, mut last_key, mut has_values) = (self.sources(range), None, false);
             let archived = (&self.archived[..], self.backup.archive_is_stale_below(table, range));
             for scanned in merge.read_with(table, range, &sources, archived)? {
@@ -181,7 +180,10 @@ impl<'a> TableRestore<'a> {
                 let bytes = if let Some(staging) = &mut staging {
                     pacer.proceed()?;
                     courtesy::offer();
-                    staging.add(key, self.with_records_sent(applier, key, piece)?, is_first)?
+                    if let Some(records) = records_of(target.id, key, &mut piece, now) {
+                        applier.add(target, idempotency::TABLE, key, records)?;
+                    }
+                    staging.add(key, piece, is_first)?
                 } else {
                     // Each copy of the partition's tombstone would make a feed send all of its rows.
                     piece.floor.take_if(|_| !is_first);
@@ -193,23 +195,6 @@ impl<'a> TableRestore<'a> {
             pacer.control.progress.wait_for(None);
         }
         Ok(tally)
-    }
-
-    /// Writes the records of the piece's Idempotency-Keys that have not expired, as its rows would. Returns the piece.
-    fn with_records_sent(
-        &self,
-        applier: &mut Applier<'_>,
-        key: &DecoratedKey,
-        delta: Partition,
-    ) -> Result<Partition, BackupError> {
-        let (Ok(mid), table) = (Dot::new(Actor(0), 0, 1), self.share.target) else { unreachable!("the dot is valid") };
-        let mutation = Mutation { table: table.id, token: key.token, key: key.key.clone(), mid, previous: 0, delta };
-        if let Some(Mutation { delta: mut records, .. }) = mutation.records() {
-            records.compact(Some(applier.context.node.clock.wall()), None);
-            records.forget_expired();
-            applier.add(table, idempotency::TABLE, key, records)?;
-        }
-        Ok(mutation.delta)
     }
 
     fn sources(&self, range: TokenSpan) -> Vec<Source<'a>> {

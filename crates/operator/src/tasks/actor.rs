@@ -60,6 +60,7 @@ pub struct SteerOne {
 pub(super) struct Track {
     pub id: TaskId,
     pub kind: TaskKind,
+    pub target: String,
     pub control: TaskControl,
     pub end: Pending<Outcome>,
 }
@@ -366,9 +367,9 @@ impl Handler<Start> for TasksActor {
 impl Handler<Track> for TasksActor {
     type Result = ();
 
-    fn handle(&mut self, Track { id, kind, control, end }: Track, ctx: &mut Self::Context) {
+    fn handle(&mut self, Track { id, kind, target, control, end }: Track, ctx: &mut Self::Context) {
         let now = self.parts.clock.mono();
-        if self.step(ctx, |machine, _| machine.track(id, kind, now)).is_err() {
+        if self.step(ctx, |machine, _| machine.track(id, kind, target, now)).is_err() {
             return control.steer(Steer::Cancel);
         }
         self.progress.insert(id, control.progress.clone());

@@ -73,8 +73,8 @@ impl TaskMachine {
     }
 
     /// Adds a task that another crate runs. It does not wait for other tasks.
-    pub fn track(&mut self, id: TaskId, kind: TaskKind, now: Mono) -> Result<(), TooManyTasks> {
-        self.add(Task { state: TaskState::Running, is_begun: true, ..Task::waiting(id, kind, now) })
+    pub fn track(&mut self, id: TaskId, kind: TaskKind, target: String, now: Mono) -> Result<(), TooManyTasks> {
+        self.add(Task { state: TaskState::Running, is_begun: true, target, ..Task::waiting(id, kind, now) })
     }
 
     fn add(&mut self, task: Task) -> Result<(), TooManyTasks> {
@@ -294,7 +294,7 @@ mod tests {
     #[test]
     fn a_backup_runs_beside_a_long_task_and_is_steered_apart_from_it() {
         let (mut machine, mut effects) = (TaskMachine::default(), Vec::new());
-        machine.track(TaskId(1), TaskKind::Backup, at(0)).unwrap();
+        machine.track(TaskId(1), TaskKind::Backup, String::new(), at(0)).unwrap();
         machine.start(order(2, COMPACT), at(0), &mut effects).unwrap();
         machine.steer(TaskId(1), Steer::Pause, &mut effects);
         assert_eq!(effects, [begin(2, COMPACT), Effect::SteerExternal { id: TaskId(1), steer: Steer::Pause }]);

@@ -4,6 +4,7 @@
 mod actor;
 mod external;
 mod machine;
+mod moves;
 mod repair;
 mod snapshots;
 mod views;
@@ -11,5 +12,6 @@ mod views;
 pub use actor::{ListSnapshots, RemoveOne, Start, SteerOne, TaskList, TasksActor, TasksParts, spawn};
 pub use external::TaskControl;
 pub use machine::Outcome as TaskOutcome;
+pub(crate) use moves::Unfinished;
 pub use snapshots::{SnapshotView, Snapshots};
 pub use views::{MissingNode, StartTask, StartedTask, TaskView, Tasks, short};

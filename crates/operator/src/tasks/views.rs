@@ -211,15 +211,8 @@ impl Operator {
         listed
     }
 
-    /// The unfinished tasks that bring nodes data in bulk.
-    pub(crate) async fn moves(&self) -> Vec<TaskView> {
-        let unfinished = [TaskState::Running, TaskState::Waiting, TaskState::Paused].map(TaskState::name);
-        let is_move = |task: &TaskView| matches!(task.kind, "transfer" | "restore") && unfinished.contains(&task.state);
-        self.tasks().await.tasks.into_iter().filter(is_move).collect()
-    }
-
     /// The transfer under way, which the members carry out together.
-    async fn transfer_task(&self) -> Option<TaskView> {
+    pub(super) async fn transfer_task(&self) -> Option<TaskView> {
         let ring = self.parts().ring.load();
         let transfer = ring.transfer.as_ref()?;
         let (progress, rest) = join(self.transfer_progress(&ring), self.rest_of_transfer(&ring)).await;
@@ -344,11 +337,11 @@ fn accepted_kinds() -> String {
 }
 
 /// Orders names by their numbers: `n2` before `n10`.
-fn by_name(one: &str, other: &str) -> Ordering {
+pub(super) fn by_name(one: &str, other: &str) -> Ordering {
     (one.len(), one).cmp(&(other.len(), other))
 }
 
-fn view(node: String, task: TaskReport) -> TaskView {
+pub(super) fn view(node: String, task: TaskReport) -> TaskView {
     let TaskReport { id, kind, target, state, age_ms, bytes_done, bytes_total, bytes_s, left_s, cause } = task;
     TaskView {
         id: id.to_string(),

@@ -9,7 +9,7 @@ use kula_clock::Clock;
 use kula_disk::{Disk, SimDisk};
 use kula_lattice::Mutation;
 use kula_placement::Ring;
-use kula_replica::Adopt;
+use kula_replica::{Adopt, ReplicaBatch, ReplicaRequest};
 use kula_resources::{Buffer, Memory};
 use kula_schema::Schema;
 use kula_storage::{
@@ -241,6 +241,10 @@ impl Host for PostingHost {
 
     fn adopt(&self, adopt: Adopt) {
         self.post.message(Message::Adopt { adopt: Box::new(adopt) });
+    }
+
+    fn submit(&self, shard: u16, requests: Vec<ReplicaRequest>) {
+        self.post.message(Message::Replica { shard: usize::from(shard), batch: ReplicaBatch { requests } });
     }
 
     fn admit(&self, _: u64) -> Result<(), Duration> {

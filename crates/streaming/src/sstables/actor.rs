@@ -10,7 +10,7 @@ use kula_actor::{
 };
 use kula_disk::Disk;
 use kula_placement::Ring;
-use kula_replica::Adopt;
+use kula_replica::{Adopt, ReplicaRequest};
 use kula_resources::{Buffer, Work};
 use kula_schema::Schema;
 use kula_storage::{Flush, MoveRequest, engine::Sharding};
@@ -145,6 +145,10 @@ impl Host for NodeHost {
 
     fn adopt(&self, adopt: Adopt) {
         self.0.replicas.adopt(adopt);
+    }
+
+    fn submit(&self, shard: u16, requests: Vec<ReplicaRequest>) {
+        self.0.replicas.submit(usize::from(shard), requests);
     }
 
     fn admit(&self, bytes: u64) -> Result<(), Duration> {

@@ -4,11 +4,11 @@ use super::{
     Control, Copied, Failure, Host, Piece, ask_shards,
     inputs::{Input, Inputs, Receiver},
     mutant::{Mutant, planted},
+    rows::Rows,
     sources::{Download, Sources},
 };
 use crate::limits;
-use kula_actor::Reply;
-use kula_replica::{Adopt, AdoptionRefused, AdoptionTerms};
+use kula_replica::{AdoptionTerms, adopt_all};
 use kula_schema::Table;
 use kula_storage::{
     MoveRequest, StorageError,
@@ -26,6 +26,7 @@ struct Attempt<'a, 'b> {
     table: &'a Table,
     sources: &'b mut Sources<'a>,
     staging: Staging<'a>,
+    rows: &'b mut Rows<'a>,
     /// As in `Receiver`.
     joins_all: bool,
     copied: Copied,
@@ -55,12 +56,15 @@ pub async fn copy(host: &dyn Host, piece: &Piece, control: &Control) -> Result<C
     if !has_seals_of(&sources, table) {
         return Err(lacks_schema());
     }
-    let (overlap, mut joins_all) = (terms.iter().map(|terms| terms.overlap).max().unwrap_or(0), false);
+    let mut rows = Rows::new(host, piece, table, control)?;
+    // The change log takes joined rows, so that it gets no value without its tombstone.
+    let (overlap, mut joins_all) = (terms.iter().map(|terms| terms.overlap).max().unwrap_or(0), rows.are_logged());
     let (staging, copied) = loop {
         let receiver = Receiver { table, sharding: host.sharding(), window: terms[0].window, overlap, joins_all };
         let inputs = Inputs::of(piece, &sources.offers, &receiver).map_err(|_| Failure::NeedsRows(piece.tokens()))?;
         let staging = Staging::new(&*disk, host.sharding(), &terms);
-        let mut attempt = Attempt { host, table, sources: &mut sources, staging, joins_all, copied: Copied::default() };
+        let (sources, rows) = (&mut sources, &mut rows);
+        let mut attempt = Attempt { host, table, sources, staging, rows, joins_all, copied: Copied::default() };
         match attempt.write(&inputs).await {
             Ok(()) => break (attempt.staging, attempt.copied),
             Err(Interruption::FutureTombstone) => joins_all = true,
@@ -68,12 +72,14 @@ pub async fn copy(host: &dyn Host, piece: &Piece, control: &Control) -> Result<C
         }
     };
     drop(sources);
+    // The change log takes only what the replica lacks, so the rows go before the SSTables.
+    rows.send().await?;
     let staged = staging.finish(&mut |_| {
         kula_resources::courtesy::offer();
         if control.check().is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     });
-    let (tokens, is_transfer) = (piece.tokens(), piece.is_transfer());
-    let terms = AdoptionTerms { tokens, ring_version: piece.ring_version, seals: table.seals(), is_transfer };
+    let (tokens, is_logged) = (piece.tokens(), piece.is_transfer() || rows.are_logged());
+    let terms = AdoptionTerms { tokens, ring_version: piece.ring_version, seals: table.seals(), is_logged };
     adopt(host, &terms, staged.map_err(|error| failure_of(error, TokenSpan::ALL))?).await?;
     Ok(copied)
 }
@@ -103,22 +109,8 @@ async fn adopt(host: &dyn Host, terms: &AdoptionTerms, mut staged: Vec<Staged>) 
         let alone = |all: &Staged| Vec::from_iter(all.sstables.iter().map(|it| Staged { sstables: vec![*it], ..*all }));
         staged = staged.iter().flat_map(alone).collect();
     }
-    let send = |staged: Staged| {
-        let (reply, answer) = Reply::<Result<(), AdoptionRefused>>::pair();
-        host.adopt(Adopt { staged: staged.clone(), terms: terms.clone(), reply });
-        (staged, answer)
-    };
-    let mut outcome = Ok(());
-    for (staged, answer) in Vec::from_iter(staged.into_iter().map(send)) {
-        match answer.await {
-            Ok(Ok(())) => continue,
-            Ok(Err(_)) => staged.discard(&*host.disk()),
-            // The node is stopping, and its next start finds out whether the SSTables are live.
-            Err(kula_actor::Lost) => {}
-        }
-        outcome = Err(Failure::silent());
-    }
-    outcome
+    let refusal = adopt_all(&staged, terms, &*host.disk(), |adopt| host.adopt(adopt)).await;
+    if refusal == Ok(None) { Ok(()) } else { Err(Failure::silent()) }
 }
 
 /// `tokens` are those that were being written.
@@ -177,7 +169,11 @@ impl Attempt<'_, '_> {
                         return Err(Interruption::FutureTombstone);
                     }
                     self.copied.partitions += u64::from(is_first);
+                    self.rows.add(key, &mut piece, is_first);
                     self.staging.add(key, piece, is_first).map_err(|error| failure_of(error, alone))?;
+                    if self.rows.are_due() {
+                        self.rows.send().await?;
+                    }
                     kula_resources::courtesy::offer();
                 }
                 Ok(MergeStep::NeedsBytes(input)) => {

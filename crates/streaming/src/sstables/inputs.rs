@@ -1,10 +1,11 @@
 //! Decides what becomes of each offered SSTable: it is copied whole, merged with others, or left out. Pure.
 
 use super::{
-    Piece,
+    Piece, Writes,
     mutant::{Mutant, planted},
 };
 use crate::limits;
+use kula_lattice::idempotency;
 use kula_schema::Table;
 use kula_storage::engine::{Sharding, sstable::SstableMeta};
 use kula_types::{Horizon, NodeId, Seal, Timestamp, TokenSpan, Window};
@@ -59,7 +60,7 @@ impl Inputs {
                     return Err(source);
                 }
                 for ((range, &agreed), extent) in ranges.zip(&sstable.extents) {
-                    let is_sealed = agreed.is_some_and(|agreed| is_below(sstable, agreed));
+                    let is_sealed = agreed.zip(sstable.ceiling).is_some_and(|(agreed, ceiling)| agreed.covers(ceiling));
                     // All owners hold the same below the seal, so the first source stands for the others.
                     let mut covered_below = agreed.filter(|_| source != range.sources[0]);
                     if covered_below.is_some() && is_sealed {
@@ -73,6 +74,7 @@ impl Inputs {
                     let is_alone = range.sources.len() == 1 || is_sealed;
                     let may_stay_whole = is_alone
                         && meta.bytes() >= piece.whole_bytes_min
+                        && !may_have_records(piece, sstable)
                         && receiver.takes_whole(offer, sstable, &input);
                     let window = receiver.window.number_of(sstable.highest_timestamp.unwrap_or(Timestamp::MIN));
                     all.push((input, may_stay_whole, (window, is_sealed)));
@@ -128,6 +130,11 @@ impl Receiver<'_> {
     }
 }
 
-fn is_below(sstable: &OfferedSstable, horizon: Horizon) -> bool {
-    sstable.ceiling.is_some_and(|ceiling| ceiling.epoch <= horizon.epoch && ceiling.date <= horizon.date)
+/// Whether a healing must read the SSTable's rows for the records of their Idempotency-Keys.
+fn may_have_records(piece: &Piece, sstable: &OfferedSstable) -> bool {
+    if planted(Mutant::RecentSstableHealsWhole) {
+        return false;
+    }
+    let Writes::Before { wall, .. } = piece.writes else { return false };
+    sstable.highest_timestamp.is_some_and(|highest| idempotency::may_be_recorded(highest, wall))
 }

@@ -2,14 +2,15 @@
 //! (`docs/mechanism/moving-sstables.md`).
 //!
 //! The unit is a *piece*: some token ranges of one table. `schedule` cuts a transfer into pieces by the rules of `sizes`, and `copy` carries one
-//! out: `sources` reads the other nodes' bytes, and `inputs` decides which SSTables are merged. `offers` is the other
-//! node's side. All are async functions or pure, and reach the node only through `Host`.
+//! out: `sources` reads the other nodes' bytes, `inputs` decides which SSTables are merged, and `rows` writes what
+//! a healing needs beside them. `offers` is the other node's side. All are async functions or pure, and reach the node only through `Host`.
 
 mod actor;
 mod copy;
 mod inputs;
 mod mutant;
 mod offers;
+mod rows;
 pub(crate) mod schedule;
 mod sizes;
 mod sources;
@@ -27,11 +28,11 @@ use futures::future::LocalBoxFuture;
 use kula_actor::Reply;
 use kula_disk::Disk;
 use kula_placement::Ring;
-use kula_replica::Adopt;
+use kula_replica::{Adopt, ReplicaRequest};
 use kula_resources::Buffer;
 use kula_schema::Schema;
 use kula_storage::{Flush, MoveRequest, engine::Sharding};
-use kula_types::{Mono, NodeId, TableId, TokenSet, TokenSpan};
+use kula_types::{Mono, NodeId, TableId, Timestamp, TokenSet, TokenSpan};
 use kula_wire::{Lane, Verb};
 use std::{
     sync::{
@@ -57,6 +58,8 @@ pub trait Host {
     /// As `Replicas::settle`.
     fn settle(&self, reply: Reply<bool>);
     fn adopt(&self, adopt: Adopt);
+    /// As `Replicas::submit`.
+    fn submit(&self, shard: u16, requests: Vec<ReplicaRequest>);
     /// Charges bytes that are about to be asked for. The error is the time until the rates may allow them.
     fn admit(&self, bytes: u64) -> Result<(), Duration>;
     /// Whether the pacer limits the rate, because the cluster has clients.
@@ -82,8 +85,8 @@ pub struct Piece {
 pub enum Writes {
     /// In a transfer: those that were planned under a ring before this version.
     OfRingsBefore(u64),
-    /// In a healing: those that were acknowledged before this time.
-    Before(Mono),
+    /// In a healing: those that were acknowledged before this time, by the node's own clock and by the cluster's.
+    Before { time: Mono, wall: Timestamp },
 }
 
 /// Tokens, and the nodes that are all read for them.
@@ -98,7 +101,7 @@ pub struct SourcedRange {
 #[derive(Debug, Default)]
 pub struct Control {
     is_cancelled: AtomicBool,
-    received_bytes: AtomicU64,
+    received_bytes: Arc<AtomicU64>,
 }
 
 /// The data of a piece that this node has adopted.
@@ -148,6 +151,11 @@ impl Piece {
 }
 
 impl Control {
+    /// The link to a further piece, whose bytes count together with this one's.
+    pub fn sibling(&self) -> Control {
+        Control { is_cancelled: AtomicBool::new(false), received_bytes: self.received_bytes.clone() }
+    }
+
     pub fn cancel(&self) {
         self.is_cancelled.store(true, Relaxed);
     }

@@ -16,5 +16,9 @@ kula_fault::test_mutants! {
         FutureTombstoneDroppedAlone,
         /// An SSTable that may have such a tombstone is copied whole.
         FutureTombstoneCopied,
+        /// A healing copies an SSTable whole whose writes may still be retried, and so misses their records.
+        RecentSstableHealsWhole,
+        /// A healing leaves unsealed rows out of the change log.
+        HealedRowsNotLogged,
     }
 }

@@ -68,7 +68,7 @@ impl<'a> Sources<'a> {
             let flush = match piece.writes {
                 Writes::OfRingsBefore(version) => FlushSince::Ring(version),
                 // Half of the time, because the source's clock may run at another speed.
-                Writes::Before(time) => {
+                Writes::Before { time, .. } => {
                     FlushSince::MillisAgo(u64::try_from(host.now().since(time).as_millis() / 2).unwrap_or(0))
                 }
             };

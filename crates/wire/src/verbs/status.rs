@@ -176,6 +176,25 @@ impl IncompleteRanges {
     }
 }
 
+/// Asks for the progress of the receiver's healing, from cluster format 7 on. The answer is None unless it copies SSTables.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AskHealing;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Healing {
+    pub bytes_done: u64,
+    pub bytes_total: u64,
+    /// Milliseconds since the attempt began.
+    pub age_ms: u64,
+}
+
+impl Verb for AskHealing {
+    const CODE: u16 = 0x0721;
+    const NAME: &'static str = "ask_healing";
+    const LANE: Lane = Lane::Request;
+    type Answer = Option<Healing>;
+}
+
 /// Asks for the bytes of the receiver's data without compression, as a transfer sends them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AskPlainBytes;

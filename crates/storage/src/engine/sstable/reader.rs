@@ -182,7 +182,7 @@ impl Sstable {
     /// Whether all data is below the horizon. False for an SSTable that does not say, as those before format 3.
     pub fn is_below(&self, horizon: Horizon) -> bool {
         let ceiling = self.statistics.contents().and_then(|contents| contents.ceiling);
-        ceiling.is_some_and(|ceiling| ceiling.epoch <= horizon.epoch && ceiling.date <= horizon.date)
+        ceiling.is_some_and(|ceiling| horizon.covers(ceiling))
     }
 
     /// Bytes of memory that an open table takes, without the cache.

@@ -11,12 +11,12 @@ use kula_disk::{
     Access, Disk, SimDisk,
     sim::{CrashImages, Fault, Target},
 };
-use kula_lattice::{Join, Partition};
+use kula_lattice::{Join, OpId, Partition, idempotency};
 use kula_storage::engine::sstable::Component;
 use kula_types::{Horizon, Key};
 use node::Node;
 use scene::{SEALED, Scene, at, put, shown, written};
-use std::cell::Cell;
+use std::{cell::Cell, time::Duration};
 
 fn seeds() -> std::ops::Range<u64> {
     0..std::env::var("KULA_MODEL_SEEDS").map_or(30, |seeds| seeds.parse().unwrap())
@@ -98,6 +98,44 @@ fn copy_from_two_sources() -> Result<(), String> {
     scene.check(&scene.receiver, true)
 }
 
+/// Heals a write with an Idempotency-Key so many minutes after it. Returns its records, and the bytes that stayed whole.
+fn heal_an_operation(minutes: u64) -> (usize, u64) {
+    let (mut scene, id) = (Scene::empty(1, &[1], (SimDisk::new(1), 1)), OpId([7; 16]));
+    let mut write = put(0, written(1, 1), vec![1]);
+    write.rows.iter_mut().for_each(|(_, row)| row.marker = Some(idempotency::marker(written(1, 1), None, Some(id))));
+    scene.sources[0].write(scene.table, scene.key(1), write);
+    scene.heal_at(at(1).saturating_add(Duration::from_secs(60 * minutes)));
+    let whole_bytes = scene.copy(|_| {}).unwrap().whole_bytes;
+    let submitted = scene.receiver.submitted.take();
+    assert!(
+        submitted.iter().all(|(it, _)| it.table == idempotency::TABLE && idempotency::find(&it.delta, id).is_some())
+    );
+    (submitted.len(), whole_bytes)
+}
+
+#[test]
+fn a_healing_brings_the_records_of_idempotency_keys_until_they_expire() {
+    assert_eq!([0, 59].map(heal_an_operation), [(1, 0); 2]);
+    assert!(matches!(heal_an_operation(120), (0, 1..)));
+}
+
+fn heal_with_a_feed(seed: u64) -> Result<(), String> {
+    let mut scene = Scene::drawn(seed, SimDisk::new(seed));
+    scene.heal_at(kula_types::Timestamp::MAX);
+    scene.switch_feed_on();
+    scene.copy(|_| {}).map_err(|failure| format!("{failure:?}"))?;
+    scene.check(&scene.receiver, true).and(scene.check_logged())
+}
+
+#[test]
+fn a_healing_gives_the_change_log_the_unsealed_rows_and_a_transfer_gives_it_none() {
+    seeds().step_by(3).for_each(|seed| assert_eq!(heal_with_a_feed(seed), Ok(()), "seed {seed}"));
+    let mut scene = Scene::drawn(0, SimDisk::new(0));
+    scene.switch_feed_on();
+    scene.copy(|_| {}).unwrap();
+    assert!(scene.receiver.submitted.take().is_empty());
+}
+
 #[test]
 fn each_mutant_is_found() {
     for &mutant in ALL {
@@ -107,6 +145,8 @@ fn each_mutant_is_found() {
             Mutant::FutureTombstoneCopied => copy_a_future_tombstone(1),
             Mutant::HealedRowsNotOffered => copy_from_a_healed_source(),
             Mutant::SealedValuesOfAllSources => copy_from_two_sources(),
+            Mutant::RecentSstableHealsWhole => (heal_an_operation(0).0 == 1).then_some(()).ok_or("no record".into()),
+            Mutant::HealedRowsNotLogged => heal_with_a_feed(0),
             Mutant::MemtableNotOffered | Mutant::AdoptedOneByOne => Ok(()),
         };
         plant(&[]);

@@ -11,7 +11,7 @@ use kula_disk::{
 };
 use kula_lattice::{Mutation, Partition, Slice};
 use kula_placement::Ring;
-use kula_replica::Adopt;
+use kula_replica::{Adopt, ReplicaOp, ReplicaRequest, Response};
 use kula_resources::{Buffer, Memory};
 use kula_schema::Schema;
 use kula_storage::{
@@ -46,6 +46,8 @@ pub struct Node {
     pub id: NodeId,
     pub disk: SimDisk,
     pub ring: RefCell<Arc<Ring>>,
+    /// The writes that a piece has given to the replicas, each with the number of SSTables that were live then.
+    pub submitted: RefCell<Vec<(Mutation, usize)>>,
     schema: RefCell<Arc<Schema>>,
     network: Rc<Network>,
     sharding: Sharding,
@@ -82,6 +84,7 @@ impl Node {
             disk,
             ring: catalog.0.clone().into(),
             schema: Arc::new(catalog.1.clone()).into(),
+            submitted: RefCell::default(),
             network: network.clone(),
             sharding: engine.sharding,
             shards: Vec::from_iter(engine.shards.into_iter().map(machine)).into(),
@@ -237,6 +240,23 @@ impl Host for Node {
     fn adopt(&self, adopt: Adopt) {
         let shard = adopt.staged.shard;
         adopt.checked(&self.ring(), &self.schema()).into_iter().for_each(|request| self.tell_shard(shard, request));
+    }
+
+    /// Every third write is refused once as too much.
+    fn submit(&self, _: u16, requests: Vec<ReplicaRequest>) {
+        for ReplicaRequest { op, reply, .. } in requests {
+            let ReplicaOp::Apply { mutation, .. } = op else { panic!("{op:?}") };
+            if self.writes.replace(self.writes.get() + 1) % 3 == 0 {
+                reply.send(Err(kula_replica::ReplicaError::Overloaded(kula_types::Overload::count(
+                    &"test".into(),
+                    1,
+                    1,
+                ))));
+                continue;
+            }
+            self.submitted.borrow_mut().push((Mutation::decode(&mutation).unwrap(), self.sstables().len()));
+            reply.send(Ok(Response::Applied));
+        }
     }
 
     fn admit(&self, _: u64) -> Result<(), Duration> {

@@ -205,6 +205,41 @@ impl Scene {
         self.sources.iter().chain([&self.receiver]).for_each(|node| node.learn(&self.schema));
     }
 
+    /// Makes the piece a healing at this time of the cluster.
+    pub fn heal_at(&mut self, wall: Timestamp) {
+        self.piece.writes = Writes::Before { time: self.network.now.get(), wall };
+    }
+
+    pub fn switch_feed_on(&mut self) {
+        let (mut options, mut facts) = (TableOptions::default(), self.ring.facts().clone());
+        options.set_cql("cdc", "true").unwrap();
+        let change = kula_schema::TableChange::Options(options);
+        let (delta, _) =
+            self.schema.alter_table(&"kv".parse().unwrap(), &"t".parse().unwrap(), &change, at(0)).unwrap();
+        self.schema.join(delta);
+        self.receiver.learn(&self.schema);
+        facts.format = 7;
+        self.receiver.ring.replace(Arc::new(Ring::new(facts).unwrap()));
+    }
+
+    /// The receiver's replicas have been given exactly the rows above the seal, before any SSTable became live.
+    pub fn check_logged(&self) -> Result<(), String> {
+        let mut logged = BTreeMap::<DecoratedKey, Partition>::new();
+        for (mutation, sstables) in self.receiver.submitted.take() {
+            assert_eq!(sstables, 0, "the change log would leave out a row that the replica has");
+            logged.entry(DecoratedKey::new(mutation.token, mutation.key)).or_default().join(mutation.delta);
+        }
+        let sealed = self.schema.table(self.table).unwrap().seal_at(Token::MIN).agreed();
+        for (key, all) in self.model.iter().filter(|(key, _)| self.piece.tokens().contains(key.token)) {
+            let mut unsealed = all.clone().normal(None);
+            sealed.into_iter().for_each(|sealed| unsealed.keep_unsealed(sealed));
+            if shown(logged.remove(key).unwrap_or_default()) != shown(unsealed) {
+                return Err(format!("{key:?} has other rows in the log"));
+            }
+        }
+        Ok(())
+    }
+
     /// Runs the piece. `meanwhile` gets the number of each step, after the receiver has run at most one manifest edit.
     pub fn copy(&self, mut meanwhile: impl FnMut(u32)) -> Result<Copied, Failure> {
         let (control, mut tasks) = (Control::default(), Vec::<LocalBoxFuture<'_, ()>>::new());
