@@ -199,11 +199,12 @@ pub async fn attempt(node: &Node, only: Option<TableId>, is_last: bool) -> Resul
         tables.extend(incomplete.keys());
     }
     tables.retain(|table| only.is_none_or(|only| only == *table));
-    let (ring, schema) = (node.ring(), node.schema());
-    let known = Vec::from_iter(tables.iter().filter_map(|id| schema.table(*id)).cloned());
-    let first_source = |owners: &[NodeId]| Sources::of(node, &ring, owners).enough().first().copied();
-    let (copying, mut outcome) = (Rc::new(Copying::survey(node, &known, first_source).await), Ok(()));
-    node.copying.replace(Rc::downgrade(&copying));
+    let (copying, mut outcome) = (Rc::new(Copying::new(node.now.get())), Ok(()));
+    // An operator's attempt may run beside a longer one, whose progress stays in the status.
+    if node.copying.borrow().strong_count() == 0 {
+        node.copying.replace(Rc::downgrade(&copying));
+    }
+    survey_all(node, &tables, &copying).await;
     for id in tables {
         match node.schema().table(id).cloned() {
             Some(table) => outcome = both(outcome, heal_table(node, &table, &copying, is_last).await),
@@ -212,6 +213,28 @@ pub async fn attempt(node: &Node, only: Option<TableId>, is_last: bool) -> Resul
         }
     }
     outcome
+}
+
+/// Asks for the sizes of all tables before the first is copied, so that the status knows the total. `heal_table` asks again
+/// where that has failed.
+async fn survey_all(node: &Node, tables: &BTreeSet<TableId>, copying: &Copying) {
+    let (ring, schema, mut by_keyspace) = (node.ring(), node.schema(), BTreeMap::<_, Vec<&Table>>::new());
+    for table in tables.iter().filter_map(|id| schema.table(*id)).filter(|table| !is_restoring(table)) {
+        by_keyspace.entry(&table.keyspace).or_default().push(table);
+    }
+    for tables in by_keyspace.values() {
+        for (owners, owned) in owners::by_owners(&ring, tables[0], node.me) {
+            if let Some(source) = Sources::of(node, &ring, &owners).enough().first()
+                && !copying.survey(node, tables, (&owners, &owned), *source).await
+            {
+                return;
+            }
+        }
+    }
+}
+
+fn is_restoring(table: &Table) -> bool {
+    table.restores().any(|(_, restore)| !restore.is_finished)
 }
 
 /// Drops the damaged blocks of a table of votes. No other node can send them, because a vote is its node's own.
@@ -296,20 +319,21 @@ fn narrow(node: &Node) {
 }
 
 async fn heal_table(node: &Node, table: &Table, copying: &Copying, is_last: bool) -> Result<(), Obstacle> {
-    let (ring, wanted) = (node.ring(), node.unknown(table.id));
+    let (ring, wanted, since) = (node.ring(), node.unknown(table.id), node.now.get());
     // Blocks that are isolated later may have held rows that the comparisons below have counted as present.
     let damaged = node.damaged.borrow().clone();
     // A range that this node owns again later is streamed to it anew. ADR 0024 covers its old data.
     let mut whole = wanted.without(&owners::owned(&ring, table, node.me));
     set_whole(node, table.id, &whole, false);
-    if !is_last && table.restores().any(|(_, restore)| !restore.is_finished) {
+    if !is_last && is_restoring(table) {
         return Err(Obstacle::Restoring);
     }
     let mut outcome = Ok(());
     // The scopes must be those of the ring that names the owners.
-    let split =
-        |(owners, tokens): (_, TokenSet)| (owners, crate::scope::split(node, table, &tokens.intersection(&wanted)));
-    for (owners, parts) in Vec::from_iter(owners::by_owners(&ring, table, node.me).into_iter().map(split)) {
+    let split = |(owners, owned): (_, TokenSet)| {
+        (crate::scope::split(node, table, &owned.intersection(&wanted)), owners, owned)
+    };
+    for (parts, owners, owned) in Vec::from_iter(owners::by_owners(&ring, table, node.me).into_iter().map(split)) {
         for (scope, mut tokens) in parts {
             let mut take = |pulled: &TokenSet| {
                 // A pull from before the end of a restore says nothing about its rows.
@@ -321,8 +345,13 @@ async fn heal_table(node: &Node, table: &Table, copying: &Copying, is_last: bool
                 Ok(())
             };
             let sources = Sources::of(node, &ring, &owners);
-            let pieces = copying.pieces(node, &ring, table.id, sources.enough(), &tokens);
-            let (mut copies, mut failure) = (pin!(copying.run(node, scope, pieces)), None);
+            let mut failure = None;
+            if let Some(source) = sources.enough().first()
+                && !copying.survey(node, &[table], (&owners, &owned), *source).await
+            {
+                failure = Some(Obstacle::Failed(CompareError::Silent));
+            }
+            let mut copies = pin!(copying.run(node, (scope, &tokens), (&owners, sources.enough()), since));
             while let Some(copied) = copies.next().await {
                 match copied {
                     Ok(copied) => {

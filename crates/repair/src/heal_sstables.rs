@@ -1,20 +1,15 @@
 //! Heals ranges that have lost most of their data by copying other owners' SSTables, in place of a comparison
 //! (`docs/mechanism/moving-sstables.md`).
 
-use crate::{CompareError, effect::Effect, local::Local, node::Node, owners};
+use crate::{CompareError, effect::Effect, local::Local, node::Node};
 use futures::{Stream, StreamExt, future::try_join_all, stream};
 use kula_actor::Reply;
-use kula_placement::Ring;
 use kula_schema::Table;
 use kula_storage::engine::{IncompleteReads, sstable::SstableMeta};
 use kula_streaming::sstables::{Control, Failure, Piece, SourcedRange, Writes, bytes_within, divide};
 use kula_types::{Mono, NodeId, TableId, TokenSet, TokenSpan, span::millis};
-use kula_wire::verbs::{
-    repair::Scope,
-    sstables::{AskSizes, TableSizes},
-    status::Healing,
-};
-use std::{collections::BTreeMap, sync::Arc};
+use kula_wire::verbs::{repair::Scope, sstables::AskSizes, status::Healing};
+use std::{cell::RefCell, collections::BTreeMap, rc::Rc, sync::Arc};
 
 /// Cancels a piece when its task is dropped.
 struct Running(Arc<Control>);
@@ -25,110 +20,112 @@ impl Drop for Running {
     }
 }
 
-/// The ranges of one attempt that are cheaper to copy than to compare. Operators see its progress while it lives.
+/// The ranges of one attempt that are cheaper to copy than to compare.
 pub struct Copying {
-    /// By table: ascending ranges, each with the bytes that its first source has there.
-    lost: BTreeMap<TableId, Vec<(TokenSpan, u64)>>,
+    /// By set of owners and table, once a source has told its sizes: ascending ranges, each with that source's bytes.
+    lost: RefCell<BTreeMap<Vec<NodeId>, BTreeMap<TableId, SizedRanges>>>,
     began: Mono,
     /// Counts the bytes of all pieces.
     control: Control,
+    /// Each running piece has a reference.
+    running: Rc<()>,
 }
 
+type SizedRanges = Vec<(TokenSpan, u64)>;
+
 impl Copying {
-    /// Asks once for each keyspace and set of owners. `first_source` names the owner that will be read first.
+    pub fn new(began: Mono) -> Copying {
+        Copying { lost: RefCell::default(), began, control: Control::default(), running: Rc::default() }
+    }
+
+    /// Asks `source` for the sizes of those `tables` that it was not asked for yet. All are of one keyspace, in which `owners`
+    /// have the tokens `owned`. Returns false if it has not answered.
     pub async fn survey(
+        &self,
         node: &Node,
-        tables: &[Arc<Table>],
-        first_source: impl Fn(&[NodeId]) -> Option<NodeId>,
-    ) -> Copying {
+        tables: &[&Table],
+        (owners, owned): (&[NodeId], &TokenSet),
+        source: NodeId,
+    ) -> bool {
         let (ring, schema) = (node.ring(), node.schema());
-        let mut copying = Copying { lost: BTreeMap::new(), began: node.now.get(), control: Control::default() };
-        let Some(rules) = node.piece_rules.get().filter(|_| ring.moves_sstables() && !tables.is_empty()) else {
-            return copying;
+        let is_new = |table: &&&Table| !self.lost.borrow().get(owners).is_some_and(|it| it.contains_key(&table.id));
+        let wanted = |table: &&Table| (table.id, node.unknown(table.id).intersection(owned));
+        let wanted = BTreeMap::from_iter(tables.iter().filter(is_new).map(wanted).filter(|(_, it)| !it.is_empty()));
+        let Some(rules) = node.piece_rules.get().filter(|_| ring.moves_sstables() && !wanted.is_empty()) else {
+            return true;
         };
-        let Some(mut own) = own_sstables(node).await else { return copying };
         let segments = (0..ring.partitions).flat_map(|partition| ring.segments(partition)).flat_map(|it| it.spans());
-        let segments = Vec::from_iter(segments.map(|it| TokenSpan { first: *it.start(), last: *it.end() }));
-        let mut by_keyspace = BTreeMap::<_, BTreeMap<_, _>>::new();
-        for table in tables {
-            by_keyspace.entry(&table.keyspace).or_default().insert(table.id, (table, node.unknown(table.id)));
-        }
-        for (keyspace, tables) in by_keyspace {
-            let Some((any, _)) = tables.values().next() else { continue };
-            for (owners, owned) in owners::by_owners(&ring, any, node.me) {
-                let is_wanted = |span: &TokenSpan| tables.values().any(|(_, unknown)| unknown.overlaps(*span));
-                let spans = Vec::from_iter(segments.iter().flat_map(|it| owned.within(*it)).filter(is_wanted));
-                let Some(source) = first_source(&owners).filter(|_| !spans.is_empty()) else { continue };
-                let ranges = spans.iter().map(|span| (keyspace.to_string(), (*span).into())).collect();
-                // A source that does not answer is left to the comparison, which goes on to the next owner.
-                let Ok(sizes) = node.ask(source, &AskSizes { ranges, bytes_min: 1 }).await else { continue };
-                for TableSizes { table: id, ranges } in sizes.answer.tables {
-                    let Some((table, unknown)) = tables.get(&id) else { continue };
-                    let (own, lost) = (own.entry(id).or_default(), copying.lost.entry(id).or_default());
-                    let is_logged = kula_replica::logs_changes(&ring, &schema, id);
-                    for (span, bytes) in ranges.into_iter().filter_map(|(at, it)| Some((*spans.get(at as usize)?, it)))
-                    {
-                        // Without a seal all rows of a logged table go through the commit log anyway.
-                        let saves_work = !is_logged || table.lowest_seal_over(span).agreed().is_some();
-                        if saves_work && bytes_within(own, span) < bytes.div_ceil(2) {
-                            lost.extend(unknown.within(span).into_iter().map(|part| (part, span.share(bytes, part))));
-                        }
-                    }
+        let spans = segments.flat_map(|it| owned.within(TokenSpan { first: *it.start(), last: *it.end() }));
+        let mut spans = Vec::from_iter(spans.filter(|span| wanted.values().any(|tokens| tokens.overlaps(*span))));
+        spans.sort_unstable();
+        let ranges = spans.iter().map(|span| (tables[0].keyspace.to_string(), (*span).into())).collect();
+        let ask = AskSizes { ranges, bytes_min: rules.sstables_from };
+        let (Ok(sizes), Some(mut own)) = (node.ask(source, &ask).await, own_sstables(node).await) else { return false };
+        let mut theirs = BTreeMap::from_iter(sizes.answer.tables.into_iter().map(|it| (it.table, it.ranges)));
+        for (table, wanted) in tables.iter().filter_map(|table| Some((table, wanted.get(&table.id)?))) {
+            let (own, mut lost) = (own.remove(&table.id).unwrap_or_default(), SizedRanges::new());
+            let is_logged = kula_replica::logs_changes(&ring, &schema, table.id);
+            let ranges = theirs.remove(&table.id).into_iter().flatten();
+            for (span, bytes) in ranges.filter_map(|(at, bytes)| Some((*spans.get(at as usize)?, bytes))) {
+                // Without a seal all rows of a logged table go through the commit log anyway.
+                let saves_work = !is_logged || table.lowest_seal_over(span).agreed().is_some();
+                if saves_work && bytes_within(&own, span) < bytes.div_ceil(2) {
+                    lost.extend(parts_within(wanted, span, bytes));
                 }
             }
-        }
-        copying.lost.retain(|_, lost| {
             lost.sort_unstable();
             lost.dedup_by_key(|(span, _)| *span);
-            bytes_of(lost) >= rules.sstables_from
-        });
-        copying
+            self.lost.borrow_mut().entry(owners.to_vec()).or_default().insert(table.id, lost);
+        }
+        true
     }
 
-    /// None if nothing is copied.
+    /// None unless a piece is running.
     pub fn progress(&self, now: Mono) -> Option<Healing> {
-        let bytes_total = self.lost.values().map(|lost| bytes_of(lost)).reduce(u64::saturating_add)?;
+        let lost = self.lost.borrow();
+        let bytes = lost.values().flat_map(BTreeMap::values).map(|lost| bytes_of(lost)).fold(0, u64::saturating_add);
         let (bytes_done, age_ms) = (self.control.received_bytes(), millis(now.since(self.began)));
         // Further sources add their unsealed data to the estimate.
-        Some(Healing { bytes_done, bytes_total: bytes_total.max(bytes_done), age_ms })
+        (Rc::strong_count(&self.running) > 1).then_some(Healing {
+            bytes_done,
+            bytes_total: bytes.max(bytes_done),
+            age_ms,
+        })
     }
 
-    /// The pieces within `tokens`. All `sources` must be read, and own them in `ring`.
-    pub fn pieces(
-        &self,
-        node: &Node,
-        ring: &Ring,
-        table: TableId,
-        sources: &[NodeId],
-        tokens: &TokenSet,
-    ) -> Vec<Piece> {
-        let Some((rules, lost)) = node.piece_rules.get().zip(self.lost.get(&table)).filter(|_| !sources.is_empty())
-        else {
-            return Vec::new();
+    /// Copies the lost ranges within `tokens` on all movers, with the writes from before `since`. All `sources` must be read.
+    /// Each item is the tokens that are whole now, and need no comparison.
+    pub fn run<'a>(
+        &'a self,
+        node: &'a Node,
+        (scope, tokens): (Scope, &TokenSet),
+        (owners, sources): (&[NodeId], &[NodeId]),
+        since: Mono,
+    ) -> impl Stream<Item = Result<TokenSet, CompareError>> + use<'a> {
+        let lost = self.lost.borrow().get(owners).and_then(|it| it.get(&scope.table)).cloned().unwrap_or_default();
+        let parts = Vec::from_iter(lost.into_iter().flat_map(|(span, bytes)| parts_within(tokens, span, bytes)));
+        let rules = node.piece_rules.get().filter(|it| !sources.is_empty() && bytes_of(&parts) >= it.sstables_from);
+        let mut pieces = Vec::new();
+        if let Some(rules) = rules {
+            for spans in divide(parts.into_iter().map(|(span, bytes)| (span, bytes, ())), rules) {
+                let tokens = TokenSet::from_iter(spans.into_iter().map(|(span, ())| span));
+                let ranges = tokens.spans().iter().map(|&tokens| SourcedRange { tokens, sources: sources.to_vec() });
+                pieces.push((ranges.collect(), rules.whole_bytes_min()));
+            }
+        }
+        let heal = move |(ranges, whole_bytes_min)| async move {
+            // The cluster's time is that of the piece's start, which may be hours after `since`.
+            let (writes, _running) = (Writes::Before { time: since, wall: node.wall.get() }, self.running.clone());
+            let piece = Piece { table: scope.table, ring_version: scope.ring_version, writes, ranges, whole_bytes_min };
+            heal_by(node, scope, piece, &self.control).await
         };
-        let parts = lost.iter().flat_map(|&(span, bytes)| {
-            tokens.within(span).into_iter().map(move |part| (part, span.share(bytes, part), ()))
-        });
-        let writes = Writes::Before { time: node.now.get(), wall: node.wall.get() };
-        let piece = |spans: Vec<(TokenSpan, ())>| {
-            let tokens = TokenSet::from_iter(spans.into_iter().map(|(span, ())| span));
-            let ranges =
-                tokens.spans().iter().map(|&tokens| SourcedRange { tokens, sources: sources.to_vec() }).collect();
-            Piece { table, ring_version: ring.version, writes, ranges, whole_bytes_min: rules.whole_bytes_min() }
-        };
-        divide(parts, rules).into_iter().map(piece).collect()
+        stream::iter(pieces).map(heal).buffer_unordered(rules.map_or(1, |rules| rules.threads))
     }
+}
 
-    /// Runs pieces on all movers. Each item is the tokens that are whole now, and need no comparison.
-    pub fn run(
-        &self,
-        node: &Node,
-        scope: Scope,
-        pieces: Vec<Piece>,
-    ) -> impl Stream<Item = Result<TokenSet, CompareError>> {
-        let threads = node.piece_rules.get().map_or(1, |rules| rules.threads);
-        stream::iter(pieces).map(move |piece| heal_by(node, scope, piece, &self.control)).buffer_unordered(threads)
-    }
+/// The parts of a span that lie in `tokens`, each with its share of the span's bytes.
+fn parts_within(tokens: &TokenSet, span: TokenSpan, bytes: u64) -> SizedRanges {
+    tokens.within(span).map(|part| (part, span.share(bytes, part))).collect()
 }
 
 /// A source may claim any size.

@@ -525,7 +525,9 @@ impl Machine {
     }
 
     fn publish(&mut self) {
-        self.obstacle.take_if(|_| !heal::is_needed(&self.node));
+        // The obstacle is that of the last attempt, and the next one may copy for hours.
+        let is_copying = self.healing(self.node.now.get()).is_some();
+        self.obstacle.take_if(|_| is_copying || !heal::is_needed(&self.node));
         let report = heal::report(&self.node, self.obstacle.as_ref());
         if report != self.published {
             // Comparisons have left these ranges out, and other owners may lack writes that only this node took.

@@ -4,7 +4,7 @@
 //! each cell only repeats two bytes of flags. The reader accepts only bytes that `decode_row` accepts.
 
 use super::{cursor::Reader, parts::*};
-use kula_types::{Key, Timestamp};
+use kula_types::{ColumnId, Key, Timestamp};
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct UniformRow {
@@ -38,6 +38,37 @@ impl UniformRow {
         }
         let (timestamp, epoch) = (marker.key.ts(), marker.key.epoch());
         Some(UniformRow { timestamp, epoch, exp: marker.exp, cells, len: bytes.len() - reader.rest.len() })
+    }
+
+    /// Lists the column and the bytes of each cell, and returns the bytes before the first. None unless all cells of the valid
+    /// `row` repeat its marker's key. Only then do their bytes not depend on their order.
+    #[inline]
+    pub fn split<'a>(row: &'a [u8], cells: &mut Vec<(ColumnId, &'a [u8])>) -> Option<&'a [u8]> {
+        let mut reader = Reader::new(row);
+        reader.byte().filter(|flags| *flags == ROW_MARKER | ROW_CELLS)?;
+        reader.value()?;
+        let count = reader.count(ROW_CELLS)?;
+        let head = &row[..row.len() - reader.rest.len()];
+        cells.clear();
+        for _ in 0..count {
+            let cell = reader.rest;
+            reader.byte().filter(|flags| *flags == CELL_VALUE)?;
+            let column = ColumnId(reader.word()?);
+            if reader.byte().filter(|flags| flags & !VALUE_EXPIRES == KEY_SAME)? & VALUE_EXPIRES != 0 {
+                reader.word()?;
+            }
+            reader.bytes()?;
+            cells.push((column, &cell[..cell.len() - reader.rest.len()]));
+        }
+        Some(head)
+    }
+
+    /// Appends a cell of `split` under another column.
+    #[inline]
+    pub fn put_cell(cell: &[u8], column: ColumnId, out: &mut Vec<u8>) {
+        let id_at = out.len() + size_of_val(&CELL_VALUE);
+        out.extend_from_slice(cell);
+        out[id_at..id_at + size_of::<u64>()].copy_from_slice(&column.0.to_le_bytes());
     }
 
     /// Whether two valid rows each have one key for their marker and for values of the same columns, and `new` has the later.

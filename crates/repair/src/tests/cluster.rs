@@ -22,6 +22,7 @@ use kula_storage::{
     engine::{Incomplete, Sharding},
     machine::{self as storage, MergeConfig, ShardMachine},
 };
+use kula_streaming::sstables::{Copied, Failure, Piece};
 use kula_transport::{Inbound, TransportError};
 use kula_types::{
     Actor, ClusterId, ClusteringKey, ColumnId, DecoratedKey, Dot, Key, Mono, NodeId, PartitionKey, TableId, Timestamp,
@@ -82,6 +83,8 @@ pub struct Cluster {
     pub table: TableId,
     pub now: Mono,
     pub tick: Duration,
+    /// The pieces that healings have begun. No mover runs them.
+    pub pieces: Vec<(Piece, Reply<Result<Copied, Failure>>)>,
     /// Copy of `now` for replies, which cannot borrow the cluster.
     now_of_replies: Arc<Mutex<Mono>>,
     next_tick: Mono,
@@ -142,6 +145,7 @@ impl Cluster {
             schema,
             now: Mono::default(),
             tick: crate::limits::TICK,
+            pieces: Vec::new(),
             now_of_replies: Arc::default(),
             next_tick: Mono::default(),
             effects: VecDeque::new(),
@@ -393,7 +397,10 @@ impl Cluster {
                 self.written += 1;
                 self.timers.insert((self.now.after(after), usize::try_from(self.written).unwrap()), reply);
             }
-            Effect::ListSstables { .. } | Effect::Copy { .. } => panic!("these members heal only by comparisons"),
+            Effect::ListSstables { shard, reply } => {
+                reply.send(self.members[member].shards[usize::from(shard)].shard().live().to_vec());
+            }
+            Effect::Copy { piece, reply, .. } => self.pieces.push((piece, reply)),
             Effect::CaughtUp { target } => self.members[member].caught_up.push(target),
             Effect::DrainRequests { reply } | Effect::SettleReplicas { reply } => reply.send(true),
             Effect::SettleVotes { reply, .. } => reply.send(Vec::new()),

@@ -2,6 +2,7 @@
 
 mod by_token;
 mod cluster;
+mod copying;
 mod healing;
 mod held;
 mod keeping_up;

@@ -8,7 +8,7 @@ use super::{
     sources::{Download, Sources},
 };
 use crate::limits;
-use kula_replica::{AdoptionTerms, adopt_all};
+use kula_replica::{AdoptionTerms, adopt_all, logs_changes};
 use kula_schema::Table;
 use kula_storage::{
     MoveRequest, StorageError,
@@ -30,6 +30,13 @@ struct Attempt<'a, 'b> {
     /// As in `Receiver`.
     joins_all: bool,
     copied: Copied,
+}
+
+/// The place to which a merge writes.
+#[derive(Clone, Copy)]
+enum Output {
+    Sstables,
+    ChangeLog,
 }
 
 enum Interruption {
@@ -56,29 +63,27 @@ pub async fn copy(host: &dyn Host, piece: &Piece, control: &Control) -> Result<C
     if !has_seals_of(&sources, table) {
         return Err(lacks_schema());
     }
-    let mut rows = Rows::new(host, piece, table, control)?;
-    // The change log takes joined rows, so that it gets no value without its tombstone.
-    let (overlap, mut joins_all) = (terms.iter().map(|terms| terms.overlap).max().unwrap_or(0), rows.are_logged());
+    let (mut rows, logs) = (Rows::new(host, piece, table)?, logs_changes(&host.ring(), &host.schema(), table.id));
+    let (overlap, mut joins_all) = (terms.iter().map(|terms| terms.overlap).max().unwrap_or(0), false);
     let (staging, copied) = loop {
         let receiver = Receiver { table, sharding: host.sharding(), window: terms[0].window, overlap, joins_all };
         let inputs = Inputs::of(piece, &sources.offers, &receiver).map_err(|_| Failure::NeedsRows(piece.tokens()))?;
-        let staging = Staging::new(&*disk, host.sharding(), &terms);
-        let (sources, rows) = (&mut sources, &mut rows);
+        let (staging, sources, rows) = (Staging::new(&*disk, host.sharding(), &terms), &mut sources, &mut rows);
         let mut attempt = Attempt { host, table, sources, staging, rows, joins_all, copied: Copied::default() };
-        match attempt.write(&inputs).await {
+        match attempt.write(&inputs, logs && !piece.is_transfer()).await {
             Ok(()) => break (attempt.staging, attempt.copied),
             Err(Interruption::FutureTombstone) => joins_all = true,
             Err(Interruption::Failed(failure)) => return Err(failure),
         }
     };
-    drop(sources);
     // The change log takes only what the replica lacks, so the rows go before the SSTables.
-    rows.send().await?;
+    rows.finish(&mut sources).await?;
+    drop(sources);
     let staged = staging.finish(&mut |_| {
         kula_resources::courtesy::offer();
         if control.check().is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
     });
-    let (tokens, is_logged) = (piece.tokens(), piece.is_transfer() || rows.are_logged());
+    let (tokens, is_logged) = (piece.tokens(), piece.is_transfer() || logs);
     let terms = AdoptionTerms { tokens, ring_version: piece.ring_version, seals: table.seals(), is_logged };
     adopt(host, &terms, staged.map_err(|error| failure_of(error, TokenSpan::ALL))?).await?;
     Ok(copied)
@@ -131,7 +136,7 @@ impl Input {
 }
 
 impl Attempt<'_, '_> {
-    async fn write(&mut self, inputs: &Inputs) -> Result<(), Interruption> {
+    async fn write(&mut self, inputs: &Inputs, needs_log: bool) -> Result<(), Interruption> {
         if planted(Mutant::FutureTombstoneDroppedAlone) {
             self.joins_all = true;
         }
@@ -139,18 +144,30 @@ impl Attempt<'_, '_> {
         self.staging.check_room(inputs.stored_bytes()).map_err(failed)?;
         for run in &inputs.runs {
             for of_range in run.chunk_by(|one, other| one.tokens == other.tokens) {
-                self.merge(of_range).await?;
+                self.merge(of_range, Output::Sstables).await?;
             }
             self.staging.end_run().map_err(failed)?;
         }
         for input in &inputs.whole {
             self.copy_whole(input).await?;
         }
+        if planted(Mutant::HealedRowsNotLogged) {
+            return Ok(());
+        }
+        if needs_log {
+            // Rows cannot be taken back, so they are read only now that any tombstone from the future is known.
+            let all = inputs.whole.iter().chain(inputs.runs.iter().flatten());
+            let mut unsealed = Vec::from_iter(all.filter(|input| self.joins_all || !input.is_sealed).cloned());
+            unsealed.sort_by_key(|input| (input.tokens, input.meta.first));
+            for of_range in unsealed.chunk_by(|one, other| one.tokens == other.tokens) {
+                self.merge(of_range, Output::ChangeLog).await?;
+            }
+        }
         Ok(())
     }
 
     /// Merges the inputs of one range.
-    async fn merge(&mut self, inputs: &[Input]) -> Result<(), Interruption> {
+    async fn merge(&mut self, inputs: &[Input], output: Output) -> Result<(), Interruption> {
         let mut merge = ArrivingMerge::default();
         inputs.iter().for_each(|it| merge.add(&it.meta, it.extent.clone(), it.tokens, it.covered_below));
         let mut downloads = Vec::from_iter(inputs.iter().map(|it| it.download([(Component::Data, it.extent.clone())])));
@@ -168,11 +185,16 @@ impl Attempt<'_, '_> {
                     if has_future && !self.joins_all {
                         return Err(Interruption::FutureTombstone);
                     }
-                    self.copied.partitions += u64::from(is_first);
-                    self.rows.add(key, &mut piece, is_first);
-                    self.staging.add(key, piece, is_first).map_err(|error| failure_of(error, alone))?;
+                    match output {
+                        Output::Sstables => {
+                            self.copied.partitions += u64::from(is_first);
+                            self.rows.add_records(key, &mut piece);
+                            self.staging.add(key, piece, is_first).map_err(|error| failure_of(error, alone))?;
+                        }
+                        Output::ChangeLog => self.rows.add_unsealed(key, piece, is_first),
+                    }
                     if self.rows.are_due() {
-                        self.rows.send().await?;
+                        self.rows.send(self.sources).await?;
                     }
                     kula_resources::courtesy::offer();
                 }

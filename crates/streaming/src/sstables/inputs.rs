@@ -21,6 +21,7 @@ pub(super) struct Input {
     pub extent: Range<u64>,
     /// As in `ArrivingMerge::add`.
     pub covered_below: Option<Horizon>,
+    pub is_sealed: bool,
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -69,7 +70,8 @@ impl Inputs {
                     if planted(Mutant::SealedValuesOfAllSources) {
                         covered_below = None;
                     }
-                    let input = Input { source, meta, tokens: range.tokens, extent: extent.clone(), covered_below };
+                    let input =
+                        Input { source, meta, tokens: range.tokens, extent: extent.clone(), covered_below, is_sealed };
                     // Data that other sources have too is merged, so that it is written once.
                     let is_alone = range.sources.len() == 1 || is_sealed;
                     let may_stay_whole = is_alone

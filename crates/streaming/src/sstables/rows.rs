@@ -1,10 +1,7 @@
 //! The data that a healing also writes through the commit log, because SSTables alone lack the effects of a write: the
 //! records of Idempotency-Keys, and for a table with a change log its unsealed rows. A transfer needs neither.
 
-use super::{
-    Control, Failure, Host, Piece, Writes,
-    mutant::{Mutant, planted},
-};
+use super::{Failure, Host, Piece, Writes, ask_shards, sources::Sources};
 use crate::{
     bulk::{BulkWrite, MutationIds, by_shard, records_of},
     limits,
@@ -12,8 +9,9 @@ use crate::{
 use bytes::Bytes;
 use kula_actor::Reply;
 use kula_lattice::{Partition, idempotency};
-use kula_replica::{Origin, ReplicaError, Response, logs_changes};
+use kula_replica::{Origin, ReplicaError, Response};
 use kula_schema::Table;
+use kula_storage::Flush;
 use kula_types::{Actor, DecoratedKey, TableId, Token};
 use std::mem;
 
@@ -21,11 +19,10 @@ pub(super) struct Rows<'a> {
     host: &'a dyn Host,
     piece: &'a Piece,
     table: &'a Table,
-    control: &'a Control,
-    are_logged: bool,
     ids: MutationIds,
     unsent: Vec<Write>,
     unsent_bytes: usize,
+    needs_flush: bool,
 }
 
 struct Write {
@@ -35,41 +32,30 @@ struct Write {
 }
 
 impl<'a> Rows<'a> {
-    pub fn new(
-        host: &'a dyn Host,
-        piece: &'a Piece,
-        table: &'a Table,
-        control: &'a Control,
-    ) -> Result<Rows<'a>, Failure> {
-        let are_logged = !piece.is_transfer() && logs_changes(&host.ring(), &host.schema(), table.id);
+    pub fn new(host: &'a dyn Host, piece: &'a Piece, table: &'a Table) -> Result<Rows<'a>, Failure> {
         // A reader of change logs takes mutations with one id for copies, so each piece is an actor of its own.
         let ids = MutationIds::new(Actor::of(host.me(), host.disk().salt().map_err(|_| Failure::silent())?));
-        Ok(Rows { host, piece, table, control, are_logged, ids, unsent: Vec::new(), unsent_bytes: 0 })
+        Ok(Rows { host, piece, table, ids, unsent: Vec::new(), unsent_bytes: 0, needs_flush: false })
     }
 
-    /// Whether the unsealed rows go to the change log. Every replica has logged the sealed ones when it first took them.
-    pub fn are_logged(&self) -> bool {
-        self.are_logged
-    }
-
-    /// Takes what must be written of a merge's next rows, and leaves them as they are.
-    pub fn add(&mut self, key: &DecoratedKey, merged: &mut Partition, is_first: bool) {
-        let Writes::Before { wall, .. } = self.piece.writes else { return };
-        if let Some(records) = records_of(self.table.id, key, merged, wall) {
+    /// Takes the records of a merge's next rows, and leaves the rows as they are.
+    pub fn add_records(&mut self, key: &DecoratedKey, merged: &mut Partition) {
+        if let Writes::Before { wall, .. } = self.piece.writes
+            && let Some(records) = records_of(self.table.id, key, merged, wall)
+        {
             self.push(idempotency::TABLE, Origin::Stream, key, records);
         }
-        if planted(Mutant::HealedRowsNotLogged) {
-            return;
-        }
-        if self.are_logged {
-            let (seal, mut unsealed) = (self.table.seal_at(key.token), merged.clone());
-            unsealed.compact(None, self.table.floor());
-            // Each copy of the partition's tombstone would make a feed send all of its rows.
-            unsealed.floor.take_if(|_| !is_first);
-            seal.agreed().into_iter().for_each(|sealed| unsealed.keep_unsealed(sealed));
-            if !unsealed.is_empty() {
-                self.push(self.table.id, Origin::Comparison(seal.version()), key, unsealed);
-            }
+    }
+
+    /// Takes the unsealed part of a merge's next rows. The replicas at the time of a seal have logged all that is below it.
+    pub fn add_unsealed(&mut self, key: &DecoratedKey, mut merged: Partition, is_first: bool) {
+        let seal = self.table.seal_at(key.token);
+        merged.compact(None, self.table.floor());
+        // Each copy of the partition's tombstone would make a feed send all of its rows.
+        merged.floor.take_if(|_| !is_first);
+        seal.agreed().into_iter().for_each(|sealed| merged.keep_unsealed(sealed));
+        if !merged.is_empty() {
+            self.push(self.table.id, Origin::Comparison(seal.version()), key, merged);
         }
     }
 
@@ -84,10 +70,21 @@ impl<'a> Rows<'a> {
         self.unsent_bytes >= limits::PAGE_BYTES
     }
 
-    /// Waits until all rows are durable, and repeats those that an overloaded replica has refused.
-    pub async fn send(&mut self) -> Result<(), Failure> {
-        let (host, ring_version, began) = (self.host, self.piece.ring_version, self.host.now());
-        self.unsent_bytes = 0;
+    /// Sends the last rows, and flushes: with a periodic sync the commit log could lose them after the range is whole.
+    pub async fn finish(mut self, sources: &mut Sources<'_>) -> Result<(), Failure> {
+        self.send(sources).await?;
+        if !self.needs_flush {
+            return Ok(());
+        }
+        let flushed = ask_shards(self.host, |shard, reply| self.host.flush(shard, Flush { reply })).await;
+        flushed.filter(|all| all.iter().all(Result::is_ok)).map(drop).ok_or_else(Failure::silent)
+    }
+
+    /// Waits until the replicas have taken all rows. An overloaded one is waited for, because the rows of this piece may
+    /// be the cause, and its repetition would only add them again.
+    pub async fn send(&mut self, sources: &mut Sources<'_>) -> Result<(), Failure> {
+        let (host, ring_version) = (self.host, self.piece.ring_version);
+        self.needs_flush |= mem::take(&mut self.unsent_bytes) > 0;
         while !self.unsent.is_empty() {
             let deadline = host.now().after(limits::FETCH_TIMEOUT);
             let request = |write: &Write| {
@@ -103,15 +100,13 @@ impl<'a> Rows<'a> {
             for (write, answer) in mem::take(&mut self.unsent).into_iter().zip(answers) {
                 match answer.await {
                     Ok(Ok(Response::Applied)) => {}
-                    Ok(Err(ReplicaError::Overloaded(_))) if host.now().since(began) < limits::SOURCE_PATIENCE => {
-                        self.unsent.push(write);
-                    }
+                    Ok(Err(ReplicaError::Overloaded(_))) => self.unsent.push(write),
                     Ok(_) | Err(_) => return Err(Failure::silent()),
                 }
             }
             if !self.unsent.is_empty() {
                 host.sleep(limits::RETRY).await;
-                self.control.check()?;
+                sources.go_on()?;
             }
         }
         Ok(())

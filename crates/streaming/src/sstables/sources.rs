@@ -182,7 +182,7 @@ impl<'a> Sources<'a> {
     }
 
     /// Fails if the piece is cancelled. Otherwise keeps the offers alive, also those that are not read now.
-    fn go_on(&mut self) -> Result<(), Failure> {
+    pub fn go_on(&mut self) -> Result<(), Failure> {
         if self.host.now().since(self.kept) >= limits::OFFER_KEPT_EVERY {
             self.kept = self.host.now();
             for (source, offer) in &self.offers {

@@ -137,6 +137,21 @@ fn a_healing_gives_the_change_log_the_unsealed_rows_and_a_transfer_gives_it_none
 }
 
 #[test]
+fn a_healing_logs_no_value_that_a_purged_tombstone_from_the_future_hides() {
+    let mut scene = Scene::empty(1, &[1], (SimDisk::new(1), 1));
+    let tombstone = Partition { floor: Some(Key::delete_in(at(9_000), 1)), ..Partition::default() };
+    for delta in [tombstone, put(0, written(100, 2), vec![1])] {
+        scene.sources[0].write(scene.table, scene.key(1), delta);
+        scene.sources[0].flush_all();
+    }
+    scene.seal(SEALED);
+    scene.heal_at(kula_types::Timestamp::MAX);
+    scene.switch_feed_on();
+    scene.copy(|_| {}).unwrap();
+    assert!(scene.receiver.submitted.take().is_empty() && scene.receiver.read(scene.table, &scene.key(1)).is_empty());
+}
+
+#[test]
 fn each_mutant_is_found() {
     for &mutant in ALL {
         let run = || match mutant {

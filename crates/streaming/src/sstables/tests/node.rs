@@ -246,7 +246,7 @@ impl Host for Node {
     fn submit(&self, _: u16, requests: Vec<ReplicaRequest>) {
         for ReplicaRequest { op, reply, .. } in requests {
             let ReplicaOp::Apply { mutation, .. } = op else { panic!("{op:?}") };
-            if self.writes.replace(self.writes.get() + 1) % 3 == 0 {
+            if self.writes.replace(self.writes.get() + 1).is_multiple_of(3) {
                 reply.send(Err(kula_replica::ReplicaError::Overloaded(kula_types::Overload::count(
                     &"test".into(),
                     1,
