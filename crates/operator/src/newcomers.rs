@@ -2,7 +2,7 @@
 //! data (`join.auto_commit`).
 
 use crate::{Operator, OperatorError, limits};
-use kula_gossip::PeerView;
+use kula_gossip::{PeerView, State};
 use kula_placement::{Ring, RingNode, StagedChange};
 use kula_ring::RingChange;
 use kula_transport::RefusedPeer;
@@ -30,7 +30,8 @@ impl Operator {
         // A node that has been in a ring still has its data, so it may rejoin only with a new directory.
         let is_new =
             |id: &NodeId, view: &PeerView| ring.node(*id).is_none() && *id != self.parts().me && !has_had_ring(view);
-        let newcomers = membership.up().filter(|(id, view)| is_new(id, view)).map(|(id, view)| RingNode {
+        let newcomers = membership.nodes.iter().filter(|(id, view)| is_there(view) && is_new(id, view));
+        let newcomers = newcomers.map(|(&id, view)| RingNode {
             id,
             name: view.introduction.name.clone(),
             address: view.introduction.address.clone(),
@@ -100,6 +101,12 @@ impl Operator {
     }
 }
 
+/// Another node's suspicion does not count. A newcomer that gets its ring drops its links to the other newcomers, and so
+/// suspects them until they refute it.
+fn is_there(view: &PeerView) -> bool {
+    view.state.is_up() || (view.state == State::Suspect && !view.suspected_here && !view.seen_by.is_empty())
+}
+
 /// A node that joined and left since its start still introduces itself without a cluster, but gossips its last ring.
 fn has_had_ring(view: &PeerView) -> bool {
     view.introduction.cluster.is_some() || view.ring_version() > 0
@@ -131,8 +138,7 @@ mod tests {
     use kula_gossip::{FactKey, RingFact};
     use kula_wire::verbs::{gossip::About, link::Introduction};
 
-    #[test]
-    fn a_node_that_has_joined_and_left_since_its_start_is_not_new() {
+    fn newcomer() -> PeerView {
         let introduction = Introduction {
             cluster: None,
             cluster_name: "test".into(),
@@ -145,7 +151,21 @@ mod tests {
             directory_age: None,
         };
         let about = About { http_address: String::new(), dc: "dc1".into(), rack: "r4".into(), weight: 1 };
-        let mut view = PeerView::up(introduction, about);
+        PeerView::up(introduction, about)
+    }
+
+    #[test]
+    fn a_newcomer_that_only_others_suspect_can_be_planned() {
+        let suspected = PeerView { state: State::Suspect, seen_by: vec![id(2)], ..newcomer() };
+        assert!(is_there(&newcomer()) && is_there(&suspected));
+        assert!(!is_there(&PeerView { suspected_here: true, ..suspected.clone() }));
+        assert!(!is_there(&PeerView { seen_by: Vec::new(), ..suspected.clone() }), "it was never heard");
+        assert!(!is_there(&PeerView { state: State::Down, ..suspected }));
+    }
+
+    #[test]
+    fn a_node_that_has_joined_and_left_since_its_start_is_not_new() {
+        let mut view = newcomer();
         assert!(!has_had_ring(&view));
         view.facts.insert(FactKey::RING, RingFact { version: 14, cluster: ring(3).cluster }.to_bytes());
         assert!(has_had_ring(&view));
