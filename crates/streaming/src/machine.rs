@@ -480,7 +480,8 @@ impl Machine {
     fn report(&mut self, view: View<'_>) -> Report {
         // The reported ring vouches for the leftovers under the reported schema.
         self.leftovers.take_schema(view.schema);
-        let is_vouched = view.schema_state != SchemaState::Restored && self.intake.ring().forgets_history();
+        // A new member refuses writes until its schema is confirmed, so no partition may come to depend on it before.
+        let is_vouched = view.schema_state == SchemaState::Confirmed && self.intake.ring().forgets_history();
         let schema = is_vouched.then(|| self.moving_seals.digest(self.intake.ring(), view.schema));
         Report { progress: self.progress(view), has_lost_votes: self.has_lost_votes, schema }
     }
@@ -712,6 +713,28 @@ mod tests {
             effects.iter().filter(|effect| matches!(effect, Effect::AskProgress { .. })).count()
         });
         assert_eq!(asks, [5, 0, 0, 0, 0]);
+    }
+
+    #[test]
+    fn a_member_that_refuses_writes_reports_no_seals_so_that_no_partition_moves_to_it() {
+        let mut facts = joining(3, 4).facts().clone();
+        facts.format = 6;
+        let ring = Arc::new(Ring::new(facts).unwrap());
+        let mut machine = Machine::new(node(4).id, Sharding::new(1, 0).unwrap(), Arc::clone(&ring), Arrived::default());
+        let reports_seals = [SchemaState::New, SchemaState::Restored, SchemaState::Confirmed].map(|schema_state| {
+            let view = View {
+                now: Mono::from_millis(1),
+                ring_version: ring.version,
+                schema: &Schema::default(),
+                schema_state,
+                hints: &HintCounts::default(),
+                foreground: Foreground::default(),
+                reaches: &|_| true,
+                is_down: &|_| false,
+            };
+            machine.report(view).schema.is_some()
+        });
+        assert_eq!(reports_seals, [false, false, true]);
     }
 
     #[test]
