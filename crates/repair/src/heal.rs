@@ -351,7 +351,8 @@ async fn heal_table(node: &Node, table: &Table, copying: &Copying, is_last: bool
             {
                 failure = Some(Obstacle::Failed(CompareError::Silent));
             }
-            let mut copies = pin!(copying.run(node, (scope, &tokens), (&owners, sources.enough()), since));
+            let from = (ring.version, &owners[..], sources.enough());
+            let mut copies = pin!(copying.run(node, (scope, &tokens), from, since));
             while let Some(copied) = copies.next().await {
                 match copied {
                     Ok(copied) => {

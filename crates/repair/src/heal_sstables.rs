@@ -94,12 +94,13 @@ impl Copying {
     }
 
     /// Copies the lost ranges within `tokens` on all movers, with the writes from before `since`. All `sources` must be read.
+    /// `ring_version` names the ring that has these `owners`. A piece with the scope's older one would not wait for a busy source.
     /// Each item is the tokens that are whole now, and need no comparison.
     pub fn run<'a>(
         &'a self,
         node: &'a Node,
         (scope, tokens): (Scope, &TokenSet),
-        (owners, sources): (&[NodeId], &[NodeId]),
+        (ring_version, owners, sources): (u64, &[NodeId], &[NodeId]),
         since: Mono,
     ) -> impl Stream<Item = Result<TokenSet, CompareError>> + use<'a> {
         let lost = self.lost.borrow().get(owners).and_then(|it| it.get(&scope.table)).cloned().unwrap_or_default();
@@ -116,7 +117,7 @@ impl Copying {
         let heal = move |(ranges, whole_bytes_min)| async move {
             // The cluster's time is that of the piece's start, which may be hours after `since`.
             let (writes, _running) = (Writes::Before { time: since, wall: node.wall.get() }, self.running.clone());
-            let piece = Piece { table: scope.table, ring_version: scope.ring_version, writes, ranges, whole_bytes_min };
+            let piece = Piece { table: scope.table, ring_version, writes, ranges, whole_bytes_min };
             heal_by(node, scope, piece, &self.control).await
         };
         stream::iter(pieces).map(heal).buffer_unordered(rules.map_or(1, |rules| rules.threads))

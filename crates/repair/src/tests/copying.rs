@@ -16,6 +16,9 @@ const SSTABLES_FROM: u64 = 1 << 20;
 /// The first member is emptied. The others claim so many bytes in each of 16 ring partitions, after `unanswered` questions.
 fn emptied(members: usize, bytes_each: u64, mut unanswered: u32) -> Cluster {
     let mut cluster = Cluster::new(members, 3);
+    let mut later = cluster.ring.facts().clone();
+    later.version += 1;
+    cluster.ring = kula_placement::Ring::new(later).unwrap().into();
     cluster.restart(0, Incomplete::Everything);
     cluster.members[0].machine.copy_by(Some(PieceRules { sstables_from: SSTABLES_FROM, shards: 1, threads: 2 }));
     let table = cluster.table;
@@ -42,6 +45,7 @@ fn a_healing_that_has_missed_the_sizes_asks_again_and_shows_its_progress_while_i
         assert_eq!(machine.healing(cluster.now).map(|it| it.bytes_total), Some(16 * SSTABLES_FROM), "{unanswered}");
         assert!(machine.incomplete().cause.ends_with("sending them"), "{}", machine.incomplete().cause);
         assert_eq!(cluster.members[1].read_keys, 0);
+        assert!(cluster.pieces.iter().all(|(piece, _)| piece.ring_version == cluster.ring.version));
         cluster.pieces.drain(..).for_each(|(_, reply)| reply.send(Ok(Copied::default())));
         cluster.run_for(WHILE);
         let machine = &cluster.members[0].machine;
