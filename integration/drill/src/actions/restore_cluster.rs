@@ -103,7 +103,9 @@ fn restore(drill: &mut Drill, index: usize, accepts_loss: bool) -> Outcome<bool>
             Known::No | Known::Perhaps => !Definitions::read(drill.node())?.has_keyspace,
             Known::Yes => true,
         };
-    if is_refused || (ended.is(1) && coverage.may_be_gone) {
+    // Without its manifest, a backup that lacks copies cannot be told from one that was never finished.
+    let may_be_unfinished = backup::copies(drill, &chosen).lacks_manifest && !is_sure && !accepts_loss;
+    if is_refused || (may_be_unfinished && ended.is_refusal("K0750")) || (ended.is(1) && coverage.may_be_gone) {
         drill.count("cluster restores refused");
         return drill.check_definitions().map(|()| false);
     }
