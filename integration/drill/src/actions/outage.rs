@@ -78,6 +78,7 @@ pub fn stop(drill: &mut Drill, names: &Names) -> Outcome {
         } else {
             drill.cluster.node_mut(name).stop()?;
         }
+        drill.sever_consumers(name);
     }
     let has_dc_down = drill.cluster.nodes.iter().any(|node| drill.cluster.up().all(|up| up.place.dc != node.place.dc));
     drill.count("outages");
