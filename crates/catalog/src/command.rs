@@ -80,6 +80,11 @@ pub enum Command {
         /// Whether this is a fence for which some member has not given its word.
         lacks_words: bool,
     },
+    /// Has the next round of these tables, or every round, wait for the guests of all members. From cluster format 6 on.
+    AwaitGuests {
+        tables: Vec<TableId>,
+        is_for_good: bool,
+    },
     SetArchive {
         scope: ArchiveScope,
         at: Timestamp,
@@ -155,6 +160,7 @@ impl Command {
             Command::AlterType { .. } => "AlterType",
             Command::DropType { .. } => "DropType",
             Command::AdvanceSeals { .. } => "AdvanceSeals",
+            Command::AwaitGuests { .. } => "AwaitGuests",
             Command::CreateView { .. }
             | Command::AlterView { .. }
             | Command::DropView { .. }
@@ -197,7 +203,14 @@ impl Command {
                     TableChange::DropColumnsAt(columns, at) if ring.has_epochs() => recorded(columns, *at),
                     change => schema.alter_table(keyspace, name, change, now),
                 };
-                masked(altered?, masks)?
+                let (altered, before) = (altered?, schema.resolve(keyspace.as_str(), name.as_str()));
+                // Writes at `ANY` are not noted while a grace covers them.
+                let loses_grace = before.is_ok_and(|it| it.outlasts_late_guests()) && !altered.1.outlasts_late_guests();
+                let (id, (mut delta, changed)) = (altered.1.id, masked(altered, masks)?);
+                if loses_grace && ring.forgets_history() {
+                    delta.join(schema.await_guests(|table| table.id == id));
+                }
+                (delta, changed)
             }
             Command::DropTable { keyspace, name } => (schema.drop_table(keyspace, name)?, Changed::Dropped),
             Command::CreateType { keyspace, name, fields } => {
@@ -213,6 +226,10 @@ impl Command {
             }
             Command::AlterView { table, name, options } => (change_view(table, name, Some(options))?, Changed::Altered),
             Command::DropView { table, name } => (change_view(table, name, None)?, Changed::Dropped),
+            Command::AwaitGuests { tables, is_for_good: true } => {
+                (schema.await_guests_for_good(tables.clone()), Changed::Seals)
+            }
+            Command::AwaitGuests { tables, .. } => (schema.await_guests(|it| tables.contains(&it.id)), Changed::Seals),
             Command::AdvanceSeals { scope, seal, remembers, lacks_words } if ring.forgets_history() => {
                 let delta = match *lacks_words {
                     true => schema.fence_without_words(scope, *seal),
@@ -310,6 +327,7 @@ impl Command {
             {
                 "seals of single ranges"
             }
+            Command::AwaitGuests { .. } if !ring.forgets_history() => "seals that wait for guests",
             Command::SetArchive { .. } if !ring.logs_changes() => "archives",
             Command::BeginRestore { attempt: Some(_), .. } if !ring.records_restores() => "records of restores",
             _ => return Ok(()),

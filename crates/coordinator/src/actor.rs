@@ -6,6 +6,7 @@
 //! one batch for each shard and peer.
 
 use crate::{
+    announcing::Announcements,
     config::{CoordinatorConfig, RetryBudget},
     error::CoordinatorError,
     events::Operation,
@@ -25,7 +26,7 @@ use kula_actor::{
     ActorRef, ActorThread, ChildSpec, FanIn, KulaContext, Latencies, Lost, MailboxConfig, MailboxError, OnPanic,
     Registry, Reply, Subscriber, Tunables, child, supervised,
 };
-use kula_catalog::{CatalogActor, SchemaHandle};
+use kula_catalog::{CatalogActor, Command, SchemaHandle, Submit};
 use kula_clock::{Clock, Entropy, Hlc};
 use kula_fault::{Site, buggify};
 use kula_gossip::{Gossip, GossipEvent};
@@ -56,6 +57,7 @@ pub struct CoordinatorActor {
     /// The only timer, and the time at which it fires.
     timer: Option<(Mono, SpawnHandle)>,
     pauses: Pauses,
+    announcements: Announcements,
 }
 
 /// The parts that a coordinator keeps across restarts.
@@ -192,6 +194,7 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> (Coordinators, Vec<ChildSpec>
             to_handoff: Vec::new(),
             timer: None,
             pauses: Pauses::default(),
+            announcements: Announcements::default(),
         });
         let stopping = handle.clone();
         let spec = spec.drain(move || async move { stopping.ask_forced(Drain).await.unwrap_or_default() });
@@ -390,6 +393,17 @@ impl CoordinatorActor {
         self.step_at(self.clocks(), event, ctx);
     }
 
+    #[cold]
+    fn announce(&mut self, write: &mut KeyWrite, ctx: &mut KulaContext<Self>) {
+        let due = self.announcements.hold(&self.parts.ring.peek(), &self.parts.schema.peek(), write);
+        let Some((table, announcement)) = due else { return };
+        let (command, overdue) =
+            (Command::AwaitGuests { tables: vec![table], is_for_good: true }, announcement.clone());
+        drop(self.parts.catalog.tell(Submit { command, reply: Reply::new(move |_| announcement.end()) }));
+        let half_left = write.deadline.since(self.parts.clock.mono()) / 2;
+        ctx.run_later(half_left.min(limits::ANNOUNCEMENT_WAIT_MAX), move |_, _| overdue.end());
+    }
+
     fn clocks(&self) -> (Mono, Timestamp) {
         (self.parts.clock.mono(), self.parts.clock.wall())
     }
@@ -560,6 +574,9 @@ impl Handler<submitted::Write> for CoordinatorActor {
 
     fn handle(&mut self, submitted::Write { mut write, at }: submitted::Write, ctx: &mut Self::Context) {
         write.reply = self.usage.watch(write.table.id, Access::Write, Some(write.key.as_bytes()), at, write.reply);
+        if write.consistency == kula_types::Consistency::Any {
+            self.announce(&mut write, ctx);
+        }
         self.step(Event::Write { write, submitted: at }, ctx);
     }
 }

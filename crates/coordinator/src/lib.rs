@@ -8,6 +8,7 @@
 #[cfg(test)]
 mod absent;
 mod actor;
+mod announcing;
 mod cancellation;
 mod config;
 mod error;

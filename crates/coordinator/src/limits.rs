@@ -136,3 +136,6 @@ pub const SIBLING_WARNING_EVERY: Duration = Duration::from_secs(10);
 
 const _: () = assert!(HEDGE_MIN.as_nanos() < HEDGE_FIRST.as_nanos() && HEDGE_FIRST.as_nanos() < HEDGE_MAX.as_nanos());
 const _: () = assert!(kula_types::limits::MUTATION_BYTES_MAX <= STRAGGLERS_BYTES_MAX);
+
+/// Longest time for which the answer to a table's first write at `ANY` waits until the members know of such writes.
+pub(crate) const ANNOUNCEMENT_WAIT_MAX: Duration = Duration::from_secs(1);

@@ -283,6 +283,18 @@ impl Disk for OsDisk {
         })
     }
 
+    #[allow(clippy::disallowed_methods, reason = "this is the adapter to the operating system")]
+    fn run_all(&self, tasks: &mut [&mut (dyn FnMut() + Send)]) {
+        let count = tasks.len();
+        let waiting = std::sync::Mutex::new(tasks.iter_mut());
+        let work = || std::iter::from_fn(|| waiting.lock().ok()?.next()).for_each(|task| task());
+        std::thread::scope(|scope| {
+            // The tasks of a thread that cannot be started are left to the others.
+            (1..count).for_each(|_| drop(std::thread::Builder::new().spawn_scoped(scope, work)));
+            work();
+        });
+    }
+
     fn files_left(&self) -> Option<usize> {
         let limit = getrlimit(Resource::Nofile).current?;
         let open =

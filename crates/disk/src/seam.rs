@@ -80,6 +80,12 @@ pub trait Disk: Send + Sync + 'static {
     fn lock(&self, name: &str) -> Result<Box<dyn DiskLock>, DiskError>;
     /// A random number that is unpredictable and never repeats, for the salt of a file. Not suitable as a secret key.
     fn salt(&self) -> Result<u64, DiskError>;
+
+    /// Runs all tasks, and returns when they have ended. A real disk gives each its own thread, so that their waits overlap.
+    #[doc(hidden)]
+    fn run_all(&self, tasks: &mut [&mut (dyn FnMut() + Send)]) {
+        tasks.iter_mut().for_each(|task| task());
+    }
     /// The master key that opens this disk; None if it does not encrypt.
     #[doc(hidden)]
     fn master_key_id(&self) -> Option<KeyId> {

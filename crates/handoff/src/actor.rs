@@ -19,6 +19,7 @@ use crate::{
     request::{Request, request},
     route::{FirstStep, NextStep, OwnHint, Parcel, has_left, route_here},
     service::{Committed, HintReply, HintService, View, reaches, target_of},
+    shares::Senders,
     step::{Outcome, Ticket},
     store::HintStore,
     target_log::{LogFailure, Sizes},
@@ -33,8 +34,9 @@ use kula_disk::Disk;
 use kula_gossip::{Gossip, GossipEvent, Membership};
 use kula_ring::RingHandle;
 use kula_schema::Schema;
-use kula_transport::{LinkEvent, Peers};
+use kula_transport::{InboundBatch, LinkEvent, LinkState, Peers, TransportError};
 use kula_types::{Mono, NodeId};
+use kula_wire::{Service, Verb, verbs::handoff::AskHintRate};
 use slog::Logger;
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
@@ -77,6 +79,7 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> Result<(Handoff, Vec<ChildSpe
         ring,
         schema,
         own: None,
+        senders: Senders::default(),
         membership: gossip.membership(),
         timer: None,
         metrics: Metrics::new(registry),
@@ -89,6 +92,7 @@ pub fn spawn(spawn: Spawn, registry: &Registry) -> Result<(Handoff, Vec<ChildSpe
     let mailbox = MailboxConfig { cap: limits::MAILBOX };
     let (handle, spec) = child_once(registry, PATH, mailbox, thread, move || actor);
     peers.listen(Subscriber::from(&handle));
+    peers.register(Service::Handoff, Subscriber::from(&handle));
     gossip.subscribe(Subscriber::from(&handle));
     let drained = handle.clone();
     let spec = spec.drain(move || async move {
@@ -115,6 +119,7 @@ pub struct HandoffActor {
     schema: Snapshot<Schema>,
     /// The receiver of hinted writes for keys that this node now owns itself.
     own: Option<Subscriber<OwnHint>>,
+    senders: Senders,
     membership: Snapshot<Membership>,
     timer: Option<(Mono, SpawnHandle)>,
     metrics: Metrics,
@@ -141,7 +146,35 @@ struct Deliver {
     parcel: Parcel,
 }
 
+/// A target has named this node's share of its rate.
+#[derive(Message)]
+#[rtype(result = "()")]
+struct Share {
+    target: NodeId,
+    bytes_per_second: u64,
+}
+
 impl HandoffActor {
+    /// Asks a target that is getting hints for this node's share. The hints of an absent one go to other nodes, if anywhere.
+    fn ask_for_share(&mut self, target: NodeId, ctx: &KulaContext<Self>) {
+        let (now, dispatcher) = (self.clock.mono(), &mut self.service.dispatcher);
+        let is_up = matches!(self.peers.link_state(target), Some(LinkState::Up { .. }));
+        if !is_up || !self.ring.peek().compares_recent() {
+            return dispatcher.set_share(now, target, u64::MAX);
+        }
+        if dispatcher.owed_to(target).count == 0 {
+            return dispatcher.set_share(now, target, dispatcher.least_share());
+        }
+        let handle = ctx.actor_ref().clone();
+        let reply = Reply::new(move |answer: Result<Result<bytes::Bytes, TransportError>, Lost>| {
+            if let Ok(Ok(Ok(bytes_per_second))) = answer.map(|it| it.map(|body| kula_wire::decode(&body))) {
+                drop(handle.tell(Share { target, bytes_per_second }));
+            }
+        });
+        let deadline = now.after(limits::SHARE_KEPT_FOR);
+        self.peers.request(target, AskHintRate::LANE, AskHintRate::CODE, bytes::Bytes::new(), deadline, reply);
+    }
+
     /// Runs one step of the service and carries out its orders. Fences the node if the disk failed.
     fn attempt(
         &mut self,
@@ -274,6 +307,7 @@ impl HandoffActor {
         if !self.is_published {
             self.publish();
         }
+        self.service.dispatcher.targets().into_iter().for_each(|target| self.ask_for_share(target, ctx));
         self.attempt(ctx, HintService::tick);
         self.settle(ctx);
         ctx.run_later(self.clock.mono().until_tick(limits::COUNTS_EVERY), Self::tick);
@@ -377,6 +411,27 @@ impl Handler<Deliver> for HandoffActor {
     }
 }
 
+impl Handler<Share> for HandoffActor {
+    type Result = ();
+
+    fn handle(&mut self, Share { target, bytes_per_second }: Share, ctx: &mut Self::Context) {
+        self.service.dispatcher.set_share(self.clock.mono(), target, bytes_per_second);
+        ctx.after_drain(Self::settle);
+    }
+}
+
+impl Handler<InboundBatch> for HandoffActor {
+    type Result = ();
+
+    fn handle(&mut self, InboundBatch { frames }: InboundBatch, _: &mut Self::Context) {
+        let (now, rate, members) = (self.clock.mono(), self.service.dispatcher.rate(), self.ring.peek().nodes.len());
+        for inbound in frames.into_iter().filter(|inbound| inbound.verb == AskHintRate::CODE) {
+            let share = self.senders.share_of(now, inbound.from, rate, members);
+            inbound.reply_of::<AskHintRate>().send(share);
+        }
+    }
+}
+
 impl Handler<ServeOwn> for HandoffActor {
     type Result = ();
 
@@ -389,6 +444,8 @@ impl Handler<LinkEvent> for HandoffActor {
     type Result = ();
 
     fn handle(&mut self, event: LinkEvent, ctx: &mut Self::Context) {
+        let dispatcher = &mut self.service.dispatcher;
+        dispatcher.set_share(self.clock.mono(), event.node(), dispatcher.least_share());
         self.peer_changed(event.node(), ctx);
     }
 }

@@ -9,7 +9,8 @@ pub struct HandoffConfig {
     /// Bytes of hints kept for one target; further hints are refused and counted. 0 keeps none.
     #[serde(deserialize_with = "kula_types::size::deserialize")]
     pub max_bytes: u64,
-    /// Bytes per second sent to one target, which also serves clients while it catches up. At least 64 KiB.
+    /// Bytes per second that this node gets from all others, while it also serves clients, and that it sends to one target.
+    /// At least 64 KiB.
     #[serde(deserialize_with = "kula_types::size::deserialize")]
     pub rate: u64,
 }

@@ -30,6 +30,8 @@ pub struct Dispatcher {
     first_ticket: Ticket,
     window: Window,
     rate: u64,
+    /// The members that may send to one target. A new delivery begins with their least share of the rate.
+    members: usize,
     pacer: kula_resources::Pacer,
 }
 
@@ -79,6 +81,7 @@ impl Dispatcher {
             first_ticket: Ticket(0),
             window,
             rate,
+            members: 0,
             pacer: Default::default(),
         }
     }
@@ -96,8 +99,24 @@ impl Dispatcher {
         }
         if let Some(rate) = tunables.hints_rate.get().filter(|rate| *rate != self.rate) {
             self.rate = rate;
-            self.deliveries.values_mut().for_each(|delivery| delivery.set_rate(now, rate));
+            let share = self.least_share();
+            self.deliveries.values_mut().for_each(|delivery| delivery.set_rate(now, share));
         }
+    }
+
+    /// This node's `hints.rate`.
+    pub(crate) fn rate(&self) -> u64 {
+        self.rate
+    }
+
+    pub(crate) fn least_share(&self) -> u64 {
+        crate::shares::least_share(self.rate, self.members)
+    }
+
+    /// Sets the rate for one target, which never exceeds this node's own.
+    pub(crate) fn set_share(&mut self, now: Mono, target: NodeId, share: u64) {
+        let share = share.clamp(1, self.rate);
+        self.deliveries.entry(target).and_modify(|delivery| delivery.set_rate(now, share));
     }
 
     /// Resumes delivery of the hints that were on disk at the start.
@@ -147,9 +166,10 @@ impl Dispatcher {
         Ok(())
     }
 
-    /// Lets new epochs of guests have the form of the ring's cluster format.
+    /// Lets new epochs of guests, and the rates of new deliveries, follow the ring and its cluster format.
     pub fn follow_format(&mut self, ring: &kula_placement::Ring) {
         self.store.guests().tags_epochs = !ring.is_none() && ring.forgets_history();
+        self.members = if ring.compares_recent() { ring.nodes.len() } else { 0 };
     }
 
     /// Epoch for a guest whose hint was just kept. None if the disk has no room to store a new epoch.
@@ -184,7 +204,8 @@ impl Dispatcher {
         let mut events = VecDeque::from([event]);
         let mut effects = Vec::new();
         while let Some(event) = events.pop_front() {
-            let new = || Delivery::new(self.window, self.rate, self.pacer.clone()).with_first_ticket(self.first_ticket);
+            let rate = self.least_share();
+            let new = || Delivery::new(self.window, rate, self.pacer.clone()).with_first_ticket(self.first_ticket);
             let delivery = self.deliveries.entry(target).or_insert_with(new);
             delivery.step(now, event, &mut effects);
             for effect in mem::take(&mut effects) {

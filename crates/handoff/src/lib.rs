@@ -29,6 +29,7 @@ pub mod route;
 #[cfg(test)]
 mod scripts;
 pub mod service;
+mod shares;
 pub mod step;
 pub mod store;
 mod target_log;

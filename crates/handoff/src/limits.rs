@@ -66,6 +66,8 @@ pub const SCAN_EVERY: Duration = Duration::from_secs(2);
 pub const SCAN_SPREAD: Duration = Duration::from_secs(1);
 /// Interval at which changed counts are published.
 pub const COUNTS_EVERY: Duration = Duration::from_millis(250);
+/// Time for which a sender counts among those that share a node's rate. It asks again with each `COUNTS_EVERY`.
+pub const SHARE_KEPT_FOR: Duration = Duration::from_secs(1);
 /// Interval at which idle logs are sealed.
 pub const SETTLE_EVERY: Duration = Duration::from_millis(500);
 /// Least time between two log lines of one kind for one target.

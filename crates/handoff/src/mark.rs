@@ -12,7 +12,7 @@ const MARK: u8 = 0xff;
 
 /// Whether the guests of a table get the mark. A node may learn of the format by its ring or by its schema first.
 pub fn applies(ring: &Ring, schema: &Schema, table: &Table) -> bool {
-    table.takes_timestamps() && (ring.forgets_history() || schema.eras().is_some())
+    ring.compares_recent() || (table.takes_timestamps() && (ring.forgets_history() || schema.eras().is_some()))
 }
 
 pub fn with(mutation: &[u8]) -> Bytes {

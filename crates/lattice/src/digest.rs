@@ -148,6 +148,24 @@ impl RowDigests {
         digests
     }
 
+    /// The sum of the digests that `next` returns, modulo 2^128; None if it returns none.
+    #[doc(hidden)]
+    pub fn next_sum(&mut self, part: &Partition, slice: &Slice) -> Option<u128> {
+        let over_all = part.floor_over_all(self.table_floor);
+        let plain = part.unhidden_rows(over_all).filter(|_| part.ranges.is_empty() && self.range_floor.is_none());
+        let Some(rows) = plain else {
+            return self.next(part, slice).iter().map(|row| row.digest.0).reduce(u128::wrapping_add);
+        };
+        let (range, mut walk) = (rows.range_of(slice), Walk { hash: Hasher::default(), position: Position::Nowhere });
+        let digest = |(clustering, row)| {
+            (walk.hash.len, walk.hash.earlier) = (0, None);
+            walk.plain_row(clustering, row);
+            walk.optional_key(None);
+            walk.hash.digest128()
+        };
+        rows.cursors().skip(range.start).take(range.len()).map(digest).reduce(u128::wrapping_add)
+    }
+
     fn steps(&mut self, ranges: &RangeFloors, slice: &Slice, over_all: Option<Key>) -> Vec<RowDigest> {
         let start = slice.start();
         let first = (start.clone(), ranges.at(&start));

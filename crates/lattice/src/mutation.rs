@@ -1,6 +1,6 @@
 //! The mutation: a delta of one partition with its table, key and id. Mutations are sent, logged, hinted and applied.
 
-use crate::{Lww, Partition, Row};
+use crate::{Cell, Lww, Partition, Row, Seen};
 use kula_types::{Dot, Key, PartitionKey, TableId, Timestamp, Token};
 use std::mem;
 
@@ -49,5 +49,93 @@ impl Mutation {
         statics.iter_mut().for_each(|row| redate_row(row));
         rows.iter_mut().for_each(|(_, row)| redate_row(row));
         Mutation { mid, previous, ..self }
+    }
+
+    /// The same write under a later epoch, with its own timestamps. Each new dot replaces the old one, so a replica that has
+    /// the old write too does not count it twice.
+    #[doc(hidden)]
+    pub fn renewed(mut self, epoch: u32) -> Option<Mutation> {
+        let (old, previous) = (self.mid, self.previous);
+        let in_epoch = |dot: Dot| Dot::new(dot.actor(), epoch, dot.seq()).ok();
+        let mid = in_epoch(old)?;
+        // The floor of a cell with dots is the key of the plain value that the write saw, and must stay that.
+        let floors = Vec::from_iter(cells_with_dots(&mut self.delta).map(|cell| cell.floor));
+        let mut renewed = self.redated(Timestamp::MIN, Timestamp::MIN, mid, previous);
+        for (cell, floor) in cells_with_dots(&mut renewed.delta).zip(floors) {
+            cell.floor = floor;
+            let dots = cell.dots.as_mut()?;
+            // The writes that this one replaces may be renewed too. An actor never uses a sequence number twice.
+            let is_renewable = |(dot, _): &(Dot, u64)| dot.epoch() < epoch && !Seen::is_watermark_over(*dot, *dot);
+            for (dot, prev) in Vec::from_iter(dots.seen.dots().filter(is_renewable)) {
+                dots.seen.insert(in_epoch(dot)?, prev);
+            }
+            // An earlier delivery may have been renewed under an earlier fence.
+            for earlier in (old.epoch() + 1..=epoch).rev().take(RENEWED_EPOCHS_MAX) {
+                dots.seen.insert(Dot::new(old.actor(), earlier, old.seq()).ok()?, old.seq() - 1);
+            }
+            for (dot, live) in mem::take(&mut dots.live) {
+                let dot = if (dot.actor(), dot.epoch()) == (old.actor(), old.epoch()) { in_epoch(dot)? } else { dot };
+                dots.seen.insert(dot, live.prev);
+                dots.live.insert(dot, live);
+            }
+        }
+        Some(renewed)
+    }
+}
+
+/// Epochs in which a renewed dot replaces its earlier forms. A keeper that has returned delivers again within seconds.
+const RENEWED_EPOCHS_MAX: usize = 8;
+
+fn cells_with_dots(delta: &mut Partition) -> impl Iterator<Item = &mut Cell> {
+    let rows = delta.statics.as_deref_mut().into_iter().chain(delta.rows.iter_mut().map(|(_, row)| row));
+    rows.flat_map(|row| row.cells.iter_mut().map(|(_, cell)| cell)).filter(|cell| cell.dots.is_some())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{CellId, Context, Join, NewSibling};
+    use kula_types::{Actor, ClusteringKey, ColumnId};
+
+    fn dot(actor: u64, seq: u64) -> Dot {
+        Dot::new(Actor(actor << 32), 2, seq).unwrap()
+    }
+
+    /// A put or a delete of epoch 2 that has seen these dots.
+    fn write(mid: Dot, is_put: bool, seen: &[Dot]) -> Mutation {
+        let context = Context { dots: seen.iter().map(|dot| (*dot, dot.seq() - 1)).collect(), lww: None };
+        let (previous, value) =
+            (mid.seq() - 1, NewSibling { hlc: Timestamp::MIN, op_id: None, exp: None, body: "v".into() });
+        let cell = if is_put {
+            Cell::causal_put(&context, mid, previous, value)
+        } else {
+            Cell::causal_delete(&context, mid, previous)
+        };
+        let delta = Partition::of_cell(ClusteringKey::default(), CellId::simple(ColumnId(1)), cell);
+        Mutation { table: TableId([1; 16]), token: Token(0), key: PartitionKey::copy_from(b"k"), mid, previous, delta }
+    }
+
+    /// The sequence numbers of the siblings that are left of these writes, each renewed under its epoch if that is above 2.
+    fn siblings(writes: &[(&Mutation, u32)]) -> Vec<u64> {
+        let mut joined = Partition::default();
+        for &(write, epoch) in writes {
+            joined.join(if epoch > 2 { write.clone().renewed(epoch).unwrap().delta } else { write.delta.clone() });
+        }
+        cells_with_dots(&mut joined)
+            .flat_map(|cell| cell.dots.as_ref().unwrap().live.keys().map(|dot| dot.seq()))
+            .collect()
+    }
+
+    #[test]
+    fn a_renewed_sibling_counts_once_and_is_replaced_by_the_guests_that_had_seen_it() {
+        let (first, beside) = (write(dot(1, 5), true, &[]), write(dot(1, 6), true, &[]));
+        for epochs in [[2, 4], [4, 2], [4, 4], [4, 6], [6, 4]] {
+            assert_eq!(siblings(&epochs.map(|epoch| (&first, epoch))), [5], "{epochs:?}");
+        }
+        for actor in [1, 2] {
+            let (put, delete) = (write(dot(actor, 9), true, &[first.mid]), write(dot(actor, 9), false, &[first.mid]));
+            assert_eq!(siblings(&[(&first, 4), (&beside, 4), (&put, 4)]), [6, 9]);
+            assert_eq!(siblings(&[(&delete, 4), (&beside, 4), (&first, 4)]), [6]);
+        }
     }
 }

@@ -86,13 +86,30 @@ impl Partition {
     /// Removes all that is below `sealed`, tombstones too. Every write that a replica takes after that seal keeps all its parts.
     /// A cell with later dots stays whole, because such a write names old dots.
     pub fn keep_unsealed(&mut self, sealed: Horizon) {
-        self.floor.take_if(|floor| is_below(*floor, sealed));
-        self.ranges = std::mem::take(&mut self.ranges).filter(|floor| !is_below(floor, sealed));
-        self.statics.iter_mut().for_each(|row| row.keep_unsealed(sealed));
+        self.remove_old(|key| is_below(key, sealed), |cell| cell.keep_unsealed(sealed));
+    }
+
+    /// Removes all that has a timestamp before `since`, and all dead dots, which have none.
+    #[doc(hidden)]
+    pub fn keep_since(&mut self, since: Timestamp) {
+        self.remove_old(|key| key.ts() < since, |cell| cell.keep_since(since));
+    }
+
+    /// `reduce` must treat a cell without dots as `is_old` says.
+    fn remove_old(&mut self, is_old: impl Fn(Key) -> bool, reduce: impl Fn(&mut Cell)) {
+        let reduce_row = |row: &mut Row| {
+            row.floor.take_if(|floor| is_old(*floor));
+            row.marker.take_if(|marker| is_old(marker.key));
+            row.collections.retain(|_, floor| !is_old(*floor));
+            row.cells.iter_mut().for_each(|(_, cell)| reduce(cell));
+        };
+        self.floor.take_if(|floor| is_old(*floor));
+        self.ranges = std::mem::take(&mut self.ranges).filter(|floor| !is_old(floor));
+        self.statics.iter_mut().for_each(|row| reduce_row(row));
         match self.rows.encoded() {
-            Some(rows) if !rows.any_part(|part| is_below(part.key, sealed)) => {}
-            Some(rows) if !rows.any_part(|part| !is_below(part.key, sealed)) => self.rows = crate::SortedMap::new(),
-            Some(_) | None => self.rows.iter_mut().for_each(|(_, row)| row.keep_unsealed(sealed)),
+            Some(rows) if !rows.any_part(|part| is_old(part.key)) => {}
+            Some(rows) if !rows.any_part(|part| !is_old(part.key)) => self.rows = crate::SortedMap::new(),
+            Some(_) | None => self.rows.iter_mut().for_each(|(_, row)| reduce_row(row)),
         }
         self.prune();
     }
@@ -164,17 +181,6 @@ impl Row {
         });
     }
 
-    fn keep_unsealed(&mut self, sealed: Horizon) {
-        self.floor.take_if(|floor| is_below(*floor, sealed));
-        self.marker.take_if(|marker| is_below(marker.key, sealed));
-        self.collections.retain(|_, floor| !is_below(*floor, sealed));
-        for (_, cell) in self.cells.iter_mut().filter(|(_, cell)| !cell.has_later_dots(sealed)) {
-            cell.floor.take_if(|floor| is_below(*floor, sealed));
-            cell.lww.take_if(|lww| is_below(lww.key, sealed));
-            cell.dots = None;
-        }
-    }
-
     fn tombstones_for_stale(&self, whole: &Row, sealed: Horizon) -> Row {
         let marker = stale_key(self.marker.as_ref(), whole.marker.as_ref(), sealed);
         let mut delta = Row { marker: marker.and_then(Lww::expired_above), ..Row::default() };
@@ -191,6 +197,24 @@ impl Cell {
     /// the plain value that it replaces, and names old dots.
     fn has_later_dots(&self, horizon: Horizon) -> bool {
         self.dots.as_ref().is_some_and(|dots| dots.seen.iter().any(|run| run.epoch >= horizon.epoch))
+    }
+
+    fn keep_unsealed(&mut self, sealed: Horizon) {
+        if !self.has_later_dots(sealed) {
+            self.floor.take_if(|floor| is_below(*floor, sealed));
+            self.lww.take_if(|lww| is_below(lww.key, sealed));
+            self.dots = None;
+        }
+    }
+
+    fn keep_since(&mut self, since: Timestamp) {
+        self.floor.take_if(|floor| floor.ts() < since);
+        self.lww.take_if(|lww| lww.key.ts() < since);
+        if let Some(dots) = &mut self.dots {
+            dots.live.retain(|_, live| live.hlc >= since);
+            dots.seen = dots.seen_of_live();
+        }
+        self.dots.take_if(|dots| dots.is_empty());
     }
 
     fn reaches_below(&self, horizon: Horizon) -> bool {

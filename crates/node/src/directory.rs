@@ -27,6 +27,7 @@ pub(crate) struct StateFiles {
 pub(crate) struct RepairState {
     pub incomplete: Arc<Incomplete>,
     pub accepts_alone: bool,
+    pub has_lost_only_records: bool,
 }
 
 /// Loads the state files, and binds `storage` to the cluster of the ring.
@@ -67,7 +68,8 @@ pub(crate) fn open_state_files(
         is_bound,
     };
     let control = ControlParts { ring, schema, me, join, drawn, hlc: storage.hlc.clone() };
-    Ok(StateFiles { control, repair: RepairState { incomplete, accepts_alone }, roles, settings })
+    let repair = RepairState { incomplete, accepts_alone, has_lost_only_records: storage.replay.has_lost_only_records };
+    Ok(StateFiles { control, repair, roles, settings })
 }
 
 /// Locks the directory and replays the commit log.
@@ -78,6 +80,7 @@ pub(crate) fn open_storage(
 ) -> Result<OpenedStorage, StartError> {
     let World { disk, clock, .. } = world;
     let loss = if options.accept_loss { Loss::Accept } else { Loss::Refuse };
+    let was_whole = options.accept_loss && kula_repair::incomplete::load(&**disk).is_ok_and(|it| it.is_empty());
     if options.accept_loss {
         // Other members would refuse a node that begins a new life. A sole member has nobody who could refuse it.
         let sole = kula_ring::sole_member(&**disk);
@@ -93,7 +96,9 @@ pub(crate) fn open_storage(
     if storage.shards.is_none() && !kula_storage::has_identity(&**disk)? {
         storage.shards = u16::try_from(config.node.threads).ok();
     }
-    Ok(kula_storage::open_with_progress(disk.clone(), &storage, &**clock, loss, &options.replay)?)
+    let mut opened = kula_storage::open_with_progress(disk.clone(), &storage, &**clock, loss, &options.replay)?;
+    opened.replay.has_lost_only_records &= was_whole;
+    Ok(opened)
 }
 
 /// Loads the ranges that count for no read, and tells the shards.

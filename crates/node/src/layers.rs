@@ -153,6 +153,9 @@ pub struct RepairParts {
     pub incomplete: Arc<Incomplete>,
     /// As in `kula_repair::incomplete::at_start`.
     pub accepts_alone: bool,
+    /// As in `kula_repair::Spawn`.
+    pub has_lost_only_records: bool,
+    pub cores: usize,
 }
 
 pub struct CoordinationParts {
@@ -432,6 +435,7 @@ pub fn data_with(
     let more = MoreThreads {
         flush: (1..pools.flush).map(|_| base.threads.start_courteous(c"flush")).collect(),
         compaction: (1..pools.compaction).map(|_| base.threads.start_in_background(c"compaction")).collect(),
+        index: (0..pools.index_threads(shards.len())).map(|_| base.threads.start_in_background(c"index")).collect(),
         change_log: Some(base.threads.start(c"change-log")),
     };
     let (storage, children) =
@@ -536,11 +540,23 @@ fn piece_rules(base: &Base, storage: &StorageHandles) -> kula_streaming::sstable
 
 /// Creates anti-entropy, which compares this node's data with that of the other owners.
 pub fn repair(base: &mut Base, peers: &Peers, control: &Control, data: &Data, parts: RepairParts) -> Repair {
-    let RepairParts { streaming, movers, coordinators, handoff, config, incomplete, accepts_alone } = parts;
+    let RepairParts {
+        streaming,
+        movers,
+        coordinators,
+        handoff,
+        config,
+        incomplete,
+        accepts_alone,
+        has_lost_only_records,
+        cores,
+    } = parts;
     let spawn = kula_repair::Spawn {
         config,
         incomplete,
         accepts_alone,
+        has_lost_only_records,
+        cores,
         disk: base.disk.clone(),
         clock: base.clock.clone(),
         entropy: base.entropy.clone(),

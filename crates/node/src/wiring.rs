@@ -272,7 +272,7 @@ fn replication(
     config: &Config,
     cluster: &Cluster,
     storage: OpenedStorage,
-    RepairState { incomplete, accepts_alone }: RepairState,
+    RepairState { incomplete, accepts_alone, has_lost_only_records }: RepairState,
 ) -> Result<Replication, StartError> {
     let Cluster { me, peers, gossip, control, .. } = cluster;
     let handoff = layers::handoff(base, peers, gossip, control, config.hints)?;
@@ -289,6 +289,8 @@ fn replication(
         config: config.repair,
         incomplete,
         accepts_alone,
+        has_lost_only_records,
+        cores: config.node.threads,
     };
     let repair = layers::repair(base, peers, control, &data, parts);
     let paxos = layers::paxos(base, peers, control, &data, coordinators.clone(), config.storage.sync);

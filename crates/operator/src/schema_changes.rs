@@ -86,7 +86,7 @@ impl Operator {
                 let table = schema.resolve(keyspace.as_str(), name.as_str())?;
                 self.check_nothing_later(&table, *at, timeout).await?;
             }
-            Command::AdvanceSeals { .. } => {
+            Command::AdvanceSeals { .. } | Command::AwaitGuests { .. } => {
                 return Err(OperatorError::Internal { what: "only a round may advance a seal".into() });
             }
             _ => {}

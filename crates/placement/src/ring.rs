@@ -187,6 +187,13 @@ impl Ring {
         self.format >= 6
     }
 
+    /// Whether scheduled comparisons leave sealed data alone. The same format lets the senders of hints share their target's
+    /// rate, and renews the guests of every kind of table.
+    #[doc(hidden)]
+    pub fn compares_recent(&self) -> bool {
+        self.format >= 7
+    }
+
     /// Whether bulk data moves between nodes as SSTables, and is adopted without the commit log.
     pub fn moves_sstables(&self) -> bool {
         self.format >= 7

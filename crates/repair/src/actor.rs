@@ -39,6 +39,9 @@ pub struct Spawn {
     pub incomplete: Arc<Incomplete>,
     /// As in `incomplete::at_start`.
     pub accepts_alone: bool,
+    /// Whether those ranges lack nothing but damaged records of the commit log.
+    pub has_lost_only_records: bool,
+    pub cores: usize,
     pub disk: Arc<dyn Disk>,
     pub clock: Arc<dyn Clock>,
     pub entropy: Arc<dyn Entropy>,
@@ -145,6 +148,10 @@ impl RepairActor {
             let mut machine =
                 Machine::new(init, move || drop(handle.tell_forced(Woken))).resuming(start.unwrap_or_default());
             machine.pace_by(parts.registry.pacer().clone());
+            machine.set_cores(parts.cores);
+            if parts.has_lost_only_records {
+                machine.has_lost_only_records();
+            }
             machine.copy_by(Some(parts.movers.rules));
             machine
         });
@@ -250,8 +257,8 @@ impl RepairActor {
                     "spans" => tokens.spans().len());
             }
             Note::Whole { .. } => {}
-            Note::Read { unsealed_bytes, other_bytes } => {
-                self.metrics.unsealed_read_bytes.inc_by(unsealed_bytes);
+            Note::Read { unsealed_bytes, recent_bytes, other_bytes } => {
+                self.metrics.unsealed_read_bytes.inc_by(unsealed_bytes + recent_bytes);
                 self.metrics.other_read_bytes.inc_by(other_bytes);
             }
             Note::Sealed { horizon } => {

@@ -130,9 +130,10 @@ pub enum Note {
     Trees {
         leaves: usize,
     },
-    /// Bytes that were read since the last such note, as they are in memory.
+    /// Bytes that were read since the last such note, as they are on disk: by rounds, by passes of recent data, and by others.
     Read {
         unsealed_bytes: u64,
+        recent_bytes: u64,
         other_bytes: u64,
     },
     /// A round that this node led is complete.

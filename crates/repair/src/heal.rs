@@ -9,6 +9,7 @@ use crate::{
     exchange::{Direction, Exchange, Lanes},
     heal_sstables::Copying,
     limits,
+    local::Data,
     node::Node,
     owners::{self, meets_every_majority},
 };
@@ -442,7 +443,10 @@ async fn pull_from_owners(
     let (mut whole, mut failure) = (TokenSet::default(), None);
     for (at, peer) in others.into_iter().enumerate() {
         let asked = tokens.without(&whole);
-        let mut exchange = Lanes::new(Exchange::new(node, peer, scope, Direction::Pull, &asked));
+        let exchange = Exchange::new(node, peer, scope, Direction::Pull, &asked);
+        let has_sealed_data = has_sealed_data(node, scope, &asked);
+        let mut exchange =
+            Lanes::new(if has_sealed_data { exchange.of_data(Data::Recent { since: None }) } else { exchange });
         let mut broke_off = None;
         while !exchange.is_done() && broke_off.is_none() {
             broke_off = exchange.step().await.err();
@@ -464,6 +468,18 @@ async fn pull_from_owners(
     }
     let obstacle = (whole != *tokens).then(|| failure.map_or(obstacle, Obstacle::Failed));
     (whole, obstacle)
+}
+
+/// Whether this node has all sealed data of these incomplete tokens: it has lost only records of its commit log, and a round
+/// ends with a flush. A directory that went back is no such case, because it began with an earlier seal.
+fn has_sealed_data(node: &Node, scope: Scope, tokens: &TokenSet) -> bool {
+    let Some(table) = node.flushed_under.borrow().as_ref().and_then(|schema| schema.table(scope.table).cloned()) else {
+        return false;
+    };
+    let is_same = |span: &TokenSpan| table.seals_over(*span).all(|(_, seal)| seal.agreed() == scope.seal.agreed());
+    let is_damaged =
+        node.damaged.borrow().iter().flatten().any(|it| it.table == table.id && tokens.overlaps(it.tokens));
+    scope.seal.agreed().is_some() && tokens.spans().iter().all(is_same) && !is_damaged
 }
 
 pub async fn flush(node: &Node) -> bool {
@@ -517,6 +533,7 @@ pub fn mark_incomplete(node: &Node, table: TableId) {
 /// The write of the file is not awaited: if it is not stored, the next process only compares the ranges again.
 pub fn publish(node: &Node, incomplete: Incomplete) {
     let incomplete = Arc::new(incomplete);
+    node.flushed_under.borrow_mut().take_if(|_| incomplete.is_empty());
     node.count_loss(|table| incomplete.of(table));
     node.incomplete.replace(incomplete.clone());
     node.effect(Effect::Store(incomplete.clone()));

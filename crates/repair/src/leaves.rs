@@ -4,7 +4,7 @@
 //! within one, whichever node has cut them.
 
 use crate::limits;
-use kula_storage::engine::{Leaf, RangeHash, sstable::TokenSpan};
+use kula_storage::engine::{Hashed, Leaf, RangeHash, sstable::TokenSpan};
 use kula_types::Token;
 use std::collections::VecDeque;
 
@@ -45,15 +45,6 @@ pub struct Cutter {
     first: Token,
     open: VecDeque<Hashed>,
     open_bytes: usize,
-}
-
-/// A partition as a leaf counts it.
-pub struct Hashed {
-    pub token: Token,
-    pub hash: u128,
-    /// Size in memory.
-    pub bytes: usize,
-    pub may_be_purged: bool,
 }
 
 impl Cutter {

@@ -6,6 +6,7 @@
 mod actor;
 mod closed;
 mod config;
+mod coverage;
 mod effect;
 mod exchange;
 mod heal;

@@ -8,6 +8,24 @@ pub const INTERVAL_DEFAULT: Duration = Duration::from_secs(600);
 pub const SEAL_FORMAT_MIN: u8 = 3;
 /// Default of `repair.seal_every`: as long as an Idempotency-Key is remembered, so that no retry meets a fence.
 pub const SEAL_EVERY_DEFAULT: Duration = Duration::from_secs(3_600);
+/// Default of `repair.sweep_every`. At 2 TB the sweep reads 0.8 MB/s for each peer that shares the data.
+pub const SWEEP_EVERY_DEFAULT: Duration = Duration::from_secs(30 * 24 * 3_600);
+/// Intervals' worth of the ring that one pass sweeps at most, so that a sweep which has fallen behind catches up gently.
+pub const SWEEP_INTERVALS_MAX: u32 = 2;
+/// Intervals of the seal for which passes go on comparing the writes of a held range.
+pub const RECENT_ROUNDS: u32 = 2;
+/// The part (1/4) of a node's cores that hashing may take.
+pub const CORES_SHARE: usize = 4;
+/// Bytes on disk after which one read for hashes ends: some 5 ms of a reader's thread for small rows.
+pub const HASH_READ_BYTES: usize = 256 << 10;
+/// Bytes on disk of the largest partition that is hashed in one read: about a second for small rows.
+pub const HASHED_WHOLE_BYTES_MAX: u64 = 32 << 20;
+/// Bytes on disk from which a read for hashes counts against that share. A smaller one mostly waits for other threads.
+pub const BUSY_READ_BYTES: usize = 16 << 10;
+/// Memory of one part of a partition that is read for its digests. Each part reads two blocks again.
+pub const WALK_PART_BYTES: usize = 1 << 20;
+/// Differing rows of one part up to which each is read whole by itself. More are read with the rows between them.
+pub const SINGLE_ROWS_MAX: usize = 32;
 /// The time by which a round must be late before the status warns. It matters only with intervals of seconds.
 pub const SEAL_LATE_SLACK: Duration = Duration::from_secs(10);
 /// The pause between updates of the metrics of held ranges, each of which walks the ring.
@@ -15,7 +33,7 @@ pub const SEAL_GAUGES_EVERY: Duration = Duration::from_secs(5);
 /// Longest time for which the leader's clock must have run without a jump before a round: enough for NTP to correct a
 /// machine that booted with a wrong time.
 pub const CLOCK_STEADY_MAX: Duration = Duration::from_secs(900);
-/// Default of `repair.budget`, in bytes a second: some tenth of a core for values of a kilobyte.
+/// Default of `repair.budget`, in bytes on disk a second: a core for small rows, and a tenth of one for values of a kilobyte.
 pub const BUDGET_DEFAULT: u64 = 32 << 20;
 /// Lowest `repair.budget`. At this rate `SERVED_MAX` answers still arrive within `ASK_TIMEOUT`.
 pub const BUDGET_MIN: u64 = 1 << 20;
@@ -103,7 +121,7 @@ pub const SECTORS_FROM_KEYS: u64 = 4_096;
 pub const READS_AT_ONCE: usize = 8;
 /// Time for which rows are read one by one after a read has passed `ROWS_BYTES`. Large rows are thus seldom read in vain.
 pub const SINGLE_READS_FOR: Duration = Duration::from_secs(60);
-/// Bytes that are read for one answer with hashes, as they are in memory. A wide partition may exceed it.
+/// Bytes that are read for one answer: on disk for hashes of ranges, else in memory. A wide partition may exceed it.
 pub const READ_BYTES_MAX: usize = 4 << 20;
 /// Time of `repair.budget` that the hash of one wide partition may take. Ten such reads at once still end within `ASK_TIMEOUT`.
 pub const WIDE_HASH_TIME_MAX: Duration = Duration::from_secs(4);

@@ -35,7 +35,8 @@ use kula_wire::{
     verbs::{
         batches::ListBatches,
         repair::{
-            AskVersions, CatchUp, FetchRows, HashRanges, HashRows, Lag, ListKeys, Push, Refused, Unsealed, Versions,
+            AskVersions, CatchUp, FetchRows, ForgetHashes, HashRanges, HashRows, Lag, ListKeys, Push, Recent, Refused,
+            Unsealed, Versions,
         },
         round::{AskHolds, AskJoined, AskWords, CanLead, Holds, JoinedRounds, TakeStep},
         seal::{Blocker, DoStep},
@@ -93,7 +94,7 @@ enum Ended {
     Inspected,
     AskedToConfirm,
     Pass {
-        pass: Pass,
+        pass: Box<Pass>,
         outcome: Result<(), CompareError>,
     },
     Attempted(Result<(), Obstacle>),
@@ -232,6 +233,7 @@ impl Machine {
 
     /// Carries out a `MarkIncomplete`. The next step returns its effects.
     pub fn mark_incomplete(&mut self, table: TableId) {
+        self.node.flushed_under.take();
         heal::mark_incomplete(&self.node, table);
     }
 
@@ -247,6 +249,7 @@ impl Machine {
 
     /// Carries out an `EndRound`. The next step returns its effects.
     pub fn end_round(&mut self, restoring: Option<&BTreeSet<TableId>>) {
+        self.node.flushed_under.take();
         let is_spared = |table| restoring.is_some_and(|tables| !tables.is_empty() && !tables.contains(&table));
         self.node.count_loss(|table| if is_spared(table) { TokenSet::default() } else { TokenSet::all() });
     }
@@ -259,6 +262,18 @@ impl Machine {
     /// Lets healing copy SSTables.
     pub fn copy_by(&mut self, rules: Option<kula_streaming::sstables::PieceRules>) {
         self.node.piece_rules.set(rules);
+    }
+
+    pub fn set_cores(&mut self, cores: usize) {
+        self.node.cores.set(cores.max(1));
+    }
+
+    /// Lets the healing of this start leave sealed data alone, if a round has flushed all of it. Must follow `resuming`.
+    pub fn has_lost_only_records(&mut self) {
+        let (node, ring) = (&self.node, self.node.ring());
+        if *node.incomplete() == Incomplete::Everything && node.pledges.borrow().flushed_ring == Some(ring.version) {
+            node.flushed_under.replace(Some(node.schema()));
+        }
     }
 
     /// Replaces `repair.budget`.
@@ -403,12 +418,17 @@ impl Machine {
         }
         self.begin_passes(now);
         self.ask_to_catch_up(view);
+        if view.hints.targets.iter().any(|hints| hints.has_guests) {
+            seal::guests::announce_before_upgrade(&self.node);
+        }
         self.tend_rounds(view);
         self.tell_seals(view.schema);
         comparison::tick(&self.node);
-        let (unsealed_bytes, other_bytes) = (self.node.unsealed_read_bytes.take(), self.node.other_read_bytes.take());
-        if unsealed_bytes + other_bytes > 0 {
-            self.node.note(Note::Read { unsealed_bytes, other_bytes });
+        let Node { unsealed_read_bytes, recent_read_bytes, other_read_bytes, .. } = &*self.node;
+        let [unsealed_bytes, recent_bytes, other_bytes] =
+            [unsealed_read_bytes, recent_read_bytes, other_read_bytes].map(Cell::take);
+        if unsealed_bytes + recent_bytes + other_bytes > 0 {
+            self.node.note(Note::Read { unsealed_bytes, recent_bytes, other_bytes });
         }
     }
 
@@ -445,12 +465,12 @@ impl Machine {
     }
 
     fn begin_passes(&mut self, now: Mono) {
-        while let Some(DuePass { peer, pass, aside }) = self.schedule.next(now, |peer| self.node.reaches(peer)) {
-            let mut pass =
-                pass.unwrap_or_else(|| Pass::in_background(peer, pass::background_tables(&self.node), aside));
+        while let Some(DuePass { peer, pass, aside, covered }) = self.schedule.next(now, |peer| self.node.reaches(peer))
+        {
+            let mut pass = pass.unwrap_or_else(|| Pass::in_background(&self.node, peer, aside, covered));
             self.spawn(async move |node| {
                 let outcome = pass.run(node, None).await;
-                Ended::Pass { pass, outcome }
+                Ended::Pass { pass: Box::new(pass), outcome }
             });
         }
     }
@@ -488,7 +508,7 @@ impl Machine {
             }
             Ended::AskedToConfirm => self.confirming.end(now),
             Ended::Pass { pass, outcome } => {
-                self.schedule.ended(now, pass, outcome);
+                self.schedule.ended(now, *pass, outcome);
                 self.begin_passes(now);
             }
             Ended::Attempted(outcome) => {
@@ -566,7 +586,19 @@ impl Machine {
                     serve::hash_rows(node, asked.0, Data::Unsealed).await
                 })
             }
-            FetchRows::CODE => self.answer(inbound, Refused::Busy, serve::fetch_rows),
+            FetchRows::CODE => self.answer(inbound, Refused::Busy, async |node, asked: FetchRows| {
+                serve::fetch_rows(node, asked, Data::All).await
+            }),
+            Recent::<HashRanges>::CODE => self.answer_recent::<HashRanges, _>(inbound, serve::hash_ranges),
+            Recent::<ListKeys>::CODE => self.answer_recent::<ListKeys, _>(inbound, serve::list_keys),
+            Recent::<HashRows>::CODE => self.answer_recent::<HashRows, _>(inbound, serve::hash_rows),
+            Recent::<FetchRows>::CODE => self.answer_recent::<FetchRows, _>(inbound, serve::fetch_rows),
+            ForgetHashes::CODE => {
+                if let Ok(request) = inbound.read() {
+                    serve::forget_hashes(&self.node, &request);
+                    inbound.reply_of::<ForgetHashes>().send(());
+                }
+            }
             Push::CODE => self.answer(inbound, Refused::Busy, serve::push),
             DoStep::CODE => self.answer(inbound, Blocker::Busy, seal::whole::do_step),
             TakeStep::CODE => self.answer(inbound, Blocker::Busy.into(), seal::take_step),
@@ -595,6 +627,18 @@ impl Machine {
                 }
             }
         }
+    }
+
+    fn answer_recent<V: 'static, T: Send + 'static>(
+        &mut self,
+        inbound: Inbound,
+        serve: impl AsyncFnOnce(&Node, V, Data) -> Result<T, Refused> + 'static,
+    ) where
+        Recent<V>: Verb<Answer = Result<T, Refused>>,
+    {
+        self.answer(inbound, Refused::Busy, async |node, Recent { since, verb }| {
+            serve(node, verb, Data::Recent { since }).await
+        });
     }
 
     fn answer<T: Send + 'static, E: Send + 'static, V: Verb<Answer = Result<T, E>> + 'static>(

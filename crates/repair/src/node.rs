@@ -80,8 +80,13 @@ pub struct Node {
     pub budget: Cell<u64>,
     /// `repair.interval`, or what an operator has set since.
     pub interval: Cell<std::time::Duration>,
-    /// Bytes that were read for comparisons of unsealed data and for others, and are not reported yet.
+    /// The cores of the node, of which hashing takes `limits::CORES_SHARE`.
+    pub cores: Cell<usize>,
+    /// The schema of this start, while all that the node has lost are writes that were not flushed.
+    pub flushed_under: RefCell<Option<Arc<Schema>>>,
+    /// Bytes that were read for each kind of `Data`, and are not reported yet.
     pub unsealed_read_bytes: Cell<u64>,
+    pub recent_read_bytes: Cell<u64>,
     pub other_read_bytes: Cell<u64>,
     /// Bytes of rows that comparisons have sent or received since the last tick.
     pub mended_bytes: Cell<u64>,
@@ -159,7 +164,10 @@ impl Node {
             layout: RefCell::default(),
             budget: Cell::new(config.budget),
             interval: Cell::new(config.interval),
+            cores: Cell::new(limits::CORES_SHARE),
+            flushed_under: RefCell::default(),
             unsealed_read_bytes: Cell::new(0),
+            recent_read_bytes: Cell::new(0),
             other_read_bytes: Cell::new(0),
             mended_bytes: Cell::new(0),
             comparisons: RefCell::default(),
@@ -253,9 +261,17 @@ impl Node {
         }
     }
 
-    /// Counts bytes that were read, and waits as long as `repair.budget` demands.
-    pub async fn spend(&self, bytes: usize) {
-        let debt = self.spending.borrow_mut().charge(self.now.get(), bytes, self.budget.get());
+    /// The shards that one answer reads side by side.
+    pub fn reads_at_once(&self) -> usize {
+        self.cores.get().div_ceil(limits::CORES_SHARE)
+    }
+
+    /// Counts the bytes of a read and the time for which it kept a core busy. Waits as long as `repair.budget` and the share
+    /// of the cores demand.
+    pub async fn spend(&self, began: Mono, bytes: usize, busy: Duration) {
+        let of_bytes = self.spending.borrow_mut().charge(began, bytes, self.budget.get());
+        let of_cores = self.spending.borrow_mut().charge_time(began, busy, self.cores.get());
+        let debt = began.after(of_bytes.max(of_cores)).since(self.now.get());
         if debt > limits::BURST {
             self.sleep(debt - limits::BURST / 2).await;
         }
@@ -311,6 +327,12 @@ impl Node {
     /// cluster format 6 it ends the round.
     pub fn count_loss(&self, lost: impl Fn(TableId) -> TokenSet) {
         self.progress.borrow_mut().loss_counter.losses += 1;
+        if self.pledges.borrow_mut().flushed_ring.take().is_some() {
+            self.effect(Effect::StorePledges {
+                pledges: Box::new(self.pledges.borrow().clone()),
+                reply: Reply::ignored(),
+            });
+        }
         let is_spent = self.progress.borrow_mut().spent.add_loss(&self.schema(), &lost);
         if self.progress.borrow_mut().lose(lost) || is_spent || !self.ring.borrow().forgets_history() {
             self.remove_progress();

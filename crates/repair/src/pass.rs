@@ -2,18 +2,22 @@
 
 use crate::{
     CompareError, RepairEnd, Totals, closed,
+    coverage::{Coverage, Covered},
     effect::Note,
     exchange::{Direction, Exchange, Lanes, Unfinished, single},
     limits,
     local::Data,
     node::Node,
-    scope,
+    scope, seal, serve,
 };
 use kula_placement::Ring;
 use kula_schema::Table;
 use kula_storage::{Progress, Steer};
 use kula_types::{Mono, NodeId, TableId, TokenSet, TokenSpan};
-use kula_wire::verbs::{repair::Scope, round};
+use kula_wire::verbs::{
+    repair::{ForgetHashes, Scope, Tokens},
+    round,
+};
 use serde::{Deserialize, Serialize};
 use std::{
     cell::Cell,
@@ -30,12 +34,23 @@ pub struct Pass {
     begun: VecDeque<(TableId, TokenSet)>,
     tables: VecDeque<TableId>,
     aside: Aside,
-    is_in_background: bool,
+    /// The reach of a pass of the schedule; None for any other.
+    pub coverage: Option<Coverage>,
+    part: Part,
     /// The tokens that could not be compared, and the first reason.
     left_out: Vec<(TableId, TokenSet)>,
     pub skipped: Option<CompareError>,
     /// The work of the last run.
     pub totals: Totals,
+}
+
+/// The data that a pass compares in ranges with an agreed seal. In all others it compares everything.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Part {
+    All,
+    Recent,
+    /// All data of `Coverage::sweep`, after the recent data of all tokens.
+    Swept,
 }
 
 /// The tables and tokens that a pass has not compared, for whatever reason.
@@ -57,8 +72,6 @@ pub struct Control<'a> {
 /// The link between a seal round and its pass, which compares only unsealed data.
 pub struct InRound<'a> {
     pub scope: &'a round::Scope,
-    /// The tables of which all data is compared nevertheless.
-    pub whole_tables: &'a BTreeSet<TableId>,
     /// Whether large partitions are finished before the next table, because only one position is stored.
     pub keeps_order: bool,
     pub steer: &'a Cell<Steer>,
@@ -73,6 +86,8 @@ struct Terms<'a> {
     node: &'a Node,
     control: Option<&'a Control<'a>>,
     round: Option<&'a InRound<'a>>,
+    /// The tables of which all data is compared in any case, because their SSTables do not say what is sealed.
+    whole_tables: &'a BTreeSet<TableId>,
 }
 
 /// The tables that are compared in the background.
@@ -92,7 +107,8 @@ impl Pass {
             begun: VecDeque::new(),
             tables: tables.into(),
             aside: Aside::new(),
-            is_in_background: false,
+            coverage: None,
+            part: Part::All,
             left_out: Vec::new(),
             skipped: None,
             totals: Totals::default(),
@@ -100,8 +116,15 @@ impl Pass {
     }
 
     /// A pass of the schedule, which goes on with the partitions that the one before has left.
-    pub fn in_background(peer: NodeId, tables: Vec<TableId>, aside: Aside) -> Pass {
-        Pass { aside, is_in_background: true, ..Pass::new(peer, tables) }
+    pub fn in_background(node: &Node, peer: NodeId, aside: Aside, covered: Covered) -> Pass {
+        let coverage = Some(Coverage::new(node.wall.get(), covered, &node.config, node.interval.get()));
+        Pass { aside, coverage, ..Pass::of_recent_data(node, peer) }
+    }
+
+    /// A pass that leaves sealed data alone, if the peer can.
+    fn of_recent_data(node: &Node, peer: NodeId) -> Pass {
+        let part = if node.ring().compares_recent() { Part::Recent } else { Part::All };
+        Pass { part, ..Pass::new(peer, background_tables(node)) }
     }
 
     /// The pass that compares the `rest` of a round's scope.
@@ -132,7 +155,11 @@ impl Pass {
     /// # Errors
     /// The reason why the pass is put off.
     pub async fn run(&mut self, node: &Node, control: Option<&Control<'_>>) -> Result<(), CompareError> {
-        self.run_on(Terms { node, control, round: None }).await
+        let whole_tables = &match self.part {
+            Part::All => BTreeSet::new(),
+            Part::Recent | Part::Swept => seal::comparison::tables_without_epochs(node).await,
+        };
+        self.run_on(Terms { node, control, round: None, whole_tables }).await
     }
 
     /// Runs the pass for a seal round. Unlike `run`, it also retries what earlier runs have left out.
@@ -141,7 +168,8 @@ impl Pass {
             self.begun.extend(self.left_out.drain(..));
             self.skipped = None;
         }
-        self.run_on(Terms { node, control: None, round: Some(round) }).await
+        let whole_tables = &seal::comparison::tables_without_epochs(node).await;
+        self.run_on(Terms { node, control: None, round: Some(round), whole_tables }).await
     }
 
     async fn run_on(&mut self, terms: Terms<'_>) -> Result<(), CompareError> {
@@ -160,7 +188,7 @@ impl Pass {
     async fn compare_tables(&mut self, terms: Terms<'_>) -> Result<(), CompareError> {
         let (node, began) = (terms.node, terms.node.now.get());
         let mut shown_bytes = 0;
-        while let Some((id, tokens, unfinished)) = self.take_next(terms) {
+        while let Some((id, tokens, unfinished)) = self.take_next(terms).await? {
             self.compare(terms, id, &tokens, unfinished, &mut shown_bytes).await?;
             if let Some(control) = terms.control.filter(|_| self.begun.is_empty()) {
                 control.progress.advance(control.table_bytes - std::mem::take(&mut shown_bytes));
@@ -168,7 +196,7 @@ impl Pass {
         }
         // The large partitions get as much time as all others had, so that passes in a row do not starve them.
         let time = node.now.get().since(began).max(limits::SOON).min(node.interval.get());
-        let until = (self.is_in_background || terms.round.is_some()).then(|| node.now.get().after(time));
+        let until = (self.coverage.is_some() || terms.round.is_some()).then(|| node.now.get().after(time));
         while let Some((id, unfinished)) = self.aside.pop_front_if(|_| until.is_none_or(|until| node.now.get() < until))
         {
             // The table's share of the progress is shown already.
@@ -178,12 +206,51 @@ impl Pass {
         Ok(())
     }
 
-    fn take_next(&mut self, terms: Terms<'_>) -> Option<(TableId, TokenSet, Option<Unfinished>)> {
+    async fn take_next(
+        &mut self,
+        terms: Terms<'_>,
+    ) -> Result<Option<(TableId, TokenSet, Option<Unfinished>)>, CompareError> {
         if let Some((id, unfinished)) = self.aside.pop_front_if(|_| terms.round.is_some_and(|it| it.keeps_order)) {
-            return Some((id, single(unfinished.key.token).into(), Some(unfinished)));
+            return Ok(Some((id, single(unfinished.key.token).into(), Some(unfinished))));
         }
-        let (id, tokens) = self.begun.pop_front().or_else(|| Some((self.tables.pop_front()?, TokenSet::all())))?;
-        Some((id, tokens, None))
+        if self.begun.is_empty() && self.tables.is_empty() && self.part == Part::Recent {
+            self.begin_sweep(terms.node).await?;
+        }
+        let next = self.begun.pop_front().or_else(|| Some((self.tables.pop_front()?, TokenSet::all())));
+        Ok(next.map(|(id, tokens)| (id, tokens, None)))
+    }
+
+    /// Queues the slice of each table, once both nodes have forgotten its hashes: these would hide a row that a bug has lost.
+    async fn begin_sweep(&mut self, node: &Node) -> Result<(), CompareError> {
+        let Some(Coverage { sweep, .. }) = &self.coverage else { return Ok(()) };
+        let (ring, schema) = (node.ring(), node.schema());
+        let tables = schema.tables().filter(|table| has_anti_entropy(&ring, table));
+        let slices = tables.map(|table| (table.id, sweep.intersection(&node.shared(table, self.peer))));
+        let slices = VecDeque::from_iter(slices.filter(|(_, tokens)| !tokens.is_empty()));
+        if !slices.is_empty() {
+            let request = ForgetHashes {
+                ranges: sweep.spans().iter().map(|it| Tokens { first: it.first, last: it.last }).collect(),
+            };
+            serve::forget_hashes(node, &request);
+            self.totals.traffic_bytes += node.ask(self.peer, &request).await?.traffic_bytes;
+        }
+        (self.begun, self.part) = (slices, Part::Swept);
+        Ok(())
+    }
+
+    /// The data that is compared under this scope outside a round; None if the pass has compared all of it before.
+    fn data_of(&self, terms: Terms<'_>, scope: Scope) -> Option<Data> {
+        match (self.part, scope.seal.agreed().filter(|_| !terms.whole_tables.contains(&scope.table))) {
+            (Part::Recent, Some(sealed)) => {
+                // The delete of a sibling has no timestamp.
+                let is_dated = terms.node.schema().table(scope.table).is_some_and(|table| table.takes_timestamps());
+                Some(Data::Recent {
+                    since: self.coverage.as_ref().filter(|_| is_dated).and_then(|it| it.since(sealed)),
+                })
+            }
+            (Part::Swept, None) => None,
+            (Part::All | Part::Recent, _) | (Part::Swept, Some(_)) => Some(Data::All),
+        }
     }
 
     /// Compares those of the tokens that have the seal of the first, or gives a partition its turn. The rest is queued again.
@@ -201,8 +268,9 @@ impl Pass {
         let mut parts = scope::split(node, &table, &self.comparable(terms, &table, tokens)).into_iter();
         let Some((scope, tokens)) = parts.next() else { return Ok(()) };
         parts.rev().for_each(|(_, later)| self.begun.push_front((id, later)));
-        let mut lanes =
-            Lanes::new(unfinished.into_iter().fold(self.exchange(terms, scope, &tokens), Exchange::resuming));
+        let Some(data) = unfinished.as_ref().map(|it| it.data).or(self.data_of(terms, scope)) else { return Ok(()) };
+        let exchange = self.exchange(terms, scope, data, &tokens);
+        let mut lanes = Lanes::new(unfinished.into_iter().fold(exchange, Exchange::resuming));
         let ended = self.drive(terms, id, &mut lanes, shown_bytes).await;
         self.totals += lanes.findings.totals;
         if let Some(failure) = lanes.findings.failure {
@@ -248,20 +316,22 @@ impl Pass {
 
     fn set_aside(&mut self, table: TableId, unfinished: Unfinished) {
         // A partition that the pass before has left goes on where it was, and does not begin anew.
-        let is_known = || self.aside.iter().any(|(id, known)| (*id, &known.key) == (table, &unfinished.key));
-        if !self.is_in_background || !is_known() {
+        let place = |table, it: &Unfinished| (table, it.key.clone(), it.data == Data::All);
+        let is_known = || self.aside.iter().any(|(id, known)| place(*id, known) == place(table, &unfinished));
+        if self.coverage.is_none() || !is_known() {
             self.aside.push_back((table, unfinished));
         }
     }
 
-    fn exchange<'a>(&self, terms: Terms<'a>, scope: Scope, tokens: &TokenSet) -> Exchange<'a> {
+    fn exchange<'a>(&self, terms: Terms<'a>, scope: Scope, data: Data, tokens: &TokenSet) -> Exchange<'a> {
         let room = limits::ASIDE_AT_ONCE_MAX.saturating_sub(self.aside.len());
         let exchange = Exchange::new(terms.node, self.peer, scope, Direction::Both, tokens).in_turns(room);
-        let Some(round) = terms.round else {
-            return if self.is_in_background { exchange.in_background() } else { exchange };
-        };
+        if terms.round.is_none() {
+            let exchange = if data == Data::All { exchange } else { exchange.of_data(data) };
+            return if self.coverage.is_some() { exchange.in_background() } else { exchange };
+        }
         let is_closed =
-            closed::is_compared_closed(&terms.node.ring(), scope.seal) && !round.whole_tables.contains(&scope.table);
+            closed::is_compared_closed(&terms.node.ring(), scope.seal) && !terms.whole_tables.contains(&scope.table);
         exchange.of_round(if is_closed { Data::Unsealed } else { Data::All })
     }
 
@@ -273,7 +343,7 @@ impl Pass {
         lanes: &mut Lanes<'_>,
         shown_bytes: &mut u64,
     ) -> Result<(), CompareError> {
-        let Terms { node, control, round } = terms;
+        let Terms { node, control, round, .. } = terms;
         let bytes_of = |tokens: TokenSet, table_bytes| -> u64 {
             tokens.spans().iter().map(|span| TokenSpan::ALL.share(table_bytes, *span)).sum()
         };
@@ -342,7 +412,7 @@ pub async fn repair(node: &Node, table: Option<TableId>, steer: &Cell<Steer>, pr
 pub async fn catch_up(node: &Node) -> bool {
     let mut is_complete = true;
     for peer in node.peers() {
-        let mut pass = Pass::new(peer, background_tables(node));
+        let mut pass = Pass::of_recent_data(node, peer);
         is_complete &= pass.run(node, None).await.is_ok() && pass.skipped.is_none();
     }
     is_complete

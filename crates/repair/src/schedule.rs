@@ -4,7 +4,9 @@
 //! soon with all its peers: the node at the other end may have missed writes, or died as the coordinator of some.
 
 use crate::{
-    CompareError, limits,
+    CompareError,
+    coverage::Covered,
+    limits,
     pass::{Aside, Pass},
 };
 use kula_types::{Mono, NodeId};
@@ -28,6 +30,7 @@ struct Pair {
     put_off: Option<(Pass, Mono)>,
     /// End of the last pass that left nothing out, or the time at which the pair became known.
     completed: Mono,
+    covered: Covered,
 }
 
 /// A peer whose turn has come.
@@ -36,6 +39,7 @@ pub struct DuePass {
     /// The pass to go on with; None for a new one.
     pub pass: Option<Pass>,
     pub aside: Aside,
+    pub covered: Covered,
 }
 
 impl Schedule {
@@ -72,6 +76,7 @@ impl Schedule {
                 is_running: false,
                 put_off: None,
                 completed: now,
+                covered: Covered::default(),
             });
         }
     }
@@ -93,6 +98,7 @@ impl Schedule {
         let (soon, gap) = (now.after(self.soon()), self.gap());
         self.settled = soon;
         for pair in self.pairs.values_mut() {
+            pair.covered.compared = None;
             pair.due = pair.due.min(pair.began.map_or(soon, |began| began.after(gap).max(soon)));
         }
     }
@@ -113,7 +119,7 @@ impl Schedule {
         if pass.is_none() {
             (pair.began, pair.due) = (Some(now), now.after(next_after));
         }
-        Some(DuePass { peer: *peer, pass, aside: aside.unwrap_or_default() })
+        Some(DuePass { peer: *peer, pass, aside: aside.unwrap_or_default(), covered: pair.covered })
     }
 
     /// Keeps a pair from being compared before its peer's hints had time to arrive.
@@ -131,6 +137,13 @@ impl Schedule {
         pair.is_running = false;
         if outcome.is_ok() && pass.skipped.is_some() {
             pair.due = pair.due.min(now.after(gap));
+        }
+        if let Some(coverage) = pass.coverage.as_ref().filter(|_| outcome.is_ok()) {
+            // A slice with a skipped range counts too, because the healing of that range compares it.
+            pair.covered.swept = Some(coverage.swept);
+            pair.covered.took = pair.began.map_or(Duration::ZERO, |began| now.since(began));
+            let is_complete = pass.skipped.is_none() && !pass.has_only_aside() && pair.began >= Some(self.settled);
+            pair.covered.compared = is_complete.then_some(coverage.began).or(pair.covered.compared);
         }
         match outcome {
             Ok(()) if pass.has_only_aside() => pair.put_off = Some((pass, now)),

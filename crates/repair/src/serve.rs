@@ -2,6 +2,7 @@
 
 use crate::{
     closed,
+    effect::Effect,
     exchange::single,
     limits,
     local::{Budget, Data, Keys, Listing, Local, Part, Rows},
@@ -10,13 +11,17 @@ use crate::{
 };
 use bytes::Bytes;
 use kula_lattice::{Mutation, RowDigest, codec::encode_partition};
-use kula_storage::engine::{TokenSet, sstable::TokenSpan};
+use kula_storage::{
+    ClosedRequest,
+    engine::{TokenSet, sstable::TokenSpan},
+};
 use kula_types::{ClusteringKey, DecoratedKey, PartitionKey};
 use kula_wire::{
     Blob,
     verbs::repair::{
-        ChunkHash, ChunkHashes, FetchRows, FetchedRange, FetchedRanges, HashRanges, HashRows, KeyHash, KeyList,
-        KeyLists, KeyRange, ListKeys, Position, Push, RangeHash, RangeHashes, Refused, RowRange, Scope, Split, Tokens,
+        ChunkHash, ChunkHashes, FetchRows, FetchedRange, FetchedRanges, ForgetHashes, HashRanges, HashRows, KeyHash,
+        KeyList, KeyLists, KeyRange, ListKeys, Position, Push, RangeHash, RangeHashes, Refused, RowRange, Scope, Split,
+        Tokens,
     },
 };
 use std::ops::ControlFlow;
@@ -119,13 +124,13 @@ pub async fn hash_rows(node: &Node, request: HashRows, data: Data) -> Result<Chu
     .await
 }
 
-pub async fn fetch_rows(node: &Node, request: FetchRows) -> Result<FetchedRanges, Refused> {
+pub async fn fetch_rows(node: &Node, request: FetchRows, data: Data) -> Result<FetchedRanges, Refused> {
     let asked = request.ranges.into_iter().take(limits::RANGES_MAX).map(|range| rows_of(node, range));
     let asked = asked.collect::<Result<Vec<_>, _>>()?;
     let tokens = asked.iter().map(|rows| single(rows.key.token)).collect();
     within(node, request.scope, tokens, Data::All, async |local| {
         let (mut ranges, mut bytes) = (Vec::new(), 0);
-        for Part { partition, rest } in local.for_transfer().parts(&asked, limits::ROWS_BYTES).await? {
+        for Part { partition, rest } in local.for_transfer(data).parts(&asked, limits::ROWS_BYTES).await? {
             let parts = if partition.is_empty() {
                 Vec::new()
             } else {
@@ -185,6 +190,14 @@ pub async fn push(node: &Node, Push { scope, mutations }: Push) -> Result<(), Re
         node.apply(scope, mutations.into_iter().map(|blob| blob.0).collect::<Vec<Bytes>>()).await
     })
     .await
+}
+
+pub fn forget_hashes(node: &Node, ForgetHashes { ranges }: &ForgetHashes) {
+    for &Tokens { first, last } in ranges.iter().take(limits::RANGES_MAX).filter(|range| range.first <= range.last) {
+        for shard in node.sharding.shards_of(first, last) {
+            node.effect(Effect::Closed { shard, request: ClosedRequest::ForgetLeaves(TokenSpan { first, last }) });
+        }
+    }
 }
 
 fn rows_of(node: &Node, RowRange { key, from, to }: RowRange) -> Result<Rows, Refused> {

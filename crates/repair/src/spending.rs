@@ -1,4 +1,4 @@
-//! Shares `repair.budget` among the reads of all comparisons. Pure.
+//! Shares `repair.budget`, and a quarter of the cores, among the reads of all comparisons. Pure.
 //!
 //! In one queue, each read of a small partition would wait for a whole page of every large one that is being compared.
 //! So small reads may pass with up to half of the budget, and the others wait longer for that.
@@ -12,6 +12,7 @@ use std::time::Duration;
 pub struct Spending {
     all: RateLimiter,
     passing: RateLimiter,
+    cores: RateLimiter,
 }
 
 impl Spending {
@@ -25,6 +26,16 @@ impl Spending {
         }
         self.passing = passing;
         passing.debt(now)
+    }
+
+    /// Counts the time for which a read kept a core busy, and returns the time until its reader may go on.
+    pub fn charge_time(&mut self, now: Mono, busy: Duration, cores: usize) -> Duration {
+        if busy.is_zero() {
+            return Duration::ZERO;
+        }
+        let micros = u64::try_from(busy.as_micros()).unwrap_or(u64::MAX);
+        self.cores.charge(now, micros, (cores.max(1) * 1_000_000 / limits::CORES_SHARE) as u64);
+        self.cores.debt(now)
     }
 }
 

@@ -182,19 +182,7 @@ impl Machine {
                     Ok(())
                 }
                 Ok(decoded) => {
-                    let mut write = ShardWrite::new(decoded, mutation, applied(reply));
-                    write.sibling_cap = matches!(origin, Origin::Client { .. });
-                    (write.began, write.basis) = (origin.began(), origin.basis());
-                    (write.is_repair, write.is_hint) = (matches!(origin, Origin::Repair(_)), origin == Origin::Hint);
-                    write.must_show = match origin {
-                        // Paxos alone sends the lowest version to a table that has a seal.
-                        Origin::Repair(SealVersion(0)) => Some(MustShow::Decision),
-                        Origin::Comparison(_) => Some(MustShow::Compared),
-                        _ => None,
-                    };
-                    write.is_change = copies::is_change(view, write.mutation.table, origin);
-                    write.is_bulk = copies::is_bulk(view, origin);
-                    effects.apply.push(write);
+                    effects.apply.push(shard_write(view, decoded, mutation, origin, reply));
                     Ok(())
                 }
                 Err(ReplicaError::UnknownTable { table })
@@ -317,17 +305,22 @@ impl Machine {
         reply: ResponseReply,
         effects: &mut Effects,
     ) -> Result<(), (ResponseReply, ReplicaError)> {
-        let (mutation, late) = match renewed_guest(view.schema, guest) {
-            Some(Renewed { mutation, late }) => (mutation.encode(), late),
-            None => (mark::without(guest), None),
-        };
+        if let Some(Renewed { mutation, late }) = renewed_guest(view.schema, guest) {
+            // The fence is not asked again, because it would refuse a sibling for its old timestamp.
+            let encoded = mutation.encode();
+            match self.check_apply(view, &encoded, Origin::Hint) {
+                Ok(decoded) => effects.apply.push(shard_write(view, decoded, encoded, Origin::Hint, reply)),
+                Err(refusal) => return Err((reply, refusal)),
+            }
+            effects.late.extend(late);
+            return Ok(());
+        }
+        let mutation = mark::without(guest);
         // Each further mark would take a frame of the stack.
         if mark::is_on(&mutation) {
             return Err((reply, ReplicaError::Malformed));
         }
-        self.serve(view, ReplicaOp::Apply { mutation, origin: Origin::Hint }, deadline, reply, effects)?;
-        effects.late.extend(late);
-        Ok(())
+        self.serve(view, ReplicaOp::Apply { mutation, origin: Origin::Hint }, deadline, reply, effects)
     }
 
     fn check_token(&self, schema: &Schema, table: TableId, token: Token) -> Result<(), ReplicaError> {
@@ -344,6 +337,23 @@ impl Machine {
     fn check_shard(&self, token: Token) -> Result<(), ReplicaError> {
         if (self.shard_of)(token) == self.shard { Ok(()) } else { Err(ReplicaError::Misplaced) }
     }
+}
+
+#[inline(always)]
+fn shard_write(view: View<'_>, decoded: Mutation, encoded: Bytes, origin: Origin, reply: ResponseReply) -> ShardWrite {
+    let mut write = ShardWrite::new(decoded, encoded, applied(reply));
+    write.sibling_cap = matches!(origin, Origin::Client { .. });
+    (write.began, write.basis) = (origin.began(), origin.basis());
+    (write.is_repair, write.is_hint) = (matches!(origin, Origin::Repair(_)), origin == Origin::Hint);
+    write.must_show = match origin {
+        // Paxos alone sends the lowest version to a table that has a seal.
+        Origin::Repair(SealVersion(0)) => Some(MustShow::Decision),
+        Origin::Comparison(_) => Some(MustShow::Compared),
+        _ => None,
+    };
+    write.is_change = copies::is_change(view, write.mutation.table, origin);
+    write.is_bulk = copies::is_bulk(view, origin);
+    write
 }
 
 /// The tables with the guests that are kept for the owners of this token. Without any it is one that does not exist, and

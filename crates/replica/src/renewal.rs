@@ -7,7 +7,7 @@ use bytes::Bytes;
 use kula_handoff::mark;
 use kula_lattice::Mutation;
 use kula_schema::{Schema, Table};
-use kula_types::{Dot, Mono, Timestamp, Token};
+use kula_types::{Mono, Token};
 use slog::{Logger, warn};
 use std::sync::Arc;
 
@@ -26,18 +26,20 @@ pub struct LateWrite {
 /// The renewal of a hint that may be the last copy of a write below the fence. None for all other hints.
 pub fn renewed_guest(schema: &Schema, hint: &Bytes) -> Option<Renewed> {
     let guest = mark::is_on(hint).then(|| Mutation::decode(&mark::without(hint)))?.ok()?;
-    let table = schema.table(guest.table).filter(|table| table.takes_timestamps())?;
-    let (token, old, previous) = (guest.token, guest.mid, guest.previous);
+    let table = schema.table(guest.table)?;
+    let (token, old) = (guest.token, guest.mid);
     // A fence with all words proves that the guests below it were delivered, so a copy of one is a duplicate.
     if !table.unheard_at(token).contains(&old.epoch()) {
         return None;
     }
     // The epoch is tested too, because a client's timestamps need not come from a clock.
-    let is_late = table.purged_at(token).is_some_and(|purged| old.epoch() <= purged.epoch)
+    let is_late = !table.takes_timestamps()
+        || table.purged_at(token).is_some_and(|purged| old.epoch() <= purged.epoch)
         || guest.delta.lowest_value_timestamp().is_some_and(|time| table.is_past_grace(token, time));
     // Actor and sequence number stay, so that the write keeps its place among those with its timestamp.
-    let mid = Dot::new(old.actor(), table.seal_at(token).epoch(), old.seq()).ok()?;
-    let mutation = guest.redated(Timestamp::MIN, Timestamp::MIN, mid, previous);
+    // Dots take the epoch of the fence, which stays while its table waits for their keeper. So all owners choose the same.
+    let epoch = if table.takes_timestamps() { table.seal_at(token).epoch() } else { table.unheard_at(token).end };
+    let mutation = guest.renewed(epoch)?;
     Some(Renewed {
         mutation,
         late: (is_late && !table.is_internal()).then(|| LateWrite { table: table.clone(), token }),

@@ -82,6 +82,13 @@ pub fn rest_while(may_rest: impl Fn() -> bool + Send + Sync + 'static) -> Restin
     Resting(before)
 }
 
+/// Lets a thread that otherwise keeps its core yield between its steps.
+pub fn yield_meanwhile() -> Resting {
+    let before = manner();
+    set_manner(Some(Manner::default()));
+    Resting(before)
+}
+
 impl Drop for Resting {
     fn drop(&mut self) {
         set_manner(self.0.take());

@@ -45,3 +45,7 @@ pub(crate) const YIELD_CREDIT: Duration = Duration::from_millis(100);
 /// Work and sleep of a thread that rests, which thus takes about a fifth of a core.
 pub(crate) const WORK_BEFORE_REST: Duration = Duration::from_micros(200);
 pub(crate) const REST: Duration = Duration::from_micros(800);
+/// Time after which the floor of a move, a backup or a cleanup doubles, and how often it does. A move then gets 8 MiB/s,
+/// at which 2 TB take three days.
+pub const FLOOR_DOUBLES_EVERY: Duration = Duration::from_secs(300);
+pub const FLOOR_DOUBLINGS: u64 = 4;

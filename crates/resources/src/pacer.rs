@@ -55,6 +55,8 @@ struct Lane {
     busy_until: Option<Mono>,
     /// Whether clients have suffered beside this work since it began.
     has_yielded: bool,
+    /// Time of the first step.
+    began: Option<Mono>,
 }
 
 /// Whether clients suffer: over 2 % of the requests are slow, and more than chance explains.
@@ -86,7 +88,7 @@ impl Work {
         }
     }
 
-    /// Bytes a second that this work gets however much clients suffer.
+    /// Bytes a second that this work gets from its start, however much clients suffer.
     pub const fn floor(self) -> u64 {
         match self {
             // A gigabyte takes half an hour.
@@ -100,6 +102,13 @@ impl Work {
 }
 
 impl Lane {
+    /// The floor of a move, a backup or a cleanup rises while it lasts, or terabytes would take weeks beside clients.
+    fn floor(&self, work: Work, now: Mono) -> u64 {
+        let is_bulk = matches!(work, Work::Streaming | Work::Backup | Work::CleanUp);
+        let lasted = self.began.filter(|_| is_bulk).map_or(0, |began| now.since(began).as_secs());
+        work.floor() << (lasted / limits::FLOOR_DOUBLES_EVERY.as_secs()).min(limits::FLOOR_DOUBLINGS)
+    }
+
     fn was_busy_within(&self, now: Mono, span: Duration) -> bool {
         self.busy_until.is_some_and(|until| now.since(until) < span)
     }
@@ -136,7 +145,7 @@ impl State {
             } else {
                 before + before / 8
             };
-            (lane.rate, lane.recent_bytes) = (rate.clamp(work.floor(), limits::RATE_MAX), 0);
+            (lane.rate, lane.recent_bytes) = (rate.clamp(lane.floor(work, now), limits::RATE_MAX), 0);
             lane.limiter.change_rate(now, before, lane.rate);
             lane.has_yielded = self.has_clients && (lane.has_yielded || (self.is_yielding && lane.is_running(now)));
         }
@@ -207,6 +216,7 @@ impl Pacer {
         let mut state = self.state();
         let rate = state.rate(work).unwrap_or(0);
         let lane = &mut state.lanes[work as usize];
+        lane.began.get_or_insert(now);
         lane.limiter.charge(now, bytes, rate);
         (lane.recent_bytes, lane.busy_until) = (lane.recent_bytes + bytes, Some(now.after(lane.limiter.debt(now))));
     }
@@ -284,6 +294,13 @@ mod tests {
         for (work, done) in Work::ALL.into_iter().zip(run(&pacer, now, &Work::ALL, 6, |_| STRAINED)) {
             assert!(done.abs_diff(work.floor() >> 10) <= 32 && pacer.has_yielded(work), "{work:?}: {done}");
         }
+    }
+
+    #[test]
+    fn the_floor_of_a_long_move_rises_to_8_mib_a_second_and_that_of_repair_stays() {
+        let (pacer, now) = (Pacer::default(), &mut Mono::default());
+        let done = run(&pacer, now, &[Work::Streaming, Work::Repair], 1_510, |_| STRAINED);
+        assert!(done[0].abs_diff(8 << 10) <= 32 && done[1].abs_diff(512) <= 32, "{done:?}");
     }
 
     #[test]

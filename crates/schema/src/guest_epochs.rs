@@ -19,6 +19,9 @@ pub(crate) struct GuestEpochs {
     pub heard: Option<u32>,
 }
 
+/// The `awaited` of a table that has taken a write at `ANY`. No fence reaches it.
+const FOR_GOOD: u32 = u32::MAX;
+
 fn fence_of(seal: Seal) -> u32 {
     seal.fenced.map_or(0, |fenced| fenced.epoch)
 }
@@ -67,6 +70,18 @@ impl Table {
         epochs.heard.unwrap_or(fence)..fence
     }
 
+    /// Whether a guest that has missed a fence is still hidden by later deletes, for as long as their grace lasts. The nodes'
+    /// own tables have no grace, and need none: a batch's record that is a guest has reached no quorum.
+    pub fn outlasts_late_guests(&self) -> bool {
+        self.takes_timestamps() && (!self.options.grace().is_zero() || self.is_internal())
+    }
+
+    /// Whether `Schema::await_guests_for_good` has marked the table.
+    pub fn awaits_guests_for_good(&self) -> bool {
+        let epochs = self.divided_seal.as_ref().map_or(self.guest_epochs, |it| it.states.at(Token::MIN).guest_epochs);
+        epochs.awaited == FOR_GOOD
+    }
+
     /// The tokens that `Schema::await_guests` still holds.
     pub fn awaiting_guests(&self) -> TokenSet {
         let (states, awaits) = (self.seal_states().by_token(), |state: &SealState| state.guest_epochs.awaited > 0);
@@ -84,13 +99,17 @@ impl Schema {
         })
     }
 
-    /// The delta after which the next round of these tables waits for the guests of all members. Tables without clients'
-    /// timestamps always do.
+    /// The delta after which every round of these tables waits for the guests of all members.
+    pub fn await_guests_for_good(&self, tables: Vec<kula_types::TableId>) -> Schema {
+        self.changing_seals(&[TableRanges::whole(tables)], |state, _| state.guest_epochs.awaited = FOR_GOOD)
+    }
+
+    /// The delta after which the next round of these tables waits for the guests of all members.
     pub fn await_guests(&self, is_one: impl Fn(&Table) -> bool) -> Schema {
-        let tables = self.tables().filter(|it| it.takes_timestamps() && is_one(it)).map(|it| it.id).collect();
+        let tables = self.tables().filter(|it| is_one(it)).map(|it| it.id).collect();
         // Rows have epoch 1 before the first round too.
         self.changing_seals(&[TableRanges::whole(tables)], |state, _| {
-            state.guest_epochs.awaited = state.seal.epoch().max(1) + 1;
+            state.guest_epochs.awaited = state.guest_epochs.awaited.max(state.seal.epoch().max(1) + 1);
         })
     }
 }

@@ -251,6 +251,13 @@ impl Simulation {
                 self.world.oracle.tables.insert(known.id, known);
             }
         }
+        // The coordinator's actor announces such tables, and the simulator has only its machine.
+        let unprotected = self.world.oracle.tables.values().filter(|table| !table.outlasts_late_guests());
+        let announce = Command::AwaitGuests { tables: unprotected.map(|table| table.id).collect(), is_for_good: true };
+        if self.world.plan.has_writes_at_any() && self.change(0, announce).is_err() {
+            self.world.oracle.violated("a sound cluster does not note writes at ANY".into());
+            return false;
+        }
         let agree = |world: &World| {
             tables.iter().all(|table| world.running().all(|(_, process)| resolve(process, table).is_some()))
         };

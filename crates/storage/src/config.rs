@@ -154,6 +154,13 @@ pub struct Pools {
     pub read: usize,
 }
 
+impl Pools {
+    /// The threads that build indexes: one for two shards, or none if compaction has as many, whose threads then do it.
+    pub fn index_threads(self, shards: usize) -> usize {
+        if shards / 2 > self.compaction { shards / 2 } else { 0 }
+    }
+}
+
 impl StorageConfig {
     /// A shard has one flush and one merge at a time, so more threads than shards would idle.
     pub fn pools(&self, request_threads: usize, shards: usize) -> Pools {

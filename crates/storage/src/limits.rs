@@ -131,6 +131,10 @@ pub const COMPACTION_SLEEP_MAX: Duration = Duration::from_millis(50);
 /// Most SSTables over one token with the default scaling, which bounds the work of a read. Beyond this number some are
 /// merged earlier than their levels require.
 pub const OVERLAP_MAX_DEFAULT: usize = 12;
+/// Density of a table's densest SSTable from which that bound grows. One shard with a few GB of the table stays below it.
+pub const OVERLAP_GROWS_FROM: u64 = 16 << 30;
+/// Fewest partitions of an SSTable whose first and last token say how dense it is. The error is then about a quarter.
+pub const SPAN_PARTITIONS_MIN: u64 = 16;
 /// The bound on overlapping SSTables with scalings that favour writes, and with windows.
 pub const OVERLAP_MAX: usize = 28;
 /// Disk space that all merges together may take beside their inputs: this number of bytes and this fraction (1/10) of
@@ -251,6 +255,8 @@ pub const WITHOUT_EPOCHS_SHARE: u64 = 10;
 pub const TREE_LEAF_BYTES_MIN: usize = 64 << 10;
 /// Size up to which leaves grow on a node with so much data that it has `TREE_LEAVES_MAX`.
 pub const TREE_LEAF_BYTES_MAX: usize = 64 << 20;
+/// Most partitions that one read hashes: some milliseconds of a reader's thread.
+pub const HASHED_PARTITIONS_MAX: usize = 4_096;
 /// Most leaves that one request adds up. Keeps the shard's thread busy for some 50 µs.
 pub const TREE_STEP_LEAVES_MAX: usize = 4_096;
 /// Most reads of marked ranges at a time in a shard: more than repair makes. A further one takes the place of the oldest.

@@ -297,7 +297,7 @@ pub enum UnsealedRequest {
     SetSeals(Arc<crate::engine::Seals>),
 }
 
-/// The requests with which a seal round reads the SSTables of one moment (`docs/mechanism/closed-set.md`).
+/// The reads of comparisons: of all data, of its recent part, or of [a closed set](ClosedRequest::Pin).
 #[derive(Debug, kula_actor::Message)]
 #[rtype(result = "()")]
 #[non_exhaustive]
@@ -305,8 +305,24 @@ pub enum UnsealedRequest {
 pub enum ClosedRequest {
     /// Keeps the SSTables of these tables readable. A flush must come first.
     Pin(Arc<crate::engine::ClosedTables>),
-    /// As `UnsealedRequest::Read`. A shard that has not kept the SSTables reads its present data.
-    Read { tables: Arc<crate::engine::ClosedTables>, read: ReadRange, sealed: Option<kula_types::Horizon> },
+    Read {
+        range: crate::engine::ComparedRange,
+        reply: Reply<Result<crate::engine::Counted<RangePage>, StorageError>>,
+    },
+    /// Hashes the first partitions of a range, which must not name rows.
+    Hash {
+        range: crate::engine::ComparedRange,
+        terms: crate::engine::HashTerms,
+        reply: Reply<Result<crate::engine::Counted<crate::engine::HashedPage>, StorageError>>,
+    },
+    /// As `RepairRequest::ReadTree`, for the tree of a part of the data.
+    ReadTree {
+        read: TreeRead,
+        recent: Option<crate::engine::Recent>,
+        reply: Reply<TreeStep>,
+    },
+    /// Marks these tokens in all tables' trees of all data.
+    ForgetLeaves(kula_types::TokenSpan),
 }
 
 /// A step in moving SSTables between nodes (`docs/mechanism/moving-sstables.md`). A dropped reply means that the shard was too

@@ -80,6 +80,7 @@ pub(crate) struct ShardMetrics {
     sstables: Gauge,
     sstable_bytes: Gauge,
     pub without_filter: Gauge,
+    pub paged_filters: Gauge,
 }
 
 impl ShardMetrics {
@@ -101,9 +102,10 @@ impl ShardMetrics {
             memtable_bytes: gauge("kula_storage_memtable_bytes", "Memory held by active and frozen memtables."),
             sstables: gauge("kula_storage_sstables", "Live SSTables."),
             sstable_bytes: gauge("kula_storage_sstable_bytes", "Disk that live SSTables take."),
-            without_filter: gauge(
-                "kula_storage_sstables_without_filter",
-                "SSTables whose Bloom filter is not in memory.",
+            without_filter: gauge("kula_storage_sstables_without_filter", "SSTables that have no usable Bloom filter."),
+            paged_filters: gauge(
+                "kula_storage_sstables_with_paged_filter",
+                "SSTables whose Bloom filter is read through the block cache.",
             ),
         }
     }

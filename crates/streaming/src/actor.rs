@@ -174,6 +174,7 @@ impl StreamingActor {
         self.machine.votes_moved_through = self.parts.replicas.votes().moved_through();
         // The flag is read second, because a sweep skips unreadable Paxos state only after the flag is set.
         self.machine.has_lost_votes = self.parts.replicas.votes().are_lost();
+        self.machine.stored_bytes = self.parts.storage.stored_bytes();
         self.machine.set_rate(self.parts.registry.rates().streaming.get());
         self.machine.step(view, event, &mut effects);
         effects.into_iter().for_each(|effect| self.carry_out(effect, ctx));

@@ -38,6 +38,8 @@ pub struct MovingOwners {
     partitions: BTreeMap<u32, PartitionMove>,
     /// Whether the members are in several data centres.
     is_spread: bool,
+    /// An estimate of the data in one partition; 0 if unknown.
+    partition_bytes: u64,
 }
 
 /// The partitions of one new owner in `Phase::Both`.
@@ -57,7 +59,20 @@ impl Share {
 impl MovingOwners {
     pub fn of(ring: &Ring) -> MovingOwners {
         let is_spread = ring.nodes.windows(2).any(|pair| pair[0].dc != pair[1].dc);
-        MovingOwners { partitions: ring.partition_moves().collect(), is_spread }
+        MovingOwners { partitions: ring.partition_moves().collect(), is_spread, partition_bytes: 0 }
+    }
+
+    /// Takes the size of a partition from that of a member's SSTables.
+    #[must_use]
+    pub fn sized_by(self, ring: &Ring, member: NodeId, stored_bytes: u64) -> MovingOwners {
+        if stored_bytes < limits::MOVING_BYTES_MAX / limits::MOVING_MIN as u64 {
+            return self;
+        }
+        let owns = |partition: &u32| {
+            let token = ring.range_in(0, *partition).through;
+            ring.keyspaces.values().any(|settings| ring.owners(settings, token).owners.contains(&member))
+        };
+        MovingOwners { partition_bytes: stored_bytes / (0..ring.partitions).filter(owns).count().max(1) as u64, ..self }
     }
 
     /// The partitions of `wave` that begin to move, while those of `ending` leave `Phase::Both`.
@@ -99,12 +114,15 @@ impl MovingOwners {
         let is_light = |node: &NodeId, share: &Share| {
             share.completed > 0 && progress(node).is_some_and(|told| told.bytes < limits::LIGHT_BYTES)
         };
+        // A new owner that is declared down loses all its partitions in `Both`, so their bytes are bounded too.
+        let fetching_max = limits::MOVING_BYTES_MAX.checked_div(self.partition_bytes).unwrap_or(u64::MAX).max(1);
+        let admits = |node: &NodeId, share: &Share| {
+            (share.fetching as u64) < fetching_max && (share.has_room(self.is_spread) || is_light(node, share))
+        };
         wave.retain(|step| {
             let new = &self.partitions[&step.partition].receivers;
-            let has_room = new.iter().all(|node| {
-                is_stuck(node)
-                    || shares.get(node).is_none_or(|share| share.has_room(self.is_spread) || is_light(node, share))
-            });
+            let has_room =
+                new.iter().all(|node| is_stuck(node) || shares.get(node).is_none_or(|share| admits(node, share)));
             new.iter().filter(|_| has_room).for_each(|node| shares.entry(*node).or_default().fetching += 1);
             has_room
         });
@@ -439,6 +457,21 @@ mod tests {
             world.arrive();
         }
         assert!(matches!(world.next(1), Some(RingChange::EndTransfer { .. })));
+    }
+
+    #[test]
+    fn a_new_owner_fetches_64_gb_at_a_time_and_at_least_one_partition() {
+        for (partition_gb, moving) in [(1, 8), (31, 2), (100, 1)] {
+            let mut world = world();
+            let planned = crate::fixture::ring(3, 128, 3).with_staged(StagedChange::Join { node: node(4) });
+            world.learn(planned.unwrap().begin_transfer(false).unwrap());
+            let next = |World { ring, members, reported }: &World| {
+                let owners = MovingOwners::of(ring).sized_by(ring, node(1).id, 128 * partition_gb * 1_000_000_000);
+                next_change(ring, &owners, node(1).id, members, reported, limits::CALM_AFTER)
+            };
+            world.take(&next(&world).unwrap());
+            assert_eq!((world.ring.arrivals().len(), next(&world)), (moving, None));
+        }
     }
 
     #[test]

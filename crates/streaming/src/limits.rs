@@ -54,6 +54,8 @@ pub const PROGRESS_TIMEOUT: Duration = TICK.saturating_mul(4);
 pub const MAILBOX: usize = 1_024;
 /// Partitions that may move at the same time, to all new owners together; more where a ring has more than 1,024. The ring changes for each wave of them.
 pub const MOVING_MIN: usize = 64;
+/// Bytes of the partitions that move to one new owner at the same time, unless one alone is larger.
+pub const MOVING_BYTES_MAX: u64 = 64_000_000_000;
 /// Bytes of a transfer below which a new owner's partitions count as nearly empty: one page for each of the first wave.
 pub const LIGHT_BYTES: u64 = (FETCHES_MAX * PAGE_BYTES) as u64;
 /// Time, per member, for which a step waits for the other moving partitions. A step goes to all members, so this keeps

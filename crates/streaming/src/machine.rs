@@ -243,6 +243,8 @@ pub struct Machine {
     pub votes_moved_through: u64,
     /// Whether this node has lost Paxos state and not caught up yet (`kula_replica::Votes::are_lost`).
     pub(crate) has_lost_votes: bool,
+    /// The size of this node's SSTables.
+    pub(crate) stored_bytes: u64,
 }
 
 impl Machine {
@@ -282,6 +284,7 @@ impl Machine {
             wakes: None,
             votes_moved_through: u64::MAX,
             has_lost_votes: false,
+            stored_bytes: 0,
         }
     }
 
@@ -451,7 +454,8 @@ impl Machine {
         if !conductor::conducts(ring, self.me, &self.members) {
             return;
         }
-        let moving_owners = self.moving_owners.get_or_insert_with(|| MovingOwners::of(ring));
+        let moving_owners =
+            self.moving_owners.get_or_insert_with(|| MovingOwners::of(ring).sized_by(ring, self.me, self.stored_bytes));
         let calm = view.now.since(self.set_back);
         if let Some(change) = conductor::next_change(ring, moving_owners, self.me, &self.members, &self.reported, calm)
             && !self.restraint.defers(view.now, self.changed, &change)

@@ -580,6 +580,15 @@ fn the_bytes_of_repair() {
     golden(&mut out, "versions", &Versions { ring_version: 1, schema: 5 });
     golden(&mut out, "catch_up", &CatchUp { missed_ms_ago: 10 });
     golden(&mut out, "hash_unsealed_ranges", &Unsealed(HashRanges { scope, ranges: Vec::new(), are_roots: true }));
+    let verb = HashRanges { scope, ranges: Vec::new(), are_roots: true };
+    golden(&mut out, "hash_recent_ranges", &crate::verbs::repair::Recent { since: Some(horizon.date), verb });
+    golden(
+        &mut out,
+        "forget_hashes",
+        &crate::verbs::repair::ForgetHashes {
+            ranges: vec![crate::verbs::repair::Tokens { first: Token(1), last: Token(2) }],
+        },
+    );
     let round = SealRound { ring_version: 1, horizon, tables: vec![TableId([2; 16])] };
     golden(&mut out, "seal_step", &DoStep { round, step: Step::Confirm });
     for answer in [Ok(LossCounter { process: 13, losses: 14 }), Err(Blocker::Busy)] {

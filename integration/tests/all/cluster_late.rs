@@ -80,3 +80,44 @@ fn a_guest_outlives_the_fence_and_only_one_after_its_grace_brings_a_row_back() {
         assert_eq!([has_returned, sandboxes.of(3).log().lines().any(is_named)], [keyspace == "late"; 2], "{keyspace}");
     }
 }
+
+#[test]
+fn a_table_without_grace_waits_for_a_node_that_owns_none_of_a_range_only_after_a_write_at_any() {
+    let sandboxes = Sandboxes::new("cluster_late_any", 3);
+    let mut cluster = Cluster::start_with(&sandboxes, SETTINGS);
+    let mut cql = sandboxes.cql(1, CLIENT);
+    cql.query("CREATE KEYSPACE ks WITH replication = {'class': 'SimpleStrategy', 'replication_factor': 1}").unwrap();
+    let tables = ["plain", "counted", "any"];
+    for (table, kind) in tables.into_iter().zip(["int", "counter", "int"]) {
+        cql.query(&format!("CREATE TABLE ks.{table} (k text PRIMARY KEY, v {kind}) WITH gc_grace_seconds = 0"))
+            .unwrap();
+    }
+    cql.options.consistency = Consistency::Any;
+    assert!(is_done(&cql, "INSERT INTO ks.any (k) VALUES ('first')"));
+    cql.options.consistency = Consistency::One;
+    let purge = |cluster: &Cluster, tag: &str, tables: &[&str]| {
+        let is_left = |table: &&str| (1..=2).any(|node| is_on_disk(sandboxes.of(node), &format!("{table}{tag}-")));
+        wait_for("the purge", HANG, || {
+            (1..=2).for_each(|node| compact(cluster.node(node)));
+            !tables.iter().any(is_left)
+        });
+    };
+    let delete = |tag: &str| {
+        for table in tables {
+            let is_deleted = |key: &String| is_done(&cql, &format!("DELETE FROM ks.{table} WHERE k = '{key}'"));
+            assert!(keys(&format!("{table}{tag}")).filter(is_deleted).count() > 0);
+        }
+    };
+    // The first rounds of a new table wait for all members.
+    for tag in ["1", "2"] {
+        delete(tag);
+        purge(&cluster, tag, &tables);
+    }
+    cluster.kill(3);
+    cluster.wait_down(3);
+    delete("3");
+    purge(&cluster, "3", &tables[..2]);
+    assert!(is_on_disk(sandboxes.of(1), "any3-"));
+    cluster.restart(3);
+    purge(&cluster, "3", &tables);
+}

@@ -223,3 +223,23 @@ fn a_node_that_lost_its_log_answers_no_read_until_two_owners_have_sent_their_dat
     assert!(!sandboxes.of(3).data().join("incomplete.state").exists());
     cluster.assert_calm();
 }
+
+#[test]
+fn two_nodes_that_deliver_hints_share_the_rate_of_their_target() {
+    const RATE: u64 = 256 << 10;
+    let sandboxes = Sandboxes::new("cluster_repair_hint_rate", 3);
+    let mut cluster =
+        Cluster::start_with(&sandboxes, &["--set", "hints.rate=256KiB", "--set", "repair.seal_every=off"]);
+    cluster.node(1).make_table("shop", "orders", "lww");
+    cluster.turn_anti_entropy_off("shop");
+    cluster.kill(3);
+    cluster.wait_down(3);
+    (1..=2).for_each(|number| write(cluster.node(number), "quorum"));
+    wait_for("the hints", HANG, || (1..=2).all(|number| cluster.hints(number) >= keys()));
+    let began = std::time::Instant::now();
+    cluster.restart(3);
+    cluster.wait_drained(HANG);
+    // A slow machine can only add time. With the whole rate each, the two senders take half as long.
+    let least = Duration::from_millis(2 * 600_000 * 800 / RATE);
+    assert!(began.elapsed() >= least, "{:?}", began.elapsed());
+}

@@ -129,6 +129,11 @@ fn assert_moves_amid_faults(replaces: bool) {
     new.wait_ready();
     assert!(sstable_bytes(&new) > 100_000 && shard_files(&spare, ".staged").is_empty());
     assert!(outcome.wrong.is_empty(), "{:#?}", outcome.wrong);
+    if !replaces {
+        // Without n1 a quorum needs n3, whose damage the join may not have met.
+        scrub(&live[0], "");
+        cluster.wait_complete();
+    }
     cluster.kill(1);
     // In a replacement n4 and n2 are the quorum of each key now.
     assert_all_there(&new, "/kv", "quorum", &outcome.acknowledged);

@@ -38,6 +38,7 @@ mod cluster_sizes;
 mod cluster_sloppy;
 mod cluster_sstables;
 mod cluster_stranded;
+mod cluster_sweep;
 mod cluster_timestamps;
 mod cluster_types;
 mod cluster_wide;

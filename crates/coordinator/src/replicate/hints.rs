@@ -156,6 +156,7 @@ mod tests {
             assert_eq!(guests("lww", 6, is_suspected), [vec![], vec![true]]);
             assert_eq!(guests("lww", 5, is_suspected), [vec![false], vec![]]);
             assert_eq!(guests("default", 6, is_suspected), [vec![false], vec![]]);
+            assert_eq!(guests("default", 7, is_suspected), [vec![], vec![true]]);
         }
     }
 }

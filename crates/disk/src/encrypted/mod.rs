@@ -123,6 +123,10 @@ impl Disk for EncryptedDisk {
         self.below.salt()
     }
 
+    fn run_all(&self, tasks: &mut [&mut (dyn FnMut() + Send)]) {
+        self.below.run_all(tasks);
+    }
+
     fn master_key_id(&self) -> Option<KeyId> {
         Some(self.master)
     }

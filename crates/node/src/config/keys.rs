@@ -147,10 +147,19 @@ pub const KEYS: &[Key] = &[
     text("gossip.interval", "1s", "How often a node gossips and probes the others: 100ms to 10s."),
     number("gossip.down_sources", "2", "How many nodes must have lost a node before it counts as down: 1 to 5."),
     number("hints.max_bytes", "1073741824", "Bytes of hints kept for one node; past it they are counted, not kept."),
-    number("hints.rate", "16777216", "Bytes of hints a second delivered to one node, at least 64 KiB."),
+    number(
+        "hints.rate",
+        "16777216",
+        "Bytes of hints a second that this node gets from all others together, at least 64 KiB.",
+    ),
     text("repair.interval", "10m", "How often each pair of replicas compares all that it shares: 1s to 720h."),
-    number("repair.budget", "33554432", "Bytes a second that comparisons read on this node, at least 1 MiB."),
+    number("repair.budget", "33554432", "Bytes on disk a second that comparisons read on this node, at least 1 MiB."),
     text("repair.seal_every", "1h", "How often a round lets old tombstones go. off, or 1s to 720h."),
+    text(
+        "repair.sweep_every",
+        "720h",
+        "Time in which replicas compare all their sealed data once. off, or 1s to 8760h.",
+    ),
     number("streaming.rate", "0", "Bytes a second that this node receives of data that moves to it; 0 sets no bound."),
     number(
         "streaming.sstables_from",
@@ -185,13 +194,9 @@ pub const KEYS: &[Key] = &[
     number(
         "storage.filters",
         "",
-        "Bytes of memory that Bloom filters may take, also beyond storage.cache; a quarter of node.memory.",
+        "Bytes of memory that Bloom filters may keep, also beyond storage.cache; a quarter of node.memory. Further ones are read through the cache.",
     ),
-    number(
-        "storage.compaction_rate",
-        "0",
-        "Bytes a second that compaction reads, as they are in memory; 0 sets no bound.",
-    ),
+    number("storage.compaction_rate", "0", "Bytes on disk a second that compaction reads; 0 sets no bound."),
     number(
         "storage.flush_threads",
         "",

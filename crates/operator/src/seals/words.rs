@@ -146,7 +146,10 @@ impl Seals {
                 "which is all that repair.budget allows; raise it, at once with `kula rate repair=RATE`"
             }
             LagCause::Differences => "because the replicas lack many of each other's writes",
-            LagCause::Machine => "because a disk, a processor or a link is slow, or a peer has a lower repair.budget",
+            LagCause::Machine => {
+                "which is less than repair.budget allows: hashing takes at most a quarter of its cores, a disk or a link may be \
+                 slow, or a peer has a lower repair.budget"
+            }
         };
         let (node, took) = (self.ring.name_of(*member), in_words(*took_ms, " "));
         Some(format!("{node} has compared {} MiB in {took}, {cause}", read_bytes >> 20))

@@ -6,12 +6,20 @@ use crate::{
     limits,
     local::{Budget, Local, Prefix, Rows},
 };
-use futures::{FutureExt, channel::oneshot, future::Shared};
+use futures::{
+    FutureExt,
+    channel::oneshot,
+    future::{Shared, join_all},
+};
 use kula_lattice::{Digest, RowDigest};
 use kula_storage::engine::RangeHash;
 use kula_types::{ClusteringKey, DecoratedKey, Horizon, TableId, Timestamp, Token, TokenSpan, span::millis};
 use kula_wire::verbs::repair::Refused;
-use std::{cell::RefMut, collections::BTreeMap, ops::ControlFlow};
+use std::{
+    cell::RefMut,
+    collections::{BTreeMap, BTreeSet},
+    ops::ControlFlow,
+};
 use xxhash_rust::xxh3::xxh3_64;
 
 /// A table, with all else that its hashes depend on.
@@ -125,14 +133,23 @@ impl<'a> Reader<'a> {
 
     async fn hash_prefix(&self, mut tokens: TokenSpan, budget: &mut Budget) -> Result<Prefix, Refused> {
         let shards = self.local.node.sharding.shards_of(tokens.first, tokens.last);
-        let first_unread =
-            |tokens| shards.iter().filter_map(|shard| Some((self.leaves().unread(*shard, tokens)?, *shard))).min();
-        while let Some((unread, shard)) = first_unread(tokens) {
+        let first_unread = |tokens| {
+            let unread = shards.iter().filter_map(|shard| Some((self.leaves().unread(*shard, tokens)?, *shard)));
+            Vec::from_iter(BTreeSet::from_iter(unread).into_iter().take(self.local.node.reads_at_once()))
+        };
+        while let ref next @ [(unread, _), ..] = first_unread(tokens)[..] {
             let is_first = unread.first == tokens.first;
             if is_first || !budget.is_used_up() {
-                let read = async |budget: &mut Budget| self.read_leaves(shard, unread, shards.len(), budget).await;
-                let read = self.once(Start::Token { shard, token: unread.first }, budget, read).await;
-                let Some(unknown) = read.transpose()?.flatten() else { continue };
+                let left = budget.0;
+                let read = async |&(unread, shard): &(TokenSpan, u16)| {
+                    let mut own = Budget(left);
+                    let read = async |own: &mut Budget| self.read_leaves(shard, unread, shards.len(), own).await;
+                    (self.once(Start::Token { shard, token: unread.first }, &mut own, read).await, left - own.0)
+                };
+                let mut reads = join_all(next.iter().map(read)).await;
+                reads.iter().for_each(|(_, spent)| budget.spend(*spent));
+                // The failures of the other shards come again when their turn has come.
+                let Some(unknown) = reads.swap_remove(0).0.transpose()?.flatten() else { continue };
                 if is_first {
                     return Ok(Prefix { last: unknown.last, sum: None });
                 }
@@ -159,7 +176,7 @@ impl<'a> Reader<'a> {
         let read = self.local.read_unsealed(shard, tokens, &mut own).await?;
         let tokens = TokenSpan { last: read.last, ..tokens };
         let Some(partitions) = read.partitions else { return Ok(Some(tokens)) };
-        budget.spend((share - own.0).max(partitions.iter().map(|it| it.bytes).sum()));
+        budget.spend(share - own.0);
         let Hashes { trees, leaf_count, .. } = &mut *self.set.hashes.borrow_mut();
         let leaves = trees.entry(self.tree).or_default();
         *leaf_count -= leaves.count();

@@ -161,7 +161,7 @@ impl ClosedSets {
     pub fn tick(&mut self, node: &Node, is_compared: impl Fn(u64) -> bool) {
         let (now, interval) = (node.now.get(), node.config.seal_every.unwrap_or_default());
         let before = std::mem::replace(&mut self.ticked, now);
-        let read_bytes = node.unsealed_read_bytes.get() + node.other_read_bytes.get();
+        let read_bytes = node.unsealed_read_bytes.get() + node.recent_read_bytes.get() + node.other_read_bytes.get();
         let effort = Effort { time: now.since(before), read_bytes, mended_bytes: node.mended_bytes.take() };
         for set in self.sets.iter().filter(|set| set.began.get().is_some()) {
             if is_compared(set.round) {

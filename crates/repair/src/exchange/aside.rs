@@ -4,7 +4,7 @@
 //! as the tokens do that a pass has left, so an interruption costs one step and not the whole partition.
 
 use super::{Credit, Exchange, Stage, Walk};
-use crate::limits;
+use crate::{limits, local::Data};
 use kula_types::{DecoratedKey, Mono};
 use std::rc::Rc;
 
@@ -12,6 +12,8 @@ use std::rc::Rc;
 #[derive(Debug)]
 pub struct Unfinished {
     pub key: DecoratedKey,
+    /// The part of the data in which it was found to differ.
+    pub data: Data,
     walk: Walk,
     /// The credit of the exchange that found the partition, so that a peer cannot make up one without an end.
     credit: Rc<Credit>,
@@ -74,7 +76,8 @@ impl Exchange<'_> {
     }
 
     fn set_aside(&mut self, key: DecoratedKey) {
-        let unfinished = Unfinished { walk: self.walk.take_partition(&key), key, credit: self.credit.clone() };
+        let (walk, data) = (self.walk.take_partition(&key), self.local.data);
+        let unfinished = Unfinished { walk, key, data, credit: self.credit.clone() };
         if let Some(turns) = self.turns.as_mut().filter(|_| !unfinished.walk.is_done()) {
             turns.aside.push(unfinished);
         }

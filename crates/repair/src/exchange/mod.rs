@@ -34,7 +34,7 @@ use kula_storage::engine::{IncompleteReads, TokenSet};
 use kula_types::{Horizon, NodeId};
 use kula_wire::{
     Verb,
-    verbs::repair::{Refused, Scope, Unsealed},
+    verbs::repair::{Recent, Refused, Scope, Unsealed},
 };
 use ranges::Guesses;
 use retries::{Recovery, Retries};
@@ -103,7 +103,13 @@ impl<'a> Exchange<'a> {
 
     /// Makes this the exchange of a seal round.
     pub fn of_round(mut self, data: Data) -> Self {
-        self.local = Local { data, priority: Priority::Round, ..self.local };
+        self.local.priority = Priority::Round;
+        self.of_data(data)
+    }
+
+    /// Limits the exchange to a part of the data.
+    pub fn of_data(mut self, data: Data) -> Self {
+        self.local.data = data;
         self.credit.earn(self.local.node.data_bytes.get() / limits::UNSEALED_STEP_BYTES);
         self
     }
@@ -172,8 +178,13 @@ impl<'a> Exchange<'a> {
     async fn ask_about_data<T, V: Verb<Answer = Result<T, Refused>>>(&mut self, verb: V) -> Result<T, CompareError>
     where
         Unsealed<V>: Verb<Answer = Result<T, Refused>>,
+        Recent<V>: Verb<Answer = Result<T, Refused>>,
     {
-        if self.local.data == Data::Unsealed { self.ask(&Unsealed(verb)).await } else { self.ask(&verb).await }
+        match self.local.data {
+            Data::All => self.ask(&verb).await,
+            Data::Unsealed => self.ask(&Unsealed(verb)).await,
+            Data::Recent { since } => self.ask(&Recent { since, verb }).await,
+        }
     }
 
     async fn ask<T, V: Verb<Answer = Result<T, Refused>>>(&mut self, verb: &V) -> Result<T, CompareError> {

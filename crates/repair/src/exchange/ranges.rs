@@ -7,15 +7,15 @@ use super::{
 };
 use crate::{
     CompareError, leaves, limits,
-    local::{Budget, Data, Keys, Listing, Local, Rows},
+    local::{Budget, Data, Keys, Listing, Local, Prefix, Rows},
     serve::{decorated, key_at, position_of},
 };
 use futures::future::join;
 use kula_lattice::Partition;
-use kula_storage::engine::sstable::TokenSpan;
-use kula_types::{DecoratedKey, Token};
-use kula_wire::verbs::repair::{HashRanges, KeyList, KeyRange, ListKeys, Tokens};
-use std::collections::BTreeMap;
+use kula_storage::engine::{RangeHash, sstable::TokenSpan};
+use kula_types::{DecoratedKey, Mono, Token};
+use kula_wire::verbs::repair::{HashRanges, KeyList, KeyRange, ListKeys, Refused, Tokens};
+use std::{collections::BTreeMap, ops::ControlFlow};
 
 /// Estimates from the peer's answers so far. A wrong estimate costs only bytes.
 #[derive(Clone, Copy)]
@@ -99,14 +99,38 @@ impl From<Option<u128>> for Listed {
     }
 }
 
-/// Hashes the first roots of a closed set while the peer does, so that neither leaves its budget unused. Errors are
+/// Hashes the first roots while the peer does, so that neither leaves its budget unused. Errors are
 /// ignored, because the comparison meets them again.
 async fn read_ahead(local: Local<'_>, ranges: &[TokenSpan], are_roots: bool) {
     let mut budget = Budget::of_an_answer();
-    for range in ranges.iter().filter(|_| are_roots && local.data == Data::Unsealed) {
+    for range in ranges.iter().filter(|_| are_roots) {
         if local.hash_prefix(*range, true, &mut budget).await.is_err() || budget.is_used_up() {
             return;
         }
+    }
+}
+
+/// The hash of these tokens. A root that is not read by `until` ends with its last token read, whose leaves are kept.
+async fn hash_until(
+    local: Local<'_>,
+    mut tokens: TokenSpan,
+    is_root: bool,
+    until: Mono,
+) -> Result<ControlFlow<Token, RangeHash>, Refused> {
+    if !is_root {
+        return local.hash_all(tokens, false).await.map(ControlFlow::Continue);
+    }
+    let mut whole = RangeHash::default();
+    loop {
+        let Prefix { last, sum } = local.hash_prefix(tokens, true, &mut Budget::of_an_answer()).await?;
+        whole += sum.ok_or(Refused::Unknown)?;
+        if last == tokens.last {
+            return Ok(ControlFlow::Continue(whole));
+        }
+        if local.node.now.get() >= until {
+            return Ok(ControlFlow::Break(last));
+        }
+        tokens.first = Token(last.0 + 1);
     }
 }
 
@@ -129,13 +153,23 @@ impl Exchange<'_> {
             if theirs.through.is_some_and(|through| through < range.first || through >= range.last) {
                 return Err(CompareError::Invalid);
             }
-            rests.extend(theirs.through.map(|through| TokenSpan { first: Token(through.0 + 1), ..*range }));
             let tokens = TokenSpan { last: theirs.through.unwrap_or(range.last), ..*range };
+            let mine = match theirs.hash {
+                Some(_) => hash_until(local, tokens, are_roots, until).await?,
+                None => ControlFlow::Continue(RangeHash::default()),
+            };
+            let mine = match mine {
+                ControlFlow::Continue(mine) => mine,
+                ControlFlow::Break(last) => {
+                    rests.extend([TokenSpan { last, ..*range }, TokenSpan { first: Token(last.0 + 1), ..*range }]);
+                    break;
+                }
+            };
+            rests.extend(theirs.through.map(|through| TokenSpan { first: Token(through.0 + 1), ..*range }));
             let Some(hash) = theirs.hash else {
                 unknown.push(tokens);
                 continue;
             };
-            let mine = self.local.hash_all(tokens, are_roots).await?;
             keys += mine.keys;
             if mine.hash != hash {
                 differing.push(Differing { tokens, my_keys: mine.keys, their_keys: theirs.keys });
@@ -143,7 +177,7 @@ impl Exchange<'_> {
         }
         let dense_keys = match local.data {
             _ if done < limits::DENSE_RANGES_MIN || differing.len() * 100 < done * limits::DENSE_PERCENT => 0,
-            Data::All => limits::DENSE_LISTED_KEYS,
+            Data::All | Data::Recent { .. } => limits::DENSE_LISTED_KEYS,
             Data::Unsealed => limits::DENSE_LISTED_KEYS_CLOSED,
         };
         let (mut children, mut listings) = (Vec::new(), Vec::new());
@@ -190,11 +224,11 @@ impl Exchange<'_> {
         let Matched { done, rests, mut sides, needed } = self.match_lists(asked, lists).await?;
         self.guesses.listings_max =
             if done < answered { done } else { (2 * self.guesses.listings_max).min(limits::RANGES_MAX) };
-        // A listing of unsealed data has only parts of rows, and rows are sent whole.
+        // A listing of unsealed data has only parts of rows, and only a fetch shows whether those are enough.
         let may_push = self.direction == Direction::Both && self.local.sealed().is_none();
         if may_push && self.guesses.peer_behind_count >= limits::PUSH_FIRST_AFTER && !self.guesses.is_listing_again {
             // A key that the peer does not list may have a purged tombstone there, which swallows the push.
-            let mut has_other_versions = self.local.for_transfer().is_unpurged && !needed.is_empty();
+            let mut has_other_versions = self.local.for_transfer(Data::All).is_unpurged && !needed.is_empty();
             for (key, _) in &needed {
                 has_other_versions |= sides.remove(key).is_some_and(|sides| sides.theirs != Listed::Absent);
             }

@@ -1,6 +1,7 @@
 //! The last stage of an exchange: the rows themselves.
 //!
 //! A repair has whole rows with the floors above them, so that no reader sees a row that mixes two writes (promise P5).
+//! Owners have the same sealed data, so under a seal the unsealed parts of a row make it whole, and no sealed SSTable is read.
 
 use super::{
     Exchange,
@@ -9,7 +10,7 @@ use super::{
 };
 use crate::{
     CompareError, limits,
-    local::{Part, Rows},
+    local::{Data, Part, Rows},
 };
 use bytes::Bytes;
 use kula_fault::{Mutant, planted};
@@ -20,7 +21,7 @@ use kula_lattice::{
 use kula_types::{ClusteringKey, DecoratedKey};
 use kula_wire::{
     Blob,
-    verbs::repair::{FetchRows, FetchedRange, Push, RowRange},
+    verbs::repair::{FetchRows, FetchedRange, FetchedRanges, Push, Recent, RowRange},
 };
 
 impl Exchange<'_> {
@@ -28,15 +29,17 @@ impl Exchange<'_> {
     pub(super) async fn transfer(&mut self) -> Result<(), CompareError> {
         let (node, scope) = (self.local.node, self.local.scope);
         let floor = self.local.floor();
-        let asked: Vec<Rows> = self.walk.transfers.iter().take(self.retries.batch).cloned().collect();
+        let data = self.data_of_transfer();
+        let count = if self.walk.whole_transfers > 0 { self.walk.whole_transfers } else { usize::MAX };
+        let asked: Vec<Rows> = self.walk.transfers.iter().take(self.retries.batch.min(count)).cloned().collect();
         let fetched =
-            self.ask(&FetchRows { scope, ranges: asked.iter().map(range_of).collect(), skip_parts: 0 }).await?;
+            self.fetch(data, FetchRows { scope, ranges: asked.iter().map(range_of).collect(), skip_parts: 0 }).await?;
         check_count(fetched.ranges.len(), asked.len())?;
         let (mut for_me, mut for_them, mut rests) = (Vec::new(), Vec::new(), Vec::new());
         let (mut done, mut differences, mut peer_behind_count) = (0, 0, self.guesses.peer_behind_count);
-        let (mut of_peer, mut covered) = (Vec::new(), Vec::new());
+        let (mut of_peer, mut covered, mut whole) = (Vec::new(), Vec::new(), Vec::new());
         for (rows, range) in asked.iter().zip(fetched.ranges) {
-            let theirs = self.assemble(rows, range).await?;
+            let theirs = self.assemble(data, rows, range).await?;
             covered.push(Rows { to: theirs.rest.clone().or(rows.to.clone()), ..rows.clone() });
             let is_large = theirs.partition.heap_bytes() > limits::PART_BYTES;
             of_peer.push(theirs);
@@ -46,7 +49,7 @@ impl Exchange<'_> {
             }
         }
         // Twice the peer's bound, so that fetched rows are seldom left over.
-        let own = self.local.for_transfer().parts(&covered, 2 * limits::ROWS_BYTES).await?;
+        let own = self.local.for_transfer(data).parts(&covered, 2 * limits::ROWS_BYTES).await?;
         for ((rows, theirs), mine) in asked.into_iter().zip(of_peer).zip(own) {
             let rest = mine.rest.or(theirs.rest);
             let (mine, theirs) = (mine.partition, theirs.partition.clip(&rows.slice_before(rest.as_ref())));
@@ -60,6 +63,16 @@ impl Exchange<'_> {
             if planted(Mutant::RepairOneWay) {
                 they_lack = None;
             }
+            if data != Data::All && i_lack.iter().chain(&they_lack).any(|delta| self.needs_whole_rows(&rows.key, delta))
+            {
+                let part = Rows { to: rest.clone().or(rows.to.clone()), ..rows.clone() };
+                let again = differing_rows(part, &mine, &theirs);
+                self.credit.earn(2 * again.len() as u64);
+                whole.extend(again);
+                rests.extend(rest.map(|from| Rows { from, ..rows }));
+                done += 1;
+                continue;
+            }
             differences += u64::from(i_lack.is_some() || they_lack.is_some());
             peer_behind_count =
                 if i_lack.is_some() { 0 } else { peer_behind_count.saturating_add(u32::from(they_lack.is_some())) };
@@ -70,10 +83,37 @@ impl Exchange<'_> {
             done += 1;
         }
         self.store(for_me, for_them).await?;
-        replace_front(&mut self.walk.transfers, done, rests);
+        self.walk.whole_transfers = match self.walk.whole_transfers {
+            0 => whole.len(),
+            before => before - done + rests.len(),
+        };
+        whole.extend(rests);
+        replace_front(&mut self.walk.transfers, done, whole);
         self.findings.totals.differences += differences;
         self.guesses.peer_behind_count = peer_behind_count;
         Ok(())
+    }
+
+    /// The part of the first rows that is fetched. A bucket has single rows with dots, which would all be fetched twice.
+    fn data_of_transfer(&self) -> Data {
+        let (node, id) = (self.local.node, self.local.scope.table);
+        let is_bucket =
+            || node.schema().table(id).is_none_or(|table| !table.takes_timestamps() && table.clustering.is_empty());
+        let is_whole = self.walk.whole_transfers > 0 || self.local.sealed().is_none() || !node.ring().compares_recent();
+        if is_whole || is_bucket() { Data::All } else { Data::Recent { since: None } }
+    }
+
+    /// Whether sealed data may change what these unsealed parts mean. A cell with dots may name a sibling that a sealed write
+    /// has replaced, and a late write may lie below a purged tombstone that only one replica still has.
+    fn needs_whole_rows(&self, key: &DecoratedKey, delta: &Partition) -> bool {
+        let purged =
+            self.local.node.schema().table(self.local.scope.table).and_then(|table| table.purged_at(key.token));
+        let extent = delta.extent();
+        extent.dots || purged.zip(extent.lowest).is_some_and(|(purged, lowest)| lowest <= purged.date)
+    }
+
+    async fn fetch(&mut self, data: Data, verb: FetchRows) -> Result<FetchedRanges, CompareError> {
+        if data == Data::All { self.ask(&verb).await } else { self.ask(&Recent { since: None, verb }).await }
     }
 
     /// Sends whole partitions without a fetch of the peer's versions.
@@ -114,7 +154,7 @@ impl Exchange<'_> {
     }
 
     /// Joins the parts of a fetched range, and asks for those that did not fit the answer.
-    async fn assemble(&mut self, rows: &Rows, mut range: FetchedRange) -> Result<Part, CompareError> {
+    async fn assemble(&mut self, data: Data, rows: &Rows, mut range: FetchedRange) -> Result<Part, CompareError> {
         let (split, rest) = (range.split, range.rest.take().map(|rest| ClusteringKey(rest.0)));
         if rest.as_ref().is_some_and(|rest| !rows.is_inside(rest)) {
             return Err(CompareError::Invalid);
@@ -133,7 +173,7 @@ impl Exchange<'_> {
                 return Err(CompareError::Invalid);
             }
             let request = FetchRows { scope: self.local.scope, ranges: vec![range_of(rows)], skip_parts: parts };
-            range = self.ask(&request).await?.ranges.pop().ok_or(CompareError::Invalid)?;
+            range = self.fetch(data, request).await?.ranges.pop().ok_or(CompareError::Invalid)?;
             if range.split != split {
                 // The rows were written to meanwhile, so the step begins again.
                 return Err(CompareError::Storage);
@@ -154,6 +194,24 @@ fn lacking(joined: &Partition, held: &Partition) -> Option<Partition> {
         delta.ranges = kula_lattice::RangeFloors::new();
     }
     Some(delta)
+}
+
+/// The ranges within `part` in which two replicas differ: each row by itself if they are few, else from the first to the last.
+fn differing_rows(part: Rows, mine: &Partition, theirs: &Partition) -> Vec<Rows> {
+    if mine.ranges != theirs.ranges {
+        return vec![part];
+    }
+    let all = mine.rows.keys().chain(theirs.rows.keys());
+    let mut differing = Vec::from_iter(all.filter(|key| mine.rows.get(key) != theirs.rows.get(key)));
+    // Every range of rows comes with the partition's tombstone and its static row.
+    differing.extend(differing.is_empty().then_some(&part.from));
+    differing.sort_unstable();
+    differing.dedup();
+    let rows = |some: &[&ClusteringKey]| {
+        let to = ClusteringKey([some[some.len() - 1].as_bytes(), &[0]].concat().into());
+        Rows { key: part.key.clone(), from: some[0].clone(), to: Some(to) }
+    };
+    differing.chunks(if differing.len() <= limits::SINGLE_ROWS_MAX { 1 } else { differing.len() }).map(rows).collect()
 }
 
 pub(super) fn range_of(Rows { key, from, to }: &Rows) -> RowRange {

@@ -17,6 +17,8 @@ pub(super) struct Walk {
     pub listings: VecDeque<Keys>,
     pub chunks: VecDeque<Chunked>,
     pub transfers: VecDeque<Rows>,
+    /// The first so many transfers need whole rows, because their unsealed parts are not enough.
+    pub whole_transfers: usize,
 }
 
 #[derive(Clone, Copy)]
@@ -92,7 +94,10 @@ impl Walk {
             Stage::Children => self.children.pop_front(),
             Stage::Listings => self.listings.pop_front().map(|it| TokenSpan { first: it.after.token, last: it.last }),
             Stage::Chunks => self.chunks.pop_front().map(|chunked| single(chunked.rows.key.token)),
-            Stage::Transfers => self.transfers.pop_front().map(|rows| single(rows.key.token)),
+            Stage::Transfers => {
+                self.whole_transfers = self.whole_transfers.saturating_sub(1);
+                self.transfers.pop_front().map(|rows| single(rows.key.token))
+            }
         }
     }
 
@@ -100,7 +105,8 @@ impl Walk {
         let (chunks, transfers);
         (chunks, self.chunks) = std::mem::take(&mut self.chunks).into_iter().partition(|it| it.rows.key == *key);
         (transfers, self.transfers) = std::mem::take(&mut self.transfers).into_iter().partition(|it| it.key == *key);
-        Walk { chunks, transfers, ..Walk::default() }
+        let whole_transfers = std::mem::take(&mut self.whole_transfers).min(transfers.len());
+        Walk { chunks, transfers, whole_transfers, ..Walk::default() }
     }
 
     /// Takes about half of the work of the earliest stage, or nothing if it cannot be shared.

@@ -4,18 +4,19 @@ use super::{Budget, Data, Local, Rows, bytes_in_memory};
 use crate::{
     closed,
     effect::Effect,
-    leaves::{self, Cutter, Hashed},
+    leaves::{self, Cutter},
     limits,
 };
+use futures::future::try_join_all;
+use kula_actor::Reply;
 use kula_lattice::{Partition, RowDigest, RowDigests, Slice};
 use kula_storage::{
-    RepairRequest, UnsealedRequest,
-    engine::{RangeHash, TreeRead, TreeStep},
+    ClosedRequest, RepairRequest, UnsealedRequest,
+    engine::{HashTerms, Hashed, HashedPage, RangeHash, TreeRead, TreeStep},
 };
 use kula_types::{ClusteringKey, DecoratedKey, Token, TokenSpan};
 use kula_wire::verbs::repair::{Refused, Scope};
 use std::ops::ControlFlow;
-use xxhash_rust::xxh3::xxh3_128;
 
 /// The partitions of a shard from some token through `last`.
 pub struct HashedPrefix {
@@ -42,13 +43,18 @@ impl Local<'_> {
         let shards = self.node.sharding.shards_of(tokens.first, tokens.last);
         // Each shard gets the same share, or the first would read far beyond the point at which the last one stops.
         let share = budget.0 / shards.len();
-        for shard in shards {
-            let mut own = Budget(share);
-            let prefix = self.hash_in_shard(shard, TokenSpan { last, ..tokens }, keeps, &mut own).await?;
-            budget.spend(share - own.0);
-            let Some(sum) = prefix.sum else { return Ok(prefix) };
-            last = prefix.last;
-            of_shards.push((shard, last, sum));
+        for shards in shards.chunks(self.node.reads_at_once()) {
+            let wanted = TokenSpan { last, ..tokens };
+            let read = async |shard: &u16| {
+                let mut own = Budget(share);
+                Ok::<_, Refused>((*shard, self.hash_in_shard(*shard, wanted, keeps, &mut own).await?, share - own.0))
+            };
+            for (shard, prefix, spent) in try_join_all(shards.iter().map(read)).await? {
+                budget.spend(spent);
+                let Some(sum) = prefix.sum else { return Ok(prefix) };
+                last = last.min(prefix.last);
+                of_shards.push((shard, prefix.last, sum));
+            }
         }
         let mut whole = RangeHash::default();
         for (shard, reached, sum) in of_shards {
@@ -93,8 +99,9 @@ impl Local<'_> {
     ) -> Result<Prefix, Refused> {
         let (mut whole, mut reached) = (RangeHash::default(), None);
         loop {
-            let request = |reply| RepairRequest::ReadTree { read: self.tree_read(tokens, keeps), reply };
-            let next = match self.node.ask_shard(shard, request).await? {
+            let (read, recent, (reply, step)) = (self.tree_read(tokens, keeps), self.recent(), Reply::pair());
+            self.node.effect(Effect::Closed { shard, request: ClosedRequest::ReadTree { read, recent, reply } });
+            let next = match step.await.map_err(|_| Refused::Storage)? {
                 TreeStep::Known { last, sum } => Prefix { last, sum: Some(sum) },
                 TreeStep::Unknown { last } => Prefix { last, sum: None },
                 TreeStep::Marked { last, claim, leaf_bytes } => {
@@ -162,7 +169,7 @@ impl Local<'_> {
         }
     }
 
-    /// Hashes whole pages until the budget is used up. A wide partition is read only for a hash that is kept: a busy one would
+    /// Hashes whole pages until the budget is used up. A large partition is read only for a hash that is kept: a busy one would
     /// otherwise be read again at each level of the tree, before its neighbours are compared.
     async fn read_marked(
         &self,
@@ -172,30 +179,33 @@ impl Local<'_> {
         budget: &mut Budget,
     ) -> Result<HashedPrefix, Refused> {
         let (mut after, mut last, mut partitions) = (Some(DecoratedKey::before(tokens.first)), tokens.last, Vec::new());
-        'pages: while let Some(position) = after {
-            let page = self.page(shard, position, None, last).await?;
-            after = page.read.resume.clone();
-            budget.spend(page.purged_bytes);
-            for (key, partition) in page.into_partitions() {
-                // A wide partition is hashed in parts, of which only digests are seen here.
-                let may_be_purged = partition.as_ref().is_none_or(Partition::may_be_purged);
+        // A closed set keeps the runs of a large partition, so that it is not read again if it differs.
+        let is_hashed_whole = keeps && self.closed.is_none();
+        let whole_bytes_max = self.wide_hash_bytes_max().min(limits::HASHED_WHOLE_BYTES_MAX);
+        let partition_bytes_max = if is_hashed_whole { whole_bytes_max } else { limits::PAGE_BYTES as u64 };
+        while let Some(position) = after {
+            let terms = HashTerms {
+                floor: self.floor(),
+                bytes_max: budget.0.min(limits::HASH_READ_BYTES),
+                partition_bytes_max,
+            };
+            let read = self.hashed_page(shard, position, last, terms).await?;
+            let HashedPage { partitions: hashed, resume, is_wide } = read.answer;
+            // The hashes of tiny partitions take more memory than their rows take on disk.
+            budget.spend(read.stored_bytes.max(size_of_val(&hashed[..])));
+            partitions.extend(hashed);
+            after = resume;
+            if let Some(key) = after.as_ref().filter(|_| is_wide) {
                 let before = partitions.last().map(|it: &Hashed| it.token).filter(|before| *before < key.token);
-                let hashed = match (partition, before) {
-                    (Some(partition), _) => self.hash_whole(&partition),
-                    (None, Some(before)) if budget.is_used_up() => {
-                        last = Cutter::end_between(before, key.token);
-                        break 'pages;
-                    }
-                    (None, _) if keeps => self.hash_wide(key.clone()).await?,
-                    (None, _) => self.no_hash(limits::PAGE_BYTES),
-                };
+                if let Some(before) = before.filter(|_| budget.is_used_up()) {
+                    last = Cutter::end_between(before, key.token);
+                    break;
+                }
+                let hashed = if keeps { self.hash_wide(key.clone()).await? } else { self.no_hash(limits::PAGE_BYTES) };
                 budget.spend(hashed.bytes);
-                partitions.extend(hashed.of(&key).map(|hash| Hashed {
-                    token: key.token,
-                    hash,
-                    bytes: hashed.bytes,
-                    may_be_purged,
-                }));
+                // Only the digests of its parts are seen here, so it may have tombstones.
+                let (token, bytes) = (key.token, hashed.bytes);
+                partitions.extend(hashed.of(key).map(|hash| Hashed { token, hash, bytes, may_be_purged: true }));
             }
             // Further keys may have the token of the last one.
             last = after.as_ref().filter(|_| budget.is_used_up()).map_or(last, |after| after.token);
@@ -206,9 +216,8 @@ impl Local<'_> {
     pub(super) fn hash_whole(&self, partition: &Partition) -> PartitionHash {
         kula_resources::courtesy::offer();
         let mut hashed = PartitionHash { sum: None, bytes: bytes_in_memory(partition) };
-        let rows = RowDigests::new(self.floor()).next(partition, &Slice::all());
-        let digests = partition.head_digest(self.floor()).into_iter().chain(rows.iter().map(|row| row.digest));
-        digests.for_each(|digest| hashed.add(digest.0));
+        let rows = RowDigests::new(self.floor()).next_sum(partition, &Slice::all());
+        partition.head_digest(self.floor()).map(|head| head.0).into_iter().chain(rows).for_each(|sum| hashed.add(sum));
         hashed
     }
 
@@ -218,9 +227,13 @@ impl Local<'_> {
         PartitionHash { sum: Some(self.node.me.0.as_u128()), bytes }
     }
 
-    /// A partition that is too large for one answer gets `no_hash`.
+    fn wide_hash_bytes_max(&self) -> u64 {
+        self.node.budget.get().saturating_mul(limits::WIDE_HASH_TIME_MAX.as_secs())
+    }
+
+    /// Hashes in parts a partition that storage has left out. One that is too large for one answer gets `no_hash`.
     async fn hash_wide(&self, key: DecoratedKey) -> Result<PartitionHash, Refused> {
-        let bytes_max = self.node.budget.get().saturating_mul(limits::WIDE_HASH_TIME_MAX.as_secs());
+        let bytes_max = self.wide_hash_bytes_max();
         if self.closed.is_some() {
             // Runs are kept, so the comparison of the chunks goes on where this read ends.
             let mut budget = Budget::of_an_answer();
@@ -284,6 +297,6 @@ impl PartitionHash {
 
     /// The hash with the key, so that equal rows under different keys do not cancel out.
     pub fn of(&self, key: &DecoratedKey) -> Option<u128> {
-        Some(xxh3_128(&[&self.sum?.to_le_bytes(), key.key.as_bytes()].concat()))
+        Some(Hashed::hash_of(self.sum?, key))
     }
 }

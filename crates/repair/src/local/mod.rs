@@ -1,25 +1,21 @@
 //! Reads and hashes this node's data. Both sides of a comparison use these functions, so equal data gives equal answers.
 
 mod hashes;
+mod storage;
 
 pub use hashes::Prefix;
 
-use crate::{closed::ClosedSet, effect::Effect, limits, node::Node};
+use crate::{closed::ClosedSet, limits, node::Node};
 use futures::future::try_join_all;
-use kula_actor::Reply;
 use kula_lattice::{Digest, Partition, RowDigest, RowDigests, Slice};
 use kula_schema::Table;
 use kula_storage::{
-    ClosedRequest, RangePage, RepairRequest, StorageError, UnsealedRequest,
-    engine::{IncompleteReads, sstable::TokenSpan},
+    RangePage,
+    engine::{IncompleteReads, Recent, sstable::TokenSpan},
 };
-use kula_streaming::bulk::ShardRead;
-use kula_types::{ClusteringKey, DecoratedKey, Horizon, Key, Token};
+use kula_types::{ClusteringKey, DecoratedKey, Horizon, Key, Timestamp, Token};
 use kula_wire::verbs::repair::{Refused, Scope};
-use std::{
-    ops::{Bound, ControlFlow},
-    time::Duration,
-};
+use std::ops::{Bound, ControlFlow};
 
 /// One table of this node.
 #[derive(Clone, Copy)]
@@ -36,11 +32,15 @@ pub struct Local<'a> {
 }
 
 /// The part of a table that is compared.
-#[derive(Clone, Copy, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Data {
     All,
     /// All but the data below the agreed seal. The hashes of ranges and of large chunks are those of a closed set.
     Unsealed,
+    /// All of the present data but that below the agreed seal, and that with a timestamp before `since`.
+    Recent {
+        since: Option<Timestamp>,
+    },
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -93,7 +93,7 @@ pub struct Part {
 /// A page that storage has read.
 struct Page {
     read: RangePage,
-    /// An estimate of what storage read and left out, because it is sealed.
+    /// Memory of the rows that storage read and left out, because they are sealed.
     purged_bytes: usize,
 }
 
@@ -145,7 +145,17 @@ impl<'a> Local<'a> {
 
     /// The horizon below which data is left out.
     pub fn sealed(&self) -> Option<Horizon> {
-        self.scope.seal.agreed().filter(|_| self.data == Data::Unsealed)
+        self.recent().map(|recent| recent.sealed)
+    }
+
+    /// The part of the data that storage reads; None for all.
+    fn recent(&self) -> Option<Recent> {
+        let since = match self.data {
+            Data::All => return None,
+            Data::Unsealed => None,
+            Data::Recent { since } => since,
+        };
+        Some(Recent { sealed: self.scope.seal.agreed()?, since })
     }
 
     /// Whether the runs of a closed set stand for the chunks of these rows. Earlier releases cut chunks by size.
@@ -161,43 +171,15 @@ impl<'a> Local<'a> {
         self.scope.truncated.map(Key::delete_at)
     }
 
-    /// The view for rows that differ, which has them whole. A purged tombstone that one replica still has would swallow every repair of a write
-    /// that came after its grace, so the tombstone is sent too (ADR 0027).
-    pub fn for_transfer(self) -> Self {
+    /// The view for rows that differ. A purged tombstone that one replica still has would swallow every repair of a write
+    /// that came after its grace, so whole rows have that tombstone too (ADR 0027).
+    pub fn for_transfer(self, data: Data) -> Self {
         let takes_late_writes = self
             .node
             .schema()
             .table(self.scope.table)
             .is_some_and(|table| table.takes_timestamps() && self.scope.seal.sealed.is_some());
-        Local { is_unpurged: takes_late_writes && self.node.ring().has_epochs(), data: Data::All, ..self }
-    }
-
-    /// Waits until the pacer admits the work of storing so many bytes.
-    pub async fn yield_to_clients(&self, bytes: u64) {
-        while matches!(self.priority, Priority::Requested | Priority::Background)
-            || (self.priority == Priority::Round && !self.node.is_round_behind())
-        {
-            let Err(wait) = self.node.pacer.borrow().admit(kula_resources::Work::Repair, self.node.now.get(), bytes)
-            else {
-                return;
-            };
-            self.node.sleep(wait).await;
-        }
-    }
-
-    /// Pays for a read: by the budget, by the pacer, and with a pause if a round needs the budget.
-    async fn pay(&self, bytes: usize) {
-        let node = self.node;
-        let counted = if self.data == Data::Unsealed { &node.unsealed_read_bytes } else { &node.other_read_bytes };
-        counted.update(|sum| sum + bytes as u64);
-        if self.priority != Priority::Unmetered {
-            node.spend(bytes).await;
-        }
-        self.yield_to_clients(bytes as u64 / limits::READS_PER_STORE).await;
-        if self.priority == Priority::Background && node.is_round_behind() && node.closed.borrow().is_reading_ranges() {
-            let of_budget = Duration::from_micros(bytes as u64 * 1_000_000 / node.budget.get().max(1));
-            node.sleep(of_budget * limits::BESIDE_ROUND_SHARE).await;
-        }
+        Local { is_unpurged: takes_late_writes && self.node.ring().has_epochs(), data, ..self }
     }
 
     /// Passes the digests of the rows to `visit` in order, until it breaks. The floor and the static row come first, at the
@@ -209,7 +191,8 @@ impl<'a> Local<'a> {
     ) -> Result<(), Refused> {
         let mut digests = RowDigests::new(self.floor());
         loop {
-            let (Part { partition, rest }, sealed_bytes) = self.part_and_sealed_bytes(&rows).await?;
+            let (Part { partition, rest }, sealed_bytes) =
+                self.part_and_sealed_bytes(&rows, limits::WALK_PART_BYTES).await?;
             // Rows that were read and left out count for the budgets, without a digest.
             let left_out = (sealed_bytes > 0).then(|| RowDigest {
                 position: rows.from.clone(),
@@ -234,7 +217,7 @@ impl<'a> Local<'a> {
         let mut listing = Listing::default();
         for shard in shards {
             let last = listing.through.as_ref().map_or(keys.last, |through| through.token);
-            let page = self.page(shard, keys.after.clone(), None, last).await?;
+            let page = self.page(shard, keys.after.clone(), last).await?;
             let RangePage { rows, resume, rest } = page.read;
             budget.spend(page.purged_bytes);
             for (key, partition) in rows {
@@ -256,7 +239,7 @@ impl<'a> Local<'a> {
         let in_shard = async |shard| {
             let mut after = Some(DecoratedKey::before(tokens.first));
             while let Some(position) = after {
-                let page = self.page(shard, position, None, tokens.last).await?;
+                let page = self.page(shard, position, tokens.last).await?;
                 after = page.read.resume.clone();
                 if page.into_partitions().any(|(_, found)| found.is_none_or(|it| self.hash_whole(&it).sum.is_some())) {
                     return Ok(true);
@@ -273,7 +256,12 @@ impl<'a> Local<'a> {
         for shard in self.node.sharding.shards_of(tokens.first, tokens.last) {
             let mut next = Some((DecoratedKey::before(tokens.first), None));
             while let Some((after, within)) = next {
-                let page = self.page(shard, after, within, tokens.last).await?.read;
+                let page = match within {
+                    Some(from) => {
+                        self.page_of_rows(&Rows { key: after, from, to: None }, limits::PAGE_BYTES).await?.read
+                    }
+                    None => self.page(shard, after, tokens.last).await?.read,
+                };
                 if page.rows.iter().any(|(_, partition)| partition.reaches_below(sealed)) {
                     return Ok(true);
                 }
@@ -288,7 +276,7 @@ impl<'a> Local<'a> {
         for shard in 0..self.node.sharding.shards() {
             let mut after = Some(DecoratedKey::before(Token::MIN));
             while let Some(position) = after {
-                let page = self.page(shard, position, None, Token::MAX).await?;
+                let page = self.page(shard, position, Token::MAX).await?;
                 after = page.read.resume.clone();
                 for (key, partition) in page.into_partitions() {
                     let partition = match partition {
@@ -344,7 +332,7 @@ impl<'a> Local<'a> {
         let Some(run @ [first, .., last]) = ranges.chunk_by(follows).next() else { return Vec::new() };
         let after = DecoratedKey::before(first.key.token);
         // A failure may be that of a key in between, so single reads decide.
-        let Ok(page) = self.page(shard_of(first), after, None, last.key.token).await else { return Vec::new() };
+        let Ok(page) = self.page(shard_of(first), after, last.key.token).await else { return Vec::new() };
         let RangePage { rows: mut found, resume, rest } = page.read;
         let is_covered =
             |rows: &&Rows| resume.as_ref().is_none_or(|end| rows.key < *end || (rows.key == *end && rest.is_none()));
@@ -357,58 +345,15 @@ impl<'a> Local<'a> {
     }
 
     pub async fn part(&self, rows: &Rows) -> Result<Part, Refused> {
-        Ok(self.part_and_sealed_bytes(rows).await?.0)
+        Ok(self.part_and_sealed_bytes(rows, limits::PAGE_BYTES).await?.0)
     }
 
-    async fn part_and_sealed_bytes(&self, rows: &Rows) -> Result<(Part, usize), Refused> {
-        let (key, from) = (rows.key.clone(), Some(rows.from.clone()));
-        let Page { read: mut page, purged_bytes } =
-            self.page(self.node.sharding.shard_of(key.token), key, from, rows.key.token).await?;
+    async fn part_and_sealed_bytes(&self, rows: &Rows, bytes_max: usize) -> Result<(Part, usize), Refused> {
+        let Page { read: mut page, purged_bytes } = self.page_of_rows(rows, bytes_max).await?;
         let rest = page.rest.filter(|rest| rows.is_inside(rest));
         let partition = page.rows.pop().map(|(_, partition)| partition).unwrap_or_default();
         let partition = partition.clip(&rows.slice_before(rest.as_ref())).normal(self.floor());
         Ok((Part { partition, rest }, self.sealed().map_or(0, |_| purged_bytes)))
-    }
-
-    async fn page(
-        &self,
-        shard: u16,
-        after: DecoratedKey,
-        within: Option<ClusteringKey>,
-        through: Token,
-    ) -> Result<Page, Refused> {
-        let is_range = within.is_none();
-        let read = ShardRead { table: self.scope.table, shard, after, within, through, bytes_max: limits::PAGE_BYTES };
-        let (reply, page) = Reply::pair();
-        let (read, incomplete) = (read.request(limits::PAGE_PARTITIONS, reply), self.incomplete);
-        let of_present = |request| Effect::Shard { shard, request };
-        self.node.effect(match (self.closed, self.sealed()) {
-            (Some(set), sealed) => Effect::Closed {
-                shard,
-                request: ClosedRequest::Read { tables: set.close(self.node).await, read, sealed },
-            },
-            (None, Some(sealed)) => of_present(RepairRequest::Unsealed(UnsealedRequest::Read { read, sealed })),
-            (None, None) if self.is_unpurged => of_present(RepairRequest::ReadUnpurged { read, incomplete }),
-            (None, None) => of_present(RepairRequest::Read { read, incomplete }),
-        });
-        let mut page = page.await.map_err(|_| Refused::Storage)?.map_err(|error| match error {
-            StorageError::Damaged { .. } => Refused::Unknown,
-            _ => Refused::Storage,
-        })?;
-        let shown_bytes: usize = page.rows.iter().map(|(_, partition)| bytes_in_memory(partition)).sum();
-        // A page of a range ends early only when it is full, so the rest of a full one was sealed. The page of a single
-        // partition always has a `resume`.
-        let is_full = is_range && self.scope.seal.sealed.is_some() && page.resume.is_some() && page.rest.is_none();
-        let full_bytes = if is_full { limits::PAGE_PARTITIONS * size_of::<Partition>() } else { 0 };
-        let mut purged_bytes = full_bytes.saturating_sub(shown_bytes);
-        self.pay(shown_bytes + purged_bytes).await;
-        if let Some(sealed) = self.sealed() {
-            page.rows.iter_mut().for_each(|(_, partition)| partition.keep_unsealed(sealed));
-            page.rows.retain(|(_, partition)| !partition.is_empty());
-            let kept_bytes: usize = page.rows.iter().map(|(_, partition)| bytes_in_memory(partition)).sum();
-            purged_bytes += shown_bytes.saturating_sub(kept_bytes);
-        }
-        Ok(Page { read: page, purged_bytes })
     }
 }
 

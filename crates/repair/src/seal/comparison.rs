@@ -278,9 +278,9 @@ impl Part {
         let resume = |pair: &mut Pair| pair.pass.take().unwrap_or_else(|| Pass::resumed(peer, &pair.rest, &self.scope));
         let Some(mut pass) = self.pairs.borrow_mut().get_mut(&peer).map(resume) else { return };
         let report = &|rest| _ = self.pairs.borrow_mut().entry(peer).and_modify(|pair| pair.rest = rest);
-        let (whole_tables, reported) = (&tables_without_epochs(node).await, node.now.clone());
+        let reported = node.now.clone();
         let (scope, steer, keeps_order) = (&self.scope, &self.steer, self.whole.is_some());
-        let outcome = pass.run_in(node, &InRound { scope, whole_tables, keeps_order, steer, report, reported }).await;
+        let outcome = pass.run_in(node, &InRound { scope, keeps_order, steer, report, reported }).await;
         let (now, rest) = (node.now.get(), pass.rest());
         let state = match outcome {
             _ if rest.is_empty() => return drop(self.pairs.borrow_mut().remove(&peer)),
@@ -302,7 +302,7 @@ impl Job {
 }
 
 /// The tables for which a comparison of all data reads less than one of the unsealed data.
-async fn tables_without_epochs(node: &Node) -> BTreeSet<TableId> {
+pub async fn tables_without_epochs(node: &Node) -> BTreeSet<TableId> {
     let request = |reply| RepairRequest::Unsealed(UnsealedRequest::FindTablesWithoutEpochs { reply });
     let answers = join_all((0..node.sharding.shards()).map(|shard| node.ask_shard(shard, request))).await;
     answers.into_iter().flatten().flatten().collect()

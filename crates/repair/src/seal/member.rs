@@ -61,7 +61,7 @@ pub async fn take_step(node: &Node, TakeStep { round, step }: TakeStep) -> Resul
             // A read that is still under way would have to begin again after the seal.
             drain_requests(node).await?;
             if !part.owned().is_empty() {
-                flush(node).await?;
+                flush_for_seal(node).await?;
             }
             part.check_data().await?;
             part.check_joined();
@@ -246,6 +246,21 @@ pub async fn settle_votes(node: &Node, horizon: Horizon, scope: &Scope) -> Resul
 pub async fn settle_replicas(node: &Node) -> Result<(), Blocker> {
     let is_settled = answer_to(node, |reply| Effect::SettleReplicas { reply }).await;
     if is_settled == Some(true) { Ok(()) } else { Err(Blocker::Busy) }
+}
+
+/// Flushes, and notes the ring. A transfer or a restore may bring sealed rows through the commit log, so only that note
+/// proves to a later start that a damaged record had none.
+async fn flush_for_seal(node: &Node) -> Result<(), Blocker> {
+    let (ring, losses) = (node.ring(), node.progress.borrow().loss_counter.losses);
+    let is_calm = ring.compares_recent()
+        && ring.transfer.is_none()
+        && restoring_tables(node).await?.is_some_and(|it| it.is_empty());
+    flush(node).await?;
+    let flushed = Some(ring.version).filter(|_| is_calm && node.progress.borrow().loss_counter.losses == losses);
+    if std::mem::replace(&mut node.pledges.borrow_mut().flushed_ring, flushed) != flushed {
+        node.store_pledges().await;
+    }
+    Ok(())
 }
 
 /// A log that is synced by periods has acknowledged the compared rows before they are durable.

@@ -20,6 +20,9 @@ pub struct Pledges {
     pub(crate) promised: Option<Promise>,
     /// Invariant: a member is in one word of a horizon at most.
     words: Vec<Word>,
+    /// The ring's version at the last flush for a seal, unless sealed rows may have entered the commit log since.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) flushed_ring: Option<u64>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -136,7 +136,10 @@ impl Cluster {
     }
 
     pub fn with_config(members: usize, rf: u32, config: RepairConfig) -> Cluster {
-        let schema = Arc::new(Schema::first());
+        // The table has taken writes at `ANY`, so that `Member::owed` holds its rounds.
+        let mut schema = Schema::first();
+        schema.join(schema.await_guests_for_good(vec![schema.resolve("kv", "default").unwrap().id]));
+        let schema = Arc::new(schema);
         let mut cluster = Cluster {
             config,
             members: Vec::new(),
@@ -167,7 +170,9 @@ impl Cluster {
 
     fn start(&self, member: usize, disk: SimDisk, incomplete: Incomplete) -> Member {
         let shards = Some(1 + u16::try_from(member % 3).unwrap());
-        let config = StorageConfig { shards, commitlog_segment: 1 << 20, ..StorageConfig::default() };
+        // Budgets count bytes on disk, and the tests' values would compress to nothing.
+        let compression = kula_storage::engine::sstable::Compression::None;
+        let config = StorageConfig { shards, commitlog_segment: 1 << 20, compression, ..StorageConfig::default() };
         let opened = kula_storage::open(Arc::new(disk.clone()), &config, &ManualClock::at(at(1)), Loss::Refuse);
         let (incomplete, mut engine) = (Arc::new(incomplete), opened.unwrap().engine);
         engine.set_incomplete(&incomplete);

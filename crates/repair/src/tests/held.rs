@@ -40,7 +40,7 @@ fn cluster(members: usize, rf: u32, mode: Mode) -> Cluster {
     cluster
 }
 
-fn add_table(cluster: &mut Cluster, name: &str) -> TableId {
+pub fn add_table(cluster: &mut Cluster, name: &str) -> TableId {
     let mut options = TableOptions::default();
     options.set_cql("gc_grace_seconds", "1").unwrap();
     let definition = TableDefinition::simple(name.parse().unwrap(), TableKind::Lww, options);

@@ -16,7 +16,9 @@ const ALL: &[usize] = &[0, 1, 2];
 /// The bytes that a member has read for rounds, and for other comparisons.
 fn read_bytes(cluster: &Cluster, member: usize) -> (u64, u64) {
     cluster.members[member].notes.iter().fold((0, 0), |sums, note| match note {
-        Note::Read { unsealed_bytes, other_bytes } => (sums.0 + unsealed_bytes, sums.1 + other_bytes),
+        Note::Read { unsealed_bytes, recent_bytes, other_bytes } => {
+            (sums.0 + unsealed_bytes, sums.1 + recent_bytes + other_bytes)
+        }
         _ => sums,
     })
 }
@@ -128,7 +130,12 @@ fn a_round_that_is_behind_stops_yielding_to_clients() {
 
 #[test]
 fn a_round_that_is_behind_goes_before_anti_entropy_and_names_the_budget_until_one_ends_in_time() {
-    let config = RepairConfig { seal_every: Some(5 * SECOND), interval: 5 * SECOND, budget: limits::BUDGET_MIN };
+    let config = RepairConfig {
+        seal_every: Some(5 * SECOND),
+        interval: 5 * SECOND,
+        budget: limits::BUDGET_MIN,
+        ..RepairConfig::default()
+    };
     let mut cluster = Cluster::with_config(2, 2, config);
     run_rounds(&mut cluster, 1);
     write_mebibytes(&mut cluster, 40);

@@ -14,7 +14,7 @@ const MINUTE: Duration = Duration::from_secs(60);
 
 /// A cluster with rounds, whose first comparison in the background is over.
 pub fn with_rounds(members: usize, seal_every: Duration, budget: u64) -> Cluster {
-    let config = RepairConfig { seal_every: Some(seal_every), interval: 43_200 * MINUTE, budget };
+    let config = RepairConfig { seal_every: Some(seal_every), interval: 43_200 * MINUTE, budget, sweep_every: None };
     let mut cluster = Cluster::with_config(members, 3, config);
     cluster.run_for(11 * SECOND);
     cluster
@@ -261,7 +261,15 @@ fn the_shards_of_each_of_100_members_own_equal_shares() {
 
 #[test]
 fn a_round_finds_a_late_write_that_only_one_owner_hides_under_a_purged_tombstone() {
+    [false, true].into_iter().for_each(find_late_write);
+}
+
+/// Rows with timestamps are sent without their sealed parts, and those of a bucket whole.
+fn find_late_write(has_timestamps: bool) {
     let mut cluster = with_rounds(3, 2 * SECOND, 32 << 20);
+    if has_timestamps {
+        cluster.table = super::held::add_table(&mut cluster, "rows");
+    }
     // The live rows keep member 0 from merging the tombstone away. The others never had it on disk.
     let (value, tombstone) = (stamp(&cluster, 1), stamp(&cluster, 100));
     (1..50).for_each(|name| cluster.write(&[0, 1, 2], name, cell(value, 0, 1, 10)));

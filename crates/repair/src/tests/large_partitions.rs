@@ -11,8 +11,11 @@ const KEYS: u32 = 50;
 
 /// Two members. One lacks small partitions, and rows throughout one that takes over a minute to read.
 fn behind(member: usize, interval: Duration) -> Cluster {
-    let mut cluster =
-        Cluster::with_config(2, 2, RepairConfig { budget: limits::BUDGET_MIN, seal_every: None, interval });
+    let mut cluster = Cluster::with_config(
+        2,
+        2,
+        RepairConfig { budget: limits::BUDGET_MIN, seal_every: None, interval, ..RepairConfig::default() },
+    );
     (0..ROWS).for_each(|row| cluster.write(&[0, 1], "huge", put(position(row), 5, 64 << 10)));
     (0..ROWS).step_by(10).for_each(|row| cluster.write(&[1 - member], "huge", put(position(row), 6, 20)));
     (0..KEYS).for_each(|key| cluster.write(&[1 - member], key, put(ClusteringKey::default(), 1, 10)));
@@ -62,7 +65,12 @@ fn a_large_partition_is_repaired_although_its_peer_is_never_up_for_long() {
 
 #[test]
 fn a_round_ends_although_a_large_partition_takes_longer_than_its_peer_stays_up() {
-    let config = RepairConfig { budget: limits::BUDGET_MIN, seal_every: Some(20 * SECOND), interval: 86_400 * SECOND };
+    let config = RepairConfig {
+        budget: limits::BUDGET_MIN,
+        seal_every: Some(20 * SECOND),
+        interval: 86_400 * SECOND,
+        ..RepairConfig::default()
+    };
     let mut cluster = Cluster::with_config(2, 2, config);
     (0..2 * ROWS).for_each(|row| cluster.write(&[0, 1], "huge", put(position(row), 5, 64 << 10)));
     let mut turn = 0;
@@ -104,8 +112,9 @@ fn a_returned_member_gets_the_small_partitions_before_much_of_a_busy_large_one_i
         cluster.run_for(40 * SECOND);
         cluster.members[away].is_up = false;
         cluster.run_for(10 * SECOND);
-        (0..500).for_each(|key| cluster.write(&[0, 1], key, put(ClusteringKey::default(), 1, 10)));
-        (0..500).for_each(|key| cluster.write(&[1 - away], key, put(ClusteringKey::default(), 2, 10)));
+        let now = i64::try_from(cluster.now.0.as_micros()).unwrap();
+        (0..500).for_each(|key| cluster.write(&[0, 1], key, put(ClusteringKey::default(), now + 2, 10)));
+        (0..500).for_each(|key| cluster.write(&[1 - away], key, put(ClusteringKey::default(), now + 3, 10)));
         cluster.members[away].is_up = true;
         // After the wait for hints, a pass reads about half of the partition in this time, at most.
         for row in ROWS..ROWS + seconds {

@@ -222,18 +222,44 @@ fn each_data_centre_must_list_the_log() {
 }
 
 #[test]
-fn only_a_table_whose_guests_can_be_renewed_in_a_grace_does_without_words() {
+fn a_table_of_a_strict_keyspace_waits_for_words_only_after_a_write_at_any_that_no_grace_covers() {
     let mut cluster = cluster();
     let (strict, sloppy) = (KeyspaceSettings::default, KeyspaceSettings { mode: Mode::Sloppy, ..Default::default() });
-    let waiting = [
+    let of_sloppy = create(&mut cluster, ["b", "t", "9"], TableKind::Lww, sloppy);
+    let unprotected = [
         create(&mut cluster, ["a", "t", "0"], TableKind::Lww, strict()),
-        create(&mut cluster, ["b", "t", "9"], TableKind::Lww, sloppy),
         create(&mut cluster, ["c", "t", "9"], TableKind::Causal, strict()),
     ];
     let needs = |table: Arc<Table>| needs_words(&cluster.ring, &cluster.schema, &table);
-    assert!(waiting.map(needs).iter().all(TokenSet::is_all));
+    assert!(needs(of_sloppy).is_all());
+    let before_upgrade =
+        kula_placement::Ring::new(kula_placement::RingFacts { format: 6, ..cluster.ring.facts().clone() }).unwrap();
+    for table in unprotected {
+        assert!(needs(table.clone()).is_empty() && needs_words(&before_upgrade, &cluster.schema, &table).is_all());
+        let mut announced = (*cluster.schema).clone();
+        announced.join(announced.await_guests_for_good(vec![table.id]));
+        announced.join(announced.await_guests(|_| true));
+        let fenced = Some(kula_types::Horizon { epoch: 9, date: kula_types::Timestamp::MIN });
+        announced.join(announced.advance_seals(&[table.id], kula_types::Seal { fenced, ..Default::default() }));
+        assert!(needs(announced.table(table.id).unwrap().clone()).is_all(), "also after a fence that had all words");
+    }
     assert!([shop(&cluster), cluster.schema.batch_log().unwrap()].map(needs).iter().all(TokenSet::is_empty));
     assert!(needs_words(&cluster.ring, &Schema::first(), &shop(&cluster)).is_all(), "a round is open at the upgrade");
+}
+
+#[test]
+fn a_table_that_loses_its_grace_waits_for_the_words_of_its_next_round() {
+    let mut cluster = cluster();
+    let table = create(&mut cluster, ["a", "t", "9"], TableKind::Lww, KeyspaceSettings::default());
+    let mut options = TableOptions::default();
+    options.set_cql("gc_grace_seconds", "0").unwrap();
+    let (keyspace, name, change) =
+        (table.keyspace.clone(), table.name.clone(), kula_schema::TableChange::Options(options));
+    let alter = kula_catalog::Command::AlterTable { keyspace, name, change, masks: Vec::new() };
+    let (delta, _) = alter.delta(&cluster.schema, &cluster.ring, at(2)).unwrap();
+    Arc::make_mut(&mut cluster.schema).join(delta);
+    let altered = cluster.schema.table(table.id).unwrap();
+    assert!(altered.options.grace().is_zero() && needs_words(&cluster.ring, &cluster.schema, altered).is_all());
 }
 
 #[test]

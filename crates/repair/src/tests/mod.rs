@@ -11,6 +11,7 @@ mod large_partitions;
 mod late;
 mod lies;
 mod rounds;
+mod sealed;
 
 use crate::CompareError;
 use cluster::{Cluster, at, id, position, put};

@@ -38,8 +38,12 @@ impl Keeper {
 }
 
 impl World {
-    pub(super) fn write(&mut self, setup: &Setup<'_>, epoch: u8, is_guest: bool) -> Option<()> {
-        require(self.write.is_none() && epoch <= self.opened)?;
+    pub(super) fn write(&mut self, setup: &Setup<'_>, epoch: u8, is_guest: bool, is_cut_off: bool) -> Option<()> {
+        require(self.write.is_none() && epoch <= self.opened && (is_guest || !is_cut_off))?;
+        require(!is_guest || !setup.scenario.has_silent_keepers)?;
+        require(!setup.scenario.is_calm_without_grace || (!is_cut_off && epoch >= self.fenced))?;
+        self.is_announced |=
+            is_guest && !is_cut_off && !self.is_sloppy && !self.has_grace && setup.obeys(Rule::Announce);
         let is_old = self.is_old || (self.keepers[0].is_old && epoch <= self.keepers[0].opened);
         let hint = if is_guest && !is_old { Hint::Marked } else { Hint::Plain };
         if is_guest {

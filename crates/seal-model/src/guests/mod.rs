@@ -15,8 +15,10 @@ use crate::search::{Outcome, explore};
 pub enum Rule {
     /// The fence of a sloppy keyspace waits for every member's word.
     WordsIfSloppy,
-    /// The fence of a table without grace waits for every member's word.
+    /// The fence of a table without grace waits for every member's word once it is known to take writes at `ANY`.
     WordsWithoutGrace,
+    /// A coordinator that reaches the others tells them that such a table takes writes at `ANY`, before it acknowledges one.
+    Announce,
     /// The first round after a keyspace has turned strict waits for every member's word.
     WordsAfterSloppy,
     /// The first round after an upgrade waits for every member's word, because earlier guests have no mark.
@@ -59,6 +61,10 @@ pub struct Scenario {
     pub has_restored_disk: bool,
     /// Whether no write may ever be late. The design does not promise that.
     pub forbids_late_writes: bool,
+    /// Whether the table has no grace for good, no keeper misses a round before its write, and none is cut off then.
+    pub is_calm_without_grace: bool,
+    /// Whether no write is a guest, and no keeper ever gives its word.
+    pub has_silent_keepers: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -67,6 +73,8 @@ pub enum Action {
     Write {
         epoch: u8,
         is_guest: bool,
+        /// Whether its coordinator cannot reach the leader.
+        is_cut_off: bool,
     },
     Delete,
     Learn {

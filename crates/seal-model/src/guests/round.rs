@@ -13,7 +13,7 @@ impl World {
 
     pub(super) fn give_word(&mut self, setup: &Setup<'_>, keeper: usize) -> Option<()> {
         let keeper = &mut self.keepers[keeper];
-        require(self.fenced < self.opened)?;
+        require(self.fenced < self.opened && !setup.scenario.has_silent_keepers)?;
         require(keeper.opened == self.opened || !setup.obeys(Rule::WordKnowsOpened))?;
         require(keeper.hint.is_none() || !setup.obeys(Rule::WordCoversHints))?;
         require(!keeper.is_shown)?;
@@ -29,7 +29,7 @@ impl World {
             self.heard = self.opened;
         } else {
             require(is_behind || !self.needs_words(setup))?;
-            if self.has_grace && !self.is_sloppy {
+            if !self.is_announced && !self.is_sloppy {
                 self.excused = self.opened;
             }
         }
@@ -44,7 +44,7 @@ impl World {
             || (!self.has_eras && setup.obeys(Rule::WordsBeforeEras))
             || self.heard < self.awaited
             || (self.is_sloppy && setup.obeys(Rule::WordsIfSloppy))
-            || (!self.has_grace && setup.obeys(Rule::WordsWithoutGrace))
+            || (self.is_announced && setup.obeys(Rule::WordsWithoutGrace))
     }
 
     pub(super) fn change_mode(&mut self, setup: &Setup<'_>, known: u8) -> Option<()> {

@@ -23,10 +23,12 @@ pub struct World {
     pub(super) awaited: u8,
     /// The latest fence that had all words.
     pub(super) heard: u8,
-    /// The latest fence without some word that the guarantees allow: of a strict keyspace and a table with a grace.
+    /// The latest fence without some word that the guarantees allow: of a strict keyspace, in a table that is not announced.
     pub(super) excused: u8,
     pub(super) is_sloppy: bool,
     pub(super) has_grace: bool,
+    /// Whether the leader knows that the table takes writes at `ANY`.
+    pub(super) is_announced: bool,
     pub(super) is_old: bool,
     /// Whether the schema has changed in format 6.
     pub(super) has_eras: bool,
@@ -56,9 +58,9 @@ impl Model for Setup<'_> {
     type World = World;
 
     fn start(&self) -> World {
-        let Scenario { is_sloppy, is_old, .. } = *self.scenario;
+        let Scenario { is_sloppy, is_old, is_calm_without_grace, .. } = *self.scenario;
         let keepers = [Keeper { is_old, ..Keeper::default() }, Keeper::default()];
-        World { keepers, is_sloppy, is_old, has_eras: !is_old, has_grace: true, ..World::default() }
+        World { keepers, is_sloppy, is_old, has_eras: !is_old, has_grace: !is_calm_without_grace, ..World::default() }
     }
 
     fn actions(&self) -> Vec<Action> {
@@ -67,7 +69,8 @@ impl Model for Setup<'_> {
         all.extend([false, true].map(|is_behind| Action::Fence { is_behind }));
         all.extend((0..=self.scenario.rounds).map(|known| Action::ChangeMode { known }));
         for epoch in 0..self.scenario.rounds {
-            all.extend([true, false].map(|is_guest| Action::Write { epoch, is_guest }));
+            let kinds = [(true, true), (true, false), (false, false)];
+            all.extend(kinds.map(|(is_guest, is_cut_off)| Action::Write { epoch, is_guest, is_cut_off }));
         }
         for keeper in 0..2 {
             all.extend([Action::Learn { keeper }, Action::GiveWord { keeper }, Action::Hide { keeper }]);
@@ -79,7 +82,7 @@ impl Model for Setup<'_> {
     fn after(&self, before: &World, action: Action) -> Option<World> {
         let mut world = *before;
         match action {
-            Action::Write { epoch, is_guest } => world.write(self, epoch, is_guest)?,
+            Action::Write { epoch, is_guest, is_cut_off } => world.write(self, epoch, is_guest, is_cut_off)?,
             Action::Delete => world.delete()?,
             Action::Learn { keeper } => world.learn(keeper),
             Action::GiveWord { keeper } => world.give_word(self, keeper)?,
@@ -91,7 +94,7 @@ impl Model for Setup<'_> {
             Action::Fence { is_behind } => world.fence(self, is_behind)?,
             Action::Seal => world.sealed = world.fenced,
             Action::ChangeMode { known } => world.change_mode(self, known)?,
-            Action::ChangeGrace => world.has_grace ^= true,
+            Action::ChangeGrace => world.has_grace ^= !self.scenario.is_calm_without_grace,
             Action::Upgrade => world.is_old = false,
         }
         (world != *before).then_some(world)

@@ -30,9 +30,20 @@ fn lagging() -> Scenario {
     Scenario { rounds: 2, mode_changes: 2, has_lagging_nodes: true, ..strict() }
 }
 
+/// No write is late here, because the leader knows of writes at `ANY` before any is acknowledged.
+fn without_grace() -> Scenario {
+    Scenario { is_calm_without_grace: true, forbids_late_writes: true, ..strict() }
+}
+
+/// A safe search has also reached its goal, which is the purge of the delete.
+#[test]
+fn a_table_without_grace_and_without_writes_at_any_waits_for_no_keeper() {
+    assert_safe(search(&Scenario { has_silent_keepers: true, ..without_grace() }, &[]));
+}
+
 #[test]
 fn with_all_rules_no_state_breaks_an_invariant() {
-    for scenario in [strict(), sloppy(), turns_strict(), upgrade(), turns_sloppy(), lagging()] {
+    for scenario in [strict(), sloppy(), turns_strict(), upgrade(), turns_sloppy(), lagging(), without_grace()] {
         println!("{scenario:?}");
         assert_safe(search(&scenario, &[]));
     }
@@ -42,7 +53,8 @@ fn with_all_rules_no_state_breaks_an_invariant() {
 fn each_rule_is_needed() {
     for (rule, scenario, expected) in [
         (Rule::WordsIfSloppy, sloppy(), Violation::Resurrected),
-        (Rule::WordsWithoutGrace, strict(), Violation::Resurrected),
+        (Rule::WordsWithoutGrace, without_grace(), Violation::Resurrected),
+        (Rule::Announce, without_grace(), Violation::Resurrected),
         (Rule::WordsAfterSloppy, turns_strict(), Violation::Resurrected),
         (Rule::WordsAfterUpgrade, upgrade(), Violation::Lost),
         (Rule::WordKnowsOpened, sloppy(), Violation::Lost),

@@ -84,6 +84,10 @@ impl Plan {
         }
     }
 
+    pub fn has_writes_at_any(&self) -> bool {
+        self.operations.iter().any(|operation| operation.level == Consistency::Any)
+    }
+
     fn add_load(&mut self, random: &mut Random) {
         for _ in 0..6 * self.lasts / SECOND {
             let (at, machine) = (random.next() % self.lasts, random.below(self.hosts.len()));

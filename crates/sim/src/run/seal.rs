@@ -114,7 +114,7 @@ fn wanted(world: &World) -> Vec<Wanted> {
 impl Wanted {
     /// Whether the table's fence needs every member's word about its guests.
     fn awaits_all_members(&self, world: &World) -> bool {
-        world.plan.mode != Mode::Strict || !self.table.takes_timestamps() || self.table.options.grace().is_zero()
+        world.plan.mode != Mode::Strict || (world.plan.has_writes_at_any() && !self.table.outlasts_late_guests())
     }
 
     /// Whether a batch that lacks a quorum may hold the token.

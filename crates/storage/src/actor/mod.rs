@@ -59,6 +59,8 @@ pub struct StorageThreads {
 pub struct MoreThreads {
     pub flush: Vec<ActorThread>,
     pub compaction: Vec<ActorThread>,
+    /// The threads that build indexes of existing SSTables; without any, those of compaction do.
+    pub index: Vec<ActorThread>,
     /// The thread of the change log; without one it shares that of flushes.
     pub change_log: Option<ActorThread>,
 }
@@ -73,6 +75,7 @@ pub struct StorageHandles {
     pub losses: Losses,
     change_log: Snapshot<ChangeLogStatus>,
     backlog: Arc<Backlog>,
+    space: Arc<crate::engine::compaction::MergeSpace>,
     sharding: Sharding,
     sync: crate::SyncMode,
 }
@@ -111,6 +114,12 @@ impl StorageHandles {
     /// The extent of the change log, at most a second old.
     pub fn change_log(&self) -> ChangeLogStatus {
         *self.change_log.load()
+    }
+
+    /// The size of the SSTables of all shards.
+    #[doc(hidden)]
+    pub fn stored_bytes(&self) -> u64 {
+        self.space.data_bytes()
     }
 
     pub fn sync_mode(&self) -> crate::SyncMode {
@@ -197,6 +206,9 @@ pub fn spawn_with(
     };
     let (flushers, flush_children) = pool("storage/flush", threads.flush, more.flush);
     let (compactors, compaction_children) = pool("storage/compaction", threads.compaction, more.compaction);
+    let index_workers =
+        (0..).zip(more.index).map(|(number, thread)| worker(&format!("storage/index/{number}"), thread));
+    let (indexers, index_children): (Vec<_>, Vec<_>) = index_workers.unzip();
 
     let (readers, reader_children): (Vec<Reader>, Vec<ChildSpec>) = (0..)
         .zip(threads.readers)
@@ -215,6 +227,7 @@ pub fn spawn_with(
         losses: losses.clone(),
         change_log: change_status,
         backlog,
+        space: shards.first().map(|shard| shard.merge_space().clone()).unwrap_or_default(),
         sharding,
         sync,
     };
@@ -223,6 +236,7 @@ pub fn spawn_with(
     let actors = Actors {
         log,
         flush,
+        index: compaction.clone(),
         compaction,
         shared_compaction,
         readers,
@@ -234,14 +248,15 @@ pub fn spawn_with(
         is_stopping,
     };
     let mut children = vec![identity_child, change_child, drained(log_child, log_actor)];
-    children.extend(flush_children.into_iter().chain(compaction_children).chain(reader_children));
+    children.extend(flush_children.into_iter().chain(compaction_children).chain(index_children).chain(reader_children));
     for (shard, thread) in shards.into_iter().zip(threads.shards) {
         let path = format!("storage/shard/{}", shard.index());
         let metrics = ShardMetrics::new(registry, shard.index());
         let merges = MergeConfig::of(&shard);
         let machine = ShardMachine::new(shard, path.as_str().into(), mutation_bytes_max, merges);
         let own = |pool: &[ActorRef<WorkerActor>]| pool[handles.shards.len() % pool.len()].clone();
-        let actors = Actors { flush: own(&flushers), compaction: own(&compactors), ..actors.clone() };
+        let index = own(if indexers.is_empty() { &compactors } else { &indexers });
+        let actors = Actors { flush: own(&flushers), compaction: own(&compactors), index, ..actors.clone() };
         let (clock, actor_log) = (clock.clone(), logger(&path));
         let (handle, shard_child) = child_once(registry, &path, mailbox(limits::SHARD_MAILBOX), thread, move || {
             ShardActor::new(machine, clock, actors, metrics, actor_log)

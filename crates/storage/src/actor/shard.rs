@@ -67,6 +67,7 @@ pub(super) struct Actors {
     pub flush: ActorRef<WorkerActor>,
     /// Runs merges and scrubs.
     pub compaction: ActorRef<WorkerActor>,
+    pub index: ActorRef<WorkerActor>,
     /// Runs the merges of all shards while the disk is tight, because merges at once would count on the same free space.
     pub shared_compaction: ActorRef<WorkerActor>,
     /// Run reads that wait for the device.
@@ -283,6 +284,7 @@ impl ShardActor {
     fn hand_over(&self, job: Job, ctx: &KulaContext<Self>) {
         let worker = match job {
             Job::Merge(_) | Job::Scrub(_) if self.is_disk_tight => &self.actors.shared_compaction,
+            Job::Index(_) => &self.actors.index,
             _ if job.is_background() => &self.actors.compaction,
             _ => &self.actors.flush,
         };
@@ -296,8 +298,7 @@ impl ShardActor {
         let unfinished = |reader: &&Reader| reader.unfinished.load(Ordering::Relaxed);
         let is_linear = matches!(&read, WaitingRead::Search(search) if search.is_linear());
         // A scan cannot know the size of its rows beforehand, so those that may meet a large one take turns at one thread.
-        let may_be_large = matches!(&read, WaitingRead::Range { read, .. }
-            if self.machine.has_large_rows(read.table()));
+        let may_be_large = read.scanned_table().is_some_and(|table| self.machine.has_large_rows(table));
         let readers = self.actors.readers.iter().rev().take(if may_be_large {
             1
         } else if is_linear {
@@ -354,11 +355,13 @@ impl ShardActor {
         }
     }
 
-    /// Warns when the first SSTable goes without its filter.
+    /// Warns of the first filter that has no room in memory.
     fn watch_filters(&self) {
-        let count = i64::try_from(self.machine.shard().sstables_without_filter()).unwrap_or(i64::MAX);
-        if self.metrics.without_filter.set(count) == 0 && count > 0 {
-            slog::warn!(self.logger, "SSTables have no Bloom filter in memory, which slows reads; raise node.memory or storage.filters";
+        let (shard, gauged) = (self.machine.shard(), |count: usize| i64::try_from(count).unwrap_or(i64::MAX));
+        self.metrics.without_filter.set(gauged(shard.sstables_without_filter()));
+        let count = gauged(shard.sstables_with_paged_filter());
+        if self.metrics.paged_filters.set(count) == 0 && count > 0 {
+            slog::warn!(self.logger, "Bloom filters have outgrown storage.filters, so further ones are read through the block cache";
                 "event" => "filters_full", "sstables" => count);
         }
     }

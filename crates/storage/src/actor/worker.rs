@@ -3,7 +3,7 @@
 use super::ShardActor;
 use crate::{
     StorageError,
-    engine::{Done, Job, JobError},
+    engine::{Done, Job, JobError, sstable::Meter},
     limits,
     machine::WaitingRead,
 };
@@ -109,10 +109,10 @@ impl WorkerActor {
         })
     }
 
-    /// Waits until `storage.compaction_rate` and the pacer allow these bytes, or the node stops.
+    /// Waits until `storage.compaction_rate` allows the bytes on disk and the pacer those in memory, or the node stops.
     #[allow(clippy::disallowed_methods, reason = "a worker has its own thread, which may block")]
-    fn keep_rate(&self, work: Work, bytes: u64) {
-        let mut left = self.rates.compaction.spend(self.clock.mono(), bytes);
+    fn keep_rate(&self, work: Work, stored_bytes: u64, bytes: u64) {
+        let mut left = self.rates.compaction.spend(self.clock.mono(), stored_bytes);
         while !self.is_stopping.load(Ordering::Relaxed) {
             let wait = if left.is_zero() { self.pacer.admit(work, self.clock.mono(), bytes).err() } else { Some(left) };
             let Some(sleep) = wait.map(|wait| wait.min(limits::COMPACTION_SLEEP_MAX)) else { return };
@@ -133,11 +133,11 @@ impl Handler<RunJob> for WorkerActor {
 
     fn handle(&mut self, RunJob { mut job, shard }: RunJob, _ctx: &mut Self::Context) {
         let resting = matches!(job, Job::Flush(_)).then(|| self.rest_during_flush());
-        let (work, mut unpaid_bytes) = (job.work(), 0);
+        let (work, mut unpaid_bytes, mut meter) = (job.work(), 0, Meter::start());
         let mut pace = |bytes: usize| {
             unpaid_bytes += bytes as u64;
             if let Some(work) = work.filter(|_| unpaid_bytes >= limits::COMPACTION_RATE_STEP_BYTES) {
-                self.keep_rate(work, std::mem::take(&mut unpaid_bytes));
+                self.keep_rate(work, meter.take(), std::mem::take(&mut unpaid_bytes));
             }
             courtesy::offer();
             if self.is_stopping.load(Ordering::Relaxed) { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
@@ -155,6 +155,8 @@ impl Handler<RunRead> for WorkerActor {
     type Result = ();
 
     fn handle(&mut self, RunRead { read, shard, unfinished }: RunRead, _ctx: &mut Self::Context) {
+        // No client waits for hashes, so they yield the core as a merge does.
+        let _yielding = matches!(read, WaitingRead::Hash { .. }).then(courtesy::yield_meanwhile);
         let outcome = read.run();
         unfinished.fetch_sub(1, Ordering::Relaxed);
         // Most reads have nothing for logs and metrics.

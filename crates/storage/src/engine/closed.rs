@@ -1,9 +1,8 @@
 //! The SSTables that a seal round compares: those of one moment, which later writes and merges do not change
 //! (`docs/mechanism/closed-set.md`).
 
-use super::{reading::PageRead, sstable::Sstable};
-use crate::{RangePage, StorageError};
-use kula_types::{Horizon, TableId, Timestamp};
+use super::sstable::Sstable;
+use kula_types::{Horizon, TableId};
 use std::{
     collections::BTreeMap,
     sync::{Arc, Weak},
@@ -20,25 +19,17 @@ pub(super) struct Pinned {
     pub sstables: BTreeMap<TableId, Vec<Arc<Sstable>>>,
 }
 
-/// A read of unsealed SSTables, which is repeated with the sealed ones if a tombstone there may hide what it finds.
-///
-/// The statistics alone would ask for that in most rounds of a table with deletes or lifetimes, because an unsealed SSTable
-/// may begin with sealed writes.
-pub struct UnsealedRead {
-    pub(super) sealed: Horizon,
-    pub(super) alone: PageRead,
-    pub(super) with_tombstones: PageRead,
-    pub(super) highest_tombstone: Timestamp,
-}
-
-impl UnsealedRead {
-    pub(super) fn run(self) -> Result<RangePage, StorageError> {
-        let page = self.alone.run()?;
-        let may_be_hidden = page.rows.iter().any(|(_, partition)| {
-            let mut unsealed = partition.clone();
-            unsealed.keep_unsealed(self.sealed);
-            unsealed.extent().lowest.is_some_and(|lowest| lowest <= self.highest_tombstone)
-        });
-        if may_be_hidden { self.with_tombstones.run() } else { Ok(page) }
+impl Pinned {
+    /// Takes the output of a merge in place of its inputs if the set has them all. That changes no hash, and frees their disk
+    /// space. `inputs` are the SSTables that the edit removes or shortens, and `outputs` those that it adds or leaves of them.
+    pub fn follow(&mut self, table: TableId, inputs: &[Arc<Sstable>], outputs: &[Arc<Sstable>]) {
+        let Some(kept) = self.sstables.get_mut(&table).filter(|_| !inputs.is_empty()) else { return };
+        // An input whose beginning went into a piece that the set has not taken has another entry by now.
+        let is_same = |one: &Arc<Sstable>, other: &Arc<Sstable>| one.meta() == other.meta();
+        if inputs.iter().all(|input| kept.iter().any(|own| is_same(own, input))) {
+            kept.retain(|own| !inputs.iter().any(|input| is_same(own, input)));
+            kept.extend_from_slice(outputs);
+            kept.sort_by_key(|sstable| std::cmp::Reverse(sstable.highest_timestamp()));
+        }
     }
 }

@@ -7,7 +7,7 @@
 //!
 #![doc = include_str!("../../../../docs/format/hash-trees.md")]
 
-use super::{incomplete::IncompleteReads, sstable::TokenSpan};
+use super::{compared::Recent, incomplete::IncompleteReads, sstable::TokenSpan};
 use crate::limits;
 use kula_fault::{Mutant, planted};
 use kula_types::{Cursor, Horizon, Horizons, TableId, Timestamp, Token, Truncated};
@@ -78,9 +78,12 @@ pub enum TreeStep {
     },
 }
 
+/// A table, and the part of its data that a tree covers; None for all of it.
+type TreeId = (TableId, Option<Recent>);
+
 #[derive(Debug)]
 pub(super) struct HashTrees {
-    trees: BTreeMap<TableId, Tree>,
+    trees: BTreeMap<TreeId, Tree>,
     /// Oldest first.
     claims: VecDeque<Claim>,
     claims_made: u64,
@@ -110,6 +113,7 @@ struct LeafRest {
 struct Claim {
     id: ClaimId,
     table: TableId,
+    recent: Option<Recent>,
     tokens: TokenSpan,
     written: BTreeSet<Token>,
 }
@@ -138,7 +142,11 @@ impl HashTrees {
     }
 
     pub fn tables(&self) -> impl Iterator<Item = TableId> {
-        self.trees.keys().copied()
+        self.trees.keys().map(|(table, _)| *table)
+    }
+
+    fn of_table(&mut self, table: TableId) -> impl Iterator<Item = &mut Tree> {
+        self.trees.range_mut((table, None)..).take_while(move |((of, _), _)| *of == table).map(|(_, tree)| tree)
     }
 
     /// Marks the leaf of a token that was written.
@@ -146,9 +154,13 @@ impl HashTrees {
         if planted(Mutant::LeafNotMarked) {
             return;
         }
-        let Some(tree) = self.trees.get_mut(&table) else { return };
-        if let Some(leaf) = tree.leaf_at(token) {
-            tree.leaves.remove(&leaf.first);
+        if self.trees.is_empty() {
+            return;
+        }
+        for tree in self.of_table(table) {
+            if let Some(leaf) = tree.leaf_at(token) {
+                tree.leaves.remove(&leaf.first);
+            }
         }
         self.claims.retain_mut(|claim| {
             if claim.table == table && claim.tokens.contains(token) {
@@ -160,24 +172,42 @@ impl HashTrees {
 
     /// Marks the leaves from which data may have vanished without a write.
     pub fn mark_where(&mut self, table: TableId, is_changed: impl Fn(TokenSpan) -> bool) {
-        let Some(tree) = self.trees.get_mut(&table) else { return };
-        tree.leaves.retain(|first, leaf| !is_changed(TokenSpan { first: *first, last: leaf.last }));
+        for tree in self.of_table(table) {
+            tree.leaves.retain(|first, leaf| !is_changed(TokenSpan { first: *first, last: leaf.last }));
+        }
         self.claims.retain(|claim| claim.table != table || !is_changed(claim.tokens));
     }
 
+    /// Marks these tokens in each tree of all data, so that the next comparison reads them from the disk.
+    pub fn forget(&mut self, tokens: TokenSpan) {
+        for (_, tree) in self.trees.iter_mut().filter(|((_, recent), _)| recent.is_none()) {
+            let first = tree.leaf_at(tokens.first).map_or(tokens.first, |leaf| leaf.first);
+            tree.leaves.extract_if(first..=tokens.last, |_, _| true).for_each(drop);
+        }
+    }
+
     pub fn remove(&mut self, table: TableId) {
-        let freed = self.trees.remove(&table).map_or(0, |tree| tree.leaves.len());
+        self.remove_where(|(of, _)| of == table);
+    }
+
+    /// Drops the trees of unsealed data of the tables that have another seal now.
+    pub fn remove_recent(&mut self, has_new_seal: impl Fn(TableId) -> bool) {
+        self.remove_where(|(table, recent)| recent.is_some() && has_new_seal(table));
+    }
+
+    fn remove_where(&mut self, is_one: impl Fn(TreeId) -> bool) {
+        let freed: usize = self.trees.extract_if(.., |id, _| is_one(*id)).map(|(_, tree)| tree.leaves.len()).sum();
         if freed > 0 && self.leaf_bytes > limits::TREE_LEAF_BYTES_MIN && freed > self.leaves() {
             // The leaves had grown for this table's data.
             self.leaf_bytes = limits::TREE_LEAF_BYTES_MIN;
         }
-        self.claims.retain(|claim| claim.table != table);
+        self.claims.retain(|claim| !is_one((claim.table, claim.recent)));
     }
 
     /// Brings the trees to the seals that their tables have now. A higher seal at some token of a leaf removes the leaf if it may
     /// purge its data, and a lower one in any case. Either ends the claims of that token.
     pub fn set_seals(&mut self, sealed: impl Fn(TableId) -> Horizons) {
-        for (table, tree) in self.trees.iter_mut().filter(|(table, tree)| tree.sealed != sealed(**table)) {
+        for ((table, _), tree) in self.trees.iter_mut().filter(|((table, _), tree)| tree.sealed != sealed(*table)) {
             let before = std::mem::replace(&mut tree.sealed, sealed(*table));
             let stays = |tokens: TokenSpan, may_be_purged: bool| {
                 before.over(tokens).all(|(span, old)| {
@@ -190,12 +220,20 @@ impl HashTrees {
     }
 
     /// `sealed` are the horizons by which the shard purges the table's reads.
-    pub fn step(&mut self, read: TreeRead, sealed: &Horizons) -> TreeStep {
+    pub fn step(&mut self, read: TreeRead, recent: Option<Recent>, sealed: &Horizons) -> TreeStep {
         let TreeRead { table, truncated, sealed: _, tokens, keeps, incomplete: _ } = read;
-        if self.trees.get(&table).is_some_and(|tree| tree.truncated != truncated || tree.sealed != *sealed) {
-            self.remove(table);
+        match self.trees.get(&(table, recent)) {
+            Some(tree) if tree.truncated != truncated || tree.sealed != *sealed => self.remove(table),
+            Some(_) => {}
+            // The time from which passes compare a held range only moves on.
+            None => self.remove_where(|(of, other)| {
+                let is_outdated = |(old, new): (Recent, Recent)| {
+                    old.sealed == new.sealed && old.since.is_some() && old.since < new.since
+                };
+                of == table && other.zip(recent).is_some_and(is_outdated)
+            }),
         }
-        let tree = self.trees.entry(table).or_insert_with(|| Tree {
+        let tree = self.trees.entry((table, recent)).or_insert_with(|| Tree {
             truncated,
             sealed: sealed.clone(),
             leaves: BTreeMap::new(),
@@ -211,17 +249,17 @@ impl HashTrees {
         }
         let next = tree.leaves.range(tokens.first..=tokens.last).map(|(first, _)| *first).find(|at| *at > tokens.first);
         let last = next.map_or(tokens.last, |next| Token(next.0 - 1));
-        let claim = keeps.then(|| self.claim(table, TokenSpan { first: tokens.first, last }));
+        let claim = keeps.then(|| self.claim((table, recent), TokenSpan { first: tokens.first, last }));
         TreeStep::Marked { last, claim, leaf_bytes: self.leaf_bytes }
     }
 
-    fn claim(&mut self, table: TableId, tokens: TokenSpan) -> ClaimId {
+    fn claim(&mut self, (table, recent): TreeId, tokens: TokenSpan) -> ClaimId {
         if self.claims.len() >= limits::TREE_CLAIMS_MAX {
             self.claims.pop_front();
         }
         self.claims_made += 1;
         let id = ClaimId(self.claims_made);
-        self.claims.push_back(Claim { id, table, tokens, written: BTreeSet::new() });
+        self.claims.push_back(Claim { id, table, recent, tokens, written: BTreeSet::new() });
         id
     }
 
@@ -232,9 +270,12 @@ impl HashTrees {
             return;
         };
         if self.leaves() + leaves.len() > self.leaves_max {
-            return self.make_room();
+            self.make_room();
         }
-        let Some(tree) = self.trees.get_mut(&claim.table) else { return };
+        if self.leaves() + leaves.len() > self.leaves_max {
+            return;
+        }
+        let Some(tree) = self.trees.get_mut(&(claim.table, claim.recent)) else { return };
         for &Leaf { tokens, sum, may_be_purged } in leaves {
             let is_written = claim.written.range(tokens.first..=tokens.last).next().is_some();
             // Another reader may have handed in the same range.
@@ -248,12 +289,10 @@ impl HashTrees {
         }
     }
 
-    /// Drops the largest tree, which comes back with half as many leaves. Happens once each time the data doubles.
+    /// Halves the number of leaves. Happens once each time the data doubles, and reads nothing again.
     fn make_room(&mut self) {
-        if self.leaf_bytes < limits::TREE_LEAF_BYTES_MAX
-            && let Some(largest) = self.trees.values_mut().max_by_key(|tree| tree.leaves.len())
-        {
-            largest.leaves.clear();
+        if self.leaf_bytes < limits::TREE_LEAF_BYTES_MAX {
+            self.trees.values_mut().for_each(Tree::join_neighbours);
             self.leaf_bytes *= 2;
         }
     }
@@ -265,7 +304,8 @@ impl HashTrees {
         bytes.extend(VERSION.to_le_bytes());
         bytes.extend(manifest.to_le_bytes());
         bytes.extend((self.leaf_bytes as u64).to_le_bytes());
-        self.trees.iter().for_each(|(table, tree)| tree.write(*table, &mut bytes));
+        let of_all_data = self.trees.iter().filter(|((_, recent), _)| recent.is_none());
+        of_all_data.for_each(|((table, _), tree)| tree.write(*table, &mut bytes));
         bytes.extend(crc32c::crc32c(&bytes).to_le_bytes());
         bytes
     }
@@ -284,7 +324,7 @@ impl HashTrees {
             stored.entry(TableId(fields.array().ok()?)).or_default().read(&mut fields).ok()?;
         }
         for (table, stored) in stored {
-            trees.trees.insert(table, stored.into_tree()?);
+            trees.trees.insert((table, None), stored.into_tree()?);
         }
         (trees.leaves() <= leaves_max).then_some(trees)
     }
@@ -294,6 +334,28 @@ impl Tree {
     fn leaf_at(&self, token: Token) -> Option<TokenSpan> {
         let (first, leaf) = self.leaves.range(..=token).next_back()?;
         (leaf.last >= token).then_some(TokenSpan { first: *first, last: leaf.last })
+    }
+
+    /// Adds up pairs of adjacent leaves. The rounder of a leaf's two borders stays, because comparisons cut ranges there.
+    fn join_neighbours(&mut self) {
+        let roundness = |token: Token| token.to_unsigned().trailing_zeros();
+        let mut leaves = std::mem::take(&mut self.leaves).into_iter().peekable();
+        self.leaves = BTreeMap::from_iter(std::iter::from_fn(|| {
+            let (first, mut leaf) = leaves.next()?;
+            let is_pair = |(border, next): &(Token, LeafRest)| {
+                let end = Token(next.last.0.wrapping_add(1));
+                border.0 - 1 == leaf.last.0 && roundness(*border) <= roundness(end)
+            };
+            if let Some((_, next)) = leaves.next_if(is_pair) {
+                leaf = LeafRest {
+                    last: next.last,
+                    keys: leaf.keys.saturating_add(next.keys),
+                    hash: leaf.hash.wrapping_add(next.hash),
+                    may_be_purged: leaf.may_be_purged || next.may_be_purged,
+                };
+            }
+            Some((first, leaf))
+        }));
     }
 
     /// The sum of the leaves that follow each other from the first of these tokens on; None if no leaf begins there.
@@ -380,7 +442,7 @@ mod tests {
 
     impl HashTrees {
         fn ask(&mut self, read: TreeRead) -> TreeStep {
-            self.step(read, &read.sealed.into())
+            self.step(read, None, &read.sealed.into())
         }
     }
 
@@ -468,6 +530,19 @@ mod tests {
     }
 
     #[test]
+    fn full_trees_add_up_neighbouring_leaves_and_keep_all_that_they_know() {
+        let mut trees = HashTrees::new(7);
+        fill(&mut trees, |_| ());
+        let TreeStep::Marked { claim: Some(claim), .. } = trees.ask(read(span(40, 79), true)) else { panic!() };
+        let sum = RangeHash { hash: u128::MAX, keys: 1 };
+        trees.keep(
+            claim,
+            &[4, 5, 6, 7].map(|at| Leaf { tokens: span(at * 10, at * 10 + 9), sum, may_be_purged: false }),
+        );
+        assert_eq!((trees.leaves(), trees.ask(read(span(0, 79), false))), (6, known(79, 8)));
+    }
+
+    #[test]
     fn stored_trees_come_back_only_whole_and_for_the_same_sstables() {
         let mut trees = HashTrees::default();
         fill(&mut trees, |_| ());
@@ -518,7 +593,7 @@ mod tests {
         {
             let mut stored = HashTrees::decode(&trees.encode(7), 7, 4).unwrap();
             stored.set_seals(|_| at_start.clone());
-            assert_eq!(Vec::from_iter(stored.trees[&TABLE].leaves.keys().map(|first| first.0)), kept);
+            assert_eq!(Vec::from_iter(stored.trees[&(TABLE, None)].leaves.keys().map(|first| first.0)), kept);
         }
     }
 }

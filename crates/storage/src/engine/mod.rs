@@ -11,11 +11,13 @@ mod change_log;
 mod closed;
 mod commit_log;
 pub mod compaction;
+mod compared;
 mod damaged_range;
 mod edit;
 mod encoded_row;
 mod flush;
 mod hash_tree;
+mod hashing;
 mod incomplete;
 mod job;
 pub(crate) mod layout;
@@ -53,10 +55,14 @@ pub use change_log::{
 #[doc(hidden)]
 pub use closed::ClosedTables;
 pub use commit_log::{CommitLog, CommitLogConfig, LogExtent, RecordError, SharedExtent, Unflushed, parse_record};
+#[doc(hidden)]
+pub use compared::{ComparedRange, ComparedRead, Counted, Recent};
 pub use damaged_range::{DamageChange, DamagedRange};
 pub use edit::{EditJob, Edited};
 pub use flush::{FlushError, FlushJob, Flushed};
 pub use hash_tree::{ClaimId, Leaf, RangeHash, TreeRead, TreeStep};
+#[doc(hidden)]
+pub use hashing::{HashTerms, Hashed, HashedPage};
 pub use incomplete::{Incomplete, IncompleteReads};
 pub use job::{Done, Job, JobError};
 pub use link::LinkJob;

@@ -3,7 +3,6 @@
 //! readable while it is open.
 
 use super::{
-    closed::UnsealedRead,
     scan::{PageBudget, Scan, ScanOptions},
     settings::ReadPurge,
     sstable::{BlockTerms, Contents, Glance, ScanLimits, Sstable, SstableError},
@@ -11,7 +10,7 @@ use super::{
 use crate::{RangePage, StorageError, limits};
 use kula_fault::{Mutant, planted};
 use kula_lattice::{Partition, Slice, SliceLimit, SlicePage, Slot};
-use kula_types::{ClusteringKey, DecoratedKey, Horizon, Key, TableId, Timestamp, Token};
+use kula_types::{ClusteringKey, DecoratedKey, Key, TableId, Timestamp, Token};
 use std::{
     ops::{Bound, RangeBounds},
     sync::Arc,
@@ -66,7 +65,6 @@ pub struct PartRead {
 pub enum PageRead {
     Whole(RangeRead),
     Part(PartRead),
-    Unsealed(Box<UnsealedRead>),
 }
 
 impl PageRead {
@@ -74,7 +72,6 @@ impl PageRead {
         match self {
             PageRead::Whole(read) => read.table,
             PageRead::Part(part) => part.read.table,
-            PageRead::Unsealed(read) => read.alone.table(),
         }
     }
 
@@ -83,7 +80,6 @@ impl PageRead {
         match self {
             PageRead::Whole(read) => read.run(),
             PageRead::Part(read) => read.run(),
-            PageRead::Unsealed(read) => read.run(),
         }
     }
 }
@@ -106,10 +102,6 @@ impl ReadStep {
 }
 
 impl SliceRead {
-    pub(crate) fn leave_out_sealed(&mut self, sealed: Horizon) {
-        leave_out_sealed(&mut self.sstables, sealed, self.found.partition.lowest_value_timestamp());
-    }
-
     /// Finishes the read. May wait for the device.
     pub fn run(mut self) -> Result<SlicePage, StorageError> {
         join_sstables(&mut self.found, &self.sstables, &self.key, self.limit, true, &self.terms)
@@ -119,11 +111,6 @@ impl SliceRead {
 }
 
 impl RangeRead {
-    pub(crate) fn leave_out_sealed(&mut self, sealed: Horizon) {
-        let in_memory = self.memory.rows.iter().filter_map(|(_, partition)| partition.lowest_value_timestamp()).min();
-        leave_out_sealed(&mut self.sstables, sealed, in_memory);
-    }
-
     /// The page, if it is cheap to tell that it has no rows: the range is empty, or begins with a wide partition. A scan of
     /// wide partitions asks for several such pages between any two. Never waits for the device, and leaves errors to `run`.
     pub fn page_without_rows(&self) -> Option<RangePage> {
@@ -185,14 +172,6 @@ impl RangeRead {
         }
         Ok(page)
     }
-}
-
-/// Removes the SSTables that are wholly below `sealed`, except those whose tombstones may hide a later write with an old
-/// timestamp: another owner may have purged them, and would then show that write (ADR 0027).
-pub(super) fn leave_out_sealed(sstables: &mut Vec<Arc<Sstable>>, sealed: Horizon, lowest_in_memory: Option<Timestamp>) {
-    let unsealed = sstables.iter().filter(|sstable| !sstable.is_below(sealed));
-    let lowest = unsealed.filter_map(|it| Some(it.statistics().values?.lowest)).chain(lowest_in_memory).min();
-    sstables.retain(|sstable| !sstable.is_below(sealed) || (lowest.is_some() && highest_tombstone(sstable) >= lowest));
 }
 
 /// An upper bound for the timestamps of the floors and of the values that expire.

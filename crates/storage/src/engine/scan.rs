@@ -246,6 +246,11 @@ impl<'a> Scan<'a> {
         Ok(page)
     }
 
+    /// The position at which the next piece begins; None if the last piece has ended its partition.
+    pub(super) fn rest_of_partition(&self) -> Option<&ClusteringKey> {
+        self.open.as_ref().map(|open| &open.returned)
+    }
+
     fn step(&mut self) -> Result<Option<Scanned>, ScanError> {
         if self.piece_bytes == usize::MAX { self.next_whole() } else { self.next_piece() }
     }

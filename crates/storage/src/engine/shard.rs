@@ -526,9 +526,14 @@ impl Shard {
         }
     }
 
-    /// Number of live SSTables whose filter is not in memory.
+    /// Number of live SSTables whose filter is damaged.
     pub fn sstables_without_filter(&self) -> usize {
         usize::try_from(self.totals.without_filter).unwrap_or(usize::MAX)
+    }
+
+    /// Number of live SSTables whose filter is read through the cache.
+    pub fn sstables_with_paged_filter(&self) -> usize {
+        usize::try_from(self.totals.paged_filters).unwrap_or(usize::MAX)
     }
 
     /// Largest number of live SSTables that share a token.
@@ -635,6 +640,14 @@ impl Shard {
         let added = added.into_iter().chain(also_added).map(|sstable| Arc::new(sstable.with_cache(&self.cache)));
         let (mut added, mut gone) = (Vec::from_iter(added), Vec::new());
         for table in changed {
+            let is_changed = |it: &&Arc<Sstable>| {
+                removed.contains(&it.meta().file) || edit.put.iter().any(|meta| meta.file == it.meta().file)
+            };
+            let changed_in = |shard: &Shard| {
+                let all = if shard.pinned.is_empty() { &[] } else { shard.sstables(table) };
+                Vec::from_iter(all.iter().filter(is_changed).cloned())
+            };
+            let inputs = changed_in(self);
             self.change_sstables(table, |sstables| {
                 gone.extend(sstables.extract_if(.., |sstable| removed.contains(&sstable.meta().file)));
                 for sstable in sstables.iter_mut() {
@@ -644,6 +657,8 @@ impl Shard {
                 }
                 sstables.extend(added.extract_if(.., |sstable| sstable.meta().table == table));
             });
+            let outputs = changed_in(self);
+            self.pinned.iter_mut().for_each(|pinned| pinned.follow(table, &inputs, &outputs));
         }
         self.indexes
             .needless

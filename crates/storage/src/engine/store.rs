@@ -27,7 +27,14 @@ use kula_disk::{
 use kula_fault::{Mutant, planted};
 use kula_lattice::{Mutation, Partition, Slice};
 use kula_types::{DecoratedKey, Mono, TableId, limits::MUTATION_BYTES_MAX};
-use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    ops::ControlFlow,
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
+};
 
 pub struct Engine {
     pub disk: Arc<dyn Disk>,
@@ -60,8 +67,36 @@ pub struct ReplayReport {
     pub joined: u64,
     /// Number of damaged places in the log whose loss was accepted.
     pub damaged_places: u64,
+    /// Whether damaged records of the log are all that was lost, so that everything flushed is still here.
+    pub has_lost_only_records: bool,
     /// SSTables that were damaged or not named by the manifest.
     pub tables: Vec<TableFinding>,
+}
+
+/// Opens the SSTables of all shards side by side. `start` is that of any shard.
+fn open_shards(
+    start: ShardStart<'_>,
+    count: u16,
+    budget: ShardBudget,
+    shared: Shared<'_>,
+) -> Result<(Vec<Shard>, Vec<TableFinding>), StorageError> {
+    let mut opened = Vec::from_iter((0..count).map(|_| None));
+    let open = |shard| {
+        let (mut shard, findings) = Shard::open(ShardStart { shard, ..start }, budget, shared, !start.has_log)?;
+        shard.open_trees(start.disk, limits::TREE_LEAVES_MAX / usize::from(count));
+        shard.set_shard_count(count.into());
+        Ok::<_, StorageError>((shard, findings))
+    };
+    // A start that is refused changes no more shards than it must.
+    let has_failed = &AtomicBool::new(false);
+    let mut tasks = Vec::from_iter((0..).zip(&mut opened).map(|(shard, result)| {
+        move || {
+            *result = (!has_failed.load(Relaxed)).then(|| open(shard).inspect_err(|_| has_failed.store(true, Relaxed)));
+        }
+    }));
+    start.disk.run_all(&mut Vec::from_iter(tasks.iter_mut().map(|task| task as &mut (dyn FnMut() + Send))));
+    let (shards, findings): (Vec<_>, Vec<_>) = opened.into_iter().flatten().collect::<Result<_, _>>()?;
+    Ok((shards, findings.concat()))
 }
 
 impl Engine {
@@ -95,16 +130,11 @@ impl Engine {
         if is_new && used.has_stamped && loss == Loss::Refuse {
             return Err(StorageError::LogMissing);
         }
-        let (mut shards, mut tables) = (Vec::new(), Vec::new());
-        for shard in 0..sharding.shards() {
-            let start = ShardStart { disk: &*disk, shard, compression: config.compression, loss, has_log: !is_new };
-            let shared = Shared { cache: &cache, pool: &pool, merge_space: &merge_space };
-            let (mut shard, mut findings) = Shard::open(start, budget, shared, is_new)?;
-            shard.open_trees(&*disk, limits::TREE_LEAVES_MAX / usize::from(sharding.shards()));
-            shard.set_shard_count(sharding.shards().into());
-            shards.push(shard);
-            tables.append(&mut findings);
-        }
+        let is_whole = |shard| matches!(super::Manifest::read(&*disk, shard), Ok(Some(_)));
+        let had_manifests = loss == Loss::Accept && !is_new && (0..sharding.shards()).all(is_whole);
+        let start = ShardStart { disk: &*disk, shard: 0, compression: config.compression, loss, has_log: !is_new };
+        let shared = Shared { cache: &cache, pool: &pool, merge_space: &merge_space };
+        let (shards, tables) = open_shards(start, sharding.shards(), budget, shared)?;
         let flushed: Vec<Position> = shards.iter().map(Shard::flushed).collect();
         // A shard with SSTables but without a flushed position has lost its manifest. The write may then be in the
         // SSTables.
@@ -150,9 +180,12 @@ impl Engine {
         if planted(Mutant::ReplayErrorsIgnored) {
             replayed = Ok(replayed.unwrap_or_default());
         }
-        let Replayed { records, payload_bytes, damage: _, damage_count } = replayed?;
+        let Replayed { records, payload_bytes, damage, damage_count } = replayed?;
         meter.finish();
+        let are_records = damage.len() as u64 == damage_count
+            && damage.iter().all(|it| it.kind == kula_disk::log::DamageKind::Records);
         let damage_count = damage_count + unreadable;
+        let has_lost_only_records = had_manifests && tables.is_empty() && damage_count > 0 && are_records && !is_cut;
         if damage_count > 0 || is_cut {
             engine.leave_damage_behind()?;
         } else if engine.commit_log.is_full() {
@@ -164,7 +197,8 @@ impl Engine {
             Ok(()) | Err(LogError::Full { .. }) => {}
             Err(error) => return Err(error.into()),
         }
-        Ok((engine, ReplayReport { records, bytes: payload_bytes, joined, damaged_places: damage_count, tables }))
+        let (bytes, damaged_places) = (payload_bytes, damage_count);
+        Ok((engine, ReplayReport { records, bytes, joined, damaged_places, has_lost_only_records, tables }))
     }
 
     /// Joins a record of the log. Returns whether its shard needed it.

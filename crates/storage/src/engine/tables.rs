@@ -280,7 +280,7 @@ impl Finder<'_> {
     /// Opens a live SSTable. If it is damaged, rebuilds it from its data.
     fn serve(&mut self, meta: &SstableMeta, unreadable: Unreadable) -> Result<(), StorageError> {
         let ShardStart { disk, shard, .. } = self.start;
-        let table = match Sstable::open(disk, &self.directory, meta) {
+        let table = match Sstable::open_for(disk, &self.directory, meta, self.cache.as_deref()) {
             Ok(table) => table,
             Err(error) if error.is_damage() => return self.write_anew(meta, &error, unreadable),
             Err(error) => return Err(StorageError::of_sstable(shard, meta.table, error)),

@@ -17,8 +17,8 @@ use std::{
 
 #[derive(Default)]
 pub(super) struct FutureTombstones {
-    /// By table: whether a comparison's read has left one out. Only then can one hide what the comparison writes, so the
-    /// repairs of all other tables need no read.
+    /// By table: whether a comparison's read has left one out. Otherwise only one in a sealed SSTable can hide what
+    /// the comparison writes, so most repairs need no read.
     was_met: BTreeMap<TableId, Arc<AtomicBool>>,
     /// The key of the last refused write, whose SSTables wait for their merge.
     waiting: Option<(TableId, DecoratedKey)>,
@@ -44,7 +44,10 @@ impl ShardMachine {
         let mutation = &write.mutation;
         let is_checked = match write.must_show? {
             MustShow::Decision => true,
-            MustShow::Compared => self.future.was_met.get(&mutation.table).is_some_and(|flag| flag.load(Relaxed)),
+            MustShow::Compared => {
+                self.future.was_met.get(&mutation.table).is_some_and(|flag| flag.load(Relaxed))
+                    || self.shard.has_later_sealed_tombstone(mutation)
+            }
         };
         let place = is_checked.then(|| self.shard.hidden_by_future(mutation))??;
         if DrillMutant::FutureTombstoneHides.is_planted() {

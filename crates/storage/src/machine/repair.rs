@@ -3,18 +3,22 @@
 
 use super::{ShardMachine, command::Step, effect::Effect, merge_state::MergeState, waiting_read::WaitingRead};
 use crate::{
-    ClosedRequest, Inspect, Inspected, RepairRequest, StorageError, UnsealedRequest,
+    ClosedRequest, Inspect, Inspected, ReadRange, RepairRequest, StorageError, UnsealedRequest,
     engine::{
-        BlockId, DamageChange, Done, IncompleteReads, Job, JobError, ScrubJob, Scrubbed,
+        BlockId, ComparedRange, ComparedRead, Counted, DamageChange, Done, IncompleteReads, Job, JobError, Recent,
+        ScrubJob, Scrubbed,
         compaction::Piece,
         sstable::{FileId, SstableMeta},
     },
     limits,
 };
+use kula_actor::Reply;
 use kula_disk::{Disk, DiskError};
+use kula_lattice::Slice;
 use kula_types::{TableId, Timestamp, span::micros};
 use std::{
     collections::{BTreeMap, BTreeSet},
+    ops::Bound,
     sync::Arc,
 };
 
@@ -88,7 +92,7 @@ impl ShardMachine {
         effects: &mut Vec<Effect>,
     ) -> Option<WaitingRead> {
         match request {
-            UnsealedRequest::Read { read, sealed } => return Some(self.read_range(read)?.without_sealed(sealed)),
+            UnsealedRequest::Read { read, sealed } => return self.closed(unsealed_read(read, sealed)),
             UnsealedRequest::ReadTree { read, reply } => reply.send(self.shard.read_unsealed_tree(read)),
             UnsealedRequest::KeepLeaves { .. } => {}
             UnsealedRequest::FindTablesWithoutEpochs { reply } => reply.send(self.shard.tables_without_epochs()),
@@ -100,19 +104,31 @@ impl ShardMachine {
         None
     }
 
-    /// As `repair`, for a closed set.
+    /// As `repair`, for the reads of comparisons.
     pub fn closed(&mut self, request: ClosedRequest) -> Option<WaitingRead> {
         match request {
             ClosedRequest::Pin(tables) => self.shard.pin(&tables),
-            ClosedRequest::Read { tables, read, sealed } => {
-                match self.shard.begin_read_closed(&tables, &read, sealed) {
-                    Some(Ok(begun)) => return Some(WaitingRead::Range { read: begun, reply: read.reply }),
-                    Some(Err(error)) => read.reply.send(Err(error)),
-                    None => return Some(sealed.into_iter().fold(self.read_range(read)?, WaitingRead::without_sealed)),
+            ClosedRequest::Read { range, reply } => match self.begin_compared(range) {
+                Ok(read) => return Some(WaitingRead::Compared { read, reply }),
+                Err(error) => reply.send(Err(error)),
+            },
+            ClosedRequest::Hash { range, terms, reply } => {
+                match self.begin_compared(ComparedRange { rows: None, ..range }) {
+                    Ok(read) => return Some(WaitingRead::Hash { read, terms, reply }),
+                    Err(error) => reply.send(Err(error)),
                 }
             }
+            ClosedRequest::ReadTree { read, recent, reply } => reply.send(self.shard.read_tree_of(read, recent)),
+            ClosedRequest::ForgetLeaves(tokens) => self.shard.forget_leaves(tokens),
         }
         None
+    }
+
+    fn begin_compared(&mut self, range: ComparedRange) -> Result<Box<ComparedRead>, StorageError> {
+        let has_met_one = range.is_unpurged.then(|| self.future.flag_of(range.table));
+        let mut read = self.shard.begin_compared(range)?;
+        has_met_one.into_iter().for_each(|flag| read.change_purge(|purge| purge.only_future(flag)));
+        Ok(Box::new(read))
     }
 
     /// Stores the hash trees of a shard that has stopped.
@@ -241,6 +257,29 @@ impl ShardMachine {
         let until = self.scrubber.inspected.map_or(Timestamp::MAX, |now| now.saturating_add(wait));
         self.scrubber.postponed.insert(file, until);
     }
+}
+
+/// The request that serves an `UnsealedRequest::Read`.
+fn unsealed_read(read: ReadRange, sealed: kula_types::Horizon) -> ClosedRequest {
+    let ReadRange { table, after, within, through, partitions_max, bytes_max, reply } = read;
+    let range = ComparedRange {
+        table,
+        after,
+        bytes_max: if within.is_some() { limits::WIDE_BYTES } else { bytes_max },
+        rows: within.map(|from| Slice { from: Bound::Included(from), to: Bound::Unbounded }),
+        through,
+        partitions_max,
+        incomplete: IncompleteReads::Refused,
+        recent: Some(Recent { sealed, since: None }),
+        closed: None,
+        is_unpurged: false,
+    };
+    let reply = Reply::new(move |read: Result<Result<Counted<_>, _>, _>| {
+        if let Ok(read) = read {
+            reply.send(read.map(|page| page.answer));
+        }
+    });
+    ClosedRequest::Read { range, reply }
 }
 
 /// Whether an SSTable's turn came after `before` and by `now`. Its random id gives it a fixed moment in each period, so the

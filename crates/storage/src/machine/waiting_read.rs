@@ -2,7 +2,9 @@
 
 use crate::{
     RangePage, StorageError,
-    engine::{Comparison, Lacking, PageRead, PartRead, ReadPurge, SliceRead},
+    engine::{
+        ComparedRead, Comparison, Counted, HashTerms, HashedPage, Lacking, PageRead, PartRead, ReadPurge, SliceRead,
+    },
 };
 use kula_actor::{MailboxError, Reply};
 use kula_lattice::SlicePage;
@@ -11,6 +13,8 @@ pub enum WaitingRead {
     Copies { comparisons: Vec<Comparison>, reply: Reply<Vec<Lacking>> },
     Slice { read: SliceRead, reply: Reply<Result<SlicePage, StorageError>> },
     Range { read: PageRead, reply: Reply<Result<RangePage, StorageError>> },
+    Compared { read: Box<ComparedRead>, reply: Reply<Result<Counted<RangePage>, StorageError>> },
+    Hash { read: Box<ComparedRead>, terms: HashTerms, reply: Reply<Result<Counted<HashedPage>, StorageError>> },
     Search(Box<super::indexes::WaitingSearch>),
     Move(Box<super::moves::WaitingMove>),
 }
@@ -28,7 +32,8 @@ impl WaitingRead {
             WaitingRead::Slice { read, .. }
             | WaitingRead::Range { read: PageRead::Part(PartRead { read, .. }), .. } => change(&mut read.purge),
             WaitingRead::Range { read: PageRead::Whole(read), .. } => change(&mut read.purge),
-            WaitingRead::Range { read: PageRead::Unsealed(_), .. }
+            WaitingRead::Compared { .. }
+            | WaitingRead::Hash { .. }
             | WaitingRead::Search { .. }
             | WaitingRead::Move(_)
             | WaitingRead::Copies { .. } => {}
@@ -36,18 +41,15 @@ impl WaitingRead {
         self
     }
 
-    /// The same read, without the SSTables that cannot change what it finds above `sealed`.
-    pub(super) fn without_sealed(mut self, sealed: kula_types::Horizon) -> WaitingRead {
-        match &mut self {
-            WaitingRead::Slice { read, .. }
-            | WaitingRead::Range { read: PageRead::Part(PartRead { read, .. }), .. } => read.leave_out_sealed(sealed),
-            WaitingRead::Range { read: PageRead::Whole(read), .. } => read.leave_out_sealed(sealed),
-            WaitingRead::Range { read: PageRead::Unsealed(_), .. }
-            | WaitingRead::Search { .. }
-            | WaitingRead::Move(_)
-            | WaitingRead::Copies { .. } => {}
+    /// The table of a read that cannot know the size of its rows beforehand.
+    pub fn scanned_table(&self) -> Option<kula_types::TableId> {
+        match self {
+            WaitingRead::Range { read, .. } => Some(read.table()),
+            WaitingRead::Compared { read, .. } | WaitingRead::Hash { read, .. } => Some(read.table()),
+            WaitingRead::Copies { .. } | WaitingRead::Slice { .. } | WaitingRead::Search(_) | WaitingRead::Move(_) => {
+                None
+            }
         }
-        self
     }
 
     /// The same read; None if it was answered here, with `RangeRead::page_without_rows`.
@@ -79,6 +81,8 @@ impl WaitingRead {
                 reply.send(page);
                 ended
             }
+            WaitingRead::Compared { read, reply } => answer(read.run(), reply, |page| page.rows.len()),
+            WaitingRead::Hash { read, terms, reply } => answer(read.hash(terms), reply, |page| page.partitions.len()),
             WaitingRead::Search(search) => search.run(),
             WaitingRead::Move(waiting) => waiting.run().map(|()| None),
         }
@@ -91,6 +95,18 @@ impl WaitingRead {
             WaitingRead::Slice { reply, .. } => reply.send(Err(error.into())),
             WaitingRead::Search(search) => search.refuse(error.into()),
             WaitingRead::Range { reply, .. } => reply.send(Err(error.into())),
+            WaitingRead::Compared { reply, .. } => reply.send(Err(error.into())),
+            WaitingRead::Hash { reply, .. } => reply.send(Err(error.into())),
         }
     }
+}
+
+fn answer<T: Send + 'static>(
+    read: Result<Counted<T>, StorageError>,
+    reply: Reply<Result<Counted<T>, StorageError>>,
+    partitions: impl FnOnce(&T) -> usize,
+) -> Result<Option<usize>, StorageError> {
+    let ended = read.as_ref().map(|page| Some(partitions(&page.answer))).map_err(Clone::clone);
+    reply.send(read);
+    ended
 }

@@ -1,5 +1,6 @@
 //! Tombstones under a seal: reads leave them out at once, merges drop them from disk, and no deleted value returns.
 
+mod closed;
 mod dead_data;
 mod held;
 mod model;

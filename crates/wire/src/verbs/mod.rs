@@ -6,6 +6,7 @@ pub mod batches;
 pub mod catalog;
 pub mod client;
 pub mod gossip;
+pub mod handoff;
 pub mod link;
 pub mod paxos;
 pub mod repair;

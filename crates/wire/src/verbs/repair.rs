@@ -216,11 +216,27 @@ pub struct CatchUp {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Unsealed<V>(pub V);
 
+/// The same question about the present data that is not below the agreed seal of its scope. From cluster format 7 on.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Recent<V> {
+    /// Data with an earlier timestamp is left out too.
+    pub since: Option<Timestamp>,
+    pub verb: V,
+}
+
+/// Has the receiver forget the hashes that it keeps of these tokens in all tables, so that the next question about them reads
+/// the data. From cluster format 7 on.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ForgetHashes {
+    #[serde(deserialize_with = "crate::list::grown")]
+    pub ranges: Vec<Tokens>,
+}
+
 /// A member's comparison for a seal round that takes, or took, longer than `repair.seal_every`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lag {
     pub took_ms: u64,
-    /// Bytes that all comparisons read at the member in that time, as they are in memory.
+    /// Bytes that all comparisons read at the member in that time, as they are on disk.
     pub read_bytes: u64,
     pub cause: LagCause,
 }
@@ -257,4 +273,9 @@ verbs! {
     Unsealed<HashRanges> = 0x0909, "hash_unsealed_ranges", Result<RangeHashes, Refused>;
     Unsealed<ListKeys> = 0x090a, "list_unsealed_keys", Result<KeyLists, Refused>;
     Unsealed<HashRows> = 0x090b, "hash_unsealed_rows", Result<ChunkHashes, Refused>;
+    Recent<HashRanges> = 0x0930, "hash_recent_ranges", Result<RangeHashes, Refused>;
+    Recent<ListKeys> = 0x0931, "list_recent_keys", Result<KeyLists, Refused>;
+    Recent<HashRows> = 0x0932, "hash_recent_rows", Result<ChunkHashes, Refused>;
+    Recent<FetchRows> = 0x0933, "fetch_recent_rows", Result<FetchedRanges, Refused>;
+    ForgetHashes = 0x0934, "forget_hashes", ();
 }

@@ -225,6 +225,8 @@ async fn wire(disk: Arc<dyn Disk>, wiring: Wiring) -> Wired {
         config: Default::default(),
         incomplete: Arc::default(),
         accepts_alone: false,
+        has_lost_only_records: false,
+        cores: 1,
     };
     let repair = layers::repair(&mut base, &peers, &control, &data, parts);
     let parts = OperationParts {

@@ -57,6 +57,13 @@ pub struct MergeSpace {
     extra_bytes: AtomicU64,
 }
 
+impl MergeSpace {
+    /// The size of the SSTables of all shards.
+    pub fn data_bytes(&self) -> u64 {
+        self.data_bytes.load(Ordering::Relaxed)
+    }
+}
+
 /// One shard's part in `MergeSpace`.
 #[derive(Debug)]
 pub struct MergeSpaceShare {
@@ -68,6 +75,10 @@ pub struct MergeSpaceShare {
 impl MergeSpaceShare {
     pub fn new(space: &Arc<MergeSpace>) -> MergeSpaceShare {
         MergeSpaceShare { space: Arc::clone(space), data_bytes: 0, extra_bytes: 0 }
+    }
+
+    pub fn space(&self) -> &Arc<MergeSpace> {
+        &self.space
     }
 
     /// Sets the size of the shard's SSTables.

@@ -7,7 +7,7 @@
 
 use super::{
     extra::{InputSize, extra_bytes},
-    plan::slot_of,
+    piece_end::ends_between,
     purge::{Purge, count_parts},
 };
 use crate::{
@@ -28,7 +28,10 @@ use kula_disk::{Disk, DiskError};
 use kula_fault::{Mutant, planted};
 use kula_lattice::{ColumnSet, Partition, idempotency};
 use kula_types::{DecoratedKey, Horizon, Horizons, Key, TableId, Timestamp, Token};
-use std::ops::{Bound, ControlFlow};
+use std::{
+    cell::OnceCell,
+    ops::{Bound, ControlFlow},
+};
 
 /// A merge and its progress.
 #[derive(Clone, Debug)]
@@ -83,8 +86,9 @@ struct OpenPartition {
     key: DecoratedKey,
     /// Only the first part carries the partition's tombstone, which may hide values in all of them.
     floor: Option<Key>,
-    /// The seal under which all parts are purged; None if the tombstones must stay.
-    sealed: Option<Horizon>,
+    /// The seal under which all parts are purged; None if the tombstones must stay. It asks the filters of other SSTables,
+    /// so it is found only for a partition with tombstones.
+    sealed: OnceCell<Option<Horizon>>,
 }
 
 /// An SSTable that a merge reads.
@@ -483,10 +487,10 @@ impl Merge {
                 open => open.insert(OpenPartition {
                     key: key.clone(),
                     floor: partition.floor.filter(|floor| Some(*floor) > self.table_floor),
-                    sealed: purge.and_then(|purge| purge.seal_for(&key)),
+                    sealed: OnceCell::new(),
                 }),
             };
-            purged += self.reduce(&mut partition, open, is_first_part);
+            purged += self.reduce(&mut partition, open, is_first_part, purge);
             if planted(Mutant::EarlyPurgeAtMerge) {
                 partition.floor = None;
             }
@@ -494,7 +498,7 @@ impl Merge {
                 continue;
             }
             kept += 1;
-            let withheld = purge.filter(|_| open.sealed.is_none() && self.purge_cause.is_some());
+            let withheld = purge.filter(|_| open.sealed.get() == Some(&None) && self.purge_cause.is_some());
             obstructed += u64::from(withheld.is_some_and(|purge| purge.covers_some_of(&key, &partition)));
             let writer = match &mut writer {
                 Some(writer) => writer,
@@ -510,7 +514,7 @@ impl Merge {
     }
 
     /// Drops what may be dropped from a part of the open partition. Returns the number of purged tombstones.
-    fn reduce(&self, part: &mut Partition, open: &OpenPartition, is_first_part: bool) -> u64 {
+    fn reduce(&self, part: &mut Partition, open: &OpenPartition, is_first_part: bool, purge: Option<&Purge>) -> u64 {
         part.floor = open.floor;
         part.forget(&self.dropped_columns);
         let of_votes =
@@ -520,7 +524,8 @@ impl Merge {
             part.forget_expired();
         }
         part.floor = open.floor.filter(|_| is_first_part);
-        let Some(sealed) = open.sealed else { return 0 };
+        let Some(purge) = purge.filter(|_| part.may_be_purged()) else { return 0 };
+        let Some(sealed) = *open.sealed.get_or_init(|| purge.seal_for(&open.key)) else { return 0 };
         let before = count_parts(part);
         part.purge(self.table_floor, sealed);
         before - count_parts(part)
@@ -554,13 +559,6 @@ impl Merge {
             error => MergeError::Damaged { file, error: StorageError::of_sstable(self.shard, self.table, error) },
         }
     }
-}
-
-/// Whether the piece in `writer` ends between two successive tokens. A piece never ends within a token, so an input
-/// can be dropped once its last token is merged.
-pub(in crate::engine) fn ends_between(piece_bytes: u64, writer: &SstableWriter, last: Token, next: Token) -> bool {
-    let may_end_with_slot = writer.data_bytes() >= piece_bytes || writer.stored_bytes() >= limits::SLOT_PIECE_BYTES;
-    last != next && (writer.data_bytes() >= 2 * piece_bytes || (may_end_with_slot && slot_of(last) != slot_of(next)))
 }
 
 /// Keys that are spread evenly over the SSTable's tokens.

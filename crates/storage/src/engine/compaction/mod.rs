@@ -7,10 +7,13 @@
 //! time, and what `purge` allows under a seal.
 
 mod extra;
+#[cfg(test)]
+mod large_model;
 mod merge;
 #[cfg(test)]
 mod model;
 mod neighbours;
+mod piece_end;
 mod plan;
 mod purge;
 mod relief;
@@ -19,9 +22,10 @@ mod run;
 mod years;
 
 pub use extra::{MergeSpace, MergeSpaceShare};
-pub(in crate::engine) use merge::ends_between;
 pub use merge::{Merge, MergeError, MergeInput, PartlyMerged, Piece};
 pub use neighbours::Lifetime;
+pub(in crate::engine) use piece_end::ends_between;
+pub(in crate::engine) use plan::overlap_max;
 pub use plan::{Candidate, MergeBounds, Plan, SmallRule, plan, plans};
 pub use purge::{Purge, PurgePlan, has_new_garbage, plan_purge};
 pub use relief::plan_relief;

@@ -66,25 +66,26 @@ pub(super) fn places(candidates: &[&Candidate], settings: TableSettings) -> impl
     }
 }
 
-/// The best `count` neighbours, in order. `order` gives the place and the size of an SSTable.
-pub(super) fn choose<'a>(
+/// The best `count` neighbours, in order. `order` gives the place, the seal round and the size of an SSTable.
+pub(super) fn choose<'a, R: Ord + Copy>(
     candidates: &[&'a Candidate],
     count: usize,
-    order: impl Fn(&Candidate) -> (Place, u128),
+    order: impl Fn(&Candidate) -> (Place, R, u128),
 ) -> Option<Vec<&'a Candidate>> {
     let mut sorted = Vec::from_iter(candidates.iter().map(|candidate| (order(candidate), *candidate)));
     sorted.sort_by_key(|(order, candidate)| (*order, candidate.file));
-    let mut expiries = sorted.iter().filter_map(|((place, _), _)| match place {
+    let mut expiries = sorted.iter().filter_map(|((place, ..), _)| match place {
         Place::Expiring { expires, .. } => Some(*expires),
         Place::Dead { .. } | Place::Lasting { .. } | Place::Newest { .. } => None,
     });
     let expiry_span = expiries.next().zip(expiries.next_back()).map_or(0, |(first, last)| last - first);
     let best = sorted.windows(count).min_by_key(|some| {
-        let (((first, _), _), ((last, _), _)) = (some[0], some[count - 1]);
+        let (((first, round, _), _), ((last, ..), _)) = (some[0], some[count - 1]);
         let (sum, largest) =
-            some.iter().fold((0_u128, 0_u128), |(sum, largest), ((_, size), _)| (sum + size, largest.max(*size)));
+            some.iter().fold((0_u128, 0_u128), |(sum, largest), ((.., size), _)| (sum + size, largest.max(*size)));
         let skew = (100 * largest / sum.max(1)).max(EVEN_PERCENT);
-        (discriminant(&first) != discriminant(&last), delays_expiry(first, last, expiry_span), skew, sum)
+        let mixes_rounds = some.iter().any(|((_, other, _), _)| *other != round);
+        (discriminant(&first) != discriminant(&last), delays_expiry(first, last, expiry_span), mixes_rounds, skew, sum)
     })?;
     Some(best.iter().map(|(_, candidate)| *candidate).collect())
 }

@@ -99,7 +99,7 @@ pub fn plan(
 
 /// As `plan`: one merge for each table of the schema that needs one, the most urgent first. The SSTables of each
 /// `round` have levels of their own, so that later seal rounds need not read their data again.
-pub fn plans<R: Ord>(
+pub fn plans<R: Ord + Copy>(
     candidates: &[Candidate],
     level_bytes: u64,
     small: SmallRule,
@@ -121,10 +121,12 @@ pub fn plans<R: Ord>(
             Some(best) => due.push(best),
             None => {
                 let (settings, medium_bytes) = (settings(*table), small.bytes * limits::MEDIUM_SSTABLE_FACTOR);
-                let choice = overlapping_neighbours(candidates, settings)
+                let choice = overlapping_neighbours(candidates, settings, &round)
                     .or_else(|| many_small_ones(candidates, small.bytes, settings, &round))
-                    .or_else(|| surplus_neighbours(candidates, medium_bytes, limits::MEDIUM_SSTABLES_MAX, settings))
-                    .or_else(|| surplus_neighbours(candidates, small.bytes, small.share?, settings));
+                    .or_else(|| {
+                        surplus_neighbours(candidates, medium_bytes, limits::MEDIUM_SSTABLES_MAX, settings, &round)
+                    })
+                    .or_else(|| surplus_neighbours(candidates, small.bytes, small.share?, settings, &round));
                 crowded.extend(choice.map(|choice| choice.plan(bounds)));
             }
         }
@@ -153,7 +155,9 @@ fn choices<'a, R: Ord>(
     let mut choices = Vec::new();
     for (window, candidates) in windows.into_iter().filter(|(_, candidates)| candidates.len() > 1) {
         if Some(window) != newest {
-            choices.extend(best_crowd(&candidates, 2, is_worth_a_run));
+            let mut rounds: BTreeMap<R, Vec<&Candidate>> = BTreeMap::new();
+            candidates.iter().for_each(|candidate| rounds.entry(round(candidate)).or_default().push(candidate));
+            choices.extend(rounds.values().filter_map(|candidates| best_crowd(candidates, 2, is_worth_a_run)));
         }
         let mut levels: BTreeMap<(u32, R), Vec<&Candidate>> = BTreeMap::new();
         for candidate in candidates {
@@ -203,28 +207,41 @@ fn each_crowd<'a>(candidates: &[&'a Candidate], mut visit: impl FnMut(&[&'a Cand
 
 /// If more SSTables share a token than a read should ask, chooses some that are neighbours in time and density. This
 /// bounds the overlap for any number of windows and levels. The newest window is not mixed with older ones.
-fn overlapping_neighbours<'a>(candidates: &[&'a Candidate], settings: TableSettings) -> Option<Choice<'a>> {
+fn overlapping_neighbours<'a, R: Ord + Copy>(
+    candidates: &[&'a Candidate],
+    settings: TableSettings,
+    round: impl Fn(&Candidate) -> R,
+) -> Option<Choice<'a>> {
     let four_levels = 4 * (settings.scaling.threshold() - 1);
     let max = match settings.window {
-        Window::NONE => four_levels.clamp(limits::OVERLAP_MAX_DEFAULT, limits::OVERLAP_MAX),
+        Window::NONE => four_levels.clamp(overlap_max(candidates.iter().copied().copied()), limits::OVERLAP_MAX),
         _ => limits::OVERLAP_MAX,
     };
     let crowd = best_crowd(candidates, max + 1, |_| true)?.crowd;
     let place = neighbours::places(&crowd, settings);
-    let order = |table: &Candidate| (place(table), density(table));
+    let order = |table: &Candidate| (place(table), round(table), density(table));
     let crowd = neighbours::choose(&crowd, NEIGHBOURS, order)?;
     let between = order(crowd[0])..=order(crowd[NEIGHBOURS - 1]);
     let others = candidates.iter().filter(|table| between.contains(&order(table))).copied().collect();
     Some(Choice { past: 0, crowd, others })
 }
 
+/// The SSTables of a table that may share a token with the default scaling. Each level of a large table adds two, because
+/// a fixed bound would have its levels merged before they are full, and so more often the more there are.
+pub fn overlap_max(candidates: impl Iterator<Item = Candidate>) -> usize {
+    let densest = candidates.map(|candidate| density(&candidate)).max().unwrap_or(0);
+    let levels = (densest / u128::from(limits::OVERLAP_GROWS_FROM)).checked_ilog(4).map_or(0, |levels| levels + 1);
+    (limits::OVERLAP_MAX_DEFAULT + 2 * levels as usize).min(limits::OVERLAP_MAX)
+}
+
 /// If more than `max` SSTables are below `bytes`, chooses some that are neighbours in time and size. So the number of a
 /// table's SSTables follows its data, and not the calendar.
-fn surplus_neighbours<'a>(
+fn surplus_neighbours<'a, R: Ord + Copy>(
     candidates: &[&'a Candidate],
     bytes: u64,
     max: usize,
     settings: TableSettings,
+    round: impl Fn(&Candidate) -> R,
 ) -> Option<Choice<'a>> {
     if AgeingMutant::WindowsStayApart.is_planted() {
         return None;
@@ -234,7 +251,7 @@ fn surplus_neighbours<'a>(
     // A backlog goes in larger steps.
     let count = (surplus / NEIGHBOURS).clamp(NEIGHBOURS, limits::MERGE_INPUTS_MAX).min(below.len());
     let place = neighbours::places(candidates, settings);
-    let crowd = neighbours::choose(&below, count, |table| (place(table), table.bytes.into()))?;
+    let crowd = neighbours::choose(&below, count, |table| (place(table), round(table), table.bytes.into()))?;
     Some(Choice { past: 0, crowd, others: Vec::new() })
 }
 
@@ -316,12 +333,17 @@ fn density(candidate: &Candidate) -> u128 {
 
 /// Scales `number`, a count or size of the SSTable, from its token span up to the whole token range.
 pub(super) fn over_all_tokens(candidate: &Candidate, number: u64) -> u128 {
+    let tokens = u128::from(candidate.last.0.abs_diff(candidate.first.0)) + 1;
+    // On a large node many SSTables fit into one slot. Measured in slots, they would all share a level.
+    if tokens <= 1 << (u64::BITS - limits::TOKEN_SLOT_BITS - 1) && candidate.partitions >= limits::SPAN_PARTITIONS_MIN {
+        return (u128::from(number) << u64::BITS) / tokens;
+    }
     let slots = slot_of(candidate.last) - slot_of(candidate.first) + 1;
     (u128::from(number) << limits::TOKEN_SLOT_BITS) / u128::from(slots)
 }
 
 /// Slot of a token. The token range is divided into 2^`TOKEN_SLOT_BITS` equal slots. Pieces of merges end at slot
-/// boundaries, and the span of an SSTable is measured in slots.
+/// boundaries, and the span of a wide SSTable is measured in slots.
 pub(super) fn slot_of(token: Token) -> u64 {
     token.to_unsigned() >> (u64::BITS - limits::TOKEN_SLOT_BITS)
 }

@@ -64,7 +64,7 @@ impl Purge {
     /// The seal under which the key may be purged; None if it has none, or if older data of it may be elsewhere.
     pub(super) fn seal_for(&self, key: &DecoratedKey) -> Option<Horizon> {
         let sealed = (*self.sealed.at(key.token))?;
-        let mut is_elsewhere = self.outside.iter().any(|sstable| sstable.may_contain(key));
+        let mut is_elsewhere = self.outside.iter().any(|sstable| sstable.may_contain_waiting(key));
         if planted(Mutant::PurgePastOlderData) {
             is_elsewhere = false;
         }

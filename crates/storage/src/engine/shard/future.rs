@@ -62,7 +62,7 @@ impl Shard {
         bounds: MergeBounds,
         is_free: impl Fn(FileId) -> bool,
     ) -> Option<Merge> {
-        let inputs = Vec::from_iter(self.sstables(table).iter().filter(|sstable| sstable.may_contain(key)));
+        let inputs = Vec::from_iter(self.sstables(table).iter().filter(|sstable| sstable.may_contain_waiting(key)));
         let bytes = inputs.iter().map(|input| input.unmerged(input.meta().bytes())).sum();
         let inputs = Vec::from_iter(inputs.iter().map(|input| input.meta().file));
         let may_run = !inputs.is_empty() && inputs.iter().all(|file| is_free(*file)) && bytes <= bounds.input_bytes_max;

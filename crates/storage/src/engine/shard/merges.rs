@@ -115,7 +115,7 @@ impl Shard {
         let candidates: Vec<Candidate> = sstables.filter(|it| free(it.meta().file)).map(candidate).collect();
         let rounds: BTreeMap<_, _> = tables.iter().flat_map(|table| self.by_round(*table)).collect();
         let settings = |table| self.settings.of(table);
-        compaction::plans(&candidates, level_bytes, small, bounds, settings, |it| rounds.get(&it.file))
+        compaction::plans(&candidates, level_bytes, small, bounds, settings, |it| rounds.get(&it.file).copied())
     }
 
     /// Next merge on the way to one run (SSTables that do not overlap) for each table of the schema, and whether its
@@ -129,6 +129,10 @@ impl Shard {
     /// Estimated size of what merges have used up in SSTables for which `is_one` holds.
     pub fn used_up_bytes(&self, is_one: impl Fn(FileId) -> bool) -> u64 {
         self.totals.used_up.iter().filter(|(file, _)| is_one(*file)).map(|(_, bytes)| bytes).sum()
+    }
+
+    pub(crate) fn merge_space(&self) -> &Arc<compaction::MergeSpace> {
+        self.merge_space.space()
     }
 
     /// Publishes the disk space that this shard's merges take beside their inputs.
@@ -171,7 +175,7 @@ impl Shard {
     }
 }
 
-fn candidate(sstable: &Arc<Sstable>) -> Candidate {
+pub(super) fn candidate(sstable: &Arc<Sstable>) -> Candidate {
     let SstableMeta { file, table, first, last, .. } = *sstable.meta();
     let [bytes, partitions] = [sstable.meta().bytes(), sstable.statistics().partitions].map(|it| sstable.unmerged(it));
     let (highest, lifetime) = (sstable.highest_timestamp(), Lifetime::of(sstable));

@@ -134,20 +134,21 @@ impl Shard {
         from: ClusteringKey,
         incomplete: IncompleteReads,
     ) -> Result<PartRead, StorageError> {
-        self.begin_read_part_in(None, table, key, from, incomplete)
+        let slice = Slice { from: Bound::Included(from), to: Bound::Unbounded };
+        self.begin_read_rows(None, table, key, (slice, limits::WIDE_BYTES), incomplete)
     }
 
-    /// As `begin_read_part`, with `only` as in `begin_read_range_in`.
-    pub(super) fn begin_read_part_in(
+    /// As `begin_read_part`, for the first bytes of any slice, with `only` as in `begin_read_range_in`.
+    pub(super) fn begin_read_rows(
         &self,
         only: Option<&[Arc<Sstable>]>,
         table: TableId,
         key: DecoratedKey,
-        from: ClusteringKey,
+        (slice, bytes_max): (Slice, usize),
         incomplete: IncompleteReads,
     ) -> Result<PartRead, StorageError> {
-        let slice = Slice { from: Bound::Included(from), to: Bound::Unbounded };
-        let limit = SliceLimit { rows: limits::SLICE_ROWS_MAX, bytes: self.wide_bytes(), is_reverse: false };
+        let bytes = bytes_max.min(self.budget.heap_max / 4);
+        let limit = SliceLimit { rows: limits::SLICE_ROWS_MAX, bytes, is_reverse: false };
         let unknown = self.first_unknown(table, TokenSpan { first: key.token, last: key.token });
         if let Some(unknown) = unknown.filter(|_| matches!(incomplete, IncompleteReads::Refused)) {
             return Err(unknown.error);

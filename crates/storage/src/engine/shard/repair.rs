@@ -4,6 +4,7 @@ use super::Shard;
 use crate::{
     StorageError,
     engine::{
+        compared::Recent,
         hash_tree::{ClaimId, HashTrees, Leaf, TreeRead, TreeStep},
         incomplete::{Incomplete, IncompleteReads},
         layout,
@@ -60,7 +61,12 @@ impl Shard {
         None
     }
 
-    pub fn read_tree(&mut self, mut read: TreeRead) -> TreeStep {
+    pub fn read_tree(&mut self, read: TreeRead) -> TreeStep {
+        self.read_tree_of(read, None)
+    }
+
+    /// As `read_tree`, for a part of the data.
+    pub(crate) fn read_tree_of(&mut self, mut read: TreeRead, recent: Option<Recent>) -> TreeStep {
         if let Some(unknown) = self.skip_unknown(&mut read) {
             return unknown;
         }
@@ -69,7 +75,11 @@ impl Shard {
             // Reads are purged under the shard's seal, so their hashes are not valid as leaves under the asker's seal.
             return TreeStep::Marked { last: read.tokens.last, claim: None, leaf_bytes: limits::TREE_LEAF_BYTES_MAX };
         }
-        self.trees.step(read, &purged)
+        self.trees.step(read, recent, &purged)
+    }
+
+    pub(crate) fn forget_leaves(&mut self, tokens: TokenSpan) {
+        self.trees.forget(tokens);
     }
 
     pub fn keep_leaves(&mut self, claim: ClaimId, leaves: &[Leaf]) {

@@ -19,6 +19,7 @@ pub(super) struct Totals {
     pub bytes: u64,
     pub plain_bytes: u64,
     pub without_filter: u64,
+    pub paged_filters: u64,
     /// Each table's largest number of SSTables that share a token.
     pub overlaps: BTreeSet<(usize, TableId)>,
     /// Each table's most siblings of a cell in one SSTable, by number and by size.
@@ -60,6 +61,7 @@ impl Totals {
             add(&mut self.bytes, bytes);
             add(&mut self.plain_bytes, sstable.statistics().plain_bytes);
             add(&mut self.without_filter, (!sstable.has_filter()).into());
+            add(&mut self.paged_filters, sstable.has_paged_filter().into());
             siblings = siblings.max(sstable.statistics().siblings_max());
             if let Lifetime::Until(expiry) = Lifetime::of(sstable) {
                 set(&mut self.expiries, (expiry.highest, file), is_in);
@@ -104,8 +106,9 @@ impl Shard {
         let window = self.settings.of(table).window;
         let number = |sstable: &Sstable| window.number_of(sstable.highest_timestamp().unwrap_or(Timestamp::MIN));
         let exceeds = |sstables: &[Arc<Sstable>], max| sstables.len() > max && overlap_of(sstables) > max;
+        let max = crate::engine::compaction::overlap_max(sorted.iter().map(super::merges::candidate));
         let mut windows = sorted.chunk_by(|one, other| number(one) == number(other));
-        exceeds(sorted, limits::OVERLAP_MAX) || windows.any(|window| exceeds(window, limits::OVERLAP_MAX_DEFAULT))
+        exceeds(sorted, limits::OVERLAP_MAX) || windows.any(|window| exceeds(window, max))
     }
 
     /// Whether some table has more overlapping SSTables than merges that keep up would leave.

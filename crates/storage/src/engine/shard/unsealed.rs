@@ -1,20 +1,21 @@
-//! The parts of a shard with which a seal round compares only unsealed data (`docs/mechanism/closed-set.md`).
+//! The parts of a shard with which rounds and passes compare only unsealed data (`docs/mechanism/closed-set.md`).
 
 use super::Shard;
 use crate::{
-    ReadRange, StorageError,
+    StorageError,
     engine::{
-        closed::{ClosedTables, Pinned, UnsealedRead},
+        closed::{ClosedTables, Pinned},
+        compared::{ComparedRange, ComparedRead, Reduction},
         hash_tree::{TreeRead, TreeStep},
-        incomplete::IncompleteReads,
-        reading::{PageRead, highest_tombstone, leave_out_sealed},
+        reading::{PageRead, highest_tombstone},
         scan::PageBudget,
         settings::Seals,
         sstable::{FileId, Sstable},
     },
     limits,
 };
-use kula_types::{Horizon, TableId};
+use kula_lattice::Partition;
+use kula_types::{Horizon, TableId, Timestamp};
 use std::{collections::BTreeSet, sync::Arc};
 
 /// The round that seals an SSTable. Merges keep these apart, because a round reads all of a file that has any unsealed write.
@@ -33,12 +34,26 @@ fn is_kept_apart(sstable: &Sstable) -> bool {
     sstable.statistics().plain_bytes >= limits::KEPT_APART_BYTES_MIN
 }
 
+fn lowest_value<'a>(sstables: impl Iterator<Item = &'a Arc<Sstable>>) -> Option<Timestamp> {
+    sstables.filter_map(|it| Some(it.statistics().values?.lowest)).min()
+}
+
+/// Whether the tombstones of the SSTable may hide a value with this timestamp.
+fn may_hide(sstable: &Sstable, timestamp: Option<Timestamp>) -> bool {
+    timestamp.is_some() && highest_tombstone(sstable) >= timestamp
+}
+
+fn encoded_bytes(partition: &Partition) -> usize {
+    partition.rows.encoded().map_or_else(|| partition.heap_bytes(), |rows| rows.bytes().len())
+}
+
 impl Shard {
     /// Sets the horizons below which all owners hold the same.
     pub(crate) fn set_agreed_seals(&mut self, seals: Arc<Seals>) {
         let is_new = |table: &&TableId| seals.get(table) != self.agreed_seals.get(table);
         self.totals.unplanned.extend(self.tables.keys().filter(is_new));
         self.totals.unpurged.extend(self.tables.keys().filter(is_new));
+        self.trees.remove_recent(|table| is_new(&&table));
         self.agreed_seals = seals;
     }
 
@@ -81,7 +96,10 @@ impl Shard {
     pub(crate) fn pin(&mut self, tables: &Arc<ClosedTables>) {
         let of_table = |(table, sealed): (&TableId, &Option<Horizon>)| {
             let mut sstables = self.sstables(*table).to_vec();
-            sealed.iter().for_each(|sealed| leave_out_sealed(&mut sstables, *sealed, None));
+            if let Some(sealed) = *sealed {
+                let lowest = lowest_value(sstables.iter().filter(|it| !it.is_below(sealed)));
+                sstables.retain(|it| !it.is_below(sealed) || may_hide(it, lowest));
+            }
             (*table, sstables)
         };
         let sstables = tables.iter().map(of_table).collect();
@@ -97,45 +115,52 @@ impl Shard {
         self.pinned.iter_mut().for_each(|pinned| drop(pinned.sstables.remove(&table)));
     }
 
-    /// Begins to read a closed set's data that is not below `sealed`; None if the shard has not kept all of it.
-    pub(crate) fn begin_read_closed(
-        &self,
-        tables: &Arc<ClosedTables>,
-        read: &ReadRange,
-        sealed: Option<Horizon>,
-    ) -> Option<Result<PageRead, StorageError>> {
+    /// The SSTables of the closed set that a read names; None if the shard has not kept all that the read needs.
+    fn closed_sstables(&self, range: &ComparedRange) -> Option<&[Arc<Sstable>]> {
+        let tables = range.closed.as_ref()?;
         // An accepted loss takes the horizon back.
-        tables.get(&read.table).filter(|left_out| **left_out <= sealed)?;
+        tables.get(&range.table).filter(|left_out| **left_out <= range.recent.map(|it| it.sealed))?;
         let pinned = self.pinned.iter().find(|pinned| pinned.owner.as_ptr() == Arc::as_ptr(tables))?;
-        Some(self.begin_read_unsealed(pinned.sstables.get(&read.table)?, read, sealed))
+        pinned.sstables.get(&range.table).map(Vec::as_slice)
     }
 
-    fn begin_read_unsealed(
-        &self,
-        sstables: &[Arc<Sstable>],
-        read: &ReadRange,
-        sealed: Option<Horizon>,
-    ) -> Result<PageRead, StorageError> {
-        let begin = |only: &[Arc<Sstable>]| {
-            let (after, incomplete) = (read.after.clone(), IncompleteReads::Refused);
-            let budget = PageBudget::of(read.partitions_max, read.bytes_max);
-            match read.within.clone() {
-                Some(from) => {
-                    self.begin_read_part_in(Some(only), read.table, after, from, incomplete).map(PageRead::Part)
-                }
-                None => self
-                    .begin_read_range_in(Some(only), read.table, after, read.through, budget, incomplete)
-                    .map(PageRead::Whole),
+    /// Reads the memtables for a comparison, and chooses the SSTables.
+    pub(crate) fn begin_compared(&self, range: ComparedRange) -> Result<ComparedRead, StorageError> {
+        let only = self.closed_sstables(&range);
+        let ComparedRange { table, after, rows, through, partitions_max, bytes_max, incomplete, recent, .. } = range;
+        let mut read = match rows {
+            Some(rows) => PageRead::Part(self.begin_read_rows(only, table, after, (rows, bytes_max), incomplete)?),
+            None => {
+                let budget = PageBudget::of(partitions_max, bytes_max);
+                PageRead::Whole(self.begin_read_range_in(only, table, after, through, budget, incomplete)?)
             }
         };
-        let Some(sealed) = sealed else { return begin(sstables) };
-        let (below, unsealed): (Vec<_>, Vec<_>) = sstables.iter().cloned().partition(|it| it.is_below(sealed));
-        let alone = begin(&unsealed)?;
-        let Some(highest_tombstone) = below.iter().filter_map(|it| highest_tombstone(it)).max() else {
-            return Ok(alone);
+        let (sstables, purge, in_memory) = match &mut read {
+            PageRead::Whole(read) => {
+                (&mut read.sstables, read.purge.take(), Vec::from_iter(read.memory.rows.iter().map(|(_, it)| it)))
+            }
+            PageRead::Part(part) => (&mut part.read.sstables, part.read.purge.take(), vec![&part.read.found.partition]),
         };
-        let with_tombstones = begin(sstables)?;
-        Ok(PageRead::Unsealed(Box::new(UnsealedRead { sealed, alone, with_tombstones, highest_tombstone })))
+        let mut tombstones = Vec::new();
+        if let Some(recent) = recent {
+            tombstones.extend(sstables.extract_if(.., |it| !recent.is_in(it)).filter(|it| it.is_below(recent.sealed)));
+            let of_memtables = in_memory.iter().filter_map(|it| it.lowest_value_timestamp());
+            let lowest = of_memtables.chain(lowest_value(sstables.iter())).min();
+            tombstones.retain(|it| may_hide(it, lowest.map(|lowest| lowest.max(recent.since.unwrap_or(lowest)))));
+        }
+        let memtable_bytes = in_memory.into_iter().map(encoded_bytes).sum();
+        Ok(ComparedRead {
+            read,
+            reduction: Reduction { shard: self.index, table, purge, recent, tombstones },
+            memtable_bytes,
+        })
+    }
+
+    /// Whether a sealed SSTable, which no comparison of unsealed data reads, may have a tombstone that hides this write.
+    pub(crate) fn has_later_sealed_tombstone(&self, write: &kula_lattice::Mutation) -> bool {
+        let Some(sealed) = self.agreed_seals.get(&write.table) else { return false };
+        let date = write.delta.date();
+        self.sstables(write.table).iter().any(|it| it.is_below(*sealed) && may_hide(it, date))
     }
 
     /// The tables with a large share of SSTables that do not say their epochs. Each round would read those again, while

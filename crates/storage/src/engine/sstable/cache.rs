@@ -49,9 +49,9 @@ pub struct BlockCache {
     bytes_max: usize,
     /// Bytes that open tables keep in memory.
     pinned_bytes: AtomicUsize,
-    /// The part of `pinned_bytes` that directories of indexes and views take. It displaces blocks, but no filter.
+    /// The part of `pinned_bytes` that directories of indexes, views and paged filters take. It displaces blocks, but no filter.
     directory_bytes: AtomicUsize,
-    /// Bound for those bytes. Further tables go without their filters.
+    /// Bound for those bytes. Further filters are cached in pages, as blocks are.
     pinned_bytes_max: usize,
     closed: Mutex<Closed>,
     /// The account of large blocks that reads are using. It is empty until the node's actors are made.
@@ -161,6 +161,11 @@ impl BlockCache {
             drop(closed);
             self.stripes.iter().for_each(|stripe| lock(stripe).remove_files(&files));
         }
+    }
+
+    /// The bytes that open tables keep in memory, which no eviction frees.
+    pub fn pinned_bytes(&self) -> usize {
+        self.pinned_bytes.load(Ordering::Relaxed)
     }
 
     pub fn statistics(&self) -> CacheStatistics {

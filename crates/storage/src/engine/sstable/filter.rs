@@ -61,23 +61,29 @@ impl FilterBuilder {
 /// The parts of a table's filter, in token order.
 #[derive(Debug, Default)]
 pub(super) struct Filter {
-    parts: Vec<Part>,
+    pub parts: Vec<Part>,
 }
 
 #[derive(Debug)]
-struct Part {
-    last: Token,
-    fuse: Option<Fuse>,
+pub(super) struct Part {
+    pub last: Token,
+    pub fuse: Option<Fuse>,
 }
 
 /// A binary fuse filter with 8-bit fingerprints (Graf & Lemire 2022). It is read without the crate that builds it, so
 /// that the format does not depend on that crate's internals.
 #[derive(Debug)]
-struct Fuse {
+pub(super) struct Fuse {
+    pub shape: Shape,
+    pub fingerprints: Bytes,
+}
+
+/// The numbers that say which fingerprints a key has.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Shape {
     seed: u64,
     segment_length: u32,
     segment_count_length: u32,
-    fingerprints: Bytes,
 }
 
 impl Filter {
@@ -117,7 +123,7 @@ impl Part {
             KIND_FUSE8 => {
                 let (seed, segment_length, segment_count_length) = (fields.u64()?, fields.u32()?, fields.u32()?);
                 let fingerprints = bytes.slice(fields.position()..);
-                let fuse = Fuse { seed, segment_length, segment_count_length, fingerprints };
+                let fuse = Fuse { shape: Shape { seed, segment_length, segment_count_length }, fingerprints };
                 Some(fuse.checked()?)
             }
             _ => return Err(DamageKind::Unsupported),
@@ -129,7 +135,7 @@ impl Part {
 impl Fuse {
     /// Checks that the three positions of any hash are within the fingerprints.
     fn checked(self) -> Result<Self, DamageKind> {
-        let (segment, count) = (self.segment_length, self.segment_count_length);
+        let (segment, count) = (self.shape.segment_length, self.shape.segment_count_length);
         let sane =
             segment.is_power_of_two() && segment <= SEGMENT_LENGTH_MAX && count > 0 && count.is_multiple_of(segment);
         let fits = self.fingerprints.len() <= FINGERPRINTS_MAX
@@ -138,6 +144,18 @@ impl Fuse {
     }
 
     fn may_contain(&self, key: u64) -> bool {
+        let (fingerprint, [first, second, third]) = self.shape.places(key);
+        let at = |index: u64| {
+            usize::try_from(index).ok().and_then(|index| self.fingerprints.get(index)).copied().unwrap_or(0)
+        };
+        fingerprint ^ at(first) ^ at(second) ^ at(third) == 0
+    }
+}
+
+impl Shape {
+    /// The fingerprint of a key's hash, and the three ascending places whose bytes must cancel it.
+    #[inline]
+    pub fn places(self, key: u64) -> (u8, [u64; 3]) {
         let hash = mix(key.wrapping_add(self.seed));
         let mask = u64::from(self.segment_length) - 1;
         // Below segment_count_length, hence below 2^32.
@@ -145,10 +163,7 @@ impl Fuse {
         let second = (first + u64::from(self.segment_length)) ^ ((hash >> 18) & mask);
         let third = (first + 2 * u64::from(self.segment_length)) ^ (hash & mask);
         let [fingerprint, ..] = (hash ^ (hash >> 32)).to_le_bytes();
-        let at = |index: u64| {
-            usize::try_from(index).ok().and_then(|index| self.fingerprints.get(index)).copied().unwrap_or(0)
-        };
-        fingerprint ^ at(first) ^ at(second) ^ at(third) == 0
+        (fingerprint, [first, second, third])
     }
 }
 

@@ -45,6 +45,9 @@ pub const INDEX_BLOCK_BYTES_MAX: usize = 64 << 10;
 pub const INDEX_RESTART_ENTRIES: usize = 4;
 /// Partition keys in one part of a filter. Bounds the memory of the builder to about 10 MB.
 pub const FILTER_PART_KEYS: usize = 1 << 18;
+/// Bytes of a filter that are cached together if the filter has no room in memory. A key's three bytes lie within 12 KiB.
+/// A filter of one page always stays in memory.
+pub const FILTER_PAGE_BYTES: usize = 4 << 10;
 /// Largest size of a `Statistics.db`: four keys of 64 KiB and the other fields.
 pub const STATISTICS_BYTES_MAX: u64 = 512 << 10;
 /// Bytes of one read of a file that is read from its beginning to its end.

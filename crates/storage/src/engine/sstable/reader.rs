@@ -3,7 +3,7 @@
 //! An open table keeps in memory the statistics, the filter (nine bits for each partition) and the summary (about ten
 //! bytes for 2 MiB of data). Other blocks are read when they are needed, through the cache if there is one.
 //!
-//! Only the data and index files stay open.
+//! Only the data and index files stay open, and that of a filter which has no room in memory (`paged_filter`).
 //!
 //! Returned rows are slices of their block only if they are at least half of it; smaller results are copied. So an
 //! answer for a slow client keeps at most twice its own size in memory.
@@ -17,9 +17,10 @@ use super::{
     frame::{Extent, FILE_HEADER_BYTES},
     index::IndexBlock,
     large::{BlockTerms, unpacks_large},
-    limits::{BLOCK_BYTES_ZSTD, STATISTICS_BYTES_MAX},
+    limits::{BLOCK_BYTES_ZSTD, FILTER_PAGE_BYTES, STATISTICS_BYTES_MAX},
     name::Component,
     one_file::ComponentFiles,
+    paged_filter::{PagedFilter, read_filter},
     position::{put_partition, put_slice_end, put_slice_start},
     ranges::{self, just_after},
     statistics::{Format, SstableMeta, Statistics},
@@ -44,8 +45,10 @@ pub struct Sstable {
     pub(super) data: Arc<ComponentReader>,
     pub(super) index: Arc<ComponentReader>,
     pub(super) top: Top,
-    /// The Bloom filter; None if it is damaged or has no room in memory, in which case any key may be in the table.
+    /// The Bloom filter; None if it is damaged or has no room in memory.
     filter: Option<Arc<Filter>>,
+    /// The filter's file, which takes the place of `filter` if that has no room. Without either, any key may be in the table.
+    paged_filter: Option<Arc<PagedFilter>>,
     filter_damage: Option<SstableError>,
     /// Damage to the header of `Data.db`, which no read needs.
     pub(super) header_damage: Option<SstableError>,
@@ -82,6 +85,16 @@ impl Sstable {
     /// Opens the table that `meta` describes, in the directory `prefix`. Fails if the statistics or the summary are
     /// damaged. A table with a damaged filter works without it (see `filter_damage`).
     pub fn open(disk: &dyn Disk, prefix: &str, meta: &SstableMeta) -> Result<Self, SstableError> {
+        Sstable::open_for(disk, prefix, meta, None)
+    }
+
+    /// As `open`, for a table that will use this cache. A filter that has no room there is not read.
+    pub(in crate::engine) fn open_for(
+        disk: &dyn Disk,
+        prefix: &str,
+        meta: &SstableMeta,
+        cache: Option<&BlockCache>,
+    ) -> Result<Self, SstableError> {
         let files = ComponentFiles::find(disk, prefix, meta.file)?;
         let open = |component, bytes| ComponentReader::open(&files, meta, component, bytes);
         let statistics_file = open(Component::Statistics, meta.statistics_bytes)?;
@@ -99,11 +112,16 @@ impl Sstable {
                 Top::read(&summary, summary.body(), meta.index_bytes)?
             }
         };
-        let (filter, filter_damage) = match read_filter(&filter_file, &statistics) {
-            Ok(filter) => (Some(Arc::new(filter)), None),
+        let filter_bytes = usize::try_from(meta.filter_bytes).unwrap_or(usize::MAX);
+        let has_pages = filter_bytes > FILTER_PAGE_BYTES;
+        let is_read = !has_pages || cache.is_none_or(|cache| cache.has_room_for_filter(filter_bytes));
+        let (filter, filter_damage) = match is_read.then(|| read_filter(&filter_file, meta.last)).transpose() {
+            Ok(read) => (read.map(|(filter, _)| Arc::new(filter)), None),
             Err(damage @ SstableError::Damaged { .. }) => (None, Some(damage)),
             Err(error) => return Err(error),
         };
+        let paged_filter = (has_pages && filter_damage.is_none())
+            .then(|| Arc::new(PagedFilter::new(filter_file, meta.file, meta.last)));
         let (statistics, data, index) = (Arc::new(statistics), Arc::new(data), Arc::new(index));
         Ok(Sstable {
             meta: *meta,
@@ -112,6 +130,7 @@ impl Sstable {
             index,
             top,
             filter,
+            paged_filter,
             filter_damage,
             header_damage,
             is_one_file: files.is_one_file(),
@@ -141,10 +160,11 @@ impl Sstable {
         read_statistics(&file, meta).ok()?.highest_timestamp()
     }
 
-    /// Reads blocks through `cache`, which several tables may share. The filter is dropped if the cache has no room for it.
+    /// Reads blocks through `cache`, which several tables may share. A filter that has no room is read through it too.
     #[must_use]
     pub fn with_cache(mut self, cache: &Arc<BlockCache>) -> Self {
-        self.filter.take_if(|filter| !cache.has_room_for_filter(filter.heap_bytes()));
+        self.filter.take_if(|filter| self.paged_filter.is_some() && !cache.has_room_for_filter(filter.heap_bytes()));
+        self.paged_filter.take_if(|_| self.filter.is_some());
         self.cache = Some(Arc::new(cache.share(self.meta.file, self.heap_bytes())));
         self.count_directory();
         self
@@ -174,9 +194,14 @@ impl Sstable {
         self.filter_damage.as_ref()
     }
 
-    /// Whether reads can tell without the disk that a key is absent.
+    /// Whether reads can tell without the index and the data that a key is absent.
     pub fn has_filter(&self) -> bool {
-        self.filter.is_some()
+        self.filter.is_some() || self.paged_filter.is_some()
+    }
+
+    /// Whether the filter is read through the cache.
+    pub fn has_paged_filter(&self) -> bool {
+        self.filter.is_none() && self.paged_filter.is_some()
     }
 
     /// Whether all data is below the horizon. False for an SSTable that does not say, as those before format 3.
@@ -201,15 +226,42 @@ impl Sstable {
     }
 
     /// False only if the table does not hold the key, or if a merge has used up that part of it.
+    #[inline]
     pub fn may_contain(&self, key: &DecoratedKey) -> bool {
+        self.meta.first <= key.token && self.passes_filter(key, false) != Some(false)
+    }
+
+    /// As `may_contain`, but waits for the device if the filter's pages are not in memory.
+    pub fn may_contain_waiting(&self, key: &DecoratedKey) -> bool {
         self.meta.first <= key.token && self.was_written_with(key)
     }
 
-    /// As `may_contain`, for the whole table.
+    /// As `may_contain_waiting`, for the whole table.
     pub(super) fn was_written_with(&self, key: &DecoratedKey) -> bool {
+        self.passes_filter(key, true) != Some(false)
+    }
+
+    /// None if the answer would have to wait for the device.
+    fn passes_filter(&self, key: &DecoratedKey, may_wait: bool) -> Option<bool> {
         let Statistics { first, last, .. } = &*self.statistics;
-        let may_pass = |filter: &Arc<Filter>| filter.may_contain(key.token, key.key.as_bytes());
-        first <= key && key <= last && self.filter.as_ref().is_none_or(may_pass)
+        match (&self.filter, &self.paged_filter, &self.cache) {
+            _ if key < first || last < key => Some(false),
+            (Some(filter), ..) => Some(filter.may_contain(key.token, key.key.as_bytes())),
+            (None, Some(paged), Some(share)) => paged.may_contain(key, share, may_wait).ok(),
+            (None, ..) => Some(true),
+        }
+    }
+
+    /// The bytes on disk of the blocks with a partition, by the index. May wait for the device.
+    pub(in crate::engine) fn stored_bytes_of(&self, key: &DecoratedKey) -> Result<u64, SstableError> {
+        if !self.may_contain_waiting(key) {
+            return Ok(0);
+        }
+        let mut position = Vec::new();
+        put_partition(&mut position, key.token, key.key.as_bytes());
+        let first = Walk::seek(self, &position, true)?.extent();
+        let last = Walk::seek_below(self, &slice_end(&position, &Slice::all()), true)?.extent();
+        Ok(last.end().saturating_sub(first.offset))
     }
 
     /// Reads a slice of a partition. Returns None if the table does not have the partition, and a partition without
@@ -240,7 +292,7 @@ impl Sstable {
         may_wait: bool,
         terms: &BlockTerms,
     ) -> Result<Option<SlicePage>, SstableError> {
-        if !self.may_contain(key) {
+        if key.token < self.meta.first || !self.passes_filter(key, may_wait).ok_or(SstableError::WouldWait)? {
             return Ok(None);
         }
         let (token, key_bytes) = (key.token, key.key.as_bytes());
@@ -614,17 +666,4 @@ fn read_statistics(file: &ComponentReader, meta: &SstableMeta) -> Result<Statist
         && statistics.first.token <= meta.first
         && statistics.last.token == meta.last;
     if agrees { Ok(statistics) } else { Err(damaged(DamageKind::Contradiction)) }
-}
-
-fn read_filter(file: &ComponentReader, statistics: &Statistics) -> Result<Filter, SstableError> {
-    let body = file.body();
-    let stored = Bytes::from(file.raw(body, file.tokens)?);
-    let mut filter = Filter::default();
-    for part in file.runs(body.offset, stored) {
-        part.and_then(|part| filter.push(&part)).map_err(|why| file.damaged(body.offset, file.tokens, why))?;
-    }
-    if filter.last() != Some(statistics.last.token) {
-        return Err(file.damaged(body.offset, file.tokens, DamageKind::Contradiction));
-    }
-    Ok(filter)
 }

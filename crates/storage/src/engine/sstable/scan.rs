@@ -6,6 +6,7 @@ use super::{
     component::ReadAhead,
     error::{DamageKind, SstableError},
     large::BlockTerms,
+    meter::BlockShare,
     position::{put_partition, put_row, scan_start},
     reader::{Sstable, copy_rows, read_header},
     walk::Walk,
@@ -46,6 +47,7 @@ pub struct Scan<'a> {
     /// As `ScanLimits::piece_bytes`, for the memory that the rows would take if they were decoded.
     piece_heap_bytes: usize,
     ahead: ReadAhead,
+    share: BlockShare,
     /// The partition that may go on in the next segment.
     open: Option<Open>,
 }
@@ -93,7 +95,16 @@ impl Sstable {
             from = Bound::Included(DecoratedKey::before(self.meta.first));
         }
         let (state, ahead) = (ScanState::Before, ReadAhead::default());
-        Scan { table: self, from, limits, state, piece_heap_bytes: usize::MAX, ahead, open: None }
+        Scan {
+            table: self,
+            from,
+            limits,
+            state,
+            piece_heap_bytes: usize::MAX,
+            ahead,
+            share: BlockShare::default(),
+            open: None,
+        }
     }
 }
 
@@ -165,6 +176,7 @@ impl<'a> Scan<'a> {
     fn enter(&mut self, walk: Box<Walk<'a>>) -> Result<(), SstableError> {
         let block = walk.block_ahead(&mut self.ahead, self.limits.caching)?;
         let count = Block::parse(&block).map_err(|why| walk.damaged(why))?.count();
+        self.share = BlockShare::new(walk.extent().bytes, block.len());
         self.state = ScanState::In { walk, block, count, next: 0 };
         Ok(())
     }
@@ -189,6 +201,7 @@ impl<'a> Scan<'a> {
         };
         open.partition.join(read_header(block, &segment).map_err(damaged)?);
         open.bytes = open.bytes.saturating_add(segment.bytes);
+        self.share.count(segment.bytes);
         copy_rows(block, segment.rows_extent(), Bytes::slice, &mut open.rows).map_err(damaged)?;
         if segment.continues && open.bytes < self.limits.piece_bytes && open.rows.page_bytes() <= self.piece_heap_bytes
         {

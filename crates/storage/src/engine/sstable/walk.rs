@@ -7,6 +7,7 @@ use super::{
     frame::{Extent, FILE_HEADER_BYTES},
     index::{IndexBlock, IndexCursor},
     large::{BlockTerms, unpacks_large},
+    meter,
     position::highest_token_below,
     reader::Sstable,
     statistics::SstableMeta,
@@ -93,6 +94,7 @@ impl<'a> Walk<'a> {
     }
 
     pub fn block(&self, terms: &BlockTerms) -> Result<Bytes, SstableError> {
+        meter::count(self.bottom.extent().bytes);
         self.table.data_block(self.bottom.extent(), self.tokens(), self.may_wait, terms)
     }
 

@@ -384,6 +384,10 @@ impl<'a> SstableWriter<'a> {
         self.data.offset() + self.block.len() as u64
     }
 
+    pub(in crate::engine) fn first_token(&self) -> Option<kula_types::Token> {
+        self.first.as_ref().map(|first| first.token)
+    }
+
     /// Bytes handed over so far, before compression.
     pub(in crate::engine) fn plain_bytes(&self) -> u64 {
         self.plain_bytes + self.block.len() as u64

@@ -5,6 +5,7 @@ mod dense;
 mod golden;
 mod narrow;
 mod one_file;
+mod paged_filter;
 mod rebuild;
 mod round_trip;
 mod wide;

@@ -2,12 +2,11 @@
 
 use super::{FILE, GENERATION, Model, noise, one_row, options, small_model, table_of};
 use crate::engine::sstable::{
-    BlockCache, Component, Compression, FORMAT_DENSE, FORMAT_VERSION, FileId, Rebuild, Sstable, WriteOptions, unlisted,
+    Component, Compression, FORMAT_DENSE, FORMAT_VERSION, FileId, Rebuild, Sstable, WriteOptions, unlisted,
 };
 use kula_disk::Disk;
 use kula_lattice::{Cell, CellId, Partition, Slice};
 use kula_types::{Actor, ClusteringKey, ColumnId, DecoratedKey, Dot, Horizon, Key, PartitionKey, Timestamp, Token};
-use std::sync::Arc;
 
 fn newest() -> WriteOptions {
     WriteOptions { format: FORMAT_VERSION, may_be_one_file: true, ..options(400, Compression::None) }
@@ -97,17 +96,4 @@ fn a_table_is_below_a_horizon_exactly_if_all_its_keys_are() {
             assert!(!old.is_below(horizon));
         }
     }
-}
-
-#[test]
-fn filters_past_their_bound_are_left_out_and_all_keys_are_still_found() {
-    let model = model_of(1_000, 10);
-    let (disk, meta, sstable) = table_of(newest(), &model);
-    let cache = Arc::new(BlockCache::new(1 << 20).with_filters_up_to(sstable.heap_bytes() * 5 / 2));
-    let open = || Sstable::open(&disk, "", &meta).unwrap().with_cache(&cache);
-    let sstables = [open(), open(), open()];
-    assert_eq!(sstables.each_ref().map(Sstable::has_filter), [true, true, false]);
-    assert_holds(&sstables[2], &model);
-    drop(sstables);
-    assert!(open().has_filter());
 }
