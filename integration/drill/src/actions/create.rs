@@ -43,7 +43,6 @@ pub fn table(drill: &mut Drill) -> Outcome {
         }
     }
     let (name, user_types) = (drill.fresh_name("t"), drill.keyspace_mut().user_types());
-    // Only a table with a grace is purged while nodes of a fleet are down.
     let short_grace = drill.is_sealed.then(|| u64::from(drill.fleet.is_some() && drill.dice.percent(80)));
     let definition = draw::schema::table(&mut drill.dice, &user_types, short_grace);
     create_table(drill, &name, definition)?;

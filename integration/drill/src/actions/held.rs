@@ -26,13 +26,8 @@ pub fn take_turn(drill: &mut Drill) -> Outcome<bool> {
     if !drill.is_sealed || down.is_empty() || !drill.has_tables() || !has_majority(&drill.cluster.names(), &down) {
         return Ok(false);
     }
-    // Any absent node may keep the only copy of a write to the other tables.
-    let is_ordinary = |name: &String| {
-        drill
-            .table(name)
-            .is_some_and(|table| table.definition.short_grace != Some(0) && !table.definition.has_counters())
-    };
-    let (names, held) = (Vec::from_iter(drill.table_names().filter(is_ordinary)), held_share(drill));
+    let is_live = |name: &String| drill.table(name).is_some();
+    let (names, held) = (Vec::from_iter(drill.table_names().filter(is_live)), held_share(drill));
     if names.is_empty() || held > 1.0 - SHARE_TOLERANCE {
         return Ok(false);
     }

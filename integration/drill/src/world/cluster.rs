@@ -66,6 +66,8 @@ impl Cluster {
         self.started += 1;
         let (name, seal_every) = (format!("n{}", self.started), if self.is_sealed { SEAL_EVERY } else { "off" });
         flags.push(format!("--set=repair.seal_every={seal_every}"));
+        // Each pass then sweeps a quarter of the ring, and compares only recent data in the rest.
+        flags.push("--set=repair.sweep_every=40m".into());
         // The drill's tables are tiny, and would otherwise all move as rows.
         flags.push("--set=streaming.sstables_from=1".into());
         let directory = sandbox.directory.join(format!("cluster-{}/{name}", self.number));
