@@ -272,16 +272,21 @@ def replicas(options: argparse.Namespace) -> None:
             wait_for("the cleanup", lambda: cluster.stored_bytes() < 3.15 * cluster.bytes, 3600, 0.25)
 
 
-def main() -> None:
-    parts = {part.__name__: part for part in [join, replicas, restore, cleanup]}
-    parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("binary")
-    parser.add_argument("part", choices=parts)
+def add_options(parser: argparse.ArgumentParser) -> None:
+    """Adds the options that `Cluster` reads."""
     parser.add_argument("--address", default="127.92.0.1", help="on loopback; the nodes take the first ones of its /24")
     parser.add_argument("--shape", choices=SHAPES, default="wide")
     parser.add_argument("--megabytes", type=int, default=1_000, help="size of one copy on disk")
     parser.add_argument("--shards", type=int, nargs=2, default=[2, 2], help="of the first node, and of the others")
     parser.add_argument("--set", action="append", default=[], metavar="KEY=VALUE", help="a setting of all nodes")
+
+
+def main() -> None:
+    parts = {part.__name__: part for part in [join, replicas, restore, cleanup]}
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("binary")
+    parser.add_argument("part", choices=parts)
+    add_options(parser)
     parser.add_argument("--no-count", dest="count", action="store_false", help="do not count the rows that arrive")
     run_part(parser, parts)
 

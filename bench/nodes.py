@@ -38,10 +38,13 @@ class Node:
         return self
 
     def __exit__(self, *_: object) -> None:
+        self.kill()
+        shutil.rmtree(self.data)
+
+    def kill(self) -> None:
         if self.process:
             self.process.kill()
             self.process.wait()
-        shutil.rmtree(self.data)
 
     def spawn(self, *flags: str) -> None:
         words = ["node", "--name", self.name, "--address", self.host, "--data", str(self.data), *flags]
