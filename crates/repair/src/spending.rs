@@ -34,9 +34,21 @@ impl Spending {
             return Duration::ZERO;
         }
         let micros = u64::try_from(busy.as_micros()).unwrap_or(u64::MAX);
-        self.cores.charge(now, micros, (cores.max(1) * 1_000_000 / limits::CORES_SHARE) as u64);
+        self.cores.charge(now, micros, busy_micros_a_second(cores));
         self.cores.debt(now)
     }
+}
+
+fn busy_micros_a_second(cores: usize) -> u64 {
+    (cores.max(1) * 1_000_000 / limits::CORES_SHARE) as u64
+}
+
+/// The pause after a read of a scheduled pass that leaves a round most of the budget and of the cores' share. Small rows use
+/// up the cores first.
+pub fn pause_beside_round(bytes: usize, budget: u64, busy: Duration, cores: usize) -> Duration {
+    let of_budget = bytes as u64 * 1_000_000 / budget.max(1);
+    let of_cores = kula_types::span::micros(busy).saturating_mul(1_000_000) / busy_micros_a_second(cores);
+    Duration::from_micros(of_budget.max(of_cores)) * limits::BESIDE_ROUND_SHARE
 }
 
 #[cfg(test)]
@@ -50,6 +62,13 @@ mod tests {
             (*now, *read) = (now.after(spending.charge(*now, *bytes, limits::BUDGET_MIN)), *read + *bytes as u64);
         }
         readers.map(|(_, _, read)| read / limits::BUDGET_MIN)
+    }
+
+    #[test]
+    fn a_pass_beside_a_round_takes_a_sixteenth_of_whichever_bound_is_tighter() {
+        let pause =
+            |busy_ms, cores| pause_beside_round(1 << 20, 1 << 20, Duration::from_millis(busy_ms), cores).as_secs();
+        assert_eq!([pause(0, 2), pause(400, 2), pause(1_000, 2), pause(1_000, 8)], [16, 16, 32, 16]);
     }
 
     #[test]

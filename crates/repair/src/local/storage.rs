@@ -1,7 +1,7 @@
 //! Asks the shards for pages and hashes, and pays for what they read.
 
 use super::{Data, Local, Page, Priority, Rows};
-use crate::{effect::Effect, limits};
+use crate::{effect::Effect, limits, spending};
 use kula_actor::Reply;
 use kula_storage::{
     ClosedRequest, StorageError,
@@ -43,14 +43,14 @@ impl Local<'_> {
             Data::Recent { .. } => &node.recent_read_bytes,
         };
         counted.update(|sum| sum + bytes as u64);
+        let is_busy = load == Load::Hashing && bytes >= limits::BUSY_READ_BYTES;
+        let busy = if is_busy { node.now.get().since(began) } else { Duration::ZERO };
         if self.priority != Priority::Unmetered {
-            let is_busy = load == Load::Hashing && bytes >= limits::BUSY_READ_BYTES;
-            node.spend(began, bytes, if is_busy { node.now.get().since(began) } else { Duration::ZERO }).await;
+            node.spend(began, bytes, busy).await;
         }
         self.yield_to_clients(bytes as u64 / limits::READS_PER_STORE).await;
         if self.priority == Priority::Background && node.is_round_behind() && node.closed.borrow().is_reading_ranges() {
-            let of_budget = Duration::from_micros(bytes as u64 * 1_000_000 / node.budget.get().max(1));
-            node.sleep(of_budget * limits::BESIDE_ROUND_SHARE).await;
+            node.sleep(spending::pause_beside_round(bytes, node.budget.get(), busy, node.cores.get())).await;
         }
     }
 

@@ -209,7 +209,8 @@ impl Planner<'_> {
         let (schema, leading) = (self.node.schema(), self.node.leading.borrow());
         let known_epoch = rules::highest_epoch(&schema);
         let is_opening = leading.running.values().filter_map(|it| it.opens).any(|horizon| horizon.epoch > known_epoch);
-        let horizon = rules::next_horizon(&schema, leading.taken, self.node.wall.get().saturating_sub(interval));
+        let date = self.node.wall.get().saturating_sub(interval);
+        let horizon = rules::next_horizon(&self.node.ring(), &schema, leading.taken, date);
         drop(leading);
         if let Some(horizon) = horizon.filter(|_| !is_opening) {
             self.add(self.new_round(horizon, self.ready.without(taken_up)), Purpose::Open { known_epoch });
@@ -221,7 +222,7 @@ impl Planner<'_> {
         let holds = leading.holds.iter().map(|(_, hold)| hold).filter(|hold| hold.cause != Cause::BatchLog);
         let held = self.ready.intersection(&holds.map(|hold| &hold.scope).collect());
         drop(leading);
-        if let Some(horizon) = rules::next_horizon(&schema, None, Timestamp::MIN) {
+        if let Some(horizon) = rules::next_horizon(&self.node.ring(), &schema, None, Timestamp::MIN) {
             let scope = rules::where_seal(&schema, &held, |seal| rules::open_horizon(seal).is_none());
             self.add(self.new_round(horizon, scope), Purpose::CheckAgain);
         }

@@ -59,8 +59,10 @@ pub fn highest_epoch(schema: &Schema) -> u32 {
 }
 
 /// A horizon above those of the schema and above `taken`, in epoch and in date. None once the epochs are used up.
-pub fn next_horizon(schema: &Schema, taken: Option<Horizon>, date: Timestamp) -> Option<Horizon> {
-    let known = schema.tables().filter_map(|table| table.highest_seal().opened).chain(taken);
+pub fn next_horizon(ring: &Ring, schema: &Schema, taken: Option<Horizon>, date: Timestamp) -> Option<Horizon> {
+    // Rows have epoch 1 before the first round, so a round of that epoch would read them all and seal none.
+    let of_first_rows = ring.compares_recent().then_some(Horizon { epoch: 1, date: Timestamp::MIN });
+    let known = schema.tables().filter_map(|table| table.highest_seal().opened).chain(taken).chain(of_first_rows);
     Seal { opened: known.reduce(above_both), ..Seal::default() }.next_horizon(date)
 }
 

@@ -51,7 +51,7 @@ pub fn plan(node: &Node, interval: Duration) -> Option<Job> {
     }
     let (ring, schema) = (node.ring(), node.schema());
     let tables: Vec<TableId> = rules::everything(&ring, &schema).iter().map(|(table, _)| table).collect();
-    let horizon = rules::next_horizon(&schema, None, node.wall.get().saturating_sub(interval));
+    let horizon = rules::next_horizon(&ring, &schema, None, node.wall.get().saturating_sub(interval));
     let round = SealRound { ring_version: ring.version, horizon: horizon.filter(|_| !tables.is_empty())?, tables };
     node.progress.borrow_mut().led = Some(Led { round: round.clone(), loss_counters: Vec::new() });
     Some(Job::new(node, converted(round), Purpose::Open { known_epoch: rules::highest_epoch(&schema) }))

@@ -18,6 +18,8 @@ use std::{cell::RefCell, rc::Rc, time::Duration};
 const INTERVAL: Duration = Duration::from_secs(2);
 /// Time for some rounds, and too short for a comparison in the background.
 const WHILE: Duration = Duration::from_secs(9);
+/// The epoch of a cluster's first round.
+const FIRST: u32 = 2;
 
 fn cluster(members: usize, rf: u32) -> Cluster {
     Cluster::with_config(members, rf, RepairConfig { seal_every: Some(INTERVAL), ..RepairConfig::default() })
@@ -84,11 +86,13 @@ fn hints_hold_up_the_fence_and_the_same_round_goes_on_once_they_are_delivered() 
     let mut cluster = cluster(3, 3);
     cluster.members[1].owed = Some(id(2));
     cluster.run_for(WHILE);
-    assert_eq!((seal(&cluster).epoch(), seal(&cluster).fenced), (1, None));
+    assert_eq!((seal(&cluster).epoch(), seal(&cluster).fenced), (FIRST, None));
     assert_eq!(describe(blocked(&cluster)[0], &cluster.ring), "n2 has hints for n3");
     cluster.members[1].owed = None;
     cluster.run_for(WHILE);
-    assert!(cluster.members[0].notes.iter().any(|note| matches!(note, Note::Sealed { horizon } if horizon.epoch == 1)));
+    assert!(
+        cluster.members[0].notes.iter().any(|note| matches!(note, Note::Sealed { horizon } if horizon.epoch == FIRST))
+    );
 }
 
 #[test]
@@ -306,14 +310,14 @@ fn from_format_6_on_an_overtaken_epoch_is_never_sealed_and_the_later_one_is_take
     let mut cluster = cluster(3, 3);
     cluster.members[1].owed = Some(id(2));
     cluster.run_for(WHILE);
-    assert_eq!((seal(&cluster).epoch(), seal(&cluster).sealed), (1, None));
+    assert_eq!((seal(&cluster).epoch(), seal(&cluster).sealed), (FIRST, None));
     let later = Seal { opened: seal(&cluster).next_horizon(at(2)), ..Seal::default() };
     let tables = Vec::from_iter(cluster.schema.tables().map(|table| table.id));
     cluster.advance_seals(&tables, later);
     cluster.members[1].owed = None;
     cluster.run_for(2 * WHILE);
     let epoch = |note: &Note| if let Note::Sealed { horizon } = note { Some(horizon.epoch) } else { None };
-    assert_eq!(cluster.members.iter().flat_map(|member| &member.notes).filter_map(epoch).min(), Some(2));
+    assert_eq!(cluster.members.iter().flat_map(|member| &member.notes).filter_map(epoch).min(), Some(FIRST + 1));
 }
 
 /// No stream can begin before a purge and end after it, because a transfer is another ring.
@@ -337,7 +341,9 @@ fn a_link_that_breaks_for_a_moment_does_not_end_the_round() {
     cluster.run_for(2 * crate::limits::SEAL_POLL_MAX);
     (cluster.members[1].is_up, cluster.members[1].owed) = (true, None);
     cluster.run_for(WHILE);
-    assert!(cluster.members[0].notes.iter().any(|note| matches!(note, Note::Sealed { horizon } if horizon.epoch == 1)));
+    assert!(
+        cluster.members[0].notes.iter().any(|note| matches!(note, Note::Sealed { horizon } if horizon.epoch == FIRST))
+    );
 }
 
 #[test]

@@ -73,6 +73,23 @@ fn assert_equal(cluster: &Cluster) {
 }
 
 #[test]
+fn the_first_round_of_a_cluster_seals_the_rows_that_it_has_read() {
+    let config =
+        RepairConfig { seal_every: Some(INTERVAL), interval: INTERVAL, sweep_every: None, ..RepairConfig::default() };
+    let (mut cluster, mut random) = (Cluster::with_config(3, 3, config), Random::new(1));
+    cluster.table = super::held::add_table(&mut cluster, "series");
+    let key = stamp(&cluster, OLD);
+    (0..PARTITIONS).for_each(|name| cluster.write(ALL, name, rows(key, 0..ROWS, &mut random)));
+    run_rounds(&mut cluster, 1);
+    // Reads are reported with the next tick.
+    cluster.run_for(2 * crate::limits::TICK);
+    assert!(take_percent_read(&mut cluster) >= 90.0);
+    cluster.run_for(3 * INTERVAL);
+    let percent = take_percent_read(&mut cluster);
+    assert!(percent <= 2.0, "{percent} %");
+}
+
+#[test]
 fn after_a_write_to_each_partition_passes_and_rounds_leave_the_sealed_rows_alone() {
     type Write = fn(Key, u32) -> Partition;
     let writes: [(&str, Write); 4] = [
