@@ -16,6 +16,7 @@ from nodes import Node, wait_for
 from scale import run_part
 
 READ = "kula_repair_read_bytes_total"
+PURGED = "kula_storage_purged_total"
 SMALL_BUDGET = 4 << 20
 IDLE_SECONDS = 5
 ROWS_A_PARTITION = 10 * ROWS_AT_ONCE
@@ -89,13 +90,13 @@ def first(options: argparse.Namespace) -> None:
 
 @contextmanager
 def writing(cluster: Cluster, rate: int) -> Iterator[None]:
-    """Overwrites, adds and deletes rows in random partitions."""
+    """Overwrites, adds and deletes rows in random partitions, of which half are new."""
     server, is_over = cluster.first.cql(), threading.Event()
 
     def run() -> None:
         began, count = time.monotonic(), 0
         while not is_over.wait(max(0, began + count / rate - time.monotonic())):
-            key, count = random.randrange(cluster.rows // ROWS_A_PARTITION) << 16, count + 1
+            key, count = random.randrange(2 * cluster.rows // ROWS_A_PARTITION) << 16, count + 1
             row = f"k = {key} AND at = {FIRST_AT + random.randrange(2 * ROWS_A_PARTITION) * STEP}"
             server.query(f"{f'UPDATE {TABLE} SET state = 1' if count % 4 else f'DELETE FROM {TABLE}'} WHERE {row}")
 
@@ -121,7 +122,7 @@ def next_round(cluster: Cluster, title: str) -> None:
     wait_for(title, lambda: sealed_until() != before, 3600, 0.5)
     most = max(now - then for now, then in zip(counts(READ), read, strict=True)) / cluster.bytes
     cells = [f"{time.monotonic() - began:.0f}", f"{most:.2%}", f"{(cluster.cpu() - cpu) / len(cluster.nodes):.1f}"]
-    print(f"| {title} | {' | '.join(cells)} | {cluster.first.metric('kula_storage_purged_total'):,.0f} |", flush=True)
+    print(f"| {title} | {' | '.join(cells)} | {cluster.first.metric(PURGED):,.0f} |", flush=True)
 
 
 def steady(options: argparse.Namespace) -> None:
@@ -140,8 +141,12 @@ def steady(options: argparse.Namespace) -> None:
             crash(cluster.nodes[2])
             for number in range(1, 4):
                 next_round(cluster, f"round {number} after a kill")
-        if not cluster.first.metric("kula_storage_purged_total"):
+        by_itself = cluster.first.metric(PURGED)
+        if not by_itself:
             raise SystemExit("no tombstone has gone")
+        # Tombstones over the large SSTables wait for a merge with those, which so little dead data does not justify.
+        cluster.first.task("compact")
+        print(f"\n`kula compact` has dropped {cluster.first.metric(PURGED) - by_itself:,.0f} further tombstones")
 
 
 def main() -> None:
