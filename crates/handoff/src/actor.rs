@@ -317,7 +317,8 @@ impl HandoffActor {
     fn arm(&mut self, ctx: &mut KulaContext<Self>) {
         let now = self.clock.mono();
         let wanted = self.service.dispatcher.wake_at(now);
-        if self.timer.as_ref().map(|(at, _)| *at) == wanted {
+        // A timer that is due must not be put off by each message, and an early wake-up does no harm.
+        if self.timer.as_ref().zip(wanted).is_some_and(|((at, _), wanted)| *at <= wanted) {
             return;
         }
         if let Some((_, handle)) = self.timer.take() {

@@ -195,20 +195,22 @@ impl Delivery {
         self.go_on(now, effects);
     }
 
-    /// Time at which the machine needs an `Event::Wake`, unless another event comes first.
+    /// Time at which the machine needs an `Event::Wake`, unless another event comes first. That is `now` if a wait has ended
+    /// since the last step, or the rate has risen.
     pub fn wake_at(&mut self, now: Mono) -> Option<Mono> {
-        if !self.is_reachable {
+        if !self.is_reachable || self.is_reading {
             return None;
         }
-        if let Some(hold) = self.hold.filter(|hold| *hold > now) {
-            return (self.appended > 0 || self.run.is_some()).then_some(hold);
+        if let Some(hold) = self.hold {
+            return (self.appended > 0 || self.run.is_some()).then_some(hold.max(now));
         }
+        let can_send = self.next_to_send(now).is_some();
         match &self.run {
-            None => self.next_run.filter(|next_run| *next_run > now && self.appended > 0),
+            None => self.next_run.filter(|_| self.appended > 0).map(|next_run| next_run.max(now)),
             Some(run) => {
                 let retries = run.retries.first().map(|(at, _)| *at);
                 let wants = run.unsent < self.next_ticket || retries.is_some_and(|at| at <= now);
-                let throttled = wants.then(|| now.after(self.rate.wait(now))).filter(|opens| *opens > now);
+                let throttled = wants.then(|| now.after(self.rate.wait(now))).filter(|opens| *opens > now || can_send);
                 [retries.filter(|at| *at > now), throttled].into_iter().flatten().min()
             }
         }
@@ -331,21 +333,26 @@ impl Delivery {
         more.max(limits::IN_FLIGHT_NEAR).min(self.window.in_flight)
     }
 
-    /// Sends as many hints as the window and the rate allow. Refused hints whose wait is over come first.
+    /// The next hint, if the window has room for it, and its entry among the retries. Refused hints whose wait is over come first.
+    fn next_to_send(&mut self, now: Mono) -> Option<(Ticket, Option<(Mono, Ticket)>)> {
+        let has_room = self.in_flight < self.in_flight_max();
+        let run = self.run.as_mut().filter(|_| has_room)?;
+        let retries = run.retries.first().copied().filter(|(at, _)| *at <= now);
+        let ticket = match retries {
+            Some((_, ticket)) => ticket,
+            None if run.unsent < self.next_ticket => Ticket(run.unsent),
+            None => return None,
+        };
+        let Some(slot) = run.slot(ticket) else { unreachable!("what waits has a slot") };
+        let fits = self.in_flight == 0 || self.in_flight_bytes + slot.bytes <= self.window.in_flight_bytes;
+        fits.then_some((ticket, retries))
+    }
+
+    /// Sends as many hints as the window and the rate allow.
     fn send(&mut self, now: Mono, effects: &mut Vec<Effect>) {
-        while self.in_flight < self.in_flight_max() {
+        while let Some((ticket, retries)) = self.next_to_send(now).filter(|_| self.rate.wait(now).is_zero()) {
             let Some(run) = &mut self.run else { return };
-            let retries = run.retries.first().copied().filter(|(at, _)| *at <= now);
-            let ticket = match retries {
-                Some((_, ticket)) => ticket,
-                None if run.unsent < self.next_ticket => Ticket(run.unsent),
-                None => return,
-            };
             let Some(slot) = run.slot(ticket) else { unreachable!("what waits has a slot") };
-            let fits = self.in_flight == 0 || self.in_flight_bytes + slot.bytes <= self.window.in_flight_bytes;
-            if !fits || !self.rate.wait(now).is_zero() {
-                return;
-            }
             let bytes = slot.bytes;
             let State::Waiting { hint, tries } = std::mem::replace(&mut slot.state, State::Done) else {
                 unreachable!("what waits is not under way")

@@ -131,6 +131,9 @@ impl World {
     pub fn advance(&mut self, span: Duration) {
         let until = self.now.after(span);
         while let Some(at) = self.dispatcher.wake_at(self.now).filter(|at| *at <= until) {
+            // The actor reads the clock again before it asks, and may be late by any time.
+            let is_kept = self.dispatcher.wake_at(at.after(span)).is_some();
+            assert!(is_kept || !self.on_their_way.is_empty(), "a wake-up that is overdue was forgotten");
             self.now = at.max(self.now.after(Duration::from_nanos(1)));
             let mut orders = Vec::new();
             self.dispatcher.wake(self.now, &mut orders).unwrap();

@@ -40,7 +40,7 @@ pub enum ConfigError {
     Interval { interval: Duration },
     #[error("repair.seal_every is off, or 1s to 720h, not {}", kula_types::span::text(*interval))]
     SealEvery { interval: Duration },
-    #[error("repair.sweep_every is off, or 1s to 8760h, not {}", kula_types::span::text(*interval))]
+    #[error("repair.sweep_every is off, or 1s to 8760h, not {} s", interval.as_secs_f64())]
     SweepEvery { interval: Duration },
     #[error("repair.budget is at least {min} bytes a second, not {budget}", min = limits::BUDGET_MIN)]
     Budget { budget: u64 },
