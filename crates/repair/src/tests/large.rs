@@ -42,7 +42,7 @@ pub fn sealed_epoch(cluster: &Cluster) -> u32 {
 }
 
 pub fn run_rounds(cluster: &mut Cluster, count: u32) {
-    let wanted = sealed_epoch(cluster) + count;
+    let wanted = sealed_epoch(cluster).max(cluster.ring.compares_recent().into()) + count;
     for _ in 0..1_000 {
         cluster.run_for(SECOND);
         if sealed_epoch(cluster) >= wanted {
@@ -208,8 +208,8 @@ fn rounds_end_among_100_members_of_which_one_restarts_every_ten_minutes() {
         cluster.members[member].flush();
         cluster.restart(member, Incomplete::default());
     }
-    // Rounds are due at the start and after each of the two hours, and none was begun in vain.
-    assert_eq!(sealed_epoch(&cluster), 3, "{:?}", blocked(&cluster).last());
+    // Rounds are due at the start and after each of the two hours, and none was begun in vain. The first has epoch 2.
+    assert_eq!(sealed_epoch(&cluster), 4, "{:?}", blocked(&cluster).last());
     assert!(!blocked(&cluster).iter().any(|blocked| blocked.by == Blocker::MayHaveLostData));
     assert!(
         (0..8).all(|name| owners(&cluster, name).iter().all(|owner| cluster.read(*owner, name).unwrap().has_values()))
