@@ -1,6 +1,9 @@
 //! The reads that a `SELECT` needs from the cluster.
 
-use crate::{definitions, system::SystemRow};
+use crate::{
+    definitions,
+    system::{Named, SystemRow},
+};
 use kula_coordinator::{ReadAnswer, RowSelection, RowsAnswer, ScanAnswer, ScanPosition, ScanRowsAnswer, SearchAnswer};
 use kula_index::IndexQuery;
 use kula_schema::Table;
@@ -113,11 +116,10 @@ pub trait Reader {
         limit: u32,
     ) -> impl Future<Output = Result<ScanAnswer, Self::Error>>;
 
-    /// The rows of a virtual table in any order, each with its values in the order of `Table::columns`. `first_key` is the
-    /// value to which the statement fixes the first column of the partition key; rows with another one may be left out.
+    /// The rows of a virtual table in any order, each with its values in the order of `Table::columns`.
     fn virtual_rows(
         &self,
         table: &definitions::Table,
-        first_key: Option<&[u8]>,
+        named: &Named,
     ) -> impl Future<Output = Result<Vec<SystemRow>, Self::Error>>;
 }

@@ -18,6 +18,7 @@ use crate::{
     refusal::{Reason, Refusal},
     slices::Bounds,
     syntax::Offset,
+    system::Named,
     term::{Context, Term},
 };
 use bytes::Bytes;
@@ -152,10 +153,14 @@ impl Restrictions {
         key_markers(&self.partition)
     }
 
-    /// The value to which the statement fixes the first column of the partition key.
-    pub fn first_key(&self, context: Context) -> Result<Option<Bytes>, Refusal> {
-        let first = self.partition.first().filter(|condition| condition.is_single());
-        first.map(|condition| condition.only_value(context)).transpose()
+    /// The values that the statement allows in the first column of the partition key, and beside those in the first clustering column.
+    pub fn named(&self, context: Context) -> Result<Named, Refusal> {
+        let of_first = |conditions: &[Condition]| {
+            let all = conditions.get(..1).map(|first| combinations(first, context)).transpose()?;
+            Ok::<_, Refusal>(all.map(|all| all.into_iter().filter_map(|values| values.into_iter().next()).collect()))
+        };
+        let partitions = of_first(&self.partition)?;
+        Ok(Named { rows: if partitions.is_some() { of_first(&self.clustering)? } else { None }, partitions })
     }
 
     /// The partitions that are named, each once, in the order of their values as in Cassandra.

@@ -91,10 +91,8 @@ impl<'a, R: Reader> Rows<'a, R> {
             Source::Typed(table) => Origin::Typed(table),
             Source::View(view) => Origin::View(view),
             Source::Virtual => {
-                let first_key = plan.restrictions.first_key(context)?;
-                let rows = Box::pin(reader.virtual_rows(&plan.table, first_key.as_deref()))
-                    .await
-                    .map_err(SelectError::Read)?;
+                let named = plan.restrictions.named(context)?;
+                let rows = Box::pin(reader.virtual_rows(&plan.table, &named)).await.map_err(SelectError::Read)?;
                 Origin::Computed(Computed::new(plan, rows, context)?)
             }
         };

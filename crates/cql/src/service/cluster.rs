@@ -7,7 +7,7 @@ use crate::{
     modify::{MergingWrite, PartitionWrite},
     protocol::{self, ErrorMessage},
     select::{Reader, RowScan, RowSearch},
-    system::SystemRow,
+    system::{Named, SystemRow},
 };
 use kula_actor::Reply;
 use kula_coordinator::{
@@ -474,11 +474,7 @@ impl Reader for Cluster<'_> {
         answer.map_err(|failure| self.failed(&failure))
     }
 
-    async fn virtual_rows(
-        &self,
-        table: &definitions::Table,
-        first_key: Option<&[u8]>,
-    ) -> Result<Vec<SystemRow>, ErrorMessage> {
-        super::virtual_tables::rows(&self.connection.shared, self.connection.role.get(), table, first_key).await
+    async fn virtual_rows(&self, table: &definitions::Table, named: &Named) -> Result<Vec<SystemRow>, ErrorMessage> {
+        super::virtual_tables::rows(&self.connection.shared, self.connection.role.get(), table, named).await
     }
 }

@@ -4,7 +4,7 @@ use super::{caller, failure, shared::Shared};
 use crate::{
     definitions::Table,
     protocol::{ErrorKind, ErrorMessage},
-    system::{self, AUTH, SystemRow, VIEWS, system_table},
+    system::{self, AUTH, Named, SystemRow, VIEWS, system_table},
 };
 use kula_access::Principal;
 use kula_operator::codes;
@@ -15,7 +15,7 @@ pub(crate) async fn rows(
     shared: &Shared,
     role: Option<&Arc<Principal>>,
     table: &Table,
-    first_key: Option<&[u8]>,
+    named: &Named,
 ) -> Result<Vec<SystemRow>, ErrorMessage> {
     let Some(table) = system_table(&table.keyspace, &table.name) else { return Ok(Vec::new()) };
     let operator = &shared.parts.operator;
@@ -35,7 +35,7 @@ pub(crate) async fn rows(
                 "IndexInfo" => view.built_indexes(&sizes),
                 "sai_column_indexes" => view.sai_indexes(&sizes),
                 "built_views" | "view_builds_in_progress" => view.view_builds(table, &sizes),
-                _ => view.estimates(table, first_key, &sizes),
+                _ => view.estimates(table, named.only_partition(), &sizes),
             })
         }
         (_, "view_build_status") => {
@@ -54,7 +54,7 @@ pub(crate) async fn rows(
             system::of_roles(table, &roles.map_err(|error| caller::refused(&error))?)
         }
         _ => {
-            let rows = shared.with_view(|view| view.rows(table));
+            let rows = shared.with_view(|view| view.named_rows(table, named));
             rows.map_err(|not_ready| failure::not_serving(not_ready, &codes::NOT_READY))?
         }
     })

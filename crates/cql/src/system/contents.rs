@@ -2,6 +2,7 @@
 
 use super::{
     definitions::SystemTable,
+    named::Named,
     row::SystemRow,
     view::{ClusterView, NotReady},
 };
@@ -9,18 +10,23 @@ use super::{
 impl ClusterView<'_> {
     /// All rows of a system table, those of one partition in the order of their clustering columns.
     pub fn rows(&self, table: &SystemTable) -> Result<Vec<SystemRow>, NotReady> {
+        self.named_rows(table, &Named::default())
+    }
+
+    /// The rows that a statement names, and perhaps others, in any order.
+    pub fn named_rows(&self, table: &SystemTable, named: &Named) -> Result<Vec<SystemRow>, NotReady> {
         Ok(match (table.keyspace, table.name) {
             ("system", "local") => vec![self.local()?],
             ("system", "peers") => self.peers()?,
             ("system", "peers_v2") => self.peers_v2()?,
-            ("system_schema", "keyspaces") => self.keyspaces(),
-            ("system_schema", "tables") => self.tables(),
-            ("system_schema", "columns") => self.columns(),
-            ("system_schema", "dropped_columns") => self.dropped_columns(),
-            ("system_schema", "types") => self.types(),
-            ("system_schema", "indexes") => self.indexes(),
-            ("system_schema", "column_masks") => self.column_masks(),
-            ("system_schema", "views") => self.views(),
+            ("system_schema", "keyspaces") => self.keyspaces(named),
+            ("system_schema", "tables") => self.tables(named),
+            ("system_schema", "columns") => self.columns(named),
+            ("system_schema", "dropped_columns") => self.dropped_columns(named),
+            ("system_schema", "types") => self.types(named),
+            ("system_schema", "indexes") => self.indexes(named),
+            ("system_schema", "column_masks") => self.column_masks(named),
+            ("system_schema", "views") => self.views(named),
             ("system_virtual_schema", "keyspaces") => self.virtual_keyspaces(),
             ("system_virtual_schema", "tables") => self.virtual_tables(),
             ("system_virtual_schema", "columns") => self.virtual_columns(),

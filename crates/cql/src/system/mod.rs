@@ -11,6 +11,7 @@ mod estimates;
 mod figures;
 #[cfg(test)]
 pub(crate) mod fixture;
+mod named;
 mod node_tables;
 mod row;
 mod schema_tables;
@@ -22,6 +23,7 @@ pub use definitions::{
 };
 pub(crate) use elsewhere::elsewhere;
 pub(crate) use figures::{settings, table_figures};
+pub use named::Named;
 pub(crate) use node_tables::tokens_of;
 pub use node_tables::{CQL_VERSION, RELEASE_VERSION};
 pub(crate) use row::RowBuilder;

@@ -5,6 +5,7 @@
 
 use super::{
     definitions::{ColumnRole, SystemTable, system_tables},
+    named::{Named, texts_or},
     row::{RowBuilder, SystemRow},
     view::ClusterView,
 };
@@ -33,7 +34,7 @@ struct ShownColumn {
 }
 
 impl ClusterView<'_> {
-    pub(super) fn keyspaces(&self) -> Vec<SystemRow> {
+    pub(super) fn keyspaces(&self, named: &Named) -> Vec<SystemRow> {
         let row = |(name, keyspace): (&str, &Keyspace)| {
             // A keyspace whose replication this node does not know yet is not there yet.
             let settings = self.ring.settings(&keyspace.name)?;
@@ -43,34 +44,34 @@ impl ClusterView<'_> {
                 .texts("replication", shown_replication(settings, self.ring).into_iter().flat_map(<[String; 2]>::from));
             Some(row.finish())
         };
-        self.schema.keyspaces().filter_map(row).collect()
+        self.named_keyspaces(named).filter_map(row).collect()
     }
 
-    pub(super) fn tables(&self) -> Vec<SystemRow> {
-        self.named_tables().map(|(keyspace, name, table)| table_row(keyspace, name, table)).collect()
+    pub(super) fn tables(&self, named: &Named) -> Vec<SystemRow> {
+        self.named_tables(named).map(|(keyspace, name, table)| table_row(keyspace, name, table)).collect()
     }
 
-    pub(super) fn columns(&self) -> Vec<SystemRow> {
+    pub(super) fn columns(&self, named: &Named) -> Vec<SystemRow> {
         let rows = |(keyspace, name, table)| {
             let columns = shown_columns(table).into_iter();
             columns.map(move |(column, shown)| column_row(SCHEMA, keyspace, name, &column, &shown))
         };
         let shapes = Vec::from_iter(
-            self.named_views().map(|(keyspace, name, table, view)| (keyspace, table.shape_of_view(name, view))),
+            self.named_views(named).map(|(keyspace, name, table, view)| (keyspace, table.shape_of_view(name, view))),
         );
         let views = shapes.iter().map(|(keyspace, shape)| (*keyspace, shape.name.as_str(), shape));
-        let mut all = Vec::from_iter(self.named_tables().chain(views));
+        let mut all = Vec::from_iter(self.named_tables(named).chain(views));
         all.sort_by_key(|(keyspace, name, _)| (*keyspace, *name));
         all.into_iter().flat_map(rows).collect()
     }
 
-    pub(super) fn column_masks(&self) -> Vec<SystemRow> {
+    pub(super) fn column_masks(&self, named: &Named) -> Vec<SystemRow> {
         let shapes = Vec::from_iter(
-            self.named_views().map(|(keyspace, name, table, view)| (keyspace, table.shape_of_view(name, view))),
+            self.named_views(named).map(|(keyspace, name, table, view)| (keyspace, table.shape_of_view(name, view))),
         );
         let views = shapes.iter().map(|(keyspace, shape)| (*keyspace, shape.name.as_str(), shape));
         let mut rows = BTreeMap::new();
-        for (keyspace, name, table) in self.named_tables().chain(views) {
+        for (keyspace, name, table) in self.named_tables(named).chain(views) {
             for ((column, ty), mask) in
                 table.masks().filter_map(|(column, mask)| Some((table.name_and_type(column)?, mask)))
             {
@@ -106,7 +107,7 @@ impl ClusterView<'_> {
         rows.into_values().collect()
     }
 
-    pub(super) fn views(&self) -> Vec<SystemRow> {
+    pub(super) fn views(&self, named: &Named) -> Vec<SystemRow> {
         let row = |(keyspace, name, table, view): (&str, &Name, &Table, &View)| {
             let row = RowBuilder::new(SCHEMA, "views")
                 .text("keyspace_name", keyspace)
@@ -117,22 +118,29 @@ impl ClusterView<'_> {
                 .text("where_clause", &table.where_clause(view));
             with_options(row, &table.shape_of_view(name, view))
         };
-        self.named_views().map(row).collect()
+        self.named_views(named).map(row).collect()
     }
 
-    /// All views with the names of their keyspaces and their own, and with their tables.
-    fn named_views(&self) -> impl Iterator<Item = (&str, &Name, &Table, &View)> {
-        self.schema.keyspaces().flat_map(|(keyspace, _)| {
-            self.schema
-                .views_of(keyspace)
-                .into_iter()
-                .map(move |(name, (table, view))| (keyspace, name, &**table, view))
-        })
+    /// The views with the names of their keyspaces and their own, and with their tables.
+    fn named_views<'a>(&'a self, named: &'a Named) -> impl Iterator<Item = (&'a str, &'a Name, &'a Table, &'a View)> {
+        let rows = named.rows.as_deref();
+        // No view has the name of a table, and the search for views passes over all tables of the keyspace.
+        let may_have_views = move |keyspace: &str| {
+            let is_table = |name: &str| self.schema.resolve(keyspace, name).is_ok();
+            rows.is_none() || !texts_or(rows, std::iter::empty()).into_iter().all(is_table)
+        };
+        self.named_keyspaces(named).filter(move |(keyspace, _)| may_have_views(keyspace)).flat_map(
+            move |(keyspace, _)| {
+                let is_named = move |name: &Name| rows.is_none_or(|rows| rows.iter().any(|it| it == name.as_str()));
+                let views = self.schema.views_of(keyspace).into_iter().filter(move |(name, _)| is_named(name));
+                views.map(move |(name, (table, view))| (keyspace, name, &**table, view))
+            },
+        )
     }
 
-    pub(super) fn dropped_columns(&self) -> Vec<SystemRow> {
+    pub(super) fn dropped_columns(&self, named: &Named) -> Vec<SystemRow> {
         let mut rows = Vec::new();
-        for (keyspace, name, table) in self.named_tables() {
+        for (keyspace, name, table) in self.named_tables(named) {
             rows.extend(table.column_drops().into_iter().map(|(column, dropped)| {
                 RowBuilder::new(SCHEMA, "dropped_columns")
                     .text("keyspace_name", keyspace)
@@ -147,9 +155,9 @@ impl ClusterView<'_> {
         rows
     }
 
-    pub(super) fn indexes(&self) -> Vec<SystemRow> {
+    pub(super) fn indexes(&self, named: &Named) -> Vec<SystemRow> {
         let mut rows = Vec::new();
-        for (keyspace, name, table) in self.named_tables() {
+        for (keyspace, name, table) in self.named_tables(named) {
             rows.extend(table.indexes().map(|(index, definition)| {
                 let mut options = definition.shown_options();
                 options.insert("target".into(), table.index_target(definition));
@@ -166,8 +174,8 @@ impl ClusterView<'_> {
         rows
     }
 
-    pub(super) fn types(&self) -> Vec<SystemRow> {
-        let types = self.schema.keyspaces().flat_map(|(keyspace, _)| {
+    pub(super) fn types(&self, named: &Named) -> Vec<SystemRow> {
+        let types = self.named_keyspaces(named).flat_map(|(keyspace, _)| {
             let types = self.schema.types_of(keyspace).map(move |ty| ((keyspace, ty.name.as_str()), ty));
             types.collect::<BTreeMap<_, _>>()
         });
@@ -182,10 +190,19 @@ impl ClusterView<'_> {
         types.map(row).collect()
     }
 
-    /// All tables with the names of their keyspaces and their own, in the order of both.
-    fn named_tables(&self) -> impl Iterator<Item = (&str, &str, &Table)> {
-        self.schema.keyspaces().flat_map(|(keyspace, _)| {
-            self.schema.tables_of(keyspace).map(move |(name, table)| (keyspace, name, &**table))
+    fn named_keyspaces<'a>(&'a self, named: &'a Named) -> impl Iterator<Item = (&'a str, &'a Keyspace)> {
+        let names = texts_or(named.partitions.as_deref(), self.schema.keyspaces().map(|(name, _)| name));
+        names.into_iter().filter_map(move |name| Some((name, self.schema.keyspace(name)?)))
+    }
+
+    /// The tables with the names of their keyspaces and their own.
+    fn named_tables<'a>(&'a self, named: &'a Named) -> impl Iterator<Item = (&'a str, &'a str, &'a Table)> {
+        self.named_keyspaces(named).flat_map(move |(keyspace, _)| {
+            let names = texts_or(named.rows.as_deref(), self.schema.tables_of(keyspace).map(|(name, _)| name));
+            names.into_iter().filter_map(move |name| {
+                let table = self.schema.table(self.schema.resolve(keyspace, name).ok()?.id)?;
+                Some((keyspace, name, &**table))
+            })
         })
     }
 }
@@ -348,6 +365,22 @@ mod tests {
             format!("{name}:\n{}", rows.iter().map(|row| shown(table, row)).collect::<Vec<_>>().join("\n"))
         };
         insta::assert_snapshot!(["keyspaces", "tables", "columns", "types"].map(rows_of).join("\n"));
+    }
+
+    #[test]
+    fn only_the_rows_of_the_named_keyspaces_and_tables_are_computed() {
+        let cluster = shop();
+        let values = |names: &[&'static str]| Some(names.iter().map(|name| bytes::Bytes::from(*name)).collect());
+        for name in ["tables", "columns"] {
+            let table = system_table("system_schema", name).unwrap();
+            let rows = |partitions, rows| cluster.view().named_rows(table, &super::Named { partitions, rows }).unwrap();
+            let all = cluster.view().rows(table).unwrap();
+            assert!(!all.is_empty());
+            assert_eq!(rows(values(&["shop"]), None), all);
+            assert_eq!(rows(values(&["other", "shop"]), values(&["orders", "other"])), all);
+            assert_eq!(rows(values(&["other"]), None), []);
+            assert_eq!(rows(values(&["shop"]), values(&["other"])), []);
+        }
     }
 
     #[test]

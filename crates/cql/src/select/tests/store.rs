@@ -488,9 +488,10 @@ impl Reader for Store {
     async fn virtual_rows(
         &self,
         _: &definitions::Table,
-        first_key: Option<&[u8]>,
+        named: &crate::system::Named,
     ) -> Result<Vec<SystemRow>, Infallible> {
-        let is_wanted = |row: &&SystemRow| first_key.is_none() || row.0[0].as_deref() == first_key;
+        let is_wanted =
+            |row: &&SystemRow| named.partitions.as_ref().is_none_or(|it| it.contains(row.0[0].as_ref().unwrap()));
         Ok(self.computed.iter().filter(is_wanted).cloned().collect())
     }
 }
