@@ -57,10 +57,21 @@ impl Row {
         self.cells.contains(&TRACE)
     }
 
+    /// The bytes of paths and values that `Columns::whole_bytes_max` is compared with.
+    #[doc(hidden)]
+    pub fn whole_bytes(&self) -> usize {
+        self.cells.iter().map(|(id, cell)| id.path.len() + cell.lww.as_ref().map_or(0, |lww| lww.body.len())).sum()
+    }
+
+    /// Adds the trace to a row that was copied without some columns.
+    #[doc(hidden)]
+    pub fn mark_narrowed(&mut self) {
+        self.cells.insert(TRACE, trace());
+    }
+
     /// Replaces the other columns by a trace, if the row is large or a part of it was narrowed before.
     pub fn narrow(&mut self, columns: &Columns) {
-        let bytes = |(id, cell): (&CellId, &Cell)| id.path.len() + cell.lww.as_ref().map_or(0, |lww| lww.body.len());
-        if !self.is_narrowed() && self.cells.iter().map(bytes).sum::<usize>() <= columns.whole_bytes_max() {
+        if !self.is_narrowed() && self.whole_bytes() <= columns.whole_bytes_max() {
             return;
         }
         let before = self.cells.len() + self.collections.len();
@@ -69,7 +80,7 @@ impl Row {
             std::mem::take(&mut self.cells).into_iter().filter(|(id, _)| columns.contains(id.column)).collect();
         self.collections.retain(|column, _| columns.contains(*column));
         if self.cells.len() + self.collections.len() < before {
-            self.cells.insert(TRACE, trace());
+            self.mark_narrowed();
         }
     }
 }

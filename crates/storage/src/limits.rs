@@ -39,6 +39,10 @@ pub const LOG_PENDING_BYTES_MAX: usize = 2 * kula_types::limits::MUTATION_BYTES_
 pub const FEW_ROWS_MAX: usize = 32;
 /// Most rows with buffers of their own in one leaf of a wide partition. A new row moves those after it.
 pub const LEAF_ROWS_MAX: usize = 31;
+/// Most cells in one leaf of a memtable's row. A write measures its leaf again, and a new cell moves those after it.
+pub const LEAF_CELLS_MAX: usize = if cfg!(test) { 4 } else { 64 };
+/// Most steps in one leaf of a partition's range tombstones. A range delete copies the leaves that it overlaps.
+pub const LEAF_STEPS_MAX: usize = if cfg!(test) { 6 } else { 64 };
 /// Most heap bytes of a row with dots, with its clustering key, that a memtable keeps encoded: a few cells, or a
 /// value of about 500 bytes. Each write to such a row copies it, and a larger one would save a smaller share.
 pub const ENCODED_ROW_HEAP_BYTES_MAX: usize = 1 << 10;

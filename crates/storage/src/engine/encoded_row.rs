@@ -3,9 +3,9 @@
 //! The structs of a decoded row and its cells take several times the memory of a small value. A row that writes extend
 //! piece by piece is decoded once it is large or a cell has several entries, so that a write does not copy it.
 
-use super::siblings::Siblings;
+use super::{decoded_row::DecodedRow, siblings::Siblings};
 use crate::limits::{ENCODED_ROW_HEAP_BYTES_MAX, ENCODED_ROW_WITHOUT_DOTS_BYTES_MAX};
-use kula_lattice::{EncodedRow, Join, PlainRow, Row, RowsBuilder, SliceLimit};
+use kula_lattice::{Columns, EncodedRow, Join, PlainRow, Row, RowsBuilder, SliceLimit};
 use kula_types::{ClusteringKey, Key};
 
 /// Allowance for the allocator's rounding of a buffer.
@@ -13,8 +13,7 @@ const ROUNDING_BYTES: usize = 8;
 
 pub(super) enum StoredRow {
     Encoded(EncodedRow),
-    /// The structs with their `SliceLimit::bytes_of`, which takes a pass over all cells.
-    Decoded(Box<(ClusteringKey, Row, usize)>),
+    Decoded(Box<(ClusteringKey, DecodedRow)>),
 }
 
 /// A row of a write.
@@ -69,13 +68,12 @@ impl StoredRow {
         };
         match held {
             Some(StoredRow::Decoded(mut held)) => {
-                held.1.join(row);
-                held.2 = SliceLimit::bytes_of(&held.0, &held.1);
-                if is_kept_decoded(&held.1, held.2) {
-                    let siblings = Siblings::most_in_row(&held.1);
+                let siblings = held.1.join(row);
+                let page_bytes = held.0.as_bytes().len() + held.1.heap_bytes();
+                if held.1.as_one_leaf().is_none_or(|row| is_kept_decoded(row, page_bytes)) {
                     return (StoredRow::Decoded(held), siblings);
                 }
-                row = held.1;
+                row = held.1.into_row();
             }
             Some(held) => {
                 let new = std::mem::replace(&mut row, held.into_row());
@@ -91,7 +89,8 @@ impl StoredRow {
         let page_bytes = SliceLimit::bytes_of(clustering, &row);
         if is_kept_decoded(&row, page_bytes) {
             // The key is copied, because it outlives its buffer once the values are overwritten.
-            return StoredRow::Decoded(Box::new((ClusteringKey::copy_from(clustering.as_bytes()), row, page_bytes)));
+            let clustering = ClusteringKey::copy_from(clustering.as_bytes());
+            return StoredRow::Decoded(Box::new((clustering, DecodedRow::of(row))));
         }
         if !has_dots(&row) {
             // A row stays encoded on its way out only if it hides nothing.
@@ -103,7 +102,7 @@ impl StoredRow {
     fn into_row(self) -> Row {
         match self {
             StoredRow::Encoded(encoded) => detached(encoded.decode(), encoded.encoded_bytes()).1,
-            StoredRow::Decoded(decoded) => decoded.1,
+            StoredRow::Decoded(decoded) => decoded.1.into_row(),
         }
     }
 
@@ -122,7 +121,7 @@ impl StoredRow {
         }
     }
 
-    pub fn decoded(&self) -> Option<(&ClusteringKey, &Row)> {
+    pub fn decoded(&self) -> Option<(&ClusteringKey, &DecodedRow)> {
         if let StoredRow::Decoded(decoded) = self { Some((&decoded.0, &decoded.1)) } else { None }
     }
 
@@ -133,7 +132,7 @@ impl StoredRow {
     pub fn has_dots(&self) -> bool {
         match self {
             StoredRow::Encoded(encoded) => has_dots(&encoded.decode().1),
-            StoredRow::Decoded(decoded) => has_dots(&decoded.1),
+            StoredRow::Decoded(decoded) => decoded.1.ends_with_dots(),
         }
     }
 
@@ -152,14 +151,15 @@ impl StoredRow {
     pub fn page_bytes(&self) -> usize {
         match self {
             StoredRow::Encoded(encoded) => encoded.page_bytes(),
-            StoredRow::Decoded(decoded) => decoded.2,
+            StoredRow::Decoded(decoded) => decoded.0.as_bytes().len() + decoded.1.heap_bytes(),
         }
     }
 
-    pub fn copy_to(&self, rows: &mut RowsBuilder) {
+    /// `columns` are as in `DecodedRow::copy`.
+    pub fn copy_to(&self, rows: &mut RowsBuilder, columns: Option<&Columns>) {
         match self {
             StoredRow::Encoded(encoded) => encoded.copy_to(rows),
-            StoredRow::Decoded(decoded) => rows.push(decoded.0.clone(), decoded.1.clone()),
+            StoredRow::Decoded(decoded) => rows.push(decoded.0.clone(), decoded.1.copy(columns)),
         }
     }
 }

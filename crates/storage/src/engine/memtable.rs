@@ -6,7 +6,9 @@
 
 use super::{
     arrivals::Arrivals,
+    decoded_row::DecodedRow,
     encoded_row::{NewRow, StoredRow},
+    range_leaves::RangeLeaves,
     siblings::Siblings,
     sizes::{Item, Scope, Sizes},
     token_map::TokenMap,
@@ -17,7 +19,8 @@ use bytes::Bytes;
 use kula_disk::log::Position;
 use kula_fault::{Mutant, planted};
 use kula_lattice::{
-    Body, CellId, Join, Mutation, Partition, RangeFloors, Row, RowsBuilder, Slice, SliceLimit, SlicePage, SortedMap,
+    Body, CellId, Columns, Join, Mutation, Partition, RangeFloors, Row, RowsBuilder, Slice, SliceLimit, SlicePage,
+    SortedMap,
 };
 use kula_types::{ClusteringKey, DecoratedKey, Key, Mono, PartitionKey, TableId, Timestamp};
 use std::{collections::BTreeMap, mem, ops::Bound};
@@ -50,8 +53,8 @@ struct Entry {
 #[derive(Default)]
 struct Head {
     floor: Option<Key>,
-    statics: Option<Box<Row>>,
-    ranges: RangeFloors,
+    statics: Option<Box<DecodedRow>>,
+    ranges: RangeLeaves,
 }
 
 /// Effect of a join: the heap bytes of the changed parts before and after, and the most siblings that one of their
@@ -96,9 +99,22 @@ impl Memtable {
 
     /// A page of a slice of a partition; None if the partition is unknown here.
     pub fn page(&self, table: TableId, key: &DecoratedKey, slice: &Slice, limit: SliceLimit) -> Option<SlicePage> {
+        self.page_of_columns(table, key, slice, limit, None)
+    }
+
+    /// As `page`. Large rows may be narrowed to `columns` already.
+    #[inline]
+    pub(super) fn page_of_columns(
+        &self,
+        table: TableId,
+        key: &DecoratedKey,
+        slice: &Slice,
+        limit: SliceLimit,
+        columns: Option<&Columns>,
+    ) -> Option<SlicePage> {
         let entry = self.tables.get(&table)?.get(key)?;
         let covers = entry.covered(slice, limit);
-        let mut partition = entry.partition(&covers);
+        let mut partition = entry.partition(&covers, columns);
         if planted(Mutant::SliceWithoutRanges) && !covers.is_all() {
             partition.ranges = RangeFloors::new();
         }
@@ -126,7 +142,7 @@ impl Memtable {
 
     /// The partitions of a table in token order, beginning at `from`.
     pub fn scan(&self, table: TableId, from: Bound<DecoratedKey>) -> impl Iterator<Item = (DecoratedKey, Partition)> {
-        self.entries(table, from).map(|(key, entry)| (key, entry.partition(&Slice::all())))
+        self.entries(table, from).map(|(key, entry)| (key, entry.partition(&Slice::all(), None)))
     }
 
     /// As `scan`, but a partition of many rows that take more than `wide_bytes` is not copied, and is None.
@@ -140,7 +156,7 @@ impl Memtable {
         let limit = SliceLimit { bytes: wide_bytes, ..SliceLimit::NONE };
         self.entries(table, from).take_while(move |(key, _)| key.token <= through).map(move |(key, entry)| {
             let covers = entry.covered(&Slice::all(), limit);
-            (key, covers.is_all().then(|| entry.partition(&covers)))
+            (key, covers.is_all().then(|| entry.partition(&covers, None)))
         })
     }
 
@@ -207,35 +223,34 @@ impl Entry {
         &mut self,
         delta: Partition,
         (encoded_bytes, now): (usize, Mono),
-        mut note_large: impl FnMut(Option<&ClusteringKey>, &Row),
+        mut note_large: impl FnMut(Option<&ClusteringKey>, &DecodedRow),
     ) -> Joined {
         let mut total = Joined { before: self.arrivals.heap_bytes(), after: 0, siblings: Siblings::default() };
         if let Some(date) = delta.highest_timestamp() {
             self.arrivals.note(now, date);
         }
         total.after += self.arrivals.heap_bytes();
-        let Partition { floor, mut statics, ranges, rows } = delta;
+        let Partition { floor, statics, ranges, rows } = delta;
         total.before += self.rows.heap_bytes();
         self.rows.drop_deleted(floor, &ranges);
         if floor.is_some() || statics.is_some() || !ranges.is_empty() {
             total.after += if self.head.is_none() { mem::size_of::<Head>() } else { 0 };
             let head = self.head.get_or_insert_default();
             head.floor.join(floor);
-            if let Some(theirs) = &mut statics {
-                detach_row(theirs, encoded_bytes);
-                let before = head.statics.as_ref().map_or(0, |row| row.heap_bytes());
-                head.statics.join(statics);
-                let after = head.statics.as_ref().map_or(0, |row| row.heap_bytes());
-                if let Some(row) = head.statics.as_deref().filter(|_| before.max(after) as u64 >= SIZE_NOTED_FROM) {
+            if let Some(mut theirs) = statics {
+                detach_row(&mut theirs, encoded_bytes);
+                let row = head.statics.get_or_insert_default();
+                let before = row.heap_bytes();
+                row.join(*theirs);
+                let after = row.heap_bytes();
+                if before.max(after) as u64 >= SIZE_NOTED_FROM {
                     note_large(None, row);
                 }
                 (total.before, total.after) = (total.before + before, total.after + after);
             }
-            if !ranges.is_empty() {
-                total.before += range_bytes(&head.ranges);
-                head.ranges.join(ranges);
-                total.after += range_bytes(&head.ranges);
-            }
+            total.before += head.ranges.heap_bytes();
+            head.ranges.join(ranges);
+            total.after += head.ranges.heap_bytes();
         }
         let joined = |held: Option<StoredRow>, new: NewRow<'_>| {
             let before = held.as_ref().map_or(0, StoredRow::heap_bytes);
@@ -270,10 +285,11 @@ impl Entry {
         }
     }
 
-    fn partition(&self, slice: &Slice) -> Partition {
-        let mut partition = Partition { rows: self.rows.range(slice), ..Partition::default() };
+    fn partition(&self, slice: &Slice, columns: Option<&Columns>) -> Partition {
+        let mut partition = Partition { rows: self.rows.range(slice, columns), ..Partition::default() };
         if let Some(Head { floor, statics, ranges }) = self.head.as_deref() {
-            (partition.floor, partition.statics, partition.ranges) = (*floor, statics.clone(), ranges.within(slice));
+            partition.statics = statics.as_ref().map(|row| Box::new(row.copy(columns)));
+            (partition.floor, partition.ranges) = (*floor, ranges.within(slice));
         }
         partition.clip(slice)
     }
@@ -342,20 +358,18 @@ impl Rows {
         }
     }
 
-    /// The rows of a slice, and perhaps an only row outside it.
-    fn range(&self, slice: &Slice) -> SortedMap<ClusteringKey, Row> {
+    /// The rows of a slice, and perhaps an only row outside it that is encoded.
+    fn range(&self, slice: &Slice, columns: Option<&Columns>) -> SortedMap<ClusteringKey, Row> {
         let mut found = RowsBuilder::default();
         match self {
-            Rows::One(row) => row.copy_to(&mut found),
-            Rows::Many(rows) if !slice.is_void() => found = rows.range(slice),
-            Rows::None | Rows::Many(_) => {}
+            Rows::One(row) if row.decoded().is_none_or(|(at, _)| slice.contains(at)) => {
+                row.copy_to(&mut found, columns)
+            }
+            Rows::Many(rows) if !slice.is_void() => found = rows.range(slice, columns),
+            Rows::None | Rows::One(_) | Rows::Many(_) => {}
         }
         found.finish().unwrap_or_else(|| unreachable!("the rows are sorted"))
     }
-}
-
-fn range_bytes(ranges: &RangeFloors) -> usize {
-    ranges.iter().map(|(start, floor)| start.len() + mem::size_of_val(start) + mem::size_of_val(&floor)).sum()
 }
 
 /// Copies parts that are small compared to their buffer, so that they do not keep all of it alive.

@@ -48,7 +48,7 @@ use super::{
 use crate::{ShardStatistics, SnapshotId, StorageError, limits};
 use kula_disk::log::{Loss, Position};
 use kula_fault::{Mutant, Site, buggify, planted};
-use kula_lattice::{Basis, Join, Mutation, Partition, Slice, SliceLimit, SlicePage, idempotency};
+use kula_lattice::{Basis, Columns, Join, Mutation, Partition, Slice, SliceLimit, SlicePage, idempotency};
 use kula_resources::{Account, Grant, Memory, Size};
 use kula_types::{DecoratedKey, Mono, Overload, TableId, Timestamp, Token};
 use std::{
@@ -222,9 +222,21 @@ impl Shard {
     }
 
     fn in_memory(&self, table: TableId, key: &DecoratedKey, slice: &Slice, limit: SliceLimit) -> SlicePage {
+        self.columns_in_memory(table, key, slice, limit, None)
+    }
+
+    /// As `in_memory`. Large rows may be narrowed to `columns` already.
+    fn columns_in_memory(
+        &self,
+        table: TableId,
+        key: &DecoratedKey,
+        slice: &Slice,
+        limit: SliceLimit,
+        columns: Option<&Columns>,
+    ) -> SlicePage {
         let mut found = SlicePage::empty(slice.clone());
         for memtable in self.memtables() {
-            if let Some(page) = memtable.page(table, key, &found.covers, limit) {
+            if let Some(page) = memtable.page_of_columns(table, key, &found.covers, limit, columns) {
                 found.join(page);
             }
         }

@@ -1,7 +1,7 @@
 //! Neighbouring rows of a wide partition: in one buffer while all are small and plain, and else each in its own.
 
 use crate::{engine::encoded_row::StoredRow, limits::LEAF_ROWS_MAX};
-use kula_lattice::{PackedRows, PlainRow, RowsBuilder};
+use kula_lattice::{Columns, PackedRows, PlainRow, RowsBuilder};
 use std::{
     cmp::Ordering,
     ops::{Bound, Range},
@@ -154,10 +154,10 @@ impl Leaf {
         }
     }
 
-    pub fn copy_to(&self, range: Range<usize>, page: &mut RowsBuilder) {
+    pub fn copy_to(&self, range: Range<usize>, page: &mut RowsBuilder, columns: Option<&Columns>) {
         match self {
             Leaf::Packed(rows) => rows.copy_to(range, page),
-            Leaf::Loose { rows, .. } => rows[range].iter().for_each(|row| row.copy_to(page)),
+            Leaf::Loose { rows, .. } => rows[range].iter().for_each(|row| row.copy_to(page, columns)),
         }
     }
 }

@@ -7,7 +7,7 @@ mod leaf;
 mod tests;
 
 use super::encoded_row::{NewRow, StoredRow};
-use kula_lattice::{PackedRows, RowsBuilder, Slice, SliceLimit};
+use kula_lattice::{Columns, PackedRows, RowsBuilder, Slice, SliceLimit};
 use kula_types::{ClusteringKey, Key};
 use leaf::Leaf;
 use std::{
@@ -113,13 +113,13 @@ impl WideRows {
     }
 
     /// The rows of a slice, which must not be void.
-    pub fn range(&self, slice: &Slice) -> RowsBuilder {
+    pub fn range(&self, slice: &Slice, columns: Option<&Columns>) -> RowsBuilder {
         let leaves = self.within(bounds_of(slice));
         let sizes = leaves.clone().map(|(leaf, range)| (range.len(), leaf.encoded_bytes(range)));
         let (count, bytes) = sizes.fold((0, 1), |sum, size| (sum.0 + size.0, sum.1 + size.1));
         let mut found = RowsBuilder::with_capacity(bytes);
         found.reserve_rows(count);
-        leaves.for_each(|(leaf, range)| leaf.copy_to(range, &mut found));
+        leaves.for_each(|(leaf, range)| leaf.copy_to(range, &mut found, columns));
         found
     }
 

@@ -53,7 +53,7 @@ proptest! {
                 model.rows.iter_mut().filter(|(key, _)| slice.contains(key)).for_each(|(_, row)| row.compact(None, Some(floor)));
             }
             model = model.normal(None);
-            let page = Partition { rows: rows.range(&slice).finish().unwrap(), ..Partition::default() };
+            let page = Partition { rows: rows.range(&slice, None).finish().unwrap(), ..Partition::default() };
             let limit = SliceLimit { rows: count.into(), is_reverse: gap == 2, ..SliceLimit::NONE };
             prop_assert_eq!(rows.covered(&slice, limit), limit.covered_by(&slice, page.rows.sizes()));
             let (page, expected) = (page.normal(None), model.clone().clip(&slice));
