@@ -123,7 +123,7 @@ impl ClusterView<'_> {
 
     /// The views with the names of their keyspaces and their own, and with their tables.
     fn named_views<'a>(&'a self, named: &'a Named) -> impl Iterator<Item = (&'a str, &'a Name, &'a Table, &'a View)> {
-        let rows = named.rows.as_deref();
+        let rows = named.rows.as_ref();
         // No view has the name of a table, and the search for views passes over all tables of the keyspace.
         let may_have_views = move |keyspace: &str| {
             let is_table = |name: &str| self.schema.resolve(keyspace, name).is_ok();
@@ -131,7 +131,7 @@ impl ClusterView<'_> {
         };
         self.named_keyspaces(named).filter(move |(keyspace, _)| may_have_views(keyspace)).flat_map(
             move |(keyspace, _)| {
-                let is_named = move |name: &Name| rows.is_none_or(|rows| rows.iter().any(|it| it == name.as_str()));
+                let is_named = move |name: &Name| rows.is_none_or(|rows| rows.contains(name.as_str().as_bytes()));
                 let views = self.schema.views_of(keyspace).into_iter().filter(move |(name, _)| is_named(name));
                 views.map(move |(name, (table, view))| (keyspace, name, &**table, view))
             },
@@ -191,14 +191,14 @@ impl ClusterView<'_> {
     }
 
     fn named_keyspaces<'a>(&'a self, named: &'a Named) -> impl Iterator<Item = (&'a str, &'a Keyspace)> {
-        let names = texts_or(named.partitions.as_deref(), self.schema.keyspaces().map(|(name, _)| name));
+        let names = texts_or(named.partitions.as_ref(), self.schema.keyspaces().map(|(name, _)| name));
         names.into_iter().filter_map(move |name| Some((name, self.schema.keyspace(name)?)))
     }
 
     /// The tables with the names of their keyspaces and their own.
     fn named_tables<'a>(&'a self, named: &'a Named) -> impl Iterator<Item = (&'a str, &'a str, &'a Table)> {
         self.named_keyspaces(named).flat_map(move |(keyspace, _)| {
-            let names = texts_or(named.rows.as_deref(), self.schema.tables_of(keyspace).map(|(name, _)| name));
+            let names = texts_or(named.rows.as_ref(), self.schema.tables_of(keyspace).map(|(name, _)| name));
             names.into_iter().filter_map(move |name| {
                 let table = self.schema.table(self.schema.resolve(keyspace, name).ok()?.id)?;
                 Some((keyspace, name, &**table))
@@ -377,7 +377,7 @@ mod tests {
             let all = cluster.view().rows(table).unwrap();
             assert!(!all.is_empty());
             assert_eq!(rows(values(&["shop"]), None), all);
-            assert_eq!(rows(values(&["other", "shop"]), values(&["orders", "other"])), all);
+            assert_eq!(rows(values(&["shop", "other", "shop"]), values(&["orders", "other", "orders"])), all);
             assert_eq!(rows(values(&["other"]), None), []);
             assert_eq!(rows(values(&["shop"]), values(&["other"])), []);
         }
