@@ -81,7 +81,7 @@ pub const RUN_BYTES: u64 = 128 << 10;
 pub const RUN_BYTES_MAX: usize = 512 << 10;
 /// The part (1/10) of `repair.seal_every` after which a round's comparison is behind.
 pub const BEHIND_SHARE: u32 = 10;
-/// The part (1/16) of the budget, and of `CORES_SHARE`, that a pass of anti-entropy takes while a round is behind.
+/// The part (1/16) of the budget, and of the CPU time for hashing, that a pass of anti-entropy takes while a round is behind.
 pub const BESIDE_ROUND_SHARE: u32 = 16;
 /// Shortest comparison that is reported as too slow, however short `repair.seal_every` is.
 pub const LAG_MIN: Duration = Duration::from_secs(10);

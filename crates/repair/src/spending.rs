@@ -44,11 +44,12 @@ fn busy_micros_a_second(cores: usize) -> u64 {
 }
 
 /// The pause after a read of a scheduled pass that leaves a round most of the budget and of the cores' share. Small rows use
-/// up the cores first.
+/// up the cores first. `busy` may be a stall of the disk, so its pause is bounded.
 pub fn pause_beside_round(bytes: usize, budget: u64, busy: Duration, cores: usize) -> Duration {
     let of_budget = bytes as u64 * 1_000_000 / budget.max(1);
     let of_cores = kula_types::span::micros(busy).saturating_mul(1_000_000) / busy_micros_a_second(cores);
-    Duration::from_micros(of_budget.max(of_cores)) * limits::BESIDE_ROUND_SHARE
+    let pause = |micros| Duration::from_micros(micros) * limits::BESIDE_ROUND_SHARE;
+    pause(of_budget).max(pause(of_cores).min(limits::GAP_MIN))
 }
 
 #[cfg(test)]
@@ -68,7 +69,7 @@ mod tests {
     fn a_pass_beside_a_round_takes_a_sixteenth_of_whichever_bound_is_tighter() {
         let pause =
             |busy_ms, cores| pause_beside_round(1 << 20, 1 << 20, Duration::from_millis(busy_ms), cores).as_secs();
-        assert_eq!([pause(0, 2), pause(400, 2), pause(1_000, 2), pause(1_000, 8)], [16, 16, 32, 16]);
+        assert_eq!([pause(0, 2), pause(400, 2), pause(750, 2), pause(750, 8), pause(10_000, 2)], [16, 16, 24, 16, 30]);
     }
 
     #[test]
