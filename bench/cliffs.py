@@ -5,6 +5,7 @@ from __future__ import annotations
 
 import argparse
 import time
+from collections import Counter
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass
@@ -106,8 +107,9 @@ class Sweep:
         self.nodes, self.server, self.statements, self.tables = nodes, nodes[0].cql(), statements, count()
         self.server.query(f"CREATE TABLE {KEYSPACE}.named ({COLUMNS})")
 
-    def nanos(self) -> int:
-        return sum(sum(thread_times(node).values()) for node in self.nodes)
+    def nanos(self) -> Counter[tuple[str, str]]:
+        """By thread, so that one which ends takes nothing from a difference."""
+        return Counter({thread: nanos for node in self.nodes for thread, nanos in thread_times(node).items()})
 
     def fill(self, beside: Beside, size: int, place: str) -> str:
         """Creates a table with the row that the statements name, and `size` items beside it."""
@@ -134,7 +136,7 @@ class Sweep:
             values = (listed([number(n)] * text.count("?")) for n in islice(numbers, TURN_REQUESTS))
             bodies = (statement + QUORUM + b"\1" + it for it in takewhile(lambda _: time.monotonic() < until, values))
             served = max(1, sum(1 for _ in self.server.answers(EXECUTE, bodies, 4)))
-            return Cost((self.nanos() - nanos) / served / 1e3, (loopback_bytes() - sent) / served)
+            return Cost((self.nanos() - nanos).total() / served / 1e3, (loopback_bytes() - sent) / served)
 
         return min((turn() for _ in range(TURNS)), key=lambda cost: cost.micros)
 

@@ -1,7 +1,7 @@
 //! A row that a memtable keeps as structs: its cells are the leaves of a B+ tree, under a map of their bounds.
 //!
-//! A write joins and measures only the leaves of its own cells, and a read copies only the columns that it names. A row with
-//! few cells is one leaf, and needs no map.
+//! A write joins and measures only the leaves of the cells that it writes or deletes. A read that narrows the row copies only
+//! the columns that it names. A row with few cells is one leaf, and needs no map.
 
 use super::siblings::Siblings;
 use crate::limits::LEAF_CELLS_MAX;
@@ -40,8 +40,8 @@ struct Weight {
 }
 
 impl Weight {
-    fn of(row: &Row) -> Weight {
-        let heap_bytes = LEAF_BYTES + row.heap_bytes();
+    fn of(bound: &CellId, row: &Row) -> Weight {
+        let heap_bytes = LEAF_BYTES + bound.path.len() + row.heap_bytes();
         Weight { heap_bytes, value_bytes: row.value_bytes(), whole_bytes: row.whole_bytes(), cells: row.cells.len() }
     }
 
@@ -127,7 +127,7 @@ impl DecodedRow {
         let Some(leaf) = self.bounded.get_mut(bound) else { unreachable!("the bound is that of a leaf") };
         change(&mut leaf.row);
         if (1..=LEAF_CELLS_MAX).contains(&leaf.row.cells.len()) {
-            let old = mem::replace(&mut leaf.weight, Weight::of(&leaf.row));
+            let old = mem::replace(&mut leaf.weight, Weight::of(bound, &leaf.row));
             return self.of_bounded.replace(old, leaf.weight);
         }
         self.of_bounded.replace(leaf.weight, Weight::default());
@@ -160,7 +160,7 @@ impl DecodedRow {
         // The path is copied, because the bound outlives the cell and its buffer.
         let bound = CellId::element(highest.column, Bytes::copy_from_slice(&highest.path));
         let row = Row { cells, ..Row::default() };
-        let weight = Weight::of(&row);
+        let weight = Weight::of(&bound, &row);
         self.of_bounded.replace(Weight::default(), weight);
         self.bounded.insert(bound, Leaf { row, weight });
     }
@@ -290,7 +290,7 @@ mod tests {
                 prop_assert_eq!(normal(whole.clone()), normal(model.clone()));
                 prop_assert_eq!(row.value_bytes(), whole.value_bytes());
                 let mut sum = Weight::default();
-                row.bounded.values().for_each(|leaf| sum.replace(Weight::default(), Weight::of(&leaf.row)));
+                row.bounded.iter().for_each(|(bound, leaf)| sum.replace(Weight::default(), Weight::of(bound, &leaf.row)));
                 prop_assert_eq!(row.of_bounded, sum);
                 prop_assert!(row.leaves_from(Bound::Unbounded).all(|leaf| leaf.len() <= LEAF_CELLS_MAX));
                 if row.as_one_leaf().is_some() {

@@ -147,7 +147,7 @@ impl StoredRow {
         if let StoredRow::Encoded(encoded) = self { encoded.encoded_bytes() } else { 0 }
     }
 
-    /// As `SliceLimit::bytes_of`.
+    /// As `SliceLimit::bytes_of`, and for a row in several leaves their places too.
     pub fn page_bytes(&self) -> usize {
         match self {
             StoredRow::Encoded(encoded) => encoded.page_bytes(),
