@@ -10,10 +10,9 @@ from collections.abc import Callable, Iterator
 from contextlib import ExitStack
 from dataclasses import dataclass
 from itertools import count, islice, product, takewhile
-from pathlib import Path
 
 from indexes import EXECUTE, QUERY, QUORUM, Refused, listed, number, sized
-from nodes import Node
+from nodes import Node, loopback_bytes
 from scale import cluster, thread_times
 
 KEYSPACE = "kula_load"
@@ -95,11 +94,6 @@ class Pair:
 
     def ratio(self) -> float:
         return max(self.large.micros / self.small.micros, self.large.sent / self.small.sent)
-
-
-def loopback_bytes() -> int:
-    line = next(line for line in Path("/proc/net/dev").read_text().splitlines() if "lo:" in line)
-    return int(line.partition(":")[2].split()[0])
 
 
 class Sweep:

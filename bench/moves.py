@@ -18,7 +18,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from indexes import BATCH, QUERY, QUORUM, cpu_seconds, listed, sized
-from nodes import Node, wait_for
+from nodes import Node, loopback_bytes, wait_for
 from scale import run_part, thread_times
 
 KEYSPACE, TABLE = "moves", "moves.t"
@@ -129,12 +129,11 @@ class Cluster:
         return sent * ROWS_AT_ONCE
 
     def cost(self) -> Cost:
-        loopback = next(line for line in Path("/proc/net/dev").read_text().splitlines() if "lo:" in line)
         threads = Counter[str]()
         for (name, _), nanos in (it for node in self.nodes for it in thread_times(node).items()):
             threads[name] += nanos
         cpu, written = self.cpu(), sum(map(written_bytes, self.nodes))
-        return Cost(cpu, written, int(loopback.partition(":")[2].split()[0]), threads)
+        return Cost(cpu, written, loopback_bytes(), threads)
 
     def cpu(self) -> float:
         return sum(cpu_seconds(node.pid) for node in self.nodes)

@@ -26,6 +26,10 @@ def wait_for(what: str, condition: Callable[[], bool], seconds: float = 600, eve
         time.sleep(every)
 
 
+def loopback_bytes() -> int:
+    return int(Path("/proc/net/dev").read_text().partition("lo:")[2].split()[0])
+
+
 class Node:
     """A process with its own data directory. Both end with the `with` block."""
 

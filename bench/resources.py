@@ -20,10 +20,9 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager, suppress
 from functools import partial
-from pathlib import Path
 
 from indexes import EXECUTE, QUORUM, Refused, Server, listed, number, sized
-from nodes import PORTS, Node, wait_for
+from nodes import PORTS, Node, loopback_bytes, wait_for
 from scale import cluster, run_part
 
 AUTH_RESPONSE = 0x0F
@@ -110,10 +109,6 @@ def readers(nodes: list[Node], text: str) -> list[Callable[[], object]]:
 def polite(nodes: list[Node]) -> list[Callable[[], object]]:
     """One client with an address of its own, and so with its own share of each port."""
     return [partial(Server(node.host, node.pid, source="127.95.0.1").query, SMALL_ROW) for node in nodes]
-
-
-def loopback_bytes() -> int:
-    return int(Path("/proc/net/dev").read_text().partition("lo:")[2].split()[0])
 
 
 def with_vectors(node: Node) -> str:
