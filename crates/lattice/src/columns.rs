@@ -1,48 +1,21 @@
 //! Narrows large rows to the columns that a read needs (`docs/mechanism/read.md`).
 //!
-//! A narrowed row keeps its floor and its marker, and gets a *trace* in place of its other columns. The join works column by
-//! column, so narrowed rows join to the narrowed join. The trace tells the coordinator that the row is no complete state:
-//! it must not repair from it, and the row may exist although nothing of it is shown. A trace is never stored.
+//! A narrowed row keeps its floor and its marker, and gets a *trace* in place of its other columns. The join works cell by
+//! cell, so narrowed rows join to the narrowed join. The trace tells the coordinator that the row is no complete state:
+//! a repair from it could split a write, and the row may exist although nothing of it is shown. A trace is never stored.
 
-use crate::{Cell, CellId, Context, NewSibling, Partition, Row, limits::ENCODED_ROW_BYTES_MAX};
+use crate::{
+    Cell, CellId, Columns, Context, EncodedRows, NewSibling, Partition, Row, SortedMap,
+    codec::{CellRef, RowCursor},
+    limits::ENCODED_ROW_BYTES_MAX,
+};
 use bytes::Bytes;
 use kula_fault::{Mutant, planted};
-use kula_types::{Actor, ColumnId, Dot, Timestamp};
-use std::sync::Arc;
+use kula_types::{Actor, ClusteringKey, ColumnId, Dot, Timestamp};
+use smallvec::SmallVec;
 
 /// The cell of the trace. Ids of real columns are hashes of 64 bits.
 const TRACE: CellId = CellId::simple(ColumnId(u64::from_be_bytes(*b"narrowed")));
-
-/// The columns that a read needs. Clones are cheap.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Columns(Arc<(Vec<ColumnId>, usize)>);
-
-impl Columns {
-    /// Rows that are small enough to stay encoded travel whole, because that is cheaper than to take them apart.
-    pub fn new(ids: Vec<ColumnId>) -> Columns {
-        Columns::above(ids, ENCODED_ROW_BYTES_MAX)
-    }
-
-    /// The columns of a read that narrows rows whose paths and values exceed `whole_bytes_max`.
-    pub fn above(mut ids: Vec<ColumnId>, whole_bytes_max: usize) -> Columns {
-        ids.sort_unstable();
-        ids.dedup();
-        Columns(Arc::new((ids, whole_bytes_max)))
-    }
-
-    /// The ids, ascending.
-    pub fn ids(&self) -> &[ColumnId] {
-        &self.0.0
-    }
-
-    pub fn whole_bytes_max(&self) -> usize {
-        self.0.1
-    }
-
-    pub fn contains(&self, column: ColumnId) -> bool {
-        self.ids().binary_search(&column).is_ok()
-    }
-}
 
 /// The trace is a sibling with the highest timestamp: no purge drops it, and a row with siblings never stays encoded, so
 /// encoded rows need no search for it.
@@ -71,27 +44,122 @@ impl Row {
 
     /// Replaces the other columns by a trace, if the row is large or a part of it was narrowed before.
     pub fn narrow(&mut self, columns: &Columns) {
-        if !self.is_narrowed() && self.whole_bytes() <= columns.whole_bytes_max() {
-            return;
+        let may_have_many = self.cells.len() > columns.named().other_cells_max;
+        let other_cells = || self.cells.iter().filter(|(id, cell)| !columns.needs(id, cell)).count();
+        if self.is_narrowed() || columns.narrows(self.whole_bytes(), if may_have_many { other_cells() } else { 0 }) {
+            self.leave_out(columns);
         }
+    }
+
+    fn leave_out(&mut self, columns: &Columns) {
         let before = self.cells.len() + self.collections.len();
-        // New maps, because the old ones keep their capacity, which counts towards the size of a page.
-        self.cells =
-            std::mem::take(&mut self.cells).into_iter().filter(|(id, _)| columns.contains(id.column)).collect();
-        self.collections.retain(|column, _| columns.contains(*column));
+        let needed = std::mem::take(&mut self.cells).into_iter().filter_map(|(id, mut cell)| {
+            if !columns.names(id.column, &id.path) {
+                (id != TRACE && columns.needs(&id, &cell)).then_some(())?;
+                // An older tombstone under a recent value may lie in an SSTable that has left the cell out.
+                cell.floor.take_if(|floor| !columns.is_recent(Some(floor.ts())));
+            }
+            Some((id, cell))
+        });
+        // A new map, because the old one keeps its capacity, which counts towards the size of a page.
+        self.cells = needed.collect();
+        self.collections.retain(|column, floor| columns.needs_floor(*column, *floor));
         if self.cells.len() + self.collections.len() < before {
             self.mark_narrowed();
         }
     }
+
+    /// The narrowed form of a row with this head, of which `cells` are those that the read needs. The row has `count` cells.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn narrowed_to(&self, cells: SortedMap<CellId, Cell>, count: usize, columns: &Columns) -> Row {
+        let collections = self.collections.iter().filter(|(column, floor)| columns.needs_floor(**column, **floor));
+        let collections: SortedMap<_, _> = collections.map(|(column, floor)| (*column, *floor)).collect();
+        let lacks_some = cells.len() + collections.len() < count + self.collections.len();
+        let mut row = Row { floor: self.floor, marker: self.marker.clone(), collections, cells };
+        if lacks_some {
+            row.mark_narrowed();
+        }
+        row
+    }
+}
+
+impl EncodedRows {
+    /// The narrowed rows; None if all stay whole, and so encoded.
+    fn narrowed(&self, columns: &Columns) -> Option<SortedMap<ClusteringKey, Row>> {
+        let many_bytes = columns.named().other_cells_max.saturating_mul(size_of::<(CellId, Cell)>());
+        let page_bytes_max = if columns.whole_bytes_max() < ENCODED_ROW_BYTES_MAX { 0 } else { many_bytes };
+        if self.page_bytes() <= page_bytes_max {
+            return None;
+        }
+        let large = self.sizes().zip(self.rows()).enumerate().filter(|(_, ((_, bytes), _))| *bytes > page_bytes_max);
+        let narrowed = large.filter_map(|(at, (_, (_, row)))| Some((at, narrowed_row(self.bytes(), row, columns)?)));
+        let mut narrowed = narrowed.peekable();
+        narrowed.peek()?;
+        let rows = self.rows().enumerate().map(|(at, (key, _))| match narrowed.next_if(|(next, _)| *next == at) {
+            Some((_, row)) => (ClusteringKey(self.bytes().slice_ref(key)), row),
+            None => self.decode_at(at),
+        });
+        SortedMap::from_sorted(rows.collect())
+    }
+}
+
+/// As `Row::narrow`, for a plain row in a buffer. None if it stays whole. The other cells are never decoded.
+fn narrowed_row(buffer: &Bytes, row: &[u8], columns: &Columns) -> Option<Row> {
+    let mut cursor = RowCursor::open(row)?;
+    let (mut needed, mut count, mut whole_bytes) = (SmallVec::<[CellRef<'_>; 8]>::new(), 0, 0);
+    for cell in cursor.by_ref() {
+        (count, whole_bytes) = (count + 1, whole_bytes + cell.whole_bytes());
+        if columns.needs_encoded(&cell) {
+            needed.push(cell);
+        }
+    }
+    columns.narrows(whole_bytes, count - needed.len()).then_some(())?;
+    let cells = SortedMap::from_sorted(needed.iter().map(|cell| cell.decode(buffer)).collect())?;
+    let mut row = cursor.head(|body| buffer.slice_ref(body)).narrowed_to(cells, count, columns);
+    if columns.named().since.is_some() {
+        row.leave_out(columns);
+    }
+    Some(row)
 }
 
 impl Partition {
     /// Narrows the rows and the static row.
     pub fn narrow(&mut self, columns: &Columns) {
         self.statics.iter_mut().for_each(|row| row.narrow(columns));
-        if self.rows.encoded().is_none() || columns.whole_bytes_max() < ENCODED_ROW_BYTES_MAX {
-            self.rows.iter_mut().for_each(|(_, row)| row.narrow(columns));
+        match self.rows.encoded().map(|rows| rows.narrowed(columns)) {
+            Some(Some(rows)) => self.rows = rows,
+            Some(None) => {}
+            None => self.rows.iter_mut().for_each(|(_, row)| row.narrow(columns)),
         }
+    }
+
+    /// Narrows each row that is narrowed in `other`, even if it is small or missing here. The two then differ only in
+    /// what the read needs.
+    #[doc(hidden)]
+    pub fn narrow_like(&mut self, other: &Partition, columns: &Columns) {
+        let narrow = |row: &mut Row| {
+            row.leave_out(columns);
+            row.mark_narrowed();
+        };
+        if other.statics.as_ref().is_some_and(|row| row.is_narrowed()) {
+            narrow(self.statics.get_or_insert_default());
+        }
+        for (clustering, _) in other.rows.unless_encoded().iter().filter(|(_, row)| row.is_narrowed()) {
+            narrow(self.rows.get_or_default(clustering.clone()));
+        }
+    }
+
+    /// The partition without traces, for a reader that does not ask which rows exist.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn untraced(mut self) -> Partition {
+        if self.is_narrowed() {
+            let rows = self.statics.as_deref_mut().into_iter().chain(self.rows.iter_mut().map(|(_, row)| row));
+            rows.for_each(|row| drop(row.cells.remove(&TRACE)));
+            self.prune();
+        }
+        self
     }
 
     /// Whether some row lacks columns that its replica has.

@@ -70,6 +70,20 @@ impl Dots {
         seen.len() > live.len() || seen.watermark().is_some() || seen.iter().any(is_met)
     }
 
+    /// Calls `visit` once with each sibling, or with `among` only with those whose dots are in that set.
+    pub(crate) fn visit_live(&self, among: Option<&Seen>, mut visit: impl FnMut(&Live)) {
+        let live = self.live.as_slice();
+        let Some(seen) = among.filter(|seen| seen.len() <= live.len() && seen.watermark().is_none()) else {
+            let is_among = |(dot, _): &&(Dot, Live)| among.is_none_or(|seen| seen.contains(*dot));
+            return live.iter().filter(is_among).for_each(|(_, live)| visit(live));
+        };
+        for run in seen.iter() {
+            let first = live.partition_point(|(dot, _)| (dot.actor(), dot.seq()) <= (run.actor, run.prev));
+            let met = live[first..].iter().take_while(|(dot, _)| dot.actor() == run.actor && dot.seq() <= run.seq);
+            met.filter(|(dot, _)| dot.epoch() == run.epoch).for_each(|(_, live)| visit(live));
+        }
+    }
+
     /// First live dot that is missing from `seen`. None unless the invariant is broken.
     pub fn unseen(&self) -> Option<Dot> {
         let broken = |(dot, live): &(Dot, Live)| {

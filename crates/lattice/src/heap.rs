@@ -43,15 +43,18 @@ impl Cell {
     /// Bytes on the heap, without `size_of::<Cell>()`.
     pub fn heap_bytes(&self) -> usize {
         let lww = self.lww.as_ref().map_or(0, Lww::heap_bytes);
-        lww + self.dots.as_ref().map_or(0, |dots| size_of::<Dots>() + dots.heap_bytes())
+        lww + self.dots.as_ref().map_or(0, |dots| dots.heap_bytes())
     }
 }
 
 impl Dots {
     fn heap_bytes(&self) -> usize {
-        let live = self.live.capacity() * size_of::<(Dot, Live)>();
-        let bodies = self.live.values().map(|live| body_bytes(&live.body)).sum::<usize>();
-        live + bodies + self.seen.capacity() * size_of::<Run>()
+        self.capacity_bytes() + self.live.values().map(|live| body_bytes(&live.body)).sum::<usize>()
+    }
+
+    /// The bytes of boxed dots without the bodies.
+    pub(crate) fn capacity_bytes(&self) -> usize {
+        size_of::<Dots>() + self.live.capacity() * size_of::<(Dot, Live)>() + self.seen.capacity() * size_of::<Run>()
     }
 }
 
@@ -61,7 +64,7 @@ impl Lww {
     }
 }
 
-fn body_bytes(body: &Body) -> usize {
+pub(crate) fn body_bytes(body: &Body) -> usize {
     value_heap_bytes(body.bytes().map_or(0, Bytes::len))
 }
 

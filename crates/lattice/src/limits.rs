@@ -21,7 +21,8 @@ pub const CONTEXT_BYTES_MAX: usize = CONTEXT_TEXT_BYTES_MAX / 4 * 3;
 /// gets there only while no quorum of its owners can fold it.
 pub const ENTRIES_MAX: usize = 16_384;
 /// Entries of a cell in one memtable or SSTable from which its owner counts them all.
-pub(crate) const ENTRIES_MANY: usize = ENTRIES_MAX / 4;
+#[doc(hidden)]
+pub const ENTRIES_MANY: usize = ENTRIES_MAX / 4;
 /// Amount from which an owner computes a cell's sum before it takes an addition. A million smaller ones fit 64 bits.
 pub(crate) const AMOUNT_LARGE: u128 = 1 << 43;
 /// Entries that a map takes one by one; more are merged in one pass. Below this, shifting is cheaper than a new vector.
@@ -35,6 +36,9 @@ const _: () = assert!(CONTEXT_BYTES_MAX < MUTATION_BYTES_MAX);
 
 /// Largest row that stays encoded. Such rows are copied, while the values of larger ones are shared with their buffer.
 pub const ENCODED_ROW_BYTES_MAX: usize = 16 << 10;
+
+/// Cells of a row that a read carries along although it does not need them. Leaving fewer out costs more than it saves.
+pub const OTHER_CELLS_MAX: usize = 64;
 
 /// Bytes of the encoded rows of one partition, whose offsets have 32 bits.
 pub const ENCODED_ROWS_BYTES_MAX: usize = 1 << 30;

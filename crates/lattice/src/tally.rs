@@ -108,6 +108,14 @@ impl Dots {
         self.live.len() >= ENTRIES_MANY || self.live.values().any(|live| !is_short(live) && is_large(live))
     }
 
+    /// The number of entries that the cell can take for certain, unless one of them `may_refuse_addition`.
+    #[doc(hidden)]
+    pub fn room(&self) -> usize {
+        let sum = Tally::of(self).ok().and_then(|tally| tally.sum()).unwrap_or(0).unsigned_abs();
+        let by_sum = u128::from(i64::MAX.unsigned_abs()).saturating_sub(sum) / AMOUNT_LARGE;
+        ENTRIES_MAX.saturating_sub(self.live.len()).min(usize::try_from(by_sum).unwrap_or(usize::MAX))
+    }
+
     /// Whether `joined`, which is this cell with a client's write, has more than `ENTRIES_MAX` entries, or a sum past 64
     /// bits. A write that brings the cell nearer to its bounds is taken.
     pub fn refuses_addition(&self, joined: &Dots) -> bool {

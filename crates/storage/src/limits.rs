@@ -61,6 +61,21 @@ pub const SHORT_PAGE_PARTITIONS: usize = 128;
 pub const RANGE_BYTES_MAX: usize = 1 << 20;
 /// Most rows of a page of one partition, deleted ones included.
 pub const SLICE_ROWS_MAX: usize = 10_000;
+/// Steps of range tombstones at which a page of one memtable or SSTable ends. A page of few rows needs few of them.
+pub(crate) fn steps_of_page(limit: kula_lattice::SliceLimit) -> usize {
+    limit.rows.saturating_mul(8).max(64)
+}
+/// Size of a block from which reads of a part of it get an outline. Smaller rows stay encoded, which is cheap.
+pub(crate) const OUTLINED_BLOCK_BYTES: usize = if cfg!(test) { 128 } else { 16 << 10 };
+/// Size of the pieces of a row in an outline. A row with more than so many pieces gets longer ones.
+pub(crate) const OUTLINE_PIECE_BYTES: usize = if cfg!(test) { 24 } else { 1 << 10 };
+pub(crate) const OUTLINE_PIECES_MAX: usize = 1_024;
+/// Bytes of pieces that an outline keeps for earlier reads.
+pub(crate) const OUTLINE_KEPT_BYTES_MAX: usize = 256 << 10;
+/// Additions that a counter with many entries takes between two counts of them. Each count copies the cell.
+pub(crate) const ADDITIONS_BETWEEN_COUNTS: usize = 1_024;
+/// Counters whose last count a shard remembers.
+pub(crate) const COUNTED_CELLS_MAX: usize = 1_024;
 /// Size from which a partition of several rows is *wide*: a page of partitions ends at it, and it is read in parts of this
 /// size. Bounds the memory of a page, whatever the partitions hold. Less where a quarter of a shard's memory is less,
 /// because a new owner takes each part as one write.

@@ -190,9 +190,10 @@ impl ShardMachine {
     /// been answered and remembered already, and is returned for the log.
     /// Reads that belong together pass the same `shared` terms.
     pub fn read(&mut self, read: ShardRead, shared: Option<&BlockTerms>) -> Result<Option<WaitingRead>, StorageError> {
-        let ShardRead { table, key, slice, limit, columns, reply } = read;
+        let ShardRead { table, key, slice, limit, columns, is_before_write, slices, reply } = read;
         let mut terms = shared.map_or_else(|| BlockTerms::counted(None), BlockTerms::clone);
-        terms.columns = columns;
+        terms.columns = columns.filter(|_| !(is_before_write && self.may_have_full_row(table, &key)));
+        terms.slices = slices;
         match self.shard.begin_read_on(table, &key, &slice, limit, terms) {
             Ok(ReadStep::Done(page)) => reply.send(Ok(page)),
             Ok(ReadStep::Waits(read)) => return Ok(Some(WaitingRead::Slice { read, reply })),

@@ -171,6 +171,10 @@ pub struct ShardRead {
     pub limit: SliceLimit,
     /// The columns to which large rows are narrowed; None for all.
     pub columns: Option<Columns>,
+    /// Whether rows that one more mutation could make too large stay whole, so that its writer can measure them.
+    pub is_before_write: bool,
+    /// The parts of `slice` that are read; None for all of it.
+    pub slices: Option<kula_lattice::Slices>,
     pub reply: Reply<Result<SlicePage, StorageError>>,
 }
 
@@ -183,7 +187,7 @@ impl ShardRead {
         limit: SliceLimit,
         reply: Reply<Result<SlicePage, StorageError>>,
     ) -> Self {
-        ShardRead { table, key, slice, limit, columns: None, reply }
+        ShardRead { table, key, slice, limit, columns: None, is_before_write: false, slices: None, reply }
     }
 }
 

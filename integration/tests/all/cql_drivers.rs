@@ -18,7 +18,8 @@ fn driver(sandboxes: &Sandboxes) -> Result<Blocking, kula_cql::client::ClientErr
 #[test]
 fn drivers_get_full_pages_of_a_long_filter_and_short_ones_only_by_the_setting() {
     let sandboxes = Sandboxes::new("full_pages", 1);
-    let cluster = Cluster::start(&sandboxes);
+    // Two of the writes below exceed the memtables of an ordinary test node, which refuses one until its flush ends.
+    let cluster = Cluster::start_with(&sandboxes, crate::large_rows::ROOMY);
     let own = sandboxes.cql(1, Config::default());
     script(
         &own,

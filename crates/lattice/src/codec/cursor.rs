@@ -3,6 +3,8 @@
 //! The cursor knows rows without dots. It accepts only bytes that `decode_row` accepts, and leaves the naming of errors to it.
 
 use super::{parts::*, read_varint};
+use crate::{Body, Cell, CellId, Lww, Row};
+use bytes::Bytes;
 use kula_types::{Actor, ColumnId, Key, Timestamp, limits::KEY_BYTES_MAX};
 
 /// A register or a marker.
@@ -46,6 +48,38 @@ pub(super) struct Reader<'a> {
     last: Option<Key>,
 }
 
+/// What the encoding of a cell refers to: the timestamp and the column before it.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Context {
+    last: Option<Key>,
+    column: Option<ColumnId>,
+}
+
+impl ValueRef<'_> {
+    fn decode(self, keep: impl FnOnce(&[u8]) -> Bytes) -> Lww {
+        Lww { key: self.key, exp: self.exp, body: self.body.map_or(Body::STUB, |body| Body::Full(keep(body))) }
+    }
+}
+
+impl CellRef<'_> {
+    /// The structs of a cell that lies in `buffer`.
+    pub(crate) fn decode(&self, buffer: &Bytes) -> (CellId, Cell) {
+        let lww = self.value.map(|value| value.decode(|body| buffer.slice_ref(body)));
+        (CellId::element(self.column, buffer.slice_ref(self.path)), Cell { lww, floor: self.floor, dots: None })
+    }
+
+    #[inline]
+    pub(crate) fn highest(&self) -> Option<Timestamp> {
+        self.floor.map(Key::ts).max(self.value.map(|value| value.key.ts()))
+    }
+
+    /// The cell's part of `Row::whole_bytes`.
+    #[inline]
+    pub(crate) fn whole_bytes(&self) -> usize {
+        self.path.len() + self.value.and_then(|value| value.body).map_or(0, <[u8]>::len)
+    }
+}
+
 impl<'a> RowCursor<'a> {
     /// Opens the row at the start of `bytes`. None if its head is invalid.
     #[inline]
@@ -61,6 +95,37 @@ impl<'a> RowCursor<'a> {
         }
         let cells_left = reader.count(flags & ROW_CELLS)?;
         Some(RowCursor { floor, marker, collections, reader, cells_left, column: None })
+    }
+
+    /// A cursor over `count` cells from the middle of a row.
+    pub(super) fn resume(cells: &'a [u8], Context { last, column }: Context, count: usize) -> Self {
+        let collections = Collections { reader: Reader::new(&[]), left: 0 };
+        RowCursor {
+            floor: None,
+            marker: None,
+            collections,
+            reader: Reader { rest: cells, last },
+            cells_left: count,
+            column,
+        }
+    }
+
+    /// The context of the next cell.
+    #[inline]
+    pub(super) fn context(&self) -> Context {
+        Context { last: self.reader.last, column: self.column }
+    }
+
+    /// The number of bytes from the next cell on.
+    #[inline]
+    pub(super) fn unread(&self) -> usize {
+        self.reader.rest.len()
+    }
+
+    /// The row without its cells. `keep` gets the marker's body.
+    pub(crate) fn head(&self, keep: impl FnOnce(&[u8]) -> Bytes) -> Row {
+        let marker = self.marker.map(|marker| marker.decode(keep));
+        Row { floor: self.floor, marker, collections: self.collections().collect(), ..Row::default() }
     }
 
     #[inline]

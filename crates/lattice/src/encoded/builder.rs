@@ -2,8 +2,8 @@
 
 use super::{EncodedRows, Extent, Facts, Index, entry_at, split};
 use crate::{
-    Row, SortedMap,
-    codec::put_bytes,
+    Cell, CellId, Lww, Row, SortedMap,
+    codec::{CellRef, RowHead, ValueRef, put_bytes},
     limits::{ENCODED_ROW_BYTES_MAX, ENCODED_ROWS_BYTES_MAX},
 };
 use kula_types::ClusteringKey;
@@ -41,6 +41,38 @@ impl RowsBuilder {
         self.bytes.extend_from_slice(row);
         self.end_entry(clustering.len() + heap);
         true
+    }
+
+    /// As `try_push`, for a row of `head` with `count` cells that have no dots, and about `bytes` when encoded.
+    #[doc(hidden)]
+    pub fn try_encode<'a>(
+        &mut self,
+        clustering: &[u8],
+        head: &Row,
+        mut cells: impl Iterator<Item = &'a (CellId, Cell)>,
+        (count, bytes): (usize, usize),
+    ) -> bool {
+        fn value(lww: &Lww) -> ValueRef<'_> {
+            ValueRef { key: lww.key, exp: lww.exp, body: lww.body.bytes().map(|body| &body[..]) }
+        }
+        if !self.has_room_for(clustering) {
+            return false;
+        }
+        let cells = (0..count).map(|_| {
+            let Some((id, cell)) = cells.next() else { unreachable!("the cells were counted") };
+            CellRef { column: id.column, path: &id.path, value: cell.lww.as_ref().map(value), floor: cell.floor }
+        });
+        let (start, collections) = (self.bytes.len(), head.collections.as_slice());
+        self.bytes.reserve(clustering.len() + bytes);
+        put_bytes(clustering, &mut self.bytes);
+        let row_start = self.bytes.len();
+        RowHead { floor: head.floor, marker: head.marker.as_ref().map(value), collections }
+            .encode_with(cells, &mut self.bytes);
+        match self.facts.inspect(&self.bytes[row_start..]) {
+            Some((_, heap)) => self.end_entry(clustering.len() + heap),
+            None => self.bytes.truncate(start),
+        }
+        self.bytes.len() > start
     }
 
     /// Whether a plain row with this key can follow in the buffer.

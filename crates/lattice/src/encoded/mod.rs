@@ -408,6 +408,10 @@ impl EncodedRows {
         joined.take_encoded()
     }
 
+    pub(crate) fn decode_at(&self, at: usize) -> (ClusteringKey, Row) {
+        decode_entry(&self.bytes, split(entry_at(&self.bytes, &self.index, at)))
+    }
+
     pub(crate) fn decode(&self) -> Vec<(ClusteringKey, Row)> {
         self.rows().map(|entry| decode_entry(&self.bytes, entry)).collect()
     }

@@ -5,7 +5,7 @@
 
 use super::{decoded_row::DecodedRow, siblings::Siblings};
 use crate::limits::{ENCODED_ROW_HEAP_BYTES_MAX, ENCODED_ROW_WITHOUT_DOTS_BYTES_MAX};
-use kula_lattice::{Columns, EncodedRow, Join, PlainRow, Row, RowsBuilder, SliceLimit};
+use kula_lattice::{Cell, CellId, Columns, EncodedRow, Join, PlainRow, Row, RowsBuilder, SliceLimit, SortedMap};
 use kula_types::{ClusteringKey, Key};
 
 /// Allowance for the allocator's rounding of a buffer.
@@ -69,8 +69,7 @@ impl StoredRow {
         match held {
             Some(StoredRow::Decoded(mut held)) => {
                 let siblings = held.1.join(row);
-                let page_bytes = held.0.as_bytes().len() + held.1.heap_bytes();
-                if held.1.as_one_leaf().is_none_or(|row| is_kept_decoded(row, page_bytes)) {
+                if held.1.as_one_leaf().is_none_or(|cells| is_kept_decoded(cells, page_bytes_of(&held))) {
                     return (StoredRow::Decoded(held), siblings);
                 }
                 row = held.1.into_row();
@@ -87,7 +86,7 @@ impl StoredRow {
 
     fn of(clustering: &ClusteringKey, mut row: Row) -> StoredRow {
         let page_bytes = SliceLimit::bytes_of(clustering, &row);
-        if is_kept_decoded(&row, page_bytes) {
+        if is_kept_decoded(&row.cells, page_bytes) {
             // The key is copied, because it outlives its buffer once the values are overwritten.
             let clustering = ClusteringKey::copy_from(clustering.as_bytes());
             return StoredRow::Decoded(Box::new((clustering, DecodedRow::of(row))));
@@ -132,7 +131,7 @@ impl StoredRow {
     pub fn has_dots(&self) -> bool {
         match self {
             StoredRow::Encoded(encoded) => has_dots(&encoded.decode().1),
-            StoredRow::Decoded(decoded) => decoded.1.ends_with_dots(),
+            StoredRow::Decoded(decoded) => decoded.1.has_dots(),
         }
     }
 
@@ -151,7 +150,7 @@ impl StoredRow {
     pub fn page_bytes(&self) -> usize {
         match self {
             StoredRow::Encoded(encoded) => encoded.page_bytes(),
-            StoredRow::Decoded(decoded) => decoded.0.as_bytes().len() + decoded.1.heap_bytes(),
+            StoredRow::Decoded(decoded) => page_bytes_of(decoded),
         }
     }
 
@@ -159,14 +158,18 @@ impl StoredRow {
     pub fn copy_to(&self, rows: &mut RowsBuilder, columns: Option<&Columns>) {
         match self {
             StoredRow::Encoded(encoded) => encoded.copy_to(rows),
-            StoredRow::Decoded(decoded) => rows.push(decoded.0.clone(), decoded.1.copy(columns)),
+            StoredRow::Decoded(decoded) => decoded.1.copy_to(&decoded.0, rows, columns),
         }
     }
 }
 
+fn page_bytes_of((clustering, row): &(ClusteringKey, DecodedRow)) -> usize {
+    clustering.as_bytes().len() + row.heap_bytes()
+}
+
 /// Whether a row is large, or has a cell that collects entries, as a counter that is in use does.
-fn is_kept_decoded(row: &Row, page_bytes: usize) -> bool {
-    match row.cells.values().filter_map(|cell| cell.dots.as_ref()).map(|dots| dots.live.len()).max() {
+fn is_kept_decoded(cells: &SortedMap<CellId, Cell>, page_bytes: usize) -> bool {
+    match cells.values().filter_map(|cell| cell.dots.as_ref()).map(|dots| dots.live.len()).max() {
         Some(entries) => entries > 1 || page_bytes > ENCODED_ROW_HEAP_BYTES_MAX,
         None => page_bytes > ENCODED_ROW_WITHOUT_DOTS_BYTES_MAX,
     }
@@ -179,7 +182,7 @@ fn has_dots(row: &Row) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use kula_lattice::{Body, Cell, CellId, Dots, Live};
+    use kula_lattice::{Body, Dots, Live};
     use kula_types::{Actor, ColumnId, Dot, Timestamp};
 
     /// A write with one entry, which replaces those after `prev`.

@@ -8,19 +8,21 @@ use super::{
     arrivals::Arrivals,
     decoded_row::DecodedRow,
     encoded_row::{NewRow, StoredRow},
+    page_parts::{PageParts, side},
     range_leaves::RangeLeaves,
     siblings::Siblings,
     sizes::{Item, Scope, Sizes},
+    sstable::BlockTerms,
     token_map::TokenMap,
     wide_rows::WideRows,
 };
-use crate::limits::{FEW_ROWS_MAX, PINNED_RATIO_MAX, SIZE_NOTED_FROM, SLICE_ROWS_MAX};
+use crate::limits::{FEW_ROWS_MAX, PINNED_RATIO_MAX, SIZE_NOTED_FROM, SLICE_ROWS_MAX, steps_of_page};
 use bytes::Bytes;
 use kula_disk::log::Position;
 use kula_fault::{Mutant, planted};
 use kula_lattice::{
     Body, CellId, Columns, Join, Mutation, Partition, RangeFloors, Row, RowsBuilder, Slice, SliceLimit, SlicePage,
-    SortedMap,
+    Slices, SortedMap,
 };
 use kula_types::{ClusteringKey, DecoratedKey, Key, Mono, PartitionKey, TableId, Timestamp};
 use std::{collections::BTreeMap, mem, ops::Bound};
@@ -99,20 +101,23 @@ impl Memtable {
 
     /// A page of a slice of a partition; None if the partition is unknown here.
     pub fn page(&self, table: TableId, key: &DecoratedKey, slice: &Slice, limit: SliceLimit) -> Option<SlicePage> {
-        self.page_of_columns(table, key, slice, limit, None)
+        self.page_on(table, key, slice, limit, &BlockTerms::default())
     }
 
-    /// As `page`. Large rows may be narrowed to `columns` already.
+    /// As `page`, for the slices of the terms. Large rows may be narrowed to their columns already.
     #[inline]
-    pub(super) fn page_of_columns(
+    pub(super) fn page_on(
         &self,
         table: TableId,
         key: &DecoratedKey,
         slice: &Slice,
         limit: SliceLimit,
-        columns: Option<&Columns>,
+        terms: &BlockTerms,
     ) -> Option<SlicePage> {
-        let entry = self.tables.get(&table)?.get(key)?;
+        let (entry, columns) = (self.tables.get(&table)?.get(key)?, terms.columns.as_ref());
+        if let Some(slices) = &terms.slices {
+            return Some(entry.page_of_slices(slice, slices, limit, columns));
+        }
         let covers = entry.covered(slice, limit);
         let mut partition = entry.partition(&covers, columns);
         if planted(Mutant::SliceWithoutRanges) && !covers.is_all() {
@@ -280,19 +285,49 @@ impl Entry {
         }
         let of_rows = self.rows.covered(slice, limit);
         match &self.head {
-            Some(head) => head.ranges.covered(&of_rows, SLICE_ROWS_MAX, limit.is_reverse),
+            Some(head) => head.ranges.covered(&of_rows, steps_of_page(limit).min(SLICE_ROWS_MAX), limit.is_reverse),
             None => of_rows,
         }
     }
 
     fn partition(&self, slice: &Slice, columns: Option<&Columns>) -> Partition {
-        let mut partition = Partition { rows: self.rows.range(slice, columns), ..Partition::default() };
+        let mut partition = Partition { rows: sorted(self.rows.range(slice, columns)), ..Partition::default() };
         if let Some(Head { floor, statics, ranges }) = self.head.as_deref() {
             partition.statics = statics.as_ref().map(|row| Box::new(row.copy(columns)));
             (partition.floor, partition.ranges) = (*floor, ranges.within(slice));
         }
         partition.clip(slice)
     }
+
+    /// A page of the slices within `outer`.
+    fn page_of_slices(
+        &self,
+        outer: &Slice,
+        slices: &Slices,
+        limit: SliceLimit,
+        columns: Option<&Columns>,
+    ) -> SlicePage {
+        let (mut named, mut parts, mut covers) = (slices.within(outer), PageParts::new(limit), outer.clone());
+        while let Some(slice) = if limit.is_reverse { named.next_back() } else { named.next() } {
+            let covered = self.covered(&slice, parts.room());
+            let is_outside = matches!(&self.rows, Rows::One(row) if side(&covered, row.clustering()).is_ne());
+            let rows = if is_outside { RowsBuilder::default() } else { self.rows.range(&covered, columns) };
+            parts.push(rows, self.head.as_ref().map_or_else(RangeFloors::new, |head| head.ranges.within(&covered)));
+            if covered != slice || parts.is_full() {
+                covers = outer.through(&covered, limit.is_reverse);
+                break;
+            }
+        }
+        let (rows, ranges) = parts.finish();
+        SlicePage {
+            partition: Partition { rows: sorted(rows), ranges, ..self.partition(&Slice::void(), columns) },
+            covers,
+        }
+    }
+}
+
+fn sorted(rows: RowsBuilder) -> SortedMap<ClusteringKey, Row> {
+    rows.finish().unwrap_or_else(|| unreachable!("the rows are sorted"))
 }
 
 impl Rows {
@@ -359,7 +394,7 @@ impl Rows {
     }
 
     /// The rows of a slice, and perhaps an only row outside it that is encoded.
-    fn range(&self, slice: &Slice, columns: Option<&Columns>) -> SortedMap<ClusteringKey, Row> {
+    fn range(&self, slice: &Slice, columns: Option<&Columns>) -> RowsBuilder {
         let mut found = RowsBuilder::default();
         match self {
             Rows::One(row) if row.decoded().is_none_or(|(at, _)| slice.contains(at)) => {
@@ -368,7 +403,7 @@ impl Rows {
             Rows::Many(rows) if !slice.is_void() => found = rows.range(slice, columns),
             Rows::None | Rows::One(_) | Rows::Many(_) => {}
         }
-        found.finish().unwrap_or_else(|| unreachable!("the rows are sorted"))
+        found
     }
 }
 

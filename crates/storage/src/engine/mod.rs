@@ -29,6 +29,7 @@ mod manifest_log;
 mod memtable;
 mod offer;
 mod owned;
+mod page_parts;
 mod range_leaves;
 mod reading;
 mod records;

@@ -48,10 +48,11 @@ use super::{
 use crate::{ShardStatistics, SnapshotId, StorageError, limits};
 use kula_disk::log::{Loss, Position};
 use kula_fault::{Mutant, Site, buggify, planted};
-use kula_lattice::{Basis, Columns, Join, Mutation, Partition, Slice, SliceLimit, SlicePage, idempotency};
+use kula_lattice::{Basis, Join, Mutation, Partition, Slice, SliceLimit, SlicePage, idempotency};
 use kula_resources::{Account, Grant, Memory, Size};
 use kula_types::{DecoratedKey, Mono, Overload, TableId, Timestamp, Token};
 use std::{
+    cell::RefCell,
     collections::{BTreeMap, BTreeSet},
     mem,
     sync::Arc,
@@ -99,6 +100,8 @@ pub struct Shard {
     overlap: usize,
     /// Upper bound for the siblings that a cell has in all live SSTables together.
     siblings_max: Siblings,
+    /// The counters and quantities whose entries were counted lately.
+    counted: RefCell<entries::Counted>,
     cache: Arc<BlockCache>,
     /// Memory of the memtables and of the writes that wait for the log, as the other shards see it.
     memory: Grant,
@@ -160,6 +163,7 @@ impl Shard {
             last_planned: TableId([0; 16]),
             overlap: 0,
             siblings_max: Siblings::default(),
+            counted: RefCell::default(),
             cache: Arc::clone(shared.cache),
             memory: shared.pool.empty_grant(Size::Small),
             merge_space: MergeSpaceShare::new(shared.merge_space),
@@ -191,6 +195,7 @@ impl Shard {
         assert!(until >= self.manifest.flushed, "a record that is in tables is not joined again");
         self.trees.mark(mutation.table, mutation.token);
         self.index_write(&mutation);
+        self.counted.get_mut().joined(&mutation);
         if let Some(records) = mutation.records() {
             // The bodies have buffers of their own.
             self.active.join(until, records, 0, now);
@@ -222,21 +227,21 @@ impl Shard {
     }
 
     fn in_memory(&self, table: TableId, key: &DecoratedKey, slice: &Slice, limit: SliceLimit) -> SlicePage {
-        self.columns_in_memory(table, key, slice, limit, None)
+        self.in_memory_on(table, key, slice, limit, &BlockTerms::default())
     }
 
-    /// As `in_memory`. Large rows may be narrowed to `columns` already.
-    fn columns_in_memory(
+    /// As `in_memory`, for the slices of the terms. Large rows may be narrowed to their columns already.
+    fn in_memory_on(
         &self,
         table: TableId,
         key: &DecoratedKey,
         slice: &Slice,
         limit: SliceLimit,
-        columns: Option<&Columns>,
+        terms: &BlockTerms,
     ) -> SlicePage {
         let mut found = SlicePage::empty(slice.clone());
         for memtable in self.memtables() {
-            if let Some(page) = memtable.page_of_columns(table, key, &found.covers, limit, columns) {
+            if let Some(page) = memtable.page_on(table, key, &found.covers, limit, terms) {
                 found.join(page);
             }
         }
@@ -318,8 +323,12 @@ impl Shard {
             return LossStep::Done(None);
         }
         let limit = SliceLimit { rows: 1, ..SliceLimit::NONE };
-        let found = self.in_memory(write.table, &key, &write.delta.touches(), limit);
-        let newest = found.partition.highest_timestamp();
+        let terms = loss::terms(write);
+        let found = self.in_memory_on(write.table, &key, &write.delta.touches(), limit, &terms);
+        let newest = match found.partition.is_narrowed() {
+            true => found.partition.clone().untraced().highest_timestamp(),
+            false => found.partition.highest_timestamp(),
+        };
         let may_be_later = |sstable: &&Arc<Sstable>| {
             (newest.is_none() || sstable.highest_timestamp() >= newest) && sstable.may_contain(&key)
         };
@@ -327,16 +336,7 @@ impl Shard {
         if sstables.is_empty() {
             return LossStep::Done(loss::finding(&found.partition, write, basis));
         }
-        let read = SliceRead {
-            shard: self.index,
-            table: write.table,
-            key,
-            limit,
-            found,
-            sstables,
-            purge: None,
-            terms: BlockTerms::default(),
-        };
+        let read = SliceRead { shard: self.index, table: write.table, key, limit, found, sstables, purge: None, terms };
         LossStep::Waits(Box::new(LossSearch { read, write: write.clone(), basis }))
     }
 

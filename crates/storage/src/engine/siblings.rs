@@ -4,7 +4,7 @@
 //! any of its cells has. Their sum is an upper bound that needs no look at the cell, and it is far below the cap unless
 //! somebody writes without reading. Only when it reaches the cap does `Shard::crowded` look at the cell itself.
 
-use kula_lattice::{Cell, CellId, Dots, Live, OpId, Partition, Row, entry::EntryCell};
+use kula_lattice::{Cell, CellId, Dots, Live, OpId, Partition, Row, entry::EntryCell, limits::ENTRIES_MANY};
 use kula_types::{
     Set,
     limits::{SIBLING_BYTES_MAX, SIBLINGS_MAX},
@@ -32,6 +32,18 @@ impl Siblings {
             Some(if EntryCell::of(id).is_some() { Siblings::of_entries(dots) } else { sum(dots.live.values()) })
         };
         row.cells.iter().filter_map(of_cell).fold(Siblings::default(), Siblings::max)
+    }
+
+    /// An upper bound for a cell once a write is joined. For entries it holds together with the bounds of earlier writes.
+    pub(super) fn after_join(id: &CellId, held: Option<&Cell>, written: &Cell) -> Siblings {
+        let Some(new) = written.dots.as_deref() else { return Siblings::default() };
+        let held = held.and_then(|cell| cell.dots.as_deref());
+        if EntryCell::of(id).is_none() {
+            let kept = held.into_iter().flat_map(|held| held.live.iter()).filter(|(dot, _)| !new.seen.contains(**dot));
+            return sum(kept.map(|(_, live)| live).chain(new.live.values()));
+        }
+        let are_many = held.map_or(0, |held| held.live.len()) + new.live.len() >= ENTRIES_MANY;
+        Siblings::of_entries(new).max(Siblings { count: if are_many { SIBLINGS_MAX } else { 0 }, bytes: 0 })
     }
 
     /// The weight of a cell of entries, which has bounds of its own. Near them it counts as full, so that its writes are

@@ -9,7 +9,10 @@ use crate::{
     limits,
 };
 use kula_lattice::{CellId, Mutation, Row};
-use kula_types::{ColumnId, DecoratedKey, Mono, TableId, Timestamp, limits::ROW_BYTES_MAX};
+use kula_types::{
+    ColumnId, DecoratedKey, Mono, TableId, Timestamp,
+    limits::{MUTATION_BYTES_MAX, ROW_BYTES_MAX},
+};
 use std::collections::BTreeMap;
 
 #[derive(Default)]
@@ -112,6 +115,18 @@ impl ShardMachine {
     /// Keeps the sizes of the frozen memtable until its SSTables are surveyed.
     pub(super) fn keep_flushed_sizes(&mut self) {
         self.shard.sizes_in_memory().skip(1).for_each(|frozen| add_sizes(&mut self.row_sizes.on_disk, frozen));
+    }
+
+    /// Whether one mutation could take a row of this partition past `ROW_BYTES_MAX`.
+    pub(super) fn may_have_full_row(&self, table: TableId, key: &DecoratedKey) -> bool {
+        let first = Item { table, key: key.clone(), scope: Scope::Row(None) };
+        let mut sums = BTreeMap::<&Scope, u64>::new();
+        for sizes in self.shard.sizes_in_memory().chain([&self.row_sizes.on_disk]) {
+            for (item, bytes) in sizes.range(&first..).take_while(|(item, _)| (item.table, &item.key) == (table, key)) {
+                *sums.entry(&item.scope).or_default() += bytes * u64::from(item.scope != Scope::Partition);
+            }
+        }
+        sums.values().any(|bytes| *bytes > (ROW_BYTES_MAX - 2 * MUTATION_BYTES_MAX) as u64)
     }
 
     /// Refuses a client's write that takes a row past `ROW_BYTES_MAX`.

@@ -3,9 +3,12 @@
 //! Whatever cannot be read counts as lacking. That costs a repeated event at worst.
 
 use super::Shard;
-use crate::{engine::sstable::Sstable, limits};
+use crate::{
+    engine::sstable::{BlockTerms, Sstable},
+    limits,
+};
 use bytes::Bytes;
-use kula_lattice::{Join, Mutation, Partition, RestoredId, Slice, SliceLimit, SlicePage};
+use kula_lattice::{Join, Mutation, NamedCells, Partition, RestoredId, Slice, SliceLimit, SlicePage};
 use kula_types::{Actor, DecoratedKey, Dot};
 use std::{ops::Bound, sync::Arc};
 
@@ -24,6 +27,8 @@ pub struct Comparison {
     key: DecoratedKey,
     held: Partition,
     sstables: Vec<Arc<Sstable>>,
+    /// Large rows are narrowed to the cells of the copy.
+    terms: BlockTerms,
 }
 
 impl Shard {
@@ -31,9 +36,10 @@ impl Shard {
         let key = DecoratedKey::new(copy.token, copy.key.clone());
         // A read repair carries the floor of a truncate as a delete of the partition.
         let mut held = Partition { floor: self.settings.floor(copy.table), ..Partition::default() };
-        gather(&copy.delta, &mut held, |slice, limit| Some(self.in_memory(copy.table, &key, slice, limit)));
+        let terms = BlockTerms::of_columns(Some(NamedCells::written_by(&copy.delta).into()));
+        gather(&copy.delta, &mut held, |slice, limit| Some(self.in_memory_on(copy.table, &key, slice, limit, &terms)));
         let sstables = self.sstables(copy.table).iter().filter(|it| it.may_contain(&key)).cloned().collect();
-        Comparison { copy, key, held, sstables }
+        Comparison { copy, key, held, sstables, terms }
     }
 }
 
@@ -44,9 +50,11 @@ impl Comparison {
     }
 
     pub fn finish(self) -> Lacking {
-        let Comparison { copy, key, mut held, sstables } = self;
+        let Comparison { copy, key, mut held, sstables, terms } = self;
         for sstable in sstables {
-            gather(&copy.delta, &mut held, |slice, limit| sstable.page(&key, slice, limit, true).ok().flatten());
+            gather(&copy.delta, &mut held, |slice, limit| {
+                sstable.page_on(&key, slice, limit, true, &terms).ok().flatten()
+            });
         }
         if held.is_empty() {
             return Lacking::All;

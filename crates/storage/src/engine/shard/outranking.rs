@@ -4,11 +4,11 @@
 //! timestamp for the rest, if that is near. A write that rose further without need would hide the next writes of drivers.
 
 use super::Shard;
-use crate::{StorageError, limits};
+use crate::{StorageError, engine::sstable::BlockTerms, limits};
 use kula_fault::{Mutant, planted};
-use kula_lattice::{Mutation, Partition, Slice, SliceLimit, SlicePage};
+use kula_lattice::{Mutation, NamedCells, Partition, Slice, SliceLimit, SlicePage};
 use kula_types::{DecoratedKey, Mono, Timestamp};
-use std::convert::Infallible;
+use std::{cell::LazyCell, convert::Infallible};
 
 /// The rows that may hide a write, and how many of them are read.
 struct AffectedRows<'a> {
@@ -25,8 +25,8 @@ impl<'a> AffectedRows<'a> {
     }
 
     /// The latest timestamp that may hide the write, by a page of a source whose highest timestamp is `highest`.
-    fn outranked(&self, held: &SlicePage, highest: Option<Timestamp>) -> Option<Timestamp> {
-        held.partition.outranks(self.delta).max(highest.filter(|_| held.covers != self.slice))
+    fn outranked(&self, held: SlicePage, highest: Option<Timestamp>) -> Option<Timestamp> {
+        held.partition.untraced().outranks(self.delta).max(highest.filter(|_| held.covers != self.slice))
     }
 
     /// The latest timestamp in a source that a write at `date` must exceed: of data that hides it, or of an announcement.
@@ -38,6 +38,7 @@ impl<'a> AffectedRows<'a> {
     ) -> Result<Option<Timestamp>, E> {
         let (mut rest, mut found) = (self.slice.clone(), None);
         while let Some(SlicePage { partition, covers }) = read(&rest)? {
+            let partition = partition.untraced();
             found = found.max(partition.outranks(self.delta)).max(partition.announced().filter(|it| *it >= date));
             match rest.after(&covers, false).filter(|_| covers != rest) {
                 Some(_) if highest <= Some(date.saturating_add(limits::OUTRANK_GUESS_MAX)) => {
@@ -49,6 +50,11 @@ impl<'a> AffectedRows<'a> {
         }
         Ok(found)
     }
+}
+
+/// The terms of a read for a write at `date`, which no earlier value or tombstone can hide.
+fn since(date: Timestamp) -> BlockTerms {
+    BlockTerms::of_columns(Some(NamedCells { since: Some(date), ..NamedCells::new(Vec::new()) }.into()))
 }
 
 impl Shard {
@@ -63,21 +69,25 @@ impl Shard {
         let date = delta.date()?;
         let key = DecoratedKey::new(*token, key.clone());
         let is_below = |highest: Option<Timestamp>| highest >= Some(date);
-        let touched = AffectedRows::by(delta);
+        let (touched, terms) = (AffectedRows::by(delta), LazyCell::new(|| since(date)));
         let (mut outranking, mut unreadable) = (None, None);
         let memtables = std::iter::once(&self.active).chain(self.frozen.as_deref());
         // A write that is later than all of a memtable needs no search for its key there.
         let memtables = memtables.filter(|memtable| is_below(memtable.highest_timestamp()));
         let highest = memtables.filter_map(|memtable| memtable.highest_by(*table, &key, began)).max();
         if is_below(highest) {
-            let read = |slice: &Slice| Ok::<_, Infallible>(Some(self.in_memory(*table, &key, slice, touched.limit)));
+            let read = |slice: &Slice| {
+                Ok::<_, Infallible>(Some(self.in_memory_on(*table, &key, slice, touched.limit, &terms)))
+            };
             let Ok(in_memory) = touched.to_exceed(date, highest, read);
             outranking = in_memory;
         }
         for sstable in self.sstables(*table) {
             let highest = sstable.highest_timestamp();
             if is_below(highest) {
-                match touched.to_exceed(date, highest, |slice| sstable.page(&key, slice, touched.limit, true)) {
+                match touched
+                    .to_exceed(date, highest, |slice| sstable.page_on(&key, slice, touched.limit, true, &terms))
+                {
                     Ok(there) => outranking = outranking.max(there),
                     // The damaged block may hold any timestamp up to the SSTable's highest.
                     Err(_) => unreadable = unreadable.max(highest),
@@ -104,10 +114,10 @@ impl Shard {
     pub fn hides_hint(&self, hint: &Mutation) -> bool {
         let Some(date) = hint.delta.date().filter(|_| hint.has_registers_operation()) else { return false };
         let (key, touched) = (DecoratedKey::new(hint.token, hint.key.clone()), AffectedRows::by(&hint.delta));
-        let (slice, limit) = (&touched.slice, touched.limit);
-        let hides = |held: &SlicePage| touched.outranked(held, Some(date)).is_some();
+        let (slice, limit, terms) = (&touched.slice, touched.limit, since(date));
+        let hides = |held: SlicePage| touched.outranked(held, Some(date)).is_some();
         let later = self.sstables(hint.table).iter().filter(|sstable| sstable.highest_timestamp() >= Some(date));
-        let mut cached = later.filter_map(|sstable| sstable.page(&key, slice, limit, false).ok().flatten());
-        hides(&self.in_memory(hint.table, &key, slice, limit)) || cached.any(|page| hides(&page))
+        let mut cached = later.filter_map(|sstable| sstable.page_on(&key, slice, limit, false, &terms).ok().flatten());
+        hides(self.in_memory_on(hint.table, &key, slice, limit, &terms)) || cached.any(hides)
     }
 }

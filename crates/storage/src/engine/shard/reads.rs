@@ -56,7 +56,7 @@ impl Shard {
         if let Some(unknown) = self.first_unknown(table, TokenSpan { first: key.token, last: key.token }) {
             return Err(unknown.error);
         }
-        let mut found = self.columns_in_memory(table, key, slice, limit, terms.columns.as_ref());
+        let mut found = self.in_memory_on(table, key, slice, limit, &terms);
         let sstables = join_sstables(&mut found, self.sstables(table), key, limit, false, &terms)
             .map_err(|error| StorageError::of_sstable(self.index, table, error))?;
         let purge = self.settings.read_purge(table);

@@ -4,7 +4,10 @@
 //! together. Point reads and short scans fill the cache, long scans only use it. The filters and indexes that
 //! open tables keep in memory count too: blocks get the rest.
 
-use super::name::{Component, FileId};
+use super::{
+    name::{Component, FileId},
+    outline::Outline,
+};
 use crate::engine::secondary::CandidateMemory;
 use bytes::Bytes;
 use kula_fault::{Site, buggify};
@@ -101,8 +104,20 @@ struct Slots {
 
 #[derive(Debug)]
 struct Slot {
-    block: Bytes,
+    content: Content,
     used: bool,
+}
+
+#[derive(Debug)]
+enum Content {
+    Block(Bytes),
+    /// An outline, with its `heap_bytes`.
+    Outline(Arc<Outline>, usize),
+}
+
+/// The key of a data block's outline. No block of `Statistics.db` is ever cached, so its keys are free.
+fn key_of_outline(file: FileId, offset: u64) -> BlockKey {
+    (file, Component::Statistics, offset)
 }
 
 impl BlockCache {
@@ -208,30 +223,47 @@ impl BlockCache {
 
     pub(super) fn get(&self, key: &BlockKey) -> Option<Bytes> {
         let mut slots = self.stripe(key);
-        let Some(slot) = slots.blocks.get_mut(key).filter(|_| !buggify(Site::CacheMissed)) else {
+        let slot = slots.blocks.get_mut(key).filter(|_| !buggify(Site::CacheMissed));
+        let Some(Slot { content: Content::Block(block), used }) = slot else {
             slots.misses += 1;
             return None;
         };
-        slot.used = true;
-        let block = slot.block.clone();
+        *used = true;
+        let block = block.clone();
         slots.hits += 1;
         Some(block)
     }
 
-    pub(super) fn insert(&self, key: BlockKey, block: Bytes) {
-        let (cost, bytes_max) = (cost(&block), self.stripe_bytes_max());
-        if cost > bytes_max / BLOCK_SHARE {
-            return;
-        }
+    /// The outline of the data block at an offset. Most blocks have none, so its absence is no miss.
+    pub(super) fn outline(&self, file: FileId, offset: u64) -> Option<Arc<Outline>> {
+        let key = key_of_outline(file, offset);
         let mut slots = self.stripe(&key);
-        if slots.blocks.contains_key(&key) {
+        let Slot { content: Content::Outline(outline, _), used } = slots.blocks.get_mut(&key)? else { return None };
+        *used = true;
+        Some(Arc::clone(outline))
+    }
+
+    pub(super) fn insert(&self, key: BlockKey, block: Bytes) {
+        self.put(key, Content::Block(block));
+    }
+
+    fn put(&self, key: BlockKey, content: Content) {
+        let (added, bytes_max) = (cost(&content), self.stripe_bytes_max());
+        if added > bytes_max / BLOCK_SHARE {
             return;
         }
-        while slots.bytes + cost > bytes_max {
-            slots.evict_one();
+        let slots = &mut *self.stripe(&key);
+        // A block never changes, but an outline may have gained pieces.
+        if let Some(slot) = slots.blocks.get_mut(&key) {
+            if matches!(content, Content::Outline(..)) {
+                slots.bytes = slots.bytes + added - cost(&std::mem::replace(&mut slot.content, content));
+                slots.make_room(0, bytes_max);
+            }
+            return;
         }
-        slots.bytes += cost;
-        slots.blocks.insert(key, Slot { block, used: false });
+        slots.make_room(added, bytes_max);
+        slots.bytes += added;
+        slots.blocks.insert(key, Slot { content, used: false });
         slots.clock.push_back(key);
     }
 }
@@ -246,6 +278,12 @@ impl CacheShare {
         self.added.fetch_add(1, Ordering::Relaxed);
         self.cache.insert(key, block);
     }
+
+    pub fn put_outline(&self, offset: u64, outline: Arc<Outline>) {
+        self.added.fetch_add(1, Ordering::Relaxed);
+        let bytes = outline.heap_bytes();
+        self.cache.put(key_of_outline(self.file, offset), Content::Outline(outline, bytes));
+    }
 }
 
 impl Drop for CacheShare {
@@ -259,13 +297,19 @@ impl Drop for CacheShare {
 }
 
 impl Slots {
+    fn make_room(&mut self, bytes: usize, bytes_max: usize) {
+        while self.bytes + bytes > bytes_max {
+            self.evict_one();
+        }
+    }
+
     /// Evicts the oldest block that was not read since its last turn. Goes round at most twice.
     fn evict_one(&mut self) {
         loop {
             let Some(key) = self.clock.pop_front() else { unreachable!("bytes are those of the blocks") };
             let Entry::Occupied(mut slot) = self.blocks.entry(key) else { unreachable!("each key has its block") };
             if !std::mem::take(&mut slot.get_mut().used) {
-                self.bytes -= cost(&slot.remove().block);
+                self.bytes -= cost(&slot.remove().content);
                 return;
             }
             self.clock.push_back(key);
@@ -275,12 +319,15 @@ impl Slots {
     fn remove_files(&mut self, files: &BTreeSet<FileId>) {
         self.clock.retain(|(file, ..)| !files.contains(file));
         let removed = self.blocks.extract_if(|(file, ..), _| files.contains(file));
-        self.bytes -= removed.map(|(_, slot)| cost(&slot.block)).sum::<usize>();
+        self.bytes -= removed.map(|(_, slot)| cost(&slot.content)).sum::<usize>();
     }
 }
 
-fn cost(block: &Bytes) -> usize {
-    block.len() + SLOT_BYTES
+fn cost(content: &Content) -> usize {
+    match content {
+        Content::Block(block) => SLOT_BYTES + block.len(),
+        Content::Outline(_, bytes) => SLOT_BYTES + bytes,
+    }
 }
 
 #[cfg(test)]
@@ -305,7 +352,7 @@ mod tests {
                 }
                 let slots = lock(&cache.stripes[0]);
                 prop_assert!(slots.bytes <= 4000);
-                prop_assert_eq!(slots.bytes, slots.blocks.values().map(|slot| cost(&slot.block)).sum::<usize>());
+                prop_assert_eq!(slots.bytes, slots.blocks.values().map(|slot| cost(&slot.content)).sum::<usize>());
                 prop_assert_eq!(slots.blocks.len(), slots.clock.len());
                 prop_assert!(slots.blocks.keys().all(|key| slots.clock.contains(key)));
             }

@@ -178,6 +178,10 @@ struct Entry {
 }
 
 impl IndexCursor {
+    pub fn block(&self) -> &IndexBlock {
+        &self.block
+    }
+
     /// Starts at the first entry.
     pub fn first(block: IndexBlock) -> Result<Self, DamageKind> {
         IndexCursor::at_restart(block, 0)
@@ -256,15 +260,6 @@ impl IndexCursor {
         Ok(Some(Entry { separator, offset }))
     }
 
-    /// Moves to the entry before. Returns false, without moving, if there is none.
-    pub fn retreat(&mut self) -> Result<bool, DamageKind> {
-        if self.current.offset == self.block.base {
-            return Ok(false);
-        }
-        *self = IndexCursor::seek_below(self.block.clone(), &self.current.separator)?;
-        Ok(true)
-    }
-
     /// The extent of the current entry's block.
     pub fn extent(&self) -> Extent {
         let end = self.next.as_ref().map_or(self.block.end, |next| next.offset);
@@ -341,7 +336,8 @@ mod tests {
         fn a_walk_back_gives_every_entry(separators in separators()) {
             let mut cursor = IndexCursor::seek_below(build(&separators), &[0xff; 7]).unwrap();
             let mut found = vec![cursor.separator().to_vec()];
-            while cursor.retreat().unwrap() {
+            while cursor.extent().offset > cursor.block.base {
+                cursor = IndexCursor::seek_below(cursor.block.clone(), cursor.separator()).unwrap();
                 found.push(cursor.separator().to_vec());
             }
             found.reverse();

@@ -30,6 +30,11 @@ pub(super) fn put_row(out: &mut Vec<u8>, clustering: &[u8]) {
     out.extend_from_slice(clustering);
 }
 
+/// The clustering key of a position among the rows of a partition. `partition` is the position of its header.
+pub(super) fn clustering_at(position: &[u8], partition: &[u8]) -> Option<ClusteringKey> {
+    position.strip_prefix(partition)?.strip_prefix(&[1]).map(ClusteringKey::copy_from)
+}
+
 /// Appends the lowest position that a slice of a partition can have. `partition` is the position of its header.
 pub(super) fn put_slice_start(out: &mut Vec<u8>, partition: &[u8], from: &Bound<ClusteringKey>) {
     out.clear();

@@ -20,12 +20,14 @@ use super::{
     limits::{BLOCK_BYTES_ZSTD, FILTER_PAGE_BYTES, STATISTICS_BYTES_MAX},
     name::Component,
     one_file::ComponentFiles,
+    outline::Sought,
     paged_filter::{PagedFilter, read_filter},
     position::{put_partition, put_slice_end, put_slice_start},
     ranges::{self, just_after},
     statistics::{Format, SstableMeta, Statistics},
     walk::Walk,
 };
+use crate::{engine::page_parts::side, limits::steps_of_page};
 use bytes::Bytes;
 use crc32c::crc32c;
 use kula_disk::Disk;
@@ -299,7 +301,8 @@ impl Sstable {
         let mut position = Vec::with_capacity(key_bytes.len() + 10);
         put_partition(&mut position, token, key_bytes);
         let mut walk = Walk::seek(self, &position, may_wait)?;
-        let mut block = walk.block(terms)?;
+        let sought = Sought { key, slice, terms };
+        let mut block = walk.block_for(sought)?;
         let segment = Block::parse(&block).and_then(|block| block.find(token, key_bytes));
         let Some(segment) = segment.map_err(|why| walk.damaged(why))? else { return Ok(None) };
         if !segment.start {
@@ -307,10 +310,8 @@ impl Sstable {
             return Err(walk.damaged(DamageKind::Order));
         }
         let mut partition = read_header(&block, &segment).map_err(|why| walk.damaged(why))?;
-        if limit.is_reverse && segment.continues {
-            let end = slice_end(&position, slice);
-            let last = Walk::seek_below(self, &end, may_wait)?;
-            return self.page_backward((last, terms), key, &position, slice, limit, partition).map(Some);
+        if terms.slices.is_some() || (limit.is_reverse && segment.continues) {
+            return self.page_by_seeks(walk, sought, &position, limit, partition).map(Some);
         }
         let (end, mut covers) = (slice_end(&position, slice), slice.clone());
         // The next block may have more of the slice.
@@ -323,7 +324,7 @@ impl Sstable {
             // The slice begins in a later block than the header: skip the blocks between them.
             if walk.below().is_some_and(|below| below <= start.as_slice()) {
                 walk = Walk::seek(self, &start, may_wait)?;
-                block = walk.block(terms)?;
+                block = walk.block_for(sought)?;
                 more = take_continued(&block, key, slice, &mut partition.ranges, &mut rows)
                     .map_err(|why| walk.damaged(why))?;
             }
@@ -334,6 +335,7 @@ impl Sstable {
                 rows: rows.len(),
                 row_bytes: rows.page_bytes(),
                 block_bytes: size.block_bytes + block.len(),
+                steps: partition.ranges.iter().len(),
             };
             if size.reaches(limit)
                 && let Some(end) = end_of(&rows, &partition.ranges)
@@ -346,62 +348,13 @@ impl Sstable {
                 }
             }
             walk.advance_within_partition()?;
-            block = walk.block(terms)?;
+            block = walk.block_for(sought)?;
             more = take_continued(&block, key, slice, &mut partition.ranges, &mut rows)
                 .map_err(|why| walk.damaged(why))?;
         }
         partition.rows = rows.finish().ok_or_else(|| walk.damaged(DamageKind::Order))?;
         partition.ranges = partition.ranges.clip(&covers);
         Ok(Some(SlicePage { partition, covers }))
-    }
-
-    /// Reads a slice from its end, whose block is the current one of `walk`. `partition` has the partition's header and
-    /// the range deletes of its first block, and `position` is that of the header.
-    fn page_backward(
-        &self,
-        (mut walk, terms): (Walk<'_>, &BlockTerms),
-        key: &DecoratedKey,
-        position: &[u8],
-        slice: &Slice,
-        limit: SliceLimit,
-        mut partition: Partition,
-    ) -> Result<SlicePage, SstableError> {
-        let (mut start, mut covers) = (Vec::new(), slice.clone());
-        put_slice_start(&mut start, position, &slice.from);
-        // The rows of each block, the last block first.
-        let mut blocks: Vec<RowsBuilder> = Vec::new();
-        let mut size = PageSize::default();
-        loop {
-            let block = walk.block(terms)?;
-            let damaged = |why| walk.damaged(why);
-            let segment = Block::parse(&block).and_then(|block| block.find(key.token, key.key.as_bytes()));
-            let segment = segment.map_err(damaged)?.ok_or_else(|| damaged(DamageKind::Order))?;
-            let ranges = read_header(&block, &segment).map_err(damaged)?.ranges;
-            let mut rows = RowsBuilder::default();
-            take_rows(&block, &segment, slice, &mut rows).map_err(damaged)?;
-            size.add(&block, &rows);
-            let first = start_of(&rows, &ranges);
-            partition.ranges.join(ranges);
-            blocks.push(rows);
-            if segment.start || walk.separator() <= start.as_slice() {
-                break;
-            }
-            if size.reaches(limit)
-                && let Some(first) = first
-            {
-                let read = Slice { from: Bound::Included(first), to: slice.to.clone() };
-                if !read.is_void() {
-                    covers = read;
-                    break;
-                }
-            }
-            walk.retreat_within_partition()?;
-        }
-        let mut rows = RowsBuilder::default();
-        blocks.into_iter().rev().for_each(|block| rows.append(block));
-        partition.rows = rows.finish().ok_or_else(|| self.data.damaged(0, self.data.tokens, DamageKind::Order))?;
-        partition.ranges = partition.ranges.clip(&covers);
-        Ok(SlicePage { partition, covers })
     }
 }
 
@@ -413,18 +366,13 @@ struct PageSize {
     row_bytes: usize,
     /// The size of the blocks bounds a page of range deletes, which may have no rows.
     block_bytes: usize,
+    steps: usize,
 }
 
 impl PageSize {
-    /// Counts a block, and the rows that were taken from it.
-    fn add(&mut self, block: &Bytes, rows: &RowsBuilder) {
-        self.rows += rows.len();
-        self.row_bytes += rows.page_bytes();
-        self.block_bytes += block.len();
-    }
-
     fn reaches(&self, limit: SliceLimit) -> bool {
-        self.rows >= limit.rows || self.row_bytes > limit.bytes || self.block_bytes >= limit.bytes
+        let is_long = self.block_bytes >= limit.bytes || self.steps >= steps_of_page(limit);
+        self.rows >= limit.rows || self.row_bytes > limit.bytes || is_long
     }
 }
 
@@ -440,13 +388,6 @@ fn end_of(rows: &RowsBuilder, ranges: &RangeFloors) -> Option<ClusteringKey> {
     let after_rows = rows.last_key().map(|clustering| ClusteringKey(just_after(clustering)));
     // The floors of a block end where the next one begins.
     after_rows.max(ranges.iter().last().map(|(end, _)| ClusteringKey(end.clone())))
-}
-
-/// The first position of a block with these rows and range floors. None if there are none.
-fn start_of(rows: &RowsBuilder, ranges: &RangeFloors) -> Option<ClusteringKey> {
-    let first_row = rows.first_key().map(ClusteringKey::copy_from);
-    let first_range = ranges.iter().next().map(|(start, _)| ClusteringKey(start.clone()));
-    first_row.into_iter().chain(first_range).min()
 }
 
 /// Reads what a segment has of its partition beside rows.
@@ -470,7 +411,12 @@ pub(super) fn read_header(block: &Bytes, segment: &Segment) -> Result<Partition,
 }
 
 /// Adds the rows of the segment that are in the slice. Returns whether the slice may go on in the next block.
-fn take_rows(block: &Bytes, segment: &Segment, slice: &Slice, rows: &mut RowsBuilder) -> Result<bool, DamageKind> {
+pub(super) fn take_rows(
+    block: &Bytes,
+    segment: &Segment,
+    slice: &Slice,
+    rows: &mut RowsBuilder,
+) -> Result<bool, DamageKind> {
     let (mut taken, mut past_end) = (None::<Range<usize>>, false);
     for row in segment.rows() {
         let row = row?;
@@ -547,27 +493,8 @@ pub(super) fn decode_rows(bytes: &Bytes, rows: &mut Vec<(ClusteringKey, Row)>) -
     Ok(())
 }
 
-/// Whether a clustering key is before, in (`Equal`) or after a slice.
-fn side(slice: &Slice, clustering: &[u8]) -> Ordering {
-    let before = match &slice.from {
-        Bound::Unbounded => false,
-        Bound::Included(from) => clustering < from.as_bytes(),
-        Bound::Excluded(from) => clustering <= from.as_bytes(),
-    };
-    let after = match &slice.to {
-        Bound::Unbounded => false,
-        Bound::Included(to) => clustering > to.as_bytes(),
-        Bound::Excluded(to) => clustering >= to.as_bytes(),
-    };
-    match (before, after) {
-        (true, _) => Ordering::Less,
-        (false, true) => Ordering::Greater,
-        (false, false) => Ordering::Equal,
-    }
-}
-
 /// A part of a block for the result: shared if it is at least half of the block, otherwise copied.
-fn own(block: &Bytes, part: Range<usize>) -> Bytes {
+pub(super) fn own(block: &Bytes, part: Range<usize>) -> Bytes {
     if part.len() * 2 >= block.len() { block.slice(part) } else { Bytes::copy_from_slice(&block[part]) }
 }
 
@@ -589,8 +516,7 @@ impl Sstable {
         }
     }
 
-    /// Unless it `may_wait`, fails with `WouldWait` if the block has to be read from the device.
-    /// A large block is refused in the same way, because it would hold up a request thread.
+    /// As `uncached_block`, through the cache.
     pub(super) fn data_block(
         &self,
         extent: Extent,
@@ -598,9 +524,18 @@ impl Sstable {
         may_wait: bool,
         terms: &BlockTerms,
     ) -> Result<Bytes, SstableError> {
-        if let Some(block) = self.cached_block(extent) {
-            return Ok(block);
-        }
+        self.cached_block(extent).map_or_else(|| self.uncached_block(extent, tokens, may_wait, terms), Ok)
+    }
+
+    /// Unless it `may_wait`, fails with `WouldWait` if the block has to be read from the device.
+    /// A large block is refused in the same way, because it would hold up a request thread.
+    pub(super) fn uncached_block(
+        &self,
+        extent: Extent,
+        tokens: TokenSpan,
+        may_wait: bool,
+        terms: &BlockTerms,
+    ) -> Result<Bytes, SstableError> {
         if extent.bytes <= super::limits::LARGE_BLOCK_BYTES as u64 {
             let stored = self.data.stored(extent, tokens, may_wait)?;
             if !unpacks_large(&stored) {
@@ -608,7 +543,7 @@ impl Sstable {
             }
         }
         if !may_wait {
-            return self.cached_narrowed(extent, terms).ok_or(SstableError::WouldWait);
+            return Err(SstableError::WouldWait);
         }
         self.large_block(extent, tokens, terms, true)
     }

@@ -4,10 +4,11 @@ use super::{
     cache::Caching,
     component::ReadAhead,
     error::{DamageKind, SstableError, TokenSpan},
-    frame::{Extent, FILE_HEADER_BYTES},
+    frame::Extent,
     index::{IndexBlock, IndexCursor},
     large::{BlockTerms, unpacks_large},
     meter,
+    outline::Sought,
     position::highest_token_below,
     reader::Sstable,
     statistics::SstableMeta,
@@ -39,6 +40,19 @@ impl<'a> Walk<'a> {
     pub fn seek_below(table: &'a Sstable, end: &[u8], may_wait: bool) -> Result<Self, SstableError> {
         let top = IndexCursor::seek_below(table.top.block.clone(), end).map_err(|why| table.top_damaged(why))?;
         Walk::descend(table, top, |block| IndexCursor::seek_below(block, end), may_wait)
+    }
+
+    /// As `seek`, or as `seek_below` if `is_below`. The current index block is not read again.
+    pub fn seek_on(&mut self, position: &[u8], is_below: bool) -> Result<(), SstableError> {
+        let seek = if is_below { IndexCursor::seek_below } else { IndexCursor::seek };
+        let top = seek(self.table.top.block.clone(), position).map_err(|why| self.table.top_damaged(why))?;
+        if top.extent().offset == self.top.extent().offset {
+            let damaged = |why| self.table.index.damaged(top.extent().offset, top.tokens(self.table.meta.last), why);
+            self.bottom = seek(self.bottom.block().clone(), position).map_err(damaged)?;
+        } else {
+            *self = Walk::descend(self.table, top, |block| seek(block, position), self.may_wait)?;
+        }
+        Ok(())
     }
 
     fn descend(
@@ -76,18 +90,6 @@ impl<'a> Walk<'a> {
         Ok(true)
     }
 
-    /// Goes to the data block before, which must exist: a partition began there or earlier.
-    pub fn retreat_within_partition(&mut self) -> Result<(), SstableError> {
-        let within = self.bottom.retreat();
-        if !within.map_err(|why| self.table.index.damaged(self.top.extent().offset, self.tokens(), why))? {
-            if self.extent().offset == FILE_HEADER_BYTES as u64 {
-                return Err(self.damaged(DamageKind::Order));
-            }
-            *self = Walk::seek_below(self.table, self.separator(), self.may_wait)?;
-        }
-        Ok(())
-    }
-
     /// Goes to the next data block, which must exist: a partition goes on there.
     pub fn advance_within_partition(&mut self) -> Result<(), SstableError> {
         if self.advance()? { Ok(()) } else { Err(self.damaged(DamageKind::Truncated)) }
@@ -96,6 +98,12 @@ impl<'a> Walk<'a> {
     pub fn block(&self, terms: &BlockTerms) -> Result<Bytes, SstableError> {
         meter::count(self.bottom.extent().bytes);
         self.table.data_block(self.bottom.extent(), self.tokens(), self.may_wait, terms)
+    }
+
+    /// As `block`, or a smaller block that has all that is sought.
+    pub fn block_for(&self, sought: Sought<'_>) -> Result<Bytes, SstableError> {
+        meter::count(self.extent().bytes);
+        self.table.block_for(self.extent(), self.tokens(), self.may_wait, sought)
     }
 
     /// As `block`, for a scan, which goes on to the blocks behind it.

@@ -6,6 +6,7 @@ mod golden;
 mod narrow;
 mod one_file;
 mod paged_filter;
+mod parts;
 mod rebuild;
 mod round_trip;
 mod wide;

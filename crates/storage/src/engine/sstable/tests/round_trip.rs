@@ -163,5 +163,5 @@ fn a_small_answer_does_not_keep_its_block_alive() {
         drop(sstable.get(&key(3), &Slice::all()).unwrap());
     }
     let statistics = cache.statistics();
-    assert_eq!((statistics.hits, statistics.misses, statistics.blocks), (4, 2, 2), "one index block, one data block");
+    assert_eq!((statistics.hits, statistics.misses, statistics.blocks), (4, 2, 3), "index block, data block, outline");
 }
